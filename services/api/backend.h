@@ -15,7 +15,7 @@
 #include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "common/ids.h"
-#include "services/group/lease_question.h"
+#include "services/group/leader/lease_question.h"
 #include "services/group/member_change.h"
 #include "services/group/outcome.h"
 #include "services/kv/command.h"

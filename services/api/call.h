@@ -1,7 +1,7 @@
 // One unary etcd call from its arrival to its answer, and the conventions that all of them follow:
 // admission, deadlines, response headers and metadata.
 // And who may make it: while authentication is on, a read runs when its client may do what Needs
-// says, and a write says who asks, so that the state machine can check it (kv/access.h).
+// says, and a write says who asks, so that the state machine can check it (kv/auth/access.h).
 //
 // A client that goes away, or a deadline that passes, ends a read at its next step; a write goes
 // on, and its answer is thrown away.
@@ -28,13 +28,13 @@
 #include "common/steady_wait.h"
 #include "common/work_pool.h"
 #include "etcd/header.pb.h"
+#include "services/api/auth/credentials.h"
+#include "services/api/auth/tokens.h"
 #include "services/api/backend.h"
 #include "services/api/call_observer.h"
 #include "services/api/client_server.h"
-#include "services/api/credentials.h"
 #include "services/api/read_gate.h"
-#include "services/api/tokens.h"
-#include "services/kv/access.h"
+#include "services/kv/auth/access.h"
 
 namespace synod::api {
 

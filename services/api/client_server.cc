@@ -14,11 +14,11 @@
 #include "services/api/call.h"
 #include "services/api/error_table.h"
 #include "services/api/etcd_services.h"
-#include "services/api/health_service.h"
 #include "services/api/reflection_service.h"
-#include "services/api/status_feed.h"
-#include "services/api/view_service.h"
-#include "services/api/watch_service.h"
+#include "services/api/status/health_service.h"
+#include "services/api/status/status_feed.h"
+#include "services/api/status/view_service.h"
+#include "services/api/watch/watch_service.h"
 
 namespace synod::api {
 namespace {

@@ -14,10 +14,10 @@
 #include "common/http/pages.h"
 #include "common/log/log.h"
 #include "common/tls/tls_context.h"
+#include "services/api/auth/passwords.h"
+#include "services/api/auth/tokens.h"
 #include "services/api/backend.h"
 #include "services/api/call_observer.h"
-#include "services/api/passwords.h"
-#include "services/api/tokens.h"
 
 namespace synod::api {
 

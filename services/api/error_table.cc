@@ -1,7 +1,7 @@
 #include "services/api/error_table.h"
 
 #include "absl/strings/str_cat.h"
-#include "services/kv/rights.h"
+#include "services/kv/auth/rights.h"
 
 namespace synod::api {
 namespace {

@@ -11,7 +11,7 @@ namespace synod::api {
 // Range, RangeStream, Put, DeleteRange, Txn and Compact.
 void ServeKv(const LoopEnvironment& environment, GrpcMethods& methods);
 
-// All of them; leases end by themselves (group/lease_keeper.h).
+// All of them; leases end by themselves (group/leader/lease_keeper.h).
 void ServeLease(const LoopEnvironment& environment, GrpcMethods& methods);
 
 // The members, and changes of them.

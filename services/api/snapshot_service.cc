@@ -12,7 +12,7 @@
 #include "absl/synchronization/mutex.h"
 #include "common/utf8.h"
 #include "etcd/maintenance.pb.h"
-#include "services/api/credentials.h"
+#include "services/api/auth/credentials.h"
 #include "services/api/error_table.h"
 #include "services/api/etcd_services.h"
 #include "services/backup/backup_stream.h"

@@ -15,7 +15,7 @@
 #include <string>
 
 #include "absl/status/statusor.h"
-#include "services/kv/rights.h"
+#include "services/kv/auth/rights.h"
 
 namespace synod::backup {
 

@@ -2,9 +2,10 @@
 # this very code. `threads` are the production workers.
 synod_library(group
   SOURCES
-    answers.cc applied_state.cc applier.cc compactor.cc comparison.cc driver.cc group.cc inbox.cc
-    leader_duties.cc lease_clock.cc lease_keeper.cc log_writer.cc metrics.cc pending_table.cc
-    read_batcher.cc recovery.cc snapshot_store.cc teacher.cc
+    answers.cc applied_state.cc applier.cc driver.cc group.cc inbox.cc log_writer.cc metrics.cc
+    pending_table.cc read_batcher.cc recovery.cc snapshot_store.cc teacher.cc
+    leader/compactor.cc leader/comparison.cc leader/leader_duties.cc leader/lease_clock.cc
+    leader/lease_keeper.cc
   DEPS
     synod::base synod::kv synod::log synod::metrics synod::paxos synod::storage
     absl::any_invocable absl::btree absl::function_ref absl::span absl::synchronization

@@ -23,7 +23,7 @@
 #include "services/group/applier.h"
 #include "services/group/host.h"
 #include "services/group/inbox.h"
-#include "services/group/leader_duties.h"
+#include "services/group/leader/leader_duties.h"
 #include "services/group/log_writer.h"
 #include "services/group/metrics.h"
 #include "services/group/pending_table.h"

@@ -25,7 +25,7 @@
 #include "services/group/driver.h"
 #include "services/group/host.h"
 #include "services/group/inbox.h"
-#include "services/group/leader_duties.h"
+#include "services/group/leader/leader_duties.h"
 #include "services/group/log_writer.h"
 #include "services/group/outcome.h"
 #include "services/group/pending_table.h"

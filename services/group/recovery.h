@@ -9,7 +9,7 @@
 #include "services/paxos/configuration.h"
 #include "services/paxos/message.h"
 #include "services/paxos/record.h"
-#include "services/storage/acceptor_log.h"
+#include "services/storage/log/acceptor_log.h"
 
 namespace synod::group {
 

@@ -19,7 +19,7 @@
 #include "services/group/metrics.h"
 #include "services/group/worker.h"
 #include "services/paxos/ready.h"
-#include "services/storage/acceptor_log.h"
+#include "services/storage/log/acceptor_log.h"
 
 namespace synod::group {
 

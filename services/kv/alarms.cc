@@ -3,8 +3,8 @@
 #include <algorithm>
 
 #include "common/bytes.h"
-#include "services/kv/format.h"
-#include "services/kv/versions.h"
+#include "services/kv/mvcc/format.h"
+#include "services/kv/mvcc/versions.h"
 
 namespace synod::kv {
 namespace {

@@ -4,8 +4,8 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "services/kv/format.h"
-#include "services/kv/versions.h"
+#include "services/kv/mvcc/format.h"
+#include "services/kv/mvcc/versions.h"
 
 namespace synod::kv {
 namespace {

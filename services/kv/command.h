@@ -7,8 +7,8 @@
 //      it skip it.
 //   2. Anything else is a new format: a new kind of request, or a field that takes effect, as those
 //      of who asks do. Commands of older formats keep their meaning.
-//      The peer protocol (peers/peer_codec.h) and the log's directory (storage/identity.h) get a
-//      new version with it, so that no program applies what it would take for something else.
+//      The peer protocol (peers/peer_codec.h) and the log's directory (storage/log/identity.h) get
+//      a new version with it, so that no program applies what it would take for something else.
 #ifndef SYNOD_SERVICES_KV_COMMAND_H_
 #define SYNOD_SERVICES_KV_COMMAND_H_
 

@@ -5,7 +5,7 @@
 #include <utility>
 #include <variant>
 
-#include "services/kv/access.h"
+#include "services/kv/auth/access.h"
 #include "services/kv/first_answers.h"
 #include "services/kv/leases.h"
 #include "services/kv/txn.h"

@@ -12,12 +12,12 @@
 #include "absl/strings/string_view.h"
 #include "services/kv/alarms.h"
 #include "services/kv/allowance.h"
+#include "services/kv/auth/rights.h"
 #include "services/kv/command.h"
-#include "services/kv/format.h"
-#include "services/kv/mutation.h"
-#include "services/kv/rights.h"
+#include "services/kv/mvcc/format.h"
+#include "services/kv/mvcc/mutation.h"
+#include "services/kv/mvcc/write_set.h"
 #include "services/kv/types.h"
-#include "services/kv/write_set.h"
 
 namespace synod::kv {
 

@@ -23,9 +23,9 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/kv/command.h"
+#include "services/kv/mvcc/versions.h"
+#include "services/kv/mvcc/write_set.h"
 #include "services/kv/types.h"
-#include "services/kv/versions.h"
-#include "services/kv/write_set.h"
 
 namespace synod::kv {
 

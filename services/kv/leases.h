@@ -1,5 +1,5 @@
 // Leases as the log knows them: which there are, and which keys end with each. Time is not here: a
-// leader decides that a lease is over (group/lease_keeper.h), and the log carries that out.
+// leader decides that a lease is over (group/leader/lease_keeper.h), and the log carries that out.
 //
 // The keys of a lease are an index in the engine, so memory does not grow with them. It has a
 // record for each key whose newest version, live or taken by a large delete (buckets.h), has the
@@ -21,10 +21,10 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/kv/command.h"
-#include "services/kv/format.h"
-#include "services/kv/mutation.h"
-#include "services/kv/versions.h"
-#include "services/kv/write_set.h"
+#include "services/kv/mvcc/format.h"
+#include "services/kv/mvcc/mutation.h"
+#include "services/kv/mvcc/versions.h"
+#include "services/kv/mvcc/write_set.h"
 
 namespace synod::kv {
 

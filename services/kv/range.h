@@ -6,8 +6,8 @@
 
 #include "absl/status/statusor.h"
 #include "services/kv/allowance.h"
+#include "services/kv/mvcc/versions.h"
 #include "services/kv/types.h"
-#include "services/kv/versions.h"
 
 namespace synod::kv {
 

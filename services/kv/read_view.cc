@@ -6,12 +6,12 @@
 #include <vector>
 
 #include "services/kv/alarms.h"
-#include "services/kv/format.h"
 #include "services/kv/leases.h"
+#include "services/kv/mvcc/format.h"
+#include "services/kv/mvcc/versions.h"
 #include "services/kv/range.h"
 #include "services/kv/state_hash.h"
 #include "services/kv/txn.h"
-#include "services/kv/versions.h"
 
 namespace synod::kv {
 namespace {

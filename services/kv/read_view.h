@@ -5,8 +5,8 @@
 #include <atomic>
 #include <memory>
 
-#include "services/kv/buckets.h"
-#include "services/kv/rights.h"
+#include "services/kv/auth/rights.h"
+#include "services/kv/mvcc/buckets.h"
 #include "services/kv/state_machine.h"
 #include "services/kv/types.h"
 #include "services/storage/engine.h"

@@ -6,7 +6,7 @@
 #include <optional>
 #include <string>
 
-#include "services/kv/format.h"
+#include "services/kv/mvcc/format.h"
 
 namespace synod::kv {
 namespace {

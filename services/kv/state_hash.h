@@ -5,8 +5,8 @@
 #include <cstdint>
 
 #include "absl/status/statusor.h"
+#include "services/kv/mvcc/versions.h"
 #include "services/kv/types.h"
-#include "services/kv/versions.h"
 
 namespace synod::kv {
 

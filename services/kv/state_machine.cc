@@ -11,14 +11,14 @@
 #include "common/check.h"
 #include "common/format.h"
 #include "services/kv/alarms.h"
-#include "services/kv/buckets.h"
 #include "services/kv/command_runner.h"
-#include "services/kv/format.h"
+#include "services/kv/mvcc/buckets.h"
+#include "services/kv/mvcc/format.h"
+#include "services/kv/mvcc/sweeper.h"
+#include "services/kv/mvcc/version_cache.h"
+#include "services/kv/mvcc/versions.h"
+#include "services/kv/mvcc/write_set.h"
 #include "services/kv/read_view.h"
-#include "services/kv/sweeper.h"
-#include "services/kv/version_cache.h"
-#include "services/kv/versions.h"
-#include "services/kv/write_set.h"
 
 namespace synod::kv {
 namespace {

@@ -25,10 +25,10 @@
 #include "absl/strings/string_view.h"
 #include "absl/types/span.h"
 #include "common/ids.h"
-#include "services/kv/access.h"
+#include "services/kv/auth/access.h"
+#include "services/kv/auth/rights.h"
 #include "services/kv/changes.h"
 #include "services/kv/command.h"
-#include "services/kv/rights.h"
 #include "services/kv/types.h"
 #include "services/storage/engine.h"
 

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "services/kv/first_answers.h"
-#include "services/kv/format.h"
+#include "services/kv/mvcc/format.h"
 
 namespace synod::kv {
 namespace {

@@ -15,13 +15,13 @@
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "common/ids.h"
-#include "services/kv/buckets.h"
-#include "services/kv/rights.h"
+#include "services/kv/auth/rights.h"
+#include "services/kv/mvcc/buckets.h"
+#include "services/kv/mvcc/version_cache.h"
+#include "services/kv/mvcc/versions.h"
+#include "services/kv/mvcc/write_set.h"
 #include "services/kv/state_machine.h"
 #include "services/kv/types.h"
-#include "services/kv/version_cache.h"
-#include "services/kv/versions.h"
-#include "services/kv/write_set.h"
 #include "services/storage/engine.h"
 
 namespace synod::kv {

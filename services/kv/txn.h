@@ -9,10 +9,10 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "services/kv/mutation.h"
+#include "services/kv/mvcc/mutation.h"
+#include "services/kv/mvcc/versions.h"
 #include "services/kv/range.h"
 #include "services/kv/types.h"
-#include "services/kv/versions.h"
 
 namespace synod::kv {
 

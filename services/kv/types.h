@@ -16,7 +16,7 @@
 #include "absl/functional/function_ref.h"
 #include "absl/strings/string_view.h"
 #include "common/ids.h"
-#include "services/kv/rights_change.h"
+#include "services/kv/auth/rights_change.h"
 
 namespace synod::kv {
 
@@ -155,7 +155,7 @@ struct AlarmResponse {
 };
 
 // A lease as the log knows it. How long it really has left only the leader knows
-// (group/lease_keeper.h).
+// (group/leader/lease_keeper.h).
 struct Lease {
   int64_t id = 0;         // not zero
   int64_t ttl = 0;        // seconds, as granted

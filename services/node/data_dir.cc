@@ -16,7 +16,7 @@
 #include "services/kv/state_machine.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/env.h"
-#include "services/storage/identity.h"
+#include "services/storage/log/identity.h"
 #include "services/storage/rocksdb_engine.h"
 #include "services/storage/snapshot.h"
 

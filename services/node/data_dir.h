@@ -22,8 +22,8 @@
 #include "services/group/applied_state.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/record.h"
-#include "services/storage/acceptor_log.h"
 #include "services/storage/env.h"
+#include "services/storage/log/acceptor_log.h"
 #include "services/storage/state_directories.h"
 
 namespace synod::node {

@@ -11,7 +11,7 @@
 #include "services/node/membership.h"
 #include "services/peers/peer_calls.h"
 #include "services/storage/env.h"
-#include "services/storage/identity.h"
+#include "services/storage/log/identity.h"
 
 namespace synod::node {
 namespace {

@@ -11,9 +11,9 @@
 #include "absl/time/time.h"
 #include "common/clock.h"
 #include "services/group/applied_members.h"
-#include "services/group/leader_duties.h"
-#include "services/group/lease_keeper.h"
-#include "services/group/lease_question.h"
+#include "services/group/leader/leader_duties.h"
+#include "services/group/leader/lease_keeper.h"
+#include "services/group/leader/lease_question.h"
 #include "services/node/status_board.h"
 #include "services/peers/lease_link.h"
 

@@ -26,7 +26,7 @@
 #include "common/log/log.h"
 #include "services/api/backend.h"
 #include "services/group/applied_members.h"
-#include "services/group/leader_duties.h"
+#include "services/group/leader/leader_duties.h"
 #include "services/node/membership.h"
 #include "services/node/status_board.h"
 

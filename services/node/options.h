@@ -14,8 +14,8 @@
 #include "common/log/log.h"
 #include "common/tls/tls_files.h"
 #include "common/url/url.h"
-#include "services/api/passwords.h"
-#include "services/api/tokens.h"
+#include "services/api/auth/passwords.h"
+#include "services/api/auth/tokens.h"
 
 namespace synod::node {
 
@@ -60,18 +60,18 @@ struct NodeOptions {
   // rest: that one gets a snapshot.
   int64_t max_log_bytes = 1 << 30;
 
-  // Between two comparisons of the members' data (group/comparison.h); zero: none. (etcd's default
-  // is none. Here a gigabyte costs each member some four seconds of one core.)
+  // Between two comparisons of the members' data (group/leader/comparison.h); zero: none. (etcd's
+  // default is none. Here a gigabyte costs each member some four seconds of one core.)
   absl::Duration corrupt_check_time = absl::Hours(12);
 
-  // What of the history the node keeps by itself (group/compactor.h); zero: all of it.
+  // What of the history the node keeps by itself (group/leader/compactor.h); zero: all of it.
   absl::Duration kept_time;
   int64_t kept_revisions = 0;
 
   // Between two notices to watchers that want to know how far they have heard.
   absl::Duration watch_progress_notify_interval = absl::Minutes(10);
 
-  std::string auth_token = "simple";                                     // api/tokens.h
+  std::string auth_token = "simple";                                     // api/auth/tokens.h
   int64_t auth_token_ttl = absl::ToInt64Seconds(api::kDefaultTokenTtl);  // of simple ones
   int bcrypt_cost = api::kDefaultPasswordCost;
 

@@ -9,7 +9,7 @@
 #include "services/node/identity.h"
 #include "services/node/membership.h"
 #include "services/node/options.h"
-#include "services/storage/acceptor_log.h"
+#include "services/storage/log/acceptor_log.h"
 #include "services/storage/rocksdb_engine.h"
 #include "services/storage/snapshot.h"
 

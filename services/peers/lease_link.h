@@ -15,7 +15,7 @@
 #include "absl/time/time.h"
 #include "common/ids.h"
 #include "common/work_pool.h"
-#include "services/group/lease_question.h"
+#include "services/group/leader/lease_question.h"
 
 namespace grpc {
 class ChannelCredentials;

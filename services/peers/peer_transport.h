@@ -26,7 +26,7 @@
 #include "common/ids.h"
 #include "common/net/event_loop.h"
 #include "common/tls/tls_context.h"
-#include "services/group/lease_question.h"
+#include "services/group/leader/lease_question.h"
 #include "services/group/member_change.h"
 #include "services/group/snapshot_source.h"
 #include "services/kv/state_machine.h"

@@ -5,10 +5,11 @@ synod_library(engine DEPS synod::base absl::status absl::statusor absl::strings)
 
 # The filesystem seam, the acceptor log and snapshots.
 synod_library(storage
-  SOURCES acceptor_log.cc durable_file.cc identity.cc log_files.cc log_recovery.cc
-          manifest.cc posix_env.cc record_codec.cc segment.cc
-          sealed.cc segment_pool.cc segment_recovery.cc segment_scan.cc sequence_ranges.cc slot_index.cc
-          snapshot.cc snapshot_download.cc state_directories.cc tolerant_read.cc
+  SOURCES
+    durable_file.cc posix_env.cc sealed.cc snapshot.cc snapshot_download.cc state_directories.cc
+    log/acceptor_log.cc log/identity.cc log/log_files.cc log/log_recovery.cc log/manifest.cc
+    log/record_codec.cc log/segment.cc log/segment_pool.cc log/segment_recovery.cc
+    log/segment_scan.cc log/sequence_ranges.cc log/slot_index.cc log/tolerant_read.cc
   DEPS synod::base synod::paxos absl::btree absl::synchronization Threads::Threads
   PRIVATE_DEPS PkgConfig::xxhash)
 

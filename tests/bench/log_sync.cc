@@ -15,7 +15,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/check.h"
-#include "services/storage/acceptor_log.h"
+#include "services/storage/log/acceptor_log.h"
 
 namespace synod::storage {
 namespace {

@@ -5,7 +5,7 @@
 #include <string>
 
 #include "common/ids.h"
-#include "services/storage/record_codec.h"
+#include "services/storage/log/record_codec.h"
 #include "tests/unit/storage/fault_env.h"
 
 namespace synod::scenarios {

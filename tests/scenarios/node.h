@@ -19,7 +19,7 @@
 #include "common/ids.h"
 #include "services/group/group.h"
 #include "services/paxos/replica.h"
-#include "services/storage/acceptor_log.h"
+#include "services/storage/log/acceptor_log.h"
 #include "tests/scenarios/network.h"
 #include "tests/scenarios/transcript.h"
 #include "tests/support/manual_clock.h"

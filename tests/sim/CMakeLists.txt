@@ -1,49 +1,18 @@
 # The deterministic cluster simulator: whole clusters in one thread and virtual time.
 synod_library(sim
   SOURCES
-    balancer.cc
-    balancer_calls.cc
-    barriers.cc
-    bug.cc
-    bug_table.cc
-    census.cc
-    client.cc
-    core_bugs.cc
-    coverage.cc
-    deliver.cc
-    disk.cc
-    disk_damage.cc
-    event_loop.cc
-    fault.cc
-    kv_model.cc
-    lease_holder.cc
-    linearizer.cc
-    message_trace.cc
-    nemesis.cc
-    network.cc
-    node.cc
-    node_bugs.cc
-    node_requests.cc
-    node_snapshot.cc
-    node_storage.cc
-    node_watch.cc
-    observed_core.cc
-    observer.cc
-    operator.cc
-    process.cc
-    run.cc
-    shadow_acceptor.cc
-    shrink.cc
-    snapshot_giver.cc
-    snapshot_taker.cc
-    spotter.cc
-    swarm.cc
-    sweep.cc
-    trace.cc
-    watcher.cc
-    witness.cc
-    workers.cc
-    world.cc
+    run.cc sweep.cc
+    checks/census.cc checks/coverage.cc checks/kv_model.cc checks/linearizer.cc checks/observer.cc
+    checks/shadow_acceptor.cc checks/spotter.cc checks/witness.cc
+    clients/balancer.cc clients/balancer_calls.cc clients/barriers.cc clients/client.cc
+    clients/deliver.cc clients/lease_holder.cc clients/watcher.cc
+    faults/bug.cc faults/bug_table.cc faults/fault.cc faults/nemesis.cc faults/operator.cc
+    faults/shrink.cc faults/swarm.cc
+    node/core_bugs.cc node/node.cc node/node_bugs.cc node/node_requests.cc node/node_snapshot.cc
+    node/node_storage.cc node/node_watch.cc node/observed_core.cc node/snapshot_giver.cc
+    node/snapshot_taker.cc
+    world/disk.cc world/disk_damage.cc world/event_loop.cc world/message_trace.cc world/network.cc
+    world/process.cc world/trace.cc world/workers.cc world/world.cc
   DEPS synod::base synod::control_core synod::memory_engine synod::kv synod::paxos synod::group
     synod::storage synod::watch
     absl::any_invocable absl::synchronization
@@ -56,10 +25,11 @@ endif()
 
 # Every combination of damage to three nodes (docs/testing.md).
 synod_library(corruption_matrix
-  SOURCES corruption_case.cc corruption_disk.cc corruption_matrix.cc
+  SOURCES
+    corruption/corruption_case.cc corruption/corruption_disk.cc corruption/corruption_matrix.cc
   DEPS synod::base synod::paxos synod::scenarios synod::storage)
 synod_binary(synod-corruption-matrix
-  SOURCES corruption_main.cc DEPS synod::corruption_matrix synod::config)
+  SOURCES corruption/corruption_main.cc DEPS synod::corruption_matrix synod::config)
 
 add_test(NAME sim_corruption_matrix COMMAND synod-corruption-matrix)
 # It must see what a log does wrong that takes the unreadable for never written.
@@ -70,10 +40,10 @@ set_tests_properties(sim_corruption_matrix_of_forgetful PROPERTIES
 set_tests_properties(sim_corruption_matrix sim_corruption_matrix_of_forgetful PROPERTIES
   LABELS sim TIMEOUT 580)
 
-synod_test(sim_checks_test SOURCES checks_test.cc DEPS synod::sim LABELS sim)
-synod_test(sim_disk_test SOURCES disk_test.cc DEPS synod::sim LABELS sim)
-synod_test(sim_linearizer_test SOURCES linearizer_test.cc DEPS synod::sim LABELS sim)
-synod_test(sim_schedule_test SOURCES schedule_test.cc DEPS synod::sim LABELS sim)
+synod_test(sim_checks_test SOURCES checks/checks_test.cc DEPS synod::sim LABELS sim)
+synod_test(sim_disk_test SOURCES world/disk_test.cc DEPS synod::sim LABELS sim)
+synod_test(sim_linearizer_test SOURCES checks/linearizer_test.cc DEPS synod::sim LABELS sim)
+synod_test(sim_schedule_test SOURCES faults/schedule_test.cc DEPS synod::sim LABELS sim)
 synod_test(sim_test SOURCES sim_test.cc DEPS synod::sim LABELS sim TIMEOUT 300)
 
 # The canary: a sweep that cannot fail proves nothing, so this one must.

@@ -14,13 +14,13 @@
 #include "absl/strings/str_split.h"
 #include "absl/synchronization/mutex.h"
 #include "common/config/flags.h"
-#include "tests/sim/bug.h"
-#include "tests/sim/bug_table.h"
 #include "tests/sim/exit_codes.h"
+#include "tests/sim/faults/bug.h"
+#include "tests/sim/faults/bug_table.h"
+#include "tests/sim/faults/shrink.h"
 #include "tests/sim/run.h"
-#include "tests/sim/say.h"
-#include "tests/sim/shrink.h"
 #include "tests/sim/sweep.h"
+#include "tests/sim/world/say.h"
 
 namespace {
 

@@ -5,20 +5,20 @@
 #include <utility>
 #include <vector>
 
-#include "tests/sim/balancer.h"
-#include "tests/sim/barriers.h"
-#include "tests/sim/census.h"
-#include "tests/sim/client.h"
-#include "tests/sim/lease_book.h"
-#include "tests/sim/lease_holder.h"
-#include "tests/sim/nemesis.h"
-#include "tests/sim/observer.h"
-#include "tests/sim/operator.h"
-#include "tests/sim/say.h"
-#include "tests/sim/spotter.h"
-#include "tests/sim/swarm.h"
-#include "tests/sim/watcher.h"
-#include "tests/sim/witness.h"
+#include "tests/sim/checks/census.h"
+#include "tests/sim/checks/lease_book.h"
+#include "tests/sim/checks/observer.h"
+#include "tests/sim/checks/spotter.h"
+#include "tests/sim/checks/witness.h"
+#include "tests/sim/clients/balancer.h"
+#include "tests/sim/clients/barriers.h"
+#include "tests/sim/clients/client.h"
+#include "tests/sim/clients/lease_holder.h"
+#include "tests/sim/clients/watcher.h"
+#include "tests/sim/faults/nemesis.h"
+#include "tests/sim/faults/operator.h"
+#include "tests/sim/faults/swarm.h"
+#include "tests/sim/world/say.h"
 
 namespace synod::sim {
 namespace {

@@ -14,10 +14,10 @@
 #include <string>
 
 #include "absl/time/time.h"
-#include "tests/sim/bug.h"
-#include "tests/sim/coverage.h"
-#include "tests/sim/fault.h"
-#include "tests/sim/linearizer.h"
+#include "tests/sim/checks/coverage.h"
+#include "tests/sim/checks/linearizer.h"
+#include "tests/sim/faults/bug.h"
+#include "tests/sim/faults/fault.h"
 
 namespace synod::sim {
 

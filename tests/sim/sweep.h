@@ -7,8 +7,8 @@
 #include <string>
 
 #include "absl/time/time.h"
-#include "tests/sim/bug.h"
-#include "tests/sim/coverage.h"
+#include "tests/sim/checks/coverage.h"
+#include "tests/sim/faults/bug.h"
 #include "tests/sim/run.h"
 
 namespace synod::sim {

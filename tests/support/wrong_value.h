@@ -7,7 +7,7 @@
 
 #include <string>
 
-#include "services/kv/format.h"
+#include "services/kv/mvcc/format.h"
 #include "services/storage/rocksdb_engine.h"
 
 namespace synod::testing {

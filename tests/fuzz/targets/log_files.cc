@@ -1,14 +1,14 @@
 // The small files of a node's data directory: whose log it is, the manifest with its promises, and
 // which state is the right one. What can be read is written again, and then says the same.
-#include "services/storage/log_files.h"
+#include "services/storage/log/log_files.h"
 
 #include <xxhash.h>
 
 #include <array>
 
 #include "common/check.h"
-#include "services/storage/identity.h"
-#include "services/storage/manifest.h"
+#include "services/storage/log/identity.h"
+#include "services/storage/log/manifest.h"
 #include "services/storage/sealed.h"
 #include "services/storage/state_directories.h"
 #include "tests/fuzz/target.h"

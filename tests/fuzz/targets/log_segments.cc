@@ -5,7 +5,7 @@
 
 #include "common/bytes.h"
 #include "common/check.h"
-#include "services/storage/segment_scan.h"
+#include "services/storage/log/segment_scan.h"
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {

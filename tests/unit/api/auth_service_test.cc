@@ -20,7 +20,7 @@
 #include "etcd/lock.pb.h"
 #include "etcd/maintenance.pb.h"
 #include "etcd/watch.grpc.pb.h"
-#include "services/api/passwords.h"
+#include "services/api/auth/passwords.h"
 #include "tests/support/process.h"
 #include "tests/support/temp_dir.h"
 #include "tests/unit/api/served_kv.h"

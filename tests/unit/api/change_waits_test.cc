@@ -1,5 +1,5 @@
 // Waits for one change, beside the hub's other streams.
-#include "services/api/change_waits.h"
+#include "services/api/watch/change_waits.h"
 
 #include <gtest/gtest.h>
 
@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "services/api/watch_stream.h"
+#include "services/api/watch/watch_stream.h"
 #include "tests/unit/api/test_node.h"
 
 namespace synod::api {

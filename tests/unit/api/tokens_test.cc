@@ -1,5 +1,5 @@
 // Tokens and passwords: what holds, until when, and what is none.
-#include "services/api/tokens.h"
+#include "services/api/auth/tokens.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -11,7 +11,7 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
-#include "services/api/passwords.h"
+#include "services/api/auth/passwords.h"
 #include "tests/support/manual_clock.h"
 #include "tests/support/temp_dir.h"
 

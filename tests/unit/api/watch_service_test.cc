@@ -1,5 +1,5 @@
 // etcd's Watch service as a client sees it: one test for each of its rules.
-#include "services/api/watch_service.h"
+#include "services/api/watch/watch_service.h"
 
 #include <gtest/gtest.h>
 

@@ -1,5 +1,5 @@
 // What a member compacts by itself, and when.
-#include "services/group/compactor.h"
+#include "services/group/leader/compactor.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "services/group/comparison.h"
+#include "services/group/leader/comparison.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

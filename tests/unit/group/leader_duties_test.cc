@@ -1,4 +1,4 @@
-#include "services/group/leader_duties.h"
+#include "services/group/leader/leader_duties.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

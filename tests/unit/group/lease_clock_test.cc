@@ -1,4 +1,4 @@
-#include "services/group/lease_clock.h"
+#include "services/group/leader/lease_clock.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

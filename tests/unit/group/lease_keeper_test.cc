@@ -1,4 +1,4 @@
-#include "services/group/lease_keeper.h"
+#include "services/group/leader/lease_keeper.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

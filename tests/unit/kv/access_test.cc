@@ -1,6 +1,6 @@
 // Who may do what: single rules, and random requests of random users against a judge that looks at
 // one key after the other.
-#include "services/kv/access.h"
+#include "services/kv/auth/access.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

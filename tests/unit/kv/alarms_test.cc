@@ -4,7 +4,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "services/kv/format.h"
+#include "services/kv/mvcc/format.h"
 #include "tests/unit/kv/store.h"
 
 namespace synod::kv {

@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "services/kv/format.h"
+#include "services/kv/mvcc/format.h"
 #include "services/kv/state_machine.h"
 #include "services/storage/engine.h"
 #include "tests/unit/kv/store.h"

@@ -8,7 +8,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/random.h"
-#include "services/kv/format.h"
+#include "services/kv/mvcc/format.h"
 #include "tests/unit/kv/random_requests.h"
 #include "tests/unit/kv/store.h"
 

@@ -1,5 +1,5 @@
 // Users, roles and permissions: what each change does, and what etcd refuses.
-#include "services/kv/rights.h"
+#include "services/kv/auth/rights.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -7,7 +7,7 @@
 #include <string>
 #include <utility>
 
-#include "services/kv/format.h"
+#include "services/kv/mvcc/format.h"
 #include "tests/unit/kv/store.h"
 
 namespace synod::kv {

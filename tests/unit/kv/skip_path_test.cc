@@ -1,4 +1,4 @@
-#include "services/kv/skip_path.h"
+#include "services/kv/mvcc/skip_path.h"
 
 #include <gtest/gtest.h>
 

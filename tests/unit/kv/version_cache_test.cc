@@ -1,4 +1,4 @@
-#include "services/kv/version_cache.h"
+#include "services/kv/mvcc/version_cache.h"
 
 #include <gtest/gtest.h>
 

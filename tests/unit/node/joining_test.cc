@@ -10,7 +10,7 @@
 
 #include "services/node/identity.h"
 #include "services/storage/env.h"
-#include "services/storage/identity.h"
+#include "services/storage/log/identity.h"
 #include "tests/support/temp_dir.h"
 
 namespace synod::node {

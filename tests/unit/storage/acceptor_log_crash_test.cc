@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "common/random.h"
-#include "services/storage/acceptor_log.h"
+#include "services/storage/log/acceptor_log.h"
 #include "tests/unit/storage/fault_env.h"
 #include "tests/unit/storage/log_twin.h"
 #include "tests/unit/storage/open_log.h"

@@ -8,9 +8,9 @@
 #include <string>
 #include <utility>
 
-#include "services/storage/acceptor_log.h"
-#include "services/storage/log_files.h"
-#include "services/storage/record_codec.h"
+#include "services/storage/log/acceptor_log.h"
+#include "services/storage/log/log_files.h"
+#include "services/storage/log/record_codec.h"
 #include "tests/unit/storage/damaged_log.h"
 
 namespace synod::storage {

@@ -9,8 +9,8 @@
 #include <string>
 
 #include "common/random.h"
-#include "services/storage/acceptor_log.h"
-#include "services/storage/record_codec.h"
+#include "services/storage/log/acceptor_log.h"
+#include "services/storage/log/record_codec.h"
 #include "tests/unit/storage/damaged_log.h"
 
 namespace synod::storage {

@@ -10,8 +10,8 @@
 #include <vector>
 
 #include "common/random.h"
-#include "services/storage/acceptor_log.h"
-#include "services/storage/log_files.h"
+#include "services/storage/log/acceptor_log.h"
+#include "services/storage/log/log_files.h"
 #include "tests/unit/storage/fault_env.h"
 #include "tests/unit/storage/log_twin.h"
 

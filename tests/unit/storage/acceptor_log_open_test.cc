@@ -6,7 +6,7 @@
 #include <memory>
 #include <string>
 
-#include "services/storage/log_files.h"
+#include "services/storage/log/log_files.h"
 #include "tests/unit/storage/next_format.h"
 #include "tests/unit/storage/open_log.h"
 

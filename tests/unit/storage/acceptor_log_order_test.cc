@@ -8,8 +8,8 @@
 #include <string>
 
 #include "common/random.h"
-#include "services/storage/log_files.h"
-#include "services/storage/record_codec.h"
+#include "services/storage/log/log_files.h"
+#include "services/storage/log/record_codec.h"
 #include "tests/unit/storage/open_log.h"
 
 namespace synod::storage {

@@ -6,7 +6,7 @@
 
 #include <string>
 
-#include "services/storage/log_files.h"
+#include "services/storage/log/log_files.h"
 #include "tests/unit/storage/open_log.h"
 
 namespace synod::storage {

@@ -1,4 +1,4 @@
-#include "services/storage/acceptor_log.h"
+#include "services/storage/log/acceptor_log.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

@@ -13,8 +13,8 @@
 #include <variant>
 #include <vector>
 
-#include "services/storage/acceptor_log.h"
-#include "services/storage/log_files.h"
+#include "services/storage/log/acceptor_log.h"
+#include "services/storage/log/log_files.h"
 #include "tests/unit/storage/fault_env.h"
 #include "tests/unit/storage/log_twin.h"
 

@@ -13,7 +13,7 @@
 #include "common/ids.h"
 #include "common/random.h"
 #include "services/paxos/record.h"
-#include "services/storage/acceptor_log.h"
+#include "services/storage/log/acceptor_log.h"
 
 namespace synod::storage {
 

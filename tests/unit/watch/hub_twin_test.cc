@@ -11,7 +11,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/random.h"
-#include "services/kv/versions.h"
+#include "services/kv/mvcc/versions.h"
 #include "services/watch/hub.h"
 #include "tests/unit/kv/random_requests.h"
 #include "tests/unit/kv/store.h"

@@ -1,0 +1,298 @@
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "absl/status/statusor.h"
+#include "absl/strings/escaping.h"
+#include "common/bytes.h"
+#include "common/random.h"
+#include "etcd/auth.pb.h"
+#include "services/api/auth/passwords.h"
+#include "services/api/error_table.h"
+#include "services/api/etcd_services.h"
+
+namespace synod::api {
+namespace {
+
+namespace pb = etcdserverpb;
+
+// --- signing in --------------------------------------------------------------------------------
+
+class AuthenticateCall final : public UnaryCall<pb::AuthenticateRequest, pb::AuthenticateResponse> {
+ public:
+  using UnaryCall::UnaryCall;
+
+  void Begin() override {
+    if (const absl::Status status = Admit(); !status.ok()) return Fail(status);
+    BeginRead(/*linearizable=*/true);
+  }
+
+ private:
+  // The token is of the rights that know the password: a change meanwhile makes it void.
+  void Read(const kv::ReadView& view) override {
+    const kv::Rights& rights = view.rights();
+    if (!rights.enabled()) return Fail(ToStatus(errors::kAuthNotEnabled));
+    if (!tokens().can_sign()) {
+      return Fail(absl::UnknownError("auth: token signing attempted with verify-only key"));
+    }
+    const kv::User* const user = rights.FindUser(request_.name());
+    if (user != nullptr && user->no_password) {
+      return Fail(absl::UnknownError(
+          "auth: authentication failed, password was given for no password user"));
+    }
+    std::string hash;
+    if (user != nullptr) {
+      hash = user->password_hash;
+      response_.set_token(tokens().Sign(request_.name(), rights));
+    }
+    HashInTurn([this, hash = std::move(hash), revision = view.revision()] {
+      const bool right = IsPassword(request_.password(), hash);
+      Forget(request_.mutable_password());
+      right ? Reply(revision) : Fail(ToStatus(errors::kAuthFailed));
+    });
+  }
+  kv::Access Needs() const override { return kv::AccessOf(kv::ShowAuth()); }
+};
+
+// --- changes -----------------------------------------------------------------------------------
+
+// Random, and for nobody to guess.
+std::string NewSecret() {
+  std::string secret;
+  while (secret.size() < 32) AppendFixed(secret, RandomNumber());
+  return secret;
+}
+
+kv::RightsChange ChangeOf(const pb::AuthEnableRequest&) {
+  return kv::EnableAuth{NewSecret()};
+}
+kv::RightsChange ChangeOf(const pb::AuthDisableRequest&) {
+  return kv::DisableAuth();
+}
+kv::RightsChange ChangeOf(const pb::AuthUserDeleteRequest& request) {
+  return kv::DeleteUser{request.name()};
+}
+kv::RightsChange ChangeOf(const pb::AuthUserGrantRoleRequest& request) {
+  return kv::GrantRole{request.user(), request.role()};
+}
+kv::RightsChange ChangeOf(const pb::AuthUserRevokeRoleRequest& request) {
+  return kv::RevokeRole{request.name(), request.role()};
+}
+kv::RightsChange ChangeOf(const pb::AuthRoleAddRequest& request) {
+  return kv::AddRole{request.name()};
+}
+kv::RightsChange ChangeOf(const pb::AuthRoleDeleteRequest& request) {
+  return kv::DeleteRole{request.role()};
+}
+kv::RightsChange ChangeOf(const pb::AuthRoleGrantPermissionRequest& request) {
+  const authpb::Permission& permission = request.perm();
+  return kv::GrantPermission{
+      request.name(),
+      {static_cast<kv::Right>(permission.permtype()), permission.key(), permission.range_end()}};
+}
+kv::RightsChange ChangeOf(const pb::AuthRoleRevokePermissionRequest& request) {
+  return kv::RevokePermission{request.role(), request.key(), request.range_end()};
+}
+
+template <class Request>
+absl::Status Check(const Request&) {
+  return absl::OkStatus();
+}
+absl::Status Check(const pb::AuthRoleGrantPermissionRequest& request) {
+  const bool known = authpb::Permission::Type_IsValid(request.perm().permtype());
+  return request.has_perm() && known ? absl::OkStatus() : ToStatus(errors::kPermissionNotGiven);
+}
+
+// One that needs no time before it is proposed.
+template <class Request, class Response>
+class ChangeCall final : public UnaryCall<Request, Response> {
+ public:
+  using UnaryCall<Request, Response>::UnaryCall;
+
+  void Begin() override {
+    if (const absl::Status status = this->Admit(); !status.ok()) return this->Fail(status);
+    if (const absl::Status status = Check(this->request_); !status.ok()) return this->Fail(status);
+    this->Propose(kv::RightsRequest{ChangeOf(this->request_)});
+  }
+
+ private:
+  void Written(kv::Result result) override { this->Reply(result.revision); }
+};
+
+// Whether the request has a password that must be hashed here. As etcd's servers do: who adds a
+// user gives the password itself, who changes it may give its hash.
+bool NeedsHash(const pb::AuthUserAddRequest& request) {
+  return !request.options().no_password();
+}
+bool NeedsHash(const pb::AuthUserChangePasswordRequest& request) {
+  return !request.password().empty();
+}
+
+absl::StatusOr<std::string> GivenHash(const pb::AuthUserAddRequest&) {
+  return "";
+}
+absl::StatusOr<std::string> GivenHash(const pb::AuthUserChangePasswordRequest& request) {
+  std::string hash;
+  if (absl::Base64Unescape(request.hashedpassword(), &hash)) return hash;
+  return absl::InvalidArgumentError("synod: hashedPassword must be in base64");
+}
+
+kv::RightsChange ChangeOf(const pb::AuthUserAddRequest& request, const std::string& hash) {
+  return kv::AddUser{request.name(), hash, request.options().no_password()};
+}
+kv::RightsChange ChangeOf(const pb::AuthUserChangePasswordRequest& request,
+                          const std::string& hash) {
+  return kv::ChangePassword{request.name(), hash};
+}
+
+// Looks first whether its client may: a hash takes time.
+template <class Request, class Response>
+class PasswordCall final : public UnaryCall<Request, Response> {
+ public:
+  using UnaryCall<Request, Response>::UnaryCall;
+
+  void Begin() override {
+    if (const absl::Status status = this->Admit(); !status.ok()) return this->Fail(status);
+    this->BeginRead(/*linearizable=*/false);
+  }
+
+ private:
+  void Read(const kv::ReadView&) override {
+    if (!NeedsHash(this->request_)) return ProposeWith(GivenHash(this->request_));
+    this->HashInTurn([this] {
+      const absl::StatusOr<std::string> hash =
+          HashPassword(this->request_.password(), this->options().password_cost);
+      Forget(this->request_.mutable_password());
+      this->PostToLoop([this, hash] { ProposeWith(hash); });
+    });
+  }
+
+  void ProposeWith(const absl::StatusOr<std::string>& hash) {
+    if (!hash.ok()) return this->Fail(hash.status());
+    this->Propose(kv::RightsRequest{ChangeOf(this->request_, *hash)});
+  }
+
+  void Written(kv::Result result) override { this->Reply(result.revision); }
+};
+
+// --- questions ---------------------------------------------------------------------------------
+
+kv::Question QuestionOf(const pb::AuthStatusRequest&) {
+  return kv::ShowAuth();
+}
+kv::Question QuestionOf(const pb::AuthUserGetRequest& request) {
+  return kv::ShowUser{request.name()};
+}
+kv::Question QuestionOf(const pb::AuthRoleGetRequest& request) {
+  return kv::ShowRole{request.role()};
+}
+kv::Question QuestionOf(const pb::AuthUserListRequest&) {
+  return kv::Administer();
+}
+kv::Question QuestionOf(const pb::AuthRoleListRequest&) {
+  return kv::Administer();
+}
+
+kv::Error Answer(const pb::AuthStatusRequest&, const kv::Rights& rights,
+                 pb::AuthStatusResponse& response) {
+  response.set_enabled(rights.enabled());
+  response.set_authrevision(rights.revision());
+  return kv::Error::kNone;
+}
+
+kv::Error Answer(const pb::AuthUserGetRequest& request, const kv::Rights& rights,
+                 pb::AuthUserGetResponse& response) {
+  const kv::User* const user = rights.FindUser(request.name());
+  if (user == nullptr) return kv::Error::kUserNotFound;
+  for (const std::string& role : user->roles) response.add_roles(role);
+  return kv::Error::kNone;
+}
+
+void Fill(const kv::Permission& permission, authpb::Permission& out) {
+  out.set_permtype(static_cast<authpb::Permission::Type>(permission.right));
+  out.set_key(permission.key);
+  out.set_range_end(permission.range_end);
+}
+
+kv::Error Answer(const pb::AuthRoleGetRequest& request, const kv::Rights& rights,
+                 pb::AuthRoleGetResponse& response) {
+  const auto role = rights.roles().find(request.role());
+  if (role == rights.roles().end()) return kv::Error::kRoleNotFound;
+  if (request.role() == kv::Rights::kRoot) {
+    Fill({kv::Right::kReadWrite, "", std::string(1, '\0')}, *response.add_perm());
+    return kv::Error::kNone;
+  }
+  for (const kv::Permission& permission : role->second) Fill(permission, *response.add_perm());
+  return kv::Error::kNone;
+}
+
+kv::Error Answer(const pb::AuthUserListRequest&, const kv::Rights& rights,
+                 pb::AuthUserListResponse& response) {
+  for (const auto& [name, user] : rights.users()) response.add_users(name);
+  return kv::Error::kNone;
+}
+
+kv::Error Answer(const pb::AuthRoleListRequest&, const kv::Rights& rights,
+                 pb::AuthRoleListResponse& response) {
+  for (const auto& [name, role] : rights.roles()) response.add_roles(name);
+  return kv::Error::kNone;
+}
+
+template <class Request, class Response>
+class QuestionCall final : public UnaryCall<Request, Response> {
+ public:
+  using UnaryCall<Request, Response>::UnaryCall;
+
+  void Begin() override {
+    if (const absl::Status status = this->Admit(); !status.ok()) return this->Fail(status);
+    this->BeginRead(/*linearizable=*/true);
+  }
+
+ private:
+  void Read(const kv::ReadView& view) override {
+    const kv::Error error = Answer(this->request_, view.rights(), this->response_);
+    if (error != kv::Error::kNone) return this->Fail(ToStatus(error));
+    this->Reply(view.revision());
+  }
+  kv::Access Needs() const override { return kv::AccessOf(QuestionOf(this->request_)); }
+};
+
+}  // namespace
+
+void ServeAuth(const LoopEnvironment& environment, GrpcMethods& methods) {
+  Serve<AuthenticateCall>(environment, Method::kAuthenticate, methods);
+  Serve<ChangeCall<pb::AuthEnableRequest, pb::AuthEnableResponse>>(environment, Method::kAuthEnable,
+                                                                   methods);
+  Serve<ChangeCall<pb::AuthDisableRequest, pb::AuthDisableResponse>>(environment,
+                                                                     Method::kAuthDisable, methods);
+  Serve<QuestionCall<pb::AuthStatusRequest, pb::AuthStatusResponse>>(environment,
+                                                                     Method::kAuthStatus, methods);
+  Serve<PasswordCall<pb::AuthUserAddRequest, pb::AuthUserAddResponse>>(environment,
+                                                                       Method::kUserAdd, methods);
+  Serve<QuestionCall<pb::AuthUserGetRequest, pb::AuthUserGetResponse>>(environment,
+                                                                       Method::kUserGet, methods);
+  Serve<QuestionCall<pb::AuthUserListRequest, pb::AuthUserListResponse>>(
+      environment, Method::kUserList, methods);
+  Serve<ChangeCall<pb::AuthUserDeleteRequest, pb::AuthUserDeleteResponse>>(
+      environment, Method::kUserDelete, methods);
+  Serve<PasswordCall<pb::AuthUserChangePasswordRequest, pb::AuthUserChangePasswordResponse>>(
+      environment, Method::kUserChangePassword, methods);
+  Serve<ChangeCall<pb::AuthUserGrantRoleRequest, pb::AuthUserGrantRoleResponse>>(
+      environment, Method::kUserGrantRole, methods);
+  Serve<ChangeCall<pb::AuthUserRevokeRoleRequest, pb::AuthUserRevokeRoleResponse>>(
+      environment, Method::kUserRevokeRole, methods);
+  Serve<ChangeCall<pb::AuthRoleAddRequest, pb::AuthRoleAddResponse>>(environment, Method::kRoleAdd,
+                                                                     methods);
+  Serve<QuestionCall<pb::AuthRoleGetRequest, pb::AuthRoleGetResponse>>(environment,
+                                                                       Method::kRoleGet, methods);
+  Serve<QuestionCall<pb::AuthRoleListRequest, pb::AuthRoleListResponse>>(
+      environment, Method::kRoleList, methods);
+  Serve<ChangeCall<pb::AuthRoleDeleteRequest, pb::AuthRoleDeleteResponse>>(
+      environment, Method::kRoleDelete, methods);
+  Serve<ChangeCall<pb::AuthRoleGrantPermissionRequest, pb::AuthRoleGrantPermissionResponse>>(
+      environment, Method::kRoleGrantPermission, methods);
+  Serve<ChangeCall<pb::AuthRoleRevokePermissionRequest, pb::AuthRoleRevokePermissionResponse>>(
+      environment, Method::kRoleRevokePermission, methods);
+}
+
+}  // namespace synod::api

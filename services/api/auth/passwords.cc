@@ -1,0 +1,61 @@
+#include "services/api/auth/passwords.h"
+
+#include <crypt.h>
+#include <openssl/crypto.h>
+
+#include <memory>
+
+#include "absl/strings/string_view.h"
+#include "common/check.h"
+
+namespace synod::api {
+namespace {
+
+constexpr size_t kMostBytes = 72;
+
+// What to hash with when there is nothing to compare with.
+constexpr char kNobodys[] = "$2b$10$abcdefghijklmnopqrstuu";
+
+// Empty when `setting` is none.
+std::string Crypt(const std::string& password, const std::string& setting) {
+  const auto room = std::make_unique<crypt_data>();
+  const char* const hash = crypt_r(password.c_str(), setting.c_str(), room.get());
+  std::string out = hash == nullptr || hash[0] != '$' ? "" : hash;
+  OPENSSL_cleanse(room.get(), sizeof *room);
+  return out;
+}
+
+}  // namespace
+
+absl::StatusOr<std::string> HashPassword(const std::string& password, int cost) {
+  // As etcd's library says it, and without a code of its own.
+  if (password.size() > kMostBytes) {
+    return absl::UnknownError("bcrypt: password length exceeds 72 bytes");
+  }
+  if (password.find('\0') != std::string::npos) {
+    return absl::InvalidArgumentError("synod: a password must not contain a zero byte");
+  }
+  char setting[CRYPT_GENSALT_OUTPUT_SIZE];
+  const auto rounds = static_cast<unsigned long>(cost);  // NOLINT(google-runtime-int): libcrypt's
+  SYNOD_CHECK(crypt_gensalt_rn("$2b$", rounds, nullptr, 0, setting, sizeof setting) != nullptr);
+  std::string hash = Crypt(password, setting);
+  SYNOD_CHECK(!hash.empty());
+  return hash;
+}
+
+bool IsPassword(const std::string& password, const std::string& hash) {
+  const bool may_be = !hash.empty() && password.find('\0') == std::string::npos;
+  // Go's "2a" is what libcrypt calls "2b".
+  std::string known = may_be ? hash : kNobodys;
+  if (absl::string_view(known).substr(0, 4) == "$2a$") known[2] = 'b';
+  const std::string shown = Crypt(password, known);
+  return may_be && shown.size() == known.size() &&
+         CRYPTO_memcmp(shown.data(), known.data(), known.size()) == 0;
+}
+
+void Forget(std::string* password) {
+  OPENSSL_cleanse(password->data(), password->size());
+  password->clear();
+}
+
+}  // namespace synod::api

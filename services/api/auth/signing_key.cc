@@ -1,0 +1,212 @@
+#include "services/api/auth/signing_key.h"
+
+#include <openssl/ecdsa.h>
+#include <openssl/evp.h>
+#include <openssl/pem.h>
+#include <openssl/rsa.h>
+
+#include <algorithm>
+#include <fstream>
+#include <iterator>
+#include <sstream>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "common/check.h"
+
+namespace synod::api {
+namespace {
+
+struct Algorithm {
+  absl::string_view name;
+  int key_type;
+  const EVP_MD* (*digest)();  // null: the algorithm has its own
+  int curve_bytes = 0;        // of an elliptic curve's numbers
+  bool pss = false;
+};
+
+constexpr Algorithm kAlgorithms[] = {
+    {"HS256", EVP_PKEY_HMAC, EVP_sha256},         {"HS384", EVP_PKEY_HMAC, EVP_sha384},
+    {"HS512", EVP_PKEY_HMAC, EVP_sha512},         {"RS256", EVP_PKEY_RSA, EVP_sha256},
+    {"RS384", EVP_PKEY_RSA, EVP_sha384},          {"RS512", EVP_PKEY_RSA, EVP_sha512},
+    {"PS256", EVP_PKEY_RSA, EVP_sha256, 0, true}, {"PS384", EVP_PKEY_RSA, EVP_sha384, 0, true},
+    {"PS512", EVP_PKEY_RSA, EVP_sha512, 0, true}, {"ES256", EVP_PKEY_EC, EVP_sha256, 32},
+    {"ES384", EVP_PKEY_EC, EVP_sha384, 48},       {"ES512", EVP_PKEY_EC, EVP_sha512, 66},
+    {"EdDSA", EVP_PKEY_ED25519, nullptr},
+};
+
+struct Free {
+  void operator()(EVP_PKEY* key) const { EVP_PKEY_free(key); }
+  void operator()(EVP_MD_CTX* context) const { EVP_MD_CTX_free(context); }
+  void operator()(BIO* bytes) const { BIO_free(bytes); }
+  void operator()(ECDSA_SIG* signature) const { ECDSA_SIG_free(signature); }
+};
+using Key = std::unique_ptr<EVP_PKEY, Free>;
+using Signature = std::unique_ptr<ECDSA_SIG, Free>;
+
+const unsigned char* Bytes(absl::string_view text) {
+  return reinterpret_cast<const unsigned char*>(text.data());
+}
+unsigned char* Bytes(std::string& text) {
+  return reinterpret_cast<unsigned char*>(text.data());
+}
+
+// OpenSSL has the two numbers of an elliptic curve's signature in ASN.1, tokens have them side by
+// side.
+std::string SideBySide(absl::string_view asn1, int curve_bytes) {
+  const unsigned char* from = Bytes(asn1);
+  const Signature signature(d2i_ECDSA_SIG(nullptr, &from, static_cast<int64_t>(asn1.size())));
+  SYNOD_CHECK(signature != nullptr);
+  std::string out(2 * static_cast<size_t>(curve_bytes), '\0');
+  BN_bn2binpad(ECDSA_SIG_get0_r(signature.get()), Bytes(out), curve_bytes);
+  BN_bn2binpad(ECDSA_SIG_get0_s(signature.get()), Bytes(out) + curve_bytes, curve_bytes);
+  return out;
+}
+
+// Empty when it is none.
+std::string InAsn1(absl::string_view side_by_side, int curve_bytes) {
+  if (side_by_side.size() != 2 * static_cast<size_t>(curve_bytes)) return "";
+  const Signature signature(ECDSA_SIG_new());
+  ECDSA_SIG_set0(signature.get(), BN_bin2bn(Bytes(side_by_side), curve_bytes, nullptr),
+                 BN_bin2bn(Bytes(side_by_side) + curve_bytes, curve_bytes, nullptr));
+  std::string out(static_cast<size_t>(i2d_ECDSA_SIG(signature.get(), nullptr)), '\0');
+  unsigned char* to = Bytes(out);
+  i2d_ECDSA_SIG(signature.get(), &to);
+  return out;
+}
+
+class OpenSslKey final : public SigningKey {
+ public:
+  OpenSslKey(const Algorithm& algorithm, Key key, bool can_sign)
+      : algorithm_(algorithm), name_(algorithm.name), key_(std::move(key)), can_sign_(can_sign) {}
+
+  const std::string& algorithm() const override { return name_; }
+  bool can_sign() const override { return can_sign_; }
+
+  std::string Sign(absl::string_view text) const override {
+    const auto context = Begin(EVP_DigestSignInit);
+    size_t size = 0;
+    SYNOD_CHECK(EVP_DigestSign(context.get(), nullptr, &size, Bytes(text), text.size()) == 1);
+    std::string signature(size, '\0');
+    SYNOD_CHECK(EVP_DigestSign(context.get(), Bytes(signature), &size, Bytes(text), text.size()) ==
+                1);
+    signature.resize(size);
+    return algorithm_.curve_bytes == 0 ? signature : SideBySide(signature, algorithm_.curve_bytes);
+  }
+
+  bool Verify(absl::string_view text, absl::string_view signature) const override {
+    if (algorithm_.key_type == EVP_PKEY_HMAC) {
+      const std::string right = Sign(text);
+      return signature.size() == right.size() &&
+             CRYPTO_memcmp(signature.data(), right.data(), right.size()) == 0;
+    }
+    std::string asn1;
+    if (algorithm_.curve_bytes != 0) {
+      asn1 = InAsn1(signature, algorithm_.curve_bytes);
+      signature = asn1;
+    }
+    const auto context = Begin(EVP_DigestVerifyInit);
+    return EVP_DigestVerify(context.get(), Bytes(signature), signature.size(), Bytes(text),
+                            text.size()) == 1;
+  }
+
+ private:
+  template <class Init>
+  std::unique_ptr<EVP_MD_CTX, Free> Begin(Init init) const {
+    std::unique_ptr<EVP_MD_CTX, Free> context(EVP_MD_CTX_new());
+    EVP_PKEY_CTX* options = nullptr;
+    const EVP_MD* const digest = algorithm_.digest == nullptr ? nullptr : algorithm_.digest();
+    SYNOD_CHECK(init(context.get(), &options, digest, nullptr, key_.get()) == 1) << name_;
+    if (algorithm_.pss) {
+      EVP_PKEY_CTX_set_rsa_padding(options, RSA_PKCS1_PSS_PADDING);
+      EVP_PKEY_CTX_set_rsa_pss_saltlen(options, RSA_PSS_SALTLEN_DIGEST);
+    }
+    return context;
+  }
+
+  const Algorithm& algorithm_;
+  const std::string name_;
+  const Key key_;
+  const bool can_sign_;
+};
+
+absl::Status FileError(const std::string& path, absl::string_view problem) {
+  return absl::InvalidArgumentError(absl::StrCat(path, ": ", problem));
+}
+
+absl::StatusOr<std::string> ReadFile(const std::string& path) {
+  std::ifstream file(path, std::ios::binary);
+  std::string bytes((std::istreambuf_iterator<char>(file)), std::istreambuf_iterator<char>());
+  if (!file.is_open() || bytes.empty()) return FileError(path, "it cannot be read, or is empty");
+  return bytes;
+}
+
+// A key for that algorithm, in PEM.
+absl::StatusOr<Key> ReadKey(const std::string& path, bool is_private, const Algorithm& algorithm) {
+  const auto bytes = ReadFile(path);
+  if (!bytes.ok()) return bytes.status();
+  const std::unique_ptr<BIO, Free> pem(
+      BIO_new_mem_buf(bytes->data(), static_cast<int>(bytes->size())));
+  Key key(is_private ? PEM_read_bio_PrivateKey(pem.get(), nullptr, nullptr, nullptr)
+                     : PEM_read_bio_PUBKEY(pem.get(), nullptr, nullptr, nullptr));
+  if (key == nullptr || EVP_PKEY_base_id(key.get()) != algorithm.key_type ||
+      (algorithm.curve_bytes != 0 && (EVP_PKEY_bits(key.get()) + 7) / 8 != algorithm.curve_bytes)) {
+    return FileError(path, absl::StrCat("it has no ", is_private ? "private" : "public",
+                                        " key for ", algorithm.name, " in PEM"));
+  }
+  return key;
+}
+
+std::shared_ptr<const SigningKey> SecretKey(const Algorithm& algorithm, absl::string_view secret) {
+  Key key(EVP_PKEY_new_raw_private_key(EVP_PKEY_HMAC, nullptr, Bytes(secret), secret.size()));
+  SYNOD_CHECK(key != nullptr);
+  return std::make_shared<OpenSslKey>(algorithm, std::move(key), /*can_sign=*/true);
+}
+
+}  // namespace
+
+std::shared_ptr<const SigningKey> SigningKey::OfSecret(absl::string_view secret) {
+  return SecretKey(kAlgorithms[0], secret);
+}
+
+absl::StatusOr<std::shared_ptr<const SigningKey>> SigningKey::Load(const std::string& algorithm,
+                                                                   const Files& files) {
+  const auto* const found =
+      std::find_if(std::begin(kAlgorithms), std::end(kAlgorithms),
+                   [&](const Algorithm& one) { return one.name == algorithm; });
+  if (found == std::end(kAlgorithms)) {
+    std::string allowed;
+    for (const Algorithm& one : kAlgorithms) absl::StrAppend(&allowed, " ", one.name);
+    return absl::InvalidArgumentError(
+        absl::StrCat("sign-method is '", algorithm, "'; it must be one of", allowed));
+  }
+  if (found->key_type == EVP_PKEY_HMAC) {
+    if (files.private_file.empty()) {
+      return absl::InvalidArgumentError(absl::StrCat(algorithm, " needs a secret: give priv-key"));
+    }
+    const auto secret = ReadFile(files.private_file);
+    if (!secret.ok()) return secret.status();
+    return SecretKey(*found, *secret);
+  }
+  Key public_key;
+  if (!files.public_file.empty()) {
+    auto key = ReadKey(files.public_file, /*is_private=*/false, *found);
+    if (!key.ok()) return key.status();
+    public_key = *std::move(key);
+  }
+  if (files.private_file.empty()) {
+    if (public_key == nullptr) {
+      return absl::InvalidArgumentError(
+          absl::StrCat(algorithm, " needs a key: give priv-key, or pub-key to check tokens only"));
+    }
+    return std::make_shared<OpenSslKey>(*found, std::move(public_key), /*can_sign=*/false);
+  }
+  auto key = ReadKey(files.private_file, /*is_private=*/true, *found);
+  if (!key.ok()) return key.status();
+  if (public_key != nullptr && EVP_PKEY_eq(key->get(), public_key.get()) != 1) {
+    return FileError(files.public_file, absl::StrCat("it is not the key of ", files.private_file));
+  }
+  return std::make_shared<OpenSslKey>(*found, *std::move(key), /*can_sign=*/true);
+}
+
+}  // namespace synod::api

@@ -1,0 +1,128 @@
+#include "services/api/auth/tokens.h"
+
+#include <map>
+#include <nlohmann/json.hpp>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+
+namespace synod::api {
+namespace {
+
+using nlohmann::json;
+
+// etcd's, of tokens with keys of the operator's.
+constexpr absl::Duration kDefaultTtl = absl::Minutes(5);
+
+constexpr size_t kMostKnown = 4096;
+
+std::string Part(const json& claims) {
+  // Names that are no text belong to nobody who could sign in.
+  return absl::WebSafeBase64Escape(claims.dump(-1, ' ', false, json::error_handler_t::replace));
+}
+
+// Empty when it is no object.
+json ReadPart(absl::string_view part) {
+  std::string text;
+  if (!absl::WebSafeBase64Unescape(part, &text)) return json::object();
+  json claims = json::parse(text, nullptr, /*allow_exceptions=*/false);
+  return claims.is_object() ? claims : json::object();
+}
+
+absl::Status OptionError(absl::string_view problem) {
+  return absl::InvalidArgumentError(absl::StrCat("--auth-token: ", problem));
+}
+
+}  // namespace
+
+absl::StatusOr<std::shared_ptr<const Tokens>> Tokens::Make(absl::string_view option,
+                                                           absl::Duration ttl, const Clock* clock) {
+  if (option == "simple") return std::make_shared<const Tokens>(nullptr, ttl, clock);
+  const std::vector<std::string> parts = absl::StrSplit(option, ',');
+  if (parts.front() != "jwt") {
+    return OptionError(absl::StrCat("'", parts.front(), "' is neither simple nor jwt"));
+  }
+  std::map<std::string, std::string> values = {
+      {"sign-method", ""}, {"pub-key", ""}, {"priv-key", ""}, {"ttl", ""}};
+  for (size_t i = 1; i < parts.size(); ++i) {
+    const std::pair<std::string, std::string> pair =
+        absl::StrSplit(parts[i], absl::MaxSplits('=', 1));
+    const auto value = values.find(pair.first);
+    if (value == values.end() || !value->second.empty() || pair.second.empty()) {
+      return OptionError(absl::StrCat("'", parts[i], "' is not understood: jwt takes sign-method, ",
+                                      "pub-key, priv-key and ttl, each once, as name=value"));
+    }
+    value->second = pair.second;
+  }
+  absl::Duration lifetime = kDefaultTtl;
+  if (!values["ttl"].empty() &&
+      (!absl::ParseDuration(values["ttl"], &lifetime) || lifetime <= absl::ZeroDuration())) {
+    return OptionError(absl::StrCat("ttl is '", values["ttl"], "'; write it as 5m or 30s"));
+  }
+  auto key = SigningKey::Load(values["sign-method"], {values["pub-key"], values["priv-key"]});
+  if (!key.ok()) return OptionError(key.status().message());
+  return std::make_shared<const Tokens>(*std::move(key), lifetime, clock);
+}
+
+std::shared_ptr<const SigningKey> Tokens::KeyFor(const kv::Rights& rights) const {
+  if (key_ != nullptr) return key_;
+  absl::MutexLock lock(&mutex_);
+  if (key_of_secret_ == nullptr || secret_ != rights.token_key()) {
+    known_.clear();
+    secret_ = rights.token_key();
+    key_of_secret_ = SigningKey::OfSecret(secret_);
+  }
+  return key_of_secret_;
+}
+
+std::string Tokens::Sign(const std::string& user, const kv::Rights& rights) const {
+  const auto key = KeyFor(rights);
+  const std::string text =
+      absl::StrCat(Part({{"alg", key->algorithm()}, {"typ", "JWT"}}), ".",
+                   Part({{"username", user},
+                         {"revision", rights.revision()},
+                         {"exp", absl::ToUnixSeconds(clock_->Wall() + ttl_)}}));
+  return absl::StrCat(text, ".", absl::WebSafeBase64Escape(key->Sign(text)));
+}
+
+std::optional<Tokens::Claims> Tokens::Verify(const std::string& token,
+                                             const kv::Rights& rights) const {
+  const auto key = KeyFor(rights);
+  {
+    absl::MutexLock lock(&mutex_);
+    const auto known = known_.find(token);
+    if (known != known_.end()) return known->second;
+  }
+  const std::vector<absl::string_view> parts = absl::StrSplit(token, '.');
+  std::string signature;
+  if (parts.size() != 3 || !absl::WebSafeBase64Unescape(parts[2], &signature)) return std::nullopt;
+  // The algorithm is ours to say, not the token's.
+  if (ReadPart(parts[0]).value("alg", json()) != key->algorithm()) return std::nullopt;
+  const absl::string_view text = absl::string_view(token).substr(0, token.rfind('.'));
+  if (!key->Verify(text, signature)) return std::nullopt;
+  const json claims = ReadPart(parts[1]);
+  const json name = claims.value("username", json());
+  const json revision = claims.value("revision", json());
+  const json end = claims.value("exp", json());
+  if (!name.is_string() || !revision.is_number()) return std::nullopt;
+  const Claims signed_claims{
+      {name.get<std::string>(), revision.get<uint64_t>()},
+      end.is_number() ? absl::FromUnixSeconds(end.get<int64_t>()) : absl::InfiniteFuture()};
+  absl::MutexLock lock(&mutex_);
+  if (known_.size() >= kMostKnown) known_.clear();
+  known_.emplace(token, signed_claims);
+  return signed_claims;
+}
+
+std::optional<kv::Asker> Tokens::Read(absl::string_view token, const kv::Rights& rights) const {
+  const std::optional<Claims> claims = Verify(std::string(token), rights);
+  if (!claims || clock_->Wall() >= claims->end) return std::nullopt;
+  const kv::User* const user = rights.FindUser(claims->asker.user);
+  if (user == nullptr || claims->asker.revision < user->since) return std::nullopt;
+  return claims->asker;
+}
+
+}  // namespace synod::api

@@ -1,0 +1,69 @@
+// A call that takes its place among the candidates for a lock or an election, waits for its turn,
+// and is answered when that has come: Lock and Campaign.
+//
+// Invariants:
+//   1. It is granted only when its own key is there and no older one, at one revision that is not
+//      older than the end of its wait.
+//   2. When the call fails, or its client has gone away, its key is deleted: a candidate that
+//   nobody
+//      answers for would keep the others waiting. Where the cluster cannot be reached, the lease
+//      deletes it.
+//
+// Thread-safety: as WaitingCall.
+#ifndef SYNOD_SERVICES_API_LOCKS_CANDIDACY_H_
+#define SYNOD_SERVICES_API_LOCKS_CANDIDACY_H_
+
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "absl/status/status.h"
+#include "services/api/locks/candidates.h"
+#include "services/api/locks/waiting_call.h"
+#include "services/kv/types.h"
+
+namespace synod::api {
+
+class Candidacy : public WaitingCall {
+ public:
+  using WaitingCall::WaitingCall;
+
+ protected:
+  // Candidates with the same name and lease are one, as in etcd. Without a lease (0) it gets one of
+  // a minute. `value` is what the key says, also when it is there; without one it is empty, and
+  // stays what it is. Ends in Granted or Fail.
+  void Enter(const std::string& name, int64_t lease, std::optional<std::string> value);
+
+  // `revision`: of the store, when that was found.
+  virtual void Granted(kv::Revision revision) = 0;
+  // What the client hears when its key is deleted while it waits: its lease has ended.
+  virtual absl::Status Lost() const = 0;
+
+  const std::string& key() const { return key_; }
+  int64_t lease() const { return lease_; }
+  kv::Revision created() const { return created_; }  // the key
+  kv::Revision entered() const { return entered_; }  // the store's, after that
+
+  void Fail(const absl::Status& status) final;
+
+ private:
+  kv::TxnRequest Entry();
+  void Written(kv::Result result) final;
+  void Read(const kv::ReadView& view) final;
+  kv::Access Needs() const final { return candidates_->Needs(); }
+  void Changed(const std::string& events) final;
+  void Leave();
+
+  std::optional<Candidates> candidates_;
+  std::optional<std::string> value_;
+  std::string key_;
+  int64_t lease_ = 0;
+  kv::Revision entered_ = 0;
+  kv::Revision created_ = 0;            // zero: there is no key of this call's to delete
+  std::optional<absl::Status> failed_;  // why it leaves
+  int leave_attempts_ = 0;
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_LOCKS_CANDIDACY_H_

@@ -1,0 +1,193 @@
+#include <optional>
+#include <string>
+#include <utility>
+#include <variant>
+
+#include "etcd/election.pb.h"
+#include "etcd/watch.pb.h"
+#include "services/api/error_table.h"
+#include "services/api/etcd_codec.h"
+#include "services/api/etcd_services.h"
+#include "services/api/locks/candidacy.h"
+
+namespace synod::api {
+namespace {
+
+namespace pb = v3electionpb;
+
+absl::Status NotLeader() {
+  return absl::UnknownError("election: not leader");
+}
+
+class CampaignCall final : public UnaryCall<pb::CampaignRequest, pb::CampaignResponse, Candidacy> {
+ public:
+  using UnaryCall::UnaryCall;
+
+ private:
+  void Start() override { Enter(request_.name(), request_.lease(), request_.value()); }
+  void Granted(kv::Revision) override {
+    pb::LeaderKey& leader = *response_.mutable_leader();
+    leader.set_name(request_.name());
+    leader.set_key(key());
+    leader.set_rev(created());
+    leader.set_lease(lease());
+    Reply(entered());
+  }
+  // etcd elects it all the same.
+  absl::Status Lost() const override { return NotLeader(); }
+};
+
+// Proclaim and Resign: what the leader does to its key, if it still is that.
+template <class Request, class Response>
+class LeaderKeyCall : public UnaryCall<Request, Response, WaitingCall> {
+ public:
+  using UnaryCall<Request, Response, WaitingCall>::UnaryCall;
+
+ private:
+  virtual kv::Operation Change() const = 0;
+  virtual bool must_lead() const = 0;
+
+  void Start() final {
+    const pb::LeaderKey& leader = this->request_.leader();
+    if (!this->request_.has_leader()) {
+      return this->Fail(absl::UnknownError("\"leader\" field must be provided"));
+    }
+    if (leader.key().empty()) return this->Fail(ToStatus(kv::Error::kEmptyKey));
+    kv::TxnRequest txn = IfCreatedAt(leader.rev(), leader.key(), Change());
+    if (this->request_.ByteSizeLong() + leader.key().size() > this->options().max_request_bytes) {
+      return this->Fail(ToStatus(errors::kRequestTooLarge));
+    }
+    this->Propose(std::move(txn));
+  }
+  void Written(kv::Result result) final {
+    if (must_lead() && !std::get<kv::TxnResponse>(result.response).succeeded) {
+      return this->Fail(NotLeader());
+    }
+    this->Reply(result.revision);
+  }
+};
+
+class ProclaimCall final : public LeaderKeyCall<pb::ProclaimRequest, pb::ProclaimResponse> {
+ public:
+  using LeaderKeyCall::LeaderKeyCall;
+
+ private:
+  kv::Operation Change() const override {
+    const pb::LeaderKey& leader = request_.leader();
+    return kv::PutRequest{.key = leader.key(),
+                          .value = request_.value(),
+                          .lease = leader.lease(),
+                          .ignore_lease = leader.lease() == 0};
+  }
+  bool must_lead() const override { return true; }
+};
+
+class ResignCall final : public LeaderKeyCall<pb::ResignRequest, pb::ResignResponse> {
+ public:
+  using LeaderKeyCall::LeaderKeyCall;
+
+ private:
+  kv::Operation Change() const override {
+    return kv::DeleteRangeRequest{.key = request_.leader().key()};
+  }
+  bool must_lead() const override { return false; }
+};
+
+class LeaderCall final : public UnaryCall<pb::LeaderRequest, pb::LeaderResponse, WaitingCall> {
+ public:
+  using UnaryCall::UnaryCall;
+
+ private:
+  void Start() override { BeginRead(/*linearizable=*/true, ReadKind::kRange); }
+  kv::Access Needs() const override { return Candidates(request_.name()).Needs(); }
+  void Read(const kv::ReadView& view) override {
+    const auto given_up = [this] { return GivenUp(); };
+    Candidate leader = FindHolder(view, Candidates(request_.name()), {given_up, answer_bytes()});
+    if (leader.error != kv::Error::kNone) return FailRead(leader.error);
+    if (!leader.response.has_value()) return Fail(absl::UnknownError("election: no leader"));
+    ToProto(*std::move(leader.response), *response_.mutable_kv());
+    Reply(view.revision());
+  }
+};
+
+// Sends what the leader says, and then each change of that, at the client's pace: while it reads,
+// the call keeps its place in the history and no more.
+class ObserveCall final : public UnaryCall<pb::LeaderRequest, pb::LeaderResponse, WaitingCall> {
+ public:
+  using UnaryCall::UnaryCall;
+
+ private:
+  void Start() override { BeginRead(/*linearizable=*/true, ReadKind::kRange); }
+  kv::Access Needs() const override { return Candidates(request_.name()).Needs(); }
+
+  void Read(const kv::ReadView& view) override {
+    const auto given_up = [this] { return GivenUp(); };
+    Candidate leader = FindHolder(view, Candidates(request_.name()), {given_up, answer_bytes()});
+    if (leader.error != kv::Error::kNone) return FailRead(leader.error);
+    next_ = view.revision() + 1;
+    leader_.clear();
+    if (!leader.response.has_value()) return Follow();
+    leader_ = leader.response->key;
+    mvccpb::KeyValue kv;
+    ToProto(*std::move(leader.response), kv);
+    std::string message = MessageOf(std::move(kv), view.revision());
+    if (!KeepAnswer(message.size())) return LoseAnswer();
+    SendPart(std::move(message));
+  }
+
+  // The leader's key; or the first one that comes, when there is none.
+  void Follow() {
+    if (!leader_.empty()) return Await({{.key = leader_, .start = next_}});
+    const Candidates all(request_.name());
+    Await({{.key = all.begin, .range_end = all.end, .start = next_, .deletes = false}});
+  }
+
+  void Changed(const std::string& events) override {
+    if (!MayRead(*backend().View())) return;
+    etcdserverpb::WatchResponse changes;
+    const bool readable = changes.ParseFromString(events) && !changes.events().empty();
+    ended_ = !readable;
+    std::string messages;
+    for (mvccpb::Event& event : *changes.mutable_events()) {
+      ended_ = event.type() == mvccpb::Event::DELETE;
+      if (ended_) break;
+      const kv::Revision revision = event.kv().mod_revision();
+      const bool first = leader_.empty();
+      if (first) leader_ = event.kv().key();
+      next_ = revision + 1;
+      messages += MessageOf(std::move(*event.mutable_kv()), revision);
+      if (first) break;  // the others may be of other candidates
+    }
+    if (messages.empty()) return OnPartSent();
+    if (!KeepAnswer(messages.size())) return Fail(ToStatus(group::Failure::kOverloaded));
+    SendPart(std::move(messages));
+  }
+
+  std::string MessageOf(mvccpb::KeyValue kv, kv::Revision revision) {
+    pb::LeaderResponse response;
+    FillHeader(revision, response.mutable_header());
+    *response.mutable_kv() = std::move(kv);
+    return GrpcFrame(response);
+  }
+
+  void OnPartSent() override {
+    if (!std::exchange(ended_, false)) return Follow();
+    BeginRead(/*linearizable=*/false, ReadKind::kRange);
+  }
+
+  std::string leader_;     // its key; empty: there is none
+  kv::Revision next_ = 0;  // the first one whose changes the client has not been sent
+  bool ended_ = false;     // that leader's time, or what is known of it
+};
+
+}  // namespace
+
+void ServeElection(const LoopEnvironment& environment, GrpcMethods& methods) {
+  Serve<CampaignCall>(environment, Method::kCampaign, methods);
+  Serve<ProclaimCall>(environment, Method::kProclaim, methods);
+  Serve<LeaderCall>(environment, Method::kLeader, methods);
+  Serve<ObserveCall>(environment, Method::kObserve, methods);
+  Serve<ResignCall>(environment, Method::kResign, methods);
+}
+
+}  // namespace synod::api

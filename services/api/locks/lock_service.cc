@@ -1,0 +1,49 @@
+#include <utility>
+
+#include "etcd/lock.pb.h"
+#include "services/api/error_table.h"
+#include "services/api/etcd_services.h"
+#include "services/api/locks/candidacy.h"
+#include "services/kv/validate.h"
+
+namespace synod::api {
+namespace {
+
+namespace pb = v3lockpb;
+
+class LockCall final : public UnaryCall<pb::LockRequest, pb::LockResponse, Candidacy> {
+ public:
+  using UnaryCall::UnaryCall;
+
+ private:
+  void Start() override { Enter(request_.name(), request_.lease(), std::nullopt); }
+  void Granted(kv::Revision revision) override {
+    response_.set_key(key());
+    Reply(revision);
+  }
+  absl::Status Lost() const override { return absl::UnknownError("mutex: session is expired"); }
+};
+
+class UnlockCall final : public UnaryCall<pb::UnlockRequest, pb::UnlockResponse, WaitingCall> {
+ public:
+  using UnaryCall::UnaryCall;
+
+ private:
+  void Start() override {
+    kv::DeleteRangeRequest unlock{.key = request_.key()};
+    if (const kv::Error error = kv::Validate(unlock); error != kv::Error::kNone) {
+      return Fail(ToStatus(error));
+    }
+    Propose(std::move(unlock));
+  }
+  void Written(kv::Result result) override { Reply(result.revision); }
+};
+
+}  // namespace
+
+void ServeLock(const LoopEnvironment& environment, GrpcMethods& methods) {
+  Serve<LockCall>(environment, Method::kLock, methods);
+  Serve<UnlockCall>(environment, Method::kUnlock, methods);
+}
+
+}  // namespace synod::api

@@ -1,0 +1,51 @@
+#include "services/api/locks/waiting_call.h"
+
+#include <utility>
+
+#include "common/check.h"
+#include "services/api/error_table.h"
+#include "services/api/watch/watch_service.h"
+
+namespace synod::api {
+
+void WaitingCall::Begin() {
+  const absl::Status status = Admit();
+  status.ok() ? Start() : Call::Fail(status);
+}
+
+void WaitingCall::Await(std::vector<watch::WatchRequest> any_of) {
+  PostToLoop([this, any_of = std::move(any_of)]() mutable {
+    if (cancelled()) return Fail(ToStatus(kv::Error::kGivenUp));
+    wait_ =
+        watches_.Await(std::move(any_of), [this](const absl::Status& status, std::string events) {
+          PostToLoop([this, status, events = std::move(events)] {
+            wait_.reset();
+            BeginAnew();
+            status.ok() ? Changed(events) : Fail(status);
+          });
+        });
+  });
+}
+
+void WaitingCall::Changed(const std::string&) {
+  SYNOD_CHECK(false) << "this call waits for nothing";
+}
+
+void WaitingCall::Fail(const absl::Status& status) {
+  switch (status.code()) {
+    case absl::StatusCode::kUnavailable:
+    case absl::StatusCode::kCancelled:
+    case absl::StatusCode::kResourceExhausted:
+    case absl::StatusCode::kDataLoss:
+    case absl::StatusCode::kInternal:
+      return Call::Fail(status);
+    default:
+      return Call::Fail(absl::UnknownError(status.message()));
+  }
+}
+
+void WaitingCall::OnAbandon() {
+  if (wait_.has_value()) watches_.Forget(*wait_);
+}
+
+}  // namespace synod::api

@@ -1,0 +1,93 @@
+#include "services/api/status/health_service.h"
+
+#include <memory>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "services/api/error_table.h"
+
+namespace synod::api {
+
+class HealthService::Check final : public GrpcCall {
+ public:
+  Check(const GrpcStart& start, HealthService* service) : GrpcCall(start), service_(service) {}
+
+ private:
+  void OnMessage(absl::string_view bytes) override {
+    parsed_ = request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
+  }
+  void OnHalfClose() override {
+    if (!parsed_) return Finish(absl::InternalError("synod: the request cannot be parsed"));
+    if (!service_->services_.contains(request_.service())) {
+      return Finish(
+          absl::NotFoundError(absl::StrCat("unknown service '", request_.service(), "'")));
+    }
+    absl::MutexLock lock(&service_->mutex_);
+    Finish(absl::OkStatus(), {}, GrpcFrame(service_->State()));
+  }
+  void OnCancel() override { Finish(absl::CancelledError()); }
+
+  HealthService* const service_;
+  Request request_;
+  bool parsed_ = false;
+};
+
+HealthService::HealthService(std::set<std::string> services)
+    : services_([&] {
+        services.insert("");
+        return std::move(services);
+      }()) {}
+
+void HealthService::Serve(GrpcMethods& methods) {
+  methods["/grpc.health.v1.Health/Check"] = [this](const GrpcStart& start) {
+    return std::make_unique<Check>(start, this);
+  };
+  methods["/grpc.health.v1.Health/Watch"] = [this](const GrpcStart& start) {
+    return std::make_unique<Watch>(start, this);
+  };
+}
+
+void HealthService::SetServing(bool serving) {
+  absl::MutexLock lock(&mutex_);
+  if (serving == serving_ || shut_down_) return;
+  serving_ = serving;
+  Publish();
+}
+
+void HealthService::Shutdown() {
+  absl::MutexLock lock(&mutex_);
+  serving_ = false;
+  shut_down_ = true;
+  Publish();
+  for (const auto& [watch, served] : watches_) watch->End(ToStatus(group::Failure::kStopped));
+}
+
+void HealthService::OnOpen(Watch* watch, const Request& request) {
+  absl::MutexLock lock(&mutex_);
+  const bool served = services_.contains(request.service());
+  watches_[watch] = served;
+  Response now = State();
+  // For good: the set of services is fixed.
+  if (!served) now.set_status(Response::SERVICE_UNKNOWN);
+  watch->Publish(std::move(now));
+  if (shut_down_) watch->End(ToStatus(group::Failure::kStopped));
+}
+
+void HealthService::OnGone(Watch* watch) {
+  absl::MutexLock lock(&mutex_);
+  watches_.erase(watch);
+}
+
+HealthService::Response HealthService::State() const {
+  Response state;
+  state.set_status(serving_ ? Response::SERVING : Response::NOT_SERVING);
+  return state;
+}
+
+void HealthService::Publish() {
+  for (const auto& [watch, served] : watches_) {
+    if (served) watch->Publish(State());
+  }
+}
+
+}  // namespace synod::api

@@ -1,0 +1,56 @@
+// grpc.health.v1.Health: SERVING while the node can serve linearizable reads and writes.
+//
+// The server as a whole ("") and each of its services share one state; other names are unknown.
+// Thread-safety: SetServing and Shutdown from any thread.
+#ifndef SYNOD_SERVICES_API_STATUS_HEALTH_SERVICE_H_
+#define SYNOD_SERVICES_API_STATUS_HEALTH_SERVICE_H_
+
+#include <map>
+#include <set>
+#include <string>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
+#include "common/grpc/service.h"
+#include "grpc/health/v1/health.pb.h"
+#include "services/api/status/latest_stream.h"
+
+namespace synod::api {
+
+class HealthService final : public LatestStream<grpc::health::v1::HealthCheckRequest,
+                                                grpc::health::v1::HealthCheckResponse>::Owner {
+ public:
+  using Request = grpc::health::v1::HealthCheckRequest;
+  using Response = grpc::health::v1::HealthCheckResponse;
+
+  // Not serving until told otherwise. `services`: the names that are known besides "".
+  explicit HealthService(std::set<std::string> services);
+
+  // Adds Check and Watch; the service outlives their calls.
+  void Serve(GrpcMethods& methods);
+
+  void SetServing(bool serving);
+
+  // NOT_SERVING for good; ends the watches.
+  void Shutdown();
+
+ private:
+  using Watch = LatestStream<Request, Response>;
+  class Check;
+
+  void OnOpen(Watch* watch, const Request& request) override;
+  void OnGone(Watch* watch) override;
+
+  Response State() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void Publish() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+
+  const std::set<std::string> services_;
+  absl::Mutex mutex_;
+  bool serving_ ABSL_GUARDED_BY(mutex_) = false;
+  bool shut_down_ ABSL_GUARDED_BY(mutex_) = false;
+  std::map<Watch*, bool> watches_ ABSL_GUARDED_BY(mutex_);  // and whether their service is served
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_STATUS_HEALTH_SERVICE_H_

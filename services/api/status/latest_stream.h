@@ -1,0 +1,90 @@
+// A server stream of values of which only the newest matters. While one waits to be sent the next
+// ones replace each other, so that a slow reader costs two values and gets the newest.
+//
+// Thread-safety: Publish and End from any thread.
+#ifndef SYNOD_SERVICES_API_STATUS_LATEST_STREAM_H_
+#define SYNOD_SERVICES_API_STATUS_LATEST_STREAM_H_
+
+#include <optional>
+#include <utility>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/status/status.h"
+#include "absl/strings/string_view.h"
+#include "absl/synchronization/mutex.h"
+#include "common/grpc/message_reader.h"
+#include "common/grpc/server_call.h"
+
+namespace synod::api {
+
+template <class Request, class Value>
+class LatestStream final : public GrpcCall {
+ public:
+  // What the stream belongs to; outlives it.
+  class Owner {
+   public:
+    virtual ~Owner() = default;
+    virtual void OnOpen(LatestStream* stream, const Request& request) = 0;
+    // Last of all, also without OnOpen: neither Publish nor End may be called from then on.
+    virtual void OnGone(LatestStream* stream) = 0;
+  };
+
+  LatestStream(const GrpcStart& start, Owner* owner) : GrpcCall(start), owner_(owner) {}
+  ~LatestStream() override { owner_->OnGone(this); }
+
+  void Publish(Value value) {
+    absl::MutexLock lock(&mutex_);
+    if (ended_) return;
+    next_ = std::move(value);
+    SendNext();
+  }
+
+  // Ends the stream behind the last value published.
+  void End(const absl::Status& status) {
+    absl::MutexLock lock(&mutex_);
+    if (std::exchange(ended_, true)) return;
+    sending_ = false;
+    SendNext();
+    Finish(status);
+  }
+
+ private:
+  static constexpr size_t kMaxRequestBytes = 4 << 10;  // kept as long as the stream lasts
+
+  bool MayBeReadSlowly() const override { return true; }
+  void OnMessage(absl::string_view bytes) override {
+    if (bytes.size() > kMaxRequestBytes) {
+      return End(absl::InvalidArgumentError("synod: the request is too large"));
+    }
+    parsed_ = request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
+  }
+  void OnHalfClose() override {
+    if (!parsed_) return End(absl::InternalError("synod: the request cannot be parsed"));
+    owner_->OnOpen(this, request_);
+  }
+  void OnAllSent() override {
+    absl::MutexLock lock(&mutex_);
+    sending_ = false;
+    if (!ended_) SendNext();
+  }
+  void OnCancel() override { End(absl::CancelledError()); }
+
+  void SendNext() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+    if (sending_ || !next_.has_value()) return;
+    sending_ = true;
+    Send(GrpcFrame(*next_));
+    next_.reset();
+  }
+
+  Owner* const owner_;
+  Request request_;
+  bool parsed_ = false;
+  absl::Mutex mutex_;
+  std::optional<Value> next_ ABSL_GUARDED_BY(mutex_);
+  bool sending_ ABSL_GUARDED_BY(mutex_) = false;
+  bool ended_ ABSL_GUARDED_BY(mutex_) = false;
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_STATUS_LATEST_STREAM_H_

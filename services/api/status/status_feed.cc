@@ -1,0 +1,36 @@
+#include "services/api/status/status_feed.h"
+
+#include <utility>
+
+namespace synod::api {
+
+StatusFeed::StatusFeed(Backend* backend, Look look) : backend_(backend), look_(std::move(look)) {
+  backend_->OnChange([this] {
+    absl::MutexLock lock(&mutex_);
+    changed_ = true;
+    wake_.Signal();
+  });
+  thread_ = std::thread([this] { Run(); });
+}
+
+StatusFeed::~StatusFeed() {
+  backend_->OnChange(nullptr);
+  {
+    absl::MutexLock lock(&mutex_);
+    stopping_ = true;
+    wake_.Signal();
+  }
+  thread_.join();
+}
+
+void StatusFeed::Run() {
+  for (bool changed = false;;) {
+    const absl::Duration wait = look_(changed);
+    absl::MutexLock lock(&mutex_);
+    if (!changed_ && !stopping_) wake_.WaitWithTimeout(&mutex_, wait);
+    if (stopping_) return;
+    changed = std::exchange(changed_, false);
+  }
+}
+
+}  // namespace synod::api

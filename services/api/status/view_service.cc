@@ -1,0 +1,92 @@
+#include "services/api/status/view_service.h"
+
+#include <algorithm>
+#include <memory>
+
+#include "services/api/error_table.h"
+#include "services/peers/member_codec.h"
+
+namespace synod::api {
+namespace {
+
+namespace wire = cluster::v1;
+
+constexpr absl::Duration kDefaultInterval = absl::Seconds(1);
+constexpr absl::Duration kMinInterval = absl::Milliseconds(20);
+
+wire::View ViewOf(const Backend& backend) {
+  const NodeStatus status = backend.Status();
+  wire::View view;
+  view.set_cluster_id(status.cluster.value());
+  view.set_member_id(status.self.value());
+  view.set_name(status.name);
+  for (const group::Member& member : status.members)
+    peers::EncodeMember(member, *view.add_members());
+  view.set_configuration_version(status.configuration_version);
+  view.set_leader_id(status.leader.value());
+  view.mutable_leader_ballot()->set_round(status.ballot_round);
+  view.mutable_leader_ballot()->set_node(status.ballot_node.value());
+  view.set_leading(status.leading);
+  view.set_chosen_slot(status.chosen.value());
+  view.set_applied_slot(status.applied.value());
+  view.set_revision(backend.View()->revision());
+  const int64_t age = absl::ToInt64Milliseconds(status.quorum_contact_age);
+  view.set_quorum_contact_age_ms(static_cast<uint64_t>(std::max<int64_t>(age, 0)));
+  view.mutable_load()->set_cpu_utilization(status.load.cpu_utilization);
+  view.mutable_load()->set_requests_per_second(status.load.requests_per_second);
+  view.mutable_load()->set_errors_per_second(status.load.errors_per_second);
+  view.mutable_load()->set_requests_in_flight(status.load.requests_in_flight);
+  return view;
+}
+
+}  // namespace
+
+void ViewService::Serve(GrpcMethods& methods) {
+  methods["/synod.cluster.v1.Cluster/WatchView"] = [this](const GrpcStart& start) {
+    return std::make_unique<Stream>(start, this);
+  };
+}
+
+void ViewService::OnOpen(Stream* stream, const wire::WatchViewRequest& request) {
+  const absl::Duration interval =
+      request.interval_ms() == 0
+          ? kDefaultInterval
+          : std::max(absl::Milliseconds(request.interval_ms()), kMinInterval);
+  absl::MutexLock lock(&mutex_);
+  if (shut_down_) {
+    stream->End(ToStatus(group::Failure::kStopped));
+  } else if (streams_.size() >= kMaxStreams) {
+    stream->End(absl::ResourceExhaustedError(
+        "synod: this node already serves its most view streams; close some"));
+  } else {
+    stream->Publish(ViewOf(*backend_));
+    streams_[stream] = {interval, backend_->Now() + interval};
+  }
+}
+
+void ViewService::OnGone(Stream* stream) {
+  absl::MutexLock lock(&mutex_);
+  streams_.erase(stream);
+}
+
+absl::Duration ViewService::Publish(bool to_all) {
+  absl::MutexLock lock(&mutex_);
+  const absl::Duration now = backend_->Now();
+  absl::Duration next = absl::InfiniteDuration();
+  for (auto& [stream, schedule] : streams_) {
+    if (to_all || schedule.due <= now) {
+      stream->Publish(ViewOf(*backend_));
+      schedule.due = now + schedule.interval;
+    }
+    next = std::min(next, schedule.due - now);
+  }
+  return next;
+}
+
+void ViewService::Shutdown() {
+  absl::MutexLock lock(&mutex_);
+  shut_down_ = true;
+  for (const auto& [stream, schedule] : streams_) stream->End(ToStatus(group::Failure::kStopped));
+}
+
+}  // namespace synod::api

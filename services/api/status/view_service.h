@@ -1,0 +1,58 @@
+// synod.cluster.v1.Cluster: the node's view of its cluster, for balancers and tools.
+//
+// Thread-safety: all methods from any thread.
+#ifndef SYNOD_SERVICES_API_STATUS_VIEW_SERVICE_H_
+#define SYNOD_SERVICES_API_STATUS_VIEW_SERVICE_H_
+
+#include <cstddef>
+#include <map>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "common/grpc/service.h"
+#include "services/api/backend.h"
+#include "services/api/status/latest_stream.h"
+#include "synod/cluster/v1/cluster.pb.h"
+
+namespace synod::api {
+
+class ViewService final
+    : public LatestStream<cluster::v1::WatchViewRequest, cluster::v1::View>::Owner {
+ public:
+  // More streams at a time are refused with RESOURCE_EXHAUSTED.
+  static constexpr size_t kMaxStreams = 256;
+
+  // The backend outlives the service.
+  explicit ViewService(Backend* backend) : backend_(backend) {}
+
+  // Adds WatchView; the service outlives its calls.
+  void Serve(GrpcMethods& methods);
+
+  // Sends the view as it is now to the streams whose interval has passed, or to all. Returns how
+  // long it takes until the next interval has. (A new stream gets its first view at once.)
+  absl::Duration Publish(bool to_all);
+
+  // Ends all streams, later ones at once.
+  void Shutdown();
+
+ private:
+  using Stream = LatestStream<cluster::v1::WatchViewRequest, cluster::v1::View>;
+
+  void OnOpen(Stream* stream, const cluster::v1::WatchViewRequest& request) override;
+  void OnGone(Stream* stream) override;
+
+  struct Schedule {
+    absl::Duration interval;
+    absl::Duration due;  // of the backend's clock
+  };
+
+  Backend* const backend_;
+  absl::Mutex mutex_;
+  bool shut_down_ ABSL_GUARDED_BY(mutex_) = false;
+  std::map<Stream*, Schedule> streams_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_STATUS_VIEW_SERVICE_H_

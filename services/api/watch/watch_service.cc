@@ -1,0 +1,286 @@
+#include "services/api/watch/watch_service.h"
+
+#include <algorithm>
+#include <limits>
+#include <memory>
+#include <utility>
+#include <vector>
+
+#include "services/api/error_table.h"
+
+namespace synod::api {
+namespace {
+
+namespace pb = etcdserverpb;
+
+// Of events above 64 KiB that clients have not read.
+constexpr size_t kLargeBytes = 192 << 20;
+
+// Notices of progress are spread over a tenth of their interval: streams that were opened together,
+// by a client that came back, need not all be told at once.
+constexpr int kJitterPart = 10;
+
+watch::WatchRequest FromProto(const pb::WatchCreateRequest& in) {
+  watch::WatchRequest out{.id = in.watch_id(),
+                          .key = in.key(),
+                          .range_end = in.range_end(),
+                          .start = in.start_revision(),
+                          .previous = in.prev_kv(),
+                          .progress = in.progress_notify(),
+                          .fragment = in.fragment()};
+  for (const int filter : in.filters()) {
+    if (filter == pb::WatchCreateRequest::NOPUT) out.puts = false;
+    if (filter == pb::WatchCreateRequest::NODELETE) out.deletes = false;
+  }
+  return out;
+}
+
+// OK, or why not.
+absl::Status MayWatch(const kv::ReadView& view, const kv::Asker& asker, const std::string& key,
+                      const std::string& range_end) {
+  if (!view.rights().enabled()) return absl::OkStatus();
+  const kv::Access access = kv::AccessOf(kv::WatchKeys{key, range_end});
+  return ToStatus(view.Check(asker, access, [] { return false; }));
+}
+
+// As the errors of etcd's server print themselves.
+std::string GoText(const absl::Status& status) {
+  absl::string_view code = "InvalidArgument";
+  if (absl::IsPermissionDenied(status)) code = "PermissionDenied";
+  if (absl::IsUnauthenticated(status)) code = "Unauthenticated";
+  return absl::StrCat("rpc error: code = ", code, " desc = ", status.message());
+}
+
+}  // namespace
+
+WatchService::WatchService(const CallEnvironment* environment)
+    : environment_(*environment),
+      large_(kLargeBytes),
+      hub_(EncodeEvent),
+      random_(environment->self.value()),
+      thread_(1, std::numeric_limits<size_t>::max()) {
+  environment_.backend->OnNewState([this] {
+    if (waits_.exchange(false)) thread_.Post([this] { Turn(); });
+  });
+}
+
+WatchService::~WatchService() {
+  environment_.backend->OnNewState(nullptr);
+}
+
+void WatchService::Serve(GrpcMethods& methods) {
+  WatchStream::Owner* const owner = this;
+  methods["/etcdserverpb.Watch/Watch"] = [this, owner](const GrpcStart& start) {
+    return std::make_unique<WatchStream>(start, environment_, &large_, owner);
+  };
+}
+
+uint64_t WatchService::Await(std::vector<watch::WatchRequest> any_of, ChangeWaits::Told told) {
+  const uint64_t id = ++last_wait_;
+  ++open_;
+  auto over = [this, told = std::move(told)](const absl::Status& status, std::string events) {
+    --open_;
+    told(status, std::move(events));
+  };
+  thread_.Post([this, id, any_of = std::move(any_of), over = std::move(over)]() mutable {
+    change_waits_.Begin(id, std::move(any_of), environment_.backend->View()->revision(),
+                        std::move(over));
+    if (shut_down_) change_waits_.End(id, ToStatus(group::Failure::kStopped));
+    Wake();
+  });
+  return id;
+}
+
+void WatchService::Forget(uint64_t wait) {
+  thread_.Post([this, wait] { change_waits_.End(wait, ToStatus(kv::Error::kGivenUp)); });
+}
+
+void WatchService::Look(bool in_touch) {
+  if (open_.load(std::memory_order_relaxed) > 0) {
+    thread_.Post([this, in_touch] { TellDue(in_touch); });
+  }
+}
+
+void WatchService::Shutdown() {
+  thread_.Post([this] {
+    shut_down_ = true;
+    EndAll(ToStatus(group::Failure::kStopped));
+  });
+}
+
+// --- on the event loops ------------------------------------------------------------------------
+
+void WatchService::OnOpen(WatchStream* stream) {
+  ++open_;
+  // It lives until End.
+  thread_.Post([this, stream] {
+    streams_[stream->id()] = {stream, NextProgress()};
+    if (shut_down_) End(*stream, ToStatus(group::Failure::kStopped));
+  });
+}
+
+void WatchService::OnRequest(uint64_t stream, pb::WatchRequest request) {
+  Post(stream, [this, request = std::move(request)](WatchStream& open) { Answer(open, request); });
+}
+
+void WatchService::OnRoom(uint64_t stream) {
+  Post(stream, [this](WatchStream& open) {
+    hub_.Resume(&open);
+    Wake();
+  });
+}
+
+void WatchService::OnOver(uint64_t stream, const absl::Status& status) {
+  Post(stream, [this, status](WatchStream& open) { End(open, status); });
+}
+
+void WatchService::Post(uint64_t stream, std::function<void(WatchStream&)> task) {
+  thread_.Post([this, stream, task = std::move(task)] {
+    const auto found = streams_.find(stream);
+    if (found != streams_.end()) task(*found->second.stream);
+  });
+}
+
+// --- on the thread -----------------------------------------------------------------------------
+
+void WatchService::Answer(WatchStream& stream, const pb::WatchRequest& request) {
+  stream.Handled(request);
+  if (request.has_create_request()) {
+    Create(stream, request.create_request(), /*caught_up=*/false);
+  } else if (request.has_cancel_request()) {
+    pb::WatchResponse response;
+    response.set_watch_id(request.cancel_request().watch_id());
+    response.set_canceled(true);
+    if (!hub_.Cancel(&stream, response.watch_id())) return;  // as etcd: no answer
+    stream.Tell(environment_.backend->View()->revision(), std::move(response));
+  } else if (request.has_progress_request()) {
+    hub_.AskProgress(&stream);
+    Wake();
+  }
+}
+
+void WatchService::Create(WatchStream& stream, const pb::WatchCreateRequest& request,
+                          bool caught_up) {
+  const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
+  const kv::Revision now = view->revision();
+  pb::WatchResponse response;
+  response.set_created(true);
+  const auto refuse = [&](absl::string_view why) {
+    response.set_watch_id(-1);
+    response.set_canceled(true);
+    response.set_cancel_reason(std::string(why));
+    stream.Tell(now, std::move(response));
+  };
+  if (request.start_revision() < 0) return refuse(ToStatus(kv::Error::kCompacted).message());
+  const absl::StatusOr<kv::Asker> asker =
+      FindAsker(stream.credentials(), *environment_.tokens, view->rights());
+  const absl::Status refusal =
+      asker.ok() ? MayWatch(*view, *asker, request.key(), request.range_end()) : asker.status();
+  if (!refusal.ok()) {
+    if (caught_up) return refuse(GoText(refusal));
+    return environment_.backend->AwaitReadable(
+        environment_.backend->Now() + environment_.options.request_timeout,
+        [this, id = stream.id(), request](group::Failure) {
+          Post(id, [this, request](WatchStream& open) { Create(open, request, true); });
+        });
+  }
+  const watch::Hub::Created created = hub_.Create(&stream, FromProto(request), now);
+  switch (created.refusal) {
+    case watch::Hub::Refusal::kNone:
+      break;
+    case watch::Hub::Refusal::kEmptyRange:
+      return refuse("mvcc: watcher range is empty");
+    case watch::Hub::Refusal::kDuplicateId:
+      return refuse("mvcc: duplicate watch ID provided on the WatchStream");
+    case watch::Hub::Refusal::kTooMany:
+      return refuse("synod: this node has its most watchers: cancel some, or ask another one");
+  }
+  streams_[stream.id()].user = asker->user;
+  response.set_watch_id(created.id);
+  stream.Tell(now, std::move(response));
+  Wake();
+}
+
+// By the user's name alone: a stream outlives the token that it began with.
+void WatchService::CheckRights(const kv::ReadView& view) {
+  const kv::Rights& rights = view.rights();
+  const RightsMark mark{rights.enabled(), rights.revision()};
+  if (std::exchange(rights_, mark) == mark || !rights.enabled()) return;
+  for (auto& [id, open] : streams_) {
+    for (const watch::Watcher* watcher : hub_.WatchersOf(*open.stream)) {
+      const watch::WatchRequest& wanted = watcher->request;
+      const absl::Status refusal =
+          MayWatch(view, {open.user, rights.revision()}, wanted.key, wanted.range_end);
+      if (refusal.ok()) continue;
+      pb::WatchResponse response;
+      response.set_watch_id(wanted.id);
+      response.set_canceled(true);
+      response.set_cancel_reason(GoText(refusal));
+      hub_.Cancel(open.stream, response.watch_id());
+      open.stream->Tell(view.revision(), std::move(response));
+    }
+  }
+}
+
+void WatchService::TellDue(bool in_touch) {
+  const absl::Duration now = environment_.backend->Now();
+  std::vector<WatchStream*> forsaken;
+  for (auto& [id, open] : streams_) {
+    if (!in_touch && open.stream->needs_leader()) {
+      forsaken.push_back(open.stream);
+      continue;
+    }
+    if (open.stream->TakeStarved()) {
+      hub_.Resume(open.stream);
+      Wake();
+    }
+    if (now < open.next_progress) continue;
+    open.next_progress = NextProgress();
+    hub_.ProgressIsDue(open.stream);
+    Wake();
+  }
+  for (WatchStream* stream : forsaken) End(*stream, ToStatus(group::Failure::kNoLeader));
+  if (!in_touch) change_waits_.EndAll(ToStatus(group::Failure::kNoLeader));
+}
+
+void WatchService::End(WatchStream& stream, const absl::Status& status) {
+  hub_.Close(&stream);
+  streams_.erase(stream.id());
+  --open_;
+  stream.End(status);
+}
+
+void WatchService::EndAll(const absl::Status& status) {
+  while (!streams_.empty()) End(*streams_.begin()->second.stream, status);
+  change_waits_.EndAll(status);
+}
+
+absl::Duration WatchService::NextProgress() {
+  const absl::Duration interval = environment_.options.watch_progress_interval;
+  return environment_.backend->Now() + interval * (1 + random_.Unit() / kJitterPart);
+}
+
+void WatchService::Wake() {
+  if (!std::exchange(awake_, true)) thread_.Post([this] { Turn(); });
+}
+
+void WatchService::Turn() {
+  awake_ = false;
+  if (hub_.size() == 0) return;
+  // Before the look: what is applied from now on wakes this thread again.
+  waits_.store(true);
+  const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
+  CheckRights(*view);
+  const watch::Hub::Next next = hub_.Turn(*view);
+  change_waits_.TellChanged();
+  switch (next) {
+    case watch::Hub::Next::kIdle:
+      return;
+    case watch::Hub::Next::kMore:
+      return Wake();
+    case watch::Hub::Next::kUnreadable:
+      return EndAll(ToStatus(kv::Error::kCorrupt));
+  }
+}
+
+}  // namespace synod::api

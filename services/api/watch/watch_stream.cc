@@ -1,0 +1,239 @@
+#include "services/api/watch/watch_stream.h"
+
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "common/grpc/message_reader.h"
+#include "common/utf8.h"
+#include "services/api/error_table.h"
+#include "services/api/etcd_codec.h"
+
+namespace synod::api {
+namespace {
+
+namespace pb = etcdserverpb;
+
+// What may wait for a client that does not read, before it is given no more events ...
+constexpr size_t kRoom = 256 << 10;
+// ... and before it is told nothing more at all: it asks, and does not read the answers.
+constexpr size_t kMostWaiting = 4 << 20;
+
+// Responses with more count against the budget.
+constexpr size_t kLargeBytes = 64 << 10;
+
+// Of requests that wait to be dealt with; one always may.
+constexpr size_t kMostAskedBytes = 4 << 20;
+constexpr size_t kRequestBytes = 64;  // of any
+
+// Beside --max-request-bytes, where fragments end (etcd: embed/config.go).
+constexpr size_t kFragmentOverhead = 512 << 10;
+
+size_t CostOf(const pb::WatchRequest& request) {
+  return kRequestBytes + request.ByteSizeLong();
+}
+
+uint64_t NextId() {
+  static std::atomic<uint64_t> last{0};
+  return ++last;
+}
+
+}  // namespace
+
+std::string EncodeEvent(const kv::Change& change, bool with_previous) {
+  pb::WatchResponse response;
+  mvccpb::Event* event = response.add_events();
+  event->set_type(change.deleted ? mvccpb::Event::DELETE : mvccpb::Event::PUT);
+  ToProto(change.kv, *event->mutable_kv());
+  if (with_previous && change.previous) ToProto(*change.previous, *event->mutable_prev_kv());
+  return response.SerializeAsString();
+}
+
+WatchStream::WatchStream(const GrpcStart& start, const CallEnvironment& environment,
+                         MemoryBudget* large, Owner* owner)
+    : GrpcCall(start),
+      environment_(environment),
+      large_(large),
+      owner_(owner),
+      id_(NextId()),
+      certificate_name_(environment.CertificateName(start)) {}
+
+WatchStream::~WatchStream() {
+  absl::MutexLock lock(&mutex_);
+  large_->GiveBack(waiting_.large + sent_large_);
+}
+
+// --- the client's ------------------------------------------------------------------------------
+
+void WatchStream::OnStart() {
+  owner_->OnOpen(this);
+  if (!IsUtf8(Metadata("client-api-version"))) {
+    return owner_->OnOver(id_, ToStatus(errors::kInvalidClientApiVersion));
+  }
+  if (needs_leader() && !environment_.backend->Status().leader) {
+    owner_->OnOver(id_, ToStatus(group::Failure::kNoLeader));
+  }
+}
+
+void WatchStream::OnMessage(absl::string_view bytes) {
+  pb::WatchRequest request;
+  if (!request.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
+    return owner_->OnOver(id_, absl::InternalError("synod: the request cannot be parsed"));
+  }
+  const size_t cost = CostOf(request);
+  const size_t asked = asked_bytes_.fetch_add(cost);
+  if (asked > 0 && asked + cost > kMostAskedBytes) {
+    return owner_->OnOver(id_, absl::ResourceExhaustedError(
+                                   "synod: too many requests at once on one watch stream: wait for "
+                                   "the answers"));
+  }
+  owner_->OnRequest(id_, std::move(request));
+}
+
+void WatchStream::OnCancel() {
+  owner_->OnOver(id_, ToStatus(errors::kWatchCanceled));
+}
+
+void WatchStream::OnAllSent() {
+  {
+    absl::MutexLock lock(&mutex_);
+    sending_ = false;
+    large_->GiveBack(std::exchange(sent_large_, 0));
+    if (ended_) return;
+    SendNext();
+    if (!std::exchange(refused_, false)) return;
+  }
+  owner_->OnRoom(id_);
+}
+
+// A client may wait for days between two events, but not keep memory from others.
+bool WatchStream::MayBeReadSlowly() const {
+  absl::MutexLock lock(&mutex_);
+  return waiting_.large + sent_large_ == 0;
+}
+
+// --- the watch thread's ------------------------------------------------------------------------
+
+void WatchStream::Handled(const pb::WatchRequest& request) {
+  asked_bytes_.fetch_sub(CostOf(request));
+}
+
+void WatchStream::FillHeader(kv::Revision revision, pb::WatchResponse& response) const {
+  pb::ResponseHeader& header = *response.mutable_header();
+  header.set_cluster_id(environment_.cluster.value());
+  header.set_member_id(environment_.self.value());
+  header.set_revision(revision);
+  header.set_raft_term(environment_.backend->ballot_round());
+}
+
+void WatchStream::SendNext() {
+  if (sending_ || waiting_.bytes.empty()) return;
+  sending_ = true;
+  sent_large_ = std::exchange(waiting_.large, 0);
+  Send(std::exchange(waiting_.bytes, {}));
+}
+
+void WatchStream::Tell(kv::Revision revision, pb::WatchResponse response) {
+  FillHeader(revision, response);
+  {
+    absl::MutexLock lock(&mutex_);
+    if (ended_) return;
+    if (waiting_.bytes.size() - waiting_.large <= kMostWaiting) {
+      waiting_.bytes.append(GrpcFrame(response));
+      return SendNext();
+    }
+  }
+  owner_->OnOver(id_, absl::ResourceExhaustedError(
+                          "synod: read the answers before asking more on a watch stream"));
+}
+
+void WatchStream::AddResponse(const watch::Watcher& watcher,
+                              absl::Span<const watch::Event* const> events, bool more,
+                              std::string& frames) const {
+  pb::WatchResponse response;
+  FillHeader(events.back()->revision, response);
+  response.set_watch_id(watcher.request.id);
+  response.set_fragment(more);
+  const std::string head = response.SerializeAsString();
+  size_t size = head.size();
+  for (const watch::Event* event : events) size += watcher.BytesOf(*event).size();
+  frames.reserve(frames.size() + size + 8);
+  AddGrpcPrefix(size, frames);
+  frames.append(head);
+  // Messages written one behind the other are read as one.
+  for (const watch::Event* event : events) absl::StrAppend(&frames, watcher.BytesOf(*event));
+}
+
+bool WatchStream::Deliver(const watch::Watcher& watcher,
+                          absl::Span<const watch::Event* const> events) {
+  {
+    absl::MutexLock lock(&mutex_);
+    if (ended_) return true;
+    refused_ = waiting_.bytes.size() >= kRoom;
+    if (refused_) return false;
+  }
+  const size_t most = environment_.options.max_request_bytes + kFragmentOverhead;
+  std::string frames;
+  while (!events.empty()) {
+    size_t count = events.size();
+    if (watcher.request.fragment) {
+      size_t size = watcher.BytesOf(*events[0]).size();
+      for (count = 1; count < events.size(); ++count) {
+        size += watcher.BytesOf(*events[count]).size();
+        if (size >= most) break;
+      }
+    }
+    AddResponse(watcher, events.first(count), count < events.size(), frames);
+    events.remove_prefix(count);
+  }
+  const size_t large = frames.size() > kLargeBytes ? frames.size() : 0;
+  const bool taken = large == 0 || large_->TryTake(large);
+  absl::MutexLock lock(&mutex_);
+  refused_ = !taken;
+  if (!taken) return false;
+  waiting_.large += large;
+  waiting_.bytes.append(frames);
+  SendNext();
+  return true;
+}
+
+bool WatchStream::TakeStarved() {
+  absl::MutexLock lock(&mutex_);
+  return !sending_ && std::exchange(refused_, false);
+}
+
+void WatchStream::TellProgress(const watch::Watcher* watcher, kv::Revision revision) {
+  pb::WatchResponse response;
+  response.set_watch_id(watcher == nullptr ? -1 : watcher->request.id);
+  Tell(revision, std::move(response));
+}
+
+// As etcd: no reason, and a header without a revision.
+void WatchStream::TellCompacted(const watch::Watcher& watcher, kv::Revision readable) {
+  pb::WatchResponse response;
+  response.set_watch_id(watcher.request.id);
+  response.set_canceled(true);
+  response.set_compact_revision(readable);
+  Tell(0, std::move(response));
+}
+
+void WatchStream::TellTooLarge(const watch::Watcher& watcher, kv::Revision revision) {
+  pb::WatchResponse response;
+  response.set_watch_id(watcher.request.id);
+  response.set_canceled(true);
+  response.set_cancel_reason(absl::StrCat(
+      "synod: revision ", revision, " changed more at once than a watcher can be sent: read the ",
+      "keys, and watch from revision ", revision + 1));
+  Tell(revision, std::move(response));
+}
+
+void WatchStream::End(const absl::Status& status) {
+  std::string last;
+  {
+    absl::MutexLock lock(&mutex_);
+    ended_ = true;
+    last = std::exchange(waiting_.bytes, {});
+  }
+  Finish(status, {}, std::move(last));
+}
+
+}  // namespace synod::api

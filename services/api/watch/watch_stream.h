@@ -1,0 +1,114 @@
+// One client's Watch stream: its requests on their way to the service, its responses on their way
+// to the client.
+//
+// What the client has not read yet is bounded: while there is no room, Deliver refuses, and the
+// owner hears when there is again. Events that are too large to be kept by every slow client share
+// a budget, and a client that holds some of it must read, or is disconnected.
+//
+// Thread-safety: what GrpcCall demands; watch::Stream's functions, Tell and End are the watch
+// thread's.
+#ifndef SYNOD_SERVICES_API_WATCH_WATCH_STREAM_H_
+#define SYNOD_SERVICES_API_WATCH_WATCH_STREAM_H_
+
+#include <atomic>
+#include <cstddef>
+#include <cstdint>
+#include <string>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/status/status.h"
+#include "absl/strings/string_view.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/types/span.h"
+#include "common/grpc/server_call.h"
+#include "common/memory_budget.h"
+#include "etcd/watch.pb.h"
+#include "services/api/auth/credentials.h"
+#include "services/api/call.h"
+#include "services/kv/changes.h"
+#include "services/watch/watcher.h"
+
+namespace synod::api {
+
+// An event, as a piece of a WatchResponse.
+std::string EncodeEvent(const kv::Change& change, bool with_previous);
+
+class WatchStream final : public GrpcCall, public watch::Stream {
+ public:
+  // What the stream belongs to; outlives it. Called on the event loop; must be quick.
+  class Owner {
+   public:
+    virtual ~Owner() = default;
+    virtual void OnOpen(WatchStream* stream) = 0;
+    // `stream` names it from now on: it may be gone when the owner gets there.
+    virtual void OnRequest(uint64_t stream, etcdserverpb::WatchRequest request) = 0;
+    virtual void OnRoom(uint64_t stream) = 0;
+    // To be answered by End.
+    virtual void OnOver(uint64_t stream, const absl::Status& status) = 0;
+  };
+
+  // `large` is what large events of all streams may take; both outlive the stream.
+  WatchStream(const GrpcStart& start, const CallEnvironment& environment, MemoryBudget* large,
+              Owner* owner);
+  ~WatchStream() override;
+
+  uint64_t id() const { return id_; }
+  Credentials credentials() const {
+    return {Metadata("token"), Metadata("authorization"), certificate_name_};
+  }
+  // The client wants no events from a node that has lost touch with the cluster.
+  bool needs_leader() const { return Metadata("hasleader") == "true"; }
+
+  // A response with a header of this revision, whether there is room or not.
+  void Tell(kv::Revision revision, etcdserverpb::WatchResponse response);
+  // A request has been dealt with.
+  void Handled(const etcdserverpb::WatchRequest& request);
+  // Last of all: the stream may be gone when this returns.
+  void End(const absl::Status& status);
+  // Whether Deliver refused for want of memory that others have, not of room: nobody will tell.
+  bool TakeStarved();
+
+  bool Deliver(const watch::Watcher& watcher,
+               absl::Span<const watch::Event* const> events) override;
+  void TellProgress(const watch::Watcher* watcher, kv::Revision revision) override;
+  void TellCompacted(const watch::Watcher& watcher, kv::Revision readable) override;
+  void TellTooLarge(const watch::Watcher& watcher, kv::Revision revision) override;
+
+ private:
+  // Frames, and what they have taken of the budget.
+  struct Frames {
+    std::string bytes{};
+    size_t large = 0;
+  };
+
+  bool MayBeReadSlowly() const override;
+  void OnStart() override;
+  void OnMessage(absl::string_view bytes) override;
+  // etcd's streams go on when the client has nothing more to ask.
+  void OnHalfClose() override {}
+  void OnAllSent() override;
+  void OnCancel() override;
+
+  void FillHeader(kv::Revision revision, etcdserverpb::WatchResponse& response) const;
+  void AddResponse(const watch::Watcher& watcher, absl::Span<const watch::Event* const> events,
+                   bool more, std::string& frames) const;
+  void SendNext() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+
+  const CallEnvironment& environment_;
+  MemoryBudget* const large_;
+  Owner* const owner_;
+  const uint64_t id_;
+  const std::string certificate_name_;
+  std::atomic<size_t> asked_bytes_{0};  // of requests not dealt with
+
+  mutable absl::Mutex mutex_;
+  Frames waiting_ ABSL_GUARDED_BY(mutex_);
+  size_t sent_large_ ABSL_GUARDED_BY(mutex_) = 0;  // of what is on its way
+  bool sending_ ABSL_GUARDED_BY(mutex_) = false;
+  bool refused_ ABSL_GUARDED_BY(mutex_) = false;
+  bool ended_ ABSL_GUARDED_BY(mutex_) = false;
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_WATCH_WATCH_STREAM_H_

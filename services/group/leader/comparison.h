@@ -1,0 +1,72 @@
+// Compares what the members hold and raises etcd's CORRUPT alarm for a member that deviates.
+// From then on nothing is written until an operator has disarmed the alarm.
+//
+// It compares hashes of one revision (kv::ReadView::Hash), so members are asked one after the
+// other, while the cluster goes on. It sees what no checksum can: values that were wrong before
+// they were stored, or that a replica made of the same log otherwise. A member that does not
+// answer, or cannot read its own blocks, is left out: that is no sign of other data.
+//
+// A duty of the leader. A comparison ends with its ballot. What it has found by then is a fact
+// about one revision and holds under any leader, so its alarms are raised through the next one,
+// too.
+//
+// Thread-safety: it runs on the group's workers and on those that answer its questions.
+#ifndef SYNOD_SERVICES_GROUP_LEADER_COMPARISON_H_
+#define SYNOD_SERVICES_GROUP_LEADER_COMPARISON_H_
+
+#include <cstddef>
+#include <functional>
+#include <memory>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "absl/types/span.h"
+#include "common/ids.h"
+#include "services/group/group.h"
+
+namespace synod::group {
+
+struct MemberHash {
+  NodeId member;
+  kv::HashResponse hash;  // of the same revision for all
+  bool votes = true;
+};
+
+// Whose data cannot be trusted, ascending. Where hashes differ that can be compared, as their
+// compaction floors are the same: everybody but those whose hash more than half of all `voters`
+// have. Without such a majority that is everybody who was compared.
+std::vector<NodeId> Deviating(absl::Span<const MemberHash> hashes, size_t voters);
+
+class Comparison {
+ public:
+  // What a member, this one too, holds as of a revision that this one has applied.
+  struct Question {
+    NodeId member;
+    kv::Revision revision = 0;
+    std::function<bool()> give_up;  // nobody waits for the answer any more
+  };
+  // Must not block. `done` runs once, from any thread, before the group is gone.
+  using Ask =
+      std::function<void(Question question, std::function<void(absl::StatusOr<kv::HashResponse>)>)>;
+
+  // Compares all members each `interval` while this one leads others. Outlives all that the group
+  // does.
+  Comparison(absl::Duration interval, Group* group, Ask ask);
+
+ private:
+  struct Round;
+
+  void AskNext(const std::shared_ptr<Round>& round);
+  void Judge(const Round& round);
+  // `decided` is the ballot at which the difference was found. Tries so often and no more: an alarm
+  // that comes much later could name a member that has been replaced since.
+  void Raise(NodeId member, const paxos::Ballot& decided, int tries);
+
+  Group* const group_;
+  const Group::Surroundings& around_;
+  const Ask ask_;
+};
+
+}  // namespace synod::group
+
+#endif  // SYNOD_SERVICES_GROUP_LEADER_COMPARISON_H_

@@ -1,0 +1,74 @@
+// What only the leader does beside deciding slots: it compares the members' data, and gives members
+// that have caught up their vote. One worker for all of it.
+//
+// A duty is told the ballot at which this replica leads and serves. It must not block: it is called
+// back by what it waits for, and asks Leads before it goes on, because what it has begun is void
+// once that ballot is over. The next leader has the same duties.
+//
+// Thread-safety: all methods from any thread; Start and Stop from one at a time.
+#ifndef SYNOD_SERVICES_GROUP_LEADER_LEADER_DUTIES_H_
+#define SYNOD_SERVICES_GROUP_LEADER_LEADER_DUTIES_H_
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <utility>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "common/clock.h"
+#include "services/group/worker.h"
+#include "services/paxos/replica.h"
+
+namespace synod::group {
+
+class LeaderDuties {
+ public:
+  // `status.leader_ballot` is this replica's own. `done` runs once, from any thread, when nothing
+  // of the duty is under way any more.
+  using Duty = std::function<void(const paxos::ReplicaStatus& status, std::function<void()> done)>;
+
+  // The clock outlives this.
+  LeaderDuties(const Clock* clock, std::unique_ptr<Worker> worker)
+      : clock_(clock), worker_(std::move(worker)) {}
+
+  void Start() {
+    worker_->Start([this] { return Turn(); });
+  }
+  void Stop() { worker_->Stop(); }
+
+  // No duty begins any more, and what has begun is void. Runs what After has taken, at once.
+  void Refuse();
+
+  // Looks each `interval`, counted from the end of the last time, whether this replica leads, and
+  // runs the duty if so.
+  void Every(absl::Duration interval, Duty duty);
+
+  // Runs `work` once, also when another one leads by then. False, and not at all, after Refuse.
+  bool After(absl::Duration delay, std::function<void()> work);
+
+  // The replica as it is now; the driver's.
+  void OnStatus(const paxos::ReplicaStatus& status);
+
+  // Whether this replica still leads and serves at `ballot`.
+  bool Leads(const paxos::Ballot& ballot) const {
+    const paxos::ReplicaStatus status = Status();
+    return status.leader_serves && status.leader_ballot == ballot;
+  }
+
+ private:
+  absl::Duration Turn();
+  paxos::ReplicaStatus Status() const;  // that of one that does not lead, after Refuse
+
+  const Clock* const clock_;
+  mutable absl::Mutex mutex_;
+  bool refusing_ ABSL_GUARDED_BY(mutex_) = false;
+  paxos::ReplicaStatus status_ ABSL_GUARDED_BY(mutex_);
+  std::multimap<absl::Duration, std::function<void()>> waiting_ ABSL_GUARDED_BY(mutex_);  // by time
+  const std::unique_ptr<Worker> worker_;
+};
+
+}  // namespace synod::group
+
+#endif  // SYNOD_SERVICES_GROUP_LEADER_LEADER_DUTIES_H_

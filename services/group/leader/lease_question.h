@@ -1,0 +1,43 @@
+// What only the leader knows of a lease: how long it has left. Asked for by clients anywhere.
+#ifndef SYNOD_SERVICES_GROUP_LEADER_LEASE_QUESTION_H_
+#define SYNOD_SERVICES_GROUP_LEADER_LEASE_QUESTION_H_
+
+#include <cstdint>
+#include <functional>
+#include <vector>
+
+#include "services/group/outcome.h"
+
+namespace synod::group {
+
+struct LeaseQuestion {
+  int64_t id = 0;
+  bool renew = false;  // gives it all of its TTL again; else it is only asked about
+};
+
+struct LeaseAnswer {
+  // The numbers travel between nodes.
+  enum class Kind : uint8_t {
+    kAskAgain = 0,  // soon: another replica leads, or this one cannot say yet
+    kNoLease = 1,
+    kSeconds = 2,
+  };
+  Kind kind = Kind::kAskAgain;
+  int64_t seconds = 0;  // its TTL when it was renewed, else what is left
+
+  friend bool operator==(const LeaseAnswer&, const LeaseAnswer&) = default;
+};
+
+// Given an answer for each question, in order.
+using LeaseAnswersDone = std::function<void(std::vector<LeaseAnswer>)>;
+
+// How a client's question ends.
+struct LeaseOutcome {
+  Failure failure = Failure::kNone;
+  LeaseAnswer answer;  // when failure is kNone; never kAskAgain
+};
+using LeaseDone = std::function<void(LeaseOutcome)>;
+
+}  // namespace synod::group
+
+#endif  // SYNOD_SERVICES_GROUP_LEADER_LEASE_QUESTION_H_

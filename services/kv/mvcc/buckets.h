@@ -1,0 +1,146 @@
+// The keys of the store in buckets of some hundred neighbours: how many live keys each has, and
+// which of them large deletes took. So a range is counted, and deleted, in steps of buckets.
+//
+// A bucket stands for the records of kCurrent from its lower key up to the next bucket's. Deleting
+// a whole bucket leaves these records as they are and notes the position here: a version older than
+// a deletion of its bucket is not live from that position on. A deletion is kept as long as it took
+// the newest version of some key; when such a key is written again, its history says what became of
+// the older version.
+//
+// Where buckets begin and end shows in no answer; replicas need not agree on it.
+//
+// Memory: about one key in 256. Thread-safety: one writer; any thread may use what Freeze gave.
+#ifndef SYNOD_SERVICES_KV_MVCC_BUCKETS_H_
+#define SYNOD_SERVICES_KV_MVCC_BUCKETS_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/functional/function_ref.h"
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "services/kv/mvcc/format.h"
+#include "services/storage/engine.h"
+
+namespace synod::kv {
+
+class Versions;
+
+// When one of `deletions` took a version written at `position`; Position() when none did. Null is
+// as good as empty.
+Position DeletedAfter(const Deletions* deletions, Position position);
+
+class Buckets {
+ public:
+  // One bucket, without a key.
+  Buckets();
+
+  // As Write left them. Status codes: versions.h.
+  static absl::StatusOr<Buckets> Load(const storage::EngineReader& reader);
+
+  // Null when none of them took the newest version of a key near `key`.
+  const Deletions* DeletionsAt(absl::string_view key) const;
+
+  // Neighbouring keys with the same deletions.
+  struct Stretch {
+    absl::string_view lower;
+    absl::string_view upper;  // excluded; empty: to the end
+    const Deletions* deletions = nullptr;
+  };
+  // Visits stretches that cover [lower, upper), in order, until `visit` returns false. `only_live`
+  // leaves out buckets without a live key.
+  void Visit(absl::string_view lower, absl::string_view upper, bool only_live,
+             absl::FunctionRef<bool(const Stretch&)> visit) const;
+
+  // The buckets that lie wholly within a range, and their live keys. Without one `lower` and
+  // `upper` are equal.
+  struct Inside {
+    absl::string_view lower;
+    absl::string_view upper;  // excluded; empty: to the end
+    int64_t live = 0;
+  };
+  // Precondition: lower < upper, or `upper` is empty.
+  Inside FindInside(absl::string_view lower, absl::string_view upper) const;
+
+  // The first bucket, at or behind the one of `from`, that has a key which is not live; false when
+  // there is none.
+  bool FindDead(absl::string_view from, Stretch* found) const;
+
+  // --- writing ----------------------------------------------------------------------------------
+
+  // The newest version of `key` changes from `before` to `after`; null: there is none.
+  void Update(absl::string_view key, const Version* before, const Version* after);
+
+  // Takes every live key of `inside`.
+  void Delete(const Inside& inside, Position position);
+
+  // Undo takes back what has changed since Begin.
+  void Begin() { undo_.clear(); }
+  void Undo();
+
+  bool changed() const { return changed_; }
+
+  // Adds to `batch` what has changed since the last call, after splitting buckets of more than
+  // `most` keys and joining small ones.
+  absl::Status Write(const Versions& versions, uint32_t most, storage::EngineBatch& batch);
+
+  // A copy that never changes.
+  std::shared_ptr<const Buckets> Freeze();
+
+ private:
+  struct Bucket {
+    std::shared_ptr<const std::string> lower;
+    uint32_t keys = 0;  // that have a record in kCurrent
+    uint32_t live = 0;
+    std::shared_ptr<const Deletions> deletions{};  // null: none
+    bool changed = false;                          // since the last Write
+  };
+  struct Sums {
+    int64_t keys = 0;
+    int64_t live = 0;
+    int64_t deletions = 0;
+
+    void Add(const Bucket& bucket, int sign);
+  };
+  // Copied as a whole when one of its buckets changes for the first time after a Freeze.
+  struct Chunk {
+    std::vector<Bucket> buckets;  // never empty
+    Sums sums;
+    bool changed = false;
+    bool frozen = false;
+  };
+  using Chunks = std::vector<std::shared_ptr<Chunk>>;
+  struct Place {
+    size_t chunk = 0;
+    size_t bucket = 0;
+  };
+
+  static std::shared_ptr<Chunk> MakeChunk(std::vector<Bucket> buckets);
+
+  Place Locate(absl::string_view key) const;
+  bool AtEnd(Place place) const { return place.chunk == chunks_.size(); }
+  Place Next(Place place) const;
+  const Bucket& At(Place place) const { return chunks_[place.chunk]->buckets[place.bucket]; }
+  absl::string_view UpperOf(Place place) const;
+
+  Chunk& Own(size_t chunk);
+  void Set(Place place, Bucket bucket);
+  absl::Status Balance(const Versions& versions, uint32_t most, size_t chunk,
+                       storage::EngineBatch& batch);
+  static absl::Status Split(const Versions& versions, uint32_t most, const Bucket& bucket,
+                            absl::string_view upper, std::vector<Bucket>& parts);
+  void Fit(size_t chunk);
+
+  Chunks chunks_;  // never empty
+  Sums sums_;
+  bool changed_ = false;
+  std::vector<Bucket> undo_;  // as they were, in the order of their changes
+};
+
+}  // namespace synod::kv
+
+#endif  // SYNOD_SERVICES_KV_MVCC_BUCKETS_H_

@@ -1,0 +1,297 @@
+#include "services/kv/mvcc/format.h"
+
+#include "absl/strings/str_cat.h"
+#include "common/bytes.h"
+
+namespace synod::kv {
+namespace {
+
+constexpr absl::string_view kBucketPrefix = "kv.bucket.";
+constexpr absl::string_view kReplacedPrefix = "kv.replaced.";
+constexpr absl::string_view kLeasePrefix = "kv.lease.";
+constexpr absl::string_view kAttachedPrefix = "kv.attached.";
+constexpr size_t kPositionBytes = 12;
+constexpr size_t kVersionBytes = 41;  // without the value
+
+template <std::unsigned_integral T>
+void AppendBigEndian(std::string& out, T value) {
+  for (int shift = 8 * (sizeof value - 1); shift >= 0; shift -= 8) {
+    out.push_back(static_cast<char>(value >> shift));
+  }
+}
+
+template <std::unsigned_integral T>
+T ReadBigEndian(absl::string_view bytes) {
+  T value = 0;
+  for (size_t i = 0; i < sizeof value; ++i) {
+    value = static_cast<T>(value << 8) | static_cast<uint8_t>(bytes[i]);
+  }
+  return value;
+}
+
+void AppendNumber(std::string& out, int64_t value) {
+  AppendFixed(out, static_cast<uint64_t>(value));
+}
+
+int64_t ReadNumber(ByteReader& reader) {
+  return static_cast<int64_t>(reader.Fixed<uint64_t>());
+}
+
+void AppendPosition(std::string& out, Position position) {
+  AppendNumber(out, position.revision);
+  AppendFixed(out, position.sub);
+}
+
+Position ReadPosition(ByteReader& reader) {
+  Position position;
+  position.revision = ReadNumber(reader);
+  position.sub = reader.Fixed<uint32_t>();
+  return position;
+}
+
+// All of a version but its position.
+void AppendContent(std::string& out, const Version& version) {
+  AppendNumber(out, version.create_revision);
+  AppendNumber(out, version.version);
+  AppendNumber(out, version.lease);
+  AppendBytes(out, version.value);
+  const bool apart = version.apart != Position();
+  AppendFixed(out, static_cast<uint8_t>(apart));
+  if (apart) AppendPosition(out, version.apart);
+}
+
+void ReadContent(ByteReader& reader, Version* version) {
+  version->create_revision = ReadNumber(reader);
+  version->version = ReadNumber(reader);
+  version->lease = ReadNumber(reader);
+  version->value = reader.Bytes();
+  version->apart = reader.Fixed<uint8_t>() != 0 ? ReadPosition(reader) : Position();
+}
+
+}  // namespace
+
+PairView ViewOf(absl::string_view key, const Version& version) {
+  return {.key = key,
+          .value = version.value,
+          .create_revision = version.create_revision,
+          .mod_revision = version.mod_revision(),
+          .version = version.version,
+          .lease = version.lease};
+}
+
+KeyValue ToKeyValue(const PairView& pair) {
+  return {.key = std::string(pair.key),
+          .value = std::string(pair.value),
+          .create_revision = pair.create_revision,
+          .mod_revision = pair.mod_revision,
+          .version = pair.version,
+          .lease = pair.lease};
+}
+
+std::string EncodeNewest(const Newest& newest) {
+  std::string out;
+  out.reserve(kVersionBytes + newest.version.value.size() + newest.path.size());
+  AppendPosition(out, newest.version.position);
+  AppendContent(out, newest.version);
+  out.append(newest.path.data(), newest.path.size());
+  return out;
+}
+
+bool DecodeNewest(absl::string_view bytes, Newest* newest) {
+  ByteReader reader(bytes);
+  newest->version.position = ReadPosition(reader);
+  ReadContent(reader, &newest->version);
+  newest->path = reader.rest();
+  return reader.ok();
+}
+
+std::string EncodeHistory(const HistoryRecord& record) {
+  std::string out;
+  out.reserve(1 + 2 * kPositionBytes + kVersionBytes + record.upper.size() +
+              (record.replaced ? record.replaced->version.value.size() : 0));
+  AppendFixed(out, static_cast<uint8_t>(record.kind));
+  if (record.kind == HistoryRecord::Kind::kDeleteRange) {
+    out.append(record.upper.data(), record.upper.size());
+    return out;
+  }
+  AppendPosition(out, record.jump);
+  if (record.replaced) {
+    AppendPosition(out, record.replaced->version.position);
+    AppendPosition(out, record.replaced->deleted);
+    AppendContent(out, record.replaced->version);
+  }
+  return out;
+}
+
+bool DecodeHistory(absl::string_view bytes, HistoryRecord* record) {
+  ByteReader reader(bytes);
+  const auto kind = reader.Fixed<uint8_t>();
+  if (kind > static_cast<uint8_t>(HistoryRecord::Kind::kDeleteRange)) return false;
+  *record = {};
+  record->kind = static_cast<HistoryRecord::Kind>(kind);
+  if (record->kind == HistoryRecord::Kind::kDeleteRange) {
+    record->upper = reader.rest();
+    return reader.ok();
+  }
+  record->jump = ReadPosition(reader);
+  if (reader.ok() && !reader.done()) {
+    Replaced& replaced = record->replaced.emplace();
+    replaced.version.position = ReadPosition(reader);
+    replaced.deleted = ReadPosition(reader);
+    ReadContent(reader, &replaced.version);
+  }
+  return reader.done();
+}
+
+std::string HistoryKey(Position position, absl::string_view key) {
+  std::string out;
+  out.reserve(kPositionBytes + key.size());
+  AppendBigEndian(out, static_cast<uint64_t>(position.revision));
+  AppendBigEndian(out, position.sub);
+  out.append(key.data(), key.size());
+  return out;
+}
+
+bool DecodeHistoryKey(absl::string_view bytes, Position* position, absl::string_view* key) {
+  if (bytes.size() < kPositionBytes) return false;
+  position->revision = static_cast<Revision>(ReadBigEndian<uint64_t>(bytes));
+  position->sub = ReadBigEndian<uint32_t>(bytes.substr(8));
+  *key = bytes.substr(kPositionBytes);
+  return true;
+}
+
+std::string ReplacedValueKey(Position replaced, absl::string_view value_key) {
+  return absl::StrCat(kReplacedPrefix, HistoryKey(replaced, value_key));
+}
+
+absl::string_view ValueKeyOf(absl::string_view replaced_value_key) {
+  return replaced_value_key.substr(kReplacedPrefix.size() + kPositionBytes);
+}
+
+std::string EncodeBucket(uint32_t keys, uint32_t live, const Deletions* deletions) {
+  std::string out;
+  AppendFixed(out, keys);
+  AppendFixed(out, live);
+  if (deletions == nullptr) return out;
+  for (const Deletion& deletion : *deletions) {
+    AppendPosition(out, deletion.position);
+    AppendFixed(out, deletion.keys);
+  }
+  return out;
+}
+
+bool DecodeBucket(absl::string_view bytes, BucketRecord* record) {
+  ByteReader reader(bytes);
+  *record = {.keys = reader.Fixed<uint32_t>(), .live = reader.Fixed<uint32_t>(), .deletions = {}};
+  while (reader.ok() && !reader.done()) {
+    const Position position = ReadPosition(reader);
+    record->deletions.push_back({position, reader.Fixed<uint32_t>()});
+  }
+  return reader.ok();
+}
+
+std::string BucketKey(absl::string_view lower) {
+  return absl::StrCat(kBucketPrefix, lower);
+}
+
+absl::string_view LowerOfBucket(absl::string_view key) {
+  return key.substr(kBucketPrefix.size());
+}
+
+std::string BucketKeysEnd() {
+  std::string end(kBucketPrefix);
+  ++end.back();
+  return end;
+}
+
+std::string EncodeLease(const Lease& lease) {
+  std::string out;
+  AppendNumber(out, lease.ttl);
+  AppendNumber(out, lease.remaining);
+  return out;
+}
+
+bool DecodeLease(absl::string_view key, absl::string_view bytes, Lease* lease) {
+  if (key.size() != kLeasePrefix.size() + sizeof lease->id) return false;
+  lease->id = static_cast<int64_t>(ReadBigEndian<uint64_t>(key.substr(kLeasePrefix.size())));
+  ByteReader reader(bytes);
+  lease->ttl = ReadNumber(reader);
+  lease->remaining = ReadNumber(reader);
+  return reader.done();
+}
+
+std::string LeaseKey(int64_t id) {
+  std::string key(kLeasePrefix);
+  AppendBigEndian(key, static_cast<uint64_t>(id));
+  return key;
+}
+
+std::string LeaseKeysEnd() {
+  std::string end(kLeasePrefix);
+  ++end.back();
+  return end;
+}
+
+std::string AttachedKey(int64_t lease, absl::string_view key) {
+  std::string out(kAttachedPrefix);
+  AppendBigEndian(out, static_cast<uint64_t>(lease));
+  out.append(key.data(), key.size());
+  return out;
+}
+
+std::string AttachedKeysEnd(int64_t lease) {
+  std::string end = AttachedKey(lease);
+  while (end.back() == '\xff') end.pop_back();
+  ++end.back();
+  return end;
+}
+
+absl::string_view KeyOfAttached(absl::string_view attached_key) {
+  return attached_key.substr(kAttachedPrefix.size() + sizeof(int64_t));
+}
+
+std::string EncodeBallot(const LeaderBallot& ballot) {
+  std::string out;
+  AppendFixed(out, ballot.round);
+  AppendFixed(out, ballot.node.value());
+  return out;
+}
+
+bool DecodeBallot(absl::string_view bytes, LeaderBallot* ballot) {
+  ByteReader reader(bytes);
+  ballot->round = reader.Fixed<uint64_t>();
+  ballot->node = NodeId(reader.Fixed<uint64_t>());
+  return reader.done();
+}
+
+std::string EncodeState(const State& state) {
+  std::string out;
+  AppendFixed(out, state.applied.value());
+  AppendFixed(out, state.batch);
+  AppendNumber(out, state.revision);
+  AppendNumber(out, state.floor);
+  return out;
+}
+
+bool DecodeState(absl::string_view bytes, State* state) {
+  ByteReader reader(bytes);
+  state->applied = Slot(reader.Fixed<uint64_t>());
+  state->batch = reader.Fixed<uint64_t>();
+  state->revision = ReadNumber(reader);
+  state->floor = ReadNumber(reader);
+  return reader.done();
+}
+
+std::string EncodeFormat() {
+  std::string out;
+  AppendFixed(out, kStateFormat);
+  return out;
+}
+
+bool DecodeFormat(absl::string_view bytes, uint32_t* format) {
+  ByteReader reader(bytes);
+  *format = reader.Fixed<uint32_t>();
+  return reader.done();
+}
+
+}  // namespace synod::kv

@@ -1,0 +1,161 @@
+// The bytes of the state machine in the engine. docs/storage.md, "MVCC layout", has the tables.
+//
+//   kCurrent  key                      -> the key's newest version or tombstone, and its skip path
+//   kHistory  position, key            -> what happened, and the version that it replaced
+//             position, key            -> for a large delete: from this key up to which one
+//   kValues   position, key            -> a large value, where a put wrote it
+//   kMeta     "kv.format", "kv.state"  -> format number; applied slot, revision, compaction floor
+//             "kv.alarms"              -> the alarms; absent when there never was one
+//             "kv.rights"              -> users and roles (rights.h); likewise
+//             "kv.bucket." key         -> the keys from this one on (buckets.h)
+//             "kv.replaced." position, position, key
+//                                      -> from when on no newer state needs a large value, which
+//             "kv.lease." id           -> a lease
+//             "kv.attached." id, key   -> nothing; the newest version of the key has that lease
+//             "kv.lease_ballot"        -> the ballot of the leader that has the leases
+//             "kv.answers"             -> which answers to named writes there are (first_answers.h)
+//             "kv.answer." request id  -> the answer to a named write
+//             "kv.answer_id." number   -> the request id of the answer with this number
+//             "kv.configurations"      -> who the members are (StateMachine::configurations)
+//
+// Numbers in values are little-endian (common/bytes.h); positions in keys are big-endian, so that
+// bytewise order is numeric order. Decoders never read outside their input and return false for
+// bytes that no encoder wrote; what they return points into the input.
+#ifndef SYNOD_SERVICES_KV_MVCC_FORMAT_H_
+#define SYNOD_SERVICES_KV_MVCC_FORMAT_H_
+
+#include <compare>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/strings/string_view.h"
+#include "common/ids.h"
+#include "services/kv/position.h"
+#include "services/kv/types.h"
+
+namespace synod::kv {
+
+inline constexpr uint32_t kStateFormat = 5;
+inline constexpr char kFormatKey[] = "kv.format";
+inline constexpr char kStateKey[] = "kv.state";
+inline constexpr char kAlarmsKey[] = "kv.alarms";
+inline constexpr char kRightsKey[] = "kv.rights";
+inline constexpr char kLeaseBallotKey[] = "kv.lease_ballot";
+inline constexpr char kConfigurationsKey[] = "kv.configurations";
+
+// One version of a key: what a put wrote, or the tombstone of a delete.
+struct Version {
+  Position position;
+  Revision create_revision = 0;
+  int64_t version = 0;  // zero: a tombstone, with no lease and no value
+  int64_t lease = 0;
+  absl::string_view value{};  // empty when it lies apart
+  Position apart{};           // where a large value lies in kValues; Position(): nowhere
+
+  bool live() const { return version != 0; }
+  Revision mod_revision() const { return position.revision; }
+};
+
+PairView ViewOf(absl::string_view key, const Version& version);
+KeyValue ToKeyValue(const PairView& pair);
+inline KeyValue ToKeyValue(absl::string_view key, const Version& version) {
+  return ToKeyValue(ViewOf(key, version));
+}
+
+struct Newest {
+  Version version;
+  absl::string_view path;  // SkipPath's bytes
+};
+std::string EncodeNewest(const Newest& newest);
+bool DecodeNewest(absl::string_view bytes, Newest* newest);
+
+// A version that another one replaced, and what had become of it by then.
+struct Replaced {
+  Version version;
+  Position deleted;  // when a large delete took it; Position(): it was live, or a tombstone
+
+  // From when on no read finds it; Position() while it was live until it was replaced.
+  Position gone() const { return version.live() ? deleted : version.position; }
+};
+
+// What a command did to one key, or to all live ones of a range. The version written is not in it:
+// it is in kCurrent while it is the newest, afterwards in the key's next record.
+struct HistoryRecord {
+  enum class Kind : uint8_t { kPut, kDelete, kDeleteRange };
+
+  Kind kind = Kind::kPut;
+  Position jump{};                     // SkipPath::jump
+  std::optional<Replaced> replaced{};  // none: no read above the floor finds an older version
+  absl::string_view upper{};           // kDeleteRange only: excluded; empty: to the end
+};
+// Position and key are not in the value: they are the key. Keys of kValues have the same form.
+std::string EncodeHistory(const HistoryRecord& record);
+bool DecodeHistory(absl::string_view bytes, HistoryRecord* record);
+std::string HistoryKey(Position position, absl::string_view key = {});
+bool DecodeHistoryKey(absl::string_view bytes, Position* position, absl::string_view* key);
+
+// A large value that the version at `replaced` did without: of use to reads below it only.
+std::string ReplacedValueKey(Position replaced, absl::string_view value_key = {});
+// The key in kValues, of a key that ReplacedValueKey made.
+absl::string_view ValueKeyOf(absl::string_view replaced_value_key);
+
+// Many keys deleted at one position.
+struct Deletion {
+  Position position;
+  uint32_t keys = 0;  // whose newest version it took
+};
+using Deletions = std::vector<Deletion>;  // ascending
+
+struct BucketRecord {
+  uint32_t keys = 0;
+  uint32_t live = 0;
+  Deletions deletions;
+};
+std::string EncodeBucket(uint32_t keys, uint32_t live, const Deletions* deletions);
+bool DecodeBucket(absl::string_view bytes, BucketRecord* record);
+std::string BucketKey(absl::string_view lower);
+absl::string_view LowerOfBucket(absl::string_view key);
+// Above the keys of all buckets.
+std::string BucketKeysEnd();
+
+// The id, which is not in the value, makes the key; ids ascend as unsigned numbers.
+std::string EncodeLease(const Lease& lease);
+bool DecodeLease(absl::string_view key, absl::string_view bytes, Lease* lease);
+std::string LeaseKey(int64_t id);
+// Above the keys of all leases.
+std::string LeaseKeysEnd();
+
+std::string AttachedKey(int64_t lease, absl::string_view key = {});
+// Above all of the lease.
+std::string AttachedKeysEnd(int64_t lease);
+// The user's key, of a key that AttachedKey made.
+absl::string_view KeyOfAttached(absl::string_view attached_key);
+
+// The ballot of a leader: its round and its node.
+struct LeaderBallot {
+  uint64_t round = 0;  // zero: none
+  NodeId node;
+
+  friend auto operator<=>(const LeaderBallot&, const LeaderBallot&) = default;
+};
+std::string EncodeBallot(const LeaderBallot& ballot);
+bool DecodeBallot(absl::string_view bytes, LeaderBallot* ballot);
+
+// What every batch rewrites.
+struct State {
+  Slot applied;
+  uint64_t batch = 0;  // their number
+  Revision revision = 1;
+  Revision floor = -1;  // of compaction: etcd's compact revision, -1 before the first
+};
+std::string EncodeState(const State& state);
+bool DecodeState(absl::string_view bytes, State* state);
+
+std::string EncodeFormat();
+bool DecodeFormat(absl::string_view bytes, uint32_t* format);
+
+}  // namespace synod::kv
+
+#endif  // SYNOD_SERVICES_KV_MVCC_FORMAT_H_

@@ -1,0 +1,137 @@
+#include "services/kv/mvcc/mutation.h"
+
+#include <algorithm>
+#include <string>
+#include <vector>
+
+#include "services/kv/mvcc/format.h"
+#include "services/kv/mvcc/skip_path.h"
+#include "services/kv/mvcc/versions.h"
+
+namespace synod::kv {
+namespace {
+
+// What deleting a key by itself costs, in keys; so many at most in the buckets at both ends.
+constexpr int64_t kKeysOfADelete = 4;
+constexpr int64_t kMostOneByOne = 1024;
+
+}  // namespace
+
+absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, Allowance& allowance) {
+  std::string bytes;
+  Newest current;
+  const absl::StatusOr<bool> found = writes_.GetNewest(request.key, &bytes);
+  if (!found.ok()) return found.status();
+  if (*found && !DecodeNewest(bytes, &current)) return DamagedRecord("version", request.key);
+  const Version& old = current.version;
+  const Deletions* deletions = writes_.buckets().DeletionsAt(request.key);
+  const bool live = old.live() && DeletedAfter(deletions, old.position) == Position();
+
+  PutResponse response;
+  if (request.prev_kv && live) {
+    std::string value;
+    Version previous = old;
+    const absl::Status status = FetchValue(writes_, request.key, &previous, &value);
+    if (!status.ok()) return status;
+    response.prev_kv = ToKeyValue(request.key, previous);
+    if (!allowance.Take(*response.prev_kv)) return response;
+  }
+  Version next;
+  next.position = next_position();
+  next.create_revision = live ? old.create_revision : next.position.revision;
+  next.version = live ? old.version + 1 : 1;
+  next.lease = request.ignore_lease ? old.lease : request.lease;
+  next.value = request.ignore_value ? old.value : absl::string_view(request.value);
+  next.apart = request.ignore_value ? old.apart : Position();
+  const absl::Status status = Write(request.key, *found ? &current : nullptr, next);
+  if (!status.ok()) return status;
+  ++changes_;
+  return response;
+}
+
+absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeRequest& request,
+                                                          Allowance& allowance) {
+  DeleteRangeResponse response;
+  const KeyRange range{request.key, request.range_end};
+  if (request.prev_kv) {
+    const absl::Status status = WalkLive(writes_, range, {.fetch_values = true},
+                                         [&](absl::string_view key, const Version& version) {
+                                           response.prev_kvs.push_back(ToKeyValue(key, version));
+                                           return allowance.Take(response.prev_kvs.back());
+                                         });
+    if (!status.ok()) return status;
+    if (allowance.error() != Error::kNone) return response;
+  }
+
+  const Span span = SpanOf(range);
+  if (span.empty() || !allowance.Look(kKeysOfARange)) return response;
+  const Buckets::Inside inside = writes_.buckets().FindInside(span.lower, span.upper);
+  const auto [before, behind] = EdgesOf(span, inside);
+  const absl::StatusOr<int64_t> first = DeleteEach(before, next_position());
+  if (!first.ok()) return first.status();
+  if (inside.live > 0) writes_.DeleteInside(inside, next_position());
+  const absl::StatusOr<int64_t> last = DeleteEach(behind, next_position());
+  if (!last.ok()) return last.status();
+  response.deleted = *first + inside.live + *last;
+  if (response.deleted > 0) ++changes_;
+  // Replicas must count alike, wherever their buckets end.
+  allowance.Look(kKeysOfADelete * std::min(response.deleted, kMostOneByOne));
+  return response;
+}
+
+absl::StatusOr<int64_t> Mutation::DeleteEach(const Span& span, Position position) {
+  std::vector<std::string> keys;
+  absl::Status status = WalkLiveIn(writes_, span, {}, [&](absl::string_view key, const Version&) {
+    keys.emplace_back(key);
+    return true;
+  });
+  for (const std::string& key : keys) {
+    if (status.ok()) status = Delete(key, position);
+  }
+  if (!status.ok()) return status;
+  return static_cast<int64_t>(keys.size());
+}
+
+absl::Status Mutation::DeleteKeys(absl::Span<const std::string> keys) {
+  for (const std::string& key : keys) {
+    if (absl::Status status = Delete(key, next_position()); !status.ok()) return status;
+  }
+  if (!keys.empty()) ++changes_;
+  return absl::OkStatus();
+}
+
+absl::Status Mutation::Delete(absl::string_view key, Position position) {
+  std::string bytes;
+  Newest current;
+  const absl::StatusOr<bool> found = writes_.GetNewest(key, &bytes);
+  if (!found.ok()) return found.status();
+  if (!*found || !DecodeNewest(bytes, &current)) return DamagedRecord("version", key);
+  return Write(key, &current, {.position = position});
+}
+
+absl::Status Mutation::Write(absl::string_view key, const Newest* current, const Version& next) {
+  HistoryRecord record{.kind =
+                           next.live() ? HistoryRecord::Kind::kPut : HistoryRecord::Kind::kDelete};
+  SkipPath path;
+  if (current != nullptr) {
+    const Deletions* deletions = writes_.buckets().DeletionsAt(key);
+    const Version& old = current->version;
+    const Replaced replaced{old, DeletedAfter(deletions, old.position)};
+    // What no read above the floor can find may be swept at any time: as good as not there.
+    const bool readable = replaced.gone() == Position() || replaced.gone().revision > bounds_.floor;
+    if (readable) record.replaced = replaced;
+    if (old.mod_revision() > bounds_.floor && !path.Parse(current->path)) {
+      return DamagedRecord("skip path", key);
+    }
+  }
+  path.Push(next.position, bounds_.floor);
+  record.jump = path.jump();
+  std::string path_bytes;
+  path.AppendTo(path_bytes);
+
+  writes_.AppendHistory(next.position, key, record);
+  writes_.PutNewest(key, current == nullptr ? nullptr : &current->version, {next, path_bytes});
+  return absl::OkStatus();
+}
+
+}  // namespace synod::kv

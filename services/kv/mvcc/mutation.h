@@ -1,0 +1,57 @@
+// The puts and deletes of one command. All of them share the next revision; the command makes that
+// revision only when it changes something.
+//
+// Not thread-safe. Status codes: versions.h.
+#ifndef SYNOD_SERVICES_KV_MVCC_MUTATION_H_
+#define SYNOD_SERVICES_KV_MVCC_MUTATION_H_
+
+#include <cstdint>
+#include <string>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "absl/types/span.h"
+#include "services/kv/mvcc/write_set.h"
+#include "services/kv/range.h"
+#include "services/kv/types.h"
+
+namespace synod::kv {
+
+class Mutation {
+ public:
+  // `bounds`: the store before the command.
+  Mutation(WriteSet& writes, Bounds bounds) : writes_(writes), bounds_(bounds) {}
+
+  // Precondition of a put: CheckPut (txn.h) passed. When `allowance` is exceeded the response is
+  // worth nothing, and what was written of the command must be undone.
+  absl::StatusOr<PutResponse> Put(const PutRequest& request, Allowance& allowance);
+  absl::StatusOr<DeleteRangeResponse> DeleteRange(const DeleteRangeRequest& request,
+                                                  Allowance& allowance);
+
+  // `keys` are live and ascend.
+  absl::Status DeleteKeys(absl::Span<const std::string> keys);
+
+  const Versions& versions() const { return writes_; }
+
+  // The newest revision now: what later operations of the command read, and its result's revision.
+  Revision revision() const { return bounds_.revision + (changes_ > 0 ? 1 : 0); }
+
+ private:
+  // Makes `next` the newest version of `key`; `current` is the present one, null when there is
+  // none.
+  absl::Status Write(absl::string_view key, const Newest* current, const Version& next);
+
+  // Deletes every live key of `span`, one by one. Gives their number.
+  absl::StatusOr<int64_t> DeleteEach(const Span& span, Position position);
+  absl::Status Delete(absl::string_view key, Position position);
+
+  Position next_position() const { return {bounds_.revision + 1, changes_}; }
+
+  WriteSet& writes_;
+  const Bounds bounds_;
+  uint32_t changes_ = 0;  // a delete is one, whatever the number of its keys
+};
+
+}  // namespace synod::kv
+
+#endif  // SYNOD_SERVICES_KV_MVCC_MUTATION_H_

@@ -1,0 +1,184 @@
+#include "services/kv/mvcc/write_set.h"
+
+#include <algorithm>
+#include <memory>
+#include <utility>
+
+namespace synod::kv {
+
+using storage::Column;
+
+namespace {
+
+void AddTo(storage::EngineBatch& batch, Column column, const PendingRecords& pending) {
+  for (const auto& [key, bytes] : pending.records()) {
+    if (bytes) {
+      batch.Put(column, key, *bytes);
+    } else {
+      batch.Delete(column, key);
+    }
+  }
+}
+
+}  // namespace
+
+absl::StatusOr<bool> WriteSet::GetNewest(absl::string_view key, std::string* bytes) const {
+  if (const PendingRecords::Bytes* pending = newest_.Find(key)) {
+    if (*pending) *bytes = **pending;
+    return pending->has_value();
+  }
+  if (const std::string* cached = cache_.Find(key)) {
+    *bytes = *cached;
+    return true;
+  }
+  return stored_.GetNewest(key, bytes);
+}
+
+absl::Status WriteSet::WalkNewest(absl::string_view lower, absl::string_view upper,
+                                  VisitBytes visit) const {
+  return newest_.Walk(
+      lower, upper, [&](VisitBytes each) { return stored_.WalkNewest(lower, upper, each); }, visit);
+}
+
+absl::StatusOr<bool> WriteSet::GetMeta(absl::string_view key, std::string* bytes) const {
+  const PendingRecords::Bytes* pending = meta_.Find(key);
+  if (pending == nullptr) return stored_.GetMeta(key, bytes);
+  if (*pending) *bytes = **pending;
+  return pending->has_value();
+}
+
+absl::Status WriteSet::WalkMeta(absl::string_view lower, absl::string_view upper,
+                                VisitBytes visit) const {
+  return meta_.Walk(
+      lower, upper, [&](VisitBytes each) { return stored_.WalkMeta(lower, upper, each); }, visit);
+}
+
+const WriteSet::Record* WriteSet::Find(const Records& records, const std::string& key) {
+  const auto found = std::lower_bound(
+      records.begin(), records.end(), key,
+      [](const Record& record, const std::string& wanted) { return record.key < wanted; });
+  return found == records.end() || found->key != key ? nullptr : &*found;
+}
+
+absl::Status WriteSet::GetHistory(Position position, absl::string_view key,
+                                  std::string* bytes) const {
+  const Record* pending = Find(history_, HistoryKey(position, key));
+  if (pending == nullptr) return stored_.GetHistory(position, key, bytes);
+  *bytes = pending->bytes;
+  return absl::OkStatus();
+}
+
+absl::Status WriteSet::GetValue(Position position, absl::string_view key,
+                                std::string* value) const {
+  const Record* pending = Find(values_, HistoryKey(position, key));
+  if (pending == nullptr) return stored_.GetValue(position, key, value);
+  *value = pending->bytes;
+  return absl::OkStatus();
+}
+
+absl::Status WriteSet::WalkHistory(Position from, Position to, VisitHistory visit) const {
+  bool stopped = false;
+  const absl::Status status = stored_.WalkHistory(
+      from, to, [&](Position position, absl::string_view key, const HistoryRecord& record) {
+        stopped = !visit(position, key, record);
+        return !stopped;
+      });
+  if (!status.ok()) return status;
+  for (const Record& pending : history_) {
+    Position position;
+    absl::string_view key;
+    HistoryRecord record;
+    if (stopped || !DecodeHistoryKey(pending.key, &position, &key) || position >= to) break;
+    if (position < from || !DecodeHistory(pending.bytes, &record)) continue;
+    stopped = !visit(position, key, record);
+  }
+  return absl::OkStatus();
+}
+
+void WriteSet::Begin() {
+  history_before_ = history_.size();
+  values_before_ = values_.size();
+  replaced_values_before_ = replaced_values_.size();
+  newest_.Begin();
+  meta_.Begin();
+  buckets_.Begin();
+}
+
+void WriteSet::Undo() {
+  newest_.Undo();
+  meta_.Undo();
+  history_.resize(history_before_);
+  values_.resize(values_before_);
+  replaced_values_.resize(replaced_values_before_);
+  buckets_.Undo();
+}
+
+void WriteSet::PutNewest(absl::string_view key, const Version* before, const Newest& newest) {
+  buckets_.Update(key, before, &newest.version);
+  Newest stored = newest;
+  Version& version = stored.version;
+  if (version.value.size() > large_value_ && version.apart == Position()) {
+    values_.push_back({HistoryKey(version.position, key), std::string(version.value)});
+    version.apart = version.position;
+  }
+  if (version.apart != Position()) version.value = {};
+  if (before != nullptr && before->apart != Position() && before->apart != version.apart) {
+    replaced_values_.push_back(ReplacedValueKey(version.position, HistoryKey(before->apart, key)));
+  }
+  if (before != nullptr && before->lease != 0 && before->lease != version.lease) {
+    EraseMeta(AttachedKey(before->lease, key));
+  }
+  if (version.lease != 0) PutMeta(AttachedKey(version.lease, key), "");
+  newest_.Set(key, EncodeNewest(stored));
+}
+
+void WriteSet::EraseNewest(absl::string_view key, const Version& before) {
+  buckets_.Update(key, &before, nullptr);
+  if (before.apart != Position()) erased_values_.push_back(HistoryKey(before.apart, key));
+  if (before.lease != 0) EraseMeta(AttachedKey(before.lease, key));
+  newest_.Set(key, std::nullopt);
+}
+
+void WriteSet::EraseReplacedValue(std::string replaced_value_key) {
+  erased_values_.emplace_back(ValueKeyOf(replaced_value_key));
+  replaced_gone_.push_back(std::move(replaced_value_key));
+}
+
+void WriteSet::DeleteInside(const Buckets::Inside& inside, Position position) {
+  HistoryRecord record{.kind = HistoryRecord::Kind::kDeleteRange, .upper = inside.upper};
+  AppendHistory(position, inside.lower, record);
+  buckets_.Delete(inside, position);
+}
+
+void WriteSet::AppendHistory(Position position, absl::string_view key,
+                             const HistoryRecord& record) {
+  history_.push_back({HistoryKey(position, key), EncodeHistory(record)});
+}
+
+absl::StatusOr<std::unique_ptr<storage::EngineBatch>> WriteSet::MakeBatch(const State& state,
+                                                                          uint32_t bucket_keys) {
+  std::unique_ptr<storage::EngineBatch> batch = engine_.NewBatch();
+  batch->Put(Column::kMeta, kStateKey, EncodeState(state));
+  AddTo(*batch, Column::kMeta, meta_);
+  for (const Record& record : history_) batch->Put(Column::kHistory, record.key, record.bytes);
+  for (const Record& record : values_) batch->Put(Column::kValues, record.key, record.bytes);
+  for (const std::string& key : replaced_values_) batch->Put(Column::kMeta, key, "");
+  for (const std::string& key : replaced_gone_) batch->Delete(Column::kMeta, key);
+  for (const std::string& key : erased_values_) batch->Delete(Column::kValues, key);
+  AddTo(*batch, Column::kCurrent, newest_);
+  const absl::Status status = buckets_.Write(*this, bucket_keys, *batch);
+  if (!status.ok()) return status;
+  return batch;
+}
+
+void WriteSet::Finish() {
+  for (auto& [key, bytes] : newest_.records()) {
+    if (bytes) {
+      cache_.Insert(key, std::move(*bytes));
+    } else {
+      cache_.Erase(key);
+    }
+  }
+}
+
+}  // namespace synod::kv

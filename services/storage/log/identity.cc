@@ -1,0 +1,92 @@
+#include "services/storage/log/identity.h"
+
+#include <xxhash.h>
+
+#include <algorithm>
+#include <cstdint>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
+#include "absl/strings/str_split.h"
+#include "absl/strings/strip.h"
+#include "common/format.h"
+#include "services/storage/durable_file.h"
+#include "services/storage/log/log_files.h"
+
+namespace synod::storage {
+namespace {
+
+constexpr size_t kMaxIdentityBytes = 4096;
+
+// The format stands on a line of its own before everything that a later format may change, and the
+// checksum of it all on the last one.
+constexpr absl::string_view kFirstLine = "synod acceptor log\nformat ";
+
+std::string ChecksumLine(absl::string_view text) {
+  return absl::StrFormat("checksum %016x\n", XXH3_64bits(text.data(), text.size()));
+}
+
+std::string Encode(const LogIdentity& identity) {
+  const std::string text =
+      absl::StrFormat("%s%d\ncluster %016x\nnode %016x\n", kFirstLine, kLogFormat,
+                      identity.cluster.value(), identity.node.value());
+  return text + ChecksumLine(text);
+}
+
+bool ReadHexLine(absl::string_view line, absl::string_view name, uint64_t& value) {
+  const std::pair<absl::string_view, absl::string_view> parts = absl::StrSplit(line, ' ');
+  return parts.first == name && absl::SimpleHexAtoi(parts.second, &value);
+}
+
+}  // namespace
+
+absl::Status WriteIdentity(Env* env, const std::string& dir, const LogIdentity& identity) {
+  return WriteDurably(env, dir, kIdentityName, Encode(identity));
+}
+
+absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir) {
+  const std::string path = IdentityPath(dir);
+  const auto file = env->Open(path);
+  if (!file.ok()) return file.status();
+  const auto text = (*file)->ReadAt(0, kMaxIdentityBytes);
+  if (!text.ok()) return text.status();
+  const std::vector<absl::string_view> lines = absl::StrSplit(*text, '\n');
+  const size_t sealed = std::min(text->rfind("checksum "), text->size());
+  const bool intact = text->substr(sealed) == ChecksumLine(text->substr(0, sealed));
+  absl::string_view rest = *text;
+  uint32_t format = 0;
+  if (intact && absl::ConsumePrefix(&rest, kFirstLine) &&
+      absl::SimpleAtoi(rest.substr(0, rest.find('\n')), &format)) {
+    if (auto status = CheckFormat(path, format, kLogFormat); !status.ok()) return status;
+  }
+  uint64_t cluster = 0;
+  uint64_t node = 0;
+  if (lines.size() >= 4 && ReadHexLine(lines[2], "cluster", cluster) &&
+      ReadHexLine(lines[3], "node", node)) {
+    const LogIdentity found{ClusterId(cluster), NodeId(node)};
+    if (*text == Encode(found)) return found;
+  }
+  return absl::DataLossError(absl::StrCat(path, ": damaged"));
+}
+
+absl::Status CheckIdentity(Env* env, const std::string& dir, const LogIdentity& expected) {
+  const auto found = ReadIdentity(env, dir);
+  if (absl::IsDataLoss(found.status())) {
+    return absl::DataLossError(absl::StrCat(
+        found.status().message(),
+        "; it should read as follows if this directory is the right one:\n", Encode(expected)));
+  }
+  if (!found.ok()) return found.status();
+  if (*found == expected) return absl::OkStatus();
+  return absl::FailedPreconditionError(absl::StrFormat(
+      "%s: the directory belongs to node %x of cluster %x, not to node %x of cluster %x: check "
+      "--data-dir, --name and the --initial-cluster flags; a member that joined later needs "
+      "--initial-cluster-state=existing",
+      IdentityPath(dir), found->node.value(), found->cluster.value(), expected.node.value(),
+      expected.cluster.value()));
+}
+
+}  // namespace synod::storage

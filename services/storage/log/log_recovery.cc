@@ -1,0 +1,197 @@
+#include "services/storage/log/log_recovery.h"
+
+#include <algorithm>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "services/storage/log/log_files.h"
+#include "services/storage/log/segment_recovery.h"
+
+namespace synod::storage {
+namespace {
+
+constexpr size_t kMaxDamageLines = 100;
+
+// Without an identity no log was ever opened here, since the identity is written before the first
+// segment; with segments, then, the identity is lost.
+absl::Status CreateLog(Env* env, const std::string& dir, const LogIdentity& identity,
+                       uint64_t new_incarnation) {
+  if (absl::Status status = env->CreateDirs(dir); !status.ok()) return status;
+  const auto names = env->List(dir);
+  if (!names.ok()) return names.status();
+  const auto segment = std::find_if(names->begin(), names->end(), [](const std::string& name) {
+    return SegmentOfFile(name).has_value();
+  });
+  if (segment != names->end()) {
+    return absl::DataLossError(absl::StrCat(
+        dir,
+        ": there are log segments but no file `identity`; restore that file, or remove the "
+        "member from the cluster and add it under a new id with an empty directory"));
+  }
+  if (absl::Status status = Manifest::Create(env, dir, identity, new_incarnation); !status.ok()) {
+    return status;
+  }
+  return WriteIdentity(env, dir, identity);
+}
+
+// Files of segments that the manifest does not name: spares, and freed segments waiting to be used
+// again. They are made anew when needed.
+absl::Status RemoveStrays(Env* env, const std::string& dir, const ManifestState& manifest) {
+  const auto names = env->List(dir);
+  if (!names.ok()) return names.status();
+  for (const std::string& name : *names) {
+    const auto id = SegmentOfFile(name);
+    const auto named = [&](const SegmentManifest& segment) { return segment.id == id; };
+    if (!id || std::any_of(manifest.segments.begin(), manifest.segments.end(), named)) continue;
+    if (absl::Status status = env->Remove(absl::StrCat(dir, "/", name)); !status.ok()) {
+      return status;
+    }
+  }
+  return absl::OkStatus();
+}
+
+// What all segments add up to: an index of what can be read, which votes are lost, and whether
+// batches are lost of which nothing is known. Reads the segments of `log.manifest` and fills in the
+// rest of `log`. Batches found lost without a trace are put into the manifest, durably, once: its
+// groups' lost_through rise to their promises.
+//
+// DataLoss when a ballot exceeds its group's promise: the directory's files are of different times.
+class Replay {
+ public:
+  Replay(Env* env, const std::string& dir, const LogIdentity& identity, RecoveredLog& log)
+      : env_(env), dir_(dir), identity_(identity), log_(log), manifest_(log.manifest->state()) {}
+
+  absl::Status Run() {
+    for (const auto& [group, state] : manifest_.groups) {
+      log_.index.TruncateThrough(group, state.truncated_through);
+      // The segments that lost them may be gone.
+      log_.index.Doubt(group, state.lost_through);
+    }
+    for (size_t i = 0; i < manifest_.segments.size(); ++i) {
+      if (absl::Status status = TakeSegment(i); !status.ok()) return status;
+    }
+    if (damage_lines_ > kMaxDamageLines) {
+      log_.damage.push_back(
+          absl::StrCat("and ", damage_lines_ - kMaxDamageLines, " more damaged places"));
+    }
+    if (absl::Status status = CountLosses(); !status.ok()) return status;
+    return SecureTail();
+  }
+
+ private:
+  absl::Status TakeSegment(size_t place) {
+    const SegmentManifest& listed = manifest_.segments[place];
+    std::optional<uint64_t> end;
+    if (place + 1 < manifest_.segments.size()) end = manifest_.segments[place + 1].first_sequence;
+    auto recovered = RecoverSegment(env_, dir_, {identity_.cluster, identity_.node, listed.id},
+                                    listed.first_sequence, end, manifest_.lost);
+    if (!recovered.ok()) return recovered.status();
+    for (const ScannedBatch& batch : recovered->scan.batches) {
+      if (absl::Status status = TakeBatch(listed.id, batch); !status.ok()) return status;
+    }
+    for (std::string& line : recovered->damage) {
+      if (++damage_lines_ <= kMaxDamageLines) log_.damage.push_back(std::move(line));
+    }
+    log_.segments.push_back(std::move(recovered->segment));
+    log_.next_sequence = recovered->scan.next_sequence;
+    log_.next_segment = std::max(log_.next_segment, listed.id + 1);
+    last_ = std::move(recovered->scan);
+    return absl::OkStatus();
+  }
+
+  absl::Status TakeBatch(uint64_t segment, const ScannedBatch& batch) {
+    // First of all: a record whose name is known may follow the nameless one, and rest on it.
+    if (!batch.complete) TakeLoss(batch.sequences);
+    for (const ScannedRecord& record : batch.records) {
+      if (absl::Status status = CheckPromise(record.descriptor.key); !status.ok()) return status;
+      if (record.intact) {
+        log_.index.Add(segment, record.descriptor);
+      } else {
+        log_.index.Lose(record.descriptor);
+      }
+    }
+    return absl::OkStatus();
+  }
+
+  void TakeLoss(const SequenceRange& range) {
+    const bool counted = manifest_.lost.Contains(range);
+    if (!counted) new_losses_.push_back(range);
+    for (const auto& [group, state] : manifest_.groups) {
+      log_.index.Doubt(group, counted ? state.lost_through : state.promised);
+    }
+  }
+
+  // The promise is durable before any record of its ballot.
+  absl::Status CheckPromise(const RecordKey& key) const {
+    if (key.ballot == paxos::Ballot()) return absl::OkStatus();
+    const auto group = manifest_.groups.find(key.group);
+    if (group != manifest_.groups.end() && key.ballot <= group->second.promised) {
+      return absl::OkStatus();
+    }
+    return absl::DataLossError(absl::StrCat(
+        dir_, ": the manifest is older than the log (it lacks the promise behind slot ",
+        key.slot.value(), " of group ", key.group.value(),
+        "): its files are not of one time, so this node must not vote again; remove the member "
+        "from the cluster and add it under a new id with an empty directory"));
+  }
+
+  // Each lost batch once: when its damage is repaired, the next start must not undo that.
+  absl::Status CountLosses() {
+    if (!new_losses_.empty()) {
+      ManifestState next = manifest_;
+      for (const SequenceRange& range : new_losses_) next.lost.Add(range);
+      for (auto& [group, state] : next.groups) {
+        state.lost_through = state.promised;
+        state.repaired = false;
+      }
+      absl::Status status = log_.manifest->Store(std::move(next));
+      if (!status.ok()) return status;
+    }
+    for (const auto& [group, state] : manifest_.groups) {
+      // Also when the segment that lost them has been truncated since: it may have held slots
+      // above.
+      if (state.lost_through || !manifest_.lost.ranges().empty()) {
+        log_.index.DoubtGaps(group, state.lost_through);
+      }
+    }
+    return absl::OkStatus();
+  }
+
+  // The last batch may have come from the page cache without ever having reached the disk. One of a
+  // damaged segment is left as it is: should it vanish, its number in the sequence tells.
+  absl::Status SecureTail() {
+    if (log_.segments.empty() || log_.segments.back()->damaged()) return absl::OkStatus();
+    return log_.segments.back()->SecureTail(last_);
+  }
+
+  Env* const env_;
+  const std::string& dir_;
+  const LogIdentity& identity_;
+  RecoveredLog& log_;
+  const ManifestState& manifest_;
+  std::vector<SequenceRange> new_losses_;
+  size_t damage_lines_ = 0;
+  SegmentScan last_;
+};
+
+}  // namespace
+
+absl::StatusOr<RecoveredLog> RecoverLog(Env* env, const std::string& dir,
+                                        const LogIdentity& identity, uint64_t new_incarnation) {
+  absl::Status ready = CheckIdentity(env, dir, identity);  // before anything is written
+  if (absl::IsNotFound(ready)) ready = CreateLog(env, dir, identity, new_incarnation);
+  if (!ready.ok()) return ready;
+  auto manifest = Manifest::Open(env, dir, identity);
+  if (!manifest.ok()) return manifest.status();
+  RecoveredLog log;
+  log.manifest = *std::move(manifest);
+  if (absl::Status status = Replay(env, dir, identity, log).Run(); !status.ok()) return status;
+  if (absl::Status status = RemoveStrays(env, dir, log.manifest->state()); !status.ok()) {
+    return status;
+  }
+  return log;
+}
+
+}  // namespace synod::storage

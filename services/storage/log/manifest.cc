@@ -1,0 +1,211 @@
+#include "services/storage/log/manifest.h"
+
+#include <xxhash.h>
+
+#include <algorithm>
+#include <array>
+#include <optional>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "common/bytes.h"
+#include "services/storage/log/log_files.h"
+#include "services/storage/sealed.h"
+
+namespace synod::storage {
+namespace {
+
+// Allocated beforehand, so that a full disk never stands in the way of a promise: room for the list
+// of some three thousand segments.
+constexpr uint64_t kInitialBytes = 64 << 10;
+constexpr std::array<char, 2> kCopies = {'a', 'b'};
+
+constexpr absl::string_view kMagic = "SYNODMN3";
+
+// One of the two copies.
+struct ManifestCopy {
+  uint64_t generation = 0;
+  ManifestState state;
+};
+
+// Each copy, 0 or 1, has a seed of its own, so that a write that strays into the other file does
+// not count.
+uint64_t PlaceSeed(const LogIdentity& identity, size_t copy) {
+  const std::array<uint64_t, 3> place = {identity.cluster.value(), identity.node.value(), copy};
+  return XXH3_64bits(place.data(), sizeof place);
+}
+
+void AppendBallot(std::string& out, const paxos::Ballot& ballot) {
+  AppendFixed(out, ballot.round);
+  AppendFixed(out, ballot.node.value());
+}
+
+paxos::Ballot ReadBallot(ByteReader& reader) {
+  const auto round = reader.Fixed<uint64_t>();
+  return {round, NodeId(reader.Fixed<uint64_t>())};
+}
+
+void AppendGroup(std::string& out, const GroupManifest& group) {
+  AppendBallot(out, group.promised);
+  AppendFixed(out, group.truncated_through.value());
+  AppendFixed<uint8_t>(out, group.may_vote);
+  AppendFixed(out, static_cast<uint32_t>(group.incarnations.size()));
+  for (const auto& [node, incarnation] : group.incarnations) {
+    AppendFixed(out, node.value());
+    AppendFixed(out, incarnation);
+  }
+  AppendBallot(out, group.lost_through);
+  AppendFixed<uint8_t>(out, group.repaired);
+}
+
+GroupManifest ReadGroup(ByteReader& reader) {
+  GroupManifest group;
+  group.promised = ReadBallot(reader);
+  group.truncated_through = Slot(reader.Fixed<uint64_t>());
+  group.may_vote = reader.Fixed<uint8_t>() != 0;
+  for (auto left = reader.Fixed<uint32_t>(); left > 0 && reader.ok(); --left) {
+    const NodeId node(reader.Fixed<uint64_t>());
+    group.incarnations[node] = reader.Fixed<uint64_t>();
+  }
+  group.lost_through = ReadBallot(reader);
+  group.repaired = reader.Fixed<uint8_t>() != 0;
+  return group;
+}
+
+std::string EncodeBody(const ManifestCopy& contents) {
+  const ManifestState& state = contents.state;
+  std::string body;
+  AppendFixed(body, contents.generation);
+  AppendFixed(body, state.incarnation);
+  AppendFixed(body, static_cast<uint32_t>(state.segments.size()));
+  for (const SegmentManifest& segment : state.segments) {
+    AppendFixed(body, segment.id);
+    AppendFixed(body, segment.first_sequence);
+  }
+  AppendFixed(body, static_cast<uint32_t>(state.lost.ranges().size()));
+  for (const SequenceRange& range : state.lost.ranges()) {
+    AppendFixed(body, range.first);
+    AppendFixed(body, range.end);
+  }
+  AppendFixed(body, static_cast<uint32_t>(state.groups.size()));
+  for (const auto& [id, group] : state.groups) {
+    AppendFixed(body, id.value());
+    AppendGroup(body, group);
+  }
+  return body;
+}
+
+std::string EncodeManifest(const ManifestCopy& contents, const LogIdentity& identity, size_t copy) {
+  return Seal(kMagic, EncodeBody(contents), PlaceSeed(identity, copy));
+}
+
+// Errors as Unseal (sealed.h).
+absl::StatusOr<ManifestCopy> DecodeManifest(const std::string& path, absl::string_view bytes,
+                                            const LogIdentity& identity, size_t copy) {
+  const auto body = Unseal(path, kMagic, bytes, PlaceSeed(identity, copy));
+  if (!body.ok()) return body.status();
+
+  ManifestCopy contents;
+  ManifestState& state = contents.state;
+  ByteReader reader(*body);
+  contents.generation = reader.Fixed<uint64_t>();
+  state.incarnation = reader.Fixed<uint64_t>();
+  for (auto left = reader.Fixed<uint32_t>(); left > 0 && reader.ok(); --left) {
+    SegmentManifest& segment = state.segments.emplace_back();
+    segment.id = reader.Fixed<uint64_t>();
+    segment.first_sequence = reader.Fixed<uint64_t>();
+  }
+  for (auto left = reader.Fixed<uint32_t>(); left > 0 && reader.ok(); --left) {
+    const auto first = reader.Fixed<uint64_t>();
+    state.lost.Add({first, reader.Fixed<uint64_t>()});
+  }
+  for (auto left = reader.Fixed<uint32_t>(); left > 0 && reader.ok(); --left) {
+    const GroupId id(reader.Fixed<uint64_t>());
+    state.groups[id] = ReadGroup(reader);
+  }
+  if (!reader.done()) return absl::DataLossError(absl::StrCat(path, ": damaged"));
+  return contents;
+}
+
+// A missing file is a bad copy, made anew empty; any other error is the caller's.
+absl::StatusOr<std::unique_ptr<File>> OpenCopy(Env* env, const std::string& dir, size_t copy) {
+  const std::string path = ManifestPath(dir, kCopies[copy]);
+  auto file = env->Open(path);
+  if (file.ok() || !absl::IsNotFound(file.status())) return file;
+  file = env->CreateZeroed(path, kInitialBytes);
+  if (!file.ok()) return file;
+  if (absl::Status status = env->SyncDir(dir); !status.ok()) return status;
+  return file;
+}
+
+}  // namespace
+
+absl::Status Manifest::Create(Env* env, const std::string& dir, const LogIdentity& identity,
+                              uint64_t incarnation) {
+  Manifest manifest(identity);
+  for (size_t copy = 0; copy < kCopies.size(); ++copy) {
+    const std::string path = ManifestPath(dir, kCopies[copy]);
+    if (absl::Status status = env->Remove(path); !status.ok() && !absl::IsNotFound(status)) {
+      return status;
+    }
+    auto file = env->CreateZeroed(path, kInitialBytes);
+    if (!file.ok()) return file.status();
+    manifest.files_[copy] = *std::move(file);
+  }
+  ManifestState state;
+  state.incarnation = incarnation;
+  if (absl::Status status = manifest.Store(std::move(state)); !status.ok()) return status;
+  return env->SyncDir(dir);
+}
+
+absl::StatusOr<std::unique_ptr<Manifest>> Manifest::Open(Env* env, const std::string& dir,
+                                                         const LogIdentity& identity) {
+  std::array<std::optional<ManifestCopy>, 2> found;
+  std::unique_ptr<Manifest> manifest(new Manifest(identity));
+  for (size_t copy = 0; copy < kCopies.size(); ++copy) {
+    auto file = OpenCopy(env, dir, copy);
+    if (!file.ok()) return file.status();
+    const auto size = (*file)->Size();
+    if (!size.ok()) return size.status();
+    // What cannot be read is as good as damaged.
+    const auto bytes = (*file)->ReadAt(0, *size);
+    auto decoded =
+        DecodeManifest(ManifestPath(dir, kCopies[copy]), bytes.value_or(""), identity, copy);
+    if (absl::IsFailedPrecondition(decoded.status())) return decoded.status();
+    if (decoded.ok()) found[copy] = *std::move(decoded);
+    manifest->files_[copy] = *std::move(file);
+  }
+  if (!found[0] && !found[1]) {
+    return absl::DataLossError(absl::StrCat(
+        ManifestPath(dir, 'a'), " and ", ManifestPath(dir, 'b'),
+        ": both copies of this node's promises are damaged, so it must not vote again; remove the "
+        "member from the cluster and add it under a new id with an empty directory"));
+  }
+  const size_t newer = !found[0] || (found[1] && found[1]->generation >= found[0]->generation);
+  manifest->generation_ = found[newer]->generation;
+  manifest->state_ = std::move(found[newer]->state);
+  // The copy written last may be in the page cache only: its process was killed before the sync, or
+  // the sync failed. The other one was durable before, so the last one is written again first. If
+  // the other one is broken, it goes first: an intact copy is there at every moment.
+  const size_t first = found[1 - newer] ? newer : 1 - newer;
+  for (const size_t copy : {first, 1 - first}) {
+    if (absl::Status status = manifest->WriteCopy(copy); !status.ok()) return status;
+  }
+  return manifest;
+}
+
+absl::Status Manifest::Store(ManifestState state) {
+  state_ = std::move(state);
+  for (size_t copy = 0; copy < kCopies.size(); ++copy) {
+    if (absl::Status status = WriteCopy(copy); !status.ok()) return status;
+  }
+  return absl::OkStatus();
+}
+
+absl::Status Manifest::WriteCopy(size_t copy) {
+  const std::string bytes = EncodeManifest({++generation_, state_}, identity_, copy);
+  if (absl::Status status = files_[copy]->WriteAt(0, bytes); !status.ok()) return status;
+  return files_[copy]->Sync();
+}
+
+}  // namespace synod::storage

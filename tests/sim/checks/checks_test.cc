@@ -1,0 +1,344 @@
+// The checks themselves, on small histories and records made by hand: each rule broken once.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "tests/sim/checks/kv_model.h"
+#include "tests/sim/checks/observer.h"
+#include "tests/sim/checks/shadow_acceptor.h"
+#include "tests/sim/checks/witness.h"
+#include "tests/support/configuration_of.h"
+
+namespace synod::sim {
+namespace {
+
+using ::testing::IsEmpty;
+using ::testing::StartsWith;
+
+kv::PutRequest PutOf(std::string value) {
+  kv::PutRequest put;
+  put.key = "k";
+  put.value = std::move(value);
+  return put;
+}
+
+// Two puts one after the other, and a read behind both.
+class WitnessTest : public ::testing::Test {
+ protected:
+  WitnessTest() {
+    for (uint64_t i = 1; i <= 2; ++i) {
+      const paxos::CommandId id{NodeId(1), i};
+      log_.push_back(paxos::Value::OfCommands({{id, "payload"}}));
+      Operation& operation = history_.emplace_back();
+      operation.node = NodeId(1);
+      operation.sent = absl::Seconds(10 * i);
+      operation.answered = absl::Seconds(10 * i + 1);
+      WriteOperation write;
+      write.request = PutOf(std::to_string(i));
+      write.command = id;
+      write.reply = {Outcome::kOk, model_.Apply(write.request)};
+      operation.body = write;
+    }
+    Operation& operation = history_.emplace_back();
+    operation.node = NodeId(2);
+    operation.sent = absl::Seconds(30);
+    operation.answered = absl::Seconds(31);
+    operation.body = ReadAt(model_.revision());
+  }
+
+  ReadOperation ReadAt(kv::Revision revision) const {
+    ReadOperation read;
+    read.request.key = "k";
+    read.reply = {Outcome::kOk, model_.Range(read.request, revision), revision};
+    return read;
+  }
+  WriteOperation& Write(size_t index) { return std::get<WriteOperation>(history_[index].body); }
+
+  std::string Check() const { return CheckHistory(log_, history_); }
+
+  KvModel model_;
+  std::vector<paxos::Value> log_;
+  History history_;
+};
+
+TEST_F(WitnessTest, AcceptsALinearizableHistory) {
+  EXPECT_THAT(Check(), IsEmpty());
+}
+
+TEST_F(WitnessTest, FindsAnAcknowledgedWriteThatIsLost) {
+  log_.pop_back();
+  history_.pop_back();
+  EXPECT_THAT(Check(), StartsWith("W1"));
+}
+
+TEST_F(WitnessTest, FindsAWriteDoneTwice) {
+  log_.push_back(log_.front());
+  EXPECT_THAT(Check(), StartsWith("W1"));
+}
+
+TEST_F(WitnessTest, FindsAWriteThatWasHandedOverTwice) {
+  Write(1).repeats.push_back({NodeId(3), 1});
+  EXPECT_THAT(Check(), IsEmpty()) << "the repetition was not chosen";
+  log_.push_back(paxos::Value::OfCommands({{Write(1).repeats[0], "payload"}}));
+  EXPECT_THAT(Check(), StartsWith("W1"));
+}
+
+TEST_F(WitnessTest, FindsAReadBelowItsMinimum) {
+  ReadOperation old = ReadAt(model_.revision() - 1);
+  old.request.serializable = true;
+  history_[2].body = old;
+  EXPECT_THAT(Check(), IsEmpty()) << "nothing newer was asked for";
+  old.min_revision = model_.revision();
+  history_[2].body = old;
+  EXPECT_THAT(Check(), StartsWith("W6"));
+  history_[2].client = 1;
+  EXPECT_THAT(Check(), IsEmpty()) << "another client, which has seen nothing";
+}
+
+TEST_F(WitnessTest, FindsARefusedWriteThatIsDone) {
+  Write(1).reply.outcome = Outcome::kRefused;
+  EXPECT_THAT(Check(), StartsWith("W1"));
+}
+
+TEST_F(WitnessTest, FindsAWrongRevision) {
+  ++Write(1).reply.result.revision;
+  EXPECT_THAT(Check(), StartsWith("W2"));
+}
+
+TEST_F(WitnessTest, FindsAReadThatIsStale) {
+  history_[2].body = ReadAt(model_.revision() - 1);
+  EXPECT_THAT(Check(), StartsWith("W3"));
+}
+
+TEST_F(WitnessTest, LetsAReadBesideAWriteSeeEitherState) {
+  history_[2].sent = absl::Seconds(20) + absl::Milliseconds(500);
+  EXPECT_THAT(Check(), IsEmpty());
+  history_[2].body = ReadAt(model_.revision() - 1);
+  EXPECT_THAT(Check(), IsEmpty());
+}
+
+TEST_F(WitnessTest, LetsASerializableReadBeStaleButNotWrong) {
+  ReadOperation read = ReadAt(model_.revision() - 1);
+  read.request.serializable = true;
+  history_[2].body = read;
+  EXPECT_THAT(Check(), IsEmpty());
+  read.reply.revision = model_.revision();
+  history_[2].body = read;
+  EXPECT_THAT(Check(), StartsWith("W2"));
+}
+
+TEST_F(WitnessTest, FindsWritesOrderedAgainstTime) {
+  std::swap(history_[0].sent, history_[1].sent);
+  std::swap(history_[0].answered, history_[1].answered);
+  EXPECT_THAT(Check(), StartsWith("W3"));
+}
+
+// Between the second put and the read, the second put's revision becomes the oldest readable.
+class CompactionTest : public WitnessTest {
+ protected:
+  CompactionTest() {
+    const paxos::CommandId id{NodeId(1), 3};
+    log_.push_back(paxos::Value::OfCommands({{id, "payload"}}));
+    Operation& operation = history_.emplace_back();
+    operation.node = NodeId(1);
+    operation.sent = absl::Seconds(25);
+    operation.answered = absl::Seconds(26);
+    WriteOperation write;
+    write.request = kv::CompactRequest{model_.revision()};
+    write.command = id;
+    write.reply = {Outcome::kOk, model_.Apply(write.request)};
+    operation.body = write;
+  }
+
+  // Makes the read one of the first put's revision.
+  std::string CheckRead(double sent, kv::Error error) {
+    const kv::Revision old = model_.revision() - 1;
+    ReadOperation read = ReadAt(old);
+    read.request.revision = old;
+    read.reply.revision = model_.revision();
+    read.reply.error = error;
+    history_[2].sent = absl::Seconds(sent);
+    history_[2].answered = absl::Seconds(sent + 1);
+    history_[2].body = read;
+    return Check();
+  }
+};
+
+TEST_F(CompactionTest, RefusesTheReadsBehindIt) {
+  EXPECT_THAT(CheckRead(30, kv::Error::kCompacted), IsEmpty());
+  EXPECT_THAT(CheckRead(30, kv::Error::kNone), StartsWith("W3"));
+}
+
+TEST_F(CompactionTest, RefusesNoneAheadOfIt) {
+  EXPECT_THAT(CheckRead(23, kv::Error::kNone), IsEmpty());
+  EXPECT_THAT(CheckRead(23, kv::Error::kCompacted), StartsWith("W3"));
+}
+
+TEST_F(CompactionTest, MustBeInTheLogForARefusal) {
+  log_.pop_back();
+  history_.pop_back();
+  EXPECT_THAT(CheckRead(30, kv::Error::kCompacted), StartsWith("W2"));
+}
+
+paxos::Ballot Round(uint64_t round) {
+  return {round, NodeId(1)};
+}
+
+// Of a log that may vote.
+ShadowAcceptor MayVote() {
+  ShadowAcceptor acceptor;
+  acceptor.OnDurable({GroupId(1), paxos::MayVoteRecord{}});
+  return acceptor;
+}
+
+TEST(ShadowAcceptorTest, FindsAFallenPromise) {
+  ShadowAcceptor acceptor = MayVote();
+  EXPECT_THAT(acceptor.OnLogged({GroupId(1), paxos::PromiseRecord{Round(2)}}), IsEmpty());
+  EXPECT_THAT(acceptor.OnLogged({GroupId(1), paxos::PromiseRecord{Round(1)}}), StartsWith("A1"));
+  const paxos::AcceptedRecord below{Slot(1), Round(1), {}, Slot()};
+  EXPECT_THAT(acceptor.OnLogged({GroupId(1), below}), StartsWith("A1"));
+}
+
+// The vote was in the log when the process was killed, and a later promise too; then damage hides
+// from the next start that its slot is chosen.
+TEST(ShadowAcceptorTest, LetsAnOldVoteComeToLightAndNoneThatWasNeverGiven) {
+  ShadowAcceptor acceptor = MayVote();
+  acceptor.OnLogged({GroupId(1), paxos::AcceptedRecord{Slot(1), Round(1), {}, Slot()}});
+  paxos::RecoveredState recovered;
+  recovered.may_vote = true;
+  recovered.promised = Round(1);
+  recovered.chosen = {{Slot(1), {}}};
+  EXPECT_THAT(acceptor.OnRecovered(recovered, false), IsEmpty());
+  acceptor.OnLogged({GroupId(1), paxos::PromiseRecord{Round(2)}});
+  acceptor.OnDurable({GroupId(1), paxos::PromiseRecord{Round(2)}});
+  recovered.promised = recovered.lost_through = Round(2);
+  recovered.chosen.clear();
+  recovered.accepted = {{Slot(1), Round(1), {}}};
+  EXPECT_THAT(acceptor.OnRecovered(recovered, true), IsEmpty());
+  recovered.accepted = {{Slot(2), Round(1), {}}};
+  EXPECT_THAT(acceptor.OnRecovered(recovered, true), StartsWith("A4"));
+}
+
+TEST(ShadowAcceptorTest, LetsADamagedLogForgetWhatItLearnedBeforeItPromisedAnything) {
+  paxos::RecoveredState recovered;
+  recovered.may_vote = true;
+  for (const bool damaged : {false, true}) {
+    ShadowAcceptor acceptor = MayVote();
+    acceptor.OnDurable({GroupId(1), paxos::LearnedRecord{Slot(1), {}}});
+    EXPECT_EQ(acceptor.OnRecovered(recovered, damaged).empty(), damaged);
+  }
+}
+
+TEST(ShadowAcceptorTest, FindsAnswersAheadOfTheirSync) {
+  const ShadowAcceptor acceptor = MayVote();
+  EXPECT_THAT(acceptor.OnSend(paxos::Promise{Round(1), Slot(), {}}), StartsWith("A2"));
+  EXPECT_THAT(acceptor.OnSend(paxos::Prepare{Round(1), Slot()}), StartsWith("A2"));
+  EXPECT_THAT(acceptor.OnSend(paxos::Accepted{Round(1), Slot(1)}), StartsWith("A2"));
+}
+
+TEST(ShadowAcceptorTest, FindsAHiddenAndAForgottenVote) {
+  ShadowAcceptor acceptor = MayVote();
+  acceptor.OnDurable({GroupId(1), paxos::AcceptedRecord{Slot(1), Round(1), {}, Slot()}});
+  acceptor.OnDurable({GroupId(1), paxos::PromiseRecord{Round(2)}});
+  EXPECT_THAT(acceptor.OnSend(paxos::Promise{Round(2), Slot(), {}}), StartsWith("A3"));
+  paxos::RecoveredState recovered;
+  recovered.promised = Round(2);
+  EXPECT_THAT(acceptor.OnRecovered(recovered, false), StartsWith("A4"));
+}
+
+// One vote, in slot 1 at ballot 1, then a promise of ballot 2, and the log is damaged.
+class LostVoteTest : public ::testing::Test {
+ protected:
+  LostVoteTest() {
+    acceptor_.OnDurable({GroupId(1), paxos::AcceptedRecord{Slot(1), Round(1), {}, Slot()}});
+    acceptor_.OnDurable({GroupId(1), paxos::PromiseRecord{Round(2)}});
+    recovered_.promised = Round(2);
+    recovered_.may_vote = true;
+  }
+
+  ShadowAcceptor acceptor_ = MayVote();
+  paxos::RecoveredState recovered_;
+};
+
+TEST_F(LostVoteTest, MayBeToldByItsBound) {
+  recovered_.unknown = {{Slot(1), Round(1)}};
+  EXPECT_THAT(acceptor_.OnRecovered(recovered_, true), IsEmpty());
+  const auto leaving_out = [](Slot first, Slot last) {
+    return paxos::Promise{Round(2), Slot(), {}, Slot(), {{first, last, Round(1)}}};
+  };
+  EXPECT_THAT(acceptor_.OnSend(leaving_out(Slot(1), Slot(1))), IsEmpty());
+  EXPECT_THAT(acceptor_.OnSend(leaving_out(Slot(2), Slot(3))), StartsWith("A3"));
+  EXPECT_THAT(acceptor_.OnSend(paxos::Promise{Round(2), Slot(), {}}), StartsWith("A3"));
+}
+
+TEST_F(LostVoteTest, MustNotBeToldWithALowerBoundOrInAnotherSlot) {
+  recovered_.unknown = {{Slot(1), paxos::Ballot()}, {Slot(2), Round(1)}};
+  EXPECT_THAT(acceptor_.OnRecovered(recovered_, true), StartsWith("A4"));
+}
+
+TEST_F(LostVoteTest, MayBeToldWithoutItsSlotUntilRepaired) {
+  recovered_.lost_through = Round(1);
+  EXPECT_THAT(acceptor_.OnRecovered(recovered_, true), IsEmpty());
+  const paxos::Promise silent{Round(2), Slot(), {}};
+  EXPECT_THAT(acceptor_.OnSend(silent), StartsWith("A3"));
+  acceptor_.OnDurable({GroupId(1), paxos::RepairedRecord{}});
+  EXPECT_THAT(acceptor_.OnSend(silent), IsEmpty());
+}
+
+TEST(ShadowAcceptorTest, FindsVotesOfALogThatMayNotVote) {
+  ShadowAcceptor acceptor;
+  EXPECT_THAT(acceptor.OnSend(paxos::Promise{Round(1), Slot(), {}}), StartsWith("A5"));
+  acceptor = MayVote();
+  acceptor.OnWiped();
+  EXPECT_THAT(acceptor.OnDurable({GroupId(1), paxos::MayVoteRecord{}}), StartsWith("A5"));
+}
+
+TEST(ObserverTest, AChangeThatWaitsForALeaderIsUnderWay) {
+  World world(nullptr);
+  Observer observer(world, 2, 2, /*window=*/4);
+  observer.OnChangeAsked({NodeId(1), 1});
+  EXPECT_FALSE(observer.Settled());
+}
+
+// Which of two configurations decides next, nobody knows before the gap is closed.
+TEST(ObserverTest, AChangeThatIsChosenAboveAGapIsStillUnderWay) {
+  World world(nullptr);
+  Observer observer(world, 2, 2, /*window=*/4);
+  EXPECT_TRUE(observer.Settled());
+  const paxos::ConfigurationChange change{Slot(), testing::ConfigurationOf({NodeId(1)})};
+  const paxos::Command command{{NodeId(1), 1}, change.Encode(), paxos::CommandKind::kConfiguration};
+  observer.OnProposed(command);
+  const auto vote = [&](uint64_t slot, const paxos::Value& value) {
+    const paxos::AcceptedRecord record{Slot(slot), Round(1), value, Slot()};
+    for (const uint64_t node : {1, 2}) observer.OnDurable(NodeId(node), {{GroupId(1), record}});
+  };
+  vote(2, paxos::Value::OfCommands({command}));
+  EXPECT_FALSE(observer.Settled());
+  vote(1, paxos::Value());
+  EXPECT_EQ(observer.latest().voters.size(), 1u);
+  EXPECT_THAT(world.verdict.failure(), IsEmpty());
+}
+
+// What it logs, it learns from. Its acceptance at an old ballot and one other must not count as a
+// majority beside the value that the others have chosen since.
+TEST(ObserverTest, AWipedLogHasNoVote) {
+  World world(nullptr);
+  Observer observer(world, 3, 3, /*window=*/4);
+  const auto accept = [&](uint64_t node, uint64_t round, const paxos::Value& value) {
+    const paxos::AcceptedRecord record{Slot(1), Round(round), value, Slot()};
+    observer.OnDurable(NodeId(node), {{GroupId(1), record}});
+  };
+  const paxos::Command command{{NodeId(1), 1}, "payload"};
+  observer.OnProposed(command);
+  accept(3, 1, paxos::Value::OfCommands({command}));
+  observer.OnWiped(NodeId(1));
+  accept(1, 1, paxos::Value::OfCommands({command}));
+  for (const uint64_t node : {2, 3}) accept(node, 2, paxos::Value());
+  EXPECT_THAT(world.verdict.failure(), IsEmpty());
+}
+
+}  // namespace
+}  // namespace synod::sim

@@ -1,0 +1,56 @@
+#include "tests/sim/clients/barriers.h"
+
+#include <utility>
+
+#include "tests/sim/world/say.h"
+
+namespace synod::sim {
+namespace {
+
+// A slow cluster would choose nothing but repetitions of what nobody waits for any more.
+constexpr double kPatienceGrows = 1.5;
+
+}  // namespace
+
+size_t Barriers::NewWrite(const std::string& key) {
+  const size_t index = history_.size();
+  Operation& operation = history_.emplace_back();
+  operation.client = -1;
+  operation.sent = world_.loop.now();
+  kv::PutRequest put;
+  put.key = key;
+  put.value = Say(index);
+  operation.body = WriteOperation{put, {}, {}, {}};
+  return index;
+}
+
+bool Barriers::Answered(size_t operation, Reply&& reply) {
+  const bool ok = OutcomeOf(reply) == Outcome::kOk;
+  if (ok) history_[operation].answered = world_.loop.now();
+  std::get<WriteOperation>(history_[operation].body).reply = std::get<WriteReply>(std::move(reply));
+  return ok;
+}
+
+void Barriers::Begin(Node& node, absl::Duration again) {
+  const size_t operation = NewWrite(Say("barrier", node.id()));
+  Deliver(node, history_, operation, [this, operation, &node](Reply&& reply) {
+    if (Answered(operation, std::move(reply))) nodes_.insert(node.id());
+  });
+  world_.loop.After(again, [this, &node, again] {
+    if (!Passed(node) && !node.retired()) Begin(node, kPatienceGrows * again);
+  });
+}
+
+void Barriers::Begin(Balancer& balancer, absl::Duration again) {
+  const size_t operation = NewWrite("balancer");
+  balancer.Call(operation, [this, operation, &balancer](Reply&& reply) {
+    if (Answered(operation, std::move(reply))) balancers_.insert(&balancer);
+  });
+  world_.loop.After(again, [this, operation, &balancer, again] {
+    if (Passed(balancer)) return;
+    balancer.Cancel(operation);
+    Begin(balancer, kPatienceGrows * again);
+  });
+}
+
+}  // namespace synod::sim

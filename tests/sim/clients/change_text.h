@@ -1,0 +1,23 @@
+// Changes of keys as text, to compare what watchers hear with what the model says.
+#ifndef SYNOD_TESTS_SIM_CLIENTS_CHANGE_TEXT_H_
+#define SYNOD_TESTS_SIM_CLIENTS_CHANGE_TEXT_H_
+
+#include <string>
+
+#include "absl/strings/str_cat.h"
+#include "services/kv/types.h"
+
+namespace synod::sim {
+
+inline std::string TextOfPut(const kv::KeyValue& kv) {
+  return absl::StrCat("put ", kv.key, "=", kv.value, " created ", kv.create_revision, " version ",
+                      kv.version);
+}
+
+inline std::string TextOfDelete(const std::string& key) {
+  return absl::StrCat("delete ", key);
+}
+
+}  // namespace synod::sim
+
+#endif  // SYNOD_TESTS_SIM_CLIENTS_CHANGE_TEXT_H_

@@ -1,0 +1,62 @@
+// A client with leases: it is granted one, puts a key with it, renews it for a while, often in the
+// last moment, and forgets it. Its writes go into the history, what it hears of renewals into the
+// book.
+#ifndef SYNOD_TESTS_SIM_CLIENTS_LEASE_HOLDER_H_
+#define SYNOD_TESTS_SIM_CLIENTS_LEASE_HOLDER_H_
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <vector>
+
+#include "common/random.h"
+#include "tests/sim/checks/lease_book.h"
+#include "tests/sim/clients/history.h"
+#include "tests/sim/node/node.h"
+#include "tests/sim/world/world.h"
+
+namespace synod::sim {
+
+class LeaseHolder {
+ public:
+  // All outlive it.
+  struct Surroundings {
+    const std::vector<std::unique_ptr<Node>>& nodes;
+    History& history;
+    LeaseBook& book;
+  };
+
+  LeaseHolder(World& world, const Surroundings& around, int number, Random random)
+      : world_(world), around_(around), number_(number), random_(random) {}
+
+  void Start() { Grant(); }
+  // Asks for nothing more; its leases end.
+  void Stop() { active_ = false; }
+
+ private:
+  void Grant();
+  void Put();
+  void RenewLater();
+  void Renew();
+
+  // At any node. `then` hears the outcome, unless none comes in time.
+  void Write(kv::Request request, std::function<void(Outcome)> then);
+  Node& AnyNode() { return *around_.nodes[random_.Below(around_.nodes.size())]; }
+  // Runs if nothing else has been begun meanwhile.
+  void After(absl::Duration delay, std::function<void()> action);
+
+  World& world_;
+  const Surroundings around_;
+  const int number_;
+  Random random_;
+  bool active_ = true;
+  uint64_t step_ = 0;  // rises with each thing that it begins
+  int64_t lease_ = 0;
+  int64_t ttl_ = 0;
+  absl::Duration renewed_;
+  int renewals_left_ = 0;
+};
+
+}  // namespace synod::sim
+
+#endif  // SYNOD_TESTS_SIM_CLIENTS_LEASE_HOLDER_H_

@@ -1,0 +1,164 @@
+#include "tests/sim/clients/watcher.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/str_join.h"
+#include "services/kv/command.h"
+#include "tests/sim/checks/kv_model.h"
+#include "tests/sim/clients/change_text.h"
+#include "tests/sim/world/say.h"
+
+namespace synod::sim {
+namespace {
+
+constexpr absl::Duration kPause = absl::Milliseconds(100);  // mean, between two whims
+
+const kv::RangeRequest& Everything() {
+  static const auto& everything =
+      *new kv::RangeRequest{.key = std::string(1, '\0'), .range_end = std::string(1, '\0')};
+  return everything;
+}
+
+// What the last revision changed; sorted.
+std::vector<std::string> NewestChanges(const KvModel& model) {
+  std::map<std::string, std::string> changes;
+  for (const kv::KeyValue& kv : model.Range(Everything(), model.revision() - 1).kvs) {
+    changes[kv.key] = TextOfDelete(kv.key);
+  }
+  for (const kv::KeyValue& kv : model.Range(Everything(), model.revision()).kvs) {
+    changes.erase(kv.key);
+    if (kv.mod_revision == model.revision()) changes[kv.key] = TextOfPut(kv);
+  }
+  std::vector<std::string> texts;
+  for (const auto& [key, text] : changes) texts.push_back(text);
+  std::sort(texts.begin(), texts.end());
+  return texts;
+}
+
+}  // namespace
+
+class Watcher::Connection final : public watch::Stream {
+ public:
+  explicit Connection(Watcher& owner) : owner_(owner) {}
+
+  bool Deliver(const watch::Watcher& watcher,
+               absl::Span<const watch::Event* const> events) override {
+    if (!room) {
+      owner_.world_.coverage.Saw(Situation::kWatcherHeld);
+      return false;
+    }
+    std::map<kv::Revision, std::vector<std::string>> changes;
+    for (const watch::Event* event : events) {
+      changes[event->revision].emplace_back(watcher.BytesOf(*event));
+    }
+    for (auto& [revision, texts] : changes) owner_.Hear(revision, std::move(texts));
+    return true;
+  }
+  void TellProgress(const watch::Watcher*, kv::Revision revision) override {
+    owner_.HearProgress(revision);
+  }
+  void TellCompacted(const watch::Watcher&, kv::Revision readable) override {
+    ended = true;
+    owner_.HearCompacted(readable);
+  }
+  void TellTooLarge(const watch::Watcher&, kv::Revision) override {
+    owner_.world_.verdict.Fail("W7: a small change is too large for a watcher");
+  }
+
+  bool room = true;
+  bool ended = false;
+
+ private:
+  Watcher& owner_;
+};
+
+Watcher::Watcher(World& world, const std::vector<std::unique_ptr<Node>>& nodes, Random random)
+    : world_(world), nodes_(nodes), random_(random) {}
+
+Watcher::~Watcher() = default;
+
+void Watcher::Start() {
+  world_.loop.After(DrawDuration(random_, kPause), [this] { Live(); });
+}
+
+void Watcher::Live() {
+  const bool lost = connection_ == nullptr || connection_->ended ||
+                    nodes_[node_]->life() != life_ || !nodes_[node_]->Joined();
+  if (lost || random_.Chance(0.05)) {
+    Disconnect();
+    Connect();
+  } else if (random_.Chance(0.2)) {
+    connection_->room = !connection_->room;
+    if (connection_->room) nodes_[node_]->ResumeWatch(connection_.get());
+  } else if (random_.Chance(0.2)) {
+    nodes_[node_]->AskWatchProgress(connection_.get());
+  }
+  Start();
+}
+
+void Watcher::Connect() {
+  node_ = random_.Below(nodes_.size());
+  Node& node = *nodes_[node_];
+  if (!node.Joined() || node.paused()) return;
+  life_ = node.life();
+  connection_ = std::make_unique<Connection>(*this);
+  const kv::Revision now = node.Watch(connection_.get(), next_);
+  if (next_ != 0) world_.coverage.Saw(Situation::kWatcherMoved);
+  if (next_ == 0) first_ = next_ = now + 1;
+}
+
+void Watcher::Disconnect() {
+  if (connection_ == nullptr) return;
+  if (nodes_[node_]->life() == life_) nodes_[node_]->Unwatch(connection_.get());
+  connection_.reset();
+}
+
+void Watcher::Hear(kv::Revision revision, std::vector<std::string> changes) {
+  if (revision < next_) {
+    world_.verdict.Fail(
+        Say("W7: a watcher hears of revision ", revision, " when it has heard all below ", next_));
+  }
+  std::sort(changes.begin(), changes.end());
+  heard_[revision] = std::move(changes);
+  next_ = revision + 1;
+}
+
+void Watcher::HearProgress(kv::Revision revision) {
+  if (revision + 1 < next_) world_.verdict.Fail("W7: a watcher's progress goes back");
+  next_ = revision + 1;
+}
+
+void Watcher::HearCompacted(kv::Revision readable) {
+  world_.coverage.Saw(Situation::kWatcherCompacted);
+  compacted_[next_] = readable;
+  next_ = std::max(next_, readable);
+}
+
+std::string Watcher::Check(const std::vector<paxos::Value>& chosen_log) const {
+  KvModel model;
+  const auto was_compacted = [this](kv::Revision revision) {
+    const auto behind = compacted_.upper_bound(revision);
+    return behind != compacted_.begin() && revision < std::prev(behind)->second;
+  };
+  for (const paxos::Value& value : chosen_log) {
+    if (value.kind() == paxos::Value::Kind::kConfiguration) continue;
+    for (const paxos::CommandView& command : value.Commands()) {
+      const kv::Revision before = model.revision();
+      const auto decoded = kv::DecodeCommand(command.payload);
+      if (decoded.ok()) model.Apply(decoded->request, decoded->header);
+      const kv::Revision at = model.revision();
+      if (at == before || at < first_ || at >= next_ || first_ == 0 || was_compacted(at)) continue;
+      const std::vector<std::string> expected = NewestChanges(model);
+      const auto heard = heard_.find(at);
+      if (heard == heard_.end()) return Say("W7: a watcher never hears of revision ", at);
+      if (heard->second != expected) {
+        return Say("W7: a watcher hears of revision ", at, ": ", absl::StrJoin(heard->second, ", "),
+                   " instead of ", absl::StrJoin(expected, ", "));
+      }
+    }
+  }
+  return "";
+}
+
+}  // namespace synod::sim

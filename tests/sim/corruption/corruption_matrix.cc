@@ -1,0 +1,152 @@
+#include "tests/sim/corruption/corruption_matrix.h"
+
+#include <algorithm>
+#include <vector>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "common/check.h"
+#include "tests/scenarios/cluster.h"
+#include "tests/support/configuration_of.h"
+
+namespace synod::sim {
+namespace {
+
+// A dozen elections: each node that can be elected has been by then, and more than once.
+constexpr int kPatience = 150;
+
+constexpr size_t kWindow = 16;
+constexpr char kFresh[] = "fresh";
+
+NodeId IdOf(int node) {
+  return NodeId(static_cast<uint64_t>(node));
+}
+
+paxos::ConfigurationHistory Members() {
+  return paxos::ConfigurationHistory(testing::ConfigurationOf({IdOf(1), IdOf(2), IdOf(3)}));
+}
+
+scenarios::Node::State StateOf(const MatrixCase& c, int node) {
+  scenarios::Node::State state{Slot(), Members(), {}};
+  if (!c.HasState(node)) return state;
+  state.slot = Slot(static_cast<uint64_t>(c.state_slots));
+  for (Slot slot(1); slot <= state.slot; ++slot) {
+    state.values[slot] = paxos::Value::OfCommands({{{NodeId(9), slot.value()}, "state"}});
+  }
+  return state;
+}
+
+bool IsFresh(const paxos::Value& value) {
+  if (value.kind() != paxos::Value::Kind::kCommands) return false;
+  const auto commands = value.Commands();
+  return std::all_of(commands.begin(), commands.end(), [](const paxos::CommandView& command) {
+    return absl::StartsWith(command.payload, kFresh);
+  });
+}
+
+bool MayHold(const MatrixCase& c, Slot slot, const paxos::Value& value) {
+  const int place = static_cast<int>(slot.value()) - c.state_slots;
+  if (place <= 0) {
+    return value == paxos::Value::OfCommands({{{NodeId(9), slot.value()}, "state"}});
+  }
+  if (place > c.slots()) return value.kind() != paxos::Value::Kind::kCommands || IsFresh(value);
+  if (const auto chosen = ChosenIn(c, place)) return value == *chosen;
+  for (int node = 1; node <= kMatrixNodes; ++node) {
+    if (IsNewVote(c.At(node, place)) && value == NewValue(c, place)) return true;
+    if (IsOldVote(c.At(node, place)) && value == OldValue(place)) return true;
+  }
+  // Nobody may have seen a vote that was not chosen: then anything new may be here.
+  return value.kind() != paxos::Value::Kind::kCommands || IsFresh(value);
+}
+
+// Starts the nodes that are up, or those that are not. False when one started that must not vote.
+bool Start(const MatrixCase& c, bool up, scenarios::Cluster& cluster) {
+  bool as_expected = true;
+  for (int node = 1; node <= kMatrixNodes; ++node) {
+    if (c.IsUp(node) != up) continue;
+    const absl::Status status = cluster.at(IdOf(node)).Start();
+    as_expected = as_expected && (c.MayStart(node) ? status.ok() : absl::IsDataLoss(status));
+  }
+  return as_expected;
+}
+
+std::vector<scenarios::Node*> Running(scenarios::Cluster& cluster) {
+  std::vector<scenarios::Node*> running;
+  for (const NodeId id : cluster.nodes()) {
+    if (!cluster.at(id).down()) running.push_back(&cluster.at(id));
+  }
+  return running;
+}
+
+bool Has(const scenarios::Node& node, const std::string& payload) {
+  const auto& values = node.state().values;
+  return std::any_of(values.rbegin(), values.rend(), [&](const auto& entry) {
+    return IsFresh(entry.second) &&
+           absl::StartsWith(entry.second.Commands().front().payload, payload);
+  });
+}
+
+// True when, after a while, everybody who runs has applied a new command.
+bool Work(scenarios::Cluster& cluster, const std::string& payload) {
+  const std::vector<scenarios::Node*> running = Running(cluster);
+  if (running.empty()) return false;
+  paxos::Ballot proposed_at;
+  for (int tick = 0; tick < kPatience; ++tick) {
+    for (scenarios::Node* node : running) node->Tick();
+    SYNOD_CHECK(cluster.Stabilize()) << "the nodes never fall silent";
+    const auto leader = std::find_if(running.begin(), running.end(), [](scenarios::Node* node) {
+      return node->status().leader_serves;
+    });
+    if (leader != running.end() && (*leader)->status().leader_ballot != proposed_at) {
+      proposed_at = (*leader)->status().leader_ballot;
+      (*leader)->Propose(absl::StrCat(payload, " at ", tick));
+      SYNOD_CHECK(cluster.Stabilize()) << "the nodes never fall silent";
+    }
+    if (std::all_of(running.begin(), running.end(),
+                    [&](const scenarios::Node* node) { return Has(*node, payload); })) {
+      return true;
+    }
+  }
+  return false;
+}
+
+bool IsSafe(const MatrixCase& c, scenarios::Cluster& cluster) {
+  std::map<Slot, paxos::Value> agreed;
+  for (const scenarios::Node* node : Running(cluster)) {
+    for (const auto& [slot, value] : node->state().values) {
+      const auto [first, inserted] = agreed.try_emplace(slot, value);
+      if (!(first->second == value) || !MayHold(c, slot, value)) return false;
+    }
+  }
+  return true;
+}
+
+Outcome Judge(bool safe, bool recovered, bool expected) {
+  if (!safe) return Outcome::kUnsafe;
+  if (recovered) return expected ? Outcome::kRecovered : Outcome::kMoreThanKnown;
+  return expected ? Outcome::kNotRecovered : Outcome::kUnavailable;
+}
+
+}  // namespace
+
+Outcome CorruptionMatrix::Run(const MatrixCase& c) {
+  scenarios::Cluster cluster;
+  cluster.transcript().Show(scenarios::Level::kAnswer);
+  for (int node = 1; node <= kMatrixNodes; ++node) {
+    cluster.Add({.id = IdOf(node), .first = Members(), .window = kWindow, .forgets = forgets_})
+        .Restore(DiskOf(c, node), StateOf(c, node));
+  }
+  bool started = Start(c, /*up=*/true, cluster);
+  const bool recovered = Work(cluster, kFresh);
+  const Outcome first = Judge(started && IsSafe(c, cluster), recovered, IsRecoverable(c));
+  if (c.up == 7) return first;
+  started = Start(c, /*up=*/false, cluster) && started;
+  MatrixCase all = c;
+  all.up = 7;
+  const bool then_recovered = Work(cluster, "fresh again");
+  const Outcome second =
+      Judge(started && IsSafe(c, cluster), then_recovered, recovered || IsRecoverable(all));
+  return second > Outcome::kUnavailable ? std::max(first, second) : first;
+}
+
+}  // namespace synod::sim

@@ -1,0 +1,111 @@
+// Bugs injected on purpose, to prove that the checks can fail. Each bends one rule that a driver of
+// the core must keep (ready.h, acceptor_log.h), or makes its core look broken to the others by what
+// goes in and out of it; the production code is untouched.
+#ifndef SYNOD_TESTS_SIM_FAULTS_BUG_H_
+#define SYNOD_TESTS_SIM_FAULTS_BUG_H_
+
+#include <optional>
+#include <vector>
+
+#include "absl/strings/string_view.h"
+
+namespace synod::sim {
+
+enum class Bug {
+  kNone,
+  kReplyBeforeSync,
+  kPersistedBeforeSync,
+  kIgnoreSyncs,
+  kIgnoreDirectorySyncs,
+  kDropPromiseRecords,
+  kDropLearnedRecords,
+  kForgetPromise,
+  kForgetVotes,
+  kHideVotes,
+  kForgeAccepted,
+  kReuseCommandIds,
+  kProposeTwice,
+  kAcknowledgeEarly,
+  kReadWithoutQuorum,
+  kReadBeforeApplied,
+  kTeachFromStaleLog,
+  kSkipCommand,
+  kTruncateEarly,
+  kDurableEarly,
+  kAcceptBelowPromise,
+  kPromiseBelowPromise,
+  kUnderstateVotes,
+  kWatermarkTooHigh,
+  kPromiseTooHigh,
+  kTeachTooFar,
+  kTeachNoOps,
+  kTwoValues,
+  kForgeOneVote,
+  kConfirmAnyRound,
+  kReadSlotEarly,
+  kForgetForwards,
+  kSwapSlots,
+  kLoseSlots,
+  kHideLostVotes,
+  kUnderstateLostVotes,
+  kVoteAtOnce,
+  kSameIncarnation,
+  kForgetConfigurations,
+  kWiderWindow,
+  kInstallTooFar,
+  kReplayUnknownWrites,
+  kDenyLostWrites,
+  kLatestViewWins,
+  kKeepDeadBackends,
+  kIgnoreMinRevision,
+  // What a core would do that is broken inside.
+  kReuseBallot,
+  kDropAcceptedRecords,
+  kIgnoreReportedVotes,
+  kLowestVoteWins,
+  kNonVoterCounts,
+  kAcceptedIsChosen,
+  kReadAfterPause,
+  // What the driver and its workers would do (services/group).
+  kLoseWakeUps,
+  kReleaseBeforeSync,
+  kReadOldView,
+  // Snapshots.
+  kInstallOlder,
+  kInstallEarly,
+  kTruncateAfterSwap,
+  kMixedSnapshot,
+  kLossySnapshot,
+  kReadBelowFloor,
+  // Leases.
+  kEndWithoutBallot,
+  // Watches.
+  kWatchTooLate,
+  // Writes that their clients repeat.
+  kForgetRequestIds,
+};
+
+struct BugInfo {
+  Bug bug;
+  absl::string_view name;  // for --bug
+  absl::string_view what;
+};
+
+// All but kNone.
+const std::vector<BugInfo>& Bugs();
+
+std::optional<Bug> FindBug(absl::string_view name);
+
+// Whether only a run with leases can show it.
+inline bool IsAboutLeases(Bug bug) {
+  return bug == Bug::kEndWithoutBallot;
+}
+
+// Whether only a run with named writes can show it.
+inline bool IsAboutRequestIds(Bug bug) {
+  return bug == Bug::kForgetRequestIds;
+}
+
+}  // namespace synod::sim
+
+#endif  // SYNOD_TESTS_SIM_FAULTS_BUG_H_

@@ -1,0 +1,125 @@
+// The injected bugs of bug.h that bend what goes into and comes out of a node's core.
+#include <algorithm>
+#include <utility>
+#include <variant>
+
+#include "services/kv/command.h"
+#include "tests/sim/node/node_storage.h"
+#include "tests/sim/node/observed_core.h"
+
+namespace synod::sim {
+namespace {
+
+constexpr size_t kLearnedBytes = 64 << 10;
+
+template <class Record>
+void Drop(std::vector<paxos::Record>& records) {
+  std::erase_if(records, [](const paxos::Record& record) {
+    return std::holds_alternative<Record>(record.body);
+  });
+}
+
+}  // namespace
+
+void ObservedCore::ForgetBallot(paxos::Command& command) {
+  const auto decoded = kv::DecodeCommand(command.payload);
+  if (decoded.ok() && std::holds_alternative<kv::LeaseRevokeRequest>(decoded->request)) {
+    command.payload = kv::EncodeCommand(decoded->request);
+  }
+}
+
+void ObservedCore::BendReady(paxos::Ready& ready) {
+  if (Injected(Bug::kReplyBeforeSync)) {
+    for (paxos::Message& message : std::exchange(ready.messages_after_sync, {})) {
+      ready.messages.push_back(std::move(message));
+    }
+  }
+  if (Injected(Bug::kPersistedBeforeSync) && ready.token != 0) {
+    core_->Persisted(ready.token);
+  }
+  if (Injected(Bug::kTeachFromStaleLog)) {
+    for (const auto& reply : std::exchange(ready.learn_replies, {})) Teach(reply, ready);
+  }
+  if (Injected(Bug::kDropPromiseRecords)) Drop<paxos::PromiseRecord>(ready.records);
+  if (Injected(Bug::kDropAcceptedRecords)) Drop<paxos::AcceptedRecord>(ready.records);
+  if (Injected(Bug::kDropLearnedRecords)) Drop<paxos::LearnedRecord>(ready.records);
+  if (Injected(Bug::kReadBeforeApplied)) {
+    for (paxos::SafeRead& read : ready.reads) read.slot = Slot();
+  }
+  if (Injected(Bug::kReadSlotEarly)) {
+    for (paxos::SafeRead& read : ready.reads) read.slot = Slot(read.slot.value() / 2);
+  }
+  if (Injected(Bug::kTeachTooFar)) {
+    for (paxos::LearnReply& reply : ready.learn_replies) reply.last_slot = reply.last_slot + 100;
+  }
+}
+
+void ObservedCore::BendChosen(std::vector<paxos::ChosenValue>& chosen) const {
+  if (Injected(Bug::kSwapSlots) && chosen.size() > 1) std::swap(chosen[0].value, chosen[1].value);
+  if (identity_.node != NodeId(1)) return;
+  for (paxos::ChosenValue& value : chosen) {
+    if (Injected(Bug::kSkipCommand) && value.slot.value() % 16 == 0) value.value = paxos::Value();
+  }
+  if (Injected(Bug::kLoseSlots)) {
+    std::erase_if(chosen, [](const auto& value) { return value.slot.value() % 16 == 0; });
+  }
+}
+
+void ObservedCore::BendReceived(paxos::Message& message) {
+  const paxos::Ballot promised = core_->status().promised;
+  if (const auto* accept = std::get_if<paxos::Accept>(&message.body)) {
+    if (Injected(Bug::kAcceptedIsChosen)) {
+      core_->Step({kGroup, message.from, identity_.node,
+                   paxos::Learned{{{accept->slot, accept->value}}, accept->slot}});
+    }
+    if (Injected(Bug::kAcceptBelowPromise) && accept->ballot < promised) {
+      const paxos::Accepted vote{accept->ballot, accept->slot};
+      forged_.records.push_back(
+          {kGroup, paxos::AcceptedRecord{accept->slot, accept->ballot, accept->value, Slot()}});
+      forged_.messages_after_sync.push_back({kGroup, identity_.node, message.from, vote});
+    }
+  } else if (const auto* prepare = std::get_if<paxos::Prepare>(&message.body)) {
+    if (Injected(Bug::kPromiseBelowPromise) && prepare->ballot < promised) {
+      forged_.messages.push_back(
+          {kGroup, identity_.node, message.from, paxos::Promise{prepare->ballot, Slot(), {}}});
+    }
+  } else {
+    BendReceivedAnswer(message);
+  }
+}
+
+// Where the core of this node would not look closely enough.
+void ObservedCore::BendReceivedAnswer(paxos::Message& message) {
+  const paxos::ReplicaStatus status = core_->status();
+  if (auto* promise = std::get_if<paxos::Promise>(&message.body)) {
+    if (Injected(Bug::kIgnoreReportedVotes)) promise->accepted.clear();
+    if (Injected(Bug::kLowestVoteWins)) {
+      for (paxos::AcceptedValue& vote : promise->accepted) {
+        vote.ballot.round = std::max<uint64_t>(1, promise->ballot.round - vote.ballot.round);
+      }
+    }
+  } else if (std::holds_alternative<paxos::Accepted>(message.body)) {
+    if (Injected(Bug::kNonVoterCounts) && status.role == paxos::Role::kLeader) {
+      // As if it were the vote of the first voter beside this node.
+      const std::vector<NodeId>& voters = status.configuration->voters();
+      if (!status.configuration->IsVoter(message.from)) {
+        message.from = voters[voters.front() == identity_.node && voters.size() > 1 ? 1 : 0];
+      }
+    }
+  } else if (auto* forward = std::get_if<paxos::Forward>(&message.body)) {
+    if (Injected(Bug::kForgetForwards)) forward->life = random_.Next();
+  }
+}
+
+// From the log as it is now, ahead of the records of this Ready.
+void ObservedCore::Teach(const paxos::LearnReply& reply, paxos::Ready& ready) const {
+  auto values = around_.log.ReadValues(kGroup, reply.first_slot, reply.last_slot, kLearnedBytes);
+  if (!values.ok() || values->empty()) return;
+  paxos::Learned learned{{}, reply.last_slot};
+  for (paxos::AcceptedValue& value : *values) {
+    learned.values.push_back({value.slot, std::move(value.value)});
+  }
+  ready.messages.push_back({kGroup, identity_.node, reply.to, std::move(learned)});
+}
+
+}  // namespace synod::sim

@@ -1,0 +1,313 @@
+// One simulated node: a real group (services/group) with its log and state, whose threads, clock,
+// disk and links are simulated.
+#ifndef SYNOD_TESTS_SIM_NODE_NODE_H_
+#define SYNOD_TESTS_SIM_NODE_NODE_H_
+
+#include <array>
+#include <functional>
+#include <map>
+#include <memory>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "common/random.h"
+#include "services/group/group.h"
+#include "services/group/host.h"
+#include "services/group/leader/comparison.h"
+#include "services/group/leader/lease_keeper.h"
+#include "services/kv/command.h"
+#include "services/paxos/replica.h"
+#include "services/watch/hub.h"
+#include "tests/sim/checks/lease_book.h"
+#include "tests/sim/checks/observer.h"
+#include "tests/sim/checks/spotter.h"
+#include "tests/sim/clients/history.h"
+#include "tests/sim/faults/bug.h"
+#include "tests/sim/node/node_storage.h"
+#include "tests/sim/node/observed_core.h"
+#include "tests/sim/node/snapshot_giver.h"
+#include "tests/sim/node/snapshot_taker.h"
+#include "tests/sim/world/network.h"
+#include "tests/sim/world/process.h"
+#include "tests/sim/world/workers.h"
+#include "tests/sim/world/world.h"
+
+namespace synod::sim {
+
+struct SnapshotOptions {
+  size_t chunk_bytes = 4096;                            // of a stream
+  absl::Duration pace = absl::Microseconds(100);        // mean time between chunks
+  absl::Duration keep = absl::Seconds(30);              // a copy nobody asks for
+  absl::Duration patience = absl::Milliseconds(500);    // with a stream that brings nothing
+  absl::Duration reads_linger = absl::Milliseconds(1);  // mean, on a state that was replaced
+};
+
+struct NodeOptions {
+  std::vector<NodeId> voters;  // of the first configuration; empty for a node that joins later
+  paxos::ReplicaOptions replica;
+  group::Applier::Options applier;
+  absl::Duration apply_latency = absl::Microseconds(100);  // mean time for one batch
+  absl::Duration tick = absl::Milliseconds(50);            // by this node's clock, drift included
+  absl::Duration sync_latency = absl::Milliseconds(1);
+  absl::Duration ready_delay;  // mean time inputs gather before the driver's turn; zero: none
+  absl::Duration request_timeout = absl::Seconds(5);
+  absl::Duration compare_interval = absl::Seconds(5);  // of the members' stores
+  absl::Duration hash_latency = absl::Milliseconds(50);
+  // Of group::Driver::Options.
+  uint64_t max_log_bytes = 1 << 30;
+  size_t refuse_commands_above = 32 << 20;
+  size_t drop_messages_above = 128 << 20;
+  SnapshotOptions snapshot;
+  uint64_t segment_bytes = 64 << 10;
+  Bug bug = Bug::kNone;
+};
+
+// This node's own, as the product's code is given it.
+class NodeClock final : public Clock {
+ public:
+  // Both outlive it.
+  NodeClock(const EventLoop& loop, const absl::Duration& ahead) : loop_(loop), ahead_(ahead) {}
+  absl::Duration Monotonic() const override { return loop_.now() + ahead_; }
+  absl::Time Wall() const override { return absl::UnixEpoch() + Monotonic(); }
+
+ private:
+  const EventLoop& loop_;
+  const absl::Duration& ahead_;
+};
+
+class Node final : private group::Host {
+ public:
+  using WriteDone = std::function<void(WriteReply)>;
+  using ReadDone = std::function<void(ReadReply)>;
+
+  // All outlive it.
+  struct Surroundings {
+    Network& network;
+    Observer& observer;
+    Spotter& spotter;
+    const std::vector<std::unique_ptr<Node>>& nodes;  // 1, 2, ...; this one too
+    LeaseBook* leases;                                // null: there are none
+  };
+
+  Node(World& world, const Surroundings& around, NodeOptions options, Random random);
+  ~Node() override;
+
+  NodeId id() const { return options_.replica.self; }
+
+  // The process starts, recovers and takes part after a while.
+  void Start();
+  // The same if it was up before, is down, and has not retired.
+  void Restart() {
+    if (started() && !running() && !retired_) Start();
+  }
+  void Kill();       // kill -9: the kernel keeps what it was given
+  void LosePower();  // what was not synced may be lost
+  // For good: it has been removed, or must not take part.
+  void Retire();
+  // Kill it, and give it an empty disk, or an empty state engine. It may start again.
+  void Wipe();
+  void LoseEngine();
+  // Damages the log's files, or the state's and snapshots'; says where, or "".
+  std::string Strike(Damage damage, Random random);
+  std::string StrikeState(Damage damage, Random random);
+  // What comes to pass with a snapshot: a piece of it is given away; the device does what each of
+  // the steps of installing it needs.
+  enum class SnapshotMoment { kGiven, kDownloaded, kTruncated, kExchanged };
+  static constexpr int kSnapshotMoments = static_cast<int>(SnapshotMoment::kExchanged) + 1;
+  // Damages the files that the moment is about; says where, or "".
+  std::string StrikeSnapshot(SnapshotMoment moment, Damage damage, Random random);
+  // Waits for the next such moment; `spring` returns false to wait for one more.
+  void TrapSnapshot(SnapshotMoment moment, std::function<bool()> spring) {
+    traps_[static_cast<size_t>(moment)] = std::move(spring);
+  }
+  void Pause();
+  void Resume();
+  // The node's clock is ahead by that much more.
+  void JumpClock(absl::Duration ahead) { clock_ahead_ += ahead; }
+  // Every sync from now on takes this many times as long.
+  void SlowDisk(double factor) { disk_slowness_ = factor; }
+  // When the disk has done what it was asked for at its slow pace.
+  absl::Duration disk_busy_until() const { return disk_busy_until_; }
+
+  // Until taken back: writes fail, or there is no space; the process stops when it meets that.
+  void SetDiskTrouble(Disk::Trouble trouble) { storage_.disk().SetTrouble(trouble); }
+
+  // How long a client of this node waits; from the options at first.
+  void SetRequestTimeout(absl::Duration timeout) { request_timeout_ = timeout; }
+
+  // The nodes that a joining node asks for a snapshot.
+  void SetContacts(std::vector<NodeId> contacts) { storage_.SetContacts(std::move(contacts)); }
+  // Asks the group for this configuration in place of the newest one this node knows.
+  void ProposeConfiguration(paxos::Configuration next);
+  bool TransferLeadership(NodeId to);
+  std::vector<paxos::MemberProgress> Progress() const;
+
+  bool started() const { return process_.life() > 0; }  // ever
+  bool retired() const { return retired_; }
+  bool wiped() const { return wiped_; }
+  // Its log has been damaged, ever, and may have lost votes.
+  bool log_struck() const { return log_struck_; }
+  bool running() const { return process_.alive(); }
+  // Runs and has recovered.
+  bool Joined() const { return process_.alive() && life_ && life_->group; }
+  // Its log may vote, as far as has become durable.
+  bool may_vote() const { return may_vote_; }
+  // Fetches or installs a snapshot.
+  bool fetching() const { return life_ && life_->fetching; }
+  bool paused() const { return process_.paused(); }
+
+  // `done` runs once unless the process dies. The command's id, none when the write was refused at
+  // once.
+  paxos::CommandId Write(kv::Command command, WriteDone done);
+  // The answer shows `min_revision` or a later one (api/call.h).
+  void Read(const kv::RangeRequest& request, kv::Revision min_revision, ReadDone done);
+  // Here, or at the node that this one takes for the leader. `done` runs once, or never.
+  using LeaseAnswered = std::function<void(group::LeaseAnswer)>;
+  void AskAboutLease(const group::LeaseQuestion& question, LeaseAnswered done);
+
+  // The stream hears of all changes from `start` on, 0 being the next one, until this life of the
+  // process ends or Unwatch. Returns the revision now. Precondition of all four but Unwatch:
+  // Joined.
+  kv::Revision Watch(watch::Stream* stream, kv::Revision start);
+  void Unwatch(watch::Stream* stream);
+  void ResumeWatch(watch::Stream* stream);
+  void AskWatchProgress(watch::Stream* stream);
+
+  // Runs `action` within this life of the process only.
+  void After(absl::Duration delay, EventLoop::Action action) {
+    process_.After(delay, std::move(action));
+  }
+  uint64_t life() const { return process_.life(); }
+
+  // Of a node that runs and has recovered.
+  std::optional<paxos::ReplicaStatus> Status() const;
+  // Of such a node, by its own clock.
+  absl::Duration quorum_contact_age() const;
+  Slot applied() const { return Joined() ? life_->group->applier().applied() : Slot(); }
+  absl::StatusOr<uint32_t> StateHash() const;
+  // What another member is told when it compares.
+  absl::StatusOr<kv::HashResponse> HashStore(kv::Revision revision) const;
+
+ private:
+  struct PendingRead {
+    kv::RangeRequest request;
+    kv::Revision min_revision;
+    ReadDone done;
+    std::shared_ptr<const kv::ReadView> view;  // an injected bug's; null: the newest
+  };
+  // Dies with the process. In the order in which its parts need one another.
+  struct Life {
+    OpenStorage storage;
+    std::unique_ptr<Workers> workers;
+    std::unique_ptr<group::LogWriter> log_writer;
+    std::unique_ptr<group::Group> group;
+    std::unique_ptr<group::Comparison> comparison;
+    std::unique_ptr<group::LeaseKeeper> leases;
+    paxos::Replica* core = nullptr;  // the group's
+    std::unique_ptr<SnapshotGiver> giver;
+    std::unique_ptr<SnapshotTaker> taker;
+    bool fetching = false;  // or installing
+    watch::Hub hub = MakeHub();
+    bool hub_awake = false;
+  };
+
+  // Where an injected bug bends a rule: node_bugs.cc.
+  bool Injected(Bug bug) const { return options_.bug == bug; }
+  void BendRecovered(paxos::RecoveredState& recovered) const;
+  paxos::Message BendMessage(paxos::Message message);
+  bool ReadsUnasked() const;
+  void BendOptions(paxos::ReplicaOptions& options) const;
+  absl::StatusOr<Slot> BendCheckpoint(const std::string& dir);
+  void Forge(const paxos::Message& sent, paxos::MessageBody answer);
+
+  // Life cycle: node.cc.
+  void Recover();
+  void Join();
+  void MakeGroup(paxos::RecoveredState recovered);
+  void CheckTruncation();
+  void Bury();
+  void BuryLater();
+  void OnStorageError(const absl::Status& status);
+  void RemoveIdleSnapshots();
+  absl::Duration SyncLatency();
+
+  // The threads of the process.
+  absl::Duration DelayOf(group::Task task);
+  absl::Duration BusyWith(group::Task task);
+  void BeginTurn(group::Task task);
+  // The log's device has done what was asked of it.
+  void SettleLog();
+
+  void Receive(paxos::Message message);
+
+  // What the group tells and asks.
+  void Send(std::vector<paxos::Message> messages) override;
+  void Fetch(const paxos::SnapshotFetch& wanted) override;
+  void OnStatus(const paxos::ReplicaStatus& status, absl::Duration contact) override;
+  void OnProgress(std::vector<paxos::MemberProgress>) override {}
+  void OnResults(absl::Span<const kv::Result> results) override {
+    if (life_->leases != nullptr) life_->leases->OnApplied(results);
+  }
+  void OnApplied() override;
+  void OnConfigured(const paxos::ConfigurationHistory&) override {}
+  void OnWiped() override;
+  void OnRemoved() override;
+  void OnStateFailure(const group::State& state, absl::string_view doing,
+                      const absl::Status& why) override;
+
+  // Snapshots: node_snapshot.cc.
+  void StartSnapshots();
+  absl::StatusOr<Slot> Checkpoint(const std::string& dir);
+  bool SendPiece(SnapshotPiece piece);
+  void Ask(NodeId giver, const SnapshotRequest& request);
+  void StartFetch(const paxos::SnapshotFetch& fetch);
+  void Install();
+  void ReplaceState(std::shared_ptr<group::State> state);
+  void ExchangeDirectories(Slot slot, paxos::ConfigurationHistory configurations);
+  void GiveUpInstalling();
+  void EndFetch(group::FetchEnd end);
+  // Runs `then` when the device has done all that was asked of it for that step.
+  void AfterSync(SnapshotMoment moment, EventLoop::Action then);
+  void Spring(SnapshotMoment moment);
+
+  // Clients: node_requests.cc, node_watch.cc.
+  void Answer(const PendingRead& read);
+  void AskKeeper(const group::LeaseQuestion& question, LeaseAnswered done);
+  static watch::Hub MakeHub();
+  void WakeHub();
+
+  World& world_;
+  Network& network_;
+  Observer& observer_;
+  Spotter& spotter_;
+  const std::vector<std::unique_ptr<Node>>& nodes_;
+  LeaseBook* const leases_;
+  const NodeOptions options_;
+  Random random_;
+  Random disk_random_;
+  Process process_;
+  NodeStorage storage_;
+  Random snapshot_random_;
+  Random watch_random_{id().value()};
+  absl::Duration request_timeout_;
+  double disk_slowness_ = 1;
+  absl::Duration disk_busy_until_;
+  bool may_vote_ = false;
+  bool retired_ = false;
+  bool wiped_ = false;
+  bool log_struck_ = false;
+  absl::Duration clock_ahead_;  // of the true time
+  absl::Duration resumed_at_ = -absl::InfiniteDuration();
+  NodeClock clock_{world_.loop, clock_ahead_};
+  std::array<std::function<bool()>, kSnapshotMoments> traps_;
+  bool state_struck_ = false;      // since it was last opened
+  bool state_was_struck_ = false;  // ... and before, since a life last joined
+  Slot truncated_for_;       // truncated through here, durably, for a state that was installed
+  bool sync_drawn_ = false;  // how long what the log's device is at takes
+  std::unique_ptr<Life> life_;
+};
+
+}  // namespace synod::sim
+
+#endif  // SYNOD_TESTS_SIM_NODE_NODE_H_

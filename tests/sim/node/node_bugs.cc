@@ -1,0 +1,95 @@
+// The injected bugs of bug.h that bend what a node does for its core.
+#include <algorithm>
+#include <utility>
+#include <variant>
+
+#include "tests/sim/node/node.h"
+#include "tests/support/configuration_of.h"
+
+namespace synod::sim {
+
+void Node::BendRecovered(paxos::RecoveredState& recovered) const {
+  if (Injected(Bug::kForgetPromise)) recovered.promised = paxos::Ballot();
+  if (Injected(Bug::kReuseBallot) && recovered.promised.node == id()) --recovered.promised.round;
+  if (Injected(Bug::kForgetVotes)) recovered.accepted.clear();
+  if (Injected(Bug::kHideLostVotes)) {
+    recovered.unknown.clear();
+    recovered.lost_through = paxos::Ballot();
+  }
+  if (Injected(Bug::kUnderstateLostVotes)) {
+    for (paxos::UnknownVote& vote : recovered.unknown) vote.bound = paxos::Ballot();
+    if (recovered.lost_through) recovered.lost_through = {1, NodeId(1)};
+  }
+  if (Injected(Bug::kVoteAtOnce)) recovered.may_vote = true;
+  if (Injected(Bug::kSameIncarnation)) recovered.incarnation = id().value();
+  if (Injected(Bug::kForgetConfigurations) && !options_.voters.empty()) {
+    recovered.configurations =
+        paxos::ConfigurationHistory(testing::ConfigurationOf(options_.voters));
+  }
+}
+
+void Node::BendOptions(paxos::ReplicaOptions& options) const {
+  if (Injected(Bug::kWiderWindow) && id() == NodeId(1)) options.window *= 2;
+}
+
+absl::StatusOr<Slot> Node::BendCheckpoint(const std::string& dir) {
+  const group::State& state = *life_->storage.state->Get();
+  const std::string current = life_->storage.directories->current();
+  const storage::MemoryImage before = storage_.engine_disk().Load(current);
+  if (absl::Status status = state.engine->Flush(); !status.ok()) return status;
+  storage::MemoryImage image = storage_.engine_disk().Load(current);
+  storage::MemoryTree& keys = image[static_cast<size_t>(storage::Column::kCurrent)];
+  if (Injected(Bug::kMixedSnapshot)) {
+    keys = before[static_cast<size_t>(storage::Column::kCurrent)];
+  } else {
+    storage::MemoryTree::Cursor first(keys);
+    first.SeekFirst();
+    if (first.valid()) keys.Erase(std::string(first.key()));
+  }
+  if (auto status = storage_.engine_disk().Checkpoint(dir, image); !status.ok()) return status;
+  return state.machine->applied();
+}
+
+bool Node::ReadsUnasked() const {
+  if (Injected(Bug::kReadWithoutQuorum)) return true;
+  return Injected(Bug::kReadAfterPause) && life_->core->status().leader_serves &&
+         world_.loop.now() - resumed_at_ < options_.replica.election_ticks * options_.tick;
+}
+
+// As if the receiver had answered at once.
+void Node::Forge(const paxos::Message& sent, paxos::MessageBody answer) {
+  process_.After(
+      absl::ZeroDuration(),
+      [this, forged = paxos::Message{sent.group, sent.to, sent.from, std::move(answer)}] {
+        life_->group->Receive({forged});
+      });
+}
+
+paxos::Message Node::BendMessage(paxos::Message message) {
+  if (auto* promise = std::get_if<paxos::Promise>(&message.body)) {
+    if (Injected(Bug::kHideVotes)) promise->accepted.clear();
+    if (Injected(Bug::kPromiseTooHigh)) ++promise->chosen_through;
+    if (Injected(Bug::kUnderstateVotes)) {
+      for (paxos::AcceptedValue& vote : promise->accepted) vote.ballot = {1, NodeId(1)};
+    }
+  } else if (auto* accept = std::get_if<paxos::Accept>(&message.body)) {
+    const bool first_other = message.to == NodeId(id() == NodeId(1) ? 2 : 1);
+    if (Injected(Bug::kForgeAccepted) || (Injected(Bug::kForgeOneVote) && first_other)) {
+      Forge(message, paxos::Accepted{accept->ballot, accept->slot});
+    }
+    if (Injected(Bug::kTwoValues) && first_other) accept->value = paxos::Value();
+  } else if (auto* heartbeat = std::get_if<paxos::Heartbeat>(&message.body)) {
+    if (Injected(Bug::kWatermarkTooHigh)) ++heartbeat->chosen_through;
+    if (Injected(Bug::kConfirmAnyRound)) {
+      Forge(message,
+            paxos::HeartbeatReply{heartbeat->ballot, heartbeat->read_round, Slot(), Slot(), 0});
+    }
+  } else if (auto* learned = std::get_if<paxos::Learned>(&message.body)) {
+    if (Injected(Bug::kTeachNoOps)) {
+      for (paxos::ChosenValue& value : learned->values) value.value = paxos::Value();
+    }
+  }
+  return message;
+}
+
+}  // namespace synod::sim

@@ -1,0 +1,155 @@
+#include "tests/sim/node/node_storage.h"
+
+#include "services/group/recovery.h"
+#include "tests/support/configuration_of.h"
+#include "tests/support/memory_engine.h"
+
+namespace synod::sim {
+
+NodeStorage::NodeStorage(Options options, Random random, Coverage& coverage,
+                         ObservedMachine::Hooks hooks, std::function<Slot(Slot)> truncate_to)
+    : options_(std::move(options)),
+      incarnations_(random.Fork()),
+      coverage_(coverage),
+      hooks_(std::move(hooks)),
+      truncate_to_(std::move(truncate_to)),
+      disk_(random.Fork(), coverage),
+      engine_disk_(std::make_shared<storage::MemoryDisk>(&disk_)) {}
+
+absl::StatusOr<OpenStorage> NodeStorage::Open() {
+  disk_.StartProcess();
+  OpenStorage open;
+  if (absl::Status status = OpenLog(open); !status.ok()) return status;
+  if (absl::Status status = LoadState(open); !status.ok()) return status;
+
+  const Slot applied = open.state->Get()->machine->applied();
+  auto configurations = Configurations(open);
+  if (!configurations.ok()) return configurations.status();
+  auto values = open.log->ReadAbove(kGroup, applied);
+  if (!values.ok()) return values.status();
+  open.recovered = group::Recover(open.log->State(kGroup), open.log->incarnation(), applied,
+                                  *std::move(configurations), *std::move(values));
+  open.recovered.contacts = contacts_;
+  return open;
+}
+
+absl::Status NodeStorage::OpenLog(OpenStorage& open) {
+  storage::AcceptorLogOptions options;
+  options.dir = kLogDir;
+  options.cluster = kCluster;
+  options.node = options_.node;
+  options.segment_bytes = options_.segment_bytes;
+  options.spare_segments = 0;  // no thread: a run has one
+  options.new_incarnation = incarnations_.Next();
+  auto log = storage::AcceptorLog::Open(&disk_, options);
+  if (log.ok()) open.log = std::make_unique<ObservedLog>(*std::move(log), coverage_, truncate_to_);
+  return log.status();
+}
+
+absl::Status NodeStorage::LoadState(OpenStorage& open) {
+  if (absl::Status status = OpenDirectories(open); !status.ok()) return status;
+  auto state = OpenOrReplaceState(open);
+  if (!state.ok()) return state.status();
+  const Slot applied = (*state)->machine->applied();
+  open.state = std::make_unique<group::AppliedState>(*std::move(state));
+  switch (storage::WhatToDo(open.directories->incoming(), kCluster, applied)) {
+    case storage::IncomingAction::kNothing:
+    case storage::IncomingAction::kResume:
+      return absl::OkStatus();
+    case storage::IncomingAction::kDiscard:
+      return open.directories->Discard();
+    case storage::IncomingAction::kInstall:
+      return FinishInstalling(open);
+  }
+  return absl::OkStatus();
+}
+
+absl::Status NodeStorage::OpenDirectories(OpenStorage& open) {
+  auto directories = storage::StateDirectories::Open(&disk_, kDataDir);
+  if (absl::IsDataLoss(directories.status())) {
+    // The operator does what the message says.
+    coverage_.Saw(Situation::kStateControlDamaged);
+    state_lost_ = true;
+    LoseState();
+    directories = storage::StateDirectories::Open(&disk_, kDataDir);
+  }
+  if (directories.ok()) open.directories = *std::move(directories);
+  return directories.status();
+}
+
+absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenStateIn(
+    const std::string& dir) const {
+  auto engine = storage::OpenMemoryEngine(engine_disk_, dir);
+  if (!engine.ok()) return engine.status();
+  // Small enough that a run of few keys and short values has several buckets, and values apart.
+  auto machine = kv::StateMachine::Open(engine->get(), {.bucket_keys = 4, .large_value = 8});
+  if (!machine.ok()) return machine.status();
+  auto state = std::make_shared<group::State>();
+  state->dir = dir;
+  state->engine = *std::move(engine);
+  state->machine = std::make_unique<ObservedMachine>(*std::move(machine), hooks_);
+  return state;
+}
+
+// The log and the other members have everything that a lost state had.
+absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenOrReplaceState(OpenStorage& open) {
+  const std::string dir = open.directories->current();
+  auto state = OpenStateIn(dir);
+  if (!absl::IsDataLoss(state.status())) return state;
+  coverage_.Saw(Situation::kStateDamaged);
+  state_lost_ = true;
+  if (auto status = storage::RemoveDirectory(&disk_, dir); !status.ok()) return status;
+  return OpenStateIn(dir);
+}
+
+absl::Status NodeStorage::FinishInstalling(OpenStorage& open) {
+  const Slot slot = open.directories->incoming()->descriptor.slot;
+  const bool truncated = open.log->State(kGroup).truncated_through >= slot;
+  coverage_.Saw(truncated ? Situation::kCrashBeforeSwap : Situation::kCrashBeforeTruncation);
+  absl::Status status = open.log->TruncateThrough(kGroup, slot, storage::TruncationKind::kDurable);
+  if (status.ok()) status = ExchangeDirectories(open);
+  if (!status.ok()) return status;
+  auto state = OpenOrReplaceState(open);
+  if (!state.ok()) return state.status();
+  state_lost_ = state_lost_ || (*state)->machine->applied() < slot;
+  open.state = std::make_unique<group::AppliedState>(*std::move(state));
+  return absl::OkStatus();
+}
+
+absl::StatusOr<paxos::ConfigurationHistory> NodeStorage::Configurations(
+    const OpenStorage& open) const {
+  const std::string& stored = open.state->Get()->machine->configurations();
+  if (!stored.empty()) return paxos::ConfigurationHistory::Parse(stored);
+  // Whatever changed since the first slot is in the log, unless its beginning was cut off.
+  const bool from_the_start = !open.log->State(kGroup).truncated_through;
+  if (!from_the_start || options_.voters.empty()) return paxos::ConfigurationHistory();
+  return paxos::ConfigurationHistory(testing::ConfigurationOf(options_.voters));
+}
+
+absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenIncoming(
+    const OpenStorage& open) const {
+  auto state = OpenStateIn(open.directories->incoming_dir());
+  if (state.ok() && (*state)->machine->applied() != open.directories->incoming()->descriptor.slot) {
+    return absl::DataLossError("the state is not of the slot that its descriptor says");
+  }
+  return state;
+}
+
+absl::Status NodeStorage::ExchangeDirectories(OpenStorage& open) const {
+  const std::string old = open.directories->current();
+  absl::Status status = open.directories->Install();
+  if (status.ok()) engine_disk_->Remove(old);
+  return status;
+}
+
+void NodeStorage::Wipe() {
+  disk_.Wipe();
+  engine_disk_ = std::make_shared<storage::MemoryDisk>(&disk_);
+}
+
+void NodeStorage::LoseState() {
+  disk_.WipeBelow(kDataDir);
+  engine_disk_ = std::make_shared<storage::MemoryDisk>(&disk_);
+}
+
+}  // namespace synod::sim

@@ -1,0 +1,70 @@
+// The real consensus core of a simulated node: observer and spotter see what goes in and comes out,
+// and injected bugs bend it there (bug.h).
+//
+// Thread-safety: none; one run owns it.
+#ifndef SYNOD_TESTS_SIM_NODE_OBSERVED_CORE_H_
+#define SYNOD_TESTS_SIM_NODE_OBSERVED_CORE_H_
+
+#include <memory>
+#include <utility>
+#include <vector>
+
+#include "common/random.h"
+#include "services/paxos/replica.h"
+#include "services/storage/log/acceptor_log.h"
+#include "tests/sim/checks/observer.h"
+#include "tests/sim/checks/spotter.h"
+#include "tests/sim/faults/bug.h"
+#include "tests/sim/world/world.h"
+#include "tests/support/forwarding_replica.h"
+
+namespace synod::sim {
+
+class ObservedCore final : public testing::ForwardingReplica {
+ public:
+  struct Identity {
+    NodeId node;
+    uint64_t life = 0;  // of its process
+    int election_ticks = 0;
+    Bug bug = Bug::kNone;
+  };
+  // Outlive it.
+  struct Surroundings {
+    World& world;
+    Observer& observer;
+    Spotter& spotter;
+    const storage::AcceptorLog& log;
+  };
+
+  ObservedCore(Identity identity, const Surroundings& around, std::unique_ptr<Replica> core,
+               Random random)
+      : ForwardingReplica(std::move(core)), identity_(identity), around_(around), random_(random) {}
+
+  void Step(paxos::Message message) override;
+  paxos::Admission Propose(paxos::Command command) override;
+  void Installed(Slot slot, paxos::ConfigurationHistory configurations) override;
+  bool HasReady() const override;
+  paxos::Ready TakeReady() override;
+
+ private:
+  bool Injected(Bug bug) const { return identity_.bug == bug; }
+  void Notice(const paxos::ReplicaStatus& status);
+
+  // Where an injected bug bends a rule: core_bugs.cc.
+  static void ForgetBallot(paxos::Command& command);
+  void BendReady(paxos::Ready& ready);
+  void BendChosen(std::vector<paxos::ChosenValue>& chosen) const;
+  void BendReceived(paxos::Message& message);
+  void BendReceivedAnswer(paxos::Message& message);
+  void Teach(const paxos::LearnReply& reply, paxos::Ready& ready) const;
+
+  const Identity identity_;
+  const Surroundings around_;
+  Random random_;
+  paxos::Ballot led_;    // the last ballot this life led
+  paxos::Ready forged_;  // by an injected bug: goes with the next Ready
+};
+
+}  // namespace synod::sim
+
+#endif  // SYNOD_TESTS_SIM_NODE_OBSERVED_CORE_H_

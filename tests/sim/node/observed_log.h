@@ -1,0 +1,83 @@
+// The real acceptor log of a simulated node, which knows what its device has still to do: a sync
+// returns at once, and its records are durable only when the device has settled.
+//
+// Thread-safety: none; one run owns it.
+#ifndef SYNOD_TESTS_SIM_NODE_OBSERVED_LOG_H_
+#define SYNOD_TESTS_SIM_NODE_OBSERVED_LOG_H_
+
+#include <functional>
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "services/storage/log/acceptor_log.h"
+#include "tests/sim/checks/coverage.h"
+
+namespace synod::sim {
+
+class ObservedLog final : public storage::AcceptorLog {
+ public:
+  // `coverage` outlives it. `truncate_to` says how far a truncation really goes: an injected bug's
+  // goes further.
+  ObservedLog(std::unique_ptr<storage::AcceptorLog> log, Coverage& coverage,
+              std::function<Slot(Slot)> truncate_to)
+      : log_(std::move(log)), coverage_(coverage), truncate_to_(std::move(truncate_to)) {}
+
+  // Whether the device has been asked for something since it settled.
+  bool device_busy() const { return device_busy_; }
+  // The device has settled. What has become durable.
+  std::vector<paxos::Record> Settle() {
+    device_busy_ = false;
+    return std::exchange(synced_, {});
+  }
+
+  uint64_t incarnation() const override { return log_->incarnation(); }
+  std::vector<std::string> damage() const override { return log_->damage(); }
+  storage::GroupLogState State(GroupId group) const override { return log_->State(group); }
+  bool short_of_space() const override { return log_->short_of_space(); }
+  uint64_t SizeBytes() const override { return log_->SizeBytes(); }
+
+  absl::Status Append(absl::Span<const paxos::Record> records) override {
+    appended_.insert(appended_.end(), records.begin(), records.end());
+    return log_->Append(records);
+  }
+
+  absl::Status Sync() override {
+    absl::Status status = log_->Sync();
+    if (!status.ok()) return status;
+    device_busy_ = true;
+    for (paxos::Record& record : appended_) synced_.push_back(std::move(record));
+    appended_.clear();
+    return status;
+  }
+
+  absl::Status TruncateThrough(GroupId group, Slot slot, storage::TruncationKind kind) override {
+    device_busy_ = device_busy_ || kind == storage::TruncationKind::kDurable;
+    const uint64_t size = log_->SizeBytes();
+    absl::Status status = log_->TruncateThrough(group, truncate_to_(slot), kind);
+    if (log_->SizeBytes() < size) coverage_.Saw(Situation::kLogTruncated);
+    return status;
+  }
+
+  absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadValues(GroupId group, Slot first, Slot last,
+                                                               size_t max_bytes) const override {
+    return log_->ReadValues(group, first, last, max_bytes);
+  }
+  absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadAbove(GroupId group,
+                                                              Slot first) const override {
+    return log_->ReadAbove(group, first);
+  }
+
+ private:
+  const std::unique_ptr<storage::AcceptorLog> log_;
+  Coverage& coverage_;
+  const std::function<Slot(Slot)> truncate_to_;
+  std::vector<paxos::Record> appended_;
+  std::vector<paxos::Record> synced_;
+  bool device_busy_ = false;
+};
+
+}  // namespace synod::sim
+
+#endif  // SYNOD_TESTS_SIM_NODE_OBSERVED_LOG_H_

@@ -1,0 +1,66 @@
+// The real state machine of a simulated node; the observer sees what it does.
+//
+// Thread-safety: none; one run owns it.
+#ifndef SYNOD_TESTS_SIM_NODE_OBSERVED_MACHINE_H_
+#define SYNOD_TESTS_SIM_NODE_OBSERVED_MACHINE_H_
+
+#include <functional>
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "services/kv/state_machine.h"
+
+namespace synod::sim {
+
+class ObservedMachine final : public kv::StateMachine {
+ public:
+  struct Hooks {
+    // In slot order; one result per command of the slot.
+    std::function<void(Slot, absl::Span<const kv::Result>)> applied;
+    // What the machine says would survive a crash, and what its owner is told.
+    std::function<Slot(Slot)> durable;
+  };
+
+  ObservedMachine(std::unique_ptr<kv::StateMachine> machine, Hooks hooks)
+      : machine_(std::move(machine)), hooks_(std::move(hooks)) {}
+
+  Slot applied() const override { return machine_->applied(); }
+  const std::string& configurations() const override { return machine_->configurations(); }
+  std::shared_ptr<const kv::ReadView> View() const override { return machine_->View(); }
+  kv::Error Refuses(const kv::Request& request, const kv::CommandHeader& header) const override {
+    return machine_->Refuses(request, header);
+  }
+  absl::StatusOr<uint32_t> Hash() const override { return machine_->Hash(); }
+  absl::StatusOr<bool> Sweep() override { return machine_->Sweep(); }
+
+  // With all responses, of use or not: the observer compares those of all replicas.
+  absl::StatusOr<std::vector<kv::Result>> Apply(absl::Span<const kv::SlotCommands> slots,
+                                                Keep) override {
+    const Slot before = machine_->applied();
+    absl::StatusOr<std::vector<kv::Result>> results = machine_->Apply(slots);
+    if (!results.ok()) return results;
+    absl::Span<const kv::Result> rest(*results);
+    for (const kv::SlotCommands& slot : slots) {
+      if (slot.slot <= before) continue;
+      hooks_.applied(slot.slot, rest.subspan(0, slot.commands.size()));
+      rest.remove_prefix(slot.commands.size());
+    }
+    return results;
+  }
+
+  absl::StatusOr<Slot> DurableApplied() override {
+    const absl::StatusOr<Slot> durable = machine_->DurableApplied();
+    if (!durable.ok()) return durable;
+    return hooks_.durable(*durable);
+  }
+
+ private:
+  const std::unique_ptr<kv::StateMachine> machine_;
+  const Hooks hooks_;
+};
+
+}  // namespace synod::sim
+
+#endif  // SYNOD_TESTS_SIM_NODE_OBSERVED_MACHINE_H_

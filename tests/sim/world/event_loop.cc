@@ -1,0 +1,73 @@
+#include "tests/sim/world/event_loop.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "common/check.h"
+
+namespace synod::sim {
+namespace {
+
+// To nanoseconds: who waits for a time must not come before it, and wait again for nothing.
+int64_t RoundUp(absl::Duration delay) {
+  const int64_t whole = absl::ToInt64Nanoseconds(delay);
+  return absl::Nanoseconds(whole) < delay ? whole + 1 : whole;
+}
+
+}  // namespace
+
+void EventLoop::Schedule(absl::Duration delay, Owner* owner, uint64_t life, Action& action) {
+  SYNOD_CHECK(delay >= absl::ZeroDuration());
+  size_t place = tasks_.size();
+  if (free_.empty()) {
+    tasks_.push_back({std::move(action), owner, life});
+  } else {
+    place = free_.back();
+    free_.pop_back();
+    tasks_[place] = {std::move(action), owner, life};
+  }
+  if (delay == absl::ZeroDuration()) {
+    at_once_.push_back({now_, sequence_++, place});
+    return;
+  }
+  heap_.push_back({now_ + RoundUp(delay), sequence_++, place});
+  std::push_heap(heap_.begin(), heap_.end(), Later());
+}
+
+// Precondition: there is one.
+EventLoop::Due EventLoop::TakeNext() {
+  Due due;
+  if (!at_once_.empty() && (heap_.empty() || Later()(heap_.front(), at_once_.front()))) {
+    due = at_once_.front();
+    at_once_.pop_front();
+  } else {
+    std::pop_heap(heap_.begin(), heap_.end(), Later());
+    due = heap_.back();
+    heap_.pop_back();
+  }
+  return due;
+}
+
+bool EventLoop::RunOne() {
+  if (heap_.empty() && at_once_.empty()) return false;
+  const Due due = TakeNext();
+  Task task = std::move(tasks_[due.task]);  // which schedules others while it runs
+  free_.push_back(due.task);
+  now_ = due.time;
+  ++executed_;
+  if (task.owner != nullptr) {
+    task.owner->Run(task.life, task.action);
+  } else {
+    task.action();
+  }
+  return true;
+}
+
+void EventLoop::Clear() {
+  heap_.clear();
+  at_once_.clear();
+  free_.clear();
+  std::exchange(tasks_, {}).clear();
+}
+
+}  // namespace synod::sim

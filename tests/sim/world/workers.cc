@@ -1,0 +1,80 @@
+#include "tests/sim/world/workers.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace synod::sim {
+
+class Workers::Worker final : public group::Worker {
+ public:
+  Worker(Workers& workers, group::Task task) : workers_(workers), task_(task) {}
+
+  void Start(group::Turn turn) override {
+    turn_ = std::move(turn);
+    Schedule(absl::ZeroDuration());
+  }
+
+  void Wake() override {
+    if (turn_ != nullptr) Schedule(workers_.hooks_.delay(task_));
+  }
+
+  void Stop() override { turn_ = nullptr; }
+
+ private:
+  // The earliest turn counts; what was scheduled for later finds that it has been overtaken. It is
+  // still there when the next turn wants the same time, as one that waits for a tick does.
+  void Schedule(absl::Duration delay) {
+    const absl::Duration now = workers_.loop_.now();
+    const absl::Duration at = std::max(now + delay, free_at_);
+    if (at >= next_) return;
+    next_ = at;
+    if (at == latest_) {
+      next_event_ = latest_event_;
+      return;
+    }
+    const uint32_t event = ++events_;
+    next_event_ = event;
+    if (at > latest_) {
+      latest_ = at;
+      latest_event_ = event;
+    }
+    workers_.process_.After(at - now, [this, event] {  // small enough to need no memory
+      if (event == latest_event_) latest_ = -absl::InfiniteDuration();
+      if (event == next_event_) TakeTurn();
+    });
+  }
+
+  void TakeTurn() {
+    if (turn_ == nullptr) return;
+    next_ = absl::InfiniteDuration();
+    next_event_ = 0;
+    workers_.hooks_.begin(task_);
+
+    const absl::Duration wait = turn_();
+    free_at_ = workers_.loop_.now() + workers_.hooks_.busy(task_);
+    // The turn may have woken its own worker, which is busy for longer.
+    const bool woken_too_early = next_ < free_at_;
+    if (woken_too_early) {
+      next_ = absl::InfiniteDuration();
+      next_event_ = 0;
+    }
+    if (wait <= absl::ZeroDuration() || woken_too_early) Schedule(workers_.hooks_.delay(task_));
+    if (wait < absl::InfiniteDuration()) Schedule(wait);
+  }
+
+  Workers& workers_;
+  const group::Task task_;
+  group::Turn turn_;
+  absl::Duration next_ = absl::InfiniteDuration();     // when the next turn begins
+  absl::Duration latest_ = -absl::InfiniteDuration();  // of the turns scheduled, in vain or not
+  uint32_t events_ = 0;                                // so many were scheduled
+  uint32_t next_event_ = 0;                            // what brings the next turn
+  uint32_t latest_event_ = 0;
+  absl::Duration free_at_ = -absl::InfiniteDuration();
+};
+
+std::unique_ptr<group::Worker> Workers::New(group::Task task) {
+  return std::make_unique<Worker>(*this, task);
+}
+
+}  // namespace synod::sim
