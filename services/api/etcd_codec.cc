@@ -14,8 +14,7 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-// --- fields of a message on the wire, by hand where there are many; empty ones take no room
-// --------
+// --- fields on the wire, by hand where there are many; empty ones take no room ------------------
 
 using Output = google::protobuf::io::CodedOutputStream;
 
@@ -37,15 +36,14 @@ uint8_t* WriteTag(int field, int type, uint8_t* to) {
 uint8_t* Write(int field, absl::string_view bytes, uint8_t* to) {
   if (bytes.empty()) return to;
   to = Output::WriteVarint64ToArray(bytes.size(), WriteTag(field, kLengthDelimited, to));
-  return std::copy(bytes.begin(), bytes.end(), to);
+  return Output::WriteRawToArray(bytes.data(), static_cast<int>(bytes.size()), to);
 }
 uint8_t* Write(int field, int64_t number, uint8_t* to) {
   if (number == 0) return to;
   return Output::WriteVarint64ToArray(static_cast<uint64_t>(number), WriteTag(field, kVarint, to));
 }
 
-// --- requests
-// -------------------------------------------------------------------------------------
+// --- requests -----------------------------------------------------------------------------------
 
 // Our enumerations have etcd's numbers. Anything else becomes 255, which no check lets through.
 template <class Enum>
@@ -137,6 +135,7 @@ absl::Status Translate(const pb::TxnRequest& in, int max_ops, kv::TxnRequest& ou
     }
   }
   const auto translate = [&](const auto& operations, std::vector<kv::Operation>& branch) {
+    branch.reserve(static_cast<size_t>(operations.size()));
     absl::Status status;
     for (auto it = operations.begin(); it != operations.end() && status.ok(); ++it) {
       status = Translate(*it, max_ops - longest, branch.emplace_back());
