@@ -13,8 +13,9 @@ synod_library(storage
   DEPS synod::base synod::paxos absl::btree absl::synchronization Threads::Threads
   PRIVATE_DEPS PkgConfig::xxhash)
 
-# The production engine. Debian's RocksDB, the shared library: its static one drags in every codec.
+# The production engine. Debian's RocksDB, the static library: the shared one asks the loader for a
+# thread-local counter at each comparison of keys, which costs a node a fifth of its speed.
 synod_library(rocksdb_engine
   SOURCES rocksdb_engine.cc rocksdb_options.cc rocksdb_status.cc
   DEPS synod::engine
-  PRIVATE_DEPS RocksDB::rocksdb-shared)
+  PRIVATE_DEPS RocksDB::rocksdb)

@@ -14,6 +14,7 @@ constexpr int kBackgroundJobs = 2;
 constexpr int kOpenFiles = 512;
 constexpr size_t kInfoLogBytes = 1 << 20;
 constexpr int kFilterBitsPerKey = 10;
+constexpr double kMemtableFilterShare = 0.01;
 constexpr size_t kBlockBytes = 8 << 10;
 constexpr int kLevels = 7;
 constexpr int kUncompressedLevels = 2;
@@ -29,11 +30,14 @@ rocksdb::ColumnFamilyOptions CommonColumnOptions(const RocksdbEngineOptions& opt
   table.pin_l0_filter_and_index_blocks_in_cache = true;
   table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(kFilterBitsPerKey));
   table.format_version = 5;
+  table.data_block_index_type = rocksdb::BlockBasedTableOptions::kDataBlockBinaryAndHash;
 
   rocksdb::ColumnFamilyOptions column;
   column.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
   column.write_buffer_size = options.write_buffer_bytes;
   column.max_write_buffer_number = 2;
+  // The keys of a batch ascend: each insert starts from where the last one ended.
+  column.memtable_insert_with_hint_prefix_extractor.reset(rocksdb::NewCappedPrefixTransform(0));
   column.target_file_size_base = options.write_buffer_bytes;
   column.max_bytes_for_level_base = 4 * options.write_buffer_bytes;
   // Young data is rewritten soon: compressing it would cost more than it saves.
@@ -56,7 +60,7 @@ rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options) {
   database.db_write_buffer_size = 3 * options.write_buffer_bytes;
   database.max_background_jobs = kBackgroundJobs;
   database.max_open_files = kOpenFiles;
-  // There is one writer, and the insert hint of `history` works without concurrent writes only.
+  // There is one writer, and the insert hint works without concurrent writes only.
   database.allow_concurrent_memtable_write = false;
   database.info_log_level = rocksdb::WARN_LEVEL;
   database.max_log_file_size = kInfoLogBytes;
@@ -70,13 +74,13 @@ std::vector<rocksdb::ColumnFamilyDescriptor> ColumnDescriptors(
     const RocksdbEngineOptions& options) {
   const auto cache = rocksdb::NewLRUCache(options.block_cache_bytes);
   const rocksdb::ColumnFamilyOptions common = CommonColumnOptions(options, cache);
-  // Keys of `history` only ever rise: each insert starts from where the last one ended, and files
-  // do not overlap, so compaction moves most of them without rewriting.
-  rocksdb::ColumnFamilyOptions history = common;
-  history.memtable_insert_with_hint_prefix_extractor.reset(rocksdb::NewCappedPrefixTransform(0));
+  // Most keys that are read were not written lately.
+  rocksdb::ColumnFamilyOptions current = common;
+  current.memtable_whole_key_filtering = true;
+  current.memtable_prefix_bloom_size_ratio = kMemtableFilterShare;
   return {{rocksdb::kDefaultColumnFamilyName, common},
-          {"current", common},
-          {"history", history},
+          {"current", current},
+          {"history", common},
           {"values", common}};
 }
 
