@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <array>
 #include <cerrno>
+#include <thread>
 
 #include "common/check.h"
 
@@ -18,11 +19,12 @@ EventLoop::EventLoop(const Clock* clock)
       wake_fd_(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)),
       now_(clock->Monotonic()) {
   SYNOD_CHECK(epoll_fd_ >= 0 && wake_fd_ >= 0) << "errno=" << errno;
-  Add(wake_fd_, EPOLLIN, nullptr);
+  Add(wake_fd_, EPOLLIN | EPOLLET, nullptr);  // each write is an event: nobody needs to read
 }
 
 EventLoop::~EventLoop() {
-  { absl::MutexLock lock(&mutex_); }  // whose Post made the last task run has left it
+  // The last task may have run before its Post has returned.
+  while (waking_.load() != 0) std::this_thread::yield();
   close(wake_fd_);
   close(epoll_fd_);
 }
@@ -65,9 +67,15 @@ void EventLoop::DeleteLater(std::unique_ptr<Handler> handler) {
 }
 
 void EventLoop::Post(std::function<void()> task) {
-  absl::MutexLock lock(&mutex_);
-  posted_.push_back(std::move(task));
-  if (posted_.size() == 1) Wake();
+  {
+    absl::MutexLock lock(&mutex_);
+    posted_.push_back(std::move(task));
+    if (posted_.size() > 1) return;
+    ++waking_;
+  }
+  // Not under the mutex: the loop often takes this thread's core, and would wait for it at once.
+  Wake();
+  --waking_;
 }
 
 void EventLoop::Stop() {
@@ -77,7 +85,6 @@ void EventLoop::Stop() {
 
 void EventLoop::Wake() {
   const uint64_t one = 1;
-  // Fails only when the counter is full, and then the loop is awake already.
   [[maybe_unused]] const ssize_t n = write(wake_fd_, &one, sizeof one);
 }
 
@@ -118,8 +125,6 @@ void EventLoop::RunTimers() {
 }
 
 void EventLoop::RunPosted() {
-  uint64_t count;
-  [[maybe_unused]] const ssize_t n = read(wake_fd_, &count, sizeof count);
   std::vector<std::function<void()>> tasks;
   {
     absl::MutexLock lock(&mutex_);

@@ -95,6 +95,7 @@ class EventLoop {
   std::vector<std::unique_ptr<Handler>> to_delete_;
   std::atomic<bool> stopping_{false};
   std::atomic<pthread_t> thread_{};
+  std::atomic<int> waking_{0};  // calls of Post
 
   absl::Mutex mutex_;
   std::vector<std::function<void()>> posted_ ABSL_GUARDED_BY(mutex_);

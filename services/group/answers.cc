@@ -4,6 +4,8 @@
 #include <iterator>
 #include <utility>
 
+#include "absl/container/inlined_vector.h"
+
 namespace synod::group {
 namespace {
 
@@ -35,15 +37,18 @@ void Answers::Stop() {
 
 void Answers::Post(std::vector<Answer> answers) {
   if (answers.empty()) return;
-  absl::MutexLock lock(&mutex_);
+  absl::InlinedVector<size_t, 8> needed;
+  absl::ReleasableMutexLock lock(&mutex_);
   for (auto begin = answers.begin(); begin != answers.end();) {
     const auto size = std::min<std::ptrdiff_t>(kBatch, answers.end() - begin);
     batches_.emplace_back(std::make_move_iterator(begin), std::make_move_iterator(begin + size));
     begin += size;
     if (idle_.empty()) continue;
-    workers_[idle_.back()]->Wake();
+    needed.push_back(idle_.back());
     idle_.pop_back();
   }
+  lock.Release();  // which they take first thing
+  for (const size_t worker : needed) workers_[worker]->Wake();
 }
 
 absl::Duration Answers::Turn(size_t worker) {

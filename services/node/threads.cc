@@ -2,6 +2,8 @@
 
 #include <algorithm>
 #include <atomic>
+#include <condition_variable>
+#include <mutex>
 #include <optional>
 #include <thread>
 #include <utility>
@@ -24,8 +26,10 @@ class Thread final : public group::Worker {
   // While the thread is awake this costs one atomic exchange.
   void Wake() override {
     if (woken_.exchange(true)) return;
-    absl::MutexLock lock(&mutex_);
-    changed_.Signal();
+    // Afterwards the thread has seen it or sleeps. It is woken without the mutex, since it often
+    // takes this thread's core and would wait for it at once.
+    { const std::lock_guard lock(mutex_); }
+    changed_.notify_one();
   }
 
   void Stop() override {
@@ -43,15 +47,20 @@ class Thread final : public group::Worker {
       woken_.store(false);
       const absl::Duration wait = turn();
       if (wait <= absl::ZeroDuration()) continue;
-      absl::MutexLock lock(&mutex_);
-      changed_.Await(&mutex_, wait, [this] { return woken_.load(); });
+      std::unique_lock lock(mutex_);
+      const auto woken = [this] { return woken_.load(); };
+      if (wait == absl::InfiniteDuration()) {
+        changed_.wait(lock, woken);
+      } else {
+        changed_.wait_for(lock, absl::ToChronoNanoseconds(wait), woken);
+      }
     }
   }
 
   std::atomic<bool> woken_{false};
   std::atomic<bool> stopping_{false};
-  absl::Mutex mutex_;  // of the sleep alone
-  SteadyCondVar changed_;
+  std::mutex mutex_;  // of the sleep alone
+  std::condition_variable changed_;
   std::thread thread_;
 };
 
