@@ -223,8 +223,7 @@ absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check, On
   return backup;
 }
 
-absl::StatusOr<BackupStatus> Examine(const BoltFile& backup) {
-  BackupStatus found;
+absl::StatusOr<uint32_t> HashRecords(const BoltFile& backup) {
   Crc32c hash;
   for (const auto& [bucket, root] : backup.buckets()) {
     hash.Add(bucket);
@@ -236,6 +235,13 @@ absl::StatusOr<BackupStatus> Examine(const BoltFile& backup) {
         });
     if (!status.ok()) return status;
   }
+  return hash.value();
+}
+
+absl::StatusOr<BackupStatus> Examine(const BoltFile& backup) {
+  const absl::StatusOr<uint32_t> hash = HashRecords(backup);
+  if (!hash.ok()) return hash.status();
+  BackupStatus found;
   absl::flat_hash_set<uint64_t> live;  // hashes of keys
   const absl::Status status =
       WalkVersions(backup, [&](const RevisionKey& at, const mvccpb::KeyValue& pair) {
@@ -251,7 +257,7 @@ absl::StatusOr<BackupStatus> Examine(const BoltFile& backup) {
   absl::StatusOr<std::string> version = Find(backup, kMetaBucket, kStorageVersion);
   if (!version.ok()) return version.status();
   found.revision = std::max(found.revision, *compacted);
-  found.hash = hash.value();
+  found.hash = *hash;
   found.keys = static_cast<int64_t>(live.size());
   found.bytes = backup.bytes();
   found.version = *std::move(version);

@@ -32,10 +32,13 @@ using OnRead = std::function<void(uint64_t bytes)>;
 // must have one; DataLoss when that is wrong.
 absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check, OnRead on_read);
 
+// The CRC-32C of all records.
+absl::StatusOr<uint32_t> HashRecords(const BoltFile& backup);
+
 // What etcdutl says of a snapshot, too, but that it counts a version of no key. Takes some 16 bytes
 // of memory for each key.
 struct BackupStatus {
-  uint32_t hash = 0;          // CRC-32C of all records
+  uint32_t hash = 0;          // HashRecords
   kv::Revision revision = 1;  // an empty store's
   int64_t keys = 0;           // live
   uint64_t bytes = 0;

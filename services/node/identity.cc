@@ -13,6 +13,9 @@
 namespace synod::node {
 namespace {
 
+// Of a restored cluster's id; the others follow from the flags alone.
+constexpr uint64_t kContentsBits = 0xffff'ffff;
+
 uint64_t Sha1Prefix(const std::string& text) {
   std::array<unsigned char, SHA_DIGEST_LENGTH> digest;
   SHA1(reinterpret_cast<const unsigned char*>(text.data()), text.size(), digest.data());
@@ -51,6 +54,14 @@ Identity DeriveIdentity(absl::string_view name, const std::vector<ClusterMember>
 
 std::string TokenOfRestored(absl::string_view token) {
   return absl::StrCat(token, " restored");
+}
+
+ClusterId ClusterOfRestored(ClusterId derived, absl::string_view contents) {
+  return ClusterId(derived.value() ^ (Sha1Prefix(std::string(contents)) & kContentsBits));
+}
+
+bool IsRestoredAs(ClusterId found, ClusterId derived) {
+  return (found.value() | kContentsBits) == (derived.value() | kContentsBits);
 }
 
 std::vector<std::string> SortedTexts(const std::vector<Url>& urls) {

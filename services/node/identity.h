@@ -38,6 +38,12 @@ Identity DeriveIdentity(absl::string_view name, const std::vector<ClusterMember>
 // without the backup could agree among themselves.
 std::string TokenOfRestored(absl::string_view token);
 
+// The id of that cluster also depends on the state that it begins with, which `contents` stands
+// for: members that have restored different backups must refuse each other.
+ClusterId ClusterOfRestored(ClusterId derived, absl::string_view contents);
+// Whether `found` is such an id, of any contents.
+bool IsRestoredAs(ClusterId found, ClusterId derived);
+
 std::vector<std::string> SortedTexts(const std::vector<Url>& urls);
 
 }  // namespace synod::node

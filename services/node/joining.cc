@@ -118,9 +118,11 @@ absl::StatusOr<WhoIAm> FindOutWhoIAm(const NodeOptions& options, const Asking& a
   if (found.ok()) {
     const Identity restored =
         DeriveIdentity(options.name, options.initial_cluster, TokenOfRestored(token));
-    for (const Identity& founder : {derived, restored}) {
-      if (found->cluster != founder.cluster || found->node != founder.self) continue;
-      return WhoIAm{found->cluster, found->node, FirstConfiguration(founder), {}};
+    if (found->node == derived.self && found->cluster == derived.cluster) {
+      return WhoIAm{found->cluster, found->node, FirstConfiguration(derived), {}};
+    }
+    if (found->node == restored.self && IsRestoredAs(found->cluster, restored.cluster)) {
+      return WhoIAm{found->cluster, found->node, FirstConfiguration(restored), {}};
     }
     if (options.join_existing) return WhoIAm{found->cluster, found->node, {}, {}};
   } else if (absl::IsNotFound(found.status()) && options.join_existing) {

@@ -27,14 +27,16 @@ absl::StatusOr<NodeOptions> ParseFlags(const std::vector<std::string>& flags) {
   return std::move(parsed->options);
 }
 
+absl::Status OfTheBackup(const absl::Status& status) {
+  return {status.code(), absl::StrCat("the backup: ", status.message())};
+}
+
 absl::Status FillState(const backup::BoltFile& backup, const std::string& dir,
                        const backup::ImportOptions& options) {
   if (auto made = storage::Env::Posix()->CreateDirs(dir); !made.ok()) return made;
   auto engine = storage::OpenRocksdbEngine({dir});
   if (!engine.ok()) return engine.status();
-  const absl::Status imported = backup::Import(backup, options, engine->get());
-  if (imported.ok()) return imported;
-  return {imported.code(), absl::StrCat("the backup: ", imported.message())};
+  return OfTheBackup(backup::Import(backup, options, engine->get()));
 }
 
 absl::Status MakeLog(const std::string& dir, const Identity& identity) {
@@ -58,8 +60,11 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
     return absl::FailedPreconditionError(
         absl::StrCat("--data-dir ", dir, " is not empty: name a new directory"));
   }
-  const Identity identity = DeriveIdentity(node->name, node->initial_cluster,
-                                           TokenOfRestored(node->initial_cluster_token));
+  const absl::StatusOr<uint32_t> hash = backup::HashRecords(backup);
+  if (!hash.ok()) return OfTheBackup(hash.status());
+  Identity identity = DeriveIdentity(node->name, node->initial_cluster,
+                                     TokenOfRestored(node->initial_cluster_token));
+  identity.cluster = ClusterOfRestored(identity.cluster, absl::StrCat(*hash, " ", options.raise));
   const paxos::ConfigurationHistory members(FirstConfiguration(identity));
   // The log comes last: without it no node starts with what is there.
   const std::string state = dir + "/state";

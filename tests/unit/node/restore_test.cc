@@ -21,9 +21,12 @@ using ::testing::HasSubstr;
 
 class RestoreTest : public ClusterTest {
  protected:
-  RestoreTest() {
+  RestoreTest() { Save("saved"); }
+
+  void Save(const std::string& value) {
+    backup_.clear();
     kv::Store store;
-    store.Put("k", "saved");
+    store.Put("k", value);
     auto stream =
         backup::BackupStream::Make(*store.machine().View(), {.dir = dir_}, [] { return false; });
     SYNOD_CHECK(stream.ok()) << stream.status();
@@ -70,6 +73,16 @@ TEST_F(RestoreTest, AClusterGoesOnFromABackup) {
 TEST_F(RestoreTest, AMemberWithoutTheBackupBelongsToAnotherCluster) {
   Define(2);
   ASSERT_TRUE(Restore(0).ok());
+  ASSERT_NO_FATAL_FAILURE(Start(0));
+  ASSERT_NO_FATAL_FAILURE(Start(1));
+  EXPECT_NE(nodes_[0]->Status().cluster, nodes_[1]->Status().cluster);
+}
+
+TEST_F(RestoreTest, AMemberWithAnotherBackupBelongsToAnotherCluster) {
+  Define(2);
+  ASSERT_TRUE(Restore(0).ok());
+  Save("other");
+  ASSERT_TRUE(Restore(1).ok());
   ASSERT_NO_FATAL_FAILURE(Start(0));
   ASSERT_NO_FATAL_FAILURE(Start(1));
   EXPECT_NE(nodes_[0]->Status().cluster, nodes_[1]->Status().cluster);
