@@ -97,7 +97,7 @@ void WatchService::Forget(uint64_t wait) {
 
 void WatchService::Look(bool in_touch) {
   if (open_.load(std::memory_order_relaxed) > 0) {
-    thread_.Post([this, in_touch] { TellDue(in_touch); });
+    thread_.Post([this, in_touch] { in_touch ? TellDue() : EndOutOfTouch(); });
   }
 }
 
@@ -222,14 +222,22 @@ void WatchService::CheckRights(const kv::ReadView& view) {
   }
 }
 
-void WatchService::TellDue(bool in_touch) {
+void WatchService::EndOutOfTouch() {
+  const absl::Status no_leader = ToStatus(group::Failure::kNoLeader);
+  // etcd's clients give that error to the program that has asked for it; after any other they
+  // connect again by themselves.
+  const absl::Status go_on = absl::UnavailableError(
+      "synod: this node has lost touch with the cluster: go on watching at another one");
+  while (!streams_.empty()) {
+    WatchStream& stream = *streams_.begin()->second.stream;
+    End(stream, stream.needs_leader() ? no_leader : go_on);
+  }
+  change_waits_.EndAll(no_leader);
+}
+
+void WatchService::TellDue() {
   const absl::Duration now = environment_.backend->Now();
-  std::vector<WatchStream*> forsaken;
   for (auto& [id, open] : streams_) {
-    if (!in_touch && open.stream->needs_leader()) {
-      forsaken.push_back(open.stream);
-      continue;
-    }
     if (open.stream->TakeStarved()) {
       hub_.Resume(open.stream);
       Wake();
@@ -239,8 +247,6 @@ void WatchService::TellDue(bool in_touch) {
     hub_.ProgressIsDue(open.stream);
     Wake();
   }
-  for (WatchStream* stream : forsaken) End(*stream, ToStatus(group::Failure::kNoLeader));
-  if (!in_touch) change_waits_.EndAll(ToStatus(group::Failure::kNoLeader));
 }
 
 void WatchService::End(WatchStream& stream, const absl::Status& status) {

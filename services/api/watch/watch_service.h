@@ -49,7 +49,7 @@ class WatchService final : private WatchStream::Owner {
 
   // To be called several times a second: sends the notices of progress that are due. `in_touch`:
   // this node hears what the cluster decides, or has not been without that for long. Otherwise all
-  // waits end, and the streams whose clients ask for a leader.
+  // streams and waits end.
   void Look(bool in_touch);
 
   // Ends all streams and waits, later ones at once.
@@ -84,7 +84,8 @@ class WatchService final : private WatchStream::Owner {
   void Create(WatchStream& stream, const etcdserverpb::WatchCreateRequest& request, bool caught_up);
   // Ends the watchers whose clients may not see any more what they watch.
   void CheckRights(const kv::ReadView& view);
-  void TellDue(bool in_touch);
+  void TellDue();
+  void EndOutOfTouch();
   void End(WatchStream& stream, const absl::Status& status);
   void EndAll(const absl::Status& status);
   absl::Duration NextProgress();

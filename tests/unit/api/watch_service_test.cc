@@ -233,7 +233,7 @@ TEST_F(WatchServiceTest, ProgressNowAndThen) {
   EXPECT_EQ(client.Read(), "0@1");
 }
 
-TEST_F(WatchServiceTest, AStreamThatNeedsALeaderEndsWithoutOne) {
+TEST_F(WatchServiceTest, EveryStreamEndsWhenTheNodeHasLostTouch) {
   Client needs_leader(served.channel, /*needs_leader=*/true);
   needs_leader.Create(Of("a"));
   EXPECT_EQ(needs_leader.Read(), "0@1 created");
@@ -244,8 +244,8 @@ TEST_F(WatchServiceTest, AStreamThatNeedsALeaderEndsWithoutOne) {
   EXPECT_EQ(needs_leader.End(), "14 etcdserver: no leader");
   Client another(served.channel, /*needs_leader=*/true);
   EXPECT_EQ(another.End(), "14 etcdserver: no leader");
-  Set("a", "1");
-  EXPECT_EQ(client.Read(), "0@2 PUT a=1") << "others go on";
+  EXPECT_EQ(client.End(),
+            "14 synod: this node has lost touch with the cluster: go on watching at another one");
 }
 
 TEST_F(WatchServiceTest, GoesOnWhenTheClientHasNothingMoreToAsk) {
