@@ -1,3 +1,6 @@
+# Whose turn it is at a lock; the simulator asks, too.
+synod_library(candidates SOURCES locks/candidates.cc DEPS synod::kv)
+
 # The client port: etcd's services, the cluster view, health and reflection.
 synod_library(api
   SOURCES
@@ -5,11 +8,11 @@ synod_library(api
     kv_service.cc lease_service.cc maintenance_service.cc read_gate.cc reflection_service.cc
     snapshot_service.cc
     auth/auth_service.cc auth/credentials.cc auth/passwords.cc auth/signing_key.cc auth/tokens.cc
-    locks/candidacy.cc locks/candidates.cc locks/election_service.cc locks/lock_service.cc
+    locks/candidacy.cc locks/election_service.cc locks/lock_service.cc
     locks/waiting_call.cc
     status/health_service.cc status/status_feed.cc status/view_service.cc
     watch/change_waits.cc watch/watch_service.cc watch/watch_stream.cc
   DEPS synod::base synod::grpc_service synod::group synod::kv synod::protos synod::watch
     absl::synchronization absl::time
-  PRIVATE_DEPS synod::backup synod::gateway_text synod::member_codec synod::url
+  PRIVATE_DEPS synod::backup synod::candidates synod::gateway_text synod::member_codec synod::url
     nlohmann_json::nlohmann_json OpenSSL::Crypto crypt)

@@ -80,23 +80,22 @@ void Candidacy::Changed(const std::string&) {
 
 void Candidacy::Read(const kv::ReadView& view) {
   const auto given_up = [this] { return GivenUp(); };
-  const kv::ReadLimits limits{given_up, answer_bytes()};
-  const auto own = view.Range({.key = key_, .keys_only = true}, limits);
-  if (own.error != kv::Error::kNone) return FailRead(own.error);
-  if (own.response.kvs.empty() || own.response.kvs[0].create_revision != created_) {
+  auto standing = FindStanding(view, *candidates_, {.key = key_, .create_revision = created_},
+                               {given_up, answer_bytes()});
+  if (standing.error != kv::Error::kNone) return FailRead(standing.error);
+  if (!standing.response.there) {
     created_ = 0;
     return Fail(Lost());
   }
-  const Candidate before = FindLastBefore(view, *candidates_, created_, limits);
-  if (before.error != kv::Error::kNone) return FailRead(before.error);
+  before_ = std::move(standing.response.before);
   if (cancelled()) return Fail(ToStatus(kv::Error::kGivenUp));
-  if (!before.response.has_value()) return Granted(view.revision());
+  if (!before_.has_value()) return Granted(view.revision());
   const kv::Revision next = view.revision() + 1;
-  Await({DeletionOf(key_, next), DeletionOf(before.response->key, next)});
+  Await({DeletionOf(key_, next), DeletionOf(before_->key, next)});
 }
 
 void Candidacy::Fail(const absl::Status& status) {
-  if (created_ == 0) return WaitingCall::Fail(status);
+  if (created_ == 0 || (shares_key() && !before_.has_value())) return WaitingCall::Fail(status);
   if (!failed_.has_value()) {
     failed_ = status;
     return Leave();
@@ -113,6 +112,11 @@ void Candidacy::Leave() {
   OutliveClient();
   kv::TxnRequest leave;
   leave.compare.push_back({.target = kv::CompareTarget::kMod, .key = key_, .number = entered_});
+  if (shares_key()) {
+    leave.compare.push_back({.target = kv::CompareTarget::kCreate,
+                             .key = before_->key,
+                             .number = before_->create_revision});
+  }
   leave.success.emplace_back(kv::DeleteRangeRequest{.key = key_});
   ProposeInTurn(std::move(leave));
 }

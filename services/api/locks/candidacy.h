@@ -5,9 +5,10 @@
 //   1. It is granted only when its own key is there and no older one, at one revision that is not
 //      older than the end of its wait.
 //   2. When the call fails, or its client has gone away, its key is deleted: a candidate that
-//   nobody
-//      answers for would keep the others waiting. Where the cluster cannot be reached, the lease
-//      deletes it.
+//      nobody answers for would keep the others waiting. Where the cluster cannot be reached, the
+//      lease deletes it.
+//   3. But never a key that another call of the same session may have been granted: one that a
+//      later call has written, or that an earlier one made and that has nobody before it any more.
 //
 // Thread-safety: as WaitingCall.
 #ifndef SYNOD_SERVICES_API_LOCKS_CANDIDACY_H_
@@ -53,6 +54,7 @@ class Candidacy : public WaitingCall {
   kv::Access Needs() const final { return candidates_->Needs(); }
   void Changed(const std::string& events) final;
   void Leave();
+  bool shares_key() const { return created_ != entered_; }  // with an earlier call
 
   std::optional<Candidates> candidates_;
   std::optional<std::string> value_;
@@ -60,6 +62,7 @@ class Candidacy : public WaitingCall {
   int64_t lease_ = 0;
   kv::Revision entered_ = 0;
   kv::Revision created_ = 0;            // zero: there is no key of this call's to delete
+  std::optional<kv::KeyValue> before_;  // at the last look
   std::optional<absl::Status> failed_;  // why it leaves
   int leave_attempts_ = 0;
 };

@@ -41,16 +41,20 @@ Candidate FindHolder(const kv::ReadView& view, const Candidates& of, kv::ReadLim
   return First(view.Range({.key = oldest.response->key}, limits));
 }
 
-Candidate FindLastBefore(const kv::ReadView& view, const Candidates& of, kv::Revision created,
-                         kv::ReadLimits limits) {
-  return First(view.Range({.key = of.begin,
-                           .range_end = of.end,
-                           .limit = 1,
-                           .sort_order = kv::SortOrder::kDescend,
-                           .sort_target = kv::SortTarget::kCreate,
-                           .keys_only = true,
-                           .max_create_revision = created - 1},
-                          limits));
+kv::ReadResult<Standing> FindStanding(const kv::ReadView& view, const Candidates& among,
+                                      const kv::KeyValue& own, kv::ReadLimits limits) {
+  const Candidate now = First(view.Range({.key = own.key, .keys_only = true}, limits));
+  if (now.error != kv::Error::kNone) return {now.error, {}};
+  Candidate before = First(view.Range({.key = among.begin,
+                                       .range_end = among.end,
+                                       .limit = 1,
+                                       .sort_order = kv::SortOrder::kDescend,
+                                       .sort_target = kv::SortTarget::kCreate,
+                                       .keys_only = true,
+                                       .max_create_revision = own.create_revision - 1},
+                                      limits));
+  const bool there = now.response && now.response->create_revision == own.create_revision;
+  return {before.error, {there, std::move(before.response)}};
 }
 
 kv::TxnRequest IfCreatedAt(kv::Revision created, const std::string& key, kv::Operation operation) {

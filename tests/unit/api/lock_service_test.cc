@@ -123,6 +123,18 @@ TEST_F(LockServiceTest, AClientThatGoesAwayKeepsNobodyWaiting) {
   EXPECT_EQ(stays->End(), "OK");
 }
 
+// A try that hung at a paused node is applied after the next one has been granted.
+TEST_F(LockServiceTest, ALateTryThatFailsLeavesTheLockToItsSession) {
+  ASSERT_EQ(Lock(1)->End(), "OK");
+  served.node.HoldRanges(true);
+  const auto late = Lock(1);
+  ASSERT_TRUE(served.node.AwaitHeldRanges(1));
+  served.node.Advance(absl::Minutes(2));
+  EXPECT_THAT(late->End(), StartsWith("14 "));
+  served.node.HoldRanges(false);
+  EXPECT_TRUE(Has("l/1"));
+}
+
 TEST_F(LockServiceTest, AKeyIsDeletedAsSoonAsTheClusterTakesWritesAgain) {
   ASSERT_EQ(Lock(1)->End(), "OK");
   const auto leaves = Lock(2);
