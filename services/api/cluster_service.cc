@@ -16,6 +16,9 @@ namespace {
 
 namespace pb = etcdserverpb;
 
+// As in etcd, answers about members name no revision of the keys.
+constexpr kv::Revision kNoRevision = 0;
+
 void Fill(const group::Member& member, pb::Member& out) {
   out.set_id(member.id.value());
   out.set_name(member.name);
@@ -53,7 +56,8 @@ class MemberListCall final : public UnaryCall<pb::MemberListRequest, pb::MemberL
   void Read(const kv::ReadView& view) override {
     for (const group::Member& member : backend().Status().members)
       Fill(member, *response_.add_members());
-    Reply(view.revision());
+    FillHeader(kNoRevision, response_.mutable_header());
+    Complete(view.revision());
   }
   kv::Access Needs() const override { return kv::AccessOf(kv::ShowMembers()); }
 };
@@ -106,7 +110,8 @@ class MemberChangeCall final : public UnaryCall<Request, Response> {
         if (member.id == outcome.added) Fill(member, *this->response_.mutable_member());
       }
     }
-    this->Reply(this->backend().View()->revision());
+    this->FillHeader(kNoRevision, this->response_.mutable_header());
+    this->Complete(this->backend().View()->revision());
   }
 
   std::optional<group::MemberChange> change_;
