@@ -26,6 +26,7 @@
 #include "balancer/proxy/proxy.h"
 #include "common/clock.h"
 #include "common/config/flags.h"
+#include "common/core_files.h"
 #include "common/grpc/credentials.h"
 #include "common/grpc/quiet.h"
 #include "common/http/pages.h"
@@ -246,6 +247,7 @@ int Main(int argc, const char* const* argv) {
   // Before any thread starts, so that all of them leave these to Wait.
   pthread_sigmask(SIG_BLOCK, &kHandledSignals, nullptr);
   std::signal(SIGPIPE, SIG_IGN);
+  KeepMemoryOutOfCoreFiles();
   QuietGrpc();
 
   Balancer balancer(*std::move(options), &flags);

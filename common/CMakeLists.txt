@@ -4,6 +4,14 @@ synod_library(base
   DEPS absl::status absl::statusor absl::strings absl::synchronization absl::time
     Threads::Threads)
 
+# For programs whose threads free what others have allocated, which glibc is slow at. A sanitizer
+# brings an allocator of its own.
+synod_library(allocator)
+if(NOT SYNOD_SANITIZER)
+  target_sources(synod_allocator INTERFACE allocator.cc)
+  target_link_libraries(synod_allocator INTERFACE PkgConfig::jemalloc)
+endif()
+
 add_subdirectory(config)
 add_subdirectory(grpc)
 add_subdirectory(http)

@@ -41,10 +41,10 @@ uint64_t Random::Next() {
 
 uint64_t Random::Below(uint64_t bound) {
   SYNOD_CHECK(bound > 0);
-  // Values below the threshold would make the low residues more likely; draw again.
-  const uint64_t threshold = -bound % bound;
+  // Values below 2^64 mod bound would make the low residues more likely; draw again. The first
+  // comparison spares that division almost always.
   uint64_t value = Next();
-  while (value < threshold) value = Next();
+  while (value < bound && value < -bound % bound) value = Next();
   return value % bound;
 }
 

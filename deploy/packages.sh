@@ -15,7 +15,7 @@ build_packages=(
   "g++                         C++20 compiler"
   "cmake                       configures the build"
   "ninja-build                 runs it"
-  "pkg-config                  finds nghttp2 and xxhash, which bring no CMake files"
+  "pkg-config                  finds jemalloc, nghttp2 and xxhash, which bring no CMake files"
   "protobuf-compiler           generates the messages of protos/"
   "protobuf-compiler-grpc      generates the services of protos/"
   "libprotobuf-dev             runtime of the messages"
@@ -35,7 +35,7 @@ build_packages=(
   "libhttp-parser-dev          reads what curl, a kubelet and Prometheus ask"
   "libgtest-dev                unit tests"
   "libgmock-dev                matchers in them"
-  "libmimalloc-dev             allocator of the simulator, which runs a fifth more in the same time"
+  "libjemalloc-dev             the allocator: glibc's took a fifth of the time of writes"
   "curl                        health checks of the local cluster's scripts and of the tests"
   "etcd-client                 etcdctl, the first client of the tour and of the tests"
 )
@@ -43,6 +43,8 @@ build_packages=(
 test_packages=(
   "clang-16                    checks that fields are used under their mutex; g++ cannot"
   "libclang-rt-16-dev          libFuzzer and its sanitizers, for tests/fuzz.sh"
+  "fish                        tries the completion of synodctl"
+  "zsh                         likewise"
 )
 
 # Other programs of tests are unpacked under build/peers, not installed: installing etcd-server,

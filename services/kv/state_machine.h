@@ -119,7 +119,7 @@ class StateMachine {
  public:
   struct Options {
     // They change speed only.
-    size_t cache_bytes = 64 << 20;  // of recently written versions
+    size_t cache_bytes = 16 << 20;  // of recently written versions
     uint32_t bucket_keys = 512;     // at most, in a bucket (buckets.h)
     size_t large_value = 4096;  // bytes; one with more lies apart, written once and never copied
 

@@ -1,6 +1,5 @@
 // synod-node: one consensus replica serving the etcd v3 gRPC API.
 
-#include <malloc.h>
 #include <pthread.h>
 #include <unistd.h>
 
@@ -17,6 +16,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
 #include "common/clock.h"
+#include "common/core_files.h"
 #include "common/grpc/listen.h"
 #include "common/grpc/quiet.h"
 #include "common/http/pages.h"
@@ -107,21 +107,13 @@ void StopServing(api::ClientServer& clients, Node& node) {
   last_word.join();
 }
 
-// glibc raises its bounds for what it gives back to the size of the largest blocks freed so far,
-// unless they are set: after a few large answers a node kept hundreds of megabytes for good. With
-// its first bounds, 128 KiB each, the pages of every larger buffer were made anew each time: a
-// sixth of the cost of large transactions.
-constexpr int kKeepFreeBytes = 4 << 20;        // per arena, of which there are a few
-constexpr int kGiveBackAtOnceBytes = 1 << 20;  // blocks of this size and more
-
 int Run(const NodeOptions& options) {
-  mallopt(M_TRIM_THRESHOLD, kKeepFreeBytes);
-  mallopt(M_MMAP_THRESHOLD, kGiveBackAtOnceBytes);
   if (auto status = CheckAllFree(options); !status.ok()) return Fail(status.message());
   // Before any thread starts, so that all inherit it and only AwaitStop sees the signals.
   const sigset_t signals = SetOf({SIGTERM, SIGINT, SIGHUP, kRemoved});
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
   std::signal(SIGPIPE, SIG_IGN);
+  KeepMemoryOutOfCoreFiles();
 
   SystemClock clock;
   Log log(options.log, &clock);

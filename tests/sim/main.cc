@@ -1,5 +1,4 @@
 // synod-sim: runs simulated clusters by seed. See docs/testing.md.
-#include <malloc.h>
 
 #include <chrono>
 #include <fstream>
@@ -143,14 +142,6 @@ void DrawRange(int64_t runs, synod::sim::SweepOptions& options) {
             << options.last << std::endl;
 }
 
-// Runs make and drop large strings all the time; to have the pages from the kernel each time anew
-// costs more than the rest of it.
-void KeepMemory() {
-  mallopt(M_MMAP_THRESHOLD, 32 << 20);
-  mallopt(M_TRIM_THRESHOLD, 512 << 20);
-  mallopt(M_TOP_PAD, 16 << 20);
-}
-
 int ListBugs() {
   for (const synod::sim::BugInfo& info : synod::sim::Bugs()) {
     std::cout << info.name << ": " << info.what << "\n";
@@ -207,7 +198,6 @@ int main(int argc, char** argv) {
         "give one of --seed N, --seeds A-B and --random N, N from 1, and 1 job or more");
   }
   synod::sim::NameSeedOnAbort();
-  KeepMemory();
   if (seed > 0) {
     RunSpec spec{static_cast<uint64_t>(seed), options.bug, std::nullopt};
     if (!schedule_file.empty()) {
