@@ -14,14 +14,11 @@ synod_library(sim
     world/disk.cc world/disk_damage.cc world/event_loop.cc world/message_trace.cc world/network.cc
     world/process.cc world/trace.cc world/workers.cc world/world.cc
   DEPS synod::base synod::control_core synod::memory_engine synod::kv synod::paxos synod::group
-    synod::storage synod::watch
+    synod::candidates synod::storage synod::watch
     absl::any_invocable absl::synchronization
   PRIVATE_DEPS PkgConfig::xxhash synod::peer_codec synod::scenario_words)
 
-synod_binary(synod-sim SOURCES main.cc DEPS synod::sim synod::config)
-if(NOT SYNOD_SANITIZER)  # which brings an allocator of its own
-  target_link_libraries(synod-sim PRIVATE mimalloc)
-endif()
+synod_binary(synod-sim SOURCES main.cc DEPS synod::allocator synod::sim synod::config)
 
 # Every combination of damage to three nodes (docs/testing.md).
 synod_library(corruption_matrix
@@ -106,7 +103,8 @@ foreach(bug
     lose-wake-ups release-before-sync read-old-view
     install-older install-early truncate-after-swap mixed-snapshot lossy-snapshot
     read-below-floor
-    end-without-ballot watch-too-late forget-request-ids)
+    end-without-ballot watch-too-late watch-twice progress-too-far forget-request-ids
+    renew-in-vain lock-without-session lock-out-of-turn)
   add_test(NAME sim_bug_${bug} COMMAND synod-sim --seeds 1-300 --until-failure --bug ${bug})
   set_tests_properties(sim_bug_${bug} PROPERTIES
     LABELS sim TIMEOUT 580 PASS_REGULAR_EXPRESSION "seed [0-9]+ FAILED: |crashed; replay: ")

@@ -3,6 +3,9 @@
 //   T1. No lease ends before its TTL has passed since the last renewal that a leader acknowledged.
 //   T2. A lease that was granted is known to every leader until it ends.
 //   T3. Every lease ends, at last.
+//   K1. A lock is not granted to a session that had ended when it asked.
+//   K2. A lock is granted only when every session that entered before has ended: one holder at a
+//       time, first come, first served.
 //
 // Thread-safety: none; one run owns it.
 #ifndef SYNOD_TESTS_SIM_CHECKS_LEASE_BOOK_H_
@@ -45,6 +48,20 @@ class LeaseBook {
     world_.verdict.Fail(Say("T2: lease ", id, " is denied while it lives"));
   }
 
+  // The session has entered the line for the lock at that revision.
+  void Enter(int64_t id, kv::Revision revision) { leases_[id].entered = revision; }
+
+  bool Ended(int64_t id) const { return leases_.at(id).ended; }
+
+  void GrantLock(int64_t id, bool ended_when_asked) {
+    if (ended_when_asked)
+      world_.verdict.Fail(Say("K1: session ", id, " has ended and gets the lock"));
+    for (const auto& [other, lease] : leases_) {
+      if (lease.ended || lease.entered == 0 || lease.entered >= leases_[id].entered) continue;
+      world_.verdict.Fail(Say("K2: session ", id, " gets the lock in the turn of ", other));
+    }
+  }
+
   bool AllEnded() const {
     return std::all_of(leases_.begin(), leases_.end(),
                        [](const auto& lease) { return lease.second.ended; });
@@ -54,6 +71,7 @@ class LeaseBook {
   struct Lease {
     absl::Duration until;
     bool ended = false;
+    kv::Revision entered = 0;  // zero: not that its client knows
   };
 
   void End(int64_t id) {

@@ -20,7 +20,7 @@ void LeaseHolder::After(absl::Duration delay, std::function<void()> action) {
   });
 }
 
-void LeaseHolder::Write(kv::Request request, std::function<void(Outcome)> then) {
+void LeaseHolder::Write(kv::Request request, std::function<void(const WriteReply&)> then) {
   // The answer is late, or the node is gone: another lease.
   After(kPatience, [this] { Grant(); });
   Node& node = AnyNode();
@@ -32,12 +32,12 @@ void LeaseHolder::Write(kv::Request request, std::function<void(Outcome)> then) 
   operation.body = WriteOperation{std::move(request), {}, {}, {}};
   Deliver(node, around_.history, index, [this, index, step = step_, then](Reply&& reply) {
     // Not at once: the operation does not know its command yet.
-    world_.loop.After(kPause / 10, [this, index, step, then, reply = std::move(reply)]() mutable {
-      const Outcome outcome = OutcomeOf(reply);
+    world_.loop.After(kPause / 10, [this, index, step, then, reply = std::move(reply)] {
+      const auto& written = std::get<WriteReply>(reply);
       Operation& answered = around_.history[index];
-      std::get<WriteOperation>(answered.body).reply = std::get<WriteReply>(std::move(reply));
-      if (outcome == Outcome::kOk) answered.answered = world_.loop.now();
-      if (active_ && step == step_) then(outcome);
+      std::get<WriteOperation>(answered.body).reply = written;
+      if (written.outcome == Outcome::kOk) answered.answered = world_.loop.now();
+      if (active_ && step == step_) then(written);
     });
   });
 }
@@ -46,17 +46,31 @@ void LeaseHolder::Grant() {
   lease_ = static_cast<int64_t>(random_.Next() >> 1);
   ttl_ = static_cast<int64_t>(random_.Between(1, 6));
   renewals_left_ = static_cast<int>(random_.Below(8));
-  Write(kv::LeaseGrantRequest{lease_, ttl_}, [this](Outcome outcome) {
-    if (outcome == Outcome::kOk) return Put();
+  Write(kv::LeaseGrantRequest{lease_, ttl_}, [this](const WriteReply& reply) {
+    if (reply.outcome == Outcome::kOk) return Put();
     After(kPause, [this] { Grant(); });
   });
 }
 
 void LeaseHolder::Put() {
   renewed_ = world_.loop.now();
-  const kv::PutRequest put{
-      .key = absl::StrCat("k", random_.Below(8)), .value = "leased", .lease = lease_};
-  Write(put, [this](Outcome) { RenewLater(); });
+  const bool locks = random_.Chance(0.5);
+  const kv::PutRequest put{.key = locks ? lock_.KeyOf(lease_) : absl::StrCat("k", random_.Below(8)),
+                           .value = "leased",
+                           .lease = lease_};
+  Write(put, [this, locks](const WriteReply& reply) {
+    const bool done = reply.outcome == Outcome::kOk && reply.result.error == kv::Error::kNone;
+    entered_ = locks && done ? reply.result.revision : 0;
+    around_.book.Enter(lease_, entered_);
+    RenewLater();
+  });
+}
+
+void LeaseHolder::AskForLock() {
+  AnyNode().AskForLock(lock_, {.key = lock_.KeyOf(lease_), .create_revision = entered_},
+                       [this, lease = lease_, ended = around_.book.Ended(lease_)] {
+                         around_.book.GrantLock(lease, ended);
+                       });
 }
 
 void LeaseHolder::RenewLater() {
@@ -68,6 +82,7 @@ void LeaseHolder::RenewLater() {
 }
 
 void LeaseHolder::Renew() {
+  if (entered_ != 0) AskForLock();
   // Nobody answers: again, elsewhere.
   After(kPatience / 4, [this] { Renew(); });
   AnyNode().AskAboutLease({lease_, /*renew=*/true},

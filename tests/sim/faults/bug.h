@@ -79,8 +79,14 @@ enum class Bug {
   kReadBelowFloor,
   // Leases.
   kEndWithoutBallot,
+  kRenewInVain,
+  // Locks.
+  kLockWithoutSession,
+  kLockOutOfTurn,
   // Watches.
   kWatchTooLate,
+  kWatchTwice,
+  kProgressTooFar,
   // Writes that their clients repeat.
   kForgetRequestIds,
 };
@@ -98,7 +104,7 @@ std::optional<Bug> FindBug(absl::string_view name);
 
 // Whether only a run with leases can show it.
 inline bool IsAboutLeases(Bug bug) {
-  return bug == Bug::kEndWithoutBallot;
+  return bug >= Bug::kEndWithoutBallot && bug <= Bug::kLockOutOfTurn;
 }
 
 // Whether only a run with named writes can show it.

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "common/random.h"
+#include "services/api/locks/candidates.h"
 #include "services/group/group.h"
 #include "services/group/host.h"
 #include "services/group/leader/comparison.h"
@@ -165,6 +166,9 @@ class Node final : private group::Host {
   // Here, or at the node that this one takes for the leader. `done` runs once, or never.
   using LeaseAnswered = std::function<void(group::LeaseAnswer)>;
   void AskAboutLease(const group::LeaseQuestion& question, LeaseAnswered done);
+  // Runs `granted` if a linearizable read finds that the candidate holds the lock.
+  void AskForLock(const api::Candidates& among, const kv::KeyValue& own,
+                  std::function<void()> granted);
 
   // The stream hears of all changes from `start` on, 0 being the next one, until this life of the
   // process ends or Unwatch. Returns the revision now. Precondition of all four but Unwatch:

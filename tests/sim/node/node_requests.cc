@@ -95,10 +95,28 @@ void Node::AskKeeper(const group::LeaseQuestion& question, LeaseAnswered done) {
                      [this, question, done](const std::vector<group::LeaseAnswer>& answers) {
                        const group::LeaseAnswer& answer = answers.front();
                        if (question.renew && answer.kind == group::LeaseAnswer::Kind::kSeconds) {
-                         leases_->Promise(question.id, answer.seconds);
+                         leases_->Promise(question.id,
+                                          answer.seconds + Injected(Bug::kRenewInVain));
                        }
                        done(answer);
                      });
+}
+
+void Node::AskForLock(const api::Candidates& among, const kv::KeyValue& own,
+                      std::function<void()> granted) {
+  if (!Joined() || paused()) return;
+  const auto look = [this, among, own, granted](group::Failure failure) {
+    if (failure != group::Failure::kNone) return;
+    auto [there, before] = api::FindStanding(*life_->storage.state->View(), among, own, {[] {
+                             return false;
+                           }}).response;
+    if (Injected(Bug::kLockWithoutSession)) there = true;
+    if (Injected(Bug::kLockOutOfTurn) && before &&
+        before->create_revision + 1 == own.create_revision)
+      before.reset();
+    if (there && !before) granted();
+  };
+  life_->group->AwaitReadable(clock_.Monotonic() + request_timeout_, look);
 }
 
 void Node::ProposeConfiguration(paxos::Configuration next) {

@@ -17,6 +17,7 @@ watch::Hub Node::MakeHub() {
 kv::Revision Node::Watch(watch::Stream* stream, kv::Revision start) {
   const kv::Revision now = life_->storage.state->View()->revision();
   if (Injected(Bug::kWatchTooLate) && start > 0) ++start;
+  if (Injected(Bug::kWatchTwice) && start > 1) --start;
   life_->hub.Create(
       stream, {.key = std::string(1, '\0'), .range_end = std::string(1, '\0'), .start = start},
       now);
@@ -34,6 +35,9 @@ void Node::ResumeWatch(watch::Stream* stream) {
 }
 
 void Node::AskWatchProgress(watch::Stream* stream) {
+  if (Injected(Bug::kProgressTooFar)) {
+    return stream->TellProgress(nullptr, life_->storage.state->View()->revision());
+  }
   life_->hub.AskProgress(stream);
   WakeHub();
 }
