@@ -3,7 +3,9 @@ synod_library(ctl
   SOURCES
     auth_commands.cc
     balancer_commands.cc
+    child_program.cc
     cluster_commands.cc
+    completion.cc
     json.cc
     kv_commands.cc
     lease_commands.cc

@@ -1,5 +1,6 @@
 // member list, endpoint status, health and hashkv: what etcdctl shows of a cluster.
 #include <CLI/CLI.hpp>
+#include <algorithm>
 #include <chrono>
 #include <iostream>
 #include <nlohmann/json.hpp>
@@ -29,13 +30,6 @@ std::string YesNo(bool value) {
   return value ? "true" : "false";
 }
 
-std::string Bytes(int64_t bytes) {
-  if (bytes < 1000) return absl::StrCat(bytes, " B");
-  if (bytes < 1'000'000) return absl::StrFormat("%.0f kB", static_cast<double>(bytes) / 1e3);
-  if (bytes < 1'000'000'000) return absl::StrFormat("%.1f MB", static_cast<double>(bytes) / 1e6);
-  return absl::StrFormat("%.1f GB", static_cast<double>(bytes) / 1e9);
-}
-
 void PrintRows(const Session& session, const Row& header, const std::vector<Row>& rows) {
   if (session.output() == "table") {
     std::cout << Table(header, rows);
@@ -44,9 +38,9 @@ void PrintRows(const Session& session, const Row& header, const std::vector<Row>
   for (const Row& row : rows) std::cout << absl::StrJoin(row, ", ") << "\n";
 }
 
-ExitCode MemberList(const Session& session) {
+ExitCode MemberList(const Session& session, bool linearizable) {
   etcdserverpb::MemberListRequest request;
-  request.set_linearizable(true);
+  request.set_linearizable(linearizable);
   const auto print = [&session](const etcdserverpb::MemberListResponse& response) {
     std::vector<Row> rows;
     for (const auto& member : response.members()) {
@@ -91,22 +85,34 @@ ExitCode AskEach(const Session& session, absl::string_view name,
   return ExitCodeOf(failure);
 }
 
+Row StatusRow(const std::string& endpoint, const etcdserverpb::StatusResponse& status) {
+  const int64_t unused_percent =
+      100 - 100 * status.dbsizeinuse() / std::max<int64_t>(status.dbsize(), 1);
+  return {endpoint,
+          absl::StrFormat("%x", status.header().member_id()),
+          status.version(),
+          status.storageversion(),
+          SizeText(status.dbsize()),
+          SizeText(status.dbsizeinuse()),
+          absl::StrCat(unused_percent, "%"),
+          SizeText(status.dbsizequota()),
+          YesNo(status.leader() == status.header().member_id()),
+          YesNo(status.islearner()),
+          absl::StrCat(status.raftterm()),
+          absl::StrCat(status.raftindex()),
+          absl::StrCat(status.raftappliedindex()),
+          absl::StrJoin(status.errors(), ", "),
+          status.downgradeinfo().targetversion(),
+          YesNo(status.downgradeinfo().enabled())};
+}
+
 ExitCode EndpointStatus(const Session& session) {
-  return AskEach(session, "Status", &Maintenance::Stub::Status, etcdserverpb::StatusRequest(),
-                 {"ENDPOINT", "ID", "VERSION", "DB SIZE", "IS LEADER", "IS LEARNER", "RAFT TERM",
-                  "RAFT INDEX", "RAFT APPLIED INDEX", "ERRORS"},
-                 [](const std::string& endpoint, const etcdserverpb::StatusResponse& status) {
-                   return Row{endpoint,
-                              absl::StrFormat("%x", status.header().member_id()),
-                              status.version(),
-                              Bytes(status.dbsize()),
-                              YesNo(status.leader() == status.header().member_id()),
-                              YesNo(status.islearner()),
-                              absl::StrCat(status.raftterm()),
-                              absl::StrCat(status.raftindex()),
-                              absl::StrCat(status.raftappliedindex()),
-                              absl::StrJoin(status.errors(), ", ")};
-                 });
+  return AskEach(
+      session, "Status", &Maintenance::Stub::Status, etcdserverpb::StatusRequest(),
+      {"ENDPOINT", "ID", "VERSION", "STORAGE VERSION", "DB SIZE", "IN USE", "PERCENTAGE NOT IN USE",
+       "QUOTA", "IS LEADER", "IS LEARNER", "RAFT TERM", "RAFT INDEX", "RAFT APPLIED INDEX",
+       "ERRORS", "DOWNGRADE TARGET VERSION", "DOWNGRADE ENABLED"},
+      StatusRow);
 }
 
 // A linearizable read takes a quorum, so it shows more than a connection does.
@@ -159,22 +165,45 @@ ExitCode EndpointHashKv(const Session& session, int64_t revision) {
 
 }  // namespace
 
+std::function<Action(Action)> AddClusterFlag(CLI::App& command) {
+  const CLI::Option* flag =
+      command.add_flag("--cluster")->description("All members, not only --endpoints");
+  return [flag](Action action) -> Action {
+    if (!flag->as<bool>()) return action;
+    return [action](const Session& session) {
+      const absl::StatusOr<Session> all = session.WithAllMembers();
+      return all.ok() ? action(*all) : Session::Fail(all.status());
+    };
+  };
+}
+
 void AddClusterCommands(CLI::App& app, Action& action) {
   auto* member = app.add_subcommand("member", "Lists and changes the members of the cluster")
                      ->require_subcommand(1);
-  member->add_subcommand("list", "Lists the members")->callback([&action] { action = MemberList; });
+  auto* list = member->add_subcommand("list", "Lists the members");
+  const CLI::Option* consistency =
+      list->add_option("--consistency")
+          ->description("l: linearizable, s: serializable, also without a quorum")
+          ->check(CLI::IsMember({"l", "s"}));
+  list->callback([consistency, &action] {
+    action = [consistency](const Session& session) {
+      return MemberList(session, consistency->as<std::string>() != "s");
+    };
+  });
   AddMemberCommands(app, *member, action);
   auto* endpoint =
       app.add_subcommand("endpoint", "Asks each endpoint for its own state")->require_subcommand(1);
+  const auto at_each = AddClusterFlag(*endpoint);
   endpoint->add_subcommand("status", "Shows version, size, role and progress of each member")
-      ->callback([&action] { action = EndpointStatus; });
+      ->callback([at_each, &action] { action = at_each(EndpointStatus); });
   endpoint->add_subcommand("health", "Tests each member by a read that needs a quorum")
-      ->callback([&action] { action = EndpointHealth; });
+      ->callback([at_each, &action] { action = at_each(EndpointHealth); });
   auto* hashkv = endpoint->add_subcommand("hashkv", "Prints a hash of each member's data");
   const auto revision = std::make_shared<int64_t>(0);
   hashkv->add_option("--rev", *revision, "Hash the data as of this revision (default: the newest)");
-  hashkv->callback([revision, &action] {
-    action = [revision](const Session& session) { return EndpointHashKv(session, *revision); };
+  hashkv->callback([at_each, revision, &action] {
+    action =
+        at_each([revision](const Session& session) { return EndpointHashKv(session, *revision); });
   });
 }
 

@@ -5,6 +5,7 @@
 
 #include <functional>
 
+#include "absl/types/span.h"
 #include "services/ctl/session.h"
 
 namespace CLI {
@@ -19,13 +20,13 @@ using Action = std::function<ExitCode(const Session&)>;
 void AddKvCommands(CLI::App& app, Action& action);
 // lease grant, revoke, timetolive, list, keep-alive.
 void AddLeaseCommands(CLI::App& app, Action& action);
-// watch.
-void AddWatchCommand(CLI::App& app, Action& action);
+// watch. The last `program_words` of the command line stand behind "--".
+void AddWatchCommand(CLI::App& app, size_t program_words, Action& action);
 // lock, elect.
 void AddLockCommands(CLI::App& app, Action& action);
 // member list, endpoint status, endpoint health.
 void AddClusterCommands(CLI::App& app, Action& action);
-// alarm list, alarm disarm, defrag.
+// alarm list, alarm disarm, defrag, downgrade.
 void AddMaintenanceCommands(CLI::App& app, Action& action);
 // snapshot save, status, restore.
 void AddSnapshotCommands(CLI::App& app, Action& action);
@@ -41,6 +42,15 @@ void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action);
 void AddBalancerCommands(CLI::App& app, Action& action);
 // paxos status, doctor.
 void AddNodeCommands(CLI::App& app, Action& action);
+// completion bash, zsh, fish.
+void AddCompletionCommand(CLI::App& app, Action& action);
+
+// What those scripts ask: a line "WORD<tab>HELP" for each word that the last of `words` may become.
+void PrintCompletions(const CLI::App& app, absl::Span<const char* const> words);
+
+// Gives `command` the flag --cluster. An action that went through the result is run with the client
+// URLs of all members as endpoints when the flag is set.
+std::function<Action(Action)> AddClusterFlag(CLI::App& command);
 
 }  // namespace synod::ctl
 

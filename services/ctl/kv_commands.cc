@@ -1,5 +1,6 @@
 // get, put, del, txn, compaction: etcdctl's flags and output.
 #include <CLI/CLI.hpp>
+#include <functional>
 #include <iostream>
 #include <iterator>
 #include <memory>
@@ -59,8 +60,8 @@ void Print(const mvccpb::KeyValue& kv, bool value_only = false) {
   std::cout << kv.value() << "\n";
 }
 
-void Print(const RangeResponse& response) {
-  for (const auto& kv : response.kvs()) Print(kv);
+void Print(const RangeResponse& response, bool value_only = false) {
+  for (const auto& kv : response.kvs()) Print(kv, value_only);
 }
 
 void Print(const PutResponse& response) {
@@ -94,10 +95,12 @@ struct GetFlags {
   bool keys_only = false;
   bool count_only = false;
   bool value_only = false;
+  bool stream = false;
+  RangeRequest filters;  // of revisions
 };
 
 RangeRequest GetRequest(const GetFlags& flags) {
-  RangeRequest request;
+  RangeRequest request = flags.filters;
   request.set_key(BeginOf(flags.range));
   request.set_range_end(EndOf(flags.range));
   request.set_limit(flags.limit);
@@ -113,6 +116,24 @@ RangeRequest GetRequest(const GetFlags& flags) {
     request.set_sort_target(target);
   }
   return request;
+}
+
+// Prints each part as it comes; JSON is one object, and waits for the last part.
+ExitCode GetInParts(const Session& session, const GetFlags& flags) {
+  const auto channel = session.Connect();
+  if (!channel.ok()) return Session::Fail(channel.status());
+  const auto context = session.NewContext();
+  const auto stub = KV::NewStub(*channel);
+  const auto parts = stub->RangeStream(context.get(), GetRequest(flags));
+  RangeResponse whole;
+  for (RangeStreamResponse part; parts->Read(&part);) {
+    session.json() ? whole.MergeFrom(part.range_response())
+                   : Print(part.range_response(), flags.value_only);
+  }
+  if (const absl::Status status = ToAbsl(parts->Finish()); !status.ok())
+    return Session::Fail(status);
+  if (session.json()) std::cout << ToJson(whole) << "\n";
+  return kOk;
 }
 
 void AddGet(CLI::App& app, Action& action) {
@@ -131,12 +152,23 @@ void AddGet(CLI::App& app, Action& action) {
   command->add_flag("--count-only", flags->count_only,
                     "Return only the number of keys (with -w json)");
   command->add_flag("--print-value-only", flags->value_only, "Print the values only");
+  command->add_flag("--stream", flags->stream, "Get the range in parts, however large it is");
+  const auto filter = [&](const char* name, void (RangeRequest::*set)(int64_t), const char* help) {
+    command->add_option_function<int64_t>(name, std::bind_front(set, &flags->filters), help);
+  };
+  filter("--min-create-rev", &RangeRequest::set_min_create_revision,
+         "Only keys created at or after this revision");
+  filter("--max-create-rev", &RangeRequest::set_max_create_revision,
+         "Only keys created at or before this revision");
+  filter("--min-mod-rev", &RangeRequest::set_min_mod_revision,
+         "Only keys last changed at or after this revision");
+  filter("--max-mod-rev", &RangeRequest::set_max_mod_revision,
+         "Only keys last changed at or before this revision");
   command->callback([flags, &action] {
     action = [flags](const Session& session) {
+      if (flags->stream) return GetInParts(session, *flags);
       return CallKv(session, &KV::Stub::Range, GetRequest(*flags),
-                    [&](const RangeResponse& response) {
-                      for (const auto& kv : response.kvs()) Print(kv, flags->value_only);
-                    });
+                    [&](const RangeResponse& response) { Print(response, flags->value_only); });
     };
   });
 }
@@ -200,6 +232,7 @@ void AddDel(CLI::App& app, Action& action) {
   const auto flags = std::make_shared<Flags>();
   AddRangeFlags(*command, flags->range);
   command->add_flag("--prev-kv", flags->prev_kv, "Print what was deleted");
+  command->add_flag("--range")->description("No effect, accepted for scripts of etcdctl");
   command->callback([flags, &action] {
     action = [flags](const Session& session) {
       DeleteRangeRequest request;

@@ -1,11 +1,5 @@
 // lock and elect: etcdctl's flags and output.
-#include <spawn.h>
-#include <sys/wait.h>
-#include <unistd.h>
-
 #include <CLI/CLI.hpp>
-#include <csignal>
-#include <cstring>
 #include <iostream>
 #include <memory>
 #include <string>
@@ -15,6 +9,7 @@
 #include "etcd/election.grpc.pb.h"
 #include "etcd/kv.grpc.pb.h"
 #include "etcd/lock.grpc.pb.h"
+#include "services/ctl/child_program.h"
 #include "services/ctl/commands.h"
 #include "services/ctl/long_command.h"
 #include "services/ctl/unary_call.h"
@@ -71,45 +66,6 @@ struct LockFlags {
   int64_t ttl = 10;
 };
 
-std::vector<char*> Pointers(std::vector<std::string>& strings) {
-  std::vector<char*> pointers;
-  for (std::string& string : strings) pointers.push_back(string.data());
-  pointers.push_back(nullptr);
-  return pointers;
-}
-
-// Runs it to its end, with signals as this program got them; returns its exit code.
-ExitCode RunProgram(std::vector<std::string> program, const v3lockpb::LockResponse& lock) {
-  std::vector<std::string> environment = {absl::StrCat("ETCD_LOCK_KEY=", lock.key()),
-                                          absl::StrCat("ETCD_LOCK_REV=", lock.header().revision())};
-  for (char** variable = environ; *variable != nullptr; ++variable) {
-    environment.emplace_back(*variable);
-  }
-  sigset_t none;
-  sigemptyset(&none);
-  posix_spawnattr_t attributes;
-  posix_spawnattr_init(&attributes);
-  posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK);
-  posix_spawnattr_setsigmask(&attributes, &none);
-  pid_t pid = 0;
-  const int error = posix_spawnp(&pid, program.front().c_str(), nullptr, &attributes,
-                                 Pointers(program).data(), Pointers(environment).data());
-  posix_spawnattr_destroy(&attributes);
-  if (error != 0) {
-    return Session::Fail(
-        absl::UnknownError(absl::StrCat(program.front(), ": ", std::strerror(error))));
-  }
-  int status = 0;
-  while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-  }
-  if (WIFSIGNALED(status)) {
-    return Session::Fail(absl::UnknownError(absl::StrCat("signal: ", strsignal(WTERMSIG(status)))));
-  }
-  const int code = WEXITSTATUS(status);
-  if (code != 0) std::cerr << "Error: exit status " << code << "\n";
-  return static_cast<ExitCode>(code);
-}
-
 ExitCode Lock(const Session& session, const LockFlags& flags) {
   if (flags.name.empty()) {
     return Refuse("lock takes a lock name argument and an optional command to execute");
@@ -129,7 +85,9 @@ ExitCode Lock(const Session& session, const LockFlags& flags) {
     return Session::Fail(status);
   }
   if (flags.command.empty()) return Hold(session, **command, lock.key(), "session expired");
-  const ExitCode code = RunProgram(flags.command, lock);
+  const ExitCode code =
+      RunProgram(flags.command, {absl::StrCat("ETCD_LOCK_KEY=", lock.key()),
+                                 absl::StrCat("ETCD_LOCK_REV=", lock.header().revision())});
   const absl::Status released = (*command)->Revoke();
   return code != kOk || released.ok() ? code : Session::Fail(released);
 }

@@ -1,6 +1,7 @@
-// alarm list, alarm disarm, defrag: what etcdctl does about space and damage.
+// alarm list, alarm disarm, defrag, downgrade: what etcdctl does about space, damage and versions.
 #include <CLI/CLI.hpp>
 #include <iostream>
+#include <memory>
 #include <string>
 
 #include "etcd/maintenance.grpc.pb.h"
@@ -58,6 +59,31 @@ ExitCode Defrag(const Session& session) {
   return result;
 }
 
+void AddDowngrade(CLI::App& app, Action& action) {
+  using Request = etcdserverpb::DowngradeRequest;
+  auto* downgrade = app.add_subcommand("downgrade", "Asks about going back to an earlier etcd")
+                        ->require_subcommand(1);
+  const auto add = [&](const char* verb, Request::DowngradeAction what, const char* help) {
+    const auto request = std::make_shared<Request>();
+    request->set_action(what);
+    auto* command = downgrade->add_subcommand(verb, help);
+    if (what != Request::CANCEL)
+      command->add_option("target", *request->mutable_version(), "Such as 3.6")->required();
+    const auto print = [verb](const etcdserverpb::DowngradeResponse& response) {
+      std::cout << "Downgrade " << verb << " success, cluster version " << response.version()
+                << "\n";
+    };
+    command->callback([request, print, &action] {
+      action = [request, print](const Session& session) {
+        return CallAndPrint<Maintenance>(session, &Maintenance::Stub::Downgrade, *request, print);
+      };
+    });
+  };
+  add("validate", Request::VALIDATE, "Checks that a version is the one before the cluster's");
+  add("enable", Request::ENABLE, "Begins a downgrade; Synod refuses, since its data is not etcd's");
+  add("cancel", Request::CANCEL, "Ends a downgrade");
+}
+
 }  // namespace
 
 void AddMaintenanceCommands(CLI::App& app, Action& action) {
@@ -69,10 +95,10 @@ void AddMaintenanceCommands(CLI::App& app, Action& action) {
   alarm->add_subcommand("disarm", "Ends all alarms; free some space first")->callback([&action] {
     action = AlarmDisarm;
   });
-  app.add_subcommand(
-         "defrag",
-         "Frees the space of deleted data at each endpoint; needs a long --command-timeout")
-      ->callback([&action] { action = Defrag; });
+  auto* defrag = app.add_subcommand(
+      "defrag", "Frees the space of deleted data at each endpoint; needs a long --command-timeout");
+  defrag->callback([at_each = AddClusterFlag(*defrag), &action] { action = at_each(Defrag); });
+  AddDowngrade(app, action);
 }
 
 }  // namespace synod::ctl

@@ -11,6 +11,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "common/etcd_version.h"
 #include "services/ctl/commands.h"
 
 namespace synod::ctl {
@@ -117,13 +118,16 @@ ExitCode Run(int argc, const char* const* argv) {
   app.set_version_flag("--version", "synodctl " SYNOD_VERSION);
   app.add_subcommand("version", "Prints the version")->callback([&action] {
     action = [](const Session&) {
-      std::cout << "synodctl version: " SYNOD_VERSION "\nAPI version: 3.6\n";
+      std::cout << "synodctl version: " SYNOD_VERSION "\nAPI version: " << kEtcdMajor << "."
+                << kEtcdMinor << "\n";
       return kOk;
     };
   });
   AddKvCommands(app, action);
   AddLeaseCommands(app, action);
-  AddWatchCommand(app, action);
+  const absl::Span<const char* const> words(argv, static_cast<size_t>(argc));
+  const auto dashes = std::find(words.begin(), words.end(), absl::string_view("--"));
+  AddWatchCommand(app, dashes == words.end() ? 0 : words.end() - dashes - 1, action);
   AddLockCommands(app, action);
   AddClusterCommands(app, action);
   AddMaintenanceCommands(app, action);
@@ -134,6 +138,11 @@ ExitCode Run(int argc, const char* const* argv) {
   AddBalancerCommands(app, action);
   AddNodeCommands(app, action);
   AddHelpCommand(app, action);
+  AddCompletionCommand(app, action);
+  if (words.size() > 2 && words[1] == absl::string_view("__complete")) {
+    PrintCompletions(app, words.subspan(2));
+    return kOk;
+  }
   try {
     app.parse(argc, argv);
   } catch (const CLI::RequiredError& error) {

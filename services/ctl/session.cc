@@ -11,7 +11,9 @@
 #include "common/tls/tls_context.h"
 #include "common/url/url.h"
 #include "etcd/auth.grpc.pb.h"
+#include "etcd/cluster.grpc.pb.h"
 #include "services/ctl/password.h"
+#include "services/ctl/unary_call.h"
 
 namespace synod::ctl {
 namespace {
@@ -112,6 +114,19 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
   return session;
 }
 
+absl::StatusOr<Session> Session::WithAllMembers() const {
+  using etcdserverpb::Cluster;
+  const auto list = Call<Cluster>(*this, Connect(), &Cluster::Stub::MemberList, {});
+  if (!list.ok()) return list.status();
+  Session all = *this;
+  all.endpoints_.clear();
+  for (const etcdserverpb::Member& member : list->members()) {
+    all.endpoints_.insert(all.endpoints_.end(), member.clienturls().begin(),
+                          member.clienturls().end());
+  }
+  return all;
+}
+
 absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::ConnectTo(
     const std::string& endpoint) const {
   auto channel = Dial(endpoint);
@@ -148,7 +163,7 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Dial(const std::string& 
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, 10'000);
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, 6'000);
   arguments.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);
-  absl::string_view address = endpoint;
+  absl::string_view address = absl::StripPrefix(endpoint, "http://");
   const bool tls = absl::ConsumePrefix(&address, kTlsScheme);
   auto channel = grpc::CreateCustomChannel(
       std::string(address), tls ? tls_ : grpc::InsecureChannelCredentials(), arguments);

@@ -52,6 +52,9 @@ class Session {
   // what they should be. Endpoints are host:port, http://host:port or https://host:port.
   static absl::StatusOr<Session> Make(const GlobalFlags& flags);
 
+  // The same with the client URLs of all members as its endpoints. Asks the cluster.
+  absl::StatusOr<Session> WithAllMembers() const;
+
   const std::vector<std::string>& endpoints() const { return endpoints_; }
   const std::string& admin() const { return admin_; }
   const std::string& output() const { return output_; }

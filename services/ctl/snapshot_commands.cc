@@ -5,7 +5,6 @@
 
 #include <CLI/CLI.hpp>
 #include <cerrno>
-#include <cmath>
 #include <cstdio>
 #include <filesystem>
 #include <iostream>
@@ -46,17 +45,6 @@ struct SnapshotArguments {
       {"initial-cluster-token", ""},
       {"initial-advertise-peer-urls", ""}};
 };
-
-// As etcdctl prints sizes.
-std::string SizeText(uint64_t bytes) {
-  constexpr const char* kUnits[] = {"B", "kB", "MB", "GB", "TB", "PB", "EB"};
-  if (bytes < 10) return absl::StrCat(bytes, " B");
-  auto size = static_cast<double>(bytes);
-  size_t unit = 0;
-  for (; size >= 1000; size /= 1000) ++unit;
-  size = std::floor(size * 10 + 0.5) / 10;
-  return absl::StrFormat(size < 10 ? "%.1f %s" : "%.0f %s", size, kUnits[unit]);
-}
 
 // One line that keeps changing, if somebody looks at it.
 class Progress {

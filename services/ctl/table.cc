@@ -1,8 +1,10 @@
 #include "services/ctl/table.h"
 
 #include <algorithm>
+#include <cmath>
 
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
 
 namespace synod::ctl {
 namespace {
@@ -36,6 +38,16 @@ std::string Table(const Row& header, const std::vector<Row>& rows) {
   std::string table = Rule(widths) + Line(header, widths, true) + Rule(widths);
   for (const Row& row : rows) table += Line(row, widths, false);
   return table + Rule(widths);
+}
+
+std::string SizeText(uint64_t bytes) {
+  constexpr const char* kUnits[] = {"B", "kB", "MB", "GB", "TB", "PB", "EB"};
+  if (bytes < 10) return absl::StrCat(bytes, " B");
+  auto size = static_cast<double>(bytes);
+  size_t unit = 0;
+  for (; size >= 1000; size /= 1000) ++unit;
+  size = std::floor(size * 10 + 0.5) / 10;
+  return absl::StrFormat(size < 10 ? "%.1f %s" : "%.0f %s", size, kUnits[unit]);
 }
 
 }  // namespace synod::ctl

@@ -2,6 +2,7 @@
 #ifndef SYNOD_SERVICES_CTL_TABLE_H_
 #define SYNOD_SERVICES_CTL_TABLE_H_
 
+#include <cstdint>
 #include <string>
 #include <vector>
 
@@ -11,6 +12,9 @@ using Row = std::vector<std::string>;
 
 // Rows as long as the header; headings are centred, cells flush right as etcdctl's.
 std::string Table(const Row& header, const std::vector<Row>& rows);
+
+// As etcdctl prints sizes: "2.1 GB".
+std::string SizeText(uint64_t bytes);
 
 }  // namespace synod::ctl
 

@@ -3,11 +3,17 @@
 #include <iostream>
 #include <memory>
 #include <string>
+#include <vector>
 
+#include "absl/algorithm/container.h"
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "absl/strings/str_replace.h"
 #include "absl/time/clock.h"
+#include "common/utf8.h"
 #include "etcd/watch.grpc.pb.h"
+#include "services/ctl/child_program.h"
 #include "services/ctl/commands.h"
 #include "services/ctl/json.h"
 #include "services/ctl/txn_script.h"
@@ -20,8 +26,8 @@ namespace pb = etcdserverpb;
 constexpr absl::Duration kRetryInterval = absl::Milliseconds(500);
 
 struct WatchFlags {
-  std::string key;
-  std::string end;
+  std::vector<std::string> range;    // a key, and perhaps an end
+  std::vector<std::string> program;  // runs for each event
   int64_t revision = 0;
   bool prefix = false;
   bool prev_kv = false;
@@ -30,8 +36,10 @@ struct WatchFlags {
 
 pb::WatchCreateRequest MakeWatch(const WatchFlags& flags) {
   pb::WatchCreateRequest request;
-  request.set_key(flags.prefix ? PrefixBegin(flags.key) : flags.key);
-  request.set_range_end(flags.prefix ? PrefixEnd(flags.key) : flags.end);
+  const std::string& key = flags.range.front();
+  request.set_key(flags.prefix ? PrefixBegin(key) : key);
+  if (flags.prefix) request.set_range_end(PrefixEnd(key));
+  if (flags.range.size() > 1) request.set_range_end(flags.range.back());
   request.set_start_revision(flags.revision);
   request.set_prev_kv(flags.prev_kv);
   request.set_progress_notify(flags.progress);
@@ -67,10 +75,28 @@ void Print(const Session& session, const pb::WatchResponse& response) {
   std::cout << std::flush;
 }
 
+// With etcdctl's variables, which are quoted. False when the program has failed.
+bool RunForEvents(const std::vector<std::string>& program, const pb::WatchResponse& response) {
+  const auto quoted = [](absl::string_view name, const std::string& text) {
+    const std::string escaped =
+        IsUtf8(text) ? absl::Utf8SafeCHexEscape(text) : absl::CHexEscape(text);
+    return absl::StrCat(name, "=\"", absl::StrReplaceAll(escaped, {{"\\'", "'"}}), "\"");
+  };
+  return program.empty() || absl::c_all_of(response.events(), [&](const mvccpb::Event& event) {
+           return kOk ==
+                  RunProgram(
+                      program,
+                      {absl::StrCat("ETCD_WATCH_REVISION=", response.header().revision()),
+                       quoted("ETCD_WATCH_EVENT_TYPE", mvccpb::Event::EventType_Name(event.type())),
+                       quoted("ETCD_WATCH_KEY", event.kv().key()),
+                       quoted("ETCD_WATCH_VALUE", event.kv().value())});
+         });
+}
+
 // Until the stream ends, with its status, or the server ends the watch, with Cancelled and the
 // reason. `watch` then begins where this one has come to.
 absl::Status Follow(const Session& session, const std::shared_ptr<grpc::Channel>& channel,
-                    pb::WatchCreateRequest& watch) {
+                    const std::vector<std::string>& program, pb::WatchCreateRequest& watch) {
   grpc::ClientContext context;
   context.AddMetadata("hasleader", "true");
   session.AddToken(context);
@@ -79,13 +105,16 @@ absl::Status Follow(const Session& session, const std::shared_ptr<grpc::Channel>
   pb::WatchRequest request;
   *request.mutable_create_request() = watch;
   stream->Write(request);
+  const auto end = [&](absl::Status why) {
+    context.TryCancel();
+    stream->Finish();
+    return why;
+  };
   for (pb::WatchResponse response; stream->Read(&response);) {
     if (response.canceled()) {
-      context.TryCancel();
-      stream->Finish();
-      return absl::CancelledError(response.compact_revision() != 0
-                                      ? "etcdserver: mvcc: required revision has been compacted"
-                                      : response.cancel_reason());
+      return end(absl::CancelledError(response.compact_revision() != 0
+                                          ? "etcdserver: mvcc: required revision has been compacted"
+                                          : response.cancel_reason()));
     }
     if (!response.events().empty()) {
       watch.set_start_revision(response.events().rbegin()->kv().mod_revision() + 1);
@@ -93,6 +122,8 @@ absl::Status Follow(const Session& session, const std::shared_ptr<grpc::Channel>
       watch.set_start_revision(response.header().revision() + 1);
     }
     if (!response.created()) Print(session, response);
+    if (!RunForEvents(program, response))
+      return end(absl::UnknownError("the watch ends, since its program has failed"));
   }
   return ToAbsl(stream->Finish());
 }
@@ -107,7 +138,7 @@ ExitCode Watch(const Session& session, const WatchFlags& flags) {
   if (!channel.ok()) return Session::Fail(channel.status());
   while (true) {
     absl::Status status = channel.status();
-    if (status.ok()) status = Follow(session, *channel, watch);
+    if (status.ok()) status = Follow(session, *channel, flags.program, watch);
     if (absl::IsCancelled(status)) {
       std::cerr << "watch was canceled (" << status.message() << ")\n"
                 << "Error: watch is canceled by the server\n";
@@ -122,17 +153,25 @@ ExitCode Watch(const Session& session, const WatchFlags& flags) {
 
 }  // namespace
 
-void AddWatchCommand(CLI::App& app, Action& action) {
+void AddWatchCommand(CLI::App& app, size_t program_words, Action& action) {
   auto* command = app.add_subcommand("watch", "Prints the changes of a key or a range of keys");
   const auto flags = std::make_shared<WatchFlags>();
-  command->add_option("key", flags->key, "Key")->required();
-  auto* end = command->add_option("range_end", flags->end, "End of the range, not included");
-  command->add_flag("--prefix", flags->prefix, "All keys that begin with KEY")->excludes(end);
+  command
+      ->add_option("key", flags->range,
+                   "KEY [RANGE_END] [-- PROGRAM...]; the program runs for each change")
+      ->required();
+  command->add_flag("--prefix", flags->prefix, "All keys that begin with KEY");
   command->add_option("--rev", flags->revision, "Begin with the changes of this revision");
   command->add_flag("--prev-kv", flags->prev_kv, "Print what was there before, too");
   command->add_flag("--progress-notify", flags->progress,
                     "Print now and then how far the server has told all changes");
-  command->callback([flags, &action] {
+  command->callback([flags, program_words, &action] {
+    std::vector<std::string>& words = flags->range;
+    if (words.size() <= program_words || words.size() - program_words > (flags->prefix ? 1 : 2)) {
+      throw CLI::ValidationError("watch takes a key, and either the end of a range or --prefix");
+    }
+    flags->program.assign(words.end() - static_cast<ptrdiff_t>(program_words), words.end());
+    words.resize(words.size() - program_words);
     action = [flags](const Session& session) { return Watch(session, *flags); };
   });
 }

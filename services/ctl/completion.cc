@@ -1,0 +1,89 @@
+// completion: scripts for bash, zsh and fish. They know nothing themselves and ask the program what
+// may come next, so they never get out of date.
+#include <CLI/CLI.hpp>
+#include <iostream>
+#include <map>
+#include <string>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "services/ctl/commands.h"
+
+namespace synod::ctl {
+namespace {
+
+constexpr char kBash[] = R"sh(_synodctl() {
+  mapfile -t COMPREPLY < <("$1" __complete "${COMP_WORDS[@]:1:COMP_CWORD}" | cut -f 1)
+}
+complete -o default -F _synodctl synodctl
+)sh";
+
+constexpr char kZsh[] = R"sh(#compdef synodctl
+_synodctl() {
+  local -a choices=(${(f)"$($words[1] __complete "${(@)words[2,CURRENT]}" | tr '\t' :)"})
+  _describe synodctl choices || _files
+}
+if [[ $funcstack[1] == _synodctl ]]; then _synodctl; else compdef _synodctl synodctl; fi
+)sh";
+
+constexpr char kFish[] = R"sh(function __synodctl
+    set -l words (commandline -opc)
+    set -l begun (commandline -ct)
+    $words[1] __complete $words[2..] "$begun"
+end
+complete -c synodctl -n 'count (__synodctl) > /dev/null' -f -a '(__synodctl)'
+)sh";
+
+}  // namespace
+
+void AddCompletionCommand(CLI::App& app, Action& action) {
+  auto* completion =
+      app.add_subcommand("completion", "Prints a script that completes commands and flags")
+          ->require_subcommand(1);
+  const auto add = [&](const char* shell, const char* usage, const char* script) {
+    completion->add_subcommand(shell, usage)->callback([&action, script] {
+      action = [script](const Session&) {
+        std::cout << script;
+        return kOk;
+      };
+    });
+  };
+  add("bash", "For ~/.bashrc: source <(synodctl completion bash)", kBash);
+  add("zsh", "For ~/.zshrc, after compinit: source <(synodctl completion zsh)", kZsh);
+  add("fish", "For config.fish: synodctl completion fish | source", kFish);
+}
+
+void PrintCompletions(const CLI::App& app, absl::Span<const char* const> words) {
+  const absl::string_view begun = words.back();
+  const auto offer = [begun](const std::string& word, const std::string& about) {
+    if (!absl::StartsWith(word, begun)) return;
+    std::cout << word << "\t" << about.substr(0, about.find('\n')) << "\n";
+  };
+  const CLI::App* at = &app;
+  bool wants_value = false;
+  for (const std::string word : words.first(words.size() - 1)) {
+    const CLI::Option* flag = app.get_option_no_throw(word);
+    // bash takes --flag=value for three words.
+    const bool is_value =
+        std::exchange(wants_value, word == "=" || (flag != nullptr && flag->get_expected() > 0));
+    if (is_value || word == "help") continue;
+    for (const CLI::App* command : at->get_subcommands({})) {
+      if (command->get_name() == word) at = command;
+    }
+  }
+  if (wants_value) return;
+  for (const CLI::App* command : at->get_subcommands({})) {
+    offer(command->get_name(), command->get_description());
+  }
+  if (!absl::StartsWith(begun, "-")) return;
+  std::map<std::string, std::string> flags;
+  for (; at != nullptr; at = at->get_parent()) {
+    for (const CLI::Option* flag : at->get_options()) {
+      for (const std::string& name : flag->get_lnames()) flags[name] = flag->get_description();
+    }
+  }
+  for (const auto& [name, about] : flags) offer(absl::StrCat("--", name), about);
+}
+
+}  // namespace synod::ctl

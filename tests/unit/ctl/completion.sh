@@ -1,0 +1,34 @@
+#!/bin/bash
+# Types into each shell, with the script that synodctl prints for it, and presses Tab.
+#
+#   completion.sh PATH_OF_SYNODCTL
+set -euo pipefail
+PATH=${1%/*}:$PATH
+
+# in_terminal SHELL SETUP LINE: what the line has become after a Tab.
+in_terminal() {
+  # shellcheck disable=SC2016 # zsh expands it.
+  TERM=xterm timeout 20 zsh -f -c '
+    zmodload zsh/zpty
+    zpty shell $1
+    zpty -w shell "$2; PS1=read'\'\''y"
+    zpty -r shell said "*ready*"
+    zpty -w shell "$3"
+    zpty -r shell said "*became*;*"
+    print -r -- ${${said##*became }%% ;*}' zsh "$1" "$2" "$3"$'\t \\;\001echo be\'\'came '
+}
+in_bash() { in_terminal 'bash --norc' 'source <(synodctl completion bash)' "$1"; }
+in_zsh() {
+  in_terminal 'zsh -f' 'bindkey -e; autoload compinit; compinit -Du; source <(synodctl completion zsh)' "$1"
+}
+in_fish() {
+  echo "${1% *} $(fish --no-config -c "synodctl completion fish | source; complete -C '$1'" | cut -f 1)"
+}
+
+for shell in bash zsh fish; do
+  for line in 'mem|ber' 'lease ti|metolive' 'get a --keys|-only' 'lb status --adm|in' \
+    '--user role lease gr|ant' '--user=role user gr|ant-role' 'help member pro|mote'; do
+    became=$("in_$shell" "synodctl ${line%|*}")
+    [ "$became" = "synodctl ${line/|/}" ] || { echo "$shell: '$line' became '$became'" && exit 1; }
+  done
+done
