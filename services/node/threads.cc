@@ -48,7 +48,8 @@ class Thread final : public group::Worker {
       const absl::Duration wait = turn();
       if (wait <= absl::ZeroDuration()) continue;
       std::unique_lock lock(mutex_);
-      const auto woken = [this] { return woken_.load(); };
+      // The wake-up of Stop may have come just before it was cleared above.
+      const auto woken = [this] { return woken_.load() || stopping_.load(); };
       if (wait == absl::InfiniteDuration()) {
         changed_.wait(lock, woken);
       } else {
