@@ -8,6 +8,8 @@
 #include <cstring>
 #include <iostream>
 
+#include "absl/algorithm/container.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 
 namespace synod::ctl {
@@ -24,7 +26,9 @@ std::vector<char*> Pointers(std::vector<std::string>& strings) {
 
 ExitCode RunProgram(std::vector<std::string> program, std::vector<std::string> environment) {
   for (char** variable = environ; *variable != nullptr; ++variable) {
-    environment.emplace_back(*variable);
+    const absl::string_view name(*variable, std::strcspn(*variable, "=") + 1);
+    const auto same = [name](const std::string& set) { return absl::StartsWith(set, name); };
+    if (absl::c_none_of(environment, same)) environment.emplace_back(*variable);
   }
   sigset_t none;
   sigemptyset(&none);

@@ -4,6 +4,8 @@
 #define SYNOD_SERVICES_CTL_COMMANDS_H_
 
 #include <functional>
+#include <string>
+#include <vector>
 
 #include "absl/types/span.h"
 #include "services/ctl/session.h"
@@ -20,10 +22,10 @@ using Action = std::function<ExitCode(const Session&)>;
 void AddKvCommands(CLI::App& app, Action& action);
 // lease grant, revoke, timetolive, list, keep-alive.
 void AddLeaseCommands(CLI::App& app, Action& action);
-// watch. The last `program_words` of the command line stand behind "--".
-void AddWatchCommand(CLI::App& app, size_t program_words, Action& action);
-// lock, elect.
-void AddLockCommands(CLI::App& app, Action& action);
+// watch. `program` has the words behind "--" by the time that the command line is parsed.
+void AddWatchCommand(CLI::App& app, const std::vector<std::string>& program, Action& action);
+// lock, elect; `program` likewise.
+void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Action& action);
 // member list, endpoint status, endpoint health.
 void AddClusterCommands(CLI::App& app, Action& action);
 // alarm list, alarm disarm, defrag, downgrade.
@@ -44,6 +46,9 @@ void AddBalancerCommands(CLI::App& app, Action& action);
 void AddNodeCommands(CLI::App& app, Action& action);
 // completion bash, zsh, fish.
 void AddCompletionCommand(CLI::App& app, Action& action);
+
+// The command that the first words of a command line name; null when a flag's value comes next.
+const CLI::App* FindCommand(const CLI::App& app, absl::Span<const char* const> words);
 
 // What those scripts ask: a line "WORD<tab>HELP" for each word that the last of `words` may become.
 void PrintCompletions(const CLI::App& app, absl::Span<const char* const> words);

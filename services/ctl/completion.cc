@@ -6,6 +6,7 @@
 #include <string>
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "services/ctl/commands.h"
@@ -14,14 +15,14 @@ namespace synod::ctl {
 namespace {
 
 constexpr char kBash[] = R"sh(_synodctl() {
-  mapfile -t COMPREPLY < <("$1" __complete "${COMP_WORDS[@]:1:COMP_CWORD}" | cut -f 1)
+  mapfile -t COMPREPLY < <("${1/#\~/$HOME}" __complete "${COMP_WORDS[@]:1:COMP_CWORD}" | cut -f 1)
 }
 complete -o default -F _synodctl synodctl
 )sh";
 
 constexpr char kZsh[] = R"sh(#compdef synodctl
 _synodctl() {
-  local -a choices=(${(f)"$($words[1] __complete "${(@)words[2,CURRENT]}" | tr '\t' :)"})
+  local -a choices=(${(f)"$(${~words[1]} __complete "${(@)words[2,CURRENT]}" | tr '\t' :)"})
   _describe synodctl choices || _files
 }
 if [[ $funcstack[1] == _synodctl ]]; then _synodctl; else compdef _synodctl synodctl; fi
@@ -54,15 +55,10 @@ void AddCompletionCommand(CLI::App& app, Action& action) {
   add("fish", "For config.fish: synodctl completion fish | source", kFish);
 }
 
-void PrintCompletions(const CLI::App& app, absl::Span<const char* const> words) {
-  const absl::string_view begun = words.back();
-  const auto offer = [begun](const std::string& word, const std::string& about) {
-    if (!absl::StartsWith(word, begun)) return;
-    std::cout << word << "\t" << about.substr(0, about.find('\n')) << "\n";
-  };
+const CLI::App* FindCommand(const CLI::App& app, absl::Span<const char* const> words) {
   const CLI::App* at = &app;
   bool wants_value = false;
-  for (const std::string word : words.first(words.size() - 1)) {
+  for (const std::string word : words) {
     const CLI::Option* flag = app.get_option_no_throw(word);
     // bash takes --flag=value for three words.
     const bool is_value =
@@ -72,7 +68,18 @@ void PrintCompletions(const CLI::App& app, absl::Span<const char* const> words) 
       if (command->get_name() == word) at = command;
     }
   }
-  if (wants_value) return;
+  return wants_value ? nullptr : at;
+}
+
+void PrintCompletions(const CLI::App& app, absl::Span<const char* const> words) {
+  const absl::string_view begun = words.back();
+  const auto offer = [begun](const std::string& word, const std::string& about) {
+    if (!absl::StartsWith(word, begun)) return;
+    std::cout << word << "\t" << about.substr(0, about.find('\n')) << "\n";
+  };
+  words.remove_suffix(1);
+  const CLI::App* at = FindCommand(app, words);
+  if (at == nullptr || absl::c_linear_search(words, absl::string_view("--"))) return;
   for (const CLI::App* command : at->get_subcommands({})) {
     offer(command->get_name(), command->get_description());
   }

@@ -65,7 +65,7 @@ Json Repeated(const Message& message, const FieldDescriptor& field) {
   return list;
 }
 
-// response_put as ResponsePut.
+// target_union as TargetUnion.
 std::string GoName(const std::string& name) {
   std::string out;
   bool starts = true;
@@ -83,7 +83,7 @@ Json Convert(const Message& message) {
   for (const FieldDescriptor* field : fields) {
     if (const auto* oneof = field->real_containing_oneof()) {
       // The structs that etcdctl prints have an interface there, with one struct for each choice.
-      object[GoName(oneof->name())][GoName(field->name())] = Single(message, *field);
+      object[GoName(oneof->name())][field->name()] = Single(message, *field);
       continue;
     }
     object[field->name()] =

@@ -166,6 +166,10 @@ void AddGet(CLI::App& app, Action& action) {
          "Only keys last changed at or before this revision");
   command->callback([flags, &action] {
     action = [flags](const Session& session) {
+      if (flags->count_only && !session.json()) {
+        return Session::FailInput(
+            absl::InvalidArgumentError("--count-only prints nothing without -w json"));
+      }
       if (flags->stream) return GetInParts(session, *flags);
       return CallKv(session, &KV::Stub::Range, GetRequest(*flags),
                     [&](const RangeResponse& response) { Print(response, flags->value_only); });

@@ -155,7 +155,7 @@ ExitCode Elect(const Session& session, const ElectFlags& flags) {
 
 }  // namespace
 
-void AddLockCommands(CLI::App& app, Action& action) {
+void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Action& action) {
   auto* lock =
       app.add_subcommand("lock", "Takes a lock, until interrupted or while a program runs");
   const auto locking = std::make_shared<LockFlags>();
@@ -163,7 +163,8 @@ void AddLockCommands(CLI::App& app, Action& action) {
   lock->add_option("program", locking->command, "Program to run, with its arguments, behind --");
   lock->add_option("--ttl", locking->ttl, "Seconds after which the lock of a dead client ends")
       ->capture_default_str();
-  lock->callback([locking, &action] {
+  lock->callback([locking, &program, &action] {
+    locking->command.insert(locking->command.end(), program.begin(), program.end());
     LongCommand::TakeSignals();
     action = [locking](const Session& session) { return Lock(session, *locking); };
   });

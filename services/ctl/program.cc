@@ -106,6 +106,19 @@ void AddHelpCommand(CLI::App& app, Action& action) {
   });
 }
 
+// Takes what stands behind "--" off the command line of lock or watch. CLI11 must not see it: it
+// would read "[a,b]" as a list.
+std::vector<std::string> TakeProgram(const CLI::App& app, absl::Span<const char* const>& words) {
+  const auto dashes = std::find(words.begin(), words.end(), absl::string_view("--"));
+  const auto before = words.first(static_cast<size_t>(dashes - words.begin()));
+  const CLI::App* command = FindCommand(app, before.subspan(1));
+  if (dashes == words.end() || command == nullptr ||
+      (command->get_name() != "lock" && command->get_name() != "watch")) {
+    return {};
+  }
+  return {dashes + 1, std::exchange(words, before).end()};
+}
+
 }  // namespace
 
 ExitCode Run(int argc, const char* const* argv) {
@@ -125,10 +138,9 @@ ExitCode Run(int argc, const char* const* argv) {
   });
   AddKvCommands(app, action);
   AddLeaseCommands(app, action);
-  const absl::Span<const char* const> words(argv, static_cast<size_t>(argc));
-  const auto dashes = std::find(words.begin(), words.end(), absl::string_view("--"));
-  AddWatchCommand(app, dashes == words.end() ? 0 : words.end() - dashes - 1, action);
-  AddLockCommands(app, action);
+  std::vector<std::string> program;
+  AddWatchCommand(app, program, action);
+  AddLockCommands(app, program, action);
   AddClusterCommands(app, action);
   AddMaintenanceCommands(app, action);
   AddSnapshotCommands(app, action);
@@ -139,12 +151,14 @@ ExitCode Run(int argc, const char* const* argv) {
   AddNodeCommands(app, action);
   AddHelpCommand(app, action);
   AddCompletionCommand(app, action);
+  absl::Span<const char* const> words(argv, static_cast<size_t>(argc));
   if (words.size() > 2 && words[1] == absl::string_view("__complete")) {
     PrintCompletions(app, words.subspan(2));
     return kOk;
   }
+  program = TakeProgram(app, words);
   try {
-    app.parse(argc, argv);
+    app.parse(static_cast<int>(words.size()), words.data());
   } catch (const CLI::RequiredError& error) {
     const std::string missing = MissingCommand(app);
     if (missing.empty()) {

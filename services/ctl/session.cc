@@ -82,8 +82,10 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
   if (flags.tls.certificate.empty() != flags.tls.key.empty()) {
     return absl::InvalidArgumentError("--cert and --key go together: give both");
   }
-  const auto files = TlsContext::Check(TlsContext::Side::kClient, flags.tls);
-  if (!files.ok()) return files;
+  if (tls) {  // without files it would read the system's authorities, for a tenth of a second
+    const absl::Status files = TlsContext::Check(TlsContext::Side::kClient, flags.tls);
+    if (!files.ok()) return files;
+  }
   session.tls_ = ChannelCredentials(flags.tls);
   for (const absl::string_view text : absl::StrSplit(flags.endpoints, ',', absl::SkipEmpty())) {
     absl::StatusOr<std::string> endpoint = ParseEndpoint(text, tls);

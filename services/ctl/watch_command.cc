@@ -6,10 +6,9 @@
 #include <vector>
 
 #include "absl/algorithm/container.h"
-#include "absl/strings/escaping.h"
+#include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "absl/strings/str_replace.h"
 #include "absl/time/clock.h"
 #include "common/utf8.h"
 #include "etcd/watch.grpc.pb.h"
@@ -26,7 +25,8 @@ namespace pb = etcdserverpb;
 constexpr absl::Duration kRetryInterval = absl::Milliseconds(500);
 
 struct WatchFlags {
-  std::vector<std::string> range;    // a key, and perhaps an end
+  std::string key;
+  std::string end;
   std::vector<std::string> program;  // runs for each event
   int64_t revision = 0;
   bool prefix = false;
@@ -36,10 +36,8 @@ struct WatchFlags {
 
 pb::WatchCreateRequest MakeWatch(const WatchFlags& flags) {
   pb::WatchCreateRequest request;
-  const std::string& key = flags.range.front();
-  request.set_key(flags.prefix ? PrefixBegin(key) : key);
-  if (flags.prefix) request.set_range_end(PrefixEnd(key));
-  if (flags.range.size() > 1) request.set_range_end(flags.range.back());
+  request.set_key(flags.prefix ? PrefixBegin(flags.key) : flags.key);
+  request.set_range_end(flags.prefix ? PrefixEnd(flags.key) : flags.end);
   request.set_start_revision(flags.revision);
   request.set_prev_kv(flags.prev_kv);
   request.set_progress_notify(flags.progress);
@@ -75,12 +73,29 @@ void Print(const Session& session, const pb::WatchResponse& response) {
   std::cout << std::flush;
 }
 
+// As a literal of Go.
+std::string Quoted(const std::string& text) {
+  constexpr absl::string_view kSpecial = "\a\b\f\n\r\t\v\"\\";
+  constexpr absl::string_view kLetters = "abfnrtv\"\\";
+  const bool utf8 = IsUtf8(text);
+  std::string out = "\"";
+  for (const char c : text) {
+    const auto byte = static_cast<unsigned char>(c);
+    if (const size_t special = kSpecial.find(c); special != kSpecial.npos) {
+      absl::StrAppend(&out, "\\", kLetters.substr(special, 1));
+    } else if (absl::ascii_isprint(byte) || (utf8 && !absl::ascii_isascii(byte))) {
+      out += c;
+    } else {
+      absl::StrAppend(&out, "\\x", absl::Hex(byte, absl::kZeroPad2));
+    }
+  }
+  return out + '"';
+}
+
 // With etcdctl's variables, which are quoted. False when the program has failed.
 bool RunForEvents(const std::vector<std::string>& program, const pb::WatchResponse& response) {
   const auto quoted = [](absl::string_view name, const std::string& text) {
-    const std::string escaped =
-        IsUtf8(text) ? absl::Utf8SafeCHexEscape(text) : absl::CHexEscape(text);
-    return absl::StrCat(name, "=\"", absl::StrReplaceAll(escaped, {{"\\'", "'"}}), "\"");
+    return absl::StrCat(name, "=", Quoted(text));
   };
   return program.empty() || absl::c_all_of(response.events(), [&](const mvccpb::Event& event) {
            return kOk ==
@@ -153,25 +168,21 @@ ExitCode Watch(const Session& session, const WatchFlags& flags) {
 
 }  // namespace
 
-void AddWatchCommand(CLI::App& app, size_t program_words, Action& action) {
+void AddWatchCommand(CLI::App& app, const std::vector<std::string>& program, Action& action) {
   auto* command = app.add_subcommand("watch", "Prints the changes of a key or a range of keys");
   const auto flags = std::make_shared<WatchFlags>();
-  command
-      ->add_option("key", flags->range,
-                   "KEY [RANGE_END] [-- PROGRAM...]; the program runs for each change")
-      ->required();
-  command->add_flag("--prefix", flags->prefix, "All keys that begin with KEY");
+  command->footer(
+      "A program behind -- runs for each change, which it finds in ETCD_WATCH_KEY,\n"
+      "ETCD_WATCH_VALUE, ETCD_WATCH_EVENT_TYPE and ETCD_WATCH_REVISION.");
+  command->add_option("key", flags->key, "Key")->required();
+  auto* end = command->add_option("range_end", flags->end, "End of the range, not included");
+  command->add_flag("--prefix", flags->prefix, "All keys that begin with KEY")->excludes(end);
   command->add_option("--rev", flags->revision, "Begin with the changes of this revision");
   command->add_flag("--prev-kv", flags->prev_kv, "Print what was there before, too");
   command->add_flag("--progress-notify", flags->progress,
                     "Print now and then how far the server has told all changes");
-  command->callback([flags, program_words, &action] {
-    std::vector<std::string>& words = flags->range;
-    if (words.size() <= program_words || words.size() - program_words > (flags->prefix ? 1 : 2)) {
-      throw CLI::ValidationError("watch takes a key, and either the end of a range or --prefix");
-    }
-    flags->program.assign(words.end() - static_cast<ptrdiff_t>(program_words), words.end());
-    words.resize(words.size() - program_words);
+  command->callback([flags, &program, &action] {
+    flags->program = program;
     action = [flags](const Session& session) { return Watch(session, *flags); };
   });
 }
