@@ -345,8 +345,9 @@ absl::Status PeerService::Admit(const paxos::v1::Hello& hello, Stream* stream) {
   if (ClusterId(hello.cluster_id()) != options_.cluster) {
     return refuse("cluster ", absl::Hex(hello.cluster_id()), ", this node belongs to ",
                   absl::Hex(options_.cluster.value()),
-                  "; compare --initial-cluster and --initial-cluster-token, or, to join a running "
-                  "cluster, start with an empty --data-dir and --initial-cluster-state=existing");
+                  "; compare --initial-cluster and --initial-cluster-token (after a restore: the "
+                  "backup and --bump-revision, too), or, to join a running cluster, start with an "
+                  "empty --data-dir and --initial-cluster-state=existing");
   }
   if (NodeId(hello.to()) != options_.self) {
     return refuse("the stream is meant for node ", absl::Hex(hello.to()),
