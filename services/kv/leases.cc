@@ -51,7 +51,9 @@ absl::Status WalkIndex(const Versions& versions, int64_t lease,
   }
 }
 
+// Of a key in the index: only a large delete takes it and leaves its record there.
 absl::StatusOr<bool> IsLive(const Versions& versions, const std::string& key) {
+  if (versions.buckets().DeletionsAt(key) == nullptr) return true;
   bool live = false;
   const absl::Status status =
       WalkLive(versions, {key, {}}, {}, [&](absl::string_view, const Version&) {
@@ -60,6 +62,19 @@ absl::StatusOr<bool> IsLive(const Versions& versions, const std::string& key) {
       });
   if (!status.ok()) return status;
   return live;
+}
+
+// Many keys with no other between them, as under a prefix of their own, are a range: that goes by
+// whole buckets.
+absl::Status DeleteAll(Mutation& mutation, const std::vector<std::string>& keys) {
+  if (keys.size() < kPageKeys) return mutation.DeleteKeys(keys);
+  const DeleteRangeRequest range{.key = keys.front(), .range_end = keys.back() + '\0'};
+  Allowance no_answer(0);
+  const auto live =
+      CountLive(mutation.versions(), {range.key, range.range_end}, kNewest, no_answer);
+  if (!live.ok()) return live.status();
+  if (*live != std::ssize(keys)) return mutation.DeleteKeys(keys);
+  return mutation.DeleteRange(range, no_answer).status();
 }
 
 }  // namespace
@@ -123,17 +138,19 @@ absl::StatusOr<LeaseRevokeResponse> EndLease(WriteSet& writes, Mutation& mutatio
     return !more;
   });
   if (!status.ok()) return status;
-  if (const absl::Status deleted = mutation.DeleteKeys(keys); !deleted.ok()) return deleted;
+  // A large delete would leave records in the index, for the next piece to walk over.
+  const absl::Status deleted = more ? mutation.DeleteKeys(keys) : DeleteAll(mutation, keys);
+  if (!deleted.ok()) return deleted;
   const LeaseRevokeResponse response{id, static_cast<int64_t>(keys.size()), more};
   if (more) return response;
   writes.EraseMeta(LeaseKey(id));
-  // What is left of the index is of keys that were not live.
-  for (;;) {
-    const absl::StatusOr<std::vector<std::string>> page = ReadPage(writes, id, "");
-    if (!page.ok()) return page.status();
-    for (const std::string& key : *page) writes.EraseMeta(AttachedKey(id, key));
-    if (page->size() < kPageKeys) return response;
-  }
+  // What is left of the index is of keys that a large delete took.
+  const absl::Status erased = WalkIndex(writes, id, [&](const std::string& key) {
+    writes.EraseMeta(AttachedKey(id, key));
+    return true;
+  });
+  if (!erased.ok()) return erased;
+  return response;
 }
 
 absl::StatusOr<bool> HasLeases(const Versions& versions, const CommandHeader& header) {

@@ -21,6 +21,7 @@
 #include "gtest/gtest.h"
 #include "tests/e2e/client.h"
 #include "tests/e2e/cluster.h"
+#include "tests/support/await.h"
 
 namespace synod::e2e {
 namespace {
@@ -271,12 +272,13 @@ TEST(BoundedWorkTest, SmallWritesOverABigValueCostLittle) {
 }
 
 // Keys number/0000000 and so on, with 256 bytes each.
-void Fill(const std::string& address, uint64_t keys) {
+void Fill(const std::string& address, uint64_t keys,
+          const std::function<int64_t(Client&, uint64_t key)>& lease_of = nullptr) {
   constexpr uint64_t kClients = 4;
   constexpr int kPutsOfATxn = 128;
   std::vector<std::thread> threads;
   for (uint64_t i = 0; i < kClients; ++i) {
-    threads.emplace_back([&address, keys, i] {
+    threads.emplace_back([&, i] {
       Client client(address);
       for (uint64_t key = i * keys / kClients; key < (i + 1) * keys / kClients;) {
         pb::TxnRequest txn;
@@ -284,6 +286,7 @@ void Fill(const std::string& address, uint64_t keys) {
           pb::PutRequest& put = *txn.add_success()->mutable_request_put();
           put.set_key(absl::StrFormat("k/%08d", key));
           put.set_value(std::string(256, static_cast<char>('a' + key % 26)));
+          if (lease_of) put.set_lease(lease_of(client, key));
         }
         pb::TxnResponse response;
         const grpc::Status filled = client.Txn(txn, kLimit, &response);
@@ -334,6 +337,57 @@ TEST(BoundedWorkTest, ADeleteOfAllKeysHoldsNobodyUp) {
   ASSERT_EQ(Text(client.Txn(page, kLimit, &listed)), "0 ");
   EXPECT_EQ(listed.responses(0).response_range().count(), 0);
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kLimit));
+  ExpectAllLiveWithin(cluster, kNodeBytes);
+}
+
+uint64_t KeysLeft(Client& client) {
+  pb::TxnRequest count;
+  *count.add_success() = ListOf("k/", "k0");
+  count.mutable_success(0)->mutable_request_range()->set_count_only(true);
+  pb::TxnResponse counted;
+  EXPECT_EQ(Text(client.Txn(count, kLimit, &counted)), "0 ");
+  return counted.responses().empty() ? 0 : counted.responses(0).response_range().count();
+}
+
+// R37. A new leader starts the time of all leases anew, so they end in the same second.
+TEST(BoundedWorkTest, LeasesThatEndTogetherHoldNobodyUp) {
+  const uint64_t leases = Keys() / 10;
+  const auto ttl = static_cast<int64_t>(10 + leases / 1000);  // longer than granting them takes
+  Cluster cluster({});
+  Fill(cluster.front_door(), leases, [ttl](Client& client, uint64_t key) {
+    const auto id = static_cast<int64_t>(key + 1);
+    EXPECT_EQ(Text(client.LeaseGrant(id, ttl, kLimit)), "0 ");
+    return id;
+  });
+  const absl::Time killed = absl::Now();
+  cluster.KillNode(cluster.Leader());
+  ASSERT_TRUE(cluster.AwaitServing(kLimit));
+  Client client(cluster.front_door());
+  ASSERT_TRUE(testing::Await(kLimit, [&] { return client.Put("a", "1", kLimit).ok(); }));
+  SteadyPuts puts(cluster.front_door());
+  ASSERT_TRUE(testing::Await(absl::Seconds(ttl + 10), [&] { return KeysLeft(client) < leases; }));
+  const absl::Time first = absl::Now();
+  EXPECT_GE(first - killed, absl::Seconds(ttl));
+  ASSERT_TRUE(testing::Await(kLimit, [&] { return KeysLeft(client) == 0; }));
+  std::cout << leases << " leases ended within " << absl::Now() - first << std::endl;
+  EXPECT_EQ(puts.Stop(), "");
+}
+
+// R38.
+TEST(BoundedWorkTest, ALeaseWithManyKeysEndsAtOneRevision) {
+  const uint64_t keys = Keys() / 10;
+  Cluster cluster({});
+  Client client(cluster.front_door());
+  ASSERT_EQ(Text(client.LeaseGrant(1, 1000, kLimit)), "0 ");
+  Fill(cluster.front_door(), keys, [](Client&, uint64_t) { return 1; });
+  SteadyPuts puts(cluster.front_door());
+  const absl::Time begin = absl::Now();
+  std::jthread revoke([&] { EXPECT_EQ(Text(client.LeaseRevoke(1, kLimit)), "0 "); });
+  uint64_t left = 0;
+  ASSERT_TRUE(testing::Await(kLimit, [&] { return (left = KeysLeft(client)) < keys; }));
+  std::cout << "a lease with " << keys << " keys ended in " << absl::Now() - begin << std::endl;
+  EXPECT_EQ(left, 0u);
+  EXPECT_EQ(puts.Stop(), "");
   ExpectAllLiveWithin(cluster, kNodeBytes);
 }
 

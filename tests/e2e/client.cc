@@ -89,6 +89,15 @@ grpc::Status Client::LeaseGrant(int64_t id, int64_t ttl, absl::Duration limit) {
   return lease_->LeaseGrant(&context, request, &response);
 }
 
+grpc::Status Client::LeaseRevoke(int64_t id, absl::Duration limit) {
+  grpc::ClientContext context;
+  Prepare(context, limit);
+  etcdserverpb::LeaseRevokeRequest request;
+  request.set_id(id);
+  etcdserverpb::LeaseRevokeResponse response;
+  return lease_->LeaseRevoke(&context, request, &response);
+}
+
 grpc::Status Client::MemberAdd(const std::string& peer_url, absl::Duration limit,
                                etcdserverpb::MemberAddResponse* response) {
   grpc::ClientContext context;

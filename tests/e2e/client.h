@@ -38,6 +38,7 @@ class Client {
   grpc::Status Txn(const etcdserverpb::TxnRequest& request, absl::Duration limit,
                    etcdserverpb::TxnResponse* response);
   grpc::Status LeaseGrant(int64_t id, int64_t ttl, absl::Duration limit);
+  grpc::Status LeaseRevoke(int64_t id, absl::Duration limit);
   grpc::Status MemberAdd(const std::string& peer_url, absl::Duration limit,
                          etcdserverpb::MemberAddResponse* response);
   grpc::Status MemberRemove(uint64_t id, absl::Duration limit);

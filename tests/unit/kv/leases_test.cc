@@ -99,6 +99,13 @@ TEST_F(LeasesTest, AHundredThousandKeysEndAtOneRevision) {
   EXPECT_EQ(store_.Range({.key = FromKey(), .range_end = FromKey()}).count, 1);
 }
 
+TEST_F(LeasesTest, ManyKeysLeaveAStrangerBetweenThem) {
+  Grant(7);
+  for (int i = 0; i < 2000; ++i) Put(absl::StrCat("k", i), i == 500 ? 0 : 7);
+  EXPECT_EQ(std::get<LeaseRevokeResponse>(Revoke(7).response).keys, 1999);
+  EXPECT_EQ(store_.Range({.key = FromKey(), .range_end = FromKey()}).count, 1);
+}
+
 TEST_F(LeasesTest, AKeyHasTheLeaseOfItsNewestVersion) {
   Grant(7);
   Grant(8);
