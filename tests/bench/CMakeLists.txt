@@ -4,8 +4,9 @@ synod_library(bench
   DEPS synod::base synod::http synod::net synod::tls absl::status absl::statusor absl::strings absl::time
   PRIVATE_DEPS
     synod::grpc_service synod::grpc_text synod::protos synod::url absl::str_format nlohmann_json::nlohmann_json)
-synod_binary(synod-bench SOURCES main.cc DEPS synod::bench synod::config)
+synod_binary(synod-bench SOURCES main.cc DEPS synod::allocator synod::bench synod::config)
 synod_binary(bench-plot SOURCES plot_main.cc DEPS synod::bench nlohmann_json::nlohmann_json)
+synod_binary(watch-bench SOURCES watch.cc DEPS synod::bench synod::protos absl::synchronization)
 synod_test(bench_test
   SOURCES histogram_test.cc load_test.cc report_test.cc schedule_test.cc workload_test.cc
   DEPS synod::bench synod::grpc_service synod::protos nlohmann_json::nlohmann_json)
@@ -14,4 +15,3 @@ synod_test(bench_test
 synod_binary(log-sync-bench SOURCES log_sync.cc DEPS synod::storage)
 synod_binary(kv-apply-bench
   SOURCES kv_apply.cc DEPS synod::kv synod::rocksdb_engine absl::str_format)
-synod_binary(watch-bench SOURCES watch.cc DEPS synod::bench synod::protos absl::synchronization)

@@ -33,7 +33,7 @@ fail() {
   echo "compare.sh: $*" >&2
   exit 1
 }
-for program in synod-node synod-balancer synod-bench bench-plot; do
+for program in synod-node synod-balancer synod-bench bench-plot watch-bench; do
   [ -x "$bin/$program" ] || fail "$bin/$program is missing: deploy/build.sh release"
 done
 "$root/deploy/packages.sh" bench
@@ -151,15 +151,22 @@ growth() { # growth WITH X FLAG...: the cost of gets and puts at one point
   done
 }
 
-memory() { # memory KEYS: of the largest member, in bytes: all, and without mapped files
+memory() { # memory LOAD KEYS SIDE...: of the largest member, in bytes: all, and without mapped files
   local side process
-  for side in synod etcd; do
+  for side in "${@:3}"; do
     for process in ${members[$side]}; do
-      awk -v side=$side -v x="$1" '/^VmRSS/ { rss = $2 } /^RssFile/ { file = $2 }
-        END { printf "{\"load\":\"memory\",\"side\":\"%s\",\"x\":%d,\"rss\":%d,\"own\":%d}\n", side, x, rss * 1024, (rss - file) * 1024 }' \
+      awk -v name="$1" -v side="$side" -v x="$2" '/^VmRSS/ { rss = $2 } /^RssFile/ { file = $2 }
+        END { printf "{\"load\":\"%s\",\"side\":\"%s\",\"x\":%d,\"rss\":%d,\"own\":%d}\n", name, side, x, rss * 1024, (rss - file) * 1024 }' \
         "/proc/$process/status" >> "$results"
     done
   done
+}
+
+watchers() { # watchers SIDE ROUND: at a new cluster of one, whose process does all the work
+  start_cluster "$1" 1
+  timeout 600 "$bin/watch-bench" "${addresses[$1]}" "${members[$1]}" "$most_keys" |
+    jq -cR --arg side "$1" --argjson x "$2" \
+      'split("\t") | {load: "watch \(.[0])", $side, $x, figure: (.[1] | tonumber)}' >> "$results"
 }
 
 busy() { # the share of this machine's processors that others use, in percent, over two seconds
@@ -211,7 +218,17 @@ for ((keys = 1000; keys <= most_keys; keys *= 10)); do
   # shellcheck disable=SC2086
   growth keys $keys "--keys=$keys" --value-bytes=256 $many
 done
-memory "$most_keys"
+memory memory "$most_keys" synod etcd
+say "ten times as many keys"
+timeout 1800 "$bin/synod-bench" "--endpoints=${addresses[synod]}" "--keys=$((10 * most_keys))" \
+  --value-bytes=256 --operation=get "--duration=${seconds}s" > /dev/null
+memory more-memory $((10 * most_keys)) synod
+
+for ((round = 1; round <= growth_rounds; round++)); do
+  say "watchers, round $round of $growth_rounds"
+  watchers synod "$round"
+  watchers etcd "$round"
+done
 
 speak_tls
 start_cluster synod 3

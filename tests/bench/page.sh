@@ -86,6 +86,8 @@ $(table '
   | ("rss", "own") as $field | ($memory | map(select(.side == "synod") | .[$field]) | max) as $synod
   | ($memory | map(select(.side == "etcd") | .[$field]) | max) as $etcd
   | "| memory of the largest member with \($memory[0].x | commas) keys of 256 bytes\(if $field == "own" then ", without mapped files" else "" end), MB | \($synod / 1e6 | digits) | \($etcd / 1e6 | digits) | \($etcd / $synod | digits) | \([$etcd / $synod] | verdict) |"')
+$(table '
+  of("more-memory"; "synod") | "| memory of the largest member with \(.[0].x | commas) keys, MB | \(map(.rss) | max / 1e6 | digits) | – | – | |"')
 
 ![Latency at half of the rate that etcd can take](benchmarks-latency.svg)
 
@@ -108,6 +110,17 @@ $(table '
   (["any-call", "calls/s", "calls_per_second"], ["any-call-one", "one client in series: p50 in ms", "p50_ms"]) as [$load, $text, $field]
   | ($all | ratios($load; "plain-balancer"; "plain-haproxy"; $field)) as $ratios
   | "| \($text) | \([("plain-balancer", "plain-haproxy") as $side | $all | field($load; $side; $field) | spread] | join(" | ")) | \($ratios | spread) | \($ratios | verdict) |"')
+
+## Watchers
+
+At a cluster of one member, by \`watch-bench\`; medians of $(run .growth_rounds).
+
+$(table '
+  . as $all
+  | "| | Synod | etcd | Synod is better by | |", "|---|---|---|---|---|",
+  (.[] | select(.side == "synod" and .x == 1) | .load | select(startswith("watch "))) as $load
+  | ($all | ratios($load; "synod"; "etcd"; "figure")) as $ratios
+  | "| \($load | ltrimstr("watch ")) | \([("synod", "etcd") as $side | $all | field($load; $side; "figure") | spread] | join(" | ")) | \($ratios | spread) | \($ratios | verdict) |"')
 
 ## Processor time of a call
 
@@ -151,5 +164,4 @@ build/release/bin/synod-bench --help     # one load on one cluster
 
 \`build/release/bin/log-sync-bench DIRECTORY\` makes 4 KiB durable again and again, by turns in the acceptor log and appended to a growing file.
 \`build/release/bin/kv-apply-bench DIRECTORY\` applies puts and reads keys in a state machine of its own. Both print their table.
-\`build/release/bin/watch-bench ADDRESS PID\` opens 10,000 watchers on 1,000 streams of a server of etcd's API: its memory, its processor time for a put, and how soon they hear of it.
 END

@@ -1,10 +1,10 @@
-// What many watchers cost a server of etcd's API, and how soon they hear of a put.
+// What many watchers cost a server of etcd's API, how soon they hear of a put, and how fast one of
+// them reads the history.
 //
-//   watch-bench ADDRESS PID [WATCHERS [STREAMS]]     PID is the server's. Default 10000 and 1000.
+//   watch-bench ADDRESS PID [EVENTS]     PID is the server's. By default 1,000,000 are replayed.
 //
-// Each watcher has a key of its own. Prints a line for the opening, one for puts in series of a key
-// that one of them watches, and one for puts that all hear: time until the last has heard, the
-// server's processor time for a put, and its memory.
+// 10,000 watchers on 1,000 streams have a key each. Prints a line for each figure: what it is, a
+// tab, the number. Less is better.
 #include <grpcpp/grpcpp.h>
 
 #include <algorithm>
@@ -32,24 +32,31 @@ namespace {
 
 namespace pb = etcdserverpb;
 
+constexpr int kWatchers = 10'000;
+constexpr int kStreams = 1'000;
+constexpr int kKeysOfATxn = 100;
 constexpr int kStreamsPerConnection = 500;
 
 std::string KeyOf(uint64_t number) {
   return absl::StrCat("/watched/", absl::Dec(number, absl::kZeroPad8));
 }
 
-// Responses of all streams.
+void Print(const std::string& what, double figure) {
+  std::printf("%s\t%f\n", what.c_str(), figure);
+}
+
+// Events and other responses of all streams.
 class Tally {
  public:
-  void Add() {
+  void Add(int64_t count) {
     absl::MutexLock lock(&mutex_);
-    ++count_;
+    count_ += count;
   }
   void AwaitMore(int64_t more) {
     absl::MutexLock lock(&mutex_);
     awaited_ += more;
     const auto there = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS { return count_ >= awaited_; };
-    SYNOD_CHECK(mutex_.AwaitWithTimeout(absl::Condition(&there), absl::Seconds(60)))
+    SYNOD_CHECK(mutex_.AwaitWithTimeout(absl::Condition(&there), absl::Minutes(4)))
         << "heard " << count_ << " of " << awaited_;
   }
 
@@ -81,7 +88,7 @@ class Stream final : public grpc::ClientBidiReactor<pb::WatchRequest, pb::WatchR
   }
   void OnReadDone(bool ok) override {
     if (!ok) return;
-    tally_->Add();
+    tally_->Add(std::max(1, response_.events_size()));
     StartRead(&response_);
   }
   void OnDone(const grpc::Status&) override {
@@ -112,95 +119,98 @@ class Bench {
     kv_ = pb::KV::NewStub(Connect());
   }
 
-  void Open(int watchers, int streams) {
+  void Open() {
     const double before = MemoryOf(pid_);
-    const absl::Duration start = clock_.Monotonic();
-    for (int i = 0; i < streams; ++i) {
+    for (int i = 0; i < kStreams; ++i) {
       if (i % kStreamsPerConnection == 0) stubs_.push_back(pb::Watch::NewStub(Connect()));
       std::vector<pb::WatchRequest> requests;
-      for (int key = i; key < watchers; key += streams) {
+      for (int key = i; key < kWatchers; key += kStreams) {
         requests.emplace_back().mutable_create_request()->set_key(KeyOf(key));
       }
       streams_.push_back(std::make_unique<Stream>(stubs_.back().get(), requests, &tally_));
     }
-    tally_.AwaitMore(watchers);
-    std::printf("%d watchers on %d streams: opened in %s; %.1f MiB more, %.1f in all\n", watchers,
-                streams, absl::FormatDuration(clock_.Monotonic() - start).c_str(),
-                MemoryOf(pid_) - before, MemoryOf(pid_));
+    tally_.AwaitMore(kWatchers);
+    Print("memory for 10,000 watchers on 1,000 streams, MiB", MemoryOf(pid_) - before);
   }
 
-  // `heard`: by so many watchers.
-  template <class Put>
-  void Puts(const char* what, int puts, int heard, Put put) {
+  // Writes so many watched keys at once, again and again, and waits until the last watcher has
+  // heard.
+  void Hear(const std::string& what, int keys, int times) {
     Histogram delays;
     const absl::Duration cpu = *ProcessorTime(pid_);
-    for (int i = 0; i < puts; ++i) {
+    for (int i = 0; i < times; ++i) {
       const absl::Duration start = clock_.Monotonic();
-      put();
-      tally_.AwaitMore(heard);
+      Put(random_.Below(kWatchers - keys), keys);
+      tally_.AwaitMore(keys);
       delays.Add(clock_.Monotonic() - start);
     }
-    const double each = absl::ToDoubleMicroseconds(*ProcessorTime(pid_) - cpu) / puts;
-    std::printf("%s: heard after %s (median), %s (p99); %.0f us of processor time each\n", what,
-                absl::FormatDuration(delays.Percentile(0.5)).c_str(),
-                absl::FormatDuration(delays.Percentile(0.99)).c_str(), each);
+    Print(what + ": until it is heard, p99 in ms",
+          absl::ToDoubleMilliseconds(delays.Percentile(0.99)));
+    Print(what + ": processor time in µs",
+          absl::ToDoubleMicroseconds(*ProcessorTime(pid_) - cpu) / times);
   }
 
-  void Put(const std::vector<std::string>& keys) {
+  void Replay(int events) {
+    streams_.clear();
+    pb::WatchRequest request;
+    pb::WatchCreateRequest& all = *request.mutable_create_request();
+    all.set_key(KeyOf(0));
+    all.set_range_end(KeyOf(kWatchers));
+    all.set_start_revision(Put(0, 1) + 1);
+    for (int i = 0; i < events; i += kKeysOfATxn) Put(i % kWatchers, kKeysOfATxn);
+    const absl::Duration start = clock_.Monotonic();
+    const Stream stream(stubs_.back().get(), {request}, &tally_);
+    tally_.AwaitMore(1 + events);
+    Print(absl::StrCat(events, " events replayed from the history, s"),
+          absl::ToDoubleSeconds(clock_.Monotonic() - start));
+  }
+
+ private:
+  // Returns the revision.
+  int64_t Put(uint64_t first, int keys) {
     pb::TxnRequest txn;
-    for (const std::string& key : keys) txn.add_success()->mutable_request_put()->set_key(key);
+    for (int i = 0; i < keys; ++i) {
+      pb::PutRequest& put = *txn.add_success()->mutable_request_put();
+      put.set_key(KeyOf(first + i));
+      put.set_value(std::string(128, 'v'));
+    }
     grpc::ClientContext context;
     pb::TxnResponse response;
     const grpc::Status status = kv_->Txn(&context, txn, &response);
     SYNOD_CHECK(status.ok()) << status.error_message();
+    return response.header().revision();
   }
 
- private:
   std::shared_ptr<grpc::Channel> Connect() const {
     grpc::ChannelArguments arguments;
     arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
+    arguments.SetMaxReceiveMessageSize(-1);
     return grpc::CreateCustomChannel(address_, grpc::InsecureChannelCredentials(), arguments);
   }
 
   const int pid_;
   const std::string address_;
   const SystemClock clock_;
+  Random random_{1};
   Tally tally_;
   std::unique_ptr<pb::KV::Stub> kv_;
   std::vector<std::unique_ptr<pb::Watch::Stub>> stubs_;
   std::vector<std::unique_ptr<Stream>> streams_;
 };
 
-void Run(const std::string& address, int pid, int watchers, int streams) {
-  Bench bench(address, pid);
-  Random random(1);
-  bench.Puts("puts that nobody watches", 2000, 0, [&] { bench.Put({"/other"}); });
-  bench.Open(watchers, streams);
-  bench.Puts("puts that nobody watches", 2000, 0, [&] { bench.Put({"/other"}); });
-  bench.Puts("puts that one watches", 2000, 1,
-             [&] { bench.Put({KeyOf(random.Below(static_cast<uint64_t>(watchers)))}); });
-  constexpr int kTogether = 100;
-  bench.Puts("transactions of 100 keys, each watched", 200, kTogether, [&] {
-    std::vector<std::string> keys;
-    const uint64_t first = random.Below(static_cast<uint64_t>(watchers - kTogether));
-    for (uint64_t key = first; key < first + kTogether; ++key) keys.push_back(KeyOf(key));
-    bench.Put(keys);
-  });
-}
-
 }  // namespace
 }  // namespace synod::bench
 
 int main(int argc, char** argv) {
-  const auto number = [&](int i, int otherwise) {
-    return argc > i ? std::atoi(argv[i]) : otherwise;
-  };
-  const int watchers = number(3, 10'000);
-  const int streams = number(4, 1000);
-  if (argc < 3 || argc > 5 || streams < 1 || watchers < std::max(streams, 101)) {
-    std::fprintf(stderr, "usage: watch-bench ADDRESS PID [WATCHERS [STREAMS]], at least 101\n");
+  if (argc < 3 || argc > 4) {
+    std::fprintf(stderr, "usage: watch-bench ADDRESS PID [EVENTS]\n");
     return 1;
   }
-  synod::bench::Run(argv[1], number(2, 0), watchers, streams);
+  absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);  // Debian's is on, and slow
+  synod::bench::Bench bench(argv[1], std::atoi(argv[2]));
+  bench.Open();
+  bench.Hear("a put that one of them watches", 1, 2000);
+  bench.Hear("a transaction that 100 of them watch", synod::bench::kKeysOfATxn, 200);
+  bench.Replay(argc > 3 ? std::atoi(argv[3]) : 1'000'000);
   return 0;
 }
