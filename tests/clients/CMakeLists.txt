@@ -15,30 +15,33 @@ target_include_directories(synod_interop_proto SYSTEM PUBLIC ${CMAKE_CURRENT_BIN
 target_link_libraries(synod_interop_proto PUBLIC protobuf::libprotobuf)
 
 synod_library(clients_support
-  SOURCES clients.cc etcd_clusters.cc interop_servers.cc interop_service.cc
+  SOURCES clients.cc etcd_clusters.cc interop_servers.cc interop_service.cc random_commands.cc
   DEPS synod::e2e_support synod::grpc_service synod_interop_proto)
 target_compile_definitions(synod_clients_support PRIVATE SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 
 function(synod_clients_test toolchain)
   set(name ${toolchain}_clients_test)
-  synod_test(${name} SOURCES ${name}.cc DEPS synod::clients_support LABELS clients TIMEOUT 300)
+  synod_test(${name} SOURCES ${name}.cc DEPS synod::clients_support LABELS clients TIMEOUT 900)
   set_tests_properties(${name} PROPERTIES RUN_SERIAL TRUE)
   add_dependencies(${name} synod-node synod-balancer synodctl)
 endfunction()
 
 synod_clients_test(debian)
 synod_clients_test(backup)
+synod_clients_test(compatibility)
+synod_clients_test(etcdctl)
 synod_clients_test(gateway)
+target_link_libraries(etcdctl_clients_test PRIVATE nlohmann_json::nlohmann_json)
 target_link_libraries(gateway_clients_test PRIVATE nlohmann_json::nlohmann_json)
-foreach(toolchain go java python)
+foreach(toolchain go java node python rust)
   synod_clients_test(${toolchain})
   # Downloads and builds what the test runs, once.
   add_test(NAME ${toolchain}_clients COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/install.sh ${toolchain})
   set_tests_properties(${toolchain}_clients PROPERTIES
-    LABELS clients TIMEOUT 900 PROCESSORS 2 FIXTURES_SETUP ${toolchain}_clients)
-  set_tests_properties(${toolchain}_clients_test PROPERTIES
+    LABELS clients TIMEOUT 1500 PROCESSORS 2 FIXTURES_SETUP ${toolchain}_clients)
+  set_property(TEST ${toolchain}_clients_test compatibility_clients_test APPEND PROPERTY
     FIXTURES_REQUIRED ${toolchain}_clients)
 endforeach()
 # The newest etcd is a program in Go.
-set_tests_properties(backup_clients_test gateway_clients_test PROPERTIES
+set_tests_properties(backup_clients_test etcdctl_clients_test gateway_clients_test PROPERTIES
   FIXTURES_REQUIRED go_clients)

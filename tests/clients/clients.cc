@@ -11,7 +11,7 @@ namespace synod::clients {
 namespace {
 
 constexpr char kInstalled[] = SYNOD_SOURCE_DIR "/build/clients/";
-constexpr absl::Duration kLimit = absl::Seconds(60);
+constexpr absl::Duration kLimit = absl::Minutes(4);
 
 }  // namespace
 
@@ -34,15 +34,20 @@ Argv JavaProgram(const std::string& name) {
   return {"java", "-XX:TieredStopAtLevel=1", "-cp", absl::StrCat(folder, ":", folder, "/*"), name};
 }
 
+Argv NodeProgram(const std::string& name) {
+  return {"node", absl::StrCat(InstalledFor("node"), "/", name)};
+}
+
 Argv PythonProgram(const std::string& name) {
-  return {"/usr/bin/env", "PYTHONPATH=" + InstalledFor("python"), "python3",
+  return {"/usr/bin/env", "PYTHONPATH=" + InstalledFor("python"), "python3", "-B",
           Script("python/" + name)};
 }
 
-void ExpectSuccess(const Argv& argv) {
+std::string ExpectSuccess(const Argv& argv) {
   const testing::Finished finished = testing::RunToEnd({.argv = argv}, kLimit);
   EXPECT_EQ(finished.exit_code, 0) << absl::StrJoin(argv, " ") << "\n"
                                    << finished.output << finished.error;
+  return finished.output;
 }
 
 }  // namespace synod::clients

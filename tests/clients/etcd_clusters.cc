@@ -1,6 +1,64 @@
 #include "tests/clients/etcd_clusters.h"
 
+#include <algorithm>
+#include <csignal>
+#include <list>
+#include <string>
+
+#include "gtest/gtest.h"
+#include "tests/e2e/cluster.h"
+#include "tests/support/await.h"
+
 namespace synod::clients {
+namespace {
+
+constexpr absl::Duration kLimit = absl::Minutes(3);
+
+class RunningClient {
+ public:
+  RunningClient(const Argv& client, const std::string& address)
+      : process_({.argv = client + Argv{"http://" + address, "", directory_ / "enough"}},
+                 directory_ / "log") {}
+
+  // Rounds that are done by now do not count for AwaitRound.
+  void Mark() { mark_ = Log().size(); }
+  void AwaitRound() {
+    const auto done = [this] { return Log().find("round done", mark_) != std::string::npos; };
+    testing::Await(kLimit, [&] { return done() || !process_.Running(); });
+    ASSERT_TRUE(done()) << EndOfLog();
+  }
+
+  void AskToEnd() { testing::WriteFile(directory_ / "enough", ""); }
+  void ExpectSuccess() { EXPECT_EQ(process_.WaitForEnd(kLimit), 0) << EndOfLog(); }
+
+ private:
+  std::string Log() const { return testing::ReadFile(directory_ / "log"); }
+  std::string EndOfLog() const {
+    const std::string log = Log();
+    return log.substr(log.size() - std::min<size_t>(log.size(), 8000));
+  }
+
+  const testing::TempDir directory_;
+  testing::Process process_;
+  size_t mark_ = 0;
+};
+
+enum class Fault { kKillLeader, kPauseLeader, kPauseFollower };
+
+// It lasts until the balancer has given the node up and the others serve.
+void Inflict(Fault fault, e2e::Cluster& cluster) {
+  int node = 0;
+  ASSERT_TRUE(testing::Await(kLimit, [&] { return (node = cluster.Leader()) != 0; }));
+  if (fault == Fault::kPauseFollower) node = node % cluster.size() + 1;
+  const bool kill = fault == Fault::kKillLeader;
+  kill ? cluster.KillNode(node) : cluster.process(node).Signal(SIGSTOP);
+  EXPECT_TRUE(testing::Await(kLimit, [&] { return !cluster.AwaitAllReady(absl::ZeroDuration()); }));
+  EXPECT_TRUE(cluster.AwaitServing(kLimit));
+  kill ? cluster.StartNode(node) : cluster.process(node).Signal(SIGCONT);
+  ASSERT_TRUE(cluster.AwaitAllReady(kLimit));
+}
+
+}  // namespace
 
 void EtcdClusters::ExpectServed(const Argv& client) const {
   for (const e2e::LocalCluster* cluster : {&plain_, &secure_}) {
@@ -8,6 +66,19 @@ void EtcdClusters::ExpectServed(const Argv& client) const {
       ExpectSuccess(client + Argv{cluster->endpoint(node), cluster->authority()});
     }
   }
+}
+
+void ExpectToSurviveFaults(const Argv& client) {
+  e2e::Cluster cluster({});
+  std::list<RunningClient> all;
+  for (const std::string& address : cluster.endpoints()) all.emplace_back(client, address);
+  for (const Fault fault : {Fault::kKillLeader, Fault::kPauseLeader, Fault::kPauseFollower}) {
+    for (RunningClient& one : all) ASSERT_NO_FATAL_FAILURE(one.AwaitRound());
+    ASSERT_NO_FATAL_FAILURE(Inflict(fault, cluster));
+    for (RunningClient& one : all) one.Mark();
+  }
+  for (RunningClient& one : all) one.AskToEnd();
+  for (RunningClient& one : all) one.ExpectSuccess();
 }
 
 }  // namespace synod::clients

@@ -1,4 +1,4 @@
-// Clusters for clients of etcd: one with TLS, one without.
+// Clusters for clients of etcd: one with TLS, one without, and one with faults.
 #ifndef SYNOD_TESTS_CLIENTS_ETCD_CLUSTERS_H_
 #define SYNOD_TESTS_CLIENTS_ETCD_CLUSTERS_H_
 
@@ -9,14 +9,18 @@ namespace synod::clients {
 
 class EtcdClusters {
  public:
-  // Runs the client at each node and through the front door of both clusters. Its last arguments
-  // are the endpoint, a URL, and the file of the authority to trust, which is empty without TLS.
+  // Runs the client at each node and through the front door of both clusters.
   void ExpectServed(const Argv& client) const;
 
  private:
   const e2e::LocalCluster plain_{/*tls=*/false};
   const e2e::LocalCluster secure_{/*tls=*/true};
 };
+
+// Runs the client at each node and through the front door of a cluster of its own, all at once,
+// while the leader is killed, the next one paused, and then a follower. Each must go on after each
+// fault, and succeed in the end.
+void ExpectToSurviveFaults(const Argv& client);
 
 }  // namespace synod::clients
 

@@ -1,6 +1,6 @@
 #!/bin/bash
-# What an etcdctl does with a cluster, once more in short; tests/e2e/etcdctl_test compares Debian's,
-# command by command, with what it says to etcd.
+# What an etcdctl does with a cluster, once more in short; etcdctl_clients_test compares it, command
+# by command, with what it says to etcd.
 #
 #   etcdctl.sh PROGRAM ENDPOINT AUTHORITY     a file of certificates to trust, or '' for http://
 set -euo pipefail

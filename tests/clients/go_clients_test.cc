@@ -1,6 +1,4 @@
 // Clients in Go.
-#include <fstream>
-#include <iterator>
 #include <string>
 
 #include "absl/strings/str_cat.h"
@@ -8,10 +6,6 @@
 #include "tests/clients/clients.h"
 #include "tests/clients/etcd_clusters.h"
 #include "tests/clients/interop_servers.h"
-#include "tests/e2e/cluster.h"
-#include "tests/support/await.h"
-#include "tests/support/process.h"
-#include "tests/support/temp_dir.h"
 
 namespace synod::clients {
 namespace {
@@ -33,26 +27,13 @@ TEST_F(GoClientsTest, EtcdctlGrpcurlAndEtcdsClientAreServed) {
   clusters.ExpectServed({Script("grpcurl.sh"), go_ + "/grpcurl"});
 }
 
-// Locks, elections and transfers by etcd's recipes lose nothing when the leader dies, whether it is
-// the node that they talk to or not.
-TEST_F(GoClientsTest, RecipesSurviveTheLeader) {
-  e2e::Cluster cluster({});
-  const testing::TempDir directory;
-  for (const std::string program : {"/etcd_client", "/etcd_client-3.5.0"}) {
-    const std::string log = directory.path() + program;
-    testing::Process client({.argv = {go_ + program, "3", "http://" + cluster.front_door(), ""}},
-                            log);
-    const auto output = [&] {
-      std::ifstream file(log);
-      return std::string(std::istreambuf_iterator<char>(file), {});
-    };
-    ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return output() == "begun\n"; }));
-    const int leader = cluster.Leader();
-    cluster.KillNode(leader);
-    EXPECT_EQ(client.WaitForEnd(absl::Seconds(60)), 0) << output();
-    cluster.StartNode(leader);
-    ASSERT_TRUE(cluster.AwaitAllReady(absl::Seconds(20)));
-  }
+TEST_F(GoClientsTest, EtcdsClientSurvivesFaults) {
+  ExpectToSurviveFaults({go_ + "/etcd_client"});
+  ExpectToSurviveFaults({go_ + "/etcd_client-3.5.0"});
+}
+
+TEST_F(GoClientsTest, KubernetesSurvivesFaults) {
+  ExpectToSurviveFaults({go_ + "/kubernetes"});
 }
 
 // By the client that grpc-go publishes.

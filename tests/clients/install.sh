@@ -2,21 +2,23 @@
 # Brings the clients that need a toolchain into build/clients/TOOLCHAIN, at the versions that this
 # folder names, and builds the small programs on them. CTest runs it before their tests.
 #
-#   tests/clients/install.sh go|java|python
+#   tests/clients/install.sh go|java|node|python|rust
 #
 # Where the toolchain is missing it says so and does nothing; the tests are skipped then. Registries
 # and proxies are those that the toolchains are set up for.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 cd "$root/tests/clients"
-toolchain=${1:?usage: install.sh go, java or python}
+toolchain=${1:?usage: install.sh go, java, node, python or rust}
 target=$root/build/clients/$toolchain
 log=$target.log
 
 # Whether the toolchain is here and can read what is asked of it.
 has_go() { (cd go && go list -m); }
 has_java() { javac -version && mvn -version; }
+has_node() { npm --version; }
 has_python() { python3 -m pip --version; }
+has_rust() { cargo --version; }
 
 is_up_to_date() {
   [ -d "$target" ] && [ -z "$(find "$toolchain" install.sh interop.proto -newer "$target")" ]
@@ -26,6 +28,7 @@ install_go() {
   cd go
   go build -o "$1/etcd_client" .
   go build -o "$1/etcd_client-3.5.0" -modfile=client-3.5.0.mod .
+  go build -o "$1" ./compatibility ./kubernetes
   go build -o "$1/etcd" go.etcd.io/etcd/server/v3
   go build -o "$1/etcdctl" go.etcd.io/etcd/etcdctl/v3
   go build -o "$1/etcdutl" go.etcd.io/etcd/etcdutl/v3
@@ -36,6 +39,16 @@ install_go() {
 install_java() {
   mvn -B -q -f java/pom.xml dependency:copy-dependencies "-DoutputDirectory=$1"
   javac -cp "$1/*" -d "$1" java/*.java
+}
+
+install_node() {
+  cp node/* "$1"
+  npm ci --ignore-scripts --prefix "$1"
+}
+
+install_rust() {
+  cargo build --locked --manifest-path rust/Cargo.toml --target-dir "$target.objects"
+  cp "$target.objects/debug/rust_client" "$1/etcd_client"
 }
 
 install_python() {

@@ -20,6 +20,10 @@ TEST_F(JavaClientsTest, JetcdIsServed) {
   clusters.ExpectServed(JavaProgram("EtcdClient"));
 }
 
+TEST_F(JavaClientsTest, JetcdSurvivesFaults) {
+  ExpectToSurviveFaults(JavaProgram("EtcdClient"));
+}
+
 // By the client that grpc-java publishes. It can be told of no authority to trust.
 TEST_F(JavaClientsTest, GrpcsInteropCasesPass) {
   const Argv compressed = {"client_compressed_unary_noprobe",

@@ -21,6 +21,11 @@ TEST_F(PythonClientsTest, Etcd3AndPatroniAreServed) {
   clusters.ExpectServed(PythonProgram("patroni_client.py"));
 }
 
+TEST_F(PythonClientsTest, Etcd3AndPatroniSurviveFaults) {
+  ExpectToSurviveFaults(PythonProgram("etcd_client.py"));
+  ExpectToSurviveFaults(PythonProgram("patroni_client.py"));
+}
+
 // gRPC's C core publishes no client in Python, so the cases are ours.
 TEST_F(PythonClientsTest, GrpcsInteropCasesPass) {
   const InteropServers servers;

@@ -1,18 +1,20 @@
 // Users, roles and what they may do: the same commands against a real etcd and against Synod, each
 // of them at another of its nodes or through the front door.
-#include <unistd.h>
-
+#include <filesystem>
 #include <future>
+#include <nlohmann/json.hpp>
 #include <optional>
 #include <regex>
 #include <string>
 #include <vector>
 
+#include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "gtest/gtest.h"
 #include "tests/e2e/cluster.h"
 #include "tests/e2e/etcd.h"
 #include "tests/e2e/etcdctl.h"
+#include "tests/support/await.h"
 #include "tests/support/process.h"
 
 namespace synod::e2e {
@@ -147,30 +149,10 @@ std::vector<AuthStep> StepsWithUsers() {
   };
 }
 
-const std::string kBuilt = SYNOD_SOURCE_DIR "/build";
-
-// An etcd, and the etcdctl that asks it and Synod.
-struct Pair {
-  const char* name;
-  std::string etcd;
-  std::string etcdctl;
-  bool before_36 = false;
-};
-
-std::vector<Pair> Pairs() {
-  const std::string newest = kBuilt + "/clients/go/";
-  return {{"Debians", testing::FindProgram("etcd"), testing::FindProgram("etcdctl"), true},
-          {"Newest", newest + "etcd", newest + "etcdctl"}};
-}
-
-class AuthTest : public ::testing::TestWithParam<Pair> {
+class AuthTest : public ::testing::TestWithParam<EtcdRelease> {
  protected:
   void SetUp() override {
-    for (const std::string& program : {GetParam().etcd, GetParam().etcdctl}) {
-      if (access(program.c_str(), X_OK) != 0) {
-        GTEST_SKIP() << program << " is missing: tests/clients/install.sh go builds the newest";
-      }
-    }
+    if (GetParam().etcd.empty()) GTEST_SKIP() << GetParam().name << " etcd is missing";
     const std::vector<std::string> quick = {"--bcrypt-cost=4"};
     etcd_.emplace(EtcdOptions{.program = GetParam().etcd, .flags = quick});
     cluster_.emplace(ClusterOptions{.node_flags = quick});
@@ -207,8 +189,8 @@ TEST_P(AuthTest, IsThatOfEtcdAtEveryNodeAndThroughTheDoor) {
   });
 }
 
-INSTANTIATE_TEST_SUITE_P(With, AuthTest, ::testing::ValuesIn(Pairs()),
-                         [](const auto& pair) { return std::string(pair.param.name); });
+INSTANTIATE_TEST_SUITE_P(With, AuthTest, ::testing::Values(DebiansEtcd(), NewestEtcd()),
+                         ::testing::PrintToStringParamName());
 
 // By the newest etcdctl's words.
 class SynodctlAuthTest : public AuthTest {};
@@ -223,8 +205,56 @@ TEST_P(SynodctlAuthTest, PrintsWhatEtcdctlDoes) {
       extra);
 }
 
-INSTANTIATE_TEST_SUITE_P(With, SynodctlAuthTest, ::testing::Values(Pairs().back()),
-                         [](const auto& pair) { return std::string(pair.param.name); });
+INSTANTIATE_TEST_SUITE_P(With, SynodctlAuthTest, ::testing::Values(NewestEtcd()),
+                         ::testing::PrintToStringParamName());
+
+// R33.
+TEST(TokenTest, HoldsAfterARestartAndAtAMemberThatHasLostItsState) {
+  Cluster cluster({.node_flags = {"--bcrypt-cost=4"}});
+  for (const Step& step : {Step{{"user", "add", "root:pw"}, ""}, Step{{"auth", "enable"}, ""}}) {
+    ASSERT_EQ(RunStep(Program("synodctl"), cluster.front_door(), step).exit_code, 0);
+  }
+  const auto post = [](const std::string& url, const char* body, const std::string& token) {
+    return testing::RunToEnd({.argv = {"curl", "-sf", "--noproxy", "*", url, "-d", body, "-H",
+                                       "Authorization: " + token}},
+                             absl::Seconds(20));
+  };
+  const auto signed_in = post(cluster.front_door() + "/v3/auth/authenticate",
+                              R"({"name":"root","password":"pw"})", "");
+  const std::string token = nlohmann::json::parse(signed_in.output).at("token");
+  for (int node = 1; node <= cluster.size(); ++node) cluster.KillNode(node);
+  ASSERT_GT(std::filesystem::remove_all(cluster.data_dir(2) + "/state"), 0u);
+  for (int node = 1; node <= cluster.size(); ++node) cluster.StartNode(node);
+  for (const std::string& address : cluster.endpoints()) {
+    const auto reads_with = [&](const std::string& shown) {
+      return post(address + "/v3/kv/range", R"({"key":"YQ=="})", shown).exit_code == 0;
+    };
+    EXPECT_TRUE(testing::Await(absl::Seconds(30), [&] { return reads_with(token); })) << address;
+    EXPECT_FALSE(reads_with("x" + token));
+  }
+}
+
+TEST(SecretsTest, NoLogRecordOrCoreFileHoldsAPassword) {
+  const std::string password = "a-canary-of-a-password";
+  Cluster cluster({.node_flags = {"--bcrypt-cost=4", "--log-level=debug"}});
+  const auto run = [&](std::vector<std::string> arguments) {
+    return RunStep(Program("synodctl"), cluster.front_door(), {arguments, ""}).exit_code;
+  };
+  ASSERT_EQ(run({"user", "add", "root:" + password}), 0);
+  ASSERT_EQ(run({"auth", "enable"}), 0);
+  ASSERT_EQ(run({"--user=root:" + password, "put", "a", "a-harmless-value"}), 0);
+  ASSERT_NE(run({"--user=root:wrong-" + password, "get", "a"}), 0);
+  const auto files_with = [&](const std::string& text) {
+    return testing::RunToEnd({.argv = {"grep", "-rlaF", text, cluster.data_dir(1) + "/.."}},
+                             absl::Minutes(1))
+        .output;
+  };
+  EXPECT_NE(files_with("a-harmless-value"), "");
+  EXPECT_EQ(files_with(password), "");
+  for (const pid_t pid : {cluster.process(1).pid(), cluster.balancer().pid()}) {
+    EXPECT_EQ(testing::ReadFile(absl::StrCat("/proc/", pid, "/coredump_filter")), "00000000\n");
+  }
+}
 
 }  // namespace
 }  // namespace synod::e2e

@@ -106,6 +106,12 @@ std::string Cluster::node_address(int node) const {
   return testing::Loopback(nodes_.at(node - 1).client_port);
 }
 
+std::vector<std::string> Cluster::endpoints() const {
+  std::vector<std::string> all = {front_door()};
+  for (int node = 1; node <= size(); ++node) all.push_back(node_address(node));
+  return all;
+}
+
 std::string Cluster::peer_address(int node) const {
   return testing::Loopback(nodes_.at(node - 1).peer_port);
 }

@@ -41,6 +41,8 @@ class Cluster {
   std::string admin() const;
   std::string admin_grpc() const;
   std::string node_address(int node) const;
+  // The front door and each node.
+  std::vector<std::string> endpoints() const;
   std::string peer_address(int node) const;
   std::string metrics_address(int node) const;
   std::string balancer_config_path() const;

@@ -1,5 +1,6 @@
 #include "tests/e2e/etcd.h"
 
+#include <filesystem>
 #include <vector>
 
 #include "gtest/gtest.h"
@@ -8,6 +9,16 @@
 #include "tests/support/tcp_ports.h"
 
 namespace synod::e2e {
+
+EtcdRelease DebiansEtcd() {
+  return {"Debians", testing::FindProgram("etcd"), testing::FindProgram("etcdctl"), true};
+}
+
+EtcdRelease NewestEtcd() {
+  const std::string built = SYNOD_SOURCE_DIR "/build/clients/go/";
+  if (!std::filesystem::exists(built)) return {"Newest", "", ""};
+  return {"Newest", built + "etcd", built + "etcdctl"};
+}
 
 Etcd::Etcd(const EtcdOptions& options) {
   const std::vector<int> ports = testing::FreePorts(2);

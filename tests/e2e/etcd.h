@@ -5,6 +5,7 @@
 #define SYNOD_TESTS_E2E_ETCD_H_
 
 #include <memory>
+#include <ostream>
 #include <string>
 #include <vector>
 
@@ -12,6 +13,20 @@
 #include "tests/support/temp_dir.h"
 
 namespace synod::e2e {
+
+// The programs of one release; empty where they are missing.
+struct EtcdRelease {
+  std::string name;
+  std::string etcd;
+  std::string etcdctl;
+  bool before_36 = false;
+};
+EtcdRelease DebiansEtcd();
+EtcdRelease NewestEtcd();  // which tests/clients/install.sh builds where Go is
+
+inline void PrintTo(const EtcdRelease& release, std::ostream* out) {
+  *out << release.name;
+}
 
 struct EtcdOptions {
   std::string program = {};  // empty: Debian's

@@ -10,7 +10,7 @@ namespace {
 std::string Comparable(std::string text) {
   static const std::regex identity(
       R"re(("?)(cluster_id|member_id|raft_term|ClusterID|MemberID|RaftTerm)\1 ?: ?\d+)re");
-  static const std::regex log_line(R"re(\{"level".*\n)re");
+  static const std::regex log_line(R"re((\{"level"|Warning: Keys between).*\n)re");
   return std::regex_replace(std::regex_replace(text, identity, "$2"), log_line, "");
 }
 

@@ -4,23 +4,19 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"os"
 	"strconv"
 	"sync"
-	"time"
 
+	. "clients/script"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 )
 
-// persist repeats what fails, since a node may have died, until the program's time is over.
-func persist(ctx context.Context, do func() error) {
-	for err := do(); err != nil; err = do() {
-		if ctx.Err() != nil {
-			log.Panic(err)
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
-}
+// Several programs run at once.
+var home = fmt.Sprintf("go/%d/", os.Getpid())
 
 // together runs work for so many sessions at once.
 func together(ctx context.Context, client *clientv3.Client, sessions int,
@@ -28,7 +24,7 @@ func together(ctx context.Context, client *clientv3.Client, sessions int,
 	var all sync.WaitGroup
 	for range sessions {
 		var session *concurrency.Session
-		persist(ctx, func() (err error) {
+		Persist(ctx, func() (err error) {
 			session, err = concurrency.NewSession(client, concurrency.WithTTL(30))
 			return
 		})
@@ -36,17 +32,36 @@ func together(ctx context.Context, client *clientv3.Client, sessions int,
 		go func() {
 			defer all.Done()
 			work(session)
-			persist(ctx, session.Close)
+			session.Orphan()
+			revoke(ctx, client, session.Lease())
 		}()
 	}
 	all.Wait()
 }
 
+func revoke(ctx context.Context, client *clientv3.Client, lease clientv3.LeaseID) {
+	Persist(ctx, func() error {
+		if _, err := client.Revoke(ctx, lease); err != rpctypes.ErrLeaseNotFound {
+			return err
+		}
+		return nil // an earlier try has done it
+	})
+}
+
+func put(ctx context.Context, client *clientv3.Client, key string, value int,
+	options ...clientv3.OpOption) (response *clientv3.PutResponse) {
+	Persist(ctx, func() (err error) {
+		response, err = client.Put(ctx, key, strconv.Itoa(value), options...)
+		return
+	})
+	return
+}
+
 func number(ctx context.Context, client *clientv3.Client, key string) (value int) {
-	persist(ctx, func() error {
+	Persist(ctx, func() error {
 		response, err := client.Get(ctx, key)
 		if err == nil && response.Count > 0 {
-			value = must(strconv.Atoi(string(response.Kvs[0].Value)))
+			value = Must(strconv.Atoi(string(response.Kvs[0].Value)))
 		}
 		return err
 	})
@@ -55,24 +70,24 @@ func number(ctx context.Context, client *clientv3.Client, key string) (value int
 
 // mutex: what is read and written under a lock is lost when two hold it.
 func mutex(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
-	before := number(ctx, client, "go/count")
+	before := number(ctx, client, home+"count")
 	together(ctx, client, sessions, func(session *concurrency.Session) {
 		for range rounds {
-			lock := concurrency.NewMutex(session, "go/lock")
-			persist(ctx, func() error { return lock.Lock(ctx) })
-			next := strconv.Itoa(number(ctx, client, "go/count") + 1)
-			persist(ctx, func() error {
+			lock := concurrency.NewMutex(session, home+"lock")
+			Persist(ctx, func() error { return lock.Lock(ctx) })
+			next := strconv.Itoa(number(ctx, client, home+"count") + 1)
+			Persist(ctx, func() error {
 				response, err := client.Txn(ctx).If(lock.IsOwner()).
-					Then(clientv3.OpPut("go/count", next)).Commit()
+					Then(clientv3.OpPut(home+"count", next)).Commit()
 				if err == nil && !response.Succeeded {
 					log.Panic("the lock was lost")
 				}
 				return err
 			})
-			persist(ctx, func() error { return lock.Unlock(ctx) })
+			Persist(ctx, func() error { return lock.Unlock(ctx) })
 		}
 	})
-	expect(number(ctx, client, "go/count"), before+sessions*rounds)
+	Expect(number(ctx, client, home+"count"), before+sessions*rounds)
 }
 
 // election: everybody leads once, alone, and says so.
@@ -80,20 +95,20 @@ func election(ctx context.Context, client *clientv3.Client, sessions, rounds int
 	var leading sync.Mutex
 	together(ctx, client, sessions, func(session *concurrency.Session) {
 		for round := range rounds {
-			candidate := concurrency.NewElection(session, "go/election")
+			candidate := concurrency.NewElection(session, home+"election")
 			name := fmt.Sprintf("%x/%d", session.Lease(), round)
-			persist(ctx, func() error { return candidate.Campaign(ctx, name) })
-			expect(leading.TryLock(), true)
-			persist(ctx, func() error {
+			Persist(ctx, func() error { return candidate.Campaign(ctx, name) })
+			Expect(leading.TryLock(), true)
+			Persist(ctx, func() error {
 				leader, err := candidate.Leader(ctx)
 				if err == nil {
-					expect(string(leader.Kvs[0].Value), name)
+					Expect(string(leader.Kvs[0].Value), name)
 				}
 				return err
 			})
 			leading.Unlock()
 			key := candidate.Key()
-			persist(ctx, func() error { // Resign forgets what it has not managed
+			Persist(ctx, func() error { // Resign forgets what it has not managed
 				_, err := client.Delete(ctx, key)
 				return err
 			})
@@ -104,30 +119,64 @@ func election(ctx context.Context, client *clientv3.Client, sessions, rounds int
 // transfers: what two accounts have together stays the same.
 func transfers(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
 	const total = 1000
-	persist(ctx, func() error {
-		_, err := client.Txn(ctx).Then(clientv3.OpPut("go/account/0", strconv.Itoa(total)),
-			clientv3.OpPut("go/account/1", "0")).Commit()
+	Persist(ctx, func() error {
+		_, err := client.Txn(ctx).Then(clientv3.OpPut(home+"account/0", strconv.Itoa(total)),
+			clientv3.OpPut(home+"account/1", "0")).Commit()
 		return err
 	})
 	together(ctx, client, sessions, func(*concurrency.Session) {
 		for range rounds {
-			persist(ctx, func() error {
+			Persist(ctx, func() error {
 				_, err := concurrency.NewSTM(client, func(stm concurrency.STM) error {
-					from := must(strconv.Atoi(stm.Get("go/account/0")))
-					to := must(strconv.Atoi(stm.Get("go/account/1")))
-					expect(from+to, total)
-					stm.Put("go/account/0", strconv.Itoa(from-1))
-					stm.Put("go/account/1", strconv.Itoa(to+1))
+					from := Must(strconv.Atoi(stm.Get(home + "account/0")))
+					to := Must(strconv.Atoi(stm.Get(home + "account/1")))
+					Expect(from+to, total)
+					stm.Put(home+"account/0", strconv.Itoa(from-1))
+					stm.Put(home+"account/1", strconv.Itoa(to+1))
 					return nil
 				}, concurrency.WithAbortContext(ctx))
 				return err
 			})
 		}
 	})
-	expect(number(ctx, client, "go/account/0")+number(ctx, client, "go/account/1"), total)
+	Expect(number(ctx, client, home+"account/0")+number(ctx, client, home+"account/1"), total)
+}
+
+// configuration: a watcher hears of each version once and in order.
+func configuration(ctx context.Context, client *clientv3.Client) {
+	const last = 5
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	key := home + "configuration"
+	heard := put(ctx, client, key, 0).Header.Revision
+	changes := client.Watch(ctx, key, clientv3.WithRev(heard+1), clientv3.WithPrevKV())
+	for value := range last {
+		put(ctx, client, key, value+1)
+	}
+	for response := range changes {
+		for _, event := range response.Events {
+			Expect(event.PrevKv.ModRevision, heard)
+			heard = event.Kv.ModRevision
+			if string(event.Kv.Value) == strconv.Itoa(last) {
+				return
+			}
+		}
+	}
+	log.Panic("the watch has ended")
+}
+
+// registration: a service is listed as long as its session lasts.
+func registration(ctx context.Context, client *clientv3.Client) {
+	together(ctx, client, 1, func(session *concurrency.Session) {
+		put(ctx, client, home+"service", 8080, clientv3.WithLease(session.Lease()))
+		Expect(number(ctx, client, home+"service"), 8080)
+	})
+	Expect(number(ctx, client, home+"service"), 0)
 }
 
 func recipes(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
+	configuration(ctx, client)
+	registration(ctx, client)
 	mutex(ctx, client, sessions, rounds)
 	election(ctx, client, sessions, rounds)
 	transfers(ctx, client, sessions, rounds)

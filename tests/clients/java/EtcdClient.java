@@ -22,15 +22,12 @@ import io.grpc.Status;
 import java.io.File;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 
-/**
- * What jetcd does with a cluster: EtcdClient ENDPOINT AUTHORITY
- *
- * <p>AUTHORITY is a file of certificates to trust, or empty for http://.
- */
+/** What jetcd does with a cluster. Its arguments are described in ../clients.h. */
 public final class EtcdClient {
   private static final ByteSequence A = bytes("java/a");
 
@@ -42,7 +39,7 @@ public final class EtcdClient {
     return answer.get(10, TimeUnit.SECONDS);
   }
 
-  private static void expect(Object expected, Object got) {
+  static void expect(Object expected, Object got) {
     if (!expected.equals(got)) throw new AssertionError("expected " + expected + ", got " + got);
   }
 
@@ -142,12 +139,19 @@ public final class EtcdClient {
     ClientBuilder builder = Client.builder().endpoints(args[0]);
     if (!args[1].isEmpty()) builder.sslContext(ssl -> ssl.trustManager(new File(args[1])));
     try (Client client = builder.build()) {
-      keysAndValues(client.getKVClient());
-      transactions(client.getKVClient());
-      rangeInPages(client.getKVClient());
-      compaction(client.getKVClient());
-      membersAndStatus(client, args[0]);
-      locksAndElections(client);
+      boolean amongFaults = args.length > 2;
+      if (!amongFaults) {
+        keysAndValues(client.getKVClient());
+        transactions(client.getKVClient());
+        rangeInPages(client.getKVClient());
+        compaction(client.getKVClient());
+        membersAndStatus(client, args[0]);
+        locksAndElections(client);
+      }
+      do {
+        new Recipes(client, "java-" + UUID.randomUUID() + "/").run();
+        System.out.println("round done");
+      } while (amongFaults && !new File(args[2]).exists());
     }
   }
 }

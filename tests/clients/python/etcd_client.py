@@ -1,14 +1,15 @@
 """What etcd3, the best-known client in Python, does with a cluster.
 
-    etcd_client.py ENDPOINT AUTHORITY
-
-AUTHORITY is a file of certificates to trust, or empty for http://.
+Its arguments are described in ../clients.h.
 """
 import sys
 from urllib.parse import urlparse
 
 import etcd3
 import grpc
+
+from recipes import Recipes
+from rounds import rounds
 
 
 def keys_and_values(client):
@@ -55,12 +56,14 @@ def members_and_status(client):
     assert list(client.list_alarms()) == []
 
 
-def main(endpoint, authority):
+def main(endpoint, authority, enough=None):
     url = urlparse(endpoint)
     with etcd3.client(url.hostname, url.port, ca_cert=authority or None, timeout=10) as client:
-        for check in [keys_and_values, transactions, compaction, members_and_status]:
-            print(check.__name__)
-            check(client)
+        if enough is None:
+            for check in [keys_and_values, transactions, compaction, members_and_status]:
+                check(client)
+        for name in rounds(enough):
+            Recipes(client, f"python-{name}/").run()
 
 
 main(*sys.argv[1:])

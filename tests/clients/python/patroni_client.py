@@ -1,18 +1,20 @@
 """What two Patronis do with the cluster by their own code: one leads, the other one takes over.
 
-    patroni_client.py ENDPOINT AUTHORITY
-
-AUTHORITY is a file of certificates to trust, or empty for http://.
+Its arguments are described in ../clients.h.
 """
 import os
 import sys
 
 from patroni.dcs import get_dcs
+from patroni.exceptions import DCSError
+
+from rounds import persist, rounds
 
 
 def patroni(name, scope, endpoint, authority):
-    # A proxy is not asked for the addresses of the members.
-    return get_dcs({"etcd3": {"proxy": endpoint, "cacert": authority}, "name": name, "scope": scope,
+    # pg2 asks for the addresses of the members and uses them, a dead one's too (R42).
+    way = "proxy" if name == "pg1" else "url"
+    return get_dcs({"etcd3": {way: endpoint, "cacert": authority}, "name": name, "scope": scope,
                     "ttl": 30, "loop_wait": 10, "retry_timeout": 10})
 
 
@@ -27,10 +29,24 @@ def await_change(dcs, leader):
         assert dcs.watch(None, 10), f"{leader} does not lead, and no watch tells anything"
 
 
-def main(endpoint, authority):
-    scope = f"patroni-{os.getpid()}"
-    first, second = (patroni(name, scope, endpoint, authority) for name in ["pg1", "pg2"])
+def insist(step):
+    """As the HA loop does, cycle after cycle, while the cluster fails."""
+    def attempt():
+        assert step()
+    persist(attempt, AssertionError, DCSError)
 
+
+def switch_over(leader, other):
+    """One leads, the other one sees that and cannot, and then sees it leave."""
+    insist(lambda: leader.attempt_to_acquire_leader() or leader_of(leader) == leader._name)
+    insist(lambda: leader_of(other) == leader_of(leader) == leader._name)
+    assert not persist(other.attempt_to_acquire_leader, DCSError)
+    held = persist(leader.get_cluster, DCSError).leader
+    insist(lambda: leader.delete_leader(held) or leader_of(leader) is None)
+    insist(lambda: leader_of(other) is None and leader_of(leader) is None)
+
+
+def life_of_a_cluster(first, second):
     assert first.initialize(create_new=True, sysid="7")
     assert not second.initialize(create_new=True, sysid="8")
     assert first.attempt_to_acquire_leader()
@@ -58,6 +74,16 @@ def main(endpoint, authority):
     assert first.attempt_to_acquire_leader()
     await_change(second, "pg1")
     assert first.delete_cluster()
+
+
+def main(endpoint, authority, enough=None):
+    scope = f"patroni-{os.getpid()}"
+    first, second = (patroni(name, scope, endpoint, authority) for name in ["pg1", "pg2"])
+    if enough is None:
+        return life_of_a_cluster(first, second)
+    for _ in rounds(enough):
+        switch_over(first, second)
+        switch_over(second, first)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,5 @@
-// The same etcdctl commands, one after the other, against Debian's etcd and against the front door:
+// The same etcdctl commands, one after the other, against its own etcd and against the front door:
 // what etcdctl prints and returns must be the same; and what synodctl does, with the same words.
-#include "tests/e2e/etcdctl.h"
-
 #include <cstdint>
 #include <nlohmann/json.hpp>
 #include <optional>
@@ -12,10 +10,13 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "absl/strings/str_replace.h"
 #include "gtest/gtest.h"
+#include "tests/clients/clients.h"
 #include "tests/e2e/client.h"
 #include "tests/e2e/cluster.h"
 #include "tests/e2e/etcd.h"
+#include "tests/e2e/etcdctl.h"
 #include "tests/support/process.h"
 
 namespace synod::e2e {
@@ -155,23 +156,26 @@ std::string FirstHash(const std::string& hashes) {
   return std::regex_search(hashes, match, line) ? match.str(1) : "no hash";
 }
 
-// What the endpoint's status says is wrong.
+// What the endpoint's status says is wrong; without spaces, which differ between releases.
 std::string StatusErrors(const std::string& endpoint) {
   static const std::regex errors(R"re("errors":\[[^\]]*\])re");
   const std::string status = RunEtcdctl(endpoint, {{"endpoint", "status", "-w", "json"}, ""});
   std::smatch match;
-  return std::regex_search(status, match, errors) ? match.str() : "";
+  return std::regex_search(status, match, errors) ? absl::StrReplaceAll(match.str(), {{" ", ""}})
+                                                  : "";
 }
 
-class EtcdctlComparedTest : public ::testing::Test {
+class EtcdctlComparedTest : public ::testing::TestWithParam<EtcdRelease> {
  protected:
   void SetUp() override {
-    for (const char* program : {"etcd", "etcdctl"}) {
-      ASSERT_NE(testing::FindProgram(program), "") << program << kBringer;
-    }
-    etcd_.emplace();
+    if (GetParam().etcd.empty()) GTEST_SKIP() << GetParam().name << " etcd is missing";
+    etcd_.emplace(EtcdOptions{.program = GetParam().etcd});
     cluster_.emplace(ClusterOptions());
     ASSERT_TRUE(etcd_->AwaitServing());
+  }
+
+  static std::string RunEtcdctl(const std::string& endpoint, const Step& step) {
+    return RunToText(GetParam().etcdctl, endpoint, step);
   }
 
   void Compare(const std::vector<Step>& steps) {
@@ -187,15 +191,16 @@ class EtcdctlComparedTest : public ::testing::Test {
   std::optional<Cluster> cluster_;
 };
 
-TEST_F(EtcdctlComparedTest, AnswersAreThoseOfEtcd) {
+TEST_P(EtcdctlComparedTest, AnswersAreThoseOfEtcd) {
   Compare(Steps());
 }
 
-TEST_F(EtcdctlComparedTest, SynodctlPrintsWhatEtcdctlDoes) {
+TEST_P(EtcdctlComparedTest, SynodctlPrintsWhatEtcdctlDoes) {
   for (const Step& step : Steps()) {
     if (!step.arguments.empty() && step.arguments.back() == "fields") continue;  // etcdctl's alone
-    const testing::Finished theirs =
-        RunStep(testing::FindProgram("etcdctl"), etcd_->address(), step);
+    // synodctl names the responses as 3.7 does.
+    if (GetParam().before_36 && step.arguments.size() > 1 && step.arguments[0] == "txn") continue;
+    const testing::Finished theirs = RunStep(GetParam().etcdctl, etcd_->address(), step);
     const testing::Finished ours = RunStep(Program("synodctl"), cluster_->front_door(), step);
     SCOPED_TRACE(absl::StrCat("synodctl ", absl::StrJoin(step.arguments, " "), "\n", step.input));
     EXPECT_EQ(ours.exit_code, theirs.exit_code);
@@ -204,7 +209,7 @@ TEST_F(EtcdctlComparedTest, SynodctlPrintsWhatEtcdctlDoes) {
   }
 }
 
-TEST_F(EtcdctlComparedTest, LeasesAreThoseOfEtcd) {
+TEST_P(EtcdctlComparedTest, LeasesAreThoseOfEtcd) {
   constexpr int64_t kTtl = 100'000;
   const auto grant = [&](const std::string& endpoint) {
     for (const int64_t id : {0x1234, 0x5678}) {
@@ -229,23 +234,23 @@ TEST_F(EtcdctlComparedTest, LeasesAreThoseOfEtcd) {
   }
 }
 
-TEST_F(EtcdctlComparedTest, HealthIsPrintedAsEtcdctlPrintsIt) {
-  // How long it took differs, and with it the width of a column.
+TEST_P(EtcdctlComparedTest, HealthIsPrintedAsEtcdctlPrintsIt) {
+  // How long it took differs, and with it the width of a column; 3.7 draws other lines.
   const auto without_times = [](const std::string& output) {
     const std::string no_times = std::regex_replace(output, std::regex("[0-9.]+(m|µ)?s"), "TIME");
-    return std::regex_replace(no_times, std::regex("[ -]+"), " ");
+    return std::regex_replace(no_times, std::regex("[-+| ─│┌┬┐├┼┤└┴┘]+"), " ");
   };
   for (const char* format : {"table", "json"}) {
     const Step step{{"endpoint", "health", "-w", format}, ""};
     const std::string endpoint = cluster_->front_door();
-    const testing::Finished theirs = RunStep(testing::FindProgram("etcdctl"), endpoint, step);
+    const testing::Finished theirs = RunStep(GetParam().etcdctl, endpoint, step);
     const testing::Finished ours = RunStep(Program("synodctl"), endpoint, step);
     EXPECT_EQ(ours.exit_code, theirs.exit_code);
     EXPECT_EQ(without_times(ours.output), without_times(theirs.output));
   }
 }
 
-TEST_F(EtcdctlComparedTest, AlarmsAreThoseOfEtcd) {
+TEST_P(EtcdctlComparedTest, AlarmsAreThoseOfEtcd) {
   Compare({{{"put", "a", "1"}, ""}, {{"put", "b", "1"}, ""}, {{"put", "c", "1"}, ""}});
   constexpr uint64_t kMember = 4711;
   for (const auto alarm : {etcdserverpb::NOSPACE, etcdserverpb::CORRUPT}) {
@@ -259,6 +264,40 @@ TEST_F(EtcdctlComparedTest, AlarmsAreThoseOfEtcd) {
     EXPECT_NE(StatusErrors(etcd_->address()), "");
     Compare(StepsUnderAlarm());
   }
+}
+
+// With ids, addresses, sizes and times in them: each number counts as any other.
+TEST_P(EtcdctlComparedTest, AdministrationIsThatOfEtcd) {
+  cluster_.emplace(ClusterOptions{.nodes = 1});
+  const testing::TempDir directory;
+  const auto script = [&](const std::string& endpoint) {
+    const std::string said = RunToText(clients::Script("administration.sh"), endpoint,
+                                       {{GetParam().etcdctl, directory.path()}, ""});
+    static const std::regex number(R"re( *\b(n1|[0-9a-f.]+)( ?[kMG]?B|(m|µ)?s)?\b)re");
+    return std::regex_replace(said, number, "#");
+  };
+  const std::string theirs = script(etcd_->address());
+  EXPECT_EQ(script(cluster_->node_address(1)), theirs);
+  EXPECT_NE(theirs.find("removed from cluster"), std::string::npos) << theirs;
+}
+
+INSTANTIATE_TEST_SUITE_P(With, EtcdctlComparedTest, ::testing::Values(DebiansEtcd(), NewestEtcd()),
+                         ::testing::PrintToStringParamName());
+
+TEST(SynodctlTest, AsksAllMembersAndRunsAProgramForEachChange) {
+  Cluster cluster({});
+  const std::string health = RunSynodctl(cluster.front_door(), {"endpoint", "health", "--cluster"});
+  for (int node = 1; node <= cluster.size(); ++node) {
+    EXPECT_NE(health.find(cluster.node_address(node) + " is healthy"), std::string::npos) << health;
+  }
+  ASSERT_TRUE(Client(cluster.front_door()).Put("k", "it's \"é\"\001abc\a", absl::Seconds(10)).ok());
+  const Step watch{{"watch", "k", "--rev=1", "--", "sh", "-c",
+                    "[ -d / ] && env | grep ETCD_WATCH | sort; [ -f / ]"},
+                   ""};
+  EXPECT_EQ(RunStep(Program("synodctl"), cluster.front_door(), watch).output,
+            RunStep(DebiansEtcd().etcdctl, cluster.front_door(), watch).output);
+  EXPECT_EQ(RunSynodctl(cluster.front_door(), {"downgrade", "validate", "3.6"}),
+            "exit 0\nDowngrade validate success, cluster version 3.7\n");
 }
 
 TEST(SynodctlTest, SeesAndEndsAlarms) {

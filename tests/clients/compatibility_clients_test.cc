@@ -1,0 +1,146 @@
+// The same calls and commands, drawn at random, to a real etcd and to Synod, at its front door and
+// at each node: all answers must be equal. Writes build/clients/compatibility.md.
+//
+// SYNOD_SEED draws others than the usual ones.
+#include <cstdlib>
+#include <future>
+#include <regex>
+#include <string>
+#include <vector>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "gtest/gtest.h"
+#include "tests/clients/clients.h"
+#include "tests/clients/random_commands.h"
+#include "tests/e2e/client.h"
+#include "tests/e2e/cluster.h"
+#include "tests/e2e/etcd.h"
+
+namespace synod::clients {
+namespace {
+
+constexpr int kCalls = 10'000;
+constexpr int kCommands = 1'000;
+constexpr absl::Duration kLimit = absl::Seconds(20);
+
+// The page is written by hand up to here.
+constexpr char kPrinted[] = "## What the tests found\n";
+
+uint64_t Seed() {
+  const char* given = std::getenv("SYNOD_SEED");
+  return given == nullptr ? 1 : std::strtoull(given, nullptr, 10);
+}
+
+// A new etcd and a new Synod.
+class BothSides {
+ public:
+  explicit BothSides(const e2e::EtcdRelease& release)
+      : release_(release), etcd_({.program = release.etcd, .flags = quick_}) {
+    EXPECT_TRUE(etcd_.AwaitServing());
+    for (const std::string& address : addresses()) clients_.emplace_back(address);
+  }
+
+  // etcd's first.
+  Argv addresses() const { return Argv{etcd_.address()} + synod_.endpoints(); }
+
+  // `ours` asks Synod what the release's etcdctl asks its etcd. Returns cells of the page.
+  std::string CompareCommands(const std::string& ours) {
+    Random random(Seed());
+    int refused = 0;
+    int differences = 0;
+    for (int i = 0; i < kCommands && differences < 5; ++i) {
+      if (i % 50 == 0) GrantLeases();
+      const e2e::Step step = RandomCommand(random, CatchUp(), !release_.before_36);
+      auto asked =
+          std::async(std::launch::async, e2e::RunToText, release_.etcdctl, etcd_.address(), step);
+      const std::string output = e2e::RunToText(ours, synod_.endpoints()[i % 4], step);
+      std::string theirs = asked.get();
+      // What etcdctl says before an error that it has no name for.
+      static const std::regex unnamed("rpc error: code = \\w+ desc = ");
+      if (ours != release_.etcdctl) theirs = std::regex_replace(theirs, unnamed, "");
+      if (output != theirs) ++differences;
+      EXPECT_EQ(output, theirs) << ours << " " << absl::StrJoin(step.arguments, " ") << "\n"
+                                << step.input;
+      if (!absl::StartsWith(output, "exit 0")) ++refused;
+    }
+    return absl::StrCat(kCommands - refused, " | ", refused);
+  }
+
+ private:
+  // etcdctl cannot choose their ids. Those that are still there are refused.
+  void GrantLeases() {
+    for (int64_t id = 1; id <= kLeasesOfCommands; ++id) {
+      EXPECT_EQ(clients_[0].LeaseGrant(id, 100'000, kLimit).ok(),
+                clients_[1].LeaseGrant(id, 100'000, kLimit).ok());
+    }
+  }
+
+  // Afterwards serializable reads have one right answer. Returns the revision.
+  int64_t CatchUp() {
+    etcdserverpb::RangeResponse response;
+    for (e2e::Client& client : clients_) {
+      EXPECT_TRUE(client.Get("a", e2e::Read::kLinearizable, kLimit, &response).ok());
+    }
+    return response.header().revision();
+  }
+
+  const Argv quick_ = {"--bcrypt-cost=4"};
+  const e2e::EtcdRelease release_;
+  const e2e::Etcd etcd_;
+  const e2e::Cluster synod_{{.node_flags = quick_}};
+  std::vector<e2e::Client> clients_;
+};
+
+std::string TableOfCommands() {
+  const e2e::EtcdRelease old = e2e::DebiansEtcd();
+  const e2e::EtcdRelease newest = e2e::NewestEtcd();
+  std::string table =
+      "| asks Synod | beside | answered alike | refused alike |\n|---|---|--:|--:|\n";
+  const auto add = [&](const char* who, const e2e::EtcdRelease& release, const std::string& ours) {
+    absl::StrAppend(&table, "| ", who, " | ", BothSides(release).CompareCommands(ours), " |\n");
+  };
+  add("etcdctl 3.4 | etcdctl and etcd 3.4", old, old.etcdctl);
+  add("etcdctl 3.7 | etcdctl and etcd 3.7", newest, newest.etcdctl);
+  add("synodctl | etcdctl and etcd 3.7", newest, e2e::Program("synodctl"));
+  return table;
+}
+
+std::string TableOfMethods() {
+  const std::string go = InstalledFor("go");
+  const testing::TempDir tallies;
+  Argv table = {go + "/compatibility", "table"};
+  const auto count = [&](const std::string& name, const Argv& arguments) {
+    table.push_back(tallies / name);
+    testing::WriteFile(table.back(), ExpectSuccess(Argv{table.front()} + arguments));
+  };
+  count("compared", Argv{"compare", absl::StrCat(Seed()), absl::StrCat(kCalls)} +
+                        BothSides(e2e::NewestEtcd()).addresses());
+  const e2e::Cluster cluster({});
+  const Argv record = {"record", cluster.front_door()};
+  count("etcdctl 3.4", record + Argv{Script("etcdctl.sh"), e2e::DebiansEtcd().etcdctl});
+  count("etcdctl 3.7", record + Argv{Script("etcdctl.sh"), e2e::NewestEtcd().etcdctl});
+  count("Go", record + Argv{go + "/etcd_client"});
+  count("Java", record + JavaProgram("EtcdClient"));
+  count("Node", record + NodeProgram("etcd_client.js"));
+  count("Python", record + PythonProgram("etcd_client.py"));
+  count("Rust", record + Argv{InstalledFor("rust") + "/etcd_client"});
+  count("Kubernetes", record + Argv{go + "/kubernetes"});
+  return ExpectSuccess(table);
+}
+
+TEST(CompatibilityTest, RandomCallsAndCommandsAreAnsweredAsByEtcd) {
+  for (const char* toolchain : {"go", "java", "node", "python", "rust"}) {
+    if (InstalledFor(toolchain).empty()) GTEST_SKIP() << toolchain << " is missing";
+  }
+  std::string page = testing::ReadFile(Script("../../docs/compatibility.md"));
+  ASSERT_TRUE(absl::StrContains(page, kPrinted));
+  page.resize(page.find(kPrinted));
+  absl::StrAppend(&page, kPrinted, "\n", TableOfCommands());
+  absl::StrAppend(&page, TableOfMethods());
+  if (!HasFailure()) testing::WriteFile(InstalledFor("go") + "/../compatibility.md", page);
+}
+
+}  // namespace
+}  // namespace synod::clients

@@ -1,0 +1,96 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+
+	. "clients/script"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+)
+
+type method struct{ protoreflect.MethodDescriptor }
+
+// methods are all of etcd's. No two have the same name.
+var methods = func() (found []method) {
+	for _, file := range []protoreflect.FileDescriptor{
+		pb.File_rpc_proto, v3lockpb.File_v3lock_proto, v3electionpb.File_v3election_proto} {
+		for _, service := range all(file.Services()) {
+			for _, one := range all(service.Methods()) {
+				found = append(found, method{one})
+			}
+		}
+	}
+	return
+}()
+
+func all[T any](list interface {
+	Len() int
+	Get(int) T
+}) (items []T) {
+	for i := range list.Len() {
+		items = append(items, list.Get(i))
+	}
+	return
+}
+
+func methodNamed(name string) method {
+	return methods[slices.IndexFunc(methods, func(m method) bool { return m.name() == name })]
+}
+
+func (m method) name() string { return string(m.Name()) }
+func (m method) path() string { return fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name()) }
+
+func newMessage(of protoreflect.MessageDescriptor) proto.Message {
+	return Must(protoregistry.GlobalTypes.FindMessageByName(of.FullName())).New().Interface()
+}
+
+// The operations of a transaction have the options of their own methods.
+func hasOptions(field protoreflect.FieldDescriptor) bool {
+	return field.Message() != nil && field.Parent().Name() != "RequestOp"
+}
+
+// optionsOf names the fields of a request, "perm.key", and the values of its enums,
+// "sort_order=ASCEND".
+func optionsOf(request protoreflect.MessageDescriptor, prefix string) (options []string) {
+	for _, field := range all(request.Fields()) {
+		name := prefix + field.TextName()
+		if field.Enum() != nil {
+			for _, value := range all(field.Enum().Values()) {
+				options = append(options, name+"="+string(value.Name()))
+			}
+		} else if hasOptions(field) && field.Message().Fields().Len() > 0 {
+			options = append(options, optionsOf(field.Message(), name+".")...)
+		} else {
+			options = append(options, name)
+		}
+	}
+	return
+}
+
+// optionsIn names those of them that a request uses.
+func optionsIn(request protoreflect.Message, prefix string) (options []string) {
+	for _, field := range all(request.Descriptor().Fields()) {
+		name, values := prefix+field.TextName(), []protoreflect.Value{request.Get(field)}
+		if field.IsList() {
+			values = all(values[0].List())
+		}
+		for _, value := range values {
+			if field.Enum() != nil {
+				options = append(options, name+"="+string(field.Enum().Values().ByNumber(value.Enum()).Name()))
+			} else if request.Has(field) {
+				options = append(options, name)
+				if hasOptions(field) {
+					options = append(options, optionsIn(value.Message(), name+".")...)
+				}
+			}
+		}
+	}
+	slices.Sort(options)
+	return slices.Compact(options)
+}

@@ -1,0 +1,87 @@
+package main
+
+import (
+	"cmp"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
+	"google.golang.org/protobuf/proto"
+)
+
+// Where Synod differs on purpose. The numbers are those of "Deviations" in docs/compatibility.md.
+
+// avoidDeviations changes a request, or the stores before it, so that both sides must agree.
+func (c *comparison) avoidDeviations(m method, request proto.Message) {
+	switch r := request.(type) {
+	case *pb.RangeRequest: // 2
+		if m.name() == "RangeStream" && r.SortOrder == pb.RangeRequest_NONE {
+			r.SortTarget = pb.RangeRequest_KEY
+		}
+	case *v3lockpb.LockRequest: // 3
+		c.call(root, "Unlock", &v3lockpb.UnlockRequest{Key: []byte("lock/1")})
+	case *v3electionpb.CampaignRequest: // 3
+		c.call(root, "Unlock", &v3lockpb.UnlockRequest{Key: []byte("election/2")})
+	case interface {
+		GetLeader() *v3electionpb.LeaderKey
+	}: // 4
+		if r.GetLeader() != nil {
+			r.GetLeader().Lease = 2
+		}
+	case *pb.MemberUpdateRequest: // 5
+		r.PeerURLs = []string{"http://127.0.0.1:1"}
+	case *pb.CompactionRequest: // 6
+		r.Revision = cmp.Or(r.Revision, 1)
+	case *pb.HashKVRequest: // 6
+		if r.Revision != 0 {
+			r.Revision = c.draw.revision + c.draw.Int64N(2)
+		}
+	case *pb.AuthRoleGrantPermissionRequest: // 8
+		c.call(root, "RoleRevokePermission", &pb.AuthRoleRevokePermissionRequest{
+			Role: r.Name, Key: r.Perm.GetKey(), RangeEnd: r.Perm.GetRangeEnd()})
+	case *pb.DowngradeRequest: // 10
+		if r.Action == pb.DowngradeRequest_ENABLE && r.Version == "3.6" {
+			r.Action = pb.DowngradeRequest_VALIDATE
+		}
+	}
+}
+
+// isVoid says whether a part of the request is about nothing, or is wrong whoever asks (9).
+func isVoid(request proto.Message) (void bool) {
+	eachMessage(request, func(message proto.Message) {
+		switch m := message.(type) {
+		case *pb.LeaseGrantRequest:
+			void = m.TTL > 9_000_000_000
+		case *pb.AuthRoleGrantPermissionRequest:
+			void = m.Perm == nil
+		case *pb.TxnRequest:
+			void = void || proto.Size(m) == 0
+		case interface {
+			GetKey() []byte
+			GetRangeEnd() []byte
+		}:
+			end := string(m.GetRangeEnd())
+			void = void || end > "\x00" && end <= string(m.GetKey())
+		}
+	})
+	return
+}
+
+// hideDeviations clears what may differ in one message of a response.
+func hideDeviations(request, message proto.Message) {
+	switch m := message.(type) {
+	case *mvccpb.KeyValue: // 1
+		eachMessage(request, func(part proto.Message) {
+			if read, is := part.(*pb.RangeRequest); is && read.KeysOnly && len(m.Value) == 0 {
+				m.Lease = 0
+			}
+		})
+	case *pb.HashKVResponse: // 6
+		m.Hash, m.CompactRevision = 0, 0
+	case *pb.HashResponse: // 6
+		m.Hash = 0
+	case *pb.SnapshotResponse: // 7
+		m.Reset()
+	}
+}

@@ -1,0 +1,148 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+)
+
+// How often a method is called beside the others, which count as 2. Authentication is turned on and
+// off by the comparison itself.
+var weights = map[string]int{
+	"Range": 60, "RangeStream": 15, "Put": 60, "DeleteRange": 10, "Txn": 60, "Watch": 4,
+	"LeaseGrant": 8, "RoleAdd": 4, "RoleGrantPermission": 8, "UserGrantRole": 6, "Campaign": 4,
+	"Defragment": 1, "Snapshot": 1, "Authenticate": 1, "AuthEnable": -1, "AuthDisable": -1,
+}
+
+// How often a field is set; the others in one of three requests.
+var chances = map[string]float64{
+	"key": 0.99, "value": 0.8, "name": 0.95, "user": 0.95, "role": 0.95, "perm": 0.95, "ID": 1,
+	"TTL": 1, "compare": 0.7, "success": 0.9, "failure": 0.7, "range_end": 0.5, "lease": 0.2,
+	"start_revision": 0.9, "ignore_value": 0.05, "ignore_lease": 0.05, "count_only": 0.1,
+	"min_mod_revision": 0.1, "max_mod_revision": 0.1, "leader": 0.9, "hashedPassword": 0.5,
+	"min_create_revision": 0.1, "max_create_revision": 0.1, "peerURLs": 1, "options": 0.5,
+	"no_password": 0.7, "version": 0.9,
+}
+
+// Few, so that requests meet; and with those of locks at most twelve, up to which etcd's sort keeps
+// equal ones in their order.
+var keys = []string{"\x00", "a", "a\x00", "a/1", "a0", "b", "\xff", "\xff\xff"}
+
+// Of the password "secret", at bcrypt's lowest cost, in base64.
+const hashedSecret = "JDJhJDA0JE9WNU9zM0VablppYVRNWjVmbHBTMy5OeWdzRnR1T2lDY3Rndk03TVdsaWNDcmpFL3NnN1F5"
+
+// drawing makes requests at random, right ones and wrong ones.
+type drawing struct {
+	*rand.Rand
+	revision int64                   // of the store
+	leader   *v3electionpb.LeaderKey // who was elected last
+}
+
+func pick[T any](d *drawing, choices ...T) T { return choices[d.IntN(len(choices))] }
+
+func (d *drawing) method() method {
+	for {
+		if m := pick(d, methods...); d.IntN(weights["Put"]) < cmp.Or(weights[m.name()], 2) {
+			return m
+		}
+	}
+}
+
+func (d *drawing) request(m method) proto.Message {
+	request := newMessage(m.Input())
+	d.fill(request.ProtoReflect(), 0)
+	switch r := request.(type) {
+	case *v3lockpb.LockRequest: // one lease for each name, so that nobody waits
+		r.Name, r.Lease = []byte("lock"), 1
+	case *v3lockpb.UnlockRequest:
+		r.Key = pick(d, r.Key, []byte("lock/1"))
+	case *v3electionpb.CampaignRequest:
+		r.Name, r.Lease = []byte("election"), 2
+	case *v3electionpb.LeaderRequest:
+		r.Name = []byte("election")
+	case *pb.AuthUserGrantRoleRequest:
+		r.User = pick(d, r.User, guest)
+	case *pb.AuthUserRevokeRoleRequest:
+		r.Name = pick(d, r.Name, guest)
+	}
+	return request
+}
+
+func (d *drawing) fill(message protoreflect.Message, depth int) {
+	if d.leader != nil && message.Descriptor().Name() == "LeaderKey" {
+		proto.Merge(message.Interface(), d.leader)
+		return
+	}
+	for _, choice := range all(message.Descriptor().Oneofs()) {
+		fields := all(choice.Fields())
+		field := pick(d, append(fields, fields[0], fields[0])...)
+		message.Set(field, d.value(field, message.NewField(field), depth))
+	}
+	for _, field := range all(message.Descriptor().Fields()) {
+		if field.ContainingOneof() != nil || d.Float64() >= cmp.Or(chances[field.TextName()], 1.0/3) {
+			continue
+		}
+		if !field.IsList() {
+			message.Set(field, d.value(field, message.NewField(field), depth))
+			continue
+		}
+		list := message.Mutable(field).List()
+		for range 1 + d.IntN(3) - depth/2 {
+			list.Append(d.value(field, list.NewElement(), depth))
+		}
+	}
+}
+
+func (d *drawing) value(field protoreflect.FieldDescriptor, empty protoreflect.Value, depth int) protoreflect.Value {
+	switch field.Kind() {
+	case protoreflect.MessageKind:
+		d.fill(empty.Message(), depth+1)
+		return empty
+	case protoreflect.EnumKind:
+		return protoreflect.ValueOf(pick(d, all(field.Enum().Values())...).Number())
+	case protoreflect.BoolKind:
+		return protoreflect.ValueOf(true)
+	case protoreflect.Uint64Kind:
+		return protoreflect.ValueOf(uint64(4711)) // no member's id
+	case protoreflect.Int64Kind:
+		return protoreflect.ValueOf(d.number(field.TextName()))
+	case protoreflect.BytesKind:
+		return protoreflect.ValueOf([]byte(d.text(field.TextName())))
+	}
+	return protoreflect.ValueOf(d.text(field.TextName()))
+}
+
+func (d *drawing) number(field string) int64 {
+	switch {
+	case field == "TTL":
+		return pick[int64](d, 100_000, 9_000_000_000, 9_000_000_001)
+	case field == "ID" || field == "lease":
+		return pick[int64](d, 1, 2, 3, -4)
+	case strings.HasSuffix(field, "revision") && d.IntN(20) > 0:
+		return max(1, d.revision+1-d.Int64N(20))
+	}
+	return d.Int64N(6) - 1
+}
+
+func (d *drawing) text(field string) string {
+	switch field {
+	case "key", "range_end":
+		return pick(d, keys...)
+	case "name", "user", "role":
+		return pick(d, "ann", "bob")
+	case "password":
+		return "secret"
+	case "hashedPassword":
+		return hashedSecret
+	case "version":
+		return pick(d, "3.4", "3.6", "3.7.0", "3.9", "next")
+	}
+	return fmt.Sprint(d.IntN(4))
+}

@@ -1,0 +1,41 @@
+// Finds out what of etcd's API is served as etcd serves it, and prints the table of
+// docs/compatibility.md.
+//
+//	compatibility compare SEED CALLS ETCD SYNOD...   the same random calls to both; prints a tally
+//	compatibility record SYNOD CLIENT...             runs a client and prints a tally of its calls
+//	compatibility table COMPARED RECORDED...         files of tallies, named as their clients
+//
+// Servers are HOST:PORT. Methods and options come from etcd's own descriptors, so none is forgotten.
+package main
+
+import (
+	"log"
+	"os"
+	"strconv"
+
+	. "clients/script"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+)
+
+var anyStream = &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
+
+func dial(address string) *grpc.ClientConn {
+	return Must(grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials())))
+}
+
+func main() {
+	log.SetFlags(0)
+	switch arguments := os.Args[2:]; os.Args[1] {
+	case "compare":
+		seed, calls := Must(strconv.ParseUint(arguments[0], 10, 64)), Must(strconv.Atoi(arguments[1]))
+		compare(seed, calls, arguments[2], arguments[3:]).print()
+	case "record":
+		record(arguments[0], arguments[1:]).print()
+	case "table":
+		printTable(arguments[0], arguments[1:])
+	default:
+		log.Fatal("say compare, record or table")
+	}
+}

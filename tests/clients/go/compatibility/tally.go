@@ -1,0 +1,64 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"log"
+	"os"
+	"path/filepath"
+	"strings"
+
+	. "clients/script"
+
+	"google.golang.org/protobuf/proto"
+)
+
+// tally counts requests by method, "Put", and by option, "Put prev_kv".
+type tally map[string]struct{ Answered, Refused int }
+
+func (t tally) add(m method, request proto.Message, answered bool) {
+	for _, row := range append(optionsIn(request.ProtoReflect(), m.name()+" "), m.name()) {
+		count := t[row]
+		if answered {
+			count.Answered++
+		} else {
+			count.Refused++
+		}
+		t[row] = count
+	}
+}
+
+func (t tally) print() { fmt.Println(string(Must(json.Marshal(t)))) }
+
+func readTally(file string) (t tally) {
+	Expect(json.Unmarshal(Must(os.ReadFile(file)), &t), nil)
+	return
+}
+
+// printTable fails when the comparison has left out a method or an option.
+func printTable(comparison string, recordings []string) {
+	compared, clients := readTally(comparison), map[string][]string{}
+	for _, file := range recordings {
+		for row := range readTally(file) {
+			clients[row] = append(clients[row], filepath.Base(file))
+		}
+	}
+	printRow := func(title, row string) {
+		count, found := compared[row]
+		if !found {
+			log.Fatalf("%s was never compared", row)
+		}
+		fmt.Printf("| %s | %d | %d | %s |\n", title, count.Answered, count.Refused,
+			strings.Join(clients[row], ", "))
+	}
+	for _, m := range methods {
+		if m.Index() == 0 {
+			fmt.Printf("\n### %s\n\n", m.Parent().Name())
+			fmt.Println("| method, option | answered alike | refused alike | clients |\n|---|--:|--:|---|")
+		}
+		printRow("**"+m.name()+"**", m.name())
+		for _, option := range optionsOf(m.Input(), "") {
+			printRow("`"+option+"`", m.name()+" "+option)
+		}
+	}
+}

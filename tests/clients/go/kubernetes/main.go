@@ -1,0 +1,190 @@
+// A Kubernetes API server with the cluster as its only store, and what its users do with it:
+//
+//	kubernetes ENDPOINT AUTHORITY [ENOUGH]      as ../../clients.h describes them
+//
+// The server is that of custom resources: kube-apiserver's storage layer, watch cache and compactor
+// without its built-in types.
+package main
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+	"sync"
+	"time"
+
+	. "clients/script"
+
+	extensions "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
+	"k8s.io/apiextensions-apiserver/pkg/client/clientset/clientset"
+	"k8s.io/apiextensions-apiserver/test/integration/fixtures"
+	"k8s.io/apimachinery/pkg/api/errors"
+	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/client-go/dynamic"
+)
+
+const (
+	objects  = 1000
+	pageSize = 150
+	writers  = 4
+)
+
+type logger struct{}
+
+func (logger) Logf(string, ...any)                 {}
+func (logger) Errorf(format string, values ...any) { log.Printf(format, values...) }
+func (logger) Fatalf(format string, values ...any) { log.Panicf(format, values...) }
+
+// resource is a kind of objects that the program has defined.
+type resource struct {
+	dynamic.ResourceInterface
+	kind schema.GroupVersionKind
+}
+
+func define(definitions clientset.Interface, client dynamic.Interface) resource {
+	definition := fixtures.NewNoxuV1CustomResourceDefinition(extensions.ClusterScoped)
+	spec := Must(fixtures.CreateNewV1CustomResourceDefinition(definition, definitions, client)).Spec
+	version := schema.GroupVersion{Group: spec.Group, Version: spec.Versions[0].Name}
+	return resource{client.Resource(version.WithResource(spec.Names.Plural)),
+		version.WithKind(spec.Names.Kind)}
+}
+
+func byAllWriters(work func(writer int)) {
+	var all sync.WaitGroup
+	for writer := range writers {
+		all.Go(func() { work(writer) })
+	}
+	all.Wait()
+}
+
+func nameOf(number int) string { return fmt.Sprintf("object-%04d", number) }
+
+func (r resource) createAll(ctx context.Context) {
+	byAllWriters(func(writer int) {
+		for number := writer; number < objects; number += writers {
+			object := &unstructured.Unstructured{Object: map[string]any{"count": int64(0)}}
+			object.SetGroupVersionKind(r.kind)
+			object.SetName(nameOf(number))
+			Must(r.Create(ctx, object, meta.CreateOptions{}))
+		}
+	})
+}
+
+// listInPages returns the version that all pages were of.
+func (r resource) listInPages(ctx context.Context) (version string) {
+	Persist(ctx, func() error {
+		options := meta.ListOptions{Limit: pageSize}
+		for seen := 0; seen < objects; {
+			page, err := r.List(ctx, options)
+			if err != nil {
+				return err
+			}
+			if seen == 0 {
+				version = page.GetResourceVersion()
+			}
+			Expect(page.GetResourceVersion(), version)
+			Expect(len(page.Items), min(pageSize, objects-seen))
+			for _, object := range page.Items {
+				Expect(object.GetName(), nameOf(seen))
+				seen++
+			}
+			options.Continue = page.GetContinue()
+		}
+		Expect(options.Continue, "")
+		return nil
+	})
+	return
+}
+
+// countTogether lets each writer add one to the first object. A writer notes its round there, to
+// know after a failure whether it has done so.
+func (r resource) countTogether(ctx context.Context, round int64) {
+	byAllWriters(func(writer int) {
+		note := fmt.Sprint("writer", writer)
+		Persist(ctx, func() error {
+			object, err := r.Get(ctx, nameOf(0), meta.GetOptions{})
+			if err != nil || object.Object[note] == round {
+				return err
+			}
+			object.Object[note] = round
+			object.Object["count"] = object.Object["count"].(int64) + 1
+			_, err = r.Update(ctx, object, meta.UpdateOptions{})
+			return err
+		})
+	})
+}
+
+// follow expects each count of the round once and in order, and then a bookmark.
+func (r resource) follow(ctx context.Context, version string, round int64) {
+	seconds := int64(4) // a bookmark comes some two seconds before the end
+	Persist(ctx, func() error {
+		count := (round - 1) * writers
+		watcher, err := r.Watch(ctx, meta.ListOptions{
+			ResourceVersion: version, AllowWatchBookmarks: true, TimeoutSeconds: &seconds})
+		if err != nil {
+			return err
+		}
+		defer watcher.Stop()
+		// A bookmark must say something new. For a list the server asks the store's watch how far it is.
+		if _, err = r.List(ctx, meta.ListOptions{Limit: 1}); err != nil {
+			return err
+		}
+		for event := range watcher.ResultChan() {
+			if event.Type == watch.Error {
+				if err = errors.FromObject(event.Object); !errors.IsResourceExpired(err) {
+					return err
+				}
+				// The server has lost its own watch to a fault and begun anew.
+				Expect(round > 1, true)
+				return nil
+			}
+			object := event.Object.(*unstructured.Unstructured)
+			if event.Type != watch.Bookmark {
+				count++
+				Expect(object.Object["count"], count)
+			} else if count == round*writers {
+				return nil
+			}
+		}
+		return fmt.Errorf("the watch ended at count %d", count)
+	})
+}
+
+func (r resource) awaitCompaction(ctx context.Context, version string) {
+	Persist(ctx, func() error {
+		_, err := r.List(ctx, meta.ListOptions{
+			ResourceVersion: version, ResourceVersionMatch: meta.ResourceVersionMatchExact, Limit: 1})
+		if errors.IsResourceExpired(err) {
+			return nil
+		}
+		return fmt.Errorf("version %s is not compacted: %v", version, err)
+	})
+}
+
+func main() {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	defer cancel()
+	os.Setenv("KUBE_INTEGRATION_ETCD_URL", Endpoint())
+	stop, definitions, client, err := fixtures.StartDefaultServerWithClients(logger{},
+		"--etcd-cafile="+Authority(), "--etcd-compaction-interval=2s")
+	Expect(err, nil)
+	defer stop()
+	things := define(definitions, client)
+	things.createAll(ctx)
+	first := things.listInPages(ctx)
+	var round int64
+	Rounds(func() {
+		round++
+		version := things.listInPages(ctx)
+		var follower sync.WaitGroup
+		follower.Go(func() { things.follow(ctx, version, round) })
+		things.countTogether(ctx, round)
+		follower.Wait()
+	})
+	Expect(Must(things.Get(ctx, nameOf(0), meta.GetOptions{})).Object["count"], round*writers)
+	things.awaitCompaction(ctx, first)
+}

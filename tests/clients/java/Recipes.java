@@ -1,0 +1,147 @@
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import io.etcd.jetcd.ByteSequence;
+import io.etcd.jetcd.Client;
+import io.etcd.jetcd.Watch;
+import io.etcd.jetcd.kv.GetResponse;
+import io.etcd.jetcd.op.Cmp;
+import io.etcd.jetcd.op.CmpTarget;
+import io.etcd.jetcd.op.Op;
+import io.etcd.jetcd.options.LeaseOption;
+import io.etcd.jetcd.options.PutOption;
+import io.etcd.jetcd.options.WatchOption;
+import io.etcd.jetcd.watch.WatchEvent;
+import java.time.Instant;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.LockSupport;
+import java.util.function.LongConsumer;
+
+/** One round of what programs do with etcd, on the keys below {@code home}. Nodes may die. */
+record Recipes(Client client, String home) {
+  void run() throws InterruptedException {
+    configuration();
+    registration();
+    takeTurns("locked", lease -> persist(() -> client.getLockClient().lock(key("lock"), lease)));
+    takeTurns(
+        "led",
+        lease ->
+            persist(() -> client.getElectionClient().campaign(key("election"), lease, key("me"))));
+    transfers();
+  }
+
+  /** A watcher hears of each version once and in order. */
+  private void configuration() throws InterruptedException {
+    long next = get("configuration").getHeader().getRevision() + 1;
+    for (long version = 1; version <= 3; version++) step("configuration");
+    // A watcher that hears nothing has lost its node: a new one goes on where it was.
+    for (long version = 1; version <= 3; ) {
+      var heard = new LinkedBlockingQueue<WatchEvent>();
+      var from = WatchOption.builder().withRevision(next).build();
+      var listener = Watch.listener(response -> heard.addAll(response.getEvents()));
+      try (var watcher = client.getWatchClient().watch(key("configuration"), from, listener)) {
+        while (version <= 3) {
+          var event = heard.poll(2, TimeUnit.SECONDS);
+          if (event == null) break;
+          EtcdClient.expect(version++, event.getKeyValue().getVersion());
+          next = event.getKeyValue().getModRevision() + 1;
+        }
+      }
+    }
+  }
+
+  /** A service is listed as long as its lease lasts. */
+  private void registration() {
+    withLease(
+        lease -> {
+          var leased = PutOption.builder().withLeaseId(lease).build();
+          persist(() -> client.getKVClient().put(key("service"), key("me"), leased));
+          EtcdClient.expect(
+              60L, persist(() -> client.getLeaseClient().keepAliveOnce(lease)).getTTL());
+          EtcdClient.expect(1L, get("service").getCount());
+        });
+    EtcdClient.expect(0L, get("service").getCount());
+  }
+
+  /** One of two steps is lost when both are taken at once. */
+  private void takeTurns(String name, LongConsumer acquire) {
+    twiceAtOnce(who -> withLease(acquire.andThen(lease -> step(name))));
+    EtcdClient.expect(2L, version(name));
+  }
+
+  /** Each transfer leaves a receipt, and none is lost or made twice. */
+  private void transfers() {
+    twiceAtOnce(
+        who -> {
+          while (version("receipt" + who) == 0) {
+            writeAt(
+                "from",
+                version("from"),
+                put("from", balance("from") - 10),
+                put("to", balance("to") + 10),
+                put("receipt" + who, 10));
+          }
+        });
+    EtcdClient.expect(-20L, balance("from"));
+    EtcdClient.expect(20L, balance("to"));
+  }
+
+  private static <T> T persist(Callable<CompletableFuture<T>> call) {
+    for (var end = Instant.now().plusSeconds(60); ; LockSupport.parkNanos(50_000_000)) {
+      try {
+        return call.call().get(10, TimeUnit.SECONDS);
+      } catch (Exception e) {
+        if (Instant.now().isAfter(end)) throw new AssertionError(e);
+      }
+    }
+  }
+
+  private static void twiceAtOnce(LongConsumer work) {
+    var other = CompletableFuture.runAsync(() -> work.accept(1));
+    work.accept(2);
+    other.join();
+  }
+
+  private void withLease(LongConsumer work) {
+    var leases = client.getLeaseClient();
+    long lease = persist(() -> leases.grant(60)).getID();
+    work.accept(lease);
+    while (persist(() -> leases.timeToLive(lease, LeaseOption.DEFAULT)).getTTL() >= 0) {
+      persist(() -> leases.revoke(lease).exceptionally(unknown -> null));
+    }
+  }
+
+  private ByteSequence key(String name) {
+    return ByteSequence.from(home + name, UTF_8);
+  }
+
+  private GetResponse get(String name) {
+    return persist(() -> client.getKVClient().get(key(name)));
+  }
+
+  private long version(String name) {
+    return get(name).getKvs().stream().mapToLong(kv -> kv.getVersion()).sum();
+  }
+
+  private long balance(String name) {
+    return get(name).getKvs().stream()
+        .mapToLong(kv -> Long.parseLong(kv.getValue().toString(UTF_8)))
+        .sum();
+  }
+
+  private Op put(String name, long value) {
+    return Op.put(key(name), ByteSequence.from(Long.toString(value), UTF_8), PutOption.DEFAULT);
+  }
+
+  /** Writes if the key has that version: once, however often it is tried. */
+  private void writeAt(String name, long version, Op... puts) {
+    var unchanged = new Cmp(key(name), Cmp.Op.EQUAL, CmpTarget.version(version));
+    persist(() -> client.getKVClient().txn().If(unchanged).Then(puts).commit());
+  }
+
+  private void step(String name) {
+    writeAt(name, version(name), put(name, 0));
+  }
+}

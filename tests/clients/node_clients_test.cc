@@ -1,0 +1,17 @@
+// Clients for Node.js.
+#include "gtest/gtest.h"
+#include "tests/clients/clients.h"
+#include "tests/clients/etcd_clusters.h"
+
+namespace synod::clients {
+namespace {
+
+TEST(NodeClientsTest, Etcd3IsServedAndSurvivesFaults) {
+  if (InstalledFor("node").empty()) GTEST_SKIP() << "npm is missing";
+  const Argv client = NodeProgram("etcd_client.js");
+  EtcdClusters().ExpectServed(client);
+  ExpectToSurviveFaults(client);
+}
+
+}  // namespace
+}  // namespace synod::clients
