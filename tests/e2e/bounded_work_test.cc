@@ -349,27 +349,30 @@ uint64_t KeysLeft(Client& client) {
   return counted.responses().empty() ? 0 : counted.responses(0).response_range().count();
 }
 
-// R37. A new leader starts the time of all leases anew, so they end in the same second.
+// R37. All are due in the same second, and the leader is killed shortly before.
 TEST(BoundedWorkTest, LeasesThatEndTogetherHoldNobodyUp) {
   const uint64_t leases = Keys() / 10;
-  const auto ttl = static_cast<int64_t>(10 + leases / 1000);  // longer than granting them takes
   Cluster cluster({});
-  Fill(cluster.front_door(), leases, [ttl](Client& client, uint64_t key) {
+  const absl::Time due = absl::Now() + absl::Seconds(25) + absl::Milliseconds(leases);
+  Fill(cluster.front_door(), leases, [due](Client& client, uint64_t key) {
     const auto id = static_cast<int64_t>(key + 1);
-    EXPECT_EQ(Text(client.LeaseGrant(id, ttl, kLimit)), "0 ");
+    EXPECT_EQ(Text(client.LeaseGrant(id, absl::ToInt64Seconds(due - absl::Now()) + 1, kLimit)),
+              "0 ");
     return id;
   });
-  const absl::Time killed = absl::Now();
+  absl::SleepFor(due - absl::Seconds(5) - absl::Now());
   cluster.KillNode(cluster.Leader());
   ASSERT_TRUE(cluster.AwaitServing(kLimit));
   Client client(cluster.front_door());
   ASSERT_TRUE(testing::Await(kLimit, [&] { return client.Put("a", "1", kLimit).ok(); }));
   SteadyPuts puts(cluster.front_door());
-  ASSERT_TRUE(testing::Await(absl::Seconds(ttl + 10), [&] { return KeysLeft(client) < leases; }));
+  ASSERT_TRUE(testing::Await(kLimit, [&] { return KeysLeft(client) < leases; }));
   const absl::Time first = absl::Now();
-  EXPECT_GE(first - killed, absl::Seconds(ttl));
+  EXPECT_GE(first, due);
+  EXPECT_LE(first, due + absl::Seconds(12)) << "the new leader has given them their time again";
   ASSERT_TRUE(testing::Await(kLimit, [&] { return KeysLeft(client) == 0; }));
-  std::cout << leases << " leases ended within " << absl::Now() - first << std::endl;
+  std::cout << leases << " leases ended from " << first - due << " to " << absl::Now() - due
+            << " after their time" << std::endl;
   EXPECT_EQ(puts.Stop(), "");
 }
 

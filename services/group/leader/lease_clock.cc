@@ -10,6 +10,10 @@ namespace {
 // Goes into one command of the log.
 constexpr size_t kMostAtOnce = 1000;
 
+absl::Duration UntilNote(absl::Duration wanted) {
+  return std::clamp(wanted, absl::Seconds(2), absl::Minutes(5));
+}
+
 }  // namespace
 
 const LeaseClock::Running* LeaseClock::Find(int64_t id) const {
@@ -19,7 +23,7 @@ const LeaseClock::Running* LeaseClock::Find(int64_t id) const {
 
 void LeaseClock::Grant(int64_t id, int64_t ttl, absl::Duration now) {
   Forget(id);
-  SetEnd(leases_.emplace(id, Running{.ttl = ttl}).first, now + absl::Seconds(ttl));
+  Start(leases_.emplace(id, Running{.ttl = ttl}).first, now, absl::Seconds(ttl));
 }
 
 void LeaseClock::TakeOver(const kv::Lease& lease, absl::Duration now, absl::Duration extension) {
@@ -27,7 +31,7 @@ void LeaseClock::TakeOver(const kv::Lease& lease, absl::Duration now, absl::Dura
   if (!is_new) return;
   const bool less = lease.remaining != 0;
   if (less) added->second.noted = Noted::kLess;
-  SetEnd(added, now + absl::Seconds(less ? lease.remaining : lease.ttl) + extension);
+  Start(added, now, absl::Seconds(less ? lease.remaining : lease.ttl) + extension);
 }
 
 void LeaseClock::Renew(int64_t id, absl::Duration now) {
@@ -36,7 +40,7 @@ void LeaseClock::Renew(int64_t id, absl::Duration now) {
               lease->second.noted != Noted::kChanging)
       << id;
   ends_.erase({lease->second.end, id});
-  SetEnd(lease, now + absl::Seconds(lease->second.ttl));
+  Start(lease, now, absl::Seconds(lease->second.ttl));
 }
 
 void LeaseClock::Forget(int64_t id) {
@@ -46,9 +50,10 @@ void LeaseClock::Forget(int64_t id) {
   leases_.erase(lease);
 }
 
-void LeaseClock::SetEnd(Leases::iterator lease, absl::Duration end) {
-  lease->second.end = end;
-  ends_.insert({end, lease->first});
+void LeaseClock::Start(Leases::iterator lease, absl::Duration now, absl::Duration time) {
+  lease->second.end = now + time;
+  lease->second.note_at = now + UntilNote(time / 2);
+  ends_.insert({now + time, lease->first});
 }
 
 std::vector<int64_t> LeaseClock::TakeEnded(absl::Duration now, size_t most) {
@@ -66,8 +71,7 @@ void LeaseClock::EndAgain(int64_t id, absl::Duration at) {
   if (lease != leases_.end() && lease->second.ending) ends_.insert({lease->second.end = at, id});
 }
 
-LeaseClock::Rests LeaseClock::TakeRests(int64_t from, absl::Duration now,
-                                        absl::Duration longer_than) {
+LeaseClock::Rests LeaseClock::TakeRests(int64_t from, absl::Duration now) {
   Rests rests;
   size_t looked_at = 0;
   for (auto lease = leases_.lower_bound(from); lease != leases_.end(); ++lease) {
@@ -76,12 +80,12 @@ LeaseClock::Rests LeaseClock::TakeRests(int64_t from, absl::Duration now,
       break;
     }
     Running& running = lease->second;
-    const bool wanted = absl::Seconds(running.ttl) > longer_than && !running.ending &&
-                        running.noted != Noted::kChanging;
+    if (now < running.note_at || running.ending || running.noted == Noted::kChanging) continue;
     // Rounded up: too long does no harm.
     const int64_t left = absl::ToInt64Seconds(absl::Ceil(running.end - now, absl::Seconds(1)));
-    if (!wanted || left <= 0 || left >= running.ttl) continue;
+    if (left <= 0 || left >= running.ttl) continue;
     running.noted = Noted::kChanging;
+    running.note_at = now + UntilNote(absl::Seconds(left) / 4);
     rests.leases.push_back({lease->first, left});
   }
   return rests;

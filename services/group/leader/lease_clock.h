@@ -30,9 +30,10 @@ class LeaseClock {
   enum class Noted : uint8_t { kWhole, kLess, kChanging };
 
   struct Running {
-    int64_t ttl = 0;       // seconds
-    absl::Duration end{};  // monotonic
-    bool ending = false;   // given by TakeEnded
+    int64_t ttl = 0;           // seconds
+    absl::Duration end{};      // monotonic
+    absl::Duration note_at{};  // when its rest is to be noted next
+    bool ending = false;       // given by TakeEnded
     Noted noted = Noted::kWhole;
   };
 
@@ -53,20 +54,22 @@ class LeaseClock {
   // Ending one has failed; it comes again, at that time.
   void EndAgain(int64_t id, absl::Duration at);
 
-  // What the log should hold of leases with TTLs above `longer_than`: how long they have left. They
-  // are kChanging until Note. Looks at some, from the id `from` on; `next` is where to go on.
+  // What the log should hold of leases that nobody seems to renew: how long they have left. That is
+  // due when half of a lease's time has passed, which clients do not let happen, and again after
+  // each quarter of the rest; at the latest after five minutes. They are kChanging until Note.
+  // Looks at some, from the id `from` on; `next` is where to go on.
   struct Rests {
     std::vector<kv::LeaseCheckpointRequest::Remaining> leases;
     std::optional<int64_t> next;  // none: that was all
   };
-  Rests TakeRests(int64_t from, absl::Duration now, absl::Duration longer_than);
+  Rests TakeRests(int64_t from, absl::Duration now);
   // What the log holds of it now.
   void Note(int64_t id, Noted noted);
 
  private:
   using Leases = absl::btree_map<int64_t, Running>;
 
-  void SetEnd(Leases::iterator lease, absl::Duration end);
+  void Start(Leases::iterator lease, absl::Duration now, absl::Duration time);
 
   Leases leases_;
   absl::btree_set<std::pair<absl::Duration, int64_t>> ends_;  // of those that are not ending

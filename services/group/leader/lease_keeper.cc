@@ -12,6 +12,8 @@ namespace {
 
 // How late the end of a lease is noticed, at most.
 constexpr absl::Duration kLook = absl::Milliseconds(200);
+// ... and that its rest is to be noted.
+constexpr absl::Duration kLookForRests = absl::Seconds(1);
 
 // Revocations in the log at the same time, unless one has as many keys as others may wait for.
 constexpr size_t kMostEnding = 128;
@@ -36,10 +38,9 @@ LeaseKeeper::LeaseKeeper(const Options& options, Group* group)
     EndLeases();
     done();
   });
-  group_->duties().Every(
-      options_.checkpoint_interval, [this](const paxos::ReplicaStatus& leading, Done done) {
-        NoteRests(leading.leader_ballot, std::numeric_limits<int64_t>::min(), std::move(done));
-      });
+  group_->duties().Every(kLookForRests, [this](const paxos::ReplicaStatus& leading, Done done) {
+    NoteRests(leading.leader_ballot, std::numeric_limits<int64_t>::min(), std::move(done));
+  });
 }
 
 void LeaseKeeper::Propose(const paxos::Ballot& ballot, const kv::Request& request,
@@ -160,7 +161,7 @@ void LeaseKeeper::NoteRests(const paxos::Ballot& ballot, int64_t from, Done done
   {
     absl::MutexLock lock(&mutex_);
     if (!Has(ballot)) return done();
-    rests = clock_->TakeRests(from, Now(), options_.checkpoint_interval);
+    rests = clock_->TakeRests(from, Now());
   }
   const auto go_on = [this, ballot, next = rests.next, done = std::move(done)] {
     if (!next.has_value()) return done();

@@ -7,7 +7,7 @@
 //               replica leads. Nothing goes through the log.
 //   end         A lease that is over is revoked through the log: a few at a time, so that a
 //               hundred thousand that end together hold up no write.
-//   checkpoint  Now and then what long leases have left is noted in the log for the next leader.
+//   checkpoint  The rest of a lease that is not renewed is noted in the log for the next leader.
 //
 // Invariants:
 //   1. A lease does not end before its TTL has passed since the last renewal was acknowledged,
@@ -41,8 +41,6 @@ class LeaseKeeper {
  public:
   struct Options {
     absl::Duration election_timeout;
-    // Of leases with longer TTLs the rest is noted so often.
-    absl::Duration checkpoint_interval = absl::Minutes(5);
   };
 
   // Outlives all that the group does.

@@ -13,7 +13,6 @@ using ::testing::IsEmpty;
 
 constexpr absl::Duration kNow = absl::Hours(1);
 constexpr int64_t kFirst = std::numeric_limits<int64_t>::min();
-constexpr absl::Duration kInterval = absl::Minutes(5);
 
 TEST(LeaseClockTest, LeasesEndInTheOrderOfTheirTimes) {
   LeaseClock clock;
@@ -61,21 +60,22 @@ TEST(LeaseClockTest, ALeaseTakenOverHasWhatItHadLeftAndMore) {
   EXPECT_EQ(clock.Find(1)->end, kNow + absl::Seconds(90)) << "known already";
 }
 
-TEST(LeaseClockTest, TheRestsOfLongLeasesAreToBeNoted) {
+TEST(LeaseClockTest, RestsAreToBeNotedWhenHalfOfTheTimeHasPassed) {
   LeaseClock clock;
   clock.Grant(1, 300, kNow);
-  clock.Grant(2, 3600, kNow);
-  clock.Grant(3, 3600, kNow);
-  EXPECT_THAT(clock.TakeRests(kFirst, kNow, kInterval).leases, IsEmpty()) << "nothing has passed";
-  const auto rests = clock.TakeRests(kFirst, kNow + absl::Seconds(99.5), kInterval);
+  clock.Grant(2, 180, kNow);
+  clock.Grant(3, 180, kNow);
+  EXPECT_THAT(clock.TakeRests(kFirst, kNow).leases, IsEmpty()) << "nothing has passed";
+  const auto rests = clock.TakeRests(kFirst, kNow + absl::Seconds(99.5));
   ASSERT_EQ(rests.leases.size(), 2u);
   EXPECT_EQ(rests.leases[0].id, 2);
-  EXPECT_EQ(rests.leases[0].seconds, 3501);
+  EXPECT_EQ(rests.leases[0].seconds, 81);
   EXPECT_FALSE(rests.next.has_value());
   EXPECT_EQ(clock.Find(2)->noted, LeaseClock::Noted::kChanging);
-  EXPECT_THAT(clock.TakeRests(kFirst, kNow + absl::Minutes(10), kInterval).leases, IsEmpty());
+  EXPECT_THAT(clock.TakeRests(kFirst, kNow + absl::Seconds(120)).leases, IsEmpty());
   clock.Note(2, LeaseClock::Noted::kLess);
-  EXPECT_EQ(clock.TakeRests(kFirst, kNow + absl::Minutes(10), kInterval).leases.size(), 1u);
+  EXPECT_THAT(clock.TakeRests(kFirst, kNow + absl::Seconds(110)).leases, IsEmpty()) << "too soon";
+  EXPECT_EQ(clock.TakeRests(kFirst, kNow + absl::Seconds(120)).leases.size(), 1u);
 }
 
 TEST(LeaseClockTest, RestsComeInPages) {
@@ -84,7 +84,7 @@ TEST(LeaseClockTest, RestsComeInPages) {
   size_t noted = 0;
   int pages = 0;
   for (std::optional<int64_t> from = kFirst; from.has_value(); ++pages) {
-    const auto rests = clock.TakeRests(*from, kNow + kInterval, kInterval);
+    const auto rests = clock.TakeRests(*from, kNow + absl::Minutes(5));
     noted += rests.leases.size();
     from = rests.next;
   }

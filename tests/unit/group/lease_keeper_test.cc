@@ -106,8 +106,8 @@ TEST_F(LeaseKeeperTest, ALeaseEndsWithItsKeysWhenItsTimeIsOver) {
 TEST_F(LeaseKeeperTest, ARenewedLeaseLivesItsTtlFromThen) {
   Grant(1, 10);
   for (int i = 0; i < 3; ++i) {
-    group_.Pass(absl::Seconds(9));
-    EXPECT_EQ(Ask(1), (LeaseAnswer{Kind::kSeconds, 0}));
+    group_.Pass(absl::Seconds(4));
+    EXPECT_EQ(Ask(1), (LeaseAnswer{Kind::kSeconds, 5}));
     EXPECT_EQ(Renew(1), (LeaseAnswer{Kind::kSeconds, 10}));
   }
   group_.Pass(absl::Seconds(10) - kMoment);
@@ -120,7 +120,10 @@ TEST_F(LeaseKeeperTest, ARenewedLeaseLivesItsTtlFromThen) {
 TEST_F(LeaseKeeperTest, RenewalsDoNotGoThroughTheLog) {
   Grant(1, 10);
   const Slot applied = state_.View()->applied();
-  for (int i = 0; i < 100; ++i) Renew(1);
+  for (int i = 0; i < 100; ++i) {
+    group_.Pass(absl::Seconds(4));
+    Renew(1);
+  }
   EXPECT_EQ(state_.View()->applied(), applied);
 }
 
@@ -135,9 +138,9 @@ TEST_F(LeaseKeeperTest, ALeaseThatIsOverCannotBeRenewedWhileItsEndIsUnderWay) {
   EXPECT_EQ(Renew(1).kind, Kind::kNoLease);
 }
 
-TEST_F(LeaseKeeperTest, ANewLeaderGivesALeaseItsTtlAgain) {
+TEST_F(LeaseKeeperTest, ANewLeaderGivesALeaseInUseItsTtlAgain) {
   Grant(1, 10);
-  group_.Pass(absl::Seconds(9));
+  group_.Pass(absl::Seconds(4));
   Depose();
   AwaitLeading();
   group_.Pass(absl::Seconds(9));
@@ -146,15 +149,15 @@ TEST_F(LeaseKeeperTest, ANewLeaderGivesALeaseItsTtlAgain) {
   EXPECT_FALSE(KeyOfIsThere(1));
 }
 
-TEST_F(LeaseKeeperTest, ANewLeaderKnowsWhatALongLeaseHadLeft) {
+TEST_F(LeaseKeeperTest, ANewLeaderKnowsWhatALeaseHadLeft) {
   Grant(1, 3600);
-  group_.Pass(absl::Minutes(50));
-  EXPECT_EQ(Stored(1).remaining, 600);
+  group_.Pass(absl::Minutes(50) - absl::Seconds(20));
+  Grant(2, 30);
+  group_.Pass(absl::Seconds(20));
   Depose();
   AwaitLeading();
-  const LeaseAnswer left = Ask(1);
-  EXPECT_GT(left.seconds, 590);
-  EXPECT_LE(left.seconds, 601);
+  EXPECT_NEAR(Ask(1).seconds, 700, 102) << "600, or up to a third more";
+  EXPECT_NEAR(Ask(2).seconds, 12, 3);
 }
 
 // Else the next leader would end the lease before the time that its client was told.
