@@ -27,7 +27,7 @@ TEST(JsonTest, ChoicesAreWrappedAsInGo) {
   response.add_responses()->mutable_response_delete_range()->set_deleted(2);
   EXPECT_EQ(
       ToJson(response),
-      R"({"succeeded":true,"responses":[{"Response":{"ResponseDeleteRange":{"deleted":2}}}]})");
+      R"({"succeeded":true,"responses":[{"Response":{"response_delete_range":{"deleted":2}}}]})");
 }
 
 TEST(JsonTest, NumbersTextsAndTruthsKeepTheirTypes) {
