@@ -3,8 +3,9 @@
 # machine and disk. The sides take turns, round after round, so that a noisy machine disturbs all
 # alike. Writes docs/benchmarks.md and its plots.
 #
-#   tests/bench/compare.sh                       5 rounds, about 20 minutes
+#   tests/bench/compare.sh                       5 rounds, about 30 minutes
 #   tests/bench/compare.sh --quick               3 short rounds, done in 3 minutes
+#   ... --quick --seconds=2 --keys=1000000       longer runs; the size of the large store
 #   tests/bench/compare.sh --output=/tmp/page    somewhere else than docs
 #
 # Needs build/release; installs or unpacks what else is missing (deploy/packages.sh bench), and
@@ -24,8 +25,10 @@ for argument in "$@"; do
       rounds=3 seconds=0.5 growth_rounds=1 growth_seconds=0.3 warmup=0.1
       member_counts=1 value_sizes='16 256 4096' most_keys=100000
       ;;
+    --seconds=*) seconds=${argument#*=} ;;
+    --keys=*) most_keys=${argument#*=} ;;
     --output=*) output=${argument#*=} ;;
-    *) echo "compare.sh: '$argument' is neither --quick nor --output=FOLDER" >&2 && exit 1 ;;
+    *) echo "compare.sh: '$argument' is not --quick, --seconds=N, --keys=N or --output=FOLDER" >&2 && exit 1 ;;
   esac
 done
 
