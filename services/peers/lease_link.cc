@@ -78,7 +78,11 @@ std::vector<group::LeaseAnswer> LeaseLink::AskLeader(
   context.set_deadline(std::chrono::system_clock::now() +
                        absl::ToChronoMilliseconds(options_.timeout));
   paxos::v1::LeaseAnswers response;
-  if (!connection_->stub->AskAboutLeases(&context, request, &response).ok()) return {};
+  if (!connection_->stub->AskAboutLeases(&context, request, &response).ok()) {
+    // gRPC connects only while a call waits, and no call waits on a channel that has failed.
+    connection_.reset();
+    return {};
+  }
   if (static_cast<size_t>(response.answers_size()) != questions.size()) return {};
   std::vector<group::LeaseAnswer> answers;
   for (const paxos::v1::LeaseAnswer& in : response.answers()) {

@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "tests/support/tcp_ports.h"
 #include "tests/unit/peers/peer_node.h"
 
 namespace synod::peers {
@@ -53,6 +54,18 @@ TEST(LeaseLinkTest, OneThatCannotBeAskedMeansAskAgain) {
   EXPECT_EQ(Ask(link, gone, 7).get(), LeaseAnswer());
   PeerNode stranger(1, ClusterId(0xc2));
   EXPECT_EQ(Ask(link, stranger.address(), 7).get(), LeaseAnswer()) << "of another cluster";
+}
+
+TEST(LeaseLinkTest, ALeaderThatHasRestartedIsAskedAtOnce) {
+  const std::string address = testing::Loopback(testing::FreePorts(1)[0]);
+  LeaseLink link({kCluster, kPatience, nullptr});
+  EXPECT_EQ(Ask(link, address, 7).get(), LeaseAnswer());
+  PeerNode leader(1, kCluster, address);
+  auto answer = Ask(link, address, 7);
+  const PeerNode::LeaseCall call = leader.TakeLeaseCall();
+  ASSERT_EQ(call.questions.size(), 1u);
+  call.done({{Kind::kSeconds, 60}});
+  EXPECT_EQ(answer.get(), (LeaseAnswer{Kind::kSeconds, 60}));
 }
 
 TEST(LeaseLinkTest, ItsEndAnswersWhatWaits) {
