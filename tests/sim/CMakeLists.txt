@@ -65,7 +65,8 @@ set_tests_properties(sim_sweep PROPERTIES LABELS sim TIMEOUT 580)
 #   3539: a leader was asked for where too few founders could ever vote
 #   756356893171: ... and one of those who could had a damaged log
 #   132967858082: a majority was healed while a change that made it none waited for a leader
-foreach(seed 1650 1709 3393 3539 3711 3835 4845 132967858082 451308266856 756356893171)
+#   590175265011: a wrong read happened to give the bytes that a wrong write had replaced
+foreach(seed 1650 1709 3393 3539 3711 3835 4845 132967858082 451308266856 590175265011 756356893171)
   add_test(NAME sim_seed_${seed} COMMAND synod-sim --seed ${seed})
   set_tests_properties(sim_seed_${seed} PROPERTIES LABELS sim TIMEOUT 60)
 endforeach()

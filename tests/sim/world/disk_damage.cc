@@ -117,6 +117,9 @@ bool Disk::StrikeSector(Damage damage, const Sector& sector, Random& random) {
       bytes.replace(0, bytes.size(), content.substr(elsewhere * kDiskSector, bytes.size()));
       break;
     case Damage::kMisread:
+      // It could give the right bytes by chance and hide the earlier damage from the scan. The node
+      // would then stop at its second read, as it must when bytes change in the middle of a start.
+      if (visible_.flaws.contains(sector)) return false;
       flawed = {Flaw::kMisread, elsewhere};
       break;
     default:
