@@ -3,7 +3,7 @@
 #
 #   deploy/local/up.sh                  start what is not running; the second call is quick
 #   SYNOD_NODES=5 deploy/local/up.sh    five nodes (1, 3 or 5)
-#   SYNOD_PORT=3379 deploy/local/up.sh  the front door there, all other ports moved as far
+#   SYNOD_PORT=2479 deploy/local/up.sh  the front door there, all other ports moved as far
 #   deploy/local/up.sh --tls            TLS on every port, with certificates made for it
 #
 # Installs the missing Debian 12 packages, builds build/release, starts the processes, waits until
@@ -38,7 +38,7 @@ require_free_addresses() {
     running_pid "$name" > /dev/null && continue
     for address in $(addresses_of "$name"); do
       is_open "$address" &&
-        fail "$address, which $name needs, is taken by another program; stop that one, or choose other ports: SYNOD_PORT=3379 $0"
+        fail "$address, which $name needs, is taken by another program; stop that one, or choose other ports: SYNOD_PORT=2479 $0"
     done
   done
   return 0
@@ -102,15 +102,18 @@ use_tls() {
   export CURL_CA_BUNDLE=$tls/ca.crt ETCDCTL_CACERT=$tls/ca.crt
 }
 
-# await NAME URL: until URL answers 200, for as long as NAME lives, at most a minute.
+# await NAME URL: until URL answers 200, at most a minute. A new cluster waits for all its nodes, so
+# the end of any process ends the wait.
 await() {
-  local name=$1 url=$2 deadline=$((SECONDS + 60))
+  local name=$1 url=$2 each deadline=$((SECONDS + 60))
   until curl -sf --noproxy '*' -o /dev/null --max-time 2 "$url"; do
-    running_pid "$name" > /dev/null ||
-      fail "$name has stopped: $(tail -n 1 "$state/$name.log") (all of it: $state/$name.log)"
+    sleep 0.1
+    for each in "${names[@]}" balancer; do
+      kill -0 "$(cat "$state/$each.pid")" 2> /dev/null ||
+        fail "$each has stopped: $(tail -n 1 "$state/$each.log") (all of it: $state/$each.log)"
+    done
     [ $SECONDS -lt $deadline ] ||
       fail "$name does not get ready; see $state/$name.log, or start over: down.sh --wipe, up.sh"
-    sleep 0.1
   done
 }
 

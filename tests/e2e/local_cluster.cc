@@ -2,19 +2,39 @@
 
 #include <filesystem>
 
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "common/check.h"
 #include "gtest/gtest.h"
 #include "tests/e2e/cluster.h"
+#include "tests/support/tcp_ports.h"
 
 namespace synod::e2e {
 namespace {
 
 constexpr absl::Duration kLimit = absl::Seconds(60);
 
+constexpr int kNodes = 3;
+constexpr int kPortsEach = 4;
+
+bool ClaimPorts(int front_door) {
+  for (int node = 0; node <= kNodes; ++node) {
+    for (int i = 0; i < kPortsEach; ++i) {
+      if (!testing::ClaimPort(node * 10'000 + front_door + i)) return false;
+    }
+  }
+  return true;
+}
+
+// The third node's ports stay below 32768, where those of outgoing connections begin.
+int FreeFrontDoor() {
+  int port = 2400;
+  for (; !ClaimPorts(port); port += kPortsEach) SYNOD_CHECK(port < 2760) << "no free ports";
+  return port;
+}
+
 }  // namespace
 
-LocalCluster::LocalCluster(bool tls) : tls_(tls) {
+LocalCluster::LocalCluster(bool tls) : tls_(tls), port_(FreeFrontDoor()) {
   std::filesystem::copy(SYNOD_SOURCE_DIR "/deploy", directory_ / "deploy",
                         std::filesystem::copy_options::recursive);
   for (const char* step : {"deploy/packages.sh", "deploy/build.sh"}) {
@@ -23,24 +43,13 @@ LocalCluster::LocalCluster(bool tls) : tls_(tls) {
   std::filesystem::create_directories(directory_ / "build/release");
   std::filesystem::create_symlink(std::filesystem::path(Program("synod-node")).parent_path(),
                                   directory_ / "build/release/bin");
-  Start();
+  const auto up =
+      Run(absl::StrCat("SYNOD_PORT=", port_, " deploy/local/up.sh", tls_ ? " --tls" : ""));
+  EXPECT_EQ(up.exit_code, 0) << up.output << up.error << Run("tail -n 30 build/local/*.log").output;
 }
 
 LocalCluster::~LocalCluster() {
   Run("deploy/local/down.sh");
-}
-
-// At the first port whose neighbours are free.
-void LocalCluster::Start() {
-  for (port_ = 5379; port_ < 15'000; port_ += 500) {
-    const auto up =
-        Run(absl::StrCat("SYNOD_PORT=", port_, " deploy/local/up.sh", tls_ ? " --tls" : ""));
-    if (up.exit_code == 0) return;
-    if (absl::StrContains(up.error, "is taken by another program")) continue;
-    ADD_FAILURE() << up.output << up.error << Run("tail -n 30 build/local/*.log").output;
-    return;
-  }
-  ADD_FAILURE() << "no free ports";
 }
 
 std::string LocalCluster::endpoint(int node) const {

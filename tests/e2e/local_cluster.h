@@ -29,11 +29,9 @@ class LocalCluster {
   testing::Finished Run(const std::string& line) const;
 
  private:
-  void Start();
-
   const bool tls_;
   const testing::TempDir directory_;
-  int port_ = 0;
+  const int port_;
 };
 
 }  // namespace synod::e2e

@@ -36,8 +36,10 @@ bool CanBind(int port) {
   return bound;
 }
 
+}  // namespace
+
 // The lock file stays open, and with it the lock, until this process ends.
-bool Claim(int port) {
+bool ClaimPort(int port) {
   const std::string path = absl::StrCat("/tmp/synod-test-port-", port);
   const int fd = open(path.c_str(), O_CREAT | O_RDWR | O_CLOEXEC, 0666);
   if (fd < 0) return false;
@@ -46,15 +48,13 @@ bool Claim(int port) {
   return false;
 }
 
-}  // namespace
-
 std::vector<int> FreePorts(int count) {
   static int next = kFirstPort + getpid() * 37 % (kLastPort - kFirstPort);
   std::vector<int> ports;
   for (int tried = 0; static_cast<int>(ports.size()) < count; ++tried) {
     SYNOD_CHECK(tried < kLastPort - kFirstPort);
     if (++next > kLastPort) next = kFirstPort;
-    if (Claim(next)) ports.push_back(next);
+    if (ClaimPort(next)) ports.push_back(next);
   }
   return ports;
 }

@@ -12,6 +12,9 @@ namespace synod::testing {
 // each is locked for this process's lifetime against other tests that ask here.
 std::vector<int> FreePorts(int count);
 
+// Locks this port in the same way; false when it is in use or another test has it.
+bool ClaimPort(int port);
+
 // "127.0.0.1:PORT"
 std::string Loopback(int port);
 
