@@ -6,8 +6,12 @@ const { setTimeout: pause } = require('node:timers/promises');
 const { Etcd3, EtcdLeaseInvalidError } = require('etcd3');
 
 const [endpoint, authority, enough] = process.argv.slice(2);
+// In place of the client's circuit breaker, which is made for choosing among several hosts. With
+// one, it refuses calls for seconds after the node is back and hides what the error was.
+const tryOnce = { execute: async call => call() };
 const client = new Etcd3({
   hosts: endpoint,
+  faultHandling: { host: () => tryOnce },
   credentials: authority ? { rootCertificate: readFileSync(authority) } : undefined,
 });
 const TTL = 20;
