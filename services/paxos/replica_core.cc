@@ -214,6 +214,10 @@ void Replica::Core::TickLeader() {
     return;
   }
   TransferIfLeftOut();
+  // A transfer's time stands still while commands are on their way through the logs.
+  const bool working =
+      leadership_->proposer.HasCommandsInFlight() || (!queue_.empty() && outbox_.Syncing());
+  if (leadership_->successor && working) ++leadership_->transfer_until;
   if (now_ % static_cast<uint64_t>(options_.heartbeat_ticks) == 0) {
     SealIfDue();
     BroadcastHeartbeat(leadership_->reads.round());
