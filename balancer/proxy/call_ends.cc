@@ -1,13 +1,31 @@
 // What a call hears from its two streams, the client's and the backend's.
 #include <algorithm>
+#include <string>
 
+#include "absl/hash/hash.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
 #include "balancer/proxy/call.h"
 #include "balancer/proxy/call_result.h"
 #include "common/grpc/grpc_text.h"
 
 namespace synod::balancer {
+namespace {
+
+// A node shares its memory for large answers among clients, and cannot tell them apart on the
+// balancer's connection.
+void NameClient(const ServerConnection* client, HeaderList& headers) {
+  absl::string_view path = headers.Get(":path");
+  const bool of_keys =
+      absl::ConsumePrefix(&path, "/etcdserverpb.KV/") || absl::StartsWith(path, "/v3/kv/");
+  if (!of_keys || path == "Put") return;
+  const std::string name = absl::StrCat(absl::Hex(static_cast<uint32_t>(absl::HashOf(client))));
+  if (headers.Get("synod-client").data() != nullptr) return headers.Set("synod-client", name);
+  headers.Add("synod-client", name, /*never_index=*/true);
+}
+
+}  // namespace
 
 void Call::ClientEnd::OnHeaders(HeaderList&& headers, bool end_stream) {
   Call& call = *call_;
@@ -17,6 +35,7 @@ void Call::ClientEnd::OnHeaders(HeaderList&& headers, bool end_stream) {
     call.timeout_ = *timeout;
   }
   if (call.worker_->options.has_certificate) call.request_headers_.Add("synod-forwarded", "1");
+  NameClient(call.connection_, call.request_headers_);
   // A write with a request id runs once however often it is sent.
   call.idempotent_ = IsIdempotent(call.request_headers_.Get(":path")) ||
                      !call.request_headers_.Get("synod-request-id").empty();

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/hash/hash.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "common/check.h"
@@ -26,6 +27,7 @@ constexpr size_t kMaxQueuedPasswords = 1'024;
 // Of all calls together: a request until it is answered, an answer until the client has it.
 constexpr size_t kRequestBytes = 128 << 20;
 constexpr size_t kAnswerBytes = 192 << 20;
+constexpr size_t kAnswerBytesOfAClient = 32 << 20;
 
 // The part of a client's deadline, and its most, that is left for our answer to travel.
 constexpr int kMarginPart = 10;
@@ -55,8 +57,10 @@ CallEnvironment::CallEnvironment(ClientServerOptions given_options, Backend* giv
       options(std::move(given_options)),
       requests(kRequestBytes),
       answers(kAnswerBytes),
+      large_reads({.share_bytes = kAnswerBytesOfAClient,
+                   .reads_of_a_client = kMaxQueuedLargeReads,
+                   .reads = kMaxQueuedReads}),
       range_reads(options.read_threads, kMaxQueuedReads),
-      large_reads(1, kMaxQueuedLargeReads),
       whole_reads(1, kMaxQueuedWholeReads),
       large_writes(kLargeWritesAtOnce, kMaxQueuedLargeWrites),
       passwords(options.password_threads, kMaxQueuedPasswords),
@@ -82,6 +86,7 @@ Call::Call(const LoopEnvironment& environment, Method method, const GrpcStart& s
     : GrpcCall(start),
       environment_(environment.server),
       gate_(environment.gate),
+      origin_(start.connection),
       method_(method),
       certificate_name_(environment_.CertificateName(start)),
       client_deadline_(environment_.backend->Now() + Patience(timeout())),
@@ -90,7 +95,7 @@ Call::Call(const LoopEnvironment& environment, Method method, const GrpcStart& s
 }
 
 Call::~Call() {
-  if (answer_memory_ > 0) environment_.answers.GiveBack(answer_memory_);
+  ReleaseAnswer();
 }
 
 void Call::OnMessage(absl::string_view bytes) {
@@ -163,21 +168,33 @@ void Call::BeginRead(bool linearizable, ReadKind kind) {
 
 // Only so many of them run at once, of all clients together.
 void Call::PostRead() {
-  if (!Pool().Post([this] { ReadNewest(); })) Fail(Explain(group::Failure::kOverloaded));
+  const auto read = [this] { ReadNewest(); };
+  const bool posted = read_kind_ == ReadKind::kLarge ? environment_.large_reads.Post(client(), read)
+                      : read_kind_ == ReadKind::kWhole ? environment_.whole_reads.Post(read)
+                                                       : environment_.range_reads.Post(read);
+  if (!posted) Fail(Explain(group::Failure::kOverloaded));
 }
 
-WorkPool& Call::Pool() const {
-  if (read_kind_ == ReadKind::kWhole) return environment_.whole_reads;
-  return read_kind_ == ReadKind::kLarge ? environment_.large_reads : environment_.range_reads;
+LargeReads::ClientId Call::client() const {
+  return absl::HashOf(origin_, Metadata("synod-client"));
 }
 
 bool Call::KeepAnswer(size_t bytes) {
   if (bytes < kCountedAnswerBytes) return true;
+  if (small_read() && !environment_.large_reads.HasRoom(client())) return false;
   const bool taken = read_kind_ == ReadKind::kLarge
                          ? environment_.answers.Take(bytes, [this] { return Abandoned(); })
                          : environment_.answers.TryTake(bytes);
-  if (taken) answer_memory_ = bytes;
-  return taken;
+  if (!taken) return false;
+  answer_memory_ = bytes;
+  environment_.large_reads.Hold(client(), bytes);
+  return true;
+}
+
+void Call::ReleaseAnswer() {
+  if (answer_memory_ == 0) return;
+  environment_.answers.GiveBack(answer_memory_);
+  environment_.large_reads.Release(client(), std::exchange(answer_memory_, 0));
 }
 
 void Call::SendPart(std::string messages) {
@@ -190,7 +207,7 @@ void Call::SendPart(std::string messages) {
 
 void Call::OnAllSent() {
   if (!std::exchange(sending_part_, false)) return;
-  if (answer_memory_ > 0) environment_.answers.GiveBack(std::exchange(answer_memory_, 0));
+  ReleaseAnswer();
   BeginAnew();
   OnPartSent();
 }
@@ -205,6 +222,9 @@ void Call::LoseAnswer() {
 }
 
 void Call::ReadNewest() {
+  // It has waited for its turn in vain, which is no sign of a sick node.
+  if (read_kind_ == ReadKind::kLarge && Abandoned())
+    return Fail(Explain(group::Failure::kOverloaded));
   if (Abandoned()) return FailRead(kv::Error::kGivenUp);
   read_began_ = backend().Now();
   const std::shared_ptr<const kv::ReadView> view = backend().View();

@@ -33,6 +33,7 @@
 #include "services/api/backend.h"
 #include "services/api/call_observer.h"
 #include "services/api/client_server.h"
+#include "services/api/large_reads.h"
 #include "services/api/read_gate.h"
 #include "services/kv/auth/access.h"
 
@@ -57,8 +58,8 @@ struct CallEnvironment {
   // Each may use those before it.
   MemoryBudget requests;
   MemoryBudget answers;
+  LargeReads large_reads;
   WorkPool range_reads;
-  WorkPool large_reads;   // one after the other
   WorkPool whole_reads;   // of the whole store
   WorkPool large_writes;  // each thread waits for the one that it has proposed
   WorkPool passwords;
@@ -196,7 +197,9 @@ class Call : public GrpcCall {
   void ProposeNow(kv::Request request, std::shared_ptr<Event> applied);
   void Answer(const absl::Status& status, std::string message, HeaderList trailers = {});
   void PostRead();
-  WorkPool& Pool() const;
+  // Its connection, or the one at the balancer that the metadata synod-client stands for.
+  LargeReads::ClientId client() const;
+  void ReleaseAnswer();
   // Whether the client went away, or was to be answered by now. As in etcd the server's own timeout
   // does not count for a read that has begun: the node has done its part.
   bool Abandoned() const;
@@ -207,6 +210,7 @@ class Call : public GrpcCall {
 
   CallEnvironment& environment_;
   ReadGate& gate_;
+  const ServerConnection* const origin_;
   const Method method_;
   const std::string certificate_name_;
   absl::Duration client_deadline_;

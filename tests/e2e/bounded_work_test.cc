@@ -2,6 +2,7 @@
 // answers of gigabytes, many large reads at once, and deletes of as many keys as there are.
 //
 //   SYNOD_E2E_KEYS=1000000    how many keys are deleted by one call; 50,000 without it
+#include <algorithm>
 #include <atomic>
 #include <cstdlib>
 #include <fstream>
@@ -18,10 +19,12 @@
 #include "absl/strings/string_view.h"
 #include "absl/strings/strip.h"
 #include "absl/time/clock.h"
+#include "common/grpc/message_reader.h"
 #include "gtest/gtest.h"
 #include "tests/e2e/client.h"
 #include "tests/e2e/cluster.h"
 #include "tests/support/await.h"
+#include "tests/support/http2/raw_peer.h"
 
 namespace synod::e2e {
 namespace {
@@ -43,7 +46,7 @@ std::string Text(const grpc::Status& status) {
   return absl::StrCat(status.error_code(), " ", status.error_message());
 }
 
-// "VmHWM" or "VmRSS" of a process.
+// "VmHWM", "VmRSS" or "RssAnon" of a process.
 uint64_t MemoryOf(pid_t pid, absl::string_view name) {
   std::ifstream status(absl::StrCat("/proc/", pid, "/status"));
   std::string line;
@@ -160,6 +163,38 @@ TEST(BoundedWorkTest, AnswersOfGigabytesAreRefusedAndManyLargeOnesTakeTurns) {
   for (std::thread& reader : readers) reader.join();
   EXPECT_EQ(puts.Stop(), "");
   ExpectAllLiveWithin(cluster, kNodeBytes);
+  for (int node = 1; node <= cluster.size(); ++node) {
+    const pid_t pid = cluster.process(node).pid();
+    EXPECT_TRUE(testing::Await(kLimit, [&] { return MemoryOf(pid, "RssAnon") < 100 * kMiB; }))
+        << "node " << node << " keeps the memory of its answers";
+  }
+}
+
+TEST(BoundedWorkTest, AClientThatLeavesLargeAnswersUnreadWaitsAlone) {
+  Cluster cluster({.balancer_flags = {"--threads=1"}});  // all clients share its connections
+  Client client(cluster.front_door());
+  PutBigValues(client);
+  const std::string door = cluster.front_door();
+  const auto hoarder =
+      test::RawPeer::Connect(std::stoi(door.substr(door.rfind(':') + 1)), {.auto_window = false});
+  std::vector<int32_t> calls;
+  for (int i = 0; i < 200; ++i) {
+    calls.push_back(hoarder->Request({{":method", "POST"},
+                                      {":scheme", "http"},
+                                      {":authority", door},
+                                      {":path", "/etcdserverpb.KV/Range"},
+                                      {"content-type", "application/grpc"}},
+                                     GrpcFrame(ListOf("big/", "big0").request_range())));
+  }
+  ASSERT_TRUE(test::RunUntil({hoarder.get()}, [&] {
+    return std::ranges::any_of(
+        calls, [&](int32_t id) { return hoarder->stream(id).Header(":status") == "200"; });
+  }));
+  // At each node in turn.
+  for (int i = 0; i < cluster.size(); ++i) {
+    pb::RangeResponse response;
+    ASSERT_EQ(Text(client.List("big/", Read::kLinearizable, absl::Seconds(15), &response)), "0 ");
+  }
 }
 
 // A request of 1 KB that would read 2.3 GB of values while all writes wait.

@@ -1,0 +1,61 @@
+// The reads whose answers are large: they run one after the other, and clients take turns. A client
+// whose unread answers fill its share of the memory loses its turn until it has read some, so it
+// waits alone.
+//
+// Thread-safe.
+#ifndef SYNOD_SERVICES_API_LARGE_READS_H_
+#define SYNOD_SERVICES_API_LARGE_READS_H_
+
+#include <cstddef>
+#include <deque>
+#include <functional>
+#include <map>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
+#include "common/work_pool.h"
+
+namespace synod::api {
+
+class LargeReads {
+ public:
+  // The same for all calls of one client.
+  using ClientId = size_t;
+
+  struct Limits {
+    size_t share_bytes;  // one answer may go beyond it
+    size_t reads_of_a_client;
+    size_t reads;
+  };
+
+  explicit LargeReads(const Limits& limits) : limits_(limits), thread_(1, limits.reads + 1) {}
+
+  // Runs `read` in the client's turn. False when too many wait: it is not taken.
+  bool Post(ClientId id, std::function<void()> read);
+
+  // An answer waits for the client, and does no longer.
+  void Hold(ClientId id, size_t bytes);
+  void Release(ClientId id, size_t bytes);
+  // Whether the client holds less than its share.
+  bool HasRoom(ClientId id) const;
+
+ private:
+  struct Client {
+    std::deque<std::function<void()>> reads;
+    size_t held_bytes = 0;
+    bool has_turn = false;  // one of its reads is with the thread
+  };
+
+  // Gives the client a turn if it is due one, and forgets a client that has nothing here.
+  void Advance(ClientId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+
+  const Limits limits_;
+  mutable absl::Mutex mutex_;
+  std::map<ClientId, Client> clients_ ABSL_GUARDED_BY(mutex_);
+  size_t reads_ ABSL_GUARDED_BY(mutex_) = 0;
+  WorkPool thread_;
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_LARGE_READS_H_
