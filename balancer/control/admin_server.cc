@@ -80,6 +80,7 @@ absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(
   grpc::channelz::experimental::InitChannelzService();
   auto admin = absl::WrapUnique(new AdminServer());
   admin->service_ = std::make_unique<AdminService>(control, log, clock);
+  admin->credentials_ = credentials;
   grpc::ServerBuilder builder;
   builder.RegisterService(admin->service_.get());
   auto listening = Listen(builder, {listen.ToString()}, std::move(credentials));

@@ -36,6 +36,7 @@ class AdminServer {
   AdminServer() = default;
 
   std::unique_ptr<grpc::Service> service_;
+  std::shared_ptr<grpc::ServerCredentials> credentials_;
   std::unique_ptr<grpc::Server> server_;
   uint16_t port_ = 0;
 };

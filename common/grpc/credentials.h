@@ -1,4 +1,5 @@
-// The same files for servers and channels of the gRPC library, which reads them again by itself.
+// The same files for servers and channels of the gRPC library; they are read again when they
+// change.
 #ifndef SYNOD_COMMON_GRPC_CREDENTIALS_H_
 #define SYNOD_COMMON_GRPC_CREDENTIALS_H_
 
@@ -11,6 +12,7 @@
 namespace synod {
 
 // `files` must have passed TlsContext::Check: gRPC says nothing about files that it cannot use.
+// A server's credentials must outlive it.
 std::shared_ptr<grpc::ServerCredentials> ServerCredentials(const TlsFiles& files);
 std::shared_ptr<grpc::ChannelCredentials> ChannelCredentials(const TlsFiles& files);
 

@@ -1,5 +1,6 @@
 // The local cluster with TLS on every port: up.sh --tls.
 #include <string>
+#include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "gmock/gmock.h"
@@ -65,6 +66,48 @@ TEST_F(TlsTest, EveryPortSpeaksItAndCertificatesChangeWithoutAFailedCall) {
         testing::Await(kLimit, [&] { return SerialAt(cluster_.port(node)) != before[node]; }));
   }
   EXPECT_EQ(Ctl(trust + "put a c").output, "OK\n");
+}
+
+TEST_F(TlsTest, TheOldCertificateStaysWhileTheFilesDoNotFit) {
+  const std::vector<int> ports = {cluster_.port(), cluster_.port() + 2, cluster_.port() + 3};
+  const std::string old = SerialAt(ports[0]);
+  Run("cp build/local/tls/node.key build/local/tls/balancer.key");
+  ASSERT_TRUE(testing::Await(kLimit, [&] {
+    return SerialAt(ports[0]) == old &&
+           Run("grep 'the old ones stay' build/local/balancer.log").exit_code == 0;
+  }));
+  for (const int port : ports) EXPECT_EQ(SerialAt(port), old) << port;
+
+  Run("deploy/local/certificates.sh build/local/tls balancer");
+  const std::string renewed =
+      Run("openssl x509 -noout -serial -in build/local/tls/balancer.crt").output;
+  ASSERT_NE(renewed, old);
+  for (const int port : ports) {
+    EXPECT_TRUE(testing::Await(kLimit, [&] { return SerialAt(port) == renewed; })) << port;
+  }
+}
+
+TEST_F(TlsTest, ThePeerPortWantsACertificateOfItsAuthority) {
+  const auto knock = [&](const std::string& identity) {
+    return Run(absl::StrCat("curl -s --cacert build/local/tls/ca.crt ", identity,
+                            " https://localhost:", cluster_.port(1) + 1))
+        .exit_code;
+  };
+  ASSERT_EQ(Run("deploy/local/certificates.sh foreign node").exit_code, 0);
+  EXPECT_EQ(knock("--cert build/local/tls/node.crt --key build/local/tls/node.key"), 0);
+  EXPECT_NE(knock("--cert foreign/node.crt --key foreign/node.key"), 0);
+  EXPECT_NE(knock(""), 0);
+}
+
+// Both addresses lead to this machine; the certificate names the first.
+TEST_F(TlsTest, AServerMustHaveTheNameThatItIsCalledBy) {
+  const auto call = [&](const std::string& host) {
+    return Run(absl::StrCat(
+        "build/release/bin/synod-bench --trusted-ca-file=build/local/tls/ca.crt ",
+        "--keys=1 --warmup=0s --duration=100ms --endpoints=", host, ":", cluster_.port(1)));
+  };
+  EXPECT_EQ(call("127.0.0.1").exit_code, 0);
+  EXPECT_THAT(call("0.0.0.0").error, HasSubstr("mismatch"));
 }
 
 }  // namespace
