@@ -127,7 +127,8 @@ int Run(const NodeOptions& options) {
   if (!node.ok()) return Fail(node.status().message());
 
   const auto pages = std::make_shared<HttpPages>(
-      NodePages(node->get()), "This port serves etcd's API by gRPC: call it with etcdctl.");
+      NodePages(node->get()),
+      "A node's client port serves etcd's API by gRPC: call it with etcdctl.");
   std::shared_ptr<TlsContext> tls;
   if (!options.client_tls.empty()) {
     auto loaded = TlsContext::Load(TlsContext::Side::kServer, options.client_tls, &clock, &log);

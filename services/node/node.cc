@@ -90,7 +90,7 @@ Node::Node(const NodeOptions& options, WhoIAm self, std::unique_ptr<DataDir> dat
                   endings_.fatal),
       snapshots_(
           {data_->path() + "/snapshots", self_.cluster}, storage::Env::Posix(),
-          [this](const std::string& dir) { return group_->applier().Checkpoint(dir); }, clock),
+          [this](const std::string& dir) { return kv_group().applier().Checkpoint(dir); }, clock),
       housekeeper_(threads_.New(group::Task::kWatch)) {
   board_.Introduce(self_.self, {options_.name, Texts(options_.advertise_client_urls)});
 }
@@ -187,14 +187,14 @@ void Node::StartGroup(paxos::RecoveredState recovered) {
       .answer_workers = static_cast<size_t>(std::clamp(Cores(), 2, 8))};
   group::Group::Recovered known{recovered.vote_floor, recovered.configurations};
   group_threads_.emplace(transport_->loop());
-  group_ = std::make_unique<group::Group>(
+  groups_[kGroup] = std::make_unique<group::Group>(
       options,
       group::Group::Surroundings{&*group_threads_, data_->log(), &log_writer_, data_->state(), this,
                                  &metrics_.group, log_, clock_},
       paxos::Replica::New(std::move(replica), std::move(recovered)), std::move(known));
   fetch_.emplace(
       self_.cluster, self_.self,
-      SnapshotFetch::Surroundings{data_->state_directories(), data_->state(), &group_->applier(),
+      SnapshotFetch::Surroundings{data_->state_directories(), data_->state(), &kv_group().applier(),
                                   log_, clock_},
       [this](Slot slot) { return TruncateLogDurably(slot); }, endings_.fatal);
 
@@ -210,7 +210,7 @@ void Node::StartGroup(paxos::RecoveredState recovered) {
                  this, log_);
   StartDuties();
   log_writer_.Start();
-  group_->Start();
+  for (const auto& [id, group] : groups_) group->Start();
   housekeeper_->Start([this] { return KeepHouse(); });
   started_.store(true);
   connector_->Post([this] { ConnectToMembers(); });
@@ -220,16 +220,16 @@ void Node::StartDuties() {
   const group::Ticks ticks(options_.heartbeat_interval, options_.election_timeout);
   changes_.emplace(
       MemberChanges::Options{self_.self, options_.election_timeout, ticks.election_ticks()},
-      MemberChanges::Shared{&group_->duties(), &members_, &board_, log_, clock_},
+      MemberChanges::Shared{&kv_group().duties(), &members_, &board_, log_, clock_},
       MemberChanges::Outlets{
           [this](absl::Duration deadline, group::ReadableDone done) {
-            group_->AwaitReadable(deadline, std::move(done));
+            kv_group().AwaitReadable(deadline, std::move(done));
           },
           [this](std::string payload, absl::Duration deadline, group::ProposeDone done) {
-            group_->Propose(paxos::CommandKind::kConfiguration, std::move(payload), deadline,
-                            std::move(done));
+            kv_group().Propose(paxos::CommandKind::kConfiguration, std::move(payload), deadline,
+                               std::move(done));
           },
-          [this](NodeId to) { group_->TransferLeadership(to); },
+          [this](NodeId to) { kv_group().TransferLeadership(to); },
           [this](const std::string& address, const group::MemberChange& change,
                  absl::Duration deadline, const auto& done) {
             const bool posted = asker_->Post([=, this] {
@@ -244,13 +244,13 @@ void Node::StartDuties() {
           },
       });
   leases_.emplace(group::LeaseKeeper::Options{.election_timeout = options_.election_timeout},
-                  group_.get());
+                  &kv_group());
   lease_link_.emplace(
       peers::LeaseLink::Options{self_.cluster, options_.election_timeout, peer_credentials_});
-  lease_calls_.emplace(
-      LeaseCalls::Shared{&group_->duties(), &*leases_, &*lease_link_, &members_, &board_, clock_});
+  lease_calls_.emplace(LeaseCalls::Shared{&kv_group().duties(), &*leases_, &*lease_link_, &members_,
+                                          &board_, clock_});
   if (options_.corrupt_check_time > absl::ZeroDuration()) {
-    comparison_.emplace(options_.corrupt_check_time, group_.get(),
+    comparison_.emplace(options_.corrupt_check_time, &kv_group(),
                         [this](const group::Comparison::Question& question, const auto& done) {
                           const bool posted =
                               asker_->Post([=, this] { done(AskForHash(question)); });
@@ -260,7 +260,7 @@ void Node::StartDuties() {
   }
   if (options_.kept_time > absl::ZeroDuration() || options_.kept_revisions > 0) {
     compactor_.emplace(group::Compactor::Kept{options_.kept_time, options_.kept_revisions},
-                       group_.get());
+                       &kv_group());
   }
 }
 
@@ -275,11 +275,11 @@ Node::~Node() {
   stopping_.store(true);
   started_.store(false);
   snapshots_.Stop();
-  if (group_ != nullptr) group_->Refuse();
+  for (const auto& [id, group] : groups_) group->Refuse();
   housekeeper_->Stop();
   if (fetch_) fetch_->Cancel();
   defragmenter_.reset();
-  if (group_ != nullptr) group_->Stop();
+  for (const auto& [id, group] : groups_) group->Stop();
   fetcher_.reset();  // until now the group may have asked for a snapshot
   asker_.reset();
   lease_link_.reset();

@@ -8,6 +8,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -134,6 +135,9 @@ class Node final : public api::Backend, private group::Host {
   absl::Status TruncateLogDurably(Slot slot);
   std::string AddressOf(NodeId peer) const;
 
+  // The group that holds the keys.
+  group::Group& kv_group() const { return *groups_.at(kGroup); }
+
   const NodeOptions options_;
   const WhoIAm self_;
   Log* const log_;
@@ -155,8 +159,8 @@ class Node final : public api::Backend, private group::Host {
   group::SnapshotStore snapshots_;
   std::unique_ptr<peers::PeerTransport> transport_;
   std::optional<Threads> group_threads_;
-  // One today; each would have its own share of the log, the links and the members.
-  std::unique_ptr<group::Group> group_;
+  // One is started, kGroup. The map does not change after the start.
+  std::map<GroupId, std::unique_ptr<group::Group>> groups_;
   std::optional<SnapshotFetch> fetch_;
   std::atomic<bool> started_{false};  // what comes over the links finds everybody there
   std::optional<WorkPool> defragmenter_;

@@ -36,16 +36,16 @@ void Node::Resign() {
 void Node::RefuseClients() {
   stopping_.store(true);
   fetch_->Cancel();
-  group_->Refuse();
+  for (const auto& [id, group] : groups_) group->Refuse();
 }
 
 void Node::Propose(kv::Command command, absl::Duration deadline, group::ProposeDone done) {
-  group_->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(command.request, command.header),
-                  deadline, std::move(done));
+  kv_group().Propose(paxos::CommandKind::kRequest,
+                     kv::EncodeCommand(command.request, command.header), deadline, std::move(done));
 }
 
 void Node::AwaitReadable(absl::Duration deadline, group::ReadableDone done) {
-  group_->AwaitReadable(deadline, std::move(done));
+  kv_group().AwaitReadable(deadline, std::move(done));
 }
 
 void Node::AskAboutLease(const group::LeaseQuestion& question, absl::Duration deadline,
@@ -75,9 +75,9 @@ void Node::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
   const bool posted = defragmenter_->Post([this, cancel = std::move(cancel), done] {
     // History goes by whole files: those that are old enough need not be rewritten, and those that
     // were just written are old enough afterwards. So a compaction just before counts.
-    absl::Status status = group_->applier().DropHistory();
+    absl::Status status = kv_group().applier().DropHistory();
     if (status.ok()) status = data_->state()->Get()->engine->Defragment(cancel.get());
-    if (status.ok()) status = group_->applier().DropHistory();
+    if (status.ok()) status = kv_group().applier().DropHistory();
     done(status);
   });
   if (!posted) {
@@ -87,8 +87,8 @@ void Node::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
 
 api::NodeStatus Node::Status() const {
   api::NodeStatus status = board_.Read(clock_->Monotonic());
-  status.applied = group_->applier().applied();
-  status.stalled_for = std::max(log_writer_.stalled_for(), group_->applier().stalled_for());
+  status.applied = kv_group().applier().applied();
+  status.stalled_for = std::max(log_writer_.stalled_for(), kv_group().applier().stalled_for());
   status.load = load_.Report(
       clock_->Monotonic(), {ProcessCpuTime(), static_cast<double>(metrics_.calls.finished_total()),
                             static_cast<double>(metrics_.calls.errors_total())});
@@ -102,7 +102,7 @@ api::DatabaseSize Node::Size() const {
 }
 
 std::vector<prometheus::MetricFamily> Node::metrics() {
-  group_->UpdateMetrics();
+  for (const auto& [id, group] : groups_) group->UpdateMetrics();
   metrics_.log_bytes.Set(static_cast<double>(log_writer_.size_bytes()));
   metrics_.log_backlog_bytes.Set(static_cast<double>(log_writer_.backlog_bytes()));
   metrics_.database_bytes.Set(static_cast<double>(data_->state()->Get()->engine->SizeBytes()));
@@ -114,7 +114,7 @@ std::vector<prometheus::MetricFamily> Node::metrics() {
 // --- the group ---------------------------------------------------------------------------------
 
 void Node::Receive(std::vector<paxos::Message> messages) {
-  if (started_.load()) group_->Receive(std::move(messages));
+  if (started_.load()) kv_group().Receive(std::move(messages));
 }
 
 void Node::Send(std::vector<paxos::Message> messages) {
@@ -226,8 +226,8 @@ bool Node::TakeChange(group::MemberChange change, absl::Duration timeout, group:
 // --- snapshots ---------------------------------------------------------------------------------
 
 void Node::Fetch(const paxos::SnapshotFetch& wanted) {
-  if (!fetcher_->Post([this, wanted] { group_->FetchEnded(FetchNow(wanted)); })) {
-    group_->FetchEnded({});
+  if (!fetcher_->Post([this, wanted] { kv_group().FetchEnded(FetchNow(wanted)); })) {
+    kv_group().FetchEnded({});
   }
 }
 
