@@ -33,13 +33,28 @@ struct Settings {
 
 absl::Status CheckNumbers(const LoadOptions& load) {
   const Dataset& data = load.dataset;
-  if (load.connections < 1 || load.in_flight < 1 || load.threads < 1 || data.keys < 1 ||
-      data.range_keys < 1 || data.txn_puts < 1 || data.value_bytes < 0 || data.first_key < 0 ||
-      load.rate < 0 || load.duration <= absl::ZeroDuration()) {
+  const struct {
+    const char* flag;
+    int64_t value;
+    int64_t least;
+  } numbers[] = {
+      {"connections", load.connections, 1},
+      {"in-flight", load.in_flight, 1},
+      {"threads", load.threads, 1},
+      {"keys", data.keys, 1},
+      {"range-keys", data.range_keys, 1},
+      {"txn-puts", data.txn_puts, 1},
+      {"value-bytes", data.value_bytes, 0},
+      {"first-key", data.first_key, 0},
+      {"rate", static_cast<int64_t>(load.rate), 0},
+  };
+  for (const auto& [flag, value, least] : numbers) {
+    if (value >= least) continue;
     return absl::InvalidArgumentError(
-        "--connections, --in-flight, --threads, --keys, --range-keys, --txn-puts and --duration "
-        "must be at least 1, --first-key, --value-bytes and --rate at least 0");
+        absl::StrCat("--", flag, " is ", value, "; it must be at least ", least));
   }
+  if (load.duration <= absl::ZeroDuration())
+    return absl::InvalidArgumentError("--duration must be more than 0s");
   for (const Share& share : load.mix) {
     if ((share.operation == Operation::kRange && data.range_keys > data.keys) ||
         (share.operation == Operation::kTxn && data.txn_puts > data.keys)) {
@@ -95,6 +110,8 @@ bool WriteFile(const std::string& path, const std::string& text) {
 }
 
 int Run(const Settings& settings) {
+  // A long run must not end with nowhere to put its result.
+  if (!WriteFile(settings.json, "") || !WriteFile(settings.svg, "")) return 1;
   std::function<void(const Progress&)> show;
   uint64_t calls_before = 0;
   const bool terminal = isatty(STDERR_FILENO) != 0;
