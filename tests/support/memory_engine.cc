@@ -17,6 +17,12 @@ MemoryTree& ColumnOf(MemoryImage& image, Column column) {
   return image[static_cast<size_t>(column)];
 }
 
+bool Find(const MemoryTree& tree, absl::string_view key, std::string* value) {
+  const std::string* const found = tree.Find(key);
+  if (found != nullptr) *value = *found;
+  return found != nullptr;
+}
+
 class MemoryBatch final : public EngineBatch {
  public:
   void Put(Column column, absl::string_view key, absl::string_view value) override {
@@ -74,10 +80,7 @@ class MemorySnapshot final : public EngineReader {
 
   absl::StatusOr<bool> Get(Column column, absl::string_view key,
                            std::string* value) const override {
-    const std::string* const found = ColumnOf(image_, column).Find(key);
-    if (found == nullptr) return false;
-    *value = *found;
-    return true;
+    return Find(ColumnOf(image_, column), key, value);
   }
 
   std::unique_ptr<EngineIterator> NewIterator(Column column, absl::string_view lower,
@@ -97,12 +100,12 @@ class MemoryEngine final : public Engine {
 
   absl::StatusOr<bool> Get(Column column, absl::string_view key,
                            std::string* value) const override {
-    return MemorySnapshot(Image()).Get(column, key, value);
+    return Find(Tree(column), key, value);
   }
 
   std::unique_ptr<EngineIterator> NewIterator(Column column, absl::string_view lower,
                                               absl::string_view upper) const override {
-    return MemorySnapshot(Image()).NewIterator(column, lower, upper);
+    return std::make_unique<MemoryIterator>(Tree(column), lower, upper);
   }
 
   std::unique_ptr<EngineBatch> NewBatch() override { return std::make_unique<MemoryBatch>(); }
@@ -152,6 +155,11 @@ class MemoryEngine final : public Engine {
   MemoryImage Image() const {
     absl::MutexLock lock(&mutex_);
     return image_;
+  }
+
+  MemoryTree Tree(Column column) const {
+    absl::MutexLock lock(&mutex_);
+    return ColumnOf(image_, column);
   }
 
   // Swaps, so that the old version is freed outside the mutex.

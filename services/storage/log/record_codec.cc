@@ -183,6 +183,7 @@ std::optional<RecordIdentifier> DecodeIdentifier(const SegmentIdentity& segment,
   ByteReader reader(bytes);
   RecordIdentifier identifier;
   identifier.sequence = reader.Fixed<uint64_t>();
+  if (identifier.sequence == 0) return std::nullopt;  // never written, as most of a young file
   identifier.batch_offset = static_cast<uint32_t>(reader.Fixed<uint64_t>());
   identifier.record = ReadDescriptor(reader);
   const absl::string_view body = bytes.substr(0, kIdentifierBytes - kChecksumBytes);

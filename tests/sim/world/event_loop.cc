@@ -18,14 +18,16 @@ int64_t RoundUp(absl::Duration delay) {
 
 void EventLoop::Schedule(absl::Duration delay, Owner* owner, uint64_t life, Action& action) {
   SYNOD_CHECK(delay >= absl::ZeroDuration());
-  size_t place = tasks_.size();
   if (free_.empty()) {
-    tasks_.push_back({std::move(action), owner, life});
-  } else {
-    place = free_.back();
-    free_.pop_back();
-    tasks_[place] = {std::move(action), owner, life};
+    free_.push_back(tasks_.size());
+    tasks_.emplace_back();
   }
+  const size_t place = free_.back();
+  free_.pop_back();
+  Task& task = tasks_[place];
+  task.action = std::move(action);
+  task.owner = owner;
+  task.life = life;
   if (delay == absl::ZeroDuration()) {
     at_once_.push_back({now_, sequence_++, place});
     return;

@@ -143,12 +143,6 @@ bool Network::Carry(NodeId from, NodeId to, EventLoop::Action arrive) {
 
 void Network::Schedule(const paxos::Message& message, Link& link) {
   const absl::Duration delay = DrawDelay(link);
-  if (!options_.encoded) {
-    world_.loop.After(delay, [this, message]() mutable {
-      receivers_[message.to.value() - 1](std::move(message));
-    });
-    return;
-  }
   WireMessage wire;
   peers::EncodeMessage(message, *wire);
   world_.loop.After(delay, [this, bytes = wire->SerializeAsString(), from = message.from,

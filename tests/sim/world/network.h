@@ -26,7 +26,6 @@ struct NetworkOptions {
   double clog = 0;  // chance that a message is held up for about clog_time
   absl::Duration clog_time = absl::Seconds(1);
   bool ordered = false;  // as over one TCP connection: no message overtakes another on its link
-  bool encoded = true;   // messages travel as the bytes of the real codec
 };
 
 class Network {

@@ -1,5 +1,6 @@
 #include "tests/sim/world/trace.h"
 
+#define XXH_INLINE_ALL  // most of what is hashed is a few bytes
 #include <xxhash.h>
 
 #include <bit>
