@@ -73,6 +73,7 @@ TEST(FailoverTest, LeaderToldToStopUnderLoadEndsInOrderAndLeavesNoGap) {
   RecordProperty("longest_pause_ms", absl::ToInt64Milliseconds(load.LongestPause(told)));
   EXPECT_LT(load.LongestPause(told), absl::Milliseconds(500));
   EXPECT_THAT(load.Faults(cluster.front_door()), IsEmpty());
+  EXPECT_THAT(load.Errors(), IsEmpty()) << "none is cancelled, or lost in the transfer";
   EXPECT_THAT(cluster.LogOf(leader), HasSubstr("transferring leadership"));
 }
 

@@ -96,6 +96,7 @@ class Writes {
   }
 
   size_t count() const { return acknowledged_.size(); }
+  size_t bytes() const { return count() * ValueOf("k").size(); }
 
  private:
   static std::string ValueOf(const std::string& key) {
@@ -180,6 +181,7 @@ TEST(QuotaTest, DeletingCompactingAndDefragmentingMakeRoom) {
   grpc::Status refused;
   while (refused.ok() && writes.count() < 1000) refused = writes.PutNext();
   ASSERT_EQ(Text(refused), absl::StrCat("8 ", kSpaceExceeded));
+  EXPECT_GE(writes.bytes(), 0.8 * kQuotaBytes) << "each value counts once";
 
   pb::TxnRequest erase;
   auto* all = erase.add_success()->mutable_request_delete_range();

@@ -50,13 +50,20 @@ void WriteLoad::Write(int writer) {
 }
 
 void WriteLoad::PutNewKey(Client& client, int writer, const std::string& key) {
-  if (!client.Put(key, "value of " + key, kWriteLimit).ok()) {
-    // Do not turn while the other side is down.
-    absl::SleepFor(absl::Milliseconds(10));
-    return;
-  }
+  const grpc::Status put = client.Put(key, "value of " + key, kWriteLimit);
+  // Do not turn while the other side is down.
+  if (!put.ok()) absl::SleepFor(absl::Milliseconds(10));
   absl::MutexLock lock(&mutex_);
-  acknowledged_.push_back({absl::Now(), writer, key});
+  if (put.ok()) {
+    acknowledged_.push_back({absl::Now(), writer, key});
+  } else {
+    errors_.insert(absl::StrCat(put.error_code(), " ", put.error_message()));
+  }
+}
+
+std::set<std::string> WriteLoad::Errors() const {
+  absl::MutexLock lock(&mutex_);
+  return errors_;
 }
 
 // value == sent - 1 in the compare makes a second application of the same step fail, so a step that

@@ -9,6 +9,7 @@
 #define SYNOD_TESTS_E2E_WRITE_LOAD_H_
 
 #include <atomic>
+#include <set>
 #include <string>
 #include <thread>
 #include <vector>
@@ -29,6 +30,8 @@ class WriteLoad {
   void Stop();
 
   size_t Acknowledged() const;
+  // The errors that puts have ended with, each once.
+  std::set<std::string> Errors() const;
   // Until `count` more writes were acknowledged; false after `limit`.
   bool AwaitMore(size_t count, absl::Duration limit) const;
   // The longest that one of the writers went without an acknowledgement, from `since` to `until` or
@@ -60,6 +63,7 @@ class WriteLoad {
   std::vector<Counter> counters_;  // one per writer, read after Stop
   mutable absl::Mutex mutex_;
   std::vector<Acknowledgement> acknowledged_ ABSL_GUARDED_BY(mutex_);
+  std::set<std::string> errors_ ABSL_GUARDED_BY(mutex_);
   std::vector<std::thread> threads_;
 };
 

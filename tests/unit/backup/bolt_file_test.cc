@@ -1,5 +1,5 @@
 // Files that BoltWriter makes are read back whole; files that are damaged, or made to harm, are
-// refused. (tests/e2e/backup_test.cc has bbolt itself read and write them.)
+// refused. (backup_clients_test has bbolt itself read and write them.)
 #include "services/backup/bolt_file.h"
 
 #include <gmock/gmock.h>

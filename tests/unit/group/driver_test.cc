@@ -166,6 +166,20 @@ TEST_F(DriverTest, WithoutALeaderCallsWaitAWhileAndAreThenRefused) {
   EXPECT_EQ(*next, Failure::kNoLeader) << "at once";
 }
 
+TEST_F(DriverTest, ReadsThatFailAreAnsweredByAnotherWorker) {
+  constexpr int kReads = 20'000;
+  int answered = 0;
+  group_.Hold(Task::kAnswer);
+  for (int i = 0; i < kReads; ++i) {
+    group_->AwaitReadable(absl::InfiniteDuration(), [&answered](Failure) { ++answered; });
+  }
+  group_.Pass(absl::Seconds(4));
+  EXPECT_EQ(answered, 0);
+  group_.LetGo(Task::kAnswer);
+  group_.Run();
+  EXPECT_EQ(answered, kReads);
+}
+
 TEST_F(DriverTest, StoppingFailsWhatWaits) {
   const auto write = Propose();
   group_.Run();
