@@ -58,7 +58,7 @@ running_pid() {
   pid=$(cat "$state/$1.pid" 2> /dev/null) || return 1
   exe=$(readlink "/proc/$pid/exe" 2> /dev/null) || return 1
   case "${exe% (deleted)}" in "$bin/synod-node" | "$bin/synod-balancer") ;; *) return 1 ;; esac
-  tr '\0' '\n' < "/proc/$pid/cmdline" 2> /dev/null | grep -qxF -- "$(mark_of "$1")" || return 1
+  tr '\0' '\n' 2> /dev/null < "/proc/$pid/cmdline" | grep -qxF -- "$(mark_of "$1")" || return 1
   echo "$pid"
 }
 

@@ -133,7 +133,8 @@ write_and_read_one_key() {
 }
 
 explain() {
-  local i
+  local i leader
+  leader=$(sed -n 's/.*leader changed leader=\(n[0-9]\).*/\1/p' "$state/balancer.log" | tail -n 1)
   echo
   echo "Synod is up."
   printf '  %-10s %-16s etcd v3 API, the front door\n' balancer "$front_door"
@@ -157,7 +158,7 @@ explain() {
   ETCDCTL_ENDPOINTS=$scheme://$(client_address 1) etcdctl endpoint status -w table
   ${bin#"$PWD"/}/synodctl${authority:-} --endpoints=$backends paxos status
   ${bin#"$PWD"/}/synodctl${authority:-} --admin=$admin_grpc lb policy performance
-  kill -9 \$(cat ${state#"$PWD"/}/n1.pid); etcdctl put greeting again; deploy/local/up.sh
+  kill -9 \$(cat ${state#"$PWD"/}/${leader:-n1}.pid); etcdctl put greeting again; deploy/local/up.sh
   deploy/local/down.sh            (--wipe removes the data too)
 TRY
 }
