@@ -44,7 +44,7 @@ std::vector<MetricFamily> Metrics(const View& view, const ProxyCounters& counter
   constexpr auto kCounter = MetricType::Counter;
   constexpr auto kGauge = MetricType::Gauge;
   per_backend("synod_balancer_backend_calls_total", "Attempts sent to the backend", kCounter,
-              [](const Backend& b) { return b.stats->calls_total.load(); });
+              [](const Backend& b) { return b.stats->calls_total.Sum(); });
   per_backend("synod_balancer_backend_failures_total", "Attempts that the backend failed", kCounter,
               [](const Backend& b) { return b.stats->failures_total.load(); });
   per_backend("synod_balancer_backend_calls_in_flight", "Attempts under way", kGauge,

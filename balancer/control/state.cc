@@ -35,7 +35,7 @@ nlohmann::json BackendJson(const View& view, const Backend& backend, absl::Durat
       {"leader", &backend == view.ConfirmedLeader()},
       {"weight", OrNull(backend.weight)},
       {"calls_in_flight", backend.stats->in_flight()},
-      {"calls_total", backend.stats->calls_total.load(std::memory_order_relaxed)},
+      {"calls_total", backend.stats->calls_total.Sum()},
       {"failures_total", backend.stats->failures_total.load(std::memory_order_relaxed)},
       {"read_latency_us", OrNull(LatencyUs(backend, MethodClass::kRead, now))},
       {"write_latency_us", OrNull(LatencyUs(backend, MethodClass::kWrite, now))},
@@ -70,7 +70,7 @@ void FillState(const View& view, absl::Duration now, v1::State* state) {
     to->set_leader(&from == view.ConfirmedLeader());
     if (from.weight) to->set_weight(*from.weight);
     to->set_calls_in_flight(from.stats->in_flight());
-    to->set_calls_total(from.stats->calls_total.load(std::memory_order_relaxed));
+    to->set_calls_total(from.stats->calls_total.Sum());
     to->set_failures_total(from.stats->failures_total.load(std::memory_order_relaxed));
     to->set_read_latency_us(LatencyUs(from, MethodClass::kRead, now).value_or(0));
     to->set_write_latency_us(LatencyUs(from, MethodClass::kWrite, now).value_or(0));

@@ -20,7 +20,7 @@ class LeastRequest final : public Policy {
 
  private:
   static uint32_t InFlight(const Backend& backend, const PickContext& context) {
-    return backend.stats->of(context.method_class).in_flight.load(std::memory_order_relaxed);
+    return backend.stats->of(context.method_class).in_flight.Sum();
   }
 
   static size_t Draw(absl::Span<const Backend* const> candidates, const Weights& weights,

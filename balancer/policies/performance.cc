@@ -14,7 +14,7 @@ constexpr absl::Duration kFastest = absl::Microseconds(10);
 
 double Cost(const Backend& backend, const PickContext& context) {
   const ClassStats& stats = backend.stats->of(context.method_class);
-  const double in_flight = stats.in_flight.load(std::memory_order_relaxed);
+  const double in_flight = stats.in_flight.Sum();
   if (context.method_class == MethodClass::kStream) return in_flight;
   const auto estimate = stats.latency.Estimate(context.now);
   if (!estimate) {

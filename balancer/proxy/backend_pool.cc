@@ -76,18 +76,12 @@ class BackendPool::Group final : public ClientConnection::Observer {
 };
 
 void BackendPool::Group::Request(Waiter* waiter) {
-  const bool may_open = pool_->loop_->now() >= retry_at_;
-  if (ClientConnection* best = LeastLoaded()) {
-    if (may_open && Live() < pool_->options_.connections_per_backend && Opening() == 0) Open();
-    return waiter->OnConnection(best);
-  }
+  if (ClientConnection* best = LeastLoaded()) return waiter->OnConnection(best);
   if (Opening() == 0) {
     if (Live() >= pool_->options_.max_connections_per_backend) {
       return waiter->OnNoConnection(/*failed=*/false, FullText());
     }
-    if (!may_open) return waiter->OnNoConnection(/*failed=*/true, last_error_);
-    while (Open() && Live() < pool_->options_.connections_per_backend) {
-    }
+    if (pool_->loop_->now() >= retry_at_) Open();
     if (Opening() == 0) return waiter->OnNoConnection(/*failed=*/true, last_error_);
   }
   if (waiting_.size() >= kMaxWaiting) {

@@ -69,7 +69,8 @@ void Call::StartAttempt() {
         Explain(last_failure_.empty() ? route_.error
                                       : absl::StrCat(route_.error, "; before: ", last_failure_)));
   }
-  active_ = ActiveCall(route_.backend->stats, route_.method_class, now);
+  // Kept alive by the view, whose references only this worker counts.
+  active_ = ActiveCall({route_.view, route_.backend->stats.get()}, route_.method_class, now);
   waiting_ = true;
   worker_->pool.Request(route_.backend->address, lane(), this);
 }

@@ -52,8 +52,7 @@ struct ProxyOptions {
   size_t stream_buffer_bytes = 64 << 10;     // per direction: the flow-control window we grant
   size_t connection_buffer_bytes = 1 << 20;  // per connection: ditto
   size_t replay_buffer_bytes = 64 << 10;     // of a request kept for transparent replay
-  int connections_per_backend = 2;           // per worker, to start with; more when streams run out
-  int max_connections_per_backend = 16;      // per worker
+  int max_connections_per_backend = 16;      // per worker; one, until its streams run out
   absl::Duration connect_timeout = absl::Seconds(2);         // until the backend's HTTP/2 SETTINGS
   absl::Duration backend_ping_interval = absl::Seconds(10);  // of silence; cluster mode only
   absl::Duration backend_ping_timeout = absl::Seconds(5);

@@ -5,19 +5,27 @@
 #include "balancer/proxy/call.h"
 
 namespace synod::balancer {
+namespace {
+
+// Each call holds a reference to its view, and workers must not share that count.
+std::shared_ptr<const View> OwnCopy(const View& view) {
+  return std::make_shared<View>(view);
+}
+
+}  // namespace
 
 Worker::Worker(EventLoop* event_loop, const ProxyOptions& proxy_options, WorkPool* resolver,
                std::shared_ptr<const View> view, uint64_t seed)
     : options(proxy_options),
       loop(*event_loop),
-      router(view, seed),
+      router(OwnCopy(*view), seed),
       pool(event_loop, resolver, proxy_options) {
   pool.SetView(*view);
 }
 
 void Worker::SetView(std::shared_ptr<const View> view) {
   loop.Post([this, view = std::move(view)] {
-    router.SetView(view);
+    router.SetView(OwnCopy(*view));
     pool.SetView(*view);
   });
 }

@@ -15,17 +15,16 @@ uint64_t WaitingWord(absl::Duration started) {
   return (uint64_t{1} << kSumBits) + static_cast<uint64_t>(absl::ToInt64Milliseconds(started));
 }
 
-void HeardFrom(BackendStats& stats) {
-  // Read first: all workers share the word, and it seldom changes.
-  if (stats.unanswered_since_ms.load(std::memory_order_relaxed) != 0) {
-    stats.unanswered_since_ms.store(0, std::memory_order_relaxed);
-  }
+// Reads first: all workers share the word, and it seldom changes.
+template <class Number>
+void Clear(std::atomic<Number>& word) {
+  if (word.load(std::memory_order_relaxed) != 0) word.store(0, std::memory_order_relaxed);
 }
 
 }  // namespace
 
 absl::Duration ClassStats::MeanWait(absl::Duration now) const {
-  const uint64_t word = waiting.load(std::memory_order_relaxed);
+  const uint64_t word = waiting.Sum();
   const uint64_t count = word >> kSumBits;
   if (count == 0) return absl::ZeroDuration();
   const uint64_t mean_start_ms = (word & ((uint64_t{1} << kSumBits) - 1)) / count;
@@ -36,7 +35,7 @@ absl::Duration ClassStats::MeanWait(absl::Duration now) const {
 
 uint32_t BackendStats::in_flight() const {
   uint32_t total = 0;
-  for (const ClassStats& stats : by_class) total += stats.in_flight.load(std::memory_order_relaxed);
+  for (const ClassStats& stats : by_class) total += stats.in_flight.Sum();
   return total;
 }
 
@@ -48,9 +47,9 @@ ActiveCall::ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_c
       started_(now),
       latest_(now) {
   ClassStats& counts = stats_->of(method_class_);
-  stats_->calls_total.fetch_add(1, std::memory_order_relaxed);
-  counts.in_flight.fetch_add(1, std::memory_order_relaxed);
-  counts.waiting.fetch_add(WaitingWord(started_), std::memory_order_relaxed);
+  stats_->calls_total.Add(1);
+  counts.in_flight.Add(1);
+  counts.waiting.Add(WaitingWord(started_));
 }
 
 ActiveCall::ActiveCall(ActiveCall&& other) noexcept {
@@ -75,7 +74,7 @@ ActiveCall::~ActiveCall() {
 void ActiveCall::ResponseStarted(absl::Duration now) {
   latest_ = now;
   if (!stats_ || !waiting_) return;
-  HeardFrom(*stats_);
+  Clear(stats_->unanswered_since_ms);
   StopWaiting();
   stats_->of(method_class_).latency.Observe(now - started_, now);
 }
@@ -87,7 +86,7 @@ void ActiveCall::Finish(CallResult result, absl::Duration now) {
   switch (result) {
     case CallResult::kAnswered:
       if (waiting_) counts.latency.Observe(elapsed, now);
-      stats_->consecutive_failures.store(0, std::memory_order_relaxed);
+      Clear(stats_->consecutive_failures);
       break;
     case CallResult::kFailed:
       counts.latency.ObserveFailure(elapsed, now);
@@ -103,10 +102,10 @@ void ActiveCall::Finish(CallResult result, absl::Duration now) {
   if (result == CallResult::kOverdue) {
     if (waiting_) CountUnanswered(now);
   } else if (result != CallResult::kGivenUp) {
-    HeardFrom(*stats_);
+    Clear(stats_->unanswered_since_ms);
   }
   if (waiting_) StopWaiting();
-  counts.in_flight.fetch_sub(1, std::memory_order_relaxed);
+  counts.in_flight.Subtract(1);
   stats_.reset();
 }
 
@@ -122,7 +121,7 @@ void ActiveCall::CountUnanswered(absl::Duration now) {
 
 void ActiveCall::StopWaiting() {
   waiting_ = false;
-  stats_->of(method_class_).waiting.fetch_sub(WaitingWord(started_), std::memory_order_relaxed);
+  stats_->of(method_class_).waiting.Subtract(WaitingWord(started_));
 }
 
 }  // namespace synod::balancer

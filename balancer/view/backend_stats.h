@@ -1,7 +1,9 @@
 // What the data plane measures about one backend, shared by all workers and every view that holds
 // the backend. Survives view changes, so that a new view does not forget.
 //
-// The data plane writes through ActiveCall alone: one per attempt, from the pick to its end.
+// The data plane writes through ActiveCall alone: one per attempt, from the pick to its end. What
+// each call changes is sharded by worker; the rest is written at failures and peaks, or once in a
+// millisecond.
 //
 // Thread-safety: all members are relaxed atomics; readers accept slightly torn pictures.
 #ifndef SYNOD_BALANCER_VIEW_BACKEND_STATS_H_
@@ -14,6 +16,7 @@
 
 #include "absl/time/time.h"
 #include "balancer/view/peak_ewma.h"
+#include "balancer/view/sharded_counter.h"
 
 namespace synod::balancer {
 
@@ -23,14 +26,14 @@ enum class MethodClass : uint8_t { kRead, kWrite, kStream, kMember };
 inline constexpr int kMethodClasses = 4;
 
 struct ClassStats {
-  std::atomic<uint32_t> in_flight{0};
+  ShardedCounter in_flight;
   PeakEwma latency;  // from the pick to the first response header
 
   // Of the calls in flight, those without a response header yet: how many (high 16 bits) and the
   // sum of their start times in milliseconds (low 48), in one word so that no reader sees one
   // without the other. Their mean age shows a hang before any call completes (the idea of nginx'
   // `inflight`).
-  std::atomic<uint64_t> waiting{0};
+  ShardedCounter waiting;
 
   // Of the waiting calls; zero when none waits, at most kMaxMeanWait, rounded down.
   static constexpr absl::Duration kMaxMeanWait = absl::Seconds(5);
@@ -39,7 +42,7 @@ struct ClassStats {
 
 struct BackendStats {
   std::array<ClassStats, kMethodClasses> by_class;
-  std::atomic<uint64_t> calls_total{0};
+  ShardedCounter calls_total;
   std::atomic<uint64_t> failures_total{0};
 
   // Failures since the last success. Drives ejection. Calls whose deadline passed are among them

@@ -104,7 +104,7 @@ void Run(absl::string_view input) {
   static WorkPool& resolver = *new WorkPool(1, 1);  // not used: the address is a number
   static const std::string& calls = *new std::string(Calls());
   const auto stats = std::make_shared<BackendStats>();
-  const ProxyOptions options{.connections_per_backend = 1};
+  const ProxyOptions options;
   const HttpServerOptions server{.program = "fuzz"};
   const SocketPair sockets;
   TurningLoop turning(Manners(calls).turn);

@@ -1,7 +1,9 @@
 #include "balancer/view/backend_stats.h"
 
 #include <memory>
+#include <thread>
 #include <utility>
+#include <vector>
 
 #include "gtest/gtest.h"
 
@@ -29,11 +31,11 @@ TEST_F(ActiveCallTest, CountsInAndOutByClass) {
   ActiveCall read = Call(kRead);
   ActiveCall stream = Call(kStream);
   EXPECT_EQ(stats_->in_flight(), 2);
-  EXPECT_EQ(stats_->of(kRead).in_flight, 1);
+  EXPECT_EQ(stats_->of(kRead).in_flight.Sum(), 1);
   read.Finish(CallResult::kAnswered, kStart + absl::Milliseconds(2));
   read.Finish(CallResult::kFailed, kStart + absl::Milliseconds(3));  // Too late to count.
   EXPECT_EQ(stats_->in_flight(), 1);
-  EXPECT_EQ(stats_->calls_total, 2);
+  EXPECT_EQ(stats_->calls_total.Sum(), 2);
   EXPECT_EQ(stats_->failures_total, 0);
   EXPECT_NEAR(EstimateMs(kRead, kStart + absl::Milliseconds(2)), 2, 1e-3);
   EXPECT_EQ(EstimateMs(kWrite, kStart), -1);
@@ -65,6 +67,17 @@ TEST_F(ActiveCallTest, AnAbandonedHangRaisesTheEstimate) {
 }
 
 // A backend that takes connections and calls and never answers kept its share.
+TEST_F(ActiveCallTest, TheCallsOfAllWorkersAddUp) {
+  std::vector<ActiveCall> calls(40);  // more than there are shards
+  for (ActiveCall& call : calls) {
+    std::thread([&] { call = ActiveCall(stats_, kRead, absl::Seconds(1)); }).join();
+  }
+  EXPECT_EQ(stats_->in_flight(), 40);
+  calls.clear();
+  EXPECT_EQ(stats_->in_flight(), 0);
+  EXPECT_EQ(stats_->calls_total.Sum(), 40);
+}
+
 TEST_F(ActiveCallTest, OverdueCallsCountOnceABackendAnswersNothingAtAll) {
   const auto give_up = [this](MethodClass method_class, int at_ms,
                               CallResult result = CallResult::kOverdue) {
@@ -96,8 +109,8 @@ TEST_F(ActiveCallTest, ADroppedOrReplacedCallCountsOut) {
     EXPECT_EQ(stats_->in_flight(), 1);
   }
   EXPECT_EQ(stats_->in_flight(), 0);
-  EXPECT_EQ(stats_->of(kRead).waiting, 0);
-  EXPECT_EQ(stats_->of(kWrite).waiting, 0);
+  EXPECT_EQ(stats_->of(kRead).waiting.Sum(), 0);
+  EXPECT_EQ(stats_->of(kWrite).waiting.Sum(), 0);
 }
 
 TEST_F(ActiveCallTest, MeanWaitShowsAHangBeforeAnyCallCompletes) {

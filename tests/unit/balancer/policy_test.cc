@@ -46,7 +46,8 @@ class Worker {
     return shares;
   }
   void SetInFlight(size_t backend, uint32_t count) {
-    backends[backend].stats->of(MethodClass::kRead).in_flight = count;
+    ShardedCounter& calls = backends[backend].stats->of(MethodClass::kRead).in_flight;
+    calls.Add(count - calls.Sum());
   }
 
   std::vector<Backend> backends;
@@ -258,7 +259,7 @@ TEST(PerformanceTest, ClassesAreApart) {
 
 TEST(PerformanceTest, OpenStreamsAreSpreadAndDoNotWeighOnCalls) {
   Worker worker("performance", 2);
-  worker.backends[0].stats->of(MethodClass::kStream).in_flight = 1000;
+  worker.backends[0].stats->of(MethodClass::kStream).in_flight.Add(1000);
   worker.backends[0].stats->of(MethodClass::kRead).latency.Observe(absl::Milliseconds(1), kNow);
   worker.backends[1].stats->of(MethodClass::kRead).latency.Observe(absl::Milliseconds(2), kNow);
   EXPECT_EQ(worker.Pick(MethodClass::kRead), "a");

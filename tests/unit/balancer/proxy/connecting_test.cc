@@ -18,7 +18,7 @@ using ::testing::StartsWith;
 
 TEST(ConnectFailureTest, AReplayNeverGoesToTheConnectionThatIsDying) {
   RawListener only;
-  TestProxy proxy({only.address()}, OneConnection(), kCluster);
+  TestProxy proxy({only.address()}, {}, kCluster);
   auto client = RawPeer::Connect(proxy.port());
   client->Request(GrpcRequest(kRead), "the request");
   client->Step(0);
@@ -42,7 +42,7 @@ TEST(ConnectFailureTest, ABackendThatRefusesConnectionsCostsNoCall) {
   }
   RawListener live;
   const std::string dead = absl::StrCat("127.0.0.1:", dead_port);
-  TestProxy proxy({dead, live.address()}, OneConnection());
+  TestProxy proxy({dead, live.address()});
   auto client = RawPeer::Connect(proxy.port());
   for (int i = 0; i < 4; ++i) client->Request(GrpcRequest("/a.B/C"), "x");
   client->Step(0);
@@ -60,7 +60,7 @@ TEST(ConnectFailureTest, ABackendThatRefusesConnectionsCostsNoCall) {
 // Where localhost is ::1 first, nobody listens there.
 TEST(ConnectFailureTest, ANameIsTriedAtEachOfItsAddresses) {
   RawListener listener;
-  ProxyOptions options = OneConnection();
+  ProxyOptions options;
   options.resolve =
       [&listener](const std::string& name) -> absl::StatusOr<std::vector<SocketAddress>> {
     EXPECT_EQ(name, "backend:1");
@@ -88,7 +88,7 @@ TEST(ConnectFailureTest, WithoutAnyBackendTheErrorSaysWhichAndWhy) {
     dead_port = closed.port();
   }
   const std::string dead = absl::StrCat("127.0.0.1:", dead_port);
-  TestProxy proxy({dead}, OneConnection());
+  TestProxy proxy({dead});
   auto client = RawPeer::Connect(proxy.port());
   client->Request(GrpcRequest("/a.B/C"), "x");
   client->Request({{":method", "POST"}, {":scheme", "http"}, {":path", "/"}, {":authority", "a"}});
@@ -117,7 +117,7 @@ TEST(ConnectFailureTest, WithoutBackendsToNameTheErrorSaysSo) {
 
 TEST(ConnectFailureTest, ABackendThatNeverSpeaksHttp2TimesOut) {
   RawListener silent;
-  ProxyOptions options = OneConnection();
+  ProxyOptions options;
   options.connect_timeout = absl::Milliseconds(100);
   TestProxy proxy({silent.address()}, options);
   auto client = RawPeer::Connect(proxy.port());
@@ -130,7 +130,7 @@ TEST(ConnectFailureTest, ABackendThatNeverSpeaksHttp2TimesOut) {
 
 TEST(ConnectFailureTest, ADeadlineThatPassedMeanwhileSaysSo) {
   RawListener slow;
-  TestProxy proxy({slow.address()}, OneConnection());
+  TestProxy proxy({slow.address()});
   auto client = RawPeer::Connect(proxy.port());
   client->Request(GrpcRequest("/a.B/C", {{"grpc-timeout", "1n"}}), "x");
   client->Step(0);
@@ -146,7 +146,7 @@ TEST(ConnectFailureTest, ADeadlineThatPassedMeanwhileSaysSo) {
 
 TEST(ConnectFailureTest, TheDeadlineIsWhatRemainsAfterWaiting) {
   RawListener slow;
-  TestProxy proxy({slow.address()}, OneConnection());
+  TestProxy proxy({slow.address()});
   auto client = RawPeer::Connect(proxy.port());
   client->Request(GrpcRequest("/a.B/C", {{"grpc-timeout", "1H"}}), "x");
   client->Step(0);
@@ -161,7 +161,7 @@ TEST(ConnectFailureTest, TheDeadlineIsWhatRemainsAfterWaiting) {
 
 TEST(StreamLimitTest, MoreConnectionsWhenStreamsRunOutAndThenARefusal) {
   RawListener listener;
-  ProxyOptions options = OneConnection();
+  ProxyOptions options;
   options.max_connections_per_backend = 3;
   TestProxy proxy({listener.address()}, options);
   auto client = RawPeer::Connect(proxy.port());

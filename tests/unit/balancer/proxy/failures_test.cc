@@ -29,7 +29,7 @@ test::Headers Unavailable(const std::string& message) {
 class FailuresTest : public ::testing::Test {
  protected:
   // Starts a call and accepts its connection at whichever backend it goes to.
-  void StartCall(const char* path, bool generic, ProxyOptions options = OneConnection()) {
+  void StartCall(const char* path, bool generic, ProxyOptions options = {}) {
     proxy_ = std::make_unique<TestProxy>(std::vector{first_.address(), second_.address()},
                                          std::move(options), generic);
     client_ = RawPeer::Connect(proxy_->port());
@@ -201,7 +201,7 @@ TEST_F(FailuresTest, AfterResponseHeadersTheCallIsCommitted) {
 }
 
 TEST_F(FailuresTest, ARequestLargerThanTheReplayBufferIsNotReplayed) {
-  ProxyOptions options = OneConnection();
+  ProxyOptions options;
   options.replay_buffer_bytes = 8;
   StartCall(kWrite, kCluster, options);
   backend_->Reset(1, NGHTTP2_REFUSED_STREAM);
@@ -209,7 +209,7 @@ TEST_F(FailuresTest, ARequestLargerThanTheReplayBufferIsNotReplayed) {
 }
 
 TEST_F(FailuresTest, ASilentBackendIsFoundByPing) {
-  ProxyOptions options = OneConnection();
+  ProxyOptions options;
   options.backend_ping_interval = absl::Milliseconds(100);
   options.backend_ping_timeout = absl::Milliseconds(100);
   StartCall(kWrite, kCluster, options);
@@ -219,7 +219,7 @@ TEST_F(FailuresTest, ASilentBackendIsFoundByPing) {
 }
 
 TEST_F(FailuresTest, AnAnsweredPingKeepsASilentCallAlive) {
-  ProxyOptions options = OneConnection();
+  ProxyOptions options;
   options.backend_ping_interval = absl::Milliseconds(20);
   options.backend_ping_timeout = absl::Milliseconds(500);
   StartCall(kWrite, kCluster, options);
@@ -269,7 +269,7 @@ TEST_F(FailuresTest, AWriteIsToldWhenItsNodeIsGivenUp) {
 
 // Its calls may end in order, as those of a node that restarts do.
 TEST_F(FailuresTest, ANodeThatOnlyTheControlPlaneMissesKeepsItsCalls) {
-  ProxyOptions options = OneConnection();
+  ProxyOptions options;
   options.suspect_ping_timeout = absl::Seconds(30);
   StartCall(kWrite, kCluster, options);
   proxy_->LoseSightOf(hit_->address(), {first_.address(), second_.address()});

@@ -18,7 +18,6 @@ class FramesTest : public ::testing::Test {
  protected:
   void Connect(ProxyOptions options = {}, test::RawOptions client_options = {},
                test::RawOptions backend_options = {}) {
-    options.connections_per_backend = 1;
     proxy_ = std::make_unique<TestProxy>(std::vector{listener_.address()}, std::move(options));
     client_ = RawPeer::Connect(proxy_->port(), std::move(client_options));
     backend_options_ = std::move(backend_options);

@@ -28,7 +28,7 @@ TEST(GrpcSemanticsTest, Unary) {
   EXPECT_EQ(server.calls().value(), 1u);
   Settle(proxy);
   EXPECT_EQ(proxy.stats(server.address()).in_flight(), 0u);
-  EXPECT_EQ(proxy.stats(server.address()).calls_total.load(), 1u);
+  EXPECT_EQ(proxy.stats(server.address()).calls_total.Sum(), 1u);
   EXPECT_EQ(proxy.stats(server.address()).failures_total.load(), 0u);
 }
 

@@ -28,7 +28,7 @@ std::unique_ptr<RawPeer> Post(const TestProxy& proxy, const std::string& path) {
 
 TEST(Http1ClientsTest, ReachABackendByHttp2) {
   RawListener listener;
-  TestProxy proxy({listener.address()}, OneConnection(), kCluster);
+  TestProxy proxy({listener.address()}, {}, kCluster);
   const auto client = Post(proxy, "/v3/kv/range");
   const auto backend = listener.Accept();
   ASSERT_NE(backend, nullptr);
@@ -37,9 +37,13 @@ TEST(Http1ClientsTest, ReachABackendByHttp2) {
   };
   ASSERT_TRUE(run([&] { return backend->stream(1).ended; }));
   EXPECT_EQ(backend->stream(1).data, "{}");
-  const test::Headers expected = {{":method", "POST"},        {":scheme", "http"},
-                                  {":path", "/v3/kv/range"},  {":authority", "a"},
-                                  {"authorization", "token"}, {"content-length", "2"}};
+  const test::Headers expected = {{":method", "POST"},
+                                  {":scheme", "http"},
+                                  {":path", "/v3/kv/range"},
+                                  {":authority", "a"},
+                                  {"authorization", "token"},
+                                  {"content-length", "2"},
+                                  {"synod-client", backend->stream(1).Header("synod-client")}};
   EXPECT_EQ(backend->stream(1).headers, expected);
 
   backend->Respond(1, {{":status", "200"}, {"content-type", "application/json"}}, /*end=*/false);
@@ -57,7 +61,7 @@ TEST(Http1ClientsTest, ReachABackendByHttp2) {
 
 TEST(Http1ClientsTest, AReadThatANodeCannotServeIsTriedElsewhere) {
   RawListener listeners[2];
-  TestProxy proxy({listeners[0].address(), listeners[1].address()}, OneConnection(), kCluster);
+  TestProxy proxy({listeners[0].address(), listeners[1].address()}, {}, kCluster);
   const auto client = Post(proxy, "/v3/kv/range");
   std::unique_ptr<RawPeer> first = listeners[0].Accept({}, absl::Milliseconds(300));
   RawListener& other = first == nullptr ? listeners[0] : listeners[1];
@@ -83,7 +87,7 @@ TEST(Http1ClientsTest, AReadThatANodeCannotServeIsTriedElsewhere) {
 
 TEST(Http1ClientsTest, AStreamIsGivenUpWithItsClient) {
   RawListener listener;
-  TestProxy proxy({listener.address()}, OneConnection(), kCluster);
+  TestProxy proxy({listener.address()}, {}, kCluster);
   const auto client = Post(proxy, "/v3/watch");
   const auto backend = listener.Accept();
   ASSERT_NE(backend, nullptr);
@@ -94,7 +98,7 @@ TEST(Http1ClientsTest, AStreamIsGivenUpWithItsClient) {
 
 TEST(Http1ClientsTest, AStreamThatBreaksEndsTheConnection) {
   RawListener listener;
-  TestProxy proxy({listener.address()}, OneConnection(), kCluster);
+  TestProxy proxy({listener.address()}, {}, kCluster);
   const auto client = Post(proxy, "/v3/watch");
   const auto backend = listener.Accept();
   ASSERT_NE(backend, nullptr);

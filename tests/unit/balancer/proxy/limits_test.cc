@@ -57,7 +57,7 @@ TEST(LimitsTest, RapidResetEndsTheConnection) {
 // 2,000 gets a second with deadlines of 50 ms, while the node that has them is paused.
 TEST(LimitsTest, ShortDeadlinesThatPassAreFine) {
   RawListener listener;
-  TestProxy proxy({listener.address()}, {.connections_per_backend = 1});
+  TestProxy proxy({listener.address()});
   auto client = RawPeer::Connect(proxy.port());
   client->Request(GrpcRequest("/a.B/C"), "an innocent one");
   client->Step(0);
@@ -238,7 +238,7 @@ class UnreadAnswersTest : public ::testing::Test {
   }
 
   RawListener listener_;
-  TestProxy proxy_{{listener_.address()}, {.connections_per_backend = 1}};
+  TestProxy proxy_{{listener_.address()}};
   std::unique_ptr<RawPeer> client_;
   std::unique_ptr<RawPeer> backend_;
   int32_t last_ = 0;
@@ -311,7 +311,6 @@ class DrainTest : public ::testing::Test {
  protected:
   void StartCall(absl::Duration drain_timeout) {
     ProxyOptions options;
-    options.connections_per_backend = 1;
     options.drain_timeout = drain_timeout;
     proxy_ = std::make_unique<TestProxy>(std::vector{listener_.address()}, std::move(options));
     client_ = RawPeer::Connect(proxy_->port());

@@ -22,12 +22,6 @@ inline constexpr bool kCluster = false;  // for `generic`: the methods of etcd's
 inline constexpr char kRead[] = "/etcdserverpb.KV/Range";
 inline constexpr char kWrite[] = "/etcdserverpb.KV/Put";
 
-inline ProxyOptions OneConnection() {
-  ProxyOptions options;
-  options.connections_per_backend = 1;
-  return options;
-}
-
 class TestProxy {
  public:
   explicit TestProxy(const std::vector<std::string>& addresses, ProxyOptions options = {},

@@ -1,0 +1,47 @@
+// A number that many threads change often and few read: each thread writes a cache line of its own,
+// and a reader adds them up. It wraps around like any unsigned number.
+//
+// Thread-safe. A sum is of no single moment, but it is never below zero as long as each thread
+// takes away only what it has added.
+#ifndef SYNOD_BALANCER_VIEW_SHARDED_COUNTER_H_
+#define SYNOD_BALANCER_VIEW_SHARDED_COUNTER_H_
+
+#include <algorithm>
+#include <array>
+#include <atomic>
+#include <cstddef>
+#include <cstdint>
+
+namespace synod::balancer {
+
+class ShardedCounter {
+ public:
+  void Add(uint64_t amount) { Mine().fetch_add(amount, std::memory_order_relaxed); }
+  void Subtract(uint64_t amount) { Mine().fetch_sub(amount, std::memory_order_relaxed); }
+
+  uint64_t Sum() const {
+    const size_t used = std::min(writers_.load(std::memory_order_relaxed), kShards);
+    uint64_t sum = 0;
+    for (size_t i = 0; i < used; ++i) sum += shards_[i].value.load(std::memory_order_relaxed);
+    return sum;
+  }
+
+ private:
+  static constexpr size_t kShards = 32;  // more threads share them
+
+  struct alignas(64) Shard {
+    std::atomic<uint64_t> value{0};
+  };
+
+  std::atomic<uint64_t>& Mine() {
+    thread_local const size_t index = writers_.fetch_add(1, std::memory_order_relaxed) % kShards;
+    return shards_[index].value;
+  }
+
+  static inline std::atomic<size_t> writers_{0};  // threads that have ever changed any counter
+  std::array<Shard, kShards> shards_;
+};
+
+}  // namespace synod::balancer
+
+#endif  // SYNOD_BALANCER_VIEW_SHARDED_COUNTER_H_
