@@ -47,7 +47,7 @@ std::string SizeText(uint64_t bytes) {
   size_t unit = 0;
   for (; size >= 1000; size /= 1000) ++unit;
   size = std::floor(size * 10 + 0.5) / 10;
-  return absl::StrFormat(size < 10 ? "%.1f %s" : "%.0f %s", size, kUnits[unit]);
+  return absl::StrFormat("%.*f %s", size < 10 ? 1 : 0, size, kUnits[unit]);
 }
 
 }  // namespace synod::ctl
