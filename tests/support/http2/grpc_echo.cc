@@ -47,7 +47,7 @@ void EchoMetadata(grpc::GenericCallbackServerContext* context) {
 class EchoReactor final : public grpc::ServerGenericBidiReactor {
  public:
   EchoReactor(grpc::GenericCallbackServerContext* context, testing::EventCount* cancelled)
-      : context_(context), cancelled_(cancelled), method_(context->method()) {
+      : cancelled_(cancelled), method_(context->method()) {
     if (Is("Fail")) {
       finished_ = true;
       Finish(grpc::Status(grpc::StatusCode::FAILED_PRECONDITION, "the message"));
@@ -111,7 +111,6 @@ class EchoReactor final : public grpc::ServerGenericBidiReactor {
     }
   }
 
-  grpc::GenericCallbackServerContext* context_;
   testing::EventCount* cancelled_;
   const std::string method_;
   grpc::ByteBuffer incoming_;
