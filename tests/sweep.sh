@@ -1,0 +1,18 @@
+#!/bin/bash
+# A long sweep of the simulator, by a program that is optimised with a profile of its own runs. It is
+# built twice, which pays from about 100,000 seeds on. Arguments go to synod-sim.
+#
+#   tests/sweep.sh --random 100000 --coverage
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+build() { # build FLAG...
+  cmake --preset sweep "-DCMAKE_CXX_FLAGS=$*" > /dev/null
+  deploy/build.sh sweep synod-sim
+}
+
+build -fprofile-generate
+find build/sweep -name '*.gcda' -delete
+build/sweep/bin/synod-sim --seeds 1-100 --jobs 1
+build -fprofile-use -Wno-missing-profile
+exec build/sweep/bin/synod-sim "$@"
