@@ -104,7 +104,7 @@ absl::StatusOr<bool> Rewrite(const std::string& path) {
 
 std::vector<std::string> ScenariosIn(const std::string& dir) {
   std::vector<std::string> paths;
-  for (const auto& entry : std::filesystem::directory_iterator(dir)) {
+  for (const auto& entry : std::filesystem::recursive_directory_iterator(dir)) {
     if (entry.path().extension() == ".txt" && entry.path().filename() != "CMakeLists.txt") {
       paths.push_back(entry.path().string());
     }

@@ -25,7 +25,7 @@ absl::Status Check(const std::string& path);
 // Runs the file and writes down what happened. True when that changed it.
 absl::StatusOr<bool> Rewrite(const std::string& path);
 
-// The *.txt files of a directory, ascending.
+// The *.txt files below a directory, ascending.
 std::vector<std::string> ScenariosIn(const std::string& dir);
 
 }  // namespace synod::scenarios

@@ -63,7 +63,7 @@ TEST(DocumentNamesTest, RulesNameFunctionsAndTestsThatExist) {
   EXPECT_THAT(tests, SizeIs(::testing::Gt(20u)));
   EXPECT_THAT(WordsBelow("services/paxos"), IsSupersetOf(functions));
   std::set<std::string> known = WordsBelow("tests/unit/paxos");
-  for (const auto& file : std::filesystem::directory_iterator(
+  for (const auto& file : std::filesystem::recursive_directory_iterator(
            std::filesystem::path(SYNOD_SOURCE_DIR) / "tests/scenarios")) {
     if (file.path().extension() == ".txt") known.merge(WordsOf(file.path().filename()));
   }
