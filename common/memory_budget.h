@@ -1,89 +1,85 @@
-// What many calls together may hold at the same time.
+// The memory that the calls of all clients may hold together.
 //
-// Thread-safe.
+// A call gets more only if as much stays free as the other calls of its client hold. So one client
+// with many calls takes half at most, the next one half of the rest, and a single call may still
+// have all. Source: Choudhury and Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet
+// Switches", 1998.
 #ifndef SYNOD_COMMON_MEMORY_BUDGET_H_
 #define SYNOD_COMMON_MEMORY_BUDGET_H_
 
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
+#include <unordered_map>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/functional/function_ref.h"
 #include "absl/synchronization/mutex.h"
-#include "absl/time/time.h"
 #include "common/steady_wait.h"
 
 namespace synod {
 
+// The same for all calls of one client.
+enum class ClientId : size_t {};
+
+// Thread-safe.
 class MemoryBudget {
  public:
   explicit MemoryBudget(size_t bytes) : free_(bytes) {}
 
-  // False, and nothing is taken, when there is not so much.
-  bool TryTake(size_t bytes) {
-    absl::MutexLock lock(&mutex_);
-    return TakeIfFree(bytes);
-  }
+  // A call that holds `from` bytes is to hold `to`. False, and nothing changes, when it cannot have
+  // so many.
+  bool Resize(ClientId client, size_t from, size_t to);
 
-  // Waits for so much until `give_up` says that nobody wants it any more.
-  bool Take(size_t bytes, absl::FunctionRef<bool()> give_up) {
-    absl::MutexLock lock(&mutex_);
-    while (!TakeIfFree(bytes)) {
-      if (give_up()) return false;
-      given_back_.WaitWithTimeout(&mutex_, kGiveUpCheck);
-    }
-    return true;
-  }
+  // Waits for `bytes` to be free and takes them, whatever the client holds: the caller bounds that.
+  // False when `give_up` says that nobody wants them any more.
+  bool Await(ClientId client, size_t bytes, absl::FunctionRef<bool()> give_up);
 
-  // How often there was not so much; rises while somebody is in Take.
+  size_t HeldBy(ClientId client) const;
+
+  // How often less was free than a call wanted; rises while one is in Await.
   uint64_t shortages() const { return shortages_.load(std::memory_order_relaxed); }
 
-  void GiveBack(size_t bytes) {
-    absl::MutexLock lock(&mutex_);
-    free_ += bytes;
-    given_back_.SignalAll();
-  }
-
  private:
-  static constexpr absl::Duration kGiveUpCheck = absl::Milliseconds(20);
+  // Counts a shortage otherwise.
+  bool IsFree(size_t bytes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
-  bool TakeIfFree(size_t bytes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
-    if (free_ < bytes) {
-      ++shortages_;
-      return false;
-    }
-    free_ -= bytes;
-    return true;
-  }
-
-  absl::Mutex mutex_;
+  mutable absl::Mutex mutex_;
   SteadyCondVar given_back_;
   size_t free_ ABSL_GUARDED_BY(mutex_);
+  std::unordered_map<ClientId, size_t> held_ ABSL_GUARDED_BY(mutex_);  // never zero
   std::atomic<uint64_t> shortages_{0};
 };
 
-// What one of those calls holds; it goes back with it.
+// What one call holds; it goes back with it.
 //
 // Thread-safety: one thread at a time.
 class MemoryShare {
  public:
   // Of no budget there is always enough. A share below `uncounted` bytes takes nothing: the number
   // of calls bounds those.
-  MemoryShare(MemoryBudget* budget, size_t uncounted) : budget_(budget), uncounted_(uncounted) {}
+  MemoryShare(MemoryBudget* budget, ClientId client, size_t uncounted = 0)
+      : budget_(budget), client_(client), uncounted_(uncounted) {}
   MemoryShare(const MemoryShare&) = delete;
   MemoryShare& operator=(const MemoryShare&) = delete;
   ~MemoryShare() { Resize(0); }
 
-  // False, and nothing changes, when there is not so much.
+  // False, and nothing changes, when the call cannot have so much.
   bool Resize(size_t bytes) {
     if (bytes < uncounted_ || budget_ == nullptr) bytes = 0;
-    if (bytes > taken_ && !budget_->TryTake(bytes - taken_)) return false;
-    if (bytes < taken_) budget_->GiveBack(taken_ - bytes);
+    if (bytes != taken_ && !budget_->Resize(client_, taken_, bytes)) return false;
     taken_ = bytes;
     return true;
   }
 
+  // MemoryBudget::Await for so many more. Precondition: there is a budget.
+  bool Await(size_t bytes, absl::FunctionRef<bool()> give_up) {
+    if (!budget_->Await(client_, bytes, give_up)) return false;
+    taken_ += bytes;
+    return true;
+  }
+
+  ClientId client() const { return client_; }
   // Of the budget.
   size_t taken() const { return taken_; }
   // The budget's.
@@ -91,6 +87,7 @@ class MemoryShare {
 
  private:
   MemoryBudget* const budget_;
+  const ClientId client_;
   const size_t uncounted_;
   size_t taken_ = 0;
 };

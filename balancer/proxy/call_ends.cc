@@ -5,7 +5,6 @@
 #include "absl/hash/hash.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/strip.h"
 #include "balancer/proxy/call.h"
 #include "balancer/proxy/call_result.h"
 #include "common/grpc/grpc_text.h"
@@ -13,13 +12,11 @@
 namespace synod::balancer {
 namespace {
 
-// A node shares its memory for large answers among clients, and cannot tell them apart on the
+// A node shares its memory among clients, and cannot tell them apart on the
 // balancer's connection.
 void NameClient(const ServerConnection* client, HeaderList& headers) {
-  absl::string_view path = headers.Get(":path");
-  const bool of_keys =
-      absl::ConsumePrefix(&path, "/etcdserverpb.KV/") || absl::StartsWith(path, "/v3/kv/");
-  if (!of_keys || path == "Put") return;
+  const absl::string_view path = headers.Get(":path");
+  if (!absl::StartsWith(path, "/etcdserverpb.") && !absl::StartsWith(path, "/v3")) return;
   const std::string name = absl::StrCat(absl::Hex(static_cast<uint32_t>(absl::HashOf(client))));
   if (headers.Get("synod-client").data() != nullptr) return headers.Set("synod-client", name);
   headers.Add("synod-client", name, /*never_index=*/true);

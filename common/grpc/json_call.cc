@@ -9,19 +9,13 @@
 #include "common/grpc/gateway_text.h"
 #include "common/grpc/grpc_text.h"
 #include "common/grpc/message_reader.h"
+#include "common/grpc/slow_clients.h"
 
 namespace synod {
 namespace {
 
 // Larger messages are read and written on those threads: it takes a millisecond at worst.
 constexpr size_t kQuickBytes = 4 << 10;
-
-// What a client that sends a request is given time for, beside the server's limit ...
-constexpr size_t kSlowestBytesPerSecond = 64 << 10;
-// ... and, from the first size on, while others find no memory.
-constexpr size_t kLargeBytes = 64 << 10;
-constexpr absl::Duration kHurry = absl::Seconds(1);
-constexpr size_t kHurriedBytesPerSecond = 2 << 20;
 
 constexpr char kMetadata[] = "grpc-metadata-";
 
@@ -31,7 +25,8 @@ HeaderList HeadersFor(absl::string_view method, const HeaderList& headers) {
   for (size_t i = 0; i < headers.size(); ++i) {
     absl::string_view name = headers.name(i);
     if (name == "grpc-encoding") continue;  // of a body that nobody here sends
-    absl::ConsumePrefix(&name, kMetadata);
+    // A proxy names its clients, not they themselves.
+    if (absl::ConsumePrefix(&name, kMetadata) && name == "synod-client") continue;
     result.Add(name, name == ":path" ? method : headers.value(i));
   }
   const absl::string_view token = headers.Get("authorization");
@@ -45,6 +40,17 @@ absl::Status StatusIn(const HeaderList& trailers) {
 }
 
 }  // namespace
+
+JsonCall::JsonCall(JsonCallEnvironment* environment,
+                   const google::protobuf::MethodDescriptor& method,
+                   const GrpcMethods::mapped_type& make, const GrpcStart& start)
+    : environment_(*environment),
+      method_(method),
+      make_(make),
+      connection_(start.connection),
+      request_memory_(start.limits.requests, ClientOf(start.headers, connection_),
+                      kCountedRequestBytes),
+      answer_memory_(start.limits.answers, request_memory_.client(), kCountedAnswerBytes) {}
 
 JsonCall::~JsonCall() {
   if (hurry_) connection_->loop().CancelTimer(*hurry_);
@@ -231,7 +237,7 @@ const MemoryShare& JsonCall::memory() const {
 void JsonCall::StartWatch() {
   if (hurry_) connection_->loop().CancelTimer(*hurry_);
   hurry_.reset();
-  if (memory().taken() < kLargeBytes) return;
+  if (memory().taken() == 0) return;
   shortages_ = memory().shortages();
   hurry_ = connection_->loop().AddTimer(kHurry, [this] { WatchClient(); });
 }
@@ -240,8 +246,8 @@ void JsonCall::WatchClient() {
   hurry_.reset();
   if (working_) return;  // it is not the client that others wait for
   const size_t bytes = memory().taken();
-  const absl::Duration most = kHurry + absl::Seconds(1) * bytes / kHurriedBytesPerSecond;
-  const bool slow = now() - waiting_since_ >= most;
+  const absl::Duration most = HurriedTimeFor(bytes);
+  const bool slow = bytes > 0 && now() - waiting_since_ >= most;
   if (!slow || memory().shortages() == shortages_) return StartWatch();
   if (concluded_ || body.unsent() > 0) {
     return connection_->session().Reset(this, NGHTTP2_ENHANCE_YOUR_CALM);
@@ -252,13 +258,12 @@ void JsonCall::WatchClient() {
 void JsonCall::CheckStall(absl::Duration limit) {
   if (working_ || closed_) return;
   const size_t bytes = concluded_ ? answer_memory_.taken() : objects_.held();
-  const absl::Duration most = limit + absl::Seconds(bytes / kSlowestBytesPerSecond);
+  const absl::Duration most = TimeFor(bytes, limit);
   if (now() - waiting_since_ < most) return;
   if (concluded_) {  // of an answer that goes on, the method looks after its readers
     connection_->session().Reset(this, NGHTTP2_CANCEL);
   } else if (bytes > 0) {
-    Conclude(absl::DeadlineExceededError(absl::StrCat(
-        "synod: the request did not come to its end within ", absl::FormatDuration(most))));
+    Conclude(RequestTooSlow(most));
   }
 }
 

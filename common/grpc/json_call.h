@@ -44,17 +44,12 @@ struct JsonCallEnvironment {
 
 class JsonCall final : public Exchange, private Http2Stream, private HttpSession {
  public:
-  // All that is given outlives the call; `make` makes the method's.
+  // All but `start` outlives the call; `make` makes the method's.
   JsonCall(JsonCallEnvironment* environment, const google::protobuf::MethodDescriptor& method,
-           const GrpcMethods::mapped_type& make, ServerConnection* connection)
-      : environment_(*environment), method_(method), make_(make), connection_(connection) {}
+           const GrpcMethods::mapped_type& make, const GrpcStart& start);
   ~JsonCall() override;
 
  private:
-  // Smaller ones do not count against the memory of all: the number of streams bounds them.
-  static constexpr size_t kCountedRequestBytes = 4 << 10;
-  static constexpr size_t kCountedAnswerBytes = 64 << 10;
-
   // The client's stream.
   Http2Stream* stream() override { return this; }
   void Abort(absl::string_view) override {}  // the method is told itself
@@ -119,7 +114,7 @@ class JsonCall final : public Exchange, private Http2Stream, private HttpSession
   bool closed_ = false;
 
   JsonObjects objects_;
-  MemoryShare request_memory_{environment_.limits.requests, kCountedRequestBytes};
+  MemoryShare request_memory_;
   absl::StatusOr<std::string> message_;  // the last object
   size_t unreleased_ = 0;                // bytes of the client's window
   bool asked_ = false;                   // the method has had a message
@@ -134,7 +129,7 @@ class JsonCall final : public Exchange, private Http2Stream, private HttpSession
   std::string growing_;  // a copy of what the method may add to
   std::string text_;
   absl::Status print_status_;
-  MemoryShare answer_memory_{environment_.limits.answers, kCountedAnswerBytes};
+  MemoryShare answer_memory_;
   bool responding_ = false;
   bool concluded_ = false;
 };

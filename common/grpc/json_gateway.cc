@@ -38,7 +38,8 @@ std::unique_ptr<Exchange> JsonGateway::Begin(const HeaderList& headers,
     return Refusal(connection,
                    absl::UnimplementedError(absl::StrCat("synod: ", path, " is not served")));
   }
-  return std::make_unique<JsonCall>(&environment_, *method, make->second, connection);
+  return std::make_unique<JsonCall>(&environment_, *method, make->second,
+                                    GrpcStart{headers, connection, environment_.limits});
 }
 
 }  // namespace synod

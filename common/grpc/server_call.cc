@@ -3,14 +3,13 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/hash/hash.h"
 #include "absl/strings/str_cat.h"
 #include "common/grpc/grpc_text.h"
+#include "common/grpc/slow_clients.h"
 
 namespace synod {
 namespace {
-
-// Smaller ones do not count: the number of streams bounds them.
-constexpr size_t kCountedBytes = 4 << 10;
 
 const HeaderList& ResponseHeaders() {
   static const auto& headers = *new HeaderList([] {
@@ -25,14 +24,6 @@ const HeaderList& ResponseHeaders() {
 // Texts may quote what the client sent, and peers bound their headers.
 constexpr size_t kMaxStatusText = 4 << 10;
 
-// A client that neither ends what it began to send nor reads its answer holds memory that others
-// wait for. It has the server's limit, and a second more for each so many bytes.
-constexpr size_t kSlowestBytesPerSecond = 64 << 10;
-
-// The same for large messages while others find no memory.
-constexpr size_t kLargeBytes = 64 << 10;
-constexpr size_t kHurriedBytesPerSecond = 2 << 20;
-constexpr absl::Duration kHurry = absl::Seconds(1);
 // Answers share a connection. One that takes so much, all together, has not stopped reading any of
 // them; but it may not keep one for ever by reading the others.
 constexpr size_t kBusyBytesPerSecond = 16 << 20;
@@ -46,6 +37,10 @@ void AddStatus(const absl::Status& status, HeaderList& trailers) {
 
 }  // namespace
 
+ClientId ClientOf(const HeaderList& headers, const ServerConnection* connection) {
+  return ClientId{absl::HashOf(connection, headers.Get("synod-client"))};
+}
+
 GrpcCall::GrpcCall(const GrpcStart& start)
     : connection_(start.connection),
       session_(start.session != nullptr ? start.session : &connection_->session()),
@@ -53,7 +48,8 @@ GrpcCall::GrpcCall(const GrpcStart& start)
       timeout_(
           ParseGrpcTimeout(start.headers.Get("grpc-timeout")).value_or(absl::InfiniteDuration())),
       reader_(start.limits.max_message_bytes),
-      request_memory_(limits_.requests, kCountedBytes) {}
+      request_memory_(limits_.requests, ClientOf(start.headers, connection_),
+                      kCountedRequestBytes) {}
 
 GrpcCall::~GrpcCall() {
   if (watch_) connection_->loop().CancelTimer(*watch_);
@@ -108,7 +104,7 @@ void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers)
     waiting_bytes_ = unsent() + messages.size();
     written_before_ = session_->written();
   }
-  if (responded_ && waiting_bytes_ >= kLargeBytes) StartWatch();
+  if (responded_ && waiting_bytes_ >= kCountedAnswerBytes) StartWatch();
   if (responding_) {
     body.Append(std::move(messages));
     if (trailers.has_value()) body.End(*std::move(trailers));
@@ -144,9 +140,9 @@ void GrpcCall::StartWatch() {
 
 void GrpcCall::WatchClient() {
   watch_.reset();
-  if (!responded_ && half_closed_) return;
   const size_t bytes = responded_ ? waiting_bytes_ : request_memory_.taken();
-  const absl::Duration most = kHurry + absl::Seconds(1) * bytes / kHurriedBytesPerSecond;
+  if (responded_ ? bytes < kCountedAnswerBytes : half_closed_ || bytes == 0) return;
+  const absl::Duration most = HurriedTimeFor(bytes);
   const absl::Duration waited = connection_->loop().now() - waiting_since_;
   const bool busy = responded_ && waited < kLongestBusy &&
                     static_cast<double>(session_->written() - written_before_) >=
@@ -169,13 +165,12 @@ void GrpcCall::Abort(absl::string_view) {
 void GrpcCall::CheckStall(absl::Duration limit) {
   const bool sending = !half_closed_ && kept_ + reader_.held() > 0;
   const size_t bytes = unsent() > 0 ? waiting_bytes_ : kept_ + reader_.held();
-  const absl::Duration most = limit + absl::Seconds(bytes / kSlowestBytesPerSecond);
+  const absl::Duration most = TimeFor(bytes, limit);
   if (closed_ || connection_->loop().now() - waiting_since_ < most) return;
   if (responded_ || (unsent() > 0 && !MayBeReadSlowly())) {
     session_->Reset(this, NGHTTP2_CANCEL);
   } else if (sending) {
-    GiveUp(absl::DeadlineExceededError(absl::StrCat(
-        "synod: the request did not come to its end within ", absl::FormatDuration(most))));
+    GiveUp(RequestTooSlow(most));
   }
 }
 
@@ -207,7 +202,7 @@ void GrpcCall::OnData(absl::string_view bytes) {
   });
   if (!status.ok()) return GiveUp(status);
   if (!room || !request_memory_.Resize(kept_ + reader_.held())) return GiveUp(limits_.no_memory);
-  if (request_memory_.taken() >= kLargeBytes && !watch_) StartWatch();
+  if (request_memory_.taken() > 0 && !watch_) StartWatch();
 }
 
 void GrpcCall::OnEnd(HeaderList&&) {

@@ -46,6 +46,10 @@ struct GrpcServerLimits {
   absl::Status shut_down = absl::UnavailableError("the server has shut down");
 };
 
+// Who makes a call: its connection, or the one at a proxy that the metadata synod-client stands
+// for.
+ClientId ClientOf(const HeaderList& headers, const ServerConnection* connection);
+
 // What a call is made of.
 struct GrpcStart {
   const HeaderList& headers;
@@ -69,6 +73,7 @@ class GrpcCall : public Exchange, private Http2Stream {
  protected:
   // All there is of the client's metadata; never changes.
   absl::string_view Metadata(absl::string_view name) const { return headers_.Get(name); }
+  ClientId client() const { return request_memory_.client(); }
   // How long the client waits for the answer, counted from the call's arrival.
   absl::Duration timeout() const { return timeout_; }
   // The client has gone away, or the server gives the call up.

@@ -3,10 +3,10 @@
 #include <algorithm>
 #include <utility>
 
-#include "absl/hash/hash.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "common/check.h"
+#include "common/grpc/slow_clients.h"
 #include "common/utf8.h"
 #include "services/api/error_table.h"
 #include "services/kv/first_answers.h"
@@ -36,9 +36,6 @@ constexpr absl::Duration kMaxMargin = absl::Milliseconds(250);
 // A read holds one of few threads, and the files of a state that a snapshot may have replaced. One
 // of the whole store has a thread of its own and takes as long as its client waits.
 constexpr absl::Duration kLongestRead = absl::Seconds(60);
-// Smaller ones do not count: their number is bounded. A client that is slow to take its answers
-// must not keep the ordinary ones of others waiting.
-constexpr size_t kCountedAnswerBytes = 64 << 10;
 constexpr size_t kSmallAnswerBytes = 4 << 20;
 constexpr size_t kLargeAnswerBytes = 128 << 20;
 
@@ -59,7 +56,8 @@ CallEnvironment::CallEnvironment(ClientServerOptions given_options, Backend* giv
       answers(kAnswerBytes),
       large_reads({.share_bytes = kAnswerBytesOfAClient,
                    .reads_of_a_client = kMaxQueuedLargeReads,
-                   .reads = kMaxQueuedReads}),
+                   .reads = kMaxQueuedReads},
+                  &answers),
       range_reads(options.read_threads, kMaxQueuedReads),
       whole_reads(1, kMaxQueuedWholeReads),
       large_writes(kLargeWritesAtOnce, kMaxQueuedLargeWrites),
@@ -86,7 +84,6 @@ Call::Call(const LoopEnvironment& environment, Method method, const GrpcStart& s
     : GrpcCall(start),
       environment_(environment.server),
       gate_(environment.gate),
-      origin_(start.connection),
       method_(method),
       certificate_name_(environment_.CertificateName(start)),
       client_deadline_(environment_.backend->Now() + Patience(timeout())),
@@ -175,26 +172,17 @@ void Call::PostRead() {
   if (!posted) Fail(Explain(group::Failure::kOverloaded));
 }
 
-LargeReads::ClientId Call::client() const {
-  return absl::HashOf(origin_, Metadata("synod-client"));
-}
-
 bool Call::KeepAnswer(size_t bytes) {
   if (bytes < kCountedAnswerBytes) return true;
   if (small_read() && !environment_.large_reads.HasRoom(client())) return false;
-  const bool taken = read_kind_ == ReadKind::kLarge
-                         ? environment_.answers.Take(bytes, [this] { return Abandoned(); })
-                         : environment_.answers.TryTake(bytes);
-  if (!taken) return false;
-  answer_memory_ = bytes;
-  environment_.large_reads.Hold(client(), bytes);
-  return true;
+  if (read_kind_ != ReadKind::kLarge) return answer_memory_.Resize(bytes);
+  return answer_memory_.Await(bytes, [this] { return Abandoned(); });
 }
 
 void Call::ReleaseAnswer() {
-  if (answer_memory_ == 0) return;
-  environment_.answers.GiveBack(answer_memory_);
-  environment_.large_reads.Release(client(), std::exchange(answer_memory_, 0));
+  if (answer_memory_.taken() == 0) return;
+  answer_memory_.Resize(0);
+  environment_.large_reads.OnReleased(client());
 }
 
 void Call::SendPart(std::string messages) {

@@ -186,7 +186,7 @@ class Call : public GrpcCall {
   void OnHalfClose() final;
   void OnCancel() final;
   void OnAllSent() final;
-  bool MayBeReadSlowly() const final { return answer_memory_ == 0; }
+  bool MayBeReadSlowly() const final { return answer_memory_.taken() == 0; }
   void ReadNewest();
   // Why there is no use in proposing the request now. Finds out who asks when that matters.
   absl::Status FindRefusal(const kv::Request& request);
@@ -197,8 +197,6 @@ class Call : public GrpcCall {
   void ProposeNow(kv::Request request, std::shared_ptr<Event> applied);
   void Answer(const absl::Status& status, std::string message, HeaderList trailers = {});
   void PostRead();
-  // Its connection, or the one at the balancer that the metadata synod-client stands for.
-  LargeReads::ClientId client() const;
   void ReleaseAnswer();
   // Whether the client went away, or was to be answered by now. As in etcd the server's own timeout
   // does not count for a read that has begun: the node has done its part.
@@ -210,7 +208,6 @@ class Call : public GrpcCall {
 
   CallEnvironment& environment_;
   ReadGate& gate_;
-  const ServerConnection* const origin_;
   const Method method_;
   const std::string certificate_name_;
   absl::Duration client_deadline_;
@@ -221,7 +218,7 @@ class Call : public GrpcCall {
   absl::Duration read_began_;
   kv::Revision min_revision_ = 0;
   kv::CommandHeader header_;
-  size_t answer_memory_ = 0;  // taken of environment_.answers
+  MemoryShare answer_memory_{&environment_.answers, client()};
   bool sending_part_ = false;
   int messages_ = 0;
   bool parsed_ = false;

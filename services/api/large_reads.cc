@@ -17,30 +17,19 @@ bool LargeReads::Post(ClientId id, std::function<void()> read) {
   return true;
 }
 
-void LargeReads::Hold(ClientId id, size_t bytes) {
+void LargeReads::OnReleased(ClientId id) {
   absl::MutexLock lock(&mutex_);
-  clients_[id].held_bytes += bytes;
-}
-
-void LargeReads::Release(ClientId id, size_t bytes) {
-  absl::MutexLock lock(&mutex_);
-  clients_.at(id).held_bytes -= bytes;
-  Advance(id);
-}
-
-bool LargeReads::HasRoom(ClientId id) const {
-  absl::MutexLock lock(&mutex_);
-  const auto client = clients_.find(id);
-  return client == clients_.end() || client->second.held_bytes < limits_.share_bytes;
+  if (clients_.contains(id)) Advance(id);
 }
 
 void LargeReads::Advance(ClientId id) {
   Client& client = clients_.at(id);
-  if (client.has_turn || client.held_bytes >= limits_.share_bytes) return;
+  if (client.has_turn) return;
   if (client.reads.empty()) {
-    if (client.held_bytes == 0) clients_.erase(id);
+    clients_.erase(id);
     return;
   }
+  if (!HasRoom(id)) return;
   client.has_turn = true;
   const bool posted = thread_.Post([this, id, read = std::move(client.reads.front())] {
     read();

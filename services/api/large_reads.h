@@ -13,36 +13,34 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
+#include "common/memory_budget.h"
 #include "common/work_pool.h"
 
 namespace synod::api {
 
 class LargeReads {
  public:
-  // The same for all calls of one client.
-  using ClientId = size_t;
-
   struct Limits {
     size_t share_bytes;  // one answer may go beyond it
     size_t reads_of_a_client;
     size_t reads;
   };
 
-  explicit LargeReads(const Limits& limits) : limits_(limits), thread_(1, limits.reads + 1) {}
+  // `answers` outlives it.
+  LargeReads(const Limits& limits, const MemoryBudget* answers)
+      : limits_(limits), answers_(*answers), thread_(1, limits.reads + 1) {}
 
   // Runs `read` in the client's turn. False when too many wait: it is not taken.
   bool Post(ClientId id, std::function<void()> read);
 
-  // An answer waits for the client, and does no longer.
-  void Hold(ClientId id, size_t bytes);
-  void Release(ClientId id, size_t bytes);
+  // The client has given back memory of its answers.
+  void OnReleased(ClientId id);
   // Whether the client holds less than its share.
-  bool HasRoom(ClientId id) const;
+  bool HasRoom(ClientId id) const { return answers_.HeldBy(id) < limits_.share_bytes; }
 
  private:
   struct Client {
     std::deque<std::function<void()>> reads;
-    size_t held_bytes = 0;
     bool has_turn = false;  // one of its reads is with the thread
   };
 
@@ -50,7 +48,8 @@ class LargeReads {
   void Advance(ClientId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const Limits limits_;
-  mutable absl::Mutex mutex_;
+  const MemoryBudget& answers_;
+  absl::Mutex mutex_;
   std::map<ClientId, Client> clients_ ABSL_GUARDED_BY(mutex_);
   size_t reads_ ABSL_GUARDED_BY(mutex_) = 0;
   WorkPool thread_;

@@ -8,6 +8,7 @@
 #include <fstream>
 #include <functional>
 #include <iostream>
+#include <memory>
 #include <string>
 #include <thread>
 #include <vector>
@@ -170,21 +171,29 @@ TEST(BoundedWorkTest, AnswersOfGigabytesAreRefusedAndManyLargeOnesTakeTurns) {
   }
 }
 
+// A client that takes no more of its answers than the first window.
+std::unique_ptr<test::RawPeer> ConnectHoarder(const std::string& address) {
+  return test::RawPeer::Connect(std::stoi(address.substr(address.rfind(':') + 1)),
+                                {.auto_window = false});
+}
+
+test::Headers CallOf(const std::string& method) {
+  return {{":method", "POST"},
+          {":scheme", "http"},
+          {":authority", "localhost"},
+          {":path", "/etcdserverpb.KV/" + method},
+          {"content-type", "application/grpc"}};
+}
+
 TEST(BoundedWorkTest, AClientThatLeavesLargeAnswersUnreadWaitsAlone) {
   Cluster cluster({.balancer_flags = {"--threads=1"}});  // all clients share its connections
   Client client(cluster.front_door());
   PutBigValues(client);
-  const std::string door = cluster.front_door();
-  const auto hoarder =
-      test::RawPeer::Connect(std::stoi(door.substr(door.rfind(':') + 1)), {.auto_window = false});
+  const auto hoarder = ConnectHoarder(cluster.front_door());
   std::vector<int32_t> calls;
   for (int i = 0; i < 200; ++i) {
-    calls.push_back(hoarder->Request({{":method", "POST"},
-                                      {":scheme", "http"},
-                                      {":authority", door},
-                                      {":path", "/etcdserverpb.KV/Range"},
-                                      {"content-type", "application/grpc"}},
-                                     GrpcFrame(ListOf("big/", "big0").request_range())));
+    calls.push_back(
+        hoarder->Request(CallOf("Range"), GrpcFrame(ListOf("big/", "big0").request_range())));
   }
   ASSERT_TRUE(test::RunUntil({hoarder.get()}, [&] {
     return std::ranges::any_of(
@@ -195,6 +204,39 @@ TEST(BoundedWorkTest, AClientThatLeavesLargeAnswersUnreadWaitsAlone) {
     pb::RangeResponse response;
     ASSERT_EQ(Text(client.List("big/", Read::kLinearizable, absl::Seconds(15), &response)), "0 ");
   }
+}
+
+TEST(BoundedWorkTest, UnreadAnswersToWritesLeaveRoomForThoseOfOthers) {
+  Cluster cluster({.balancer_flags = {"--threads=1"}});
+  Client client(cluster.front_door());
+  PutBigValues(client);
+  pb::TxnRequest txn;
+  txn.add_success()->mutable_request_put()->set_key("k");
+  *txn.add_success() = ListOf("big/", "big/8");  // 15 MB
+  const auto hoarder = ConnectHoarder(cluster.front_door());
+  for (int i = 0; i < 14; ++i) {
+    const int32_t id = hoarder->Request(CallOf("Txn"), GrpcFrame(txn));
+    ASSERT_TRUE(test::RunUntil({hoarder.get()}, [&] { return hoarder->stream(id).have_headers; }));
+  }
+  pb::TxnResponse response;
+  EXPECT_EQ(Text(client.Txn(txn, kLimit, &response)), "0 ");
+}
+
+TEST(BoundedWorkTest, UnfinishedRequestsLeaveRoomForThoseOfOthers) {
+  Cluster cluster({.balancer_flags = {"--threads=1"}});
+  Client client(cluster.front_door());
+  pb::PutRequest put;
+  put.set_value(std::string(1'400'000, 'x'));
+  ASSERT_EQ(Text(client.Put("k", put.value(), kLimit)), "0 ");
+  const auto hoarder = ConnectHoarder(cluster.front_door());
+  const std::string part = GrpcFrame(put).substr(0, 1'000'000);
+  for (int i = 0; i < 150; ++i) {
+    const int32_t id = hoarder->Request(CallOf("Put"), part, /*end=*/false);
+    ASSERT_TRUE(test::RunUntil({hoarder.get()}, [&] {
+      return hoarder->bytes_unsent(id) == 0 || hoarder->stream(id).closed;
+    }));
+  }
+  EXPECT_EQ(Text(client.Put("k", put.value(), kLimit)), "0 ");
 }
 
 // A request of 1 KB that would read 2.3 GB of values while all writes wait.

@@ -89,8 +89,8 @@ std::string Serve(absl::string_view input) {
   RemoteEnd client(&turning.loop(), sockets.remote, manners, input.substr(input.empty() ? 0 : 1));
   turning.RunUntil([&owner] { return owner.gone; });
   MemoryBudget& requests = TheService().requests();
-  SYNOD_CHECK(requests.TryTake(kRequestMemory)) << "a call that is gone holds memory";
-  requests.GiveBack(kRequestMemory);
+  SYNOD_CHECK(MemoryShare(&requests, ClientId{}).Resize(kRequestMemory))
+      << "a call that is gone holds memory";
   return client.heard();
 }
 

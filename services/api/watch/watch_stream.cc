@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/grpc/message_reader.h"
+#include "common/grpc/slow_clients.h"
 #include "common/utf8.h"
 #include "services/api/error_table.h"
 #include "services/api/etcd_codec.h"
@@ -17,9 +18,6 @@ namespace pb = etcdserverpb;
 constexpr size_t kRoom = 256 << 10;
 // ... and before it is told nothing more at all: it asks, and does not read the answers.
 constexpr size_t kMostWaiting = 4 << 20;
-
-// Responses with more count against the budget.
-constexpr size_t kLargeBytes = 64 << 10;
 
 // Of requests that wait to be dealt with; one always may.
 constexpr size_t kMostAskedBytes = 4 << 20;
@@ -52,15 +50,10 @@ WatchStream::WatchStream(const GrpcStart& start, const CallEnvironment& environm
                          MemoryBudget* large, Owner* owner)
     : GrpcCall(start),
       environment_(environment),
-      large_(large),
       owner_(owner),
       id_(NextId()),
-      certificate_name_(environment.CertificateName(start)) {}
-
-WatchStream::~WatchStream() {
-  absl::MutexLock lock(&mutex_);
-  large_->GiveBack(waiting_.large + sent_large_);
-}
+      certificate_name_(environment.CertificateName(start)),
+      large_(large, client()) {}
 
 // --- the client's ------------------------------------------------------------------------------
 
@@ -97,7 +90,7 @@ void WatchStream::OnAllSent() {
   {
     absl::MutexLock lock(&mutex_);
     sending_ = false;
-    large_->GiveBack(std::exchange(sent_large_, 0));
+    large_.Resize(waiting_.large);
     if (ended_) return;
     SendNext();
     if (!std::exchange(refused_, false)) return;
@@ -108,7 +101,7 @@ void WatchStream::OnAllSent() {
 // A client may wait for days between two events, but not keep memory from others.
 bool WatchStream::MayBeReadSlowly() const {
   absl::MutexLock lock(&mutex_);
-  return waiting_.large + sent_large_ == 0;
+  return large_.taken() == 0;
 }
 
 // --- the watch thread's ------------------------------------------------------------------------
@@ -128,7 +121,7 @@ void WatchStream::FillHeader(kv::Revision revision, pb::WatchResponse& response)
 void WatchStream::SendNext() {
   if (sending_ || waiting_.bytes.empty()) return;
   sending_ = true;
-  sent_large_ = std::exchange(waiting_.large, 0);
+  waiting_.large = 0;
   Send(std::exchange(waiting_.bytes, {}));
 }
 
@@ -185,11 +178,10 @@ bool WatchStream::Deliver(const watch::Watcher& watcher,
     AddResponse(watcher, events.first(count), count < events.size(), frames);
     events.remove_prefix(count);
   }
-  const size_t large = frames.size() > kLargeBytes ? frames.size() : 0;
-  const bool taken = large == 0 || large_->TryTake(large);
+  const size_t large = frames.size() >= kCountedAnswerBytes ? frames.size() : 0;
   absl::MutexLock lock(&mutex_);
-  refused_ = !taken;
-  if (!taken) return false;
+  refused_ = !large_.Resize(large_.taken() + large);
+  if (refused_) return false;
   waiting_.large += large;
   waiting_.bytes.append(frames);
   SendNext();

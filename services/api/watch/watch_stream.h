@@ -50,7 +50,6 @@ class WatchStream final : public GrpcCall, public watch::Stream {
   // `large` is what large events of all streams may take; both outlive the stream.
   WatchStream(const GrpcStart& start, const CallEnvironment& environment, MemoryBudget* large,
               Owner* owner);
-  ~WatchStream() override;
 
   uint64_t id() const { return id_; }
   Credentials credentials() const {
@@ -95,7 +94,6 @@ class WatchStream final : public GrpcCall, public watch::Stream {
   void SendNext() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const CallEnvironment& environment_;
-  MemoryBudget* const large_;
   Owner* const owner_;
   const uint64_t id_;
   const std::string certificate_name_;
@@ -103,7 +101,7 @@ class WatchStream final : public GrpcCall, public watch::Stream {
 
   mutable absl::Mutex mutex_;
   Frames waiting_ ABSL_GUARDED_BY(mutex_);
-  size_t sent_large_ ABSL_GUARDED_BY(mutex_) = 0;  // of what is on its way
+  MemoryShare large_ ABSL_GUARDED_BY(mutex_);  // of what waits, and what is being sent
   bool sending_ ABSL_GUARDED_BY(mutex_) = false;
   bool refused_ ABSL_GUARDED_BY(mutex_) = false;
   bool ended_ ABSL_GUARDED_BY(mutex_) = false;

@@ -278,8 +278,7 @@ TEST_F(GrpcServiceTest, AClientThatStopsHalfWayHoldsNothingForLong) {
   EXPECT_THAT(StatusOf(sender->stream(half)),
               HasSubstr("4 synod: the request did not come to its end"));
   EXPECT_TRUE(reader->stream(unread).reset_code.has_value());
-  EXPECT_TRUE(memory_.TryTake(1 << 20)) << "all of it is back";
-  memory_.GiveBack(1 << 20);
+  EXPECT_TRUE(MemoryShare(&memory_, ClientId{}).Resize(1 << 20)) << "all of it is back";
 }
 
 TEST_F(GrpcServiceTest, AStreamOfMessagesIsNotTakenForOneThatNeverEnds) {
@@ -299,7 +298,8 @@ TEST_F(GrpcServiceTest, AStreamOfMessagesIsNotTakenForOneThatNeverEnds) {
 TEST_F(GrpcServiceTest, AClientIsHurriedWhileOthersFindNoMemory) {
   const auto sender = RawPeer::Connect(port());
   const std::string large = Frame(std::string(300'000, 'x'));
-  const int32_t open = sender->Request(Request("/test/Unary"), large, /*end=*/false);
+  const int32_t open =
+      sender->Request(Request("/test/Unary"), large.substr(0, 20'000), /*end=*/false);
   const auto reader = RawPeer::Connect(port(), {.auto_window = false});
   const int32_t unread = reader->Request(Request("/test/Unary"), large);
   ASSERT_TRUE(RunUntil({sender.get(), reader.get()}, [&] {
@@ -311,14 +311,14 @@ TEST_F(GrpcServiceTest, AClientIsHurriedWhileOthersFindNoMemory) {
   };
   ASSERT_TRUE(step() && step());
   EXPECT_FALSE(sender->stream(open).ended || reader->stream(unread).reset_code) << "nobody else";
-  EXPECT_FALSE(memory_.TryTake(2 << 20));
+  EXPECT_FALSE(MemoryShare(&memory_, ClientId{}).Resize(2 << 20));
   ASSERT_TRUE(step() && step());
   EXPECT_EQ(StatusOf(sender->stream(open)), "8 too many requests");
   EXPECT_TRUE(reader->stream(unread).reset_code.has_value());
 }
 
 TEST_F(GrpcServiceTest, ASlowClientIsNotBlamedForAnOldShortage) {
-  EXPECT_FALSE(memory_.TryTake(2 << 20));
+  EXPECT_FALSE(MemoryShare(&memory_, ClientId{}).Resize(2 << 20));
   const auto client = RawPeer::Connect(port());
   const std::string large = Frame(std::string(300'000, 'x'));
   const int32_t id = client->Request(Request("/test/Unary"), large.substr(0, 10'000), false);

@@ -255,8 +255,8 @@ TEST_F(JsonGatewayTest, LargeMessagesTakeMemoryAndGiveItBack) {
   EXPECT_THAT(Answer("/v3/kv/range", std::string(1, '{') + std::string(1'700'000, ' ')),
               HasSubstr("received message larger than max"));
   server_.reset();
-  EXPECT_TRUE(requests_.TryTake(2 << 20));
-  EXPECT_TRUE(answers_.TryTake(4 << 20));
+  EXPECT_TRUE(MemoryShare(&requests_, ClientId{}).Resize(2 << 20));
+  EXPECT_TRUE(MemoryShare(&answers_, ClientId{}).Resize(4 << 20));
 }
 
 TEST_F(JsonGatewayTest, AnAnswerThatIsNotReadMakesRoomForOthers) {
@@ -274,6 +274,19 @@ TEST_F(JsonGatewayTest, AnAnswerThatIsNotReadMakesRoomForOthers) {
   EXPECT_GT(refused, 1);
   EXPECT_TRUE(RunUntil({lazy.get()}, [&] { return lazy->stream(id).closed; }));
   EXPECT_EQ(lazy->stream(id).reset_code, NGHTTP2_ENHANCE_YOUR_CALM);
+}
+
+TEST_F(JsonGatewayTest, UnfinishedRequestsLeaveRoomForThoseOfOthers) {
+  const auto hoarder = RawPeer::Connect(server_->ports().front());
+  for (int i = 0; i < 50; ++i) {
+    const int32_t id =
+        hoarder->Request({{":method", "POST"}, {":scheme", "http"}, {":path", "/v3/kv/range"}},
+                         '{' + std::string(50'000, ' '), /*end=*/false);
+    ASSERT_TRUE(RunUntil({hoarder.get()}, [&] { return hoarder->bytes_unsent(id) == 0; }));
+  }
+  ASSERT_TRUE(test::TurnTwice(*hoarder));
+  const std::string request = absl::StrCat(R"({"key":")", std::string(200'000, 'k'), "\"}");
+  EXPECT_THAT(Answer("/v3/kv/range", request).substr(0, 100), StartsWith("HTTP/1.1 200 "));
 }
 
 TEST_F(JsonGatewayTest, ARequestThatDoesNotEndIsRefused) {

@@ -73,7 +73,7 @@ TEST(JsonMessagesTest, AreWrittenAsEtcdWritesThem) {
   response.set_created(false);
   response.add_events()->mutable_kv()->set_key("a<b\xff");
   response.add_events()->set_type(mvccpb::Event::DELETE);
-  MemoryShare memory(nullptr, 0);
+  MemoryShare memory(nullptr, ClientId{});
   std::string json = "before ";
   EXPECT_TRUE(JsonMessages()
                   .Print(*response.GetDescriptor(), response.SerializeAsString(), memory, json)
@@ -89,7 +89,7 @@ TEST(JsonMessagesTest, AreNotWrittenBeyondTheMemoryForThem) {
   const JsonMessages messages;
   MemoryBudget budget(300'000);
   for (const bool enough : {true, false}) {
-    MemoryShare memory(&budget, 1'000);
+    MemoryShare memory(&budget, ClientId{1}, 1'000);
     std::string json;
     const absl::Status status = messages.Print(*response.GetDescriptor(), bytes, memory, json);
     EXPECT_EQ(status.ok(), enough) << status;
@@ -98,7 +98,7 @@ TEST(JsonMessagesTest, AreNotWrittenBeyondTheMemoryForThem) {
       break;
     }
     EXPECT_EQ(memory.taken(), json.size());
-    EXPECT_TRUE(budget.TryTake(300'000 - json.size()));
+    EXPECT_TRUE(budget.Resize(ClientId{2}, 0, 300'000 - json.size()));
   }
 }
 

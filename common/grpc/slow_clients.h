@@ -1,0 +1,37 @@
+// How long a client may take to send a request or to read an answer. Meanwhile it holds memory that
+// others may wait for. The same for calls by gRPC and by JSON.
+#ifndef SYNOD_COMMON_GRPC_SLOW_CLIENTS_H_
+#define SYNOD_COMMON_GRPC_SLOW_CLIENTS_H_
+
+#include <cstddef>
+
+#include "absl/status/status.h"
+#include "absl/strings/str_cat.h"
+#include "absl/time/time.h"
+
+namespace synod {
+
+// The server's limit, and a second for each 64 KiB.
+inline absl::Duration TimeFor(size_t bytes, absl::Duration limit) {
+  return limit + absl::Seconds(bytes / (64 << 10));
+}
+
+// While others find no memory, a call that holds some has a second, and another for each 2 MiB.
+inline constexpr absl::Duration kHurry = absl::Seconds(1);
+inline absl::Duration HurriedTimeFor(size_t bytes) {
+  return kHurry + absl::Seconds(1) * bytes / (2 << 20);
+}
+
+// Smaller ones take nothing of the memory that calls share: the number of streams bounds them. So
+// ordinary calls never wait for a slow client.
+inline constexpr size_t kCountedRequestBytes = 4 << 10;
+inline constexpr size_t kCountedAnswerBytes = 64 << 10;
+
+inline absl::Status RequestTooSlow(absl::Duration time) {
+  return absl::DeadlineExceededError(absl::StrCat(
+      "synod: the request did not come to its end within ", absl::FormatDuration(time)));
+}
+
+}  // namespace synod
+
+#endif  // SYNOD_COMMON_GRPC_SLOW_CLIENTS_H_

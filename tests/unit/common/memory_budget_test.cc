@@ -1,0 +1,35 @@
+#include "common/memory_budget.h"
+
+#include <gtest/gtest.h>
+
+#include <deque>
+
+namespace synod {
+namespace {
+
+TEST(MemoryBudgetTest, EachClientLeavesAsMuchAsItTakes) {
+  MemoryBudget budget(800);
+  std::deque<MemoryShare> calls;
+  const auto take_all = [&](ClientId client) {
+    while (calls.emplace_back(&budget, client).Resize(10)) continue;
+    return budget.HeldBy(client);
+  };
+  EXPECT_EQ(take_all(ClientId{1}), 400u);
+  EXPECT_EQ(take_all(ClientId{2}), 200u);
+  EXPECT_EQ(budget.shortages(), 0u) << "no other client is hurried for them";
+  calls.clear();
+  EXPECT_EQ(take_all(ClientId{2}), 400u);
+}
+
+TEST(MemoryBudgetTest, ASingleCallMayGrowToAll) {
+  MemoryBudget budget(800);
+  MemoryShare call(&budget, ClientId{1});
+  EXPECT_TRUE(call.Resize(700));
+  EXPECT_TRUE(call.Resize(800));
+  EXPECT_FALSE(call.Resize(801));
+  EXPECT_EQ(call.taken(), 800u);
+  EXPECT_EQ(budget.shortages(), 1u);
+}
+
+}  // namespace
+}  // namespace synod
