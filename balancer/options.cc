@@ -6,6 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "balancer/policies/policy.h"
+#include "common/tls/tls_context.h"
 
 namespace synod::balancer {
 namespace {
@@ -75,6 +76,7 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.Add("backend-cert-file", &values->backend_tls.certificate,
             "PEM file with the certificate that the nodes are shown");
   flags.Add("backend-key-file", &values->backend_tls.key, "PEM file with that certificate's key");
+  values->tls_policy.AddTo(flags);
 }
 
 absl::StatusOr<Options> CheckFlags(const FlagValues& values) {
@@ -113,6 +115,10 @@ absl::StatusOr<Options> CheckFlags(const FlagValues& values) {
   options.client_tls = values.client_tls.files;
   options.admin_tls = values.admin_tls.files;
   options.backend_tls = values.backend_tls;
+  for (TlsFiles* files : {&options.client_tls, &options.admin_tls, &options.backend_tls}) {
+    files->policy = values.tls_policy;
+    if (status = TlsContext::Check(*files); !status.ok()) return status;
+  }
   options.control.generic = values.generic;
   options.proxy.listen = listen.ToString();
   options.proxy.threads =

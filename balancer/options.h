@@ -32,6 +32,7 @@ struct FlagValues {
   ServerTlsFlags client_tls{.prefix = ""};
   ServerTlsFlags admin_tls{.prefix = "admin-"};
   TlsFiles backend_tls;
+  TlsPolicy tls_policy;
 };
 
 void AddFlags(Flags& flags, FlagValues* values);

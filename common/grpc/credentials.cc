@@ -46,7 +46,7 @@ class FileCredentials final : public grpc::ServerCredentials {
   static grpc_ssl_certificate_config_reload_status Fetch(
       void* argument, grpc_ssl_server_certificate_config** config) {
     const TlsFiles& files = *static_cast<const TlsFiles*>(argument);
-    if (!TlsContext::Check(TlsContext::Side::kServer, files).ok()) {
+    if (!TlsContext::Check(files).ok()) {
       return GRPC_SSL_CERTIFICATE_CONFIG_RELOAD_UNCHANGED;
     }
     const std::string key = Contents(files.key);

@@ -12,7 +12,7 @@
 namespace synod {
 
 // `files` must have passed TlsContext::Check: gRPC says nothing about files that it cannot use.
-// A server's credentials must outlive it.
+// It has no way to follow their TlsPolicy. A server's credentials must outlive it.
 std::shared_ptr<grpc::ServerCredentials> ServerCredentials(const TlsFiles& files);
 std::shared_ptr<grpc::ChannelCredentials> ChannelCredentials(const TlsFiles& files);
 

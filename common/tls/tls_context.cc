@@ -7,9 +7,14 @@
 #include <sys/stat.h>
 
 #include <array>
+#include <cerrno>
+#include <cstring>
+#include <fstream>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "absl/synchronization/mutex.h"
 #include "common/check.h"
 
@@ -46,7 +51,33 @@ int ChooseProtocol(SSL*, const unsigned char** chosen, unsigned char* size,
   return found == OPENSSL_NPN_NEGOTIATED ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_NOACK;
 }
 
+absl::Status UsePolicy(SSL_CTX* context, const TlsPolicy& policy) {
+  SSL_CTX_set_min_proto_version(context,
+                                policy.min_version == "TLS1.3" ? TLS1_3_VERSION : TLS1_2_VERSION);
+  std::string ciphers;
+  for (const absl::string_view suite :
+       absl::StrSplit(policy.cipher_suites, ',', absl::SkipEmpty())) {
+    // Go, and with it etcd, also knows those of ChaCha20 without their hash.
+    const std::string name =
+        absl::StrCat(suite, absl::EndsWith(suite, "_POLY1305") ? "_SHA256" : "");
+    const absl::string_view cipher = OPENSSL_cipher_name(name.c_str());
+    if (cipher == "(NONE)") {
+      return absl::InvalidArgumentError(absl::StrCat(
+          "--cipher-suites: '", suite,
+          "' is not known; 'openssl ciphers -stdname' lists the names in its first column"));
+    }
+    absl::StrAppend(&ciphers, cipher, ":");
+  }
+  if (ciphers.empty()) ciphers = "ECDHE+AESGCM:ECDHE+CHACHA20";
+  if (SSL_CTX_set_cipher_list(context, ciphers.c_str()) == 1) return absl::OkStatus();
+  return absl::InvalidArgumentError(
+      "--cipher-suites: none of them is for TLS 1.2; say --tls-min-version=TLS1.3 instead");
+}
+
 absl::Status UseFiles(SSL_CTX* context, TlsContext::Side side, const TlsFiles& files) {
+  for (const std::string& path : {files.certificate, files.key, files.trusted_ca}) {
+    if (!path.empty() && !std::ifstream(path)) return FileError(path, std::strerror(errno));
+  }
   if (!files.certificate.empty()) {
     if (SSL_CTX_use_certificate_chain_file(context, files.certificate.c_str()) != 1) {
       return FileError(files.certificate, absl::StrCat("no certificate in PEM: ", LatestError()));
@@ -73,9 +104,7 @@ absl::StatusOr<SslContext> MakeContext(TlsContext::Side side, const TlsFiles& fi
   const SslContext context(SSL_CTX_new(server ? TLS_server_method() : TLS_client_method()),
                            SSL_CTX_free);
   SYNOD_CHECK(context != nullptr) << LatestError();
-  // As Go's, and with it etcd's: TLS 1.2 with forward secrecy, or 1.3.
-  SSL_CTX_set_min_proto_version(context.get(), TLS1_2_VERSION);
-  SSL_CTX_set_cipher_list(context.get(), "ECDHE+AESGCM:ECDHE+CHACHA20");
+  if (auto status = UsePolicy(context.get(), files.policy); !status.ok()) return status;
   SSL_CTX_set_options(context.get(), SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET |
                                          SSL_OP_NO_COMPRESSION | SSL_OP_IGNORE_UNEXPECTED_EOF);
   SSL_CTX_set_session_cache_mode(context.get(), SSL_SESS_CACHE_OFF);
@@ -193,8 +222,8 @@ void FreeTlsSession::operator()(ssl_st* session) const {
   SSL_free(session);
 }
 
-absl::Status TlsContext::Check(Side side, const TlsFiles& files) {
-  return MakeContext(side, files).status();
+absl::Status TlsContext::Check(const TlsFiles& files) {
+  return MakeContext(Side::kServer, files).status();
 }
 
 absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::Load(Side side, const TlsFiles& files,

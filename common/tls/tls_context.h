@@ -23,8 +23,8 @@ class TlsContext {
  public:
   enum class Side { kServer, kClient };
 
-  // What Load would say: for those who give the files to the gRPC library.
-  static absl::Status Check(Side side, const TlsFiles& files);
+  // What Load would say: before anything starts, and before the gRPC library gets the files.
+  static absl::Status Check(const TlsFiles& files);
 
   // InvalidArgument, naming the file, when one cannot be read or is not what it should be. `clock`
   // and `log`, which hears of files that were read again, outlive the context.

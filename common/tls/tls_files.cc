@@ -4,6 +4,13 @@
 
 namespace synod {
 
+void TlsPolicy::AddTo(Flags& flags) {
+  flags.AddChoice("tls-min-version", &min_version, {"TLS1.2", "TLS1.3"},
+                  "Oldest TLS that is spoken");
+  flags.Add("cipher-suites", &cipher_suites,
+            "IANA names of the cipher suites for TLS 1.2, with commas between them");
+}
+
 void ServerTlsFlags::AddTo(Flags& flags, absl::string_view whose) {
   flags.Add(
       absl::StrCat(prefix, "cert-file"), &files.certificate,

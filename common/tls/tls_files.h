@@ -1,4 +1,4 @@
-// The files of one end of TLS connections: PEM, as etcd takes them.
+// The files of one end of TLS connections: PEM, as etcd takes them, and by its flags.
 #ifndef SYNOD_COMMON_TLS_TLS_FILES_H_
 #define SYNOD_COMMON_TLS_TLS_FILES_H_
 
@@ -10,6 +10,17 @@
 
 namespace synod {
 
+// What the other end must speak.
+struct TlsPolicy {
+  std::string min_version = "TLS1.2";  // or "TLS1.3"
+  // For TLS 1.2: IANA's names with commas between them. Empty: AES-GCM and ChaCha20 with forward
+  // secrecy.
+  std::string cipher_suites = {};
+
+  // As --tls-min-version and --cipher-suites.
+  void AddTo(Flags& flags);
+};
+
 struct TlsFiles {
   std::string certificate;  // and those between it and its authority's
   std::string key;
@@ -17,6 +28,8 @@ struct TlsFiles {
   // Who signs the other end's certificates; a client without it trusts the system's authorities. A
   // server with it demands a certificate of every client, as etcd does.
   std::string trusted_ca;
+
+  TlsPolicy policy = {};
 
   bool empty() const { return certificate.empty() && key.empty() && trusted_ca.empty(); }
 };

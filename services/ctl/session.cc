@@ -83,7 +83,7 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
     return absl::InvalidArgumentError("--cert and --key go together: give both");
   }
   if (tls) {  // without files it would read the system's authorities, for a tenth of a second
-    const absl::Status files = TlsContext::Check(TlsContext::Side::kClient, flags.tls);
+    const absl::Status files = TlsContext::Check(flags.tls);
     if (!files.ok()) return files;
   }
   session.tls_ = ChannelCredentials(flags.tls);

@@ -43,8 +43,6 @@ api::NodeStatus FixedStatus(const NodeOptions& options, const WhoIAm& self) {
 absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Log* log,
                                                   const Clock* clock, Endings endings) {
   std::shared_ptr<grpc::ChannelCredentials> credentials;
-  const auto good = TlsContext::Check(TlsContext::Side::kClient, options.peer_tls);
-  if (!good.ok()) return good;
   if (options.peers_speak_tls) credentials = ChannelCredentials(options.peer_tls);
   auto self = FindOutWhoIAm(options, AskOverNetwork(clock, endings.told_to_stop, credentials));
   if (!self.ok()) return self.status();

@@ -6,6 +6,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "common/tls/tls_context.h"
 
 namespace synod::node {
 namespace {
@@ -25,6 +26,7 @@ struct RawOptions {
   std::string log_format = "text";
   ServerTlsFlags client_tls{.prefix = ""};
   ServerTlsFlags peer_tls{.prefix = "peer-"};
+  TlsPolicy tls_policy;
 };
 
 void Define(Flags& flags, NodeOptions& options, RawOptions& raw) {
@@ -80,6 +82,7 @@ void Define(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.AddChoice("log-format", &raw.log_format, {"text", "json"}, "Format of log lines");
   raw.client_tls.AddTo(flags, "clients");
   raw.peer_tls.AddTo(flags, "the other members");
+  raw.tls_policy.AddTo(flags);
 }
 
 absl::Status FlagError(absl::string_view flag, absl::string_view problem) {
@@ -195,6 +198,10 @@ absl::Status ReadTls(const RawOptions& raw, NodeOptions& options) {
   options.client_tls = raw.client_tls.files;
   options.client_cert_auth = raw.client_tls.client_cert_auth;
   options.peer_tls = raw.peer_tls.files;
+  options.client_tls.policy = options.peer_tls.policy = raw.tls_policy;
+  for (const TlsFiles* files : {&options.client_tls, &options.peer_tls}) {
+    if (auto status = TlsContext::Check(*files); !status.ok()) return status;
+  }
   return absl::OkStatus();
 }
 

@@ -99,6 +99,43 @@ TEST_F(TlsTest, ThePeerPortWantsACertificateOfItsAuthority) {
   EXPECT_NE(knock(""), 0);
 }
 
+TEST_F(TlsTest, VersionAndCipherSuitesFollowTheFlags) {
+  const auto restart = Run(absl::StrCat(
+      "export SYNOD_PORT=", cluster_.port(),
+      " SYNOD_NODE_CIPHER_SUITES=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305",
+      " SYNOD_BALANCER_TLS_MIN_VERSION=TLS1.3; deploy/local/down.sh && deploy/local/up.sh --tls"));
+  ASSERT_EQ(restart.exit_code, 0) << restart.error;
+  const auto connects = [&](int port, const std::string& how) {
+    return Run(absl::StrCat("cd build/local/tls; openssl s_client -cert node.crt -key node.key ",
+                            how, " -connect 127.0.0.1:", port, " < /dev/null"))
+               .exit_code == 0;
+  };
+  EXPECT_TRUE(connects(cluster_.port(), "-tls1_3"));
+  EXPECT_FALSE(connects(cluster_.port(), "-tls1_2"));
+  for (const int port : {cluster_.port(1), cluster_.port(1) + 1}) {
+    EXPECT_TRUE(connects(port, "-tls1_2 -cipher CHACHA20")) << port;
+    EXPECT_FALSE(connects(port, "-tls1_2 -cipher AESGCM")) << port;
+  }
+}
+
+TEST_F(TlsTest, CheckConfigSaysWhatIsWrongWithFilesAndCipherSuites) {
+  for (const char* program :
+       {"synod-node --listen-client-urls=https://a:1", "synod-balancer --backends=a:1"}) {
+    const auto check = [&](const std::string& flags) {
+      return Run(absl::StrCat("cd build/local/tls; ../../release/bin/", program,
+                              " --check-config --cert-file=node.crt ", flags))
+          .error;
+    };
+    EXPECT_THAT(check("--key-file=node.key"), IsEmpty());
+    EXPECT_THAT(check("--key-file=none"), HasSubstr("none: No such file"));
+    EXPECT_THAT(check("--key-file=balancer.key"), HasSubstr("not the key of node.crt"));
+    EXPECT_THAT(check("--key-file=node.key --cipher-suites=ROT13"),
+                HasSubstr("'ROT13' is not known"));
+    EXPECT_THAT(check("--key-file=node.key --cipher-suites=TLS_AES_128_GCM_SHA256"),
+                HasSubstr("--tls-min-version"));
+  }
+}
+
 // Both addresses lead to this machine; the certificate names the first.
 TEST_F(TlsTest, AServerMustHaveTheNameThatItIsCalledBy) {
   const auto call = [&](const std::string& host) {
