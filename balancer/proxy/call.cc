@@ -164,7 +164,8 @@ BackendPool::Lane Call::lane() const {
 std::string Call::Explain(absl::string_view reason, absl::string_view advice) const {
   const bool maybe = maybe_executed_ || attempt_open_;
   if (advice.empty()) {
-    const bool again = (!maybe && !responding_) || idempotent_;
+    const bool again =
+        (!maybe && !responding_) || idempotent_ || route_.method_class == MethodClass::kStream;
     advice = again ? "call again" : "read back before writing again";
   }
   return absl::StrCat("synod-balancer: ", reason,

@@ -121,6 +121,12 @@ TEST_F(FailuresTest, StreamsBelowGoawaysIdFinish) {
   EXPECT_TRUE(RunUntil({backend_.get()}, [&] { return backend_->closed(); }));
 }
 
+TEST_F(FailuresTest, AWatchThatIsCutOffIsNotTakenForAWrite) {
+  StartCall("/etcdserverpb.Watch/Watch", kCluster);
+  backend_->Close(/*abort=*/true);
+  ExpectUnavailable("executed: call again");
+}
+
 TEST_F(FailuresTest, AWriteThatMayHaveRunIsNeverReplayed) {
   StartCall(kWrite, kCluster);
   backend_->Close(/*abort=*/true);
