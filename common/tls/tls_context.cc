@@ -66,12 +66,16 @@ absl::Status UsePolicy(SSL_CTX* context, const TlsPolicy& policy) {
           "--cipher-suites: '", suite,
           "' is not known; 'openssl ciphers -stdname' lists the names in its first column"));
     }
+    if (absl::StrContains(suite, "_anon_") || absl::StrContains(suite, "_NULL_")) {
+      return absl::InvalidArgumentError(absl::StrCat(
+          "--cipher-suites: '", suite, "' lacks encryption or certificates; leave it out"));
+    }
     absl::StrAppend(&ciphers, cipher, ":");
   }
   if (ciphers.empty()) ciphers = "ECDHE+AESGCM:ECDHE+CHACHA20";
   if (SSL_CTX_set_cipher_list(context, ciphers.c_str()) == 1) return absl::OkStatus();
   return absl::InvalidArgumentError(
-      "--cipher-suites: none of them is for TLS 1.2; say --tls-min-version=TLS1.3 instead");
+      "--cipher-suites: none of them is for TLS 1.2; for 1.3, give only --tls-min-version");
 }
 
 absl::Status UseFiles(SSL_CTX* context, TlsContext::Side side, const TlsFiles& files) {

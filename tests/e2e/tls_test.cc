@@ -131,6 +131,8 @@ TEST_F(TlsTest, CheckConfigSaysWhatIsWrongWithFilesAndCipherSuites) {
     EXPECT_THAT(check("--key-file=balancer.key"), HasSubstr("not the key of node.crt"));
     EXPECT_THAT(check("--key-file=node.key --cipher-suites=ROT13"),
                 HasSubstr("'ROT13' is not known"));
+    EXPECT_THAT(check("--key-file=node.key --cipher-suites=TLS_RSA_WITH_NULL_SHA256"),
+                HasSubstr("lacks encryption"));
     EXPECT_THAT(check("--key-file=node.key --cipher-suites=TLS_AES_128_GCM_SHA256"),
                 HasSubstr("--tls-min-version"));
   }
