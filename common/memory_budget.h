@@ -1,9 +1,9 @@
 // The memory that the calls of all clients may hold together.
 //
-// A call gets more only if as much stays free as the other calls of its client hold. So one client
-// with many calls takes half at most, the next one half of the rest, and a single call may still
-// have all. Source: Choudhury and Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet
-// Switches", 1998.
+// A call gets more only if as much stays free as the other calls of its client hold, or a quarter
+// of all. So one client with many calls takes three quarters, the next one half of the rest, and a
+// single call may still have all. After Choudhury and Hahne, "Dynamic Queue Length Thresholds for
+// Shared-Memory Packet Switches", 1998.
 #ifndef SYNOD_COMMON_MEMORY_BUDGET_H_
 #define SYNOD_COMMON_MEMORY_BUDGET_H_
 
@@ -25,7 +25,7 @@ enum class ClientId : size_t {};
 // Thread-safe.
 class MemoryBudget {
  public:
-  explicit MemoryBudget(size_t bytes) : free_(bytes) {}
+  explicit MemoryBudget(size_t bytes) : total_(bytes), free_(bytes) {}
 
   // A call that holds `from` bytes is to hold `to`. False, and nothing changes, when it cannot have
   // so many.
@@ -37,13 +37,12 @@ class MemoryBudget {
 
   size_t HeldBy(ClientId client) const;
 
-  // How often less was free than a call wanted; rises while one is in Await.
+  // How often a call was refused while others held at least as much as its own client; rises while
+  // one is in Await.
   uint64_t shortages() const { return shortages_.load(std::memory_order_relaxed); }
 
  private:
-  // Counts a shortage otherwise.
-  bool IsFree(size_t bytes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-
+  const size_t total_;
   mutable absl::Mutex mutex_;
   SteadyCondVar given_back_;
   size_t free_ ABSL_GUARDED_BY(mutex_);

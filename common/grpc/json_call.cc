@@ -245,9 +245,9 @@ void JsonCall::StartWatch() {
 void JsonCall::WatchClient() {
   hurry_.reset();
   if (working_) return;  // it is not the client that others wait for
-  const size_t bytes = memory().taken();
+  const size_t bytes = BytesDue(memory().taken(), body.unsent());
   const absl::Duration most = HurriedTimeFor(bytes);
-  const bool slow = bytes > 0 && now() - waiting_since_ >= most;
+  const bool slow = memory().taken() > 0 && now() - waiting_since_ >= most;
   if (!slow || memory().shortages() == shortages_) return StartWatch();
   if (concluded_ || body.unsent() > 0) {
     return connection_->session().Reset(this, NGHTTP2_ENHANCE_YOUR_CALM);
@@ -257,7 +257,8 @@ void JsonCall::WatchClient() {
 
 void JsonCall::CheckStall(absl::Duration limit) {
   if (working_ || closed_) return;
-  const size_t bytes = concluded_ ? answer_memory_.taken() : objects_.held();
+  const size_t bytes =
+      concluded_ ? BytesDue(answer_memory_.taken(), body.unsent()) : objects_.held();
   const absl::Duration most = TimeFor(bytes, limit);
   if (now() - waiting_since_ < most) return;
   if (concluded_) {  // of an answer that goes on, the method looks after its readers

@@ -140,7 +140,7 @@ void GrpcCall::StartWatch() {
 
 void GrpcCall::WatchClient() {
   watch_.reset();
-  const size_t bytes = responded_ ? waiting_bytes_ : request_memory_.taken();
+  const size_t bytes = responded_ ? BytesDue(waiting_bytes_, unsent()) : request_memory_.taken();
   if (responded_ ? bytes < kCountedAnswerBytes : half_closed_ || bytes == 0) return;
   const absl::Duration most = HurriedTimeFor(bytes);
   const absl::Duration waited = connection_->loop().now() - waiting_since_;
@@ -164,7 +164,7 @@ void GrpcCall::Abort(absl::string_view) {
 
 void GrpcCall::CheckStall(absl::Duration limit) {
   const bool sending = !half_closed_ && kept_ + reader_.held() > 0;
-  const size_t bytes = unsent() > 0 ? waiting_bytes_ : kept_ + reader_.held();
+  const size_t bytes = unsent() > 0 ? BytesDue(waiting_bytes_, unsent()) : kept_ + reader_.held();
   const absl::Duration most = TimeFor(bytes, limit);
   if (closed_ || connection_->loop().now() - waiting_since_ < most) return;
   if (responded_ || (unsent() > 0 && !MayBeReadSlowly())) {

@@ -3,6 +3,7 @@
 #ifndef SYNOD_COMMON_GRPC_SLOW_CLIENTS_H_
 #define SYNOD_COMMON_GRPC_SLOW_CLIENTS_H_
 
+#include <algorithm>
 #include <cstddef>
 
 #include "absl/status/status.h"
@@ -16,10 +17,17 @@ inline absl::Duration TimeFor(size_t bytes, absl::Duration limit) {
   return limit + absl::Seconds(bytes / (64 << 10));
 }
 
-// While others find no memory, a call that holds some has a second, and another for each 2 MiB.
+// While others find no memory, a request, or the end of an answer, has a second, and another for
+// each 2 MiB.
 inline constexpr absl::Duration kHurry = absl::Seconds(1);
 inline absl::Duration HurriedTimeFor(size_t bytes) {
   return kHurry + absl::Seconds(1) * bytes / (2 << 20);
+}
+
+// The bytes of an answer that its client is given time for. A large one must be seen to move.
+inline size_t BytesDue(size_t answer, size_t unsent) {
+  constexpr size_t kAhead = 8 << 20;
+  return answer - std::min(answer, unsent) + std::min(unsent, kAhead);
 }
 
 // Smaller ones take nothing of the memory that calls share: the number of streams bounds them. So

@@ -89,6 +89,17 @@ class Hang final : public GrpcCall {
   std::thread ender_;
 };
 
+// Answers with 64 MiB.
+class Large final : public GrpcCall {
+ public:
+  using GrpcCall::GrpcCall;
+
+ private:
+  void OnMessage(absl::string_view) override {}
+  void OnHalfClose() override { Finish(absl::OkStatus(), {}, Frame(std::string(64 << 20, 'x'))); }
+  void OnCancel() override { Finish(absl::CancelledError()); }
+};
+
 class GrpcServiceTest : public ::testing::Test {
  protected:
   GrpcServiceTest() {
@@ -98,6 +109,7 @@ class GrpcServiceTest : public ::testing::Test {
     methods_["/test/Unary"] = [](const GrpcStart& start) { return std::make_unique<Unary>(start); };
     methods_["/test/Chat"] = [](const GrpcStart& start) { return std::make_unique<Chat>(start); };
     methods_["/test/Greet"] = [](const GrpcStart& start) { return std::make_unique<Greet>(start); };
+    methods_["/test/Large"] = [](const GrpcStart& start) { return std::make_unique<Large>(start); };
     methods_["/test/Hang"] = [this](const GrpcStart& start) {
       return std::make_unique<Hang>(start, &cancelled_);
     };
@@ -315,6 +327,16 @@ TEST_F(GrpcServiceTest, AClientIsHurriedWhileOthersFindNoMemory) {
   ASSERT_TRUE(step() && step());
   EXPECT_EQ(StatusOf(sender->stream(open)), "8 too many requests");
   EXPECT_TRUE(reader->stream(unread).reset_code.has_value());
+}
+
+TEST_F(GrpcServiceTest, AnAnswerThatNobodyReadsGetsNoTimeForItsSize) {
+  const auto reader = RawPeer::Connect(port(), {.auto_window = false});
+  const int32_t id = reader->Request(Request("/test/Large"), Frame(""));
+  ASSERT_TRUE(RunUntil({reader.get()}, [&] { return reader->stream(id).data.size() > 60'000; }));
+  EXPECT_FALSE(MemoryShare(&memory_, ClientId{}).Resize(2 << 20));
+  clock_.Advance(absl::Seconds(6));
+  ASSERT_TRUE(test::TurnTwice(*reader));
+  EXPECT_EQ(reader->stream(id).reset_code, NGHTTP2_ENHANCE_YOUR_CALM);
 }
 
 TEST_F(GrpcServiceTest, ASlowClientIsNotBlamedForAnOldShortage) {

@@ -285,7 +285,7 @@ TEST_F(JsonGatewayTest, UnfinishedRequestsLeaveRoomForThoseOfOthers) {
     ASSERT_TRUE(RunUntil({hoarder.get()}, [&] { return hoarder->bytes_unsent(id) == 0; }));
   }
   ASSERT_TRUE(test::TurnTwice(*hoarder));
-  const std::string request = absl::StrCat(R"({"key":")", std::string(200'000, 'k'), "\"}");
+  const std::string request = absl::StrCat(R"({"key":")", std::string(100'000, 'k'), "\"}");
   EXPECT_THAT(Answer("/v3/kv/range", request).substr(0, 100), StartsWith("HTTP/1.1 200 "));
 }
 

@@ -7,18 +7,26 @@
 namespace synod {
 namespace {
 
-TEST(MemoryBudgetTest, EachClientLeavesAsMuchAsItTakes) {
+TEST(MemoryBudgetTest, EachClientLeavesRoomForTheNext) {
   MemoryBudget budget(800);
   std::deque<MemoryShare> calls;
   const auto take_all = [&](ClientId client) {
     while (calls.emplace_back(&budget, client).Resize(10)) continue;
     return budget.HeldBy(client);
   };
-  EXPECT_EQ(take_all(ClientId{1}), 400u);
-  EXPECT_EQ(take_all(ClientId{2}), 200u);
-  EXPECT_EQ(budget.shortages(), 0u) << "no other client is hurried for them";
+  EXPECT_EQ(take_all(ClientId{1}), 600u);
+  EXPECT_EQ(budget.shortages(), 0u) << "no other client is hurried for it";
+  EXPECT_EQ(take_all(ClientId{2}), 100u);
+  EXPECT_EQ(budget.shortages(), 1u) << "the first one is";
   calls.clear();
-  EXPECT_EQ(take_all(ClientId{2}), 400u);
+  EXPECT_EQ(take_all(ClientId{2}), 600u);
+}
+
+TEST(MemoryBudgetTest, OneLargeCallLeavesRoomForOthersOfItsClient) {
+  MemoryBudget budget(192);
+  MemoryShare list(&budget, ClientId{1});
+  EXPECT_TRUE(list.Resize(128));
+  EXPECT_TRUE(MemoryShare(&budget, ClientId{1}).Resize(16));
 }
 
 TEST(MemoryBudgetTest, ASingleCallMayGrowToAll) {
