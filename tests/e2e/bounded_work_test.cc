@@ -1,6 +1,9 @@
 // What one client asks for costs the others a moment and the nodes a bounded part of their memory:
 // answers of gigabytes, many large reads at once, and deletes of as many keys as there are.
 //
+// The file is long because its cases share the measures of harm: steady puts beside the load, and
+// the peak of each node's memory.
+//
 //   SYNOD_E2E_KEYS=1000000    how many keys are deleted by one call; 50,000 without it
 #include <algorithm>
 #include <atomic>
