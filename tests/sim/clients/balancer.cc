@@ -12,7 +12,6 @@ namespace synod::sim {
 namespace {
 
 constexpr uint64_t kCluster = 1;
-constexpr absl::Duration kTurn = absl::Milliseconds(50);  // ControlOptions::tick
 constexpr balancer::FollowerOptions kFollower;
 
 std::string NameOf(NodeId node) {
@@ -76,7 +75,7 @@ void Balancer::Start() {
   process_.Start();
   world_.Note(NodeId(), "balancer-start", {{"life", process_.life()}});
   life_ = std::make_unique<Life>(random_.Next(), desired_);
-  life_->seen_up.assign(nodes_.size(), world_.loop.now());
+  life_->sign_of_life.assign(nodes_.size(), world_.loop.now());
   Turn();
 }
 
@@ -131,7 +130,7 @@ void Balancer::Turn() {
   Life& life = *life_;
   const absl::Duration now = world_.loop.now();
   for (size_t i = 0; i < nodes_.size(); ++i) {
-    if (nodes_[i]->running()) life.seen_up[i] = now;
+    if (nodes_[i]->running()) life.sign_of_life[i] = now;
   }
   Follow();
   DropLostCalls();
@@ -267,6 +266,7 @@ void Balancer::Publish(const std::string& address, uint64_t stream) {
 void Balancer::Hear(const std::string& address, uint64_t stream, balancer::NodeView view) {
   const auto found = life_->following.find(address);
   if (found == life_->following.end() || found->second.stream != stream) return;
+  life_->sign_of_life[NodeAt(address)] = world_.loop.now();
   Following& following = found->second;
   following.heard_at = world_.loop.now();
   following.ballot = view.leader_ballot;

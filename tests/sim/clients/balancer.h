@@ -5,7 +5,7 @@
 // when the stall is over. It remembers nothing beyond its process: after a crash another one begins
 // with its seeds alone. Rules:
 //   B1. It routes by the leader of the highest ballot it has been told of.
-//   B2. A node that has been down for long gets no calls.
+//   B2. A node that has given no sign of life for long gets no calls.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_BALANCER_H_
 #define SYNOD_TESTS_SIM_CLIENTS_BALANCER_H_
 
@@ -70,6 +70,8 @@ class Balancer {
   void Cancel(size_t operation);
 
  private:
+  static constexpr absl::Duration kTurn = absl::Milliseconds(50);  // ControlOptions::tick
+
   // One connection to a node.
   struct Wire {
     absl::Duration stalled_until;
@@ -111,8 +113,8 @@ class Balancer {
     std::shared_ptr<const balancer::View> view;
     balancer::Router router;
     balancer::RetryBudget budget;
-    std::map<size_t, PendingCall> calls;  // by operation
-    std::vector<absl::Duration> seen_up;  // by node
+    std::map<size_t, PendingCall> calls;       // by operation
+    std::vector<absl::Duration> sign_of_life;  // by node: it ran, or a view of it arrived
     balancer::LeaderBallot highest;
     uint64_t leader = 0;
   };

@@ -82,13 +82,13 @@ void Balancer::StartAttempt(size_t operation) {
                     });
 }
 
-// Ejection and views are slow, so a call may still meet a dead node; for how long is bounded.
+// A view that was held up may arrive after its node has died, and looks like any other
+// (docs/protocol.md, "How long a dead node gets calls").
 void Balancer::CheckAlive(const PendingCall& call) {
-  constexpr absl::Duration kSlack = absl::Seconds(1);
-  const absl::Duration down = world_.loop.now() - life_->seen_up[call.node];
-  if (down > balancer::FollowerOptions().silence_limit + kSlack) {
+  const absl::Duration silent = world_.loop.now() - life_->sign_of_life[call.node];
+  if (silent > balancer::FollowerOptions().silence_limit + kTurn) {
     world_.verdict.Fail(Say("B2: a balancer sends a call to node ", call.node + 1,
-                            ", which has been down for ", absl::FormatDuration(down)));
+                            ", which has been down and silent for ", absl::FormatDuration(silent)));
   }
 }
 
