@@ -66,7 +66,10 @@ set_tests_properties(sim_sweep PROPERTIES LABELS sim TIMEOUT 580)
 #   756356893171: ... and one of those who could had a damaged log
 #   132967858082: a majority was healed while a change that made it none waited for a leader
 #   590175265011: a wrong read happened to give the bytes that a wrong write had replaced
-foreach(seed 1650 1709 3393 3539 3711 3835 4845 132967858082 451308266856 590175265011 756356893171)
+#   765381153167, 765381155919: a view that a stall had held up made a dead node look alive
+#   765381176914: a new leader had to fetch some fifty votes, with room for one or two in a promise
+foreach(seed 1650 1709 3393 3539 3711 3835 4845 132967858082 451308266856 590175265011 756356893171
+             765381153167 765381155919 765381176914)
   add_test(NAME sim_seed_${seed} COMMAND synod-sim --seed ${seed})
   set_tests_properties(sim_seed_${seed} PROPERTIES LABELS sim TIMEOUT 60)
 endforeach()

@@ -60,7 +60,7 @@ class Cluster {
         network_(world_, options_.network, random_.Fork(), options_.nodes + options_.spares),
         observer_(world_, options_.nodes + options_.spares, options_.nodes,
                   options_.node.replica.window),
-        spotter_(world_),
+        spotter_(world_, options_.node.replica.max_promise_bytes),
         barriers_(world_, history_),
         operator_(world_, observer_, nodes_, options_.nodes, options_.frail),
         nemesis_(world_, network_, operator_, nodes_, balancers_),
@@ -178,6 +178,18 @@ class Cluster {
            options_.node.tick;
   }
 
+  absl::Duration SlowestMessage() const {
+    return kSlowestMessage * (1 - options_.clock_drift) * options_.node.replica.election_ticks *
+           options_.node.tick;
+  }
+
+  // What leaders have been allowed so far for votes that found no room in a promise: four messages
+  // and a sync for each further part (docs/protocol.md, "How long a new leader takes").
+  absl::Duration TimeForFullPromises() const {
+    return static_cast<int64_t>(world_.coverage.Count(Situation::kRestOfPromiseAsked)) *
+           (4 * SlowestMessage() + options_.node.sync_latency);
+  }
+
   // Time enough for old messages to arrive, for a slow sync to end, for a few elections, and for
   // a node that flushed nothing to apply everything again.
   absl::Duration Patience() const {
@@ -199,8 +211,7 @@ class Cluster {
     world_.Note(NodeId(), "heal-core", {{"core", core}});
     nemesis_.Stop();
     nemesis_.Heal(core);
-    network_.Calm(kSlowestMessage * (1 - options_.clock_drift) *
-                  options_.node.replica.election_ticks * options_.node.tick);
+    network_.Calm(SlowestMessage());
     for (const auto& a : nodes_) {
       for (const auto& b : nodes_) {
         if (a != b && In(core, a->id()) != In(core, b->id())) {
@@ -249,6 +260,31 @@ class Cluster {
   }
 
   // False when none can be expected.
+  bool ExpectLeader(NodeSet core) {
+    // A clock that does not count the time for full promises.
+    const auto net = [this](absl::Duration time) { return time - TimeForFullPromises(); };
+    const absl::Duration quiet = ClearAt(core);
+    absl::Duration clear = net(quiet);
+    const auto serves = [&] {
+      if (census_.WaitsForSnapshots(core)) clear = std::max(clear, net(world_.loop.now()));
+      return census_.SomebodyServes(core);
+    };
+    if (!RunUntil(Patience(), serves) && census_.Stillborn()) {
+      result_.stillborn = true;
+      return false;
+    }
+    const absl::Duration now = world_.loop.now();
+    result_.leader_timeouts =
+        std::max(0.0, absl::FDivDuration(net(now) - clear, ElectionTimeout()));
+    result_.leader_excused = now - quiet > kLeaderTimeouts * ElectionTimeout();
+    if (result_.leader_timeouts > kLeaderTimeouts) {
+      world_.verdict.Fail(Say("L3: a healed majority has no leader after ", result_.leader_timeouts,
+                              " election timeouts"));
+    }
+    return true;
+  }
+
+  // False when none can be expected.
   bool ExpectProgress(NodeSet core) {
     const absl::Duration start = world_.loop.now();
     // A write may take longer over slow links than the clients had patience.
@@ -263,25 +299,7 @@ class Cluster {
     for (const auto& balancer : balancers_) {
       barriers_.Begin(*balancer, ElectionTimeout() + absl::Milliseconds(100));
     }
-    const absl::Duration quiet = ClearAt(core);
-    absl::Duration clear = quiet;
-    const auto serves = [&] {
-      if (census_.WaitsForSnapshots(core)) clear = std::max(clear, world_.loop.now());
-      return census_.SomebodyServes(core);
-    };
-    if (!RunUntil(Patience(), serves) && census_.Stillborn()) {
-      result_.stillborn = true;
-      return false;
-    }
-    const auto timeouts_since = [this](absl::Duration time) {
-      return std::max(0.0, absl::FDivDuration(world_.loop.now() - time, ElectionTimeout()));
-    };
-    result_.leader_timeouts = timeouts_since(clear);
-    result_.waited_for_snapshots = timeouts_since(quiet) > kLeaderTimeouts;
-    if (result_.leader_timeouts > kLeaderTimeouts) {
-      world_.verdict.Fail(Say("L3: a healed majority has no leader after ", result_.leader_timeouts,
-                              " election timeouts"));
-    }
+    if (!ExpectLeader(core)) return false;
     if (!RunUntil(Patience(), [&] { return AllAnswered(asked); })) {
       world_.verdict.Fail(
           Say("L1: a healed majority makes no progress within ", absl::FormatDuration(Patience())));

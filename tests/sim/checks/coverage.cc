@@ -15,6 +15,7 @@ constexpr std::array<const char*, kSituations> kNames = {
     "two candidates at once",
     "Prepare refused",
     "leader crashed",
+    "rest of a full promise asked for",
     "value proposed again by a new leader",
     "gap filled with a no-op",
     "vote replaced by one of a higher ballot",

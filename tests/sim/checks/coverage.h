@@ -21,6 +21,7 @@ enum class Situation {
   kDuel,                   // two nodes prepare at the same time
   kPrepareRefused,         // a candidate learns of a higher ballot
   kLeaderCrashed,
+  kRestOfPromiseAsked,  // a leader has got further, and asks for votes that had found no room
   // Phase 2 and learning.
   kValueReproposed,  // a new leader proposes what a promise reported
   kGapFilled,        // a no-op between slots that promises reported

@@ -54,16 +54,37 @@ void Spotter::OnPaused(NodeId node) {
   if (nodes_[node].role == paxos::Role::kLeader) Saw(Situation::kLeaderPaused);
 }
 
+// Once for each watermark, whoever asks and however often: the cluster has made progress each time.
+void Spotter::OnPrepare(NodeId to, const paxos::Prepare& prepare) {
+  if (!full_promises_.contains({prepare.ballot, to})) return;
+  if (prepare.chosen_through <= rest_asked_above_) return;
+  rest_asked_above_ = prepare.chosen_through;
+  Saw(Situation::kRestOfPromiseAsked);
+}
+
+void Spotter::OnPromise(NodeId from, const paxos::Promise& promise) {
+  size_t bytes = 0;
+  for (const paxos::AcceptedValue& accepted : promise.accepted) {
+    bytes += accepted.value.bytes().size();
+    reported_.insert({promise.ballot, accepted.slot});
+    Slot& highest = highest_reported_[promise.ballot];
+    highest = std::max(highest, accepted.slot);
+  }
+  const bool withholds = !promise.withheld.empty();
+  if (withholds && bytes >= max_promise_bytes_) {
+    full_promises_.insert({promise.ballot, from});
+  } else if (withholds || promise.lost_through) {
+    Saw(Situation::kRepairInElection);
+  }
+}
+
 void Spotter::OnSend(const paxos::Message& message) {
   if (std::holds_alternative<paxos::Reject>(message.body)) {
     Saw(Situation::kPrepareRefused);
   } else if (const auto* promise = std::get_if<paxos::Promise>(&message.body)) {
-    if (!promise->withheld.empty() || promise->lost_through) Saw(Situation::kRepairInElection);
-    for (const paxos::AcceptedValue& accepted : promise->accepted) {
-      reported_.insert({promise->ballot, accepted.slot});
-      Slot& highest = highest_reported_[promise->ballot];
-      highest = std::max(highest, accepted.slot);
-    }
+    OnPromise(message.from, *promise);
+  } else if (const auto* prepare = std::get_if<paxos::Prepare>(&message.body)) {
+    OnPrepare(message.to, *prepare);
   } else if (const auto* accept = std::get_if<paxos::Accept>(&message.body)) {
     const std::pair at(accept->ballot, accept->slot);
     if (!accepts_.insert({message.to, at}).second) Saw(Situation::kAcceptRepeated);

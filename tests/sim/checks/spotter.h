@@ -17,7 +17,8 @@ namespace synod::sim {
 
 class Spotter {
  public:
-  explicit Spotter(World& world) : world_(world) {}
+  Spotter(World& world, size_t max_promise_bytes)
+      : world_(world), max_promise_bytes_(max_promise_bytes) {}
 
   // After each Ready of a node.
   void OnStatus(NodeId node, const paxos::ReplicaStatus& status, int election_ticks);
@@ -41,11 +42,16 @@ class Spotter {
 
   void Saw(Situation situation) { world_.coverage.Saw(situation); }
   int Count(paxos::Role role) const;
+  void OnPrepare(NodeId to, const paxos::Prepare& prepare);
+  void OnPromise(NodeId from, const paxos::Promise& promise);
 
   World& world_;
+  const size_t max_promise_bytes_;
   std::map<NodeId, Seen> nodes_;
   std::set<std::pair<paxos::Ballot, Slot>> reported_;  // by promises, for the ballot
   std::map<paxos::Ballot, Slot> highest_reported_;
+  std::set<std::pair<paxos::Ballot, NodeId>> full_promises_;
+  Slot rest_asked_above_;
   std::set<std::pair<NodeId, std::pair<paxos::Ballot, Slot>>> accepts_;
   std::set<std::pair<uint64_t, uint64_t>> forwards_;
 };
