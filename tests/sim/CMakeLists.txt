@@ -90,6 +90,11 @@ foreach(shrunk "lowest-vote-wins:225" "reuse-ballot:12" "durable-early:12" "trun
     LABELS sim TIMEOUT 60)
 endforeach()
 
+# A dead node that a late view makes look alive.
+add_test(NAME sim_schedule_late-view COMMAND synod-sim --seed 765381155919
+  --schedule ${CMAKE_CURRENT_SOURCE_DIR}/schedules/late-view.txt)
+set_tests_properties(sim_schedule_late-view PROPERTIES LABELS sim TIMEOUT 60)
+
 # Each injected bug must be found by a check within these seeds.
 foreach(bug
     reply-before-sync persisted-before-sync ignore-syncs ignore-directory-syncs

@@ -183,12 +183,8 @@ class Cluster {
            options_.node.tick;
   }
 
-  // What leaders have been allowed so far for votes that found no room in a promise: four messages
-  // and a sync for each further part (docs/protocol.md, "How long a new leader takes").
-  absl::Duration TimeForFullPromises() const {
-    return static_cast<int64_t>(world_.coverage.Count(Situation::kRestOfPromiseAsked)) *
-           (4 * SlowestMessage() + options_.node.sync_latency);
-  }
+  // For each further part of a full promise (docs/protocol.md, "How long a new leader takes").
+  absl::Duration TimeForAPart() const { return 4 * SlowestMessage() + options_.node.sync_latency; }
 
   // Time enough for old messages to arrive, for a slow sync to end, for a few elections, and for
   // a node that flushed nothing to apply everything again.
@@ -261,12 +257,18 @@ class Cluster {
 
   // False when none can be expected.
   bool ExpectLeader(NodeSet core) {
-    // A clock that does not count the time for full promises.
-    const auto net = [this](absl::Duration time) { return time - TimeForFullPromises(); };
     const absl::Duration quiet = ClearAt(core);
-    absl::Duration clear = net(quiet);
+    absl::Duration clear = quiet;  // moves on by the time that is excused
+    uint64_t parts = world_.coverage.Count(Situation::kRestOfPromiseAsked);
+    absl::Duration part_began = quiet;
     const auto serves = [&] {
-      if (census_.WaitsForSnapshots(core)) clear = std::max(clear, net(world_.loop.now()));
+      const absl::Duration now = world_.loop.now();
+      if (census_.WaitsForSnapshots(core)) clear = part_began = std::max(clear, now);
+      const uint64_t asked = world_.coverage.Count(Situation::kRestOfPromiseAsked);
+      if (std::exchange(parts, asked) != asked && now > part_began) {
+        clear += std::min(now - part_began, TimeForAPart());
+        part_began = now;
+      }
       return census_.SomebodyServes(core);
     };
     if (!RunUntil(Patience(), serves) && census_.Stillborn()) {
@@ -274,8 +276,7 @@ class Cluster {
       return false;
     }
     const absl::Duration now = world_.loop.now();
-    result_.leader_timeouts =
-        std::max(0.0, absl::FDivDuration(net(now) - clear, ElectionTimeout()));
+    result_.leader_timeouts = std::max(0.0, absl::FDivDuration(now - clear, ElectionTimeout()));
     result_.leader_excused = now - quiet > kLeaderTimeouts * ElectionTimeout();
     if (result_.leader_timeouts > kLeaderTimeouts) {
       world_.verdict.Fail(Say("L3: a healed majority has no leader after ", result_.leader_timeouts,

@@ -71,11 +71,9 @@ void Spotter::OnPromise(NodeId from, const paxos::Promise& promise) {
     highest = std::max(highest, accepted.slot);
   }
   const bool withholds = !promise.withheld.empty();
-  if (withholds && bytes >= max_promise_bytes_) {
-    full_promises_.insert({promise.ballot, from});
-  } else if (withholds || promise.lost_through) {
-    Saw(Situation::kRepairInElection);
-  }
+  const bool full = withholds && bytes >= max_promise_bytes_;
+  if (full) full_promises_.insert({promise.ballot, from});
+  if ((withholds && !full) || promise.lost_through) Saw(Situation::kRepairInElection);
 }
 
 void Spotter::OnSend(const paxos::Message& message) {

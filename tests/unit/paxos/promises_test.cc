@@ -167,19 +167,25 @@ TEST(PromisesTest, ABarrierThatOthersHaveChosenIsNone) {
 // The votes of the one who answers do not fit in a promise: the leader asks for more as it goes,
 // without waiting for a tick.
 TEST(PromisesTest, ALeaderAsksForWhatAPromiseLeftOut) {
-  LoneReplica replica(1);
-  Promise promise;
-  promise.accepted = {{Slot(1), At(1, 3), ValueOf("a")}};
-  promise.withheld = {{Slot(2), Slot(5), At(1, 3)}};
-  const Ballot ballot = replica.LeadWith(2, promise);
-  replica.Drive();
-  replica.Hear(2, Accepted{ballot, Slot(1)});
-  const std::vector<Message> sent = replica.Drive();
-  ASSERT_EQ(replica->status().chosen_through, Slot(1));
-  EXPECT_TRUE(std::any_of(sent.begin(), sent.end(), [](const Message& message) {
-    const auto* prepare = std::get_if<Prepare>(&message.body);
-    return message.to == NodeId(2) && prepare != nullptr && prepare->chosen_through == Slot(1);
-  }));
+  constexpr int kVotes = 50;
+  RecoveredState voted = MayVote(At(1, 3));
+  for (uint64_t slot = 1; slot <= kVotes; ++slot) {
+    voted.accepted.push_back({Slot(slot), At(1, 3), ValueOf("a")});
+  }
+  ReplicaOptions one_vote_a_promise;
+  one_vote_a_promise.max_promise_bytes = 1;
+  LoneReplica voter(2, std::move(voted), one_vote_a_promise);
+  LoneReplica leader(1, MayVote(At(1, 3)));
+  while (leader->status().role != Role::kProbing) leader->Tick();
+
+  // One round trip for the probe, two for each part; the barrier goes with the last.
+  for (int trip = 0; trip < 1 + 2 * kVotes; ++trip) {
+    ASSERT_FALSE(leader->status().leader_serves) << trip;
+    for (Message& message : leader.Drive()) voter->Step(std::move(message));
+    for (Message& message : voter.Drive()) leader->Step(std::move(message));
+  }
+  EXPECT_TRUE(leader->status().leader_serves);
+  EXPECT_EQ(leader->status().chosen_through, Slot(kVotes + 1));
 }
 
 }  // namespace
