@@ -28,7 +28,8 @@ using ::testing::EndsWith;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-// Answers with the key and the caller's token, or with as many bytes as the limit says.
+// Answers with the key and the caller's token, or with as many bytes as the limit says. Refuses a
+// client that has a name.
 class Range final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
@@ -43,6 +44,7 @@ class Range final : public GrpcCall {
     response.add_kvs()->set_key(request_.key());
     response.mutable_kvs(0)->set_value(request_.limit() > 0 ? std::string(request_.limit(), 'v')
                                                             : std::string(Metadata("token")));
+    if (!Metadata("synod-client").empty()) return Finish(absl::AlreadyExistsError("named"));
     Finish(absl::OkStatus(), {}, GrpcFrame(response));
   }
   void OnCancel() override { Finish(absl::CancelledError()); }
@@ -199,6 +201,14 @@ TEST_F(JsonGatewayTest, TheTokenIsThatOfTheHeader) {
   const std::string answer = absl::StrCat("\"value\":\"", absl::Base64Escape("secret"), "\"}]}");
   EXPECT_THAT(Answer("/v3/kv/range", key, "Authorization: secret\r\n"), EndsWith(answer));
   EXPECT_THAT(Answer("/v3/kv/range", key, "Grpc-Metadata-Token: secret\r\n"), EndsWith(answer));
+}
+
+// The balancer sets the plain header, and would not see the one in disguise.
+TEST_F(JsonGatewayTest, AClientCannotNameItselfByMetadata) {
+  const std::string key = R"({"key":"Zm9v"})";
+  EXPECT_THAT(Answer("/v3/kv/range", key, "Synod-Client: 7\r\n"), HasSubstr("named"));
+  EXPECT_THAT(Answer("/v3/kv/range", key, "Grpc-Metadata-Synod-Client: 7\r\n"),
+              StartsWith("HTTP/1.1 200"));
 }
 
 TEST_F(JsonGatewayTest, TellsErrorsAsEtcdDoes) {
