@@ -23,7 +23,7 @@ for argument in "$@"; do
   case $argument in
     --quick)
       rounds=3 seconds=0.5 growth_rounds=1 growth_seconds=0.3 warmup=0.1
-      member_counts=1 value_sizes='16 256 4096' most_keys=100000
+      member_counts=1 value_sizes='16 256 4096' most_keys=10000
       ;;
     --seconds=*) seconds=${argument#*=} ;;
     --keys=*) most_keys=${argument#*=} ;;
