@@ -86,6 +86,7 @@ class SnapshotView final : public ReadView {
       : snapshot_(std::move(snapshot)),
         buckets_(memory.buckets),
         rights_(memory.rights),
+        cache_(memory.cache),
         dropped_(std::move(dropped)),
         state_(state == nullptr ? State() : *state),
         readable_(state != nullptr) {}
@@ -203,9 +204,10 @@ class SnapshotView final : public ReadView {
   const std::shared_ptr<const storage::EngineReader> snapshot_;
   const std::shared_ptr<const Buckets> buckets_;
   const std::shared_ptr<const Rights> rights_;
+  const std::shared_ptr<const VersionCache> cache_;
   const std::shared_ptr<const std::atomic<Revision>> dropped_;
-  const EngineVersions versions_{*snapshot_, *buckets_, *dropped_};
   const State state_;
+  const EngineVersions versions_{*snapshot_, *buckets_, *dropped_, {cache_.get(), state_.batch}};
   const bool readable_;
 };
 

@@ -7,6 +7,7 @@
 
 #include "services/kv/auth/rights.h"
 #include "services/kv/mvcc/buckets.h"
+#include "services/kv/mvcc/version_cache.h"
 #include "services/kv/state_machine.h"
 #include "services/kv/types.h"
 #include "services/storage/engine.h"
@@ -18,6 +19,7 @@ struct InMemory {
   uint64_t batch = 0;  // State::batch
   std::shared_ptr<const Buckets> buckets;
   std::shared_ptr<const Rights> rights;
+  std::shared_ptr<const VersionCache> cache;  // of later batches, too
 };
 
 // Takes a snapshot; what it shows, the state record included, is one whole batch: `newest`, or

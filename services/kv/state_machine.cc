@@ -40,14 +40,14 @@ class MvccStateMachine final : public StateMachine {
         dropped_(std::make_shared<std::atomic<Revision>>(state.floor - 1)),
         options_(options),
         buckets_(std::move(buckets)),
-        cache_(options.cache_bytes),
+        cache_(std::make_shared<VersionCache>(options.cache_bytes)),
         state_(state),
         alarms_(std::move(others.alarms)),
         raised_(alarms_.raised()),
         rights_(std::make_shared<const Rights>(std::move(others.rights))),
         authenticates_(rights_->enabled()),
         configurations_(std::move(others.configurations)),
-        newest_{state.batch, frozen_, rights_},
+        newest_{state.batch, frozen_, rights_, cache_},
         next_(newest_) {}
 
   Slot applied() const override { return state_.applied; }
@@ -59,7 +59,7 @@ class MvccStateMachine final : public StateMachine {
     State state = state_;
     Alarms alarms = alarms_;
     std::shared_ptr<const Rights> rights = rights_;
-    WriteSet writes(engine_, stored_, buckets_, cache_, options_.large_value);
+    WriteSet writes(engine_, stored_, buckets_, options_.large_value);
     CommandRunner runner({writes, state, alarms, rights, options_.answers});
     absl::string_view configurations;
     for (const SlotCommands& slot : slots) {
@@ -117,7 +117,7 @@ class MvccStateMachine final : public StateMachine {
   }
 
   absl::StatusOr<bool> Sweep() override {
-    WriteSet writes(engine_, stored_, buckets_, cache_, options_.large_value);
+    WriteSet writes(engine_, stored_, buckets_, options_.large_value);
     const absl::StatusOr<bool> more = sweeper_.Sweep(engine_, state_.floor, writes);
     if (!more.ok() || writes.empty()) return more;
     const absl::Status status = Write(writes, state_);
@@ -145,14 +145,14 @@ class MvccStateMachine final : public StateMachine {
     const auto batch = writes.MakeBatch(state, options_.bucket_keys);
     if (!batch.ok()) return batch.status();
     if (changed) frozen_ = buckets_.Freeze();
-    const InMemory next{state.batch, frozen_, rights_};
+    const InMemory next{state.batch, frozen_, rights_, cache_};
     {
       absl::MutexLock lock(&mutex_);
       next_ = next;
     }
+    writes.MoveTo(*cache_, state.batch);
     const absl::Status status = engine_.Write(**batch);
     if (!status.ok()) return status;
-    writes.Finish();
     state_ = state;
     // The next View() opens a new one. The old one, which pins engine files, lives on only where it
     // is in use; it is not destroyed under the lock.
@@ -179,8 +179,8 @@ class MvccStateMachine final : public StateMachine {
   const Options options_;
   Buckets buckets_;
   std::shared_ptr<const Buckets> frozen_ = buckets_.Freeze();
-  const EngineVersions stored_{engine_, buckets_, *dropped_};
-  VersionCache cache_;
+  const std::shared_ptr<VersionCache> cache_;
+  const EngineVersions stored_{engine_, buckets_, *dropped_, {cache_.get()}};
   Sweeper sweeper_;
   State state_;
   Alarms alarms_;

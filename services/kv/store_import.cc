@@ -45,7 +45,7 @@ absl::Status StoreImport::SetRights(const Rights& rights) {
 }
 
 WriteSet& StoreImport::writes() {
-  if (!writes_) writes_.emplace(engine_, stored_, buckets_, cache_, options_.large_value);
+  if (!writes_) writes_.emplace(engine_, stored_, buckets_, options_.large_value);
   return *writes_;
 }
 
@@ -69,8 +69,8 @@ absl::Status StoreImport::Count(size_t bytes) {
 absl::Status StoreImport::Write(const State& state) {
   const auto batch = writes_->MakeBatch(state, options_.bucket_keys);
   if (!batch.ok()) return batch.status();
+  writes_->MoveTo(cache_, state.batch);
   if (absl::Status status = engine_.Write(**batch); !status.ok()) return status;
-  writes_->Finish();
   writes_.reset();
   pending_bytes_ = 0;
   return absl::OkStatus();

@@ -60,8 +60,8 @@ class StoreImport {
   const StateMachine::Options options_;
   Buckets buckets_;
   const std::atomic<Revision> dropped_{0};
-  const EngineVersions stored_{engine_, buckets_, dropped_};
   VersionCache cache_{options_.cache_bytes};
+  const EngineVersions stored_{engine_, buckets_, dropped_, {&cache_}};
   std::optional<WriteSet> writes_;
   size_t pending_bytes_ = 0;  // of writes_
 };

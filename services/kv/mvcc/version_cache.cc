@@ -1,50 +1,114 @@
 #include "services/kv/mvcc/version_cache.h"
 
+#include <xxhash.h>
+
+#include <algorithm>
 #include <utility>
+
+#include "absl/base/optimization.h"
+#include "absl/base/thread_annotations.h"
+#include "absl/container/flat_hash_map.h"
+#include "absl/synchronization/mutex.h"
 
 namespace synod::kv {
 namespace {
 
-constexpr size_t kEntryOverheadBytes = 128;  // list node, index slot, allocator
+// Few enough entries that nobody waits long while half of them leave.
+constexpr size_t kShardBytes = 512 << 10;
+constexpr size_t kEntryOverheadBytes = 128;  // slot of the table, allocator
+
+size_t CostOf(absl::string_view key, absl::string_view bytes) {
+  return key.size() + bytes.size() + kEntryOverheadBytes;
+}
 
 }  // namespace
 
-size_t VersionCache::Cost(const Entry& entry) {
-  return entry.key.size() + entry.bytes.size() + kEntryOverheadBytes;
-}
-
-const std::string* VersionCache::Find(absl::string_view key) {
-  const auto found = index_.find(key);
-  if (found == index_.end()) return nullptr;
-  entries_.splice(entries_.begin(), entries_, found->second);
-  return &found->second->bytes;
-}
-
-void VersionCache::Insert(absl::string_view key, std::string bytes) {
-  const auto found = index_.find(key);
-  if (found != index_.end()) {
-    Entry& entry = *found->second;
-    entries_.splice(entries_.begin(), entries_, found->second);
-    size_bytes_ -= Cost(entry);
-    entry.bytes = std::move(bytes);
-    size_bytes_ += Cost(entry);
-  } else {
-    entries_.push_front({std::string(key), std::move(bytes)});
-    index_.emplace(entries_.front().key, entries_.begin());
-    size_bytes_ += Cost(entries_.front());
+// Writes go to the young generation. When that is full it becomes the old one, and the old one
+// leaves as a whole: unlike a list in the order of use, this costs a hit nothing. A young entry
+// hides an old one of the same key.
+class alignas(ABSL_CACHELINE_SIZE) VersionCache::Shard {
+ public:
+  bool Find(absl::string_view key, uint64_t batch, std::string* bytes) const {
+    absl::MutexLock lock(&mutex_);
+    for (const Generation* generation : {&young_, &old_}) {
+      const auto found = generation->entries.find(key);
+      if (found == generation->entries.end()) continue;
+      if (found->second.batch > batch) return false;
+      *bytes = found->second.bytes;
+      return true;
+    }
+    return false;
   }
-  while (size_bytes_ > capacity_bytes_) Remove(std::prev(entries_.end()));
+
+  // Precondition: the entry costs at most `generation_bytes`.
+  void Insert(absl::string_view key, uint64_t batch, std::string bytes, size_t generation_bytes) {
+    const size_t cost = CostOf(key, bytes);
+    absl::MutexLock lock(&mutex_);
+    if (young_.bytes + cost > generation_bytes) old_ = std::exchange(young_, {});
+    const auto [entry, added] = young_.entries.try_emplace(key);
+    young_.bytes += cost - (added ? 0 : CostOf(key, entry->second.bytes));
+    entry->second = {batch, std::move(bytes)};
+  }
+
+  void Erase(absl::string_view key) {
+    absl::MutexLock lock(&mutex_);
+    for (Generation* generation : {&young_, &old_}) {
+      const auto found = generation->entries.find(key);
+      if (found == generation->entries.end()) continue;
+      generation->bytes -= CostOf(key, found->second.bytes);
+      generation->entries.erase(found);
+    }
+  }
+
+  size_t size_bytes() const {
+    absl::MutexLock lock(&mutex_);
+    return young_.bytes + old_.bytes;
+  }
+
+ private:
+  struct Entry {
+    uint64_t batch = 0;
+    std::string bytes;
+  };
+  struct Generation {
+    absl::flat_hash_map<std::string, Entry> entries;
+    size_t bytes = 0;
+  };
+
+  mutable absl::Mutex mutex_;
+  Generation young_ ABSL_GUARDED_BY(mutex_);
+  Generation old_ ABSL_GUARDED_BY(mutex_);
+};
+
+VersionCache::VersionCache(size_t capacity_bytes)
+    : shard_count_(std::max<size_t>(1, capacity_bytes / kShardBytes)),
+      generation_bytes_(capacity_bytes / shard_count_ / 2),
+      shards_(std::make_unique<Shard[]>(shard_count_)) {}
+
+VersionCache::~VersionCache() = default;
+
+// Not by Abseil's hash, which differs from process to process: a seed of the simulator repeats.
+VersionCache::Shard& VersionCache::ShardOf(absl::string_view key) const {
+  return shards_[XXH3_64bits(key.data(), key.size()) % shard_count_];
+}
+
+bool VersionCache::Find(absl::string_view key, uint64_t batch, std::string* bytes) const {
+  return ShardOf(key).Find(key, batch, bytes);
+}
+
+void VersionCache::Insert(absl::string_view key, uint64_t batch, std::string bytes) {
+  if (CostOf(key, bytes) > generation_bytes_) return Erase(key);
+  ShardOf(key).Insert(key, batch, std::move(bytes), generation_bytes_);
 }
 
 void VersionCache::Erase(absl::string_view key) {
-  const auto found = index_.find(key);
-  if (found != index_.end()) Remove(found->second);
+  ShardOf(key).Erase(key);
 }
 
-void VersionCache::Remove(Entries::iterator entry) {
-  index_.erase(entry->key);
-  size_bytes_ -= Cost(*entry);
-  entries_.erase(entry);
+size_t VersionCache::size_bytes() const {
+  size_t bytes = 0;
+  for (size_t i = 0; i < shard_count_; ++i) bytes += shards_[i].size_bytes();
+  return bytes;
 }
 
 }  // namespace synod::kv

@@ -1,46 +1,46 @@
-// The newest versions of recently written keys, so that overwriting them costs no engine lookup.
+// The newest versions of recently written keys, so that overwriting or reading them costs no engine
+// lookup. Holds encoded Newest records; bounded in bytes, whatever the number of keys.
 //
-// Holds encoded Newest records, least recently used ones leave first. Bounded in bytes, whatever
-// the number of keys. A cache: what it holds equals what the engine holds. Not thread-safe.
+// Invariant: the writer tells the cache of every record of a batch before the engine has that
+// batch. So no entry is older than the record in any snapshot of the engine, and an entry that is
+// not newer than a snapshot equals the record there.
+//
+// Thread-safety: any thread. Keys are spread over shards with a mutex each.
 #ifndef SYNOD_SERVICES_KV_MVCC_VERSION_CACHE_H_
 #define SYNOD_SERVICES_KV_MVCC_VERSION_CACHE_H_
 
 #include <cstddef>
-#include <list>
+#include <cstdint>
+#include <memory>
 #include <string>
 
-#include "absl/container/flat_hash_map.h"
 #include "absl/strings/string_view.h"
 
 namespace synod::kv {
 
 class VersionCache {
  public:
-  explicit VersionCache(size_t capacity_bytes) : capacity_bytes_(capacity_bytes) {}
-  VersionCache(const VersionCache&) = delete;
-  VersionCache& operator=(const VersionCache&) = delete;
+  explicit VersionCache(size_t capacity_bytes);
+  ~VersionCache();
 
-  // Null when absent; valid until the next call.
-  const std::string* Find(absl::string_view key);
-  void Insert(absl::string_view key, std::string bytes);
+  // The record of `key` in the state after `batch` (State::batch). False when it is not known here.
+  bool Find(absl::string_view key, uint64_t batch, std::string* bytes) const;
+
+  // What `batch` writes or erases. Entries that have not been written for long leave when there is
+  // no room.
+  void Insert(absl::string_view key, uint64_t batch, std::string bytes);
   void Erase(absl::string_view key);
 
-  size_t size_bytes() const { return size_bytes_; }
+  size_t size_bytes() const;
 
  private:
-  struct Entry {
-    std::string key;
-    std::string bytes;
-  };
-  using Entries = std::list<Entry>;
+  class Shard;
 
-  static size_t Cost(const Entry& entry);
-  void Remove(Entries::iterator entry);
+  Shard& ShardOf(absl::string_view key) const;
 
-  const size_t capacity_bytes_;
-  size_t size_bytes_ = 0;
-  Entries entries_;                                                  // most recently used first
-  absl::flat_hash_map<absl::string_view, Entries::iterator> index_;  // keys live in entries_
+  const size_t shard_count_;
+  const size_t generation_bytes_;  // a shard has two generations
+  const std::unique_ptr<Shard[]> shards_;
 };
 
 }  // namespace synod::kv

@@ -97,6 +97,7 @@ absl::Status DamagedRecord(absl::string_view what, absl::string_view key) {
 }
 
 absl::StatusOr<bool> EngineVersions::GetNewest(absl::string_view key, std::string* bytes) const {
+  if (cached_.cache != nullptr && cached_.cache->Find(key, cached_.batch, bytes)) return true;
   return reader_.Get(Column::kCurrent, key, bytes);
 }
 

@@ -9,6 +9,7 @@
 
 #include <array>
 #include <atomic>
+#include <cstdint>
 #include <limits>
 #include <string>
 
@@ -20,6 +21,7 @@
 #include "services/kv/key_range.h"
 #include "services/kv/mvcc/buckets.h"
 #include "services/kv/mvcc/format.h"
+#include "services/kv/mvcc/version_cache.h"
 #include "services/storage/engine.h"
 
 namespace synod::kv {
@@ -64,10 +66,16 @@ class Versions {
 // Versions of an engine or of a snapshot of one.
 class EngineVersions final : public Versions {
  public:
+  // Newest versions that the engine need not be asked for, and the last batch that `reader` shows.
+  struct Cached {
+    const VersionCache* cache = nullptr;
+    uint64_t batch = std::numeric_limits<uint64_t>::max();
+  };
+
   // `dropped`: the highest revision whose history may have been dropped; it may rise meanwhile.
   EngineVersions(const storage::EngineReader& reader, const Buckets& buckets,
-                 const std::atomic<Revision>& dropped)
-      : reader_(reader), buckets_(buckets), dropped_(dropped) {}
+                 const std::atomic<Revision>& dropped, Cached cached)
+      : reader_(reader), buckets_(buckets), dropped_(dropped), cached_(cached) {}
 
   absl::StatusOr<bool> GetNewest(absl::string_view key, std::string* bytes) const override;
   absl::Status WalkNewest(absl::string_view lower, absl::string_view upper,
@@ -89,6 +97,7 @@ class EngineVersions final : public Versions {
   const storage::EngineReader& reader_;
   const Buckets& buckets_;
   const std::atomic<Revision>& dropped_;
+  const Cached cached_;
 };
 
 // The state that a read sees: what was written below this position.

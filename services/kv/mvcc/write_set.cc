@@ -27,10 +27,6 @@ absl::StatusOr<bool> WriteSet::GetNewest(absl::string_view key, std::string* byt
     if (*pending) *bytes = **pending;
     return pending->has_value();
   }
-  if (const std::string* cached = cache_.Find(key)) {
-    *bytes = *cached;
-    return true;
-  }
   return stored_.GetNewest(key, bytes);
 }
 
@@ -171,12 +167,12 @@ absl::StatusOr<std::unique_ptr<storage::EngineBatch>> WriteSet::MakeBatch(const 
   return batch;
 }
 
-void WriteSet::Finish() {
+void WriteSet::MoveTo(VersionCache& cache, uint64_t batch) {
   for (auto& [key, bytes] : newest_.records()) {
     if (bytes) {
-      cache_.Insert(key, std::move(*bytes));
+      cache.Insert(key, batch, std::move(*bytes));
     } else {
-      cache_.Erase(key);
+      cache.Erase(key);
     }
   }
 }

@@ -1,7 +1,7 @@
 // The effects of one Apply before they are written: later commands of the same Apply read through
 // it, then everything goes to the engine in one atomic batch.
 //
-// Memory is bounded by the Apply and the cache, not by the store. Not thread-safe.
+// Memory is bounded by the Apply, not by the store. Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_MVCC_WRITE_SET_H_
 #define SYNOD_SERVICES_KV_MVCC_WRITE_SET_H_
 
@@ -22,13 +22,8 @@ class WriteSet final : public Versions {
  public:
   // `stored` reads `engine`; `buckets` change with what is written here. All outlive this. Values
   // of more than `large_value` bytes lie apart.
-  WriteSet(storage::Engine& engine, const Versions& stored, Buckets& buckets, VersionCache& cache,
-           size_t large_value)
-      : engine_(engine),
-        stored_(stored),
-        buckets_(buckets),
-        cache_(cache),
-        large_value_(large_value) {}
+  WriteSet(storage::Engine& engine, const Versions& stored, Buckets& buckets, size_t large_value)
+      : engine_(engine), stored_(stored), buckets_(buckets), large_value_(large_value) {}
 
   absl::StatusOr<bool> GetNewest(absl::string_view key, std::string* bytes) const override;
   absl::Status WalkNewest(absl::string_view lower, absl::string_view upper,
@@ -71,8 +66,8 @@ class WriteSet final : public Versions {
   // Everything, and `state`, in one batch. `bucket_keys`: see Buckets::Write.
   absl::StatusOr<std::unique_ptr<storage::EngineBatch>> MakeBatch(const State& state,
                                                                   uint32_t bucket_keys);
-  // The batch has been written: the cache may hold what is in it. Nothing is left here.
-  void Finish();
+  // After MakeBatch, and before the engine has the batch. No key can be read here afterwards.
+  void MoveTo(VersionCache& cache, uint64_t batch);
 
  private:
   struct Record {
@@ -86,7 +81,6 @@ class WriteSet final : public Versions {
   storage::Engine& engine_;
   const Versions& stored_;
   Buckets& buckets_;
-  VersionCache& cache_;
   const size_t large_value_;
   PendingRecords newest_;
   PendingRecords meta_;

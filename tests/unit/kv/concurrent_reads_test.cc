@@ -16,7 +16,7 @@ namespace {
 // them would show.
 TEST(ConcurrentReadsTest, ViewsAreWholeAppliesInOrder) {
   constexpr int kApplies = 2000;
-  Store store({.cache_bytes = 0});
+  Store store;
   std::atomic<uint64_t> acknowledged{0};
   std::atomic<bool> done{false};
   const auto read = [&] {
@@ -34,6 +34,8 @@ TEST(ConcurrentReadsTest, ViewsAreWholeAppliesInOrder) {
       ASSERT_EQ(pair.response.count, 2);
       ASSERT_EQ(pair.response.kvs[0].value, pair.response.kvs[1].value);
       ASSERT_EQ(pair.response.kvs[0].value, std::to_string(last.value()));
+      // One key comes from the cache, which may be ahead of the view.
+      ASSERT_EQ(view->Range({.key = "a"}).response.kvs.at(0).value, pair.response.kvs[0].value);
     } while (!done);
   };
   std::vector<std::thread> readers;

@@ -165,9 +165,8 @@ TEST_F(LeasesTest, MoreKeysThanACommandMayTakeGoInPieces) {
   for (const char* key : {"a", "b", "c", "d", "e"}) Put(key, 7);
   const std::atomic<Revision> dropped{-1};
   Buckets buckets = *Buckets::Load(store_.engine());
-  const EngineVersions stored(store_.engine(), buckets, dropped);
-  VersionCache cache(0);
-  WriteSet writes(store_.engine(), stored, buckets, cache, 4096);
+  const EngineVersions stored(store_.engine(), buckets, dropped, {});
+  WriteSet writes(store_.engine(), stored, buckets, 4096);
   Mutation mutation(writes, {.revision = store_.revision()});
   LeaseRevokeResponse ended = *EndLease(writes, mutation, 7, 3);
   EXPECT_EQ(ended.keys, 3);

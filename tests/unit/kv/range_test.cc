@@ -247,7 +247,7 @@ TEST(RangeCostTest, NewestReadsTouchNoHistoryAndOldOnesOfAHotKeyLittle) {
   }
   const std::atomic<Revision> dropped{-1};
   const Buckets buckets;
-  const EngineVersions stored(store.engine(), buckets, dropped);
+  const EngineVersions stored(store.engine(), buckets, dropped, {});
   const CountingVersions counting(stored);
   const Revision newest = store.revision();
   Allowance allowance(1 << 20);

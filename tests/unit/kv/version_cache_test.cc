@@ -2,44 +2,71 @@
 
 #include <gtest/gtest.h>
 
+#include <cstdint>
+#include <map>
+#include <optional>
 #include <string>
 
 #include "absl/strings/str_cat.h"
+#include "common/random.h"
 
 namespace synod::kv {
 namespace {
 
+std::optional<std::string> Find(const VersionCache& cache, absl::string_view key, uint64_t batch) {
+  std::string bytes;
+  return cache.Find(key, batch, &bytes) ? std::optional(bytes) : std::nullopt;
+}
+
 TEST(VersionCacheTest, KeepsTheLatestBytes) {
   VersionCache cache(10000);
-  cache.Insert("a", "1");
-  cache.Insert("a", "2");
-  ASSERT_NE(cache.Find("a"), nullptr);
-  EXPECT_EQ(*cache.Find("a"), "2");
-  EXPECT_EQ(cache.Find("b"), nullptr);
+  cache.Insert("a", 1, "1");
+  cache.Insert("a", 2, "2");
+  EXPECT_EQ(Find(cache, "a", 2), "2");
+  EXPECT_EQ(Find(cache, "a", 3), "2");
+  EXPECT_EQ(Find(cache, "b", 2), std::nullopt);
   cache.Erase("a");
-  EXPECT_EQ(cache.Find("a"), nullptr);
+  EXPECT_EQ(Find(cache, "a", 2), std::nullopt);
   EXPECT_EQ(cache.size_bytes(), 0u);
 }
 
-TEST(VersionCacheTest, TheLeastRecentlyUsedLeavesFirst) {
-  VersionCache cache(1000);
-  for (const char* key : {"a", "b", "c"}) cache.Insert(key, std::string(180, 'v'));
-  ASSERT_NE(cache.Find("a"), nullptr);
-  cache.Insert("d", std::string(180, 'v'));
-  EXPECT_NE(cache.Find("a"), nullptr);
-  EXPECT_EQ(cache.Find("b"), nullptr);
-  EXPECT_NE(cache.Find("d"), nullptr);
+TEST(VersionCacheTest, ShowsAnOlderStateNothingOfALaterBatch) {
+  VersionCache cache(10000);
+  cache.Insert("a", 2, "2");
+  EXPECT_EQ(Find(cache, "a", 1), std::nullopt);
 }
 
-TEST(VersionCacheTest, StaysWithinItsBytesWhateverComes) {
-  VersionCache cache(5000);
-  for (int i = 0; i < 1000; ++i) {
-    cache.Insert(absl::StrCat("k", i % 70), std::string(static_cast<size_t>(i % 300), 'v'));
-    EXPECT_LE(cache.size_bytes(), 5000u);
+TEST(VersionCacheTest, AKeyThatIsWrittenOftenOutlivesTheOthers) {
+  VersionCache cache(2000);
+  cache.Insert("once", 1, "v");
+  for (int i = 0; i < 100; ++i) {
+    cache.Insert("often", 1, "v");
+    cache.Insert(absl::StrCat(i), 1, "v");
+    ASSERT_EQ(Find(cache, "often", 1), "v");
   }
-  cache.Insert("too large", std::string(6000, 'v'));
-  EXPECT_EQ(cache.Find("too large"), nullptr);
-  EXPECT_LE(cache.size_bytes(), 5000u);
+  EXPECT_EQ(Find(cache, "once", 1), std::nullopt);
+}
+
+// Some values are larger than the cache.
+TEST(VersionCacheTest, StaysWithinItsBytesAndNeverShowsWhatWasReplaced) {
+  Random random(1);
+  VersionCache cache(5000);
+  std::map<std::string, std::optional<std::string>> written;
+  for (uint64_t batch = 1; batch <= 2000; ++batch) {
+    const std::string key = absl::StrCat("k", random.Below(20));
+    if (random.Chance(0.2)) {
+      cache.Erase(key);
+      written[key].reset();
+    } else {
+      written[key] = absl::StrCat(batch, std::string(random.Chance(0.1) ? 6000 : 100, 'v'));
+      cache.Insert(key, batch, *written[key]);
+    }
+    ASSERT_LE(cache.size_bytes(), 5000u);
+    for (const auto& [each, bytes] : written) {
+      const std::optional<std::string> found = Find(cache, each, batch);
+      ASSERT_TRUE(!found || found == bytes) << each << " after batch " << batch;
+    }
+  }
 }
 
 }  // namespace
