@@ -6,17 +6,13 @@
 #include "common/check.h"
 
 namespace synod {
-namespace {
-
-constexpr size_t kKeptWhenEmpty = 4 << 10;
-
-}  // namespace
 
 void ByteQueue::Consume(size_t n) {
   SYNOD_CHECK(n <= size()) << "n=" << n << " size=" << size();
   consumed_ += n;
   if (!empty()) return;
-  if (block_.capacity() > kKeptWhenEmpty) block_ = std::string();
+  // Assigning an empty string would keep the memory.
+  if (block_.capacity() > most_spare_) std::string().swap(block_);
   block_.clear();
   consumed_ = 0;
 }

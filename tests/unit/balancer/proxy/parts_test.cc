@@ -39,6 +39,17 @@ TEST(ByteQueueTest, AgreesWithAString) {
   }
 }
 
+// A watch that was once sent a large message must not hold its memory for good.
+TEST(ByteQueueTest, AnEmptyQueueKeepsOnlyASmallBlock) {
+  for (const size_t bytes : {100, 1 << 20}) {
+    ByteQueue queue;
+    queue.Append(std::string(bytes, 'x'));
+    const void* const block = queue.bytes().data();
+    queue.Consume(bytes);
+    EXPECT_EQ(queue.bytes().data() == block, bytes == 100) << bytes;
+  }
+}
+
 TEST(GrpcTimeoutTest, ParsesTheSixUnitsAndNothingElse) {
   EXPECT_EQ(ParseGrpcTimeout("1H"), absl::Hours(1));
   EXPECT_EQ(ParseGrpcTimeout("2M"), absl::Minutes(2));
