@@ -86,8 +86,8 @@ Call::Call(const LoopEnvironment& environment, Method method, const GrpcStart& s
       gate_(environment.gate),
       method_(method),
       certificate_name_(environment_.CertificateName(start)),
-      client_deadline_(environment_.backend->Now() + Patience(timeout())),
       started_(environment_.backend->Now()) {
+  client_deadline_ = started_ + Patience(timeout());
   if (options().observer != nullptr) options().observer->Started(method_);
 }
 
@@ -153,7 +153,7 @@ absl::Status Call::Admit() {
 
 void Call::BeginRead(bool linearizable, ReadKind kind) {
   read_kind_ = kind;
-  if (!linearizable && backend().View()->revision() >= min_revision_) {
+  if (!linearizable && (min_revision_ == 0 || backend().View()->revision() >= min_revision_)) {
     return kind == ReadKind::kPoint ? ReadNewest() : PostRead();
   }
   caught_up_ = true;
@@ -210,10 +210,11 @@ void Call::LoseAnswer() {
 }
 
 void Call::ReadNewest() {
-  // It has waited for its turn in vain, which is no sign of a sick node.
-  if (read_kind_ == ReadKind::kLarge && Abandoned())
-    return Fail(Explain(group::Failure::kOverloaded));
-  if (Abandoned()) return FailRead(kv::Error::kGivenUp);
+  if (Abandoned()) {
+    // A large read has waited for its turn in vain, which is no sign of a sick node.
+    if (read_kind_ == ReadKind::kLarge) return Fail(Explain(group::Failure::kOverloaded));
+    return FailRead(kv::Error::kGivenUp);
+  }
   read_began_ = backend().Now();
   const std::shared_ptr<const kv::ReadView> view = backend().View();
   if (view->revision() < min_revision_) {
