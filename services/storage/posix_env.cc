@@ -21,7 +21,8 @@
 namespace synod::storage {
 namespace {
 
-constexpr size_t kZeroBlock = 1 << 20;
+constexpr size_t kZeroBlock = 256 << 10;
+constexpr uint64_t kReadAhead = 256 << 10;
 
 absl::Status ErrnoError(absl::string_view operation, absl::string_view path, int error) {
   return absl::ErrnoToStatus(error, absl::StrCat(operation, " ", path));
@@ -35,14 +36,24 @@ class PosixFile final : public File {
   PosixFile& operator=(const PosixFile&) = delete;
 
   absl::Status WriteAt(uint64_t offset, absl::string_view data) override {
-    while (!data.empty()) {
-      const ssize_t written = ::pwrite(fd_, data.data(), data.size(), static_cast<off_t>(offset));
-      if (written < 0) {
-        if (errno == EINTR) continue;
+    ReadAhead(offset, offset + data.size());
+    return Write(offset, data);
+  }
+
+  // Waits for the device to take each block. Left to the sync, all of them would stand in its queue
+  // at once, and the syncs of the acceptor log behind them.
+  absl::Status FillWithZeros(uint64_t size) {
+    const std::string zeros(static_cast<size_t>(std::min<uint64_t>(size, kZeroBlock)), '\0');
+    for (uint64_t done = 0; done < size; done += zeros.size()) {
+      const absl::string_view block = absl::string_view(zeros).substr(0, size - done);
+      if (absl::Status status = Write(done, block); !status.ok()) return status;
+      constexpr unsigned kWriteAndWait = SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
+      // An error that is told here is not told again by the sync.
+      if (::sync_file_range(fd_, static_cast<off_t>(done), static_cast<off_t>(block.size()),
+                            kWriteAndWait) != 0 &&
+          errno != ENOSYS) {
         return ErrnoError("write", path_, errno);
       }
-      offset += static_cast<uint64_t>(written);
-      data.remove_prefix(static_cast<size_t>(written));
     }
     return absl::OkStatus();
   }
@@ -78,6 +89,26 @@ class PosixFile final : public File {
   }
 
  private:
+  // The kernel reads a page that it does not hold before a part of it can be written, and it may
+  // hold none of a segment that was made long ago. So the pages ahead of a writer are read early.
+  void ReadAhead(uint64_t begin, uint64_t end) {
+    if (begin / kReadAhead == end / kReadAhead) return;
+    ::posix_fadvise(fd_, static_cast<off_t>(end), 2 * kReadAhead, POSIX_FADV_WILLNEED);
+  }
+
+  absl::Status Write(uint64_t offset, absl::string_view data) {
+    while (!data.empty()) {
+      const ssize_t written = ::pwrite(fd_, data.data(), data.size(), static_cast<off_t>(offset));
+      if (written < 0) {
+        if (errno == EINTR) continue;
+        return ErrnoError("write", path_, errno);
+      }
+      offset += static_cast<uint64_t>(written);
+      data.remove_prefix(static_cast<size_t>(written));
+    }
+    return absl::OkStatus();
+  }
+
   const std::string path_;
   const int fd_;
 };
@@ -104,15 +135,9 @@ class PosixEnv final : public Env {
       return ErrnoError("allocate", path, error);
     }
     // Real zeros: a merely reserved block is marked written at its first sync, which is metadata.
-    const std::string zeros(static_cast<size_t>(std::min<uint64_t>(size, kZeroBlock)), '\0');
-    for (uint64_t done = 0; done < size;) {
-      const auto part = static_cast<size_t>(std::min<uint64_t>(size - done, zeros.size()));
-      if (absl::Status status = file->WriteAt(done, absl::string_view(zeros).substr(0, part));
-          !status.ok()) {
-        ::unlink(path.c_str());  // a full disk gets its blocks back
-        return status;
-      }
-      done += part;
+    if (absl::Status status = file->FillWithZeros(size); !status.ok()) {
+      ::unlink(path.c_str());  // a full disk gets its blocks back
+      return status;
     }
     return file;
   }

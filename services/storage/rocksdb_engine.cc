@@ -32,7 +32,8 @@ absl::string_view ToView(const rocksdb::Slice& slice) {
 
 class RocksdbBatch final : public EngineBatch {
  public:
-  explicit RocksdbBatch(const Handles& handles) : handles_(handles) {}
+  RocksdbBatch(const Handles& handles, size_t expected_bytes)
+      : handles_(handles), batch_(expected_bytes) {}
 
   void Put(Column column, absl::string_view key, absl::string_view value) override {
     Keep(batch_.Put(HandleOf(column), ToSlice(key), ToSlice(value)));
@@ -151,12 +152,13 @@ class RocksdbEngine final : public Engine {
     return newest_.NewIterator(column, lower, upper);
   }
   std::unique_ptr<EngineBatch> NewBatch() override {
-    return std::make_unique<RocksdbBatch>(handles_);
+    return std::make_unique<RocksdbBatch>(handles_, last_batch_bytes_ + last_batch_bytes_ / 4);
   }
 
   absl::Status Write(EngineBatch& batch) override {
     auto& changes = static_cast<RocksdbBatch&>(batch);
     if (!changes.status().ok()) return FromRocksdb(changes.status(), "batch");
+    last_batch_bytes_ = changes.batch().GetDataSize();
     rocksdb::WriteOptions options;
     options.disableWAL = true;
     return FromRocksdb(db_->Write(options, &changes.batch()), "write");
@@ -235,6 +237,7 @@ class RocksdbEngine final : public Engine {
   const std::unique_ptr<rocksdb::DB> db_;
   const Handles handles_;
   const RocksdbReader newest_;
+  size_t last_batch_bytes_ = 0;  // the next one is much like it, and is not copied while it grows
 };
 
 absl::Status OpenError(const rocksdb::Status& status, const std::string& dir) {

@@ -13,16 +13,16 @@ namespace {
 constexpr int kBackgroundJobs = 2;
 constexpr int kOpenFiles = 512;
 constexpr size_t kInfoLogBytes = 1 << 20;
+constexpr size_t kWriteBackBytes = 256 << 10;
 constexpr int kFilterBitsPerKey = 10;
 constexpr double kMemtableFilterShare = 0.01;
 constexpr size_t kBlockBytes = 8 << 10;
 constexpr int kLevels = 7;
 constexpr int kUncompressedLevels = 2;
 
-rocksdb::ColumnFamilyOptions CommonColumnOptions(const RocksdbEngineOptions& options,
-                                                 const std::shared_ptr<rocksdb::Cache>& cache) {
+rocksdb::BlockBasedTableOptions TableOptions(const RocksdbEngineOptions& options) {
   rocksdb::BlockBasedTableOptions table;
-  table.block_cache = cache;
+  table.block_cache = rocksdb::NewLRUCache(options.block_cache_bytes);
   table.block_size = kBlockBytes;
   // Index and filters live in the cache too, so that memory does not grow with the data.
   table.cache_index_and_filter_blocks = true;
@@ -31,7 +31,11 @@ rocksdb::ColumnFamilyOptions CommonColumnOptions(const RocksdbEngineOptions& opt
   table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(kFilterBitsPerKey));
   table.format_version = 5;
   table.data_block_index_type = rocksdb::BlockBasedTableOptions::kDataBlockBinaryAndHash;
+  return table;
+}
 
+rocksdb::ColumnFamilyOptions ColumnOptions(const RocksdbEngineOptions& options,
+                                           const rocksdb::BlockBasedTableOptions& table) {
   rocksdb::ColumnFamilyOptions column;
   column.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
   column.write_buffer_size = options.write_buffer_bytes;
@@ -59,6 +63,8 @@ rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options) {
   database.avoid_flush_during_shutdown = true;
   database.db_write_buffer_size = 3 * options.write_buffer_bytes;
   database.max_background_jobs = kBackgroundJobs;
+  // A file reaches the disk in pieces, so that no sync of the acceptor log waits behind all of it.
+  database.bytes_per_sync = kWriteBackBytes;
   database.max_open_files = kOpenFiles;
   // There is one writer, and the insert hint works without concurrent writes only.
   database.allow_concurrent_memtable_write = false;
@@ -72,15 +78,18 @@ rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options) {
 
 std::vector<rocksdb::ColumnFamilyDescriptor> ColumnDescriptors(
     const RocksdbEngineOptions& options) {
-  const auto cache = rocksdb::NewLRUCache(options.block_cache_bytes);
-  const rocksdb::ColumnFamilyOptions common = CommonColumnOptions(options, cache);
+  const rocksdb::BlockBasedTableOptions table = TableOptions(options);
+  const rocksdb::ColumnFamilyOptions common = ColumnOptions(options, table);
   // Most keys that are read were not written lately.
   rocksdb::ColumnFamilyOptions current = common;
   current.memtable_whole_key_filtering = true;
   current.memtable_prefix_bloom_size_ratio = kMemtableFilterShare;
+  // The history's files do not overlap, and nobody asks it for a record that is not there.
+  rocksdb::BlockBasedTableOptions unfiltered = table;
+  unfiltered.filter_policy = nullptr;
   return {{rocksdb::kDefaultColumnFamilyName, common},
           {"current", current},
-          {"history", common},
+          {"history", ColumnOptions(options, unfiltered)},
           {"values", common}};
 }
 
