@@ -309,6 +309,11 @@ absl::Status Call::FindRefusal(const kv::Request& request) {
 }
 
 void Call::ProposeInTurn(kv::Request request) {
+  if (const size_t key_bytes = kv::LongestKeyPut(request); key_bytes > kv::kMaxKeyBytes) {
+    return Fail(absl::InvalidArgumentError(
+        absl::StrCat("synod: a key has ", key_bytes, " bytes; at most ", kv::kMaxKeyBytes,
+                     " are allowed: put the rest into its value")));
+  }
   if (!kv::ReturnsManyValues(request)) return ProposeNow(std::move(request), nullptr);
   const bool posted = environment_.large_writes.Post([this, request = std::move(request)] {
     if (cancelled() || backend().Now() >= deadline_) {

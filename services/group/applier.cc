@@ -1,6 +1,7 @@
 #include "services/group/applier.h"
 
 #include <algorithm>
+#include <list>
 #include <utility>
 
 #include "absl/time/clock.h"
@@ -79,22 +80,21 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
   std::vector<paxos::CommandId> ids;  // of the requests, which get a result
   Results results;
   size_t bytes = 0;
-  bool configured = machine.configurations().empty();
+  std::list<std::string> configurations;  // the state may be written after any slot
   batch.reserve(slots.size());
   for (const paxos::ChosenValue& chosen : slots) {
     bytes += CostOf(chosen);
     kv::SlotCommands& commands = batch.emplace_back(kv::SlotCommands{chosen.slot, {}});
     if (chosen.slot <= before) continue;  // part of a snapshot that came in between
-    configured = Choose(chosen, results) || configured;
+    if (Choose(chosen, results) || (machine.configurations().empty() && configurations.empty())) {
+      commands.configurations = configurations.emplace_back(configurations_.Encode());
+    }
     if (chosen.value.kind() == paxos::Value::Kind::kConfiguration) continue;
     for (const paxos::CommandView& command : chosen.value.Commands()) {
       commands.commands.push_back(command.payload);
       ids.push_back(command.id);
     }
   }
-  std::string configurations;
-  if (configured) configurations = configurations_.Encode();
-  batch.back().configurations = configurations;
   // After a restart nobody waits for what is applied again.
   const std::vector<bool> awaited = around_.pending->Awaits(ids);
   std::vector<size_t> memory(ids.size());
@@ -117,7 +117,7 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
   }
   box_.Done(bytes);
   bytes_since_flush_ += bytes;
-  if (configured) around_.host->OnConfigured(configurations_);
+  if (!configurations.empty()) around_.host->OnConfigured(configurations_);
   Show(machine.applied(), std::move(results));
 
   around_.metrics->commands_applied.Increment(static_cast<double>(ids.size()));

@@ -11,6 +11,13 @@
 #include "services/kv/txn.h"
 
 namespace synod::kv {
+namespace {
+
+// When the revocations of a slot have deleted so many keys, the next ones delete none and are asked
+// again: a slot is applied as a whole, and other writes wait for it.
+constexpr int64_t kRevokedKeysOfASlot = 4096;
+
+}  // namespace
 
 absl::StatusOr<Result> CommandRunner::Run(absl::string_view command) {
   const absl::StatusOr<Command> decoded = DecodeCommand(command);
@@ -139,8 +146,10 @@ absl::StatusOr<Result> CommandRunner::Do(const LeaseRevokeRequest& request) {
   if (!lease.ok()) return lease.status();
   if (!lease->has_value()) return Refuse(Error::kLeaseNotFound);
   Mutation mutation(writes_, bounds());
-  const auto ended = EndLease(writes_, mutation, request.id, kMostLeaseKeys);
+  const LeasePiece most{.keys = revoked_keys_ < kRevokedKeysOfASlot ? kMostLeaseKeys : 0};
+  const auto ended = EndLease(writes_, mutation, request.id, most);
   if (!ended.ok()) return ended.status();
+  revoked_keys_ += ended->keys;
   state_.revision = mutation.revision();
   return Answer(*ended);
 }

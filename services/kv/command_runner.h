@@ -1,7 +1,7 @@
 // Runs commands of the log against the effects of those before them: what the state machine does,
 // but for the engine, snapshots and views.
 //
-// Not thread-safe: of one Apply.
+// Not thread-safe: of one slot.
 #ifndef SYNOD_SERVICES_KV_COMMAND_RUNNER_H_
 #define SYNOD_SERVICES_KV_COMMAND_RUNNER_H_
 
@@ -77,6 +77,7 @@ class CommandRunner {
   const AnswerBounds& answers_;
   CommandHeader header_;  // of the present command
   size_t answer_bytes_ = 0;
+  int64_t revoked_keys_ = 0;  // by the commands so far
 };
 
 }  // namespace synod::kv

@@ -66,15 +66,18 @@ absl::StatusOr<bool> IsLive(const Versions& versions, const std::string& key) {
 
 // Many keys with no other between them, as under a prefix of their own, are a range: that goes by
 // whole buckets.
-absl::Status DeleteAll(Mutation& mutation, const std::vector<std::string>& keys) {
-  if (keys.size() < kPageKeys) return mutation.DeleteKeys(keys);
+absl::StatusOr<int64_t> DeleteAll(Mutation& mutation, const std::vector<std::string>& keys,
+                                  size_t most_bytes) {
+  if (keys.size() < kPageKeys) return mutation.DeleteKeys(keys, most_bytes);
   const DeleteRangeRequest range{.key = keys.front(), .range_end = keys.back() + '\0'};
   Allowance no_answer(0);
   const auto live =
       CountLive(mutation.versions(), {range.key, range.range_end}, kNewest, no_answer);
   if (!live.ok()) return live.status();
-  if (*live != std::ssize(keys)) return mutation.DeleteKeys(keys);
-  return mutation.DeleteRange(range, no_answer).status();
+  if (*live != std::ssize(keys)) return mutation.DeleteKeys(keys, most_bytes);
+  if (absl::Status status = mutation.DeleteRange(range, no_answer).status(); !status.ok())
+    return status;
+  return *live;
 }
 
 }  // namespace
@@ -129,20 +132,23 @@ absl::StatusOr<bool> HoldsForKeys(const Versions& versions, int64_t id,
 }
 
 absl::StatusOr<LeaseRevokeResponse> EndLease(WriteSet& writes, Mutation& mutation, int64_t id,
-                                             int64_t most) {
+                                             LeasePiece most) {
   std::vector<std::string> keys;
+  size_t bytes = 0;
   bool more = false;
   const absl::Status status = WalkLeaseKeys(writes, id, [&](absl::string_view key) {
-    more = static_cast<int64_t>(keys.size()) == most;
+    more = std::ssize(keys) == most.keys || bytes >= most.bytes / 2;  // each key is written twice
     if (!more) keys.emplace_back(key);
+    bytes += key.size();
     return !more;
   });
   if (!status.ok()) return status;
   // A large delete would leave records in the index, for the next piece to walk over.
-  const absl::Status deleted = more ? mutation.DeleteKeys(keys) : DeleteAll(mutation, keys);
-  if (!deleted.ok()) return deleted;
-  const LeaseRevokeResponse response{id, static_cast<int64_t>(keys.size()), more};
-  if (more) return response;
+  const absl::StatusOr<int64_t> deleted =
+      more ? mutation.DeleteKeys(keys, most.bytes) : DeleteAll(mutation, keys, most.bytes);
+  if (!deleted.ok()) return deleted.status();
+  const LeaseRevokeResponse response{id, *deleted, more || *deleted < std::ssize(keys)};
+  if (response.more) return response;
   writes.EraseMeta(LeaseKey(id));
   // What is left of the index is of keys that a large delete took.
   const absl::Status erased = WalkIndex(writes, id, [&](const std::string& key) {

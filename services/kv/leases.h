@@ -41,9 +41,15 @@ absl::Status WalkLeaseKeys(const Versions& versions, int64_t id,
 absl::StatusOr<bool> HoldsForKeys(const Versions& versions, int64_t id,
                                   absl::FunctionRef<bool(absl::string_view key)> is_such);
 
-// Ends the lease with its keys. If there are more than `most` it lives on with the rest.
+// What one revocation deletes at most. Part of the state machine: replicas must agree on it.
+struct LeasePiece {
+  int64_t keys = kMostLeaseKeys;
+  size_t bytes = 64 << 20;  // of the records that it writes
+};
+
+// Ends the lease with its keys. If they are more than `most` it lives on with the rest.
 absl::StatusOr<LeaseRevokeResponse> EndLease(WriteSet& writes, Mutation& mutation, int64_t id,
-                                             int64_t most);
+                                             LeasePiece most);
 
 // Whether what a leader decided at the ballot in `header` still counts: it has taken over the
 // leases, and nobody has after it. Always for what a client asked for.

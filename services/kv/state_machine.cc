@@ -25,6 +25,8 @@ namespace {
 
 using storage::Column;
 
+constexpr size_t kBatchBytes = 8 << 20;
+
 class MvccStateMachine final : public StateMachine {
  public:
   // What stands beside the keys.
@@ -56,39 +58,9 @@ class MvccStateMachine final : public StateMachine {
   absl::StatusOr<std::vector<Result>> Apply(absl::Span<const SlotCommands> slots,
                                             Keep keep) override {
     std::vector<Result> results;
-    State state = state_;
-    Alarms alarms = alarms_;
-    std::shared_ptr<const Rights> rights = rights_;
-    WriteSet writes(engine_, stored_, buckets_, options_.large_value);
-    CommandRunner runner({writes, state, alarms, rights, options_.answers});
-    absl::string_view configurations;
-    for (const SlotCommands& slot : slots) {
-      if (slot.slot <= state.applied) continue;
-      SYNOD_CHECK(slot.slot == state.applied.next())
-          << "slot " << slot.slot.value() << " after " << state.applied.value();
-      for (const absl::string_view command : slot.commands) {
-        absl::StatusOr<Result> result = runner.Run(command);
-        if (!result.ok()) return result.status();
-        if (result->error == Error::kNone && runner.answer_bytes() > 0 &&
-            !keep(results.size(), runner.answer_bytes())) {
-          result->response = {};
-          result->error = Error::kAnswerDropped;
-        }
-        results.push_back(*std::move(result));
-      }
-      if (!slot.configurations.empty()) configurations = slot.configurations;
-      state.applied = slot.slot;
+    while (!slots.empty()) {
+      if (absl::Status status = ApplyBatch(slots, keep, results); !status.ok()) return status;
     }
-    if (state.applied == state_.applied) return results;
-
-    if (!configurations.empty()) writes.PutMeta(kConfigurationsKey, std::string(configurations));
-    rights_ = std::move(rights);
-    const absl::Status status = Write(writes, state);
-    if (!status.ok()) return status;
-    alarms_ = std::move(alarms);
-    raised_.store(alarms_.raised(), std::memory_order_relaxed);
-    authenticates_.store(rights_->enabled(), std::memory_order_relaxed);
-    if (!configurations.empty()) configurations_ = std::string(configurations);
     return results;
   }
 
@@ -137,6 +109,46 @@ class MvccStateMachine final : public StateMachine {
   }
 
  private:
+  // Takes as many of `slots` as make one write of the engine: small commands may have large
+  // effects.
+  absl::Status ApplyBatch(absl::Span<const SlotCommands>& slots, Keep keep,
+                          std::vector<Result>& results) {
+    State state = state_;
+    Alarms alarms = alarms_;
+    std::shared_ptr<const Rights> rights = rights_;
+    WriteSet writes(engine_, stored_, buckets_, options_.large_value);
+    absl::string_view configurations;
+    for (; !slots.empty() && writes.bytes() < kBatchBytes; slots.remove_prefix(1)) {
+      const SlotCommands& slot = slots.front();
+      if (slot.slot <= state.applied) continue;
+      SYNOD_CHECK(slot.slot == state.applied.next())
+          << "slot " << slot.slot.value() << " after " << state.applied.value();
+      CommandRunner runner({writes, state, alarms, rights, options_.answers});
+      for (const absl::string_view command : slot.commands) {
+        absl::StatusOr<Result> result = runner.Run(command);
+        if (!result.ok()) return result.status();
+        if (result->error == Error::kNone && runner.answer_bytes() > 0 &&
+            !keep(results.size(), runner.answer_bytes())) {
+          result->response = {};
+          result->error = Error::kAnswerDropped;
+        }
+        results.push_back(*std::move(result));
+      }
+      if (!slot.configurations.empty()) configurations = slot.configurations;
+      state.applied = slot.slot;
+    }
+    if (state.applied == state_.applied) return absl::OkStatus();
+
+    if (!configurations.empty()) writes.PutMeta(kConfigurationsKey, std::string(configurations));
+    rights_ = std::move(rights);
+    if (absl::Status status = Write(writes, state); !status.ok()) return status;
+    alarms_ = std::move(alarms);
+    raised_.store(alarms_.raised(), std::memory_order_relaxed);
+    authenticates_.store(rights_->enabled(), std::memory_order_relaxed);
+    if (!configurations.empty()) configurations_ = std::string(configurations);
+    return absl::OkStatus();
+  }
+
   // A view that is opened meanwhile may show the state before or after the write; it needs the
   // buckets that belong to it.
   absl::Status Write(WriteSet& writes, State state) {

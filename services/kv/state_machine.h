@@ -2,8 +2,8 @@
 // same slots give the same state and the same results on every replica.
 //
 // Invariants:
-//   1. One atomic engine write per Apply holds its effects and the applied slot.
-//   2. A view shows the state after some whole Apply, never between.
+//   1. An atomic engine write holds the effects of whole slots, and the last one as applied.
+//   2. A view shows the state after some such write, never between.
 //   3. Apply of a slot at or below applied() changes nothing (replay after a crash).
 //
 // Thread-safety: View, Refuses and Hash from any thread; the first two never wait for an Apply. All
@@ -118,7 +118,7 @@ struct SlotCommands {
 class StateMachine {
  public:
   struct Options {
-    // They change speed only.
+    // They change speed only, and the last one where a huge lease is divided (leases.h).
     size_t cache_bytes = 16 << 20;  // of recently written versions
     uint32_t bucket_keys = 512;     // at most, in a bucket (buckets.h)
     size_t large_value = 4096;  // bytes; one with more lies apart, written once and never copied

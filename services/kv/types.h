@@ -186,7 +186,7 @@ struct LeaseRevokeRequest {
 struct LeaseRevokeResponse {
   int64_t id = 0;
   int64_t keys = 0;   // deleted
-  bool more = false;  // it had more than kMostLeaseKeys keys, and lives on with the rest: ask again
+  bool more = false;  // it lives on with keys that were too many for now (leases.h): ask again
 };
 
 // Of a leader only: how long some leases have left, for the one that comes after it; zero: all of

@@ -159,6 +159,21 @@ struct ReturnedValues {
   }
 };
 
+struct LongestKey {
+  size_t operator()(const PutRequest& put) const { return put.key.size(); }
+  size_t operator()(const TxnRequest& txn) const {
+    size_t longest = 0;
+    for (const auto* branch : {&txn.success, &txn.failure}) {
+      for (const Operation& one : *branch) longest = std::max(longest, std::visit(*this, one));
+    }
+    return longest;
+  }
+  template <class Other>
+  size_t operator()(const Other&) const {
+    return 0;
+  }
+};
+
 }  // namespace
 
 Error Validate(const RangeRequest& request) {
@@ -208,6 +223,10 @@ bool IsPointRead(const TxnRequest& request) {
 
 bool ReturnsManyValues(const Request& request) {
   return std::visit(ReturnedValues(), request) >= ReturnedValues::kMany;
+}
+
+size_t LongestKeyPut(const Request& request) {
+  return std::visit(LongestKey(), request);
 }
 
 }  // namespace synod::kv

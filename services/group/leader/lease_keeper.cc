@@ -138,8 +138,9 @@ void LeaseKeeper::OnEnded(const paxos::Ballot& ballot, int64_t id, const Propose
     if (!Has(ballot)) return;
     --ending_;
     if (done) {
-      const int64_t keys = std::get<kv::LeaseRevokeResponse>(outcome.result.response).keys;
-      most_ending_ = keys > kManyKeys ? 1 : std::min(2 * most_ending_, kMostEnding);
+      const auto& revoked = std::get<kv::LeaseRevokeResponse>(outcome.result.response);
+      const bool heavy = revoked.more || revoked.keys > kManyKeys;
+      most_ending_ = heavy ? 1 : std::min(2 * most_ending_, kMostEnding);
     }
     const LeaseClock::Running* lease = clock_->Find(id);
     if (lease == nullptr || !lease->ending) {

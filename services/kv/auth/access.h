@@ -23,7 +23,7 @@ namespace synod::kv {
 
 class Versions;
 
-// Who has the role root needs nothing of it.
+// A user with the role root needs nothing of it.
 struct Access {
   enum class To : uint8_t { kRoot, kUsers, kEverybody };
 

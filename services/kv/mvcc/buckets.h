@@ -15,6 +15,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <limits>
 #include <memory>
 #include <string>
 #include <vector>
@@ -75,6 +76,9 @@ class Buckets {
   // The newest version of `key` changes from `before` to `after`; null: there is none.
   void Update(absl::string_view key, const Version* before, const Version* after);
 
+  // Makes a bucket begin at `key`. Looks at the keys of the bucket that holds it.
+  absl::Status SplitAt(const Versions& versions, absl::string_view key);
+
   // Takes every live key of `inside`.
   void Delete(const Inside& inside, Position position);
 
@@ -119,6 +123,16 @@ class Buckets {
     size_t bucket = 0;
   };
 
+  // Where a bucket is split: behind every so many keys, or at one.
+  struct Seams {
+    uint32_t every = std::numeric_limits<uint32_t>::max();
+    absl::string_view at{};
+  };
+  struct Before {
+    Bucket bucket;
+    bool absent = false;  // there was no such bucket
+  };
+
   static std::shared_ptr<Chunk> MakeChunk(std::vector<Bucket> buckets);
 
   Place Locate(absl::string_view key) const;
@@ -131,14 +145,14 @@ class Buckets {
   void Set(Place place, Bucket bucket);
   absl::Status Balance(const Versions& versions, uint32_t most, size_t chunk,
                        storage::EngineBatch& batch);
-  static absl::Status Split(const Versions& versions, uint32_t most, const Bucket& bucket,
+  static absl::Status Split(const Versions& versions, Seams seams, const Bucket& bucket,
                             absl::string_view upper, std::vector<Bucket>& parts);
   void Fit(size_t chunk);
 
   Chunks chunks_;  // never empty
   Sums sums_;
   bool changed_ = false;
-  std::vector<Bucket> undo_;  // as they were, in the order of their changes
+  std::vector<Before> undo_;  // in the order of their changes
 };
 
 }  // namespace synod::kv

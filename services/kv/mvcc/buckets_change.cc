@@ -68,8 +68,24 @@ void Buckets::Update(absl::string_view key, const Version* before, const Version
   if (before != nullptr) --bucket.keys;
   if (after != nullptr) ++bucket.keys;
   if (is_live) ++bucket.live;
-  undo_.push_back(At(place));
+  undo_.push_back({At(place)});
   Set(place, std::move(bucket));
+}
+
+absl::Status Buckets::SplitAt(const Versions& versions, absl::string_view key) {
+  const Place place = Locate(key);
+  if (*At(place).lower == key) return absl::OkStatus();
+  std::vector<Bucket> parts;
+  const absl::Status status = Split(versions, {.at = key}, At(place), UpperOf(place), parts);
+  if (!status.ok()) return status;
+  const Bucket empty{.lower = parts.back().lower};
+  undo_.push_back({At(place)});
+  undo_.push_back({empty, /*absent=*/true});
+  std::vector<Bucket>& buckets = Own(place.chunk).buckets;
+  buckets.insert(buckets.begin() + static_cast<ptrdiff_t>(place.bucket) + 1, empty);
+  Set(place, std::move(parts.front()));
+  Set(Next(place), std::move(parts.back()));
+  return absl::OkStatus();
 }
 
 void Buckets::Delete(const Inside& inside, Position position) {
@@ -81,13 +97,19 @@ void Buckets::Delete(const Inside& inside, Position position) {
     deletions.push_back({position, bucket.live});
     bucket.deletions = std::make_shared<const Deletions>(std::move(deletions));
     bucket.live = 0;
-    undo_.push_back(At(at));
+    undo_.push_back({At(at)});
     Set(at, std::move(bucket));
   }
 }
 
 void Buckets::Undo() {
-  for (auto old = undo_.rbegin(); old != undo_.rend(); ++old) Set(Locate(*old->lower), *old);
+  for (auto old = undo_.rbegin(); old != undo_.rend(); ++old) {
+    const Place place = Locate(*old->bucket.lower);
+    Set(place, old->bucket);
+    if (!old->absent) continue;
+    std::vector<Bucket>& buckets = Own(place.chunk).buckets;
+    buckets.erase(buckets.begin() + static_cast<ptrdiff_t>(place.bucket));
+  }
   undo_.clear();
 }
 
@@ -116,7 +138,9 @@ absl::Status Buckets::Balance(const Versions& versions, uint32_t most, size_t ch
   for (size_t i = 0; i < buckets.size(); ++i) {
     Bucket& bucket = buckets[i];
     if (bucket.keys > most) {
-      const absl::Status status = Split(versions, most, bucket, UpperOf({chunk, i}), balanced);
+      const Seams equal_parts{.every = bucket.keys / (2 * bucket.keys / most) + 1};
+      const absl::Status status =
+          Split(versions, equal_parts, bucket, UpperOf({chunk, i}), balanced);
       if (!status.ok()) return status;
     } else if (!balanced.empty() && join(balanced.back(), bucket)) {
       balanced.back().keys += bucket.keys;
@@ -139,10 +163,9 @@ absl::Status Buckets::Balance(const Versions& versions, uint32_t most, size_t ch
   return absl::OkStatus();
 }
 
-// Appends `bucket` to `parts` in about equal parts of at most `most` keys.
-absl::Status Buckets::Split(const Versions& versions, uint32_t most, const Bucket& bucket,
+// Appends the parts of `bucket` to `parts`.
+absl::Status Buckets::Split(const Versions& versions, Seams seams, const Bucket& bucket,
                             absl::string_view upper, std::vector<Bucket>& parts) {
-  const uint32_t size = bucket.keys / (2 * bucket.keys / most) + 1;
   Sums counted;
   Deletions taken;
   const auto finish = [&] {
@@ -155,16 +178,18 @@ absl::Status Buckets::Split(const Versions& versions, uint32_t most, const Bucke
     taken = bucket.deletions == nullptr ? Deletions() : *bucket.deletions;
     for (Deletion& deletion : taken) deletion.keys = 0;
   };
+  const auto split = [&](absl::string_view lower) {
+    finish();
+    begin(lower);
+  };
   begin(*bucket.lower);
   absl::Status damage;
   const absl::Status status = versions.WalkNewest(
       *bucket.lower, upper, [&](absl::string_view key, absl::string_view bytes) {
         Newest newest;
         if (!DecodeNewest(bytes, &newest)) damage = DamagedRecord("version", key);
-        if (parts.back().keys == size) {
-          finish();
-          begin(key);
-        }
+        if (parts.back().keys == seams.every) split(key);
+        if (!seams.at.empty() && key >= seams.at) split(std::exchange(seams.at, {}));
         ++parts.back().keys;
         if (!newest.version.live()) return damage.ok();
         const Position deleted = DeletedAfter(&taken, newest.version.position);
@@ -174,6 +199,7 @@ absl::Status Buckets::Split(const Versions& versions, uint32_t most, const Bucke
         ++(deletion == taken.end() ? parts.back().live : deletion->keys);
         return damage.ok();
       });
+  if (!seams.at.empty()) split(seams.at);
   finish();
   if (!status.ok()) return status;
   if (!damage.ok()) return damage;

@@ -67,10 +67,10 @@ absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeReque
   if (span.empty() || !allowance.Look(kKeysOfARange)) return response;
   const Buckets::Inside inside = writes_.buckets().FindInside(span.lower, span.upper);
   const auto [before, behind] = EdgesOf(span, inside);
-  const absl::StatusOr<int64_t> first = DeleteEach(before, next_position());
+  const absl::StatusOr<int64_t> first = DeleteEdge(before, next_position());
   if (!first.ok()) return first.status();
   if (inside.live > 0) writes_.DeleteInside(inside, next_position());
-  const absl::StatusOr<int64_t> last = DeleteEach(behind, next_position());
+  const absl::StatusOr<int64_t> last = DeleteEdge(behind, next_position());
   if (!last.ok()) return last.status();
   response.deleted = *first + inside.live + *last;
   if (response.deleted > 0) ++changes_;
@@ -79,25 +79,36 @@ absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeReque
   return response;
 }
 
-absl::StatusOr<int64_t> Mutation::DeleteEach(const Span& span, Position position) {
+absl::StatusOr<int64_t> Mutation::DeleteEdge(const Span& span, Position position) {
   std::vector<std::string> keys;
-  absl::Status status = WalkLiveIn(writes_, span, {}, [&](absl::string_view key, const Version&) {
-    keys.emplace_back(key);
-    return true;
-  });
-  for (const std::string& key : keys) {
-    if (status.ok()) status = Delete(key, position);
+  size_t bytes = 0;
+  absl::Status status =
+      WalkLiveIn(writes_, span, {}, [&](absl::string_view key, const Version& version) {
+        keys.emplace_back(key);
+        bytes += key.size() + version.value.size();
+        return true;
+      });
+  if (!status.ok()) return status;
+  if (keys.size() > 1 && !writes_.MayCopy(bytes)) {
+    status = writes_.DeleteTogether(keys.front(), keys.back() + '\0', position);
+  } else {
+    for (const std::string& key : keys) {
+      if (status.ok()) status = Delete(key, position);
+    }
   }
   if (!status.ok()) return status;
   return static_cast<int64_t>(keys.size());
 }
 
-absl::Status Mutation::DeleteKeys(absl::Span<const std::string> keys) {
-  for (const std::string& key : keys) {
-    if (absl::Status status = Delete(key, next_position()); !status.ok()) return status;
+absl::StatusOr<int64_t> Mutation::DeleteKeys(absl::Span<const std::string> keys,
+                                             size_t most_bytes) {
+  const size_t before = writes_.bytes();
+  size_t deleted = 0;
+  for (; deleted < keys.size() && writes_.bytes() - before < most_bytes; ++deleted) {
+    if (absl::Status status = Delete(keys[deleted], next_position()); !status.ok()) return status;
   }
-  if (!keys.empty()) ++changes_;
-  return absl::OkStatus();
+  if (deleted > 0) ++changes_;
+  return static_cast<int64_t>(deleted);
 }
 
 absl::Status Mutation::Delete(absl::string_view key, Position position) {

@@ -5,6 +5,7 @@
 #ifndef SYNOD_SERVICES_KV_MVCC_MUTATION_H_
 #define SYNOD_SERVICES_KV_MVCC_MUTATION_H_
 
+#include <cstddef>
 #include <cstdint>
 #include <string>
 
@@ -28,8 +29,9 @@ class Mutation {
   absl::StatusOr<DeleteRangeResponse> DeleteRange(const DeleteRangeRequest& request,
                                                   Allowance& allowance);
 
-  // `keys` are live and ascend.
-  absl::Status DeleteKeys(absl::Span<const std::string> keys);
+  // `keys` are live and ascend. Ends early when it has written `most_bytes`; gives how many it has
+  // deleted.
+  absl::StatusOr<int64_t> DeleteKeys(absl::Span<const std::string> keys, size_t most_bytes);
 
   const Versions& versions() const { return writes_; }
 
@@ -41,8 +43,8 @@ class Mutation {
   // none.
   absl::Status Write(absl::string_view key, const Newest* current, const Version& next);
 
-  // Deletes every live key of `span`, one by one. Gives their number.
-  absl::StatusOr<int64_t> DeleteEach(const Span& span, Position position);
+  // Deletes the live keys of a part of one or two buckets. Gives their number.
+  absl::StatusOr<int64_t> DeleteEdge(const Span& span, Position position);
   absl::Status Delete(absl::string_view key, Position position);
 
   Position next_position() const { return {bounds_.revision + 1, changes_}; }

@@ -10,6 +10,11 @@ using storage::Column;
 
 namespace {
 
+// In values that are just not large: what deletes may copy as long as there is little here, and
+// what they always may. The latter bounds the number of buckets that deletes make.
+constexpr size_t kCopiedInAll = 1024;
+constexpr size_t kAlwaysCopied = 8;
+
 void AddTo(storage::EngineBatch& batch, Column column, const PendingRecords& pending) {
   for (const auto& [key, bytes] : pending.records()) {
     if (bytes) {
@@ -111,6 +116,7 @@ void WriteSet::Undo() {
 
 void WriteSet::PutNewest(absl::string_view key, const Version* before, const Newest& newest) {
   buckets_.Update(key, before, &newest.version);
+  bytes_ += key.size() + newest.version.value.size();
   Newest stored = newest;
   Version& version = stored.version;
   if (version.value.size() > large_value_ && version.apart == Position()) {
@@ -146,9 +152,22 @@ void WriteSet::DeleteInside(const Buckets::Inside& inside, Position position) {
   buckets_.Delete(inside, position);
 }
 
+bool WriteSet::MayCopy(size_t bytes) const {
+  return bytes <= kAlwaysCopied * large_value_ || bytes_ + bytes <= kCopiedInAll * large_value_;
+}
+
+absl::Status WriteSet::DeleteTogether(absl::string_view lower, absl::string_view upper,
+                                      Position position) {
+  absl::Status status = buckets_.SplitAt(*this, lower);
+  if (status.ok()) status = buckets_.SplitAt(*this, upper);
+  if (status.ok()) DeleteInside(buckets_.FindInside(lower, upper), position);
+  return status;
+}
+
 void WriteSet::AppendHistory(Position position, absl::string_view key,
                              const HistoryRecord& record) {
   history_.push_back({HistoryKey(position, key), EncodeHistory(record)});
+  bytes_ += history_.back().key.size() + history_.back().bytes.size();
 }
 
 absl::StatusOr<std::unique_ptr<storage::EngineBatch>> WriteSet::MakeBatch(const State& state,

@@ -50,6 +50,11 @@ class WriteSet final : public Versions {
   // Takes the live keys of whole buckets, and appends that to the history.
   void DeleteInside(const Buckets::Inside& inside, Position position);
 
+  // Whether keys with so many bytes may be deleted one by one, which copies them. If not,
+  // DeleteTogether takes the live keys of [lower, upper) as whole buckets.
+  bool MayCopy(size_t bytes) const;
+  absl::Status DeleteTogether(absl::string_view lower, absl::string_view upper, Position position);
+
   // Precondition: position and key are above all appended before.
   void AppendHistory(Position position, absl::string_view key, const HistoryRecord& record);
 
@@ -59,6 +64,9 @@ class WriteSet final : public Versions {
 
   // The value that a key of ReplacedValueKey names has no reader any more.
   void EraseReplacedValue(std::string replaced_value_key);
+
+  // About how much has been written here.
+  size_t bytes() const { return bytes_; }
 
   // Whether no key is written or erased here.
   bool empty() const { return newest_.empty() && replaced_gone_.empty(); }
@@ -82,6 +90,7 @@ class WriteSet final : public Versions {
   const Versions& stored_;
   Buckets& buckets_;
   const size_t large_value_;
+  size_t bytes_ = 0;
   PendingRecords newest_;
   PendingRecords meta_;
   Records history_;

@@ -220,6 +220,14 @@ TEST_F(KvServiceTest, OversizeRequestsAreRefusedByUsThenByGrpc) {
   EXPECT_EQ(served.node.View()->revision(), 2);
 }
 
+// Deleting 150 keys of a megabyte took a node past a gigabyte, and again at each restart.
+TEST_F(KvServiceTest, AKeyIsBoundedInBytes) {
+  EXPECT_EQ(Text(Put(std::string(8192, 'k'), "v")), "OK");
+  EXPECT_EQ(Text(Put(std::string(8193, 'k'), "v")),
+            "3 synod: a key has 8193 bytes; at most 8192 are allowed: put the rest into its value");
+  EXPECT_EQ(served.node.View()->revision(), 2);
+}
+
 TEST_F(KvServiceTest, ReadOnlyTxnsAreLinearizableUnlessAllRangesAreSerializable) {
   served.node.FailWith(group::Failure::kNoLeader);
   pb::TxnRequest txn;

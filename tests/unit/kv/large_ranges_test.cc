@@ -192,6 +192,36 @@ TEST_F(LargeRangesTest, ARestartKnowsWhatWasDeleted) {
   EXPECT_EQ(All(2).count, kKeys);
 }
 
+// 120 deletes that are each smaller than a bucket took half a gigabyte.
+TEST(ManyDeletesTest, CopyFewValuesAndCanBeUndone) {
+  constexpr int kRanges = 120;
+  constexpr int kEach = 50;
+  const std::string value(4000, 'v');
+  Store store;
+  for (int i = 0; i < kRanges * kEach; ++i) store.Put(KeyOf(i), value);
+  const Revision before = store.revision();
+  TxnRequest deletes;
+  for (int i = 0; i < kRanges * kEach; i += kEach) {
+    deletes.success.emplace_back(
+        DeleteRangeRequest{.key = KeyOf(i + 1), .range_end = KeyOf(i + kEach)});
+  }
+  RangeRequest all{.key = "k/", .range_end = "k0"};
+  TxnRequest refused = deletes;
+  all.revision = before;
+  refused.success.emplace_back(all);
+  ASSERT_EQ(store.Apply(refused).error, Error::kAnswerTooLarge);
+  EXPECT_EQ(store.Range({.key = "k/", .range_end = "k0", .limit = 1}).count, kRanges * kEach);
+
+  ASSERT_EQ(store.Apply(deletes).error, Error::kNone);
+  const size_t records = store.RecordsIn(Column::kHistory) - kRanges * kEach;
+  EXPECT_LT(records * value.size(), 5u << 20);
+  ASSERT_TRUE(store.engine().Flush().ok());
+  store.Reopen();
+  EXPECT_EQ(std::ssize(store.Range(all).kvs), kRanges * kEach);
+  all.revision = 0;
+  EXPECT_EQ(std::ssize(store.Range(all).kvs), kRanges);
+}
+
 // What a command may look at must not depend on how a replica has stored its keys, or states
 // diverge.
 TEST(KeyAllowanceTest, ReplicasRefuseAtTheSamePoint) {

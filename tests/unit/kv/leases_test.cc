@@ -168,14 +168,44 @@ TEST_F(LeasesTest, MoreKeysThanACommandMayTakeGoInPieces) {
   const EngineVersions stored(store_.engine(), buckets, dropped, {});
   WriteSet writes(store_.engine(), stored, buckets, 4096);
   Mutation mutation(writes, {.revision = store_.revision()});
-  LeaseRevokeResponse ended = *EndLease(writes, mutation, 7, 3);
+  LeaseRevokeResponse ended = *EndLease(writes, mutation, 7, {.keys = 3});
   EXPECT_EQ(ended.keys, 3);
   EXPECT_TRUE(ended.more);
   EXPECT_TRUE(FindLease(writes, 7)->has_value());
-  ended = *EndLease(writes, mutation, 7, 3);
+  ended = *EndLease(writes, mutation, 7, {.keys = 3});
   EXPECT_EQ(ended.keys, 2);
   EXPECT_FALSE(ended.more);
   EXPECT_FALSE(FindLease(writes, 7)->has_value());
+}
+
+TEST_F(LeasesTest, KeysWithMoreBytesThanACommandMayCopyGoInPieces) {
+  Grant(7);
+  for (const char* key : {"a", "b", "c"}) {
+    store_.Apply(PutRequest{.key = key, .value = std::string(4000, 'v'), .lease = 7});
+  }
+  const std::atomic<Revision> dropped{-1};
+  Buckets buckets = *Buckets::Load(store_.engine());
+  const EngineVersions stored(store_.engine(), buckets, dropped, {});
+  WriteSet writes(store_.engine(), stored, buckets, 4096);
+  Mutation mutation(writes, {.revision = store_.revision()});
+  const LeaseRevokeResponse ended = *EndLease(writes, mutation, 7, {.bytes = 5000});
+  EXPECT_EQ(ended.keys, 2);
+  EXPECT_TRUE(ended.more);
+  EXPECT_TRUE(FindLease(writes, 7)->has_value());
+}
+
+TEST_F(LeasesTest, ASlotEndsOneLargeLeaseAndTheNextOneIsAskedForAgain) {
+  constexpr int kKeys = 5000;
+  Grant(1);
+  Grant(2);
+  for (int i = 0; i < 2 * kKeys; ++i) Put(absl::StrCat(i), 1 + i % 2);
+  const std::string first = EncodeCommand(LeaseRevokeRequest{1});
+  const std::string second = EncodeCommand(LeaseRevokeRequest{2});
+  const std::vector<Result> results = store_.ApplyBytes({first, second});
+  EXPECT_FALSE(std::get<LeaseRevokeResponse>(results[0].response).more);
+  EXPECT_TRUE(std::get<LeaseRevokeResponse>(results[1].response).more);
+  EXPECT_EQ(std::ssize(KeysOf(2)), kKeys) << "all at one revision";
+  EXPECT_EQ(std::get<LeaseRevokeResponse>(Revoke(2).response).keys, kKeys);
 }
 
 TEST_F(LeasesTest, LastAsLongAsTheSlotThatGrantedThem) {

@@ -151,6 +151,21 @@ TEST(StateMachineTest, AViewStaysWhatItWas) {
   EXPECT_EQ(store.machine().View()->applied(), Slot(3));
 }
 
+TEST(StateMachineTest, SlotsWithLargeEffectsAreWrittenOneByOne) {
+  Store store;
+  const std::string put = EncodeCommand(PutRequest{.key = "a", .value = std::string(9 << 20, 'v')});
+  const std::string get = EncodeCommand(TxnRequest{.success = {RangeRequest{.key = "a"}}});
+  const SlotCommands slots[] = {{Slot(1), {put}}, {Slot(2), {get}}};
+  Slot shown;
+  const auto results = store.machine().Apply(slots, [&](size_t result, size_t) {
+    EXPECT_EQ(result, 1u);
+    shown = store.machine().View()->applied();
+    return true;
+  });
+  EXPECT_EQ(results->size(), 2u);
+  EXPECT_EQ(shown, Slot(1)) << "while the second one ran";
+}
+
 TEST(StateMachineTest, ACrashGoesBackToTheFlushedSlot) {
   Store store;
   store.Put("a", "1");
