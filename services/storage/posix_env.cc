@@ -48,10 +48,11 @@ class PosixFile final : public File {
       const absl::string_view block = absl::string_view(zeros).substr(0, size - done);
       if (absl::Status status = Write(done, block); !status.ok()) return status;
       constexpr unsigned kWriteAndWait = SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
-      // An error that is told here is not told again by the sync.
+      // A failure of the device that is told here is not told again by the sync. Where the call
+      // itself is not offered, the sync does all the work.
       if (::sync_file_range(fd_, static_cast<off_t>(done), static_cast<off_t>(block.size()),
                             kWriteAndWait) != 0 &&
-          errno != ENOSYS) {
+          errno != ENOSYS && errno != EPERM && errno != EINVAL && errno != EOPNOTSUPP) {
         return ErrnoError("write", path_, errno);
       }
     }

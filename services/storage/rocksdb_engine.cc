@@ -22,6 +22,8 @@ namespace {
 
 using Handles = std::array<rocksdb::ColumnFamilyHandle*, kColumns>;
 
+constexpr size_t kMostReserved = 2 << 20;  // for a batch
+
 rocksdb::Slice ToSlice(absl::string_view bytes) {
   return {bytes.data(), bytes.size()};
 }
@@ -158,7 +160,7 @@ class RocksdbEngine final : public Engine {
   absl::Status Write(EngineBatch& batch) override {
     auto& changes = static_cast<RocksdbBatch&>(batch);
     if (!changes.status().ok()) return FromRocksdb(changes.status(), "batch");
-    last_batch_bytes_ = changes.batch().GetDataSize();
+    last_batch_bytes_ = std::min(changes.batch().GetDataSize(), kMostReserved);
     rocksdb::WriteOptions options;
     options.disableWAL = true;
     return FromRocksdb(db_->Write(options, &changes.batch()), "write");
