@@ -52,7 +52,7 @@ add_test(NAME sim_random COMMAND synod-sim --random 300)
 set_tests_properties(sim_random PROPERTIES LABELS sim TIMEOUT 580)
 
 # The situations of coverage.h, each reached.
-add_test(NAME sim_sweep COMMAND synod-sim --seeds 1-500 --coverage)
+add_test(NAME sim_sweep COMMAND synod-sim --seeds 10001-10500 --coverage)
 set_tests_properties(sim_sweep PROPERTIES LABELS sim TIMEOUT 580)
 
 # Seeds that found a defect once, each with what it was.

@@ -96,7 +96,8 @@ void PrintTotals(const synod::sim::SweepTotals& totals, double real, int jobs) {
       "faults %d (%.1f a run), messages disturbed %d, elections %d, chosen slots %d, events %d, "
       "trace_hash %016x\n"
       "operations %d, succeeded %d; short histories searched %d, given up %d\n"
-      "clusters whose founders were wiped too early to ever vote, of which nothing was asked: %d\n"
+      "clusters whose first members were wiped too early to ever vote, of which nothing was asked: "
+      "%d\n"
       "a healed majority had a leader within %.1f election timeouts (seed %d), and writes through "
       "every node within %.1f (seed %d); not counted what %d of them waited for snapshots or for "
       "the rest of full promises\n",

@@ -48,6 +48,7 @@ constexpr uint64_t kWatcherStream = 0x3a7c4;
 RunOptions DrawOptions(uint64_t seed, Random random) {
   RunOptions options = DrawRunOptions(std::move(random));
   DrawBalancers(seed, options);
+  DrawStalls(seed, options);
   return options;
 }
 

@@ -66,7 +66,10 @@ enum class Situation {
   kRepairInElection,     // a promise names lost votes
   kWipedNodeStopped,
   kEngineLost,
+  kApplyStalled,
   // Clients.
+  kClientGaveUp,
+  kLateAnswer,          // for a client that has given up
   kAmbiguousWriteDone,  // a write without an answer is in the log
   kReadByFollower,      // a linearizable read answered by a node that does not lead
   kStaleReadServed,     // a serializable read shows an old revision

@@ -99,11 +99,13 @@ void Client::Watch() {
   if (left > absl::ZeroDuration()) return world_.loop.After(left, [this] { Watch(); });
   const size_t late = current_;
   watched_ = false;
+  world_.coverage.Saw(Situation::kClientGaveUp);
   End(late, Outcome::kAmbiguous);
   for (const auto& balancer : balancers_) balancer->Cancel(late);
 }
 
 void Client::Finish(size_t index, Reply reply) {
+  if (!waiting_ || index != current_) world_.coverage.Saw(Situation::kLateAnswer);
   if (!End(index, OutcomeOf(reply))) return;
   const bool ok = OutcomeOf(reply) == Outcome::kOk;
   if (auto* const write = std::get_if<WriteReply>(&reply)) {

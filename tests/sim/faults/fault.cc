@@ -19,7 +19,8 @@ constexpr std::array<const char*, kFaults> kNames = {
     "lose-engine",    "add-member",  "promote",      "remove-member", "transfer",
     "partition",      "one-way-cut", "partial-cut",  "isolate",       "bridge",
     "chain",          "clog",        "swizzle",      "storm",         "balancer-crash",
-    "balancer-stall", "stale-views", "damage-state", "crash-install", "damage-snapshot"};
+    "balancer-stall", "stale-views", "damage-state", "crash-install", "damage-snapshot",
+    "stall-apply"};
 
 bool NeedsFrailty(Fault fault) {
   return (fault >= Fault::kDamage && fault <= Fault::kLoseEngine) || fault == Fault::kDamageState ||

@@ -55,10 +55,13 @@ enum class Fault {
   kDamageState,     // some place of the state's files or of a snapshot's
   kCrashInstall,    // the node's next installation of a snapshot is crashed, in one of its steps
   kDamageSnapshot,  // the next one that it gives, has fetched or installed is damaged
+  // Threads.
+  kStallApply,  // the applier takes no turn while the node goes on voting
 };
-inline constexpr int kFaults = static_cast<int>(Fault::kDamageSnapshot) + 1;
+inline constexpr int kFaults = static_cast<int>(Fault::kStallApply) + 1;
 inline constexpr int kClusterFaults = static_cast<int>(Fault::kBalancerCrash);  // those before it
-inline constexpr int kStateFaults = static_cast<int>(Fault::kDamageState);      // it and later ones
+inline constexpr int kStateFaults = static_cast<int>(Fault::kDamageState);      // where they begin
+inline constexpr int kThreadFaults = static_cast<int>(Fault::kStallApply);      // likewise
 
 absl::string_view NameOf(Fault fault);
 

@@ -95,6 +95,9 @@ void Nemesis::Inject(const PlannedFault& fault) {
     case Fault::kClockJump:
       node->JumpClock(fault.lasts);
       break;
+    case Fault::kStallApply:
+      node->StallApply(fault.lasts);
+      break;
     case Fault::kCrashInstall:
     case Fault::kDamageSnapshot:
       LieInWait(*node, fault);

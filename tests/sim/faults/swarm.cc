@@ -100,14 +100,17 @@ void TruncateOften(NodeOptions& node) {
   node.applier.flush_slots = 4;
 }
 
-// Later faults have a draw of their own, so that seeds keep the meaning they had before these were.
-void AddLaterFaults(ScheduleOptions faults, Random& random, Schedule& schedule) {
-  faults.allowed = random.Below(uint64_t{1} << (kFaults - kStateFaults)) << kStateFaults;
-  faults.interval = DrawBetween(random, absl::Milliseconds(300), absl::Seconds(2));
-  const Schedule later = DrawSchedule(faults, random.Fork());
-  schedule.insert(schedule.end(), later.begin(), later.end());
+void Merge(const Schedule& more, Schedule& schedule) {
+  schedule.insert(schedule.end(), more.begin(), more.end());
   std::stable_sort(schedule.begin(), schedule.end(),
                    [](const PlannedFault& a, const PlannedFault& b) { return a.at < b.at; });
+}
+
+// Later faults have a draw of their own, so that seeds keep the meaning they had before these were.
+void AddLaterFaults(ScheduleOptions faults, Random& random, Schedule& schedule) {
+  faults.allowed = random.Below(uint64_t{1} << (kThreadFaults - kStateFaults)) << kStateFaults;
+  faults.interval = DrawBetween(random, absl::Milliseconds(300), absl::Seconds(2));
+  Merge(DrawSchedule(faults, random.Fork()), schedule);
 }
 
 }  // namespace
@@ -163,10 +166,22 @@ void DrawBalancers(uint64_t seed, RunOptions& options) {
   faults.interval = DrawBetween(random, absl::Seconds(1), absl::Seconds(5));
   faults.duration = DrawBetween(random, absl::Milliseconds(100), absl::Seconds(4));
   faults.nodes = options.nodes + options.spares;
-  const Schedule drawn = DrawSchedule(faults, random.Fork());
-  options.schedule.insert(options.schedule.end(), drawn.begin(), drawn.end());
-  std::stable_sort(options.schedule.begin(), options.schedule.end(),
-                   [](const auto& a, const auto& b) { return a.at < b.at; });
+  Merge(DrawSchedule(faults, random.Fork()), options.schedule);
+}
+
+void DrawStalls(uint64_t seed, RunOptions& options) {
+  constexpr uint64_t kStream = 0x57a11;
+  Random random(seed ^ kStream);
+  if (seed <= kNamed || !random.Chance(0.3)) return;
+  ScheduleOptions faults;
+  faults.length = options.faulty_time;
+  faults.allowed = uint64_t{1} << kThreadFaults;
+  faults.interval = DrawBetween(random, absl::Seconds(1), absl::Seconds(5));
+  faults.duration = DrawBetween(random, absl::Milliseconds(100), absl::Seconds(4));
+  faults.nodes = options.nodes + options.spares;
+  Schedule stalls = DrawSchedule(faults, random.Fork());
+  for (PlannedFault& stall : stalls) stall.lasts = std::min(stall.lasts, faults.length - stall.at);
+  Merge(stalls, options.schedule);
 }
 
 bool DrawLeases(uint64_t seed) {

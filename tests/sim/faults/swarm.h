@@ -37,7 +37,11 @@ RunOptions DrawRunOptions(Random random);
 // run without them stays as it is.
 void DrawBalancers(uint64_t seed, RunOptions& options);
 
-// Whether clients have leases. By numbers of its own, and not for the seeds that tests name.
+// Adds stalls of the applier to some seeds; they end with the safety phase. By numbers of its own,
+// and not for the seeds that tests name.
+void DrawStalls(uint64_t seed, RunOptions& options);
+
+// Whether clients have leases. Likewise.
 bool DrawLeases(uint64_t seed);
 
 // Whether clients name their writes and repeat them. Likewise.

@@ -267,8 +267,12 @@ absl::Duration Node::DelayOf(group::Task task) {
   }
 }
 
-// The log's worker waits for its device.
+// The log's worker waits for its device, the applier for the end of a stall.
 absl::Duration Node::BusyWith(group::Task task) {
+  if (task == group::Task::kApply && apply_stalled_until_ > world_.loop.now()) {
+    world_.coverage.Saw(Situation::kApplyStalled);
+    return apply_stalled_until_ - world_.loop.now();
+  }
   if (task != group::Task::kLog || !life_->storage.log->device_busy()) return absl::ZeroDuration();
   const absl::Duration latency = SyncLatency();
   if (life_->fetching) {

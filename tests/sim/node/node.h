@@ -3,6 +3,7 @@
 #ifndef SYNOD_TESTS_SIM_NODE_NODE_H_
 #define SYNOD_TESTS_SIM_NODE_NODE_H_
 
+#include <algorithm>
 #include <array>
 #include <functional>
 #include <map>
@@ -126,6 +127,10 @@ class Node final : private group::Host {
   void Resume();
   // The node's clock is ahead by that much more.
   void JumpClock(absl::Duration ahead) { clock_ahead_ += ahead; }
+  // The applier's next turn, if it begins within `time`, lasts until that is over.
+  void StallApply(absl::Duration time) {
+    apply_stalled_until_ = std::max(apply_stalled_until_, world_.loop.now() + time);
+  }
   // Every sync from now on takes this many times as long.
   void SlowDisk(double factor) { disk_slowness_ = factor; }
   // When the disk has done what it was asked for at its slow pace.
@@ -297,6 +302,7 @@ class Node final : private group::Host {
   absl::Duration request_timeout_;
   double disk_slowness_ = 1;
   absl::Duration disk_busy_until_;
+  absl::Duration apply_stalled_until_;
   bool may_vote_ = false;
   bool retired_ = false;
   bool wiped_ = false;
