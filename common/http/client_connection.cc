@@ -10,6 +10,11 @@ namespace {
 // Stream ids are used up at 2^31; a connection retires long before.
 constexpr int32_t kLastStreamId = 1 << 30;
 
+// Half of what our own servers allow (server_connection.cc). A proxy sends the resets of all its
+// clients on one connection.
+constexpr double kResetBurst = 5000;
+constexpr double kResetsPerSecond = 500;
+
 }  // namespace
 
 ClientConnection::ClientConnection(EventLoop* loop, std::unique_ptr<Transport> transport,
@@ -18,7 +23,8 @@ ClientConnection::ClientConnection(EventLoop* loop, std::unique_ptr<Transport> t
       options_(options),
       observer_(observer),
       speaks_tls_(transport->speaks_tls()),
-      session_(std::make_unique<Http2Session>(loop, std::move(transport), options.session, this)) {}
+      session_(std::make_unique<Http2Session>(loop, std::move(transport), options.session, this)),
+      early_resets_(kResetBurst, kResetsPerSecond, loop->now()) {}
 
 ClientConnection::~ClientConnection() {
   loop_->CancelTimer(timer_);
@@ -49,6 +55,10 @@ void ClientConnection::Retire() {
 void ClientConnection::OnStreamClosed() {
   --streams_;
   if (state_ == State::kRetired) loop_->ScheduleFlush(this);
+}
+
+void ClientConnection::OnEarlyReset() {
+  if (!early_resets_.Take(loop_->now())) Retire();
 }
 
 void ClientConnection::OnFrame(const nghttp2_frame& frame, bool sent) {

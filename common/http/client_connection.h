@@ -2,7 +2,8 @@
 // that find out whether the server is still there, and a retreat that ends no stream.
 //
 // It is ready once the server's SETTINGS are there: from then on it is known how many streams it
-// takes, and one that gets a place never waits for another.
+// takes, and one that gets a place never waits for another. It retires by itself before a
+// server would end it, with all its streams, for the number of those that were reset.
 //
 // Thread-safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_CLIENT_CONNECTION_H_
@@ -17,6 +18,7 @@
 #include "common/http/header_list.h"
 #include "common/http/http2_session.h"
 #include "common/http/http2_stream.h"
+#include "common/http/token_bucket.h"
 #include "common/net/event_loop.h"
 
 namespace synod {
@@ -75,6 +77,7 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   void Suspect();
 
   void OnStreamClosed() override;
+  void OnEarlyReset() override;
   void OnFrame(const nghttp2_frame& frame, bool sent) override;
   void OnSessionClosed(absl::string_view reason) override;
 
@@ -96,6 +99,7 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   State state_ = State::kConnecting;
   bool established_ = false;
   uint32_t streams_ = 0;
+  TokenBucket early_resets_;
   std::optional<absl::Duration> pinged_at_;  // while that PING waits for a sign of life
   absl::Duration ping_limit_;                // for how long it does
   EventLoop::TimerId timer_;                 // connecting, then pings

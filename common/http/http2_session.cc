@@ -108,6 +108,8 @@ void Http2Session::Resume(Http2Stream* stream) {
 void Http2Session::Reset(Http2Stream* stream, uint32_t code) {
   if (closed() || stream->id_ == 0) return;
   nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, stream->id_, code);
+  // The peer may have read the stream's beginning late.
+  if (loop_->now() - stream->opened_ < 4 * kRapid) owner_->OnEarlyReset();
   ScheduleFlush();
 }
 

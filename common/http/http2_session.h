@@ -61,6 +61,8 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
     // than kRapid before its answer was sent. Ordinary cancels, of deadlines that passed and of
     // watches, come later.
     virtual void OnMisuse() {}
+    // We reset a stream so soon that its peer may take that for misuse.
+    virtual void OnEarlyReset() {}
     // Server: the peer does not speak HTTP/2. The session has let go of the transport and is
     // closed; `first` is what came.
     virtual void OnOtherProtocol(std::unique_ptr<Transport>, absl::string_view /*first*/) {}

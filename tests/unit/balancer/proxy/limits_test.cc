@@ -54,6 +54,32 @@ TEST(LimitsTest, RapidResetEndsTheConnection) {
   EXPECT_THAT(lines, HasSubstr("127.0.0.1:"));
 }
 
+// Each client stays below its own limit. A node would end the connection that carries them all.
+TEST(LimitsTest, TheResetsOfManyClientsDoNotAddUpAtABackend) {
+  RawListener listener;
+  TestProxy proxy({listener.address()});
+  auto innocent = RawPeer::Connect(proxy.port());
+  const int32_t watch = innocent->Request(GrpcRequest("/a.B/C"), "an innocent one");
+  innocent->Step(0);
+  auto backend = listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
+  ASSERT_TRUE(RunUntil({backend.get()}, [&] { return backend->stream(1).ended; }));
+  // The limit refills with time: on a slow machine more get through.
+  for (size_t before = 0; before < backend->streams().size();) {
+    before = backend->streams().size();
+    ASSERT_LT(before, 30'000u) << "the connection takes ever more calls that are reset at once";
+    auto client = RawPeer::Connect(proxy.port());
+    std::vector<int32_t> ids;
+    for (int i = 0; i < 200; ++i) ids.push_back(client->Request(GrpcRequest("/a.B/C"), "x"));
+    ASSERT_TRUE(TurnTwice(*client));
+    for (const int32_t id : ids) client->Reset(id, NGHTTP2_CANCEL);
+    ASSERT_TRUE(TurnTwice(*client) && TurnTwice(*backend));
+  }
+  AnswerAll(*backend, "still there");
+  ASSERT_TRUE(
+      RunUntil({innocent.get(), backend.get()}, [&] { return innocent->stream(watch).ended; }));
+  EXPECT_EQ(innocent->stream(watch).data, "still there");
+}
+
 // 2,000 gets a second with deadlines of 50 ms, while the node that has them is paused.
 TEST(LimitsTest, ShortDeadlinesThatPassAreFine) {
   RawListener listener;
