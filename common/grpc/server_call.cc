@@ -1,9 +1,13 @@
 #include "common/grpc/server_call.h"
 
+#include <google/protobuf/unknown_field_set.h>
+
 #include <algorithm>
 #include <utility>
 
 #include "absl/hash/hash.h"
+#include "absl/strings/cord.h"
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "common/grpc/grpc_text.h"
 #include "common/grpc/slow_clients.h"
@@ -29,10 +33,34 @@ constexpr size_t kMaxStatusText = 4 << 10;
 constexpr size_t kBusyBytesPerSecond = 16 << 20;
 constexpr absl::Duration kLongestBusy = absl::Seconds(10);
 
+absl::Status DeadlinePassed() {
+  return absl::DeadlineExceededError("context deadline exceeded");
+}
+
+// The message google.rpc.Status, whose details are google.protobuf.Any; empty without details.
+std::string EncodeDetails(const absl::Status& status, absl::string_view text) {
+  google::protobuf::UnknownFieldSet fields;
+  status.ForEachPayload([&](absl::string_view type_url, const absl::Cord& payload) {
+    google::protobuf::UnknownFieldSet any;
+    any.AddLengthDelimited(1, std::string(type_url));
+    any.AddLengthDelimited(2, std::string(payload));
+    any.SerializeToString(fields.AddLengthDelimited(3));
+  });
+  std::string bytes;
+  if (fields.empty()) return bytes;
+  fields.AddVarint(1, static_cast<uint64_t>(status.raw_code()));
+  fields.AddLengthDelimited(2, std::string(text));
+  fields.SerializeToString(&bytes);
+  return bytes;
+}
+
 void AddStatus(const absl::Status& status, HeaderList& trailers) {
   trailers.Add("grpc-status", absl::StrCat(status.raw_code()));
+  if (status.ok()) return;
   const absl::string_view text = status.message().substr(0, kMaxStatusText);
   if (!text.empty()) trailers.Add("grpc-message", PercentEncode(text));
+  const std::string details = EncodeDetails(status, text);
+  if (!details.empty()) trailers.Add("grpc-status-details-bin", absl::Base64Escape(details));
 }
 
 }  // namespace
@@ -47,12 +75,14 @@ GrpcCall::GrpcCall(const GrpcStart& start)
       limits_(start.limits),
       timeout_(
           ParseGrpcTimeout(start.headers.Get("grpc-timeout")).value_or(absl::InfiniteDuration())),
+      deadline_(connection_->loop().now() + timeout_),
       reader_(start.limits.max_message_bytes),
-      request_memory_(limits_.requests, ClientOf(start.headers, connection_),
-                      kCountedRequestBytes) {}
+      request_memory_(limits_.requests, ClientOf(start.headers, connection_), kCountedRequestBytes),
+      waiting_since_(connection_->loop().now()) {}
 
 GrpcCall::~GrpcCall() {
   if (watch_) connection_->loop().CancelTimer(*watch_);
+  if (deadline_timer_) connection_->loop().CancelTimer(*deadline_timer_);
 }
 
 void GrpcCall::Finish(const absl::Status& status, HeaderList trailers, std::string message) {
@@ -122,9 +152,8 @@ void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers)
   session_->SubmitResponse(ResponseHeaders(), this);
 }
 
-void GrpcCall::GiveUp(const absl::Status& status) {
+void GrpcCall::GiveUp(const absl::Status& status, HeaderList trailers) {
   if (!responded_ && !closed_) {
-    HeaderList trailers;
     AddStatus(status, trailers);
     Respond(std::string(), std::move(trailers));
   }
@@ -163,7 +192,8 @@ void GrpcCall::Abort(absl::string_view) {
 }
 
 void GrpcCall::CheckStall(absl::Duration limit) {
-  const bool sending = !half_closed_ && kept_ + reader_.held() > 0;
+  if (!responded_ && connection_->loop().now() >= deadline_) return GiveUp(DeadlinePassed());
+  const bool sending = !half_closed_ && (AwaitsWholeRequest() || reader_.held() > 0);
   const size_t bytes = unsent() > 0 ? BytesDue(waiting_bytes_, unsent()) : kept_ + reader_.held();
   const absl::Duration most = TimeFor(bytes, limit);
   if (closed_ || connection_->loop().now() - waiting_since_ < most) return;
@@ -178,8 +208,14 @@ void GrpcCall::OnHeaders(HeaderList&& headers, bool end_stream) {
   headers_ = std::move(headers);
   const absl::string_view encoding = headers_.Get("grpc-encoding");
   if (!reader_.SetEncoding(encoding)) {
-    return GiveUp(absl::UnimplementedError(
-        absl::StrCat("messages compressed by '", encoding, "' are not understood: use gzip")));
+    HeaderList known;
+    known.Add("grpc-accept-encoding", "identity,gzip,deflate");
+    return GiveUp(absl::UnimplementedError(absl::StrCat("messages compressed by '", encoding,
+                                                        "' are not understood: use gzip")),
+                  std::move(known));
+  }
+  if (timeout_ < absl::InfiniteDuration() && !AwaitsWholeRequest()) {
+    deadline_timer_ = connection_->loop().AddTimer(timeout_, [this] { GiveUp(DeadlinePassed()); });
   }
   OnStart();
   if (end_stream) OnEnd(HeaderList());
@@ -188,12 +224,12 @@ void GrpcCall::OnHeaders(HeaderList&& headers, bool end_stream) {
 void GrpcCall::OnData(absl::string_view bytes) {
   session_->Release(this, bytes.size());
   if (responded_ || cancelled()) return;
-  if (kept_ + reader_.held() == 0) waiting_since_ = connection_->loop().now();
+  if (!AwaitsWholeRequest() && reader_.held() == 0) waiting_since_ = connection_->loop().now();
   bool room = true;
   const absl::Status status = reader_.Read(bytes, [&](absl::string_view message) {
     room = room && request_memory_.Resize(kept_ + message.size());
     if (!room || responded_ || cancelled()) return;
-    if (KeepsMessages()) {
+    if (AwaitsWholeRequest()) {
       kept_ += message.size();
     } else if (unsent() == 0) {
       waiting_since_ = connection_->loop().now();  // for the next one

@@ -67,7 +67,8 @@ class GrpcCall : public Exchange, private Http2Stream {
   // `message` comes from GrpcFrame.
   void Send(std::string message) { Put(std::move(message), std::nullopt); }
   // Ends the call behind what was sent, and behind `message` if there is one. `trailers` are the
-  // method's own metadata.
+  // method's own metadata. Payloads of `status` become its details: each is a message, by its
+  // type's URL.
   void Finish(const absl::Status& status, HeaderList trailers = {}, std::string message = {});
 
  protected:
@@ -90,8 +91,10 @@ class GrpcCall : public Exchange, private Http2Stream {
   // The metadata are there.
   virtual void OnStart() {}
   virtual void OnMessage(absl::string_view bytes) = 0;
-  // Whether what OnMessage gets stays in memory until the call ends; it counts as long.
-  virtual bool KeepsMessages() const { return false; }
+  // Whether the method waits for the request's end. The client must come to it in time, and what
+  // OnMessage gets counts as memory until the call ends. Such a method watches the deadline itself,
+  // so as to say why it has passed; the call does so only every few seconds.
+  virtual bool AwaitsWholeRequest() const { return false; }
   // The client sends no more messages.
   virtual void OnHalfClose() = 0;
   // Everything that was sent has left for the connection.
@@ -126,7 +129,7 @@ class GrpcCall : public Exchange, private Http2Stream {
   void TakeOver();
   void Respond(std::string messages, std::optional<HeaderList> trailers);
   // Answers in the method's place and tells it that the call is cancelled.
-  void GiveUp(const absl::Status& status);
+  void GiveUp(const absl::Status& status, HeaderList trailers = {});
   void Cancel();
   // While others find no memory, a client must be quick with what it holds of it. Of the answer
   // once there is one, before of the request.
@@ -137,6 +140,7 @@ class GrpcCall : public Exchange, private Http2Stream {
   HttpSession* session_;
   const GrpcServerLimits& limits_;
   const absl::Duration timeout_;
+  const absl::Duration deadline_;
   HeaderList headers_;
   GrpcMessageReader reader_;
   size_t kept_ = 0;             // bytes of messages that the method keeps
@@ -145,6 +149,7 @@ class GrpcCall : public Exchange, private Http2Stream {
   absl::Duration waiting_since_;  // for the rest of a message, or for the answer to be read
   size_t waiting_bytes_ = 0;      // of that answer, at first
   std::optional<EventLoop::TimerId> watch_;
+  std::optional<EventLoop::TimerId> deadline_timer_;
   uint64_t written_before_ = 0;  // HttpSession::written, when the answer began to wait
   uint64_t shortages_ = 0;       // of memory(), when last looked at
   bool responding_ = false;      // response headers are submitted

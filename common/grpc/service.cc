@@ -24,14 +24,15 @@ class Unserved final : public GrpcCall {
 
 std::unique_ptr<Exchange> GrpcService::Begin(const HeaderList& headers,
                                              ServerConnection* connection) {
+  const auto method = methods_.find(headers.Get(":path"));
   if (!headers.empty() && !IsGrpcContentType(headers.Get("content-type"))) {
     return std::make_unique<PageExchange>(
-        connection, HttpResponse{.status = 415,
-                                 .body = "This port speaks gRPC: the content-type must be "
-                                         "application/grpc.\n"});
+        connection,
+        HttpResponse{.status = method == methods_.end() ? 404 : 415,
+                     .body = "This port speaks gRPC: the path must be a method's, and the "
+                             "content-type application/grpc. GET / lists its pages.\n"});
   }
   const GrpcStart start{headers, connection, limits_};
-  const auto method = methods_.find(headers.Get(":path"));
   if (method == methods_.end()) return std::make_unique<Unserved>(start);
   return method->second(start);
 }

@@ -24,7 +24,8 @@ class GrpcService final : public HttpService {
   GrpcService(const GrpcMethods* methods, const GrpcServerLimits* limits)
       : methods_(*methods), limits_(*limits) {}
 
-  // Another path is UNIMPLEMENTED, with its name; a request that is not gRPC gets status 415.
+  // Another path is UNIMPLEMENTED, with its name. A request that is not gRPC gets status 415 at the
+  // path of a method, else 404.
   std::unique_ptr<Exchange> Begin(const HeaderList& headers, ServerConnection* connection) override;
 
  private:

@@ -182,7 +182,7 @@ class Call : public GrpcCall {
   virtual std::string TakeResponse() = 0;
 
   void OnMessage(absl::string_view bytes) final;
-  bool KeepsMessages() const final { return true; }
+  bool AwaitsWholeRequest() const final { return true; }
   void OnHalfClose() final;
   void OnCancel() final;
   void OnAllSent() final;

@@ -27,7 +27,7 @@ class Echo final : public GrpcCall {
     for (size_t i = 1; i < 5; ++i) framed[i] = static_cast<char>(bytes.size() >> (32 - 8 * i));
     Send(framed.append(bytes.data(), bytes.size()));
   }
-  bool KeepsMessages() const override { return true; }
+  bool AwaitsWholeRequest() const override { return true; }
   void OnHalfClose() override { Finish(absl::OkStatus()); }
   void OnCancel() override { Finish(absl::CancelledError()); }
 };

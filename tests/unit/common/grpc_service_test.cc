@@ -70,6 +70,22 @@ class Greet final : public GrpcCall {
   void OnCancel() override { Finish(absl::CancelledError()); }
 };
 
+// Fails with details, once the whole request is there.
+class Refuse final : public GrpcCall {
+ public:
+  using GrpcCall::GrpcCall;
+
+ private:
+  bool AwaitsWholeRequest() const override { return true; }
+  void OnMessage(absl::string_view) override {}
+  void OnHalfClose() override {
+    absl::Status status = absl::NotFoundError("no");
+    status.SetPayload("t/Why", absl::Cord("\xff"));
+    Finish(status);
+  }
+  void OnCancel() override { Finish(absl::CancelledError()); }
+};
+
 // Never answers; what ends it is a thread that hears of the cancelled call.
 class Hang final : public GrpcCall {
  public:
@@ -110,6 +126,9 @@ class GrpcServiceTest : public ::testing::Test {
     methods_["/test/Chat"] = [](const GrpcStart& start) { return std::make_unique<Chat>(start); };
     methods_["/test/Greet"] = [](const GrpcStart& start) { return std::make_unique<Greet>(start); };
     methods_["/test/Large"] = [](const GrpcStart& start) { return std::make_unique<Large>(start); };
+    methods_["/test/Refuse"] = [](const GrpcStart& start) {
+      return std::make_unique<Refuse>(start);
+    };
     methods_["/test/Hang"] = [this](const GrpcStart& start) {
       return std::make_unique<Hang>(start, &cancelled_);
     };
@@ -240,11 +259,47 @@ TEST_F(GrpcServiceTest, RefusesWhatItCannotServeByName) {
               HasSubstr("8 the request's headers are too large"));
 
   const auto client = RawPeer::Connect(port());
-  const int32_t id = client->Request(
-      {{":method", "POST"}, {":scheme", "http"}, {":path", "/"}, {":authority", "localhost"}});
-  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(id).ended; }));
-  EXPECT_EQ(client->stream(id).Header(":status"), "415");
-  EXPECT_THAT(client->stream(id).data, HasSubstr("speaks gRPC"));
+  for (const auto& [path, status] : {std::pair("/test/Unary", "415"), {"/v2/keys/a", "404"}}) {
+    const test::RawStream& answer = client->stream(client->Request(
+        {{":method", "POST"}, {":scheme", "http"}, {":path", path}, {":authority", "localhost"}}));
+    ASSERT_TRUE(RunUntil({client.get()}, [&] { return answer.ended; }));
+    EXPECT_EQ(answer.Header(":status"), status);
+    EXPECT_THAT(answer.data, HasSubstr("speaks gRPC"));
+  }
+}
+
+TEST_F(GrpcServiceTest, AStatusCarriesItsDetails) {
+  std::string answer;
+  const grpc::Status status = EchoClient(port()).Unary("/test/Refuse", "x", &answer);
+  EXPECT_EQ(status.error_code(), grpc::StatusCode::NOT_FOUND);
+  // google.rpc.Status: one detail, the code, the text.
+  EXPECT_EQ(status.error_details(), "\x1a\x0a\x0a\x05t/Why\x12\x01\xff\x08\x05\x12\x02no");
+}
+
+// These clients have no timer of their own.
+TEST_F(GrpcServiceTest, ACallEndsAtItsDeadline) {
+  const auto client = RawPeer::Connect(port());
+  for (const auto& [path, noticed_after] : {std::pair("/test/Chat", 2), {"/test/Refuse", 11}}) {
+    const test::RawStream& call =
+        client->stream(client->Request(Request(path, {{"grpc-timeout", "2S"}}), "", /*end=*/false));
+    ASSERT_TRUE(test::TurnTwice(*client));
+    clock_.Advance(absl::Seconds(noticed_after));
+    ASSERT_TRUE(test::TurnTwice(*client));
+    EXPECT_EQ(StatusOf(call), "4 context deadline exceeded") << path;
+  }
+}
+
+// Behind a balancer it holds a stream that all clients share.
+TEST_F(GrpcServiceTest, ARequestThatNeverBeginsIsEnded) {
+  const auto client = RawPeer::Connect(port());
+  const test::RawStream& unary =
+      client->stream(client->Request(Request("/test/Refuse"), "", false));
+  const test::RawStream& stream = client->stream(client->Request(Request("/test/Chat"), "", false));
+  ASSERT_TRUE(test::TurnTwice(*client));
+  clock_.Advance(absl::Seconds(31));
+  ASSERT_TRUE(test::TurnTwice(*client));
+  EXPECT_THAT(StatusOf(unary), HasSubstr("4 synod: the request did not come to its end"));
+  EXPECT_FALSE(stream.ended);
 }
 
 // etcd's Go client 3.5.0 sends such a one.
