@@ -24,6 +24,10 @@ constexpr double kMisusesPerSecond = 1000;
 constexpr double kControlBurst = 1000;
 constexpr double kControlPerSecond = 100;
 
+// etcd's defaults: a client that has said nothing for so long is asked by a PING, and must answer.
+constexpr absl::Duration kKeepAliveInterval = absl::Hours(2);
+constexpr absl::Duration kKeepAliveTimeout = absl::Seconds(20);
+
 // A client that does not acknowledge the first GOAWAY gets the second one after this.
 constexpr absl::Duration kDrainRoundTrip = absl::Seconds(1);
 
@@ -191,8 +195,19 @@ void ServerConnection::CheckClient(absl::Duration headers_open) {
   if (punished_ || session_->BlockedFor(loop_->now()) >= options_.stall_timeout) {
     return Drop("the client does not read");
   }
-  if (headers_open < options_.header_timeout) return;
+  if (headers_open < options_.header_timeout) return CheckAlive();
   Punish("a header section did not come to its end in time");
+}
+
+void ServerConnection::CheckAlive() {
+  const absl::Duration now = loop_->now();
+  if (now - session_->last_read() < kKeepAliveInterval) return;
+  if (pinged_at_ < session_->last_read()) {
+    pinged_at_ = now;
+    session_->Ping();
+  } else if (now - pinged_at_ >= kKeepAliveTimeout) {
+    Drop("the client does not answer a PING");
+  }
 }
 
 void ServerConnection::OnOtherProtocol(std::unique_ptr<Transport> transport,

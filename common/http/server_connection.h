@@ -109,6 +109,7 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   void Drop(absl::string_view reason);
   void CheckTimes();
   void CheckClient(absl::Duration headers_open);
+  void CheckAlive();
 
   EventLoop* const loop_;
   const HttpServerOptions& options_;
@@ -122,6 +123,7 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   bool greeted_ = false;  // the client's SETTINGS are there
   bool punished_ = false;
   bool session_ended_ = false;
+  absl::Duration pinged_at_ = -absl::InfiniteDuration();  // for its silence
   TokenBucket misuses_;
   TokenBucket control_frames_;
   EventLoop::TimerId check_timer_;

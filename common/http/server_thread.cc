@@ -91,6 +91,11 @@ void HttpServerThread::Accept(const Listener& listener) {
     }
     if (ConnectionsOfAll() >= options_.max_connections) {
       ++counters_.refused_total;
+      if (options_.log != nullptr) {
+        options_.log->Warn("too many connections; a new one is refused")
+            .With("client", PeerAddress(fd))
+            .With("limit", options_.max_connections);
+      }
       if (listener.tls()) {
         close(fd);  // an answer would cost a handshake
       } else {

@@ -124,6 +124,19 @@ TEST_F(MisbehavingClientsTest, WhoSaysNothingIsHungUpOn) {
   EXPECT_THAT(Log(), HasSubstr("no HTTP/2 preface and SETTINGS came in time"));
 }
 
+TEST_F(MisbehavingClientsTest, AFrozenClientIsAskedByAPingAndHungUpOn) {
+  const auto idle = Connect();
+  const auto frozen = Connect();
+  ASSERT_TRUE(TurnTwice(*idle) && TurnTwice(*frozen));
+  Pass(absl::Hours(2));
+  ASSERT_TRUE(RunUntil({idle.get()}, [&] { return idle->pings() == 1; }));
+  ASSERT_TRUE(TurnTwice(*idle));
+  Pass(absl::Seconds(21));
+  EXPECT_TRUE(RunUntil({frozen.get()}, [&] { return frozen->closed(); }));
+  EXPECT_TRUE(TurnTwice(*idle));
+  EXPECT_THAT(Log(), HasSubstr("does not answer a PING"));
+}
+
 TEST_F(MisbehavingClientsTest, WhoSendsHeadersByteByByteIsToldSo) {
   const auto client = Connect();
   ASSERT_TRUE(TurnTwice(*client));
