@@ -54,11 +54,16 @@ TEST_F(TlsTest, EveryPortSpeaksItAndCertificatesChangeWithoutAFailedCall) {
   std::string before[2];
   for (int node = 0; node < 2; ++node) before[node] = SerialAt(cluster_.port(node));
   EXPECT_THAT(before[0], HasSubstr("serial="));
-  // Each put connects anew, some of them between the new keys and their certificates.
+  // Each put connects anew, some of them between the new keys and their certificates. The load
+  // beside them keeps its connections.
   const auto puts = Run(absl::StrCat(
+      "build/release/bin/synod-bench --trusted-ca-file=build/local/tls/ca.crt --endpoints=",
+      cluster_.endpoint(),
+      " --operation=put --keys=100 --rate=500 --duration=3s > load 2>&1 & load=$!; ",
       "for i in {1..40}; do build/release/bin/synodctl ", trust,
       "--endpoints=", cluster_.endpoint(), " put a $i > /dev/null || exit 1; ",
-      "[ $i != 10 ] || deploy/local/certificates.sh build/local/tls node balancer & done; wait"));
+      "[ $i != 10 ] || deploy/local/certificates.sh build/local/tls node balancer & done; ",
+      "wait $load || cat load >&2; wait"));
   EXPECT_EQ(puts.exit_code, 0) << puts.error;
   EXPECT_THAT(puts.error, IsEmpty());
   for (int node = 0; node < 2; ++node) {
@@ -97,6 +102,33 @@ TEST_F(TlsTest, ThePeerPortWantsACertificateOfItsAuthority) {
   EXPECT_EQ(knock("--cert build/local/tls/node.crt --key build/local/tls/node.key"), 0);
   EXPECT_NE(knock("--cert foreign/node.crt --key foreign/node.key"), 0);
   EXPECT_NE(knock(""), 0);
+}
+
+// up.sh has written a key through the front door, so the balancer shows the nodes its certificate.
+TEST_F(TlsTest, EveryPortCanAskForTheClientsCertificate) {
+  const auto restart = Run(absl::StrCat("export SYNOD_PORT=", cluster_.port(), R"(
+      tls=$PWD/build/local/tls
+      deploy/local/certificates.sh $tls client && deploy/local/certificates.sh foreign client
+      printf 'cert = %s\nkey = %s\n' $tls/client.crt $tls/client.key > $tls/.curlrc
+      export CURL_HOME=$tls ETCDCTL_CERT=$tls/client.crt ETCDCTL_KEY=$tls/client.key
+      export SYNOD_{NODE,BALANCER,BALANCER_ADMIN}_{CLIENT_CERT_AUTH=true,TRUSTED_CA_FILE=$tls/ca.crt}
+      export SYNOD_BALANCER_BACKEND_{CERT_FILE=$tls/balancer.crt,KEY_FILE=$tls/balancer.key}
+      deploy/local/down.sh && deploy/local/up.sh --tls)"));
+  ASSERT_EQ(restart.exit_code, 0) << restart.error;
+  // By TLS 1.2, whose handshake does not end before the server has judged the client.
+  const auto connects = [&](int port, const std::string& identity) {
+    return Run(absl::StrCat("openssl s_client -tls1_2 -alpn h2 ", identity,
+                            " -connect 127.0.0.1:", port, " < /dev/null"))
+               .exit_code == 0;
+  };
+  const int door = cluster_.port();
+  const int node = cluster_.port(1);
+  for (const int port : {door, door + 2, door + 3, node, node + 1, node + 2}) {
+    EXPECT_TRUE(connects(port, "-cert build/local/tls/client.crt -key build/local/tls/client.key"))
+        << port;
+    EXPECT_FALSE(connects(port, "-cert foreign/client.crt -key foreign/client.key")) << port;
+    EXPECT_FALSE(connects(port, "")) << port;
+  }
 }
 
 TEST_F(TlsTest, VersionAndCipherSuitesFollowTheFlags) {
