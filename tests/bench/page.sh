@@ -21,6 +21,7 @@ functions='
     . as $all | [of($load; $ours)[] as $a | ($all | of($load; $theirs))[] | select(.x == $a.x)
       | if $field == "calls_per_second" then $a[$field] / .[$field] else .[$field] / $a[$field] end];
   def verdict: if length == 0 then "–" elif min > 1 then "ahead" elif max < 1 then "**behind**" else "no clear difference" end;
+  def against($aim): if $aim == null or length == 0 then "" elif median >= $aim then "\($aim): met" else "\($aim): **missed**" end;
   def name($side; $what): {synod: "Synod", etcd: "etcd"}[$side] + ", " + $what;
 '
 table() { jq -s -r "$functions $1" "$results"; }
@@ -60,34 +61,35 @@ $(run '.busy[0]') % of them just before the run and $(run '.busy[1]') % just aft
 
 Synod and etcd $(run .etcd) have three members each, default settings and durable writes; HAProxy $(run .haproxy) and nginx $(run .nginx) speak HTTP/2 to clients. There are
 10,000 keys with values of 128 bytes, and 8 connections with 32 calls in flight on each, unless a row says otherwise. Latency counts from when a call was due.
+What stands in the way where an aim is missed: [ARCHITECTURE.md](ARCHITECTURE.md#what-limits-the-speed).
 
 ## Synod beside etcd
 
 $(table '
   . as $all
-  | "| load | Synod | etcd | Synod is better by | |", "|---|---|---|---|---|",
-  (["get-leader", "linearizable gets at the leader, calls/s", "calls_per_second"],
-   ["get", "linearizable gets over all members, calls/s", "calls_per_second"],
-   ["serializable-get", "serializable gets, calls/s", "calls_per_second"],
-   ["put", "puts, calls/s", "calls_per_second"],
+  | "| load | Synod | etcd | Synod is better by | | aim |", "|---|---|---|---|---|---|",
+  (["get-leader", "linearizable gets at the leader, calls/s", "calls_per_second", 4],
+   ["get", "linearizable gets over all members, calls/s", "calls_per_second", 4],
+   ["serializable-get", "serializable gets, calls/s", "calls_per_second", 5],
+   ["put", "puts, calls/s", "calls_per_second", 4],
    ["serializable-get-one", "one client in series: serializable get, p50 in ms", "p50_ms"],
-   ["get-one", "one client in series: get, p50 in ms", "p50_ms"],
-   ["put-one", "one client in series: put, p50 in ms", "p50_ms"],
-   ["get-half", "gets at half of etcd'"'"'s top rate, p99 in ms", "p99_ms"],
-   ["put-half", "puts at half of etcd'"'"'s top rate, p99 in ms", "p99_ms"],
-   ["tls-get", "linearizable gets with TLS, calls/s", "calls_per_second"],
-   ["tls-put", "puts with TLS, calls/s", "calls_per_second"],
-   ["txn", "transactions of 100 puts of 256 bytes, calls/s", "calls_per_second"],
-   ["range", "ranges of 10,000 keys, calls/s", "calls_per_second"]) as [$load, $text, $field]
+   ["get-one", "one client in series: get, p50 in ms", "p50_ms", 2],
+   ["put-one", "one client in series: put, p50 in ms", "p50_ms", 1.67],
+   ["get-half", "gets at half of etcd'"'"'s top rate, p99 in ms", "p99_ms", 2],
+   ["put-half", "puts at half of etcd'"'"'s top rate, p99 in ms", "p99_ms", 2],
+   ["tls-get", "linearizable gets with TLS, calls/s", "calls_per_second", 3],
+   ["tls-put", "puts with TLS, calls/s", "calls_per_second", 3],
+   ["txn", "transactions of 100 puts of 256 bytes, calls/s", "calls_per_second", 2.5],
+   ["range", "ranges of 10,000 keys, calls/s", "calls_per_second", 2.5]) as [$load, $text, $field, $aim]
   | ($all | ratios($load; "synod"; "etcd"; $field)) as $ratios
-  | "| \($text) | \($all | field($load; "synod"; $field) | spread) | \($all | field($load; "etcd"; $field) | spread) | \($ratios | spread) | \($ratios | verdict) |"')
+  | "| \($text) | \($all | field($load; "synod"; $field) | spread) | \($all | field($load; "etcd"; $field) | spread) | \($ratios | spread) | \($ratios | verdict) | \($ratios | against($aim)) |"')
 $(table '
   map(select(.load == "memory")) as $memory
   | ("rss", "own") as $field | ($memory | map(select(.side == "synod") | .[$field]) | max) as $synod
   | ($memory | map(select(.side == "etcd") | .[$field]) | max) as $etcd
-  | "| memory of the largest member with \($memory[0].x | commas) keys of 256 bytes\(if $field == "own" then ", without mapped files" else "" end), MB | \($synod / 1e6 | digits) | \($etcd / 1e6 | digits) | \($etcd / $synod | digits) | \([$etcd / $synod] | verdict) |"')
+  | "| memory of the largest member with \($memory[0].x | commas) keys of 256 bytes\(if $field == "own" then ", without mapped files" else "" end), MB | \($synod / 1e6 | digits) | \($etcd / 1e6 | digits) | \($etcd / $synod | digits) | \([$etcd / $synod] | verdict) | \([$etcd / $synod] | against(if $memory[0].x == 1000000 then 4 else null end)) |"')
 $(table '
-  of("more-memory"; "synod") | "| memory of the largest member with \(.[0].x | commas) keys, MB | \(map(.rss) | max / 1e6 | digits) | – | – | |"')
+  of("more-memory"; "synod") | "| memory of the largest member with \(.[0].x | commas) keys, MB | \(map(.rss) | max / 1e6 | digits) | – | – | | |"')
 
 ![Latency at half of the rate that etcd can take](benchmarks-latency.svg)
 
@@ -97,19 +99,19 @@ Synod behind its own balancer, etcd behind HAProxy and behind nginx; calls a sec
 
 $(table '
   . as $all
-  | "| load | Synod, synod-balancer | etcd, HAProxy | etcd, nginx | better than HAProxy by | |", "|---|---|---|---|---|---|",
-  (["get", "linearizable gets"], ["serializable-get", "serializable gets"], ["put", "puts"]) as [$what, $text]
+  | "| load | Synod, synod-balancer | etcd, HAProxy | etcd, nginx | better than HAProxy by | | aim |", "|---|---|---|---|---|---|---|",
+  (["get", "linearizable gets", 6], ["serializable-get", "serializable gets", 8], ["put", "puts", 4]) as [$what, $text, $aim]
   | "door-\($what)" as $load | ($all | ratios($load; "synod-balancer"; "haproxy"; "calls_per_second")) as $ratios
-  | "| \($text) | \([("synod-balancer", "haproxy", "nginx") as $side | $all | field($load; $side; "calls_per_second") | spread] | join(" | ")) | \($ratios | spread) | \($ratios | verdict) |"')
+  | "| \($text) | \([("synod-balancer", "haproxy", "nginx") as $side | $all | field($load; $side; "calls_per_second") | spread] | join(" | ")) | \($ratios | spread) | \($ratios | verdict) | \($ratios | against($aim)) |"')
 
 The two proxies in front of one and the same service, Synod's members as any gRPC server, which a serializable get costs least:
 
 $(table '
   . as $all
-  | "| load | synod-balancer | HAProxy | better than HAProxy by | |", "|---|---|---|---|---|",
-  (["any-call", "calls/s", "calls_per_second"], ["any-call-one", "one client in series: p50 in ms", "p50_ms"]) as [$load, $text, $field]
+  | "| load | synod-balancer | HAProxy | better than HAProxy by | | aim |", "|---|---|---|---|---|---|",
+  (["any-call", "calls/s", "calls_per_second", 1.4], ["any-call-one", "one client in series: p50 in ms", "p50_ms", 1.43]) as [$load, $text, $field, $aim]
   | ($all | ratios($load; "plain-balancer"; "plain-haproxy"; $field)) as $ratios
-  | "| \($text) | \([("plain-balancer", "plain-haproxy") as $side | $all | field($load; $side; $field) | spread] | join(" | ")) | \($ratios | spread) | \($ratios | verdict) |"')
+  | "| \($text) | \([("plain-balancer", "plain-haproxy") as $side | $all | field($load; $side; $field) | spread] | join(" | ")) | \($ratios | spread) | \($ratios | verdict) | \($ratios | against($aim)) |"')
 
 ## Watchers
 
@@ -120,7 +122,7 @@ $(table '
   | "| | Synod | etcd | Synod is better by | |", "|---|---|---|---|---|",
   (.[] | select(.side == "synod" and .x == 1) | .load | select(startswith("watch "))) as $load
   | ($all | ratios($load; "synod"; "etcd"; "figure")) as $ratios
-  | "| \($load | ltrimstr("watch ")) | \([("synod", "etcd") as $side | $all | field($load; $side; "figure") | spread] | join(" | ")) | \($ratios | spread) | \($ratios | verdict) |"')
+  | "| \($load | ltrimstr("watch ")) | \([("synod", "etcd") as $side | $all | field($load; $side; "figure") | spread] | join(" | ")) | \($ratios | spread) | \($ratios | verdict) | \($ratios | against($aim)) |"')
 
 ## Processor time of a call
 
