@@ -34,7 +34,7 @@ class Waiting {
   void Cancel() { context_.TryCancel(); }
 
  private:
-  Context context_;
+  Context context_{absl::Hours(1)};  // beyond the steps of the node's clock
   Response response_;
   std::future<std::string> status_;
 };

@@ -162,7 +162,7 @@ class ViewTest : public testing::Test {
 
 TEST_F(ViewTest, SendsTheViewNowAtChangesAndAtIntervals) {
   served.node.Apply(kv::PutRequest{.key = "a"});
-  Context context;
+  Context context(absl::Hours(2));
   auto views = Watch(context, 3'600'000);
   cluster::v1::View view;
   ASSERT_TRUE(views->Read(&view));
@@ -194,7 +194,7 @@ TEST_F(ViewTest, SendsTheViewNowAtChangesAndAtIntervals) {
 
 // Not of the wall clock, which may be set back.
 TEST_F(ViewTest, IntervalsAreOfTheNodesClock) {
-  Context context;
+  Context context(absl::Hours(2));
   auto views = Watch(context, 3'600'000);
   cluster::v1::View view;
   ASSERT_TRUE(views->Read(&view));
@@ -205,7 +205,7 @@ TEST_F(ViewTest, IntervalsAreOfTheNodesClock) {
 TEST_F(ViewTest, ASlowReaderGetsTheNewestViewOnly) {
   // Views of about 1 MB, so that the connection's buffers hold few.
   const std::string name(1 << 20, 'n');
-  Context context;
+  Context context(absl::Hours(2));
   auto views = Watch(context, 3'600'000);
   constexpr uint64_t kChanges = 200;
   for (uint64_t i = 0; i < kChanges; ++i) {

@@ -80,7 +80,7 @@ class Client {
   void StopAsking() { stream_->WritesDone(); }
 
  private:
-  Context context_;
+  Context context_{absl::Hours(1)};  // beyond the steps of the node's clock
   bool finished_ = false;
   std::unique_ptr<pb::Watch::Stub> stub_;
   std::unique_ptr<grpc::ClientReaderWriter<pb::WatchRequest, pb::WatchResponse>> stream_;
