@@ -32,5 +32,5 @@ expect '*synod_*_total*200' /metrics
 expect '*no such page: /nothing*/health*404' /nothing
 expect ' 200' /version --head --output /dev/null
 for size in 2000 100000; do
-  expect '*gRPC*4[01]5' /health --data "$(printf "%${size}s" x)"
+  expect '*gRPC*40[45]' /health --data "$(printf "%${size}s" x)"
 done
