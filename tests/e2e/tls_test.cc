@@ -57,8 +57,8 @@ TEST_F(TlsTest, EveryPortSpeaksItAndCertificatesChangeWithoutAFailedCall) {
   // Each put connects anew, some of them between the new keys and their certificates. The load
   // beside them keeps its connections.
   const auto puts = Run(absl::StrCat(
-      "{ build/release/bin/synod-bench --trusted-ca-file=build/local/tls/ca.crt --endpoints=",
-      cluster_.endpoint(),
+      "{ build/release/bin/synod-bench --trusted-ca-file=build/local/tls/ca.crt",
+      " --endpoints=127.0.0.1:", cluster_.port(),
       " --operation=put --keys=100 --rate=500 --duration=3s > load 2>&1 & }; load=$!; ",
       "for i in {1..40}; do build/release/bin/synodctl ", trust,
       "--endpoints=", cluster_.endpoint(), " put a $i > /dev/null || exit 1; ",
