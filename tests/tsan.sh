@@ -17,7 +17,7 @@ tests=(
   lease_service_test lock_service_test maintenance_service_test member_service_test
   misbehaving_clients_test node_cluster_test node_leases_test node_reconfiguration_test node_test
   pages_test peer_transport_test range_stream_test raw_requests_test snapshot_service_test
-  watch_service_test kv_test storage_engine_test storage_log_test balancer_view_test
+  watch_service_test kv_concurrent_test storage_engine_test storage_log_test balancer_view_test
 )
 
 if [ ! -e "$abseil/src" ]; then

@@ -1,8 +1,12 @@
 synod_test(kv_test
   SOURCES
     access_test.cc alarms_test.cc answer_size_test.cc changes_test.cc command_test.cc compaction_test.cc
-    concurrent_reads_test.cc first_answers_test.cc hash_test.cc large_ranges_test.cc large_values_test.cc leases_test.cc
+    first_answers_test.cc hash_test.cc large_ranges_test.cc large_values_test.cc leases_test.cc
     range_test.cc rights_test.cc skip_path_test.cc state_machine_test.cc
     twin_test.cc txn_test.cc validate_test.cc version_cache_test.cc random_requests.cc text.cc
     twin.cc
   DEPS synod::kv synod::memory_engine Threads::Threads)
+
+# The only one with threads: tests/tsan.sh runs it.
+synod_test(kv_concurrent_test
+  SOURCES concurrent_reads_test.cc DEPS synod::kv synod::memory_engine Threads::Threads)

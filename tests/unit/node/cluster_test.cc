@@ -49,7 +49,8 @@ TEST_F(ClusterTest, AWriteTakesItsRequestIdIntoEveryLog) {
   for (size_t i = 0; i < 3; ++i) {
     AwaitReader(i);  // what is applied is in the own log
     std::ifstream segment(options_[i].data_dir + "/log/segment-0000000000000001.log");
-    const std::string log{std::istreambuf_iterator<char>(segment), {}};
+    std::string log(1 << 20, '\0');  // the rest is zeros
+    segment.read(log.data(), std::ssize(log));
     EXPECT_NE(log.find("order-17"), std::string::npos) << i;
   }
 }
