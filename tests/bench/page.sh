@@ -122,7 +122,7 @@ $(table '
   | "| | Synod | etcd | Synod is better by | |", "|---|---|---|---|---|",
   (.[] | select(.side == "synod" and .x == 1) | .load | select(startswith("watch "))) as $load
   | ($all | ratios($load; "synod"; "etcd"; "figure")) as $ratios
-  | "| \($load | ltrimstr("watch ")) | \([("synod", "etcd") as $side | $all | field($load; $side; "figure") | spread] | join(" | ")) | \($ratios | spread) | \($ratios | verdict) | \($ratios | against($aim)) |"')
+  | "| \($load | ltrimstr("watch ")) | \([("synod", "etcd") as $side | $all | field($load; $side; "figure") | spread] | join(" | ")) | \($ratios | spread) | \($ratios | verdict) |"')
 
 ## Processor time of a call
 
