@@ -1,3 +1,5 @@
+// One file, though long: the phases of a run follow one another, and all of them use the whole
+// cluster.
 #include "tests/sim/run.h"
 
 #include <algorithm>

@@ -1,4 +1,5 @@
-// The gRPC server of common/grpc against gRPC's own client and against raw HTTP/2.
+// The gRPC server of common/grpc against gRPC's own client and against raw HTTP/2. One file, though
+// long: all cases share the server and its small methods.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <zlib.h>
