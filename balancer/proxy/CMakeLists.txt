@@ -5,8 +5,9 @@ synod_library(proxy
     call.cc call_ends.cc
     call_result.cc
     proxy.cc
+    stream_shares.cc
     worker.cc
   DEPS
     synod::view synod::policies synod::http synod::grpc_text
-    absl::flat_hash_map absl::statusor absl::strings Threads::Threads
+    absl::flat_hash_map absl::inlined_vector absl::statusor absl::strings Threads::Threads
   PRIVATE_DEPS synod::gateway_text synod::url)

@@ -50,6 +50,8 @@ class BackendPool::Group final : public ClientConnection::Observer {
   void OnGone(ClientConnection* connection, absl::string_view reason) override;
 
  private:
+  void Grant(Waiter* waiter, ClientConnection* connection);
+  void GrantAnothersOrRefuse(Waiter* waiter);
   ClientConnection* LeastLoaded() const;
   int Opening() const;  // connections that are not yet ready
   int Live() const;     // those, and the ready ones
@@ -70,17 +72,16 @@ class BackendPool::Group final : public ClientConnection::Observer {
   size_t addresses_ = 1;  // so many there were
   size_t failures_ = 0;   // of attempts, since one succeeded
   std::deque<Waiter*> waiting_;
+  StreamShares shares_;
   absl::Duration backoff_;
   absl::Duration retry_at_ = -absl::InfiniteDuration();
   std::string last_error_;
 };
 
 void BackendPool::Group::Request(Waiter* waiter) {
-  if (ClientConnection* best = LeastLoaded()) return waiter->OnConnection(best);
+  if (ClientConnection* best = LeastLoaded()) return Grant(waiter, best);
   if (Opening() == 0) {
-    if (Live() >= pool_->options_.max_connections_per_backend) {
-      return waiter->OnNoConnection(/*failed=*/false, FullText());
-    }
+    if (Live() >= pool_->options_.max_connections_per_backend) return GrantAnothersOrRefuse(waiter);
     if (pool_->loop_->now() >= retry_at_) Open();
     if (Opening() == 0) return waiter->OnNoConnection(/*failed=*/true, last_error_);
   }
@@ -90,6 +91,21 @@ void BackendPool::Group::Request(Waiter* waiter) {
         absl::StrCat(kMaxWaiting, " calls wait already while connections to it are made"));
   }
   waiting_.push_back(waiter);
+}
+
+void BackendPool::Group::Grant(Waiter* waiter, ClientConnection* connection) {
+  shares_.Add(waiter);
+  waiter->OnConnection(connection);
+}
+
+void BackendPool::Group::GrantAnothersOrRefuse(Waiter* waiter) {
+  while (StreamShares::Holder* const other = shares_.WhoYieldsTo(*waiter)) {
+    ClientConnection* const connection = other->Yield();
+    if (connection->state() == ClientConnection::State::kReady) return Grant(waiter, connection);
+    // It has retired. If by this reset, another may be opened.
+    if (Live() < pool_->options_.max_connections_per_backend) return Request(waiter);
+  }
+  waiter->OnNoConnection(/*failed=*/false, FullText());
 }
 
 void BackendPool::Group::Cancel(Waiter* waiter) {
@@ -202,7 +218,7 @@ void BackendPool::Group::ServeWaiting() {
     if (best == nullptr) break;
     Waiter* waiter = waiting_.front();
     waiting_.pop_front();
-    waiter->OnConnection(best);
+    Grant(waiter, best);
   }
   for (const auto& connection : connections_) {
     if (connection->state() != ClientConnection::State::kReady) continue;
@@ -213,13 +229,12 @@ void BackendPool::Group::ServeWaiting() {
          Live() < pool_->options_.max_connections_per_backend) {
     if (!Open()) break;
   }
-  if (!waiting_.empty() && Opening() == 0) FailWaiting(/*failed=*/false, FullText());
+  if (Opening() > 0) return;
+  for (Waiter* waiter : std::exchange(waiting_, {})) GrantAnothersOrRefuse(waiter);
 }
 
 void BackendPool::Group::FailWaiting(bool failed, const std::string& reason) {
-  std::deque<Waiter*> waiting;
-  waiting.swap(waiting_);
-  for (Waiter* waiter : waiting) waiter->OnNoConnection(failed, reason);
+  for (Waiter* waiter : std::exchange(waiting_, {})) waiter->OnNoConnection(failed, reason);
 }
 
 std::string BackendPool::Group::FullText() const {

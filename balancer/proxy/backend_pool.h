@@ -3,7 +3,8 @@
 //
 // Calls wait here only while connections are being made: at most connect_timeout, at most
 // kMaxWaiting of them per backend. When every connection has all its streams in use and no more may
-// be opened, the caller is told so at once.
+// be opened, a call gets the stream of a client that holds many more (stream_shares.h), or is told
+// so at once.
 //
 // Long-lived streams have connections of their own: a watch must not starve behind bulk reads.
 //
@@ -18,6 +19,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/strings/string_view.h"
 #include "balancer/proxy/proxy.h"
+#include "balancer/proxy/stream_shares.h"
 #include "balancer/view/view.h"
 #include "common/http/client_connection.h"
 #include "common/net/event_loop.h"
@@ -30,10 +32,10 @@ class BackendPool {
   enum class Lane { kCalls, kStreams };
   static constexpr size_t kMaxWaiting = 4096;
 
-  class Waiter {
+  class Waiter : public StreamShares::Holder {
    public:
-    virtual ~Waiter() = default;
-    // The connection has room for one more stream.
+    using Holder::Holder;
+    // It holds one more stream of the connection, until it leaves.
     virtual void OnConnection(ClientConnection* connection) = 0;
     // `failed`: the backend could not be reached; otherwise it is there, but full.
     virtual void OnNoConnection(bool failed, absl::string_view reason) = 0;

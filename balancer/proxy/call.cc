@@ -18,7 +18,8 @@ constexpr absl::Duration kCrowdedLimit = absl::Seconds(1);
 }  // namespace
 
 Call::Call(Worker* worker, ServerConnection* client)
-    : worker_(worker),
+    : Waiter(client),
+      worker_(worker),
       connection_(client),
       client_(&client->session()),
       arrived_(worker->loop.now()) {
@@ -87,11 +88,12 @@ void Call::OnConnection(ClientConnection* connection) {
     }
     request_headers_.Set("grpc-timeout", FormatGrpcTimeout(timeout_ - elapsed));
   }
-  backend_ = &connection->session();
+  backend_ = connection;
   attempt_began_ = worker_->loop.now();
   attempt_sent_ = 0;
   attempt_open_ = connection->Submit(request_headers_, &backend_end_);
   if (!attempt_open_) {
+    Leave();
     active_.Finish(CallResult::kCancelled, worker_->loop.now());
     AttemptFailed({.unprocessed = true}, absl::StrCat("backend ", route_.backend->NameAndAddress(),
                                                       " takes no more streams"));
@@ -104,6 +106,24 @@ void Call::OnNoConnection(bool failed, absl::string_view reason) {
   AttemptFailed({.unprocessed = true},
                 absl::StrCat(failed ? "cannot reach backend " : "backend ",
                              route_.backend->NameAndAddress(), ": ", reason));
+}
+
+ClientConnection* Call::Yield() {
+  ClientConnection* const backend = backend_;
+  if (backend->state() == ClientConnection::State::kClosed) {
+    Leave();  // its streams are being told, and this one must live to hear it
+  } else if (client_closed_) {
+    connection_->End(this);  // deletes the call
+  } else if (response_done_) {
+    AbandonBackend(CallResult::kCancelled);
+    EndRequest();
+  } else {
+    Fail(absl::StatusCode::kUnavailable,
+         absl::StrCat("all streams to backend ", route_.backend->NameAndAddress(),
+                      " are in use and this connection holds the most, so the call gave way to "
+                      "another client's"));
+  }
+  return backend;
 }
 
 bool Call::TryElsewhere(const HeaderList& answer) {
@@ -177,14 +197,15 @@ std::string Call::Explain(absl::string_view reason, absl::string_view advice) co
 
 void Call::AbandonBackend(CallResult result) {
   active_.Finish(result, worker_->loop.now());
+  Leave();
   if (waiting_) {
     waiting_ = false;
     worker_->pool.Cancel(route_.backend->address, lane(), this);
   }
   if (attempt_open_) {
     attempt_open_ = false;
-    backend_->Reset(&backend_end_, NGHTTP2_CANCEL);
-    backend_->Detach(&backend_end_);
+    backend_->session().Reset(&backend_end_, NGHTTP2_CANCEL);
+    backend_->session().Detach(&backend_end_);
   }
 }
 
@@ -238,6 +259,13 @@ void Call::Reply(absl::StatusCode code, absl::string_view message) {
   }
   client_end_.body.End(HeaderList());
   client_->SubmitResponse(headers, &client_end_);
+}
+
+void Call::EndRequest() {
+  request_dropped_ = true;
+  backend_end_.body.Discard();
+  DropRequest();
+  if (response_sent_) client_end_.OnSendComplete();
 }
 
 void Call::DropRequest() {

@@ -82,6 +82,7 @@ class Call final : public Exchange, private BackendPool::Waiter {
 
   void OnConnection(ClientConnection* connection) override;
   void OnNoConnection(bool failed, absl::string_view reason) override;
+  ClientConnection* Yield() override;
 
   void StartAttempt();
   // The attempt ended before response headers; `failed` says how. `why` names the backend and the
@@ -105,6 +106,8 @@ class Call final : public Exchange, private BackendPool::Waiter {
   void Reply(absl::StatusCode code, absl::string_view message);
   // Gives the client its window back for request bytes that will go nowhere.
   void DropRequest();
+  // The answer is complete and the backend's stream is gone: the rest of the request has no reader.
+  void EndRequest();
 
   Worker* const worker_;
   ServerConnection* const connection_;  // the client's
@@ -120,9 +123,9 @@ class Call final : public Exchange, private BackendPool::Waiter {
 
   Route route_;
   ActiveCall active_;
-  Http2Session* backend_ = nullptr;  // session of the attempt under way
-  bool waiting_ = false;             // for a connection
-  bool attempt_open_ = false;        // backend_end_ is on backend_
+  ClientConnection* backend_ = nullptr;  // of the attempt under way
+  bool waiting_ = false;                 // for a connection
+  bool attempt_open_ = false;            // backend_end_ is on backend_
   int attempts_ = 0;
   absl::Duration attempt_began_;
   bool maybe_executed_ = false;  // by an attempt that ended

@@ -54,13 +54,13 @@ void Call::ClientEnd::OnData(absl::string_view bytes) {
   if (request.keeping() && request.held() > call.worker_->options.replay_buffer_bytes) {
     request.StopKeeping();
   }
-  if (call.attempt_open_) call.backend_->Resume(&call.backend_end_);
+  if (call.attempt_open_) call.backend_->session().Resume(&call.backend_end_);
 }
 
 void Call::ClientEnd::OnEnd(HeaderList&& trailers) {
   Call& call = *call_;
   call.backend_end_.body.End(std::move(trailers));
-  if (call.attempt_open_) call.backend_->Resume(&call.backend_end_);
+  if (call.attempt_open_) call.backend_->session().Resume(&call.backend_end_);
 }
 
 void Call::ClientEnd::OnHeadersTooLarge() {
@@ -77,7 +77,7 @@ void Call::ClientEnd::OnSent(size_t n) {
   call_->unread_ -= read;
   call_->worker_->unread -= read;
   call_->read_at_ = call_->worker_->loop.now();
-  if (call_->attempt_open_) call_->backend_->Release(&call_->backend_end_, n);
+  if (call_->attempt_open_) call_->backend_->session().Release(&call_->backend_end_, n);
 }
 
 void Call::ClientEnd::OnSendComplete() {
@@ -150,17 +150,12 @@ void Call::BackendEnd::OnSent(size_t n) {
 void Call::BackendEnd::OnClose(const StreamEnd& end) {
   Call& call = *call_;
   call.attempt_open_ = false;
+  call.Leave();
   if (call.client_closed_) {
     call.DropRequest();
     return call.connection_->End(call_);  // deletes the call
   }
-  if (call.response_done_) {  // the rest of the request, if any, has no reader
-    call.request_dropped_ = true;
-    body.Discard();
-    call.DropRequest();
-    if (call.response_sent_) call.client_end_.OnSendComplete();
-    return;
-  }
+  if (call.response_done_) return call.EndRequest();
   const std::string why =
       end.connection_lost
           ? absl::StrCat("connection to backend ", call.route_.backend->NameAndAddress(),

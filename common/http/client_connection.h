@@ -65,7 +65,8 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   // True when one more stream may be opened now.
   bool HasRoom() const;
 
-  // Opens a stream. Precondition: HasRoom(). False when the session refused it after all.
+  // Opens a stream. Precondition: HasRoom(), or it is ready and one was reset for this one. False
+  // when the session refused it after all.
   bool Submit(const HeaderList& headers, Http2Stream* stream);
   Http2Session& session() { return *session_; }
 

@@ -2,6 +2,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <functional>
 #include <memory>
 #include <string>
 
@@ -194,6 +195,105 @@ TEST(StreamLimitTest, MoreConnectionsWhenStreamsRunOutAndThenARefusal) {
   client->Request(GrpcRequest("/a.B/C"), "x");
   ASSERT_TRUE(RunUntil({client.get(), backends[0].get()},
                        [&] { return backends[0]->streams().size() == 3; }));
+}
+
+// One connection of six streams to one backend, all held by requests that never end.
+class StreamSharesTest : public ::testing::Test {
+ protected:
+  void SetUp() override {
+    for (int i = 0; i < 6; ++i) greedy_->Request(GrpcRequest("/a.B/C"), "x", /*end=*/false);
+    greedy_->Step(0);
+    backend_ = listener_.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 6}}});
+    ASSERT_NE(backend_, nullptr);
+    ASSERT_TRUE(Run([&] { return backend_->streams().size() == 6; }));
+  }
+
+  bool Run(const std::function<bool()>& done) {
+    return RunUntil({greedy_.get(), modest_.get(), backend_.get()}, done);
+  }
+
+  // Whether one more call of the client reaches the backend, or is refused.
+  bool GetsAStream(RawPeer& client) {
+    const size_t before = backend_->streams().size();
+    const int32_t id = client.Request(GrpcRequest("/a.B/C"), "y");
+    const auto arrived = [&] { return backend_->streams().size() > before; };
+    EXPECT_TRUE(Run([&] { return arrived() || client.stream(id).ended; }));
+    return arrived();
+  }
+
+  RawListener listener_;
+  TestProxy proxy_{{listener_.address()}, {.max_connections_per_backend = 1}};
+  const std::unique_ptr<RawPeer> greedy_ = RawPeer::Connect(proxy_.port());
+  const std::unique_ptr<RawPeer> modest_ = RawPeer::Connect(proxy_.port());
+  std::unique_ptr<RawPeer> backend_;
+};
+
+TEST_F(StreamSharesTest, TheClientThatHoldsTheMostGivesUpItsLatest) {
+  ASSERT_TRUE(GetsAStream(*modest_));
+  EXPECT_EQ(backend_->stream(11).reset_code, NGHTTP2_CANCEL);
+  ASSERT_TRUE(Run([&] { return greedy_->stream(11).ended; }));
+  EXPECT_EQ(greedy_->stream(11).Header("grpc-status"), "14");
+  EXPECT_THAT(greedy_->stream(11).Header("grpc-message"),
+              HasSubstr("gave way to another client's; the call may or may not have been"));
+  EXPECT_FALSE(greedy_->stream(9).ended);
+  EXPECT_FALSE(GetsAStream(*greedy_)) << "it cannot take it back";
+  ASSERT_TRUE(Run([&] {
+    AnswerAll(*backend_, "ok");
+    return modest_->stream(1).ended;
+  }));
+  EXPECT_EQ(modest_->stream(1).data, "ok");
+}
+
+TEST_F(StreamSharesTest, NobodyYieldsToAClientThatHoldsHalfAsMany) {
+  EXPECT_TRUE(GetsAStream(*modest_));  // 5 and 1
+  EXPECT_TRUE(GetsAStream(*modest_));  // 4 and 2
+  EXPECT_FALSE(GetsAStream(*modest_));
+}
+
+TEST_F(StreamSharesTest, CallsThatHaveEndedDoNotCount) {
+  for (int i = 0; i < 5; ++i) {
+    ASSERT_TRUE(GetsAStream(*modest_)) << i;
+    ASSERT_TRUE(Run([&] {
+      AnswerAll(*backend_, "ok");
+      return proxy_->counters().calls.open == 5;
+    }));
+    ASSERT_TRUE(Run([&] { return modest_->stream(2 * i + 1).ended; }));
+    const size_t before = backend_->streams().size();
+    greedy_->Request(GrpcRequest("/a.B/C"), "x", /*end=*/false);
+    ASSERT_TRUE(Run([&] { return backend_->streams().size() > before; }));
+  }
+}
+
+TEST_F(StreamSharesTest, AnAnswerThatIsCompleteStaysSo) {
+  backend_->Respond(11, {{":status", "200"}, {"grpc-status", "0"}}, /*end=*/true);
+  ASSERT_TRUE(Run([&] { return greedy_->stream(11).ended; }));
+  ASSERT_TRUE(GetsAStream(*modest_));
+  ASSERT_TRUE(Run([&] { return greedy_->stream(11).reset_code.has_value(); }));
+  EXPECT_EQ(greedy_->stream(11).reset_code, NGHTTP2_NO_ERROR);
+}
+
+TEST(StreamLimitTest, AReplayEndsNoCallOfTheConnectionThatIsDying) {
+  RawListener listener;
+  TestProxy proxy({listener.address()}, {.max_connections_per_backend = 1}, kCluster);
+  const auto reader = RawPeer::Connect(proxy.port());
+  const auto greedy = RawPeer::Connect(proxy.port());
+  const auto third = RawPeer::Connect(proxy.port());
+  reader->Request(GrpcRequest(kRead), "x");
+  reader->Step(0);
+  const auto dying = listener.Accept();
+  ASSERT_TRUE(RunUntil({reader.get(), dying.get()}, [&] { return dying->stream(1).ended; }));
+  for (int i = 0; i < 2; ++i) greedy->Request(GrpcRequest(kWrite), "x");
+  ASSERT_TRUE(RunUntil({greedy.get(), dying.get()}, [&] { return dying->stream(5).ended; }));
+  dying->Goaway(/*last_stream_id=*/5, NGHTTP2_NO_ERROR);
+  dying->Ping();
+  ASSERT_TRUE(RunUntil({dying.get()}, [&] { return dying->ping_acks() == 1; }));
+  third->Request(GrpcRequest(kWrite), "x");
+  third->Step(0);
+  const auto full = listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1}}});
+  ASSERT_TRUE(RunUntil({third.get(), full.get()}, [&] { return full->stream(1).ended; }));
+  dying->Close(/*abort=*/true);
+  ASSERT_TRUE(RunUntil({greedy.get()}, [&] { return greedy->stream(3).ended; }));
+  EXPECT_THAT(greedy->stream(3).Header("grpc-message"), HasSubstr(" lost: "));
 }
 
 }  // namespace
