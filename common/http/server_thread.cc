@@ -20,21 +20,10 @@ constexpr absl::Duration kAcceptPause = absl::Milliseconds(100);
 // How long exchanges that outlived the grace have for their last answer to be written.
 constexpr absl::Duration kLastWrites = absl::Milliseconds(500);
 
-// An empty SETTINGS, then GOAWAY without its text, and with its length still to be set: last stream
-// 0, ENHANCE_YOUR_CALM.
-constexpr char kRefusal[] = {0, 0, 0, 4, 0, 0, 0, 0, 0,  //
-                             0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 11};
-constexpr size_t kGoawayLength = 11;  // its last byte; the text is shorter than 247
-constexpr size_t kGoawayFixed = 8;
-
-void RefuseConnection(int fd, const HttpServerOptions& options) {
-  const std::string text =
-      absl::StrCat(options.program, ": too many connections, the limit is ",
-                   options.max_connections, "; share one among many calls, or connect elsewhere");
-  std::string frames = absl::StrCat(absl::string_view(kRefusal, sizeof kRefusal), text);
-  frames[kGoawayLength] = static_cast<char>(kGoawayFixed + text.size());
-  // A fresh socket's buffer takes these few bytes; if it does not, the close says enough.
-  Transport(fd).Write(frames);
+std::string RefusalText(const HttpServerOptions& options) {
+  return absl::StrCat(options.program, ": too many connections, the limit is ",
+                      options.max_connections,
+                      "; share one among many calls, or connect elsewhere");
 }
 
 }  // namespace
@@ -56,7 +45,10 @@ class HttpServerThread::Listener final : public EventLoop::Handler {
 HttpServerThread::HttpServerThread(const std::vector<ListeningSocket>& listeners,
                                    const HttpServerOptions& options, const Clock* clock,
                                    const HttpServer::MakeService& make_service)
-    : options_(options), loop_(clock), service_(make_service(&loop_)) {
+    : options_(options),
+      loop_(clock),
+      refusals_(&loop_, RefusalText(options)),
+      service_(make_service(&loop_)) {
   for (const ListeningSocket& socket : listeners) {
     listeners_.push_back(std::make_unique<Listener>(this, socket));
   }
@@ -99,7 +91,7 @@ void HttpServerThread::Accept(const Listener& listener) {
       if (listener.tls()) {
         close(fd);  // an answer would cost a handshake
       } else {
-        RefuseConnection(fd, options_);
+        refusals_.Add(fd);
       }
       continue;
     }

@@ -16,6 +16,7 @@
 
 #include "absl/types/span.h"
 #include "common/clock.h"
+#include "common/http/refusals.h"
 #include "common/http/server.h"
 #include "common/http/server_connection.h"
 #include "common/http/server_options.h"
@@ -64,6 +65,7 @@ class HttpServerThread final : public ServerConnection::Owner {
   const HttpServerOptions& options_;
   EventLoop loop_;
   ConnectionCounters<std::atomic<uint64_t>> counters_;
+  Refusals refusals_;
   std::unique_ptr<HttpService> service_;
   absl::Span<const std::unique_ptr<HttpServerThread>> peers_;
   std::vector<std::unique_ptr<Listener>> listeners_;  // none once it drains

@@ -298,6 +298,12 @@ TEST(LimitsTest, ConnectionsBeyondTheMostAreToldSo) {
   EXPECT_EQ(three->goaway_code(), NGHTTP2_ENHANCE_YOUR_CALM);
   EXPECT_THAT(three->goaway_text(), HasSubstr("the limit is 2;"));
   EXPECT_EQ(proxy->counters().connections.refused_total, 1u);
+  auto curl = RawPeer::Connect(proxy.port());
+  curl->parse = false;
+  curl->WriteRaw("GET /health HTTP/1.1\r\nHost: a\r\n\r\n");
+  ASSERT_TRUE(RunUntil({curl.get()}, [&] { return curl->closed(); }));
+  EXPECT_THAT(curl->raw_text(), ::testing::StartsWith("HTTP/1.0 503 "));
+  EXPECT_THAT(curl->raw_text(), HasSubstr("the limit is 2;"));
   one->Close();
   ASSERT_TRUE(TurnTwice(*two));
   ASSERT_EQ(proxy->counters().connections.open, 1u);

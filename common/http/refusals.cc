@@ -1,0 +1,82 @@
+#include "common/http/refusals.h"
+
+#include <sys/epoll.h>
+
+#include <array>
+#include <utility>
+
+#include "absl/algorithm/container.h"
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "common/net/transport.h"
+
+namespace synod {
+namespace {
+
+constexpr size_t kMaxWaiting = 64;
+constexpr absl::Duration kPatience = absl::Seconds(1);
+
+std::string Http2Refusal(absl::string_view text) {
+  // An empty SETTINGS, then GOAWAY without its text, and with its length still to be set: last
+  // stream 0, ENHANCE_YOUR_CALM.
+  constexpr char kFrames[] = {0, 0, 0, 4, 0, 0, 0, 0, 0,  //
+                              0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 11};
+  constexpr size_t kGoawayLength = 11;  // its last byte
+  constexpr size_t kGoawayFixed = 8;
+  std::string frames = absl::StrCat(absl::string_view(kFrames, sizeof kFrames), text);
+  frames[kGoawayLength] = static_cast<char>(kGoawayFixed + text.size());
+  return frames;
+}
+
+std::string Http1Refusal(absl::string_view text) {
+  return absl::StrCat("HTTP/1.0 503 Service Unavailable\r\ncontent-type: text/plain\r\n",
+                      "content-length: ", text.size() + 1, "\r\n\r\n", text, "\n");
+}
+
+// A fresh socket's buffer takes these few bytes; if it does not, the close says enough.
+void Tell(Transport& client, absl::string_view text) {
+  std::array<char, Transport::kLeastRoom> buffer;
+  const absl::string_view first(buffer.data(), client.Read(absl::MakeSpan(buffer)).bytes);
+  const bool http2 = absl::StartsWith("PRI ", first.substr(0, 4));
+  client.Write(http2 ? Http2Refusal(text) : Http1Refusal(text));
+}
+
+}  // namespace
+
+class Refusals::Waiting final : public EventLoop::Handler {
+ public:
+  Waiting(Refusals* owner, int fd)
+      : owner_(owner), client_(fd), timer_(owner->loop_->AddTimer(kPatience, [this] { End(); })) {
+    owner_->loop_->Add(fd, EPOLLIN, this);
+  }
+
+  void OnEvents(uint32_t) override { End(); }
+
+ private:
+  void End() {
+    EventLoop& loop = *owner_->loop_;
+    loop.CancelTimer(timer_);
+    loop.Remove(client_.fd());
+    Tell(client_, owner_->text_);
+    auto& all = owner_->waiting_;
+    const auto self = absl::c_find_if(all, [this](const auto& one) { return one.get() == this; });
+    loop.DeleteLater(std::move(*self));
+    all.erase(self);
+  }
+
+  Refusals* const owner_;
+  Transport client_;
+  const EventLoop::TimerId timer_;
+};
+
+Refusals::Refusals(EventLoop* loop, std::string text) : loop_(loop), text_(std::move(text)) {}
+
+Refusals::~Refusals() = default;
+
+void Refusals::Add(int fd) {
+  if (waiting_.size() < kMaxWaiting) return waiting_.push_back(std::make_unique<Waiting>(this, fd));
+  Transport client(fd);
+  Tell(client, text_);
+}
+
+}  // namespace synod

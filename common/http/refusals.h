@@ -1,0 +1,36 @@
+// Connections beyond a server's limit. Each is told so in the protocol that it begins to speak, and
+// closed: by a GOAWAY in HTTP/2, by a 503 otherwise. One that says nothing for a second, or that
+// comes while 64 wait, is taken for HTTP/2.
+//
+// Thread-safety: none; one event loop owns it.
+#ifndef SYNOD_COMMON_HTTP_REFUSALS_H_
+#define SYNOD_COMMON_HTTP_REFUSALS_H_
+
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "common/net/event_loop.h"
+
+namespace synod {
+
+class Refusals {
+ public:
+  // The loop outlives it. `text` is what all are told, in less than 247 bytes.
+  Refusals(EventLoop* loop, std::string text);
+  ~Refusals();
+
+  // Takes over the socket, which does not speak TLS.
+  void Add(int fd);
+
+ private:
+  class Waiting;
+
+  EventLoop* const loop_;
+  const std::string text_;
+  std::vector<std::unique_ptr<Waiting>> waiting_;
+};
+
+}  // namespace synod
+
+#endif  // SYNOD_COMMON_HTTP_REFUSALS_H_
