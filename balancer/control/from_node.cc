@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "common/url/url.h"
@@ -34,6 +35,9 @@ NodeView FromProto(const cluster::v1::View& message) {
     view.cpu_utilization = message.load().cpu_utilization();
     view.requests_per_second = message.load().requests_per_second();
     view.errors_per_second = message.load().errors_per_second();
+  }
+  for (const char* known : {"NOSPACE", "CORRUPT"}) {
+    if (absl::c_linear_search(message.alarms(), known)) view.alarms.push_back(known);
   }
   return view;
 }

@@ -41,6 +41,7 @@ struct NodeView {
   double cpu_utilization = -1;  // negative: unknown
   double requests_per_second = 0;
   double errors_per_second = 0;
+  std::vector<std::string> alarms;
 };
 
 enum class Health : uint8_t { kUnknown, kServing, kNotServing };

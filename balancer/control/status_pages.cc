@@ -5,6 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/etcd_version.h"
+#include "common/http/health_page.h"
 #include "common/metrics/metrics_page.h"
 
 namespace synod::balancer {
@@ -157,16 +158,12 @@ HttpResponse Ready(const View& view, bool draining) {
 // As a node says it of itself: whether the cluster serves linearizable reads, or, when asked for
 // serializable ones, any.
 HttpResponse Health(const View& view, const HttpQuery& query) {
-  const auto serializable = query.find("serializable");
-  const bool local = serializable != query.end() && serializable->second == "true";
-  const bool some = std::any_of(view.backends.begin(), view.backends.end(), CanAnswer);
-  const bool leader = view.generic || view.ConfirmedLeader() != nullptr;
-  const char* const reason = !some ? "NO NODE ANSWERS" : leader || local ? "" : "NO LEADER";
-  const bool healthy = *reason == '\0';
-  return {.status = healthy ? 200 : 503,
-          .content_type = "application/json",
-          .body = absl::StrCat("{\"health\":\"", healthy ? "true" : "false", "\",\"reason\":\"",
-                               reason, "\"}")};
+  return HealthPage(query, view.alarms, [&](bool serializable) -> std::string {
+    if (std::none_of(view.backends.begin(), view.backends.end(), CanAnswer)) {
+      return "NO NODE ANSWERS";
+    }
+    return serializable || view.generic || view.ConfirmedLeader() != nullptr ? "" : "NO LEADER";
+  });
 }
 
 }  // namespace

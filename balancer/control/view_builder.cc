@@ -27,7 +27,9 @@ class Builder {
     }
     std::sort(view.backends.begin(), view.backends.end(),
               [](const Backend& a, const Backend& b) { return a.address < b.address; });
-    if (!in_.generic) SetLeader(view);
+    if (in_.generic) return view;
+    SetLeader(view);
+    SetAlarms(view);
     return view;
   }
 
@@ -175,6 +177,17 @@ class Builder {
                  observed.view->leader_id == in_.cluster.leader_id() &&
                  QuorumContactAge(observed) <= kQuorumContactLimit;
         });
+  }
+
+  void SetAlarms(View& view) const {
+    const NodeView* latest = nullptr;
+    for (const auto& [address, observed] : in_.observed) {
+      if (!observed.connected || !IsMember(observed)) continue;
+      if (latest == nullptr || observed.view->applied_slot > latest->applied_slot) {
+        latest = &*observed.view;
+      }
+    }
+    if (latest != nullptr) view.alarms = latest->alarms;
   }
 
   // Only of observed with a view.

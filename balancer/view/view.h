@@ -55,8 +55,9 @@ struct View {
   // still the best guess for writes, and no answer to who leads.
   bool leader_confirmed = false;
   uint64_t leader_ballot_round = 0;
-  uint64_t cluster_id = 0;  // 0 in generic mode
-  std::string policy;       // a registered name
+  uint64_t cluster_id = 0;          // 0 in generic mode
+  std::vector<std::string> alarms;  // by the node that has applied the most: "NOSPACE"
+  std::string policy;               // a registered name
   WriteRouting write_routing = WriteRouting::kLeader;
   bool generic = false;  // any gRPC service: no method classes, no leader
 

@@ -1,13 +1,15 @@
 #include "services/node/http_pages.h"
 
-#include <algorithm>
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "common/etcd_version.h"
+#include "common/http/health_page.h"
 #include "common/metrics/metrics_page.h"
 #include "common/steady_wait.h"
+#include "services/api/status/view_service.h"
 
 namespace synod::node {
 namespace {
@@ -32,26 +34,10 @@ std::string WhyNotReadable(Node& node) {
   return answer->failure == group::Failure::kNone ? "" : "LINEARIZABLE READ FAILED";
 }
 
-// The first alarm that is raised and not excluded (?exclude=NOSPACE), in etcd's words; or empty.
-std::string AlarmRaised(const Node& node, const HttpQuery& query) {
-  const auto [begin, end] = query.equal_range("exclude");
-  for (const kv::Alarm& alarm : node.View()->Alarms(kv::AlarmType::kNone).response.alarms) {
-    const std::string kind = alarm.type == kv::AlarmType::kNoSpace ? "NOSPACE" : "CORRUPT";
-    const bool excluded =
-        std::any_of(begin, end, [&](const auto& parameter) { return parameter.second == kind; });
-    if (!excluded) return "ALARM " + kind;
-  }
-  return "";
-}
-
 HttpResponse Health(Node& node, const HttpQuery& query) {
-  const auto serializable = query.find("serializable");
-  const bool local = serializable != query.end() && serializable->second == "true";
-  std::string reason = AlarmRaised(node, query);
-  if (reason.empty() && !local) reason = WhyNotReadable(node);
-  return {reason.empty() ? 200 : 503, "application/json",
-          absl::StrCat("{\"health\":\"", reason.empty() ? "true" : "false", "\",\"reason\":\"",
-                       reason, "\"}")};
+  const std::vector<std::string> alarms = api::RaisedAlarms(*node.View());
+  return HealthPage(query, alarms,
+                    [&](bool serializable) { return serializable ? "" : WhyNotReadable(node); });
 }
 
 HttpResponse Live(Node& node) {

@@ -147,6 +147,11 @@ TEST(FullDiskTest, WritesStopReadsGoOnAndNothingIsLost) {
   EXPECT_EQ(health.status, 503);
   EXPECT_EQ(health.body, R"({"health":"false","reason":"ALARM NOSPACE"})");
   EXPECT_EQ(testing::HttpGet(cluster.metrics_address(1), "/health?exclude=NOSPACE").status, 200);
+  const auto at_door = [&](const char* path) {
+    return testing::HttpGet(cluster.front_door(), path);
+  };
+  EXPECT_TRUE(testing::Await(kLimit, [&] { return at_door("/health").body == health.body; }));
+  EXPECT_EQ(at_door("/health?exclude=NOSPACE").status, 200);
   cluster.KillNode(1);
   cluster.StartNode(1);
   writes.ExpectAll();

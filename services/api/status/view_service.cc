@@ -29,7 +29,9 @@ wire::View ViewOf(const Backend& backend) {
   view.set_leading(status.leading);
   view.set_chosen_slot(status.chosen.value());
   view.set_applied_slot(status.applied.value());
-  view.set_revision(backend.View()->revision());
+  const auto state = backend.View();
+  view.set_revision(state->revision());
+  for (const std::string& alarm : RaisedAlarms(*state)) view.add_alarms(alarm);
   const int64_t age = absl::ToInt64Milliseconds(status.quorum_contact_age);
   view.set_quorum_contact_age_ms(static_cast<uint64_t>(std::max<int64_t>(age, 0)));
   view.mutable_load()->set_cpu_utilization(status.load.cpu_utilization);
@@ -40,6 +42,16 @@ wire::View ViewOf(const Backend& backend) {
 }
 
 }  // namespace
+
+std::vector<std::string> RaisedAlarms(const kv::ReadView& state) {
+  const auto raised = [&](kv::AlarmType type) {
+    return !state.Alarms(type).response.alarms.empty();
+  };
+  std::vector<std::string> kinds;
+  if (raised(kv::AlarmType::kNoSpace)) kinds.push_back("NOSPACE");
+  if (raised(kv::AlarmType::kCorrupt)) kinds.push_back("CORRUPT");
+  return kinds;
+}
 
 void ViewService::Serve(GrpcMethods& methods) {
   methods["/synod.cluster.v1.Cluster/WatchView"] = [this](const GrpcStart& start) {

@@ -6,6 +6,8 @@
 
 #include <cstddef>
 #include <map>
+#include <string>
+#include <vector>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
@@ -16,6 +18,9 @@
 #include "synod/cluster/v1/cluster.pb.h"
 
 namespace synod::api {
+
+// The kinds of the alarms that are raised, each once, by etcd's names: "NOSPACE", "CORRUPT".
+std::vector<std::string> RaisedAlarms(const kv::ReadView& state);
 
 class ViewService final
     : public LatestStream<cluster::v1::WatchViewRequest, cluster::v1::View>::Owner {

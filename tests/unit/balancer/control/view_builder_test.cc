@@ -72,6 +72,14 @@ TEST_F(ViewBuilderTest, WithoutAQuorumTheLastLeaderIsOnlyAHint) {
   EXPECT_EQ(view.backends[*view.leader].name, "n2");
 }
 
+TEST_F(ViewBuilderTest, AlarmsAreThoseOfTheNodeThatHasAppliedTheMost) {
+  observed(2).view->alarms = {"NOSPACE"};
+  observed(2).view->applied_slot = 101;
+  EXPECT_THAT(Build().alarms, ElementsAre("NOSPACE"));
+  observed(3).view->applied_slot = 102;
+  EXPECT_THAT(Build().alarms, SizeIs(0)) << "it was disarmed, and n2 lags";
+}
+
 TEST_F(ViewBuilderTest, StatesAndReasons) {
   struct Case {
     const char* what;
