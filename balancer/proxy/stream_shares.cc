@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "common/check.h"
+
 namespace synod::balancer {
 
 void StreamShares::Holder::Leave() {
@@ -17,6 +19,7 @@ void StreamShares::Holder::Leave() {
 }
 
 void StreamShares::Add(Holder* holder) {
+  SYNOD_CHECK(holder->shares_ == nullptr);
   auto& holders = by_client_[holder->client_];
   holder->shares_ = this;
   holder->index_ = holders.size();
