@@ -23,6 +23,9 @@ std::string ReasonOf(const nghttp2_goaway& goaway) {
 
 int Http2Session::ReceiveFrame(const nghttp2_frame& frame) {
   owner_->OnFrame(frame, /*sent=*/false);
+  // Not even the rest of what was read is looked at: the GOAWAY would wait behind its answers, and
+  // be lost with the socket.
+  if (terminated_) return NGHTTP2_ERR_CALLBACK_FAILURE;
   const bool end_stream = (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
   if (frame.hd.type == NGHTTP2_HEADERS) {
     headers_stream_ = 0;
