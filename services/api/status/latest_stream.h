@@ -29,8 +29,11 @@ class LatestStream final : public GrpcCall {
     virtual void OnGone(LatestStream* stream) = 0;
   };
 
-  LatestStream(const GrpcStart& start, Owner* owner) : GrpcCall(start), owner_(owner) {}
+  LatestStream(const GrpcStart& start, Owner* owner)
+      : GrpcCall(start), connection_(start.connection), owner_(owner) {}
   ~LatestStream() override { owner_->OnGone(this); }
+
+  const ServerConnection* connection() const { return connection_; }
 
   void Publish(Value value) {
     absl::MutexLock lock(&mutex_);
@@ -76,6 +79,7 @@ class LatestStream final : public GrpcCall {
     next_.reset();
   }
 
+  const ServerConnection* const connection_;
   Owner* const owner_;
   Request request_;
   bool parsed_ = false;

@@ -2,7 +2,9 @@
 
 #include <algorithm>
 #include <memory>
+#include <optional>
 
+#include "absl/algorithm/container.h"
 #include "services/api/error_table.h"
 #include "services/peers/member_codec.h"
 
@@ -64,10 +66,13 @@ void ViewService::OnOpen(Stream* stream, const wire::WatchViewRequest& request) 
       request.interval_ms() == 0
           ? kDefaultInterval
           : std::max(absl::Milliseconds(request.interval_ms()), kMinInterval);
+  const auto of_its_connection = [stream](const auto& other) {
+    return other.first->connection() == stream->connection();
+  };
   absl::MutexLock lock(&mutex_);
   if (shut_down_) {
     stream->End(ToStatus(group::Failure::kStopped));
-  } else if (streams_.size() >= kMaxStreams) {
+  } else if (streams_.size() >= kMaxStreams && absl::c_any_of(streams_, of_its_connection)) {
     stream->End(absl::ResourceExhaustedError(
         "synod: this node already serves its most view streams; close some"));
   } else {
@@ -85,9 +90,11 @@ absl::Duration ViewService::Publish(bool to_all) {
   absl::MutexLock lock(&mutex_);
   const absl::Duration now = backend_->Now();
   absl::Duration next = absl::InfiniteDuration();
+  std::optional<wire::View> view;
   for (auto& [stream, schedule] : streams_) {
     if (to_all || schedule.due <= now) {
-      stream->Publish(ViewOf(*backend_));
+      if (!view) view = ViewOf(*backend_);
+      stream->Publish(*view);
       schedule.due = now + schedule.interval;
     }
     next = std::min(next, schedule.due - now);

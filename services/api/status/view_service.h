@@ -25,7 +25,8 @@ std::vector<std::string> RaisedAlarms(const kv::ReadView& state);
 class ViewService final
     : public LatestStream<cluster::v1::WatchViewRequest, cluster::v1::View>::Owner {
  public:
-  // More streams at a time are refused with RESOURCE_EXHAUSTED.
+  // More streams at a time are refused with RESOURCE_EXHAUSTED, but for the first of a connection:
+  // a balancer must get one, whatever others hold.
   static constexpr size_t kMaxStreams = 256;
 
   // The backend outlives the service.

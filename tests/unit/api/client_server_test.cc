@@ -234,6 +234,16 @@ TEST_F(ViewTest, EndsWithTheServerAndRefusesTooManyStreams) {
   EXPECT_FALSE(refused->Read(&view));
   EXPECT_EQ(refused->Finish().error_code(), StatusCode::RESOURCE_EXHAUSTED);
 
+  // A balancer that starts now.
+  grpc::ChannelArguments own_connection;
+  own_connection.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
+  const auto other = cluster::v1::Cluster::NewStub(
+      grpc::CreateCustomChannel(absl::StrCat("127.0.0.1:", served.server->ports().front()),
+                                grpc::InsecureChannelCredentials(), own_connection));
+  Context other_context;
+  const auto first = other->WatchView(&other_context, {});
+  EXPECT_TRUE(first->Read(&view));
+
   served.server->Shutdown(absl::Seconds(20));
   EXPECT_FALSE(streams[7]->Read(&view));
   EXPECT_EQ(streams[7]->Finish().error_message(), "etcdserver: server stopped");
