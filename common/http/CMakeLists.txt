@@ -4,5 +4,7 @@ synod_library(http
     client_connection.cc header_list.cc health_page.cc http1_session.cc http2_session.cc
     http2_session_frames.cc page_exchange.cc pages.cc refusals.cc request_rules.cc server.cc
     server_connection.cc server_thread.cc
-  DEPS synod::net synod::log absl::inlined_vector absl::span PkgConfig::nghttp2
+  DEPS
+    synod::net synod::log absl::flat_hash_map absl::inlined_vector absl::span absl::synchronization
+    PkgConfig::nghttp2
   PRIVATE_DEPS absl::cleanup absl::memory http_parser)

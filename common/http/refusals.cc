@@ -8,6 +8,7 @@
 #include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "common/check.h"
 #include "common/net/transport.h"
 
 namespace synod {
@@ -37,8 +38,8 @@ std::string Http1Refusal(absl::string_view text) {
 void Tell(Transport& client, absl::string_view text) {
   std::array<char, Transport::kLeastRoom> buffer;
   const absl::string_view first(buffer.data(), client.Read(absl::MakeSpan(buffer)).bytes);
-  const bool http2 = absl::StartsWith("PRI ", first.substr(0, 4));
-  client.Write(http2 ? Http2Refusal(text) : Http1Refusal(text));
+  const bool http1 = first.size() >= 3 && !absl::StartsWith(first, "PRI");
+  client.Write(http1 ? Http1Refusal(text) : Http2Refusal(text));
 }
 
 }  // namespace
@@ -52,8 +53,9 @@ class Refusals::Waiting final : public EventLoop::Handler {
 
   void OnEvents(uint32_t) override { End(); }
 
- private:
+  // May be called again in the same turn of the loop.
   void End() {
+    if (std::exchange(ended_, true)) return;
     EventLoop& loop = *owner_->loop_;
     loop.CancelTimer(timer_);
     loop.Remove(client_.fd());
@@ -64,19 +66,22 @@ class Refusals::Waiting final : public EventLoop::Handler {
     all.erase(self);
   }
 
+ private:
   Refusals* const owner_;
   Transport client_;
   const EventLoop::TimerId timer_;
+  bool ended_ = false;
 };
 
-Refusals::Refusals(EventLoop* loop, std::string text) : loop_(loop), text_(std::move(text)) {}
+Refusals::Refusals(EventLoop* loop, std::string text) : loop_(loop), text_(std::move(text)) {
+  SYNOD_CHECK(text_.size() < 247) << text_;
+}
 
 Refusals::~Refusals() = default;
 
 void Refusals::Add(int fd) {
-  if (waiting_.size() < kMaxWaiting) return waiting_.push_back(std::make_unique<Waiting>(this, fd));
-  Transport client(fd);
-  Tell(client, text_);
+  if (waiting_.size() == kMaxWaiting) waiting_.front()->End();
+  waiting_.push_back(std::make_unique<Waiting>(this, fd));
 }
 
 }  // namespace synod

@@ -1,6 +1,6 @@
 // Connections beyond a server's limit. Each is told so in the protocol that it begins to speak, and
-// closed: by a GOAWAY in HTTP/2, by a 503 otherwise. One that says nothing for a second, or that
-// comes while 64 wait, is taken for HTTP/2.
+// closed: by a GOAWAY in HTTP/2, by a 503 otherwise. One that says nothing for a second, or until
+// 64 later ones wait, is taken for HTTP/2.
 //
 // Thread-safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_REFUSALS_H_

@@ -8,6 +8,7 @@
 #include "absl/memory/memory.h"
 #include "absl/strings/strip.h"
 #include "common/check.h"
+#include "common/http/connection_limit.h"
 #include "common/http/page_exchange.h"
 #include "common/http/server_thread.h"
 #include "common/net/socket.h"
@@ -29,7 +30,9 @@ std::unique_ptr<HttpService> MakePagesAlone(EventLoop*) {
 
 }  // namespace
 
-HttpServer::HttpServer(HttpServerOptions options) : options_(std::move(options)) {}
+HttpServer::HttpServer(HttpServerOptions options)
+    : options_(std::move(options)),
+      limit_(std::make_unique<ConnectionLimit>(options_.max_connections)) {}
 
 HttpServer::~HttpServer() {
   Drain(absl::ZeroDuration());
@@ -64,8 +67,9 @@ absl::StatusOr<std::unique_ptr<HttpServer>> HttpServer::Start(HttpServerOptions 
   }
   std::move(close_all).Cancel();
   for (const auto& of_thread : sockets) {
-    server->threads_.push_back(std::make_unique<HttpServerThread>(
-        of_thread, server->options_, clock, make_service ? make_service : MakePagesAlone));
+    server->threads_.push_back(
+        std::make_unique<HttpServerThread>(of_thread, server->options_, server->limit_.get(), clock,
+                                           make_service ? make_service : MakePagesAlone));
   }
   for (auto& thread : server->threads_) thread->Start(server->threads_);
   return server;

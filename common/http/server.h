@@ -26,6 +26,7 @@ struct ConnectionCounters {
   Number punished_total{0};  // ended for resets or frames beyond their rate
 };
 
+class ConnectionLimit;
 class HttpServerThread;
 
 class HttpServer {
@@ -55,6 +56,7 @@ class HttpServer {
   explicit HttpServer(HttpServerOptions options);
 
   const HttpServerOptions options_;
+  const std::unique_ptr<ConnectionLimit> limit_;
   std::vector<uint16_t> ports_;
   std::vector<std::unique_ptr<HttpServerThread>> threads_;
 };

@@ -61,12 +61,13 @@ std::string TooMany(absl::string_view what, double per_second) {
 }  // namespace
 
 ServerConnection::ServerConnection(EventLoop* loop, std::unique_ptr<Transport> transport,
-                                   const HttpServerOptions& options, HttpService* service,
-                                   Owner* owner)
+                                   std::string host, const HttpServerOptions& options,
+                                   HttpService* service, Owner* owner)
     : loop_(loop),
       options_(options),
       service_(service),
       owner_(owner),
+      host_(std::move(host)),
       fd_(transport->fd()),
       session_(
           std::make_unique<Http2Session>(loop, std::move(transport), ServerSession(options), this)),

@@ -10,6 +10,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <string>
 #include <vector>
 
 #include "absl/strings/string_view.h"
@@ -65,7 +66,7 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   };
 
   // All but the transport outlive the connection.
-  ServerConnection(EventLoop* loop, std::unique_ptr<Transport> transport,
+  ServerConnection(EventLoop* loop, std::unique_ptr<Transport> transport, std::string host,
                    const HttpServerOptions& options, HttpService* service, Owner* owner);
   ~ServerConnection() override;
 
@@ -80,6 +81,8 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   void Close(absl::string_view reason);
 
   EventLoop& loop() const { return *loop_; }
+  // The client's IP address.
+  const std::string& host() const { return host_; }
   // What carries the streams of the exchanges.
   HttpSession& session() const;
   // Has an exchange whose stream is carried by another one.
@@ -115,6 +118,7 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   const HttpServerOptions& options_;
   HttpService* const service_;
   Owner* const owner_;
+  const std::string host_;
   const int fd_;  // the transport's, for the client's address
   const std::unique_ptr<Http2Session> session_;
   std::unique_ptr<Http1Session> http1_;  // once the client speaks that

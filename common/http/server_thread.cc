@@ -21,9 +21,13 @@ constexpr absl::Duration kAcceptPause = absl::Milliseconds(100);
 constexpr absl::Duration kLastWrites = absl::Milliseconds(500);
 
 std::string RefusalText(const HttpServerOptions& options) {
-  return absl::StrCat(options.program, ": too many connections, the limit is ",
-                      options.max_connections,
-                      "; share one among many calls, or connect elsewhere");
+  return absl::StrCat(
+      options.program, ": too many connections, the limit is ", options.max_connections,
+      ", nine tenths of them for one host; share one among many calls, or connect elsewhere");
+}
+
+std::string HostOf(const std::string& host_port) {
+  return host_port.substr(0, host_port.rfind(':'));
 }
 
 }  // namespace
@@ -43,9 +47,10 @@ class HttpServerThread::Listener final : public EventLoop::Handler {
 };
 
 HttpServerThread::HttpServerThread(const std::vector<ListeningSocket>& listeners,
-                                   const HttpServerOptions& options, const Clock* clock,
-                                   const HttpServer::MakeService& make_service)
+                                   const HttpServerOptions& options, ConnectionLimit* limit,
+                                   const Clock* clock, const HttpServer::MakeService& make_service)
     : options_(options),
+      limit_(limit),
       loop_(clock),
       refusals_(&loop_, RefusalText(options)),
       service_(make_service(&loop_)) {
@@ -81,11 +86,12 @@ void HttpServerThread::Accept(const Listener& listener) {
       }
       return;
     }
-    if (ConnectionsOfAll() >= options_.max_connections) {
+    const std::string host = HostOf(PeerAddress(fd));
+    if (!limit_->Admit(host)) {
       ++counters_.refused_total;
       if (options_.log != nullptr) {
         options_.log->Warn("too many connections; a new one is refused")
-            .With("client", PeerAddress(fd))
+            .With("client", host)
             .With("limit", options_.max_connections);
       }
       if (listener.tls()) {
@@ -102,11 +108,11 @@ void HttpServerThread::Accept(const Listener& listener) {
     auto transport =
         std::make_unique<Transport>(fd, listener.tls() ? options_.tls->Accept(fd) : nullptr);
     if (thread == this) {
-      Adopt(std::move(transport));
+      Adopt(std::move(transport), host);
     } else {
       // Shared, because a task is copyable; closes the socket if the other's loop has ended.
       auto handed = std::make_shared<std::unique_ptr<Transport>>(std::move(transport));
-      thread->loop_.Post([thread, handed] { thread->Adopt(std::move(*handed)); });
+      thread->loop_.Post([thread, handed, host] { thread->Adopt(std::move(*handed), host); });
     }
   }
 }
@@ -119,9 +125,9 @@ void HttpServerThread::PauseAccepting() {
   });
 }
 
-void HttpServerThread::Adopt(std::unique_ptr<Transport> transport) {
-  connections_.push_back(std::make_unique<ServerConnection>(&loop_, std::move(transport), options_,
-                                                            service_.get(), this));
+void HttpServerThread::Adopt(std::unique_ptr<Transport> transport, std::string host) {
+  connections_.push_back(std::make_unique<ServerConnection>(
+      &loop_, std::move(transport), std::move(host), options_, service_.get(), this));
   connections_.back()->index = connections_.size() - 1;
   connections_.back()->Start();
   if (draining_) connections_.back()->Drain();
@@ -138,13 +144,8 @@ HttpServerThread* HttpServerThread::LeastLoaded() const {
   return least;
 }
 
-uint64_t HttpServerThread::ConnectionsOfAll() const {
-  uint64_t sum = 0;
-  for (const auto& peer : peers_) sum += peer->counters_.open;
-  return sum;
-}
-
 void HttpServerThread::OnGone(ServerConnection* connection) {
+  limit_->Release(connection->host());
   const size_t index_of_connection = connection->index;
   loop_.DeleteLater(std::move(connections_[index_of_connection]));
   if (index_of_connection + 1 != connections_.size()) {

@@ -11,11 +11,13 @@
 #include <atomic>
 #include <cstdint>
 #include <memory>
+#include <string>
 #include <thread>
 #include <vector>
 
 #include "absl/types/span.h"
 #include "common/clock.h"
+#include "common/http/connection_limit.h"
 #include "common/http/refusals.h"
 #include "common/http/server.h"
 #include "common/http/server_connection.h"
@@ -32,9 +34,10 @@ struct ListeningSocket {
 
 class HttpServerThread final : public ServerConnection::Owner {
  public:
-  // Takes over the sockets. `options` and `clock` outlive the thread.
+  // Takes over the sockets. `options`, `limit` and `clock` outlive the thread.
   HttpServerThread(const std::vector<ListeningSocket>& listeners, const HttpServerOptions& options,
-                   const Clock* clock, const HttpServer::MakeService& make_service);
+                   ConnectionLimit* limit, const Clock* clock,
+                   const HttpServer::MakeService& make_service);
   ~HttpServerThread() override;
 
   // `peers`: all threads of the server, this one among them; they outlive its run.
@@ -55,14 +58,14 @@ class HttpServerThread final : public ServerConnection::Owner {
 
   void Accept(const Listener& listener);
   void PauseAccepting();
-  void Adopt(std::unique_ptr<Transport> transport);
+  void Adopt(std::unique_ptr<Transport> transport, std::string host);
   HttpServerThread* LeastLoaded() const;
-  uint64_t ConnectionsOfAll() const;
   void BeginDrain(absl::Duration grace);
   void EndDrain();
   void CloseRest();
 
   const HttpServerOptions& options_;
+  ConnectionLimit* const limit_;
   EventLoop loop_;
   ConnectionCounters<std::atomic<uint64_t>> counters_;
   Refusals refusals_;

@@ -83,7 +83,7 @@ std::string Serve(absl::string_view input) {
   const SocketPair sockets;
   TurningLoop turning(manners.turn);
   Gone owner;
-  ServerConnection connection(&turning.loop(), std::make_unique<Transport>(sockets.product),
+  ServerConnection connection(&turning.loop(), std::make_unique<Transport>(sockets.product), "host",
                               options, &TheService(), &owner);
   connection.Start();
   RemoteEnd client(&turning.loop(), sockets.remote, manners, input.substr(input.empty() ? 0 : 1));

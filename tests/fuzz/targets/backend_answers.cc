@@ -111,8 +111,8 @@ void Run(absl::string_view input) {
   HostileNode node(&turning.loop(), input);
   Worker worker(&turning.loop(), options, &resolver, ViewOf(stats), /*seed=*/1);
   Gone owner;
-  ServerConnection connection(&turning.loop(), std::make_unique<Transport>(sockets.product), server,
-                              &worker, &owner);
+  ServerConnection connection(&turning.loop(), std::make_unique<Transport>(sockets.product), "host",
+                              server, &worker, &owner);
   connection.Start();
   RemoteEnd client(&turning.loop(), sockets.remote, Manners(calls),
                    absl::string_view(calls).substr(1));

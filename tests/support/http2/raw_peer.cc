@@ -143,6 +143,12 @@ struct RawPeer::Callbacks {
 
 std::unique_ptr<RawPeer> RawPeer::Connect(uint16_t port, RawOptions options) {
   const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  if (options.host != 1) {
+    sockaddr_in from = Loopback(0);
+    from.sin_addr.s_addr = htonl(INADDR_LOOPBACK - 1 + options.host);
+    SYNOD_CHECK(bind(fd, reinterpret_cast<const sockaddr*>(&from), sizeof from) == 0)
+        << std::strerror(errno);
+  }
   const sockaddr_in address = Loopback(port);
   SYNOD_CHECK(connect(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0)
       << std::strerror(errno);

@@ -44,6 +44,7 @@ struct RawOptions {
   // Give windows back as data arrives; without, only Consume does.
   bool auto_window = true;
   std::vector<nghttp2_settings_entry> settings = {};
+  uint8_t host = 1;  // a client connects from 127.0.0.host
 };
 
 class RawPeer {

@@ -296,20 +296,35 @@ TEST(LimitsTest, ConnectionsBeyondTheMostAreToldSo) {
   auto three = RawPeer::Connect(proxy.port());
   ASSERT_TRUE(RunUntil({three.get()}, [&] { return three->goaways() == 1; }));
   EXPECT_EQ(three->goaway_code(), NGHTTP2_ENHANCE_YOUR_CALM);
-  EXPECT_THAT(three->goaway_text(), HasSubstr("the limit is 2;"));
+  EXPECT_THAT(three->goaway_text(), HasSubstr("the limit is 2,"));
   EXPECT_EQ(proxy->counters().connections.refused_total, 1u);
   auto curl = RawPeer::Connect(proxy.port());
   curl->parse = false;
   curl->WriteRaw("GET /health HTTP/1.1\r\nHost: a\r\n\r\n");
   ASSERT_TRUE(RunUntil({curl.get()}, [&] { return curl->closed(); }));
   EXPECT_THAT(curl->raw_text(), ::testing::StartsWith("HTTP/1.0 503 "));
-  EXPECT_THAT(curl->raw_text(), HasSubstr("the limit is 2;"));
+  EXPECT_THAT(curl->raw_text(), HasSubstr("the limit is 2,"));
   one->Close();
   ASSERT_TRUE(TurnTwice(*two));
   ASSERT_EQ(proxy->counters().connections.open, 1u);
   auto four = RawPeer::Connect(proxy.port());
   four->Ping();
   EXPECT_TRUE(RunUntil({four.get()}, [&] { return four->ping_acks() == 1; }));
+}
+
+TEST(LimitsTest, OneHostLeavesATenthOfTheConnectionsToOthers) {
+  TestProxy proxy(kNobody, {.max_client_connections = 10});
+  std::vector<std::unique_ptr<RawPeer>> clients;
+  const auto admitted = [&](uint8_t host) {
+    RawPeer* client = clients.emplace_back(RawPeer::Connect(proxy.port(), {.host = host})).get();
+    client->Ping();
+    EXPECT_TRUE(RunUntil({client}, [&] { return client->ping_acks() + client->goaways() > 0; }));
+    return client->goaways() == 0;
+  };
+  for (int i = 0; i < 9; ++i) ASSERT_TRUE(admitted(1)) << i;
+  EXPECT_FALSE(admitted(1));
+  EXPECT_TRUE(admitted(2));
+  EXPECT_FALSE(admitted(3));
 }
 
 TEST(StartTest, APortInUseIsRefusedByName) {
