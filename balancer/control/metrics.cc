@@ -68,6 +68,8 @@ std::vector<MetricFamily> Metrics(const View& view, const ProxyCounters& counter
          counters.calls.replays_total);
   single("synod_balancer_retries_total", "Reads that may have reached a backend, sent to another",
          kCounter, counters.calls.retries_total);
+  single("synod_balancer_yields_total", "Calls ended to give their stream to another client",
+         kCounter, counters.calls.yields_total);
   single("synod_balancer_connections_refused_total", "Connections of clients beyond the limit",
          kCounter, counters.connections.refused_total);
   single("synod_balancer_client_connections", "Open connections of clients", kGauge,

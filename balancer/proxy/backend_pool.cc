@@ -99,11 +99,17 @@ void BackendPool::Group::Grant(Waiter* waiter, ClientConnection* connection) {
 }
 
 void BackendPool::Group::GrantAnothersOrRefuse(Waiter* waiter) {
-  while (StreamShares::Holder* const other = shares_.WhoYieldsTo(*waiter)) {
-    ClientConnection* const connection = other->Yield();
-    if (connection->state() == ClientConnection::State::kReady) return Grant(waiter, connection);
-    // It has retired. If by this reset, another may be opened.
-    if (Live() < pool_->options_.max_connections_per_backend) return Request(waiter);
+  while (StreamShares::Holder* const other =
+             waiter->HasAskedAll() ? shares_.WhoYieldsTo(*waiter) : nullptr) {
+    ClientConnection* const connection = other->backend();
+    if (connection->state() != ClientConnection::State::kReady) {
+      other->Leave();  // its stream is of no use to anybody else
+      continue;
+    }
+    other->Yield();
+    // The reset may have retired the connection; then another may be opened.
+    const bool ready = connection->state() == ClientConnection::State::kReady;
+    return ready ? Grant(waiter, connection) : Request(waiter);
   }
   waiter->OnNoConnection(/*failed=*/false, FullText());
 }

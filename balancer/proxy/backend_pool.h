@@ -3,8 +3,8 @@
 //
 // Calls wait here only while connections are being made: at most connect_timeout, at most
 // kMaxWaiting of them per backend. When every connection has all its streams in use and no more may
-// be opened, a call gets the stream of a client that holds many more (stream_shares.h), or is told
-// so at once.
+// be opened, the caller is told so at once; one that has nowhere else to go may get the stream of a
+// client that holds many more (stream_shares.h).
 //
 // Long-lived streams have connections of their own: a watch must not starve behind bulk reads.
 //
@@ -35,6 +35,8 @@ class BackendPool {
   class Waiter : public StreamShares::Holder {
    public:
     using Holder::Holder;
+    // Every backend that it may go to has been asked in vain.
+    virtual bool HasAskedAll() const = 0;
     // It holds one more stream of the connection, until it leaves.
     virtual void OnConnection(ClientConnection* connection) = 0;
     // `failed`: the backend could not be reached; otherwise it is there, but full.

@@ -60,6 +60,7 @@ void Call::StartAttempt() {
   route_ = worker_->router.Pick(attempt, now);
   if (route_.backend == nullptr && !tried_.empty()) {
     // Everyone was asked once. A backend that only closed one connection may serve on the next.
+    asked_all_ = true;
     tried_.clear();
     attempt.tried_addresses.clear();
     route_ = worker_->router.Pick(attempt, now);
@@ -108,22 +109,22 @@ void Call::OnNoConnection(bool failed, absl::string_view reason) {
                              route_.backend->NameAndAddress(), ": ", reason));
 }
 
-ClientConnection* Call::Yield() {
-  ClientConnection* const backend = backend_;
-  if (backend->state() == ClientConnection::State::kClosed) {
-    Leave();  // its streams are being told, and this one must live to hear it
-  } else if (client_closed_) {
-    connection_->End(this);  // deletes the call
-  } else if (response_done_) {
-    AbandonBackend(CallResult::kCancelled);
-    EndRequest();
-  } else {
-    Fail(absl::StatusCode::kUnavailable,
-         absl::StrCat("all streams to backend ", route_.backend->NameAndAddress(),
-                      " are in use and this connection holds the most, so the call gave way to "
-                      "another client's"));
+void Call::Yield() {
+  ++worker_->counters.yields_total;
+  if (worker_->options.log != nullptr) {
+    worker_->options.log->Warn("all streams to a backend are in use; a call gives way")
+        .With("backend", route_.backend->address)
+        .With("client", connection_->host());
   }
-  return backend;
+  if (client_closed_) return connection_->End(this);  // deletes the call
+  if (response_done_) {
+    AbandonBackend(CallResult::kCancelled);
+    return EndRequest();
+  }
+  Fail(absl::StatusCode::kUnavailable,
+       absl::StrCat("all streams to backend ", route_.backend->NameAndAddress(),
+                    " are in use and this client holds the most, so the call gave way to "
+                    "another client's"));
 }
 
 bool Call::TryElsewhere(const HeaderList& answer) {

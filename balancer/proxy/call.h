@@ -82,7 +82,9 @@ class Call final : public Exchange, private BackendPool::Waiter {
 
   void OnConnection(ClientConnection* connection) override;
   void OnNoConnection(bool failed, absl::string_view reason) override;
-  ClientConnection* Yield() override;
+  bool HasAskedAll() const override { return asked_all_; }
+  ClientConnection* backend() const override { return backend_; }
+  void Yield() override;
 
   void StartAttempt();
   // The attempt ended before response headers; `failed` says how. `why` names the backend and the
@@ -127,6 +129,7 @@ class Call final : public Exchange, private BackendPool::Waiter {
   bool waiting_ = false;                 // for a connection
   bool attempt_open_ = false;            // backend_end_ is on backend_
   int attempts_ = 0;
+  bool asked_all_ = false;  // every backend once
   absl::Duration attempt_began_;
   bool maybe_executed_ = false;  // by an attempt that ended
   std::vector<std::string> tried_;

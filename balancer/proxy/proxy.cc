@@ -66,6 +66,7 @@ ProxyCounters Proxy::counters() const {
     sum.calls.refusals_total += worker->counters.refusals_total;
     sum.calls.replays_total += worker->counters.replays_total;
     sum.calls.retries_total += worker->counters.retries_total;
+    sum.calls.yields_total += worker->counters.yields_total;
   }
   return sum;
 }

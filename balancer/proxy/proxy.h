@@ -70,6 +70,7 @@ struct CallCounters {
   Number refusals_total{0};  // answered by the balancer itself
   Number replays_total{0};   // transparent: the backend provably never processed the call
   Number retries_total{0};   // of methods that change nothing, by budget
+  Number yields_total{0};    // gave their stream to another client
 };
 
 struct ProxyCounters {

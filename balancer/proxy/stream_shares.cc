@@ -1,44 +1,65 @@
 #include "balancer/proxy/stream_shares.h"
 
-#include <algorithm>
 #include <utility>
 
+#include "absl/algorithm/container.h"
 #include "common/check.h"
 
 namespace synod::balancer {
+namespace {
+
+// The factor keeps two clients of about one size from taking streams back and forth.
+bool MustYield(size_t held, size_t held_by_newcomer) {
+  return held >= 2 * (held_by_newcomer + 1);
+}
+
+}  // namespace
 
 void StreamShares::Holder::Leave() {
   if (shares_ == nullptr) return;
-  auto& by_client = std::exchange(shares_, nullptr)->by_client_;
-  const auto share = by_client.find(client_);
-  auto& holders = share->second;
+  auto& hosts = std::exchange(shares_, nullptr)->hosts_;
+  const auto host = hosts.find(client_->host());
+  if (--host->second.streams == 0) return hosts.erase(host);
+  const auto client = host->second.clients.find(client_);
+  Holders& holders = client->second;
   holders[index_] = holders.back();
   holders[index_]->index_ = index_;
   holders.pop_back();
-  if (holders.empty()) by_client.erase(share);
+  if (holders.empty()) host->second.clients.erase(client);
 }
 
 void StreamShares::Add(Holder* holder) {
   SYNOD_CHECK(holder->shares_ == nullptr);
-  auto& holders = by_client_[holder->client_];
+  Host& host = hosts_[holder->client_->host()];
+  Holders& holders = host.clients[holder->client_];
   holder->shares_ = this;
   holder->index_ = holders.size();
   holders.push_back(holder);
-  most_ = std::max(most_, holders.size());
+  ++host.streams;
 }
 
-StreamShares::Holder* StreamShares::WhoYieldsTo(const Holder& newcomer) {
-  const auto own = by_client_.find(newcomer.client_);
-  const size_t asked = 1 + (own == by_client_.end() ? 0 : own->second.size());
-  if (most_ < 2 * asked) return nullptr;
-  Holder* latest = nullptr;
-  most_ = 0;
-  for (const auto& [client, holders] : by_client_) {
-    if (holders.size() <= most_) continue;
-    most_ = holders.size();
-    latest = holders.back();
-  }
-  return most_ < 2 * asked ? nullptr : latest;
+StreamShares::Holder* StreamShares::WhoYieldsTo(const Holder& newcomer) const {
+  if (hosts_.empty()) return nullptr;
+  const Host& most = absl::c_max_element(hosts_, [](const auto& a, const auto& b) {
+                       return a.second.streams < b.second.streams;
+                     })->second;
+  const auto own = hosts_.find(newcomer.client_->host());
+  const bool stranger = own == hosts_.end();
+  if (MustYield(most.streams, stranger ? 0 : own->second.streams)) return LargestOf(most).back();
+  if (stranger) return nullptr;
+
+  const auto& clients = own->second.clients;
+  const auto self = clients.find(newcomer.client_);
+  const Holders& largest = LargestOf(own->second);
+  const size_t held = self == clients.end() ? 0 : self->second.size();
+  return MustYield(largest.size(), held) ? largest.back() : nullptr;
+}
+
+const StreamShares::Holders& StreamShares::LargestOf(const Host& host) {
+  const auto smaller = [](const auto& a, const auto& b) {
+    return a.second.size() < b.second.size();
+  };
+  return absl::c_max_element(host.clients, smaller)->second;
 }
 
 }  // namespace synod::balancer

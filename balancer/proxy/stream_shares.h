@@ -1,7 +1,9 @@
-// Which client holds how many of the streams to one backend, and who gives one up when there are
-// no more: the client that holds the most, to one that would then still hold no more than half as
-// many. So a client's share is unlimited while streams are to be had, and no number of calls that
-// never end keeps out a client that asks for few. It is longest queue drop (Suter, Lakshman,
+// Which client holds how many of the streams to one backend, and who yields one when there are no
+// more. While streams are to be had nobody is limited.
+//
+// The host that holds the most yields, if that is at least twice what the newcomer's host would
+// hold. Otherwise the same rule decides among the connections of the newcomer's own host. So more
+// connections win a host nothing against others. It is longest queue drop (Suter, Lakshman,
 // Stiliadis and Choudhury, "Design considerations for supporting TCP with per-flow queueing",
 // 1998).
 //
@@ -10,20 +12,18 @@
 #define SYNOD_BALANCER_PROXY_STREAM_SHARES_H_
 
 #include <cstddef>
+#include <string>
 
 #include "absl/container/flat_hash_map.h"
 #include "absl/container/inlined_vector.h"
-
-namespace synod {
-class ClientConnection;
-class ServerConnection;
-}  // namespace synod
+#include "common/http/client_connection.h"
+#include "common/http/server_connection.h"
 
 namespace synod::balancer {
 
 class StreamShares {
  public:
-  // A call. It holds a stream from Add until Leave, which the shares outlive.
+  // A call. It counts from Add until Leave, which the shares and its client outlive.
   class Holder {
    public:
     explicit Holder(const ServerConnection* client) : client_(client) {}
@@ -31,11 +31,11 @@ class StreamShares {
     Holder& operator=(const Holder&) = delete;
     virtual ~Holder() { Leave(); }
 
-    // Resets its stream and leaves; it may delete itself. Returns the stream's connection.
-    virtual ClientConnection* Yield() = 0;
-
-   protected:
-    // No effect when it holds none.
+    // Where its stream is.
+    virtual ClientConnection* backend() const = 0;
+    // Resets its stream and leaves; it may delete itself.
+    virtual void Yield() = 0;
+    // No effect when it does not count.
     void Leave();
 
    private:
@@ -45,15 +45,23 @@ class StreamShares {
     size_t index_ = 0;  // among those of its client
   };
 
-  // Precondition: it holds none.
+  // Precondition: it does not count yet, here or elsewhere.
   void Add(Holder* holder);
 
-  // Who must yield to `newcomer`, or null: one of the later calls of its client.
-  Holder* WhoYieldsTo(const Holder& newcomer);
+  // A call that must yield to `newcomer`, most likely a recent one; or null. Takes a look at all
+  // hosts and at all connections of one.
+  Holder* WhoYieldsTo(const Holder& newcomer) const;
 
  private:
-  absl::flat_hash_map<const ServerConnection*, absl::InlinedVector<Holder*, 2>> by_client_;
-  size_t most_ = 0;  // no client holds more; saves those who are refused a look at all clients
+  using Holders = absl::InlinedVector<Holder*, 2>;  // never empty
+  struct Host {
+    size_t streams = 0;
+    absl::flat_hash_map<const ServerConnection*, Holders> clients;  // never empty
+  };
+
+  static const Holders& LargestOf(const Host& host);
+
+  absl::flat_hash_map<std::string, Host> hosts_;
 };
 
 }  // namespace synod::balancer

@@ -217,7 +217,8 @@ class StreamSharesTest : public ::testing::Test {
     const size_t before = backend_->streams().size();
     const int32_t id = client.Request(GrpcRequest("/a.B/C"), "y");
     const auto arrived = [&] { return backend_->streams().size() > before; };
-    EXPECT_TRUE(Run([&] { return arrived() || client.stream(id).ended; }));
+    EXPECT_TRUE(
+        RunUntil({&client, backend_.get()}, [&] { return arrived() || client.stream(id).ended; }));
     return arrived();
   }
 
@@ -236,6 +237,7 @@ TEST_F(StreamSharesTest, TheClientThatHoldsTheMostGivesUpItsLatest) {
   EXPECT_THAT(greedy_->stream(11).Header("grpc-message"),
               HasSubstr("gave way to another client's; the call may or may not have been"));
   EXPECT_FALSE(greedy_->stream(9).ended);
+  EXPECT_EQ(proxy_->counters().calls.yields_total, 1u);
   EXPECT_FALSE(GetsAStream(*greedy_)) << "it cannot take it back";
   ASSERT_TRUE(Run([&] {
     AnswerAll(*backend_, "ok");
@@ -248,6 +250,14 @@ TEST_F(StreamSharesTest, NobodyYieldsToAClientThatHoldsHalfAsMany) {
   EXPECT_TRUE(GetsAStream(*modest_));  // 5 and 1
   EXPECT_TRUE(GetsAStream(*modest_));  // 4 and 2
   EXPECT_FALSE(GetsAStream(*modest_));
+}
+
+TEST_F(StreamSharesTest, MoreConnectionsWinAHostNothing) {
+  std::vector<std::unique_ptr<RawPeer>> many;
+  for (int i = 0; i < 3; ++i) many.push_back(RawPeer::Connect(proxy_.port(), {.host = 2}));
+  EXPECT_TRUE(GetsAStream(*many[0]));
+  EXPECT_TRUE(GetsAStream(*many[1]));
+  EXPECT_FALSE(GetsAStream(*many[2]));
 }
 
 TEST_F(StreamSharesTest, CallsThatHaveEndedDoNotCount) {
@@ -272,7 +282,32 @@ TEST_F(StreamSharesTest, AnAnswerThatIsCompleteStaysSo) {
   EXPECT_EQ(greedy_->stream(11).reset_code, NGHTTP2_NO_ERROR);
 }
 
-TEST(StreamLimitTest, AReplayEndsNoCallOfTheConnectionThatIsDying) {
+TEST(StreamLimitTest, NobodyYieldsWhileAnotherBackendHasRoom) {
+  RawListener listeners[2];
+  TestProxy proxy({listeners[0].address(), listeners[1].address()},
+                  {.max_connections_per_backend = 1});
+  const auto greedy = RawPeer::Connect(proxy.port());
+  for (int i = 0; i < 4; ++i) greedy->Request(GrpcRequest("/a.B/C"), "x");
+  greedy->Step(0);
+  const auto full =
+      listeners[0].Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 2}}});
+  const auto roomy = listeners[1].Accept();
+  const auto arrived = [&](size_t calls) {
+    return RunUntil({greedy.get(), full.get(), roomy.get()},
+                    [&] { return full->streams().size() + roomy->streams().size() == calls; });
+  };
+  ASSERT_TRUE(arrived(4));
+  for (int i = 0; i < 2; ++i) {  // one of them is for the full one first
+    const auto newcomer = RawPeer::Connect(proxy.port());
+    newcomer->Request(GrpcRequest("/a.B/C"), "x");
+    newcomer->Step(0);
+    ASSERT_TRUE(arrived(5 + i));
+  }
+  EXPECT_EQ(full->streams().size(), 2u);
+  EXPECT_EQ(proxy->counters().calls.yields_total, 0u);
+}
+
+TEST(StreamLimitTest, NobodyYieldsAStreamOfAConnectionThatTakesNoMore) {
   RawListener listener;
   TestProxy proxy({listener.address()}, {.max_connections_per_backend = 1}, kCluster);
   const auto reader = RawPeer::Connect(proxy.port());
@@ -291,7 +326,7 @@ TEST(StreamLimitTest, AReplayEndsNoCallOfTheConnectionThatIsDying) {
   third->Step(0);
   const auto full = listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1}}});
   ASSERT_TRUE(RunUntil({third.get(), full.get()}, [&] { return full->stream(1).ended; }));
-  dying->Close(/*abort=*/true);
+  dying->Close(/*abort=*/true);  // the read is replayed
   ASSERT_TRUE(RunUntil({greedy.get()}, [&] { return greedy->stream(3).ended; }));
   EXPECT_THAT(greedy->stream(3).Header("grpc-message"), HasSubstr(" lost: "));
 }
