@@ -1,4 +1,6 @@
 // What a client may not do, and how the proxy starts, ages connections and ends.
+//
+// One long file: every limit is tested here, so that a reader sees which there are.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
