@@ -14,6 +14,8 @@ constexpr int32_t kLastStreamId = 1 << 30;
 // clients on one connection.
 constexpr double kResetBurst = 5000;
 constexpr double kResetsPerSecond = 500;
+// They pile up while the server does not read.
+constexpr size_t kMaxUnwrittenResets = 5000;
 
 }  // namespace
 
@@ -36,13 +38,16 @@ void ClientConnection::Start() {
 }
 
 bool ClientConnection::HasRoom() const {
-  return state() == State::kReady && streams_ < session_->peer_max_concurrent_streams();
+  return state() == State::kReady && session_->attached() < session_->peer_max_concurrent_streams();
 }
 
 bool ClientConnection::Submit(const HeaderList& headers, Http2Stream* stream) {
   if (!session_->SubmitRequest(headers, stream)) return false;
   ++streams_;
-  if (session_->StreamId(stream) >= kLastStreamId) Retire();
+  const size_t unwritten_resets = streams_ - session_->attached();
+  if (session_->StreamId(stream) >= kLastStreamId || unwritten_resets >= kMaxUnwrittenResets) {
+    Retire();
+  }
   return true;
 }
 

@@ -62,7 +62,8 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   // The server has spoken HTTP/2 on it, now or before it retired or closed.
   bool established() const { return established_; }
   uint32_t streams() const { return streams_; }
-  // True when one more stream may be opened now.
+  // True when one more stream may be opened now. The place of one that was reset and detached is
+  // free at once, though the reset is still to be written.
   bool HasRoom() const;
 
   // Opens a stream. Precondition: HasRoom(), or it is ready and one was reset for this one. False

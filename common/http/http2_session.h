@@ -89,6 +89,8 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   int32_t StreamId(const Http2Stream* stream) const { return stream->id_; }
   // The object wants no more events; what still arrives for the stream is dropped.
   void Detach(Http2Stream* stream);
+  // Streams that are neither closed nor detached.
+  size_t attached() const { return streams_.size(); }
   void Release(Http2Stream* stream, size_t n) override;
   // The same for bytes whose stream may be gone.
   void ReleaseConnection(size_t n);

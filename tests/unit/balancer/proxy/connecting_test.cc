@@ -6,6 +6,7 @@
 #include <memory>
 #include <string>
 
+#include "tests/support/http2/frame_bytes.h"
 #include "tests/unit/balancer/proxy/proxy_fixture.h"
 
 namespace synod::balancer {
@@ -272,6 +273,18 @@ TEST_F(StreamSharesTest, CallsThatHaveEndedDoNotCount) {
     greedy_->Request(GrpcRequest("/a.B/C"), "x", /*end=*/false);
     ASSERT_TRUE(Run([&] { return backend_->streams().size() > before; }));
   }
+}
+
+TEST_F(StreamSharesTest, TheStreamOfACancelledCallIsFreeAtOnce) {
+  ASSERT_TRUE(Run([&] { return modest_->settings_seen(); }));
+  std::string in_one_turn;
+  for (const uint32_t id : {1, 3, 5}) {
+    in_one_turn += test::GrpcRequest(id, "/a.B/C");
+    in_one_turn += test::Frame(NGHTTP2_RST_STREAM, 0, id, std::string{0, 0, 0, NGHTTP2_CANCEL});
+  }
+  modest_->WriteRaw(in_one_turn);
+  ASSERT_TRUE(test::TurnTwice(*modest_));
+  EXPECT_EQ(proxy_->counters().calls.yields_total, 1u);
 }
 
 TEST_F(StreamSharesTest, AnAnswerThatIsCompleteStaysSo) {

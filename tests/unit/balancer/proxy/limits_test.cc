@@ -82,6 +82,27 @@ TEST(LimitsTest, TheResetsOfManyClientsDoNotAddUpAtABackend) {
   EXPECT_EQ(innocent->stream(watch).data, "still there");
 }
 
+TEST(LimitsTest, ResetsDoNotPileUpForABackendThatReadsNothing) {
+  RawListener listener;
+  TestProxy proxy({listener.address()});
+  auto client = RawPeer::Connect(proxy.port());
+  client->Request(GrpcRequest("/a.B/C"), "x");
+  client->Step(0);
+  auto deaf = listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
+  ASSERT_TRUE(RunUntil({deaf.get()}, [&] { return deaf->stream(1).ended; }));
+  const auto large = GrpcRequest("/a.B/C", {{"fills-the-socket", std::string(7000, '~')}});
+  for (uint64_t calls = 1; calls < 9000;) {
+    std::vector<int32_t> ids;
+    for (; ids.size() < 100; ++calls) ids.push_back(client->Request(large, "x"));
+    ASSERT_TRUE(
+        RunUntil({client.get()}, [&] { return proxy->counters().calls.total == calls; }));
+    proxy.Advance(absl::Milliseconds(50));  // so that no reset is early
+    ASSERT_TRUE(TurnTwice(*client));
+    for (const int32_t id : ids) client->Reset(id, NGHTTP2_CANCEL);
+  }
+  EXPECT_NE(listener.Accept(), nullptr) << "the first connection still takes calls";
+}
+
 // 2,000 gets a second with deadlines of 50 ms, while the node that has them is paused.
 TEST(LimitsTest, ShortDeadlinesThatPassAreFine) {
   RawListener listener;
