@@ -4,7 +4,7 @@
 #include <memory>
 #include <optional>
 
-#include "absl/algorithm/container.h"
+#include "common/http/server_connection.h"
 #include "services/api/error_table.h"
 #include "services/peers/member_codec.h"
 
@@ -66,24 +66,38 @@ void ViewService::OnOpen(Stream* stream, const wire::WatchViewRequest& request) 
       request.interval_ms() == 0
           ? kDefaultInterval
           : std::max(absl::Milliseconds(request.interval_ms()), kMinInterval);
-  const auto of_its_connection = [stream](const auto& other) {
-    return other.first->connection() == stream->connection();
-  };
   absl::MutexLock lock(&mutex_);
   if (shut_down_) {
     stream->End(ToStatus(group::Failure::kStopped));
-  } else if (streams_.size() >= kMaxStreams && absl::c_any_of(streams_, of_its_connection)) {
+  } else if (streams_.size() >= kMaxStreams && HasStream(stream->connection())) {
     stream->End(absl::ResourceExhaustedError(
         "synod: this node already serves its most view streams; close some"));
   } else {
     stream->Publish(ViewOf(*backend_));
-    streams_[stream] = {interval, backend_->Now() + interval};
+    Schedule& schedule = streams_[{stream->connection(), stream}];
+    schedule.host = stream->connection()->host();
+    schedule.interval = interval;
+    ++streams_by_host_[schedule.host];
+    schedule.due = backend_->Now() + IntervalOf(schedule);
   }
 }
 
 void ViewService::OnGone(Stream* stream) {
   absl::MutexLock lock(&mutex_);
-  streams_.erase(stream);
+  const auto gone = streams_.extract({stream->connection(), stream});
+  if (gone.empty()) return;
+  const std::string& host = gone.mapped().host;
+  if (--streams_by_host_[host] == 0) streams_by_host_.erase(host);
+}
+
+bool ViewService::HasStream(const ServerConnection* connection) const {
+  const auto first = streams_.lower_bound({connection, nullptr});
+  return first != streams_.end() && first->first.first == connection;
+}
+
+absl::Duration ViewService::IntervalOf(const Schedule& schedule) const {
+  const int streams = streams_by_host_.at(schedule.host);
+  return std::max(schedule.interval, absl::Seconds(streams) / kViewsPerSecondOfAHost);
 }
 
 absl::Duration ViewService::Publish(bool to_all) {
@@ -91,21 +105,21 @@ absl::Duration ViewService::Publish(bool to_all) {
   const absl::Duration now = backend_->Now();
   absl::Duration next = absl::InfiniteDuration();
   std::optional<wire::View> view;
-  for (auto& [stream, schedule] : streams_) {
+  for (auto& [key, schedule] : streams_) {
     if (to_all || schedule.due <= now) {
       if (!view) view = ViewOf(*backend_);
-      stream->Publish(*view);
-      schedule.due = now + schedule.interval;
+      key.second->Publish(*view);
+      schedule.due = now + IntervalOf(schedule);
     }
     next = std::min(next, schedule.due - now);
   }
-  return next;
+  return std::max(next, kMinInterval);  // each call looks at all streams
 }
 
 void ViewService::Shutdown() {
   absl::MutexLock lock(&mutex_);
   shut_down_ = true;
-  for (const auto& [stream, schedule] : streams_) stream->End(ToStatus(group::Failure::kStopped));
+  for (const auto& [key, schedule] : streams_) key.second->End(ToStatus(group::Failure::kStopped));
 }
 
 }  // namespace synod::api

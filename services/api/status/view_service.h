@@ -7,9 +7,11 @@
 #include <cstddef>
 #include <map>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/base/thread_annotations.h"
+#include "absl/container/flat_hash_map.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/grpc/service.h"
@@ -28,6 +30,8 @@ class ViewService final
   // More streams at a time are refused with RESOURCE_EXHAUSTED, but for the first of a connection:
   // a balancer must get one, whatever others hold.
   static constexpr size_t kMaxStreams = 256;
+  // The streams of one host share this rate: many of them get longer intervals than they ask for.
+  static constexpr int kViewsPerSecondOfAHost = 2000;
 
   // The backend outlives the service.
   explicit ViewService(Backend* backend) : backend_(backend) {}
@@ -36,7 +40,7 @@ class ViewService final
   void Serve(GrpcMethods& methods);
 
   // Sends the view as it is now to the streams whose interval has passed, or to all. Returns how
-  // long it takes until the next interval has. (A new stream gets its first view at once.)
+  // long to wait before the next call. (A new stream gets its first view at once.)
   absl::Duration Publish(bool to_all);
 
   // Ends all streams, later ones at once.
@@ -49,14 +53,19 @@ class ViewService final
   void OnGone(Stream* stream) override;
 
   struct Schedule {
-    absl::Duration interval;
-    absl::Duration due;  // of the backend's clock
+    std::string host;
+    absl::Duration interval;  // as asked for
+    absl::Duration due;       // of the backend's clock
   };
+
+  bool HasStream(const ServerConnection* connection) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  absl::Duration IntervalOf(const Schedule& schedule) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   Backend* const backend_;
   absl::Mutex mutex_;
   bool shut_down_ ABSL_GUARDED_BY(mutex_) = false;
-  std::map<Stream*, Schedule> streams_ ABSL_GUARDED_BY(mutex_);
+  std::map<std::pair<const ServerConnection*, Stream*>, Schedule> streams_ ABSL_GUARDED_BY(mutex_);
+  absl::flat_hash_map<std::string, int> streams_by_host_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod::api

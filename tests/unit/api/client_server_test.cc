@@ -220,6 +220,22 @@ TEST_F(ViewTest, ASlowReaderGetsTheNewestViewOnly) {
   EXPECT_LT(reads, kChanges / 2);
 }
 
+TEST_F(ViewTest, TheStreamsOfAHostShareOneRate) {
+  std::vector<std::unique_ptr<Context>> contexts;
+  std::vector<std::unique_ptr<grpc::ClientReader<cluster::v1::View>>> streams;
+  cluster::v1::View view;
+  for (int i = 0; i < 199; ++i) {
+    contexts.push_back(std::make_unique<Context>());
+    streams.push_back(Watch(*contexts.back(), 3'600'000));
+    ASSERT_TRUE(streams.back()->Read(&view));
+  }
+  const absl::Duration began = served.node.Now();
+  Context context;
+  auto often = Watch(context, 1);
+  for (int i = 0; i < 3; ++i) ASSERT_TRUE(often->Read(&view));
+  EXPECT_GE(served.node.Now() - began, absl::Milliseconds(200)) << "200 streams, 2,000 a second";
+}
+
 TEST_F(ViewTest, EndsWithTheServerAndRefusesTooManyStreams) {
   std::vector<std::unique_ptr<Context>> contexts;
   std::vector<std::unique_ptr<grpc::ClientReader<cluster::v1::View>>> streams;
