@@ -54,9 +54,9 @@ absl::Status PutAllKeys(const LoadOptions& options, const Endpoint& endpoint, Tl
   Worker worker(std::move(worker_options), schedule, source);
   worker.Run();
   if (worker.failures().empty()) return absl::OkStatus();
-  return absl::UnavailableError(absl::StrCat("cannot put the keys to read at ", endpoint.name, ": ",
-                                             worker.failures().begin()->first,
-                                             "; is a cluster running there?"));
+  return absl::UnavailableError(absl::StrCat(
+      "cannot put the keys to read at ", endpoint.name, ": ", worker.failures().begin()->first,
+      worker.ended() == 0 ? "; is a cluster running there?" : ""));
 }
 
 Workers MakeWorkers(const LoadOptions& options, const std::vector<Endpoint>& endpoints,
