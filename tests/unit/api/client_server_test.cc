@@ -156,8 +156,19 @@ class ViewTest : public testing::Test {
     return stub->WatchView(&context, request);
   }
 
+  void OpenIdleStreams(int count) {
+    cluster::v1::View first;
+    for (int i = 0; i < count; ++i) {
+      contexts.push_back(std::make_unique<Context>());
+      streams.push_back(Watch(*contexts.back(), 3'600'000));
+      ASSERT_TRUE(streams.back()->Read(&first));
+    }
+  }
+
   ServedNode served;
   std::unique_ptr<cluster::v1::Cluster::Stub> stub = cluster::v1::Cluster::NewStub(served.channel);
+  std::vector<std::unique_ptr<Context>> contexts;
+  std::vector<std::unique_ptr<grpc::ClientReader<cluster::v1::View>>> streams;
 };
 
 TEST_F(ViewTest, SendsTheViewNowAtChangesAndAtIntervals) {
@@ -221,14 +232,8 @@ TEST_F(ViewTest, ASlowReaderGetsTheNewestViewOnly) {
 }
 
 TEST_F(ViewTest, TheStreamsOfAHostShareOneRate) {
-  std::vector<std::unique_ptr<Context>> contexts;
-  std::vector<std::unique_ptr<grpc::ClientReader<cluster::v1::View>>> streams;
+  ASSERT_NO_FATAL_FAILURE(OpenIdleStreams(199));
   cluster::v1::View view;
-  for (int i = 0; i < 199; ++i) {
-    contexts.push_back(std::make_unique<Context>());
-    streams.push_back(Watch(*contexts.back(), 3'600'000));
-    ASSERT_TRUE(streams.back()->Read(&view));
-  }
   const absl::Duration began = served.node.Now();
   Context context;
   auto often = Watch(context, 1);
@@ -237,14 +242,8 @@ TEST_F(ViewTest, TheStreamsOfAHostShareOneRate) {
 }
 
 TEST_F(ViewTest, EndsWithTheServerAndRefusesTooManyStreams) {
-  std::vector<std::unique_ptr<Context>> contexts;
-  std::vector<std::unique_ptr<grpc::ClientReader<cluster::v1::View>>> streams;
+  ASSERT_NO_FATAL_FAILURE(OpenIdleStreams(256));
   cluster::v1::View view;
-  for (int i = 0; i < 256; ++i) {
-    contexts.push_back(std::make_unique<Context>());
-    streams.push_back(Watch(*contexts.back(), 3'600'000));
-    ASSERT_TRUE(streams.back()->Read(&view));
-  }
   Context context;
   auto refused = Watch(context, 0);
   EXPECT_FALSE(refused->Read(&view));
