@@ -17,7 +17,6 @@
 namespace synod::balancer {
 namespace {
 
-namespace cluster = synod::cluster::v1;
 namespace health = grpc::health::v1;
 
 std::shared_ptr<grpc::Channel> Connect(
@@ -87,18 +86,18 @@ class GrpcFollower final : public Follower {
     check_.reset();
     reconnecting_ = false;
     const auto channel = Connect(address_, credentials_);
-    cluster_ = cluster::Cluster::NewStub(channel);
+    cluster_ = cluster::v1::Cluster::NewStub(channel);
     health_ = health::Health::NewStub(channel);
   }
 
   void FollowView() {
     view_request_.set_interval_ms(
         static_cast<uint32_t>(absl::ToInt64Milliseconds(options_.view_interval)));
-    view_stream_ = std::make_unique<Subscription<cluster::View>>(
-        [this](grpc::ClientContext* context, grpc::ClientReadReactor<cluster::View>* reactor) {
+    view_stream_ = std::make_unique<Subscription<cluster::v1::View>>(
+        [this](grpc::ClientContext* context, grpc::ClientReadReactor<cluster::v1::View>* reactor) {
           cluster_->async()->WatchView(context, &view_request_, reactor);
         },
-        [this](const cluster::View& message) {
+        [this](const cluster::v1::View& message) {
           heard_ = true;
           const absl::Duration now = clock_->Monotonic();
           observe_([&](ObservedBackend& observed) {
@@ -192,10 +191,10 @@ class GrpcFollower final : public Follower {
   const std::shared_ptr<grpc::ChannelCredentials> credentials_;
   const Observe observe_;
   const Clock* const clock_;
-  std::unique_ptr<cluster::Cluster::Stub> cluster_;
+  std::unique_ptr<cluster::v1::Cluster::Stub> cluster_;
   std::unique_ptr<health::Health::Stub> health_;
 
-  cluster::WatchViewRequest view_request_;
+  cluster::v1::WatchViewRequest view_request_;
   const health::HealthCheckRequest health_request_;  // "": the whole server
   std::atomic<bool> has_watch_{true};
   std::atomic<bool> heard_{true};          // since the last Tick
@@ -206,7 +205,7 @@ class GrpcFollower final : public Follower {
   absl::Duration check_due_ = -absl::InfiniteDuration();
 
   // Last, so that they end before what their callbacks use.
-  std::unique_ptr<Subscription<cluster::View>> view_stream_;
+  std::unique_ptr<Subscription<cluster::v1::View>> view_stream_;
   std::unique_ptr<Subscription<health::HealthCheckResponse>> health_stream_;
   std::unique_ptr<PendingCall<health::HealthCheckResponse>> check_;
 };

@@ -157,7 +157,7 @@ HttpResponse Ready(const View& view, bool draining) {
 
 // As a node says it of itself: whether the cluster serves linearizable reads, or, when asked for
 // serializable ones, any.
-HttpResponse Health(const View& view, const HttpQuery& query) {
+HttpResponse HealthOfCluster(const View& view, const HttpQuery& query) {
   return HealthPage(query, view.alarms, [&](bool serializable) -> std::string {
     if (std::none_of(view.backends.begin(), view.backends.end(), CanAnswer)) {
       return "NO NODE ANSWERS";
@@ -183,7 +183,9 @@ std::map<std::string, HttpHandler> StatusPages(StateSource source, std::function
   };
   pages["/healthz"] =
       pages["/livez"] = [](const HttpQuery&) { return HttpResponse{.body = "ok\n"}; };
-  pages["/health"] = [source](const HttpQuery& query) { return Health(*source.view(), query); };
+  pages["/health"] = [source](const HttpQuery& query) {
+    return HealthOfCluster(*source.view(), query);
+  };
   pages["/version"] = [](const HttpQuery&) { return VersionPage(); };
   pages["/readyz"] = [source, draining = std::move(draining)](const HttpQuery&) {
     return Ready(*source.view(), draining());

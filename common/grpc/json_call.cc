@@ -34,7 +34,7 @@ HeaderList HeadersFor(absl::string_view method, const HeaderList& headers) {
   return result;
 }
 
-absl::Status StatusIn(const HeaderList& trailers) {
+absl::Status StatusOfTrailers(const HeaderList& trailers) {
   const auto code = ParseGrpcStatus(trailers.Get("grpc-status"));
   return {code.value_or(absl::StatusCode::kUnknown), PercentDecode(trailers.Get("grpc-message"))};
 }
@@ -171,7 +171,7 @@ void JsonCall::Answer() {
     if (frames.empty()) {
       if (!answer.ended()) return;
       const HeaderList& trailers = answer.trailers().empty() ? metadata_ : answer.trailers();
-      return Conclude(StatusIn(trailers), trailers);
+      return Conclude(StatusOfTrailers(trailers), trailers);
     }
     if (!answer.ended()) frames = growing_ = std::string(frames);
     Do(

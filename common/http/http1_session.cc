@@ -15,7 +15,7 @@
 namespace synod {
 namespace {
 
-constexpr size_t kReadBytes = 64 << 10;
+constexpr size_t kHttp1ReadBytes = 64 << 10;
 // What may wait for the socket, and what one chunk has at most.
 constexpr size_t kOutputLimit = 128 << 10;
 constexpr size_t kChunkBytes = 32 << 10;
@@ -98,7 +98,7 @@ void Http1Session::Start(absl::string_view first) {
 // --- requests ------------------------------------------------------------------------------------
 
 void Http1Session::ReadSome() {
-  static thread_local std::array<char, kReadBytes> buffer;
+  static thread_local std::array<char, kHttp1ReadBytes> buffer;
   const IoResult result = transport_->Read(absl::MakeSpan(buffer));
   if (result.kind == IoResult::kClosed) return End(result.error, /*by_peer=*/true);
   if (result.kind == IoResult::kWouldBlock || leaving_) return;

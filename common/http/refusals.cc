@@ -14,7 +14,7 @@
 namespace synod {
 namespace {
 
-constexpr size_t kMaxWaiting = 64;
+constexpr size_t kMaxPendingRejections = 64;
 constexpr absl::Duration kPatience = absl::Seconds(1);
 
 std::string Http2Refusal(absl::string_view text) {
@@ -80,7 +80,7 @@ Refusals::Refusals(EventLoop* loop, std::string text) : loop_(loop), text_(std::
 Refusals::~Refusals() = default;
 
 void Refusals::Add(int fd) {
-  if (waiting_.size() == kMaxWaiting) waiting_.front()->End();
+  if (waiting_.size() == kMaxPendingRejections) waiting_.front()->End();
   waiting_.push_back(std::make_unique<Waiting>(this, fd));
 }
 

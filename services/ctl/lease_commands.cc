@@ -114,7 +114,7 @@ ExitCode TimeToLive(const Session& session, int64_t id, bool with_keys) {
   return kOk;
 }
 
-ExitCode List(const Session& session) {
+ExitCode ListLeases(const Session& session) {
   const auto response =
       Call<Lease>(session, session.Connect(), &Lease::Stub::LeaseLeases, LeaseLeasesRequest());
   if (!response.ok()) return Session::Fail(response.status());
@@ -178,7 +178,7 @@ void AddLeaseCommands(CLI::App& app, Action& action) {
   AddCommand(*lease, action, "keep-alive", "Keeps a lease alive until it is interrupted",
              [once](const Session& session, int64_t id) { return KeepAlive(session, id, *once); })
       ->add_flag("--once", *once, "Renew it once");
-  lease->add_subcommand("list", "Lists all leases")->callback([&action] { action = List; });
+  lease->add_subcommand("list", "Lists all leases")->callback([&action] { action = ListLeases; });
 }
 
 }  // namespace synod::ctl

@@ -25,7 +25,7 @@ struct RoleFlags {
   bool prefix = false;
   bool from_key = false;
 };
-using RunWithFlags = ExitCode (*)(const Session&, const RoleFlags&);
+using RoleCommand = ExitCode (*)(const Session&, const RoleFlags&);
 
 const std::string& ToTheEnd() {
   static const auto& end = *new std::string(1, '\0');
@@ -56,7 +56,7 @@ std::string PermissionText(const authpb::Permission& permission) {
                                                : "");
 }
 
-ExitCode Add(const Session& session, const RoleFlags& flags) {
+ExitCode AddRole(const Session& session, const RoleFlags& flags) {
   AuthRoleAddRequest request;
   request.set_name(flags.name);
   return CallAndPrint<Auth>(
@@ -64,7 +64,7 @@ ExitCode Add(const Session& session, const RoleFlags& flags) {
       [&flags](const AuthRoleAddResponse&) { std::cout << "Role " << flags.name << " created\n"; });
 }
 
-ExitCode Delete(const Session& session, const RoleFlags& flags) {
+ExitCode DeleteRole(const Session& session, const RoleFlags& flags) {
   AuthRoleDeleteRequest request;
   request.set_role(flags.name);
   return CallAndPrint<Auth>(session, &Auth::Stub::RoleDelete, request,
@@ -73,7 +73,7 @@ ExitCode Delete(const Session& session, const RoleFlags& flags) {
                             });
 }
 
-ExitCode Get(const Session& session, const RoleFlags& flags) {
+ExitCode GetRole(const Session& session, const RoleFlags& flags) {
   AuthRoleGetRequest request;
   request.set_role(flags.name);
   return CallAndPrint<Auth>(session, &Auth::Stub::RoleGet, request,
@@ -82,7 +82,7 @@ ExitCode Get(const Session& session, const RoleFlags& flags) {
                             });
 }
 
-ExitCode List(const Session& session) {
+ExitCode ListRoles(const Session& session) {
   return CallAndPrint<Auth>(session, &Auth::Stub::RoleList, AuthRoleListRequest(),
                             [](const AuthRoleListResponse& response) {
                               for (const std::string& role : response.roles()) {
@@ -127,7 +127,7 @@ ExitCode Revoke(const Session& session, const RoleFlags& flags) {
 
 // With the role's name as its first argument.
 CLI::App* AddCommand(CLI::App& group, Action& action, const std::shared_ptr<RoleFlags>& flags,
-                     const std::string& name, const std::string& what, RunWithFlags run) {
+                     const std::string& name, const std::string& what, RoleCommand run) {
   auto* command = group.add_subcommand(name, what);
   command->add_option("role", flags->name, "The role's name")->required();
   command->callback([flags, run, &action] {
@@ -164,13 +164,13 @@ std::string RoleText(const std::string& name, const AuthRoleGetResponse& role) {
 void AddRoleCommands(CLI::App& app, Action& action) {
   auto* role = app.add_subcommand("role", "What users may do to keys")->require_subcommand(1);
   const auto flags = std::make_shared<RoleFlags>();
-  const auto add_command = [&](const char* name, const char* what, RunWithFlags run) {
+  const auto add_command = [&](const char* name, const char* what, RoleCommand run) {
     return AddCommand(*role, action, flags, name, what, run);
   };
-  add_command("add", "Adds a role", Add);
-  add_command("delete", "Deletes a role, and takes it from its users", Delete);
-  add_command("get", "Prints what a role allows", Get);
-  role->add_subcommand("list", "Lists all roles")->callback([&action] { action = List; });
+  add_command("add", "Adds a role", AddRole);
+  add_command("delete", "Deletes a role, and takes it from its users", DeleteRole);
+  add_command("get", "Prints what a role allows", GetRole);
+  role->add_subcommand("list", "Lists all roles")->callback([&action] { action = ListRoles; });
   auto* grant = add_command("grant-permission", "Lets a role's users read or write keys", Grant);
   grant->add_option("right", flags->right, "read, write or readwrite")->required();
   AddRangeFlags(*grant, *flags);

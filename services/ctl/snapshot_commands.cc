@@ -178,7 +178,7 @@ ExitCode FailFile(const SnapshotArguments& arguments, const absl::Status& status
   return Session::Fail({status.code(), absl::StrCat(arguments.file, ": ", status.message())});
 }
 
-ExitCode Status(const Session& session, const SnapshotArguments& arguments) {
+ExitCode ShowStatus(const Session& session, const SnapshotArguments& arguments) {
   Progress progress("read");
   const auto file = backup::OpenBackup(arguments.file, backup::HashCheck::kIfThere,
                                        [&](uint64_t bytes) { progress.Add(bytes); });
@@ -239,7 +239,7 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
     return added;
   };
   add("save", "Saves what a follower has, while it serves; needs no --command-timeout", Save);
-  add("status", "Checks a backup, of etcd or of Synod, and says what is in it", Status);
+  add("status", "Checks a backup, of etcd or of Synod, and says what is in it", ShowStatus);
   auto* restore = add("restore",
                       "Makes the data directory of one member of a new cluster out of a backup, of "
                       "etcd or of Synod",

@@ -24,7 +24,7 @@ struct UserFlags {
   bool interactive = true;
   bool detail = false;
 };
-using RunWithFlags = ExitCode (*)(const Session&, const UserFlags&);
+using UserCommand = ExitCode (*)(const Session&, const UserFlags&);
 
 ExitCode FailArguments(const absl::Status& status) {
   Session::Fail(status);
@@ -39,7 +39,7 @@ absl::StatusOr<std::string> NewPassword(const UserFlags& flags) {
   return password;
 }
 
-ExitCode Add(const Session& session, const UserFlags& flags) {
+ExitCode AddUser(const Session& session, const UserFlags& flags) {
   AuthUserAddRequest request;
   request.set_name(flags.name);
   request.mutable_options()->set_no_password(flags.no_password);
@@ -63,7 +63,7 @@ ExitCode Add(const Session& session, const UserFlags& flags) {
                             });
 }
 
-ExitCode Delete(const Session& session, const UserFlags& flags) {
+ExitCode DeleteUser(const Session& session, const UserFlags& flags) {
   AuthUserDeleteRequest request;
   request.set_name(flags.name);
   return CallAndPrint<Auth>(session, &Auth::Stub::UserDelete, request,
@@ -72,7 +72,7 @@ ExitCode Delete(const Session& session, const UserFlags& flags) {
                             });
 }
 
-ExitCode Get(const Session& session, const UserFlags& flags) {
+ExitCode GetUser(const Session& session, const UserFlags& flags) {
   const auto channel = session.Connect();
   AuthUserGetRequest request;
   request.set_name(flags.name);
@@ -97,7 +97,7 @@ ExitCode Get(const Session& session, const UserFlags& flags) {
   return kOk;
 }
 
-ExitCode List(const Session& session) {
+ExitCode ListUsers(const Session& session) {
   return CallAndPrint<Auth>(session, &Auth::Stub::UserList, AuthUserListRequest(),
                             [](const AuthUserListResponse& response) {
                               for (const std::string& user : response.users()) {
@@ -139,7 +139,7 @@ ExitCode RevokeRole(const Session& session, const UserFlags& flags) {
 
 // With the user's name as its first argument.
 CLI::App* AddCommand(CLI::App& group, Action& action, const std::shared_ptr<UserFlags>& flags,
-                     const std::string& name, const std::string& what, RunWithFlags run) {
+                     const std::string& name, const std::string& what, UserCommand run) {
   auto* command = group.add_subcommand(name, what);
   command->add_option("user", flags->name, "The user's name")->required();
   command->callback([flags, run, &action] {
@@ -153,10 +153,10 @@ CLI::App* AddCommand(CLI::App& group, Action& action, const std::shared_ptr<User
 void AddUserCommands(CLI::App& app, Action& action) {
   auto* user = app.add_subcommand("user", "Who may sign in")->require_subcommand(1);
   const auto flags = std::make_shared<UserFlags>();
-  const auto add_command = [&](const char* name, const char* what, RunWithFlags run) {
+  const auto add_command = [&](const char* name, const char* what, UserCommand run) {
     return AddCommand(*user, action, flags, name, what, run);
   };
-  auto* add = add_command("add", "Adds a user; NAME may be NAME:PASSWORD", Add);
+  auto* add = add_command("add", "Adds a user; NAME may be NAME:PASSWORD", AddUser);
   add->add_option("--new-user-password", flags->password, "The password");
   add->add_flag("--no-password", flags->no_password, "The user signs in by a certificate");
   auto* passwd = add_command("passwd", "Changes a user's password", ChangePassword);
@@ -164,10 +164,10 @@ void AddUserCommands(CLI::App& app, Action& action) {
     command->add_flag("--interactive", flags->interactive,
                       "Ask at the terminal (default); =false: read it from standard input");
   }
-  add_command("delete", "Deletes a user", Delete);
-  add_command("get", "Prints a user's roles", Get)
+  add_command("delete", "Deletes a user", DeleteUser);
+  add_command("get", "Prints a user's roles", GetUser)
       ->add_flag("--detail", flags->detail, "Print what the roles allow, too");
-  user->add_subcommand("list", "Lists all users")->callback([&action] { action = List; });
+  user->add_subcommand("list", "Lists all users")->callback([&action] { action = ListUsers; });
   for (CLI::App* command : {add_command("grant-role", "Gives a user a role", GrantRole),
                             add_command("revoke-role", "Takes a role from a user", RevokeRole)}) {
     command->add_option("role", flags->role, "The role's name")->required();

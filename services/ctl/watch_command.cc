@@ -22,7 +22,7 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-constexpr absl::Duration kRetryInterval = absl::Milliseconds(500);
+constexpr absl::Duration kWatchRetryInterval = absl::Milliseconds(500);
 
 struct WatchFlags {
   std::string key;
@@ -44,7 +44,7 @@ pb::WatchCreateRequest MakeWatch(const WatchFlags& flags) {
   return request;
 }
 
-void Print(const mvccpb::KeyValue& kv) {
+void PrintPair(const mvccpb::KeyValue& kv) {
   std::cout << kv.key() << "\n" << kv.value() << "\n";
 }
 
@@ -67,8 +67,8 @@ void Print(const Session& session, const pb::WatchResponse& response) {
   for (const mvccpb::Event& event : response.events()) {
     if (session.json()) break;
     std::cout << mvccpb::Event::EventType_Name(event.type()) << "\n";
-    if (event.has_prev_kv()) Print(event.prev_kv());
-    Print(event.kv());
+    if (event.has_prev_kv()) PrintPair(event.prev_kv());
+    PrintPair(event.kv());
   }
   std::cout << std::flush;
 }
@@ -161,7 +161,7 @@ ExitCode Watch(const Session& session, const WatchFlags& flags) {
     }
     if (!absl::IsUnavailable(status)) return Session::Fail(status);
     // As etcdctl: goes on as soon as somebody can.
-    absl::SleepFor(kRetryInterval);
+    absl::SleepFor(kWatchRetryInterval);
     channel = session.Connect();
   }
 }

@@ -11,7 +11,7 @@ namespace synod::group {
 namespace {
 
 // Between two pieces of a sweep that somebody waits for, so that the worker gets its turn.
-constexpr absl::Duration kPause = absl::Milliseconds(1);
+constexpr absl::Duration kApplierPause = absl::Milliseconds(1);
 
 size_t CostOf(const paxos::ChosenValue& chosen) {
   return sizeof chosen + chosen.value.bytes().size();
@@ -195,7 +195,7 @@ absl::Status Applier::DropHistory() {
   if (auto status = around_.state->Get()->engine->Flush(); !status.ok()) return status;
   absl::StatusOr<bool> more = true;
   while (more.ok() && *more) {
-    absl::SleepFor(kPause);
+    absl::SleepFor(kApplierPause);
     absl::MutexLock lock(&mutex_);
     more = around_.state->Get()->machine->Sweep();
   }

@@ -8,7 +8,7 @@
 namespace synod::group {
 namespace {
 
-size_t CostOf(const paxos::Record& record) {
+size_t RecordCost(const paxos::Record& record) {
   size_t cost = sizeof record;
   if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body)) {
     cost += accepted->value.bytes().size();
@@ -45,7 +45,7 @@ void LogWriter::Start() {
 
 void LogWriter::Post(Client* client, std::vector<paxos::Record> records, Release release) {
   size_t cost = 0;
-  for (const paxos::Record& record : records) cost += CostOf(record);
+  for (const paxos::Record& record : records) cost += RecordCost(record);
   box_.Post({client, std::move(records), std::move(release), {}, cost}, cost);
 }
 

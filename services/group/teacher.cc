@@ -8,7 +8,7 @@ namespace {
 constexpr size_t kMaxWaiting = 64;
 constexpr size_t kMaxLearnedBytes = 1 << 20;  // in one answer
 
-size_t CostOf(const paxos::LearnReply&) {
+size_t ReplyCost(const paxos::LearnReply&) {
   return 1;
 }
 
@@ -28,7 +28,7 @@ void Teacher::Start() {
 
 void Teacher::Post(std::vector<paxos::LearnReply> replies) {
   if (replies.empty() || box_.backlog() >= kMaxWaiting) return;
-  box_.PostAll(std::move(replies), CostOf);
+  box_.PostAll(std::move(replies), ReplyCost);
 }
 
 absl::Duration Teacher::Turn() {

@@ -9,7 +9,7 @@
 namespace synod::kv {
 namespace {
 
-constexpr size_t kBatchBytes = 4 << 20;
+constexpr size_t kImportBatchBytes = 4 << 20;
 constexpr size_t kRecordBytes = 128;  // what a record takes beside its key and value
 
 }  // namespace
@@ -63,7 +63,7 @@ absl::Status StoreImport::Forget(absl::string_view key) {
 
 absl::Status StoreImport::Count(size_t bytes) {
   pending_bytes_ += kRecordBytes + bytes;
-  return pending_bytes_ < kBatchBytes ? absl::OkStatus() : Write(State());
+  return pending_bytes_ < kImportBatchBytes ? absl::OkStatus() : Write(State());
 }
 
 absl::Status StoreImport::Write(const State& state) {

@@ -20,7 +20,7 @@ namespace {
 constexpr absl::Duration kQuestionTimeout = absl::Seconds(3);
 
 constexpr absl::Duration kPause = absl::Milliseconds(200);
-constexpr absl::Duration kPatience = absl::Seconds(20);
+constexpr absl::Duration kJoinTimeout = absl::Seconds(20);
 
 std::vector<std::string> OwnUrls(const NodeOptions& options) {
   for (const ClusterMember& member : options.initial_cluster) {
@@ -76,7 +76,7 @@ Asking AskOverNetwork(const Clock* clock, std::function<bool()> stopped,
   return {[credentials](const std::string& address, const std::vector<std::string>& peer_urls) {
             return peers::AskWhoIAm({address, credentials}, peer_urls, kQuestionTimeout);
           },
-          [clock, until = clock->Monotonic() + kPatience] {
+          [clock, until = clock->Monotonic() + kJoinTimeout] {
             if (clock->Monotonic() >= until) return false;
             absl::SleepFor(kPause);
             return true;

@@ -16,7 +16,7 @@ using group::Failure;
 constexpr int kMaxOpen = 256;
 
 // Between two looks at something that will change soon.
-constexpr absl::Duration kPause = absl::Milliseconds(10);
+constexpr absl::Duration kChangeRetryDelay = absl::Milliseconds(10);
 
 // How long a connection must have held to count as steady, in election timeouts: etcd's five
 // seconds (HealthInterval) at its default for those.
@@ -71,7 +71,7 @@ void MemberChanges::Try(const CallPtr& call) {
 
 void MemberChanges::TryLater(const CallPtr& call, Failure failure) {
   if (Now() >= call->deadline) return call->done(Failed(failure));
-  if (!shared_.duties->After(kPause, [this, call] { Try(call); })) {
+  if (!shared_.duties->After(kChangeRetryDelay, [this, call] { Try(call); })) {
     call->done(Failed(Failure::kStopped));
   }
 }
@@ -186,8 +186,9 @@ void MemberChanges::TransferLeadership(NodeId to, absl::Duration deadline,
 void MemberChanges::AwaitSuccessor(absl::Duration until, std::function<void()> then) {
   const NodeId leader = shared_.board->Read(Now()).leader;
   const bool replaced = leader && leader != options_.self;
-  if (replaced || Now() >= until ||
-      !shared_.duties->After(kPause, [this, until, then] { AwaitSuccessor(until, then); })) {
+  if (replaced || Now() >= until || !shared_.duties->After(kChangeRetryDelay, [this, until, then] {
+        AwaitSuccessor(until, then);
+      })) {
     then();
   }
 }

@@ -13,7 +13,7 @@
 namespace synod::storage {
 namespace {
 
-constexpr absl::string_view kMagic = "SYNDSNP2";
+constexpr absl::string_view kSnapshotMagic = "SYNDSNP2";
 constexpr size_t kMaxNameBytes = 255;
 
 // Names come from another process and become paths here.
@@ -39,11 +39,11 @@ std::string SnapshotDescriptor::Encode() const {
     AppendFixed(out, file.bytes);
     AppendFixed(out, file.checksum);
   }
-  return Seal(kMagic, out);
+  return Seal(kSnapshotMagic, out);
 }
 
 absl::StatusOr<SnapshotDescriptor> SnapshotDescriptor::Parse(absl::string_view bytes) {
-  const auto contents = Unseal("snapshot descriptor", kMagic, bytes);
+  const auto contents = Unseal("snapshot descriptor", kSnapshotMagic, bytes);
   if (!contents.ok()) return contents.status();
   ByteReader reader(*contents);
   SnapshotDescriptor snapshot;

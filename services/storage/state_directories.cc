@@ -14,7 +14,7 @@ namespace {
 
 constexpr std::array<absl::string_view, 2> kDirectories = {"state", "state-2"};
 constexpr absl::string_view kControl = "state-control";
-constexpr absl::string_view kMagic = "SYNDTAT2";
+constexpr absl::string_view kStateMagic = "SYNDTAT2";
 
 // Which directory is the engine's u8; is something coming in u8; is it complete u8, its descriptor.
 std::string Encode(size_t current, const std::optional<IncomingSnapshot>& incoming) {
@@ -25,7 +25,7 @@ std::string Encode(size_t current, const std::optional<IncomingSnapshot>& incomi
     AppendFixed<uint8_t>(body, incoming->complete);
     AppendBytes(body, incoming->descriptor.Encode());
   }
-  return Seal(kMagic, body);
+  return Seal(kStateMagic, body);
 }
 
 bool Decode(absl::string_view body, size_t& current, std::optional<IncomingSnapshot>& incoming) {
@@ -63,7 +63,7 @@ absl::Status StateDirectories::Load() {
     const auto size = (*file)->Size();
     if (!size.ok()) return size.status();
     const std::string bytes = (*file)->ReadAt(0, *size).value_or("");
-    const auto body = Unseal(path, kMagic, bytes);
+    const auto body = Unseal(path, kStateMagic, bytes);
     if (absl::IsFailedPrecondition(body.status())) return body.status();
     if (!body.ok() || !Decode(*body, current_, incoming_)) return Undecided("damaged");
   }

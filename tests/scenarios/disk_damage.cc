@@ -10,7 +10,7 @@ namespace synod::scenarios {
 namespace {
 
 // A record and the batch it stands in.
-struct Found {
+struct RecordLocation {
   storage::SegmentIdentity segment;
   uint64_t batch_offset = 0;
   storage::BatchHead batch;
@@ -18,21 +18,21 @@ struct Found {
 };
 
 // The last batch with a record of the slot: batches are written one behind the other.
-std::optional<Found> FindIn(absl::string_view bytes, const storage::SegmentIdentity& segment,
-                            Slot slot) {
-  std::optional<Found> found;
+std::optional<RecordLocation> FindIn(absl::string_view bytes,
+                                     const storage::SegmentIdentity& segment, Slot slot) {
+  std::optional<RecordLocation> found;
   for (uint64_t at = storage::kSegmentHeaderBytes; at < bytes.size(); at += storage::kSectorBytes) {
     const auto batch = storage::DecodeBatchHead(segment, at, bytes);
     if (!batch) continue;
     for (const storage::RecordDescriptor& record : batch->records) {
-      if (record.key.slot == slot) found = Found{segment, at, *batch, record};
+      if (record.key.slot == slot) found = RecordLocation{segment, at, *batch, record};
     }
   }
   return found;
 }
 
-std::optional<Found> Find(const LogPlace& log, Slot slot) {
-  std::optional<Found> newest;
+std::optional<RecordLocation> Find(const LogPlace& log, Slot slot) {
+  std::optional<RecordLocation> newest;
   for (const std::string& path : log.disk.Paths()) {
     const auto id = storage::SegmentOfFile(path.substr(log.dir.size() + 1));
     if (!id || path != storage::RecordsPath(log.dir, *id)) continue;

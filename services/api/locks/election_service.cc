@@ -13,20 +13,19 @@
 namespace synod::api {
 namespace {
 
-namespace pb = v3electionpb;
-
 absl::Status NotLeader() {
   return absl::UnknownError("election: not leader");
 }
 
-class CampaignCall final : public UnaryCall<pb::CampaignRequest, pb::CampaignResponse, Candidacy> {
+class CampaignCall final
+    : public UnaryCall<v3electionpb::CampaignRequest, v3electionpb::CampaignResponse, Candidacy> {
  public:
   using UnaryCall::UnaryCall;
 
  private:
   void Start() override { Enter(request_.name(), request_.lease(), request_.value()); }
   void Granted(kv::Revision) override {
-    pb::LeaderKey& leader = *response_.mutable_leader();
+    v3electionpb::LeaderKey& leader = *response_.mutable_leader();
     leader.set_name(request_.name());
     leader.set_key(key());
     leader.set_rev(created());
@@ -48,7 +47,7 @@ class LeaderKeyCall : public UnaryCall<Request, Response, WaitingCall> {
   virtual bool must_lead() const = 0;
 
   void Start() final {
-    const pb::LeaderKey& leader = this->request_.leader();
+    const v3electionpb::LeaderKey& leader = this->request_.leader();
     if (!this->request_.has_leader()) {
       return this->Fail(absl::UnknownError("\"leader\" field must be provided"));
     }
@@ -67,13 +66,14 @@ class LeaderKeyCall : public UnaryCall<Request, Response, WaitingCall> {
   }
 };
 
-class ProclaimCall final : public LeaderKeyCall<pb::ProclaimRequest, pb::ProclaimResponse> {
+class ProclaimCall final
+    : public LeaderKeyCall<v3electionpb::ProclaimRequest, v3electionpb::ProclaimResponse> {
  public:
   using LeaderKeyCall::LeaderKeyCall;
 
  private:
   kv::Operation Change() const override {
-    const pb::LeaderKey& leader = request_.leader();
+    const v3electionpb::LeaderKey& leader = request_.leader();
     return kv::PutRequest{.key = leader.key(),
                           .value = request_.value(),
                           .lease = leader.lease(),
@@ -82,7 +82,8 @@ class ProclaimCall final : public LeaderKeyCall<pb::ProclaimRequest, pb::Proclai
   bool must_lead() const override { return true; }
 };
 
-class ResignCall final : public LeaderKeyCall<pb::ResignRequest, pb::ResignResponse> {
+class ResignCall final
+    : public LeaderKeyCall<v3electionpb::ResignRequest, v3electionpb::ResignResponse> {
  public:
   using LeaderKeyCall::LeaderKeyCall;
 
@@ -93,7 +94,8 @@ class ResignCall final : public LeaderKeyCall<pb::ResignRequest, pb::ResignRespo
   bool must_lead() const override { return false; }
 };
 
-class LeaderCall final : public UnaryCall<pb::LeaderRequest, pb::LeaderResponse, WaitingCall> {
+class LeaderCall final
+    : public UnaryCall<v3electionpb::LeaderRequest, v3electionpb::LeaderResponse, WaitingCall> {
  public:
   using UnaryCall::UnaryCall;
 
@@ -112,7 +114,8 @@ class LeaderCall final : public UnaryCall<pb::LeaderRequest, pb::LeaderResponse,
 
 // Sends what the leader says, and then each change of that, at the client's pace: while it reads,
 // the call keeps its place in the history and no more.
-class ObserveCall final : public UnaryCall<pb::LeaderRequest, pb::LeaderResponse, WaitingCall> {
+class ObserveCall final
+    : public UnaryCall<v3electionpb::LeaderRequest, v3electionpb::LeaderResponse, WaitingCall> {
  public:
   using UnaryCall::UnaryCall;
 
@@ -164,7 +167,7 @@ class ObserveCall final : public UnaryCall<pb::LeaderRequest, pb::LeaderResponse
   }
 
   std::string MessageOf(mvccpb::KeyValue kv, kv::Revision revision) {
-    pb::LeaderResponse response;
+    v3electionpb::LeaderResponse response;
     FillHeader(revision, response.mutable_header());
     *response.mutable_kv() = std::move(kv);
     return GrpcFrame(response);

@@ -9,9 +9,7 @@
 namespace synod::api {
 namespace {
 
-namespace pb = v3lockpb;
-
-class LockCall final : public UnaryCall<pb::LockRequest, pb::LockResponse, Candidacy> {
+class LockCall final : public UnaryCall<v3lockpb::LockRequest, v3lockpb::LockResponse, Candidacy> {
  public:
   using UnaryCall::UnaryCall;
 
@@ -24,7 +22,8 @@ class LockCall final : public UnaryCall<pb::LockRequest, pb::LockResponse, Candi
   absl::Status Lost() const override { return absl::UnknownError("mutex: session is expired"); }
 };
 
-class UnlockCall final : public UnaryCall<pb::UnlockRequest, pb::UnlockResponse, WaitingCall> {
+class UnlockCall final
+    : public UnaryCall<v3lockpb::UnlockRequest, v3lockpb::UnlockResponse, WaitingCall> {
  public:
   using UnaryCall::UnaryCall;
 

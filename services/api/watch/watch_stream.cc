@@ -21,13 +21,13 @@ constexpr size_t kMostWaiting = 4 << 20;
 
 // Of requests that wait to be dealt with; one always may.
 constexpr size_t kMostAskedBytes = 4 << 20;
-constexpr size_t kRequestBytes = 64;  // of any
+constexpr size_t kWatchRequestOverheadBytes = 64;  // of any
 
 // Beside --max-request-bytes, where fragments end (etcd: embed/config.go).
 constexpr size_t kFragmentOverhead = 512 << 10;
 
 size_t CostOf(const pb::WatchRequest& request) {
-  return kRequestBytes + request.ByteSizeLong();
+  return kWatchRequestOverheadBytes + request.ByteSizeLong();
 }
 
 uint64_t NextId() {

@@ -13,7 +13,7 @@ constexpr absl::Duration kLongestPause = absl::Hours(1);
 constexpr absl::Duration kShortestInterval = absl::Milliseconds(10);
 constexpr int kLooksInAPause = 10;
 
-constexpr absl::Duration kAnswerTimeout = absl::Seconds(10);
+constexpr absl::Duration kCompactTimeout = absl::Seconds(10);
 
 absl::Duration IntervalOf(const Compactor::Kept& kept) {
   if (kept.revisions > 0) return kRevisionsInterval;
@@ -53,7 +53,7 @@ void Compactor::Compact(const paxos::Ballot& decided, kv::Revision revision,
   const kv::CommandHeader header{.ballot_round = decided.round, .ballot_node = decided.node};
   group_->Propose(paxos::CommandKind::kRequest,
                   kv::EncodeCommand(kv::CompactRequest{.revision = revision}, header),
-                  around_.clock->Monotonic() + kAnswerTimeout,
+                  around_.clock->Monotonic() + kCompactTimeout,
                   [this, revision, done = std::move(done)](const ProposeOutcome& outcome) {
                     const kv::Error error = outcome.result.error;
                     if (outcome.failure != Failure::kNone) {

@@ -11,7 +11,7 @@ namespace {
 
 // Of one proposal, between two, and how many there are.
 constexpr absl::Duration kAnswerTimeout = absl::Seconds(1);
-constexpr absl::Duration kPause = absl::Milliseconds(500);
+constexpr absl::Duration kHashRetryDelay = absl::Milliseconds(500);
 constexpr int kTries = 10;
 
 }  // namespace
@@ -109,7 +109,7 @@ void Comparison::Raise(NodeId member, const paxos::Ballot& decided, int tries) {
                   around_.clock->Monotonic() + kAnswerTimeout,
                   [this, member, decided, tries](const ProposeOutcome& outcome) {
                     if (outcome.failure == Failure::kNone || tries == 1) return;
-                    group_->duties().After(kPause, [this, member, decided, tries] {
+                    group_->duties().After(kHashRetryDelay, [this, member, decided, tries] {
                       Raise(member, decided, tries - 1);
                     });
                   });

@@ -14,7 +14,7 @@ namespace {
 // Of each kind in one piece, which others wait for.
 constexpr int kAtOnce = 1024;
 
-constexpr absl::string_view kLowest("\0", 1);
+constexpr absl::string_view kFirstKey("\0", 1);
 
 }  // namespace
 
@@ -32,7 +32,7 @@ bool Sweeper::Begin(Revision floor, absl::string_view first, Round& round) {
 }
 
 absl::Status Sweeper::SweepKeys(Revision floor, WriteSet& writes) {
-  if (!Begin(floor, kLowest, keys_)) return absl::OkStatus();
+  if (!Begin(floor, kFirstKey, keys_)) return absl::OkStatus();
   for (int budget = kAtOnce; keys_.under_way && budget > 0;) {
     const absl::StatusOr<bool> more = SweepBucket(floor, writes, budget);
     if (!more.ok()) return more.status();

@@ -11,7 +11,7 @@
 namespace synod::sim {
 namespace {
 
-constexpr uint64_t kCluster = 1;
+constexpr uint64_t kViewClusterId = 1;
 constexpr balancer::FollowerOptions kFollower;
 
 std::string NameOf(NodeId node) {
@@ -35,7 +35,7 @@ balancer::DesiredState DesiredStateOf(const BalancerOptions& options) {
 balancer::NodeView ViewOf(const Node& node) {
   const paxos::ReplicaStatus status = *node.Status();
   balancer::NodeView view;
-  view.cluster_id = kCluster;
+  view.cluster_id = kViewClusterId;
   view.member_id = node.id().value();
   view.name = NameOf(node.id());
   if (status.configuration != nullptr) {

@@ -12,7 +12,7 @@
 namespace synod::sim {
 namespace {
 
-constexpr absl::Duration kPause = absl::Milliseconds(100);  // mean, between two whims
+constexpr absl::Duration kMeanActionInterval = absl::Milliseconds(100);  // mean, between two whims
 
 const kv::RangeRequest& Everything() {
   static const auto& everything =
@@ -79,7 +79,7 @@ Watcher::Watcher(World& world, const std::vector<std::unique_ptr<Node>>& nodes, 
 Watcher::~Watcher() = default;
 
 void Watcher::Start() {
-  world_.loop.After(DrawDuration(random_, kPause), [this] { Live(); });
+  world_.loop.After(DrawDuration(random_, kMeanActionInterval), [this] { Live(); });
 }
 
 void Watcher::Live() {

@@ -13,7 +13,7 @@ namespace synod::sim {
 namespace {
 
 // In the order of Fault.
-constexpr std::array<const char*, kFaults> kNames = {
+constexpr std::array<const char*, kFaults> kFaultNames = {
     "kill",           "power-loss",  "blackout",     "pause",         "clock-jump",
     "slow-disk",      "disk-errors", "disk-full",    "damage",        "wipe",
     "lose-engine",    "add-member",  "promote",      "remove-member", "transfer",
@@ -75,7 +75,7 @@ bool ParseLine(absl::string_view line, PlannedFault& fault) {
   const std::vector<absl::string_view> words = absl::StrSplit(line, ' ', absl::SkipEmpty());
   if (words.size() < 2 || !absl::ParseDuration(words[0], &fault.at)) return false;
   int kind = 0;
-  while (kind < kFaults && words[1] != kNames[static_cast<size_t>(kind)]) ++kind;
+  while (kind < kFaults && words[1] != kFaultNames[static_cast<size_t>(kind)]) ++kind;
   if (kind == kFaults) return false;
   fault.fault = static_cast<Fault>(kind);
   for (size_t i = 2; i < words.size(); ++i) {
@@ -87,7 +87,7 @@ bool ParseLine(absl::string_view line, PlannedFault& fault) {
 }  // namespace
 
 absl::string_view NameOf(Fault fault) {
-  return kNames[static_cast<size_t>(fault)];
+  return kFaultNames[static_cast<size_t>(fault)];
 }
 
 Schedule DrawSchedule(const ScheduleOptions& options, Random random) {

@@ -8,7 +8,7 @@
 namespace synod::sim {
 namespace {
 
-constexpr int kTries = 32;
+constexpr int kDamageAttempts = 32;
 
 bool IsSegment(absl::string_view path) {
   return absl::EndsWith(path, ".log") || absl::EndsWith(path, ".ids");
@@ -151,7 +151,7 @@ void Disk::StrikeFile(Damage damage, const std::string& path, Random& random) {
 
 std::string Disk::StrikeBelow(Damage damage, const std::string& path, Random random) {
   const std::vector<std::string> paths = PathsBelow(path);
-  for (int i = 0; i < kTries && !paths.empty(); ++i) {
+  for (int i = 0; i < kDamageAttempts && !paths.empty(); ++i) {
     const std::string& struck = paths[random.Below(paths.size())];
     const FileNumber file = visible_.names.at(struck);
     const uint64_t size = visible_.contents[file]->size();
@@ -169,7 +169,7 @@ std::string Disk::StrikeBelow(Damage damage, const std::string& path, Random ran
 }
 
 std::string Disk::Strike(Damage damage, const std::string& dir, Random random) {
-  for (int i = 0; i < kTries; ++i) {
+  for (int i = 0; i < kDamageAttempts; ++i) {
     const std::string path = PickFile(damage, dir, random);
     if (path.empty()) continue;
     const FileNumber file = visible_.names.at(path);
