@@ -1,14 +1,19 @@
 cmake_minimum_required(VERSION 3.25)
 project(synod VERSION 0.1.0 LANGUAGES CXX)
 
+option(BUILD_TESTING "Build the tests, the simulator and the benchmarks" ON)
+option(SYNOD_WERROR "Treat compiler warnings as errors" OFF)
+
 list(APPEND CMAKE_MODULE_PATH ${CMAKE_CURRENT_SOURCE_DIR}/cmake)
 include(SynodBuild)
 include(SynodDependencies)
-enable_testing()
 
 # Arrows point down: each folder links only what stands above it in this list.
 add_subdirectory(common)
 add_subdirectory(protos)
 add_subdirectory(services)
 add_subdirectory(balancer)
-add_subdirectory(tests)
+if(BUILD_TESTING)
+  enable_testing()
+  add_subdirectory(tests)
+endif()

@@ -1,5 +1,4 @@
-# Compiler settings and the functions that folders use: synod_library, synod_binary and
-# synod_test.
+# Compiler settings, and the functions synod_library and synod_binary.
 
 set(CMAKE_CXX_STANDARD 20)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
@@ -24,13 +23,21 @@ elseif(SYNOD_SANITIZER)
 endif()
 
 find_program(CCACHE_PROGRAM ccache)
-if(CCACHE_PROGRAM)
-  set(CMAKE_CXX_COMPILER_LAUNCHER ${CCACHE_PROGRAM})
+if(CCACHE_PROGRAM AND NOT CMAKE_CXX_COMPILER_LAUNCHER)
+  # ccache does not cache files that use a precompiled header without this setting.
+  set(CMAKE_CXX_COMPILER_LAUNCHER env CCACHE_SLOPPINESS=pch_defines,time_macros ${CCACHE_PROGRAM})
 endif()
 
 # Warnings are for our code, not for what protoc generates.
 set(SYNOD_WARNINGS -Wall -Wextra -Wpedantic -Wshadow -Wnon-virtual-dtor -Woverloaded-virtual
-    -Wimplicit-fallthrough -Werror)
+    -Wimplicit-fallthrough)
+if(SYNOD_WERROR)
+  list(APPEND SYNOD_WARNINGS -Werror)
+endif()
+
+# A unity build (CMAKE_UNITY_BUILD, set by the release preset) compiles each target as a single
+# translation unit, so names in anonymous namespaces must be unique within a target.
+set(CMAKE_UNITY_BUILD_BATCH_SIZE 0)
 
 # synod_library(NAME SOURCES a.cc ... [DEPS ...] [PRIVATE_DEPS ...])
 # Target synod_NAME, alias synod::NAME. DEPS are what its headers expose. Without sources it is
@@ -57,24 +64,4 @@ function(synod_binary name)
   target_compile_options(${name} PRIVATE ${SYNOD_WARNINGS})
   target_include_directories(${name} PRIVATE ${CMAKE_SOURCE_DIR})
   target_link_libraries(${name} PRIVATE ${ARG_DEPS})
-endfunction()
-
-# synod_test(NAME SOURCES a_test.cc ... [DEPS ...] [LABELS unit] [TIMEOUT seconds])
-# One GoogleTest program, one CTest entry, which is "skipped" when it passed but skipped a test.
-function(synod_test name)
-  cmake_parse_arguments(ARG "" "TIMEOUT" "SOURCES;DEPS;LABELS" ${ARGN})
-  add_executable(${name} ${ARG_SOURCES})
-  target_compile_options(${name} PRIVATE ${SYNOD_WARNINGS})
-  target_include_directories(${name} PRIVATE ${CMAKE_SOURCE_DIR})
-  target_link_libraries(${name} PRIVATE ${ARG_DEPS} GTest::gmock synod::test_main)
-  set_target_properties(${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
-  if(NOT ARG_LABELS)
-    set(ARG_LABELS unit)
-  endif()
-  if(NOT ARG_TIMEOUT)
-    set(ARG_TIMEOUT 120)
-  endif()
-  add_test(NAME ${name} COMMAND ${name})
-  set_tests_properties(${name} PROPERTIES
-    LABELS "${ARG_LABELS}" TIMEOUT ${ARG_TIMEOUT} SKIP_RETURN_CODE 77)
 endfunction()

@@ -4,7 +4,8 @@
 #   deploy/build.sh PRESET [target ...]      for example: deploy/build.sh release synod-node
 #
 # Two numbers bound the jobs: the cores, and 1.5 GB of free memory for each, which is what the
-# heaviest files that include gRPC take. SYNOD_JOBS overrides both.
+# heaviest files that include gRPC take. SYNOD_JOBS overrides both. SYNOD_WERROR=ON makes
+# compiler warnings errors in this build directory from now on, as tests/run.sh does.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -37,9 +38,11 @@ show_progress() {
 
 # Once configured, ninja itself configures again when a CMake file has changed.
 : > "$log"
-if [ ! -e "build/$preset/build.ninja" ]; then
+options=(${SYNOD_WERROR:+"-DSYNOD_WERROR:BOOL=$SYNOD_WERROR"})
+if [ ! -e "build/$preset/build.ninja" ] ||
+  ! grep -qF "SYNOD_WERROR:BOOL=${SYNOD_WERROR:-}" "build/$preset/CMakeCache.txt"; then
   echo "configuring build/$preset"
-  if ! cmake --preset "$preset" >> "$log" 2>&1; then
+  if ! cmake --preset "$preset" "${options[@]}" >> "$log" 2>&1; then
     grep -m 3 -A 3 -E 'CMake Error|No such preset' "$log" >&2 || true
     fail "configuring failed; the whole story is in $log"
   fi

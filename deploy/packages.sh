@@ -15,6 +15,7 @@ build_packages=(
   "g++                         C++20 compiler"
   "cmake                       configures the build"
   "ninja-build                 runs it"
+  "ccache                      makes rebuilds and builds of other clones fast"
   "pkg-config                  finds jemalloc, nghttp2 and xxhash, which bring no CMake files"
   "protobuf-compiler           generates the messages of protos/"
   "protobuf-compiler-grpc      generates the services of protos/"

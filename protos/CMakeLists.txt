@@ -1,42 +1,69 @@
-# All generated code in one library: gRPC's headers are slow to compile, so they are compiled once.
-set(SYNOD_PROTOS
-  grpc/health/v1/health.proto
-  grpc/reflection/v1/reflection.proto
-  grpc/reflection/v1alpha/reflection.proto
-  etcd/mvcc.proto
-  etcd/header.proto
-  etcd/kv.proto
-  etcd/watch.proto
-  etcd/lease.proto
-  etcd/stored_lease.proto
-  etcd/cluster.proto
-  etcd/maintenance.proto
-  etcd/auth_types.proto
-  etcd/auth.proto
-  etcd/lock.proto
-  etcd/election.proto
-  synod/paxos/v1/peer.proto
-  synod/cluster/v1/cluster.proto
-  synod/balancer/v1/admin.proto
-)
+# Generated code. The headers of protobuf and gRPC take longer to compile than most generated files
+# do, so each library here is always a unity build.
 
-set(generated ${CMAKE_CURRENT_BINARY_DIR})
-set(outputs)
-foreach(proto IN LISTS SYNOD_PROTOS)
-  string(REGEX REPLACE "\\.proto$" "" stem ${proto})
-  set(files ${generated}/${stem}.pb.cc ${generated}/${stem}.pb.h
-            ${generated}/${stem}.grpc.pb.cc ${generated}/${stem}.grpc.pb.h)
-  add_custom_command(
-    OUTPUT ${files}
-    COMMAND ${PROTOC} --plugin=protoc-gen-grpc=${GRPC_CPP_PLUGIN}
-            -I ${CMAKE_CURRENT_SOURCE_DIR} --cpp_out=${generated} --grpc_out=${generated} ${proto}
-    WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR}
-    DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/${proto}
-    COMMENT "protoc ${proto}")
-  list(APPEND outputs ${files})
+# Services that clients call with the gRPC library.
+set(client_services
+  grpc/health/v1/health
+  etcd/auth
+  etcd/cluster
+  etcd/election
+  etcd/kv
+  etcd/lease
+  etcd/lock
+  etcd/maintenance
+  etcd/watch
+  synod/balancer/v1/admin
+  synod/cluster/v1/cluster
+  synod/paxos/v1/peer)
+# Services that only tests call with the gRPC library.
+set(test_services
+  grpc/reflection/v1/reflection
+  grpc/reflection/v1alpha/reflection)
+set(messages_only
+  etcd/auth_types
+  etcd/header
+  etcd/mvcc
+  etcd/stored_lease)
+
+# Defines the library synod::NAME from what protoc's GENERATOR (cpp or grpc) writes for the given
+# files, which end in SUFFIX.h and SUFFIX.cc.
+function(synod_generated_library name generator suffix)
+  set(sources)
+  foreach(stem IN LISTS ARGN)
+    set(output ${CMAKE_CURRENT_BINARY_DIR}/${stem}${suffix})
+    add_custom_command(
+      OUTPUT ${output}.cc ${output}.h
+      COMMAND ${PROTOC} --plugin=protoc-gen-grpc=${GRPC_CPP_PLUGIN} -I ${CMAKE_CURRENT_SOURCE_DIR}
+              --${generator}_out=${CMAKE_CURRENT_BINARY_DIR} ${stem}.proto
+      WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR}
+      DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/${stem}.proto
+      COMMENT "protoc --${generator}_out ${stem}.proto")
+    list(APPEND sources ${output}.cc ${output}.h)
+  endforeach()
+  add_library(synod_${name} STATIC ${sources})
+  add_library(synod::${name} ALIAS synod_${name})
+  target_include_directories(synod_${name} SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR})
+  set_target_properties(synod_${name} PROPERTIES UNITY_BUILD ON)
+endfunction()
+
+# The messages.
+synod_generated_library(protos cpp .pb ${client_services} ${test_services} ${messages_only})
+target_link_libraries(synod_protos PUBLIC protobuf::libprotobuf)
+# Every generated file defines the same two static tables. Give them a suffix for each file.
+set_target_properties(synod_protos PROPERTIES
+  UNITY_BUILD_UNIQUE_ID SYNOD_FILE_ID
+  UNITY_BUILD_CODE_BEFORE_INCLUDE [[
+#include <google/protobuf/generated_message_reflection.h>
+#define SYNOD_PASTE(a, b) a##b
+#define SYNOD_JOIN(a, b) SYNOD_PASTE(a, b)
+#define schemas SYNOD_JOIN(schemas_, SYNOD_FILE_ID)
+#define file_default_instances SYNOD_JOIN(file_default_instances_, SYNOD_FILE_ID)]])
+
+# Stubs for the gRPC library. They are not on any request path, so they are not optimized.
+synod_generated_library(stubs grpc .grpc.pb ${client_services})
+synod_generated_library(test_stubs grpc .grpc.pb ${test_services})
+set_target_properties(synod_test_stubs PROPERTIES EXCLUDE_FROM_ALL ON)
+foreach(stubs synod_stubs synod_test_stubs)
+  target_compile_options(${stubs} PRIVATE -O0)
+  target_link_libraries(${stubs} PUBLIC synod::protos gRPC::grpc++)
 endforeach()
-
-add_library(synod_protos STATIC ${outputs})
-target_include_directories(synod_protos SYSTEM PUBLIC ${generated})
-target_link_libraries(synod_protos PUBLIC gRPC::grpc++)
-add_library(synod::protos ALIAS synod_protos)

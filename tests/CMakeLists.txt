@@ -1,3 +1,5 @@
+include(SynodTesting)
+
 add_subdirectory(support)
 add_subdirectory(unit)
 add_subdirectory(scenarios)

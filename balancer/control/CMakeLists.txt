@@ -19,7 +19,7 @@ synod_library(control
     state.cc
     status_pages.cc
     transitions.cc
-  DEPS synod::control_core synod::proxy synod::log synod::metrics synod::protos
+  DEPS synod::control_core synod::proxy synod::log synod::metrics synod::stubs
   PRIVATE_DEPS
     absl::synchronization
     synod::listen

@@ -16,5 +16,5 @@ synod_library(peers
     synod::group synod::grpc_service synod::kv synod::paxos synod::tls
     absl::status absl::statusor absl::time gRPC::grpc++
   PRIVATE_DEPS
-    synod::member_codec synod::peer_codec synod::protos synod::url
+    synod::member_codec synod::peer_codec synod::stubs synod::url
     absl::synchronization)

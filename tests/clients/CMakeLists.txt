@@ -1,8 +1,4 @@
 # Clients that others wrote: a test program for each toolchain.
-if(NOT TARGET synod-node OR NOT TARGET synod-balancer OR NOT TARGET synodctl)
-  return()
-endif()
-
 set(interop ${CMAKE_CURRENT_BINARY_DIR}/tests/clients/interop)
 add_custom_command(
   OUTPUT ${interop}.pb.cc ${interop}.pb.h
@@ -14,7 +10,7 @@ add_library(synod_interop_proto STATIC ${interop}.pb.cc)
 target_include_directories(synod_interop_proto SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR})
 target_link_libraries(synod_interop_proto PUBLIC protobuf::libprotobuf)
 
-synod_library(clients_support
+synod_test_library(clients_support
   SOURCES clients.cc etcd_clusters.cc interop_servers.cc interop_service.cc random_commands.cc
   DEPS synod::e2e_support synod::grpc_service synod_interop_proto)
 target_compile_definitions(synod_clients_support PRIVATE SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
@@ -36,9 +32,9 @@ target_link_libraries(gateway_clients_test PRIVATE nlohmann_json::nlohmann_json)
 foreach(toolchain go java node python rust)
   synod_clients_test(${toolchain})
   # Downloads and builds what the test runs, once.
-  add_test(NAME ${toolchain}_clients COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/install.sh ${toolchain})
-  set_tests_properties(${toolchain}_clients PROPERTIES
-    LABELS clients TIMEOUT 1500 PROCESSORS 2 FIXTURES_SETUP ${toolchain}_clients)
+  synod_command_test(${toolchain}_clients
+    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/install.sh ${toolchain}
+    LABELS clients TIMEOUT 1500 PROPERTIES PROCESSORS 2 FIXTURES_SETUP ${toolchain}_clients)
   set_property(TEST ${toolchain}_clients_test compatibility_clients_test APPEND PROPERTY
     FIXTURES_REQUIRED ${toolchain}_clients)
 endforeach()

@@ -1,35 +1,35 @@
 # Real processes. They share the machine with nothing else: figures and deadlines are theirs.
-synod_library(e2e_support
+synod_test_library(e2e_support
   SOURCES client.cc cluster.cc etcd.cc etcdctl.cc local_cluster.cc read_load.cc write_load.cc
-  DEPS synod::base synod::protos synod::test_support absl::synchronization GTest::gtest)
+  DEPS synod::base synod::stubs synod::test_support absl::synchronization GTest::gtest)
 target_compile_definitions(synod_e2e_support PRIVATE
   SYNOD_BIN_DIR="${CMAKE_RUNTIME_OUTPUT_DIRECTORY}" SYNOD_LOG_DIR="${CMAKE_BINARY_DIR}/e2e-logs"
   SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 
 function(synod_e2e_test name)
   synod_test(${name} SOURCES ${name}.cc DEPS synod::e2e_support nlohmann_json::nlohmann_json
-             LABELS e2e TIMEOUT 300)
+             LABELS e2e TIMEOUT 300 ${ARGN})
   set_tests_properties(${name} PROPERTIES RUN_SERIAL TRUE)
   add_dependencies(${name} synod-node synod-balancer synodctl)
 endfunction()
 
-if(TARGET synod-node AND TARGET synod-balancer AND TARGET synodctl)
-  synod_e2e_test(auth_test)
-  # The newest etcd is a program in Go.
-  set_tests_properties(auth_test PROPERTIES FIXTURES_REQUIRED go_clients)
-  synod_e2e_test(bad_input_test)
-  synod_e2e_test(bounded_work_test)
-  target_link_libraries(bounded_work_test PRIVATE synod::grpc_service synod::test_http2)
-  synod_e2e_test(corruption_test)
-  target_link_libraries(corruption_test PRIVATE synod::kv synod::rocksdb_engine)
-  synod_e2e_test(failover_test)
-  synod_e2e_test(full_disk_test)
-  synod_e2e_test(lease_test)
-  synod_e2e_test(lock_test)
-  synod_e2e_test(log_bound_test)
-  synod_e2e_test(policies_test)
-  synod_e2e_test(reconfiguration_test)
-  synod_e2e_test(tls_test)
-  add_dependencies(tls_test synod-bench)
-  synod_e2e_test(watch_e2e_test)
-endif()
+synod_e2e_test(auth_test ARGS --gtest_filter=-*/Newest)
+# The newest etcd is not a Debian package; the go_clients fixture builds it.
+synod_command_test(auth_clients_test COMMAND auth_test --gtest_filter=*/Newest BUILD auth_test
+  LABELS clients TIMEOUT 300 PROPERTIES RUN_SERIAL TRUE FIXTURES_REQUIRED go_clients)
+synod_e2e_test(bad_input_test)
+synod_e2e_test(bounded_work_test)
+target_link_libraries(bounded_work_test PRIVATE synod::grpc_service synod::test_http2)
+synod_e2e_test(corruption_test)
+target_link_libraries(corruption_test PRIVATE synod::kv synod::rocksdb_engine)
+synod_e2e_test(failover_test)
+synod_e2e_test(full_disk_test)
+synod_e2e_test(lease_test)
+synod_e2e_test(lock_test)
+synod_e2e_test(log_bound_test)
+synod_e2e_test(policies_test)
+synod_e2e_test(reconfiguration_test)
+target_link_libraries(reconfiguration_test PRIVATE synod::test_stubs)
+synod_e2e_test(tls_test)
+add_dependencies(tls_test synod-bench)
+synod_e2e_test(watch_e2e_test)

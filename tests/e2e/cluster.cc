@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <csignal>
+#include <cstdlib>
 #include <filesystem>
 #include <set>
 
@@ -49,7 +50,8 @@ void KeepLogs(const std::string& from) {
 }  // namespace
 
 std::string Program(const std::string& name) {
-  return absl::StrCat(SYNOD_BIN_DIR "/", name);
+  const char* const directory = std::getenv("SYNOD_E2E_BIN_DIR");
+  return absl::StrCat(directory != nullptr ? directory : SYNOD_BIN_DIR, "/", name);
 }
 
 Cluster::Cluster(ClusterOptions options) : options_(std::move(options)) {

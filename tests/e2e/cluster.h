@@ -105,7 +105,8 @@ class Cluster {
   std::unique_ptr<testing::Process> balancer_;
 };
 
-// Full path of one of our programs.
+// Returns the full path of one of our programs. The environment variable SYNOD_E2E_BIN_DIR selects
+// the programs of another build, for example to see a regression test fail without its fix.
 std::string Program(const std::string& name);
 
 }  // namespace synod::e2e

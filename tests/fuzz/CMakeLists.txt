@@ -29,6 +29,8 @@ synod_library(fuzz_targets
     ZLIB::ZLIB http_parser)
 
 synod_test(fuzz_replay_test SOURCES mutation.cc replay_test.cc DEPS synod::fuzz_targets)
+# Every target file defines its own Run() and Seeds().
+set_target_properties(synod_fuzz_targets PROPERTIES UNITY_BUILD OFF)
 target_compile_definitions(fuzz_replay_test PRIVATE
   SYNOD_FUZZ_REGRESSIONS="${CMAKE_CURRENT_SOURCE_DIR}/regressions")
 

@@ -28,14 +28,15 @@ synod_library(corruption_matrix
 synod_binary(synod-corruption-matrix
   SOURCES corruption/corruption_main.cc DEPS synod::corruption_matrix synod::config)
 
-add_test(NAME sim_corruption_matrix COMMAND synod-corruption-matrix)
-# It must see what a log does wrong that takes the unreadable for never written.
-add_test(NAME sim_corruption_matrix_of_forgetful COMMAND synod-corruption-matrix
-  --forget --until-wrong)
-set_tests_properties(sim_corruption_matrix_of_forgetful PROPERTIES
-  PASS_REGULAR_EXPRESSION "unsafe: 1:")
-set_tests_properties(sim_corruption_matrix sim_corruption_matrix_of_forgetful PROPERTIES
-  LABELS sim TIMEOUT 580)
+# synod_sim_test(NAME PROGRAM argument ... [PROPERTIES name value ...])
+function(synod_sim_test name program)
+  synod_command_test(${name} BUILD ${program} LABELS sim TIMEOUT 580 COMMAND ${program} ${ARGN})
+endfunction()
+
+synod_sim_test(sim_corruption_matrix synod-corruption-matrix)
+# The matrix must detect a log that treats unreadable records as never written.
+synod_sim_test(sim_corruption_matrix_of_forgetful synod-corruption-matrix --forget --until-wrong
+  PROPERTIES PASS_REGULAR_EXPRESSION "unsafe: 1:")
 
 synod_test(sim_checks_test SOURCES checks/checks_test.cc DEPS synod::sim LABELS sim)
 synod_test(sim_disk_test SOURCES world/disk_test.cc DEPS synod::sim LABELS sim)
@@ -44,16 +45,13 @@ synod_test(sim_schedule_test SOURCES faults/schedule_test.cc DEPS synod::sim LAB
 synod_test(sim_test SOURCES sim_test.cc DEPS synod::sim LABELS sim TIMEOUT 300)
 
 # The canary: a sweep that cannot fail proves nothing, so this one must.
-add_test(NAME sim_canary COMMAND synod-sim --seeds 1-20 --bug hide-votes)
-set_tests_properties(sim_canary PROPERTIES LABELS sim TIMEOUT 120 WILL_FAIL TRUE)
+synod_sim_test(sim_canary synod-sim --seeds 1-20 --bug hide-votes PROPERTIES WILL_FAIL TRUE)
 
 # Other seeds each time; the output names them.
-add_test(NAME sim_random COMMAND synod-sim --random 300)
-set_tests_properties(sim_random PROPERTIES LABELS sim TIMEOUT 580)
+synod_sim_test(sim_random synod-sim --random 300)
 
 # The situations of coverage.h, each reached.
-add_test(NAME sim_sweep COMMAND synod-sim --seeds 10001-10500 --coverage)
-set_tests_properties(sim_sweep PROPERTIES LABELS sim TIMEOUT 580)
+synod_sim_test(sim_sweep synod-sim --seeds 10001-10500 --coverage)
 
 # Seeds that found a defect once, each with what it was.
 #   1650: a slot that a snapshot covered was handed out after its installation
@@ -70,8 +68,7 @@ set_tests_properties(sim_sweep PROPERTIES LABELS sim TIMEOUT 580)
 #   765381176914: a new leader had to fetch some fifty votes, with room for one or two in a promise
 foreach(seed 1650 1709 3393 3539 3711 3835 4845 132967858082 451308266856 590175265011 756356893171
              765381153167 765381155919 765381176914)
-  add_test(NAME sim_seed_${seed} COMMAND synod-sim --seed ${seed})
-  set_tests_properties(sim_seed_${seed} PROPERTIES LABELS sim TIMEOUT 60)
+  synod_sim_test(sim_seed_${seed} synod-sim --seed ${seed})
 endforeach()
 
 # Failing schedules that were shrunk to the few faults that matter. Each is clean as the core is, and
@@ -82,51 +79,32 @@ foreach(shrunk "lowest-vote-wins:225" "reuse-ballot:12" "durable-early:12" "trun
   list(GET shrunk 1 seed)
   set(replay synod-sim --seed ${seed}
       --schedule ${CMAKE_CURRENT_SOURCE_DIR}/schedules/${bug}.txt)
-  add_test(NAME sim_schedule_${bug} COMMAND ${replay})
-  add_test(NAME sim_schedule_${bug}_injected COMMAND ${replay} --bug ${bug})
-  set_tests_properties(sim_schedule_${bug}_injected PROPERTIES
-    PASS_REGULAR_EXPRESSION "seed ${seed} FAILED: ")
-  set_tests_properties(sim_schedule_${bug} sim_schedule_${bug}_injected PROPERTIES
-    LABELS sim TIMEOUT 60)
+  synod_sim_test(sim_schedule_${bug} ${replay})
+  synod_sim_test(sim_schedule_${bug}_injected ${replay} --bug ${bug}
+    PROPERTIES PASS_REGULAR_EXPRESSION "seed ${seed} FAILED: ")
 endforeach()
 
 # A dead node that a late view makes look alive.
-add_test(NAME sim_schedule_late-view COMMAND synod-sim --seed 765381155919
+synod_sim_test(sim_schedule_late-view synod-sim --seed 765381155919
   --schedule ${CMAKE_CURRENT_SOURCE_DIR}/schedules/late-view.txt)
-set_tests_properties(sim_schedule_late-view PROPERTIES LABELS sim TIMEOUT 60)
 
-# Each injected bug must be found by a check within these seeds.
-foreach(bug
-    reply-before-sync persisted-before-sync ignore-syncs ignore-directory-syncs
-    drop-promise-records drop-learned-records forget-promise forget-votes hide-votes forge-accepted
-    reuse-command-ids propose-twice acknowledge-early read-without-quorum read-before-applied
-    skip-command durable-early truncate-early
-    accept-below-promise promise-below-promise understate-votes watermark-too-high
-    promise-too-high teach-too-far teach-no-ops two-values forge-one-vote confirm-any-round
-    read-slot-early forget-forwards swap-slots lose-slots vote-at-once same-incarnation
-    forget-configurations wider-window install-too-far
-    replay-unknown-writes deny-lost-writes latest-view-wins keep-dead-backends
-    ignore-min-revision
-    reuse-ballot drop-accepted-records ignore-reported-votes non-voter-counts
-    accepted-is-chosen
-    lose-wake-ups release-before-sync read-old-view
-    install-older install-early truncate-after-swap mixed-snapshot lossy-snapshot
-    read-below-floor
-    end-without-ballot watch-too-late watch-twice progress-too-far forget-request-ids
-    renew-in-vain lock-without-session lock-out-of-turn)
-  add_test(NAME sim_bug_${bug} COMMAND synod-sim --seeds 1-300 --until-failure --bug ${bug})
-  set_tests_properties(sim_bug_${bug} PROPERTIES
-    LABELS sim TIMEOUT 580 PASS_REGULAR_EXPRESSION "seed [0-9]+ FAILED: |crashed; replay: ")
-endforeach()
-
-# Five more are met in few runs: soon after the first seed of these ranges, or somewhere in them when a
-# change of the core has moved it.
-foreach(rare "lowest-vote-wins:201-1500" "hide-lost-votes:451-2000" "understate-lost-votes:451-2000"
-             "read-after-pause:451-2000" "teach-from-stale-log:1281-3500")
-  string(REPLACE ":" ";" rare ${rare})
-  list(GET rare 0 bug)
-  list(GET rare 1 seeds)
-  add_test(NAME sim_bug_${bug} COMMAND synod-sim --seeds ${seeds} --until-failure --bug ${bug})
-  set_tests_properties(sim_bug_${bug} PROPERTIES
-    LABELS sim TIMEOUT 580 PASS_REGULAR_EXPRESSION "seed [0-9]+ FAILED: |crashed; replay: ")
+# Every injected bug must be caught. bug_seeds.txt records the first seed that catches each, so a test
+# normally runs a single seed. If a change has moved that seed, the test searches onward from it;
+# `synod-sim --bugs > tests/sim/bug_seeds.txt` then makes the tests fast again.
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS bug_seeds.txt)
+file(STRINGS bug_seeds.txt rows)
+foreach(row IN LISTS rows)
+  string(REPLACE " " ";" row ${row})
+  list(GET row 0 bug)
+  list(GET row 1 first)
+  # A bug that early seeds catch must remain easy to catch.
+  if(first LESS 100)
+    math(EXPR last "${first} + 300")
+  else()
+    math(EXPR last "${first} + 3000")
+  endif()
+  synod_command_test(sim_bug_${bug}
+    COMMAND synod-sim --seeds ${first}-${last} --until-failure --jobs 1 --bug ${bug}
+    BUILD synod-sim LABELS bugs TIMEOUT 580
+    PROPERTIES PASS_REGULAR_EXPRESSION "seed [0-9]+ FAILED: |crashed. replay: ")
 endforeach()

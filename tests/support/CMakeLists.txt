@@ -1,5 +1,5 @@
 # What tests of real processes stand on. No protos: the clusters themselves are in tests/e2e.
-synod_library(test_support
+synod_test_library(test_support
   SOURCES await.cc delay_proxy.cc http_get.cc process.cc temp_dir.cc tcp_ports.cc
   DEPS synod::base absl::status absl::statusor absl::strings absl::time absl::synchronization Threads::Threads)
 target_compile_definitions(synod_test_support PRIVATE SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
@@ -8,5 +8,4 @@ synod_library(memory_engine
   SOURCES memory_disk.cc memory_engine.cc memory_tree.cc
   DEPS synod::engine absl::synchronization
   PRIVATE_DEPS PkgConfig::xxhash)
-synod_library(test_main SOURCES test_main.cc PRIVATE_DEPS GTest::gmock)
 add_subdirectory(http2)

@@ -1,6 +1,6 @@
-synod_library(api_test_node
+synod_test_library(api_test_node
   SOURCES test_node.cc
-  DEPS synod::api synod::kv synod::memory_engine absl::synchronization)
+  DEPS synod::api synod::kv synod::memory_engine synod::stubs absl::synchronization)
 synod_test(error_table_test SOURCES error_table_test.cc DEPS synod::api)
 synod_test(etcd_codec_test SOURCES etcd_codec_test.cc DEPS synod::api)
 synod_test(auth_service_test SOURCES auth_service_test.cc
@@ -13,7 +13,8 @@ synod_test(abandoned_reads_test SOURCES abandoned_reads_test.cc
 synod_test(kv_service_test SOURCES kv_service_test.cc DEPS synod::api_test_node)
 synod_test(lease_service_test SOURCES lease_service_test.cc DEPS synod::api_test_node)
 synod_test(large_answers_test SOURCES large_answers_test.cc DEPS synod::api_test_node)
-synod_test(client_server_test SOURCES client_server_test.cc DEPS synod::api_test_node)
+synod_test(client_server_test SOURCES client_server_test.cc
+  DEPS synod::api_test_node synod::test_stubs)
 synod_test(maintenance_service_test SOURCES maintenance_service_test.cc
   DEPS synod::api_test_node synod::test_support)
 synod_test(member_service_test SOURCES member_service_test.cc DEPS synod::api_test_node)

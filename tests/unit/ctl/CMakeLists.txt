@@ -2,5 +2,6 @@ synod_test(ctl_test
   SOURCES json_test.cc program_test.cc table_test.cc txn_script_test.cc
   DEPS synod::ctl)
 
-add_test(NAME ctl_completion COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/completion.sh $<TARGET_FILE:synodctl>)
-set_tests_properties(ctl_completion PROPERTIES LABELS unit TIMEOUT 120)
+synod_command_test(ctl_completion
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/completion.sh $<TARGET_FILE:synodctl>
+  BUILD synodctl LABELS integration)

@@ -7,6 +7,6 @@ synod_test(house_test
     wall_clock_test.cc)
 target_compile_definitions(house_test PRIVATE SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 
-add_test(NAME lock_annotations
-  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/lock_annotations.sh ${CMAKE_BINARY_DIR}/protos)
-set_tests_properties(lock_annotations PROPERTIES LABELS unit PROCESSORS 2 TIMEOUT 600)
+synod_command_test(lock_annotations
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/lock_annotations.sh ${CMAKE_BINARY_DIR}/protos
+  BUILD synod_stubs LABELS lint TIMEOUT 600 PROPERTIES PROCESSORS 2)

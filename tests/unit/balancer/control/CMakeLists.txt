@@ -8,7 +8,8 @@ synod_test(balancer_control_core_test
     view_keeper_test.cc
   DEPS synod::control_core)
 
-synod_library(test_fake_node SOURCES fake_node.cc DEPS synod::protos synod::base absl::synchronization)
+synod_test_library(test_fake_node SOURCES fake_node.cc
+  DEPS synod::stubs synod::base absl::synchronization)
 synod_test(balancer_control_test
   SOURCES control_test.cc from_node_test.cc
   DEPS synod::control synod::test_fake_node synod::test_support)

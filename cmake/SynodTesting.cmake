@@ -1,0 +1,69 @@
+# Functions that define tests. Every test has a build target of the same name, which is how
+# tests/run.sh builds only what it runs.
+#
+# A test's label decides its tier:
+#   quick     unit
+#   default   unit, integration, lint, sim, e2e
+#   full      all of those, plus bugs and clients
+find_package(GTest REQUIRED)
+
+# Test code runs once and spends its time in the product, so optimizing it only slows the build.
+set(SYNOD_TEST_OPTIONS ${SYNOD_WARNINGS} -O0)
+
+add_library(synod_test_main OBJECT ${CMAKE_SOURCE_DIR}/tests/support/test_main.cc)
+target_compile_options(synod_test_main PRIVATE ${SYNOD_TEST_OPTIONS})
+target_link_libraries(synod_test_main PUBLIC GTest::gmock)
+target_precompile_headers(synod_test_main PRIVATE ${CMAKE_SOURCE_DIR}/tests/support/precompiled.h)
+
+# Compiles TARGET without optimization and with the precompiled headers. Tests reuse the names of
+# fixtures and helpers from file to file, so they are not unity builds.
+function(synod_compile_as_test target)
+  target_compile_options(${target} PRIVATE ${SYNOD_TEST_OPTIONS})
+  target_link_libraries(${target} PRIVATE GTest::gmock)
+  target_precompile_headers(${target} REUSE_FROM synod_test_main)
+  set_target_properties(${target} PROPERTIES UNITY_BUILD OFF)
+endfunction()
+
+# synod_test_library(NAME SOURCES a.cc ... [DEPS ...] [PRIVATE_DEPS ...])
+# Like synod_library, for test support code whose speed does not matter.
+function(synod_test_library name)
+  synod_library(${name} ${ARGN})
+  synod_compile_as_test(synod_${name})
+endfunction()
+
+# synod_command_test(NAME COMMAND program argument ... [BUILD target ...] [LABELS unit]
+#                    [TIMEOUT seconds] [PROPERTIES name value ...])
+# A test that runs a command. BUILD lists the targets that the command needs. Exit code 77 reports
+# the test as skipped.
+function(synod_command_test name)
+  cmake_parse_arguments(PARSE_ARGV 1 ARG "" "TIMEOUT" "COMMAND;BUILD;LABELS;PROPERTIES")
+  if(NOT ARG_LABELS)
+    set(ARG_LABELS unit)
+  endif()
+  if(NOT ARG_TIMEOUT)
+    set(ARG_TIMEOUT 120)
+  endif()
+  if(NOT TARGET ${name})
+    add_custom_target(${name})
+  endif()
+  if(ARG_BUILD)
+    add_dependencies(${name} ${ARG_BUILD})
+  endif()
+  add_test(NAME ${name} COMMAND ${ARG_COMMAND})
+  set_tests_properties(${name} PROPERTIES
+    LABELS "${ARG_LABELS}" TIMEOUT ${ARG_TIMEOUT} SKIP_RETURN_CODE 77 ${ARG_PROPERTIES})
+endfunction()
+
+# synod_test(NAME SOURCES a_test.cc ... [DEPS ...] [ARGS argument ...] [LABELS unit]
+#            [TIMEOUT seconds])
+# A GoogleTest program. CTest reports it as skipped if it passed but skipped one of its tests.
+function(synod_test name)
+  cmake_parse_arguments(ARG "" "TIMEOUT" "SOURCES;DEPS;ARGS;LABELS" ${ARGN})
+  add_executable(${name} ${ARG_SOURCES})
+  synod_compile_as_test(${name})
+  target_include_directories(${name} PRIVATE ${CMAKE_SOURCE_DIR})
+  target_link_libraries(${name} PRIVATE ${ARG_DEPS} synod_test_main)
+  set_target_properties(${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
+  synod_command_test(${name}
+    COMMAND ${name} ${ARG_ARGS} LABELS ${ARG_LABELS} TIMEOUT ${ARG_TIMEOUT})
+endfunction()
