@@ -1,14 +1,45 @@
 #!/bin/bash
-# Installs what is missing, builds, runs every test; the last thing printed is CTest's summary.
-# Arguments go to ctest:
+# Installs missing packages, builds the selected tests, runs them and prints CTest's summary.
 #
-#   tests/run.sh                    everything
-#   tests/run.sh -R paxos           tests whose name matches
-#   tests/run.sh -L e2e -V          one label, with the tests' own output
+#   tests/run.sh --quick     unit tests and scenarios
+#   tests/run.sh             also real processes and the simulator; needs only Debian packages
+#   tests/run.sh --full      also third-party clients and all injected bugs
+#
+# Other arguments go to ctest. Without a tier, -R and -L select from all tests:
+#
+#   tests/run.sh -R paxos    tests whose name matches
+#   tests/run.sh -L e2e -V   tests with a label, and their output
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
+tier=
+implied_tier=default
+arguments=()
+for argument in "$@"; do
+  case $argument in
+    --quick | --full) tier=${argument#--} && continue ;;
+    -R* | -L | --tests-regex* | --label-regex* | --rerun-failed) implied_tier=full ;;
+    -h | --help) exec sed -n '2,/^set/{/^#/s/^# \{0,1\}//p}' tests/run.sh ;;
+  esac
+  arguments+=("$argument")
+done
+case ${tier:-$implied_tier} in
+  quick) arguments+=(-L '^unit$') ;;
+  default) arguments+=(-LE '^(bugs|clients)$') ;;
+esac
+
 deploy/packages.sh test
-deploy/build.sh release
+export SYNOD_WERROR=ON
+deploy/build.sh release build.ninja
+
+# Every test has a build target of the same name (cmake/SynodTesting.cmake).
+listing=$(ctest --test-dir build/release --show-only "${arguments[@]}" 2> /dev/null)
+mapfile -t tests < <(sed -n 's/^ *Test *#[0-9]*: //p' <<< "$listing")
+if [ ${#tests[@]} = 0 ]; then
+  echo "run.sh: no test matches '$*'; list them with: ctest --test-dir build/release -N" >&2
+  exit 1
+fi
+deploy/build.sh release "${tests[@]}"
+
 PATH=$PATH:$PWD/build/peers/usr/bin \
-  exec ctest --test-dir build/release --output-on-failure --no-tests=error -j "$(nproc)" "$@"
+  exec ctest --test-dir build/release --output-on-failure -j "$(nproc)" "${arguments[@]}"

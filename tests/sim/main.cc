@@ -33,7 +33,7 @@ using synod::sim::Say;
 using synod::sim::Schedule;
 
 constexpr int kMaxShrinkRuns = 2000;
-constexpr uint64_t kMaxBugSeeds = 2000;
+constexpr uint64_t kMaxBugSeeds = 5000;
 constexpr uint64_t kRandomStarts = 1'000'000'000'000;
 
 int Complain(absl::string_view what) {
@@ -181,7 +181,7 @@ int main(int argc, char** argv) {
   flags.Add("until-failure", &options.stop_at_failure, "With --seeds: stop at the first failure");
   flags.Add("list-bugs", &list_bugs, "List the bugs that can be injected");
   flags.Add("bugs", &bugs,
-            "Inject each bug in turn and tell how soon it is caught; takes some minutes");
+            "Print the first seed that catches each injected bug; takes several minutes");
   const auto outcome = flags.Parse(argc, argv, synod::ProcessEnvironment());
   if (!outcome.ok()) return Complain(Say(outcome.status().message()));
   if (*outcome != synod::FlagsOutcome::kRun) return kClean;
