@@ -34,7 +34,7 @@ std::optional<std::vector<std::string>> CheckUrls(const Urls& urls) {
   std::vector<std::string> checked;
   for (const std::string& text : urls) {
     const auto url = ParseUrl(text);
-    if (!url.ok() || url->scheme != "http" || url->address.port == 0) return std::nullopt;
+    if (!url.ok() || url->address.port == 0) return std::nullopt;
     checked.push_back(url->ToString());
   }
   if (checked.empty()) return std::nullopt;

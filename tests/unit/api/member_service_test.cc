@@ -93,9 +93,25 @@ TEST_F(MemberServiceTest, RemoveAndUpdateCarryTheirArguments) {
   EXPECT_THAT(asked.peer_urls, ElementsAre("http://elsewhere:2380"));
 }
 
+TEST_F(MemberServiceTest, AddAndUpdateAcceptHttpsPeerUrls) {
+  etcdserverpb::MemberAddResponse added;
+  ASSERT_TRUE(Add({"https://n3:2380"}, false, &added).ok());
+  EXPECT_THAT(std::get<group::AddMember>(served_.node.last_change()).peer_urls,
+              ElementsAre("https://n3:2380"));
+
+  Context context;
+  etcdserverpb::MemberUpdateRequest request;
+  request.set_id(0xa2);
+  request.add_peerurls("https://elsewhere:2380");
+  etcdserverpb::MemberUpdateResponse updated;
+  ASSERT_TRUE(cluster_->MemberUpdate(&context, request, &updated).ok());
+  EXPECT_THAT(std::get<group::UpdateMember>(served_.node.last_change()).peer_urls,
+              ElementsAre("https://elsewhere:2380"));
+}
+
 TEST_F(MemberServiceTest, RefusesUrlsNoNodeCouldBeReachedAt) {
   for (const std::vector<std::string>& urls : std::vector<std::vector<std::string>>{
-           {}, {""}, {"n3:2380"}, {"https://n3:2380"}, {"http://n3"}, {"http://n3:0"}}) {
+           {}, {""}, {"n3:2380"}, {"ftp://n3:2380"}, {"http://n3"}, {"http://n3:0"}}) {
     etcdserverpb::MemberAddResponse response;
     const grpc::Status status = Add(urls, false, &response);
     EXPECT_EQ(status.error_code(), grpc::StatusCode::INVALID_ARGUMENT);
