@@ -1,10 +1,15 @@
 # Real processes. They share the machine with nothing else: figures and deadlines are theirs.
+add_library(faulty_resolver MODULE faulty_resolver.cc)
+target_link_libraries(faulty_resolver PRIVATE ${CMAKE_DL_LIBS})
+
 synod_test_library(e2e_support
-  SOURCES client.cc cluster.cc etcd.cc etcdctl.cc local_cluster.cc read_load.cc write_load.cc
+  SOURCES
+    client.cc cluster.cc etcd.cc etcdctl.cc local_cluster.cc read_load.cc security.cc write_load.cc
   DEPS synod::base synod::stubs synod::test_support absl::synchronization GTest::gtest)
 target_compile_definitions(synod_e2e_support PRIVATE
   SYNOD_BIN_DIR="${CMAKE_RUNTIME_OUTPUT_DIRECTORY}" SYNOD_LOG_DIR="${CMAKE_BINARY_DIR}/e2e-logs"
-  SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
+  SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}" SYNOD_FAULTY_RESOLVER="$<TARGET_FILE:faulty_resolver>")
+add_dependencies(synod_e2e_support faulty_resolver)
 
 function(synod_e2e_test name)
   synod_test(${name} SOURCES ${name}.cc DEPS synod::e2e_support nlohmann_json::nlohmann_json
@@ -30,6 +35,7 @@ synod_e2e_test(log_bound_test)
 synod_e2e_test(policies_test)
 synod_e2e_test(reconfiguration_test)
 target_link_libraries(reconfiguration_test PRIVATE synod::test_stubs)
+synod_e2e_test(restore_test)
 synod_e2e_test(tls_test)
 add_dependencies(tls_test synod-bench)
 synod_e2e_test(watch_e2e_test)

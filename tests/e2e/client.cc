@@ -1,11 +1,12 @@
 #include "tests/e2e/client.h"
 
 #include "absl/time/clock.h"
+#include "tests/support/temp_dir.h"
 
 namespace synod::e2e {
 namespace {
 
-std::shared_ptr<grpc::Channel> Connect(const std::string& address) {
+std::shared_ptr<grpc::Channel> Connect(const Endpoint& endpoint) {
   grpc::ChannelArguments arguments;
   // A connection of its own, back soon after the other side comes back.
   arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
@@ -13,14 +14,20 @@ std::shared_ptr<grpc::Channel> Connect(const std::string& address) {
   arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 200);
   arguments.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);
   arguments.SetMaxReceiveMessageSize(-1);
-  return grpc::CreateCustomChannel(address, grpc::InsecureChannelCredentials(), arguments);
+  const Credentials& files = endpoint.credentials;
+  const auto credentials = files.ca_file.empty()
+                               ? grpc::InsecureChannelCredentials()
+                               : grpc::SslCredentials({testing::ReadFile(files.ca_file),
+                                                       testing::ReadFile(files.key_file),
+                                                       testing::ReadFile(files.cert_file)});
+  return grpc::CreateCustomChannel(endpoint.address, credentials, arguments);
 }
 
 // Waiting for the connection inside the call matters: gRPC's synchronous client makes progress on
 // a broken connection only while some call waits, and else looks at it every five seconds.
-void Prepare(grpc::ClientContext& context, absl::Duration limit) {
+void Prepare(grpc::ClientContext& context, absl::Time deadline) {
   context.set_wait_for_ready(true);
-  context.set_deadline(absl::ToChronoTime(absl::Now() + limit));
+  context.set_deadline(absl::ToChronoTime(deadline));
 }
 
 std::string EndOfPrefix(std::string prefix) {
@@ -32,130 +39,175 @@ std::string EndOfPrefix(std::string prefix) {
 
 }  // namespace
 
-Client::Client(const std::string& address)
-    : channel_(Connect(address)),
-      cluster_(etcdserverpb::Cluster::NewStub(channel_)),
-      kv_(etcdserverpb::KV::NewStub(channel_)),
-      lease_(etcdserverpb::Lease::NewStub(channel_)),
-      maintenance_(etcdserverpb::Maintenance::NewStub(channel_)) {}
+Client::Client(const Endpoint& endpoint)
+    : credentials_(endpoint.credentials),
+      channel_(Connect(endpoint)),
+      stubs_(channel_, channel_, channel_, channel_, channel_, channel_) {}
+
+grpc::Status Client::GetToken(absl::Time deadline, std::string* token) {
+  absl::MutexLock lock(&mutex_);
+  if (token_.empty()) {
+    grpc::ClientContext context;
+    Prepare(context, deadline);
+    etcdserverpb::AuthenticateRequest request;
+    request.set_name(credentials_.user);
+    request.set_password(credentials_.password);
+    etcdserverpb::AuthenticateResponse response;
+    const grpc::Status status =
+        std::get<etcdserverpb::Auth::Stub>(stubs_).Authenticate(&context, request, &response);
+    if (!status.ok()) return status;
+    token_ = response.token();
+  }
+  *token = token_;
+  return grpc::Status::OK;
+}
+
+void Client::ForgetToken() {
+  absl::MutexLock lock(&mutex_);
+  token_.clear();
+}
+
+grpc::Status Client::Run(const CallOptions& options,
+                         absl::FunctionRef<grpc::Status(grpc::ClientContext&)> call) {
+  const absl::Time deadline = absl::Now() + options.timeout;
+  grpc::ClientContext context;
+  Prepare(context, deadline);
+  if (!options.request_id.empty()) context.AddMetadata("synod-request-id", options.request_id);
+  if (!credentials_.user.empty()) {
+    std::string token;
+    if (grpc::Status status = GetToken(deadline, &token); !status.ok()) return status;
+    context.AddMetadata("token", token);
+  }
+  grpc::Status status = call(context);
+  if (status.error_code() == grpc::StatusCode::UNAUTHENTICATED) ForgetToken();
+  return status;
+}
 
 grpc::Status Client::Put(const std::string& key, const std::string& value, absl::Duration limit,
                          const std::string& request_id) {
-  grpc::ClientContext context;
-  Prepare(context, limit);
-  if (!request_id.empty()) context.AddMetadata("synod-request-id", request_id);
   etcdserverpb::PutRequest request;
   request.set_key(key);
   request.set_value(value);
-  etcdserverpb::PutResponse response;
-  return kv_->Put(&context, request, &response);
+  return Call(&etcdserverpb::KV::Stub::Put, request, {limit, request_id});
 }
 
 grpc::Status Client::Get(const std::string& key, Read read, absl::Duration limit,
                          etcdserverpb::RangeResponse* response) {
-  grpc::ClientContext context;
-  Prepare(context, limit);
   etcdserverpb::RangeRequest request;
   request.set_key(key);
   request.set_serializable(read == Read::kSerializable);
-  return kv_->Range(&context, request, response);
+  return Call(&etcdserverpb::KV::Stub::Range, request, {limit}, response);
 }
 
 grpc::Status Client::List(const std::string& prefix, Read read, absl::Duration limit,
                           etcdserverpb::RangeResponse* response) {
-  grpc::ClientContext context;
-  Prepare(context, limit);
   etcdserverpb::RangeRequest request;
   request.set_key(prefix);
   request.set_range_end(EndOfPrefix(prefix));
   request.set_serializable(read == Read::kSerializable);
-  return kv_->Range(&context, request, response);
+  return Call(&etcdserverpb::KV::Stub::Range, request, {limit}, response);
 }
 
 grpc::Status Client::Txn(const etcdserverpb::TxnRequest& request, absl::Duration limit,
                          etcdserverpb::TxnResponse* response) {
-  grpc::ClientContext context;
-  Prepare(context, limit);
-  return kv_->Txn(&context, request, response);
+  return Call(&etcdserverpb::KV::Stub::Txn, request, {limit}, response);
+}
+
+grpc::Status Client::Watch(
+    const std::string& prefix, int64_t revision, absl::Duration limit,
+    absl::FunctionRef<bool(const etcdserverpb::WatchResponse&)> on_response) {
+  etcdserverpb::WatchRequest request;
+  request.mutable_create_request()->set_key(prefix);
+  request.mutable_create_request()->set_range_end(EndOfPrefix(prefix));
+  request.mutable_create_request()->set_start_revision(revision);
+  return Run({limit}, [&](grpc::ClientContext& context) {
+    const auto stream = std::get<etcdserverpb::Watch::Stub>(stubs_).Watch(&context);
+    stream->Write(request);
+    bool wanted = true;
+    for (etcdserverpb::WatchResponse response; stream->Read(&response);) {
+      // A watch reports a rejected token in a response, not in the status of the stream.
+      if (response.canceled()) ForgetToken();
+      wanted = wanted && on_response(response);
+      if (!wanted) context.TryCancel();
+    }
+    return stream->Finish();
+  });
+}
+
+grpc::Status Client::LeaseKeepAlive(int64_t id, absl::Duration limit, int64_t* ttl) {
+  etcdserverpb::LeaseKeepAliveRequest request;
+  request.set_id(id);
+  return Run({limit}, [&](grpc::ClientContext& context) {
+    const auto stream = std::get<etcdserverpb::Lease::Stub>(stubs_).LeaseKeepAlive(&context);
+    stream->Write(request);
+    etcdserverpb::LeaseKeepAliveResponse response;
+    if (!stream->Read(&response)) {
+      const grpc::Status status = stream->Finish();
+      return status.ok() ? grpc::Status(grpc::StatusCode::UNKNOWN, "no response") : status;
+    }
+    *ttl = response.ttl();
+    stream->WritesDone();
+    stream->Finish();
+    return grpc::Status::OK;
+  });
 }
 
 grpc::Status Client::LeaseGrant(int64_t id, int64_t ttl, absl::Duration limit) {
-  grpc::ClientContext context;
-  Prepare(context, limit);
   etcdserverpb::LeaseGrantRequest request;
   request.set_id(id);
   request.set_ttl(ttl);
-  etcdserverpb::LeaseGrantResponse response;
-  return lease_->LeaseGrant(&context, request, &response);
+  return Call(&etcdserverpb::Lease::Stub::LeaseGrant, request, {limit});
 }
 
 grpc::Status Client::LeaseRevoke(int64_t id, absl::Duration limit) {
-  grpc::ClientContext context;
-  Prepare(context, limit);
   etcdserverpb::LeaseRevokeRequest request;
   request.set_id(id);
-  etcdserverpb::LeaseRevokeResponse response;
-  return lease_->LeaseRevoke(&context, request, &response);
+  return Call(&etcdserverpb::Lease::Stub::LeaseRevoke, request, {limit});
 }
 
 grpc::Status Client::MemberAdd(const std::string& peer_url, absl::Duration limit,
                                etcdserverpb::MemberAddResponse* response) {
-  grpc::ClientContext context;
-  Prepare(context, limit);
   etcdserverpb::MemberAddRequest request;
   request.add_peerurls(peer_url);
-  return cluster_->MemberAdd(&context, request, response);
+  return Call(&etcdserverpb::Cluster::Stub::MemberAdd, request, {limit}, response);
 }
 
 grpc::Status Client::MemberRemove(uint64_t id, absl::Duration limit) {
-  grpc::ClientContext context;
-  Prepare(context, limit);
   etcdserverpb::MemberRemoveRequest request;
   request.set_id(id);
-  etcdserverpb::MemberRemoveResponse response;
-  return cluster_->MemberRemove(&context, request, &response);
+  return Call(&etcdserverpb::Cluster::Stub::MemberRemove, request, {limit});
 }
 
 grpc::Status Client::MemberList(absl::Duration limit, etcdserverpb::MemberListResponse* response) {
-  grpc::ClientContext context;
-  Prepare(context, limit);
   etcdserverpb::MemberListRequest request;
   request.set_linearizable(true);
-  return cluster_->MemberList(&context, request, response);
+  return Call(&etcdserverpb::Cluster::Stub::MemberList, request, {limit}, response);
 }
 
 grpc::Status Client::MemberStatus(absl::Duration limit, etcdserverpb::StatusResponse* response) {
-  grpc::ClientContext context;
-  Prepare(context, limit);
-  return maintenance_->Status(&context, {}, response);
+  return Call(&etcdserverpb::Maintenance::Stub::Status, etcdserverpb::StatusRequest(), {limit},
+              response);
 }
 
 grpc::Status Client::Compact(int64_t revision, absl::Duration limit) {
-  grpc::ClientContext context;
-  Prepare(context, limit);
   etcdserverpb::CompactionRequest request;
   request.set_revision(revision);
-  etcdserverpb::CompactionResponse response;
-  return kv_->Compact(&context, request, &response);
+  return Call(&etcdserverpb::KV::Stub::Compact, request, {limit});
 }
 
 grpc::Status Client::Defragment(absl::Duration limit) {
-  grpc::ClientContext context;
-  Prepare(context, limit);
-  etcdserverpb::DefragmentResponse response;
-  return maintenance_->Defragment(&context, {}, &response);
+  return Call(&etcdserverpb::Maintenance::Stub::Defragment, etcdserverpb::DefragmentRequest(),
+              {limit});
 }
 
 grpc::Status Client::Alarm(etcdserverpb::AlarmRequest::AlarmAction action, uint64_t member,
                            etcdserverpb::AlarmType type, absl::Duration limit,
                            etcdserverpb::AlarmResponse* response) {
-  grpc::ClientContext context;
-  Prepare(context, limit);
   etcdserverpb::AlarmRequest request;
   request.set_action(action);
   request.set_memberid(member);
   request.set_alarm(type);
-  return maintenance_->Alarm(&context, request, response);
+  return Call(&etcdserverpb::Maintenance::Stub::Alarm, request, {limit}, response);
 }
 
 }  // namespace synod::e2e

@@ -8,9 +8,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "absl/strings/str_replace.h"
 #include "common/check.h"
 #include "gtest/gtest.h"
-#include "tests/e2e/client.h"
 #include "tests/support/await.h"
 #include "tests/support/http_get.h"
 #include "tests/support/tcp_ports.h"
@@ -26,8 +26,8 @@ std::string NameOf(int node) {
   return absl::StrCat("n", node);
 }
 
-std::string Url(int port) {
-  return absl::StrCat("http://", testing::Loopback(port));
+void Append(std::vector<std::string>& to, const std::vector<std::string>& flags) {
+  to.insert(to.end(), flags.begin(), flags.end());
 }
 
 // A test that failed leaves its programs' logs where they can be read.
@@ -54,13 +54,15 @@ std::string Program(const std::string& name) {
   return absl::StrCat(directory != nullptr ? directory : SYNOD_BIN_DIR, "/", name);
 }
 
-Cluster::Cluster(ClusterOptions options) : options_(std::move(options)) {
+Cluster::Cluster(ClusterOptions options)
+    : options_(std::move(options)),
+      certificates_(options_.security.tls ? PathOf("tls") : ""),
+      root_(certificates_.ClientCredentials()) {
   SYNOD_CHECK(options_.nodes > 0 && options_.relayed_node <= options_.nodes);
   for (int node = 1; node <= options_.nodes; ++node) {
     const std::vector<int> ports = testing::FreePorts(4);
     const bool relayed = node == options_.relayed_node;
-    nodes_.push_back(
-        {ports[0], ports[1], ports[2], relayed ? ports[3] : ports[0], false, false, nullptr});
+    nodes_.push_back({ports[0], ports[1], ports[2], relayed ? ports[3] : ports[0]});
     if (relayed) relay_ = std::make_unique<testing::DelayProxy>(ports[3], ports[0]);
   }
   const std::vector<int> ports = testing::FreePorts(3);
@@ -69,12 +71,32 @@ Cluster::Cluster(ClusterOptions options) : options_(std::move(options)) {
   admin_grpc_port_ = ports[2];
   testing::WriteFile(balancer_config_path(), "{}\n");
   for (int node = 1; node <= options_.nodes; ++node) {
-    if (!options_.backup.empty()) Restore(node);
+    nodes_[node - 1].initial_cluster = InitialCluster();
+    if (!options_.backup.empty()) Restore(node, options_.backup);
   }
   for (int node = 1; node <= options_.nodes; ++node) StartNode(node);
   StartBalancer();
   EXPECT_TRUE(AwaitServing(kStartLimit)) << "the cluster does not serve";
   EXPECT_TRUE(AwaitAllReady(kStartLimit)) << "the balancer does not find every node";
+  if (options_.security.auth) EnableAuth();
+}
+
+void Cluster::EnableAuth() {
+  for (const std::vector<std::string>& arguments :
+       {std::vector<std::string>{"user", "add", "root:secret"},
+        {"user", "grant-role", "root", "root"},
+        {"auth", "enable"}}) {
+    const auto finished = testing::RunToEnd(Ctl(Program("synodctl"), 0, arguments), kStartLimit);
+    EXPECT_EQ(finished.exit_code, 0) << finished.error;
+  }
+  root_.user = "root";
+  root_.password = "secret";
+  // Until a follower has applied the change, its serializable reads do not need a token.
+  for (const int node : members()) {
+    etcdserverpb::RangeResponse response;
+    EXPECT_TRUE(
+        Client(endpoint(node)).Get("a key", Read::kLinearizable, kStartLimit, &response).ok());
+  }
 }
 
 Cluster::~Cluster() {
@@ -114,6 +136,36 @@ std::vector<std::string> Cluster::endpoints() const {
   return all;
 }
 
+Endpoint Cluster::endpoint(int node) const {
+  return {node == 0 ? front_door() : node_address(node), root_};
+}
+
+std::vector<int> Cluster::members() const {
+  std::vector<int> members;
+  for (int node = 1; node <= size(); ++node) {
+    if (!nodes_[node - 1].removed) members.push_back(node);
+  }
+  return members;
+}
+
+testing::Command Cluster::Ctl(const std::string& program, int node,
+                              std::vector<std::string> arguments) const {
+  std::vector<std::string> argv = {
+      program, "--endpoints=" + Url(node == 0 ? front_port_ : nodes_.at(node - 1).client_port)};
+  Append(argv, CtlFlags(root_));
+  Append(argv, arguments);
+  return {.argv = std::move(argv), .environment = {{"ETCDCTL_API", "3"}}};
+}
+
+std::string Cluster::Url(int port) const {
+  return absl::StrCat(options_.security.tls ? "https://" : "http://", testing::Loopback(port));
+}
+
+std::string Cluster::peer_url(int node) const {
+  const std::string url = Url(nodes_.at(node - 1).peer_port);
+  return options_.peers_by_name ? absl::StrReplaceAll(url, {{"127.0.0.1", "localhost"}}) : url;
+}
+
 std::string Cluster::peer_address(int node) const {
   return testing::Loopback(nodes_.at(node - 1).peer_port);
 }
@@ -122,33 +174,60 @@ std::string Cluster::metrics_address(int node) const {
   return testing::Loopback(nodes_.at(node - 1).metrics_port);
 }
 
-// The founders, for each of them; for one that joins also itself.
-std::string Cluster::InitialCluster(int number) const {
-  std::vector<std::string> members;
-  for (int node = 1; node <= size(); ++node) {
-    if (nodes_[node - 1].joins && node != number) continue;
-    members.push_back(absl::StrCat(NameOf(node), "=", Url(nodes_[node - 1].peer_port)));
-  }
-  return absl::StrJoin(members, ",");
+std::string Cluster::InitialCluster() const {
+  std::vector<std::string> entries;
+  for (const int node : members())
+    entries.push_back(absl::StrCat(NameOf(node), "=", peer_url(node)));
+  return absl::StrJoin(entries, ",");
 }
 
 std::string Cluster::Backends() const {
   std::vector<std::string> backends;
-  for (const Node& node : nodes_) backends.push_back(testing::Loopback(node.advertised_port));
+  for (const int node : members()) {
+    backends.push_back(testing::Loopback(nodes_[node - 1].advertised_port));
+  }
   return absl::StrJoin(backends, ",");
 }
 
 std::vector<std::string> Cluster::IdentityFlags(int number) const {
   return {"--name=" + NameOf(number), "--data-dir=" + data_dir(number),
-          "--initial-advertise-peer-urls=" + Url(nodes_.at(number - 1).peer_port),
-          "--initial-cluster=" + InitialCluster(number), "--initial-cluster-token=e2e"};
+          "--initial-advertise-peer-urls=" + peer_url(number),
+          "--initial-cluster=" + nodes_.at(number - 1).initial_cluster,
+          "--initial-cluster-token=e2e"};
 }
 
-void Cluster::Restore(int number) const {
-  std::vector<std::string> argv = {Program("synodctl"), "snapshot", "restore", options_.backup};
-  for (std::string& flag : IdentityFlags(number)) argv.push_back(std::move(flag));
+void Cluster::Restore(int number, const std::string& backup) const {
+  std::vector<std::string> argv = {Program("synodctl"), "snapshot", "restore", backup};
+  Append(argv, IdentityFlags(number));
   const testing::Finished restored = testing::RunToEnd({.argv = argv}, kStartLimit);
   EXPECT_EQ(restored.exit_code, 0) << restored.error;
+}
+
+std::string Cluster::SaveBackup() {
+  const std::string path = PathOf(absl::StrCat("backup-", ++backups_));
+  const auto saved =
+      testing::RunToEnd(Ctl(Program("synodctl"), 0, {"snapshot", "save", path}), kStartLimit);
+  EXPECT_EQ(saved.exit_code, 0) << saved.error;
+  return path;
+}
+
+void Cluster::RestoreFrom(const std::string& backup) {
+  for (const int node : members()) KillNode(node);
+  for (const int node : members()) {
+    std::filesystem::remove_all(data_dir(node));
+    nodes_[node - 1].joins = false;
+    nodes_[node - 1].initial_cluster = InitialCluster();
+    Restore(node, backup);
+  }
+  for (const int node : members()) StartNode(node);
+}
+
+void Cluster::SetDnsFailing(bool failing) const {
+  if (failing) {
+    testing::WriteFile(PathOf("dns-fails"), "");
+  } else {
+    std::filesystem::remove(PathOf("dns-fails"));
+  }
 }
 
 void Cluster::StartNode(int number) {
@@ -159,44 +238,81 @@ void Cluster::StartNode(int number) {
           "--listen-client-urls=" + Url(node.client_port),
           "--advertise-client-urls=" + Url(node.advertised_port),
           "--listen-peer-urls=" + Url(node.peer_port),
-          "--listen-metrics-urls=" + Url(node.metrics_port),
+          "--listen-metrics-urls=http://" + metrics_address(number),
           node.joins ? "--initial-cluster-state=existing" : "--initial-cluster-state=new",
       }};
-  for (std::string& flag : IdentityFlags(number)) command.argv.push_back(std::move(flag));
-  command.argv.insert(command.argv.end(), options_.node_flags.begin(), options_.node_flags.end());
+  Append(command.argv, IdentityFlags(number));
+  Append(command.argv, certificates_.NodeFlags());
+  if (options_.security.auth) command.argv.push_back("--bcrypt-cost=4");
+  Append(command.argv, options_.node_flags);
+  if (options_.peers_by_name) {
+    command.environment = {{"LD_PRELOAD", SYNOD_FAULTY_RESOLVER},
+                           {"FAULTY_RESOLVER_FILE", PathOf("dns-fails")}};
+  }
   node.process = std::make_unique<testing::Process>(command, PathOf(NameOf(number) + ".log"));
 }
 
-int Cluster::Grow(absl::Duration limit) {
+std::optional<etcdserverpb::Member> Cluster::FindMember(int node) const {
+  etcdserverpb::MemberListResponse list;
+  if (!Client(endpoint()).MemberList(kProbeLimit, &list).ok()) return std::nullopt;
+  for (const etcdserverpb::Member& member : list.members()) {
+    if (member.peerurls(0) == peer_url(node)) return member;
+  }
+  return std::nullopt;
+}
+
+int Cluster::Add(absl::Duration limit) {
   const std::vector<int> ports = testing::FreePorts(3);
-  etcdserverpb::MemberAddResponse added;
-  // Refused while the cluster cannot be sure of its members, as after an election.
-  const bool taken = testing::Await(limit, [&] {
-    return Client(front_door()).MemberAdd(Url(ports[1]), kProbeLimit, &added).ok();
+  nodes_.push_back({ports[0], ports[1], ports[2], ports[0], /*joins=*/true});
+  nodes_.back().initial_cluster = InitialCluster();
+  Client client(endpoint());
+  // The cluster rejects changes for a while after an election, and a call that fails may succeed.
+  const bool added = testing::Await(limit, [&] {
+    return client.MemberAdd(peer_url(size()), kProbeLimit, nullptr).ok() || FindMember(size());
   });
-  if (!taken) return 0;
-  nodes_.push_back({ports[0], ports[1], ports[2], ports[0], true, false, nullptr});
-  StartNode(size());
-  const bool votes = testing::Await(limit, [&] {
-    etcdserverpb::MemberListResponse members;
-    if (!Client(front_door()).MemberList(kProbeLimit, &members).ok()) return false;
-    return std::any_of(members.members().begin(), members.members().end(), [&](const auto& one) {
-      return one.id() == added.member().id() && !one.islearner();
-    });
+  if (added) return size();
+  nodes_.pop_back();
+  return 0;
+}
+
+bool Cluster::AwaitVoter(int node, absl::Duration limit) const {
+  return testing::Await(limit, [&] {
+    const std::optional<etcdserverpb::Member> member = FindMember(node);
+    return member.has_value() && !member->islearner();
   });
-  return votes ? size() : 0;
+}
+
+int Cluster::Grow(absl::Duration limit) {
+  const int node = Add(limit);
+  if (node == 0) return 0;
+  StartNode(node);
+  return AwaitVoter(node, limit) ? node : 0;
 }
 
 bool Cluster::Remove(int node, absl::Duration limit) {
-  etcdserverpb::StatusResponse status;
-  if (!Client(node_address(node)).MemberStatus(kProbeLimit, &status).ok()) return false;
+  std::optional<etcdserverpb::Member> member;
+  if (!testing::Await(limit, [&] { return (member = FindMember(node)).has_value(); })) return false;
   nodes_.at(node - 1).removed = true;
-  const uint64_t id = status.header().member_id();
-  const bool taken = testing::Await(limit, [&] {
-    const grpc::Status removed = Client(front_door()).MemberRemove(id, limit);
-    return removed.ok() || removed.error_code() == grpc::StatusCode::NOT_FOUND;
+  const bool running = process(node).Running();
+  Client client(endpoint());
+  const bool removed = testing::Await(limit, [&] {
+    const grpc::Status status = client.MemberRemove(member->id(), limit);
+    return status.ok() || status.error_code() == grpc::StatusCode::NOT_FOUND;
   });
-  return taken && process(node).WaitForEnd(limit) == 0;
+  return removed && (!running || process(node).WaitForEnd(limit) == 0);
+}
+
+bool Cluster::MoveLeader(int node, absl::Duration limit) const {
+  return testing::Await(limit, [&] {
+    const int leader = Leader();
+    const std::optional<etcdserverpb::Member> member = FindMember(node);
+    if (leader == 0 || leader == node || !member.has_value()) return leader == node;
+    etcdserverpb::MoveLeaderRequest request;
+    request.set_targetid(member->id());
+    return Client(endpoint(leader))
+        .Call(&etcdserverpb::Maintenance::Stub::MoveLeader, request, {limit})
+        .ok();
+  });
 }
 
 std::string Cluster::LogOf(int node) const {
@@ -210,7 +326,7 @@ void Cluster::KillNode(int node) {
 void Cluster::StopNodes() {
   std::vector<int> running;
   for (int node = 1; node <= size(); ++node) {
-    if (process(node).Running()) running.push_back(node);
+    if (nodes_[node - 1].process != nullptr && process(node).Running()) running.push_back(node);
   }
   for (const int node : running) process(node).Signal(SIGTERM);
   for (const int node : running) {
@@ -227,8 +343,8 @@ void Cluster::StartBalancer() {
                                "--admin-grpc-listen=" + admin_grpc(),
                                "--config-file=" + balancer_config_path(),
                            }};
-  command.argv.insert(command.argv.end(), options_.balancer_flags.begin(),
-                      options_.balancer_flags.end());
+  Append(command.argv, certificates_.BalancerFlags());
+  Append(command.argv, options_.balancer_flags);
   balancer_ = std::make_unique<testing::Process>(command, PathOf("balancer.log"));
 }
 
@@ -237,17 +353,16 @@ void Cluster::KillBalancer() {
 }
 
 int Cluster::Leader() const {
-  for (int node = 1; node <= size(); ++node) {
-    if (nodes_[node - 1].removed) continue;
+  for (const int node : members()) {
     etcdserverpb::StatusResponse status;
-    if (!Client(node_address(node)).MemberStatus(kProbeLimit, &status).ok()) continue;
+    if (!Client(endpoint(node)).MemberStatus(kProbeLimit, &status).ok()) continue;
     if (status.leader() != 0 && status.leader() == status.header().member_id()) return node;
   }
   return 0;
 }
 
 bool Cluster::AwaitServing(absl::Duration limit) const {
-  Client client(front_door());
+  Client client(endpoint());
   return testing::Await(limit, [&] {
     etcdserverpb::RangeResponse response;
     return client.Get("a key", Read::kLinearizable, kProbeLimit, &response).ok();
@@ -259,21 +374,20 @@ bool Cluster::AwaitAllReady(absl::Duration limit) const {
     const std::string state = testing::HttpGet(admin(), "/state").body;
     int ready = 0;
     for (size_t at = 0; (at = state.find("\"ready\"", at)) != std::string::npos; ++at) ++ready;
-    return ready == size();
+    return ready == std::ssize(members());
   });
 }
 
 bool Cluster::AwaitEqualRevisions(absl::Duration limit) const {
   return testing::Await(limit, [this] {
     etcdserverpb::RangeResponse newest;
-    if (!Client(front_door()).Get("a key", Read::kLinearizable, kProbeLimit, &newest).ok()) {
+    if (!Client(endpoint()).Get("a key", Read::kLinearizable, kProbeLimit, &newest).ok()) {
       return false;
     }
     std::set<int64_t> revisions;
-    for (int node = 1; node <= size(); ++node) {
-      if (nodes_[node - 1].removed) continue;
+    for (const int node : members()) {
       etcdserverpb::RangeResponse own;
-      Client client(node_address(node));
+      Client client(endpoint(node));
       if (!client.Get("a key", Read::kSerializable, kProbeLimit, &own).ok()) return false;
       revisions.insert(own.header().revision());
     }

@@ -7,10 +7,13 @@
 #define SYNOD_TESTS_E2E_CLUSTER_H_
 
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "absl/time/time.h"
+#include "tests/e2e/client.h"
+#include "tests/e2e/security.h"
 #include "tests/support/delay_proxy.h"
 #include "tests/support/process.h"
 #include "tests/support/temp_dir.h"
@@ -26,6 +29,9 @@ struct ClusterOptions {
   std::string backup = {};
   // The node (1, 2, ...) whose client address is a relay that can be slowed; 0 for none.
   int relayed_node = 0;
+  Security security = {};
+  // Peer URLs have a host name instead of an address, and SetDnsFailing() works.
+  bool peers_by_name = false;
 };
 
 class Cluster {
@@ -43,7 +49,15 @@ class Cluster {
   std::string node_address(int node) const;
   // The front door and each node.
   std::vector<std::string> endpoints() const;
+  // How root reaches a node, or the balancer for 0.
+  Endpoint endpoint(int node = 0) const;
+  // The nodes that have not been removed.
+  std::vector<int> members() const;
+  // Runs etcdctl or synodctl as root against endpoint(node).
+  testing::Command Ctl(const std::string& program, int node,
+                       std::vector<std::string> arguments) const;
   std::string peer_address(int node) const;
+  std::string peer_url(int node) const;
   std::string metrics_address(int node) const;
   std::string balancer_config_path() const;
   std::string data_dir(int node) const;
@@ -51,8 +65,22 @@ class Cluster {
   // Adds a member, starts it, and returns its number when it has its vote; 0 when it gets none
   // within `limit`.
   int Grow(absl::Duration limit);
-  // Removes a member; true when its process has ended by itself, with success.
+  // The two halves of Grow(). Add() returns the new node's number, or 0, and does not start it.
+  int Add(absl::Duration limit);
+  bool AwaitVoter(int node, absl::Duration limit) const;
+  // Removes a member. If its process runs, it must then exit with success by itself.
   bool Remove(int node, absl::Duration limit);
+  // Transfers leadership to `node`.
+  bool MoveLeader(int node, absl::Duration limit) const;
+  // Writes a backup to a new file and returns the path.
+  std::string SaveBackup();
+  // Kills all members and starts them, at the same addresses, as a new cluster from `backup`. The
+  // balancer keeps running.
+  void RestoreFrom(const std::string& backup);
+  // Replaces the certificates and keys of all nodes and of the balancer.
+  void RotateCertificates() const { certificates_.IssueForServers(); }
+  // Makes every name lookup in the nodes fail, or succeed again.
+  void SetDnsFailing(bool failing) const;
   // What the node's process wrote.
   std::string LogOf(int node) const;
   testing::Process& process(int node) { return *nodes_.at(node - 1).process; }
@@ -85,18 +113,27 @@ class Cluster {
     int advertised_port = 0;
     bool joins = false;  // a running cluster
     bool removed = false;
-    std::unique_ptr<testing::Process> process;
+    std::string initial_cluster = {};
+    std::unique_ptr<testing::Process> process = nullptr;
   };
 
   std::string PathOf(const std::string& name) const;
-  std::string InitialCluster(int number) const;
+  std::string Url(int port) const;
+  // The value of --initial-cluster that lists the current members.
+  std::string InitialCluster() const;
+  // Returns nothing if the member list cannot be read or does not have the node.
+  std::optional<etcdserverpb::Member> FindMember(int node) const;
+  void EnableAuth();
   // Who a node is and where its data lie.
   std::vector<std::string> IdentityFlags(int number) const;
-  void Restore(int number) const;
+  void Restore(int number, const std::string& backup) const;
   std::string Backends() const;
 
   const ClusterOptions options_;
   testing::TempDir directory_;
+  const Certificates certificates_;
+  Credentials root_;
+  int backups_ = 0;
   std::vector<Node> nodes_;
   int front_port_ = 0;
   int admin_port_ = 0;

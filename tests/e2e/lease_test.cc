@@ -4,6 +4,7 @@
 #include <iterator>
 #include <memory>
 #include <string>
+#include <tuple>
 
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
@@ -18,7 +19,7 @@ namespace {
 
 constexpr absl::Duration kLimit = absl::Seconds(30);
 
-class LeaseTest : public ::testing::TestWithParam<bool> {
+class LeaseTest : public ::testing::TestWithParam<std::tuple<bool, Security>> {
  protected:
   void SetUp() override {
     ASSERT_NE(testing::FindProgram("etcdctl"), "")
@@ -26,9 +27,7 @@ class LeaseTest : public ::testing::TestWithParam<bool> {
   }
 
   testing::Command Etcdctl(std::vector<std::string> arguments) const {
-    arguments.insert(arguments.begin(), testing::FindProgram("etcdctl"));
-    return {.argv = std::move(arguments),
-            .environment = {{"ETCDCTL_API", "3"}, {"ETCDCTL_ENDPOINTS", endpoint_}}};
+    return cluster_.Ctl(testing::FindProgram("etcdctl"), node_, std::move(arguments));
   }
   std::string Run(std::vector<std::string> arguments) const {
     return testing::RunToEnd(Etcdctl(std::move(arguments)), kLimit).output;
@@ -44,18 +43,16 @@ class LeaseTest : public ::testing::TestWithParam<bool> {
     return renewals;
   }
 
-  std::string endpoint_;
+  Cluster cluster_{{.security = std::get<Security>(GetParam())}};
+  int node_ = 0;  // The endpoint that clients call; 0 is the balancer.
   testing::TempDir directory_;
 };
 
 TEST_P(LeaseTest, KeptAliveItOutlivesTheLeaderAndLeftAloneItEnds) {
-  Cluster cluster({});
-  const bool through_front_door = GetParam();
-  const int leader = cluster.Leader();
+  const int leader = cluster_.Leader();
   ASSERT_NE(leader, 0);
-  endpoint_ =
-      through_front_door ? cluster.front_door() : cluster.node_address(leader % cluster.size() + 1);
-  Client client(endpoint_);
+  if (!std::get<bool>(GetParam())) node_ = leader % cluster_.size() + 1;
+  Client client(cluster_.endpoint(node_));
   ASSERT_TRUE(client.LeaseGrant(0x77, 3, kLimit).ok());
   ASSERT_EQ(Run({"put", "session", "mine", "--lease=77"}), "OK\n");
   const std::string path = directory_.path() + "/keep-alive";
@@ -63,7 +60,7 @@ TEST_P(LeaseTest, KeptAliveItOutlivesTheLeaderAndLeftAloneItEnds) {
       std::make_unique<testing::Process>(Etcdctl({"lease", "keep-alive", "77"}), path);
   ASSERT_TRUE(testing::Await(kLimit, [&] { return Renewals(path) >= 2; }));
 
-  cluster.KillNode(leader);
+  cluster_.KillNode(leader);
   const int before = Renewals(path);
   // Longer than its TTL.
   ASSERT_TRUE(testing::Await(kLimit, [&] { return Renewals(path) >= before + 5; }));
@@ -74,10 +71,14 @@ TEST_P(LeaseTest, KeptAliveItOutlivesTheLeaderAndLeftAloneItEnds) {
   EXPECT_EQ(Run({"lease", "timetolive", "77"}), "lease 0000000000000077 already expired\n");
 }
 
-std::string WhereItAsks(const ::testing::TestParamInfo<bool>& through_the_door) {
-  return through_the_door.param ? "FrontDoor" : "Node";
+std::string TestName(const ::testing::TestParamInfo<LeaseTest::ParamType>& test) {
+  const auto& [through_balancer, security] = test.param;
+  return (through_balancer ? "Balancer" : "Node") + ::testing::PrintToString(security);
 }
-INSTANTIATE_TEST_SUITE_P(Endpoints, LeaseTest, ::testing::Bool(), WhereItAsks);
+INSTANTIATE_TEST_SUITE_P(At, LeaseTest,
+                         ::testing::Combine(::testing::Bool(),
+                                            ::testing::Values(kPlain, kTlsAndAuth)),
+                         TestName);
 
 }  // namespace
 }  // namespace synod::e2e

@@ -54,8 +54,8 @@ uint64_t Rounds() {
   return rounds;
 }
 
-ClusterOptions SmallLogs() {
-  return {.node_flags = {absl::StrCat("--max-log-bytes=", kMaxLogBytes)}};
+ClusterOptions SmallLogs(Security security) {
+  return {.node_flags = {absl::StrCat("--max-log-bytes=", kMaxLogBytes)}, .security = security};
 }
 
 // Of the files in `dir`, each once whatever it is renamed to meanwhile.
@@ -108,11 +108,11 @@ class LogWatch {
 };
 
 // Returns when so many bytes, in a few large keys, are acknowledged.
-void WriteBytes(const std::string& address, uint64_t bytes) {
+void WriteBytes(const Endpoint& endpoint, uint64_t bytes) {
   std::vector<std::thread> threads;
   for (int writer = 0; writer < kWriters; ++writer) {
-    threads.emplace_back([&address, bytes, writer] {
-      Client client(address);
+    threads.emplace_back([&endpoint, bytes, writer] {
+      Client client(endpoint);
       Random random(writer);
       std::string value;
       while (value.size() < kValueBytes) value.push_back(static_cast<char>(random.Next()));
@@ -132,17 +132,17 @@ void Print(const char* what, absl::Duration longest) {
 }
 
 TEST(LogBoundTest, WritesWithoutEndFillNoDisk) {
-  Cluster cluster(SmallLogs());
-  WriteLoad load(cluster.front_door(), kWriters);
+  Cluster cluster(SmallLogs(kPlain));
+  WriteLoad load(cluster.endpoint(), kWriters);
   ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
   const absl::Time begin = absl::Now();
   LogWatch watch(cluster);
-  WriteBytes(cluster.front_door(), Rounds() * kMaxLogBytes);
+  WriteBytes(cluster.endpoint(), Rounds() * kMaxLogBytes);
   ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
   for (const uint64_t bytes : watch.Largest()) EXPECT_LE(bytes, kMaxLogBytes + kBeyondBytes);
   load.Stop();
   Print("under load", load.LongestPause(begin));
-  EXPECT_THAT(load.Faults(cluster.front_door()), IsEmpty());
+  EXPECT_THAT(load.Faults(cluster.endpoint()), IsEmpty());
   EXPECT_TRUE(cluster.AwaitEqualRevisions(kLimit));
 }
 
@@ -172,7 +172,7 @@ int GiverOf(const Cluster& cluster, int node) {
 
 // What `node` itself holds, with every revision.
 std::string ContentsOf(const Cluster& cluster, int node) {
-  Client client(cluster.node_address(node));
+  Client client(cluster.endpoint(node));
   std::string contents;
   for (const char* prefix : {"bulk/", "counter/", "written/"}) {
     etcdserverpb::RangeResponse found;
@@ -185,15 +185,20 @@ std::string ContentsOf(const Cluster& cluster, int node) {
   return contents;
 }
 
-TEST(LogBoundTest, AMemberThatWasAwayCatchesUpWithoutStoppingTheOthers) {
-  Cluster cluster(SmallLogs());
-  WriteLoad load(cluster.front_door(), kWriters);
+class SnapshotTest : public ::testing::TestWithParam<Security> {};
+
+INSTANTIATE_TEST_SUITE_P(With, SnapshotTest, ::testing::Values(kPlain, kTlsAndAuth),
+                         ::testing::PrintToStringParamName());
+
+TEST_P(SnapshotTest, AMemberThatWasAwayCatchesUpWithoutStoppingTheOthers) {
+  Cluster cluster(SmallLogs(GetParam()));
+  WriteLoad load(cluster.endpoint(), kWriters);
   ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
   const int away = cluster.Leader() % cluster.size() + 1;
   cluster.KillNode(away);
   const absl::Time begin = absl::Now();
   LogWatch watch(cluster);
-  WriteBytes(cluster.front_door(), Rounds() * kMaxLogBytes);
+  WriteBytes(cluster.endpoint(), Rounds() * kMaxLogBytes);
   for (const uint64_t bytes : watch.Largest()) EXPECT_LE(bytes, kMaxLogBytes + kBeyondBytes);
 
   // It comes back, and dies again and again of what it fetches.
@@ -224,7 +229,7 @@ TEST(LogBoundTest, AMemberThatWasAwayCatchesUpWithoutStoppingTheOthers) {
   const absl::Duration after = load.LongestPause(killed);
   Print("after the giver was killed and started again", after);
   EXPECT_LT(after, kElectionAndRestart);
-  EXPECT_THAT(load.Faults(cluster.front_door()), IsEmpty());
+  EXPECT_THAT(load.Faults(cluster.endpoint()), IsEmpty());
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kLimit));
   const std::string contents = ContentsOf(cluster, 1);
   for (int node = 2; node <= cluster.size(); ++node) {

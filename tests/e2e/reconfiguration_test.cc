@@ -34,9 +34,14 @@ constexpr absl::Duration kLimit = absl::Seconds(30);
 // What an election may cost: README.md promises two seconds.
 constexpr absl::Duration kElection = absl::Seconds(2);
 
-TEST(ReconfigurationTest, GrowsFromOneToFiveAndBackToThreeUnderLoad) {
-  Cluster cluster({.nodes = 1});
-  WriteLoad load(cluster.front_door(), kWriters);
+class MembershipTest : public ::testing::TestWithParam<Security> {};
+
+INSTANTIATE_TEST_SUITE_P(With, MembershipTest, ::testing::Values(kPlain, kTlsAndAuth),
+                         ::testing::PrintToStringParamName());
+
+TEST_P(MembershipTest, GrowsFromOneToFiveAndBackToThreeUnderLoad) {
+  Cluster cluster({.nodes = 1, .security = GetParam()});
+  WriteLoad load(cluster.endpoint(), kWriters);
   ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
   const absl::Time begin = absl::Now();
   for (int size = 2; size <= 5; ++size) {
@@ -56,17 +61,17 @@ TEST(ReconfigurationTest, GrowsFromOneToFiveAndBackToThreeUnderLoad) {
   std::cout << "longest that a writer had to wait: "
             << absl::FormatDuration(absl::Trunc(longest, absl::Milliseconds(1))) << std::endl;
   EXPECT_LT(longest, kElection);
-  EXPECT_THAT(load.Faults(cluster.front_door()), IsEmpty());
+  EXPECT_THAT(load.Faults(cluster.endpoint()), IsEmpty());
   EXPECT_TRUE(cluster.AwaitEqualRevisions(kLimit));
 }
 
 // A signal that changes nothing, then the removal while calls under way may still finish.
 TEST(ReconfigurationTest, ANodeThatIsRemovedWhileItStopsEndsInOrder) {
   Cluster cluster({});
-  Client client(cluster.front_door());
+  Client client(cluster.endpoint());
   const int node = cluster.Leader() == 3 ? 2 : 3;
   etcdserverpb::StatusResponse status;
-  ASSERT_TRUE(Client(cluster.node_address(node)).MemberStatus(kLimit, &status).ok());
+  ASSERT_TRUE(Client(cluster.endpoint(node)).MemberStatus(kLimit, &status).ok());
   const uint64_t id = status.header().member_id();
   // Once this is allowed, all connections have held for long enough, and so is a removal.
   etcdserverpb::MemberAddResponse added;
@@ -113,12 +118,10 @@ TEST(ReconfigurationTest, ANodeThatFindsNobodyToJoinStopsWhenTold) {
   EXPECT_FALSE(fs::exists(directory.path() + "/n2"));
 }
 
-TEST(ReconfigurationTest, AWipedDiskRefusesToVoteAndTheMemberIsReplaced) {
-  Cluster cluster({});
-  WriteLoad load(cluster.front_door(), kWriters);
+TEST_P(MembershipTest, AWipedDiskRefusesToVoteAndTheMemberIsReplaced) {
+  Cluster cluster({.security = GetParam()});
+  WriteLoad load(cluster.endpoint(), kWriters);
   ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
-  etcdserverpb::StatusResponse status;
-  ASSERT_TRUE(Client(cluster.node_address(2)).MemberStatus(kLimit, &status).ok());
   cluster.KillNode(2);
   fs::remove_all(cluster.data_dir(2));
   cluster.StartNode(2);
@@ -127,13 +130,11 @@ TEST(ReconfigurationTest, AWipedDiskRefusesToVoteAndTheMemberIsReplaced) {
   EXPECT_NE(*code, 0);
   EXPECT_THAT(cluster.LogOf(2), HasSubstr("member remove"));
 
-  const uint64_t lost = status.header().member_id();
-  ASSERT_TRUE(testing::Await(
-      kLimit, [&] { return Client(cluster.front_door()).MemberRemove(lost, kLimit).ok(); }));
+  ASSERT_TRUE(cluster.Remove(2, kLimit));
   EXPECT_EQ(cluster.Grow(kLimit), 4);
   ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
   load.Stop();
-  EXPECT_THAT(load.Faults(cluster.front_door()), IsEmpty());
+  EXPECT_THAT(load.Faults(cluster.endpoint()), IsEmpty());
 }
 
 // --- damage done by hand while the node is down --------------------------------------------------
@@ -173,7 +174,7 @@ class DamageTest : public ::testing::TestWithParam<DamageCase> {};
 
 TEST_P(DamageTest, RepairsItselfOrRefusesAndTheClusterIsWhole) {
   Cluster cluster({});
-  WriteLoad load(cluster.front_door(), kWriters);
+  WriteLoad load(cluster.endpoint(), kWriters);
   ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
   cluster.KillNode(2);
   GetParam().damage(cluster.data_dir(2));
@@ -187,7 +188,7 @@ TEST_P(DamageTest, RepairsItselfOrRefusesAndTheClusterIsWhole) {
   }
   ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
   load.Stop();
-  EXPECT_THAT(load.Faults(cluster.front_door()), IsEmpty());
+  EXPECT_THAT(load.Faults(cluster.endpoint()), IsEmpty());
   if (!GetParam().refuses) {
     EXPECT_TRUE(cluster.AwaitEqualRevisions(kLimit)) << cluster.LogOf(2);
   }

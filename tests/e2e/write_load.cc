@@ -23,8 +23,8 @@ std::string CounterKey(int writer) {
 
 }  // namespace
 
-WriteLoad::WriteLoad(std::string address, int writers)
-    : address_(std::move(address)), counters_(writers) {
+WriteLoad::WriteLoad(Endpoint endpoint, int writers)
+    : endpoint_(std::move(endpoint)), counters_(writers) {
   for (int writer = 0; writer < writers; ++writer) {
     threads_.emplace_back([this, writer] { Write(writer); });
   }
@@ -42,7 +42,7 @@ void WriteLoad::Stop() {
 }
 
 void WriteLoad::Write(int writer) {
-  Client client(address_);
+  Client client(endpoint_);
   for (int sequence = 0; !stop_; ++sequence) {
     PutNewKey(client, writer, absl::StrFormat("written/%d/%08d", writer, sequence));
     if (sequence % 8 == 0) StepCounter(client, CounterKey(writer), counters_[writer]);
@@ -114,8 +114,8 @@ absl::Duration WriteLoad::LongestPause(absl::Time since, absl::Time until) const
   return std::max(longest, until - *std::min_element(last.begin(), last.end()));
 }
 
-std::vector<std::string> WriteLoad::Faults(const std::string& address) const {
-  Client client(address);
+std::vector<std::string> WriteLoad::Faults(const Endpoint& endpoint) const {
+  Client client(endpoint);
   std::vector<std::string> faults;
   etcdserverpb::RangeResponse found;
   etcdserverpb::RangeResponse counters;

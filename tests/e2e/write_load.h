@@ -23,8 +23,8 @@ namespace synod::e2e {
 
 class WriteLoad {
  public:
-  // Starts `writers` threads that write through `address` until Stop.
-  WriteLoad(std::string address, int writers);
+  // Starts `writers` threads that write through `endpoint` until Stop.
+  WriteLoad(Endpoint endpoint, int writers);
   ~WriteLoad();
 
   void Stop();
@@ -38,9 +38,9 @@ class WriteLoad {
   // to the last acknowledgement of all: no other writer makes up for one that stands.
   absl::Duration LongestPause(absl::Time since, absl::Time until = absl::InfiniteFuture()) const;
 
-  // Reads everything back through `address` and returns one line for each acknowledged write that
+  // Reads everything back through `endpoint` and returns one line for each acknowledged write that
   // is missing or wrong and each that was applied twice; at most ten. Call after Stop.
-  std::vector<std::string> Faults(const std::string& address) const;
+  std::vector<std::string> Faults(const Endpoint& endpoint) const;
 
  private:
   struct Acknowledgement {  // in the order of `at`
@@ -58,7 +58,7 @@ class WriteLoad {
   void PutNewKey(Client& client, int writer, const std::string& key);
   void StepCounter(Client& client, const std::string& key, Counter& counter);
 
-  const std::string address_;
+  const Endpoint endpoint_;
   std::atomic<bool> stop_{false};
   std::vector<Counter> counters_;  // one per writer, read after Stop
   mutable absl::Mutex mutex_;

@@ -1,0 +1,50 @@
+// Backup and restore with real processes.
+#include <string>
+
+#include "gmock/gmock.h"
+#include "gtest/gtest.h"
+#include "tests/e2e/client.h"
+#include "tests/e2e/cluster.h"
+#include "tests/e2e/write_load.h"
+
+namespace synod::e2e {
+namespace {
+
+using ::testing::IsEmpty;
+
+constexpr absl::Duration kLimit = absl::Seconds(30);
+
+class RestoreTest : public ::testing::TestWithParam<Security> {};
+
+TEST_P(RestoreTest, NewClusterHasTheBackupAndAcceptsMembers) {
+  Cluster cluster({.security = GetParam()});
+  ASSERT_TRUE(Client(cluster.endpoint()).LeaseGrant(7, 600, kLimit).ok());
+  WriteLoad load(cluster.endpoint(), /*writers=*/4);
+  ASSERT_TRUE(load.AwaitMore(200, kLimit));
+  load.Stop();
+  const std::string backup = cluster.SaveBackup();
+  ASSERT_TRUE(Client(cluster.endpoint()).Put("later", "lost", kLimit).ok());
+
+  cluster.RestoreFrom(backup);
+  ASSERT_TRUE(cluster.AwaitServing(kLimit));
+  // A restored log does not hold the data, so a new member needs a snapshot.
+  ASSERT_EQ(cluster.Grow(kLimit), 4);
+  ASSERT_TRUE(cluster.AwaitEqualRevisions(kLimit));
+  for (int node = 0; node <= cluster.size(); ++node) {
+    SCOPED_TRACE(node);
+    EXPECT_THAT(load.Faults(cluster.endpoint(node)), IsEmpty());
+    Client client(cluster.endpoint(node));
+    etcdserverpb::RangeResponse found;
+    ASSERT_TRUE(client.Get("later", Read::kLinearizable, kLimit, &found).ok());
+    EXPECT_THAT(found.kvs(), IsEmpty());
+    int64_t ttl = 0;
+    EXPECT_TRUE(client.LeaseKeepAlive(7, kLimit, &ttl).ok());
+    EXPECT_EQ(ttl, 600);
+  }
+}
+
+INSTANTIATE_TEST_SUITE_P(With, RestoreTest, ::testing::Values(kPlain, kTlsAndAuth),
+                         ::testing::PrintToStringParamName());
+
+}  // namespace
+}  // namespace synod::e2e
