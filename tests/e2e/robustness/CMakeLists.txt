@@ -1,0 +1,7 @@
+synod_test_library(robustness_checks SOURCES checks.cc DEPS absl::time PRIVATE_DEPS synod::sim)
+synod_test(robustness_checks_test
+  SOURCES checks_test.cc DEPS synod::robustness_checks LABELS integration)
+
+synod_e2e_test(robustness_test)
+target_sources(robustness_test PRIVATE workload.cc)
+target_link_libraries(robustness_test PRIVATE synod::robustness_checks)

@@ -1,0 +1,89 @@
+#include "tests/e2e/robustness/checks.h"
+
+#include "gmock/gmock.h"
+#include "gtest/gtest.h"
+
+namespace synod::e2e {
+namespace {
+
+using ::absl::Seconds;
+using ::testing::Contains;
+using ::testing::HasSubstr;
+using ::testing::IsEmpty;
+using Outcome = KeyOperation::Outcome;
+
+// A correct history, which each test breaks in one way.
+class RobustnessChecksTest : public ::testing::Test {
+ protected:
+  void ExpectViolation(const std::string& text) {
+    EXPECT_THAT(FindViolations(history_), Contains(HasSubstr(text)));
+  }
+
+  const std::vector<WatchEvent> log_ = {{11, "k", {"a", 1}, Seconds(2)},
+                                        {12, "k", {"b", 2}, Seconds(4)},
+                                        {13, "leased", {"c", 1}, Seconds(7)},
+                                        {14, "leased", {}, Seconds(10)}};
+  History history_ = {
+      .start_revision = 10,
+      .operations = {{Outcome::kWritten, "k", "a", Seconds(1), Seconds(2), {}, 11},
+                     {Outcome::kUnknown, "k", "b", Seconds(3)},
+                     {Outcome::kRead, "k", "", Seconds(4), Seconds(5), {"b", 2}, 12},
+                     {Outcome::kRead, "k", "", Seconds(6), Seconds(7), {"b", 2}, 12},
+                     {Outcome::kUnknown, "k", "lost", Seconds(6)}},
+      .log = log_,
+      .watchers = {log_},
+      .leases = {{.key = "leased", .valid_until = Seconds(9)}}};
+};
+
+TEST_F(RobustnessChecksTest, AcceptsCorrectHistory) {
+  EXPECT_THAT(FindViolations(history_), IsEmpty());
+}
+
+TEST_F(RobustnessChecksTest, DetectsStaleRead) {
+  history_.operations[3].before = {"a", 1};
+  history_.operations[3].revision = 11;
+  ExpectViolation("not linearizable");
+  ExpectViolation("was sent after revision 12");
+}
+
+TEST_F(RobustnessChecksTest, DetectsReadThatDiffersFromTheLog) {
+  history_.operations[2].revision = 11;
+  ExpectViolation("a value that the key did not have");
+}
+
+TEST_F(RobustnessChecksTest, DetectsLostWrite) {
+  history_.log[0].after.value = "other";
+  ExpectViolation("missing from the log");
+}
+
+TEST_F(RobustnessChecksTest, DetectsWriteAppliedTwice) {
+  history_.log.push_back({15, "k", {"b", 3}});
+  ExpectViolation("applied 2 times");
+}
+
+TEST_F(RobustnessChecksTest, DetectsAppliedWriteReportedAsNotExecuted) {
+  history_.operations[1].outcome = Outcome::kNotExecuted;
+  ExpectViolation("at most 0 allowed");
+}
+
+TEST_F(RobustnessChecksTest, DetectsGapInTheLog) {
+  history_.log.erase(history_.log.begin() + 2);
+  ExpectViolation("from revision 12 to 14");
+}
+
+TEST_F(RobustnessChecksTest, DetectsReorderedAndMissingEvents) {
+  std::swap(history_.watchers[0][0], history_.watchers[0][1]);
+  history_.watchers.push_back({log_.begin(), log_.end() - 1});
+  ExpectViolation("differs from the log at revision 11");
+  ExpectViolation("differs from the log at revision 14");
+}
+
+TEST_F(RobustnessChecksTest, DetectsLeaseThatEndsEarly) {
+  history_.leases[0].valid_until = Seconds(11);
+  history_.leases.push_back({"other", Seconds(9), Seconds(7)});
+  ExpectViolation("leased ended 1s early");
+  ExpectViolation("other ended 2s early");
+}
+
+}  // namespace
+}  // namespace synod::e2e

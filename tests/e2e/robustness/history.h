@@ -1,0 +1,72 @@
+// What the clients of a robustness test observed. Times are of one monotonic clock.
+#ifndef SYNOD_TESTS_E2E_ROBUSTNESS_HISTORY_H_
+#define SYNOD_TESTS_E2E_ROBUSTNESS_HISTORY_H_
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "absl/time/time.h"
+
+namespace synod::e2e {
+
+// A key at one moment. Version 0 means that it does not exist.
+struct KeyState {
+  std::string value = {};
+  int64_t version = 0;
+
+  friend bool operator==(const KeyState&, const KeyState&) = default;
+};
+
+// A linearizable get, a put, or a put that is conditional on the version. The keys of these
+// operations are never deleted, and every put has a different value.
+struct KeyOperation {
+  enum class Outcome {
+    kRead,         // A get, or a conditional put whose condition was false.
+    kWritten,      // A put that was acknowledged.
+    kNotExecuted,  // A put that failed, and the server reported that it had no effect.
+    kUnknown,      // A put that failed and may still have taken effect.
+  };
+
+  Outcome outcome = Outcome::kUnknown;
+  std::string key = {};
+  std::string value = {};  // Empty for a get.
+  absl::Duration sent = {};
+  // The remaining fields are set only for kRead and kWritten.
+  absl::Duration returned = {};
+  KeyState before = {};  // The key just before the operation.
+  int64_t revision = 0;  // From the response header.
+};
+
+struct WatchEvent {
+  int64_t revision = 0;
+  std::string key = {};
+  KeyState after = {};
+  absl::Duration received = {};
+};
+
+// A lease with one key.
+struct LeaseRecord {
+  std::string key = {};
+  // The TTL after the last acknowledged grant or renewal was sent.
+  absl::Duration valid_until = {};
+  // When a renewal first reported that the lease does not exist.
+  absl::Duration reported_expired = absl::InfiniteDuration();
+};
+
+struct History {
+  // The revision of the store before the first operation.
+  int64_t start_revision = 0;
+  std::vector<KeyOperation> operations = {};
+  // All events after start_revision, read by a single watch after the clients had stopped.
+  std::vector<WatchEvent> log = {};
+  // The events that each watcher received while it moved from endpoint to endpoint.
+  std::vector<std::vector<WatchEvent>> watchers = {};
+  std::vector<LeaseRecord> leases = {};
+  // Violations that a client saw directly, such as an anonymous call that succeeded.
+  std::vector<std::string> violations = {};
+};
+
+}  // namespace synod::e2e
+
+#endif  // SYNOD_TESTS_E2E_ROBUSTNESS_HISTORY_H_

@@ -1,0 +1,302 @@
+#include "tests/e2e/robustness/workload.h"
+
+#include <algorithm>
+#include <chrono>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
+#include "common/check.h"
+#include "tests/support/await.h"
+
+namespace synod::e2e {
+namespace {
+
+using Outcome = KeyOperation::Outcome;
+
+constexpr int kKeyClients = 5;
+constexpr size_t kWatchers = 2;
+constexpr int kLeaseHolders = 3;
+// Clients share two keys at a time, and move on before a key has too many operations to check.
+constexpr int64_t kOperationsPerKeyPair = 200;
+constexpr int kMaxAttempts = 8;
+constexpr int64_t kLeaseSeconds = 2;
+constexpr absl::Duration kCallTimeout = absl::Milliseconds(800);
+constexpr absl::Duration kFinishTimeout = absl::Seconds(60);
+
+absl::Duration Now() {
+  return absl::FromChrono(std::chrono::steady_clock::now().time_since_epoch());
+}
+
+void PauseUpTo(int milliseconds, Random& random) {
+  absl::SleepFor(absl::Milliseconds(milliseconds) * random.Unit());
+}
+
+KeyState StateOf(const mvccpb::KeyValue& pair) {
+  return {pair.value(), pair.version()};
+}
+
+KeyState StateOf(const etcdserverpb::RangeResponse& response) {
+  return response.kvs().empty() ? KeyState() : StateOf(response.kvs(0));
+}
+
+void AppendEvents(const etcdserverpb::WatchResponse& response, std::vector<WatchEvent>& events) {
+  for (const mvccpb::Event& event : response.events()) {
+    events.push_back({event.kv().mod_revision(), event.kv().key(), StateOf(event.kv()), Now()});
+  }
+}
+
+// Sends the put, conditionally if `expected_version` is not negative, and records a response.
+grpc::Status SendPut(Client& client, int64_t expected_version, const CallOptions& options,
+                     KeyOperation& operation) {
+  etcdserverpb::PutRequest put;
+  put.set_key(operation.key);
+  put.set_value(operation.value);
+  put.set_prev_kv(true);
+  if (expected_version < 0) {
+    etcdserverpb::PutResponse response;
+    grpc::Status status = client.Call(&etcdserverpb::KV::Stub::Put, put, options, &response);
+    if (!status.ok()) return status;
+    operation.outcome = Outcome::kWritten;
+    operation.before = StateOf(response.prev_kv());
+    operation.revision = response.header().revision();
+    return status;
+  }
+  etcdserverpb::TxnRequest txn;
+  etcdserverpb::Compare& compare = *txn.add_compare();
+  compare.set_key(operation.key);
+  compare.set_target(etcdserverpb::Compare::VERSION);
+  compare.set_version(expected_version);
+  *txn.add_success()->mutable_request_put() = put;
+  txn.add_failure()->mutable_request_range()->set_key(operation.key);
+  etcdserverpb::TxnResponse response;
+  grpc::Status status = client.Call(&etcdserverpb::KV::Stub::Txn, txn, options, &response);
+  if (!status.ok()) return status;
+  const etcdserverpb::ResponseOp& result = response.responses(0);
+  operation.outcome = response.succeeded() ? Outcome::kWritten : Outcome::kRead;
+  operation.before = response.succeeded() ? StateOf(result.response_put().prev_kv())
+                                          : StateOf(result.response_range());
+  operation.revision = response.header().revision();
+  return status;
+}
+
+}  // namespace
+
+std::string FindAnonymousAccess(Client& anonymous) {
+  etcdserverpb::RangeResponse found;
+  if (anonymous.Get(kKeyPrefix, Read::kSerializable, kCallTimeout, &found).ok()) {
+    return "an anonymous serializable read succeeded";
+  }
+  if (anonymous.Put(absl::StrCat(kKeyPrefix, "anonymous"), "x", kCallTimeout).ok()) {
+    return "an anonymous put succeeded";
+  }
+  if (anonymous.MemberRemove(/*id=*/1, kCallTimeout).error_code() == grpc::StatusCode::NOT_FOUND) {
+    return "an anonymous membership change passed authorization";
+  }
+  bool watching = false;
+  anonymous.Watch(kKeyPrefix, 0, kCallTimeout, [&](const etcdserverpb::WatchResponse& response) {
+    watching = !response.canceled();
+    return false;
+  });
+  return watching ? "an anonymous watch was created" : "";
+}
+
+Endpoint WithoutUser(Endpoint endpoint) {
+  endpoint.credentials.user.clear();
+  endpoint.credentials.password.clear();
+  return endpoint;
+}
+
+Workload::Workload(const WorkloadOptions& options)
+    : options_(options),
+      operation_prefix_(absl::StrCat(kKeyPrefix, options.start_revision, "/key/")),
+      lease_prefix_(absl::StrCat(kKeyPrefix, options.start_revision, "/lease/")),
+      history_{.start_revision = options.start_revision,
+               .watchers = std::vector<std::vector<WatchEvent>>(kWatchers)} {
+  SetEndpoints(options.endpoints);
+  Random random(options.seed);
+  for (int i = 0; i < kKeyClients; ++i) {
+    clients_.emplace_back(&Workload::ReadAndWrite, this, random.Fork());
+  }
+  for (int i = 0; i < kLeaseHolders; ++i) {
+    clients_.emplace_back(&Workload::HoldLeases, this, random.Fork());
+  }
+  if (!options.endpoints.front().credentials.user.empty()) {
+    clients_.emplace_back(&Workload::CallAnonymously, this, random.Fork());
+  }
+  for (size_t i = 0; i < kWatchers; ++i) {
+    watchers_.emplace_back(&Workload::Watch, this, i, random.Fork());
+  }
+}
+
+Workload::~Workload() {
+  JoinClients();
+  last_revision_ = 0;
+  for (std::thread& watcher : watchers_) watcher.join();
+}
+
+void Workload::JoinClients() {
+  stop_ = true;
+  for (std::thread& client : std::exchange(clients_, {})) client.join();
+}
+
+void Workload::SetEndpoints(const std::vector<Endpoint>& endpoints) {
+  auto connections = std::make_shared<std::vector<Connection>>();
+  for (const Endpoint& endpoint : endpoints) {
+    connections->push_back(
+        {std::make_shared<Client>(endpoint), std::make_shared<Client>(WithoutUser(endpoint))});
+  }
+  std::weak_ptr<const std::vector<Connection>> previous;
+  {
+    absl::MutexLock lock(&mutex_);
+    previous = std::exchange(connections_, std::move(connections));
+  }
+  SYNOD_CHECK(testing::Await(kFinishTimeout, [&] { return previous.expired(); }));
+}
+
+std::shared_ptr<const Workload::Connection> Workload::Pick(Random& random) const {
+  absl::MutexLock lock(&mutex_);
+  const size_t index = random.Chance(0.4) ? 0 : random.Below(connections_->size());
+  return {connections_, &(*connections_)[index]};
+}
+
+int64_t Workload::written_revision() const {
+  absl::MutexLock lock(&mutex_);
+  int64_t revision = 0;
+  for (const KeyOperation& operation : history_.operations) {
+    if (operation.outcome == Outcome::kWritten) revision = std::max(revision, operation.revision);
+  }
+  return revision;
+}
+
+void Workload::Report(std::string violation) {
+  absl::MutexLock lock(&mutex_);
+  history_.violations.push_back(std::move(violation));
+}
+
+void Workload::ReadAndWrite(Random random) {
+  int64_t last_version = 0;
+  for (; !stop_; PauseUpTo(20, random)) {
+    const int64_t number = next_number_++;
+    KeyOperation operation = {.key = absl::StrCat(operation_prefix_, number / kOperationsPerKeyPair,
+                                                  "-", random.Below(2)),
+                              .sent = Now()};
+    if (random.Chance(0.5)) {
+      operation.value = absl::StrCat(options_.start_revision, "-", number);
+      Write(operation, random.Chance(0.4) ? last_version : -1, random);
+    } else {
+      etcdserverpb::RangeResponse found;
+      if (!Pick(random)->root->Get(operation.key, Read::kLinearizable, kCallTimeout, &found).ok()) {
+        continue;
+      }
+      operation.outcome = Outcome::kRead;
+      operation.before = StateOf(found);
+      operation.revision = found.header().revision();
+    }
+    operation.returned = Now();
+    last_version = operation.before.version + (operation.outcome == Outcome::kWritten ? 1 : 0);
+    if (operation.revision > 0) ++successes_;
+    absl::MutexLock lock(&mutex_);
+    history_.operations.push_back(std::move(operation));
+  }
+}
+
+void Workload::Write(KeyOperation& operation, int64_t expected_version, Random& random) {
+  CallOptions call = {.timeout = kCallTimeout};
+  if (options_.request_ids) {
+    call.request_id = absl::StrCat(options_.start_revision, "/", operation.value);
+  }
+  for (int attempt = 0; attempt < (options_.request_ids ? kMaxAttempts : 1); ++attempt) {
+    if (SendPut(*Pick(random)->root, expected_version, call, operation).ok()) break;
+    PauseUpTo(50, random);
+  }
+  if (expected_version >= 0 && operation.revision > 0 &&
+      (operation.outcome == Outcome::kWritten) != (operation.before.version == expected_version)) {
+    Report(absl::StrCat("the transaction that puts ", operation.value, " took the wrong branch"));
+  }
+}
+
+void Workload::Watch(size_t watcher, Random random) {
+  std::vector<WatchEvent> events;
+  const auto position = [&] {
+    return events.empty() ? options_.start_revision : events.back().revision;
+  };
+  for (; position() < last_revision_; PauseUpTo(50, random)) {
+    const absl::Duration lifetime = absl::Milliseconds(random.Between(200, 1500));
+    Pick(random)->root->Watch(kKeyPrefix, position() + 1, lifetime, [&](const auto& response) {
+      AppendEvents(response, events);
+      return !response.canceled() && position() < last_revision_;
+    });
+    absl::MutexLock lock(&mutex_);
+    history_.watchers[watcher] = events;
+  }
+}
+
+void Workload::HoldLeases(Random random) {
+  for (; !stop_; PauseUpTo(50, random)) {
+    const auto id = static_cast<int64_t>(random.Between(1, INT64_MAX));
+    LeaseRecord lease = {.key = absl::StrCat(lease_prefix_, id),
+                         .valid_until = Now() + absl::Seconds(kLeaseSeconds)};
+    if (!Pick(random)->root->LeaseGrant(id, kLeaseSeconds, kCallTimeout).ok()) continue;
+    etcdserverpb::PutRequest put;
+    put.set_key(lease.key);
+    put.set_value("held");
+    put.set_lease(id);
+    Pick(random)->root->Call(&etcdserverpb::KV::Stub::Put, put, {kCallTimeout});
+    for (uint64_t renewals = random.Below(12); renewals > 0 && !stop_; --renewals) {
+      // Some renewals come at the last moment.
+      PauseUpTo(random.Chance(0.1) ? 2200 : 400, random);
+      const absl::Duration sent = Now();
+      int64_t ttl = 0;
+      if (!Pick(random)->root->LeaseKeepAlive(id, kCallTimeout, &ttl).ok()) continue;
+      if (ttl <= 0) {
+        lease.reported_expired = Now();
+        break;
+      }
+      lease.valid_until = sent + absl::Seconds(ttl);
+    }
+    absl::MutexLock lock(&mutex_);
+    history_.leases.push_back(std::move(lease));
+  }
+}
+
+void Workload::CallAnonymously(Random random) {
+  for (; !stop_; PauseUpTo(50, random)) {
+    std::string access = FindAnonymousAccess(*Pick(random)->anonymous);
+    if (!access.empty()) Report(std::move(access));
+  }
+}
+
+History Workload::Finish() {
+  JoinClients();
+  Client client(options_.endpoints.front());
+  etcdserverpb::RangeResponse leased;
+  if (!testing::Await(kFinishTimeout, [&] {
+        return client.List(lease_prefix_, Read::kLinearizable, kCallTimeout, &leased).ok() &&
+               leased.kvs().empty();
+      })) {
+    Report(absl::StrCat(leased.kvs_size(), " leases did not expire, or the cluster is down"));
+  }
+  const int64_t last = std::max(leased.header().revision(), options_.start_revision);
+  last_revision_ = last;
+  std::vector<WatchEvent> log;
+  client.Watch(kKeyPrefix, options_.start_revision + 1, kFinishTimeout, [&](const auto& response) {
+    AppendEvents(response, log);
+    return !response.canceled() && (log.empty() || log.back().revision < last);
+  });
+  std::erase_if(log, [&](const WatchEvent& event) { return event.revision > last; });
+  if (log.empty() || log.back().revision < last) Report("the log could not be read to its end");
+
+  // FindViolations() reports a watcher that does not catch up.
+  testing::Await(kFinishTimeout, [&] {
+    absl::MutexLock lock(&mutex_);
+    return std::ranges::all_of(history_.watchers, [&](const std::vector<WatchEvent>& events) {
+      return !events.empty() && events.back().revision >= last;
+    });
+  });
+  absl::MutexLock lock(&mutex_);
+  history_.log = std::move(log);
+  return history_;
+}
+
+}  // namespace synod::e2e

@@ -1,0 +1,96 @@
+// The clients of a robustness test: readers and writers, watchers, lease holders and, when
+// authentication is on, an anonymous client. Each picks a random endpoint for every call.
+//
+// The clients run on their own threads. The methods are for the thread that owns the Workload.
+#ifndef SYNOD_TESTS_E2E_ROBUSTNESS_WORKLOAD_H_
+#define SYNOD_TESTS_E2E_ROBUSTNESS_WORKLOAD_H_
+
+#include <atomic>
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
+#include "common/random.h"
+#include "tests/e2e/client.h"
+#include "tests/e2e/robustness/history.h"
+
+namespace synod::e2e {
+
+// Every key that a robustness test writes starts with this, so that watchers see every revision.
+inline constexpr char kKeyPrefix[] = "robustness/";
+
+struct WorkloadOptions {
+  // The balancer first, then the nodes.
+  std::vector<Endpoint> endpoints;
+  // The current revision of the store.
+  int64_t start_revision = 0;
+  // Writers send request IDs and retry failed writes with them.
+  bool request_ids = false;
+  uint64_t seed = 0;
+};
+
+// Tries a read, a write, a membership change and a watch without a token. Returns a description of
+// the first one that passed authorization, or an empty string.
+std::string FindAnonymousAccess(Client& anonymous);
+
+// Returns `endpoint` without its user and password.
+Endpoint WithoutUser(Endpoint endpoint);
+
+class Workload {
+ public:
+  // Starts the clients.
+  explicit Workload(const WorkloadOptions& options);
+  ~Workload();
+
+  // Replaces the endpoints, and waits for the calls that use the previous ones.
+  void SetEndpoints(const std::vector<Endpoint>& endpoints);
+
+  // The prefix of the keys that KeyOperations use.
+  const std::string& operation_prefix() const { return operation_prefix_; }
+  // The number of KeyOperations that have succeeded.
+  int64_t successes() const { return successes_; }
+  // The revision of the latest acknowledged put.
+  int64_t written_revision() const;
+
+  // Stops the clients, waits until their leases have expired and the watchers have caught up, and
+  // reads the log. The cluster must be healthy. Call once.
+  History Finish();
+
+ private:
+  struct Connection {
+    std::shared_ptr<Client> root;
+    std::shared_ptr<Client> anonymous;
+  };
+  // Keeps the list that the connection belongs to in use until the pointer is destroyed.
+  std::shared_ptr<const Connection> Pick(Random& random) const;
+
+  void ReadAndWrite(Random random);
+  void Write(KeyOperation& operation, int64_t expected_version, Random& random);
+  void Watch(size_t watcher, Random random);
+  void HoldLeases(Random random);
+  void CallAnonymously(Random random);
+  void Report(std::string violation);
+  void JoinClients();
+
+  const WorkloadOptions options_;
+  const std::string operation_prefix_;
+  const std::string lease_prefix_;
+  std::atomic<int64_t> next_number_ = 1;
+  std::atomic<int64_t> successes_ = 0;
+  std::atomic<bool> stop_ = false;
+  // Watchers stop when they have received this revision.
+  std::atomic<int64_t> last_revision_ = INT64_MAX;
+  mutable absl::Mutex mutex_;
+  std::shared_ptr<const std::vector<Connection>> connections_ ABSL_GUARDED_BY(mutex_);
+  History history_ ABSL_GUARDED_BY(mutex_);
+  std::vector<std::thread> clients_;
+  std::vector<std::thread> watchers_;
+};
+
+}  // namespace synod::e2e
+
+#endif  // SYNOD_TESTS_E2E_ROBUSTNESS_WORKLOAD_H_
