@@ -182,7 +182,7 @@ class Scenario {
     const History history = FinishWorkload();
     cluster_.RestoreFrom(backup);
     ExpectNoAnonymousAccess(PickMember());
-    AwaitHealthy();
+    ASSERT_NO_FATAL_FAILURE(AwaitHealthy());
 
     etcdserverpb::RangeResponse found;
     ASSERT_TRUE(
