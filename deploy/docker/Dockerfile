@@ -7,7 +7,8 @@ WORKDIR /src
 COPY deploy/packages.sh deploy/
 RUN deploy/packages.sh build
 COPY . .
-RUN deploy/build.sh release synod-node synod-balancer synodctl \
+RUN cmake --preset release -DBUILD_TESTING=OFF \
+ && deploy/build.sh release synod-node synod-balancer synodctl \
  && mkdir /out \
  && install -s -t /out build/release/bin/synod-node build/release/bin/synod-balancer \
       build/release/bin/synodctl
