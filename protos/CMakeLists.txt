@@ -58,6 +58,12 @@ set_target_properties(synod_protos PROPERTIES
 #define SYNOD_JOIN(a, b) SYNOD_PASTE(a, b)
 #define schemas SYNOD_JOIN(schemas_, SYNOD_FILE_ID)
 #define file_default_instances SYNOD_JOIN(file_default_instances_, SYNOD_FILE_ID)]])
+# The balancer links gRPC's reflection library, which registers the same message names. Keep ours in
+# separate object files, so that only programs that use them link them.
+foreach(stem IN LISTS test_services)
+  set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/${stem}.pb.cc
+    PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+endforeach()
 
 # Stubs for the gRPC library. They are not on any request path, so they are not optimized.
 synod_generated_library(stubs grpc .grpc.pb ${client_services})
