@@ -13,6 +13,7 @@ if(NOT SYNOD_SANITIZER)
 endif()
 
 add_subdirectory(config)
+add_subdirectory(etcd)
 add_subdirectory(grpc)
 add_subdirectory(http)
 add_subdirectory(log)

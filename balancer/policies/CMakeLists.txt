@@ -2,12 +2,12 @@
 synod_library(policies
   SOURCES
     least_request.cc
-    method_table.cc
     performance.cc
     policy.cc
     random.cc
+    replay.cc
     round_robin.cc
     router.cc
     weighted.cc
-  DEPS synod::view
-  PRIVATE_DEPS synod::gateway_text absl::flat_hash_map)
+  DEPS synod::etcd synod::view
+  PRIVATE_DEPS absl::flat_hash_map)

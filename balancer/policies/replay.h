@@ -1,14 +1,19 @@
-// Whether a call may go to another backend after an attempt failed. What no backend acted on may,
-// always; what one may have acted on only if it changes nothing, and within a budget.
+// Decides whether a call goes to another backend after a failed attempt, and remembers whether any
+// attempt may have been executed. The proxy and the simulator both run this code.
 //
-// Pure. Thread-safety: none; one worker owns a budget.
+// Pure. Thread-safety: none; one worker owns a budget and the states of its calls.
 #ifndef SYNOD_BALANCER_POLICIES_REPLAY_H_
 #define SYNOD_BALANCER_POLICIES_REPLAY_H_
 
 #include <algorithm>
 #include <cstddef>
+#include <cstdint>
+#include <string>
+#include <vector>
 
+#include "absl/strings/string_view.h"
 #include "absl/time/time.h"
+#include "balancer/policies/router.h"
 
 namespace synod::balancer {
 
@@ -36,29 +41,56 @@ class RetryBudget {
 // try.
 inline constexpr absl::Duration kMayHaveKilled = absl::Milliseconds(500);
 
-// An attempt that ended before response headers.
+// An attempt that failed before any part of its response was forwarded.
 struct FailedAttempt {
-  bool unprocessed = false;  // the backend provably never acted on it
-  bool idempotent = false;   // IsIdempotent of its path; never in generic mode
-  bool repeatable = false;   // the whole request is still kept, and somebody waits for the answer
-  bool first_loss = false;   // the connection ended, and no earlier attempt may have reached anyone
-  absl::Duration at_dead{};  // how long the backend had it, when the backend's end was the reason
-  int attempts = 0;          // of this call, with this one
-  size_t backends = 0;       // of the view
+  enum class Kind : uint8_t {
+    kUnprocessed,     // Refused, above GOAWAY's stream ID, or never written.
+    kNotExecuted,     // The backend failed it by its own fault, with the outcome "not executed".
+    kUnknown,         // The backend failed it by its own fault, with any other outcome.
+    kConnectionLost,  // The connection ended after the request was written.
+  };
+  Kind kind;
+  bool request_kept = true;  // The whole request is still buffered and the client still waits.
+  absl::Duration at_dead{};  // How long the backend had the call, if it closed the connection.
 };
 
-// At most one attempt per backend and one more. Unprocessed attempts are replayed uncounted (gRFC
-// A6, "transparent retries"); of the others only idempotent ones, and none that may have killed its
-// backend. The budget counts these, but for a call's first loss: when a backend dies, all of its
-// reads fail at once, and giving each to one other cannot grow into a storm.
-inline bool MayReplay(const FailedAttempt& failed, RetryBudget& budget) {
-  const bool possible =
-      failed.repeatable && static_cast<size_t>(failed.attempts) < failed.backends + 1;
-  if (failed.unprocessed) return possible;
-  if (!failed.idempotent || failed.at_dead >= kMayHaveKilled) return false;
-  if (failed.first_loss) return possible;
-  return budget.OnFailure() && possible;
-}
+// The attempts of one call.
+class RetryState {
+ public:
+  enum class Verdict : uint8_t {
+    kRetry,
+    kGiveUp,
+    kSuspect,  // Give up because the call may have killed its backend.
+  };
+
+  // `idempotent`: executing the call twice has the same effect as executing it once.
+  explicit RetryState(bool idempotent = false) : idempotent_(idempotent) {}
+
+  // Routes the next attempt, to a backend that the call has not tried if there is one.
+  Route Pick(Router& router, absl::string_view path, absl::Duration now);
+
+  // Records the failure of the attempt on `route`, which has a backend.
+  //
+  // A call gets at most one attempt per backend and one more. An attempt that may have been
+  // executed is repeated only if the call is idempotent. Retries are charged to `budget`, with two
+  // exceptions: unprocessed attempts (gRFC A6, "transparent retries"), and a call's first lost
+  // connection, because all calls of a dead backend fail at once and one retry each is no storm.
+  Verdict OnFailure(const FailedAttempt& failed, const Route& route, RetryBudget& budget);
+
+  bool idempotent() const { return idempotent_; }
+  // Whether a failed attempt may have been executed. If so, the client must never be told that the
+  // call was not executed, whatever later attempts report.
+  bool maybe_executed() const { return maybe_executed_; }
+  // Whether every eligible backend has been tried once.
+  bool tried_all() const { return tried_all_; }
+
+ private:
+  bool idempotent_;
+  bool maybe_executed_ = false;
+  bool tried_all_ = false;
+  size_t attempts_ = 0;
+  std::vector<std::string> tried_;
+};
 
 }  // namespace synod::balancer
 

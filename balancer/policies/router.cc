@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "common/check.h"
+#include "common/etcd/methods.h"
 
 namespace synod::balancer {
 namespace {
@@ -53,7 +54,27 @@ std::string Refusal(const View& view, const Attempt& attempt, MethodClass method
                       Advice(view, method_class));
 }
 
+// A backup is long work that any member does as well as the leader.
+bool SparesLeader(absl::string_view path) {
+  return etcd::FindMethod(path) == &etcd::InfoOf(etcd::Method::kSnapshot);
+}
+
 }  // namespace
+
+MethodClass ClassifyMethod(absl::string_view path) {
+  const etcd::MethodInfo* const method = etcd::FindMethod(path);
+  switch (method == nullptr ? etcd::MethodKind::kWrite : method->kind) {
+    case etcd::MethodKind::kRead:
+      return MethodClass::kRead;
+    case etcd::MethodKind::kStream:
+      return MethodClass::kStream;
+    case etcd::MethodKind::kMember:
+      return MethodClass::kMember;
+    case etcd::MethodKind::kWrite:
+      break;
+  }
+  return MethodClass::kWrite;
+}
 
 Router::Router(std::shared_ptr<const View> view, uint64_t seed) : random_(seed) {
   SetView(std::move(view));
@@ -74,7 +95,8 @@ Route Router::Pick(const Attempt& attempt, absl::Duration now) {
   route.view = view_;
   route.method_class = view_->generic ? MethodClass::kRead : ClassifyMethod(attempt.path);
   FindCandidates(attempt, route.method_class);
-  if (view_->leader && candidates_.size() > 1 && SparesLeader(attempt.path)) {
+  if (route.method_class == MethodClass::kStream && view_->leader && candidates_.size() > 1 &&
+      SparesLeader(attempt.path)) {
     std::erase(candidates_, &view_->backends[*view_->leader]);
   }
   if (candidates_.empty()) {

@@ -17,16 +17,9 @@
 
 namespace synod::balancer {
 
-// By the table of etcd's and Synod's methods (method_table.cc). Unknown paths are kWrite: the
-// leader can serve anything.
+// By the method table (common/etcd/methods.h). Unknown paths are kWrite, because the leader can
+// serve anything.
 MethodClass ClassifyMethod(absl::string_view path);
-
-// True for methods that may be sent again after they may have reached a backend: reads that change
-// nothing.
-bool IsIdempotent(absl::string_view path);
-
-// True for long work that any member does as well as the leader, which has enough to do.
-bool SparesLeader(absl::string_view path);
 
 struct Attempt {
   absl::string_view path;                         // /package.Service/Method

@@ -8,6 +8,6 @@ synod_library(proxy
     stream_shares.cc
     worker.cc
   DEPS
-    synod::view synod::policies synod::http synod::grpc_text
+    synod::etcd synod::view synod::policies synod::http synod::grpc_text
     absl::flat_hash_map absl::inlined_vector absl::statusor absl::strings Threads::Threads
   PRIVATE_DEPS synod::gateway_text synod::url)

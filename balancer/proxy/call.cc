@@ -1,10 +1,12 @@
 #include "balancer/proxy/call.h"
 
 #include <algorithm>
+#include <optional>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "balancer/proxy/call_result.h"
+#include "common/etcd/metadata.h"
 #include "common/grpc/gateway_text.h"
 #include "common/grpc/grpc_text.h"
 
@@ -15,13 +17,17 @@ namespace {
 constexpr size_t kCrowdedBytes = 32 << 20;
 constexpr absl::Duration kCrowdedLimit = absl::Seconds(1);
 
+// Error messages quote the request's path, and clients limit the size of headers.
+constexpr size_t kMaxMessageBytes = 4 << 10;
+
 }  // namespace
 
-Call::Call(Worker* worker, ServerConnection* client)
+Call::Call(Worker* worker, ServerConnection* client, bool grpc)
     : Waiter(client),
       worker_(worker),
       connection_(client),
       client_(&client->session()),
+      grpc_(grpc),
       arrived_(worker->loop.now()) {
   ++worker_->counters.total;
   ++worker_->counters.open;
@@ -54,17 +60,7 @@ void Call::CheckStall(absl::Duration limit) {
 }
 
 void Call::StartAttempt() {
-  ++attempts_;
-  const absl::Duration now = worker_->loop.now();
-  Attempt attempt{.path = request_headers_.Get(":path"), .tried_addresses = tried_};
-  route_ = worker_->router.Pick(attempt, now);
-  if (route_.backend == nullptr && !tried_.empty()) {
-    // Everyone was asked once. A backend that only closed one connection may serve on the next.
-    asked_all_ = true;
-    tried_.clear();
-    attempt.tried_addresses.clear();
-    route_ = worker_->router.Pick(attempt, now);
-  }
+  route_ = retry_.Pick(worker_->router, request_headers_.Get(":path"), worker_->loop.now());
   if (route_.backend == nullptr) {
     return Reply(
         absl::StatusCode::kUnavailable,
@@ -72,9 +68,18 @@ void Call::StartAttempt() {
                                       : absl::StrCat(route_.error, "; before: ", last_failure_)));
   }
   // Kept alive by the view, whose references only this worker counts.
-  active_ = ActiveCall({route_.view, route_.backend->stats.get()}, route_.method_class, now);
+  active_ = ActiveCall({route_.view, route_.backend->stats.get()}, route_.method_class);
+  StartWaiting();
   waiting_ = true;
   worker_->pool.Request(route_.backend->address, lane(), this);
+}
+
+// The client determines how long a request takes to arrive, and the bcrypt cost how long
+// Authenticate takes. Neither says anything about the backend.
+void Call::StartWaiting() {
+  if (!backend_end_.body.ended() || responding_) return;
+  if (method_ != nullptr && method_->method == etcd::Method::kAuthenticate) return;
+  active_.StartWaiting(worker_->loop.now());
 }
 
 void Call::OnConnection(ClientConnection* connection) {
@@ -82,7 +87,6 @@ void Call::OnConnection(ClientConnection* connection) {
   const absl::Duration elapsed = worker_->loop.now() - arrived_;
   if (timeout_ != absl::InfiniteDuration() && elapsed > absl::ZeroDuration()) {
     if (elapsed >= timeout_) {
-      AbandonBackend(CallResult::kCancelled);
       return Reply(absl::StatusCode::kDeadlineExceeded,
                    Explain(absl::StrCat("the call's time was over before backend ",
                                         route_.backend->NameAndAddress(), " could be reached")));
@@ -96,15 +100,16 @@ void Call::OnConnection(ClientConnection* connection) {
   if (!attempt_open_) {
     Leave();
     active_.Finish(CallResult::kCancelled, worker_->loop.now());
-    AttemptFailed({.unprocessed = true}, absl::StrCat("backend ", route_.backend->NameAndAddress(),
-                                                      " takes no more streams"));
+    AttemptFailed(
+        {.kind = FailedAttempt::Kind::kUnprocessed},
+        absl::StrCat("backend ", route_.backend->NameAndAddress(), " takes no more streams"));
   }
 }
 
 void Call::OnNoConnection(bool failed, absl::string_view reason) {
   waiting_ = false;
   active_.Finish(failed ? CallResult::kFailed : CallResult::kCancelled, worker_->loop.now());
-  AttemptFailed({.unprocessed = true},
+  AttemptFailed({.kind = FailedAttempt::Kind::kUnprocessed},
                 absl::StrCat(failed ? "cannot reach backend " : "backend ",
                              route_.backend->NameAndAddress(), ": ", reason));
 }
@@ -127,51 +132,44 @@ void Call::Yield() {
                     "another client's"));
 }
 
-bool Call::TryElsewhere(const HeaderList& answer) {
-  const absl::Duration now = worker_->loop.now();
-  const bool in_time = now - arrived_ < timeout_ / 2;
-  if (answer.Get("grpc-status") != "14" || !in_time) return false;
-  if (ResultOf(answer, /*http_failed=*/false) != CallResult::kFailed) return false;
+bool Call::TryElsewhere(const HeaderList& response) {
+  if (worker_->loop.now() - arrived_ >= timeout_ / 2) return false;
+  const std::optional<etcd::Outcome> outcome = OutcomeIn(response);
+  const bool not_executed = outcome && outcome->execution == etcd::Execution::kNotExecuted;
+  const FailedAttempt failed{.kind = not_executed ? FailedAttempt::Kind::kNotExecuted
+                                                  : FailedAttempt::Kind::kUnknown};
+  if (Judge(failed) != RetryState::Verdict::kRetry) return false;
   const std::string why = absl::StrCat("backend ", route_.backend->NameAndAddress(),
-                                       " answered: ", answer.Get("grpc-message"));
-  const FailedAttempt failed = Judged({});
-  if (!MayReplay(failed, worker_->retry_budget)) return false;
+                                       " responded: ", PercentDecode(response.Get("grpc-message")));
   AbandonBackend(CallResult::kFailed);
   Replay(failed, why);
   return true;
 }
 
-FailedAttempt Call::Judged(FailedAttempt failed) const {
-  failed.idempotent = idempotent_ && !route_.view->generic;
-  failed.repeatable = backend_end_.body.whole() && !client_->closed();
-  failed.attempts = attempts_;
-  failed.backends = route_.view->backends.size();
-  return failed;
+RetryState::Verdict Call::Judge(FailedAttempt failed) {
+  failed.request_kept = backend_end_.body.whole() && !client_->closed();
+  return retry_.OnFailure(failed, route_, worker_->retry_budget);
 }
 
 void Call::AttemptFailed(FailedAttempt failed, const std::string& why) {
-  failed = Judged(failed);
-  maybe_executed_ = maybe_executed_ || !failed.unprocessed;
-  if (!MayReplay(failed, worker_->retry_budget)) {
-    const bool suspect = IsIdempotent(request_headers_.Get(":path")) && failed.idempotent &&
-                         !failed.unprocessed && failed.at_dead >= kMayHaveKilled;
-    if (!suspect) return Reply(absl::StatusCode::kUnavailable, Explain(why));
-    return Reply(
-        absl::StatusCode::kAborted,
-        Explain(
-            absl::StrCat(why, " after ",
-                         absl::FormatDuration(absl::Trunc(failed.at_dead, absl::Milliseconds(1))),
-                         " of work on this read, which may have been the reason, so "
-                         "that no other backend is asked"),
-            "read less at a time, in pages"));
+  const RetryState::Verdict verdict = Judge(failed);
+  if (verdict == RetryState::Verdict::kRetry) return Replay(failed, why);
+  if (verdict == RetryState::Verdict::kGiveUp || method_->replay != etcd::Replay::kAlways) {
+    return Reply(absl::StatusCode::kUnavailable, Explain(why));
   }
-  Replay(failed, why);
+  Reply(
+      absl::StatusCode::kAborted,
+      Explain(absl::StrCat(why, " after ",
+                           absl::FormatDuration(absl::Trunc(failed.at_dead, absl::Milliseconds(1))),
+                           " of work on this read, which may have been the reason, so "
+                           "that no other backend is asked"),
+              "read less at a time, in pages"));
 }
 
 void Call::Replay(const FailedAttempt& failed, const std::string& why) {
-  ++(failed.unprocessed ? worker_->counters.replays_total : worker_->counters.retries_total);
+  const bool transparent = failed.kind == FailedAttempt::Kind::kUnprocessed;
+  ++(transparent ? worker_->counters.replays_total : worker_->counters.retries_total);
   backend_end_.body.Rewind();
-  tried_.push_back(route_.backend->address);
   last_failure_ = why;
   StartAttempt();
 }
@@ -183,10 +181,9 @@ BackendPool::Lane Call::lane() const {
 }
 
 std::string Call::Explain(absl::string_view reason, absl::string_view advice) const {
-  const bool maybe = maybe_executed_ || attempt_open_;
+  const bool maybe = MayHaveExecuted();
   if (advice.empty()) {
-    const bool again =
-        (!maybe && !responding_) || idempotent_ || route_.method_class == MethodClass::kStream;
+    const bool again = !maybe || retry_.idempotent() || route_.method_class == MethodClass::kStream;
     advice = again ? "call again" : "read back before writing again";
   }
   return absl::StrCat("synod-balancer: ", reason,
@@ -194,6 +191,14 @@ std::string Call::Explain(absl::string_view reason, absl::string_view advice) co
                       : maybe     ? "; the call may or may not have been executed: "
                                   : "; the call was not executed: ",
                       advice);
+}
+
+void Call::AccountForEarlierAttempts(HeaderList& section) const {
+  if (!retry_.maybe_executed()) return;
+  std::optional<etcd::Outcome> outcome = OutcomeIn(section);
+  if (!outcome) return;
+  outcome->execution = etcd::Execution::kUnknown;
+  section.Set(etcd::kOutcomeKey, etcd::FormatOutcome(*outcome));
 }
 
 void Call::AbandonBackend(CallResult result) {
@@ -214,50 +219,58 @@ void Call::Commit() {
   responding_ = true;
   request_headers_.Clear();
   backend_end_.body.StopKeeping();
-  tried_.clear();
 }
 
 void Call::EndResponse(const HeaderList& last) {
   response_done_ = true;
-  const CallResult result = ResultOf(last, http_failed_);
+  if (failed_in_headers_) return;
+  const CallResult result = ResultOf(last);
   if (result == CallResult::kAnswered) worker_->retry_budget.OnSuccess();
   active_.Finish(result, worker_->loop.now());
 }
 
 void Call::Fail(absl::StatusCode code, absl::string_view reason, absl::string_view advice) {
   if (response_done_) return;
-  const std::string message = Explain(reason, advice);
+  if (!responding_) return Reply(code, Explain(reason, advice));
   AbandonBackend(CallResult::kCancelled);
-  if (!responding_) return Reply(code, message);
   request_dropped_ = true;
   DropRequest();
   response_done_ = true;
   if (!grpc_) return client_->Reset(&client_end_, NGHTTP2_INTERNAL_ERROR);
   HeaderList trailers;
-  trailers.Add("grpc-status", absl::StrCat(static_cast<int>(code)));
-  trailers.Add("grpc-message", PercentEncode(message));
+  AddFailure(code, Explain(reason, advice), trailers);
   client_end_.body.End(std::move(trailers));
   client_->Resume(&client_end_);
 }
 
-void Call::Reply(absl::StatusCode code, absl::string_view message) {
+void Call::AddFailure(absl::StatusCode code, absl::string_view message, HeaderList& section) const {
+  if (grpc_) {
+    section.Add("grpc-status", absl::StrCat(static_cast<int>(code)));
+    section.Add("grpc-message", PercentEncode(message.substr(0, kMaxMessageBytes)));
+  }
+  etcd::Outcome outcome = etcd::OutcomeOf(absl::Status(code, ""));
+  outcome.execution = MayHaveExecuted() ? etcd::Execution::kUnknown : etcd::Execution::kNotExecuted;
+  section.Add(etcd::kOutcomeKey, etcd::FormatOutcome(outcome));
+}
+
+void Call::Reply(absl::StatusCode code, absl::string_view message, int http_status) {
   ++worker_->counters.refusals_total;
+  HeaderList headers;
+  if (grpc_) {
+    headers.Add(":status", "200");
+    headers.Add("content-type", "application/grpc");
+  } else {
+    headers.Add(":status", absl::StrCat(http_status != 0 ? http_status : HttpStatusFor(code)));
+    headers.Add("content-type", "application/json");
+    client_end_.body.Append(GatewayError({code, message}));
+  }
+  AddFailure(code, message, headers);
+  AbandonBackend(CallResult::kCancelled);
   responding_ = true;
   response_done_ = true;
   request_dropped_ = true;
   backend_end_.body.Discard();
   DropRequest();
-  HeaderList headers;
-  if (grpc_) {
-    headers.Add(":status", "200");
-    headers.Add("content-type", "application/grpc");
-    headers.Add("grpc-status", absl::StrCat(static_cast<int>(code)));
-    headers.Add("grpc-message", PercentEncode(message));
-  } else {
-    headers.Add(":status", absl::StrCat(HttpStatusFor(code)));
-    headers.Add("content-type", "application/json");
-    client_end_.body.Append(GatewayError({code, message}));
-  }
   client_end_.body.End(HeaderList());
   client_->SubmitResponse(headers, &client_end_);
 }

@@ -1,15 +1,11 @@
 // One call from its request headers to its end: a stream from a client, and one after another the
 // streams to backends that try to answer it.
 //
-// Rules of replay (policies/replay.h), in order of what is known about an attempt that failed:
-//  1. Response headers were forwarded: the call is committed; the client gets the failure.
-//  2. The backend provably never acted on it (refused, above GOAWAY's id, never written): another
-//     backend gets it, uncounted. gRFC A6, "transparent retries".
-//  3. It may have acted on it: only methods that change nothing are replayed, by the retry budget.
-//     The answer UNAVAILABLE counts as such a failure. Writes get UNAVAILABLE, and a read that may
-//     have killed the backend gets ABORTED, which clients do not repeat by themselves.
-//  Either way at most one attempt per backend and one more, and only while all request bytes are
-//  still kept (replay_buffer_bytes).
+// Once response headers have been forwarded, the call is committed and the client gets any failure.
+// Before that, RetryState (policies/replay.h) decides whether another backend gets the call, from
+// how the stream ended or from the outcome that the node reported (common/etcd/outcome.h). A retry
+// requires that all request bytes are still buffered (replay_buffer_bytes). A read that may have
+// killed its backend gets ABORTED, which clients do not retry by themselves.
 //
 // Thread-safety: none; one worker owns it.
 #ifndef SYNOD_BALANCER_PROXY_CALL_H_
@@ -17,7 +13,6 @@
 
 #include <cstddef>
 #include <string>
-#include <vector>
 
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
@@ -27,6 +22,8 @@
 #include "balancer/proxy/backend_pool.h"
 #include "balancer/proxy/worker.h"
 #include "balancer/view/backend_stats.h"
+#include "common/etcd/methods.h"
+#include "common/etcd/outcome.h"
 #include "common/http/http2_session.h"
 #include "common/http/http2_stream.h"
 #include "common/http/server_connection.h"
@@ -35,7 +32,8 @@ namespace synod::balancer {
 
 class Call final : public Exchange, private BackendPool::Waiter {
  public:
-  Call(Worker* worker, ServerConnection* client);
+  // `grpc`: the client expects errors in gRPC form and not as an HTTP status.
+  Call(Worker* worker, ServerConnection* client, bool grpc);
   ~Call() override;
 
   Http2Stream* stream() override { return &client_end_; }
@@ -82,7 +80,7 @@ class Call final : public Exchange, private BackendPool::Waiter {
 
   void OnConnection(ClientConnection* connection) override;
   void OnNoConnection(bool failed, absl::string_view reason) override;
-  bool HasAskedAll() const override { return asked_all_; }
+  bool HasAskedAll() const override { return retry_.tried_all(); }
   ClientConnection* backend() const override { return backend_; }
   void Yield() override;
 
@@ -90,11 +88,18 @@ class Call final : public Exchange, private BackendPool::Waiter {
   // The attempt ended before response headers; `failed` says how. `why` names the backend and the
   // reason.
   void AttemptFailed(FailedAttempt failed, const std::string& why);
-  // Gives a read to another backend when the whole answer of this one is that it cannot serve now,
-  // for reasons of its own. Not late in the call's time, when a reason is worth more than a try.
-  bool TryElsewhere(const HeaderList& answer);
-  // With what is known of the call.
-  FailedAttempt Judged(FailedAttempt failed) const;
+  // Retries a call that the backend failed by its own fault, if it may be retried. Does not retry
+  // late in the call's time, when the reason is worth more to the client than another attempt.
+  bool TryElsewhere(const HeaderList& response);
+  RetryState::Verdict Judge(FailedAttempt failed);
+  // Starts measuring the backend's latency if the request is complete.
+  void StartWaiting();
+  // Whether the client must assume that the call may have had an effect.
+  bool MayHaveExecuted() const { return retry_.maybe_executed() || attempt_open_ || responding_; }
+  // A backend's outcome covers only its own attempt. This extends it to the whole call.
+  void AccountForEarlierAttempts(HeaderList& section) const;
+  // Adds the status and outcome of a failure that the balancer reports itself.
+  void AddFailure(absl::StatusCode code, absl::string_view message, HeaderList& section) const;
   void Replay(const FailedAttempt& failed, const std::string& why);
   BackendPool::Lane lane() const;
   // The message of every failure that the balancer makes; see Fail.
@@ -105,7 +110,8 @@ class Call final : public Exchange, private BackendPool::Waiter {
   void Commit();
   void EndResponse(const HeaderList& last);
   // The same as Fail, before response headers and with the whole message.
-  void Reply(absl::StatusCode code, absl::string_view message);
+  // `http_status` replaces the status that `code` implies for clients that do not speak gRPC.
+  void Reply(absl::StatusCode code, absl::string_view message, int http_status = 0);
   // Gives the client its window back for request bytes that will go nowhere.
   void DropRequest();
   // The answer is complete and the backend's stream is gone: the rest of the request has no reader.
@@ -118,8 +124,8 @@ class Call final : public Exchange, private BackendPool::Waiter {
   BackendEnd backend_end_{this};
 
   HeaderList request_headers_;  // kept until the call is committed
-  bool grpc_ = false;
-  bool idempotent_ = false;  // IsIdempotent of its :path
+  const bool grpc_;
+  const etcd::MethodInfo* method_ = nullptr;  // Null if unknown, and in generic mode.
   absl::Duration arrived_;
   absl::Duration timeout_ = absl::InfiniteDuration();  // grpc-timeout
 
@@ -128,16 +134,13 @@ class Call final : public Exchange, private BackendPool::Waiter {
   ClientConnection* backend_ = nullptr;  // of the attempt under way
   bool waiting_ = false;                 // for a connection
   bool attempt_open_ = false;            // backend_end_ is on backend_
-  int attempts_ = 0;
-  bool asked_all_ = false;  // every backend once
+  RetryState retry_;
   absl::Duration attempt_began_;
-  bool maybe_executed_ = false;  // by an attempt that ended
-  std::vector<std::string> tried_;
   std::string last_failure_;
 
   bool client_closed_ = false;    // the client's stream is gone
   bool responding_ = false;       // response headers went to the client
-  bool http_failed_ = false;      // they said 5xx
+  bool failed_in_headers_ = false;  // and already reported an error
   bool response_done_ = false;    // all of the response is in client_end_.body
   bool response_sent_ = false;    // and went to the client's connection
   bool request_dropped_ = false;  // nobody wants the rest of the request

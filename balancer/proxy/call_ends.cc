@@ -7,6 +7,7 @@
 #include "absl/strings/str_cat.h"
 #include "balancer/proxy/call.h"
 #include "balancer/proxy/call_result.h"
+#include "common/etcd/metadata.h"
 #include "common/grpc/grpc_text.h"
 
 namespace synod::balancer {
@@ -18,8 +19,8 @@ void NameClient(const ServerConnection* client, HeaderList& headers) {
   const absl::string_view path = headers.Get(":path");
   if (!absl::StartsWith(path, "/etcdserverpb.") && !absl::StartsWith(path, "/v3")) return;
   const std::string name = absl::StrCat(absl::Hex(static_cast<uint32_t>(absl::HashOf(client))));
-  if (headers.Get("synod-client").data() != nullptr) return headers.Set("synod-client", name);
-  headers.Add("synod-client", name, /*never_index=*/true);
+  if (headers.Get(etcd::kClientKey).data() != nullptr) return headers.Set(etcd::kClientKey, name);
+  headers.Add(etcd::kClientKey, name, /*never_index=*/true);
 }
 
 }  // namespace
@@ -27,20 +28,27 @@ void NameClient(const ServerConnection* client, HeaderList& headers) {
 void Call::ClientEnd::OnHeaders(HeaderList&& headers, bool end_stream) {
   Call& call = *call_;
   call.request_headers_ = std::move(headers);
-  call.grpc_ = IsGrpcContentType(call.request_headers_.Get("content-type"));
   if (const auto timeout = ParseGrpcTimeout(call.request_headers_.Get("grpc-timeout"))) {
     call.timeout_ = *timeout;
   }
-  if (call.worker_->options.has_certificate) call.request_headers_.Add("synod-forwarded", "1");
+  if (call.worker_->options.has_certificate) call.request_headers_.Add(etcd::kForwardedKey, "1");
   NameClient(call.connection_, call.request_headers_);
-  // A write with a request id runs once however often it is sent.
-  call.idempotent_ = IsIdempotent(call.request_headers_.Get(":path")) ||
-                     !call.request_headers_.Get("synod-request-id").empty();
+  if (!call.worker_->router.view().generic) {
+    call.method_ = etcd::FindMethod(call.request_headers_.Get(":path"));
+  }
+  call.retry_ = RetryState(
+      etcd::IsIdempotent(call.method_, !call.request_headers_.Get(etcd::kRequestIdKey).empty()));
   call.backend_end_.body.Keep();
   if (end_stream) call.backend_end_.body.End(HeaderList());
   if (call.request_headers_.Get(":path").data() == nullptr) {  // CONNECT
     return call.Reply(absl::StatusCode::kInvalidArgument,
                       call.Explain("the request has no :path", "CONNECT is not supported"));
+  }
+  // HTTP/1.1 responses have no trailers here, so a failure would look like a success.
+  if (call.connection_->uses_http1() &&
+      IsGrpcContentType(call.request_headers_.Get("content-type"))) {
+    return call.Reply(absl::StatusCode::kInvalidArgument,
+                      call.Explain("gRPC requires HTTP/2", "use HTTP/2"), 415);
   }
   call.StartAttempt();
 }
@@ -60,16 +68,18 @@ void Call::ClientEnd::OnData(absl::string_view bytes) {
 void Call::ClientEnd::OnEnd(HeaderList&& trailers) {
   Call& call = *call_;
   call.backend_end_.body.End(std::move(trailers));
+  call.StartWaiting();
   if (call.attempt_open_) call.backend_->session().Resume(&call.backend_end_);
 }
 
 void Call::ClientEnd::OnHeadersTooLarge() {
   Call& call = *call_;
-  call.grpc_ = true;  // not known; a gRPC client must understand the answer
-  call.Fail(absl::StatusCode::kResourceExhausted,
-            absl::StrCat("the request's headers exceed ", call.worker_->options.max_header_bytes,
-                         " bytes"),
-            "send less metadata");
+  const std::string reason = absl::StrCat("the request's headers exceed ",
+                                          call.worker_->options.max_header_bytes, " bytes");
+  constexpr absl::StatusCode kCode = absl::StatusCode::kResourceExhausted;
+  constexpr absl::string_view kAdvice = "send less metadata";
+  if (call.responding_) return call.Fail(kCode, reason, kAdvice);  // They are trailers.
+  call.Reply(kCode, call.Explain(reason, kAdvice), 431);
 }
 
 void Call::ClientEnd::OnSent(size_t n) {
@@ -102,10 +112,15 @@ void Call::ClientEnd::OnClose(const StreamEnd& end) {
 
 void Call::BackendEnd::OnHeaders(HeaderList&& headers, bool end_stream) {
   Call& call = *call_;
-  // To those who do not speak gRPC a node says the same again in the body.
-  if ((end_stream || !call.grpc_) && call.TryElsewhere(headers)) return;
+  // An error is in the headers of a trailers-only response and of a gateway response.
+  const CallResult result = ResultOf(headers);
+  if (result == CallResult::kFailed && call.TryElsewhere(headers)) return;
   call.Commit();
-  call.http_failed_ = absl::StartsWith(headers.Get(":status"), "5");
+  if (result != CallResult::kAnswered) {
+    call.failed_in_headers_ = true;
+    call.active_.Finish(result, call.worker_->loop.now());
+    call.AccountForEarlierAttempts(headers);
+  }
   if (end_stream) {
     call.client_end_.body.End(HeaderList());
     call.EndResponse(headers);
@@ -126,6 +141,7 @@ void Call::BackendEnd::OnData(absl::string_view bytes) {
 void Call::BackendEnd::OnEnd(HeaderList&& trailers) {
   Call& call = *call_;
   call.EndResponse(trailers);
+  call.AccountForEarlierAttempts(trailers);
   call.client_end_.body.End(std::move(trailers));
   call.client_->Resume(&call.client_end_);
 }
@@ -162,11 +178,7 @@ void Call::BackendEnd::OnClose(const StreamEnd& end) {
                          " lost: ", end.reason)
           : absl::StrCat("backend ", call.route_.backend->NameAndAddress(),
                          " ended the stream: ", nghttp2_http2_strerror(end.code));
-  // A backend that finds a request malformed speaks of the client.
-  const bool malformed = end.reset_by_peer && end.code == NGHTTP2_PROTOCOL_ERROR;
-  const bool blame = end.connection_lost || (!end.unprocessed && !malformed);
-  call.active_.Finish(blame ? CallResult::kFailed : CallResult::kCancelled,
-                      call.worker_->loop.now());
+  call.active_.Finish(ResultOf(end), call.worker_->loop.now());
   if (call.responding_) {
     if (end.connection_lost) return call.Fail(absl::StatusCode::kUnavailable, why);
     call.client_->Reset(&call.client_end_, end.code);
@@ -175,8 +187,8 @@ void Call::BackendEnd::OnClose(const StreamEnd& end) {
   }
   if (end.connection_lost || end.unprocessed) {
     const absl::Duration worked = call.worker_->loop.now() - call.attempt_began_;
-    return call.AttemptFailed({.unprocessed = end.unprocessed,
-                               .first_loss = end.connection_lost && !call.maybe_executed_,
+    return call.AttemptFailed({.kind = end.unprocessed ? FailedAttempt::Kind::kUnprocessed
+                                                       : FailedAttempt::Kind::kConnectionLost,
                                .at_dead = end.closed_by_peer ? worked : absl::ZeroDuration()},
                               why);
   }

@@ -1,44 +1,45 @@
 #include "balancer/proxy/call_result.h"
 
-#include <algorithm>
-#include <optional>
-
-#include "absl/strings/match.h"
+#include "common/etcd/metadata.h"
 #include "common/grpc/grpc_text.h"
 
 namespace synod::balancer {
-namespace {
 
-// Of the UNAVAILABLE answers of a node. Its own troubles are not among them: a server that stops,
-// one that lost its connections, one that is late to apply. One that hangs says so in its health.
-bool IsNotTheNodesOwn(const HeaderList& last) {
-  if (last.Get("synod-member").data() == nullptr) return false;
-  static constexpr absl::string_view kTexts[] = {
-      "etcdserver: no leader",
-      "etcdserver: request timed out",
-      "etcdserver: request timed out, possibly due to previous leader failure",
-      "etcdserver: unhealthy cluster",
-  };
-  const absl::string_view message = last.Get("grpc-message");
-  // The revision that the client asked for in synod-min-revision.
-  return absl::StartsWith(message, "synod: revision ") ||
-         std::find(std::begin(kTexts), std::end(kTexts), message) != std::end(kTexts);
+std::optional<etcd::Outcome> OutcomeIn(const HeaderList& section) {
+  const absl::string_view text = section.Get(etcd::kOutcomeKey);
+  return text.empty() ? std::nullopt : etcd::ParseOutcome(text);
 }
 
-}  // namespace
-
-CallResult ResultOf(const HeaderList& last, bool http_failed) {
-  const absl::string_view status = last.Get("grpc-status");
-  if (status.data() == nullptr) return http_failed ? CallResult::kFailed : CallResult::kAnswered;
-  const std::optional<absl::StatusCode> code = ParseGrpcStatus(status);
-  if (!code) return CallResult::kFailed;
-  if (*code == absl::StatusCode::kInternal) {
-    return absl::StartsWith(last.Get("grpc-message"), "synod: the request cannot be parsed")
-               ? CallResult::kCancelled
-               : CallResult::kFailed;
+CallResult ResultOf(const HeaderList& section) {
+  const absl::string_view grpc_status = section.Get("grpc-status");
+  if (grpc_status == "0") return CallResult::kAnswered;
+  if (const std::optional<etcd::Outcome> outcome = OutcomeIn(section)) {
+    switch (outcome->fault) {
+      case etcd::Fault::kClient:
+        return CallResult::kClientError;
+      case etcd::Fault::kNode:
+        return CallResult::kFailed;
+      case etcd::Fault::kCluster:
+        return CallResult::kCancelled;
+    }
   }
-  if (*code != absl::StatusCode::kUnavailable) return CallResult::kAnswered;
-  return IsNotTheNodesOwn(last) ? CallResult::kCancelled : CallResult::kFailed;
+  if (grpc_status.data() != nullptr) {
+    const auto code = ParseGrpcStatus(grpc_status).value_or(absl::StatusCode::kUnavailable);
+    if (code == absl::StatusCode::kInternal) return CallResult::kClientError;
+    return code == absl::StatusCode::kUnavailable ? CallResult::kFailed : CallResult::kAnswered;
+  }
+  const absl::string_view http_status = section.Get(":status");
+  if (http_status.empty() || http_status.front() < '4') return CallResult::kAnswered;
+  const bool unavailable = http_status == "502" || http_status == "503" || http_status == "504";
+  return unavailable ? CallResult::kFailed : CallResult::kClientError;
+}
+
+CallResult ResultOf(const StreamEnd& end) {
+  if (end.connection_lost) return CallResult::kFailed;
+  if (end.unprocessed) return CallResult::kCancelled;
+  // A backend uses the other codes for malformed requests and for clients that do not read.
+  const bool by_client = end.reset_by_peer && end.code != NGHTTP2_INTERNAL_ERROR;
+  return by_client ? CallResult::kClientError : CallResult::kFailed;
 }
 
 }  // namespace synod::balancer

@@ -1,24 +1,29 @@
-// What a finished response says about the backend that gave it, for outlier detection: a failure
-// whose cause is not the backend's must not take a healthy node out of use.
+// What the end of an attempt says about its backend. A failure that is not the backend's fault must
+// neither eject the backend nor make it look slow.
 //
-// Thread-safety: pure function.
+// Thread-safety: pure functions.
 #ifndef SYNOD_BALANCER_PROXY_CALL_RESULT_H_
 #define SYNOD_BALANCER_PROXY_CALL_RESULT_H_
 
+#include <optional>
+
 #include "balancer/view/backend_stats.h"
+#include "common/etcd/outcome.h"
 #include "common/http/header_list.h"
+#include "common/http/http2_stream.h"
 
 namespace synod::balancer {
 
-// `last` are the trailers, or the headers of a response that has nothing else; `http_failed`: its
-// HTTP status was 5xx, which counts where there is no grpc-status.
-//
-// kFailed for UNAVAILABLE and INTERNAL, but for what a Synod node (`synod-member`) says of the
-// whole cluster or of the request itself: no leader, out of time, a revision that does not exist,
-// a request that cannot be parsed.
-// Those are kCancelled: neither a failure nor a success. Health and the nodes' views tell who is
-// cut off.
-CallResult ResultOf(const HeaderList& last, bool http_failed);
+// Returns the outcome in a response's headers or trailers, if it has a well-formed one.
+std::optional<etcd::Outcome> OutcomeIn(const HeaderList& section);
+
+// Judges the headers or the trailers of a response by the fault that their outcome names. Without
+// an outcome, as from the backends of generic mode, only UNAVAILABLE and HTTP 502 to 504 are
+// failures: servers also respond to malformed requests with INTERNAL, 500 and 501.
+CallResult ResultOf(const HeaderList& section);
+
+// Judges a stream that was closed before its response was complete.
+CallResult ResultOf(const StreamEnd& end);
 
 }  // namespace synod::balancer
 

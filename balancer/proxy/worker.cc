@@ -3,6 +3,8 @@
 #include <utility>
 
 #include "balancer/proxy/call.h"
+#include "common/etcd/methods.h"
+#include "common/grpc/grpc_text.h"
 
 namespace synod::balancer {
 namespace {
@@ -30,8 +32,12 @@ void Worker::SetView(std::shared_ptr<const View> view) {
   });
 }
 
-std::unique_ptr<Exchange> Worker::Begin(const HeaderList&, ServerConnection* client) {
-  return std::make_unique<Call>(this, client);
+std::unique_ptr<Exchange> Worker::Begin(const HeaderList& headers, ServerConnection* client) {
+  // Nodes respond in JSON on the gateway's paths, whatever the content type.
+  const bool gateway = !router.view().generic && etcd::IsGatewayPath(headers.Get(":path"));
+  const bool grpc =
+      IsGrpcContentType(headers.Get("content-type")) && !gateway && !client->uses_http1();
+  return std::make_unique<Call>(this, client, grpc);
 }
 
 }  // namespace synod::balancer

@@ -39,17 +39,16 @@ uint32_t BackendStats::in_flight() const {
   return total;
 }
 
+ActiveCall::ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_class)
+    : stats_(std::move(stats)), method_class_(method_class) {
+  stats_->calls_total.Add(1);
+  stats_->of(method_class_).in_flight.Add(1);
+}
+
 ActiveCall::ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_class,
                        absl::Duration now)
-    : stats_(std::move(stats)),
-      method_class_(method_class),
-      waiting_(true),
-      started_(now),
-      latest_(now) {
-  ClassStats& counts = stats_->of(method_class_);
-  stats_->calls_total.Add(1);
-  counts.in_flight.Add(1);
-  counts.waiting.Add(WaitingWord(started_));
+    : ActiveCall(std::move(stats), method_class) {
+  StartWaiting(now);
 }
 
 ActiveCall::ActiveCall(ActiveCall&& other) noexcept {
@@ -71,10 +70,18 @@ ActiveCall::~ActiveCall() {
   Finish(CallResult::kCancelled, latest_);
 }
 
+void ActiveCall::StartWaiting(absl::Duration now) {
+  if (!stats_) return;
+  waiting_ = true;
+  started_ = latest_ = now;
+  stats_->of(method_class_).waiting.Add(WaitingWord(started_));
+}
+
 void ActiveCall::ResponseStarted(absl::Duration now) {
   latest_ = now;
-  if (!stats_ || !waiting_) return;
+  if (!stats_) return;
   Clear(stats_->unanswered_since_ms);
+  if (!waiting_) return;
   StopWaiting();
   stats_->of(method_class_).latency.Observe(now - started_, now);
 }
@@ -82,11 +89,13 @@ void ActiveCall::ResponseStarted(absl::Duration now) {
 void ActiveCall::Finish(CallResult result, absl::Duration now) {
   if (!stats_) return;
   ClassStats& counts = stats_->of(method_class_);
-  const absl::Duration elapsed = now - started_;
+  const absl::Duration elapsed = waiting_ ? now - started_ : absl::ZeroDuration();
   switch (result) {
     case CallResult::kAnswered:
       if (waiting_) counts.latency.Observe(elapsed, now);
       Clear(stats_->consecutive_failures);
+      break;
+    case CallResult::kClientError:
       break;
     case CallResult::kFailed:
       counts.latency.ObserveFailure(elapsed, now);
@@ -100,7 +109,7 @@ void ActiveCall::Finish(CallResult result, absl::Duration now) {
       break;
   }
   if (result == CallResult::kOverdue) {
-    if (waiting_) CountUnanswered(now);
+    if (elapsed >= BackendStats::kMinOverdueWait) CountUnanswered(now);
   } else if (result != CallResult::kGivenUp) {
     Clear(stats_->unanswered_since_ms);
   }

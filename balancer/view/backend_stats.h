@@ -27,7 +27,7 @@ inline constexpr int kMethodClasses = 4;
 
 struct ClassStats {
   ShardedCounter in_flight;
-  PeakEwma latency;  // from the pick to the first response header
+  PeakEwma latency;  // from the end of the request to the first response header
 
   // Of the calls in flight, those without a response header yet: how many (high 16 bits) and the
   // sum of their start times in milliseconds (low 48), in one word so that no reader sees one
@@ -50,6 +50,8 @@ struct BackendStats {
   std::atomic<uint32_t> consecutive_failures{0};
 
   static constexpr absl::Duration kSilence = absl::Seconds(1);
+  // An overdue call counts only if the backend had this long, however short its deadline was.
+  static constexpr absl::Duration kMinOverdueWait = absl::Milliseconds(50);
   // When the first of those calls began that were overdue since the last answer; 0: none was.
   std::atomic<int64_t> unanswered_since_ms{0};
 
@@ -59,11 +61,12 @@ struct BackendStats {
 };
 
 enum class CallResult : uint8_t {
-  kAnswered,   // any grpc-status that the backend meant: NOT_FOUND is an answer, too
-  kFailed,     // UNAVAILABLE, INTERNAL, a reset, a connection refused or lost
-  kCancelled,  // ended here, or nobody could have answered
-  kGivenUp,    // the client went away
-  kOverdue,    // so it did, because the call's deadline had passed
+  kAnswered,     // A success, or an error from a backend that does not say whose fault it is.
+  kClientError,  // The client's fault. It says nothing about the backend's health or speed.
+  kFailed,       // The backend's fault, including a refused or lost connection.
+  kCancelled,    // ended here, or nobody could have answered
+  kGivenUp,      // the client went away
+  kOverdue,      // so it did, because the call's deadline had passed
 };
 
 // One attempt at one backend. Destroying it before Finish means kCancelled at the last time told.
@@ -71,11 +74,17 @@ enum class CallResult : uint8_t {
 class ActiveCall {
  public:
   ActiveCall() = default;
-  // Counts the call in; `now` is monotonic time.
+  // Counts the call in. Its latency is not measured before StartWaiting.
+  ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_class);
+  // Counts in a call whose request is complete; `now` is monotonic time.
   ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_class, absl::Duration now);
   ActiveCall(ActiveCall&& other) noexcept;
   ActiveCall& operator=(ActiveCall&& other) noexcept;
   ~ActiveCall();
+
+  // The request is complete, so the time from now on is the backend's and not the client's. Call it
+  // at most once, and not after ResponseStarted. Does nothing after Finish.
+  void StartWaiting(absl::Duration now);
 
   // The first response header, unless it is the whole answer (trailers-only): then Finish is
   // enough.

@@ -14,7 +14,7 @@ synod_library(grpc_text
   SOURCES grpc_text.cc
   DEPS absl::status absl::strings absl::time)
 
-# Paths and errors of the JSON gateway.
+# Errors of the JSON gateway.
 synod_library(gateway_text
   SOURCES gateway_text.cc
   DEPS absl::status absl::strings
@@ -24,5 +24,5 @@ synod_library(gateway_text
 synod_library(grpc_service
   SOURCES
     client_call.cc json_call.cc json_gateway.cc json_messages.cc message_reader.cc server_call.cc service.cc
-  DEPS synod::http absl::flat_hash_map absl::function_ref absl::statusor protobuf::libprotobuf
+  DEPS synod::etcd synod::http absl::flat_hash_map absl::function_ref absl::statusor protobuf::libprotobuf
   PRIVATE_DEPS synod::gateway_text synod::grpc_text absl::cleanup ZLIB::ZLIB)

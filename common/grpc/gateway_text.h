@@ -1,5 +1,4 @@
-// What a JSON gateway to gRPC tells in its own words, and which path is which method: for those who
-// answer there (json_gateway.h) and for those who pass it on.
+// The errors of the JSON gateway, shared by the gateway itself (json_gateway.h) and the balancer.
 //
 // Thread-safety: pure functions.
 #ifndef SYNOD_COMMON_GRPC_GATEWAY_TEXT_H_
@@ -8,16 +7,8 @@
 #include <string>
 
 #include "absl/status/status.h"
-#include "absl/strings/string_view.h"
 
 namespace synod {
-
-// "/etcdserverpb.KV/Range" for "/v3/kv/range" and "/v3beta/kv/range", where etcd's gateway has it;
-// empty when a request's target is none of them.
-absl::string_view GatewayMethod(absl::string_view target);
-
-// Whether a target is the gateway's, with a method or without.
-bool IsGatewayPath(absl::string_view target);
 
 // The HTTP status that says the same.
 int HttpStatusFor(absl::StatusCode code);

@@ -6,6 +6,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
+#include "common/etcd/metadata.h"
+#include "common/etcd/outcome.h"
 #include "common/grpc/gateway_text.h"
 #include "common/grpc/grpc_text.h"
 #include "common/grpc/message_reader.h"
@@ -26,11 +28,11 @@ HeaderList HeadersFor(absl::string_view method, const HeaderList& headers) {
     absl::string_view name = headers.name(i);
     if (name == "grpc-encoding") continue;  // of a body that nobody here sends
     // A proxy names its clients, not they themselves.
-    if (absl::ConsumePrefix(&name, kMetadata) && name == "synod-client") continue;
+    if (absl::ConsumePrefix(&name, kMetadata) && name == etcd::kClientKey) continue;
     result.Add(name, name == ":path" ? method : headers.value(i));
   }
-  const absl::string_view token = headers.Get("authorization");
-  if (!token.empty() && result.Get("token").empty()) result.Add("token", token);
+  const absl::string_view token = headers.Get(etcd::kAuthorizationKey);
+  if (!token.empty() && result.Get(etcd::kTokenKey).empty()) result.Add(etcd::kTokenKey, token);
   return result;
 }
 
@@ -209,6 +211,13 @@ void JsonCall::Conclude(const absl::Status& status, HeaderList trailers) {
   if (!status.ok()) {
     text_ = method_.server_streaming() ? GatewayStreamError(status) : GatewayError(status);
     answer_memory_.Resize(text_.size());
+  }
+  if (!status.ok() && trailers.empty()) {  // The gateway failed, not the method.
+    etcd::Outcome outcome = etcd::OutcomeOf(status);
+    outcome.fault = etcd::Fault::kClient;  // Any node would fail to convert the same messages.
+    const bool dispatched = asked_all_ || (asked_ && method_.client_streaming());
+    outcome.execution = dispatched ? etcd::Execution::kUnknown : etcd::Execution::kNotExecuted;
+    trailers.Add(etcd::kOutcomeKey, etcd::FormatOutcome(outcome));
   }
   // A proxy learns of a failure before it has passed anything on, and may ask another server.
   const HeaderList failure = status.ok() ? HeaderList() : trailers;

@@ -4,8 +4,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
+#include "common/etcd/methods.h"
 #include "common/grpc/gateway_text.h"
-#include "common/http/page_exchange.h"
 
 namespace synod {
 namespace {
@@ -13,9 +13,9 @@ namespace {
 constexpr int kThreads = 2;
 constexpr size_t kMaxWaiting = 1'000;
 
-std::unique_ptr<Exchange> Refusal(ServerConnection* connection, const absl::Status& why) {
-  return std::make_unique<PageExchange>(
-      connection, HttpResponse{HttpStatusFor(why.code()), "application/json", GatewayError(why)});
+std::unique_ptr<Exchange> Reject(ServerConnection* connection, int http_status,
+                                 const absl::Status& why) {
+  return RejectRequest(connection, {http_status, "application/json", GatewayError(why)});
 }
 
 }  // namespace
@@ -26,17 +26,18 @@ JsonGateway::JsonGateway(const GrpcServerLimits* limits)
 std::unique_ptr<Exchange> JsonGateway::Begin(const HeaderList& headers,
                                              ServerConnection* connection,
                                              const GrpcMethods& methods) {
-  const absl::string_view path = GatewayMethod(headers.Get(":path"));
-  if (path.empty()) return Refusal(connection, absl::NotFoundError("Not Found"));
+  const etcd::MethodInfo* const info = etcd::FindMethod(headers.Get(":path"));
+  if (info == nullptr) return Reject(connection, 404, absl::NotFoundError("Not Found"));
   if (headers.Get(":method") != "POST") {
-    return Refusal(connection, absl::UnimplementedError("Method Not Allowed"));
+    return Reject(connection, 405, absl::UnimplementedError("Method Not Allowed"));
   }
+  const absl::string_view path = info->path;
   const auto* method = google::protobuf::DescriptorPool::generated_pool()->FindMethodByName(
       absl::StrReplaceAll(path.substr(1), {{"/", "."}}));
   const auto make = methods.find(path);
   if (method == nullptr || make == methods.end()) {
-    return Refusal(connection,
-                   absl::UnimplementedError(absl::StrCat("synod: ", path, " is not served")));
+    return Reject(connection, 501,
+                  absl::UnimplementedError(absl::StrCat("synod: ", path, " is not served")));
   }
   return std::make_unique<JsonCall>(&environment_, *method, make->second,
                                     GrpcStart{headers, connection, environment_.limits});

@@ -26,7 +26,8 @@ class JsonGateway {
   // answers: no budget that the methods take of, or large ones would wait for each other.
   explicit JsonGateway(const GrpcServerLimits* limits);
 
-  // What answers a request whose path is the gateway's (gateway_text.h). The methods outlive it.
+  // What answers a request whose path is the gateway's (etcd::IsGatewayPath). The methods outlive
+  // it.
   std::unique_ptr<Exchange> Begin(const HeaderList& headers, ServerConnection* connection,
                                   const GrpcMethods& methods);
 

@@ -44,7 +44,8 @@ absl::Status Unpack(absl::string_view packed, size_t max_bytes, std::string& out
     if (out.size() > max_bytes) return TooLarge(out.size(), max_bytes);
   }
   if (result == Z_STREAM_END && stream.avail_in == 0) return absl::OkStatus();
-  return absl::InternalError("synod: the request cannot be parsed: its compression is damaged");
+  return absl::InvalidArgumentError(
+      "synod: the request cannot be parsed: its compression is damaged");
 }
 
 }  // namespace
@@ -109,7 +110,7 @@ absl::Status GrpcMessageReader::Deliver(absl::string_view framed,
     return absl::OkStatus();
   }
   if (mark != 1 || !compressed_) {
-    return absl::InternalError(
+    return absl::InvalidArgumentError(
         "synod: the request cannot be parsed: it is marked as compressed, and grpc-encoding does "
         "not say how");
   }

@@ -9,6 +9,8 @@
 #include "absl/strings/cord.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
+#include "common/etcd/metadata.h"
+#include "common/etcd/outcome.h"
 #include "common/grpc/grpc_text.h"
 #include "common/grpc/slow_clients.h"
 
@@ -41,6 +43,7 @@ absl::Status DeadlinePassed() {
 std::string EncodeDetails(const absl::Status& status, absl::string_view text) {
   google::protobuf::UnknownFieldSet fields;
   status.ForEachPayload([&](absl::string_view type_url, const absl::Cord& payload) {
+    if (type_url == etcd::kOutcomePayload) return;
     google::protobuf::UnknownFieldSet any;
     any.AddLengthDelimited(1, std::string(type_url));
     any.AddLengthDelimited(2, std::string(payload));
@@ -57,6 +60,7 @@ std::string EncodeDetails(const absl::Status& status, absl::string_view text) {
 void AddStatus(const absl::Status& status, HeaderList& trailers) {
   trailers.Add("grpc-status", absl::StrCat(status.raw_code()));
   if (status.ok()) return;
+  trailers.Add(etcd::kOutcomeKey, etcd::FormatOutcome(etcd::OutcomeOf(status)));
   const absl::string_view text = status.message().substr(0, kMaxStatusText);
   if (!text.empty()) trailers.Add("grpc-message", PercentEncode(text));
   const std::string details = EncodeDetails(status, text);
@@ -66,7 +70,7 @@ void AddStatus(const absl::Status& status, HeaderList& trailers) {
 }  // namespace
 
 ClientId ClientOf(const HeaderList& headers, const ServerConnection* connection) {
-  return ClientId{absl::HashOf(connection, headers.Get("synod-client"))};
+  return ClientId{absl::HashOf(connection, headers.Get(etcd::kClientKey))};
 }
 
 GrpcCall::GrpcCall(const GrpcStart& start)
@@ -86,8 +90,15 @@ GrpcCall::~GrpcCall() {
 }
 
 void GrpcCall::Finish(const absl::Status& status, HeaderList trailers, std::string message) {
-  AddStatus(status, trailers);
+  // Only a method with a single request can tell that it has had no effect.
+  const bool method_knows = status.ok() || (dispatched() && AwaitsWholeRequest());
+  AddStatus(method_knows ? status : WithExecutionSoFar(status), trailers);
   Put(std::move(message), std::move(trailers));
+}
+
+absl::Status GrpcCall::WithExecutionSoFar(const absl::Status& status) const {
+  return etcd::WithExecution(
+      status, dispatched() ? etcd::Execution::kUnknown : etcd::Execution::kNotExecuted);
 }
 
 void GrpcCall::SendHeaders(const HeaderList& metadata) {
@@ -154,7 +165,7 @@ void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers)
 
 void GrpcCall::GiveUp(const absl::Status& status, HeaderList trailers) {
   if (!responded_ && !closed_) {
-    AddStatus(status, trailers);
+    AddStatus(WithExecutionSoFar(status), trailers);
     Respond(std::string(), std::move(trailers));
   }
   Cancel();
@@ -231,8 +242,9 @@ void GrpcCall::OnData(absl::string_view bytes) {
     if (!room || responded_ || cancelled()) return;
     if (AwaitsWholeRequest()) {
       kept_ += message.size();
-    } else if (unsent() == 0) {
-      waiting_since_ = connection_->loop().now();  // for the next one
+    } else {
+      dispatched_.store(true, std::memory_order_relaxed);
+      if (unsent() == 0) waiting_since_ = connection_->loop().now();  // for the next one
     }
     OnMessage(message);
   });
@@ -245,9 +257,10 @@ void GrpcCall::OnEnd(HeaderList&&) {
   half_closed_ = true;
   if (responded_ || cancelled()) return;
   if (reader_.held() > 0) {
-    return GiveUp(absl::InternalError(
+    return GiveUp(absl::InvalidArgumentError(
         "synod: the request cannot be parsed: it ends in the middle of a message"));
   }
+  dispatched_.store(true, std::memory_order_relaxed);
   OnHalfClose();
 }
 

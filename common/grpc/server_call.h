@@ -68,7 +68,7 @@ class GrpcCall : public Exchange, private Http2Stream {
   void Send(std::string message) { Put(std::move(message), std::nullopt); }
   // Ends the call behind what was sent, and behind `message` if there is one. `trailers` are the
   // method's own metadata. Payloads of `status` become its details: each is a message, by its
-  // type's URL.
+  // type's URL. A failure is sent with its outcome (common/etcd/outcome.h).
   void Finish(const absl::Status& status, HeaderList trailers = {}, std::string message = {});
 
  protected:
@@ -131,6 +131,10 @@ class GrpcCall : public Exchange, private Http2Stream {
   // Answers in the method's place and tells it that the call is cancelled.
   void GiveUp(const absl::Status& status, HeaderList trailers = {});
   void Cancel();
+  // Whether the method has received something that it may act on.
+  bool dispatched() const { return dispatched_.load(std::memory_order_relaxed); }
+  // Marks the failure as not executed if nothing was dispatched, and otherwise as unknown.
+  absl::Status WithExecutionSoFar(const absl::Status& status) const;
   // While others find no memory, a client must be quick with what it holds of it. Of the answer
   // once there is one, before of the request.
   void StartWatch();
@@ -146,6 +150,7 @@ class GrpcCall : public Exchange, private Http2Stream {
   size_t kept_ = 0;             // bytes of messages that the method keeps
   MemoryShare request_memory_;  // of limits_.requests
   std::atomic<bool> cancelled_{false};
+  std::atomic<bool> dispatched_{false};
   absl::Duration waiting_since_;  // for the rest of a message, or for the answer to be read
   size_t waiting_bytes_ = 0;      // of that answer, at first
   std::optional<EventLoop::TimerId> watch_;

@@ -1,6 +1,10 @@
 #include "common/grpc/service.h"
 
+#include <utility>
+
 #include "absl/strings/str_cat.h"
+#include "common/etcd/metadata.h"
+#include "common/etcd/outcome.h"
 #include "common/grpc/grpc_text.h"
 #include "common/http/page_exchange.h"
 
@@ -22,15 +26,26 @@ class Unserved final : public GrpcCall {
 
 }  // namespace
 
+std::unique_ptr<Exchange> RejectRequest(ServerConnection* connection, HttpResponse response) {
+  HeaderList headers;
+  headers.Add(etcd::kOutcomeKey,
+              etcd::FormatOutcome(
+                  {etcd::Execution::kNotExecuted, etcd::Reason::kRejected, etcd::Fault::kClient}));
+  return std::make_unique<PageExchange>(connection, std::move(response), std::move(headers));
+}
+
 std::unique_ptr<Exchange> GrpcService::Begin(const HeaderList& headers,
                                              ServerConnection* connection) {
   const auto method = methods_.find(headers.Get(":path"));
-  if (!headers.empty() && !IsGrpcContentType(headers.Get("content-type"))) {
-    return std::make_unique<PageExchange>(
-        connection,
-        HttpResponse{.status = method == methods_.end() ? 404 : 415,
-                     .body = "This port speaks gRPC: the path must be a method's, and the "
-                             "content-type application/grpc. GET / lists its pages.\n"});
+  if (!IsGrpcContentType(headers.Get("content-type"))) {
+    return RejectRequest(connection,
+                         {.status = method == methods_.end() ? 404 : 415,
+                          .body = "This port speaks gRPC: the path must be a method's, and the "
+                                  "content-type application/grpc. GET / lists its pages.\n"});
+  }
+  // HTTP/1.1 responses have no trailers here, so a failure would look like a success.
+  if (connection->uses_http1()) {
+    return RejectRequest(connection, {.status = 415, .body = "gRPC requires HTTP/2\n"});
   }
   const GrpcStart start{headers, connection, limits_};
   if (method == methods_.end()) return std::make_unique<Unserved>(start);

@@ -18,6 +18,10 @@ namespace synod {
 using GrpcMethods =
     absl::flat_hash_map<std::string, std::function<std::unique_ptr<GrpcCall>(const GrpcStart&)>>;
 
+// Returns an exchange that rejects a request with a plain HTTP response and reports the outcome
+// "not executed" in its headers.
+std::unique_ptr<Exchange> RejectRequest(ServerConnection* connection, HttpResponse response);
+
 class GrpcService final : public HttpService {
  public:
   // Both outlive the service.

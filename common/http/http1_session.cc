@@ -151,7 +151,9 @@ bool Http1Session::BeginRequest() {
   headers.Add(":authority", request.host);
   headers.Append(request.headers);
   request.headers.Clear();
-  if (!AreRequestHeaders(headers)) return false;
+  // Count as HTTP/2 does, because a proxy forwards the request by HTTP/2.
+  request.header_bytes = headers.wire_size();
+  if (request.header_bytes > options_.max_header_bytes || !AreRequestHeaders(headers)) return false;
   request.stream = owner_->OnNewStream(headers);
   if (request.stream == nullptr) {
     Refuse(503, "the server takes no more requests on this connection");
@@ -198,7 +200,7 @@ void Http1Session::Reset(Http2Stream* stream, uint32_t) {
 void Http1Session::Refuse(int status, absl::string_view text) {
   if (request_.answered) return;
   last_ = true;
-  if (request_.stream != nullptr) {  // it may have answered in part
+  if (request_.headed) {  // Part of another response is already written.
     reset_ = true;
   } else {
     request_.answered = true;

@@ -36,16 +36,15 @@ struct Http2Session::Callbacks {
   static int OnHeader(nghttp2_session*, const nghttp2_frame*, const uint8_t* name, size_t name_size,
                       const uint8_t* value, size_t value_size, uint8_t flags, void* user_data) {
     Http2Session* self = Self(user_data);
-    if (self->headers_too_large_) return 0;
-    if (self->headers_.wire_size() + name_size + value_size + 32 >
-        self->options_.max_header_bytes) {
-      self->headers_too_large_ = true;
-      self->headers_.Clear();
-      return 0;
-    }
     const absl::string_view header(reinterpret_cast<const char*>(name), name_size);
-    self->headers_.Add(header, absl::string_view(reinterpret_cast<const char*>(value), value_size),
-                       (flags & NGHTTP2_NV_FLAG_NO_INDEX) != 0 || ChangesWithEachCall(header));
+    const absl::string_view text(reinterpret_cast<const char*>(value), value_size);
+    if (self->headers_too_large_ || self->headers_.wire_size() + name_size + value_size + 32 >
+                                        self->options_.max_header_bytes) {
+      self->DropHeader(header, text);
+    } else {
+      self->headers_.Add(header, text,
+                         (flags & NGHTTP2_NV_FLAG_NO_INDEX) != 0 || ChangesWithEachCall(header));
+    }
     return 0;
   }
 

@@ -50,8 +50,8 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   class Owner {
    public:
     virtual ~Owner() = default;
-    // Server: the peer has opened a stream by these headers, which it gets next; they are empty
-    // when they were too large. The stream stays the owner's. Null refuses it.
+    // Server: the peer has opened a stream by these headers, which it gets next. If they were
+    // too large, only content-type is left. The stream stays the owner's. Null refuses it.
     virtual Http2Stream* OnNewStream(const HeaderList&) { return nullptr; }
     // A stream is closed, whether its object was detached or not.
     virtual void OnStreamClosed() {}
@@ -148,6 +148,8 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   Http2Stream* Find(int32_t id) const;
   void ScheduleFlush() { loop_->ScheduleFlush(this); }
 
+  // Handles a field of a header section that exceeds the limit.
+  void DropHeader(absl::string_view name, absl::string_view value);
   int ReceiveFrame(const nghttp2_frame& frame);
   void ReceiveHeaders(const nghttp2_frame& frame);
   bool IsWellFormed(bool opens, bool ends) const;

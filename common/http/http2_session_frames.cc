@@ -21,6 +21,17 @@ std::string ReasonOf(const nghttp2_goaway& goaway) {
   return absl::StrCat(nghttp2_http2_strerror(goaway.error_code), " ", text);
 }
 
+// The content type is kept because it determines the form in which the request is rejected.
+void Http2Session::DropHeader(absl::string_view name, absl::string_view value) {
+  constexpr absl::string_view kContentType = "content-type";
+  if (!std::exchange(headers_too_large_, true)) {
+    const std::string type(headers_.Get(kContentType));
+    headers_.Clear();
+    if (!type.empty()) headers_.Add(kContentType, type);
+  }
+  if (name == kContentType && headers_.empty()) headers_.Add(name, value);
+}
+
 int Http2Session::ReceiveFrame(const nghttp2_frame& frame) {
   owner_->OnFrame(frame, /*sent=*/false);
   // Not even the rest of what was read is looked at: the GOAWAY would wait behind its answers, and

@@ -28,6 +28,7 @@ void PageExchange::Answer() {
   headers.Add(":status", absl::StrCat(answer_.status));
   headers.Add("content-type", answer_.content_type);
   headers.Add("content-length", absl::StrCat(answer_.body.size()));
+  headers.Append(headers_);
   if (!head_) body.Append(std::move(answer_.body));
   body.End(HeaderList());
   connection_->session().SubmitResponse(headers, this);

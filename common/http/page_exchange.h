@@ -21,9 +21,9 @@ class PageExchange final : public Exchange, private Http2Stream {
   // The page that is asked for; `pages` outlives the exchange.
   PageExchange(ServerConnection* connection, HttpPages* pages)
       : connection_(connection), pages_(pages) {}
-  // The same answer to whatever is asked.
-  PageExchange(ServerConnection* connection, HttpResponse answer)
-      : connection_(connection), answer_(std::move(answer)) {}
+  // A fixed response, with `headers` in addition to the usual ones.
+  PageExchange(ServerConnection* connection, HttpResponse answer, HeaderList headers = {})
+      : connection_(connection), answer_(std::move(answer)), headers_(std::move(headers)) {}
 
  private:
   Http2Stream* stream() override { return this; }
@@ -45,6 +45,7 @@ class PageExchange final : public Exchange, private Http2Stream {
   ServerConnection* const connection_;
   HttpPages* const pages_ = nullptr;
   HttpResponse answer_;
+  const HeaderList headers_ = {};
   absl::Duration answered_;
   bool head_ = false;     // only the headers are wanted
   bool waiting_ = false;  // for the page, which comes even when its client has gone

@@ -49,7 +49,8 @@ class Exchange {
 class HttpService {
  public:
   virtual ~HttpService() = default;
-  // The headers, which the stream gets next, are empty when they were too large.
+  // The stream receives the headers next. If they were too large, only content-type is left of
+  // them, and the stream gets OnHeadersTooLarge instead.
   virtual std::unique_ptr<Exchange> Begin(const HeaderList& headers,
                                           ServerConnection* connection) = 0;
 };
@@ -83,6 +84,7 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   EventLoop& loop() const { return *loop_; }
   // The client's IP address.
   const std::string& host() const { return host_; }
+  bool uses_http1() const { return http1_ != nullptr; }
   // What carries the streams of the exchanges.
   HttpSession& session() const;
   // Has an exchange whose stream is carried by another one.

@@ -4,7 +4,7 @@ synod_library(candidates SOURCES locks/candidates.cc DEPS synod::kv)
 # The client port: etcd's services, the cluster view, health and reflection.
 synod_library(api
   SOURCES
-    call.cc call_observer.cc client_server.cc cluster_service.cc error_table.cc etcd_codec.cc
+    call.cc client_server.cc cluster_service.cc error_table.cc etcd_codec.cc
     kv_service.cc large_reads.cc lease_service.cc maintenance_service.cc read_gate.cc
     reflection_service.cc snapshot_service.cc
     auth/auth_service.cc auth/credentials.cc auth/passwords.cc auth/signing_key.cc auth/tokens.cc
@@ -14,5 +14,5 @@ synod_library(api
     watch/change_waits.cc watch/watch_service.cc watch/watch_stream.cc
   DEPS synod::base synod::grpc_service synod::group synod::kv synod::protos synod::watch
     absl::synchronization absl::time
-  PRIVATE_DEPS synod::backup synod::candidates synod::gateway_text synod::member_codec synod::url
+  PRIVATE_DEPS synod::backup synod::candidates synod::member_codec synod::url
     nlohmann_json::nlohmann_json OpenSSL::Crypto crypt)

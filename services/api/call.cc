@@ -6,6 +6,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "common/check.h"
+#include "common/etcd/outcome.h"
 #include "common/grpc/slow_clients.h"
 #include "common/utf8.h"
 #include "services/api/error_table.h"
@@ -32,6 +33,10 @@ constexpr size_t kAnswerBytesOfAClient = 32 << 20;
 // The part of a client's deadline, and its most, that is left for our answer to travel.
 constexpr int kMarginPart = 10;
 constexpr absl::Duration kMaxMargin = absl::Milliseconds(250);
+
+// A timeout is the client's fault if its deadline leaves less time than this. Otherwise a client
+// could make a healthy node look slow.
+constexpr absl::Duration kMinFairTimeout = absl::Milliseconds(800);
 
 // A read holds one of few threads, and the files of a state that a snapshot may have replaced. One
 // of the whole store has a thread of its own and takes as long as its client waits.
@@ -101,7 +106,7 @@ void Call::OnMessage(absl::string_view bytes) {
 
 void Call::OnHalfClose() {
   BeginAnew();
-  if (!parsed_) return Fail(absl::InternalError("synod: the request cannot be parsed"));
+  if (!parsed_) return Fail(absl::InvalidArgumentError("synod: the request cannot be parsed"));
   begun_ = true;
   Begin();
 }
@@ -218,11 +223,11 @@ void Call::ReadNewest() {
   read_began_ = backend().Now();
   const std::shared_ptr<const kv::ReadView> view = backend().View();
   if (view->revision() < min_revision_) {
-    return Fail({absl::StatusCode::kUnavailable,
-                 absl::StrCat("synod: revision ", min_revision_,
-                              ", asked for in synod-min-revision, does not exist yet: the store is "
-                              "at ",
-                              view->revision())});
+    const absl::Status too_new = absl::UnavailableError(
+        absl::StrCat("synod: revision ", min_revision_,
+                     ", asked for in synod-min-revision, does not exist yet: the store is at ",
+                     view->revision()));
+    return Fail(etcd::WithOutcome(too_new, etcd::Reason::kRejected, etcd::Execution::kNotExecuted));
   }
   if (MayRead(*view)) Read(*view);
 }
@@ -335,6 +340,7 @@ void Call::ProposeNow(kv::Request request, std::shared_ptr<Event> applied) {
     if (applied != nullptr) applied->Notify();
     if (outcome.failure != group::Failure::kNone) return Fail(Explain(outcome.failure));
     if (outcome.result.error != kv::Error::kNone) return Fail(ToStatus(outcome.result.error));
+    has_written_ = true;
     Written(std::move(outcome.result));
   });
 }
@@ -360,16 +366,28 @@ void Call::Complete(kv::Revision revision) {
 void Call::Answer(const absl::Status& status, std::string message, HeaderList trailers) {
   trailers.Add("synod-member", environment_.name);
   if (options().observer != nullptr) {
-    options().observer->Finished(method_, status.code(), backend().Now() - started_);
+    options().observer->Finished(method_, status, backend().Now() - started_);
   }
-  Finish(status, std::move(trailers), std::move(message));
+  // A later step of a call says nothing about the writes of its earlier steps.
+  const bool partly_executed = has_written_ && !status.ok();
+  Finish(partly_executed ? etcd::WithExecution(status, etcd::Execution::kUnknown) : status,
+         std::move(trailers), std::move(message));
 }
 
 absl::Status Call::Explain(group::Failure failure) const {
   const bool cut_off =
       failure == group::Failure::kTimeout &&
       environment_.backend->Status().quorum_contact_age > environment_.options.quorum_contact_limit;
-  return cut_off ? ToStatus(errors::kTimeoutDueToConnectionLost) : ToStatus(failure);
+  if (cut_off) {
+    return etcd::WithOutcome(ToStatus(errors::kTimeoutDueToConnectionLost), etcd::Reason::kIsolated,
+                             etcd::Execution::kUnknown);
+  }
+  const bool timed_out =
+      failure == group::Failure::kTimeout || failure == group::Failure::kTimeoutNotApplied;
+  if (timed_out && client_deadline_ - started_ < kMinFairTimeout) {
+    return etcd::WithOutcome(ToStatus(failure), etcd::Reason::kDeadline, etcd::Execution::kUnknown);
+  }
+  return ToStatus(failure);
 }
 
 }  // namespace synod::api

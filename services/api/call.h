@@ -220,6 +220,7 @@ class Call : public GrpcCall {
   kv::CommandHeader header_;
   MemoryShare answer_memory_{&environment_.answers, client()};
   bool sending_part_ = false;
+  bool has_written_ = false;  // A proposal of this call has been applied.
   int messages_ = 0;
   bool parsed_ = false;
   bool begun_ = false;

@@ -2,75 +2,30 @@
 #ifndef SYNOD_SERVICES_API_CALL_OBSERVER_H_
 #define SYNOD_SERVICES_API_CALL_OBSERVER_H_
 
-#include <cstdint>
-
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
+#include "common/etcd/methods.h"
 
 namespace synod::api {
 
-// The methods of etcd's API that are served, but for those with streams of requests.
-enum class Method : uint8_t {
-  kRange,
-  kRangeStream,
-  kPut,
-  kDeleteRange,
-  kTxn,
-  kCompact,
-  kMemberList,
-  kMemberAdd,
-  kMemberRemove,
-  kMemberUpdate,
-  kMemberPromote,
-  kStatus,
-  kAlarm,
-  kDefragment,
-  kHash,
-  kHashKv,
-  kMoveLeader,
-  kDowngrade,
-  kLeaseGrant,
-  kLeaseRevoke,
-  kLeaseTimeToLive,
-  kLeaseLeases,
-  kLock,
-  kUnlock,
-  kCampaign,
-  kProclaim,
-  kLeader,
-  kObserve,
-  kResign,
-  kAuthEnable,
-  kAuthDisable,
-  kAuthStatus,
-  kAuthenticate,
-  kUserAdd,
-  kUserGet,
-  kUserList,
-  kUserDelete,
-  kUserChangePassword,
-  kUserGrantRole,
-  kUserRevokeRole,
-  kRoleAdd,
-  kRoleGet,
-  kRoleList,
-  kRoleDelete,
-  kRoleGrantPermission,
-  kRoleRevokePermission,
-};
-inline constexpr int kMethodCount = 46;
+using etcd::Method;
+
+// The observer receives the methods that precede the long-lived streams in Method.
+inline constexpr int kMethodCount = static_cast<int>(Method::kSnapshot);
 
 // As on the wire, without the leading slash: "etcdserverpb.KV/Range".
-absl::string_view MethodName(Method method);
+inline absl::string_view MethodName(Method method) {
+  return etcd::InfoOf(method).path.substr(1);
+}
 
 // Thread-safety: called from any thread, on the request path; must be quick.
 class CallObserver {
  public:
   virtual ~CallObserver() = default;
   virtual void Started(Method method) = 0;
-  // Once per Started; the code is what the client gets.
-  virtual void Finished(Method method, absl::StatusCode code, absl::Duration latency) = 0;
+  // Once per Started; the status is what the client gets.
+  virtual void Finished(Method method, const absl::Status& status, absl::Duration latency) = 0;
 };
 
 }  // namespace synod::api

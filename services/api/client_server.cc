@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "common/clock.h"
-#include "common/grpc/gateway_text.h"
+#include "common/etcd/methods.h"
 #include "common/grpc/json_gateway.h"
 #include "common/grpc/service.h"
 #include "common/http/server.h"
@@ -77,7 +77,7 @@ class LoopService final : public HttpService {
 
   std::unique_ptr<Exchange> Begin(const HeaderList& headers,
                                   ServerConnection* connection) override {
-    const bool json = IsGatewayPath(headers.Get(":path"));
+    const bool json = etcd::IsGatewayPath(headers.Get(":path"));
     return json ? gateway_.Begin(headers, connection, methods_)
                 : service_.Begin(headers, connection);
   }

@@ -1,12 +1,24 @@
 #include "services/api/error_table.h"
 
+#include <utility>
+
 #include "absl/strings/str_cat.h"
+#include "common/etcd/outcome.h"
 #include "services/kv/auth/rights.h"
 
 namespace synod::api {
 namespace {
 
 using enum absl::StatusCode;
+using etcd::Reason;
+
+// For failures whose status code does not imply the right outcome.
+absl::Status NotExecuted(Reason reason, absl::Status status) {
+  return etcd::WithOutcome(std::move(status), reason, etcd::Execution::kNotExecuted);
+}
+absl::Status MaybeExecuted(Reason reason, absl::Status status) {
+  return etcd::WithOutcome(std::move(status), reason, etcd::Execution::kUnknown);
+}
 
 // Of rights; and what has no other word.
 absl::Status RightsStatus(kv::Error error) {
@@ -77,7 +89,7 @@ absl::Status ToStatus(kv::Error error) {
     case kv::Error::kLeaseTtlTooLarge:
       return {kOutOfRange, "etcdserver: too large lease TTL"};
     case kv::Error::kLeaderChanged:
-      return {kUnavailable, "etcdserver: leader changed"};
+      return MaybeExecuted(Reason::kLeaderChanged, {kUnavailable, "etcdserver: leader changed"});
     case kv::Error::kNoSpace:
       return {kResourceExhausted, "etcdserver: mvcc: database space exceeded"};
     case kv::Error::kGivenUp:
@@ -126,11 +138,13 @@ absl::Status ToStatus(group::MemberRefusal refusal) {
       return {kFailedPrecondition, "etcdserver: too many learner members in cluster"};
     case group::MemberRefusal::kNotEnoughStarted:
       // etcd sends the error that its clients make of this one, which has lost its code.
-      return {kUnknown, "etcdserver: re-configuration failed due to not enough started members"};
+      return NotExecuted(
+          Reason::kRejected,
+          {kUnknown, "etcdserver: re-configuration failed due to not enough started members"});
     case group::MemberRefusal::kUnhealthy:
       break;
   }
-  return {kUnavailable, "etcdserver: unhealthy cluster"};
+  return NotExecuted(Reason::kUnhealthy, {kUnavailable, "etcdserver: unhealthy cluster"});
 }
 
 absl::Status ToStatus(group::Failure failure) {
@@ -138,22 +152,25 @@ absl::Status ToStatus(group::Failure failure) {
     case group::Failure::kNone:
       return absl::OkStatus();
     case group::Failure::kNoLeader:
-      return {kUnavailable, "etcdserver: no leader"};
+      return NotExecuted(Reason::kNoLeader, {kUnavailable, "etcdserver: no leader"});
     case group::Failure::kTimeoutLeaderFailed:
-      return {kUnavailable,
-              "etcdserver: request timed out, possibly due to previous leader failure"};
+      return MaybeExecuted(
+          Reason::kLeaderChanged,
+          {kUnavailable, "etcdserver: request timed out, possibly due to previous leader failure"});
     case group::Failure::kOverloaded:
       return {kResourceExhausted, "etcdserver: too many requests"};
     case group::Failure::kStopped:
-      return {kUnavailable, "etcdserver: server stopped"};
+      return MaybeExecuted(Reason::kStopping, {kUnavailable, "etcdserver: server stopped"});
     case group::Failure::kTimeoutNotApplied:
-      return {kUnavailable,
-              "etcdserver: request timed out, waiting for the applied index took too long"};
+      return MaybeExecuted(
+          Reason::kLagging,
+          {kUnavailable,
+           "etcdserver: request timed out, waiting for the applied index took too long"});
     case group::Failure::kSuperseded:
     case group::Failure::kTimeout:
       break;
   }
-  return {kUnavailable, "etcdserver: request timed out"};
+  return MaybeExecuted(Reason::kTimeout, {kUnavailable, "etcdserver: request timed out"});
 }
 
 absl::Status ToStatus(const EtcdError& error) {

@@ -159,7 +159,7 @@ class LeaseKeepAliveCall final : public GrpcCall {
     if (end_.has_value()) return;
     pb::LeaseKeepAliveRequest request;
     if (!request.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
-      return End(absl::InternalError("synod: the request cannot be parsed"));
+      return End(absl::InvalidArgumentError("synod: the request cannot be parsed"));
     }
     if (renewals_.size() >= kMostWaiting || unsent() >= kMostUnsent) {
       return End(ToStatus(group::Failure::kOverloaded));

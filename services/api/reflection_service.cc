@@ -34,7 +34,7 @@ class Conversation final : public GrpcCall {
   void OnMessage(absl::string_view bytes) override {
     if (finished_) return;
     if (!request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
-      return End(absl::InternalError("synod: the request cannot be parsed"));
+      return End(absl::InvalidArgumentError("synod: the request cannot be parsed"));
     }
     if (bytes.size() > kMaxRequestBytes) {
       return End(absl::InvalidArgumentError("reflection: the name is too long"));

@@ -2,24 +2,11 @@
 
 #include <string>
 
+#include "common/etcd/outcome.h"
 #include "common/metrics/instruments.h"
 
 namespace synod::node {
 namespace {
-
-// Not UNKNOWN: so is refused what a client asks of a lock or an election.
-bool IsServersFault(absl::StatusCode code) {
-  switch (code) {
-    case absl::StatusCode::kUnavailable:
-    case absl::StatusCode::kDeadlineExceeded:
-    case absl::StatusCode::kResourceExhausted:
-    case absl::StatusCode::kInternal:
-    case absl::StatusCode::kDataLoss:
-      return true;
-    default:
-      return false;
-  }
-}
 
 prometheus::Labels LabelsOf(api::Method method, absl::StatusCode code) {
   return {{"method", std::string(api::MethodName(method))},
@@ -50,16 +37,19 @@ void CallMetrics::Started(api::Method) {
   started_.fetch_add(1, std::memory_order_relaxed);
 }
 
-void CallMetrics::Finished(api::Method method, absl::StatusCode code, absl::Duration latency) {
+void CallMetrics::Finished(api::Method method, const absl::Status& status, absl::Duration latency) {
   finished_.fetch_add(1, std::memory_order_relaxed);
   const OneMethod& one = methods_[static_cast<size_t>(method)];
   one.seconds->Observe(absl::ToDoubleSeconds(latency));
-  if (code == absl::StatusCode::kOk) {
+  if (status.ok()) {
     one.succeeded->Increment();
     return;
   }
-  if (IsServersFault(code)) errors_.fetch_add(1, std::memory_order_relaxed);
-  calls_.Add(LabelsOf(method, code)).Increment();
+  // Balancers lower the weight of a node that reports errors, so clients must not cause any.
+  if (etcd::OutcomeOf(status).fault != etcd::Fault::kClient) {
+    errors_.fetch_add(1, std::memory_order_relaxed);
+  }
+  calls_.Add(LabelsOf(method, status.code())).Increment();
 }
 
 uint32_t CallMetrics::in_flight() const {

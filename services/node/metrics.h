@@ -24,7 +24,7 @@ class CallMetrics final : public api::CallObserver {
   explicit CallMetrics(prometheus::Registry& registry);
 
   void Started(api::Method method) override;
-  void Finished(api::Method method, absl::StatusCode code, absl::Duration latency) override;
+  void Finished(api::Method method, const absl::Status& status, absl::Duration latency) override;
 
   uint64_t finished_total() const { return finished_.load(std::memory_order_relaxed); }
   // Those that the node, not the client, is to blame for.

@@ -4,7 +4,7 @@
 #include <string>
 
 #include "common/check.h"
-#include "common/grpc/gateway_text.h"
+#include "common/etcd/methods.h"
 #include "common/grpc/json_gateway.h"
 #include "common/grpc/service.h"
 #include "common/http/server_connection.h"
@@ -41,8 +41,8 @@ class Service final : public HttpService {
  public:
   std::unique_ptr<Exchange> Begin(const HeaderList& headers,
                                   ServerConnection* connection) override {
-    return IsGatewayPath(headers.Get(":path")) ? gateway_.Begin(headers, connection, methods_)
-                                               : grpc_.Begin(headers, connection);
+    return etcd::IsGatewayPath(headers.Get(":path")) ? gateway_.Begin(headers, connection, methods_)
+                                                     : grpc_.Begin(headers, connection);
   }
 
   MemoryBudget& requests() { return requests_; }

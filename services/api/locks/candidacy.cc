@@ -4,6 +4,8 @@
 #include <utility>
 #include <variant>
 
+#include "common/etcd/metadata.h"
+#include "common/etcd/outcome.h"
 #include "common/random.h"
 #include "services/api/error_table.h"
 
@@ -31,7 +33,7 @@ watch::WatchRequest DeletionOf(std::string key, kv::Revision start) {
 
 void Candidacy::Enter(const std::string& name, int64_t lease, std::optional<std::string> value) {
   candidates_.emplace(name);
-  if (Metadata("synod-request-id").data() != nullptr) {
+  if (Metadata(etcd::kRequestIdKey).data() != nullptr) {
     return Fail(absl::InvalidArgumentError(
         "synod: Lock and Campaign take no synod-request-id: call again with the same lease"));
   }
@@ -101,7 +103,7 @@ void Candidacy::Fail(const absl::Status& status) {
     return Leave();
   }
   // It could not leave. A client that waits has waited long enough.
-  const bool stopped = status == ToStatus(group::Failure::kStopped);
+  const bool stopped = etcd::OutcomeOf(status).reason == etcd::Reason::kStopping;
   if (stopped || !cancelled() || ++leave_attempts_ >= kMostLeaveAttempts) {
     return WaitingCall::Fail(*failed_);
   }

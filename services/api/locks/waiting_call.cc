@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "common/check.h"
+#include "common/etcd/outcome.h"
 #include "services/api/error_table.h"
 #include "services/api/watch/watch_service.h"
 
@@ -40,8 +41,11 @@ void WaitingCall::Fail(const absl::Status& status) {
     case absl::StatusCode::kInternal:
       return Call::Fail(status);
     default:
-      return Call::Fail(absl::UnknownError(status.message()));
+      break;
   }
+  const etcd::Outcome outcome = etcd::OutcomeOf(status);
+  Call::Fail(
+      etcd::WithOutcome(absl::UnknownError(status.message()), outcome.reason, outcome.execution));
 }
 
 void WaitingCall::OnAbandon() {

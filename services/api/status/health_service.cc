@@ -17,7 +17,7 @@ class HealthService::Check final : public GrpcCall {
     parsed_ = request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
   }
   void OnHalfClose() override {
-    if (!parsed_) return Finish(absl::InternalError("synod: the request cannot be parsed"));
+    if (!parsed_) return Finish(absl::InvalidArgumentError("synod: the request cannot be parsed"));
     if (!service_->services_.contains(request_.service())) {
       return Finish(
           absl::NotFoundError(absl::StrCat("unknown service '", request_.service(), "'")));

@@ -62,7 +62,7 @@ class LatestStream final : public GrpcCall {
     parsed_ = request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
   }
   void OnHalfClose() override {
-    if (!parsed_) return End(absl::InternalError("synod: the request cannot be parsed"));
+    if (!parsed_) return End(absl::InvalidArgumentError("synod: the request cannot be parsed"));
     owner_->OnOpen(this, request_);
   }
   void OnAllSent() override {

@@ -70,7 +70,7 @@ void WatchStream::OnStart() {
 void WatchStream::OnMessage(absl::string_view bytes) {
   pb::WatchRequest request;
   if (!request.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
-    return owner_->OnOver(id_, absl::InternalError("synod: the request cannot be parsed"));
+    return owner_->OnOver(id_, absl::InvalidArgumentError("synod: the request cannot be parsed"));
   }
   const size_t cost = CostOf(request);
   const size_t asked = asked_bytes_.fetch_add(cost);

@@ -91,9 +91,7 @@ class Balancer {
   };
   struct PendingCall {
     ReplyDone done;
-    std::vector<std::string> tried;
-    int attempts = 0;
-    bool maybe_executed = false;
+    balancer::RetryState retry;
     // The attempt under way.
     uint64_t attempt = 0;
     absl::Duration began;
@@ -139,6 +137,7 @@ class Balancer {
   void Arrive(size_t operation, uint64_t attempt, size_t node, uint64_t node_life);
   void OnReply(size_t operation, uint64_t attempt, Reply&& reply);
   void AttemptFailed(size_t operation, uint64_t attempt, bool unprocessed);
+  void EndInFailure(size_t operation);
   void DropLostCalls();
   void CheckAlive(const PendingCall& call);
   PendingCall* Find(size_t operation, uint64_t attempt);

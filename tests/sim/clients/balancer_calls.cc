@@ -3,11 +3,15 @@
 #include <utility>
 
 #include "balancer/control/follower.h"
+#include "common/etcd/methods.h"
 #include "tests/sim/clients/balancer.h"
 #include "tests/sim/world/say.h"
 
 namespace synod::sim {
 namespace {
+
+using FailureKind = balancer::FailedAttempt::Kind;
+using RetryVerdict = balancer::RetryState::Verdict;
 
 absl::string_view PathOf(const Operation& operation) {
   const auto* write = std::get_if<WriteOperation>(&operation.body);
@@ -26,7 +30,12 @@ bool IsNamed(const Operation& operation) {
 }  // namespace
 
 void Balancer::Call(size_t operation, ReplyDone done) {
-  life_->calls[operation].done = std::move(done);
+  PendingCall& call = life_->calls[operation];
+  call.done = std::move(done);
+  call.retry =
+      balancer::RetryState(etcd::IsIdempotent(etcd::FindMethod(PathOf(history_[operation])),
+                                              IsNamed(history_[operation])) ||
+                           Injected(Bug::kReplayUnknownWrites));
   StartAttempt(operation);
 }
 
@@ -45,25 +54,23 @@ void Balancer::End(size_t operation, Reply&& reply) {
   call.mapped().done(std::move(reply));
 }
 
+void Balancer::EndInFailure(size_t operation) {
+  const bool unknown =
+      life_->calls.at(operation).retry.maybe_executed() && !Injected(Bug::kDenyLostWrites);
+  End(operation,
+      ReplyWithout(history_[operation], unknown ? Outcome::kAmbiguous : Outcome::kRefused));
+}
+
 void Balancer::StartAttempt(size_t operation) {
   Life& life = *life_;
   PendingCall& call = life.calls.at(operation);
   const absl::Duration now = world_.loop.now();
-  ++call.attempts;
   call.attempt = next_attempt_++;
   call.began = now;
-  balancer::Attempt attempt{.path = PathOf(history_[operation]), .tried_addresses = call.tried};
-  call.route = life.router.Pick(attempt, now);
-  if (call.route.backend == nullptr && !call.tried.empty()) {
-    call.tried.clear();
-    attempt.tried_addresses.clear();
-    call.route = life.router.Pick(attempt, now);
-  }
+  call.route = call.retry.Pick(life.router, PathOf(history_[operation]), now);
   if (call.route.backend == nullptr) {
     world_.coverage.Saw(Situation::kBalancerRefused);
-    return End(operation,
-               ReplyWithout(history_[operation],
-                            call.maybe_executed ? Outcome::kAmbiguous : Outcome::kRefused));
+    return EndInFailure(operation);
   }
   call.active = balancer::ActiveCall(call.route.backend->stats, call.route.method_class, now);
   call.node = NodeAt(call.route.backend->address);
@@ -122,7 +129,15 @@ void Balancer::OnReply(size_t operation, uint64_t attempt, Reply&& reply) {
   if (answered && call->to_stale_leader) world_.coverage.Saw(Situation::kStaleLeaderForwarded);
   call->active.Finish(answered ? balancer::CallResult::kAnswered : balancer::CallResult::kFailed,
                       world_.loop.now());
-  End(operation, std::move(reply));
+  if (answered) return End(operation, std::move(reply));
+  // Treats every failure as the node's own fault, which retries more often than the proxy does.
+  const balancer::FailedAttempt failed{.kind = OutcomeOf(reply) == Outcome::kRefused
+                                                   ? FailureKind::kNotExecuted
+                                                   : FailureKind::kUnknown};
+  if (call->retry.OnFailure(failed, call->route, life_->budget) != RetryVerdict::kRetry) {
+    return EndInFailure(operation);
+  }
+  StartAttempt(operation);
 }
 
 void Balancer::AttemptFailed(size_t operation, uint64_t attempt, bool unprocessed) {
@@ -131,24 +146,16 @@ void Balancer::AttemptFailed(size_t operation, uint64_t attempt, bool unprocesse
   const bool blamed = !Injected(Bug::kKeepDeadBackends);
   call->active.Finish(blamed ? balancer::CallResult::kFailed : balancer::CallResult::kAnswered,
                       world_.loop.now());
-  if (!unprocessed && !Injected(Bug::kDenyLostWrites)) call->maybe_executed = true;
-  const bool idempotent =
-      balancer::IsIdempotent(PathOf(history_[operation])) || IsNamed(history_[operation]);
   const balancer::FailedAttempt failed{
-      .unprocessed = unprocessed,
-      .idempotent = idempotent || Injected(Bug::kReplayUnknownWrites),
-      .repeatable = true,
-      .at_dead = unprocessed ? absl::ZeroDuration() : world_.loop.now() - call->began,
-      .attempts = call->attempts,
-      .backends = call->route.view->backends.size()};
-  if (!balancer::MayReplay(failed, life_->budget)) {
-    if (!unprocessed && !idempotent) world_.coverage.Saw(Situation::kLostWriteNotReplayed);
-    return End(operation,
-               ReplyWithout(history_[operation],
-                            call->maybe_executed ? Outcome::kAmbiguous : Outcome::kRefused));
+      .kind = unprocessed ? FailureKind::kUnprocessed : FailureKind::kConnectionLost,
+      .at_dead = unprocessed ? absl::ZeroDuration() : world_.loop.now() - call->began};
+  if (call->retry.OnFailure(failed, call->route, life_->budget) != RetryVerdict::kRetry) {
+    if (!unprocessed && !call->retry.idempotent()) {
+      world_.coverage.Saw(Situation::kLostWriteNotReplayed);
+    }
+    return EndInFailure(operation);
   }
   world_.coverage.Saw(unprocessed ? Situation::kRefusedCallReplayed : Situation::kLostReadReplayed);
-  call->tried.push_back(call->route.backend->address);
   StartAttempt(operation);
 }
 

@@ -20,7 +20,7 @@ synod_test(maintenance_service_test SOURCES maintenance_service_test.cc
 synod_test(member_service_test SOURCES member_service_test.cc DEPS synod::api_test_node)
 synod_test(misbehaving_clients_test SOURCES misbehaving_clients_test.cc
   DEPS synod::api_test_node synod::test_http2)
-synod_test(raw_requests_test SOURCES raw_requests_test.cc
+synod_test(raw_requests_test SOURCES outcomes_test.cc raw_requests_test.cc
   DEPS synod::api_test_node synod::test_http2)
 synod_test(snapshot_service_test SOURCES snapshot_service_test.cc
   DEPS synod::api_test_node synod::test_support)

@@ -22,7 +22,7 @@ using grpc::StatusCode;
 class CountingObserver final : public CallObserver {
  public:
   void Started(Method) override { ++started; }
-  void Finished(Method, absl::StatusCode, absl::Duration) override {}
+  void Finished(Method, const absl::Status&, absl::Duration) override {}
   std::atomic<int> started = 0;
 };
 

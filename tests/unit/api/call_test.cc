@@ -162,9 +162,9 @@ TEST_F(CallTest, ACancelledCallDoesNoHarm) {
 class Counter final : public CallObserver {
  public:
   void Started(Method) override { ++started; }
-  void Finished(Method method, absl::StatusCode code, absl::Duration latency) override {
+  void Finished(Method method, const absl::Status& status, absl::Duration latency) override {
     absl::MutexLock lock(&mutex);
-    ++finished[{method, code}];
+    ++finished[{method, status.code()}];
     EXPECT_GE(latency, absl::ZeroDuration());
   }
   std::atomic<int> started = 0;

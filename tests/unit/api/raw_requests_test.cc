@@ -50,7 +50,7 @@ const std::string& KeyA() {
 
 TEST_F(RawRequestsTest, WhatCannotBeParsedIsNotCalledUnserved) {
   EXPECT_EQ(Range(Frame(KeyA())), "0 ");
-  const std::string refused = "13 synod: the request cannot be parsed";
+  const std::string refused = "3 synod: the request cannot be parsed";
   EXPECT_EQ(Range(Frame("\xff\xff\xff")), refused);
   EXPECT_EQ(Range(""), refused) << "no message";
   EXPECT_EQ(Range(Frame(KeyA()) + Frame(KeyA())), refused) << "two messages";

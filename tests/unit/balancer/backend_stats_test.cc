@@ -78,6 +78,14 @@ TEST_F(ActiveCallTest, TheCallsOfAllWorkersAddUp) {
   EXPECT_EQ(stats_->calls_total.Sum(), 40);
 }
 
+TEST_F(ActiveCallTest, DeadlinesThatNoBackendCouldMeetDoNotCount) {
+  for (int ms = 0; ms < 3000; ms += 100) {
+    const absl::Duration started = kStart + absl::Milliseconds(ms);
+    Call(kRead, started).Finish(CallResult::kOverdue, started + absl::Microseconds(100));
+  }
+  EXPECT_EQ(stats_->consecutive_failures, 0);
+}
+
 TEST_F(ActiveCallTest, OverdueCallsCountOnceABackendAnswersNothingAtAll) {
   const auto give_up = [this](MethodClass method_class, int at_ms,
                               CallResult result = CallResult::kOverdue) {

@@ -1,6 +1,9 @@
 #include "balancer/policies/replay.h"
 
+#include <memory>
+
 #include "gtest/gtest.h"
+#include "tests/unit/balancer/backends.h"
 
 namespace synod::balancer {
 namespace {
@@ -14,63 +17,81 @@ TEST(RetryBudgetTest, FiveFailuresStopRetriesAndSuccessesBringThemBack) {
   EXPECT_TRUE(budget.OnFailure());
 }
 
-FailedAttempt First(bool unprocessed, bool idempotent) {
-  return {.unprocessed = unprocessed,
-          .idempotent = idempotent,
-          .repeatable = true,
-          .attempts = 1,
-          .backends = 3};
+class RetryStateTest : public ::testing::Test {
+ protected:
+  using Kind = FailedAttempt::Kind;
+  using Verdict = RetryState::Verdict;
+
+  static std::shared_ptr<View> ThreeBackends() {
+    auto view = std::make_shared<View>();
+    view->policy = "round_robin";
+    view->backends = ReadyBackends(3);
+    return view;
+  }
+
+  // Makes one more attempt of `call`, which fails in the given way.
+  Verdict Attempt(RetryState& call, const FailedAttempt& failed) {
+    const Route route = call.Pick(router_, "/etcdserverpb.KV/Put", absl::ZeroDuration());
+    return call.OnFailure(failed, route, budget_);
+  }
+  Verdict FirstAttempt(bool idempotent, const FailedAttempt& failed) {
+    RetryState call(idempotent);
+    return Attempt(call, failed);
+  }
+
+  Router router_{ThreeBackends(), /*seed=*/1};
+  RetryBudget budget_;
+};
+
+TEST_F(RetryStateTest, RepeatsWhatMayHaveRunOnlyIfItIsIdempotent) {
+  for (const Kind kind : {Kind::kUnprocessed, Kind::kNotExecuted}) {
+    EXPECT_EQ(FirstAttempt(/*idempotent=*/false, {kind}), Verdict::kRetry);
+  }
+  for (const Kind kind : {Kind::kUnknown, Kind::kConnectionLost}) {
+    EXPECT_EQ(FirstAttempt(/*idempotent=*/false, {kind}), Verdict::kGiveUp);
+    EXPECT_EQ(FirstAttempt(/*idempotent=*/true, {kind}), Verdict::kRetry);
+  }
 }
 
-TEST(MayReplayTest, WhatNobodyActedOnAndReads) {
-  RetryBudget budget;
-  EXPECT_TRUE(MayReplay(First(true, false), budget));
-  EXPECT_TRUE(MayReplay(First(true, true), budget));
-  EXPECT_TRUE(MayReplay(First(false, true), budget));
-  EXPECT_FALSE(MayReplay(First(false, false), budget)) << "a write that may have been executed";
+TEST_F(RetryStateTest, NeverForgetsAnAttemptThatMayHaveRun) {
+  for (const Kind kind : {Kind::kUnknown, Kind::kConnectionLost}) {
+    RetryState call(/*idempotent=*/true);
+    Attempt(call, {Kind::kUnprocessed});
+    EXPECT_FALSE(call.maybe_executed());
+    Attempt(call, {kind});
+    Attempt(call, {Kind::kNotExecuted});
+    EXPECT_TRUE(call.maybe_executed());
+  }
 }
 
-TEST(MayReplayTest, NotWhatMayHaveKilledABackend) {
-  RetryBudget budget;
-  FailedAttempt failed = First(false, true);
-  failed.at_dead = kMayHaveKilled - absl::Milliseconds(1);
-  EXPECT_TRUE(MayReplay(failed, budget));
-  failed.at_dead = kMayHaveKilled;
-  EXPECT_FALSE(MayReplay(failed, budget));
+TEST_F(RetryStateTest, DoesNotRepeatWhatMayHaveKilledABackend) {
+  FailedAttempt failed{.kind = Kind::kConnectionLost, .at_dead = kMayHaveKilled};
+  EXPECT_EQ(FirstAttempt(/*idempotent=*/true, failed), Verdict::kSuspect);
+  failed.at_dead -= absl::Milliseconds(1);
+  EXPECT_EQ(FirstAttempt(/*idempotent=*/true, failed), Verdict::kRetry);
 }
 
-TEST(MayReplayTest, NotWithoutTheWholeRequestNorForEver) {
-  RetryBudget budget;
-  FailedAttempt failed = First(true, true);
-  failed.repeatable = false;
-  EXPECT_FALSE(MayReplay(failed, budget));
-  failed.repeatable = true;
-  failed.attempts = 3;
-  EXPECT_TRUE(MayReplay(failed, budget)) << "once around, and one more";
-  failed.attempts = 4;
-  EXPECT_FALSE(MayReplay(failed, budget));
+TEST_F(RetryStateTest, NeedsTheWholeRequest) {
+  EXPECT_EQ(FirstAttempt(/*idempotent=*/true, {.kind = Kind::kUnprocessed, .request_kept = false}),
+            Verdict::kGiveUp);
 }
 
-TEST(MayReplayTest, TheBudgetCountsReadsThatMayHaveRun) {
-  RetryBudget budget;
-  for (int i = 0; i < 20; ++i) EXPECT_TRUE(MayReplay(First(true, true), budget)) << i;
-  for (int i = 0; i < 4; ++i) EXPECT_TRUE(MayReplay(First(false, true), budget)) << i;
-  EXPECT_FALSE(MayReplay(First(false, true), budget));
+TEST_F(RetryStateTest, TriesEachBackendOnceAndOneMore) {
+  RetryState call;
+  for (int i = 0; i < 3; ++i) EXPECT_EQ(Attempt(call, {Kind::kUnprocessed}), Verdict::kRetry);
+  EXPECT_FALSE(call.tried_all());
+  EXPECT_EQ(Attempt(call, {Kind::kUnprocessed}), Verdict::kGiveUp);
+  EXPECT_TRUE(call.tried_all());
 }
 
-// Of sixty reads under way twenty were at the node that died, and sixteen of them failed.
-TEST(MayReplayTest, AllReadsOfADeadBackendAreGivenToAnother) {
-  RetryBudget budget;
-  FailedAttempt failed = First(false, true);
-  failed.first_loss = true;
-  for (int i = 0; i < 20; ++i) EXPECT_TRUE(MayReplay(failed, budget)) << i;
-  failed.first_loss = false;
-  for (int i = 0; i < 4; ++i) EXPECT_TRUE(MayReplay(failed, budget)) << i;
-  EXPECT_FALSE(MayReplay(failed, budget)) << "who loses one after the other is counted";
-  failed.first_loss = true;
-  EXPECT_TRUE(MayReplay(failed, budget)) << "whatever the budget";
-  failed.idempotent = false;
-  EXPECT_FALSE(MayReplay(failed, budget));
+TEST_F(RetryStateTest, TheBudgetExemptsUnprocessedAttemptsAndAFirstLoss) {
+  for (int i = 0; i < 4; ++i) EXPECT_EQ(FirstAttempt(true, {Kind::kUnknown}), Verdict::kRetry);
+  EXPECT_EQ(FirstAttempt(true, {Kind::kUnknown}), Verdict::kGiveUp);
+  EXPECT_EQ(FirstAttempt(true, {Kind::kNotExecuted}), Verdict::kGiveUp);
+  EXPECT_EQ(FirstAttempt(true, {Kind::kUnprocessed}), Verdict::kRetry);
+  RetryState call(/*idempotent=*/true);
+  EXPECT_EQ(Attempt(call, {Kind::kConnectionLost}), Verdict::kRetry);
+  EXPECT_EQ(Attempt(call, {Kind::kConnectionLost}), Verdict::kGiveUp);
 }
 
 }  // namespace

@@ -4,6 +4,7 @@
 #include <set>
 #include <string>
 
+#include "common/etcd/methods.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "tests/unit/balancer/backends.h"
@@ -93,7 +94,7 @@ TEST(MethodTableTest, ClassesFollowTheMethods) {
   };
   for (const Case& c : cases) {
     EXPECT_EQ(ClassifyMethod(c.path), c.method_class) << c.path;
-    EXPECT_EQ(IsIdempotent(c.path), c.idempotent) << c.path;
+    EXPECT_EQ(etcd::IsIdempotent(etcd::FindMethod(c.path), false), c.idempotent) << c.path;
   }
 }
 

@@ -2,6 +2,7 @@ synod_test(common_test
   SOURCES random_test.cc flags_test.cc url_test.cc log_test.cc memory_budget_test.cc
           steady_wait_test.cc utf8_test.cc
   DEPS synod::base synod::config synod::log synod::metrics synod::url absl::synchronization)
+synod_test(etcd_test SOURCES etcd_test.cc DEPS synod::etcd)
 synod_test(grpc_service_test SOURCES grpc_service_test.cc
   DEPS synod::grpc_service synod::test_http2 ZLIB::ZLIB)
 synod_test(json_gateway_test SOURCES json_gateway_test.cc json_messages_test.cc

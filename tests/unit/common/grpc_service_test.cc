@@ -208,9 +208,9 @@ TEST_F(GrpcServiceTest, UnpacksWhatAClientCompresses) {
   }
   const test::Headers gzip = {{"grpc-encoding", "gzip"}};
   EXPECT_EQ(Answer("/test/Unary", Frame("no gzip", 1), gzip),
-            "13 synod: the request cannot be parsed: its compression is damaged");
+            "3 synod: the request cannot be parsed: its compression is damaged");
   EXPECT_THAT(Answer("/test/Unary", Frame("x", 1)),
-              HasSubstr("13 synod: the request cannot be parsed: it is marked"));
+              HasSubstr("3 synod: the request cannot be parsed: it is marked"));
   EXPECT_THAT(Answer("/test/Unary", Frame("x", 1), {{"grpc-encoding", "snappy"}}),
               HasSubstr("12 messages compressed by 'snappy'"));
   // 8 MiB of zeros in a few kilobytes.
@@ -253,7 +253,7 @@ TEST_F(GrpcServiceTest, HeadersOfAMethodGoAhead) {
 TEST_F(GrpcServiceTest, RefusesWhatItCannotServeByName) {
   EXPECT_EQ(Answer("/test/Nothing", Frame("x")), "12 synod: /test/Nothing is not served");
   EXPECT_EQ(Answer("/test/Unary", "\x7f\xff"),
-            "13 synod: the request cannot be parsed: it ends in the middle of a message");
+            "3 synod: the request cannot be parsed: it ends in the middle of a message");
   EXPECT_EQ(Answer("/test/Unary", std::string("\0\x7f\xff\xff\xff", 5)),
             "8 grpc: received message larger than max (2147483647 vs. 4194304)");
   EXPECT_THAT(Answer("/test/Unary", Frame("x"), {{"metadata", std::string(20'000, 'm')}}),

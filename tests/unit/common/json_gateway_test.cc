@@ -310,17 +310,5 @@ TEST_F(JsonGatewayTest, ARequestThatDoesNotEndIsRefused) {
   EXPECT_THAT(client->raw_text(), StartsWith("HTTP/1.1 504 "));
 }
 
-TEST(GatewayTextTest, KnowsThePathsOfEtcd) {
-  EXPECT_EQ(GatewayMethod("/v3/kv/range"), "/etcdserverpb.KV/Range");
-  EXPECT_EQ(GatewayMethod("/v3beta/watch?a=b"), "/etcdserverpb.Watch/Watch");
-  EXPECT_EQ(GatewayMethod("/v3/kv/lease/revoke"), "/etcdserverpb.Lease/LeaseRevoke");
-  EXPECT_EQ(GatewayMethod("/v3/lock/unlock"), "/v3lockpb.Lock/Unlock");
-  for (const char* path : {"/v3alpha/watch", "/v3/watch/", "/v3", "/v3/", "/v3lockpb.Lock/Lock"}) {
-    EXPECT_EQ(GatewayMethod(path), "") << path;
-  }
-  EXPECT_TRUE(IsGatewayPath("/v3/nothing"));
-  EXPECT_FALSE(IsGatewayPath("/v3lockpb.Lock/Lock"));
-}
-
 }  // namespace
 }  // namespace synod

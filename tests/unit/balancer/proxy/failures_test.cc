@@ -16,11 +16,14 @@ using test::RunUntil;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-// A node's whole answer.
-test::Headers Unavailable(const std::string& message) {
+constexpr char kStopping[] = "unknown;reason=stopping;fault=node";
+constexpr char kNoLeader[] = "not-executed;reason=no-leader;fault=cluster";
+
+// A node's trailers-only response.
+test::Headers Unavailable(const std::string& outcome) {
   test::Headers headers = GrpcResponse();
   headers.push_back({"grpc-status", "14"});
-  headers.push_back({"grpc-message", message});
+  headers.push_back({"synod-outcome", outcome});
   headers.push_back({"synod-member", "n1"});
   return headers;
 }
@@ -50,14 +53,20 @@ class FailuresTest : public ::testing::Test {
                          [&] { return backend_->stream(1).data == "the request"; }));
   }
 
-  // The call arrives at the other backend, whole, and is answered there.
-  void ExpectReplay() {
+  // Returns the connection to the other backend, or null if the proxy opens none.
+  std::unique_ptr<RawPeer> AcceptReplay() {
     std::unique_ptr<RawPeer> other;
     for (int i = 0; i < 100 && other == nullptr; ++i) {
       client_->Step(1);
       backend_->Step(1);
       other = other_listener_->Accept({}, absl::Milliseconds(20));
     }
+    return other;
+  }
+
+  // The call arrives at the other backend, whole, and is answered there.
+  void ExpectReplay() {
+    const std::unique_ptr<RawPeer> other = AcceptReplay();
     ASSERT_NE(other, nullptr);
     ASSERT_TRUE(RunUntil({client_.get(), backend_.get(), other.get()}, [&] {
       AnswerAll(*other, "answer");
@@ -140,6 +149,41 @@ TEST_F(FailuresTest, AWriteWithARequestIdIsReplayed) {
   StartCall(kWrite, kCluster);
   backend_->Close(/*abort=*/true);
   ExpectReplay();
+}
+
+TEST_F(FailuresTest, AMemberChangeIsNotReplayedEvenWithARequestId) {
+  request_id_ = "1/order-17";
+  StartCall("/etcdserverpb.Cluster/MemberAdd", kCluster);
+  backend_->Close(/*abort=*/true);
+  ExpectUnavailable("may or may not have been executed");
+  EXPECT_THAT(client_->stream(1).Header("synod-outcome"), StartsWith("unknown;"));
+}
+
+TEST_F(FailuresTest, AWriteThatANodeDidNotExecuteIsTriedElsewhere) {
+  StartCall(kWrite, kCluster);
+  backend_->Respond(1, Unavailable("not-executed;reason=stopping;fault=node"), /*end=*/true);
+  ExpectReplay();
+}
+
+TEST_F(FailuresTest, AWriteThatMayHaveRunStaysUnknownWhenNoBackendIsLeft) {
+  request_id_ = "1/order-17";
+  StartCall(kWrite, kCluster);
+  proxy_->SetBackends({}, kCluster);
+  Settle(*proxy_);
+  backend_->Respond(1, Unavailable(kStopping), /*end=*/true);
+  ExpectUnavailable("may or may not have been executed");
+}
+
+TEST_F(FailuresTest, AWriteThatMayHaveRunStaysUnknownWhenItsRetryIsRejected) {
+  request_id_ = "1/order-17";
+  StartCall(kWrite, kCluster);
+  backend_->Respond(1, Unavailable(kStopping), /*end=*/true);
+  const std::unique_ptr<RawPeer> other = AcceptReplay();
+  ASSERT_NE(other, nullptr);
+  ASSERT_TRUE(RunUntil({other.get()}, [&] { return other->stream(1).ended; }));
+  other->Respond(1, Unavailable(kNoLeader), /*end=*/true);
+  ASSERT_TRUE(RunUntil({client_.get(), other.get()}, [&] { return client_->stream(1).ended; }));
+  EXPECT_EQ(client_->stream(1).Header("synod-outcome"), "unknown;reason=no-leader;fault=cluster");
 }
 
 TEST_F(FailuresTest, AReadThatMayHaveRunIsReplayed) {
@@ -235,7 +279,7 @@ TEST_F(FailuresTest, AnAnsweredPingKeepsASilentCallAlive) {
 
 TEST_F(FailuresTest, AReadThatANodeCannotServeIsTriedElsewhere) {
   StartCall(kRead, kCluster);
-  backend_->Respond(1, Unavailable("etcdserver: server stopped"), /*end=*/true);
+  backend_->Respond(1, Unavailable(kStopping), /*end=*/true);
   ExpectReplay();
   EXPECT_EQ((*proxy_)->counters().calls.retries_total, 1u);
   EXPECT_EQ(hit_stats().consecutive_failures.load(), 1u);
@@ -245,8 +289,8 @@ TEST_F(FailuresTest, AReadThatANodeCannotServeIsTriedElsewhere) {
 
 // Another node would say the same, or the node has said something that may have been executed.
 TEST_F(FailuresTest, OtherAnswersArePassedOn) {
-  const test::Headers no_leader = Unavailable("etcdserver: no leader");
-  const test::Headers stopped = Unavailable("etcdserver: server stopped");
+  const test::Headers no_leader = Unavailable(kNoLeader);
+  const test::Headers stopped = Unavailable(kStopping);
   for (const auto& [path, answer] : {std::pair(kRead, &no_leader), std::pair(kWrite, &stopped)}) {
     StartCall(path, kCluster);
     backend_->Respond(1, *answer, /*end=*/true);

@@ -4,6 +4,7 @@
 
 #include <memory>
 #include <string>
+#include <utility>
 
 #include "tests/unit/balancer/proxy/proxy_fixture.h"
 
@@ -110,6 +111,37 @@ TEST(Http1ClientsTest, AStreamThatBreaksEndsTheConnection) {
   backend->Close();
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
   EXPECT_THAT(client->raw_text(), EndsWith("x\r\n"));  // not as if the answer were complete
+}
+
+TEST(Http1ClientsTest, MalformedRequestsGetA4xx) {
+  TestProxy proxy({}, {}, kCluster);
+  std::string many_fields;
+  for (int i = 0; i < 1000; ++i) many_fields += "a: b\r\n";
+  const std::pair<std::string, const char*> cases[] = {
+      {many_fields, "HTTP/1.1 431 "}, {"content-type: application/grpc\r\n", "HTTP/1.1 415 "}};
+  for (const auto& [fields, status_line] : cases) {
+    const auto client = RawPeer::Connect(proxy.port());
+    client->parse = false;
+    client->WriteRaw("POST /v3/kv/put HTTP/1.1\r\n" + fields + "\r\n");
+    ASSERT_TRUE(RunUntil({client.get()}, [&] { return !client->raw_text().empty(); }));
+    EXPECT_THAT(client->raw_text(), StartsWith(status_line));
+  }
+}
+
+TEST(HttpClientsTest, TooLargeHeadersAreRejectedInTheClientsProtocol) {
+  TestProxy proxy({}, {}, kCluster);
+  const auto client = RawPeer::Connect(proxy.port());
+  for (const auto& [type, status] :
+       {std::pair("application/json", "431"), std::pair("application/grpc", "200")}) {
+    const int32_t id = client->Request({{":method", "POST"},
+                                        {":scheme", "http"},
+                                        {":path", "/a.B/C"},
+                                        {":authority", "a"},
+                                        {"cookie", std::string(20'000, 'c')},
+                                        {"content-type", type}});
+    ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(id).ended; }));
+    EXPECT_EQ(client->stream(id).Header(":status"), status);
+  }
 }
 
 TEST(Http1ClientsTest, HearTheProxysErrorsAsJson) {

@@ -95,40 +95,32 @@ TEST(GrpcContentTypeTest, AcceptsTheFamilyOnly) {
 TEST(CallResultTest, BlamesNoNodeForItsClusterOrItsClient) {
   struct Case {
     const char* status;
-    const char* message;
-    CallResult of_node;
-    CallResult of_stranger;  // without synod-member
+    const char* outcome;
+    CallResult result;
   };
   using enum CallResult;
   const Case cases[] = {
-      {"0", "", kAnswered, kAnswered},
-      {"5", "etcdserver: member not found", kAnswered, kAnswered},
-      {"13", "etcdserver: no leader", kFailed, kFailed},
-      {"13", "synod: the request cannot be parsed", kCancelled, kCancelled},
-      {"x", "etcdserver: no leader", kFailed, kFailed},
-      {"14", "etcdserver: no leader", kCancelled, kFailed},
-      {"14", "etcdserver: request timed out", kCancelled, kFailed},
-      {"14", "etcdserver: request timed out, possibly due to previous leader failure", kCancelled,
-       kFailed},
-      {"14", "etcdserver: request timed out, possibly due to connection lost", kFailed, kFailed},
-      {"14", "etcdserver: request timed out, waiting for the applied index took too long", kFailed,
-       kFailed},
-      {"14", "etcdserver: server stopped", kFailed, kFailed},
-      {"14", "synod: revision 9, asked for in synod-min-revision, does not exist yet", kCancelled,
-       kFailed},
-      {"14", "connection reset", kFailed, kFailed},
+      {"0", "", kAnswered},
+      {"5", "", kAnswered},
+      {"13", "", kClientError},
+      {"14", "", kFailed},
+      {"x", "", kFailed},
+      {"14", "nonsense", kFailed},
+      {"5", "not-executed;reason=rejected;fault=client", kClientError},
+      {"14", "unknown;reason=deadline;fault=client", kClientError},
+      {"14", "not-executed;reason=no-leader;fault=cluster", kCancelled},
+      {"13", "unknown;reason=internal;fault=node", kFailed},
   };
   for (const Case& c : cases) {
-    SCOPED_TRACE(c.message);
     HeaderList last;
     last.Add("grpc-status", c.status);
-    last.Add("grpc-message", c.message);
-    EXPECT_EQ(ResultOf(last, false), c.of_stranger);
-    last.Add("synod-member", "n1");
-    EXPECT_EQ(ResultOf(last, false), c.of_node);
+    last.Add("synod-outcome", c.outcome);
+    EXPECT_EQ(ResultOf(last), c.result) << c.status << " " << c.outcome;
   }
-  EXPECT_EQ(ResultOf(HeaderList(), false), kAnswered);
-  EXPECT_EQ(ResultOf(HeaderList(), true), kFailed);
+  HeaderList http;
+  EXPECT_EQ(ResultOf(http), kAnswered);
+  http.Add(":status", "503");
+  EXPECT_EQ(ResultOf(http), kFailed);
 }
 
 TEST(HeaderListTest, KeepsOrderAndReplacesTheFirst) {

@@ -1,0 +1,5 @@
+# What nodes and balancers must agree on: methods, metadata names and the outcomes of failed calls.
+synod_library(etcd
+  SOURCES methods.cc outcome.cc
+  DEPS absl::span absl::status absl::strings
+  PRIVATE_DEPS absl::cord absl::flat_hash_map)

@@ -1,0 +1,29 @@
+// Names of the gRPC metadata that clients, balancers and nodes exchange.
+#ifndef SYNOD_COMMON_ETCD_METADATA_H_
+#define SYNOD_COMMON_ETCD_METADATA_H_
+
+namespace synod::etcd {
+
+// Request metadata defined by etcd.
+inline constexpr char kTokenKey[] = "token";
+inline constexpr char kAuthorizationKey[] = "authorization";
+inline constexpr char kHasLeaderKey[] = "hasleader";
+inline constexpr char kClientApiVersionKey[] = "client-api-version";
+
+// Identifies a write, so that it takes effect once however often it is sent.
+inline constexpr char kRequestIdKey[] = "synod-request-id";
+// The oldest revision from which a read may be served.
+inline constexpr char kMinRevisionKey[] = "synod-min-revision";
+// Set by a balancer to distinguish the clients that share its connection.
+inline constexpr char kClientKey[] = "synod-client";
+// Set by a balancer that presents its own certificate, which must not identify the user.
+inline constexpr char kForwardedKey[] = "synod-forwarded";
+
+// Response metadata: the responding member, its revision, and the outcome of a failure (outcome.h).
+inline constexpr char kMemberKey[] = "synod-member";
+inline constexpr char kRevisionKey[] = "synod-revision";
+inline constexpr char kOutcomeKey[] = "synod-outcome";
+
+}  // namespace synod::etcd
+
+#endif  // SYNOD_COMMON_ETCD_METADATA_H_

@@ -1,0 +1,145 @@
+#include "common/etcd/methods.h"
+
+#include <cstddef>
+#include <iterator>
+
+#include "absl/container/flat_hash_map.h"
+#include "absl/strings/strip.h"
+
+namespace synod::etcd {
+namespace {
+
+using enum Method;
+using enum MethodKind;
+using enum Replay;
+
+// The gateway paths are those in the annotations of etcd's api/etcdserverpb/rpc.proto. Membership
+// changes bypass the state machine's deduplication, and Lock and Campaign reject a request ID.
+constexpr MethodInfo kMethods[] = {
+    {kRange, "/etcdserverpb.KV/Range", "kv/range", kRead, kAlways},
+    {kRangeStream, "/etcdserverpb.KV/RangeStream", "", kStream, kAlways},
+    {kPut, "/etcdserverpb.KV/Put", "kv/put", kWrite, kWithRequestId},
+    {kDeleteRange, "/etcdserverpb.KV/DeleteRange", "kv/deleterange", kWrite, kWithRequestId},
+    {kTxn, "/etcdserverpb.KV/Txn", "kv/txn", kWrite, kWithRequestId},
+    {kCompact, "/etcdserverpb.KV/Compact", "kv/compaction", kWrite, kWithRequestId},
+    {kMemberList, "/etcdserverpb.Cluster/MemberList", "cluster/member/list", kRead, kAlways},
+    {kMemberAdd, "/etcdserverpb.Cluster/MemberAdd", "cluster/member/add", kWrite, kNever},
+    {kMemberRemove, "/etcdserverpb.Cluster/MemberRemove", "cluster/member/remove", kWrite, kNever},
+    {kMemberUpdate, "/etcdserverpb.Cluster/MemberUpdate", "cluster/member/update", kWrite, kNever},
+    {kMemberPromote, "/etcdserverpb.Cluster/MemberPromote", "cluster/member/promote", kWrite,
+     kNever},
+    {kStatus, "/etcdserverpb.Maintenance/Status", "maintenance/status", kMember, kAlways},
+    {kAlarm, "/etcdserverpb.Maintenance/Alarm", "maintenance/alarm", kWrite, kWithRequestId},
+    {kDefragment, "/etcdserverpb.Maintenance/Defragment", "maintenance/defragment", kMember,
+     kNever},
+    {kHash, "/etcdserverpb.Maintenance/Hash", "maintenance/hash", kMember, kAlways},
+    {kHashKv, "/etcdserverpb.Maintenance/HashKV", "maintenance/hashkv", kMember, kAlways},
+    {kMoveLeader, "/etcdserverpb.Maintenance/MoveLeader", "maintenance/transfer-leadership",
+     kMember, kNever},
+    {kDowngrade, "/etcdserverpb.Maintenance/Downgrade", "maintenance/downgrade", kWrite, kNever},
+    {kLeaseGrant, "/etcdserverpb.Lease/LeaseGrant", "lease/grant", kWrite, kWithRequestId},
+    {kLeaseRevoke, "/etcdserverpb.Lease/LeaseRevoke", "lease/revoke", kWrite, kWithRequestId},
+    {kLeaseTimeToLive, "/etcdserverpb.Lease/LeaseTimeToLive", "lease/timetolive", kRead, kAlways},
+    {kLeaseLeases, "/etcdserverpb.Lease/LeaseLeases", "lease/leases", kRead, kAlways},
+    {kLock, "/v3lockpb.Lock/Lock", "lock/lock", kStream, kNever},
+    {kUnlock, "/v3lockpb.Lock/Unlock", "lock/unlock", kWrite, kWithRequestId},
+    {kCampaign, "/v3electionpb.Election/Campaign", "election/campaign", kStream, kNever},
+    {kProclaim, "/v3electionpb.Election/Proclaim", "election/proclaim", kWrite, kWithRequestId},
+    {kLeader, "/v3electionpb.Election/Leader", "election/leader", kRead, kAlways},
+    {kObserve, "/v3electionpb.Election/Observe", "election/observe", kStream, kNever},
+    {kResign, "/v3electionpb.Election/Resign", "election/resign", kWrite, kWithRequestId},
+    {kAuthEnable, "/etcdserverpb.Auth/AuthEnable", "auth/enable", kWrite, kWithRequestId},
+    {kAuthDisable, "/etcdserverpb.Auth/AuthDisable", "auth/disable", kWrite, kWithRequestId},
+    {kAuthStatus, "/etcdserverpb.Auth/AuthStatus", "auth/status", kRead, kAlways},
+    {kAuthenticate, "/etcdserverpb.Auth/Authenticate", "auth/authenticate", kRead, kAlways},
+    {kUserAdd, "/etcdserverpb.Auth/UserAdd", "auth/user/add", kWrite, kWithRequestId},
+    {kUserGet, "/etcdserverpb.Auth/UserGet", "auth/user/get", kRead, kAlways},
+    {kUserList, "/etcdserverpb.Auth/UserList", "auth/user/list", kRead, kAlways},
+    {kUserDelete, "/etcdserverpb.Auth/UserDelete", "auth/user/delete", kWrite, kWithRequestId},
+    {kUserChangePassword, "/etcdserverpb.Auth/UserChangePassword", "auth/user/changepw", kWrite,
+     kWithRequestId},
+    {kUserGrantRole, "/etcdserverpb.Auth/UserGrantRole", "auth/user/grant", kWrite, kWithRequestId},
+    {kUserRevokeRole, "/etcdserverpb.Auth/UserRevokeRole", "auth/user/revoke", kWrite,
+     kWithRequestId},
+    {kRoleAdd, "/etcdserverpb.Auth/RoleAdd", "auth/role/add", kWrite, kWithRequestId},
+    {kRoleGet, "/etcdserverpb.Auth/RoleGet", "auth/role/get", kRead, kAlways},
+    {kRoleList, "/etcdserverpb.Auth/RoleList", "auth/role/list", kRead, kAlways},
+    {kRoleDelete, "/etcdserverpb.Auth/RoleDelete", "auth/role/delete", kWrite, kWithRequestId},
+    {kRoleGrantPermission, "/etcdserverpb.Auth/RoleGrantPermission", "auth/role/grant", kWrite,
+     kWithRequestId},
+    {kRoleRevokePermission, "/etcdserverpb.Auth/RoleRevokePermission", "auth/role/revoke", kWrite,
+     kWithRequestId},
+    {kSnapshot, "/etcdserverpb.Maintenance/Snapshot", "maintenance/snapshot", kStream, kNever},
+    {kLeaseKeepAlive, "/etcdserverpb.Lease/LeaseKeepAlive", "lease/keepalive", kStream, kNever},
+    {kWatch, "/etcdserverpb.Watch/Watch", "watch", kStream, kNever},
+    {kWatchView, "/synod.cluster.v1.Cluster/WatchView", "", kMember, kNever},
+    {kHealthCheck, "/grpc.health.v1.Health/Check", "", kRead, kAlways},
+    {kHealthWatch, "/grpc.health.v1.Health/Watch", "", kStream, kNever},
+    {kReflection, "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", "", kStream, kNever},
+    {kReflectionV1Alpha, "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", "",
+     kStream, kNever},
+};
+
+constexpr bool IsInEnumOrder() {
+  for (size_t i = 0; i < std::size(kMethods); ++i) {
+    if (static_cast<size_t>(kMethods[i].method) != i) return false;
+  }
+  return std::size(kMethods) == static_cast<size_t>(kReflectionV1Alpha) + 1;
+}
+static_assert(IsInEnumOrder());
+
+using MethodIndex = absl::flat_hash_map<absl::string_view, const MethodInfo*>;
+
+MethodIndex IndexBy(absl::string_view MethodInfo::*key) {
+  MethodIndex index;
+  for (const MethodInfo& info : kMethods) {
+    if (!(info.*key).empty()) index[info.*key] = &info;
+  }
+  return index;
+}
+
+MethodIndex GatewayIndex() {
+  MethodIndex index = IndexBy(&MethodInfo::gateway_path);
+  // Older paths that etcd still serves.
+  index["kv/lease/leases"] = &InfoOf(kLeaseLeases);
+  index["kv/lease/revoke"] = &InfoOf(kLeaseRevoke);
+  index["kv/lease/timetolive"] = &InfoOf(kLeaseTimeToLive);
+  return index;
+}
+
+const MethodInfo* Lookup(const MethodIndex& index, absl::string_view key) {
+  const auto found = index.find(key);
+  return found == index.end() ? nullptr : found->second;
+}
+
+bool ConsumeGatewayPrefix(absl::string_view& target) {
+  return absl::ConsumePrefix(&target, "/v3/") || absl::ConsumePrefix(&target, "/v3beta/");
+}
+
+}  // namespace
+
+absl::Span<const MethodInfo> AllMethods() {
+  return kMethods;
+}
+
+const MethodInfo& InfoOf(Method method) {
+  return kMethods[static_cast<size_t>(method)];
+}
+
+const MethodInfo* FindMethod(absl::string_view target) {
+  static const auto& by_path = *new MethodIndex(IndexBy(&MethodInfo::path));
+  static const auto& by_gateway_path = *new MethodIndex(GatewayIndex());
+  if (!ConsumeGatewayPrefix(target)) return Lookup(by_path, target);
+  return Lookup(by_gateway_path, target.substr(0, target.find('?')));
+}
+
+bool IsGatewayPath(absl::string_view target) {
+  return ConsumeGatewayPrefix(target);
+}
+
+bool IsIdempotent(const MethodInfo* method, bool has_request_id) {
+  if (method == nullptr) return false;
+  return method->replay == kAlways || (method->replay == kWithRequestId && has_request_id);
+}
+
+}  // namespace synod::etcd

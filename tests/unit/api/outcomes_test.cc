@@ -1,0 +1,123 @@
+// Every failure of a node reports its outcome, over gRPC and through the JSON gateway.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "common/etcd/methods.h"
+#include "etcd/lock.pb.h"
+#include "tests/support/http2/raw_peer.h"
+#include "tests/unit/api/served_node.h"
+
+namespace synod::api {
+namespace {
+
+constexpr char kClientRejection[] = "not-executed;reason=rejected;fault=client";
+constexpr char kPutJson[] = R"({"key":"YQ=="})";
+
+class OutcomesTest : public ::testing::Test {
+ protected:
+  test::RawStream Send(const std::string& path, const std::string& body, const test::Headers& more,
+                       const std::string& method = "POST") {
+    const auto client = test::RawPeer::Connect(served_.server->ports().at(0));
+    test::Headers headers = {
+        {":method", method}, {":scheme", "http"}, {":path", path}, {":authority", "localhost"}};
+    headers.insert(headers.end(), more.begin(), more.end());
+    const test::RawStream& response = client->stream(client->Request(headers, body));
+    EXPECT_TRUE(test::RunUntil({client.get()}, [&] { return response.ended || response.closed; }));
+    return response;
+  }
+
+  // Sends one gRPC message and returns the outcome of the trailers-only response.
+  std::string GrpcOutcome(etcd::Method method, const std::string& message,
+                          test::Headers more = {}) {
+    more.emplace_back("content-type", "application/grpc");
+    const std::string frame = std::string(4, '\0') + static_cast<char>(message.size()) + message;
+    const test::RawStream response = Send(std::string(etcd::InfoOf(method).path), frame, more);
+    EXPECT_EQ(response.Header("grpc-status-details-bin"), "");
+    return response.Header("synod-outcome");
+  }
+
+  ServedNode served_;
+  const std::string key_a_ = "\n\001a";  // A put or range request.
+};
+
+TEST_F(OutcomesTest, FailuresOfTheGroupSayWhetherAWriteMayHaveRun) {
+  const std::pair<group::Failure, const char*> cases[] = {
+      {group::Failure::kNoLeader, "not-executed;reason=no-leader;fault=cluster"},
+      {group::Failure::kOverloaded, "not-executed;reason=limit;fault=client"},
+      {group::Failure::kTimeout, "unknown;reason=timeout;fault=cluster"},
+      {group::Failure::kTimeoutLeaderFailed, "unknown;reason=leader-changed;fault=cluster"},
+      {group::Failure::kStopped, "unknown;reason=stopping;fault=node"},
+  };
+  for (const auto& [failure, outcome] : cases) {
+    served_.node.FailWith(failure);
+    EXPECT_EQ(GrpcOutcome(etcd::Method::kPut, key_a_), outcome);
+    EXPECT_EQ(Send("/v3/kv/put", kPutJson, {}).Header("synod-outcome"), outcome);
+  }
+}
+
+TEST_F(OutcomesTest, AShortDeadlineIsNotTheNodesFault) {
+  served_.node.FailWith(group::Failure::kTimeoutNotApplied);
+  EXPECT_EQ(GrpcOutcome(etcd::Method::kRange, key_a_), "unknown;reason=lagging;fault=node");
+  EXPECT_EQ(GrpcOutcome(etcd::Method::kRange, key_a_, {{"grpc-timeout", "1m"}}),
+            "unknown;reason=deadline;fault=client");
+}
+
+TEST_F(OutcomesTest, EveryMethodIsServedAndBlamesAMalformedRequestOnTheClient) {
+  for (const etcd::MethodInfo& info : etcd::AllMethods()) {
+    if (info.method == etcd::Method::kSnapshot) continue;  // It ignores its request.
+    const test::RawStream response = Send(std::string(info.path), std::string("\0\0\0\0\1\xff", 6),
+                                          {{"content-type", "application/grpc"}});
+    const auto& last = response.trailers.empty() ? response.headers : response.trailers;
+    // As in etcd, the lock and election services report rejections as UNKNOWN.
+    const std::string code = absl::StartsWith(info.path, "/v3") ? "2" : "3";
+    EXPECT_THAT(last, ::testing::Contains(::testing::Pair("grpc-status", code))) << info.path;
+    EXPECT_THAT(last, ::testing::Contains(
+                          ::testing::Pair("synod-outcome", ::testing::EndsWith("fault=client"))))
+        << info.path;
+  }
+}
+
+TEST_F(OutcomesTest, ACallThatFailsAfterAWriteIsNotReportedAsNotExecuted) {
+  // Lock writes its key and then reads, which fails because the revision does not exist.
+  v3lockpb::LockRequest lock;
+  lock.set_name("a");
+  EXPECT_EQ(
+      GrpcOutcome(etcd::Method::kLock, lock.SerializeAsString(), {{"synod-min-revision", "1000"}}),
+      "unknown;reason=rejected;fault=client");
+}
+
+TEST_F(OutcomesTest, MalformedHttpRequestsGetA4xx) {
+  const std::pair<test::RawStream, const char*> cases[] = {
+      {Send("/v3/kv/put", "{", {}), "400"},
+      {Send("/v3/nothing", "{}", {}), "404"},
+      {Send("/v3/kv/put", kPutJson, {}, "PUT"), "405"},
+      {Send("/etcdserverpb.KV/Put", "", {}), "415"},
+      {Send("/v3/kv/put", kPutJson, {{"cookie", std::string(20'000, 'c')}}), "431"},
+  };
+  for (const auto& [response, status] : cases) {
+    EXPECT_EQ(response.Header(":status"), status);
+    EXPECT_EQ(response.Header("synod-outcome"), kClientRejection) << status;
+  }
+}
+
+TEST_F(OutcomesTest, MalformedHttp1RequestsGetA4xx) {
+  const std::pair<const char*, const char*> cases[] = {
+      {"POST /etcdserverpb.KV/Put HTTP/1.1\r\ncontent-type: application/grpc\r\n\r\n", "415"},
+      {"POST /v3/kv/put HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\nno chunk\r\n", "400"},
+  };
+  for (const auto& [request, status] : cases) {
+    const auto client = test::RawPeer::Connect(served_.server->ports().at(0));
+    client->parse = false;
+    client->WriteRaw(request);
+    test::RunUntil({client.get()}, [&] { return !client->raw_text().empty() || client->closed(); });
+    EXPECT_THAT(client->raw_text(), ::testing::StartsWith(absl::StrCat("HTTP/1.1 ", status)));
+  }
+}
+
+}  // namespace
+}  // namespace synod::api

@@ -1,0 +1,101 @@
+// Nothing that a client does may count against a backend or make it look slow.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <functional>
+#include <memory>
+#include <string>
+
+#include "tests/unit/balancer/proxy/proxy_fixture.h"
+
+namespace synod::balancer {
+namespace {
+
+class BlameTest : public ::testing::Test {
+ protected:
+  // Sends a request and waits until the backend has its headers. Returns the stream's ID.
+  int32_t Send(const test::Headers& headers, bool end = true) {
+    const int32_t id = client_->Request(headers, "x", end);
+    client_->Step(0);
+    if (backend_ == nullptr) backend_ = listener_.Accept();
+    EXPECT_TRUE(Run([&] { return backend_->stream(id).data == "x"; }));
+    return id;
+  }
+
+  bool Run(const std::function<bool()>& done) {
+    return test::RunUntil({client_.get(), backend_.get()}, done);
+  }
+  void AwaitIdle() {
+    ASSERT_TRUE(Run([&] { return proxy_->counters().calls.open == 0; }));
+  }
+  void Advance(absl::Duration time) {
+    proxy_.Advance(time);
+    ASSERT_TRUE(test::TurnTwice(*client_));
+  }
+
+  BackendStats& stats() { return proxy_.stats(listener_.address()); }
+  bool HasReadLatency() {
+    return stats().of(MethodClass::kRead).latency.Estimate(absl::ZeroDuration()).has_value();
+  }
+
+  test::RawListener listener_;
+  TestProxy proxy_{{listener_.address()}, {}, kCluster};
+  std::unique_ptr<test::RawPeer> client_ = test::RawPeer::Connect(proxy_.port());
+  std::unique_ptr<test::RawPeer> backend_;
+};
+
+TEST_F(BlameTest, TheOutcomeDecidesAndNotTheText) {
+  test::Headers response = GrpcResponse();
+  response.insert(response.end(), {{"grpc-status", "14"},
+                                   {"grpc-message", "etcdserver: server stopped"},
+                                   {"synod-outcome", "unknown;reason=deadline;fault=client"}});
+  const int32_t id = Send(GrpcRequest(kWrite));
+  backend_->Respond(id, response, /*end=*/true);
+  AwaitIdle();
+  EXPECT_EQ(stats().failures_total.load(), 0u);
+}
+
+TEST_F(BlameTest, HttpErrorsThatARequestCanCauseDoNotCount) {
+  for (const char* status : {"405", "500", "501"}) {
+    const int32_t id = Send(GrpcRequest(kRead));
+    backend_->Respond(id, {{":status", status}}, /*end=*/true);
+    AwaitIdle();
+    EXPECT_EQ(stats().failures_total.load(), 0u) << status;
+  }
+  EXPECT_FALSE(HasReadLatency());
+}
+
+TEST_F(BlameTest, ResetsOfSlowReadersDoNotCount) {
+  for (const uint32_t code : {NGHTTP2_CANCEL, NGHTTP2_ENHANCE_YOUR_CALM}) {
+    const int32_t id = Send(GrpcRequest(kRead));
+    backend_->Respond(id, GrpcResponse(), /*end=*/false);
+    ASSERT_TRUE(Run([&] { return client_->stream(id).have_headers; }));
+    backend_->Reset(id, code);
+    AwaitIdle();
+  }
+  EXPECT_EQ(stats().failures_total.load(), 0u);
+}
+
+TEST_F(BlameTest, AnUnfinishedRequestIsNeitherSlowNorOverdue) {
+  for (int i = 0; i < 6; ++i) {
+    const int32_t id = Send(GrpcRequest(kRead, {{"grpc-timeout", "2S"}}), /*end=*/false);
+    EXPECT_EQ(stats().of(MethodClass::kRead).waiting.Sum(), 0u);
+    Advance(absl::Seconds(2));
+    client_->Reset(id, NGHTTP2_CANCEL);
+    AwaitIdle();
+  }
+  EXPECT_EQ(stats().consecutive_failures.load(), 0u);
+  EXPECT_FALSE(HasReadLatency());
+}
+
+TEST_F(BlameTest, PasswordChecksAreNotMeasuredAsReads) {
+  Send(GrpcRequest("/etcdserverpb.Auth/Authenticate"));
+  ASSERT_TRUE(Run([&] {
+    AnswerAll(*backend_, "token");
+    return client_->stream(1).ended;
+  }));
+  EXPECT_FALSE(HasReadLatency());
+}
+
+}  // namespace
+}  // namespace synod::balancer

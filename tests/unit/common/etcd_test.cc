@@ -1,0 +1,68 @@
+// The method table and the outcomes of failed calls.
+#include <gtest/gtest.h>
+
+#include "absl/strings/str_cat.h"
+#include "common/etcd/methods.h"
+#include "common/etcd/outcome.h"
+
+namespace synod::etcd {
+namespace {
+
+TEST(MethodsTest, FindsEveryMethodByItsPaths) {
+  for (const MethodInfo& info : AllMethods()) {
+    EXPECT_EQ(FindMethod(info.path), &info) << info.path;
+    if (info.gateway_path.empty()) continue;
+    EXPECT_EQ(FindMethod(absl::StrCat("/v3/", info.gateway_path)), &info) << info.path;
+  }
+}
+
+TEST(MethodsTest, KnowsTheGatewayPathsOfEtcd) {
+  EXPECT_EQ(FindMethod("/v3/kv/range"), &InfoOf(Method::kRange));
+  EXPECT_EQ(FindMethod("/v3beta/watch?a=b"), &InfoOf(Method::kWatch));
+  EXPECT_EQ(FindMethod("/v3/kv/lease/revoke"), &InfoOf(Method::kLeaseRevoke));
+  for (const char* path : {"/v3alpha/watch", "/v3/watch/", "/v3", "/v3/", "watch", ""}) {
+    EXPECT_EQ(FindMethod(path), nullptr) << path;
+  }
+  EXPECT_TRUE(IsGatewayPath("/v3/nothing"));
+  EXPECT_FALSE(IsGatewayPath("/v3lockpb.Lock/Lock"));
+}
+
+TEST(MethodsTest, ARequestIdMakesOnlyDeduplicatedWritesIdempotent) {
+  EXPECT_TRUE(IsIdempotent(&InfoOf(Method::kRange), false));
+  EXPECT_FALSE(IsIdempotent(&InfoOf(Method::kPut), false));
+  EXPECT_TRUE(IsIdempotent(&InfoOf(Method::kPut), true));
+  for (const Method method : {Method::kMemberAdd, Method::kMemberRemove, Method::kMemberUpdate,
+                              Method::kMemberPromote, Method::kMoveLeader, Method::kDefragment,
+                              Method::kLock, Method::kCampaign, Method::kLeaseKeepAlive}) {
+    EXPECT_FALSE(IsIdempotent(&InfoOf(method), true)) << InfoOf(method).path;
+  }
+  EXPECT_FALSE(IsIdempotent(nullptr, true));
+}
+
+TEST(OutcomeTest, TravelsWithAStatusAndAsText) {
+  const absl::Status status =
+      WithOutcome(absl::UnavailableError("text"), Reason::kNoLeader, Execution::kNotExecuted);
+  EXPECT_EQ(status.message(), "text");
+  EXPECT_EQ(FormatOutcome(OutcomeOf(status)), "not-executed;reason=no-leader;fault=cluster");
+  EXPECT_EQ(FormatOutcome(OutcomeOf(WithExecution(status, Execution::kUnknown))),
+            "unknown;reason=no-leader;fault=cluster");
+}
+
+TEST(OutcomeTest, FollowsFromTheStatusCodeOtherwise) {
+  EXPECT_EQ(FormatOutcome(OutcomeOf(absl::NotFoundError(""))),
+            "not-executed;reason=rejected;fault=client");
+  EXPECT_EQ(FormatOutcome(OutcomeOf(absl::UnavailableError(""))),
+            "unknown;reason=unavailable;fault=node");
+  EXPECT_EQ(FormatOutcome(OutcomeOf(absl::UnknownError(""))), "unknown;reason=other;fault=client");
+}
+
+TEST(OutcomeTest, ToleratesNewReasonsAndParameters) {
+  EXPECT_EQ(ParseOutcome("unknown;new=1;reason=new;fault=node"),
+            (Outcome{Execution::kUnknown, Reason::kOther, Fault::kNode}));
+  for (const char* text : {"", ";", "unknown", "done;reason=limit;fault=node", "unknown;fault=x"}) {
+    EXPECT_EQ(ParseOutcome(text), std::nullopt) << text;
+  }
+}
+
+}  // namespace
+}  // namespace synod::etcd
