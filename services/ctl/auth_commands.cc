@@ -20,7 +20,11 @@ ExitCode Enable(const Session& session) {
     return Call<Auth>(session, channel, &Auth::Stub::AuthEnable, AuthEnableRequest()).status();
   };
   absl::Status status = enable();
-  if (status.message() == "etcdserver: root user does not have root role") {
+  AuthUserGetRequest user;
+  user.set_name(kRoot);
+  // AuthEnable has two preconditions: the user exists, and it has the role.
+  if (absl::IsFailedPrecondition(status) &&
+      Call<Auth>(session, channel, &Auth::Stub::UserGet, user).ok()) {
     AuthRoleAddRequest role;
     role.set_name(kRoot);
     status = Call<Auth>(session, channel, &Auth::Stub::RoleAdd, role).status();

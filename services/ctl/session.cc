@@ -146,9 +146,8 @@ absl::Status Session::SignIn(const std::shared_ptr<grpc::Channel>& channel) cons
   const auto context = NewContext();
   const grpc::Status status =
       etcdserverpb::Auth::NewStub(channel)->Authenticate(context.get(), request, &response);
-  if (status.error_message() == "etcdserver: authentication is not enabled") {
-    return absl::OkStatus();
-  }
+  // The only precondition of Authenticate is that authentication is enabled.
+  if (status.error_code() == grpc::StatusCode::FAILED_PRECONDITION) return absl::OkStatus();
   if (!status.ok()) return absl::UnauthenticatedError(status.error_message());
   token_ = response.token();
   return absl::OkStatus();
