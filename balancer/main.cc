@@ -159,13 +159,13 @@ class Balancer {
         {.program = "synod-balancer",
          .listen = {(admin_tls_ ? "https://" : "http://") + options_.admin_listen.ToString()},
          .tls = admin_tls_,
-         .pages = std::make_shared<HttpPages>(pages, "This port is for administration.")},
+         .pages = std::make_shared<HttpPages>(pages, "This port is for administration."),
+         .log = &log_},
         &clock_);
     if (!http.ok()) return http.status();
     http_ = *std::move(http);
-    auto admin = AdminServer::Start(options_.admin_grpc_listen,
-                                    admin_tls_ ? ServerCredentials(options_.admin_tls) : nullptr,
-                                    control_.get(), &log_, &clock_);
+    auto admin =
+        AdminServer::Start(options_.admin_grpc_listen, admin_tls_, control_.get(), &log_, &clock_);
     if (!admin.ok()) return admin.status();
     admin_ = *std::move(admin);
     log_.Info("serving")

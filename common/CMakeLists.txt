@@ -1,6 +1,6 @@
 # What everything stands on. Headers of `base` need Abseil only.
 synod_library(base
-  SOURCES check.cc memory_budget.cc random.cc utf8.cc work_pool.cc
+  SOURCES check.cc descriptor_budget.cc memory_budget.cc random.cc utf8.cc work_pool.cc
   DEPS absl::status absl::statusor absl::strings absl::synchronization absl::time
     Threads::Threads)
 

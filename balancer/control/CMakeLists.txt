@@ -22,7 +22,6 @@ synod_library(control
   DEPS synod::control_core synod::proxy synod::log synod::metrics synod::stubs
   PRIVATE_DEPS
     absl::synchronization
-    synod::listen
     gRPC::grpc++_reflection
     gRPC::grpcpp_channelz
     nlohmann_json::nlohmann_json

@@ -3,21 +3,30 @@
 #include <grpcpp/ext/channelz_service_plugin.h>
 #include <grpcpp/ext/proto_server_reflection_plugin.h>
 #include <grpcpp/health_check_service_interface.h>
+#include <grpcpp/resource_quota.h>
 #include <grpcpp/server_builder.h>
+#include <grpcpp/server_posix.h>
+#include <sys/socket.h>
 
+#include <cerrno>
 #include <chrono>
+#include <cstring>
 #include <string>
 #include <utility>
 
 #include "absl/memory/memory.h"
 #include "balancer/control/state.h"
-#include "common/grpc/listen.h"
 #include "synod/balancer/v1/admin.grpc.pb.h"
 
 namespace synod::balancer {
 namespace {
 
 namespace proto = synod::balancer::v1;
+
+// The synchronous API takes a thread for each call in progress.
+constexpr int kMaxThreads = 32;
+constexpr int kMaxConcurrentCalls = 256;
+constexpr int kMaxRequestBytes = 64 << 10;
 
 // The synchronous API: rare calls, some of which wait for the control loop.
 class AdminService final : public proto::Admin::Service {
@@ -70,27 +79,65 @@ class AdminService final : public proto::Admin::Service {
   const Clock* const clock_;
 };
 
+// Returns one end of a new socket pair whose other end `server` serves.
+absl::StatusOr<int> ConnectTo(grpc::Server* server) {
+  int ends[2];
+  if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, ends) != 0) {
+    return absl::UnavailableError(std::strerror(errno));
+  }
+  grpc::AddInsecureChannelFromFd(server, ends[1]);
+  return ends[0];
+}
+
+// The proxy's only backend. Its address is a placeholder that is never dialed.
+std::shared_ptr<const View> ViewOfAdminService() {
+  auto view = std::make_shared<View>();
+  view->generic = true;
+  view->policy = "round_robin";
+  Backend& backend = view->backends.emplace_back();
+  backend.name = "admin service";
+  backend.address = "0.0.0.0:0";
+  backend.state = BackendState::kReady;
+  backend.stats = std::make_shared<BackendStats>();
+  return view;
+}
+
 }  // namespace
 
-absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(
-    const HostPort& listen, std::shared_ptr<grpc::ServerCredentials> credentials, Control* control,
-    Log* log, const Clock* clock) {
+absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(const HostPort& listen,
+                                                                std::shared_ptr<TlsContext> tls,
+                                                                Control* control, Log* log,
+                                                                const Clock* clock) {
   grpc::EnableDefaultHealthCheckService(true);
   grpc::reflection::InitProtoReflectionServerBuilderPlugin();
   grpc::channelz::experimental::InitChannelzService();
   auto admin = absl::WrapUnique(new AdminServer());
   admin->service_ = std::make_unique<AdminService>(control, log, clock);
-  admin->credentials_ = credentials;
   grpc::ServerBuilder builder;
   builder.RegisterService(admin->service_.get());
-  auto listening = Listen(builder, {listen.ToString()}, std::move(credentials));
-  if (!listening.ok()) return listening.status();
-  admin->server_ = std::move(listening->server);
-  admin->port_ = listening->ports.front();
+  builder.SetResourceQuota(grpc::ResourceQuota().SetMaxThreads(kMaxThreads));
+  builder.SetMaxReceiveMessageSize(kMaxRequestBytes);
+  builder.AddChannelArgument(GRPC_ARG_MAX_CONCURRENT_STREAMS, kMaxConcurrentCalls);
+  admin->server_ = builder.BuildAndStart();
+  if (admin->server_ == nullptr) return absl::InternalError("gRPC did not start the admin service");
+  ProxyOptions options;
+  options.listen = listen.ToString();
+  options.tls = std::move(tls);
+  options.log = log;
+  options.role = ListenerRole::kControl;
+  options.connect = [server = admin->server_.get()](const SocketAddress&) {
+    return ConnectTo(server);
+  };
+  options.max_connections_per_backend = 1;
+  options.drain_timeout = absl::ZeroDuration();
+  auto proxy = Proxy::Start(std::move(options), ViewOfAdminService(), clock);
+  if (!proxy.ok()) return proxy.status();
+  admin->proxy_ = *std::move(proxy);
   return admin;
 }
 
 AdminServer::~AdminServer() {
+  proxy_.reset();
   if (server_ != nullptr) server_->Shutdown(std::chrono::system_clock::now());
 }
 

@@ -1,6 +1,9 @@
 // The gRPC admin listener: synod.balancer.v1.Admin, health, reflection (v1alpha) and channelz.
 //
 // Every client that reaches it may steer the balancer, so by default it listens on loopback alone.
+//
+// The gRPC library cannot limit its connections and has its own TLS setup, so it does not listen
+// itself. A Proxy accepts the connections and forwards the calls to it over a socket pair.
 #ifndef SYNOD_BALANCER_CONTROL_ADMIN_SERVER_H_
 #define SYNOD_BALANCER_CONTROL_ADMIN_SERVER_H_
 
@@ -11,7 +14,9 @@
 
 #include "absl/status/statusor.h"
 #include "balancer/control/control.h"
+#include "balancer/proxy/proxy.h"
 #include "common/log/log.h"
+#include "common/tls/tls_context.h"
 #include "common/url/url.h"
 
 namespace synod::balancer {
@@ -19,15 +24,16 @@ namespace synod::balancer {
 class AdminServer {
  public:
   // Port 0 picks a free one. FailedPrecondition, with the address, when it cannot be bound.
-  // `control`, `log` and `clock` outlive it. Without credentials it speaks no TLS.
-  static absl::StatusOr<std::unique_ptr<AdminServer>> Start(
-      const HostPort& listen, std::shared_ptr<grpc::ServerCredentials> credentials,
-      Control* control, Log* log, const Clock* clock);
+  // `control`, `log` and `clock` outlive it. Without `tls` it speaks no TLS.
+  static absl::StatusOr<std::unique_ptr<AdminServer>> Start(const HostPort& listen,
+                                                            std::shared_ptr<TlsContext> tls,
+                                                            Control* control, Log* log,
+                                                            const Clock* clock);
 
   // Cancels what is under way.
   ~AdminServer();
 
-  uint16_t port() const { return port_; }
+  uint16_t port() const { return proxy_->port(); }
 
   // What health tells from now on.
   void SetServing(bool serving);
@@ -36,9 +42,8 @@ class AdminServer {
   AdminServer() = default;
 
   std::unique_ptr<grpc::Service> service_;
-  std::shared_ptr<grpc::ServerCredentials> credentials_;
   std::unique_ptr<grpc::Server> server_;
-  uint16_t port_ = 0;
+  std::unique_ptr<Proxy> proxy_;
 };
 
 }  // namespace synod::balancer

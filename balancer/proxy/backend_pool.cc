@@ -8,6 +8,7 @@
 #include "absl/algorithm/container.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
+#include "common/descriptor_budget.h"
 #include "common/net/socket.h"
 #include "common/net/transport.h"
 #include "common/url/url.h"
@@ -18,6 +19,11 @@ namespace {
 // After a failed connection, so that a dead backend is not asked by every call.
 constexpr absl::Duration kFirstBackoff = absl::Milliseconds(50);
 constexpr absl::Duration kMaxBackoff = absl::Seconds(1);
+
+// Leaves an eighth of the reserved descriptors to the control plane.
+size_t MaxConnectionsPerWorker(int threads) {
+  return DescriptorBudget::ForProcess(threads).reserved / 8 * 7 / static_cast<size_t>(threads);
+}
 
 ClientConnectionOptions ConnectionOptions(const ProxyOptions& options, bool ping) {
   ClientConnectionOptions connection;
@@ -55,6 +61,7 @@ class BackendPool::Group final : public ClientConnection::Observer {
   ClientConnection* LeastLoaded() const;
   int Opening() const;  // connections that are not yet ready
   int Live() const;     // those, and the ready ones
+  bool MayOpen() const;
   bool Open();          // one connection more; false when that failed at once
   void StartOpening();
   void OnResolved(const absl::StatusOr<std::vector<SocketAddress>>& addresses);
@@ -81,7 +88,7 @@ class BackendPool::Group final : public ClientConnection::Observer {
 void BackendPool::Group::Request(Waiter* waiter) {
   if (ClientConnection* best = LeastLoaded()) return Grant(waiter, best);
   if (Opening() == 0) {
-    if (Live() >= pool_->options_.max_connections_per_backend) return GrantAnothersOrRefuse(waiter);
+    if (!MayOpen()) return GrantAnothersOrRefuse(waiter);
     if (pool_->loop_->now() >= retry_at_) Open();
     if (Opening() == 0) return waiter->OnNoConnection(/*failed=*/true, last_error_);
   }
@@ -146,6 +153,7 @@ void BackendPool::Group::OnGone(ClientConnection* connection, absl::string_view 
   }
   pool_->loop_->DeleteLater(std::move(*found));
   connections_.erase(found);
+  --pool_->connections_;
   if (!connection->established()) OnOpenFailed(reason);
 }
 
@@ -168,6 +176,13 @@ int BackendPool::Group::Live() const {
   return Opening() + static_cast<int>(absl::c_count_if(connections_, [](const auto& c) {
            return c->state() == ClientConnection::State::kReady;
          }));
+}
+
+// Half of the worker's descriptors are kept for the first connection of each group.
+bool BackendPool::Group::MayOpen() const {
+  const int live = Live();
+  return live < pool_->options_.max_connections_per_backend &&
+         pool_->connections_ < pool_->max_connections_ / (live == 0 ? 1 : 2);
 }
 
 bool BackendPool::Group::Open() {
@@ -200,11 +215,13 @@ TlsSession BackendPool::Group::NewTls(int fd) const {
 void BackendPool::Group::OnResolved(const absl::StatusOr<std::vector<SocketAddress>>& addresses) {
   if (!addresses.ok()) return OnOpenFailed(addresses.status().message());
   addresses_ = addresses->size();
-  const absl::StatusOr<int> fd = StartConnect((*addresses)[attempts_++ % addresses->size()]);
+  const absl::StatusOr<int> fd =
+      pool_->options_.connect((*addresses)[attempts_++ % addresses->size()]);
   if (!fd.ok()) return OnOpenFailed(fd.status().message());
   connections_.push_back(std::make_unique<ClientConnection>(
       pool_->loop_, std::make_unique<Transport>(*fd, NewTls(*fd)),
       ConnectionOptions(pool_->options_, pool_->ping_), this));
+  ++pool_->connections_;
   connections_.back()->Start();
 }
 
@@ -231,8 +248,7 @@ void BackendPool::Group::ServeWaiting() {
     room_per_connection =
         std::max<size_t>(room_per_connection, connection->session().peer_max_concurrent_streams());
   }
-  while (waiting_.size() > room_per_connection * static_cast<size_t>(Opening()) &&
-         Live() < pool_->options_.max_connections_per_backend) {
+  while (waiting_.size() > room_per_connection * static_cast<size_t>(Opening()) && MayOpen()) {
     if (!Open()) break;
   }
   if (Opening() > 0) return;
@@ -251,7 +267,10 @@ std::string BackendPool::Group::FullText() const {
 }
 
 BackendPool::BackendPool(EventLoop* loop, WorkPool* resolver, const ProxyOptions& options)
-    : loop_(loop), resolver_(resolver), options_(options) {}
+    : loop_(loop),
+      resolver_(resolver),
+      options_(options),
+      max_connections_(MaxConnectionsPerWorker(options.threads)) {}
 
 BackendPool::~BackendPool() = default;
 

@@ -64,6 +64,8 @@ class BackendPool {
   EventLoop* loop_;
   WorkPool* resolver_;
   const ProxyOptions& options_;
+  const size_t max_connections_;  // This worker's share of the file descriptors.
+  size_t connections_ = 0;        // Of all groups, including retired ones.
   bool ping_ = true;
   std::array<Groups, 2> groups_;  // by Lane
 };

@@ -112,6 +112,10 @@ class Call final : public Exchange, private BackendPool::Waiter {
   // The same as Fail, before response headers and with the whole message.
   // `http_status` replaces the status that `code` implies for clients that do not speak gRPC.
   void Reply(absl::StatusCode code, absl::string_view message, int http_status = 0);
+  // Charges the buffered request and response to the client's connection. False if it has no room.
+  bool ChargeBuffers() {
+    return connection_->ChargeBuffer(this, backend_end_.body.held() + unread_);
+  }
   // Gives the client its window back for request bytes that will go nowhere.
   void DropRequest();
   // The answer is complete and the backend's stream is gone: the rest of the request has no reader.

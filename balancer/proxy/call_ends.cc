@@ -59,7 +59,9 @@ void Call::ClientEnd::OnData(absl::string_view bytes) {
   if (call.request_dropped_) return call.DropRequest();
   OutgoingBody& request = call.backend_end_.body;
   request.Append(bytes);
-  if (request.keeping() && request.held() > call.worker_->options.replay_buffer_bytes) {
+  const bool has_room = call.ChargeBuffers();
+  if (request.keeping() &&
+      (!has_room || request.held() > call.worker_->options.replay_buffer_bytes)) {
     request.StopKeeping();
   }
   if (call.attempt_open_) call.backend_->session().Resume(&call.backend_end_);
@@ -87,6 +89,7 @@ void Call::ClientEnd::OnSent(size_t n) {
   call_->unread_ -= read;
   call_->worker_->unread -= read;
   call_->read_at_ = call_->worker_->loop.now();
+  call_->ChargeBuffers();
   if (call_->attempt_open_) call_->backend_->session().Release(&call_->backend_end_, n);
 }
 
@@ -135,6 +138,9 @@ void Call::BackendEnd::OnData(absl::string_view bytes) {
   call_->unread_ += bytes.size();
   call_->worker_->unread += bytes.size();
   call_->client_end_.body.Append(bytes);
+  if (!call_->ChargeBuffers()) {
+    return call_->client_->Reset(&call_->client_end_, NGHTTP2_ENHANCE_YOUR_CALM);
+  }
   call_->client_->Resume(&call_->client_end_);
 }
 
@@ -156,6 +162,7 @@ void Call::BackendEnd::OnHeadersTooLarge() {
 void Call::BackendEnd::OnSent(size_t n) {
   Call& call = *call_;
   call.attempt_sent_ += n;
+  call.ChargeBuffers();
   if (call.attempt_sent_ <= call.credited_) return;  // a replay of what was credited before
   const size_t fresh = std::min(call.attempt_sent_ - call.credited_, call.request_held_);
   call.credited_ = call.attempt_sent_;

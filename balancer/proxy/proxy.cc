@@ -19,6 +19,7 @@ HttpServerOptions ServerOptions(const ProxyOptions& options) {
   server.tls = options.tls;
   server.pages = options.pages;
   server.log = options.log;
+  server.role = options.role;
   server.threads = options.threads;
   server.max_connections = options.max_client_connections;
   server.max_streams_per_connection = options.max_streams_per_client_connection;

@@ -35,17 +35,20 @@ struct ProxyOptions {
   std::shared_ptr<HttpPages> pages = {};  // for GET on the same port
   int threads = 1;                        // at least one
   Log* log = nullptr;                     // hears of connections that end with calls on them
+  ListenerRole role = ListenerRole::kClients;
 
   // The addresses of a backend's name; blocks.
   std::function<absl::StatusOr<std::vector<SocketAddress>>(const std::string&)> resolve =
       [](const std::string& name) { return Resolve(name, /*numeric_only=*/false); };
+  // Starts a connection to a backend and returns its socket; does not block.
+  std::function<absl::StatusOr<int>(const SocketAddress&)> connect = StartConnect;
 
   // Bounds. Each has a metric and a clear refusal. One client connection makes the proxy hold at
   // most 4 MiB + connection_buffer_bytes of requests that no backend took yet, and per stream
   // replay_buffer_bytes of its request and stream_buffer_bytes of the answer that the client does
   // not read: 5, 63 and 63 MiB by default. Watches share a connection, so streams are many. A call
   // whose client leaves its answer unread for half a minute ends; where there are many, after a
-  // second.
+  // second. HttpServerOptions::exchange_memory_bytes bounds the sum over all connections.
   size_t max_client_connections = 10'000;
   uint32_t max_streams_per_client_connection = 1'000;
   size_t max_header_bytes = 16 << 10;

@@ -1,10 +1,4 @@
-# gRPC servers that say why they cannot listen.
-synod_library(listen
-  SOURCES listen.cc
-  DEPS absl::statusor gRPC::grpc++
-  PRIVATE_DEPS synod::url)
-
-# TLS for the gRPC library's servers and channels.
+# TLS for the gRPC library's channels.
 synod_library(grpc_credentials
   SOURCES credentials.cc
   DEPS synod::tls gRPC::grpc++)

@@ -1,5 +1,4 @@
-// The same files for servers and channels of the gRPC library; they are read again when they
-// change.
+// TLS for channels of the gRPC library. The files are read again when they change.
 #ifndef SYNOD_COMMON_GRPC_CREDENTIALS_H_
 #define SYNOD_COMMON_GRPC_CREDENTIALS_H_
 
@@ -7,13 +6,11 @@
 
 #include "common/tls/tls_files.h"
 #include "grpcpp/security/credentials.h"
-#include "grpcpp/security/server_credentials.h"
 
 namespace synod {
 
 // `files` must have passed TlsContext::Check: gRPC says nothing about files that it cannot use.
-// It has no way to follow their TlsPolicy. A server's credentials must outlive it.
-std::shared_ptr<grpc::ServerCredentials> ServerCredentials(const TlsFiles& files);
+// It has no way to follow their TlsPolicy.
 std::shared_ptr<grpc::ChannelCredentials> ChannelCredentials(const TlsFiles& files);
 
 }  // namespace synod

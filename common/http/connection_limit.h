@@ -28,6 +28,13 @@ class ConnectionLimit {
     return true;
   }
 
+  // Returns the number of connections that the host has.
+  size_t HeldBy(const std::string& host) {
+    absl::MutexLock lock(&mutex_);
+    const auto held = by_host_.find(host);
+    return held == by_host_.end() ? 0 : held->second;
+  }
+
   // Of one that was admitted.
   void Release(const std::string& host) {
     absl::MutexLock lock(&mutex_);

@@ -24,6 +24,10 @@ void PageExchange::OnHeaders(HeaderList&& request, bool) {
 
 void PageExchange::Answer() {
   answered_ = connection_->loop().now();
+  if (!connection_->ChargeBuffer(this, answer_.body.size())) {
+    answer_ = {.status = 429, .body = "too many responses on this connection are unread\n"};
+    answer_.body.shrink_to_fit();
+  }
   HeaderList headers;
   headers.Add(":status", absl::StrCat(answer_.status));
   headers.Add("content-type", answer_.content_type);

@@ -29,6 +29,7 @@ class PageExchange final : public Exchange, private Http2Stream {
   Http2Stream* stream() override { return this; }
   void Abort(absl::string_view) override {}
   void CheckStall(absl::Duration limit) override;
+  bool IsComplete() const override { return !waiting_; }
 
   void OnHeaders(HeaderList&& request, bool end_stream) override;
   void OnData(absl::string_view bytes) override;

@@ -3,6 +3,7 @@
 #include <sys/epoll.h>
 
 #include <array>
+#include <optional>
 #include <utility>
 
 #include "absl/algorithm/container.h"
@@ -14,7 +15,6 @@
 namespace synod {
 namespace {
 
-constexpr size_t kMaxPendingRejections = 64;
 constexpr absl::Duration kPatience = absl::Seconds(1);
 
 std::string Http2Refusal(absl::string_view text) {
@@ -47,7 +47,9 @@ void Tell(Transport& client, absl::string_view text) {
 class Refusals::Waiting final : public EventLoop::Handler {
  public:
   Waiting(Refusals* owner, int fd)
-      : owner_(owner), client_(fd), timer_(owner->loop_->AddTimer(kPatience, [this] { End(); })) {
+      : owner_(owner),
+        client_(std::in_place, fd),
+        timer_(owner->loop_->AddTimer(kPatience, [this] { End(); })) {
     owner_->loop_->Add(fd, EPOLLIN, this);
   }
 
@@ -55,11 +57,12 @@ class Refusals::Waiting final : public EventLoop::Handler {
 
   // May be called again in the same turn of the loop.
   void End() {
-    if (std::exchange(ended_, true)) return;
+    if (!client_) return;
     EventLoop& loop = *owner_->loop_;
     loop.CancelTimer(timer_);
-    loop.Remove(client_.fd());
-    Tell(client_, owner_->text_);
+    loop.Remove(client_->fd());
+    Tell(*client_, owner_->text_);
+    client_.reset();
     auto& all = owner_->waiting_;
     const auto self = absl::c_find_if(all, [this](const auto& one) { return one.get() == this; });
     loop.DeleteLater(std::move(*self));
@@ -68,19 +71,19 @@ class Refusals::Waiting final : public EventLoop::Handler {
 
  private:
   Refusals* const owner_;
-  Transport client_;
+  std::optional<Transport> client_;  // Empty once the connection is closed.
   const EventLoop::TimerId timer_;
-  bool ended_ = false;
 };
 
-Refusals::Refusals(EventLoop* loop, std::string text) : loop_(loop), text_(std::move(text)) {
+Refusals::Refusals(EventLoop* loop, std::string text, size_t max_waiting)
+    : loop_(loop), text_(std::move(text)), max_waiting_(max_waiting) {
   SYNOD_CHECK(text_.size() < 247) << text_;
 }
 
 Refusals::~Refusals() = default;
 
 void Refusals::Add(int fd) {
-  if (waiting_.size() == kMaxPendingRejections) waiting_.front()->End();
+  if (waiting_.size() == max_waiting_) waiting_.front()->End();
   waiting_.push_back(std::make_unique<Waiting>(this, fd));
 }
 

@@ -1,11 +1,12 @@
 // Connections beyond a server's limit. Each is told so in the protocol that it begins to speak, and
 // closed: by a GOAWAY in HTTP/2, by a 503 otherwise. One that says nothing for a second, or until
-// 64 later ones wait, is taken for HTTP/2.
+// too many later ones wait, is taken for HTTP/2.
 //
 // Thread-safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_REFUSALS_H_
 #define SYNOD_COMMON_HTTP_REFUSALS_H_
 
+#include <cstddef>
 #include <memory>
 #include <string>
 #include <vector>
@@ -17,7 +18,8 @@ namespace synod {
 class Refusals {
  public:
   // The loop outlives it. `text` is what all are told, in less than 247 bytes.
-  Refusals(EventLoop* loop, std::string text);
+  // At most `max_waiting` sockets, which must be at least one, are held at a time.
+  Refusals(EventLoop* loop, std::string text, size_t max_waiting);
   ~Refusals();
 
   // Takes over the socket, which does not speak TLS.
@@ -28,6 +30,7 @@ class Refusals {
 
   EventLoop* const loop_;
   const std::string text_;
+  const size_t max_waiting_;
   std::vector<std::unique_ptr<Waiting>> waiting_;
 };
 

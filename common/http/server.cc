@@ -2,12 +2,14 @@
 
 #include <unistd.h>
 
+#include <algorithm>
 #include <utility>
 
 #include "absl/cleanup/cleanup.h"
 #include "absl/memory/memory.h"
 #include "absl/strings/strip.h"
 #include "common/check.h"
+#include "common/descriptor_budget.h"
 #include "common/http/connection_limit.h"
 #include "common/http/page_exchange.h"
 #include "common/http/server_thread.h"
@@ -47,6 +49,10 @@ absl::StatusOr<std::unique_ptr<HttpServer>> HttpServer::Start(HttpServerOptions 
     options.pages = std::make_shared<HttpPages>(std::map<std::string, HttpHandler>(),
                                                 "This port speaks gRPC, over HTTP/2.");
   }
+  const DescriptorBudget budget = DescriptorBudget::ForProcess(options.threads);
+  options.max_connections = std::min(options.max_connections, options.role == ListenerRole::kClients
+                                                                  ? budget.client_connections
+                                                                  : budget.control_connections);
   auto server = absl::WrapUnique(new HttpServer(std::move(options)));
   const auto count = static_cast<size_t>(server->options_.threads);
   std::vector<std::vector<ListeningSocket>> sockets(count);  // by thread

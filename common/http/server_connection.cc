@@ -1,5 +1,6 @@
 #include "common/http/server_connection.h"
 
+#include <algorithm>
 #include <string>
 #include <utility>
 
@@ -71,6 +72,7 @@ ServerConnection::ServerConnection(EventLoop* loop, std::unique_ptr<Transport> t
       fd_(transport->fd()),
       session_(
           std::make_unique<Http2Session>(loop, std::move(transport), ServerSession(options), this)),
+      last_used_(loop->now()),
       misuses_(kMisuseBurst, kMisusesPerSecond, loop->now()),
       control_frames_(kControlBurst, kControlPerSecond, loop->now()) {}
 
@@ -85,6 +87,21 @@ HttpSession& ServerConnection::session() const {
 
 void ServerConnection::Close(absl::string_view reason) {
   http1_ == nullptr ? session_->Close(reason) : http1_->Close(reason);
+}
+
+bool ServerConnection::IsEvictable() const {
+  if (session_ended_) return false;
+  if (options_.role == ListenerRole::kClients) return exchanges_.empty() && !greeted_;
+  return std::all_of(exchanges_.begin(), exchanges_.end(),
+                     [](const auto& exchange) { return exchange->IsComplete(); });
+}
+
+bool ServerConnection::Recharge(size_t& charge, size_t bytes) {
+  const size_t total = charged_bytes_ - charge + bytes;
+  if (!owner_->ChargeMemory(charged_bytes_, total)) return false;
+  charged_bytes_ = total;
+  charge = bytes;
+  return true;
 }
 
 void ServerConnection::Start() {
@@ -123,10 +140,15 @@ Http2Stream* ServerConnection::OnNewStream(const HeaderList& headers) {
   // A request that its client has given up may still be at work.
   const bool too_many = exchanges_.size() >= 2 * size_t{options_.max_streams_per_connection};
   if (drained_ == Drained::kFinal || punished_ || too_many) return nullptr;
+  // HPACK lets a few bytes on the wire stand for kilobytes of headers.
+  size_t charge = 0;
+  if (!Recharge(charge, kExchangeBytes + headers.wire_size())) return nullptr;
+  last_used_ = loop_->now();
   const absl::string_view method = headers.Get(":method");
   Adopt(method == "GET" || method == "HEAD"
             ? std::make_unique<PageExchange>(this, options_.pages.get())
             : service_->Begin(headers, this));
+  exchanges_.back()->fixed_bytes_ = charge;
   return exchanges_.back()->stream();
 }
 
@@ -224,6 +246,8 @@ void ServerConnection::OnSessionClosed(absl::string_view) {
 }
 
 void ServerConnection::End(Exchange* exchange) {
+  size_t charge = exchange->fixed_bytes_ + exchange->buffer_bytes_;
+  Recharge(charge, 0);
   const size_t index_of_exchange = exchange->index_;
   std::swap(exchanges_[index_of_exchange], exchanges_.back());
   exchanges_[index_of_exchange]->index_ = index_of_exchange;

@@ -39,10 +39,14 @@ class Exchange {
   // Every few seconds: ends the exchange when its client has kept it waiting for longer than
   // `limit`.
   virtual void CheckStall(absl::Duration limit) = 0;
+  // Whether nothing but the client keeps the exchange from ending.
+  virtual bool IsComplete() const { return false; }
 
  private:
   friend class ServerConnection;
   size_t index_ = 0;  // in the connection's list
+  size_t fixed_bytes_ = 0;
+  size_t buffer_bytes_ = 0;
 };
 
 // Makes the exchanges of one event loop, but for GET and HEAD, which ask for pages.
@@ -64,6 +68,9 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
     virtual void OnPunished() = 0;
     // It is closed and its exchanges have ended. Deleting it is the owner's, by DeleteLater.
     virtual void OnGone(ServerConnection* connection) = 0;
+    // Changes the bytes that one connection's exchanges hold. Returns false, and changes nothing,
+    // if an increase exceeds the connection's share.
+    virtual bool ChargeMemory(size_t /*before*/, size_t /*after*/) { return true; }
   };
 
   // All but the transport outlive the connection.
@@ -85,10 +92,20 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   // The client's IP address.
   const std::string& host() const { return host_; }
   bool uses_http1() const { return http1_ != nullptr; }
+  // When the connection was opened or last received a request.
+  absl::Duration last_used() const { return last_used_; }
+  // Whether it may be closed to admit another connection; see ListenerRole.
+  bool IsEvictable() const;
   // What carries the streams of the exchanges.
   HttpSession& session() const;
   // Has an exchange whose stream is carried by another one.
   void Adopt(std::unique_ptr<Exchange> exchange);
+  // Declares that the exchange now buffers `bytes`. Returns false, and keeps the previous charge,
+  // if that exceeds the connection's share of exchange_memory_bytes.
+  bool ChargeBuffer(Exchange* exchange, size_t bytes) {
+    if (bytes <= kUnchargedBufferBytes) bytes = 0;
+    return bytes == exchange->buffer_bytes_ || Recharge(exchange->buffer_bytes_, bytes);
+  }
   // Deletes the exchange. Precondition: its stream is closed.
   void End(Exchange* exchange);
 
@@ -106,6 +123,12 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
  private:
   enum class Drained { kNo, kAnnounced, kFinal };
 
+  // The estimated size of an exchange without its headers. It includes a small buffer.
+  static constexpr size_t kExchangeBytes = 2 << 10;
+  static constexpr size_t kUnchargedBufferBytes = 1 << 10;
+
+  // Replaces `charge`, a part of charged_bytes_, with `bytes` if the owner allows it.
+  bool Recharge(size_t& charge, size_t bytes);
   void FinishDrain();
   // Counts and logs, once, that the client has itself to blame for the end of its connection.
   void Blame(absl::string_view reason);
@@ -125,6 +148,8 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   const std::unique_ptr<Http2Session> session_;
   std::unique_ptr<Http1Session> http1_;  // once the client speaks that
   std::vector<std::unique_ptr<Exchange>> exchanges_;
+  size_t charged_bytes_ = 0;
+  absl::Duration last_used_;
   Drained drained_ = Drained::kNo;
   bool greeted_ = false;  // the client's SETTINGS are there
   bool punished_ = false;

@@ -15,6 +15,13 @@
 
 namespace synod {
 
+// Selects a server's share of the file descriptors (common/descriptor_budget.h), and which
+// connections it closes to admit a new one when that share is used up.
+enum class ListenerRole : uint8_t {
+  kControl,  // Peers, metrics, administration. Closes any connection without a request in progress.
+  kClients,  // Closes only idle connections that have not started HTTP/2.
+};
+
 struct HttpServerOptions {
   std::string program = {};               // who speaks in errors: "synod-node"
   std::vector<std::string> listen = {};   // URLs, or host:port; port 0 picks a free one
@@ -22,9 +29,13 @@ struct HttpServerOptions {
   int threads = 1;                        // at least one
   std::shared_ptr<HttpPages> pages = {};  // for GET; without them every path is a 404
   Log* log = nullptr;  // hears of clients whose connection was ended for what they did
+  ListenerRole role = ListenerRole::kControl;
 
   // Bounds. Each has a counter and a clear refusal.
-  size_t max_connections = 10'000;
+  size_t max_connections = 10'000;  // Lowered to the share of the role.
+  // Per thread, for the headers and buffers of exchanges. Beyond it, connections that hold more
+  // than an equal share get no new streams.
+  size_t exchange_memory_bytes = 128 << 20;
   uint32_t max_streams_per_connection = 1'000;
   size_t max_header_bytes = 16 << 10;
   size_t stream_buffer_bytes = 64 << 10;     // the flow-control window we grant

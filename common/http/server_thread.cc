@@ -4,17 +4,23 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <string>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/descriptor_budget.h"
 #include "common/net/socket.h"
 
 namespace synod {
 namespace {
 
 constexpr int kAcceptsPerTurn = 64;
+// Bounds the search for a connection to evict, which a flood of connections repeats for each one.
+constexpr size_t kMaxEvictionCandidates = 256;
+// What any connection may hold of the memory for exchanges, however much the others hold.
+constexpr size_t kGuaranteedExchangeBytes = 32 << 10;
 constexpr absl::Duration kAcceptPause = absl::Milliseconds(100);
 
 // How long exchanges that outlived the grace have for their last answer to be written.
@@ -24,6 +30,11 @@ std::string RefusalText(const HttpServerOptions& options) {
   return absl::StrCat(
       options.program, ": too many connections, the limit is ", options.max_connections,
       ", nine tenths of them for one host; share one among many calls, or connect elsewhere");
+}
+
+size_t MaxWaitingRejections(const HttpServerOptions& options) {
+  const size_t total = options.max_connections / kConnectionsPerRejection;
+  return std::clamp<size_t>(total / static_cast<size_t>(options.threads), 1, 64);
 }
 
 std::string HostOf(const std::string& host_port) {
@@ -52,7 +63,7 @@ HttpServerThread::HttpServerThread(const std::vector<ListeningSocket>& listeners
     : options_(options),
       limit_(limit),
       loop_(clock),
-      refusals_(&loop_, RefusalText(options)),
+      refusals_(&loop_, RefusalText(options), MaxWaitingRejections(options)),
       service_(make_service(&loop_)) {
   for (const ListeningSocket& socket : listeners) {
     listeners_.push_back(std::make_unique<Listener>(this, socket));
@@ -87,7 +98,7 @@ void HttpServerThread::Accept(const Listener& listener) {
       return;
     }
     const std::string host = HostOf(PeerAddress(fd));
-    if (!limit_->Admit(host)) {
+    if (!limit_->Admit(host) && !(EvictFor(host) && limit_->Admit(host))) {
       ++counters_.refused_total;
       if (options_.log != nullptr) {
         options_.log->Warn("too many connections; a new one is refused")
@@ -115,6 +126,37 @@ void HttpServerThread::Accept(const Listener& listener) {
       thread->loop_.Post([thread, handed, host] { thread->Adopt(std::move(*handed), host); });
     }
   }
+}
+
+bool HttpServerThread::EvictFor(const std::string& host) {
+  const size_t held = limit_->HeldBy(host);
+  ServerConnection* victim = nullptr;
+  for (size_t i = 0; i < std::min(connections_.size(), kMaxEvictionCandidates); ++i) {
+    ServerConnection* const candidate =
+        connections_[eviction_cursor_++ % connections_.size()].get();
+    if (!candidate->IsEvictable()) continue;
+    if (victim != nullptr && victim->last_used() <= candidate->last_used()) continue;
+    if (candidate->host() == host || limit_->HeldBy(candidate->host()) > held) victim = candidate;
+  }
+  if (victim == nullptr) return false;
+  if (options_.log != nullptr) {
+    options_.log->Warn("too many connections; closing an idle one")
+        .With("client", victim->host())
+        .With("limit", options_.max_connections);
+  }
+  victim->Close("it was idle and the connection limit was reached");
+  return true;
+}
+
+bool HttpServerThread::ChargeMemory(size_t before, size_t after) {
+  const size_t total = exchange_bytes_ - before + after;
+  const size_t budget = options_.exchange_memory_bytes;
+  if (total > budget && after > before && after > kGuaranteedExchangeBytes) {
+    // Shares shrink as connections are added while the earlier ones keep theirs, hence the cap.
+    if (after > budget / connections_.size() || total > 2 * budget) return false;
+  }
+  exchange_bytes_ = total;
+  return true;
 }
 
 // Without descriptors to accept with, the listeners would stay readable and the loop would spin.

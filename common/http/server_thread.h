@@ -55,8 +55,12 @@ class HttpServerThread final : public ServerConnection::Owner {
 
   void OnPunished() override { ++counters_.punished_total; }
   void OnGone(ServerConnection* connection) override;
+  bool ChargeMemory(size_t before, size_t after) override;
 
   void Accept(const Listener& listener);
+  // Closes the least recently used evictable connection of `host`, or of a host that has more
+  // connections. Returns false if this thread has none.
+  bool EvictFor(const std::string& host);
   void PauseAccepting();
   void Adopt(std::unique_ptr<Transport> transport, std::string host);
   HttpServerThread* LeastLoaded() const;
@@ -73,6 +77,8 @@ class HttpServerThread final : public ServerConnection::Owner {
   absl::Span<const std::unique_ptr<HttpServerThread>> peers_;
   std::vector<std::unique_ptr<Listener>> listeners_;  // none once it drains
   std::vector<std::unique_ptr<ServerConnection>> connections_;
+  size_t eviction_cursor_ = 0;
+  size_t exchange_bytes_ = 0;  // Charged by all connections.
   bool draining_ = false;
   std::thread thread_;
 };

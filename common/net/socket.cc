@@ -3,10 +3,8 @@
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
-#include <sys/resource.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <cerrno>
 #include <cstring>
 
@@ -19,6 +17,40 @@ namespace {
 
 void SetOption(int fd, int level, int name, int value) {
   setsockopt(fd, level, name, &value, sizeof value);
+}
+
+// Empty when `address` is free. It is content with one of a name's addresses when the
+// others are not this machine's.
+std::string WhyNotFree(const std::string& address) {
+  const auto name = ParseHostPort(address);
+  if (!name.ok()) return std::string(name.status().message());
+  addrinfo hints{};
+  hints.ai_socktype = SOCK_STREAM;
+  hints.ai_flags = AI_PASSIVE;
+  addrinfo* resolved = nullptr;
+  const int rc =
+      getaddrinfo(name->host.c_str(), std::to_string(name->port).c_str(), &hints, &resolved);
+  if (rc != 0) return gai_strerror(rc);
+  std::string why;
+  std::string not_here;
+  bool bound = false;
+  for (const addrinfo* one = resolved; one != nullptr && why.empty(); one = one->ai_next) {
+    const int fd = socket(one->ai_family, one->ai_socktype | SOCK_CLOEXEC, one->ai_protocol);
+    if (fd < 0) continue;
+    const int on = 1;
+    setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
+    const bool listens = bind(fd, one->ai_addr, one->ai_addrlen) == 0 && listen(fd, 1) == 0;
+    if (listens) {
+      bound = true;
+    } else if (errno == EADDRNOTAVAIL) {
+      not_here = std::strerror(errno);
+    } else {
+      why = std::strerror(errno);
+    }
+    close(fd);
+  }
+  freeaddrinfo(resolved);
+  return why.empty() && !bound ? not_here : why;
 }
 
 }  // namespace
@@ -89,6 +121,11 @@ absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int cou
   return sockets;
 }
 
+absl::Status CheckFree(const std::string& address) {
+  const std::string why = WhyNotFree(address);
+  return why.empty() ? absl::OkStatus() : CannotListen(address, why);
+}
+
 uint16_t LocalPort(int fd) {
   sockaddr_storage storage{};
   socklen_t size = sizeof storage;
@@ -127,15 +164,6 @@ void SetConnectionOptions(int fd) {
   // While data is under way the kernel sends no such probes, and would try for a quarter of an
   // hour. Shorter would end the connection of somebody who just does not read for a while.
   SetOption(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, 120'000);
-}
-
-size_t RaiseFileLimit(size_t wanted) {
-  rlimit files{};
-  if (getrlimit(RLIMIT_NOFILE, &files) != 0) return wanted;
-  files.rlim_cur = files.rlim_max;
-  setrlimit(RLIMIT_NOFILE, &files);
-  getrlimit(RLIMIT_NOFILE, &files);
-  return std::min<size_t>(wanted, files.rlim_cur / 2);
 }
 
 }  // namespace synod

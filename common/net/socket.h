@@ -32,6 +32,10 @@ absl::StatusOr<std::vector<SocketAddress>> Resolve(absl::string_view host_port, 
 // system gives no socket. The caller closes them.
 absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int count);
 
+// Checks that a server could listen on `address` (host:port) now. Returns FailedPrecondition with
+// the address and the reason otherwise. Another process may still take the port first.
+absl::Status CheckFree(const std::string& address);
+
 uint16_t LocalPort(int fd);
 
 // host:port of the other end of a connection; "unknown" once it is gone.
@@ -43,10 +47,6 @@ absl::StatusOr<int> StartConnect(const SocketAddress& address);
 
 // Options of every connection, accepted or made: no delay, and probes that find a dead host.
 void SetConnectionOptions(int fd);
-
-// Lets this process open as many files as it may. Returns how many connections leave half of them
-// for everything else; at most `wanted`.
-size_t RaiseFileLimit(size_t wanted);
 
 }  // namespace synod
 

@@ -10,7 +10,6 @@
 #include "common/grpc/json_gateway.h"
 #include "common/grpc/service.h"
 #include "common/http/server.h"
-#include "common/net/socket.h"
 #include "services/api/call.h"
 #include "services/api/error_table.h"
 #include "services/api/etcd_services.h"
@@ -45,7 +44,7 @@ HttpServerOptions ServerOptions(const ClientServerOptions& options) {
   server.pages = options.pages;
   server.log = options.log;
   server.threads = options.serving_threads;
-  server.max_connections = RaiseFileLimit(server.max_connections);
+  server.role = ListenerRole::kClients;
   server.max_streams_per_connection = options.max_concurrent_streams;
   server.stream_buffer_bytes = kStreamBytes;
   server.connection_buffer_bytes = kConnectionBytes;

@@ -10,4 +10,4 @@ synod_library(node
     absl::synchronization prometheus-cpp::core
   PRIVATE_DEPS synod::grpc_credentials synod::rocksdb_engine OpenSSL::Crypto)
 
-synod_binary(synod-node SOURCES main.cc DEPS synod::allocator synod::node synod::listen)
+synod_binary(synod-node SOURCES main.cc DEPS synod::allocator synod::node)

@@ -17,11 +17,11 @@
 #include "absl/synchronization/mutex.h"
 #include "common/clock.h"
 #include "common/core_files.h"
-#include "common/grpc/listen.h"
 #include "common/grpc/quiet.h"
 #include "common/http/pages.h"
 #include "common/http/server.h"
 #include "common/log/log.h"
+#include "common/net/socket.h"
 #include "common/steady_wait.h"
 #include "services/api/client_server.h"
 #include "services/node/http_pages.h"
@@ -126,9 +126,12 @@ int Run(const NodeOptions& options) {
   }
   if (!node.ok()) return Fail(node.status().message());
 
-  const auto pages = std::make_shared<HttpPages>(
-      NodePages(node->get()),
-      "A node's client port serves etcd's API by gRPC: call it with etcdctl.");
+  // Each listener has its own threads for pages, so that clients cannot delay health checks.
+  const auto new_pages = [&] {
+    return std::make_shared<HttpPages>(
+        NodePages(node->get()),
+        "A node's client port serves etcd's API by gRPC: call it with etcdctl.");
+  };
   std::shared_ptr<TlsContext> tls;
   if (!options.client_tls.empty()) {
     auto loaded = TlsContext::Load(TlsContext::Side::kServer, options.client_tls, &clock, &log);
@@ -143,7 +146,7 @@ int Run(const NodeOptions& options) {
   serve.certificates_name_users = options.client_cert_auth;
   serve.password_cost = options.bcrypt_cost;
   serve.password_threads = std::max(1, static_cast<int>(std::thread::hardware_concurrency()) / 2);
-  serve.pages = pages;
+  serve.pages = new_pages();
   serve.tls = tls;
   for (const Url& url : options.listen_client_urls) serve.listen.push_back(url.ToString());
   serve.max_request_bytes = options.max_request_bytes;
@@ -167,7 +170,7 @@ int Run(const NodeOptions& options) {
 
   std::unique_ptr<HttpServer> metrics;
   if (!options.listen_metrics_urls.empty()) {
-    HttpServerOptions ask{.program = "synod-node", .tls = tls, .pages = pages};
+    HttpServerOptions ask{.program = "synod-node", .tls = tls, .pages = new_pages(), .log = &log};
     for (const Url& url : options.listen_metrics_urls) ask.listen.push_back(url.ToString());
     auto server = HttpServer::Start(std::move(ask), &clock);
     if (!server.ok()) return Fail(server.status().message());

@@ -7,11 +7,12 @@
 
 #include <memory>
 
+#include "common/descriptor_budget.h"
+
 namespace synod::storage {
 namespace {
 
 constexpr int kBackgroundJobs = 2;
-constexpr int kOpenFiles = 512;
 constexpr size_t kInfoLogBytes = 1 << 20;
 constexpr size_t kWriteBackBytes = 256 << 10;
 constexpr int kFilterBitsPerKey = 10;
@@ -65,7 +66,7 @@ rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options) {
   database.max_background_jobs = kBackgroundJobs;
   // A file reaches the disk in pieces, so that no sync of the acceptor log waits behind all of it.
   database.bytes_per_sync = kWriteBackBytes;
-  database.max_open_files = kOpenFiles;
+  database.max_open_files = static_cast<int>(DescriptorBudget::ForProcess().engine_files);
   // There is one writer, and the insert hint works without concurrent writes only.
   database.allow_concurrent_memtable_write = false;
   database.info_log_level = rocksdb::WARN_LEVEL;

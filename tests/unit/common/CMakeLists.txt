@@ -1,5 +1,5 @@
 synod_test(common_test
-  SOURCES random_test.cc flags_test.cc url_test.cc log_test.cc memory_budget_test.cc
+  SOURCES descriptor_budget_test.cc random_test.cc flags_test.cc url_test.cc log_test.cc memory_budget_test.cc
           steady_wait_test.cc utf8_test.cc
   DEPS synod::base synod::config synod::log synod::metrics synod::url absl::synchronization)
 synod_test(etcd_test SOURCES etcd_test.cc DEPS synod::etcd)
@@ -9,4 +9,5 @@ synod_test(json_gateway_test SOURCES json_gateway_test.cc json_messages_test.cc
   DEPS synod::gateway_text synod::grpc_service synod::protos synod::test_http2)
 synod_test(pages_test SOURCES pages_test.cc
   DEPS synod::metrics synod::test_http2 synod::test_support)
+synod_test(server_limits_test SOURCES server_limits_test.cc DEPS synod::http synod::test_http2)
 synod_test(http_rules_test SOURCES request_rules_test.cc DEPS synod::http)

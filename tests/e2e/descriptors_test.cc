@@ -1,0 +1,105 @@
+// A node and a balancer with few file descriptors, while every listener is flooded with idle
+// connections.
+#include <netinet/in.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "common/descriptor_budget.h"
+#include "gtest/gtest.h"
+#include "tests/e2e/cluster.h"
+#include "tests/support/await.h"
+#include "tests/support/http_get.h"
+#include "tests/support/tcp_ports.h"
+
+namespace synod::e2e {
+namespace {
+
+using testing::Loopback;
+
+constexpr absl::Duration kLimit = absl::Seconds(30);
+constexpr int kDescriptorLimit = 512;
+constexpr int kFloodSize = kDescriptorLimit + 50;
+
+class DescriptorsTest : public ::testing::Test {
+ protected:
+  enum Port { kClient, kPeer, kMetrics, kFront, kAdmin, kAdminGrpc, kPortCount };
+
+  void SetUp() override {
+    if (DescriptorBudget::ForProcess().reserved < kPortCount * kFloodSize / 2 + 100) {
+      GTEST_SKIP() << "this process may not open enough files";
+    }
+    node_ = StartLimited("synod-node", {"--data-dir=" + (directory_ / "data"),
+                                        "--listen-client-urls=http://" + Address(kClient),
+                                        "--listen-peer-urls=http://" + Address(kPeer),
+                                        "--listen-metrics-urls=http://" + Address(kMetrics)});
+    balancer_ = StartLimited(
+        "synod-balancer",
+        {"--backends=" + Address(kClient), "--listen=" + Address(kFront), "--threads=2",
+         "--admin-listen=" + Address(kAdmin), "--admin-grpc-listen=" + Address(kAdminGrpc)});
+    ASSERT_TRUE(testing::Await(kLimit, [&] { return Status(kAdmin, "/health") == 200; }));
+  }
+
+  void TearDown() override {
+    for (const int fd : sockets_) close(fd);
+  }
+
+  std::unique_ptr<testing::Process> StartLimited(const std::string& program,
+                                                 const std::vector<std::string>& flags) {
+    testing::Command command{{"/bin/bash", "-c",
+                              absl::StrCat("ulimit -n ", kDescriptorLimit, " && exec \"$@\""), "-",
+                              Program(program)}};
+    command.argv.insert(command.argv.end(), flags.begin(), flags.end());
+    return std::make_unique<testing::Process>(command, directory_ / (program + ".log"));
+  }
+
+  void Flood(Port port) {
+    sockaddr_in address{};
+    address.sin_family = AF_INET;
+    address.sin_port = htons(static_cast<uint16_t>(ports_[port]));
+    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
+    for (int i = 0; i < kFloodSize; ++i) {
+      sockets_.push_back(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+      ASSERT_EQ(connect(sockets_.back(), reinterpret_cast<sockaddr*>(&address), sizeof address), 0);
+    }
+  }
+
+  std::string Address(Port port) const { return Loopback(ports_[port]); }
+  int Status(Port port, const std::string& path) const {
+    return testing::HttpGet(Address(port), path).status;
+  }
+  testing::Finished Ctl(std::vector<std::string> arguments, const std::string& input = "") const {
+    arguments.insert(arguments.begin(), {Program("synodctl"), "--endpoints=" + Address(kFront),
+                                         "--admin=" + Address(kAdminGrpc)});
+    return testing::RunToEnd({.argv = arguments, .input = input}, kLimit);
+  }
+
+  const std::vector<int> ports_ = testing::FreePorts(kPortCount);
+  const testing::TempDir directory_;
+  std::unique_ptr<testing::Process> node_;
+  std::unique_ptr<testing::Process> balancer_;
+  std::vector<int> sockets_;
+};
+
+TEST_F(DescriptorsTest, IdleConnectionsOnAllListenersLockNobodyOut) {
+  for (const Port port : {kMetrics, kPeer, kClient, kAdminGrpc, kAdmin, kFront}) Flood(port);
+  for (const Port port : {kMetrics, kClient, kAdmin, kFront}) {
+    EXPECT_EQ(Status(port, "/health"), 200) << port;
+  }
+  EXPECT_EQ(Status(kPeer, "/"), 404);
+  EXPECT_EQ(Ctl({"lb", "status"}).exit_code, 0);
+  // Enough data to make the storage open new files.
+  for (int i = 0; i < 18; ++i) {
+    const testing::Finished put = Ctl({"put", absl::StrCat("key", i)}, std::string(1 << 20, 'v'));
+    ASSERT_EQ(put.exit_code, 0) << put.error;
+  }
+  EXPECT_TRUE(node_->Running());
+  EXPECT_TRUE(balancer_->Running());
+}
+
+}  // namespace
+}  // namespace synod::e2e

@@ -1,0 +1,95 @@
+// How an HTTP server shares its connections and its memory among clients.
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <map>
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "common/http/server.h"
+#include "tests/support/http2/raw_peer.h"
+
+namespace synod {
+namespace {
+
+class ServerLimitsTest : public ::testing::Test {
+ protected:
+  void Start(HttpServerOptions options) {
+    const auto page = [](const HttpQuery&) {
+      return HttpResponse{.body = std::string(20'000, 'p')};
+    };
+    options.pages =
+        std::make_shared<HttpPages>(std::map<std::string, HttpHandler>{{"/", page}}, "test");
+    options.listen = {"127.0.0.1:0"};
+    server_ = HttpServer::Start(std::move(options), &clock_).value();
+  }
+
+  std::unique_ptr<test::RawPeer> Connect(test::RawOptions options = {}) {
+    return test::RawPeer::Connect(server_->ports().front(), std::move(options));
+  }
+
+  // Returns the status of the response, or an empty string if the request was refused.
+  static std::string Get(test::RawPeer& client, const test::Headers& more = {}) {
+    test::Headers headers = {
+        {":method", "GET"}, {":scheme", "http"}, {":path", "/"}, {":authority", "a"}};
+    headers.insert(headers.end(), more.begin(), more.end());
+    const test::RawStream& stream = client.stream(client.Request(headers));
+    EXPECT_TRUE(test::RunUntil(
+        {&client}, [&] { return stream.have_headers || stream.closed || client.closed(); }));
+    return stream.Header(":status");
+  }
+
+  // A client that never lets a response body through.
+  static test::RawOptions NotReading(uint8_t host = 1) {
+    return {.settings = {{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 0}}, .host = host};
+  }
+
+  const SystemClock clock_;
+  std::unique_ptr<HttpServer> server_;
+};
+
+TEST_F(ServerLimitsTest, AFullControlListenerEvictsTheLeastRecentlyUsedConnection) {
+  Start({.max_connections = 2});
+  const auto first = Connect(NotReading());
+  ASSERT_EQ(Get(*first), "200");
+  const auto second = Connect();
+  ASSERT_EQ(Get(*second), "200");
+  EXPECT_EQ(Get(*Connect()), "200");
+  EXPECT_TRUE(test::RunUntil({first.get()}, [&] { return first->closed(); }));
+  EXPECT_EQ(Get(*second), "200");
+}
+
+TEST_F(ServerLimitsTest, AHostCannotEvictTheConnectionsOfASmallerOne) {
+  Start({.max_connections = 3});
+  const auto other = Connect({.host = 2});
+  ASSERT_EQ(Get(*other), "200");
+  std::vector<std::unique_ptr<test::RawPeer>> flood;
+  for (int i = 0; i < 5; ++i) ASSERT_EQ(Get(*flood.emplace_back(Connect())), "200");
+  EXPECT_EQ(Get(*other), "200");
+}
+
+TEST_F(ServerLimitsTest, AFullClientListenerEvictsOnlyConnectionsThatDoNotSpeakHttp2) {
+  Start({.role = ListenerRole::kClients, .max_connections = 2});
+  const auto first = Connect();
+  ASSERT_EQ(Get(*first), "200");
+  const auto silent = Connect();
+  const auto second = Connect();
+  EXPECT_EQ(Get(*second), "200");
+  EXPECT_EQ(Get(*Connect()), "");
+  EXPECT_EQ(Get(*first), "200");
+}
+
+TEST_F(ServerLimitsTest, UnreadPagesAndLargeHeadersAreBoundedAndSpareOtherClients) {
+  Start({.exchange_memory_bytes = 200'000});
+  const auto hog = Connect(NotReading());
+  std::vector<std::string> statuses;
+  for (int i = 0; i < 50; ++i) statuses.push_back(Get(*hog, {{"x", std::string(3'000, 'x')}}));
+  EXPECT_LT(std::count(statuses.begin(), statuses.end(), "200"), 10);
+  EXPECT_EQ(statuses.back(), "");
+  EXPECT_EQ(Get(*Connect()), "200");
+}
+
+}  // namespace
+}  // namespace synod
