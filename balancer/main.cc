@@ -16,6 +16,7 @@
 #include <memory>
 #include <string>
 #include <thread>
+#include <vector>
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
@@ -32,6 +33,8 @@
 #include "common/http/pages.h"
 #include "common/http/server.h"
 #include "common/log/log.h"
+#include "common/metrics/certificate_pages.h"
+#include "common/tls/certificates.h"
 #include "common/tls/tls_context.h"
 
 namespace synod::balancer {
@@ -54,6 +57,22 @@ const sigset_t kHandledSignals = SetOf({SIGTERM, SIGINT, SIGHUP});
 int Fail(const absl::Status& status) {
   std::fprintf(stderr, "synod-balancer: %s\n", std::string(status.message()).c_str());
   return EXIT_FAILURE;
+}
+
+std::vector<FlaggedTlsFiles> TlsFilesOf(const Options& options) {
+  return {
+      {"", options.client_tls}, {"admin-", options.admin_tls}, {"backend-", options.backend_tls}};
+}
+
+int CheckConfig(const Options& options) {
+  std::vector<std::string> warnings;
+  const absl::Status status = CheckExpiries(TlsFilesOf(options), SystemClock().Wall(), warnings);
+  for (const std::string& warning : warnings) {
+    std::fprintf(stderr, "synod-balancer: warning: %s\n", warning.c_str());
+  }
+  if (!status.ok()) return Fail(status);
+  std::puts("synod-balancer: the configuration is valid");
+  return EXIT_SUCCESS;
 }
 
 // Does `work` on a thread of its own; a SIGTERM or SIGINT meanwhile ends the program with `code`.
@@ -136,8 +155,8 @@ class Balancer {
 
   absl::Status StartServing() {
     const StateSource source{[this] { return control_->view(); }, [this] { return Counters(); }};
-    const auto pages = StatusPages(
-        source, [this] { return draining_.load(); }, &clock_);
+    const auto draining = [this] { return draining_.load(); };
+    const auto pages = WithCertificatePages(StatusPages(source, draining, &clock_), &certificates_);
     ProxyOptions options = options_.proxy;
     options.log = &log_;
     options.pages = std::make_shared<HttpPages>(
@@ -182,9 +201,11 @@ class Balancer {
     return listen.substr(0, listen.rfind(':') + 1) + std::to_string(port);
   }
 
-  static int Wait() {
+  // Returns the next signal, and polls the certificates meanwhile.
+  int Wait() {
+    const timespec interval = absl::ToTimespec(CertificateMonitor::kPollInterval);
     int signal = 0;
-    sigwait(&kHandledSignals, &signal);
+    while ((signal = sigtimedwait(&kHandledSignals, nullptr, &interval)) < 0) certificates_.Poll();
     return signal;
   }
 
@@ -220,6 +241,7 @@ class Balancer {
   const std::map<std::string, std::string> file_at_start_;
   const SystemClock clock_;
   Log log_{options_.log, &clock_};
+  CertificateMonitor certificates_{TlsFilesOf(options_), &clock_, &log_};
   std::atomic<bool> draining_{false};
   std::atomic<bool> serving_{false};  // proxy_ is there
   std::unique_ptr<Proxy> proxy_;
@@ -239,10 +261,7 @@ int Main(int argc, const char* const* argv) {
   if (*outcome == FlagsOutcome::kExit) return EXIT_SUCCESS;
   auto options = CheckFlags(values);
   if (!options.ok()) return Fail(options.status());
-  if (*outcome == FlagsOutcome::kCheckConfig) {
-    std::puts("synod-balancer: the configuration is valid");
-    return EXIT_SUCCESS;
-  }
+  if (*outcome == FlagsOutcome::kCheckConfig) return CheckConfig(*options);
 
   // Before any thread starts, so that all of them leave these to Wait.
   pthread_sigmask(SIG_BLOCK, &kHandledSignals, nullptr);

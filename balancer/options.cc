@@ -120,6 +120,7 @@ absl::StatusOr<Options> CheckFlags(const FlagValues& values) {
     if (status = TlsContext::Check(*files); !status.ok()) return status;
   }
   options.control.generic = values.generic;
+  if (options.control.seeds.dns) options.proxy.backend_dns_name = options.control.seeds.dns->host;
   options.proxy.listen = listen.ToString();
   options.proxy.threads =
       values.threads > 0 ? values.threads

@@ -190,6 +190,7 @@ class LoopControl final : public Control {
     }
     const absl::Duration now = clock_->Monotonic();
     ResolveSeeds(now);
+    problems_.LogNew(observed, *log_);
     std::shared_ptr<const View> view = keeper_.Turn(desired, observed, now);
     Follow(AddressesToFollow(keeper_.cluster(), observed, desired.seeds));
 
@@ -220,6 +221,7 @@ class LoopControl final : public Control {
       if (follower == nullptr) {
         FollowerOptions options = options_.follower;
         options.generic = options_.generic;
+        if (options_.seeds.dns) options.dns_name = options_.seeds.dns->host;
         follower = Follower::Start(
             address, options, options_.backend_credentials,
             [this, address](const auto& change) { Observe(address, change); }, clock_);
@@ -240,6 +242,7 @@ class LoopControl final : public Control {
 
   // The loop's own.
   ViewKeeper keeper_;
+  ProblemLog problems_;
   std::map<std::string, std::unique_ptr<Follower>> followers_;
   std::shared_ptr<const View> published_;
   bool handed_over_ = false;

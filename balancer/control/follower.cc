@@ -11,6 +11,7 @@
 
 #include "balancer/control/from_node.h"
 #include "balancer/control/subscription.h"
+#include "common/net/socket.h"
 #include "grpc/health/v1/health.grpc.pb.h"
 #include "synod/cluster/v1/cluster.grpc.pb.h"
 
@@ -19,9 +20,13 @@ namespace {
 
 namespace health = grpc::health::v1;
 
-std::shared_ptr<grpc::Channel> Connect(
-    const std::string& address, const std::shared_ptr<grpc::ChannelCredentials>& credentials) {
+std::shared_ptr<grpc::Channel> Connect(const std::string& address,
+                                       const std::shared_ptr<grpc::ChannelCredentials>& credentials,
+                                       absl::string_view dns_name) {
   grpc::ChannelArguments arguments;
+  if (credentials != nullptr && !dns_name.empty()) {
+    arguments.SetSslTargetNameOverride(TlsServerName(address, dns_name));
+  }
   // A node that restarts should be back within a second, so the back-off stays short; and channels
   // must not share connections, or two followers of one node would share their fate.
   arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 100);
@@ -85,7 +90,7 @@ class GrpcFollower final : public Follower {
     health_stream_.reset();
     check_.reset();
     reconnecting_ = false;
-    const auto channel = Connect(address_, credentials_);
+    const auto channel = Connect(address_, credentials_, options_.dns_name);
     cluster_ = cluster::v1::Cluster::NewStub(channel);
     health_ = health::Health::NewStub(channel);
   }

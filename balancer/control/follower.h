@@ -14,6 +14,7 @@
 #include <memory>
 #include <string>
 
+#include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "balancer/control/observed.h"
 #include "common/clock.h"
@@ -26,6 +27,7 @@ namespace synod::balancer {
 
 struct FollowerOptions {
   bool generic = false;
+  std::string dns_name = {};                                // See ProxyOptions::backend_dns_name.
   absl::Duration view_interval = absl::Milliseconds(200);   // asked of the node
   absl::Duration retry_interval = absl::Milliseconds(200);  // after a stream ended
   absl::Duration check_interval = absl::Seconds(1);

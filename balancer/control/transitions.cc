@@ -1,5 +1,6 @@
 #include "balancer/control/transitions.h"
 
+#include <algorithm>
 #include <string>
 
 #include "balancer/control/settings.h"
@@ -48,6 +49,22 @@ void LogTransitions(const View* before, const View& after, Log& log) {
     log.Info("routing changed")
         .With("policy", after.policy)
         .With("write_routing", WriteRoutingName(after.write_routing));
+  }
+}
+
+void ProblemLog::LogNew(const ObservedBackends& observed, Log& log) {
+  constexpr size_t kMaxRemembered = 4;
+  std::erase_if(logged_, [&observed](const auto& entry) {
+    const auto found = observed.find(entry.first);
+    return found == observed.end() || found->second.problem.empty();
+  });
+  for (const auto& [address, backend] : observed) {
+    if (backend.problem.empty()) continue;
+    std::vector<std::string>& logged = logged_[address];
+    if (std::find(logged.begin(), logged.end(), backend.problem) != logged.end()) continue;
+    if (logged.size() == kMaxRemembered) logged.erase(logged.begin());
+    logged.push_back(backend.problem);
+    log.Warn("backend unreachable").With("address", address).With("error", backend.problem);
   }
 }
 

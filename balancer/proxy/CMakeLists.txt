@@ -10,4 +10,4 @@ synod_library(proxy
   DEPS
     synod::etcd synod::view synod::policies synod::http synod::grpc_text
     absl::flat_hash_map absl::inlined_vector absl::statusor absl::strings Threads::Threads
-  PRIVATE_DEPS synod::gateway_text synod::url)
+  PRIVATE_DEPS synod::gateway_text)

@@ -11,7 +11,6 @@
 #include "common/descriptor_budget.h"
 #include "common/net/socket.h"
 #include "common/net/transport.h"
-#include "common/url/url.h"
 
 namespace synod::balancer {
 namespace {
@@ -209,7 +208,9 @@ void BackendPool::Group::StartOpening() {
 
 TlsSession BackendPool::Group::NewTls(int fd) const {
   TlsContext* const tls = pool_->options_.backend_tls.get();
-  return tls == nullptr ? nullptr : tls->Connect(fd, ParseHostPort(address_)->host);
+  return tls == nullptr
+             ? nullptr
+             : tls->Connect(fd, TlsServerName(address_, pool_->options_.backend_dns_name));
 }
 
 void BackendPool::Group::OnResolved(const absl::StatusOr<std::vector<SocketAddress>>& addresses) {

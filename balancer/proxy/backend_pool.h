@@ -65,7 +65,7 @@ class BackendPool {
   WorkPool* resolver_;
   const ProxyOptions& options_;
   const size_t max_connections_;  // This worker's share of the file descriptors.
-  size_t connections_ = 0;        // Of all groups, including retired ones.
+  size_t connections_ = 0;        // Connections of all groups, even if retired.
   bool ping_ = true;
   std::array<Groups, 2> groups_;  // by Lane
 };

@@ -29,6 +29,9 @@ struct ProxyOptions {
   std::string listen = {};                       // host:port; port 0 picks a free one
   std::shared_ptr<TlsContext> tls = {};          // for the clients' connections; null: without TLS
   std::shared_ptr<TlsContext> backend_tls = {};  // for those to backends
+  // The name in dns:///name, if any. Backends that are dialed by IP address must be certified for
+  // it.
+  std::string backend_dns_name = {};
   // Backends see a certificate of the balancer's, which is not its clients': calls say so, by the
   // metadata synod-forwarded.
   bool has_certificate = false;

@@ -64,7 +64,7 @@ enum class CallResult : uint8_t {
   kAnswered,     // A success, or an error from a backend that does not say whose fault it is.
   kClientError,  // The client's fault. It says nothing about the backend's health or speed.
   kFailed,       // The backend's fault, including a refused or lost connection.
-  kCancelled,    // ended here, or nobody could have answered
+  kCancelled,    // Ended by the balancer, or failed by the cluster's fault.
   kGivenUp,      // the client went away
   kOverdue,      // so it did, because the call's deadline had passed
 };

@@ -26,8 +26,7 @@ class JsonGateway {
   // answers: no budget that the methods take of, or large ones would wait for each other.
   explicit JsonGateway(const GrpcServerLimits* limits);
 
-  // What answers a request whose path is the gateway's (etcd::IsGatewayPath). The methods outlive
-  // it.
+  // Returns the exchange for a request on a gateway path. `methods` outlives it.
   std::unique_ptr<Exchange> Begin(const HeaderList& headers, ServerConnection* connection,
                                   const GrpcMethods& methods);
 

@@ -218,6 +218,7 @@ void Http2Session::OnEvents(uint32_t epoll_events) {
 
 void Http2Session::Open() {
   const Transport::Opening opening = transport_->Open();
+  if (opening.tls_failed) owner_->OnHandshakeFailed(opening.error);
   if (!opening.error.empty()) return Close(opening.error);
   opening_ = opening.wait_for != 0;
   loop_->Modify(transport_->fd(), opening_ ? opening.wait_for : EPOLLIN, this);

@@ -66,6 +66,8 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
     // Server: the peer does not speak HTTP/2. The session has let go of the transport and is
     // closed; `first` is what came.
     virtual void OnOtherProtocol(std::unique_ptr<Transport>, absl::string_view /*first*/) {}
+    // The TLS handshake failed. OnSessionClosed follows.
+    virtual void OnHandshakeFailed(absl::string_view /*reason*/) {}
     // The connection is gone. The session calls nothing afterwards; delete it by DeleteLater.
     virtual void OnSessionClosed(absl::string_view reason) = 0;
   };

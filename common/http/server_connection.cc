@@ -240,6 +240,11 @@ void ServerConnection::OnOtherProtocol(std::unique_ptr<Transport> transport,
   http1_->Start(first);
 }
 
+void ServerConnection::OnHandshakeFailed(absl::string_view reason) {
+  if (options_.log == nullptr) return;
+  options_.log->Warn("TLS handshake failed").With("client", host_).With("error", reason);
+}
+
 void ServerConnection::OnSessionClosed(absl::string_view) {
   session_ended_ = true;
   if (exchanges_.empty()) owner_->OnGone(this);

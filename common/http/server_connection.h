@@ -113,6 +113,7 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   void OnFrame(const nghttp2_frame& frame, bool sent) override;
   void OnMisuse() override;
   void OnOtherProtocol(std::unique_ptr<Transport> transport, absl::string_view first) override;
+  void OnHandshakeFailed(absl::string_view reason) override;
   void OnSessionClosed(absl::string_view reason) override;
 
   // Closes when drained and empty: outside of the session's callbacks.

@@ -1,3 +1,3 @@
 synod_library(metrics
-  SOURCES instruments.cc metrics_page.cc
+  SOURCES certificate_pages.cc instruments.cc metrics_page.cc
   DEPS synod::http prometheus-cpp::core)

@@ -10,6 +10,7 @@
 
 #include "absl/cleanup/cleanup.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
 #include "common/url/url.h"
 
 namespace synod {
@@ -84,6 +85,14 @@ absl::StatusOr<std::vector<SocketAddress>> Resolve(absl::string_view host_port, 
   }
   freeaddrinfo(found);
   return addresses;
+}
+
+std::string TlsServerName(absl::string_view host_port, absl::string_view resolved_from) {
+  if (!resolved_from.empty() && Resolve(host_port, /*numeric_only=*/true).ok()) {
+    return std::string(absl::StripSuffix(resolved_from, "."));
+  }
+  const auto address = ParseHostPort(host_port);
+  return address.ok() ? address->host : std::string(host_port);
 }
 
 absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int count) {

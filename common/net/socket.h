@@ -26,6 +26,10 @@ struct SocketAddress {
 // Unavailable when the name has none.
 absl::StatusOr<std::vector<SocketAddress>> Resolve(absl::string_view host_port, bool numeric_only);
 
+// Returns the name that the certificate of the server at `host_port` must be valid for. That is
+// `resolved_from` if it is not empty and the host is an IP address, and otherwise the host.
+std::string TlsServerName(absl::string_view host_port, absl::string_view resolved_from);
+
 // `count` listening sockets on one address, between which the kernel spreads connections. A port
 // that any other socket listens on is refused even if that socket would share it.
 // FailedPrecondition when it is in use, or not an address of this machine; Unavailable when the

@@ -15,6 +15,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/check.h"
+#include "common/tls/peer_rules.h"
 
 namespace synod {
 namespace {
@@ -35,6 +36,9 @@ std::string TlsError(const SSL* tls) {
   const auto verified = SSL_get_verify_result(tls);
   const auto error = ERR_peek_last_error();
   ERR_clear_error();
+  if (verified == X509_V_ERR_APPLICATION_VERIFICATION) {
+    return "TLS: the peer's certificate has none of the allowed names";
+  }
   if (verified != X509_V_OK) {
     return absl::StrCat("TLS: the peer's certificate is refused: ",
                         X509_verify_cert_error_string(verified));
@@ -59,21 +63,10 @@ Transport::~Transport() {
   close(fd_);
 }
 
-// Of more than one name the last counts, as for Go's programs.
 std::string Transport::PeerName() const {
   const X509* const certificate = tls_ == nullptr ? nullptr : SSL_get0_peer_certificate(tls_.get());
   if (certificate == nullptr || SSL_get_verify_result(tls_.get()) != X509_V_OK) return "";
-  const X509_NAME* const subject = X509_get_subject_name(certificate);
-  std::string name;
-  for (int at = -1; (at = X509_NAME_get_index_by_NID(subject, NID_commonName, at)) >= 0;) {
-    unsigned char* text = nullptr;
-    const int size =
-        ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
-    if (size < 0) return "";
-    name.assign(reinterpret_cast<const char*>(text), static_cast<size_t>(size));
-    OPENSSL_free(text);
-  }
-  return name;
+  return CommonNameOf(certificate);
 }
 
 void Transport::CloseWrites() {
@@ -140,8 +133,10 @@ Transport::Opening Transport::Handshake() {
       return {.wait_for = EPOLLIN};
     case SSL_ERROR_WANT_WRITE:
       return {.wait_for = EPOLLOUT};
-    default:
+    case SSL_ERROR_SSL:
       if (ERR_GET_REASON(ERR_peek_last_error()) == SSL_R_HTTP_REQUEST) RefusePlainHttp();
+      return {.error = TlsError(tls_.get()), .tls_failed = true};
+    default:
       return {.error = TlsError(tls_.get())};
   }
 }

@@ -49,6 +49,7 @@ class Transport {
   struct Opening {
     uint32_t wait_for = 0;   // epoll events, then ask again; 0: it is open, or failed
     std::string error = {};  // why it failed
+    bool tls_failed = false;  // The error is from TLS itself and not from a closed connection.
   };
   Opening Open();
 

@@ -1,5 +1,5 @@
 # Certificates and their files, and TLS for our own event loops.
 synod_library(tls
-  SOURCES tls_context.cc tls_files.cc
+  SOURCES certificates.cc peer_rules.cc tls_context.cc tls_files.cc
   DEPS synod::base synod::config synod::log absl::statusor absl::strings absl::synchronization
   PRIVATE_DEPS OpenSSL::SSL)

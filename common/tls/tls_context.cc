@@ -17,6 +17,7 @@
 #include "absl/strings/str_split.h"
 #include "absl/synchronization/mutex.h"
 #include "common/check.h"
+#include "common/tls/peer_rules.h"
 
 namespace synod {
 namespace {
@@ -79,7 +80,7 @@ absl::Status UsePolicy(SSL_CTX* context, const TlsPolicy& policy) {
 }
 
 absl::Status UseFiles(SSL_CTX* context, TlsContext::Side side, const TlsFiles& files) {
-  for (const std::string& path : {files.certificate, files.key, files.trusted_ca}) {
+  for (const std::string& path : {files.certificate, files.key, files.trusted_ca, files.crl}) {
     if (!path.empty() && !std::ifstream(path)) return FileError(path, std::strerror(errno));
   }
   if (!files.certificate.empty()) {
@@ -99,7 +100,9 @@ absl::Status UseFiles(SSL_CTX* context, TlsContext::Side side, const TlsFiles& f
   } else if (side == TlsContext::Side::kClient) {
     SSL_CTX_set_default_verify_paths(context);
   }
-  return absl::OkStatus();
+  // As in Go, every certificate in the CA file is a trust anchor, even if it is not self-signed.
+  X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN);
+  return InstallPeerRules(context, files);
 }
 
 absl::StatusOr<SslContext> MakeContext(TlsContext::Side side, const TlsFiles& files) {
@@ -141,11 +144,12 @@ struct Look {
            inode == other.inode && size == other.size;
   }
 };
-using Looks = std::array<Look, 3>;
+using Looks = std::array<Look, 4>;
 
 Looks LookAt(const TlsFiles& files) {
   Looks looks;
-  const std::string* const paths[] = {&files.certificate, &files.key, &files.trusted_ca};
+  const std::string* const paths[] = {&files.certificate, &files.key, &files.trusted_ca,
+                                      &files.crl};
   for (size_t i = 0; i < looks.size(); ++i) {
     struct stat seen {};
     if (paths[i]->empty() || stat(paths[i]->c_str(), &seen) != 0) continue;

@@ -2,7 +2,8 @@
 //
 // Files that change on disk are read again within a second, for the connections from then on; while
 // they do not fit together (a new certificate and still the old key) the ones before stay in use.
-// Sessions are not resumed, so every client shows its certificate to the authority of today.
+// Sessions are not resumed, so every connection is checked against the current CAs, CRL and allowed
+// names.
 //
 // Thread-safety: safe for concurrent use; a session belongs to one thread.
 #ifndef SYNOD_COMMON_TLS_TLS_CONTEXT_H_

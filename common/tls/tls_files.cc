@@ -1,8 +1,17 @@
 #include "common/tls/tls_files.h"
 
+#include <utility>
+
 #include "absl/strings/str_cat.h"
 
 namespace synod {
+namespace {
+
+std::string RulePrefix(const std::string& prefix) {
+  return prefix.empty() ? "client-" : prefix;
+}
+
+}  // namespace
 
 void TlsPolicy::AddTo(Flags& flags) {
   flags.AddChoice("tls-min-version", &min_version, {"TLS1.2", "TLS1.3"},
@@ -21,6 +30,16 @@ void ServerTlsFlags::AddTo(Flags& flags, absl::string_view whose) {
   flags.Add(absl::StrCat(prefix, "trusted-ca-file"), &files.trusted_ca,
             absl::StrCat("PEM file with the authority that signs the certificates of ", whose,
                          "; with it they must have one"));
+  const std::string rule = RulePrefix(prefix);
+  flags.Add(rule + "crl-file", &files.crl,
+            absl::StrCat("Certificate revocation list (PEM or DER) for ", whose,
+                         "; read again when it changes"));
+  flags.Add(rule + "cert-allowed-cn", &files.allowed_common_names,
+            absl::StrCat("Comma-separated common names; the certificates of ", whose,
+                         " must have one of them"));
+  flags.Add(rule + "cert-allowed-hostname", &files.allowed_hostnames,
+            absl::StrCat("Comma-separated host names or IP addresses; the certificates of ", whose,
+                         " must be valid for one of them"));
 }
 
 absl::Status ServerTlsFlags::Check(absl::string_view why) const {
@@ -36,6 +55,24 @@ absl::Status ServerTlsFlags::Check(absl::string_view why) const {
   if (client_cert_auth && files.trusted_ca.empty()) {
     return absl::InvalidArgumentError(
         absl::StrCat(flag("client-cert-auth"), " needs ", flag("trusted-ca-file")));
+  }
+  const std::string rule = "--" + RulePrefix(prefix);
+  if (!files.allowed_common_names.empty() && !files.allowed_hostnames.empty()) {
+    return absl::InvalidArgumentError(absl::StrCat(rule, "cert-allowed-cn and ", rule,
+                                                   "cert-allowed-hostname are mutually exclusive"));
+  }
+  // Without a CA no certificate is requested, so the rule would silently do nothing.
+  for (const auto& [name, value] : {std::pair("crl-file", &files.crl),
+                                    std::pair("cert-allowed-cn", &files.allowed_common_names),
+                                    std::pair("cert-allowed-hostname", &files.allowed_hostnames)}) {
+    if (value->empty()) continue;
+    if (files.trusted_ca.empty()) {
+      return absl::InvalidArgumentError(
+          absl::StrCat(rule, name, " needs ", flag("trusted-ca-file")));
+    }
+    if (value->find_first_not_of(',') == std::string::npos) {
+      return absl::InvalidArgumentError(absl::StrCat(rule, name, " lists no name"));
+    }
   }
   return absl::OkStatus();
 }

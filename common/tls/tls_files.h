@@ -31,11 +31,18 @@ struct TlsFiles {
 
   TlsPolicy policy = {};
 
+  // Further conditions on the other end's certificate, for servers and clients alike. The gRPC
+  // library's channels do not enforce them.
+  std::string crl = {};                   // A file of revoked serial numbers, in PEM or DER.
+  std::string allowed_common_names = {};  // Comma-separated. Empty allows any.
+  std::string allowed_hostnames = {};     // Likewise, for subject alternative names.
+
   bool empty() const { return certificate.empty() && key.empty() && trusted_ca.empty(); }
 };
 
 // A server's flags: --cert-file, --key-file, --client-cert-auth, --trusted-ca-file, with `prefix`
-// ("peer-") before each.
+// ("peer-") before each. Also --client-crl-file, --client-cert-allowed-cn and
+// --client-cert-allowed-hostname, where a prefix replaces "client-".
 struct ServerTlsFlags {
   std::string prefix;
   TlsFiles files = {};

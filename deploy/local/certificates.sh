@@ -6,6 +6,12 @@
 #
 # The authority and its key are made once; a NAME that is there gets a new certificate. Each is good
 # for servers and clients, at localhost, 127.0.0.1 and ::1.
+#
+# Every DIR has its own CA. Use one for clients and another for peers, because a node treats anyone
+# with a certificate from its peer CA as a member:
+#
+#   deploy/local/certificates.sh tls node balancer client
+#   deploy/local/certificates.sh tls/peer node
 set -euo pipefail
 
 [ $# -ge 2 ] || {
@@ -32,7 +38,7 @@ new_key() {
 if ! [ -e "$dir/ca.crt" ]; then
   new_key "$dir/ca.key"
   quietly openssl req -x509 -new -key "$dir/ca.key" -days 365 -out "$dir/ca.crt" \
-    -subj "/CN=throw-away authority of Synod"
+    -subj "/CN=Synod test CA $(openssl rand -hex 4)"
 fi
 printf '%s\n' "subjectAltName=DNS:localhost,IP:127.0.0.1,IP:::1" \
   "extendedKeyUsage=serverAuth,clientAuth" > "$work/extensions"

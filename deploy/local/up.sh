@@ -89,13 +89,14 @@ start_balancer() {
     "--config-file=$state/balancer.json" "${balancer_tls[@]}"
 }
 
-# What TLS adds to the commands. The members show one another their certificates; clients need the
-# authority's only.
+# Adds the TLS flags. Members authenticate each other with a separate CA, so that no certificate
+# issued for the client ports opens the peer port. Clients need only the client CA's certificate.
 use_tls() {
+  [ -d "$tls/peer" ] || "$root/deploy/local/certificates.sh" "$tls/peer" node
   scheme=https
   node_tls=("--cert-file=$tls/node.crt" "--key-file=$tls/node.key"
-    "--peer-cert-file=$tls/node.crt" "--peer-key-file=$tls/node.key"
-    "--peer-trusted-ca-file=$tls/ca.crt" --peer-client-cert-auth)
+    "--peer-cert-file=$tls/peer/node.crt" "--peer-key-file=$tls/peer/node.key"
+    "--peer-trusted-ca-file=$tls/peer/ca.crt" --peer-client-cert-auth)
   balancer_tls=("--cert-file=$tls/balancer.crt" "--key-file=$tls/balancer.key"
     "--admin-cert-file=$tls/balancer.crt" "--admin-key-file=$tls/balancer.key"
     "--backend-trusted-ca-file=$tls/ca.crt")

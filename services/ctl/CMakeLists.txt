@@ -6,6 +6,7 @@ synod_library(ctl
     child_program.cc
     cluster_commands.cc
     completion.cc
+    http_get.cc
     json.cc
     kv_commands.cc
     lease_commands.cc
@@ -24,7 +25,7 @@ synod_library(ctl
     user_commands.cc
     watch_command.cc
   DEPS synod::base synod::tls absl::status absl::statusor absl::strings absl::time synod::stubs
-  PRIVATE_DEPS synod::backup synod::grpc_credentials synod::node synod::url absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)
+  PRIVATE_DEPS synod::backup synod::grpc_credentials synod::net synod::node synod::url absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)
 target_compile_definitions(synod_ctl PRIVATE SYNOD_VERSION="${PROJECT_VERSION}")
 # Every command includes CLI11, which is header-only and slow to compile, so this library is always
 # a unity build. It waits for the network, so it is not worth optimizing.

@@ -7,9 +7,12 @@
 #include <string>
 #include <vector>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/strip.h"
+#include "absl/time/clock.h"
+#include "common/tls/certificates.h"
 #include "etcd/maintenance.grpc.pb.h"
 #include "services/ctl/commands.h"
 #include "services/ctl/json.h"
@@ -88,7 +91,7 @@ class Examination {
 
   ExitCode Run() {
     for (const std::string& endpoint : session_.endpoints()) {
-      const auto view = ViewOf(session_, endpoint);
+      const auto view = Examine(endpoint);
       if (view.ok()) {
         NoteMembers(*view);
         continue;
@@ -117,6 +120,24 @@ class Examination {
     std::cout << "problem: " << text << "\n";
   }
 
+  // Reports the endpoint's certificates once, and returns its view. If a TLS connection fails, the
+  // error has the reason, such as an expired certificate.
+  absl::StatusOr<cluster::v1::View> Examine(const std::string& endpoint) {
+    auto view = ViewOf(session_, endpoint);
+    if (!view.ok() && !absl::StartsWith(endpoint, "https://")) return view;
+    if (!examined_.insert(endpoint).second) return view;
+    const absl::StatusOr<std::string> page = session_.GetPage(endpoint, "/certificates");
+    if (!page.ok()) return view.ok() ? view : page.status();
+    const absl::Time now = absl::Now();
+    for (const CertificateExpiry& expiry : ParseExpiries(*page)) {
+      const std::string text = absl::StrCat(endpoint, ": ", expiry.Describe(now));
+      const CertificateExpiry::State state = expiry.StateAt(now);
+      if (state == CertificateExpiry::State::kExpired) Complain(text);
+      if (state == CertificateExpiry::State::kExpiresSoon) std::cout << "warning: " << text << "\n";
+    }
+    return view;
+  }
+
   struct Member {
     std::string name;
     std::string endpoint;
@@ -142,7 +163,7 @@ class Examination {
                             "probably down; start it"));
       return;
     }
-    const auto view = ViewOf(session_, endpoint);
+    const auto view = Examine(endpoint);
     if (!view.ok()) {
       Complain(absl::StrCat("member at ", endpoint, " does not answer (", view.status().message(),
                             "); start it: the cluster stops when a majority is down"));
@@ -204,6 +225,7 @@ class Examination {
   std::map<uint64_t, Member> members_;
   std::map<std::string, cluster::v1::View> views_;  // by endpoint
   std::set<std::string> silent_;                    // of --endpoints
+  std::set<std::string> examined_;                  // Endpoints whose certificates were checked.
   bool healthy_ = true;
 };
 

@@ -12,6 +12,7 @@
 #include "common/url/url.h"
 #include "etcd/auth.grpc.pb.h"
 #include "etcd/cluster.grpc.pb.h"
+#include "services/ctl/http_get.h"
 #include "services/ctl/password.h"
 #include "services/ctl/unary_call.h"
 
@@ -86,6 +87,7 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
     const absl::Status files = TlsContext::Check(flags.tls);
     if (!files.ok()) return files;
   }
+  session.tls_files_ = flags.tls;
   session.tls_ = ChannelCredentials(flags.tls);
   for (const absl::string_view text : absl::StrSplit(flags.endpoints, ',', absl::SkipEmpty())) {
     absl::StatusOr<std::string> endpoint = ParseEndpoint(text, tls);
@@ -187,6 +189,11 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Connect() const {
       absl::StrCat("cannot connect to ", absl::StrJoin(endpoints_, " or "), " within ",
                    absl::FormatDuration(dial_timeout_),
                    "; is it running? (--endpoints says where to look)", Doubt(tls)));
+}
+
+absl::StatusOr<std::string> Session::GetPage(const std::string& endpoint,
+                                             absl::string_view path) const {
+  return HttpGet(absl::StripPrefix(endpoint, "http://"), path, tls_files_, dial_timeout_);
 }
 
 std::unique_ptr<grpc::ClientContext> Session::NewContext() const {

@@ -66,6 +66,9 @@ class Session {
   // Exactly this one, which the error does not name: callers do.
   absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectTo(const std::string& endpoint) const;
 
+  // Returns the body of an HTTP endpoint, or the reason why the connection failed.
+  absl::StatusOr<std::string> GetPage(const std::string& endpoint, absl::string_view path) const;
+
   // A context with the command timeout as deadline.
   std::unique_ptr<grpc::ClientContext> NewContext() const;
   // Says in the call's metadata who has signed in.
@@ -87,6 +90,7 @@ class Session {
   std::string admin_;
   std::string output_;
   std::shared_ptr<grpc::ChannelCredentials> tls_;  // for https endpoints
+  TlsFiles tls_files_;
   absl::Duration dial_timeout_;
   absl::Duration command_timeout_;
   std::string user_;

@@ -21,8 +21,10 @@
 #include "common/http/pages.h"
 #include "common/http/server.h"
 #include "common/log/log.h"
+#include "common/metrics/certificate_pages.h"
 #include "common/net/socket.h"
 #include "common/steady_wait.h"
+#include "common/tls/certificates.h"
 #include "services/api/client_server.h"
 #include "services/node/http_pages.h"
 #include "services/node/node.h"
@@ -41,6 +43,39 @@ int Fail(absl::string_view why) {
   const std::string line = absl::StrCat("synod-node: ", why, "\n");
   std::fwrite(line.data(), 1, line.size(), stderr);
   return 1;
+}
+
+std::vector<FlaggedTlsFiles> TlsFilesOf(const NodeOptions& options) {
+  return {{"", options.client_tls}, {"peer-", options.peer_tls}};
+}
+
+// The peer port has no other authentication than TLS, and gives access to all data and to the
+// membership. Returns a warning if the flags open it to clients.
+std::vector<std::string> PeerPortWarnings(const NodeOptions& options) {
+  const TlsFiles& peer = options.peer_tls;
+  const bool tls = options.listen_peer_url.scheme == "https";
+  if (!tls || peer.trusted_ca.empty()) {
+    if (!tls && options.client_tls.trusted_ca.empty()) return {};
+    return {
+        "the peer port accepts connections without a certificate; use an https URL in "
+        "--listen-peer-urls and set --peer-trusted-ca-file"};
+  }
+  const bool restricted = !peer.allowed_common_names.empty() || !peer.allowed_hostnames.empty();
+  if (restricted || !IsIssuedBy(options.client_tls.trusted_ca, peer.trusted_ca)) return {};
+  return {
+      "client certificates are also accepted on the peer port; use separate CAs in "
+      "--trusted-ca-file and --peer-trusted-ca-file, or set --peer-cert-allowed-cn"};
+}
+
+int CheckConfig(const NodeOptions& options) {
+  std::vector<std::string> warnings = PeerPortWarnings(options);
+  const absl::Status status = CheckExpiries(TlsFilesOf(options), SystemClock().Wall(), warnings);
+  for (const std::string& warning : warnings) {
+    std::fprintf(stderr, "synod-node: warning: %s\n", warning.c_str());
+  }
+  if (!status.ok()) return Fail(status.message());
+  std::puts("synod-node: the configuration is valid");
+  return 0;
 }
 
 // Past the log and without clean-up: after a failed sync nothing that runs may be trusted to make
@@ -69,11 +104,13 @@ bool ToldToStop() {
 }
 
 // Waits for SIGTERM, SIGINT or the removal; from then on the next of the first two ends the process
-// at once.
-int AwaitStop(Log& log) {
+// at once. Polls the certificates meanwhile.
+int AwaitStop(Log& log, CertificateMonitor& certificates) {
   const sigset_t signals = SetOf({SIGTERM, SIGINT, SIGHUP, kRemoved});
   int signal = 0;
-  while (sigwait(&signals, &signal) != 0 || signal == SIGHUP) {
+  const timespec interval = absl::ToTimespec(CertificateMonitor::kPollInterval);
+  while ((signal = sigtimedwait(&signals, nullptr, &interval)) < 0 || signal == SIGHUP) {
+    certificates.Poll();
     if (signal == SIGHUP) log.Warn("SIGHUP changes nothing: flags are read at the start only");
   }
   const sigset_t fatal = SetOf({SIGTERM, SIGINT});
@@ -107,47 +144,12 @@ void StopServing(api::ClientServer& clients, Node& node) {
   last_word.join();
 }
 
-int Run(const NodeOptions& options) {
-  if (auto status = CheckAllFree(options); !status.ok()) return Fail(status.message());
-  // Before any thread starts, so that all inherit it and only AwaitStop sees the signals.
-  const sigset_t signals = SetOf({SIGTERM, SIGINT, SIGHUP, kRemoved});
-  pthread_sigmask(SIG_BLOCK, &signals, nullptr);
-  std::signal(SIGPIPE, SIG_IGN);
-  KeepMemoryOutOfCoreFiles();
-
-  SystemClock clock;
-  Log log(options.log, &clock);
-  log.Info("starting").With("name", options.name).With("data_dir", options.data_dir);
-  auto node =
-      Node::Start(options, &log, &clock, {DieOf, [] { kill(getpid(), kRemoved); }, ToldToStop});
-  if (absl::IsCancelled(node.status())) {
-    log.Info("stopped").With("why", node.status().message());
-    return 0;
-  }
-  if (!node.ok()) return Fail(node.status().message());
-
-  // Each listener has its own threads for pages, so that clients cannot delay health checks.
-  const auto new_pages = [&] {
-    return std::make_shared<HttpPages>(
-        NodePages(node->get()),
-        "A node's client port serves etcd's API by gRPC: call it with etcdctl.");
-  };
-  std::shared_ptr<TlsContext> tls;
-  if (!options.client_tls.empty()) {
-    auto loaded = TlsContext::Load(TlsContext::Side::kServer, options.client_tls, &clock, &log);
-    if (!loaded.ok()) return Fail(loaded.status().message());
-    tls = *std::move(loaded);
-  }
-  auto tokens =
-      api::Tokens::Make(options.auth_token, absl::Seconds(options.auth_token_ttl), &clock);
-  if (!tokens.ok()) return Fail(tokens.status().message());
+// The options of the client server that follow from the flags alone.
+api::ClientServerOptions ServeOptions(const NodeOptions& options) {
   api::ClientServerOptions serve;
-  serve.tokens = *std::move(tokens);
   serve.certificates_name_users = options.client_cert_auth;
   serve.password_cost = options.bcrypt_cost;
   serve.password_threads = std::max(1, static_cast<int>(std::thread::hardware_concurrency()) / 2);
-  serve.pages = new_pages();
-  serve.tls = tls;
   for (const Url& url : options.listen_client_urls) serve.listen.push_back(url.ToString());
   serve.max_request_bytes = options.max_request_bytes;
   serve.max_txn_ops = options.max_txn_ops;
@@ -163,6 +165,49 @@ int Run(const NodeOptions& options) {
   // Twice what the node itself stops at: a backup must not bring it near to that.
   serve.backups = {options.data_dir, 2 * static_cast<uint64_t>(options.disk_reserve_bytes)};
   serve.serving_threads = std::max(1, static_cast<int>(std::thread::hardware_concurrency()));
+  return serve;
+}
+
+int Run(const NodeOptions& options) {
+  if (auto status = CheckAllFree(options); !status.ok()) return Fail(status.message());
+  // Before any thread starts, so that all inherit it and only AwaitStop sees the signals.
+  const sigset_t signals = SetOf({SIGTERM, SIGINT, SIGHUP, kRemoved});
+  pthread_sigmask(SIG_BLOCK, &signals, nullptr);
+  std::signal(SIGPIPE, SIG_IGN);
+  KeepMemoryOutOfCoreFiles();
+
+  SystemClock clock;
+  Log log(options.log, &clock);
+  log.Info("starting").With("name", options.name).With("data_dir", options.data_dir);
+  for (const std::string& warning : PeerPortWarnings(options)) log.Warn(warning);
+  CertificateMonitor certificates(TlsFilesOf(options), &clock, &log);
+  auto node =
+      Node::Start(options, &log, &clock, {DieOf, [] { kill(getpid(), kRemoved); }, ToldToStop});
+  if (absl::IsCancelled(node.status())) {
+    log.Info("stopped").With("why", node.status().message());
+    return 0;
+  }
+  if (!node.ok()) return Fail(node.status().message());
+
+  // Each listener has its own threads for pages, so that clients cannot delay health checks.
+  const auto new_pages = [&] {
+    return std::make_shared<HttpPages>(
+        WithCertificatePages(NodePages(node->get()), &certificates),
+        "A node's client port serves etcd's API by gRPC: call it with etcdctl.");
+  };
+  std::shared_ptr<TlsContext> tls;
+  if (!options.client_tls.empty()) {
+    auto loaded = TlsContext::Load(TlsContext::Side::kServer, options.client_tls, &clock, &log);
+    if (!loaded.ok()) return Fail(loaded.status().message());
+    tls = *std::move(loaded);
+  }
+  auto tokens =
+      api::Tokens::Make(options.auth_token, absl::Seconds(options.auth_token_ttl), &clock);
+  if (!tokens.ok()) return Fail(tokens.status().message());
+  api::ClientServerOptions serve = ServeOptions(options);
+  serve.tokens = *std::move(tokens);
+  serve.pages = new_pages();
+  serve.tls = tls;
   serve.observer = (*node)->call_observer();
   serve.log = &log;
   auto clients = api::ClientServer::Start(std::move(serve), node->get());
@@ -178,7 +223,7 @@ int Run(const NodeOptions& options) {
   }
 
   log.Info("serving").With("name", options.name);
-  const int signal = AwaitStop(log);
+  const int signal = AwaitStop(log, certificates);
   log.Info("stopping").With("signal", signal);
   StopServing(**clients, **node);
   metrics.reset();
@@ -195,8 +240,7 @@ int Main(int argc, char** argv) {
     case FlagsOutcome::kExit:
       return 0;
     case FlagsOutcome::kCheckConfig:
-      std::puts("synod-node: the configuration is valid");
-      return 0;
+      return CheckConfig(parsed->options);
     case FlagsOutcome::kRun:
       break;
   }

@@ -25,6 +25,7 @@ synod_command_test(auth_clients_test COMMAND auth_test --gtest_filter=*/Newest B
 synod_e2e_test(bad_input_test)
 synod_e2e_test(bounded_work_test)
 target_link_libraries(bounded_work_test PRIVATE synod::grpc_service synod::test_http2)
+synod_e2e_test(certificates_test)
 synod_e2e_test(corruption_test)
 target_link_libraries(corruption_test PRIVATE synod::kv synod::rocksdb_engine)
 synod_e2e_test(descriptors_test)

@@ -94,12 +94,13 @@ TEST_F(TlsTest, TheOldCertificateStaysWhileTheFilesDoNotFit) {
 
 TEST_F(TlsTest, ThePeerPortWantsACertificateOfItsAuthority) {
   const auto knock = [&](const std::string& identity) {
-    return Run(absl::StrCat("curl -s --cacert build/local/tls/ca.crt ", identity,
+    return Run(absl::StrCat("curl -s --cacert build/local/tls/peer/ca.crt ", identity,
                             " https://localhost:", cluster_.port(1) + 1))
         .exit_code;
   };
   ASSERT_EQ(Run("deploy/local/certificates.sh foreign node").exit_code, 0);
-  EXPECT_EQ(knock("--cert build/local/tls/node.crt --key build/local/tls/node.key"), 0);
+  EXPECT_EQ(knock("--cert build/local/tls/peer/node.crt --key build/local/tls/peer/node.key"), 0);
+  EXPECT_NE(knock("--cert build/local/tls/balancer.crt --key build/local/tls/balancer.key"), 0);
   EXPECT_NE(knock("--cert foreign/node.crt --key foreign/node.key"), 0);
   EXPECT_NE(knock(""), 0);
 }
@@ -123,7 +124,7 @@ TEST_F(TlsTest, EveryPortCanAskForTheClientsCertificate) {
   };
   const int door = cluster_.port();
   const int node = cluster_.port(1);
-  for (const int port : {door, door + 2, door + 3, node, node + 1, node + 2}) {
+  for (const int port : {door, door + 2, door + 3, node, node + 2}) {
     EXPECT_TRUE(connects(port, "-cert build/local/tls/client.crt -key build/local/tls/client.key"))
         << port;
     EXPECT_FALSE(connects(port, "-cert foreign/client.crt -key foreign/client.key")) << port;
@@ -138,8 +139,9 @@ TEST_F(TlsTest, VersionAndCipherSuitesFollowTheFlags) {
       " SYNOD_BALANCER_TLS_MIN_VERSION=TLS1.3; deploy/local/down.sh && deploy/local/up.sh --tls"));
   ASSERT_EQ(restart.exit_code, 0) << restart.error;
   const auto connects = [&](int port, const std::string& how) {
-    return Run(absl::StrCat("cd build/local/tls; openssl s_client -cert node.crt -key node.key ",
-                            how, " -connect 127.0.0.1:", port, " < /dev/null"))
+    return Run(absl::StrCat(
+                   "cd build/local/tls/peer; openssl s_client -cert node.crt -key node.key ", how,
+                   " -connect 127.0.0.1:", port, " < /dev/null"))
                .exit_code == 0;
   };
   EXPECT_TRUE(connects(cluster_.port(), "-tls1_3"));

@@ -1,0 +1,42 @@
+#include "common/metrics/certificate_pages.h"
+
+#include <prometheus/client_metric.h>
+#include <prometheus/metric_type.h>
+
+#include <utility>
+
+#include "common/metrics/metrics_page.h"
+
+namespace synod {
+namespace {
+
+prometheus::MetricFamily ExpiryGauges(const CertificateMonitor& monitor) {
+  prometheus::MetricFamily family{"synod_certificate_expiry_timestamp_seconds",
+                                  "When the first certificate in the file of a flag expires",
+                                  prometheus::MetricType::Gauge,
+                                  {}};
+  for (const CertificateExpiry& expiry : monitor.expiries()) {
+    prometheus::ClientMetric& metric = family.metric.emplace_back();
+    metric.label = {{"flag", expiry.flag}};
+    metric.gauge.value = static_cast<double>(absl::ToUnixSeconds(expiry.not_after));
+  }
+  return family;
+}
+
+}  // namespace
+
+std::map<std::string, HttpHandler> WithCertificatePages(std::map<std::string, HttpHandler> pages,
+                                                        const CertificateMonitor* monitor) {
+  pages["/certificates"] = [monitor](const HttpQuery&) {
+    return HttpResponse{.body = FormatExpiries(monitor->expiries())};
+  };
+  HttpHandler& metrics = pages["/metrics"];
+  metrics = [others = std::move(metrics), monitor](const HttpQuery& query) {
+    HttpResponse response = others(query);
+    response.body += MetricsPage({ExpiryGauges(*monitor)}).body;
+    return response;
+  };
+  return pages;
+}
+
+}  // namespace synod

@@ -1,0 +1,171 @@
+#include "common/tls/certificates.h"
+
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
+
+#include <algorithm>
+#include <ctime>
+#include <memory>
+#include <optional>
+#include <utility>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+#include "common/tls/tls_context.h"
+
+namespace synod {
+namespace {
+
+constexpr absl::Duration kMaxExpiryNotice = absl::Hours(30 * 24);
+constexpr absl::Duration kExpiryLogInterval = absl::Hours(1);
+constexpr char kTimeFormat[] = "%Y-%m-%dT%H:%M:%SZ";
+constexpr char kCaFlagSuffix[] = "trusted-ca-file";
+
+using Certificate = std::unique_ptr<X509, decltype(&X509_free)>;
+
+std::vector<Certificate> ReadCertificates(const std::string& path) {
+  std::vector<Certificate> certificates;
+  if (path.empty()) return certificates;
+  const std::unique_ptr<BIO, decltype(&BIO_free)> file(BIO_new_file(path.c_str(), "r"), BIO_free);
+  while (X509* next = file ? PEM_read_bio_X509(file.get(), nullptr, nullptr, nullptr) : nullptr) {
+    certificates.emplace_back(next, X509_free);
+  }
+  ERR_clear_error();
+  return certificates;
+}
+
+absl::Time ToTime(const ASN1_TIME* time) {
+  std::tm fields{};
+  return ASN1_TIME_to_tm(time, &fields) == 1 ? absl::FromTM(fields, absl::UTCTimeZone())
+                                             : absl::UnixEpoch();
+}
+
+std::string TimeText(absl::Time time) {
+  return absl::FormatTime(kTimeFormat, time, absl::UTCTimeZone());
+}
+
+std::vector<CertificateExpiry> ReadExpiries(const FlaggedTlsFiles& group) {
+  std::vector<CertificateExpiry> expiries;
+  for (const auto& [suffix, path] : {std::pair("cert-file", &group.files.certificate),
+                                     std::pair(kCaFlagSuffix, &group.files.trusted_ca)}) {
+    std::optional<CertificateExpiry> first;
+    for (const Certificate& certificate : ReadCertificates(*path)) {
+      const absl::Time not_after = ToTime(X509_get0_notAfter(certificate.get()));
+      if (first && first->not_after <= not_after) continue;
+      first = {group.prefix + suffix, ToTime(X509_get0_notBefore(certificate.get())), not_after};
+    }
+    if (first) expiries.push_back(*std::move(first));
+  }
+  return expiries;
+}
+
+}  // namespace
+
+bool IsIssuedBy(const std::string& path, const std::string& ca_path) {
+  const std::vector<Certificate> cas = ReadCertificates(ca_path);
+  bool issued = false;
+  for (const Certificate& certificate : ReadCertificates(path)) {
+    for (const Certificate& ca : cas) {
+      issued = issued || X509_cmp(certificate.get(), ca.get()) == 0 ||
+               X509_verify(certificate.get(), X509_get0_pubkey(ca.get())) == 1;
+    }
+  }
+  ERR_clear_error();
+  return issued;
+}
+
+CertificateExpiry::State CertificateExpiry::StateAt(absl::Time now) const {
+  if (now > not_after) return State::kExpired;
+  const absl::Duration notice = std::min(kMaxExpiryNotice, (not_after - not_before) / 4);
+  return not_after - now < notice ? State::kExpiresSoon : State::kValid;
+}
+
+std::string CertificateExpiry::Describe(absl::Time now) const {
+  return absl::StrCat("the certificate in --", flag, now > not_after ? " expired" : " expires",
+                      " at ", TimeText(not_after), "; replace the file");
+}
+
+std::string FormatExpiries(const std::vector<CertificateExpiry>& expiries) {
+  std::string text;
+  for (const CertificateExpiry& expiry : expiries) {
+    absl::StrAppend(&text, expiry.flag, " ", TimeText(expiry.not_before), " ",
+                    TimeText(expiry.not_after), "\n");
+  }
+  return text;
+}
+
+std::vector<CertificateExpiry> ParseExpiries(absl::string_view text) {
+  std::vector<CertificateExpiry> expiries;
+  for (const absl::string_view line : absl::StrSplit(text, '\n')) {
+    const std::vector<absl::string_view> words = absl::StrSplit(line, ' ');
+    absl::Time not_before;
+    absl::Time not_after;
+    if (words.size() == 3 && absl::ParseTime(kTimeFormat, words[1], &not_before, nullptr) &&
+        absl::ParseTime(kTimeFormat, words[2], &not_after, nullptr)) {
+      expiries.push_back({std::string(words[0]), not_before, not_after});
+    }
+  }
+  return expiries;
+}
+
+absl::Status CheckExpiries(const std::vector<FlaggedTlsFiles>& groups, absl::Time now,
+                           std::vector<std::string>& warnings) {
+  for (const FlaggedTlsFiles& group : groups) {
+    for (const CertificateExpiry& expiry : ReadExpiries(group)) {
+      const CertificateExpiry::State state = expiry.StateAt(now);
+      if (state == CertificateExpiry::State::kValid) continue;
+      if (state == CertificateExpiry::State::kExpired &&
+          !absl::EndsWith(expiry.flag, kCaFlagSuffix)) {
+        return absl::InvalidArgumentError(expiry.Describe(now));
+      }
+      warnings.push_back(expiry.Describe(now));
+    }
+  }
+  return absl::OkStatus();
+}
+
+CertificateMonitor::CertificateMonitor(std::vector<FlaggedTlsFiles> groups, const Clock* clock,
+                                       Log* log)
+    : clock_(clock), log_(log), logged_at_(clock->Monotonic()) {
+  for (FlaggedTlsFiles& group : groups) tracked_.push_back({std::move(group)});
+  Poll();
+}
+
+void CertificateMonitor::Poll() {
+  const absl::MutexLock lock(&mutex_);
+  if (clock_->Monotonic() - logged_at_ >= kExpiryLogInterval) {
+    logged_.clear();
+    logged_at_ = clock_->Monotonic();
+  }
+  const absl::Time now = clock_->Wall();
+  for (Tracked& tracked : tracked_) {
+    std::vector<CertificateExpiry> read = ReadExpiries(tracked.source);
+    if (read != tracked.expiries && TlsContext::Check(tracked.source.files).ok()) {
+      tracked.expiries = std::move(read);
+    }
+    for (const CertificateExpiry& expiry : tracked.expiries) {
+      const CertificateExpiry::State state = expiry.StateAt(now);
+      if (state == CertificateExpiry::State::kValid) continue;
+      std::string description = expiry.Describe(now);
+      if (std::find(logged_.begin(), logged_.end(), description) != logged_.end()) continue;
+      logged_.push_back(std::move(description));
+      (state == CertificateExpiry::State::kExpired ? log_->Error("certificate expired")
+                                                   : log_->Warn("certificate expires soon"))
+          .With("flag", expiry.flag)
+          .With("not_after", TimeText(expiry.not_after));
+    }
+  }
+}
+
+std::vector<CertificateExpiry> CertificateMonitor::expiries() const {
+  const absl::MutexLock lock(&mutex_);
+  std::vector<CertificateExpiry> all;
+  for (const Tracked& tracked : tracked_) {
+    all.insert(all.end(), tracked.expiries.begin(), tracked.expiries.end());
+  }
+  return all;
+}
+
+}  // namespace synod

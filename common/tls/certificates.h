@@ -1,0 +1,92 @@
+// Inspects certificate files: when they expire, and whether one CA covers another.
+//
+// Thread-safety: all functions and CertificateMonitor are thread-safe.
+#ifndef SYNOD_COMMON_TLS_CERTIFICATES_H_
+#define SYNOD_COMMON_TLS_CERTIFICATES_H_
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/status/status.h"
+#include "absl/strings/string_view.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "common/clock.h"
+#include "common/log/log.h"
+#include "common/tls/tls_files.h"
+
+namespace synod {
+
+// Returns whether any certificate in the PEM file `path` is in, or was issued by, the CA file.
+bool IsIssuedBy(const std::string& path, const std::string& ca_path);
+
+// The validity of the certificate that expires first in one file.
+struct CertificateExpiry {
+  enum class State : uint8_t { kValid, kExpiresSoon, kExpired };
+
+  // Soon means within 30 days, and within the last quarter of the lifetime so that short-lived
+  // certificates are not reported all the time.
+  State StateAt(absl::Time now) const;
+  // "the certificate in --cert-file expired at 2025-01-31T12:00:00Z; replace the file", for
+  // example.
+  std::string Describe(absl::Time now) const;
+
+  bool operator==(const CertificateExpiry&) const = default;
+
+  std::string flag;  // That names the file, without dashes: "peer-cert-file".
+  absl::Time not_before;
+  absl::Time not_after;
+};
+
+// Converts to and from the body of the /certificates endpoint: a line "FLAG NOT_BEFORE NOT_AFTER"
+// for each file, with times in RFC 3339. Other lines are skipped.
+std::string FormatExpiries(const std::vector<CertificateExpiry>& expiries);
+std::vector<CertificateExpiry> ParseExpiries(absl::string_view text);
+
+// The files that one group of flags names.
+struct FlaggedTlsFiles {
+  std::string prefix;  // "peer-" for --peer-cert-file and --peer-trusted-ca-file.
+  TlsFiles files;
+};
+
+// For --check-config. Returns InvalidArgument if a process's own certificate has expired. Adds a
+// line to `warnings` for a certificate that expires soon, and for an expired one in a CA file,
+// which may hold other CAs that are still valid.
+absl::Status CheckExpiries(const std::vector<FlaggedTlsFiles>& groups, absl::Time now,
+                           std::vector<std::string>& warnings);
+
+// Tracks the expiry of the certificates that a process uses.
+class CertificateMonitor {
+ public:
+  static constexpr absl::Duration kPollInterval = absl::Seconds(2);
+
+  // Polls once. `clock` and `log` outlive the monitor.
+  CertificateMonitor(std::vector<FlaggedTlsFiles> groups, const Clock* clock, Log* log);
+
+  // Reads the files again. Like TlsContext, it keeps the previous state while they do not fit
+  // together. Logs a certificate that has expired or expires soon when that changes, and hourly.
+  // Call it every kPollInterval.
+  void Poll();
+
+  // As of the last Poll.
+  std::vector<CertificateExpiry> expiries() const;
+
+ private:
+  struct Tracked {
+    FlaggedTlsFiles source;
+    std::vector<CertificateExpiry> expiries = {};
+  };
+
+  const Clock* const clock_;
+  Log* const log_;
+  mutable absl::Mutex mutex_;
+  std::vector<Tracked> tracked_ ABSL_GUARDED_BY(mutex_);
+  std::vector<std::string> logged_ ABSL_GUARDED_BY(mutex_);  // Descriptions since `logged_at_`.
+  absl::Duration logged_at_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace synod
+
+#endif  // SYNOD_COMMON_TLS_CERTIFICATES_H_

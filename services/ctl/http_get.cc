@@ -1,0 +1,104 @@
+#include "services/ctl/http_get.h"
+
+#include <poll.h>
+#include <sys/epoll.h>
+
+#include <array>
+#include <csignal>
+#include <memory>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
+#include "common/clock.h"
+#include "common/log/log.h"
+#include "common/net/socket.h"
+#include "common/net/transport.h"
+#include "common/tls/tls_context.h"
+#include "common/url/url.h"
+
+namespace synod::ctl {
+namespace {
+
+constexpr size_t kMaxHttpResponseBytes = 64 << 10;
+
+// One request on one connection.
+class HttpExchange {
+ public:
+  HttpExchange(int fd, TlsSession tls, absl::Duration timeout)
+      : transport_(fd, std::move(tls)), deadline_(clock_.Monotonic() + timeout) {}
+
+  absl::Status Open() {
+    for (uint32_t wait_for = EPOLLOUT; wait_for != 0;) {
+      if (!Await(wait_for == EPOLLIN ? POLLIN : POLLOUT)) return TimedOut();
+      const Transport::Opening opening = transport_.Open();
+      if (!opening.error.empty()) return absl::UnavailableError(opening.error);
+      wait_for = opening.wait_for;
+    }
+    return absl::OkStatus();
+  }
+
+  absl::StatusOr<std::string> Send(absl::string_view request) {
+    // A new socket takes a short request at once. If it was closed, reading gives the reason.
+    transport_.Write(request);
+    std::string response;
+    std::array<char, Transport::kLeastRoom> buffer;
+    while (response.size() <= kMaxHttpResponseBytes) {
+      const IoResult read = transport_.Read(absl::MakeSpan(buffer));
+      response.append(buffer.data(), read.bytes);
+      if (read.kind == IoResult::kWouldBlock && !Await(POLLIN)) return TimedOut();
+      if (read.kind != IoResult::kClosed) continue;
+      const size_t body = response.find("\r\n\r\n");
+      if (body == std::string::npos) return absl::UnavailableError(read.error);
+      return response.substr(body + 4);
+    }
+    return absl::UnavailableError("the response is too large");
+  }
+
+ private:
+  static absl::Status TimedOut() { return absl::UnavailableError("timed out"); }
+
+  bool Await(short event) {  // NOLINT(google-runtime-int): the type that poll takes
+    const int64_t left = absl::ToInt64Milliseconds(deadline_ - clock_.Monotonic());
+    pollfd wanted{.fd = transport_.fd(), .events = event, .revents = 0};
+    return left > 0 && poll(&wanted, 1, static_cast<int>(left)) > 0;
+  }
+
+  const SystemClock clock_;
+  Transport transport_;
+  const absl::Duration deadline_;
+};
+
+}  // namespace
+
+absl::StatusOr<std::string> HttpGet(absl::string_view endpoint, absl::string_view path,
+                                    const TlsFiles& tls, absl::Duration timeout) {
+  std::signal(SIGPIPE, SIG_IGN);
+  const SystemClock clock;
+  Log log({.level = LogLevel::kError}, &clock);
+  std::shared_ptr<TlsContext> context;
+  if (absl::ConsumePrefix(&endpoint, "https://")) {
+    auto loaded = TlsContext::Load(TlsContext::Side::kClient, tls, &clock, &log);
+    if (!loaded.ok()) return loaded.status();
+    context = *std::move(loaded);
+  }
+  const auto addresses = Resolve(endpoint, /*numeric_only=*/false);
+  if (!addresses.ok()) return addresses.status();
+  absl::Status failure;
+  for (const SocketAddress& address : *addresses) {
+    const absl::StatusOr<int> fd = StartConnect(address);
+    if (!fd.ok()) {
+      failure.Update(fd.status());
+      continue;
+    }
+    HttpExchange exchange(
+        *fd, context ? context->Connect(*fd, ParseHostPort(endpoint)->host) : nullptr, timeout);
+    failure = exchange.Open();
+    if (failure.ok()) {
+      return exchange.Send(absl::StrCat("GET ", path, " HTTP/1.0\r\nhost: ", endpoint, "\r\n\r\n"));
+    }
+  }
+  return failure;
+}
+
+}  // namespace synod::ctl

@@ -1,0 +1,22 @@
+// A blocking HTTP GET. Unlike the gRPC library, it reports why a TLS handshake failed.
+#ifndef SYNOD_SERVICES_CTL_HTTP_GET_H_
+#define SYNOD_SERVICES_CTL_HTTP_GET_H_
+
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "absl/time/time.h"
+#include "common/tls/tls_files.h"
+
+namespace synod::ctl {
+
+// Returns the body of the response, whatever its status. `endpoint` is host:port, or
+// https://host:port for TLS with `tls`. Returns Unavailable with the reason if no response of at
+// most 64 KiB arrives within `timeout`. Makes the process ignore SIGPIPE.
+absl::StatusOr<std::string> HttpGet(absl::string_view endpoint, absl::string_view path,
+                                    const TlsFiles& tls, absl::Duration timeout);
+
+}  // namespace synod::ctl
+
+#endif  // SYNOD_SERVICES_CTL_HTTP_GET_H_

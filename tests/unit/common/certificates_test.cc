@@ -1,0 +1,30 @@
+#include "common/tls/certificates.h"
+
+#include "gtest/gtest.h"
+
+namespace synod {
+namespace {
+
+TEST(CertificateExpiryTest, SoonIsTheLast30DaysOrTheLastQuarterOfTheLifetime) {
+  using State = CertificateExpiry::State;
+  constexpr absl::Duration kDay = absl::Hours(24);
+  const absl::Time end = absl::FromUnixSeconds(2'000'000'000);
+  const CertificateExpiry yearly{"cert-file", end - 365 * kDay, end};
+  EXPECT_EQ(yearly.StateAt(end - 31 * kDay), State::kValid);
+  EXPECT_EQ(yearly.StateAt(end - 29 * kDay), State::kExpiresSoon);
+  EXPECT_EQ(yearly.StateAt(end + absl::Seconds(1)), State::kExpired);
+  const CertificateExpiry daily{"cert-file", end - kDay, end};
+  EXPECT_EQ(daily.StateAt(end - absl::Hours(7)), State::kValid);
+  EXPECT_EQ(daily.StateAt(end - absl::Hours(5)), State::kExpiresSoon);
+}
+
+TEST(CertificateExpiryTest, ParsesWhatItFormatsAndSkipsOtherLines) {
+  const std::vector<CertificateExpiry> expiries = {
+      {"peer-cert-file", absl::UnixEpoch(), absl::FromUnixSeconds(86'400)}};
+  const std::string text = FormatExpiries(expiries);
+  EXPECT_EQ(text, "peer-cert-file 1970-01-01T00:00:00Z 1970-01-02T00:00:00Z\n");
+  EXPECT_TRUE(ParseExpiries("no such page\n" + text) == expiries);
+}
+
+}  // namespace
+}  // namespace synod
