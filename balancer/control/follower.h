@@ -27,7 +27,8 @@ namespace synod::balancer {
 
 struct FollowerOptions {
   bool generic = false;
-  std::string dns_name = {};                                // See ProxyOptions::backend_dns_name.
+  // See ProxyOptions::backend_dns_name. The text outlives the follower.
+  absl::string_view dns_name = {};
   absl::Duration view_interval = absl::Milliseconds(200);   // asked of the node
   absl::Duration retry_interval = absl::Milliseconds(200);  // after a stream ended
   absl::Duration check_interval = absl::Seconds(1);
