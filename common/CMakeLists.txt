@@ -4,6 +4,8 @@ synod_library(base
   DEPS absl::status absl::statusor absl::strings absl::synchronization absl::time
     Threads::Threads)
 
+synod_library(sha256 DEPS absl::strings OpenSSL::Crypto)
+
 # For programs whose threads free what others have allocated, which glibc is slow at. A sanitizer
 # brings an allocator of its own.
 synod_library(allocator)

@@ -14,10 +14,10 @@
 
 #include "absl/container/flat_hash_set.h"
 #include "absl/strings/str_cat.h"
+#include "common/sha256.h"
 #include "etcd/mvcc.pb.h"
 #include "etcd/stored_lease.pb.h"
 #include "services/backup/etcd_store.h"
-#include "services/backup/sha256.h"
 #include "services/backup/stored_rights.h"
 #include "services/kv/store_import.h"
 

@@ -17,9 +17,9 @@
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
 #include "absl/time/clock.h"
+#include "common/sha256.h"
 #include "etcd/maintenance.grpc.pb.h"
 #include "services/backup/backup_file.h"
-#include "services/backup/sha256.h"
 #include "services/ctl/commands.h"
 #include "services/ctl/table.h"
 #include "services/ctl/unary_call.h"
@@ -139,7 +139,7 @@ absl::StatusOr<std::string> Receive(const Session& session, Maintenance::Stub& s
   session.AddToken(context);
   const auto stream = stub.Snapshot(&context, {});
   etcdserverpb::SnapshotResponse response;
-  backup::Sha256 hash;
+  Sha256 hash;
   Progress progress("received");
   std::string last;  // what came last is the hash of all before
   absl::Status status;

@@ -10,4 +10,4 @@ synod_library(kv
   DEPS
     synod::base synod::engine absl::btree absl::flat_hash_map absl::function_ref
     absl::inlined_vector absl::synchronization
-  PRIVATE_DEPS PkgConfig::xxhash)
+  PRIVATE_DEPS synod::sha256 PkgConfig::xxhash)

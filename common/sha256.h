@@ -1,6 +1,6 @@
-// The SHA-256 that ends an etcd snapshot.
-#ifndef SYNOD_SERVICES_BACKUP_SHA256_H_
-#define SYNOD_SERVICES_BACKUP_SHA256_H_
+// Incremental SHA-256. Not thread-safe.
+#ifndef SYNOD_COMMON_SHA256_H_
+#define SYNOD_COMMON_SHA256_H_
 
 #include <openssl/evp.h>
 
@@ -10,7 +10,7 @@
 
 #include "absl/strings/string_view.h"
 
-namespace synod::backup {
+namespace synod {
 
 class Sha256 {
  public:
@@ -22,7 +22,7 @@ class Sha256 {
     EVP_DigestUpdate(context_.get(), bytes.data(), bytes.size());
   }
 
-  // Last of all.
+  // Returns the digest of kBytes bytes. The object must not be used afterward.
   std::string Finish() {
     std::string hash(kBytes, '\0');
     EVP_DigestFinal_ex(context_.get(), reinterpret_cast<unsigned char*>(hash.data()), nullptr);
@@ -36,6 +36,6 @@ class Sha256 {
   const std::unique_ptr<EVP_MD_CTX, Free> context_{EVP_MD_CTX_new()};
 };
 
-}  // namespace synod::backup
+}  // namespace synod
 
-#endif  // SYNOD_SERVICES_BACKUP_SHA256_H_
+#endif  // SYNOD_COMMON_SHA256_H_
