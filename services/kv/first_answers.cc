@@ -1,7 +1,5 @@
 #include "services/kv/first_answers.h"
 
-#include <xxhash.h>
-
 #include <string>
 #include <type_traits>
 #include <utility>
@@ -10,6 +8,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "common/sha256.h"
 #include "services/kv/field_codec.h"
 
 namespace synod::kv {
@@ -27,7 +26,7 @@ std::string IdKey(uint64_t number) {
 
 struct KeptAnswer {
   int64_t number = 0;
-  int64_t request_hash = 0;  // another write with the same id has another one
+  std::string request_hash{};  // SHA-256, so that a client cannot construct a collision
   Revision revision = 0;
   std::optional<Response> response{};  // none: it was too large
 };
@@ -141,7 +140,7 @@ void Fields(Codec& codec, Of<Codec, Response>& response) {
 template <class Codec>
 void Fields(Codec& codec, Of<Codec, KeptAnswer>& answer) {
   codec.Number(answer.number);
-  codec.Number(answer.request_hash);
+  codec.Bytes(answer.request_hash);
   codec.Number(answer.revision);
   codec.Maybe(answer.response);
 }
@@ -182,7 +181,7 @@ absl::StatusOr<KeptAnswers> ReadKept(const Versions& versions) {
 }
 
 // The same for every try: not of what the node that the try came to has drawn.
-int64_t HashOf(Request request) {
+std::string HashOf(Request request) {
   if (auto* const grant = std::get_if<LeaseGrantRequest>(&request)) grant->id = 0;
   if (auto* const rights = std::get_if<RightsRequest>(&request)) {
     std::visit(
@@ -192,8 +191,15 @@ int64_t HashOf(Request request) {
         },
         rights->change);
   }
-  const std::string bytes = EncodeCommand(request);
-  return static_cast<int64_t>(XXH3_64bits(bytes.data(), bytes.size()));
+  Sha256 hash;
+  hash.Add(EncodeCommand(request));
+  return hash.Finish();
+}
+
+// Request and Response list corresponding alternatives in the same order.
+bool IsResponseTo(const Request& request, const Response& response) {
+  static_assert(std::variant_size_v<Request> == std::variant_size_v<Response>);
+  return request.index() == response.index();
 }
 
 int64_t BytesOf(absl::string_view request_id, absl::string_view record) {
@@ -242,6 +248,9 @@ absl::StatusOr<std::optional<Result>> FindAnswer(const Versions& versions, const
     }
     if (!kept.response.has_value()) {
       return Result{.error = Error::kAnswerDropped, .response = {}, .revision = kept.revision};
+    }
+    if (!IsResponseTo(command.request, *kept.response)) {
+      return DamagedRecord("stored response", AnswerKey(request_id));
     }
     return Result{.error = Error::kNone,
                   .response = *kept.response,

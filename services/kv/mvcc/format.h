@@ -37,7 +37,7 @@
 
 namespace synod::kv {
 
-inline constexpr uint32_t kStateFormat = 5;
+inline constexpr uint32_t kStateFormat = 6;
 inline constexpr char kFormatKey[] = "kv.format";
 inline constexpr char kStateKey[] = "kv.state";
 inline constexpr char kAlarmsKey[] = "kv.alarms";

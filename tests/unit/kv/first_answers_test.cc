@@ -3,6 +3,7 @@
 
 #include <gtest/gtest.h>
 
+#include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "tests/unit/kv/store.h"
 #include "tests/unit/kv/text.h"
@@ -91,6 +92,15 @@ TEST_F(FirstAnswersTest, AnIdBelongsToOneWrite) {
   EXPECT_EQ(Try("1/y", LeaseGrantRequest{.id = 5, .ttl = 60}).error, Error::kNone);
   const Result again = Try("1/y", LeaseGrantRequest{.id = 6, .ttl = 60});
   EXPECT_EQ(std::get<LeaseGrantResponse>(again.response).id, 5);
+}
+
+// These two commands have the same 64-bit XXH3 hash.
+TEST_F(FirstAnswersTest, RejectsReusedIdWhenRequestsCollideUnderAWeakHash) {
+  std::string key;
+  ASSERT_TRUE(absl::Base64Unescape("YS98AYEs9yGtHN7UbemDkJfb", &key));
+  EXPECT_EQ(Try("1/x", PutRequest{.key = key}).error, Error::kNone);
+  EXPECT_EQ(Try("1/x", DeleteRangeRequest{.key = key, .range_end = "a/\xff"}).error,
+            Error::kRequestIdInUse);
 }
 
 TEST_F(FirstAnswersTest, WhatMayHaveBeenForgottenIsRefused) {

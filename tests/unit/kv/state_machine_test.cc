@@ -201,7 +201,7 @@ TEST(StateMachineTest, OpenRefusesAnotherFormat) {
   batch->Put(storage::Column::kMeta, kFormatKey, std::string("\1\0\0\0", 4));
   ASSERT_TRUE(store.engine().Write(*batch).ok());
   EXPECT_EQ(StateMachine::Open(&store.engine()).status(),
-            absl::FailedPreconditionError("state: it has format 1, this program reads format 5: "
+            absl::FailedPreconditionError("state: it has format 1, this program reads format 6: "
                                           "start the older release that wrote it"));
 }
 
