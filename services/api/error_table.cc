@@ -90,6 +90,8 @@ absl::Status ToStatus(kv::Error error) {
       return {kOutOfRange, "etcdserver: too large lease TTL"};
     case kv::Error::kLeaderChanged:
       return MaybeExecuted(Reason::kLeaderChanged, {kUnavailable, "etcdserver: leader changed"});
+    case kv::Error::kUndecodable:
+      return {kInvalidArgument, "synod: the request cannot be encoded as a log command"};
     case kv::Error::kNoSpace:
       return {kResourceExhausted, "etcdserver: mvcc: database space exceeded"};
     case kv::Error::kGivenUp:

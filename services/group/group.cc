@@ -1,6 +1,8 @@
 #include "services/group/group.h"
 
 #include <utility>
+#include <variant>
+#include <vector>
 
 namespace synod::group {
 namespace {
@@ -13,6 +15,7 @@ constexpr size_t kMaxReads = 64 << 10;
 Group::Group(const Options& options, const Surroundings& around,
              std::unique_ptr<paxos::Replica> core, Recovered recovered)
     : around_(around),
+      is_decodable_(options.is_decodable),
       pending_(options.self, options.first_sequence, kMaxPending, &answers_),
       answers_(*around.workers, options.answer_workers),
       reads_(kMaxReads, around.state->Get()->machine->applied(), &answers_),
@@ -70,11 +73,31 @@ std::optional<paxos::CommandId> Group::Propose(paxos::CommandKind kind, std::str
     done({Failure::kStopped, {}});
     return std::nullopt;
   }
+  if (kind == paxos::CommandKind::kRequest && !is_decodable_(payload)) {
+    done({Failure::kNone, {.error = kv::Error::kUndecodable, .response = {}}});
+    return std::nullopt;
+  }
   const auto id = pending_.Add(deadline, done, [&](paxos::CommandId command) {
     return inbox_.PostCommand({command, std::move(payload), kind});
   });
   if (!id) done({Failure::kOverloaded, {}});
   return id;
+}
+
+void Group::Receive(std::vector<paxos::Message> messages) {
+  for (paxos::Message& message : messages) {
+    auto* const forward = std::get_if<paxos::Forward>(&message.body);
+    if (forward == nullptr) continue;
+    const size_t dropped = std::erase_if(forward->commands, [this](const paxos::Command& command) {
+      return command.kind == paxos::CommandKind::kRequest && !is_decodable_(command.payload);
+    });
+    if (dropped > 0) {
+      around_.lines->Error("dropped forwarded commands that cannot be decoded")
+          .With("peer", HexId(message.from))
+          .With("commands", dropped);
+    }
+  }
+  inbox_.PostMessages(std::move(messages));
 }
 
 void Group::AwaitReadable(absl::Duration deadline, ReadableDone done) {

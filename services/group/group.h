@@ -32,6 +32,7 @@
 #include "services/group/read_batcher.h"
 #include "services/group/teacher.h"
 #include "services/group/worker.h"
+#include "services/kv/command.h"
 #include "services/paxos/replica.h"
 
 namespace synod::group {
@@ -44,6 +45,9 @@ class Group final : private LogWriter::Client {
     Applier::Options applier;
     uint64_t first_sequence = 1;  // of command ids: no earlier life of this node used it, or above
     size_t answer_workers = 1;
+    // Whether the state machine can decode a request. A chosen request that it cannot decode stops
+    // every replica, so such requests are never proposed.
+    bool (*is_decodable)(absl::string_view request) = kv::IsDecodable;
   };
 
   // Outlive the group.
@@ -78,14 +82,16 @@ class Group final : private LogWriter::Client {
 
   // Proposes on this replica or through its leader; `done` runs when this replica has applied the
   // command, or not later than `deadline` (monotonic) with a failure. The command's id, unless it
-  // was refused at once.
+  // was refused at once. A request that cannot be decoded gets the result kUndecodable.
   std::optional<paxos::CommandId> Propose(paxos::CommandKind kind, std::string payload,
                                           absl::Duration deadline, ProposeDone done);
 
   // `done` runs once the state shows every write acknowledged anywhere before this call.
   void AwaitReadable(absl::Duration deadline, ReadableDone done);
 
-  void Receive(std::vector<paxos::Message> messages) { inbox_.PostMessages(std::move(messages)); }
+  // Queues messages from peers. Drops forwarded requests that cannot be decoded; their callers time
+  // out.
+  void Receive(std::vector<paxos::Message> messages);
   void TransferLeadership(NodeId to) { inbox_.PostTransfer(to); }
   // Ends Host::Fetch.
   void FetchEnded(FetchEnd end) { inbox_.PostFetchEnd(std::move(end)); }
@@ -103,6 +109,7 @@ class Group final : private LogWriter::Client {
   void StopWork();
 
   const Surroundings around_;
+  bool (*const is_decodable_)(absl::string_view request);
   std::atomic<bool> refusing_{false};
   PendingTable pending_;  // answers give memory back to it
   Answers answers_;

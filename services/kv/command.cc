@@ -61,6 +61,14 @@ class Decoder final : public FieldReader<RequestKinds> {
     Expect(reader_.Fixed<uint8_t>() == kFormat);
   }
 
+  // Returns whether the input is exactly one command.
+  bool Read(Command& command) {
+    Header(command.header);
+    OneOf(command.request);
+    return done();
+  }
+
+ private:
   void Header(CommandHeader& header) {
     for (uint8_t last = 0; ok() && (NextByte() & kFieldBit) != 0;) {
       const auto tag = reader_.Fixed<uint8_t>();
@@ -86,7 +94,6 @@ class Decoder final : public FieldReader<RequestKinds> {
     }
   }
 
- private:
   uint8_t NextByte() const { return ByteReader(reader_.rest()).Fixed<uint8_t>(); }
 };
 
@@ -99,12 +106,18 @@ std::string EncodeCommand(const Request& request, const CommandHeader& header) {
 }
 
 absl::StatusOr<Command> DecodeCommand(absl::string_view bytes) {
-  Decoder decoder(bytes);
   Command command;
-  decoder.Header(command.header);
-  decoder.OneOf(command.request);
-  if (!decoder.done()) return absl::InvalidArgumentError("not the bytes of one command");
+  if (!Decoder(bytes).Read(command)) {
+    return absl::InvalidArgumentError("not the bytes of one command");
+  }
   return command;
+}
+
+bool IsDecodable(absl::string_view bytes) {
+  Decoder decoder(bytes);
+  decoder.ValidateOnly();
+  Command unused;
+  return decoder.Read(unused);
 }
 
 }  // namespace synod::kv

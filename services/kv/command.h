@@ -64,6 +64,10 @@ std::string EncodeCommand(const Request& request, const CommandHeader& header = 
 // recurses deeper than kMaxTxnDepth.
 absl::StatusOr<Command> DecodeCommand(absl::string_view bytes);
 
+// Returns whether DecodeCommand would succeed. Runs the same decoder without copying keys or
+// values.
+bool IsDecodable(absl::string_view bytes);
+
 inline constexpr int kMaxTxnDepth = 8;
 
 }  // namespace synod::kv

@@ -5,6 +5,7 @@
 #include <utility>
 #include <variant>
 
+#include "absl/strings/str_cat.h"
 #include "services/kv/auth/access.h"
 #include "services/kv/first_answers.h"
 #include "services/kv/leases.h"
@@ -21,7 +22,12 @@ constexpr int64_t kRevokedKeysOfASlot = 4096;
 
 absl::StatusOr<Result> CommandRunner::Run(absl::string_view command) {
   const absl::StatusOr<Command> decoded = DecodeCommand(command);
-  if (!decoded.ok()) return Refuse(Error::kCorrupt);
+  if (!decoded.ok()) {
+    // Skipping the command would silently diverge from the replicas that can decode it.
+    return absl::FailedPreconditionError(absl::StrCat(
+        "cannot decode a command of ", command.size(), " bytes in slot ",
+        state_.applied.next().value(), "; if a newer release wrote it, upgrade this member"));
+  }
   const absl::StatusOr<Error> error = CheckRights(*decoded);
   if (!error.ok()) return error.status();
   if (*error != Error::kNone) return Refuse(*error);

@@ -39,7 +39,7 @@ class CommandRunner {
         rights_(changing.rights),
         answers_(changing.answers) {}
 
-  // Not OK only when the engine fails.
+  // Returns FailedPrecondition if the command cannot be decoded, or the error of the engine.
   absl::StatusOr<Result> Run(absl::string_view command);
 
   // What the pairs in the last answer take.

@@ -93,7 +93,7 @@ class FieldReader {
 
   void Bytes(std::string& value) {
     const absl::string_view bytes = reader_.Bytes();
-    value.assign(bytes.data(), bytes.size());
+    if (!validate_only_) value.assign(bytes.data(), bytes.size());
   }
 
   void Bool(bool& value) {
@@ -129,7 +129,10 @@ class FieldReader {
   template <class T>
   void List(std::vector<T>& list) {
     const auto size = reader_.Fixed<uint32_t>();
-    for (uint32_t i = 0; i < size && ok(); ++i) Fields(*this, list.emplace_back());
+    for (uint32_t i = 0; i < size && ok(); ++i) {
+      if (validate_only_) list.clear();
+      Fields(*this, list.emplace_back());
+    }
   }
 
   template <class T>
@@ -148,6 +151,10 @@ class FieldReader {
     Expect(known);
   }
 
+  // Makes the reader check its input without copying strings or keeping list items. The values
+  // that it fills are then meaningless; only done() matters.
+  void ValidateOnly() { validate_only_ = true; }
+
   void Enter() { Expect(++depth_ <= max_depth_); }
   void Leave() { --depth_; }
 
@@ -163,6 +170,7 @@ class FieldReader {
   const int max_depth_;
   int depth_ = 0;
   bool valid_ = true;
+  bool validate_only_ = false;
 };
 
 }  // namespace synod::kv

@@ -144,8 +144,9 @@ class StateMachine {
   virtual const std::string& configurations() const = 0;
 
   // Applies consecutive slots, the first being applied()+1 or lower (replays are skipped). Results
-  // in order, one per command of the slots that were not skipped. An undecodable command has the
-  // result kCorrupt on every replica and no effect. Not OK only when the engine fails: stop.
+  // in order, one per command of the slots that were not skipped. Returns FailedPrecondition if a
+  // command cannot be decoded, or the error of the engine. After an error the caller must stop: the
+  // failed slot is not applied, and the state machine must not be used again.
   //
   // Responses may be large. `keep(i, bytes)` says whether there is a use and room for the i-th,
   // whose pairs take so much; without it that result is kAnswerDropped. It is not asked about those

@@ -242,6 +242,7 @@ enum class Error : uint8_t {
   kLeaseExists,
   kLeaseTtlTooLarge,
   kLeaderChanged,  // a leader's only: another one has taken over what it decided about
+  kUndecodable,    // the command was not proposed because replicas could not decode it
   kNoSpace,        // an alarm is raised: alarms.h
   kCorrupt,  // an alarm is raised; or the engine could not read its own data, and the node stops
   kGivenUp,  // a read only: its caller gave up (GiveUp, state_machine.h)

@@ -117,7 +117,7 @@ void Node::MakeGroup(paxos::RecoveredState recovered) {
       });
   applied_.Replace(NewState());
 
-  const group::Group::Options options{
+  group::Group::Options options{
       .self = id(),
       .driver = {.group = kGroup,
                  .ticks = kTicks,
@@ -129,6 +129,8 @@ void Node::MakeGroup(paxos::RecoveredState recovered) {
                   .batch_slots = 1,
                   .durable_check = kTicks.tick()},
       .first_sequence = sequence_ + 1};
+  // The state machine of a scenario takes any text as a command.
+  if (options_.state == nullptr) options.is_decodable = [](absl::string_view) { return true; };
   const group::Group::Recovered known{recovered.vote_floor, recovered.configurations};
 
   paxos::ReplicaOptions replica;

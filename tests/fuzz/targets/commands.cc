@@ -9,6 +9,7 @@ namespace {
 
 void Run(absl::string_view input) {
   const auto command = kv::DecodeCommand(input);
+  SYNOD_CHECK(kv::IsDecodable(input) == command.ok());
   if (!command.ok()) return;
   // Not always the input: fields of the header that are not known here are skipped.
   const std::string bytes = kv::EncodeCommand(command->request, command->header);

@@ -186,6 +186,7 @@ TEST(CommandTest, RandomDamageIsRefusedOrIsAnotherRequestsOnlyEncoding) {
       bytes[random.Below(bytes.size())] = static_cast<char>(random.Next());
     }
     const auto decoded = DecodeCommand(bytes);
+    EXPECT_EQ(IsDecodable(bytes), decoded.ok());
     if (decoded.ok()) {
       EXPECT_EQ(EncodeCommand(decoded->request, decoded->header), bytes);
     }

@@ -102,15 +102,17 @@ TEST(StateMachineTest, AnUnknownLeaseIsSeenBeforeAMissingKey) {
   EXPECT_EQ(store.revision(), 1);
 }
 
-TEST(StateMachineTest, AnUndecodableCommandHasNoEffectAndTheRestOfTheSlotRuns) {
+TEST(StateMachineTest, FailsOnAnUndecodableCommandWithoutApplyingItsSlot) {
   Store store;
   const std::string put = EncodeCommand(PutRequest{.key = "a", .value = "1"});
-  const auto results = store.ApplyBytes({"", put, "nonsense"});
-  ASSERT_EQ(results.size(), 3u);
-  EXPECT_EQ(results[0].error, Error::kCorrupt);
-  EXPECT_EQ(results[1].error, Error::kNone);
-  EXPECT_EQ(results[2].error, Error::kCorrupt);
-  EXPECT_EQ(store.revision(), 2);
+  const SlotCommands slot{Slot(1), {put, "nonsense"}};
+  // DataLoss would make the node discard its state, which is intact.
+  EXPECT_EQ(
+      store.machine().Apply({&slot, 1}).status(),
+      absl::FailedPreconditionError("cannot decode a command of 8 bytes in slot 1; if a newer "
+                                    "release wrote it, upgrade this member"));
+  EXPECT_EQ(store.machine().applied(), Slot());
+  EXPECT_EQ(store.revision(), 1);
 }
 
 TEST(StateMachineTest, CommandsOfOneApplySeeEachOther) {

@@ -1,0 +1,73 @@
+// A chosen command that cannot be decoded stops every replica, so a group must never propose one.
+#include <gtest/gtest.h>
+
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "services/kv/command.h"
+#include "tests/support/memory_engine.h"
+#include "tests/unit/group/lone_group.h"
+
+namespace synod::group {
+namespace {
+
+// A single voter, which leads, with a real state machine.
+class UndecodableCommandsTest : public ::testing::Test {
+ protected:
+  UndecodableCommandsTest() {
+    for (int i = 0; i < 30; ++i) group_.Pass(absl::Milliseconds(100));
+  }
+
+  static std::shared_ptr<State> NewState() {
+    auto state = std::make_shared<State>();
+    state->engine = storage::OpenMemoryEngine(std::make_shared<storage::MemoryDisk>()).value();
+    state->machine = kv::StateMachine::Open(state->engine.get()).value();
+    return state;
+  }
+
+  std::optional<kv::Error> Propose(const kv::Request& request) {
+    const auto error = std::make_shared<std::optional<kv::Error>>();
+    group_->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(request),
+                    absl::InfiniteDuration(), [error](const ProposeOutcome& outcome) {
+                      if (outcome.failure == Failure::kNone) *error = outcome.result.error;
+                    });
+    group_.Run();
+    return *error;
+  }
+
+  AppliedState state_{NewState()};
+  LoneGroup group_{&state_, 32 << 20, 128 << 20, testing::ConfigurationOf({LoneGroup::kSelf})};
+};
+
+TEST_F(UndecodableCommandsTest, RejectsALocalRequestBeforeItEntersTheLog) {
+  ASSERT_EQ(Propose(kv::PutRequest{.key = "k"}), kv::Error::kNone);
+  const Slot applied = state_.View()->applied();
+
+  const kv::Compare unknown_target{.target = static_cast<kv::CompareTarget>(99), .key = "k"};
+  EXPECT_EQ(Propose(kv::TxnRequest{.compare = {unknown_target}}), kv::Error::kUndecodable);
+  kv::TxnRequest too_deep;
+  for (int i = 0; i < kv::kMaxTxnDepth; ++i) too_deep = kv::TxnRequest{.success = {too_deep}};
+  EXPECT_EQ(Propose(too_deep), kv::Error::kUndecodable);
+
+  EXPECT_EQ(state_.View()->applied(), applied);
+}
+
+TEST_F(UndecodableCommandsTest, LeaderProposesOnlyTheDecodableCommandsOfAForward) {
+  ASSERT_EQ(Propose(kv::PutRequest{.key = "k"}), kv::Error::kNone);
+  size_t results = 0;
+  group_.HearResults([&](absl::Span<const kv::Result> applied) { results += applied.size(); });
+
+  const NodeId follower(2);
+  const paxos::Ballot first_ballot{1, LoneGroup::kSelf};
+  const paxos::Command undecodable{{follower, 1}, "nonsense"};
+  const paxos::Command put{{follower, 2}, kv::EncodeCommand(kv::PutRequest{.key = "k"})};
+  group_.Receive(follower, {paxos::Forward{first_ballot, 1, 1, {undecodable, put}}});
+  group_.Run();
+
+  EXPECT_EQ(results, 1u);
+  EXPECT_EQ(state_.View()->revision(), 3);
+}
+
+}  // namespace
+}  // namespace synod::group
