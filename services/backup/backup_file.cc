@@ -182,14 +182,13 @@ absl::Status Read(const BoltFile& backup, const char* bucket, StoredRights::Reco
   });
 }
 
-absl::Status ImportRights(const BoltFile& backup, Sha256& token_key, kv::StoreImport& store) {
+absl::Status ImportRights(const BoltFile& backup, kv::StoreImport& store) {
   StoredRights stored;
   absl::Status status = Read(backup, kAuthBucket, stored.auth);
   if (status.ok()) status = Read(backup, kRoleBucket, stored.roles);
   if (status.ok()) status = Read(backup, kUserBucket, stored.users);
   if (!status.ok()) return status;
-  for (const auto& [name, user] : stored.users) token_key.Add(user);
-  const absl::StatusOr<kv::Rights> rights = FromStored(stored, token_key.Finish());
+  const absl::StatusOr<kv::Rights> rights = FromStored(stored);
   return rights.ok() ? store.SetRights(*rights) : rights.status();
 }
 
@@ -269,16 +268,13 @@ absl::Status Import(const BoltFile& backup, const ImportOptions& options, storag
   if (!compacted.ok()) return compacted.status();
   kv::Revision newest = std::max<kv::Revision>(1, *compacted);
   kv::StoreImport store(engine);
-  Sha256 token_key;
-  token_key.Add(options.secret);
   absl::Status status =
       WalkVersions(backup, [&](const RevisionKey& at, const mvccpb::KeyValue& pair) {
         newest = std::max(newest, at.revision);
-        token_key.Add(pair.value());
         return ImportVersion(at, pair, store);
       });
   if (status.ok()) status = ImportLeases(backup, store);
-  if (status.ok()) status = ImportRights(backup, token_key, store);
+  if (status.ok()) status = ImportRights(backup, store);
   if (!status.ok()) return status;
   if (options.raise < 1 || options.raise > kMostRevision) {
     return absl::InvalidArgumentError("the revision cannot be raised by so much");

@@ -52,9 +52,6 @@ struct ImportOptions {
   kv::Revision raise = 1;
   Slot applied{};
   std::string configurations{};  // kv::StateMachine::configurations
-  // What only the members of the new cluster know, as far as anybody keeps it: with the backup it
-  // makes the key that signs tokens, the same at each of them.
-  std::string secret{};
 };
 
 // Makes the newest state that the backup has the one of `engine`, which is empty, durably. Alarms

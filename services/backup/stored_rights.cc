@@ -98,7 +98,7 @@ StoredRights ToStored(const kv::Rights& rights) {
   return stored;
 }
 
-absl::StatusOr<kv::Rights> FromStored(const StoredRights& stored, const std::string& token_key) {
+absl::StatusOr<kv::Rights> FromStored(const StoredRights& stored) {
   Builder builder;
   const auto revision = stored.auth.find(kAuthRevision);
   if (revision != stored.auth.end()) {
@@ -113,8 +113,7 @@ absl::StatusOr<kv::Rights> FromStored(const StoredRights& stored, const std::str
     if (absl::Status status = builder.AddUser(name, bytes); !status.ok()) return status;
   }
   const auto enabled = stored.auth.find(kAuthEnabled);
-  if (enabled != stored.auth.end() && enabled->second == kOn &&
-      !builder.Make(kv::EnableAuth{token_key})) {
+  if (enabled != stored.auth.end() && enabled->second == kOn && !builder.Make(kv::EnableAuth())) {
     return absl::DataLossError(
         "damaged: authentication is enabled, and there is no user root with the role root");
   }

@@ -28,9 +28,9 @@ struct StoredRights {
 
 StoredRights ToStored(const kv::Rights& rights);
 
-// `token_key` signs the tokens of those who sign in from then on: every member must have the same.
+// The result has no token key: the new cluster chooses a random one (kv::InitTokenKey).
 // DataLoss when etcd would not have written this.
-absl::StatusOr<kv::Rights> FromStored(const StoredRights& stored, const std::string& token_key);
+absl::StatusOr<kv::Rights> FromStored(const StoredRights& stored);
 
 }  // namespace synod::backup
 

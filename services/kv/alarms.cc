@@ -90,6 +90,9 @@ bool Alarms::Decode(absl::string_view bytes) {
 
 Error Refusal(RaisedKinds raised, const Request& request) {
   if (std::holds_alternative<AlarmRequest>(request)) return Error::kNone;
+  // Without a token key, root could not authenticate to disarm the alarm.
+  const auto* const auth = std::get_if<RightsRequest>(&request);
+  if (auth != nullptr && std::holds_alternative<InitTokenKey>(auth->change)) return Error::kNone;
   if (raised.corrupt) return Error::kCorrupt;
   return raised.no_space && Grows(request) ? Error::kNoSpace : Error::kNone;
 }

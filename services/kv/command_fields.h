@@ -34,6 +34,7 @@ enum class Kind : uint8_t {
   kDeleteRole = 19,
   kGrantPermission = 20,
   kRevokePermission = 21,
+  kInitTokenKey = 22,
 };
 
 template <class T>
@@ -59,6 +60,7 @@ constexpr Kind KindOf() {
   if constexpr (std::is_same_v<T, DeleteRole>) return Kind::kDeleteRole;
   if constexpr (std::is_same_v<T, GrantPermission>) return Kind::kGrantPermission;
   if constexpr (std::is_same_v<T, RevokePermission>) return Kind::kRevokePermission;
+  if constexpr (std::is_same_v<T, InitTokenKey>) return Kind::kInitTokenKey;
 }
 
 template <class Codec>
@@ -161,6 +163,11 @@ void Fields(Codec& codec, Of<Codec, EnableAuth>& change) {
 
 template <class Codec>
 void Fields(Codec&, Of<Codec, DisableAuth>&) {}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, InitTokenKey>& change) {
+  codec.Bytes(change.token_key);
+}
 
 template <class Codec>
 void Fields(Codec& codec, Of<Codec, AddUser>& change) {

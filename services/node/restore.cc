@@ -68,11 +68,9 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
   const paxos::ConfigurationHistory members(FirstConfiguration(identity));
   // The log comes last: without it no node starts with what is there.
   const std::string state = dir + "/state";
-  absl::Status status = FillState(backup, state,
-                                  {.raise = options.raise,
-                                   .applied = kRestoredSlot,
-                                   .configurations = members.Encode(),
-                                   .secret = node->initial_cluster_token});
+  absl::Status status = FillState(
+      backup, state,
+      {.raise = options.raise, .applied = kRestoredSlot, .configurations = members.Encode()});
   if (!status.ok()) {
     storage::RemoveDirectory(env, state).IgnoreError();
     return status;

@@ -4,8 +4,6 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/escaping.h"
-#include "common/bytes.h"
-#include "common/random.h"
 #include "etcd/auth.pb.h"
 #include "services/api/auth/passwords.h"
 #include "services/api/error_table.h"
@@ -35,6 +33,7 @@ class AuthenticateCall final : public UnaryCall<pb::AuthenticateRequest, pb::Aut
     if (!tokens().can_sign()) {
       return Fail(absl::UnknownError("auth: token signing attempted with verify-only key"));
     }
+    if (!tokens().HasKey(rights)) return ChooseTokenKey();
     const kv::User* const user = rights.FindUser(request_.name());
     if (user != nullptr && user->no_password) {
       return Fail(absl::UnknownError(
@@ -52,19 +51,23 @@ class AuthenticateCall final : public UnaryCall<pb::AuthenticateRequest, pb::Aut
     });
   }
   kv::Access Needs() const override { return kv::AccessOf(kv::ShowAuth()); }
+
+  // The first login after a restore chooses the key through the log, and then starts over.
+  void ChooseTokenKey() {
+    kv::Command command{kv::RightsRequest{kv::InitTokenKey{NewTokenKey()}},
+                        {.member = backend().Status().self}};
+    backend().Propose(std::move(command), Deadline(), [this](const group::ProposeOutcome& outcome) {
+      if (outcome.failure != group::Failure::kNone) return Fail(Explain(outcome.failure));
+      if (outcome.result.error != kv::Error::kNone) return Fail(ToStatus(outcome.result.error));
+      PostToLoop([this] { BeginRead(/*linearizable=*/true); });
+    });
+  }
 };
 
 // --- changes -----------------------------------------------------------------------------------
 
-// Random, and for nobody to guess.
-std::string NewSecret() {
-  std::string secret;
-  while (secret.size() < 32) AppendFixed(secret, RandomNumber());
-  return secret;
-}
-
 kv::RightsChange ChangeOf(const pb::AuthEnableRequest&) {
-  return kv::EnableAuth{NewSecret()};
+  return kv::EnableAuth{NewTokenKey()};
 }
 kv::RightsChange ChangeOf(const pb::AuthDisableRequest&) {
   return kv::DisableAuth();

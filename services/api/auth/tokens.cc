@@ -1,5 +1,7 @@
 #include "services/api/auth/tokens.h"
 
+#include <openssl/rand.h>
+
 #include <map>
 #include <nlohmann/json.hpp>
 #include <utility>
@@ -8,6 +10,7 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
+#include "common/check.h"
 
 namespace synod::api {
 namespace {
@@ -37,6 +40,12 @@ absl::Status OptionError(absl::string_view problem) {
 }
 
 }  // namespace
+
+std::string NewTokenKey() {
+  unsigned char key[32];
+  SYNOD_CHECK(RAND_priv_bytes(key, sizeof key) == 1) << "no source of randomness";
+  return std::string(key, key + sizeof key);
+}
 
 absl::StatusOr<std::shared_ptr<const Tokens>> Tokens::Make(absl::string_view option,
                                                            absl::Duration ttl, const Clock* clock) {
@@ -94,7 +103,7 @@ std::optional<Tokens::Claims> Tokens::Verify(const std::string& token,
   {
     absl::MutexLock lock(&mutex_);
     const auto known = known_.find(token);
-    if (known != known_.end()) return known->second;
+    if (known != known_.end() && known->second.key == key) return known->second;
   }
   const std::vector<absl::string_view> parts = absl::StrSplit(token, '.');
   std::string signature;
@@ -110,14 +119,16 @@ std::optional<Tokens::Claims> Tokens::Verify(const std::string& token,
   if (!name.is_string() || !revision.is_number()) return std::nullopt;
   const Claims signed_claims{
       {name.get<std::string>(), revision.get<uint64_t>()},
-      end.is_number() ? absl::FromUnixSeconds(end.get<int64_t>()) : absl::InfiniteFuture()};
+      end.is_number() ? absl::FromUnixSeconds(end.get<int64_t>()) : absl::InfiniteFuture(),
+      key};
   absl::MutexLock lock(&mutex_);
   if (known_.size() >= kMostKnown) known_.clear();
-  known_.emplace(token, signed_claims);
+  known_.insert_or_assign(token, signed_claims);
   return signed_claims;
 }
 
 std::optional<kv::Asker> Tokens::Read(absl::string_view token, const kv::Rights& rights) const {
+  if (!HasKey(rights)) return std::nullopt;
   const std::optional<Claims> claims = Verify(std::string(token), rights);
   if (!claims || clock_->Wall() >= claims->end) return std::nullopt;
   const kv::User* const user = rights.FindUser(claims->asker.user);

@@ -30,6 +30,9 @@ namespace synod::api {
 // another; so these must last long enough for clients that sign in once.
 inline constexpr absl::Duration kDefaultTokenTtl = absl::Hours(24);
 
+// Returns 256 bits from OpenSSL's cryptographic generator, to sign simple tokens with.
+std::string NewTokenKey();
+
 class Tokens {
  public:
   // What etcd's --auth-token may say: "simple", or
@@ -44,7 +47,13 @@ class Tokens {
   // False when there is only a public key: others sign.
   bool can_sign() const { return key_ == nullptr || key_->can_sign(); }
 
-  // For a user who has shown the password that these rights know. Precondition: can_sign().
+  // False while a restored cluster has not chosen its key yet. No token is valid until then.
+  bool HasKey(const kv::Rights& rights) const {
+    return key_ != nullptr || !rights.token_key().empty();
+  }
+
+  // For a user who has shown the password that these rights know. Preconditions: can_sign() and
+  // HasKey(rights).
   std::string Sign(const std::string& user, const kv::Rights& rights) const;
 
   // Whose token it is; nothing when it is none, or does not hold any more, or not yet as far as
@@ -55,6 +64,8 @@ class Tokens {
   struct Claims {
     kv::Asker asker;
     absl::Time end;
+    // The key that verified the token. Another thread may replace the current key at any time.
+    std::shared_ptr<const SigningKey> key;
   };
 
   std::shared_ptr<const SigningKey> KeyFor(const kv::Rights& rights) const;

@@ -52,6 +52,11 @@ struct Rights::Changer {
     return Done();
   }
 
+  Error operator()(const InitTokenKey& change) const {
+    if (rights.enabled_ && rights.token_key_.empty()) rights.token_key_ = change.token_key;
+    return Error::kNone;
+  }
+
   Error operator()(const AddUser& change) const {
     if (change.name.empty()) return Error::kUserEmpty;
     const auto [user, added] = rights.users_.try_emplace(change.name);

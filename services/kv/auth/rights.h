@@ -50,6 +50,7 @@ class Rights {
 
   bool enabled() const { return enabled_; }
   uint64_t revision() const { return revision_; }
+  // Empty while authentication is off, and after a restore until InitTokenKey is applied.
   const std::string& token_key() const { return token_key_; }
   const ByName<User>& users() const { return users_; }
   const ByName<Role>& roles() const { return roles_; }

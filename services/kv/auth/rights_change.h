@@ -30,6 +30,12 @@ struct EnableAuth {
 
 struct DisableAuth {};
 
+// Sets the key that signs tokens if authentication is enabled without one, as it is after a
+// restore. Otherwise it has no effect, so the first of several concurrent proposals wins.
+struct InitTokenKey {
+  std::string token_key{};
+};
+
 // A password travels and rests as its hash only.
 struct AddUser {
   std::string name{};
@@ -78,7 +84,7 @@ struct RevokePermission {
 
 using RightsChange =
     std::variant<EnableAuth, DisableAuth, AddUser, DeleteUser, ChangePassword, GrantRole,
-                 RevokeRole, AddRole, DeleteRole, GrantPermission, RevokePermission>;
+                 RevokeRole, AddRole, DeleteRole, GrantPermission, RevokePermission, InitTokenKey>;
 
 }  // namespace synod::kv
 

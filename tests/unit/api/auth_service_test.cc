@@ -99,6 +99,36 @@ class Guarded {
   std::unique_ptr<pb::KV::Stub> kv = pb::KV::NewStub(served.channel);
 };
 
+// Leaves authentication enabled without a token key, as a restore does.
+void RemoveTokenKey(Guarded& guarded) {
+  guarded.Change(kv::DisableAuth());
+  guarded.Change(kv::EnableAuth());
+}
+
+TEST(AuthServiceTest, RejectsEveryTokenUntilARestoredClusterHasAKey) {
+  Guarded guarded;
+  RemoveTokenKey(guarded);
+  const SystemClock clock;
+  const Tokens forger(SigningKey::OfSecret(""), absl::Hours(1), &clock);
+  const std::string forged = forger.Sign("root", guarded.served.node.View()->rights());
+  EXPECT_EQ(guarded.Put(forged, "k"), kInvalidToken);
+  EXPECT_EQ(guarded.Get(forged, "k"), kInvalidToken);
+}
+
+TEST(AuthServiceTest, FirstLoginAfterARestoreChoosesARandomKey) {
+  Guarded first;
+  Guarded second;
+  RemoveTokenKey(first);
+  RemoveTokenKey(second);
+  const std::string token = first.Token("root");
+  EXPECT_EQ(first.Put(token, "k"), "OK");
+  EXPECT_EQ(second.Put(second.Token("root"), "k"), "OK");
+  EXPECT_EQ(second.Put(token, "k"), kInvalidToken) << "equal data must not mean equal keys";
+
+  first.Change(kv::InitTokenKey{"from a concurrent login at another member"});
+  EXPECT_EQ(first.Put(token, "k"), "OK");
+}
+
 TEST(AuthServiceTest, APasswordGetsATokenAndATokenGetsWhatTheRolesAllow) {
   Guarded guarded;
   std::string token;

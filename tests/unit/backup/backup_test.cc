@@ -124,9 +124,7 @@ TEST_F(BackupTest, KeepsWhoMayDoWhat) {
   EXPECT_TRUE(rights.FindUser("ann")->no_password);
   EXPECT_EQ(rights.FindUser("ann")->roles, std::vector<std::string>{"reader"});
   EXPECT_EQ(rights.roles(), store.machine().View()->rights().roles());
-  // Each member restores by itself, and must take the tokens of the others.
-  EXPECT_EQ(rights.token_key().size(), Sha256::kBytes);
-  EXPECT_EQ(Restored(file).View()->rights().token_key(), rights.token_key());
+  EXPECT_EQ(rights.token_key(), "") << "the key must not be derivable from the backup";
 }
 
 TEST_F(BackupTest, HasTheStateOfItsView) {

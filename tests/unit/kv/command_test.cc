@@ -126,7 +126,8 @@ TEST(CommandTest, EveryChangeOfRightsSurvives) {
                                   AddRole{odd},
                                   DeleteRole{odd},
                                   GrantPermission{"r", {Right::kReadWrite, odd, "e"}},
-                                  RevokePermission{"r", odd, "e"}};
+                                  RevokePermission{"r", odd, "e"},
+                                  InitTokenKey{odd}};
   static_assert(std::size(changes) == std::variant_size_v<RightsChange>);
   for (const RightsChange& change : changes) {
     ExpectRoundTrip(RightsRequest{change});
@@ -168,7 +169,7 @@ TEST(CommandTest, RefusesWhatNoEncoderWrites) {
   EXPECT_FALSE(with(1, 0)) << "no kind";
   EXPECT_FALSE(with(1, 5)) << "a range never travels alone";
   EXPECT_FALSE(with(1, 11)) << "a change of rights never travels alone";
-  EXPECT_FALSE(with(1, 22)) << "a later kind";
+  EXPECT_FALSE(with(1, 99)) << "a later kind";
   EXPECT_FALSE(with(put.size() - 1, 2)) << "not a boolean";
   EXPECT_FALSE(with(2, '\x7f')) << "a length beyond the end";
   const std::string compact("\x03\x04", 2);
