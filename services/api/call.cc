@@ -10,7 +10,7 @@
 #include "common/grpc/slow_clients.h"
 #include "common/utf8.h"
 #include "services/api/error_table.h"
-#include "services/kv/first_answers.h"
+#include "services/kv/dedup/request_id.h"
 #include "services/kv/validate.h"
 
 namespace synod::api {
@@ -146,7 +146,7 @@ absl::Status Call::Admit() {
                                                    request_id.size(), " bytes; at most ",
                                                    kMaxRequestIdBytes, " are allowed"));
   }
-  if (request_id.data() != nullptr && !kv::SeenRevision(request_id).has_value()) {
+  if (request_id.data() != nullptr && !kv::ParseRequestId(request_id).has_value()) {
     return absl::InvalidArgumentError(absl::StrCat(
         "synod: metadata synod-request-id is '", request_id,
         "'; it must be REVISION/TEXT: a revision of the store that you had seen before "
@@ -294,9 +294,27 @@ void Call::Propose(kv::Request request) {
   // over, or there may be such a user, and this replica have yet to learn it.
   gate_.Await(Deadline(), [this, request = std::move(request)](group::Failure failure) mutable {
     if (failure != group::Failure::kNone) return Fail(Explain(failure));
-    if (const absl::Status refusal = FindRefusal(request); !refusal.ok()) return Fail(refusal);
-    ProposeInTurn(std::move(request));
+    const absl::Status rejection = FindRefusal(request);
+    if (rejection.ok()) return ProposeInTurn(std::move(request));
+    if (header_.deduplicated() && backend().Refuses(request, header_) == kv::Error::kNoSpace) {
+      return ReplayWithoutSpace(std::move(request));
+    }
+    Fail(rejection);
   });
+}
+
+void Call::ReplayWithoutSpace(kv::Request request) {
+  const std::shared_ptr<const kv::ReadView> view = backend().View();
+  absl::StatusOr<kv::Asker> principal = FindAsker(credentials(), tokens(), view->rights());
+  if (!principal.ok()) return Fail(principal.status());
+  if (view->rights().enabled() && principal->user.empty()) {
+    return Fail(ToStatus(kv::Error::kNoSpace));
+  }
+  header_.asker = *std::move(principal);
+  auto [error, result] = view->FindRetryResult({std::move(request), header_});
+  if (error == kv::Error::kNone) error = result ? result->error : kv::Error::kNoSpace;
+  if (error != kv::Error::kNone) return Fail(ToStatus(error));
+  Written(*std::move(result));
 }
 
 absl::Status Call::FindRefusal(const kv::Request& request) {
@@ -308,8 +326,6 @@ absl::Status Call::FindRefusal(const kv::Request& request) {
     header_.asker = *std::move(asker);
     error = backend().Refuses(request, header_);
   }
-  // A named write may have run before the alarm; its answer is in the state.
-  if (error == kv::Error::kNoSpace && !header_.request_id.empty()) return absl::OkStatus();
   return ToStatus(error);
 }
 
@@ -336,6 +352,9 @@ void Call::ProposeNow(kv::Request request, std::shared_ptr<Event> applied) {
   kv::Command command{
       std::move(request),
       {.request_id = std::exchange(header_.request_id, {}), .asker = header_.asker}};
+  if (command.header.deduplicated() && header_.asker.user.empty()) {
+    command.header.client_hash = static_cast<uint8_t>(client());
+  }
   backend().Propose(std::move(command), Deadline(), [this, applied](group::ProposeOutcome outcome) {
     if (applied != nullptr) applied->Notify();
     if (outcome.failure != group::Failure::kNone) return Fail(Explain(outcome.failure));

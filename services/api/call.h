@@ -190,6 +190,9 @@ class Call : public GrpcCall {
   void ReadNewest();
   // Why there is no use in proposing the request now. Finds out who asks when that matters.
   absl::Status FindRefusal(const kv::Request& request);
+  // Completes a write with a request ID under the NOSPACE alarm, without using the log: with its
+  // stored result if it has executed, or else with the alarm's error. The view must be current.
+  void ReplayWithoutSpace(kv::Request request);
   Credentials credentials() const {
     return {Metadata("token"), Metadata("authorization"), certificate_name_};
   }

@@ -112,12 +112,23 @@ absl::Status ToStatus(kv::Error error) {
     case kv::Error::kRequestIdInUse:
       return {kInvalidArgument,
               "synod: another write has this synod-request-id; give each write its own"};
+    case kv::Error::kResponseNotStored:
+      return {kUnknown,
+              "synod: an earlier attempt of this write was applied, but its response was too large "
+              "to keep; read the keys to see its effect"};
     case kv::Error::kRequestIdTooOld:
-      return {
-          kFailedPrecondition,
-          "synod: the synod-request-id is older than the answers that are kept: whether this "
-          "write has run is not known any more; read the keys to see, and begin the id of a new "
-          "write with a newer revision"};
+      return MaybeExecuted(
+          Reason::kRejected,
+          {kFailedPrecondition,
+           "synod: the synod-request-id is too old to tell whether this write was applied; read "
+           "the keys to find out, and build new IDs from the revision of a recent response"});
+    case kv::Error::kSessionNotFound:
+      return MaybeExecuted(
+          Reason::kRejected,
+          {kFailedPrecondition,
+           "synod: session not found; an earlier attempt of this write may have been applied"});
+    case kv::Error::kSessionWindowFull:
+      return {kResourceExhausted, "synod: too many unacknowledged writes in the session"};
     default:
       return RightsStatus(error);
   }

@@ -26,7 +26,8 @@ class LeaseGrantCall final : public UnaryCall<pb::LeaseGrantRequest, pb::LeaseGr
     if (const absl::Status status = Admit(); !status.ok()) return Fail(status);
     if (request_.ttl() > kv::kMaxLeaseTtl) return Fail(ToStatus(kv::Error::kLeaseTtlTooLarge));
     kv::LeaseGrantRequest grant{.id = request_.id(),
-                                .ttl = std::max(request_.ttl(), options().min_lease_ttl)};
+                                .ttl = std::max(request_.ttl(), options().min_lease_ttl),
+                                .generated_id = request_.id() == 0};
     constexpr uint64_t kPositive = std::numeric_limits<int64_t>::max();
     while (grant.id == 0) grant.id = static_cast<int64_t>(RandomNumber() & kPositive);
     Propose(grant);

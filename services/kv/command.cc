@@ -8,7 +8,7 @@
 namespace synod::kv {
 namespace {
 
-constexpr uint8_t kFormat = 3;
+constexpr uint8_t kFormat = 4;
 
 // Fields of the header stand before the request. This bit tells them from its kind, so that an
 // empty header costs nothing; each is a tag and its bytes, and tags rise.
@@ -17,6 +17,8 @@ constexpr uint8_t kRequestId = kFieldBit | 1;
 constexpr uint8_t kBallot = kFieldBit | 2;
 constexpr uint8_t kAsker = kFieldBit | 3;
 constexpr uint8_t kMember = kFieldBit | 4;
+constexpr uint8_t kSession = kFieldBit | 5;
+constexpr uint8_t kClientHash = kFieldBit | 6;
 
 struct RequestKinds {
   template <class T>
@@ -45,6 +47,17 @@ class Encoder final : public FieldWriter<RequestKinds> {
       std::string member;
       AppendFixed(member, header.member.value());
       Field(kMember, member);
+    }
+    if (const std::optional<SessionWrite>& write = header.session) {
+      std::string session;
+      for (const int64_t number :
+           {write->session, write->secret, write->sequence, write->first_needed}) {
+        AppendFixed(session, static_cast<uint64_t>(number));
+      }
+      Field(kSession, session);
+    }
+    if (header.client_hash != 0) {
+      Field(kClientHash, std::string(1, static_cast<char>(header.client_hash)));
     }
   }
 
@@ -89,6 +102,18 @@ class Decoder final : public FieldReader<RequestKinds> {
       if (tag == kMember) {
         header.member = NodeId(field.Fixed<uint64_t>());
         Expect(field.done() && header.member);
+      }
+      if (tag == kSession) {
+        SessionWrite& write = header.session.emplace();
+        for (int64_t* number :
+             {&write.session, &write.secret, &write.sequence, &write.first_needed}) {
+          *number = static_cast<int64_t>(field.Fixed<uint64_t>());
+        }
+        Expect(field.done());
+      }
+      if (tag == kClientHash) {
+        header.client_hash = field.Fixed<uint8_t>();
+        Expect(field.done() && header.client_hash != 0);
       }
       last = tag;
     }

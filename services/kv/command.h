@@ -13,6 +13,7 @@
 #define SYNOD_SERVICES_KV_COMMAND_H_
 
 #include <cstdint>
+#include <optional>
 #include <string>
 
 #include "absl/status/statusor.h"
@@ -30,10 +31,22 @@ struct Asker {
   friend bool operator==(const Asker&, const Asker&) = default;
 };
 
+// A session accepts this many sequence numbers, starting at the first one that is still needed.
+inline constexpr int64_t kSessionWindow = 1024;
+
+// Identifies a write within a session (dedup/table.h).
+struct SessionWrite {
+  int64_t session = 0;       // OpenSessionResponse::id
+  int64_t secret = 0;        // OpenSessionRequest::secret
+  int64_t sequence = 0;      // not negative; the same in every attempt
+  int64_t first_needed = 0;  // the owner will not retry any write with a lower sequence number
+
+  friend bool operator==(const SessionWrite&, const SessionWrite&) = default;
+};
+
 // What a command says beside its request.
 struct CommandHeader {
-  // What the client calls this write, the same in each of its tries, of which one takes effect
-  // (first_answers.h); empty: nothing.
+  // Chosen by the client, and the same in every attempt of a write (dedup/table.h); empty: none.
   std::string request_id{};
 
   // Of a command that no client asked for: the ballot of the leader that decided it. Round 0: none.
@@ -46,6 +59,14 @@ struct CommandHeader {
 
   // Of a command that a member wants for itself, whoever leads: which one.
   NodeId member{};
+
+  // Takes precedence over request_id.
+  std::optional<SessionWrite> session{};
+
+  // A hash of the connection of an anonymous client. It divides the space for stored responses.
+  uint8_t client_hash = 0;
+
+  bool deduplicated() const { return session || !request_id.empty(); }
 
   // Whether the cluster itself asks, whom no rights bind.
   bool internal() const { return ballot_round != 0 || member; }

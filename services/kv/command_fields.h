@@ -35,6 +35,8 @@ enum class Kind : uint8_t {
   kGrantPermission = 20,
   kRevokePermission = 21,
   kInitTokenKey = 22,
+  // A request again.
+  kOpenSession = 23,
 };
 
 template <class T>
@@ -49,6 +51,7 @@ constexpr Kind KindOf() {
   if constexpr (std::is_same_v<T, LeaseRevokeRequest>) return Kind::kLeaseRevoke;
   if constexpr (std::is_same_v<T, LeaseCheckpointRequest>) return Kind::kLeaseCheckpoint;
   if constexpr (std::is_same_v<T, RightsRequest>) return Kind::kRights;
+  if constexpr (std::is_same_v<T, OpenSessionRequest>) return Kind::kOpenSession;
   if constexpr (std::is_same_v<T, EnableAuth>) return Kind::kEnableAuth;
   if constexpr (std::is_same_v<T, DisableAuth>) return Kind::kDisableAuth;
   if constexpr (std::is_same_v<T, AddUser>) return Kind::kAddUser;
@@ -138,6 +141,7 @@ template <class Codec>
 void Fields(Codec& codec, Of<Codec, LeaseGrantRequest>& grant) {
   codec.Number(grant.id);
   codec.Number(grant.ttl);
+  codec.Bool(grant.generated_id);
 }
 
 template <class Codec>
@@ -227,6 +231,11 @@ void Fields(Codec& codec, Of<Codec, RevokePermission>& change) {
 template <class Codec>
 void Fields(Codec& codec, Of<Codec, RightsRequest>& request) {
   codec.OneOf(request.change);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, OpenSessionRequest>& open) {
+  codec.Number(open.secret);
 }
 
 }  // namespace synod::kv

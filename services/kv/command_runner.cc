@@ -7,7 +7,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/kv/auth/access.h"
-#include "services/kv/first_answers.h"
+#include "services/kv/dedup/lookup.h"
+#include "services/kv/dedup/table.h"
 #include "services/kv/leases.h"
 #include "services/kv/txn.h"
 
@@ -17,6 +18,12 @@ namespace {
 // When the revocations of a slot have deleted so many keys, the next ones delete none and are asked
 // again: a slot is applied as a whole, and other writes wait for it.
 constexpr int64_t kRevokedKeysOfASlot = 4096;
+
+std::string PasswordHashOf(const RightsChange& change) {
+  if (const auto* add = std::get_if<AddUser>(&change)) return add->password_hash;
+  if (const auto* update = std::get_if<ChangePassword>(&change)) return update->password_hash;
+  return "";
+}
 
 }  // namespace
 
@@ -28,10 +35,8 @@ absl::StatusOr<Result> CommandRunner::Run(absl::string_view command) {
         "cannot decode a command of ", command.size(), " bytes in slot ",
         state_.applied.next().value(), "; if a newer release wrote it, upgrade this member"));
   }
-  const absl::StatusOr<Error> error = CheckRights(*decoded);
-  if (!error.ok()) return error.status();
-  if (*error != Error::kNone) return Refuse(*error);
-  return decoded->header.request_id.empty() ? RunNow(*decoded) : RunOnce(*decoded);
+  answer_bytes_ = 0;
+  return decoded->header.deduplicated() ? RunOnce(*decoded) : RunNow(*decoded);
 }
 
 absl::StatusOr<Error> CommandRunner::CheckRights(const Command& command) const {
@@ -40,21 +45,29 @@ absl::StatusOr<Error> CommandRunner::CheckRights(const Command& command) const {
 }
 
 absl::StatusOr<Result> CommandRunner::RunNow(const Command& command) {
+  const absl::StatusOr<Error> denial = CheckRights(command);
+  if (!denial.ok()) return denial.status();
+  if (*denial != Error::kNone) return Refuse(*denial);
   const Error error = Refusal(alarms_.raised(), command.request);
   if (error != Error::kNone) return Refuse(error);
-  answer_bytes_ = 0;
   writes_.Begin();
   header_ = command.header;
   return std::visit([this](const auto& request) { return Do(request); }, command.request);
 }
 
 absl::StatusOr<Result> CommandRunner::RunOnce(const Command& command) {
-  absl::StatusOr<std::optional<Result>> known = FindAnswer(writes_, command, state_.revision);
-  if (!known.ok()) return known.status();
-  if (known->has_value()) return **std::move(known);
+  auto retry = FindRetryResult(writes_, *rights_, state_.revision, command);
+  if (!retry.ok()) return retry.status();
+  if (retry->has_value()) {
+    answer_bytes_ = (*retry)->large_response_bytes;
+    return std::move((*retry)->result);
+  }
   absl::StatusOr<Result> result = RunNow(command);
-  if (!result.ok() || result->error != Error::kNone) return result;
-  const absl::Status status = KeepAnswer(writes_, command, *result, answers_);
+  if (!result.ok()) return result;
+  // A revocation in several parts is complete with its last one.
+  const auto* const revoked = std::get_if<LeaseRevokeResponse>(&result->response);
+  if (revoked != nullptr && revoked->more) return result;
+  const absl::Status status = DedupTable(writes_, state_, dedup_limits_).Record(command, *result);
   if (!status.ok()) return status;
   return result;
 }
@@ -132,7 +145,19 @@ absl::StatusOr<Result> CommandRunner::Do(const RightsRequest& request) {
   if (bytes.size() > Rights::kMostBytes) return Refuse(Error::kTooManyRights);
   writes_.PutMeta(kRightsKey, std::move(bytes));
   rights_ = changed;
-  return Answer(RightsResponse());
+  if (const auto* deleted = std::get_if<DeleteUser>(&request.change)) {
+    const absl::Status status =
+        DedupTable(writes_, state_, dedup_limits_).RemoveUser(deleted->name);
+    if (!status.ok()) return status;
+  }
+  return Answer(RightsResponse{PasswordHashOf(request.change)});
+}
+
+absl::StatusOr<Result> CommandRunner::Do(const OpenSessionRequest& request) {
+  const absl::StatusOr<int64_t> id =
+      DedupTable(writes_, state_, dedup_limits_).OpenSession(header_.asker.user, request.secret);
+  if (!id.ok()) return id.status();
+  return Answer(OpenSessionResponse{*id});
 }
 
 absl::StatusOr<Result> CommandRunner::Do(const LeaseGrantRequest& request) {

@@ -29,7 +29,7 @@ class CommandRunner {
     State& state;  // its revision and its floor
     Alarms& alarms;
     std::shared_ptr<const Rights>& rights;  // replaced: views of earlier states keep theirs
-    const AnswerBounds& answers;
+    const DedupLimits& dedup;
   };
 
   explicit CommandRunner(const Changing& changing)
@@ -37,7 +37,7 @@ class CommandRunner {
         state_(changing.state),
         alarms_(changing.alarms),
         rights_(changing.rights),
-        answers_(changing.answers) {}
+        dedup_limits_(changing.dedup) {}
 
   // Returns FailedPrecondition if the command cannot be decoded, or the error of the engine.
   absl::StatusOr<Result> Run(absl::string_view command);
@@ -48,8 +48,9 @@ class CommandRunner {
  private:
   // Why the one who asks may not.
   absl::StatusOr<Error> CheckRights(const Command& command) const;
+  // Authorizes and executes the command.
   absl::StatusOr<Result> RunNow(const Command& command);
-  // Unless an earlier try of the same write has.
+  // Like RunNow, unless the deduplication table has a result for the command.
   absl::StatusOr<Result> RunOnce(const Command& command);
 
   Bounds bounds() const { return {.revision = state_.revision, .floor = state_.floor}; }
@@ -69,12 +70,13 @@ class CommandRunner {
   absl::StatusOr<Result> Do(const LeaseRevokeRequest& request);
   absl::StatusOr<Result> Do(const LeaseCheckpointRequest& request);
   absl::StatusOr<Result> Do(const RightsRequest& request);
+  absl::StatusOr<Result> Do(const OpenSessionRequest& request);
 
   WriteSet& writes_;
   State& state_;
   Alarms& alarms_;
   std::shared_ptr<const Rights>& rights_;
-  const AnswerBounds& answers_;
+  const DedupLimits& dedup_limits_;
   CommandHeader header_;  // of the present command
   size_t answer_bytes_ = 0;
   int64_t revoked_keys_ = 0;  // by the commands so far

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "services/kv/alarms.h"
+#include "services/kv/dedup/lookup.h"
 #include "services/kv/leases.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/versions.h"
@@ -159,6 +160,14 @@ class SnapshotView final : public ReadView {
     const AbandonableVersions versions(versions_, give_up);
     const absl::StatusOr<Error> error = CheckAccess(*rights_, asker, access, versions);
     return error.ok() ? *error : ErrorOf(error.status());
+  }
+
+  ReadResult<std::optional<Result>> FindRetryResult(const Command& command) const override {
+    if (!readable_) return {Error::kCorrupt, {}};
+    auto retry = kv::FindRetryResult(versions_, *rights_, state_.revision, command);
+    if (!retry.ok()) return {ErrorOf(retry.status()), {}};
+    if (!retry->has_value()) return {Error::kNone, std::nullopt};
+    return {Error::kNone, std::move((*retry)->result)};
   }
 
   ReadResult<std::vector<Lease>> Leases(int64_t after, size_t most) const override {

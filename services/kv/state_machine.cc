@@ -123,7 +123,7 @@ class MvccStateMachine final : public StateMachine {
       if (slot.slot <= state.applied) continue;
       SYNOD_CHECK(slot.slot == state.applied.next())
           << "slot " << slot.slot.value() << " after " << state.applied.value();
-      CommandRunner runner({writes, state, alarms, rights, options_.answers});
+      CommandRunner runner({writes, state, alarms, rights, options_.dedup});
       for (const absl::string_view command : slot.commands) {
         absl::StatusOr<Result> result = runner.Run(command);
         if (!result.ok()) return result.status();
@@ -235,7 +235,7 @@ absl::StatusOr<State> LoadState(storage::Engine* engine) {
 }
 
 // Whether the newest history record is the one the state speaks of. At or below the floor the
-// engine may have dropped any of them.
+// engine may have dropped any of them. An empty revision has none.
 absl::Status CheckHistoryEnd(const storage::Engine& engine, const State& state) {
   const auto it = engine.NewIterator(Column::kHistory, "", "");
   it->SeekToLast();
@@ -245,8 +245,9 @@ absl::Status CheckHistoryEnd(const storage::Engine& engine, const State& state) 
   if (it->Valid() && !DecodeHistoryKey(it->key(), &last, &key)) {
     return DamagedRecord("history key", it->key());
   }
-  const bool may_be_dropped = state.revision == state.floor;
-  if (last.revision == state.revision || (may_be_dropped && last.revision < state.revision)) {
+  const bool may_be_missing =
+      state.revision == state.floor || state.revision == state.last_empty_revision;
+  if (last.revision == state.revision || (may_be_missing && last.revision < state.revision)) {
     return absl::OkStatus();
   }
   return absl::DataLossError(absl::StrCat("the state is at revision ", state.revision,

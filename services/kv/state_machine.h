@@ -99,6 +99,10 @@ class ReadView {
   // leases takes time.
   virtual Error Check(const Asker& asker, const Access& access, GiveUp give_up) const = 0;
 
+  // The result that applying `command` to this state would return without executing it, or nullopt
+  // if its write has not executed yet (dedup/lookup.h). Precondition: the header is deduplicated().
+  virtual ReadResult<std::optional<Result>> FindRetryResult(const Command& command) const = 0;
+
   // The leases behind `after` by their ids as unsigned numbers (none is 0), at most so many.
   virtual ReadResult<std::vector<Lease>> Leases(int64_t after, size_t most) const = 0;
   virtual ReadResult<std::optional<Lease>> FindLease(int64_t id) const = 0;
@@ -124,7 +128,7 @@ class StateMachine {
     size_t large_value = 4096;  // bytes; one with more lies apart, written once and never copied
 
     // Not this: replicas must agree on it. Others than these are for tests.
-    AnswerBounds answers{};
+    DedupLimits dedup{};
   };
 
   // Loads what the engine holds. DataLoss when that does not add up; FailedPrecondition when it has

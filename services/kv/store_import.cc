@@ -3,7 +3,7 @@
 #include <memory>
 #include <utility>
 
-#include "services/kv/first_answers.h"
+#include "services/kv/dedup/table.h"
 #include "services/kv/mvcc/format.h"
 
 namespace synod::kv {
@@ -79,7 +79,7 @@ absl::Status StoreImport::Write(const State& state) {
 absl::Status StoreImport::Finish(const Beginning& beginning) {
   writes().PutMeta(kFormatKey, EncodeFormat());
   writes().PutMeta(kConfigurationsKey, beginning.configurations);
-  ForgetAnswers(writes(), beginning.revision - 1);
+  DedupTable::InitRestored(writes(), beginning.revision);
   const State state{
       .applied = beginning.applied, .revision = beginning.revision, .floor = beginning.revision};
   if (absl::Status status = Write(state); !status.ok()) return status;

@@ -170,6 +170,7 @@ inline constexpr int64_t kMaxLeaseTtl = 9'000'000'000;  // etcd's
 struct LeaseGrantRequest {
   int64_t id = 0;
   int64_t ttl = 0;
+  bool generated_id = false;  // the client left the ID to the member, so a retry has another one
 };
 
 struct LeaseGrantResponse {
@@ -205,7 +206,20 @@ struct RightsRequest {
   RightsChange change{};
 };
 
-struct RightsResponse {};
+struct RightsResponse {
+  // The hash in the request that executed, if it set a password. Hashes are salted, so only the API
+  // layer can tell from it whether a repeated request has the same password.
+  std::string password_hash{};
+};
+
+// Opens a session for exactly-once writes (dedup/table.h).
+struct OpenSessionRequest {
+  int64_t secret = 0;  // random; every write in the session must present it
+};
+
+struct OpenSessionResponse {
+  int64_t id = 0;
+};
 
 // What goes into a store's hash. Members that hash otherwise cannot be compared: it rises with
 // every change of state_hash.cc.
@@ -219,14 +233,15 @@ struct HashResponse {
 };
 
 // What can travel through the log. (Read-only transactions and ranges never do.)
-using Request =
-    std::variant<PutRequest, DeleteRangeRequest, TxnRequest, CompactRequest, AlarmRequest,
-                 LeaseGrantRequest, LeaseRevokeRequest, LeaseCheckpointRequest, RightsRequest>;
-using Response =
-    std::variant<PutResponse, DeleteRangeResponse, TxnResponse, CompactResponse, AlarmResponse,
-                 LeaseGrantResponse, LeaseRevokeResponse, LeaseCheckpointResponse, RightsResponse>;
+using Request = std::variant<PutRequest, DeleteRangeRequest, TxnRequest, CompactRequest,
+                             AlarmRequest, LeaseGrantRequest, LeaseRevokeRequest,
+                             LeaseCheckpointRequest, RightsRequest, OpenSessionRequest>;
+using Response = std::variant<PutResponse, DeleteRangeResponse, TxnResponse, CompactResponse,
+                              AlarmResponse, LeaseGrantResponse, LeaseRevokeResponse,
+                              LeaseCheckpointResponse, RightsResponse, OpenSessionResponse>;
 
 // Why the state machine refuses a request; api/error_table gives etcd's code and text for each.
+// Sessions store these numbers, so renumbering them changes the state format.
 enum class Error : uint8_t {
   kNone,
   kEmptyKey,
@@ -246,11 +261,16 @@ enum class Error : uint8_t {
   kNoSpace,        // an alarm is raised: alarms.h
   kCorrupt,  // an alarm is raised; or the engine could not read its own data, and the node stops
   kGivenUp,  // a read only: its caller gave up (GiveUp, state_machine.h)
-  kAnswerTooLarge,   // it would take more than kMaxResultBytes, or than the read was allowed
-  kTooManyKeys,      // a write only: it would look at more than kMaxKeys
-  kAnswerDropped,    // a write only: it is done, and what it returns was not kept
-  kRequestIdInUse,   // another write has this request id (first_answers.h)
-  kRequestIdTooOld,  // whether a write with this request id has run is not known any more
+  kAnswerTooLarge,  // it would take more than kMaxResultBytes, or than the read was allowed
+  kTooManyKeys,     // a write only: it would look at more than kMaxKeys
+  kAnswerDropped,   // a write only: it is done, and what it returns was not kept
+
+  // Deduplication; see dedup/lookup.h.
+  kResponseNotStored,
+  kRequestIdInUse,
+  kRequestIdTooOld,
+  kSessionNotFound,
+  kSessionWindowFull,
 
   // Of rights (rights.h, access.h).
   kRootUserNotFound,
@@ -278,11 +298,17 @@ inline constexpr int64_t kMaxKeys = 1 << 20;
 // How many keys a lease takes along at one revision: deleting one costs four looks.
 inline constexpr int64_t kMostLeaseKeys = kMaxKeys / 4;
 
-// How many answers to named writes are kept (first_answers.h). Part of the state machine, too.
-struct AnswerBounds {
-  uint64_t answers = 1 << 20;
-  uint64_t bytes = 64 << 20;       // with the names
-  size_t answer_bytes = 64 << 10;  // of a larger one it is known that the write ran, no more
+// Limits of the deduplication table (dedup/table.h). They affect results, so all replicas must use
+// the same values.
+struct DedupLimits {
+  // Limit for all principals together. Exceeded only while no account is above its guarantee.
+  int64_t entries = 1 << 19;
+  int64_t guaranteed_entries = 1 << 13;  // per principal; at least 2
+  int64_t eviction_batch = 256;          // request IDs evicted at a time
+  int64_t sessions_per_principal = 1024;
+  size_t small_response_bytes = 96;          // up to this size, a response is part of its entry
+  size_t max_response_bytes = 64 << 10;      // a larger response is not stored
+  int64_t large_responses_bytes = 64 << 20;  // total for responses between those two sizes
 };
 
 // The outcome of one applied command; the same on every replica, but for kAnswerDropped.

@@ -20,7 +20,7 @@ namespace synod::peers {
 // Raised when the meaning of a message changes, and when a new kind of message or a new format of
 // commands (kv/command.h) comes: replicas that read one log differently must not form one cluster.
 // Peers of another version are refused (docs/operations.md, "Rolling restart").
-inline constexpr uint32_t kPeerProtocolVersion = 7;
+inline constexpr uint32_t kPeerProtocolVersion = 8;
 
 // Fills `out`, which must be empty; the bytes of values and commands are copied.
 void EncodeMessage(const paxos::Message& message, paxos::v1::Message& out);

@@ -153,6 +153,7 @@ template <class Request, class Response>
 class PasswordCall final : public UnaryCall<Request, Response> {
  public:
   using UnaryCall<Request, Response>::UnaryCall;
+  ~PasswordCall() override { Forget(this->request_.mutable_password()); }
 
   void Begin() override {
     if (const absl::Status status = this->Admit(); !status.ok()) return this->Fail(status);
@@ -165,7 +166,6 @@ class PasswordCall final : public UnaryCall<Request, Response> {
     this->HashInTurn([this] {
       const absl::StatusOr<std::string> hash =
           HashPassword(this->request_.password(), this->options().password_cost);
-      Forget(this->request_.mutable_password());
       this->PostToLoop([this, hash] { ProposeWith(hash); });
     });
   }
@@ -175,7 +175,21 @@ class PasswordCall final : public UnaryCall<Request, Response> {
     this->Propose(kv::RightsRequest{ChangeOf(this->request_, *hash)});
   }
 
-  void Written(kv::Result result) override { this->Reply(result.revision); }
+  // The state machine cannot compare the passwords of two attempts: their hashes have different
+  // salts, and a fast unsalted hash in the log would expose the password to guessing.
+  void Written(kv::Result result) override {
+    auto* const first = std::get_if<kv::RightsResponse>(&result.response);
+    if (!result.repeated || first == nullptr) return this->Reply(result.revision);
+    const auto finish = [this, revision = result.revision](bool same_password) {
+      same_password ? this->Reply(revision) : this->Fail(ToStatus(kv::Error::kRequestIdInUse));
+    };
+    if (!NeedsHash(this->request_)) {
+      return finish(GivenHash(this->request_).value_or("") == first->password_hash);
+    }
+    this->HashInTurn([this, finish, hash = std::move(first->password_hash)] {
+      finish(IsPassword(this->request_.password(), hash));
+    });
+  }
 };
 
 // --- questions ---------------------------------------------------------------------------------

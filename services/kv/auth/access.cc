@@ -44,6 +44,7 @@ class Needs {
     }
   }
 
+  void operator()(const OpenSessionRequest&) { ForUsers(); }
   void operator()(const LeaseGrantRequest&) { ForUsers(); }
   void operator()(const LeaseRevokeRequest& revoke) { Lease(Right::kWrite, revoke.id); }
   void operator()(const RenewLease& renew) { Lease(Right::kWrite, renew.id); }

@@ -270,6 +270,7 @@ std::string EncodeState(const State& state) {
   AppendFixed(out, state.batch);
   AppendNumber(out, state.revision);
   AppendNumber(out, state.floor);
+  AppendNumber(out, state.last_empty_revision);
   return out;
 }
 
@@ -279,6 +280,7 @@ bool DecodeState(absl::string_view bytes, State* state) {
   state->batch = reader.Fixed<uint64_t>();
   state->revision = ReadNumber(reader);
   state->floor = ReadNumber(reader);
+  state->last_empty_revision = ReadNumber(reader);
   return reader.done();
 }
 

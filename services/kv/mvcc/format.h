@@ -13,9 +13,7 @@
 //             "kv.lease." id           -> a lease
 //             "kv.attached." id, key   -> nothing; the newest version of the key has that lease
 //             "kv.lease_ballot"        -> the ballot of the leader that has the leases
-//             "kv.answers"             -> which answers to named writes there are (first_answers.h)
-//             "kv.answer." request id  -> the answer to a named write
-//             "kv.answer_id." number   -> the request id of the answer with this number
+//             "kv.dedup." ...          -> the deduplication table (dedup/records.h)
 //             "kv.configurations"      -> who the members are (StateMachine::configurations)
 //
 // Numbers in values are little-endian (common/bytes.h); positions in keys are big-endian, so that
@@ -149,6 +147,7 @@ struct State {
   uint64_t batch = 0;  // their number
   Revision revision = 1;
   Revision floor = -1;  // of compaction: etcd's compact revision, -1 before the first
+  Revision last_empty_revision = 0;  // the newest one that changed no key (dedup/table.h)
 };
 std::string EncodeState(const State& state);
 bool DecodeState(absl::string_view bytes, State* state);

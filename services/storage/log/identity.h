@@ -14,7 +14,7 @@ namespace synod::storage {
 
 // Of the directory: which files there are and what they hold, commands included. It is looked at
 // before anything is touched, so it rises whenever an older program would misread something.
-inline constexpr uint32_t kLogFormat = 5;
+inline constexpr uint32_t kLogFormat = 6;
 
 struct LogIdentity {
   ClusterId cluster;

@@ -86,6 +86,7 @@ void AppendResponse(std::string& out, const kv::LeaseRevokeResponse& response) {
 
 void AppendResponse(std::string&, const kv::LeaseCheckpointResponse&) {}
 void AppendResponse(std::string&, const kv::RightsResponse&) {}
+void AppendResponse(std::string&, const kv::OpenSessionResponse&) {}
 
 void AppendResponse(std::string& out, const kv::TxnResponse& response) {
   AppendNumber(out, response.succeeded ? 1 : 0);

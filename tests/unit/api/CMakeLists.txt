@@ -7,6 +7,7 @@ synod_test(auth_service_test SOURCES auth_service_test.cc
   DEPS synod::api_test_node synod::grpc_credentials synod::test_support)
 target_compile_definitions(auth_service_test PRIVATE SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 synod_test(tokens_test SOURCES tokens_test.cc DEPS synod::api synod::test_support OpenSSL::Crypto)
+synod_test(request_id_test SOURCES request_id_test.cc DEPS synod::api_test_node)
 synod_test(call_test SOURCES call_test.cc DEPS synod::api_test_node)
 synod_test(abandoned_reads_test SOURCES abandoned_reads_test.cc
   DEPS synod::api_test_node synod::test_support)

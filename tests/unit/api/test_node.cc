@@ -61,6 +61,11 @@ class TestNode::HeldView final : public kv::ReadView {
     return view_->Check(asker, access, give_up);
   }
 
+  kv::ReadResult<std::optional<kv::Result>> FindRetryResult(
+      const kv::Command& command) const override {
+    return view_->FindRetryResult(command);
+  }
+
   kv::ReadResult<std::vector<kv::Lease>> Leases(int64_t after, size_t most) const override {
     return view_->Leases(after, most);
   }

@@ -166,6 +166,20 @@ TEST_F(BackupTest, GoesOnLikeAnyOtherStore) {
   EXPECT_EQ(restored.View()->Range({.key = "k2", .revision = 2003}).response.kvs[0].version, 1);
 }
 
+TEST_F(BackupTest, RejectsRequestIdsFromBeforeTheRestore) {
+  const kv::PutRequest put{.key = "k"};
+  kv::Store store;
+  store.Apply(put, {.request_id = "1/x"});
+  Restored restored(Save(store));
+  const auto write = [&](const std::string& request_id) {
+    const std::string command = kv::EncodeCommand(put, {.request_id = request_id});
+    const kv::SlotCommands slot{restored.machine().applied().next(), {command}};
+    return restored.machine().Apply({&slot, 1}).value()[0].error;
+  };
+  EXPECT_EQ(write("1/x"), kv::Error::kRequestIdTooOld);
+  EXPECT_EQ(write(absl::StrCat(restored.View()->revision(), "/x")), kv::Error::kNone);
+}
+
 TEST_F(BackupTest, OfAnEmptyStoreIsEmpty) {
   kv::Store store;
   const std::string file = Save(store);

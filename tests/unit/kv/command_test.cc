@@ -36,7 +36,7 @@ std::vector<std::string> RandomCommands(uint64_t seed, int count) {
 TEST(CommandTest, TheBytesOfAPutAreFixed) {
   // A change of these bytes is a change of the log's format: it needs a new first byte.
   const PutRequest put{.key = "k", .value = "vw", .lease = 300, .ignore_lease = true};
-  EXPECT_EQ(EncodeCommand(put), std::string("\x03\x01"      // format, kind
+  EXPECT_EQ(EncodeCommand(put), std::string("\x04\x01"      // format, kind
                                             "\x01\0\0\0k"   // key
                                             "\x02\0\0\0vw"  // value
                                             "\xac\x02"      // lease
@@ -92,13 +92,15 @@ TEST(CommandTest, AHeaderStandsBeforeTheRequest) {
   const PutRequest put{.key = "k"};
   const std::string plain = EncodeCommand(put);
   const std::string named = EncodeCommand(put, {.request_id = "id"});
-  EXPECT_EQ(named, "\x03" + std::string("\x81\x02\0\0\0id", 7) + plain.substr(1));
+  EXPECT_EQ(named, "\x04" + std::string("\x81\x02\0\0\0id", 7) + plain.substr(1));
   EXPECT_EQ(DecodeCommand(named)->header.request_id, "id");
   const CommandHeader full{.request_id = "id",
                            .ballot_round = 5,
                            .ballot_node = NodeId(3),
                            .asker = {"somebody", 7},
-                           .member = NodeId(4)};
+                           .member = NodeId(4),
+                           .session = SessionWrite{1, -2, 4, 3},
+                           .client_hash = 200};
   EXPECT_EQ(DecodeCommand(EncodeCommand(put, full))->header, full);
 
   // A field of a later release, which may change nothing.
@@ -108,9 +110,9 @@ TEST(CommandTest, AHeaderStandsBeforeTheRequest) {
   EXPECT_EQ(EncodeCommand(decoded->request, decoded->header), named);
 
   const std::string field = named.substr(1, 7);
-  EXPECT_FALSE(DecodeCommand("\x03" + field + field + plain.substr(1)).ok()) << "twice";
-  EXPECT_FALSE(DecodeCommand("\x03" + later + field + plain.substr(1)).ok()) << "not in order";
-  EXPECT_FALSE(DecodeCommand("\x03" + std::string("\x81\0\0\0\0", 5) + plain.substr(1)).ok())
+  EXPECT_FALSE(DecodeCommand("\x04" + field + field + plain.substr(1)).ok()) << "twice";
+  EXPECT_FALSE(DecodeCommand("\x04" + later + field + plain.substr(1)).ok()) << "not in order";
+  EXPECT_FALSE(DecodeCommand("\x04" + std::string("\x81\0\0\0\0", 5) + plain.substr(1)).ok())
       << "empty";
 }
 
@@ -163,16 +165,16 @@ TEST(CommandTest, RefusesWhatNoEncoderWrites) {
     bytes[at] = byte;
     return DecodeCommand(bytes).ok();
   };
-  EXPECT_TRUE(with(0, 3));
-  EXPECT_FALSE(with(0, 2)) << "an earlier format";
-  EXPECT_FALSE(with(0, 4)) << "a later format";
+  EXPECT_TRUE(with(0, 4));
+  EXPECT_FALSE(with(0, 3)) << "an earlier format";
+  EXPECT_FALSE(with(0, 5)) << "a later format";
   EXPECT_FALSE(with(1, 0)) << "no kind";
   EXPECT_FALSE(with(1, 5)) << "a range never travels alone";
   EXPECT_FALSE(with(1, 11)) << "a change of rights never travels alone";
   EXPECT_FALSE(with(1, 99)) << "a later kind";
   EXPECT_FALSE(with(put.size() - 1, 2)) << "not a boolean";
   EXPECT_FALSE(with(2, '\x7f')) << "a length beyond the end";
-  const std::string compact("\x03\x04", 2);
+  const std::string compact("\x04\x04", 2);
   EXPECT_TRUE(DecodeCommand(compact + std::string("\x05\0", 2)).ok());
   EXPECT_FALSE(DecodeCommand(compact + std::string("\x85\0\0", 3)).ok()) << "a longer five";
   EXPECT_FALSE(DecodeCommand(compact + std::string(9, '\xff') + std::string("\x02\0", 2)).ok())
@@ -197,7 +199,7 @@ TEST(CommandTest, RandomDamageIsRefusedOrIsAnotherRequestsOnlyEncoding) {
 TEST(CommandTest, RandomBytesAreRefusedOrRoundTrip) {
   Random random(5);
   for (int i = 0; i < 20000; ++i) {
-    std::string bytes("\x03", 1);
+    std::string bytes("\x04", 1);
     for (uint64_t size = random.Below(40); size > 0; --size) {
       bytes += static_cast<char>(random.Chance(0.7) ? random.Below(4) : random.Next());
     }

@@ -17,8 +17,8 @@ namespace {
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
-constexpr CommandHeader kFirstLeader{.ballot_round = 3, .ballot_node = NodeId(1)};
-constexpr CommandHeader kNextLeader{.ballot_round = 3, .ballot_node = NodeId(2)};
+const CommandHeader kFirstLeader{.ballot_round = 3, .ballot_node = NodeId(1)};
+const CommandHeader kNextLeader{.ballot_round = 3, .ballot_node = NodeId(2)};
 
 class LeasesTest : public ::testing::Test {
  protected:

@@ -71,6 +71,10 @@ std::string Text(const RightsResponse&) {
   return "rights changed";
 }
 
+std::string Text(const OpenSessionResponse& response) {
+  return absl::StrCat("session ", response.id);
+}
+
 std::string Text(const Change& change) {
   return absl::StrCat(change.deleted ? "delete " : "put ", Text(change.kv),
                       change.previous ? " was " : "",

@@ -31,7 +31,7 @@ TEST_F(AcceptorLogOpenTest, AnotherClustersOrNodesDirectoryIsRefusedAndUntouched
   other = Options();
   other.node = NodeId(8);
   EXPECT_EQ(OpenStatus(other).code(), absl::StatusCode::kFailedPrecondition);
-  WriteFormat(env_.Contents(IdentityPath("log")), "format 6");
+  WriteFormat(env_.Contents(IdentityPath("log")), "format 7");
   EXPECT_EQ(OpenStatus(Options()).code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_EQ(env_.operations(), 0);
 }
@@ -124,10 +124,10 @@ TEST_F(AcceptorLogOpenTest, EveryFileOfAnotherReleaseIsRefusedByName) {
     return [other](std::string& text) { WriteFormat(text, other); };
   };
   EXPECT_EQ(refusal(IdentityPath("log"), format("format 10")),
-            "log/identity: it has format 10, this program reads format 5: start the newer release "
+            "log/identity: it has format 10, this program reads format 6: start the newer release "
             "that wrote it");
   EXPECT_EQ(refusal(IdentityPath("log"), format("format 2")),
-            "log/identity: it has format 2, this program reads format 5: start the older release "
+            "log/identity: it has format 2, this program reads format 6: start the older release "
             "that wrote it");
   EXPECT_EQ(refusal(ManifestPath("log", 'b'),
                     [](std::string& file) {
@@ -147,7 +147,7 @@ TEST_F(AcceptorLogOpenTest, ADamagedFormatIsNotTakenForAnother) {
   Open();
   log_.reset();
   std::string& identity = env_.Contents(IdentityPath("log"));
-  identity[identity.find("format 5") + 7] ^= 4;
+  identity[identity.find("format 6") + 7] ^= 4;
   EXPECT_TRUE(absl::IsDataLoss(OpenStatus(Options())));
 }
 

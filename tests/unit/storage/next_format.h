@@ -27,7 +27,7 @@ inline void RaiseFormat(std::string& file, const std::vector<uint64_t>& place = 
 
 // Makes the identity of a log say "format 10" or the like.
 inline void WriteFormat(std::string& identity, absl::string_view format) {
-  identity.replace(identity.find("format 5"), 8, format.data(), format.size());
+  identity.replace(identity.find("format 6"), 8, format.data(), format.size());
   identity.resize(identity.rfind("checksum "));
   absl::StrAppendFormat(&identity, "checksum %016x\n",
                         XXH3_64bits(identity.data(), identity.size()));

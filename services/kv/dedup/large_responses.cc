@@ -1,0 +1,108 @@
+#include "services/kv/dedup/large_responses.h"
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+
+namespace synod::kv {
+namespace {
+
+constexpr char kResponseUsageKey[] = "kv.dedup.responses";
+constexpr absl::string_view kSharePrefix = "kv.dedup.share.";
+constexpr absl::string_view kResponsePrefix = "kv.dedup.response.";
+
+// An eviction frees this fraction of the budget beyond what is needed, which amortizes the scan of
+// the shares.
+constexpr int64_t kEvictedFraction = 256;
+
+// The key of a share, and the common prefix of its responses, end in the share's number.
+std::string ResponsePrefixOf(absl::string_view share_key) {
+  return absl::StrCat(kResponsePrefix, share_key.substr(kSharePrefix.size()));
+}
+std::string ShareKeyOf(absl::string_view response_key) {
+  return absl::StrCat(kSharePrefix, response_key.substr(kResponsePrefix.size(), sizeof(int64_t)));
+}
+
+int64_t ChargeOf(absl::string_view key, absl::string_view response) {
+  return std::ssize(key) + std::ssize(response);
+}
+
+}  // namespace
+
+// The space used by all responses, or by one share.
+struct LargeResponses::Usage {
+  int64_t bytes = 0;
+  int64_t responses_added = 0;  // total only; numbers the responses
+  std::string scan_from{};      // share only; none of its responses has a smaller key
+
+  static void Fields(auto& codec, auto& usage) {
+    codec.Number(usage.bytes);
+    codec.Number(usage.responses_added);
+    codec.Bytes(usage.scan_from);
+  }
+};
+
+std::string LargeResponses::Add(int64_t share_number, std::string response) {
+  Usage total = reader_.Get<Usage>(kResponseUsageKey).value_or(Usage());
+  const std::string share_key = NumberedKey(kSharePrefix, share_number);
+  std::string key = NumberedKey(ResponsePrefixOf(share_key), ++total.responses_added);
+  Usage share = reader_.Get<Usage>(share_key).value_or(Usage{.scan_from = key});
+  share.bytes += ChargeOf(key, response);
+  total.bytes += ChargeOf(key, response);
+  SaveShare(share_key, share);
+  writes_.PutMeta(key, std::move(response));
+  if (total.bytes > max_bytes_) {
+    total.bytes -= Evict(total.bytes - max_bytes_ + max_bytes_ / kEvictedFraction);
+  }
+  writes_.PutMeta(kResponseUsageKey, EncodeRecord(total));
+  return key;
+}
+
+void LargeResponses::Erase(absl::string_view key) {
+  const std::optional<std::string> response = reader_.GetBytes(key);
+  if (!response) return;
+  const std::string share_key = ShareKeyOf(key);
+  std::optional<Usage> share = reader_.Get<Usage>(share_key);
+  std::optional<Usage> total = reader_.Get<Usage>(kResponseUsageKey);
+  if (!share || !total) return reader_.MarkCorrupt(key);
+  share->bytes -= ChargeOf(key, *response);
+  total->bytes -= ChargeOf(key, *response);
+  SaveShare(share_key, *share);
+  writes_.PutMeta(kResponseUsageKey, EncodeRecord(*total));
+  writes_.EraseMeta(key);
+}
+
+int64_t LargeResponses::Evict(int64_t bytes) {
+  std::vector<std::pair<std::string, Usage>> shares;
+  reader_.Walk(kSharePrefix, "", [&](absl::string_view key, absl::string_view record) {
+    shares.emplace_back(std::string(key), reader_.Decode<Usage>(key, record).value_or(Usage()));
+    return true;
+  });
+  std::stable_sort(shares.begin(), shares.end(),
+                   [](const auto& a, const auto& b) { return a.second.bytes > b.second.bytes; });
+  int64_t freed = 0;
+  for (auto& [share_key, share] : shares) {
+    if (freed >= bytes) break;
+    const int64_t freed_before = freed;
+    std::vector<std::string> evicted;
+    reader_.Walk(ResponsePrefixOf(share_key), share.scan_from,
+                 [&](absl::string_view key, absl::string_view response) {
+                   evicted.emplace_back(key);
+                   freed += ChargeOf(key, response);
+                   return freed < bytes;
+                 });
+    for (const std::string& key : evicted) writes_.EraseMeta(key);
+    if (!evicted.empty()) share.scan_from = evicted.back();
+    share.bytes -= freed - freed_before;
+    SaveShare(share_key, share);
+  }
+  return freed;
+}
+
+void LargeResponses::SaveShare(const std::string& key, const Usage& share) {
+  share.bytes > 0 ? writes_.PutMeta(key, EncodeRecord(share)) : writes_.EraseMeta(key);
+}
+
+}  // namespace synod::kv

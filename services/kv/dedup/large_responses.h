@@ -1,0 +1,47 @@
+// Stored responses that are too large for their entries. Internal to this directory.
+//
+// They have a budget of their own, so that a few large responses cannot evict entries: a retry
+// whose response is gone is still recognized and not executed again. The budget is divided into
+// shares. When it is exceeded, the largest shares lose their oldest responses.
+//
+// Not thread-safe. Read failures are reported through the RecordReader.
+#ifndef SYNOD_SERVICES_KV_DEDUP_LARGE_RESPONSES_H_
+#define SYNOD_SERVICES_KV_DEDUP_LARGE_RESPONSES_H_
+
+#include <cstdint>
+#include <string>
+
+#include "absl/strings/string_view.h"
+#include "services/kv/dedup/records.h"
+#include "services/kv/mvcc/write_set.h"
+
+namespace synod::kv {
+
+class LargeResponses {
+ public:
+  // `reader` reads `writes`. Both must outlive this object.
+  LargeResponses(RecordReader& reader, WriteSet& writes, int64_t max_bytes)
+      : reader_(reader), writes_(writes), max_bytes_(max_bytes) {}
+
+  // Stores `response`, charges it to `share`, and returns the key of its record. The record exists
+  // until it is erased or evicted, and its key is never reused.
+  std::string Add(int64_t share, std::string response);
+
+  // Does nothing if the response has been evicted.
+  void Erase(absl::string_view key);
+
+ private:
+  struct Usage;
+
+  // Erases responses of at least `bytes` in total, and returns their actual total.
+  int64_t Evict(int64_t bytes);
+  void SaveShare(const std::string& key, const Usage& share);
+
+  RecordReader& reader_;
+  WriteSet& writes_;
+  const int64_t max_bytes_;
+};
+
+}  // namespace synod::kv
+
+#endif  // SYNOD_SERVICES_KV_DEDUP_LARGE_RESPONSES_H_

@@ -1,0 +1,137 @@
+#include "services/kv/dedup/lookup.h"
+
+#include <algorithm>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "services/kv/auth/access.h"
+#include "services/kv/dedup/records.h"
+#include "services/kv/dedup/request_id.h"
+#include "services/kv/dedup/response_codec.h"
+#include "services/kv/dedup/session.h"
+
+namespace synod::kv {
+namespace {
+
+class RetryLookup {
+ public:
+  RetryLookup(RecordReader& reader, const Command& command, Revision revision)
+      : reader_(reader), command_(command), revision_(revision) {}
+
+  std::optional<RetryResult> ByRequestId() {
+    const std::optional<RequestId> id = ParseRequestId(command_.header.request_id);
+    if (!id) return Reject(Error::kRequestIdTooOld);
+    if (id->revision > revision_) return Reject(Error::kFutureRevision);
+    const auto totals = reader_.Get<DedupTotals>(kDedupTotalsKey).value_or(DedupTotals());
+    Revision horizon = totals.restore_horizon;
+    if (const auto account = reader_.Get<DedupAccount>(AccountKey(user()))) {
+      if (const auto entry = FindEntry(*account, *id)) return Compare(*entry);
+      horizon = std::max(horizon, account->horizon);
+    }
+    // Here a different request under the same ID is no conflict: it may be another client's.
+    for (const DedupAccount& account : AccountsBeforeAuthChange(totals, *id)) {
+      const std::optional<DedupEntry> entry = FindEntry(account, *id);
+      if (entry && entry->fingerprint == Fingerprint(command_.request)) return Replay(*entry);
+      horizon = std::max(horizon, account.horizon);
+    }
+    if (id->revision <= horizon) return Reject(Error::kRequestIdTooOld);
+    return std::nullopt;
+  }
+
+  std::optional<RetryResult> InSession(const SessionWrite& write) {
+    const auto account = reader_.Get<DedupAccount>(AccountKey(user()));
+    if (!account) return Reject(Error::kSessionNotFound);
+    const std::string key = SessionKey(account->number, write.session);
+    const auto session = reader_.Get<SessionRecord>(key);
+    if (!session || session->secret != write.secret) return Reject(Error::kSessionNotFound);
+    const int64_t first_needed = std::max(session->first_needed, write.first_needed);
+    if (write.sequence < first_needed) return Reject(Error::kRequestIdTooOld);
+    if (write.sequence - first_needed >= kSessionWindow) return Reject(Error::kSessionWindowFull);
+    const std::optional<absl::string_view> entry = session->Find(write.sequence);
+    if (!entry) return std::nullopt;
+    return Compare(reader_.Decode<DedupEntry>(key, *entry).value_or(DedupEntry()));
+  }
+
+  RetryResult Reject(Error error) const {
+    return {.result = {.error = error, .response = {}, .revision = revision_}};
+  }
+
+ private:
+  const std::string& user() const { return command_.header.asker.user; }
+
+  std::optional<DedupEntry> FindEntry(const DedupAccount& account, const RequestId& id) {
+    if (id.revision > account.last_revision) return std::nullopt;
+    return reader_.Get<DedupEntry>(RequestIdKey(account.number, id));
+  }
+
+  // If authentication was enabled or disabled between two attempts, the first one was recorded for
+  // another principal. Returns the accounts that it may be in.
+  std::vector<DedupAccount> AccountsBeforeAuthChange(const DedupTotals& totals,
+                                                     const RequestId& id) {
+    const std::string anonymous = AccountKey("");
+    std::vector<DedupAccount> accounts;
+    if (!user().empty()) {
+      if (auto account = reader_.Get<DedupAccount>(anonymous)) accounts.push_back(*account);
+    } else if (id.revision <= totals.last_user_revision) {
+      reader_.Walk(anonymous, anonymous + '\0',
+                   [&](absl::string_view key, absl::string_view bytes) {
+                     if (auto account = reader_.Decode<DedupAccount>(key, bytes))
+                       accounts.push_back(*account);
+                     return true;
+                   });
+    }
+    return accounts;
+  }
+
+  RetryResult Compare(const DedupEntry& entry) {
+    const bool same = entry.fingerprint == Fingerprint(command_.request);
+    return same ? Replay(entry) : Reject(Error::kRequestIdInUse);
+  }
+
+  RetryResult Replay(const DedupEntry& entry) {
+    RetryResult retry{.result = {.error = static_cast<Error>(entry.error),
+                                 .response = {},
+                                 .revision = entry.revision,
+                                 .repeated = true}};
+    if (retry.result.error != Error::kNone) return retry;
+    std::string bytes = entry.response;
+    if (!entry.response_key.empty()) {
+      bytes = reader_.GetBytes(entry.response_key).value_or("");
+      retry.large_response_bytes = bytes.size();
+    }
+    if (bytes.empty()) {
+      retry.result.error = Error::kResponseNotStored;
+    } else if (std::optional<Response> response = DecodeResponseTo(command_.request, bytes)) {
+      retry.result.response = *std::move(response);
+    } else {
+      reader_.MarkCorrupt(command_.header.request_id);
+    }
+    return retry;
+  }
+
+  RecordReader& reader_;
+  const Command& command_;
+  const Revision revision_;
+};
+
+}  // namespace
+
+absl::StatusOr<std::optional<RetryResult>> FindRetryResult(const Versions& versions,
+                                                           const Rights& rights, Revision revision,
+                                                           const Command& command) {
+  const CommandHeader& header = command.header;
+  RecordReader reader(versions);
+  RetryLookup lookup(reader, command, revision);
+  std::optional<RetryResult> found =
+      header.session ? lookup.InSession(*header.session) : lookup.ByRequestId();
+  if (!reader.status().ok()) return reader.status();
+  if (!found || header.session || !rights.enabled()) return found;
+  const absl::StatusOr<Error> denial =
+      CheckAccess(rights, header.asker, AccessOf(command.request), versions);
+  if (!denial.ok()) return denial.status();
+  if (*denial != Error::kNone) return lookup.Reject(*denial);
+  return found;
+}
+
+}  // namespace synod::kv

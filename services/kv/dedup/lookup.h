@@ -1,0 +1,42 @@
+// The read side of the deduplication table (table.h): decides whether a write may execute.
+//
+// Thread-safety: a function of its arguments.
+#ifndef SYNOD_SERVICES_KV_DEDUP_LOOKUP_H_
+#define SYNOD_SERVICES_KV_DEDUP_LOOKUP_H_
+
+#include <cstddef>
+#include <optional>
+
+#include "absl/status/statusor.h"
+#include "services/kv/auth/rights.h"
+#include "services/kv/command.h"
+#include "services/kv/mvcc/versions.h"
+#include "services/kv/types.h"
+
+namespace synod::kv {
+
+// The result of a write that must not execute.
+struct RetryResult {
+  Result result{};
+  size_t large_response_bytes = 0;  // for memory accounting; zero for a small response
+};
+
+// Returns nullopt if the write in `command` has never executed and may execute now. Otherwise
+// returns the result of its first execution, marked as repeated, or one of these errors:
+//   kResponseNotStored  the write has executed, but its response was too large or was evicted
+//   kRequestIdInUse     the request ID or sequence number belongs to a different request
+//   kRequestIdTooOld    the write may have executed, and its entry is gone
+//   kFutureRevision     the request ID has a revision above `revision`, the store's current one
+//   kSessionNotFound    the principal has no such session; the write may have executed
+//   kSessionWindowFull  the sequence number is too far ahead of the first one still needed
+// A request ID is easy to guess, so the principal must be authorized for the request to learn any
+// of this; otherwise the result is the authorization error. A session is protected by its secret.
+//
+// Precondition: command.header.deduplicated(). Status codes: versions.h.
+absl::StatusOr<std::optional<RetryResult>> FindRetryResult(const Versions& versions,
+                                                           const Rights& rights, Revision revision,
+                                                           const Command& command);
+
+}  // namespace synod::kv
+
+#endif  // SYNOD_SERVICES_KV_DEDUP_LOOKUP_H_

@@ -1,0 +1,75 @@
+#include "services/kv/dedup/records.h"
+
+#include "absl/strings/str_cat.h"
+
+namespace synod::kv {
+namespace {
+
+constexpr size_t kKeyNumberBytes = 8;
+
+// Returns the smallest key above all keys that start with `prefix`, which starts with text.
+std::string PrefixEnd(absl::string_view prefix) {
+  std::string end(prefix);
+  while (end.back() == '\xff') end.pop_back();
+  end.back() = static_cast<char>(static_cast<uint8_t>(end.back()) + 1);
+  return end;
+}
+
+}  // namespace
+
+std::string NumberedKey(absl::string_view prefix, int64_t number) {
+  std::string key(prefix);
+  for (int shift = 56; shift >= 0; shift -= 8) key += static_cast<char>(number >> shift);
+  return key;
+}
+
+std::string DeletedAccountKey(int64_t account) {
+  return NumberedKey(absl::StrCat(kAccountPrefix, "deleted."), account);
+}
+
+std::string AccountKey(absl::string_view user) {
+  return absl::StrCat(kAccountPrefix, "user.", user);
+}
+
+std::string RequestIdPrefix(int64_t account) {
+  return NumberedKey("kv.dedup.id.", account);
+}
+
+std::string RequestIdKey(int64_t account, const RequestId& id) {
+  return absl::StrCat(NumberedKey(RequestIdPrefix(account), id.revision), id.name);
+}
+
+Revision RevisionOfRequestIdKey(absl::string_view key) {
+  uint64_t revision = 0;
+  for (const char byte : key.substr(RequestIdPrefix(0).size(), kKeyNumberBytes)) {
+    revision = revision << 8 | static_cast<uint8_t>(byte);
+  }
+  return static_cast<Revision>(revision);
+}
+
+std::string SessionPrefix(int64_t account) {
+  return NumberedKey("kv.dedup.session.", account);
+}
+
+std::string SessionKey(int64_t account, int64_t session) {
+  return NumberedKey(SessionPrefix(account), session);
+}
+
+std::optional<std::string> RecordReader::GetBytes(absl::string_view key) {
+  std::string bytes;
+  const absl::StatusOr<bool> found = versions_.GetMeta(key, &bytes);
+  status_.Update(found.status());
+  if (!found.value_or(false)) return std::nullopt;
+  return bytes;
+}
+
+void RecordReader::Walk(absl::string_view prefix, absl::string_view from,
+                        Versions::VisitBytes visit) {
+  status_.Update(versions_.WalkMeta(from.empty() ? prefix : from, PrefixEnd(prefix), visit));
+}
+
+void RecordReader::MarkCorrupt(absl::string_view key) {
+  status_.Update(DamagedRecord("deduplication record", key));
+}
+
+}  // namespace synod::kv

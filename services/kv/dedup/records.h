@@ -1,0 +1,151 @@
+// The engine records of the deduplication table, all in the meta column. Internal to this
+// directory; docs/storage.md describes the layout. Numbers in keys are big-endian, so that keys
+// sort numerically.
+//
+// Not thread-safe.
+#ifndef SYNOD_SERVICES_KV_DEDUP_RECORDS_H_
+#define SYNOD_SERVICES_KV_DEDUP_RECORDS_H_
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "absl/status/status.h"
+#include "absl/strings/string_view.h"
+#include "services/kv/dedup/request_id.h"
+#include "services/kv/field_codec.h"
+#include "services/kv/mvcc/versions.h"
+#include "services/kv/types.h"
+
+namespace synod::kv {
+
+inline constexpr char kDedupTotalsKey[] = "kv.dedup.totals";
+
+struct DedupTotals {
+  int64_t counter = 0;  // numbers accounts and sessions, and orders the uses of sessions
+  int64_t entries = 0;  // sum over all accounts
+  int64_t evictable_accounts = 0;
+  Revision restore_horizon = 0;     // applies to every account
+  Revision last_user_revision = 0;  // highest last_revision of an authenticated principal
+
+  static void Fields(auto& codec, auto& totals) {
+    codec.Number(totals.counter);
+    codec.Number(totals.entries);
+    codec.Number(totals.evictable_accounts);
+    codec.Number(totals.restore_horizon);
+    codec.Number(totals.last_user_revision);
+  }
+};
+
+// What one principal holds in the table.
+struct DedupAccount {
+  int64_t number = 0;  // part of the keys of its entries
+  int64_t id_entries = 0;
+  int64_t sessions = 0;
+  int64_t session_entries = 0;  // one for each session and one for each result in it
+  Revision horizon = 0;         // highest revision in an evicted request ID
+  std::string last_evicted{};   // key of that ID, where the next eviction starts
+  Revision last_revision = 0;   // store revision after the last write with a request ID
+  int64_t ids_at_last_revision = 0;
+  bool deleted = false;    // the user no longer exists
+  bool evictable = false;  // counted in DedupTotals::evictable_accounts
+
+  int64_t entries() const { return id_entries + session_entries; }
+
+  static void Fields(auto& codec, auto& account) {
+    codec.Number(account.number);
+    codec.Number(account.id_entries);
+    codec.Number(account.sessions);
+    codec.Number(account.session_entries);
+    codec.Number(account.horizon);
+    codec.Bytes(account.last_evicted);
+    codec.Number(account.last_revision);
+    codec.Number(account.ids_at_last_revision);
+    codec.Bool(account.deleted);
+    codec.Bool(account.evictable);
+  }
+};
+
+// The outcome of one write, under a request ID or in a session.
+struct DedupEntry {
+  std::string fingerprint{};
+  int64_t error = 0;  // an Error
+  Revision revision = 0;
+  // At most one of these is set. Neither is if the response exceeded the size limit.
+  std::string response{};      // EncodeResponse
+  std::string response_key{};  // see large_responses.h
+
+  static void Fields(auto& codec, auto& entry) {
+    codec.Bytes(entry.fingerprint);
+    codec.Number(entry.error);
+    codec.Number(entry.revision);
+    codec.Bytes(entry.response);
+    codec.Bytes(entry.response_key);
+  }
+};
+
+// Accounts of deleted users sort before all others.
+inline constexpr char kAccountPrefix[] = "kv.dedup.account.";
+std::string DeletedAccountKey(int64_t account);
+// The anonymous principal has the empty name. Its key is a prefix of the keys of all users.
+std::string AccountKey(absl::string_view user);
+
+std::string RequestIdPrefix(int64_t account);
+std::string RequestIdKey(int64_t account, const RequestId& id);
+Revision RevisionOfRequestIdKey(absl::string_view key);
+
+std::string SessionPrefix(int64_t account);
+std::string SessionKey(int64_t account, int64_t session);
+
+// Returns `prefix` followed by `number` in eight bytes.
+std::string NumberedKey(absl::string_view prefix, int64_t number);
+
+template <class Record>
+std::string EncodeRecord(const Record& record) {
+  FieldWriter<void> writer{std::string()};
+  Record::Fields(writer, record);
+  return std::move(writer).Finish();
+}
+
+// Reads records and remembers the first failure, so that an operation checks status() once at its
+// end. A record that cannot be read appears to be absent.
+class RecordReader {
+ public:
+  // `versions` must outlive the reader.
+  explicit RecordReader(const Versions& versions) : versions_(versions) {}
+
+  std::optional<std::string> GetBytes(absl::string_view key);
+
+  template <class Record>
+  std::optional<Record> Get(absl::string_view key) {
+    const std::optional<std::string> bytes = GetBytes(key);
+    return bytes ? Decode<Record>(key, *bytes) : std::nullopt;
+  }
+
+  // `key` only serves the error message.
+  template <class Record>
+  std::optional<Record> Decode(absl::string_view key, absl::string_view bytes) {
+    FieldReader<void> reader(bytes, /*max_depth=*/0);
+    Record record;
+    Record::Fields(reader, record);
+    if (reader.done()) return record;
+    MarkCorrupt(key);
+    return std::nullopt;
+  }
+
+  // Visits the records that have `prefix` in key order, until `visit` returns false. Starts at
+  // `from` if that is not empty. Nothing may be written during the walk.
+  void Walk(absl::string_view prefix, absl::string_view from, Versions::VisitBytes visit);
+
+  void MarkCorrupt(absl::string_view key);
+  const absl::Status& status() const { return status_; }
+
+ private:
+  const Versions& versions_;
+  absl::Status status_;
+};
+
+}  // namespace synod::kv
+
+#endif  // SYNOD_SERVICES_KV_DEDUP_RECORDS_H_

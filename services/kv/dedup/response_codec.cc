@@ -1,0 +1,131 @@
+#include "services/kv/dedup/response_codec.h"
+
+#include <cstdint>
+#include <type_traits>
+#include <utility>
+#include <variant>
+
+#include "services/kv/command.h"
+#include "services/kv/field_codec.h"
+
+namespace synod::kv {
+namespace {
+
+// These numbers are part of the format.
+struct ResponseKinds {
+  template <class T>
+  static constexpr uint8_t Of() {
+    if constexpr (std::is_same_v<T, PutResponse>) return 1;
+    if constexpr (std::is_same_v<T, DeleteRangeResponse>) return 2;
+    if constexpr (std::is_same_v<T, TxnResponse>) return 3;
+    if constexpr (std::is_same_v<T, CompactResponse>) return 4;
+    if constexpr (std::is_same_v<T, RangeResponse>) return 5;
+    if constexpr (std::is_same_v<T, AlarmResponse>) return 6;
+    if constexpr (std::is_same_v<T, LeaseGrantResponse>) return 7;
+    if constexpr (std::is_same_v<T, LeaseRevokeResponse>) return 8;
+    if constexpr (std::is_same_v<T, LeaseCheckpointResponse>) return 9;
+    if constexpr (std::is_same_v<T, RightsResponse>) return 10;
+    if constexpr (std::is_same_v<T, OpenSessionResponse>) return 11;
+  }
+};
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, KeyValue>& kv) {
+  codec.Bytes(kv.key);
+  codec.Bytes(kv.value);
+  codec.Number(kv.create_revision);
+  codec.Number(kv.mod_revision);
+  codec.Number(kv.version);
+  codec.Number(kv.lease);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, RangeResponse>& range) {
+  codec.List(range.kvs);
+  codec.Bool(range.more);
+  codec.Number(range.count);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, PutResponse>& put) {
+  codec.Maybe(put.prev_kv);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, DeleteRangeResponse>& erase) {
+  codec.Number(erase.deleted);
+  codec.List(erase.prev_kvs);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, OperationResponse>& operation) {
+  codec.OneOf(operation);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, TxnResponse>& txn) {
+  codec.Enter();
+  codec.Bool(txn.succeeded);
+  codec.List(txn.responses);
+  codec.Leave();
+}
+
+template <class Codec>
+void Fields(Codec&, Of<Codec, CompactResponse>&) {}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, Alarm>& alarm) {
+  codec.Id(alarm.member);
+  codec.Enum(alarm.type, AlarmType::kCorrupt);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, AlarmResponse>& response) {
+  codec.List(response.alarms);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, LeaseGrantResponse>& grant) {
+  codec.Number(grant.id);
+  codec.Number(grant.ttl);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, LeaseRevokeResponse>& revoke) {
+  codec.Number(revoke.id);
+  codec.Number(revoke.keys);
+  codec.Bool(revoke.more);
+}
+
+template <class Codec>
+void Fields(Codec&, Of<Codec, LeaseCheckpointResponse>&) {}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, RightsResponse>& response) {
+  codec.Bytes(response.password_hash);
+}
+
+template <class Codec>
+void Fields(Codec& codec, Of<Codec, OpenSessionResponse>& response) {
+  codec.Number(response.id);
+}
+
+}  // namespace
+
+std::string EncodeResponse(const Response& response) {
+  FieldWriter<ResponseKinds> writer{std::string()};
+  writer.OneOf(response);
+  return std::move(writer).Finish();
+}
+
+std::optional<Response> DecodeResponseTo(const Request& request, absl::string_view bytes) {
+  FieldReader<ResponseKinds> reader(bytes, kMaxTxnDepth);
+  Response response;
+  reader.OneOf(response);
+  // Request and Response list corresponding alternatives in the same order.
+  static_assert(std::variant_size_v<Request> == std::variant_size_v<Response>);
+  if (!reader.done() || response.index() != request.index()) return std::nullopt;
+  return response;
+}
+
+}  // namespace synod::kv

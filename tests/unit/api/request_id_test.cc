@@ -1,0 +1,153 @@
+// Request IDs through the API: what counts as the same request, and what may enter the log.
+#include <gtest/gtest.h>
+
+#include <memory>
+#include <string>
+
+#include "absl/strings/escaping.h"
+#include "etcd/auth.grpc.pb.h"
+#include "etcd/lease.grpc.pb.h"
+#include "services/api/auth/passwords.h"
+#include "tests/unit/api/served_kv.h"
+
+namespace synod::api {
+namespace {
+
+namespace pb = etcdserverpb;
+
+constexpr char kIdInUse[] =
+    "3 synod: another write has this synod-request-id; give each write its own";
+constexpr char kNoSpaceError[] = "8 etcdserver: mvcc: database space exceeded";
+
+class ApiRequestIdTest : public ::testing::Test {
+ protected:
+  static ClientServerOptions Options() {
+    ClientServerOptions options;
+    options.password_cost = kLeastPasswordCost;
+    return options;
+  }
+
+  // Calls `method` with the request ID and with token_, if there is one.
+  template <class Stub, class Request, class Response>
+  std::string Send(Stub& stub,
+                   grpc::Status (Stub::*method)(grpc::ClientContext*, const Request&, Response*),
+                   const std::string& id, const Request& request, Response* response = nullptr) {
+    Context context;
+    context.AddMetadata("synod-request-id", id);
+    if (!token_.empty()) context.AddMetadata("token", token_);
+    Response unused;
+    return Text((stub.*method)(&context, request, response == nullptr ? &unused : response));
+  }
+
+  std::string Put(const std::string& id, pb::PutResponse* response = nullptr) {
+    pb::PutRequest request;
+    request.set_key("k");
+    return Send(*kv_, &pb::KV::Stub::Put, id, request, response);
+  }
+
+  // Enables authentication, and stores root's token in token_.
+  void LogInAsRoot() {
+    const std::string hash = *HashPassword("pass", kLeastPasswordCost);
+    served_.node.Apply(kv::RightsRequest{kv::AddUser{"root", hash}});
+    served_.node.Apply(kv::RightsRequest{kv::GrantRole{"root", "root"}});
+    served_.node.Apply(kv::RightsRequest{kv::EnableAuth{"secret"}});
+    pb::AuthenticateRequest request;
+    request.set_name("root");
+    request.set_password("pass");
+    pb::AuthenticateResponse response;
+    ASSERT_EQ(Send(*auth_, &pb::Auth::Stub::Authenticate, "1/login", request, &response), "OK");
+    token_ = response.token();
+  }
+
+  void RaiseNoSpace() {
+    served_.node.Apply(kv::AlarmRequest{.alarm = {NodeId(1), kv::AlarmType::kNoSpace}});
+  }
+  Slot last_slot() const { return served_.node.View()->applied(); }
+
+  ServedNode served_{Options()};
+  std::unique_ptr<pb::KV::Stub> kv_ = pb::KV::NewStub(served_.channel);
+  std::unique_ptr<pb::Auth::Stub> auth_ = pb::Auth::NewStub(served_.channel);
+  std::unique_ptr<pb::Lease::Stub> lease_ = pb::Lease::NewStub(served_.channel);
+  std::string token_;
+};
+
+TEST_F(ApiRequestIdTest, RejectsAnotherPasswordUnderTheSameId) {
+  const auto add = [&](const std::string& password) {
+    pb::AuthUserAddRequest request;
+    request.set_name("u");
+    request.set_password(password);
+    return Send(*auth_, &pb::Auth::Stub::UserAdd, "1/add", request);
+  };
+  EXPECT_EQ(add("first"), "OK");
+  EXPECT_EQ(add("first"), "OK");
+  EXPECT_EQ(add("second"), kIdInUse);
+
+  const auto change = [&](const std::string& id, const std::string& password,
+                          const std::string& hash = "") {
+    pb::AuthUserChangePasswordRequest request;
+    request.set_name("u");
+    request.set_password(password);
+    request.set_hashedpassword(absl::Base64Escape(hash));
+    return Send(*auth_, &pb::Auth::Stub::UserChangePassword, id, request);
+  };
+  EXPECT_EQ(change("1/change", "third"), "OK");
+  EXPECT_EQ(change("1/change", "third"), "OK");
+  EXPECT_EQ(change("1/change", "fourth"), kIdInUse);
+  EXPECT_EQ(change("1/hashed", "", "one hash"), "OK");
+  EXPECT_EQ(change("1/hashed", "", "one hash"), "OK");
+  EXPECT_EQ(change("1/hashed", "", "another hash"), kIdInUse);
+}
+
+TEST_F(ApiRequestIdTest, RejectsAnotherLeaseIdButRepeatsAGeneratedOne) {
+  pb::LeaseGrantResponse response;
+  const auto grant = [&](const std::string& id, int64_t lease) {
+    pb::LeaseGrantRequest request;
+    request.set_id(lease);
+    request.set_ttl(60);
+    return Send(*lease_, &pb::Lease::Stub::LeaseGrant, id, request, &response);
+  };
+  EXPECT_EQ(grant("1/chosen", 666), "OK");
+  EXPECT_EQ(grant("1/chosen", 777), kIdInUse);
+  EXPECT_EQ(grant("1/generated", 0), "OK");
+  const int64_t generated = response.id();
+  EXPECT_EQ(grant("1/generated", 0), "OK");
+  EXPECT_EQ(response.id(), generated);
+}
+
+TEST_F(ApiRequestIdTest, NoPutEntersTheLogUnderTheNoSpaceAlarm) {
+  EXPECT_EQ(Put("1/done"), "OK");
+  RaiseNoSpace();
+  const Slot before = last_slot();
+  EXPECT_EQ(Put("1/new"), kNoSpaceError);
+  EXPECT_EQ(Put("1/done"), "OK");
+  EXPECT_EQ(last_slot(), before);
+}
+
+TEST_F(ApiRequestIdTest, OnlyAnAuthenticatedRetryGetsItsResultUnderTheNoSpaceAlarm) {
+  LogInAsRoot();
+  pb::PutResponse first;
+  EXPECT_EQ(Put("1/done", &first), "OK");
+  RaiseNoSpace();
+  const Slot before = last_slot();
+
+  pb::PutResponse retry;
+  EXPECT_EQ(Put("1/done", &retry), "OK");
+  EXPECT_EQ(retry.header().revision(), first.header().revision());
+  EXPECT_EQ(Put("1/new"), kNoSpaceError);
+  token_ = "forged";
+  EXPECT_EQ(Put("1/done"), "16 etcdserver: invalid auth token");
+  token_.clear();
+  EXPECT_EQ(Put("1/done"), kNoSpaceError);
+  EXPECT_EQ(last_slot(), before);
+}
+
+TEST_F(ApiRequestIdTest, UnauthenticatedWriteDoesNotEnterTheLog) {
+  LogInAsRoot();
+  token_.clear();
+  const Slot before = last_slot();
+  EXPECT_EQ(Put("1/x"), "3 etcdserver: user name is empty");
+  EXPECT_EQ(last_slot(), before);
+}
+
+}  // namespace
+}  // namespace synod::api
