@@ -73,6 +73,8 @@ class Cluster {
     const bool leases = DrawLeases(spec.seed) || IsAboutLeases(spec.bug);
     if (leases) book_.emplace(world_);
     options_.client.repeats = DrawRequestIds(spec.seed) || IsAboutRequestIds(spec.bug);
+    if (options_.client.repeats) small_dedup_ = DrawSmallDedupLimits(spec.seed);
+    if (small_dedup_) options_.node.dedup = *small_dedup_;
     MakeNodes();
     MakeBalancers(Random(spec.seed ^ kBalancerStream));
     if (spec.schedule) options_.schedule = *spec.schedule;
@@ -373,13 +375,15 @@ class Cluster {
         world_.coverage.Saw(Situation::kAmbiguousWriteDone);
       }
     }
-    if (std::string wrong = CheckHistory(observer_.ChosenLog(), history_); !wrong.empty()) {
+    const kv::DedupLimits& dedup = options_.node.dedup;
+    if (std::string wrong = CheckHistory(observer_.ChosenLog(), history_, dedup); !wrong.empty()) {
       world_.verdict.Fail(std::move(wrong));
     }
-    if (std::string wrong = watcher_.Check(observer_.ChosenLog()); !wrong.empty()) {
+    if (std::string wrong = watcher_.Check(observer_.ChosenLog(), dedup); !wrong.empty()) {
       world_.verdict.Fail(std::move(wrong));
     }
     if (book_.has_value()) return;  // the search cannot know when leases ended
+    if (small_dedup_) return;       // nor when the store advanced by an empty revision
     result_.search = SearchLinearization(history_, SearchLimits());
     if (result_.search == SearchOutcome::kNotLinearizable) {
       world_.verdict.Fail("W5: no order of the operations explains the answers");
@@ -394,6 +398,7 @@ class Cluster {
   Spotter spotter_;
   History history_;
   std::optional<LeaseBook> book_;  // when clients have leases
+  std::optional<kv::DedupLimits> small_dedup_;  // when request IDs are evicted
   std::vector<std::unique_ptr<Node>> nodes_;
   std::vector<std::unique_ptr<Balancer>> balancers_;
   const Census census_{observer_, nodes_, options_.frail};

@@ -76,6 +76,10 @@ enum class Situation {
   kCompactedReadRefused,
   kOverloaded,     // a bounded queue refuses
   kStoreCompared,  // for a leader that compares its members
+  // Request IDs.
+  kRetryDeduplicated,
+  kEvictedRequestIdRejected,
+  kWatchedEmptyRevision,  // a watcher passes a revision that only made room for request IDs
   // Balancers.
   kBalancersDisagree,     // two know different leaders
   kStaleLeaderRouted,     // a write goes to a leader that is none any more

@@ -260,8 +260,9 @@ void KvModel::ChangeLeases(const kv::Request& request, const kv::CommandHeader& 
 }
 
 kv::Result KvModel::Apply(const kv::Request& request, const kv::CommandHeader& header) {
-  const auto first = answers_.find(header.request_id);
-  if (first != answers_.end()) return first->second;
+  if (!header.request_id.empty()) {
+    if (auto known = request_ids_.Find(header.request_id, revision_)) return *std::move(known);
+  }
   kv::Result result;
   wrote_ = false;
   if (const auto* put = std::get_if<kv::PutRequest>(&request)) {
@@ -283,7 +284,7 @@ kv::Result KvModel::Apply(const kv::Request& request, const kv::CommandHeader& h
   if (wrote_) ++revision_;
   result.revision = revision_;
   if (!header.request_id.empty() && result.error == kv::Error::kNone) {
-    answers_.emplace(header.request_id, result);
+    revision_ = result.revision = request_ids_.Record(header.request_id, result);
   }
   return result;
 }

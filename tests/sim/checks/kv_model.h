@@ -19,11 +19,15 @@
 #include "common/ids.h"
 #include "services/kv/command.h"
 #include "services/kv/types.h"
+#include "tests/sim/checks/request_id_model.h"
 
 namespace synod::sim {
 
 class KvModel {
  public:
+  KvModel() : KvModel(kv::DedupLimits()) {}
+  explicit KvModel(const kv::DedupLimits& limits) : request_ids_(limits) {}
+
   kv::Result Apply(const kv::Request& request, const kv::CommandHeader& header = {});
 
   // Why a range at this revision is refused now; 0 is the newest.
@@ -74,7 +78,7 @@ class KvModel {
   kv::Revision floor_ = -1;  // of compaction
   bool wrote_ = false;
   std::set<int64_t> leases_;
-  std::map<std::string, kv::Result> answers_;  // by request id
+  RequestIdModel request_ids_;
   std::pair<uint64_t, NodeId> lease_ballot_;   // of the leader that has them
 };
 

@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <utility>
 
 #include "services/kv/command.h"
@@ -30,9 +31,15 @@ struct Placed {
   Place high = kNowhere;
 };
 
+bool IsTooOld(const WriteOperation& write) {
+  return write.reply.outcome == Outcome::kOk &&
+         write.reply.result.error == kv::Error::kRequestIdTooOld;
+}
+
 class Witness {
  public:
-  explicit Witness(const History& history) : history_(history) {}
+  Witness(const History& history, const kv::DedupLimits& dedup)
+      : history_(history), model_(dedup) {}
 
   std::string Check(const std::vector<paxos::Value>& log) {
     Index();
@@ -99,15 +106,19 @@ class Witness {
 
   void ReplayWrite(const Operation& operation, Place place) {
     const auto& write = std::get<WriteOperation>(operation.body);
-    // Its client sent it again: the first one counts, and all are answered alike.
-    if (!write.request_id.empty() && seen_.contains(write.command)) return;
     const kv::Revision floor = model_.floor();
-    const kv::Result result = model_.Apply(write.request);
+    const kv::Result result = model_.Apply(write.request, {.request_id = write.request_id});
+    if (result.repeated) return;
+    if (result.error == kv::Error::kRequestIdTooOld) {
+      too_old_.insert(&operation);
+      return;
+    }
     if (model_.floor() != floor) compactions_.push_back({place, model_.floor()});
     first_place_.emplace(result.revision, place + 1);
     if (!seen_.insert({write.command, place}).second) Find(operation, "W1: a write is done twice");
     if (write.reply.outcome == Outcome::kRefused) Find(operation, "W1: a refused write is done");
-    if (write.reply.outcome == Outcome::kOk && Flatten(result) != Flatten(write.reply.result)) {
+    if (write.reply.outcome == Outcome::kOk && !IsTooOld(write) &&
+        Flatten(result) != Flatten(write.reply.result)) {
       Find(operation, Say("W2: a write's answer differs from the model's; revision ",
                           write.reply.result.revision, " instead of ", result.revision));
     }
@@ -116,7 +127,9 @@ class Witness {
 
   void CheckAbsent(const Operation& operation) {
     const auto& write = std::get<WriteOperation>(operation.body);
-    if (write.reply.outcome == Outcome::kOk && !seen_.contains(write.command)) {
+    if (IsTooOld(write)) {
+      if (!too_old_.contains(&operation)) Find(operation, "W2: a valid request ID is rejected");
+    } else if (write.reply.outcome == Outcome::kOk && !seen_.contains(write.command)) {
       Find(operation, "W1: an acknowledged write is not in the log");
     }
   }
@@ -210,6 +223,7 @@ class Witness {
   std::string finding_;
   std::map<paxos::CommandId, const Operation*> writes_;
   std::map<paxos::CommandId, Place> seen_;
+  std::set<const Operation*> too_old_;         // the model rejected one of their attempts
   std::map<kv::Revision, Place> first_place_;  // first place where a read shows the revision
   std::vector<Compaction> compactions_;        // ascending in both
   Place last_place_ = 1;
@@ -218,8 +232,9 @@ class Witness {
 
 }  // namespace
 
-std::string CheckHistory(const std::vector<paxos::Value>& chosen_log, const History& history) {
-  return Witness(history).Check(chosen_log);
+std::string CheckHistory(const std::vector<paxos::Value>& chosen_log, const History& history,
+                         const kv::DedupLimits& dedup) {
+  return Witness(history, dedup).Check(chosen_log);
 }
 
 }  // namespace synod::sim

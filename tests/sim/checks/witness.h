@@ -4,7 +4,8 @@
 // unlike a search for some order.
 //
 //   W1. An acknowledged write is in the log once; a refused one is not in it. One with a request id
-//       may be there again, and takes effect once.
+//       may be there again, and takes effect once. It is rejected as too old exactly when the model
+//       has evicted its revision; an earlier attempt may then have taken effect.
 //   W2. Every answer equals the model's, revision included.
 //   W3. What was answered before something else was sent stands before it.
 //   W4. A serializable read shows the state at the revision it names (W3 is not asked of it).
@@ -20,8 +21,9 @@
 
 namespace synod::sim {
 
-// What is wrong, or "".
-std::string CheckHistory(const std::vector<paxos::Value>& chosen_log, const History& history);
+// What is wrong, or "". `dedup` must be the limits of the nodes.
+std::string CheckHistory(const std::vector<paxos::Value>& chosen_log, const History& history,
+                         const kv::DedupLimits& dedup = {});
 
 }  // namespace synod::sim
 

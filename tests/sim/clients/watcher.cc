@@ -135,8 +135,9 @@ void Watcher::HearCompacted(kv::Revision readable) {
   next_ = std::max(next_, readable);
 }
 
-std::string Watcher::Check(const std::vector<paxos::Value>& chosen_log) const {
-  KvModel model;
+std::string Watcher::Check(const std::vector<paxos::Value>& chosen_log,
+                           const kv::DedupLimits& dedup) const {
+  KvModel model(dedup);
   const auto was_compacted = [this](kv::Revision revision) {
     const auto behind = compacted_.upper_bound(revision);
     return behind != compacted_.begin() && revision < std::prev(behind)->second;
@@ -151,6 +152,10 @@ std::string Watcher::Check(const std::vector<paxos::Value>& chosen_log) const {
       if (at == before || at < first_ || at >= next_ || first_ == 0 || was_compacted(at)) continue;
       const std::vector<std::string> expected = NewestChanges(model);
       const auto heard = heard_.find(at);
+      if (heard == heard_.end() && expected.empty()) {
+        world_.coverage.Saw(Situation::kWatchedEmptyRevision);
+        continue;
+      }
       if (heard == heard_.end()) return Say("W7: a watcher never hears of revision ", at);
       if (heard->second != expected) {
         return Say("W7: a watcher hears of revision ", at, ": ", absl::StrJoin(heard->second, ", "),

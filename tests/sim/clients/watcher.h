@@ -32,7 +32,8 @@ class Watcher final {
   void Start();
 
   // What is wrong, or "".
-  std::string Check(const std::vector<paxos::Value>& chosen_log) const;
+  std::string Check(const std::vector<paxos::Value>& chosen_log,
+                    const kv::DedupLimits& dedup) const;
 
  private:
   class Connection;

@@ -112,6 +112,8 @@ const std::vector<BugInfo>& Bugs() {
        "a watch that goes on at another node misses a revision"},
       {Bug::kForgetRequestIds, "forget-request-ids",
        "a node proposes a write without the id that its client gave it"},
+      {Bug::kForgetDedupHorizon, "forget-dedup-horizon",
+       "a node forgets which request IDs it has evicted, and executes their retries again"},
       {Bug::kLossySnapshot, "lossy-snapshot", "a snapshot has lost a key, and no checksum tells"},
   };
   return *bugs;

@@ -89,6 +89,7 @@ enum class Bug {
   kProgressTooFar,
   // Writes that their clients repeat.
   kForgetRequestIds,
+  kForgetDedupHorizon,
 };
 
 struct BugInfo {
@@ -109,7 +110,7 @@ inline bool IsAboutLeases(Bug bug) {
 
 // Whether only a run with named writes can show it.
 inline bool IsAboutRequestIds(Bug bug) {
-  return bug == Bug::kForgetRequestIds;
+  return bug == Bug::kForgetRequestIds || bug == Bug::kForgetDedupHorizon;
 }
 
 }  // namespace synod::sim

@@ -194,6 +194,15 @@ bool DrawRequestIds(uint64_t seed) {
   return seed > kNamed && Random(seed ^ kStream).Chance(0.3);
 }
 
+std::optional<kv::DedupLimits> DrawSmallDedupLimits(uint64_t seed) {
+  constexpr uint64_t kStream = 0xded0b;
+  Random random(seed ^ kStream);
+  if (random.Below(3) == 0) return std::nullopt;
+  return kv::DedupLimits{.entries = static_cast<int64_t>(random.Between(4, 64)),
+                         .guaranteed_entries = static_cast<int64_t>(random.Between(2, 12)),
+                         .eviction_batch = static_cast<int64_t>(random.Between(1, 4))};
+}
+
 std::string DescribeRun(const RunOptions& options) {
   return Say("nodes=", options.nodes, " clients=", options.clients,
              " balancers=", options.balancers, " policy=", options.balancer.settings.policy,

@@ -5,6 +5,7 @@
 #define SYNOD_TESTS_SIM_FAULTS_SWARM_H_
 
 #include <cstdint>
+#include <optional>
 #include <string>
 
 #include "common/random.h"
@@ -46,6 +47,9 @@ bool DrawLeases(uint64_t seed);
 
 // Whether clients name their writes and repeat them. Likewise.
 bool DrawRequestIds(uint64_t seed);
+
+// Returns, for two of three seeds, limits so small that the deduplication table evicts constantly.
+std::optional<kv::DedupLimits> DrawSmallDedupLimits(uint64_t seed);
 
 // One line for people.
 std::string DescribeRun(const RunOptions& options);

@@ -21,8 +21,8 @@ Node::Node(World& world, const Surroundings& around, NodeOptions options, Random
       random_(random.Fork()),
       disk_random_(random.Fork()),
       process_(world.loop),
-      storage_({options_.replica.self, options_.voters, options_.segment_bytes}, random.Fork(),
-               world.coverage,
+      storage_({options_.replica.self, options_.voters, options_.segment_bytes, options_.dedup},
+               random.Fork(), world.coverage,
                {[this](Slot slot, absl::Span<const kv::Result> results) {
                   std::string flat;
                   for (const kv::Result& result : results) {

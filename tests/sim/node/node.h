@@ -62,6 +62,7 @@ struct NodeOptions {
   size_t drop_messages_above = 128 << 20;
   SnapshotOptions snapshot;
   uint64_t segment_bytes = 64 << 10;
+  kv::DedupLimits dedup;
   Bug bug = Bug::kNone;
 };
 
@@ -227,6 +228,7 @@ class Node final : private group::Host {
   paxos::Message BendMessage(paxos::Message message);
   bool ReadsUnasked() const;
   void BendOptions(paxos::ReplicaOptions& options) const;
+  void ForgetDedupHorizon();
   absl::StatusOr<Slot> BendCheckpoint(const std::string& dir);
   void Forge(const paxos::Message& sent, paxos::MessageBody answer);
 

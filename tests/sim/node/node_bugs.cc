@@ -3,6 +3,7 @@
 #include <utility>
 #include <variant>
 
+#include "services/kv/dedup/records.h"
 #include "tests/sim/node/node.h"
 #include "tests/support/configuration_of.h"
 
@@ -30,6 +31,21 @@ void Node::BendRecovered(paxos::RecoveredState& recovered) const {
 
 void Node::BendOptions(paxos::ReplicaOptions& options) const {
   if (Injected(Bug::kWiderWindow) && id() == NodeId(1)) options.window *= 2;
+}
+
+void Node::ForgetDedupHorizon() {
+  storage::Engine& engine = *life_->storage.state->Get()->engine;
+  const std::string key = kv::AccountKey("");
+  std::string bytes;
+  if (!engine.Get(storage::Column::kMeta, key, &bytes).value_or(false)) return;
+  kv::FieldReader<void> reader(bytes, /*max_depth=*/0);
+  kv::DedupAccount account;
+  kv::DedupAccount::Fields(reader, account);
+  account.horizon = 0;
+  account.last_evicted.clear();
+  const std::unique_ptr<storage::EngineBatch> batch = engine.NewBatch();
+  batch->Put(storage::Column::kMeta, key, kv::EncodeRecord(account));
+  engine.Write(*batch).IgnoreError();
 }
 
 absl::StatusOr<Slot> Node::BendCheckpoint(const std::string& dir) {

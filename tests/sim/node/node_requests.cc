@@ -46,6 +46,10 @@ paxos::CommandId Node::Write(kv::Command command, WriteDone done) {
           world_.coverage.Saw(Situation::kOverloaded);
         }
         if (outcome.failure == group::Failure::kNone) observer_.OnAcknowledged(id(), *named);
+        if (outcome.result.repeated) world_.coverage.Saw(Situation::kRetryDeduplicated);
+        if (outcome.result.error == kv::Error::kRequestIdTooOld) {
+          world_.coverage.Saw(Situation::kEvictedRequestIdRejected);
+        }
         done({OutcomeOf(outcome.failure), std::move(outcome.result)});
       });
   if (proposed) *named = *proposed;

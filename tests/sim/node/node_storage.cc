@@ -82,8 +82,9 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenStateIn(
   auto engine = storage::OpenMemoryEngine(engine_disk_, dir);
   if (!engine.ok()) return engine.status();
   // Small enough that a run of few keys and short values has several buckets, and values apart.
-  auto machine = kv::StateMachine::Open(engine->get(),
-                                        {.cache_bytes = 4096, .bucket_keys = 4, .large_value = 8});
+  auto machine = kv::StateMachine::Open(
+      engine->get(),
+      {.cache_bytes = 4096, .bucket_keys = 4, .large_value = 8, .dedup = options_.dedup});
   if (!machine.ok()) return machine.status();
   auto state = std::make_shared<group::State>();
   state->dir = dir;

@@ -45,6 +45,7 @@ class NodeStorage {
     NodeId node;
     std::vector<NodeId> voters;  // of the first configuration; empty for a node that joins later
     uint64_t segment_bytes = 64 << 10;
+    kv::DedupLimits dedup{};
   };
 
   // `coverage` outlives it. `hooks` and `truncate_to`: of every state machine and log that is

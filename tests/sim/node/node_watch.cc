@@ -43,6 +43,7 @@ void Node::AskWatchProgress(watch::Stream* stream) {
 }
 
 void Node::OnApplied() {
+  if (Injected(Bug::kForgetDedupHorizon)) ForgetDedupHorizon();
   if (life_->hub.size() > 0) WakeHub();
 }
 
