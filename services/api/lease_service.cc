@@ -53,10 +53,12 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
 
  private:
   void Written(kv::Result result) override {
-    if (std::get<kv::LeaseRevokeResponse>(result.response).more) {
-      return ProposeInTurn(kv::LeaseRevokeRequest{request_.id()});
-    }
-    Reply(result.revision);
+    const auto* revoked = std::get_if<kv::LeaseRevokeResponse>(&result.response);
+    if (revoked == nullptr || !revoked->more) return Reply(result.revision);
+    // A retry with the same request ID gets the stored first result and so names the same grant.
+    // The follow-up is therefore idempotent and needs no request ID.
+    ProposeInTurn(
+        kv::LeaseRevokeRequest{.id = revoked->id, .grant = revoked->grant, .large = true});
   }
 };
 
@@ -84,7 +86,8 @@ class LeaseTimeToLiveCall final
       if (keys.error != kv::Error::kNone) return FailRead(keys.error);
       for (std::string& key : keys.response) response_.add_keys(std::move(key));
     }
-    backend().AskAboutLease({request_.id(), /*renew=*/false}, Deadline(),
+    const group::LeaseQuestion question{.id = request_.id(), .grant = lease.response->grant};
+    backend().AskAboutLease(question, Deadline(),
                             [this, revision = view.revision()](const group::LeaseOutcome& outcome) {
                               if (outcome.failure != group::Failure::kNone)
                                 return Fail(Explain(outcome.failure));
@@ -119,10 +122,23 @@ class LeaseLeasesCall final : public UnaryCall<pb::LeaseLeasesRequest, pb::Lease
   }
 
  private:
+  static constexpr size_t kPageLeases = 1024;
+  static constexpr size_t kBytesPerLease = 64;  // in the response before it is encoded
+
   void Read(const kv::ReadView& view) override {
-    const auto leases = view.Leases(0, std::numeric_limits<size_t>::max());
-    if (leases.error != kv::Error::kNone) return FailRead(leases.error);
-    for (const kv::Lease& lease : leases.response) response_.add_leases()->set_id(lease.id);
+    pb::LeaseLeasesResponse response;
+    for (int64_t after = 0;;) {
+      if (GivenUp()) return FailRead(kv::Error::kGivenUp);
+      const auto page = view.Leases(after, kPageLeases);
+      if (page.error != kv::Error::kNone) return FailRead(page.error);
+      for (const kv::Lease& lease : page.response) response.add_leases()->set_id(lease.id);
+      if (static_cast<size_t>(response.leases_size()) * kBytesPerLease > answer_bytes()) {
+        return FailRead(kv::Error::kAnswerTooLarge);
+      }
+      if (page.response.size() < kPageLeases) break;
+      after = page.response.back().id;
+    }
+    response_.Swap(&response);
     Reply(view.revision());
   }
   kv::Access Needs() const override { return kv::AccessOf(kv::ShowLeases()); }
@@ -144,6 +160,16 @@ class LeaseKeepAliveCall final : public GrpcCall {
   // Beyond either the stream ends: its client asks faster than it takes the answers.
   static constexpr size_t kMostWaiting = 64 << 10;
   static constexpr size_t kMostUnsent = 4 << 20;
+
+  // A permission check that needs more seeks than this moves off the event loop.
+  static constexpr int kMaxSeeksOnLoop = 8;
+
+  // The progress of one renewal.
+  struct Attempt {
+    uint64_t number = 0;
+    int64_t id = 0;
+    bool caught_up = false;  // the local view shows every write that preceded the request
+  };
 
   struct Renewal {
     pb::LeaseKeepAliveResponse response;
@@ -171,35 +197,69 @@ class LeaseKeepAliveCall final : public GrpcCall {
     const std::shared_ptr<const kv::ReadView> view = server_.backend->View();
     FillHeader(server_, view->revision(), renewal.response.mutable_header());
     ++outstanding_;
-    const uint64_t number = first_ + renewals_.size() - 1;
-    view->rights().enabled() ? Check(number, request.id(), /*caught_up=*/false)
-                             : Renew(number, request.id());
+    const Attempt attempt{.number = first_ + renewals_.size() - 1, .id = request.id()};
+    view->rights().enabled() ? Check(attempt) : Renew(attempt, /*grant=*/0);
   }
 
   absl::Duration Deadline() const {
     return server_.backend->Now() + server_.options.request_timeout;
   }
 
-  // Renews the lease if the client may write all its keys. They are looked at here, on the loop:
-  // few leases have many.
-  void Check(uint64_t number, int64_t id, bool caught_up) {
-    const absl::Status refusal = FindRefusal(
-        {Metadata("token"), Metadata("authorization"), certificate_name_}, *server_.tokens,
-        kv::AccessOf(kv::RenewLease{id}), *server_.backend->View(), [this] { return cancelled(); });
-    if (refusal.ok()) return Renew(number, id);
-    if (caught_up) {
-      --outstanding_;
-      return End(refusal);
+  // Checks that the client may write all keys of the lease. Returns the grant number of the lease
+  // that was checked, or zero if the local view has no such lease. Thread-safe.
+  absl::StatusOr<int64_t> Authorize(int64_t id, kv::GiveUp is_cancelled) const {
+    const std::shared_ptr<const kv::ReadView> view = server_.backend->View();
+    const absl::Status status =
+        FindRefusal({Metadata("token"), Metadata("authorization"), certificate_name_},
+                    *server_.tokens, kv::AccessOf(kv::RenewLease{id}), *view, is_cancelled);
+    if (!status.ok()) return status;
+    const auto lease = view->FindLease(id);
+    if (lease.error != kv::Error::kNone) return ToStatus(lease.error);
+    return lease.response.has_value() ? lease.response->grant : 0;
+  }
+
+  void Check(Attempt attempt) {
+    int seeks = 0;
+    const auto grant = Authorize(attempt.id, [&seeks] { return ++seeks > kMaxSeeksOnLoop; });
+    if (seeks <= kMaxSeeksOnLoop) return OnChecked(attempt, grant);
+    const bool posted = server_.range_reads.Post([this, attempt] {
+      const auto checked = Authorize(attempt.id, [this] { return cancelled(); });
+      loop_.Post([this, attempt, checked] { OnChecked(attempt, checked); });
+    });
+    if (!posted) OnAnswer(attempt.number, {group::Failure::kOverloaded, {}});
+  }
+
+  void OnChecked(Attempt attempt, const absl::StatusOr<int64_t>& grant) {
+    if (grant.ok() && *grant != 0) return Renew(attempt, *grant);
+    if (!attempt.caught_up) return CheckAfterCatchingUp(attempt);
+    if (grant.ok()) {
+      return OnAnswer(attempt.number, {.answer = {group::LeaseAnswer::Kind::kNoLease, 0}});
     }
-    server_.backend->AwaitReadable(Deadline(), [this, number, id](group::Failure) {
-      loop_.Post([this, number, id] { Check(number, id, /*caught_up=*/true); });
+    --outstanding_;
+    End(grant.status());
+  }
+
+  void CheckAfterCatchingUp(Attempt attempt) {
+    attempt.caught_up = true;
+    server_.backend->AwaitReadable(Deadline(), [this, attempt](group::Failure failure) {
+      loop_.Post([this, attempt, failure] {
+        failure == group::Failure::kNone ? Check(attempt) : OnAnswer(attempt.number, {failure, {}});
+      });
     });
   }
 
-  void Renew(uint64_t number, int64_t id) {
+  // A nonzero `grant` restricts the renewal to the lease that was authorized.
+  void Renew(Attempt attempt, int64_t grant) {
+    const group::LeaseQuestion question{.id = attempt.id, .renew = true, .grant = grant};
+    const bool may_be_stale = grant != 0 && !attempt.caught_up;
     server_.backend->AskAboutLease(
-        {id, /*renew=*/true}, Deadline(), [this, number](const group::LeaseOutcome& outcome) {
-          loop_.Post([this, number, outcome] { OnAnswer(number, outcome); });
+        question, Deadline(), [this, attempt, may_be_stale](const group::LeaseOutcome& outcome) {
+          // The ID may have been granted again in a slot that this member has not applied yet.
+          if (may_be_stale && outcome.failure == group::Failure::kNone &&
+              outcome.answer.kind == group::LeaseAnswer::Kind::kNoLease) {
+            return CheckAfterCatchingUp(attempt);
+          }
+          loop_.Post([this, attempt, outcome] { OnAnswer(attempt.number, outcome); });
         });
   }
 

@@ -1,4 +1,4 @@
-# The replicated state. Links common and the engine's interface: no clock, thread, socket or disk.
+# The replicated state. Links common and the engine's interface: no thread, socket or disk.
 synod_library(kv
   SOURCES
     alarms.cc changes.cc command.cc command_runner.cc key_range.cc key_set.cc

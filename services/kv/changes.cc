@@ -23,6 +23,7 @@ class ChangeWalk {
     if (record.kind == HistoryRecord::Kind::kDeleteRange) {
       return VisitMany(position, key, record.upper);
     }
+    if (record.kind == HistoryRecord::Kind::kDeleteKeys) return VisitListed(position, key, record);
     if (position == from_.position && key < from_.key) return true;
     const Interest interest = reader_.Ask(position.revision, key);
     if (interest == Interest::kNone) return true;
@@ -68,6 +69,27 @@ class ChangeWalk {
     return !ended() && status_.ok();
   }
 
+  // Visits one page of the keys of a revoked lease. Unlike a deleted range, the list is still
+  // readable at the compaction floor.
+  bool VisitListed(Position position, absl::string_view lower, const HistoryRecord& record) {
+    if (position == from_.position) lower = std::max<absl::string_view>(lower, from_.key);
+    if (lower >= record.upper) return true;
+    const bool above_floor = position.revision > floor_;
+    if (above_floor && !reader_.AskMany(position.revision, lower, record.upper)) return true;
+    const absl::Status status = WalkDeletedKeys(record, [&](absl::string_view key) {
+      const Interest interest = key < lower ? Interest::kNone : reader_.Ask(position.revision, key);
+      if (interest == Interest::kNone) return true;
+      if (interest == Interest::kEnd) return End(position, key);
+      Change change = Deleted(position, key);
+      if (interest == Interest::kWithPrevious && above_floor) {
+        ReadBeforeRevision(position.revision, key, change);
+      }
+      return Tell(std::move(change));
+    });
+    if (!status.ok()) return Fail(status);
+    return !ended() && status_.ok();
+  }
+
   // False when there is nothing to tell, or status_ says why not. The version is what a read finds
   // that sees all up to the put. Of the floor's own revision only its end is readable.
   bool ReadPut(Position position, absl::string_view key, Change& change) {
@@ -98,8 +120,11 @@ class ChangeWalk {
       if (status_.ok()) change.previous = ToKeyValue(key, previous);
       return;
     }
-    status_ = WalkLive(versions_, {key, {}},
-                       {.until = After(position.revision - 1), .fetch_values = true},
+    ReadBeforeRevision(position.revision, key, change);
+  }
+
+  void ReadBeforeRevision(Revision revision, absl::string_view key, Change& change) {
+    status_ = WalkLive(versions_, {key, {}}, {.until = After(revision - 1), .fetch_values = true},
                        [&](absl::string_view, const Version& version) {
                          change.previous = ToKeyValue(key, version);
                          return true;

@@ -147,17 +147,21 @@ void Fields(Codec& codec, Of<Codec, LeaseGrantRequest>& grant) {
 template <class Codec>
 void Fields(Codec& codec, Of<Codec, LeaseRevokeRequest>& revoke) {
   codec.Number(revoke.id);
+  codec.Number(revoke.grant);
+  codec.Bool(revoke.large);
 }
 
 template <class Codec>
-void Fields(Codec& codec, Of<Codec, LeaseCheckpointRequest::Remaining>& remaining) {
-  codec.Number(remaining.id);
-  codec.Number(remaining.seconds);
+void Fields(Codec& codec, Of<Codec, LeaseCheckpointRequest::Deadline>& deadline) {
+  codec.Number(deadline.id);
+  codec.Number(deadline.grant);
+  codec.Number(deadline.time_ms);
 }
 
 template <class Codec>
 void Fields(Codec& codec, Of<Codec, LeaseCheckpointRequest>& checkpoint) {
   codec.List(checkpoint.leases);
+  codec.Number(checkpoint.time_ms);
 }
 
 template <class Codec>

@@ -15,10 +15,6 @@
 namespace synod::kv {
 namespace {
 
-// When the revocations of a slot have deleted so many keys, the next ones delete none and are asked
-// again: a slot is applied as a whole, and other writes wait for it.
-constexpr int64_t kRevokedKeysOfASlot = 4096;
-
 std::string PasswordHashOf(const RightsChange& change) {
   if (const auto* add = std::get_if<AddUser>(&change)) return add->password_hash;
   if (const auto* update = std::get_if<ChangePassword>(&change)) return update->password_hash;
@@ -52,7 +48,12 @@ absl::StatusOr<Result> CommandRunner::RunNow(const Command& command) {
   if (error != Error::kNone) return Refuse(error);
   writes_.Begin();
   header_ = command.header;
-  return std::visit([this](const auto& request) { return Do(request); }, command.request);
+  const bool timed = clock_ != nullptr && !std::holds_alternative<PutRequest>(command.request);
+  const absl::Duration start = timed ? clock_->Monotonic() : absl::ZeroDuration();
+  absl::StatusOr<Result> result =
+      std::visit([this](const auto& request) { return Do(request); }, command.request);
+  if (timed && result.ok()) result->apply_time = clock_->Monotonic() - start;
+  return result;
 }
 
 absl::StatusOr<Result> CommandRunner::RunOnce(const Command& command) {
@@ -64,9 +65,6 @@ absl::StatusOr<Result> CommandRunner::RunOnce(const Command& command) {
   }
   absl::StatusOr<Result> result = RunNow(command);
   if (!result.ok()) return result;
-  // A revocation in several parts is complete with its last one.
-  const auto* const revoked = std::get_if<LeaseRevokeResponse>(&result->response);
-  if (revoked != nullptr && revoked->more) return result;
   const absl::Status status = DedupTable(writes_, state_, dedup_limits_).Record(command, *result);
   if (!status.ok()) return status;
   return result;
@@ -161,35 +159,31 @@ absl::StatusOr<Result> CommandRunner::Do(const OpenSessionRequest& request) {
 }
 
 absl::StatusOr<Result> CommandRunner::Do(const LeaseGrantRequest& request) {
-  const auto present = FindLease(writes_, request.id);
+  const auto present = ReadLease(writes_, request.id);
   if (!present.ok()) return present.status();
   if (present->has_value()) return Refuse(Error::kLeaseExists);
-  const Lease lease{.id = request.id, .ttl = request.ttl};
-  writes_.PutMeta(LeaseKey(lease.id), EncodeLease(lease));
-  return Answer(LeaseGrantResponse{lease.id, lease.ttl});
+  const absl::StatusOr<LeaseGrantResponse> granted = GrantLease(writes_, request);
+  if (!granted.ok()) return granted.status();
+  return Answer(*granted);
 }
 
 absl::StatusOr<Result> CommandRunner::Do(const LeaseRevokeRequest& request) {
   const absl::StatusOr<bool> valid = HasLeases(writes_, header_);
   if (!valid.ok()) return valid.status();
   if (!*valid) return Refuse(Error::kLeaderChanged);
-  const auto lease = FindLease(writes_, request.id);
-  if (!lease.ok()) return lease.status();
-  if (!lease->has_value()) return Refuse(Error::kLeaseNotFound);
   Mutation mutation(writes_, bounds());
-  const LeasePiece most{.keys = revoked_keys_ < kRevokedKeysOfASlot ? kMostLeaseKeys : 0};
-  const auto ended = EndLease(writes_, mutation, request.id, most);
-  if (!ended.ok()) return ended.status();
-  revoked_keys_ += ended->keys;
+  const auto revoked = RevokeLease(writes_, mutation, request);
+  if (!revoked.ok()) return revoked.status();
+  if (!revoked->has_value()) return Refuse(Error::kLeaseNotFound);
   state_.revision = mutation.revision();
-  return Answer(*ended);
+  return Answer(**revoked);
 }
 
 absl::StatusOr<Result> CommandRunner::Do(const LeaseCheckpointRequest& request) {
-  const absl::StatusOr<bool> valid = NoteRemaining(writes_, header_, request);
-  if (!valid.ok()) return valid.status();
-  if (!*valid) return Refuse(Error::kLeaderChanged);
-  return Answer(LeaseCheckpointResponse());
+  const auto response = CheckpointLeases(writes_, header_, request);
+  if (!response.ok()) return response.status();
+  if (!response->has_value()) return Refuse(Error::kLeaderChanged);
+  return Answer(**response);
 }
 
 }  // namespace synod::kv

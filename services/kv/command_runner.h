@@ -10,6 +10,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
+#include "common/clock.h"
 #include "services/kv/alarms.h"
 #include "services/kv/allowance.h"
 #include "services/kv/auth/rights.h"
@@ -32,8 +33,10 @@ class CommandRunner {
     const DedupLimits& dedup;
   };
 
-  explicit CommandRunner(const Changing& changing)
-      : writes_(changing.writes),
+  // `clock` measures Result::apply_time and may be null.
+  CommandRunner(const Changing& changing, const Clock* clock)
+      : clock_(clock),
+        writes_(changing.writes),
         state_(changing.state),
         alarms_(changing.alarms),
         rights_(changing.rights),
@@ -72,6 +75,7 @@ class CommandRunner {
   absl::StatusOr<Result> Do(const RightsRequest& request);
   absl::StatusOr<Result> Do(const OpenSessionRequest& request);
 
+  const Clock* const clock_;
   WriteSet& writes_;
   State& state_;
   Alarms& alarms_;
@@ -79,7 +83,6 @@ class CommandRunner {
   const DedupLimits& dedup_limits_;
   CommandHeader header_;  // of the present command
   size_t answer_bytes_ = 0;
-  int64_t revoked_keys_ = 0;  // by the commands so far
 };
 
 }  // namespace synod::kv

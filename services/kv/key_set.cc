@@ -41,6 +41,15 @@ bool KeySet::Contains(absl::string_view key) const {
   return Find(key) != ranges_.end();
 }
 
+std::optional<Span> KeySet::NextGap(absl::string_view from) const {
+  if (const auto range = Find(from); range != ranges_.end()) {
+    if (range->second.empty()) return std::nullopt;
+    from = range->second;
+  }
+  const auto next = ranges_.upper_bound(from);
+  return Span{std::string(from), next == ranges_.end() ? std::string() : next->first};
+}
+
 bool KeySet::Covers(const Span& span) const {
   const auto range = Find(span.lower);
   if (range == ranges_.end()) return false;

@@ -4,8 +4,10 @@
 #ifndef SYNOD_SERVICES_KV_KEY_SET_H_
 #define SYNOD_SERVICES_KV_KEY_SET_H_
 
+#include <cstddef>
 #include <functional>
 #include <map>
+#include <optional>
 #include <string>
 
 #include "absl/strings/string_view.h"
@@ -22,6 +24,13 @@ class KeySet {
   bool Contains(absl::string_view key) const;
   // Its lower bound and every key up to the upper one.
   bool Covers(const Span& span) const;
+
+  // Returns the first maximal span at or after `from` that has no key of the set, or nullopt if the
+  // set contains every key from there on.
+  std::optional<Span> NextGap(absl::string_view from) const;
+
+  // The number of disjoint ranges.
+  size_t ranges() const { return ranges_.size(); }
 
  private:
   // From the lower bound to the upper one, which is empty at the end of all keys.

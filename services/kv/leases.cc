@@ -1,106 +1,120 @@
 #include "services/kv/leases.h"
 
-#include "services/kv/allowance.h"
+#include <algorithm>
+#include <string>
+#include <utility>
 
 namespace synod::kv {
 namespace {
 
-// Of the index, read at once while it changes.
-constexpr size_t kPageKeys = 1024;
+// Index records read per seek. A read can be canceled between two seeks.
+constexpr size_t kIndexPageRecords = 64;
+
+// A permission check searches each gap separately if there are at most this many ranges.
+constexpr size_t kMaxRangesForSeparateGaps = 16;
 
 LeaderBallot BallotOf(const CommandHeader& header) {
   return {header.ballot_round, header.ballot_node};
 }
 
-// Of the leader that has the leases.
-absl::StatusOr<LeaderBallot> PresentBallot(const Versions& versions) {
+absl::StatusOr<LeaseState> ReadLeaseState(const Versions& versions) {
   std::string bytes;
-  const absl::StatusOr<bool> found = versions.GetMeta(kLeaseBallotKey, &bytes);
+  const absl::StatusOr<bool> found = versions.GetMeta(kLeaseStateKey, &bytes);
   if (!found.ok()) return found.status();
-  LeaderBallot ballot;
-  if (*found && !DecodeBallot(bytes, &ballot)) return DamagedRecord("ballot", kLeaseBallotKey);
-  return ballot;
-}
-
-// The next records of the index from `from` on, as user's keys.
-absl::StatusOr<std::vector<std::string>> ReadPage(const Versions& versions, int64_t lease,
-                                                  const std::string& from) {
-  std::vector<std::string> page;
-  const absl::Status status = versions.WalkMeta(AttachedKey(lease, from), AttachedKeysEnd(lease),
-                                                [&](absl::string_view key, absl::string_view) {
-                                                  page.emplace_back(KeyOfAttached(key));
-                                                  return page.size() < kPageKeys;
-                                                });
-  if (!status.ok()) return status;
-  return page;
-}
-
-// Visits the records of the index, live or not, until `visit` returns false.
-absl::Status WalkIndex(const Versions& versions, int64_t lease,
-                       absl::FunctionRef<absl::StatusOr<bool>(const std::string& key)> visit) {
-  std::string from;
-  for (;;) {
-    const absl::StatusOr<std::vector<std::string>> page = ReadPage(versions, lease, from);
-    if (!page.ok()) return page.status();
-    for (const std::string& key : *page) {
-      const absl::StatusOr<bool> more = visit(key);
-      if (!more.ok() || !*more) return more.status();
-    }
-    if (page->size() < kPageKeys) return absl::OkStatus();
-    from = page->back() + '\0';
+  LeaseState state;
+  if (*found && !DecodeLeaseState(bytes, &state)) {
+    return DamagedRecord("lease state", kLeaseStateKey);
   }
+  return state;
 }
 
-// Of a key in the index: only a large delete takes it and leaves its record there.
-absl::StatusOr<bool> IsLive(const Versions& versions, const std::string& key) {
-  if (versions.buckets().DeletionsAt(key) == nullptr) return true;
-  bool live = false;
-  const absl::Status status =
-      WalkLive(versions, {key, {}}, {}, [&](absl::string_view, const Version&) {
-        live = true;
+// Like ReadLease(), but a nonzero `grant` must match.
+absl::StatusOr<std::optional<LeaseRecord>> ReadGrant(const Versions& versions, int64_t id,
+                                                     int64_t grant) {
+  absl::StatusOr<std::optional<LeaseRecord>> lease = ReadLease(versions, id);
+  if (lease.ok() && lease->has_value() && grant != 0 && (*lease)->grant != grant) lease->reset();
+  return lease;
+}
+
+Lease ToLease(const LeaseRecord& record, int64_t time_ms) {
+  Lease lease{.id = record.id, .ttl = record.ttl, .grant = record.grant};
+  if (record.deadline_ms != 0) {
+    // Round up, so that the lease does not end early, and avoid zero, which means the full TTL.
+    const int64_t seconds = (record.deadline_ms - time_ms + 999) / 1000;
+    lease.remaining = std::max<int64_t>(1, std::min(seconds, record.ttl));
+  }
+  return lease;
+}
+
+// Advances `span.lower` past buckets that have no live key. Returns false if none is left.
+bool SkipDeadBuckets(const Buckets& buckets, Span& span) {
+  std::optional<std::string> lower;
+  buckets.Visit(span.lower, span.upper, /*only_live=*/true, [&](const Buckets::Stretch& stretch) {
+    lower.emplace(stretch.lower);
+    return false;
+  });
+  if (lower.has_value()) span.lower = *std::move(lower);
+  return lower.has_value();
+}
+
+// Visits the live keys of `lease` in `span` until `visit` returns false.
+absl::Status WalkIndex(const Versions& versions, const LeaseRecord& lease, Span span,
+                       absl::FunctionRef<bool(absl::string_view key)> visit) {
+  const Buckets& buckets = versions.buckets();
+  const std::string end = span.upper.empty() ? AttachedKey(lease.id, lease.grant + 1)
+                                             : AttachedKey(lease.id, lease.grant, span.upper);
+  span.lower = std::max(span.lower, lease.first_key);
+  while (!span.empty()) {
+    size_t records = 0;
+    absl::Status damage;
+    const auto visit_record = [&](absl::string_view index_key, absl::string_view bytes) {
+      const absl::string_view key = KeyOfAttached(index_key);
+      if (++records > kIndexPageRecords) {
+        span.lower = std::string(key);
         return false;
-      });
-  if (!status.ok()) return status;
-  return live;
-}
-
-// Many keys with no other between them, as under a prefix of their own, are a range: that goes by
-// whole buckets.
-absl::StatusOr<int64_t> DeleteAll(Mutation& mutation, const std::vector<std::string>& keys,
-                                  size_t most_bytes) {
-  if (keys.size() < kPageKeys) return mutation.DeleteKeys(keys, most_bytes);
-  const DeleteRangeRequest range{.key = keys.front(), .range_end = keys.back() + '\0'};
-  Allowance no_answer(0);
-  const auto live =
-      CountLive(mutation.versions(), {range.key, range.range_end}, kNewest, no_answer);
-  if (!live.ok()) return live.status();
-  if (*live != std::ssize(keys)) return mutation.DeleteKeys(keys, most_bytes);
-  if (absl::Status status = mutation.DeleteRange(range, no_answer).status(); !status.ok())
-    return status;
-  return *live;
+      }
+      Version version{.position = {}, .lease = lease.id};
+      if (!DecodeAttached(bytes, &version.position)) {
+        damage = DamagedRecord("lease index record", index_key);
+        return false;
+      }
+      return DeletedAfter(buckets.DeletionsAt(key), version) != Position() || visit(key);
+    };
+    const std::string begin = AttachedKey(lease.id, lease.grant, span.lower);
+    if (absl::Status status = versions.WalkMeta(begin, end, visit_record); !status.ok()) {
+      return status;
+    }
+    if (records <= kIndexPageRecords || !SkipDeadBuckets(buckets, span)) return damage;
+  }
+  return absl::OkStatus();
 }
 
 }  // namespace
 
 absl::StatusOr<std::optional<Lease>> FindLease(const Versions& versions, int64_t id) {
-  const std::string key = LeaseKey(id);
-  std::string bytes;
-  const absl::StatusOr<bool> found = versions.GetMeta(key, &bytes);
-  if (!found.ok()) return found.status();
-  if (!*found) return std::nullopt;
-  Lease lease;
-  if (!DecodeLease(key, bytes, &lease)) return DamagedRecord("lease", key);
-  return lease;
+  const absl::StatusOr<std::optional<LeaseRecord>> record = ReadLease(versions, id);
+  if (!record.ok()) return record.status();
+  if (!record->has_value()) return std::nullopt;
+  const absl::StatusOr<LeaseState> state = ReadLeaseState(versions);
+  if (!state.ok()) return state.status();
+  return ToLease(**record, state->time_ms);
 }
 
 absl::StatusOr<std::vector<Lease>> ListLeases(const Versions& versions, int64_t after,
-                                              size_t most) {
+                                              size_t limit) {
+  const absl::StatusOr<LeaseState> state = ReadLeaseState(versions);
+  if (!state.ok()) return state.status();
   std::vector<Lease> leases;
   absl::Status damage;
   const absl::Status status = versions.WalkMeta(
       LeaseKey(after) + '\0', LeaseKeysEnd(), [&](absl::string_view key, absl::string_view bytes) {
-        if (!DecodeLease(key, bytes, &leases.emplace_back())) damage = DamagedRecord("lease", key);
-        return damage.ok() && leases.size() < most;
+        LeaseRecord record;
+        if (!DecodeLease(key, bytes, &record)) {
+          damage = DamagedRecord("lease", key);
+          return false;
+        }
+        leases.push_back(ToLease(record, state->time_ms));
+        return leases.size() < limit;
       });
   if (!status.ok()) return status;
   if (!damage.ok()) return damage;
@@ -109,78 +123,107 @@ absl::StatusOr<std::vector<Lease>> ListLeases(const Versions& versions, int64_t 
 
 absl::Status WalkLeaseKeys(const Versions& versions, int64_t id,
                            absl::FunctionRef<bool(absl::string_view key)> visit) {
-  return WalkIndex(versions, id, [&](const std::string& key) -> absl::StatusOr<bool> {
-    const absl::StatusOr<bool> live = IsLive(versions, key);
-    if (!live.ok()) return live;
-    return !*live || visit(key);
-  });
+  const absl::StatusOr<std::optional<LeaseRecord>> lease = ReadLease(versions, id);
+  if (!lease.ok() || !lease->has_value()) return lease.status();
+  return WalkIndex(versions, **lease, {}, visit);
 }
 
-absl::StatusOr<bool> HoldsForKeys(const Versions& versions, int64_t id,
-                                  absl::FunctionRef<bool(absl::string_view key)> is_such) {
-  bool holds = true;
-  const absl::Status status =
-      WalkIndex(versions, id, [&](const std::string& key) -> absl::StatusOr<bool> {
-        if (is_such(key)) return true;
-        const absl::StatusOr<bool> live = IsLive(versions, key);
-        if (!live.ok()) return live;
-        holds = !*live;
-        return holds;
-      });
-  if (!status.ok()) return status;
-  return holds;
+absl::StatusOr<bool> ContainsLeaseKeys(const KeySet& allowed, const Versions& versions, int64_t id,
+                                       int64_t grant) {
+  const absl::StatusOr<std::optional<LeaseRecord>> lease = ReadGrant(versions, id, grant);
+  if (!lease.ok()) return lease.status();
+  if (!lease->has_value()) return true;
+  for (std::optional<Span> gap = allowed.NextGap(""); gap.has_value();) {
+    // A search that stops at the end of the gap never steps over deleted records in the allowed
+    // ranges. With many ranges it is cheaper to continue to the next key and skip the gaps between.
+    if (allowed.ranges() > kMaxRangesForSeparateGaps) gap->upper.clear();
+    std::string next = gap->upper;
+    bool denied = false;
+    const absl::Status status = WalkIndex(versions, **lease, *gap, [&](absl::string_view key) {
+      denied = !allowed.Contains(key);
+      next = std::string(key);
+      return false;
+    });
+    if (!status.ok()) return status;
+    if (denied || next.empty()) return !denied;
+    gap = allowed.NextGap(next);
+  }
+  return true;
 }
 
-absl::StatusOr<LeaseRevokeResponse> EndLease(WriteSet& writes, Mutation& mutation, int64_t id,
-                                             LeasePiece most) {
+absl::StatusOr<LeaseGrantResponse> GrantLease(WriteSet& writes, const LeaseGrantRequest& request) {
+  absl::StatusOr<LeaseState> state = ReadLeaseState(writes);
+  if (!state.ok()) return state.status();
+  const LeaseRecord lease{.id = request.id, .grant = ++state->grants, .ttl = request.ttl};
+  writes.PutMeta(kLeaseStateKey, EncodeLeaseState(*state));
+  writes.PutMeta(LeaseKey(lease.id), EncodeLease(lease));
+  return LeaseGrantResponse{.id = lease.id, .ttl = lease.ttl, .grant = lease.grant};
+}
+
+absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes, Mutation& mutation,
+                                                               const LeaseRevokeRequest& request,
+                                                               RevocationLimits limits) {
+  absl::StatusOr<std::optional<LeaseRecord>> found = ReadGrant(writes, request.id, request.grant);
+  if (!found.ok()) return found.status();
+  if (!found->has_value()) {
+    if (request.grant == 0) return std::nullopt;
+    return LeaseRevokeResponse{.id = request.id, .grant = request.grant};
+  }
+  LeaseRecord& lease = **found;
+  if (!request.large) limits.keys = kMaxSmallLeaseKeys;
+
   std::vector<std::string> keys;
-  size_t bytes = 0;
-  bool more = false;
-  const absl::Status status = WalkLeaseKeys(writes, id, [&](absl::string_view key) {
-    more = std::ssize(keys) == most.keys || bytes >= most.bytes / 2;  // each key is written twice
-    if (!more) keys.emplace_back(key);
-    bytes += key.size();
-    return !more;
-  });
-  if (!status.ok()) return status;
-  // A large delete would leave records in the index, for the next piece to walk over.
-  const absl::StatusOr<int64_t> deleted =
-      more ? mutation.DeleteKeys(keys, most.bytes) : DeleteAll(mutation, keys, most.bytes);
-  if (!deleted.ok()) return deleted.status();
-  const LeaseRevokeResponse response{id, *deleted, more || *deleted < std::ssize(keys)};
-  if (response.more) return response;
-  writes.EraseMeta(LeaseKey(id));
-  // What is left of the index is of keys that a large delete took.
-  const absl::Status erased = WalkIndex(writes, id, [&](const std::string& key) {
-    writes.EraseMeta(AttachedKey(id, key));
+  size_t key_bytes = 0;
+  std::string first_kept;  // the first key beyond the limits
+  absl::Status status = WalkIndex(writes, lease, {}, [&](absl::string_view key) {
+    if (std::ssize(keys) == limits.keys || key_bytes >= limits.key_bytes) {
+      first_kept = std::string(key);
+      return false;
+    }
+    keys.emplace_back(key);
+    key_bytes += key.size();
     return true;
   });
-  if (!erased.ok()) return erased;
+  if (!status.ok()) return status;
+  LeaseRevokeResponse response{.id = lease.id, .more = !first_kept.empty(), .grant = lease.grant};
+  if (response.more && !request.large) return response;
+
+  status = mutation.DeleteLeaseKeys(lease.id, keys, first_kept);
+  if (!status.ok()) return status;
+  response.keys = std::ssize(keys);
+  if (response.more) {
+    lease.first_key = std::move(first_kept);
+    writes.PutMeta(LeaseKey(lease.id), EncodeLease(lease));
+  } else {
+    writes.EraseMeta(LeaseKey(lease.id));
+  }
   return response;
 }
 
 absl::StatusOr<bool> HasLeases(const Versions& versions, const CommandHeader& header) {
   if (header.ballot_round == 0) return true;
-  const absl::StatusOr<LeaderBallot> present = PresentBallot(versions);
-  if (!present.ok()) return present.status();
-  return BallotOf(header) == *present;
+  const absl::StatusOr<LeaseState> state = ReadLeaseState(versions);
+  if (!state.ok()) return state.status();
+  return BallotOf(header) == state->ballot;
 }
 
-absl::StatusOr<bool> NoteRemaining(WriteSet& writes, const CommandHeader& header,
-                                   const LeaseCheckpointRequest& request) {
-  const absl::StatusOr<LeaderBallot> present = PresentBallot(writes);
-  if (!present.ok()) return present.status();
-  const LeaderBallot ballot = BallotOf(header);
-  if (ballot < *present) return false;
-  if (ballot != *present) writes.PutMeta(kLeaseBallotKey, EncodeBallot(ballot));
-  for (const LeaseCheckpointRequest::Remaining& one : request.leases) {
-    absl::StatusOr<std::optional<Lease>> lease = FindLease(writes, one.id);
+absl::StatusOr<std::optional<LeaseCheckpointResponse>> CheckpointLeases(
+    WriteSet& writes, const CommandHeader& header, const LeaseCheckpointRequest& request) {
+  absl::StatusOr<LeaseState> state = ReadLeaseState(writes);
+  if (!state.ok()) return state.status();
+  if (BallotOf(header) < state->ballot) return std::nullopt;
+  state->ballot = BallotOf(header);
+  state->time_ms = std::max(state->time_ms, request.time_ms);
+  writes.PutMeta(kLeaseStateKey, EncodeLeaseState(*state));
+  for (const LeaseCheckpointRequest::Deadline& deadline : request.leases) {
+    absl::StatusOr<std::optional<LeaseRecord>> lease =
+        ReadGrant(writes, deadline.id, deadline.grant);
     if (!lease.ok()) return lease.status();
     if (!lease->has_value()) continue;
-    (*lease)->remaining = one.seconds;
-    writes.PutMeta(LeaseKey(one.id), EncodeLease(**lease));
+    (*lease)->deadline_ms = deadline.time_ms;
+    writes.PutMeta(LeaseKey(deadline.id), EncodeLease(**lease));
   }
-  return true;
+  return LeaseCheckpointResponse{state->time_ms};
 }
 
 }  // namespace synod::kv

@@ -1,10 +1,17 @@
-// Leases as the log knows them: which there are, and which keys end with each. Time is not here: a
-// leader decides that a lease is over (group/leader/lease_keeper.h), and the log carries that out.
+// The replicated state of leases: which leases exist and which keys are attached to each. The
+// leader decides when a lease expires (group/leader/lease_keeper.h) and proposes its revocation.
 //
-// The keys of a lease are an index in the engine, so memory does not grow with them. It has a
-// record for each key whose newest version, live or taken by a large delete (buckets.h), has the
-// lease; WriteSet keeps it so. Replicas may have swept more or fewer of the latter; results do not
-// show it.
+// Grant numbers. Clients may reuse a lease ID, so every grant gets a unique number. A command that
+// was decided on earlier state carries that number and never affects a later lease with the same
+// ID.
+//
+// Lease time. Checkpoints are expressed in a logical clock, in milliseconds, that leaders advance
+// through the log and that stands still between leaders. A lease's deadline is written once; after
+// that, one small command updates the remaining TTL of all leases.
+//
+// Key index. The engine has a record for each key whose newest version has a lease, and WriteSet
+// maintains it. The record of a key that was deleted in bulk (buckets.h) stays until the key is
+// swept or overwritten. Replicas may differ in such stale records, so results never depend on them.
 //
 // Thread-safety: functions of their arguments. Status codes: versions.h.
 #ifndef SYNOD_SERVICES_KV_LEASES_H_
@@ -13,7 +20,6 @@
 #include <cstddef>
 #include <cstdint>
 #include <optional>
-#include <string>
 #include <vector>
 
 #include "absl/functional/function_ref.h"
@@ -21,6 +27,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/kv/command.h"
+#include "services/kv/key_set.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/mutation.h"
 #include "services/kv/mvcc/versions.h"
@@ -28,37 +35,48 @@
 
 namespace synod::kv {
 
+// Returns the lease with this ID, or nullopt if there is none.
 absl::StatusOr<std::optional<Lease>> FindLease(const Versions& versions, int64_t id);
 
-// Those behind `after` in the order of their ids as unsigned numbers, at most so many.
-absl::StatusOr<std::vector<Lease>> ListLeases(const Versions& versions, int64_t after, size_t most);
+// Returns up to `limit` leases with IDs above `after`. IDs are ordered as unsigned numbers.
+absl::StatusOr<std::vector<Lease>> ListLeases(const Versions& versions, int64_t after,
+                                              size_t limit);
 
-// Visits the live keys of a lease, ascending, until `visit` returns false.
+// Visits the live keys of a lease in ascending order until `visit` returns false.
 absl::Status WalkLeaseKeys(const Versions& versions, int64_t id,
                            absl::FunctionRef<bool(absl::string_view key)> visit);
 
-// Whether all live keys of a lease are such. Cheaper by far than to visit them when they are.
-absl::StatusOr<bool> HoldsForKeys(const Versions& versions, int64_t id,
-                                  absl::FunctionRef<bool(absl::string_view key)> is_such);
+// Returns true if `allowed` contains every live key of the lease, or if the lease does not exist.
+// A `grant` of zero matches any grant. Searches only the gaps between the ranges of `allowed`, so
+// it takes at most one seek per gap however many keys the ranges contain.
+absl::StatusOr<bool> ContainsLeaseKeys(const KeySet& allowed, const Versions& versions, int64_t id,
+                                       int64_t grant);
 
-// What one revocation deletes at most. Part of the state machine: replicas must agree on it.
-struct LeasePiece {
-  int64_t keys = kMostLeaseKeys;
-  size_t bytes = 64 << 20;  // of the records that it writes
+// Creates a lease. Precondition: no lease has this ID.
+absl::StatusOr<LeaseGrantResponse> GrantLease(WriteSet& writes, const LeaseGrantRequest& request);
+
+// Limits on what one command deletes. Replicas must agree on them.
+struct RevocationLimits {
+  int64_t keys = kMaxKeys;
+  size_t key_bytes = 64 << 20;
 };
 
-// Ends the lease with its keys. If they are more than `most` it lives on with the rest.
-absl::StatusOr<LeaseRevokeResponse> EndLease(WriteSet& writes, Mutation& mutation, int64_t id,
-                                             LeasePiece most);
+// Revokes a lease and deletes its keys. Returns nullopt if the request has no grant number and the
+// lease does not exist. The lease survives, and the response has `more` set, in two cases:
+//   - It is large and the request does not allow that. Nothing changes.
+//   - It exceeds `limits`. Its first keys are deleted.
+absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes, Mutation& mutation,
+                                                               const LeaseRevokeRequest& request,
+                                                               RevocationLimits limits = {});
 
 // Whether what a leader decided at the ballot in `header` still counts: it has taken over the
 // leases, and nobody has after it. Always for what a client asked for.
 absl::StatusOr<bool> HasLeases(const Versions& versions, const CommandHeader& header);
 
-// Notes how long leases have left, and whose they are. False, and nothing noted, when a later
-// leader has them.
-absl::StatusOr<bool> NoteRemaining(WriteSet& writes, const CommandHeader& header,
-                                   const LeaseCheckpointRequest& request);
+// Applies a checkpoint and makes its leader the owner of the leases. Ignores entries for grants
+// that have ended. Returns nullopt, and changes nothing, if a later leader owns the leases.
+absl::StatusOr<std::optional<LeaseCheckpointResponse>> CheckpointLeases(
+    WriteSet& writes, const CommandHeader& header, const LeaseCheckpointRequest& request);
 
 }  // namespace synod::kv
 

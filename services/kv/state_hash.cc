@@ -57,7 +57,7 @@ class HistoryHasher {
 
   absl::Status Add(Position position, absl::string_view key, const HistoryRecord& record) {
     using Kind = HistoryRecord::Kind;
-    if (record.kind != Kind::kDeleteRange) {
+    if (record.kind == Kind::kPut || record.kind == Kind::kDelete) {
       std::optional<Replaced> replaced = record.replaced;
       absl::Status status;
       if (replaced && replaced->gone() == Position()) {
@@ -66,12 +66,21 @@ class HistoryHasher {
       AddChange(position, key, record.kind, replaced);
       return status;
     }
-    const Span span{std::string(key), std::string(record.upper)};
-    return WalkLiveIn(versions_, span, {.until = position, .fetch_values = true},
-                      [&](absl::string_view deleted, const Version& version) {
-                        AddChange(position, deleted, Kind::kDelete, Replaced{version, Position()});
-                        return true;
-                      });
+    const Reading before{.until = position, .fetch_values = true};
+    const auto add_deleted = [&](absl::string_view deleted, const Version& version) {
+      AddChange(position, deleted, Kind::kDelete, Replaced{version, Position()});
+      return true;
+    };
+    if (record.kind == Kind::kDeleteRange) {
+      const Span span{std::string(key), std::string(record.upper)};
+      return WalkLiveIn(versions_, span, before, add_deleted);
+    }
+    absl::Status failure;
+    const absl::Status status = WalkDeletedKeys(record, [&](absl::string_view deleted) {
+      failure = WalkLive(versions_, {deleted, {}}, before, add_deleted);
+      return failure.ok();
+    });
+    return failure.ok() ? status : failure;
   }
 
  private:

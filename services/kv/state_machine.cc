@@ -123,7 +123,7 @@ class MvccStateMachine final : public StateMachine {
       if (slot.slot <= state.applied) continue;
       SYNOD_CHECK(slot.slot == state.applied.next())
           << "slot " << slot.slot.value() << " after " << state.applied.value();
-      CommandRunner runner({writes, state, alarms, rights, options_.dedup});
+      CommandRunner runner({writes, state, alarms, rights, options_.dedup}, options_.clock);
       for (const absl::string_view command : slot.commands) {
         absl::StatusOr<Result> result = runner.Run(command);
         if (!result.ok()) return result.status();

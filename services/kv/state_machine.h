@@ -24,6 +24,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "absl/types/span.h"
+#include "common/clock.h"
 #include "common/ids.h"
 #include "services/kv/auth/access.h"
 #include "services/kv/auth/rights.h"
@@ -96,7 +97,7 @@ class ReadView {
   // Who may do what.
   virtual const Rights& rights() const = 0;
   // Whether `asker` may, while authentication is on: kNone, or why not. Only access to the keys of
-  // leases takes time.
+  // leases reads the engine; `give_up` is called before each seek.
   virtual Error Check(const Asker& asker, const Access& access, GiveUp give_up) const = 0;
 
   // The result that applying `command` to this state would return without executing it, or nullopt
@@ -122,13 +123,16 @@ struct SlotCommands {
 class StateMachine {
  public:
   struct Options {
-    // They change speed only, and the last one where a huge lease is divided (leases.h).
+    // These affect only speed.
     size_t cache_bytes = 16 << 20;  // of recently written versions
     uint32_t bucket_keys = 512;     // at most, in a bucket (buckets.h)
     size_t large_value = 4096;  // bytes; one with more lies apart, written once and never copied
 
     // Not this: replicas must agree on it. Others than these are for tests.
     DedupLimits dedup{};
+
+    // Measures Result::apply_time and never affects the state. May be null.
+    const Clock* clock = nullptr;
   };
 
   // Loads what the engine holds. DataLoss when that does not add up; FailedPrecondition when it has

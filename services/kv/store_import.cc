@@ -1,5 +1,6 @@
 #include "services/kv/store_import.h"
 
+#include <algorithm>
 #include <memory>
 #include <utility>
 
@@ -12,6 +13,9 @@ namespace {
 constexpr size_t kImportBatchBytes = 4 << 20;
 constexpr size_t kRecordBytes = 128;  // what a record takes beside its key and value
 
+// Imported leases have distinct IDs, so they can share the first grant number.
+constexpr int64_t kImportedGrant = 1;
+
 }  // namespace
 
 absl::Status StoreImport::Put(const KeyValue& pair, uint32_t sub) {
@@ -20,6 +24,7 @@ absl::Status StoreImport::Put(const KeyValue& pair, uint32_t sub) {
                         .create_revision = pair.create_revision,
                         .version = pair.version,
                         .lease = pair.lease,
+                        .grant = pair.lease != 0 ? kImportedGrant : 0,
                         .value = pair.value};
   writes().PutNewest(pair.key, nullptr, {version, {}});
   return Count(pair.key.size() + pair.value.size());
@@ -31,7 +36,12 @@ absl::Status StoreImport::Delete(absl::string_view key) {
 }
 
 absl::Status StoreImport::AddLease(const Lease& lease) {
-  writes().PutMeta(LeaseKey(lease.id), EncodeLease(lease));
+  const LeaseRecord record{
+      .id = lease.id,
+      .grant = kImportedGrant,
+      .ttl = lease.ttl,
+      .deadline_ms = std::clamp<int64_t>(lease.remaining, 0, kMaxLeaseTtl) * 1000};
+  writes().PutMeta(LeaseKey(lease.id), EncodeLease(record));
   return Count(0);
 }
 
@@ -78,6 +88,7 @@ absl::Status StoreImport::Write(const State& state) {
 
 absl::Status StoreImport::Finish(const Beginning& beginning) {
   writes().PutMeta(kFormatKey, EncodeFormat());
+  writes().PutMeta(kLeaseStateKey, EncodeLeaseState({.grants = kImportedGrant}));
   writes().PutMeta(kConfigurationsKey, beginning.configurations);
   DedupTable::InitRestored(writes(), beginning.revision);
   const State state{

@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "common/check.h"
-#include "services/kv/leases.h"
 
 namespace synod::kv {
 namespace {
@@ -135,7 +134,7 @@ class Runner {
 
 absl::StatusOr<Error> CheckPut(const Versions& versions, const PutRequest& request) {
   if (request.lease != 0) {
-    const auto lease = FindLease(versions, request.lease);
+    const auto lease = ReadLease(versions, request.lease);
     if (!lease.ok()) return lease.status();
     if (!lease->has_value()) return Error::kLeaseNotFound;
   }

@@ -15,6 +15,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/strings/string_view.h"
+#include "absl/time/time.h"
 #include "common/ids.h"
 #include "services/kv/auth/rights_change.h"
 
@@ -160,6 +161,7 @@ struct Lease {
   int64_t id = 0;         // not zero
   int64_t ttl = 0;        // seconds, as granted
   int64_t remaining = 0;  // of them at the last checkpoint; zero: all
+  int64_t grant = 0;      // grant number: distinguishes leases that reuse an ID; starts at 1
 
   friend bool operator==(const Lease&, const Lease&) = default;
 };
@@ -176,31 +178,43 @@ struct LeaseGrantRequest {
 struct LeaseGrantResponse {
   int64_t id = 0;
   int64_t ttl = 0;
+  int64_t grant = 0;  // Lease::grant
 };
 
 // Ends a lease and deletes its keys, all at one revision. Of a leader (CommandHeader), because its
 // time is over, it is void once another leader has taken over the leases.
 struct LeaseRevokeRequest {
   int64_t id = 0;
+  // Zero revokes the current lease with this ID. Any other value revokes only that grant, and
+  // succeeds without effect if the grant has already ended.
+  int64_t grant = 0;
+  // Required to revoke a lease with more than kMaxSmallLeaseKeys keys. The proposer schedules such
+  // a command as an expensive one.
+  bool large = false;
 };
 
 struct LeaseRevokeResponse {
   int64_t id = 0;
   int64_t keys = 0;   // deleted
-  bool more = false;  // it lives on with keys that were too many for now (leases.h): ask again
+  bool more = false;  // the lease still exists: propose a large revocation of `grant`
+  int64_t grant = 0;
 };
 
-// Of a leader only: how long some leases have left, for the one that comes after it; zero: all of
-// their TTL. Whether there are any or not, from then on the leases are that leader's.
+// Proposed only by a leader, which thereby takes over the leases. Tells the next leader how much
+// TTL remains. Times are lease time (leases.h).
 struct LeaseCheckpointRequest {
-  struct Remaining {
+  struct Deadline {
     int64_t id = 0;
-    int64_t seconds = 0;
+    int64_t grant = 0;
+    int64_t time_ms = 0;  // zero clears the deadline: the lease has its full TTL
   };
-  std::vector<Remaining> leases{};
+  std::vector<Deadline> leases{};
+  int64_t time_ms = 0;  // advances the lease time to at least this value
 };
 
-struct LeaseCheckpointResponse {};
+struct LeaseCheckpointResponse {
+  int64_t time_ms = 0;  // the lease time after the command
+};
 
 struct RightsRequest {
   RightsChange change{};
@@ -295,8 +309,9 @@ enum class Error : uint8_t {
 inline constexpr size_t kMaxResultBytes = 16 << 20;
 inline constexpr int64_t kMaxKeys = 1 << 20;
 
-// How many keys a lease takes along at one revision: deleting one costs four looks.
-inline constexpr int64_t kMostLeaseKeys = kMaxKeys / 4;
+// Limit on the keys that a revocation without LeaseRevokeRequest::large deletes. Replicas must
+// agree on it.
+inline constexpr int64_t kMaxSmallLeaseKeys = 64;
 
 // Limits of the deduplication table (dedup/table.h). They affect results, so all replicas must use
 // the same values.
@@ -311,12 +326,15 @@ struct DedupLimits {
   int64_t large_responses_bytes = 64 << 20;  // total for responses between those two sizes
 };
 
-// The outcome of one applied command; the same on every replica, but for kAnswerDropped.
+// The outcome of one applied command; the same on every replica, but for kAnswerDropped and
+// `apply_time`.
 struct Result {
   Error error = Error::kNone;
   Response response;      // meaningful when error is kNone
   Revision revision = 0;  // of the store after the command: the response header's revision
   bool repeated = false;  // the answer of an earlier try: this command has changed nothing
+  // Execution time on this replica (StateMachine::Options::clock). Not measured for puts.
+  absl::Duration apply_time{};
 };
 
 }  // namespace synod::kv

@@ -12,6 +12,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
+#include "common/clock.h"
 #include "services/group/recovery.h"
 #include "services/kv/state_machine.h"
 #include "services/storage/durable_file.h"
@@ -99,7 +100,8 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenWith(
   auto engine = storage::OpenRocksdbEngine(options);
   if (!engine.ok()) return engine.status();
   state->engine = *std::move(engine);
-  auto machine = kv::StateMachine::Open(state->engine.get());
+  static const SystemClock kClock;
+  auto machine = kv::StateMachine::Open(state->engine.get(), {.clock = &kClock});
   if (!machine.ok()) return machine.status();
   state->machine = *std::move(machine);
   return state;

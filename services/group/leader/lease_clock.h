@@ -3,9 +3,9 @@
 // A lease is running, or its time is over and its end is being carried out through the log: then
 // nobody can renew it any more.
 //
-// The log may hold a shorter rest for a lease than its TTL, noted for the next leader (a
-// checkpoint). That must be put right before a renewal is acknowledged: else the next leader would
-// end the lease too early. So it is known here what the log holds.
+// The log may hold a deadline for a lease (a checkpoint), which the next leader honors. It must be
+// cleared before a renewal is acknowledged, or the next leader would expire the lease too early.
+// This class therefore tracks what the log holds.
 //
 // Memory: some hundred bytes a lease. Not thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_LEADER_LEASE_CLOCK_H_
@@ -24,15 +24,25 @@
 
 namespace synod::group {
 
+// Identifies one grant of a lease ID (kv::Lease::grant). LeaseClock ignores a reference to a grant
+// that has ended, even if the ID is in use again.
+struct GrantRef {
+  int64_t id = 0;
+  int64_t grant = 0;
+
+  friend bool operator==(const GrantRef&, const GrantRef&) = default;
+};
+
 class LeaseClock {
  public:
   // What the log says of a lease's rest: all of its TTL, less, or about to change.
   enum class Noted : uint8_t { kWhole, kLess, kChanging };
 
   struct Running {
+    int64_t grant = 0;
     int64_t ttl = 0;           // seconds
     absl::Duration end{};      // monotonic
-    absl::Duration note_at{};  // when its rest is to be noted next
+    absl::Duration note_at{};  // when its checkpoint is due
     bool ending = false;       // given by TakeEnded
     Noted noted = Noted::kWhole;
   };
@@ -42,34 +52,42 @@ class LeaseClock {
   size_t size() const { return leases_.size(); }
 
   // A lease begins, whatever was known by that id.
-  void Grant(int64_t id, int64_t ttl, absl::Duration now);
+  void Grant(GrantRef ref, int64_t ttl, absl::Duration now);
   // A lease of an earlier leader. Does nothing when it is known.
   void TakeOver(const kv::Lease& lease, absl::Duration now, absl::Duration extension);
   // Precondition: known, and neither ending nor kChanging.
   void Renew(int64_t id, absl::Duration now);
-  void Forget(int64_t id);
+  void Forget(GrantRef ref);
 
   // At most so many of those whose time is over, the longest first; they are ending from now on.
-  std::vector<int64_t> TakeEnded(absl::Duration now, size_t most);
+  std::vector<GrantRef> TakeEnded(absl::Duration now, size_t most);
   // Ending one has failed; it comes again, at that time.
-  void EndAgain(int64_t id, absl::Duration at);
+  void EndAgain(GrantRef ref, absl::Duration at);
 
-  // What the log should hold of leases that nobody seems to renew: how long they have left. That is
-  // due when half of a lease's time has passed, which clients do not let happen, and again after
-  // each quarter of the rest; at the latest after five minutes. They are kChanging until Note.
-  // Looks at some, from the id `from` on; `next` is where to go on.
-  struct Rests {
-    std::vector<kv::LeaseCheckpointRequest::Remaining> leases;
-    std::optional<int64_t> next;  // none: that was all
+  // Scans one page of leases, starting at ID `from`, and returns those whose checkpoint is due.
+  // They are kChanging until Note() is called. A checkpoint is due
+  //   - at once for a lease that was taken over,
+  //   - two seconds after a grant, and
+  //   - half a TTL, but at most five minutes, after a renewal. Clients renew after a third.
+  struct CheckpointPage {
+    struct Due {
+      GrantRef ref;
+      absl::Duration end;
+    };
+    std::vector<Due> due;
+    // The earliest end among the page's leases that already have a checkpoint.
+    std::optional<absl::Duration> earliest_end;
+    std::optional<int64_t> next;  // first ID of the next page, if there is one
   };
-  Rests TakeRests(int64_t from, absl::Duration now);
+  CheckpointPage TakeCheckpoints(int64_t from, absl::Duration now);
   // What the log holds of it now.
-  void Note(int64_t id, Noted noted);
+  void Note(GrantRef ref, Noted noted);
 
  private:
   using Leases = absl::btree_map<int64_t, Running>;
 
-  void Start(Leases::iterator lease, absl::Duration now, absl::Duration time);
+  Leases::iterator Locate(GrantRef ref);
+  void Start(Leases::iterator lease, absl::Duration end, absl::Duration note_at);
 
   Leases leases_;
   absl::btree_set<std::pair<absl::Duration, int64_t>> ends_;  // of those that are not ending

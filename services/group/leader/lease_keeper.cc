@@ -12,12 +12,15 @@ namespace {
 
 // How late the end of a lease is noticed, at most.
 constexpr absl::Duration kLook = absl::Milliseconds(200);
-// ... and that its rest is to be noted.
-constexpr absl::Duration kLookForRests = absl::Seconds(1);
+// Minimum interval between two checkpoints.
+constexpr absl::Duration kCheckpointInterval = absl::Seconds(1);
+// The time since the last checkpoint is lost in a leader change. It may grow to this fraction of
+// the leader's term or of the shortest remaining TTL, whichever is less. A stable leader with
+// long-lived leases therefore writes rarely.
+constexpr int kCheckpointLagDivisor = 16;
 
-// Revocations in the log at the same time, unless one has as many keys as others may wait for.
-constexpr size_t kMostEnding = 128;
-constexpr int64_t kManyKeys = 1000;
+// Limit on revocations of small leases in flight.
+constexpr size_t kMaxSmallRevocations = 64;
 
 // When a revocation that was refused is tried again.
 constexpr absl::Duration kPause = absl::Seconds(1);
@@ -38,9 +41,10 @@ LeaseKeeper::LeaseKeeper(const Options& options, Group* group)
     EndLeases();
     done();
   });
-  group_->duties().Every(kLookForRests, [this](const paxos::ReplicaStatus& leading, Done done) {
-    NoteRests(leading.leader_ballot, std::numeric_limits<int64_t>::min(), std::move(done));
-  });
+  group_->duties().Every(
+      kCheckpointInterval, [this](const paxos::ReplicaStatus& leading, Done done) {
+        Checkpoint(leading.leader_ballot, std::numeric_limits<int64_t>::min(), std::move(done));
+      });
 }
 
 void LeaseKeeper::Propose(const paxos::Ballot& ballot, const kv::Request& request,
@@ -65,8 +69,11 @@ void LeaseKeeper::TakeOver(const paxos::Ballot& ballot, Done done) {
               absl::MutexLock lock(&mutex_);
               ballot_ = ballot;
               clock_.emplace();
-              ending_ = 0;
-              most_ending_ = 1;
+              // The lease time resumes one election timeout from now, which extends every lease.
+              const auto& stored = std::get<kv::LeaseCheckpointResponse>(outcome.result.response);
+              const absl::Duration now = Now();
+              const absl::Duration resume = now + options_.election_timeout;
+              term_ = {.start = now, .origin = resume - absl::Milliseconds(stored.time_ms)};
             }
             Load(ballot, 0, done);
           });
@@ -106,9 +113,9 @@ void LeaseKeeper::OnApplied(absl::Span<const kv::Result> results) {
     if (!group_->duties().Leads(ballot_)) {
       clock_.reset();
     } else if (granted != nullptr) {
-      clock_->Grant(granted->id, granted->ttl, Now());
+      clock_->Grant({granted->id, granted->grant}, granted->ttl, Now());
     } else if (!revoked->more) {
-      clock_->Forget(revoked->id);
+      clock_->Forget({revoked->id, revoked->grant});
     }
   }
 }
@@ -116,74 +123,109 @@ void LeaseKeeper::OnApplied(absl::Span<const kv::Result> results) {
 // --- leases that are over ----------------------------------------------------------------------
 
 void LeaseKeeper::EndLeases() {
-  std::vector<int64_t> over;
+  std::vector<kv::LeaseRevokeRequest> requests;
   paxos::Ballot ballot;
   {
     absl::MutexLock lock(&mutex_);
     if (!clock_.has_value()) return;
-    over = clock_->TakeEnded(Now(), most_ending_ - std::min(ending_, most_ending_));
-    ending_ += over.size();
     ballot = ballot_;
+    const size_t room = kMaxSmallRevocations - term_.small_revocations;
+    for (const GrantRef& ref : clock_->TakeEnded(Now(), room)) {
+      requests.push_back({.id = ref.id, .grant = ref.grant});
+      ++term_.small_revocations;
+    }
+    if (!term_.large_revocation && !term_.large.empty()) {
+      const GrantRef ref = term_.large.front();
+      term_.large.pop_front();
+      requests.push_back({.id = ref.id, .grant = ref.grant, .large = true});
+      term_.large_revocation = true;
+    }
   }
-  for (const int64_t id : over) {
-    Propose(ballot, kv::LeaseRevokeRequest{id},
-            [this, ballot, id](const ProposeOutcome& outcome) { OnEnded(ballot, id, outcome); });
+  for (const kv::LeaseRevokeRequest& request : requests) {
+    Propose(ballot, request, [this, ballot, request](const ProposeOutcome& outcome) {
+      OnEnded(ballot, request, outcome);
+    });
   }
 }
 
-void LeaseKeeper::OnEnded(const paxos::Ballot& ballot, int64_t id, const ProposeOutcome& outcome) {
+void LeaseKeeper::OnEnded(const paxos::Ballot& ballot, const kv::LeaseRevokeRequest& request,
+                          const ProposeOutcome& outcome) {
   const bool done = IsDone(outcome);
   {
     absl::MutexLock lock(&mutex_);
     if (!Has(ballot)) return;
-    --ending_;
-    if (done) {
-      const auto& revoked = std::get<kv::LeaseRevokeResponse>(outcome.result.response);
-      const bool heavy = revoked.more || revoked.keys > kManyKeys;
-      most_ending_ = heavy ? 1 : std::min(2 * most_ending_, kMostEnding);
-    }
-    const LeaseClock::Running* lease = clock_->Find(id);
-    if (lease == nullptr || !lease->ending) {
-      // OnApplied has seen its end, and perhaps a new one by the same id.
-    } else if (outcome.result.error == kv::Error::kLeaseNotFound) {
-      clock_->Forget(id);
-    } else {
-      clock_->EndAgain(id, done ? Now() : Now() + kPause);
+    if (!request.large) --term_.small_revocations;
+    const GrantRef ref{request.id, request.grant};
+    if (!done) {
+      clock_->EndAgain(ref, Now() + kPause);
+    } else if (std::get<kv::LeaseRevokeResponse>(outcome.result.response).more) {
+      term_.large.push_back(ref);
     }
   }
-  // Not after a refusal: the next would be refused, too.
-  if (done) EndLeases();
+  if (request.large) {
+    // Leave the applier to other writes for as long as this revocation took.
+    group_->duties().After(done ? outcome.result.apply_time : kPause,
+                           [this, ballot] { AllowLargeRevocation(ballot); });
+  } else if (done) {  // After a rejection the next revocation would be rejected too.
+    EndLeases();
+  }
 }
 
-// --- what the log holds of their rests ---------------------------------------------------------
+void LeaseKeeper::AllowLargeRevocation(const paxos::Ballot& ballot) {
+  {
+    absl::MutexLock lock(&mutex_);
+    if (!Has(ballot)) return;
+    term_.large_revocation = false;
+  }
+  EndLeases();
+}
 
-void LeaseKeeper::NoteRests(const paxos::Ballot& ballot, int64_t from, Done done) {
-  LeaseClock::Rests rests;
+// --- checkpoints -------------------------------------------------------------------------------
+
+void LeaseKeeper::Checkpoint(const paxos::Ballot& ballot, int64_t from, Done done) {
+  kv::LeaseCheckpointRequest request;
+  LeaseClock::CheckpointPage page;
+  bool needed = false;
   {
     absl::MutexLock lock(&mutex_);
     if (!Has(ballot)) return done();
-    rests = clock_->TakeRests(from, Now());
+    const absl::Duration now = Now();
+    page = clock_->TakeCheckpoints(from, now);
+    // The current time is rounded down and deadlines are rounded up, so no lease ends early.
+    request.time_ms = std::max<int64_t>(0, absl::ToInt64Milliseconds(now - term_.origin));
+    for (const auto& [ref, end] : page.due) {
+      const int64_t end_ms = std::max<int64_t>(0, absl::ToInt64Milliseconds(end - term_.origin));
+      request.leases.push_back({.id = ref.id, .grant = ref.grant, .time_ms = end_ms + 1});
+    }
+    needed = !request.leases.empty();
+    if (page.earliest_end.has_value()) {
+      const absl::Duration max_lag =
+          std::min(now - term_.start, *page.earliest_end - now) / kCheckpointLagDivisor;
+      needed = needed || now - term_.last_checkpoint >= std::max(max_lag, kCheckpointInterval);
+    }
+    if (needed) term_.last_checkpoint = now;
   }
-  const auto go_on = [this, ballot, next = rests.next, done = std::move(done)] {
+  const auto go_on = [this, ballot, next = page.next, done = std::move(done)] {
     if (!next.has_value()) return done();
     group_->duties().After(absl::ZeroDuration(),
-                           [this, ballot, next, done] { NoteRests(ballot, *next, done); });
+                           [this, ballot, next, done] { Checkpoint(ballot, *next, done); });
   };
-  if (rests.leases.empty()) return go_on();
-  Note(ballot, std::move(rests.leases), go_on);
+  if (!needed) return go_on();
+  ProposeCheckpoint(ballot, request, go_on);
 }
 
-void LeaseKeeper::Note(const paxos::Ballot& ballot, Rests rests, Done done) {
-  const kv::LeaseCheckpointRequest request{rests};
+void LeaseKeeper::ProposeCheckpoint(const paxos::Ballot& ballot,
+                                    const kv::LeaseCheckpointRequest& request, Done done) {
   Propose(ballot, request,
-          [this, ballot, rests = std::move(rests), done](const ProposeOutcome& outcome) {
+          [this, ballot, leases = request.leases, done](const ProposeOutcome& outcome) {
             {
               absl::MutexLock lock(&mutex_);
-              for (const auto& [id, seconds] : rests) {
+              for (const auto& [id, grant, time_ms] : leases) {
                 if (!Has(ballot)) break;
-                // Refused: what the log holds may be less than all.
-                clock_->Note(id, IsDone(outcome) && seconds == 0 ? LeaseClock::Noted::kWhole
-                                                                 : LeaseClock::Noted::kLess);
+                // After a failure the log may or may not hold a deadline.
+                const bool cleared = IsDone(outcome) && time_ms == 0;
+                clock_->Note({id, grant},
+                             cleared ? LeaseClock::Noted::kWhole : LeaseClock::Noted::kLess);
               }
             }
             done();
@@ -197,7 +239,7 @@ void LeaseKeeper::Ask(std::vector<LeaseQuestion> questions, absl::Duration deadl
   group_->AwaitReadable(deadline, [this, asked_at = Now(), questions = std::move(questions),
                                    done = std::move(done)](Failure failure) {
     std::vector<LeaseAnswer> answers(questions.size());
-    Rests to_note;
+    Deadlines to_clear;
     paxos::Ballot ballot;
     {
       absl::MutexLock lock(&mutex_);
@@ -209,17 +251,17 @@ void LeaseKeeper::Ask(std::vector<LeaseQuestion> questions, absl::Duration deadl
         ballot = ballot_;
         const std::shared_ptr<const kv::ReadView> view = around_.state->View();
         for (size_t i = 0; i < questions.size(); ++i) {
-          answers[i] = Answer(questions[i], *view, to_note);
+          answers[i] = Answer(questions[i], *view, to_clear);
         }
       }
     }
-    if (!to_note.empty()) Note(ballot, std::move(to_note), [] {});
+    if (!to_clear.empty()) ProposeCheckpoint(ballot, {.leases = std::move(to_clear)}, [] {});
     done(std::move(answers));
   });
 }
 
 LeaseAnswer LeaseKeeper::Answer(const LeaseQuestion& question, const kv::ReadView& view,
-                                Rests& to_note) {
+                                Deadlines& to_clear) {
   using Kind = LeaseAnswer::Kind;
   const LeaseClock::Running* lease = clock_->Find(question.id);
   if (lease == nullptr) {
@@ -228,6 +270,7 @@ LeaseAnswer LeaseKeeper::Answer(const LeaseQuestion& question, const kv::ReadVie
     const bool gone = stored.error == kv::Error::kNone && !stored.response.has_value();
     return {gone ? Kind::kNoLease : Kind::kAskAgain, 0};
   }
+  if (question.grant != 0 && question.grant != lease->grant) return {Kind::kNoLease, 0};
   const absl::Duration now = Now();
   if (!question.renew) {
     // A new leader may leave a lease more than it was granted; clients are not told.
@@ -236,14 +279,13 @@ LeaseAnswer LeaseKeeper::Answer(const LeaseQuestion& question, const kv::ReadVie
   }
   // Its end is under way: the answer is that there is no such lease, but not before that is true.
   if (lease->ending || lease->end <= now) return {};
-  if (lease->noted == LeaseClock::Noted::kLess) {
-    clock_->Note(question.id, LeaseClock::Noted::kChanging);
-    to_note.push_back({question.id, 0});
-    return {};
-  }
   if (lease->noted == LeaseClock::Noted::kChanging) return {};
   clock_->Renew(question.id, now);
-  return {Kind::kSeconds, lease->ttl};
+  if (lease->noted == LeaseClock::Noted::kWhole) return {Kind::kSeconds, lease->ttl};
+  // The caller retries, and is acknowledged once the checkpoint has been cleared.
+  clock_->Note({question.id, lease->grant}, LeaseClock::Noted::kChanging);
+  to_clear.push_back({.id = question.id, .grant = lease->grant});
+  return {};
 }
 
 }  // namespace synod::group

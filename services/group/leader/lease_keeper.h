@@ -5,9 +5,11 @@
 //               its TTL again, or what was noted of it, and an election timeout more.
 //   renewal     It is answered when a quorum has confirmed, after the question came, that this
 //               replica leads. Nothing goes through the log.
-//   end         A lease that is over is revoked through the log: a few at a time, so that a
-//               hundred thousand that end together hold up no write.
-//   checkpoint  The rest of a lease that is not renewed is noted in the log for the next leader.
+//   expiry      An expired lease is revoked through the log. Small leases go a few at a time and
+//               large ones one at a time, so that other writes are applied in between.
+//   checkpoint  The deadline of a lease that is not being renewed is written to the log once. While
+//               such leases exist, the leader advances the lease time (kv/leases.h), so that the
+//               next leader continues their TTLs instead of restarting them.
 //
 // Invariants:
 //   1. A lease does not end before its TTL has passed since the last renewal was acknowledged,
@@ -16,6 +18,8 @@
 //      be late.
 //   2. The log holds no shorter rest than an acknowledged renewal gave. So the first renewal after
 //      a checkpoint does go through the log, as in etcd.
+//   3. Every proposal names the grant that it refers to, because a lease ID can be revoked and
+//      granted again while the proposal is in flight.
 //
 // Thread-safety: all methods from any thread.
 #ifndef SYNOD_SERVICES_GROUP_LEADER_LEASE_KEEPER_H_
@@ -23,6 +27,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <deque>
 #include <functional>
 #include <optional>
 #include <vector>
@@ -54,19 +59,33 @@ class LeaseKeeper {
 
  private:
   using Done = std::function<void()>;
-  using Rests = std::vector<kv::LeaseCheckpointRequest::Remaining>;
+  using Deadlines = std::vector<kv::LeaseCheckpointRequest::Deadline>;
+
+  // State that starts over with each takeover.
+  struct Term {
+    absl::Duration start{};            // monotonic time of the takeover
+    absl::Duration origin{};           // monotonic time that corresponds to lease time zero
+    absl::Duration last_checkpoint{};  // monotonic
+    size_t small_revocations = 0;      // in flight
+    bool large_revocation = false;     // one is in flight, or the pause after it is running
+    std::deque<GrantRef> large{};      // expired leases that wait for a large revocation
+  };
 
   bool Took(const paxos::Ballot& ballot);
   void TakeOver(const paxos::Ballot& ballot, Done done);
   // Gives a time to those leases of the state that have none.
   void Load(const paxos::Ballot& ballot, int64_t after, Done done);
   void EndLeases();
-  void OnEnded(const paxos::Ballot& ballot, int64_t id, const ProposeOutcome& outcome);
-  void NoteRests(const paxos::Ballot& ballot, int64_t from, Done done);
-  // Precondition: they are kChanging.
-  void Note(const paxos::Ballot& ballot, Rests rests, Done done);
-  // `to_note` gets what the log must hold before a lease can be renewed.
-  LeaseAnswer Answer(const LeaseQuestion& question, const kv::ReadView& view, Rests& to_note)
+  void OnEnded(const paxos::Ballot& ballot, const kv::LeaseRevokeRequest& request,
+               const ProposeOutcome& outcome);
+  void AllowLargeRevocation(const paxos::Ballot& ballot);
+  // Writes the checkpoints that are due, page by page, starting at lease ID `from`.
+  void Checkpoint(const paxos::Ballot& ballot, int64_t from, Done done);
+  // Precondition: the leases in `request` are kChanging.
+  void ProposeCheckpoint(const paxos::Ballot& ballot, const kv::LeaseCheckpointRequest& request,
+                         Done done);
+  // Adds to `to_clear` the checkpoint that must be cleared before the lease can be renewed.
+  LeaseAnswer Answer(const LeaseQuestion& question, const kv::ReadView& view, Deadlines& to_clear)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   // Decided at this ballot. Its outcome is known unless this replica does not lead any more.
@@ -83,8 +102,7 @@ class LeaseKeeper {
   absl::Mutex mutex_;
   paxos::Ballot ballot_ ABSL_GUARDED_BY(mutex_);             // of the last take-over
   std::optional<LeaseClock> clock_ ABSL_GUARDED_BY(mutex_);  // none when that ballot is over
-  size_t ending_ ABSL_GUARDED_BY(mutex_) = 0;                // revocations that were proposed
-  size_t most_ending_ ABSL_GUARDED_BY(mutex_) = 1;           // at a time
+  Term term_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod::group

@@ -13,6 +13,7 @@ namespace synod::group {
 struct LeaseQuestion {
   int64_t id = 0;
   bool renew = false;  // gives it all of its TTL again; else it is only asked about
+  int64_t grant = 0;   // if nonzero, any other grant of `id` yields kNoLease (kv::Lease::grant)
 };
 
 struct LeaseAnswer {

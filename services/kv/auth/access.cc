@@ -1,7 +1,6 @@
 #include "services/kv/auth/access.h"
 
 #include <algorithm>
-#include <limits>
 #include <utility>
 
 #include "services/kv/leases.h"
@@ -9,6 +8,8 @@
 
 namespace synod::kv {
 namespace {
+
+constexpr size_t kLeasesPerPage = 1024;
 
 // Adds up what a request and all that it contains need. One function for each kind; what has none
 // is root's.
@@ -46,7 +47,9 @@ class Needs {
 
   void operator()(const OpenSessionRequest&) { ForUsers(); }
   void operator()(const LeaseGrantRequest&) { ForUsers(); }
-  void operator()(const LeaseRevokeRequest& revoke) { Lease(Right::kWrite, revoke.id); }
+  void operator()(const LeaseRevokeRequest& revoke) {
+    Lease(Right::kWrite, revoke.id, revoke.grant);
+  }
   void operator()(const RenewLease& renew) { Lease(Right::kWrite, renew.id); }
   void operator()(const ShowLease& show) {
     ForUsers();
@@ -84,12 +87,12 @@ class Needs {
     access_.keys.push_back({right, std::move(span)});
   }
 
-  void Lease(Right right, int64_t id) {
+  void Lease(Right right, int64_t id, int64_t grant = 0) {
     ForUsers();
     const bool known = std::any_of(
         access_.leases.begin(), access_.leases.end(),
         [&](const Access::LeaseKeys& one) { return one.right == right && one.lease == id; });
-    if (!known) access_.leases.push_back({right, id});
+    if (!known) access_.leases.push_back({right, id, grant});
   }
 
   Access access_;
@@ -110,15 +113,18 @@ const KeySet& KeysOf(const User& user, Right right) {
 absl::StatusOr<bool> MayTouch(const User& user, const Access::LeaseKeys& keys,
                               const Versions& versions) {
   const KeySet& allowed = KeysOf(user, keys.right);
-  const auto is_allowed = [&](absl::string_view key) { return allowed.Contains(key); };
-  if (keys.lease != 0) return HoldsForKeys(versions, keys.lease, is_allowed);
-  const auto leases = ListLeases(versions, 0, std::numeric_limits<size_t>::max());
-  if (!leases.ok()) return leases.status();
-  for (const Lease& lease : *leases) {
-    const absl::StatusOr<bool> holds = HoldsForKeys(versions, lease.id, is_allowed);
-    if (!holds.ok() || !*holds) return holds;
+  if (keys.lease != 0) return ContainsLeaseKeys(allowed, versions, keys.lease, keys.grant);
+  for (int64_t after = 0;;) {
+    const auto leases = ListLeases(versions, after, kLeasesPerPage);
+    if (!leases.ok()) return leases.status();
+    for (const Lease& lease : *leases) {
+      const absl::StatusOr<bool> contains =
+          ContainsLeaseKeys(allowed, versions, lease.id, lease.grant);
+      if (!contains.ok() || !*contains) return contains;
+    }
+    if (leases->size() < kLeasesPerPage) return true;
+    after = leases->back().id;
   }
-  return true;
 }
 
 }  // namespace

@@ -36,6 +36,7 @@ struct Access {
   struct LeaseKeys {
     Right right = Right::kRead;
     int64_t lease = 0;  // 0: of all leases
+    int64_t grant = 0;  // if nonzero, another grant of `lease` needs no permission
   };
 
   To to = To::kRoot;

@@ -88,6 +88,7 @@ template <class Codec>
 void Fields(Codec& codec, Of<Codec, LeaseGrantResponse>& grant) {
   codec.Number(grant.id);
   codec.Number(grant.ttl);
+  codec.Number(grant.grant);
 }
 
 template <class Codec>
@@ -95,6 +96,7 @@ void Fields(Codec& codec, Of<Codec, LeaseRevokeResponse>& revoke) {
   codec.Number(revoke.id);
   codec.Number(revoke.keys);
   codec.Bool(revoke.more);
+  codec.Number(revoke.grant);
 }
 
 template <class Codec>

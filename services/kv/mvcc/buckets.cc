@@ -13,11 +13,14 @@ constexpr absl::string_view kLowest("\0", 1);
 
 }  // namespace
 
-Position DeletedAfter(const Deletions* deletions, Position position) {
+Position DeletedAfter(const Deletions* deletions, const Version& version) {
   if (deletions == nullptr) return Position();
-  const auto deletion = std::upper_bound(
-      deletions->begin(), deletions->end(), position,
+  const auto later = std::upper_bound(
+      deletions->begin(), deletions->end(), version.position,
       [](Position written, const Deletion& one) { return written < one.position; });
+  const auto deletion = std::find_if(later, deletions->end(), [&](const Deletion& one) {
+    return one.lease == 0 || one.lease == version.lease;
+  });
   return deletion == deletions->end() ? Position() : deletion->position;
 }
 

@@ -5,7 +5,8 @@
 // a whole bucket leaves these records as they are and notes the position here: a version older than
 // a deletion of its bucket is not live from that position on. A deletion is kept as long as it took
 // the newest version of some key; when such a key is written again, its history says what became of
-// the older version.
+// the older version. The revocation of a large lease is a deletion that applies only to the
+// versions with that lease.
 //
 // Where buckets begin and end shows in no answer; replicas need not agree on it.
 //
@@ -24,6 +25,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
+#include "absl/types/span.h"
 #include "services/kv/mvcc/format.h"
 #include "services/storage/engine.h"
 
@@ -31,9 +33,9 @@ namespace synod::kv {
 
 class Versions;
 
-// When one of `deletions` took a version written at `position`; Position() when none did. Null is
-// as good as empty.
-Position DeletedAfter(const Deletions* deletions, Position position);
+// Returns the position at which one of `deletions` deleted `version`, or Position() if none did.
+// Uses only the version's position and lease. `deletions` may be null.
+Position DeletedAfter(const Deletions* deletions, const Version& version);
 
 class Buckets {
  public:
@@ -81,6 +83,10 @@ class Buckets {
 
   // Takes every live key of `inside`.
   void Delete(const Inside& inside, Position position);
+
+  // Deletes the keys of `lease` with one update per bucket. Precondition: `keys` are ascending and
+  // include every live key of the lease in each bucket that holds one of them.
+  void DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys, Position position);
 
   // Undo takes back what has changed since Begin.
   void Begin() { undo_.clear(); }
@@ -143,6 +149,7 @@ class Buckets {
 
   Chunk& Own(size_t chunk);
   void Set(Place place, Bucket bucket);
+  void AddDeletion(Place place, const Deletion& deletion);
   absl::Status Balance(const Versions& versions, uint32_t most, size_t chunk,
                        storage::EngineBatch& batch);
   static absl::Status Split(const Versions& versions, Seams seams, const Bucket& bucket,

@@ -15,7 +15,7 @@ std::shared_ptr<const Deletions> WithOneLess(const Deletions& deletions, Positio
   Deletions left;
   for (const Deletion& deletion : deletions) {
     const uint32_t keys = deletion.keys - (deletion.position == position ? 1 : 0);
-    if (keys > 0) left.push_back({deletion.position, keys});
+    if (keys > 0) left.push_back({deletion.position, keys, deletion.lease});
   }
   return left.empty() ? nullptr : std::make_shared<const Deletions>(std::move(left));
 }
@@ -57,8 +57,7 @@ void Buckets::Update(absl::string_view key, const Version* before, const Version
 
   const Place place = Locate(key);
   Bucket bucket = At(place);
-  const Position taken =
-      was_live ? DeletedAfter(bucket.deletions.get(), before->position) : Position();
+  const Position taken = was_live ? DeletedAfter(bucket.deletions.get(), *before) : Position();
   if (was_live && is_live && taken == Position()) return;
   if (taken != Position()) {
     bucket.deletions = WithOneLess(*bucket.deletions, taken);
@@ -91,15 +90,30 @@ absl::Status Buckets::SplitAt(const Versions& versions, absl::string_view key) {
 void Buckets::Delete(const Inside& inside, Position position) {
   for (Place at = Locate(inside.lower); !AtEnd(at) && *At(at).lower != inside.upper;
        at = Next(at)) {
-    Bucket bucket = At(at);
-    if (bucket.live == 0) continue;
-    Deletions deletions = bucket.deletions == nullptr ? Deletions() : *bucket.deletions;
-    deletions.push_back({position, bucket.live});
-    bucket.deletions = std::make_shared<const Deletions>(std::move(deletions));
-    bucket.live = 0;
-    undo_.push_back({At(at)});
-    Set(at, std::move(bucket));
+    if (At(at).live > 0) AddDeletion(at, {position, At(at).live});
   }
+}
+
+void Buckets::DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
+                              Position position) {
+  while (!keys.empty()) {
+    const Place place = Locate(keys.front());
+    const absl::string_view upper = UpperOf(place);
+    const auto end = upper.empty() ? keys.end() : std::lower_bound(keys.begin(), keys.end(), upper);
+    const auto count = static_cast<uint32_t>(end - keys.begin());
+    AddDeletion(place, {position, count, lease});
+    keys.remove_prefix(count);
+  }
+}
+
+void Buckets::AddDeletion(Place place, const Deletion& deletion) {
+  Bucket bucket = At(place);
+  Deletions deletions = bucket.deletions == nullptr ? Deletions() : *bucket.deletions;
+  deletions.push_back(deletion);
+  bucket.deletions = std::make_shared<const Deletions>(std::move(deletions));
+  bucket.live -= deletion.keys;
+  undo_.push_back({At(place)});
+  Set(place, std::move(bucket));
 }
 
 void Buckets::Undo() {
@@ -192,7 +206,7 @@ absl::Status Buckets::Split(const Versions& versions, Seams seams, const Bucket&
         if (!seams.at.empty() && key >= seams.at) split(std::exchange(seams.at, {}));
         ++parts.back().keys;
         if (!newest.version.live()) return damage.ok();
-        const Position deleted = DeletedAfter(&taken, newest.version.position);
+        const Position deleted = DeletedAfter(&taken, newest.version);
         const auto deletion = std::find_if(taken.begin(), taken.end(), [&](const Deletion& one) {
           return one.position == deleted;
         });

@@ -11,7 +11,7 @@ constexpr absl::string_view kReplacedPrefix = "kv.replaced.";
 constexpr absl::string_view kLeasePrefix = "kv.lease.";
 constexpr absl::string_view kAttachedPrefix = "kv.attached.";
 constexpr size_t kPositionBytes = 12;
-constexpr size_t kVersionBytes = 41;  // without the value
+constexpr size_t kVersionBytes = 49;  // without the value
 
 template <std::unsigned_integral T>
 void AppendBigEndian(std::string& out, T value) {
@@ -54,6 +54,7 @@ void AppendContent(std::string& out, const Version& version) {
   AppendNumber(out, version.create_revision);
   AppendNumber(out, version.version);
   AppendNumber(out, version.lease);
+  if (version.lease != 0) AppendNumber(out, version.grant);
   AppendBytes(out, version.value);
   const bool apart = version.apart != Position();
   AppendFixed(out, static_cast<uint8_t>(apart));
@@ -64,6 +65,7 @@ void ReadContent(ByteReader& reader, Version* version) {
   version->create_revision = ReadNumber(reader);
   version->version = ReadNumber(reader);
   version->lease = ReadNumber(reader);
+  version->grant = version->lease != 0 ? ReadNumber(reader) : 0;
   version->value = reader.Bytes();
   version->apart = reader.Fixed<uint8_t>() != 0 ? ReadPosition(reader) : Position();
 }
@@ -114,6 +116,11 @@ std::string EncodeHistory(const HistoryRecord& record) {
     out.append(record.upper.data(), record.upper.size());
     return out;
   }
+  if (record.kind == HistoryRecord::Kind::kDeleteKeys) {
+    AppendBytes(out, record.upper);
+    out.append(record.keys.data(), record.keys.size());
+    return out;
+  }
   AppendPosition(out, record.jump);
   if (record.replaced) {
     AppendPosition(out, record.replaced->version.position);
@@ -126,11 +133,16 @@ std::string EncodeHistory(const HistoryRecord& record) {
 bool DecodeHistory(absl::string_view bytes, HistoryRecord* record) {
   ByteReader reader(bytes);
   const auto kind = reader.Fixed<uint8_t>();
-  if (kind > static_cast<uint8_t>(HistoryRecord::Kind::kDeleteRange)) return false;
+  if (kind > static_cast<uint8_t>(HistoryRecord::Kind::kDeleteKeys)) return false;
   *record = {};
   record->kind = static_cast<HistoryRecord::Kind>(kind);
   if (record->kind == HistoryRecord::Kind::kDeleteRange) {
     record->upper = reader.rest();
+    return reader.ok();
+  }
+  if (record->kind == HistoryRecord::Kind::kDeleteKeys) {
+    record->upper = reader.Bytes();
+    record->keys = reader.rest();
     return reader.ok();
   }
   record->jump = ReadPosition(reader);
@@ -176,6 +188,7 @@ std::string EncodeBucket(uint32_t keys, uint32_t live, const Deletions* deletion
   for (const Deletion& deletion : *deletions) {
     AppendPosition(out, deletion.position);
     AppendFixed(out, deletion.keys);
+    AppendNumber(out, deletion.lease);
   }
   return out;
 }
@@ -185,7 +198,7 @@ bool DecodeBucket(absl::string_view bytes, BucketRecord* record) {
   *record = {.keys = reader.Fixed<uint32_t>(), .live = reader.Fixed<uint32_t>(), .deletions = {}};
   while (reader.ok() && !reader.done()) {
     const Position position = ReadPosition(reader);
-    record->deletions.push_back({position, reader.Fixed<uint32_t>()});
+    record->deletions.push_back({position, reader.Fixed<uint32_t>(), ReadNumber(reader)});
   }
   return reader.ok();
 }
@@ -204,19 +217,23 @@ std::string BucketKeysEnd() {
   return end;
 }
 
-std::string EncodeLease(const Lease& lease) {
+std::string EncodeLease(const LeaseRecord& lease) {
   std::string out;
+  AppendNumber(out, lease.grant);
   AppendNumber(out, lease.ttl);
-  AppendNumber(out, lease.remaining);
+  AppendNumber(out, lease.deadline_ms);
+  AppendBytes(out, lease.first_key);
   return out;
 }
 
-bool DecodeLease(absl::string_view key, absl::string_view bytes, Lease* lease) {
+bool DecodeLease(absl::string_view key, absl::string_view bytes, LeaseRecord* lease) {
   if (key.size() != kLeasePrefix.size() + sizeof lease->id) return false;
   lease->id = static_cast<int64_t>(ReadBigEndian<uint64_t>(key.substr(kLeasePrefix.size())));
   ByteReader reader(bytes);
+  lease->grant = ReadNumber(reader);
   lease->ttl = ReadNumber(reader);
-  lease->remaining = ReadNumber(reader);
+  lease->deadline_ms = ReadNumber(reader);
+  lease->first_key = std::string(reader.Bytes());
   return reader.done();
 }
 
@@ -232,35 +249,45 @@ std::string LeaseKeysEnd() {
   return end;
 }
 
-std::string AttachedKey(int64_t lease, absl::string_view key) {
+std::string AttachedKey(int64_t lease, int64_t grant, absl::string_view key) {
   std::string out(kAttachedPrefix);
   AppendBigEndian(out, static_cast<uint64_t>(lease));
+  AppendBigEndian(out, static_cast<uint64_t>(grant));
   out.append(key.data(), key.size());
   return out;
 }
 
-std::string AttachedKeysEnd(int64_t lease) {
-  std::string end = AttachedKey(lease);
-  while (end.back() == '\xff') end.pop_back();
-  ++end.back();
-  return end;
-}
-
-absl::string_view KeyOfAttached(absl::string_view attached_key) {
-  return attached_key.substr(kAttachedPrefix.size() + sizeof(int64_t));
-}
-
-std::string EncodeBallot(const LeaderBallot& ballot) {
+std::string EncodeAttached(Position position) {
   std::string out;
-  AppendFixed(out, ballot.round);
-  AppendFixed(out, ballot.node.value());
+  AppendPosition(out, position);
   return out;
 }
 
-bool DecodeBallot(absl::string_view bytes, LeaderBallot* ballot) {
+bool DecodeAttached(absl::string_view bytes, Position* position) {
   ByteReader reader(bytes);
-  ballot->round = reader.Fixed<uint64_t>();
-  ballot->node = NodeId(reader.Fixed<uint64_t>());
+  *position = ReadPosition(reader);
+  return reader.done();
+}
+
+absl::string_view KeyOfAttached(absl::string_view attached_key) {
+  return attached_key.substr(kAttachedPrefix.size() + 2 * sizeof(int64_t));
+}
+
+std::string EncodeLeaseState(const LeaseState& state) {
+  std::string out;
+  AppendFixed(out, state.ballot.round);
+  AppendFixed(out, state.ballot.node.value());
+  AppendNumber(out, state.grants);
+  AppendNumber(out, state.time_ms);
+  return out;
+}
+
+bool DecodeLeaseState(absl::string_view bytes, LeaseState* state) {
+  ByteReader reader(bytes);
+  state->ballot.round = reader.Fixed<uint64_t>();
+  state->ballot.node = NodeId(reader.Fixed<uint64_t>());
+  state->grants = ReadNumber(reader);
+  state->time_ms = ReadNumber(reader);
   return reader.done();
 }
 

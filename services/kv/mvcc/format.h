@@ -3,6 +3,7 @@
 //   kCurrent  key                      -> the key's newest version or tombstone, and its skip path
 //   kHistory  position, key            -> what happened, and the version that it replaced
 //             position, key            -> for a large delete: from this key up to which one
+//             position, key            -> for a large revocation: a page of the deleted keys
 //   kValues   position, key            -> a large value, where a put wrote it
 //   kMeta     "kv.format", "kv.state"  -> format number; applied slot, revision, compaction floor
 //             "kv.alarms"              -> the alarms; absent when there never was one
@@ -11,8 +12,9 @@
 //             "kv.replaced." position, position, key
 //                                      -> from when on no newer state needs a large value, which
 //             "kv.lease." id           -> a lease
-//             "kv.attached." id, key   -> nothing; the newest version of the key has that lease
-//             "kv.lease_ballot"        -> the ballot of the leader that has the leases
+//             "kv.attached." id, grant, key
+//                                      -> position of the key's newest version, which has the lease
+//             "kv.lease_state"         -> the leader's ballot, number of grants, lease time
 //             "kv.dedup." ...          -> the deduplication table (dedup/records.h)
 //             "kv.configurations"      -> who the members are (StateMachine::configurations)
 //
@@ -40,7 +42,7 @@ inline constexpr char kFormatKey[] = "kv.format";
 inline constexpr char kStateKey[] = "kv.state";
 inline constexpr char kAlarmsKey[] = "kv.alarms";
 inline constexpr char kRightsKey[] = "kv.rights";
-inline constexpr char kLeaseBallotKey[] = "kv.lease_ballot";
+inline constexpr char kLeaseStateKey[] = "kv.lease_state";
 inline constexpr char kConfigurationsKey[] = "kv.configurations";
 
 // One version of a key: what a put wrote, or the tombstone of a delete.
@@ -49,6 +51,7 @@ struct Version {
   Revision create_revision = 0;
   int64_t version = 0;  // zero: a tombstone, with no lease and no value
   int64_t lease = 0;
+  int64_t grant = 0;          // Lease::grant of `lease`
   absl::string_view value{};  // empty when it lies apart
   Position apart{};           // where a large value lies in kValues; Position(): nowhere
 
@@ -81,12 +84,13 @@ struct Replaced {
 // What a command did to one key, or to all live ones of a range. The version written is not in it:
 // it is in kCurrent while it is the newest, afterwards in the key's next record.
 struct HistoryRecord {
-  enum class Kind : uint8_t { kPut, kDelete, kDeleteRange };
+  enum class Kind : uint8_t { kPut, kDelete, kDeleteRange, kDeleteKeys };
 
   Kind kind = Kind::kPut;
   Position jump{};                     // SkipPath::jump
   std::optional<Replaced> replaced{};  // none: no read above the floor finds an older version
-  absl::string_view upper{};           // kDeleteRange only: excluded; empty: to the end
+  absl::string_view upper{};           // kDeleteRange, kDeleteKeys: excluded; empty: to the end
+  absl::string_view keys{};            // kDeleteKeys only: ascending, encoded with AppendBytes
 };
 // Position and key are not in the value: they are the key. Keys of kValues have the same form.
 std::string EncodeHistory(const HistoryRecord& record);
@@ -103,6 +107,7 @@ absl::string_view ValueKeyOf(absl::string_view replaced_value_key);
 struct Deletion {
   Position position;
   uint32_t keys = 0;  // whose newest version it took
+  int64_t lease = 0;  // if nonzero, only keys attached to this lease were deleted
 };
 using Deletions = std::vector<Deletion>;  // ascending
 
@@ -118,16 +123,24 @@ absl::string_view LowerOfBucket(absl::string_view key);
 // Above the keys of all buckets.
 std::string BucketKeysEnd();
 
-// The id, which is not in the value, makes the key; ids ascend as unsigned numbers.
-std::string EncodeLease(const Lease& lease);
-bool DecodeLease(absl::string_view key, absl::string_view bytes, Lease* lease);
+// The stored form of a lease. The ID is in the record's key; IDs sort as unsigned numbers.
+struct LeaseRecord {
+  int64_t id = 0;
+  int64_t grant = 0;
+  int64_t ttl = 0;          // seconds
+  int64_t deadline_ms = 0;  // in lease time (leases.h); zero if there is no checkpoint
+  std::string first_key{};  // lower bound of the live keys; raised by a partial revocation
+};
+std::string EncodeLease(const LeaseRecord& lease);
+bool DecodeLease(absl::string_view key, absl::string_view bytes, LeaseRecord* lease);
 std::string LeaseKey(int64_t id);
 // Above the keys of all leases.
 std::string LeaseKeysEnd();
 
-std::string AttachedKey(int64_t lease, absl::string_view key = {});
-// Above all of the lease.
-std::string AttachedKeysEnd(int64_t lease);
+// Key and value of a record in the index of a lease's keys.
+std::string AttachedKey(int64_t lease, int64_t grant, absl::string_view key = {});
+std::string EncodeAttached(Position position);
+bool DecodeAttached(absl::string_view bytes, Position* position);
 // The user's key, of a key that AttachedKey made.
 absl::string_view KeyOfAttached(absl::string_view attached_key);
 
@@ -138,8 +151,15 @@ struct LeaderBallot {
 
   friend auto operator<=>(const LeaderBallot&, const LeaderBallot&) = default;
 };
-std::string EncodeBallot(const LeaderBallot& ballot);
-bool DecodeBallot(absl::string_view bytes, LeaderBallot* ballot);
+
+// State that all leases share.
+struct LeaseState {
+  LeaderBallot ballot{};  // the leader that took over the leases last
+  int64_t grants = 0;     // the highest grant number so far
+  int64_t time_ms = 0;    // lease time (leases.h)
+};
+std::string EncodeLeaseState(const LeaseState& state);
+bool DecodeLeaseState(absl::string_view bytes, LeaseState* state);
 
 // What every batch rewrites.
 struct State {

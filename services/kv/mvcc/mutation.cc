@@ -1,6 +1,7 @@
 #include "services/kv/mvcc/mutation.h"
 
 #include <algorithm>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -15,6 +16,9 @@ namespace {
 constexpr int64_t kKeysOfADelete = 4;
 constexpr int64_t kMostOneByOne = 1024;
 
+// Bytes that deleting a key individually is assumed to copy when its value has not been read.
+constexpr size_t kAssumedVersionBytes = 4096;
+
 }  // namespace
 
 absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, Allowance& allowance) {
@@ -25,7 +29,7 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, Allowance& 
   if (*found && !DecodeNewest(bytes, &current)) return DamagedRecord("version", request.key);
   const Version& old = current.version;
   const Deletions* deletions = writes_.buckets().DeletionsAt(request.key);
-  const bool live = old.live() && DeletedAfter(deletions, old.position) == Position();
+  const bool live = old.live() && DeletedAfter(deletions, old) == Position();
 
   PutResponse response;
   if (request.prev_kv && live) {
@@ -41,12 +45,31 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, Allowance& 
   next.create_revision = live ? old.create_revision : next.position.revision;
   next.version = live ? old.version + 1 : 1;
   next.lease = request.ignore_lease ? old.lease : request.lease;
+  if (live && next.lease == old.lease) {
+    next.grant = old.grant;
+  } else if (next.lease != 0) {
+    const absl::StatusOr<int64_t> grant = Attach(next.lease, request.key);
+    if (!grant.ok()) return grant.status();
+    next.grant = *grant;
+  }
   next.value = request.ignore_value ? old.value : absl::string_view(request.value);
   next.apart = request.ignore_value ? old.apart : Position();
   const absl::Status status = Write(request.key, *found ? &current : nullptr, next);
   if (!status.ok()) return status;
   ++changes_;
   return response;
+}
+
+absl::StatusOr<int64_t> Mutation::Attach(int64_t lease, const std::string& key) {
+  absl::StatusOr<std::optional<LeaseRecord>> found = ReadLease(writes_, lease);
+  if (!found.ok()) return found.status();
+  if (!found->has_value()) return DamagedRecord("version: no lease", key);
+  LeaseRecord& record = **found;
+  if (key < record.first_key) {
+    record.first_key = key;
+    writes_.PutMeta(LeaseKey(lease), EncodeLease(record));
+  }
+  return record.grant;
 }
 
 absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeRequest& request,
@@ -100,15 +123,18 @@ absl::StatusOr<int64_t> Mutation::DeleteEdge(const Span& span, Position position
   return static_cast<int64_t>(keys.size());
 }
 
-absl::StatusOr<int64_t> Mutation::DeleteKeys(absl::Span<const std::string> keys,
-                                             size_t most_bytes) {
-  const size_t before = writes_.bytes();
-  size_t deleted = 0;
-  for (; deleted < keys.size() && writes_.bytes() - before < most_bytes; ++deleted) {
-    if (absl::Status status = Delete(keys[deleted], next_position()); !status.ok()) return status;
+absl::Status Mutation::DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
+                                       absl::string_view upper) {
+  if (keys.empty()) return absl::OkStatus();
+  const Position position = next_position();
+  ++changes_;
+  if (!writes_.MayCopy(keys.size() * kAssumedVersionBytes)) {
+    return writes_.DeleteLeaseKeys(lease, keys, upper, position);
   }
-  if (deleted > 0) ++changes_;
-  return static_cast<int64_t>(deleted);
+  for (const std::string& key : keys) {
+    if (absl::Status status = Delete(key, position); !status.ok()) return status;
+  }
+  return absl::OkStatus();
 }
 
 absl::Status Mutation::Delete(absl::string_view key, Position position) {
@@ -127,7 +153,7 @@ absl::Status Mutation::Write(absl::string_view key, const Newest* current, const
   if (current != nullptr) {
     const Deletions* deletions = writes_.buckets().DeletionsAt(key);
     const Version& old = current->version;
-    const Replaced replaced{old, DeletedAfter(deletions, old.position)};
+    const Replaced replaced{old, DeletedAfter(deletions, old)};
     // What no read above the floor can find may be swept at any time: as good as not there.
     const bool readable = replaced.gone() == Position() || replaced.gone().revision > bounds_.floor;
     if (readable) record.replaced = replaced;

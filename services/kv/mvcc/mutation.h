@@ -29,9 +29,10 @@ class Mutation {
   absl::StatusOr<DeleteRangeResponse> DeleteRange(const DeleteRangeRequest& request,
                                                   Allowance& allowance);
 
-  // `keys` are live and ascend. Ends early when it has written `most_bytes`; gives how many it has
-  // deleted.
-  absl::StatusOr<int64_t> DeleteKeys(absl::Span<const std::string> keys, size_t most_bytes);
+  // Deletes `keys`, which are all the live keys of `lease` below `upper`, ascending. An empty
+  // `upper` means no bound.
+  absl::Status DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
+                               absl::string_view upper);
 
   const Versions& versions() const { return writes_; }
 
@@ -42,6 +43,10 @@ class Mutation {
   // Makes `next` the newest version of `key`; `current` is the present one, null when there is
   // none.
   absl::Status Write(absl::string_view key, const Newest* current, const Version& next);
+
+  // Prepares `lease`, which must exist, for a key that it does not have yet. Returns its grant
+  // number.
+  absl::StatusOr<int64_t> Attach(int64_t lease, const std::string& key);
 
   // Deletes the live keys of a part of one or two buckets. Gives their number.
   absl::StatusOr<int64_t> DeleteEdge(const Span& span, Position position);

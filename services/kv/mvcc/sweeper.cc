@@ -63,7 +63,7 @@ absl::StatusOr<bool> Sweeper::SweepBucket(Revision floor, WriteSet& writes, int&
           damage = DamagedRecord("version", key);
           return false;
         }
-        const Replaced now{newest.version, DeletedAfter(bucket.deletions, newest.version.position)};
+        const Replaced now{newest.version, DeletedAfter(bucket.deletions, newest.version)};
         if (now.gone() != Position() && now.gone().revision <= floor) {
           dead.push_back({std::string(key), newest.version});
           dead.back().version.value = {};

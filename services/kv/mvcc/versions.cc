@@ -7,6 +7,7 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
+#include "common/bytes.h"
 
 namespace synod::kv {
 namespace {
@@ -49,7 +50,7 @@ class LiveVisitor {
   bool operator()(absl::string_view key, absl::string_view bytes, const Deletions* deletions) {
     Newest newest;
     if (!DecodeNewest(bytes, &newest)) return Fail(DamagedRecord("version", key));
-    Replaced then{newest.version, DeletedAfter(deletions, newest.version.position)};
+    Replaced then{newest.version, DeletedAfter(deletions, newest.version)};
     const Until until = reading_.until;
     // Whether the key was deleted by itself or with others depends on the replica's buckets.
     const bool changed_since = std::max(then.version.position, then.gone()) >= until;
@@ -177,6 +178,27 @@ absl::Status FetchValue(const Versions& versions, absl::string_view key, Version
   return status;
 }
 
+absl::StatusOr<std::optional<LeaseRecord>> ReadLease(const Versions& versions, int64_t id) {
+  const std::string key = LeaseKey(id);
+  std::string bytes;
+  const absl::StatusOr<bool> found = versions.GetMeta(key, &bytes);
+  if (!found.ok()) return found.status();
+  if (!*found) return std::nullopt;
+  LeaseRecord lease;
+  if (!DecodeLease(key, bytes, &lease)) return DamagedRecord("lease", key);
+  return lease;
+}
+
+absl::Status WalkDeletedKeys(const HistoryRecord& record,
+                             absl::FunctionRef<bool(absl::string_view key)> visit) {
+  for (ByteReader reader(record.keys); !reader.done();) {
+    const absl::string_view key = reader.Bytes();
+    if (!reader.ok()) return DamagedRecord("list of deleted keys", record.upper);
+    if (!visit(key)) break;
+  }
+  return absl::OkStatus();
+}
+
 absl::Status WalkLive(const Versions& versions, KeyRange range, const Reading& reading,
                       VisitVersion visit) {
   if (!range.range_end.empty()) return WalkLiveIn(versions, SpanOf(range), reading, visit);
@@ -226,6 +248,9 @@ absl::StatusOr<std::optional<int64_t>> CountUndone(const Versions& versions, con
   int64_t records = 0;
   int64_t more = 0;
   absl::Status failure;
+  const auto in_span = [&span](absl::string_view key) {
+    return key >= span.lower && (span.upper.empty() || key < span.upper);
+  };
   const absl::Status status = versions.WalkHistory(
       until, kNewest, [&](Position position, absl::string_view key, const HistoryRecord& record) {
         if (++records > most_records) return false;
@@ -239,7 +264,14 @@ absl::StatusOr<std::optional<int64_t>> CountUndone(const Versions& versions, con
           }
           more += *count;
           records += *count;
-        } else if (key >= span.lower && (span.upper.empty() || key < span.upper)) {
+        } else if (record.kind == HistoryRecord::Kind::kDeleteKeys) {
+          failure = WalkDeletedKeys(record, [&](absl::string_view deleted) {
+            more += in_span(deleted);
+            ++records;
+            return true;
+          });
+          return failure.ok();
+        } else if (in_span(key)) {
           const bool was_live = record.replaced && record.replaced->gone() == Position();
           const bool is_live = record.kind == HistoryRecord::Kind::kPut;
           more += was_live - is_live;

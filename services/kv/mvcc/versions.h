@@ -11,6 +11,7 @@
 #include <atomic>
 #include <cstdint>
 #include <limits>
+#include <optional>
 #include <string>
 
 #include "absl/functional/function_ref.h"
@@ -110,6 +111,13 @@ constexpr Until After(Revision revision) {
 // Puts the value of `version` into it when it lies apart; `bytes` holds it then.
 absl::Status FetchValue(const Versions& versions, absl::string_view key, Version* version,
                         std::string* bytes);
+
+// Returns the lease with this ID, or nullopt if there is none.
+absl::StatusOr<std::optional<LeaseRecord>> ReadLease(const Versions& versions, int64_t id);
+
+// Visits the keys of a kDeleteKeys record in ascending order until `visit` returns false.
+absl::Status WalkDeletedKeys(const HistoryRecord& record,
+                             absl::FunctionRef<bool(absl::string_view key)> visit);
 
 // How a walk reads.
 struct Reading {

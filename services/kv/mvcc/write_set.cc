@@ -4,6 +4,8 @@
 #include <memory>
 #include <utility>
 
+#include "common/bytes.h"
+
 namespace synod::kv {
 
 using storage::Column;
@@ -14,6 +16,9 @@ namespace {
 // what they always may. The latter bounds the number of buckets that deletes make.
 constexpr size_t kCopiedInAll = 1024;
 constexpr size_t kAlwaysCopied = 8;
+
+// Approximate size of one kDeleteKeys record in the history.
+constexpr size_t kDeletedKeysPageBytes = 16 << 10;
 
 void AddTo(storage::EngineBatch& batch, Column column, const PendingRecords& pending) {
   for (const auto& [key, bytes] : pending.records()) {
@@ -127,17 +132,20 @@ void WriteSet::PutNewest(absl::string_view key, const Version* before, const New
   if (before != nullptr && before->apart != Position() && before->apart != version.apart) {
     replaced_values_.push_back(ReplacedValueKey(version.position, HistoryKey(before->apart, key)));
   }
-  if (before != nullptr && before->lease != 0 && before->lease != version.lease) {
-    EraseMeta(AttachedKey(before->lease, key));
+  if (before != nullptr && before->lease != 0 &&
+      (before->lease != version.lease || before->grant != version.grant)) {
+    EraseMeta(AttachedKey(before->lease, before->grant, key));
   }
-  if (version.lease != 0) PutMeta(AttachedKey(version.lease, key), "");
+  if (version.lease != 0) {
+    PutMeta(AttachedKey(version.lease, version.grant, key), EncodeAttached(version.position));
+  }
   newest_.Set(key, EncodeNewest(stored));
 }
 
 void WriteSet::EraseNewest(absl::string_view key, const Version& before) {
   buckets_.Update(key, &before, nullptr);
   if (before.apart != Position()) erased_values_.push_back(HistoryKey(before.apart, key));
-  if (before.lease != 0) EraseMeta(AttachedKey(before.lease, key));
+  if (before.lease != 0) EraseMeta(AttachedKey(before.lease, before.grant, key));
   newest_.Set(key, std::nullopt);
 }
 
@@ -162,6 +170,26 @@ absl::Status WriteSet::DeleteTogether(absl::string_view lower, absl::string_view
   if (status.ok()) status = buckets_.SplitAt(*this, upper);
   if (status.ok()) DeleteInside(buckets_.FindInside(lower, upper), position);
   return status;
+}
+
+absl::Status WriteSet::DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
+                                       absl::string_view upper, Position position) {
+  if (!upper.empty()) {
+    if (absl::Status status = buckets_.SplitAt(*this, upper); !status.ok()) return status;
+  }
+  buckets_.DeleteLeaseKeys(lease, keys, position);
+  while (!keys.empty()) {
+    std::string page;
+    size_t count = 0;
+    while (count < keys.size() && page.size() < kDeletedKeysPageBytes) {
+      AppendBytes(page, keys[count++]);
+    }
+    const std::string page_upper = keys[count - 1] + '\0';
+    AppendHistory(position, keys.front(),
+                  {.kind = HistoryRecord::Kind::kDeleteKeys, .upper = page_upper, .keys = page});
+    keys.remove_prefix(count);
+  }
+  return absl::OkStatus();
 }
 
 void WriteSet::AppendHistory(Position position, absl::string_view key,

@@ -11,6 +11,7 @@
 #include <utility>
 #include <vector>
 
+#include "absl/types/span.h"
 #include "services/kv/mvcc/pending_records.h"
 #include "services/kv/mvcc/version_cache.h"
 #include "services/kv/mvcc/versions.h"
@@ -54,6 +55,12 @@ class WriteSet final : public Versions {
   // DeleteTogether takes the live keys of [lower, upper) as whole buckets.
   bool MayCopy(size_t bytes) const;
   absl::Status DeleteTogether(absl::string_view lower, absl::string_view upper, Position position);
+
+  // Deletes `keys` without reading or rewriting their versions, and appends that to the history.
+  // Precondition: `keys` are all the live keys of `lease` below `upper`, ascending. An empty
+  // `upper` means no bound.
+  absl::Status DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
+                               absl::string_view upper, Position position);
 
   // Precondition: position and key are above all appended before.
   void AppendHistory(Position position, absl::string_view key, const HistoryRecord& record);

@@ -356,6 +356,20 @@ TEST(AuthServiceTest, WhoMayNotWriteItsKeysDoesNotKeepALeaseAlive) {
   guarded.served.node.Apply(kv::PutRequest{.key = "l", .lease = 7});
   EXPECT_EQ(renew(token), kDenied);
   EXPECT_EQ(guarded.Put(token, "k", 7), kDenied);
+
+  // The member has not applied the grant yet.
+  guarded.served.node.Apply(kv::LeaseRevokeRequest{7});
+  EXPECT_EQ(renew(token), "0");
+  guarded.served.node.ApplyWhenAwaited(kv::LeaseGrantRequest{7, 90});
+  EXPECT_EQ(renew(token), "90");
+
+  // With this many ranges the check does not run on the event loop.
+  for (int i = 0; i < 12; ++i) {
+    guarded.Change(kv::GrantPermission{"r", {kv::Right::kWrite, absl::StrCat("range", i)}});
+  }
+  EXPECT_EQ(renew(token), "90");
+  guarded.served.node.Apply(kv::PutRequest{.key = "z", .lease = 7});
+  EXPECT_EQ(renew(token), kDenied);
 }
 
 // With a certificate that one authority has signed, as deploy/local makes them.

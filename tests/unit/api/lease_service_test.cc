@@ -133,6 +133,28 @@ TEST_F(LeaseServiceTest, RevokingDeletesTheKeysAtOneRevision) {
   EXPECT_EQ(Put("a", 7), "5 etcdserver: requested lease not found");
 }
 
+TEST_F(LeaseServiceTest, RetriedRevocationOfALargeLeaseSparesALeaseThatReusesTheId) {
+  const auto revoke_with_request_id = [this] {
+    Context context;
+    context.AddMetadata("synod-request-id", "1/revoke");
+    pb::LeaseRevokeRequest request;
+    request.set_id(7);
+    pb::LeaseRevokeResponse response;
+    return Text(lease->LeaseRevoke(&context, request, &response));
+  };
+  Grant(7, 60);
+  for (int i = 0; i <= kv::kMaxSmallLeaseKeys; ++i) {
+    served.node.Apply(kv::PutRequest{.key = absl::StrCat(i), .lease = 7});
+  }
+  const kv::Revision before = served.node.View()->revision();
+  EXPECT_EQ(revoke_with_request_id(), "OK");
+  EXPECT_EQ(served.node.View()->revision(), before + 1);
+  EXPECT_EQ(Grant(7, 60), "OK");
+  Put("new", 7);
+  EXPECT_EQ(revoke_with_request_id(), "OK");
+  EXPECT_THAT(TimeToLive(7, /*keys=*/true).keys(), ElementsAre("new"));
+}
+
 TEST_F(LeaseServiceTest, TimeToLiveTellsWhatIsLeftAndTheKeysIfWanted) {
   Grant(7, 60);
   Put("b", 7);

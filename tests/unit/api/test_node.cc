@@ -284,7 +284,9 @@ void TestNode::AskAboutLease(const group::LeaseQuestion& question, absl::Duratio
   Enqueue(deadline, [this, question, done = std::move(done)](group::Failure failure) {
     using Kind = group::LeaseAnswer::Kind;
     const auto lease = machine_->View()->FindLease(question.id).response;
-    if (!lease) return done({failure, {Kind::kNoLease, 0}});
+    if (!lease || (question.grant != 0 && question.grant != lease->grant)) {
+      return done({failure, {Kind::kNoLease, 0}});
+    }
     done({failure, {Kind::kSeconds, question.renew ? lease->ttl : lease->ttl - 1}});
   });
 }

@@ -159,7 +159,9 @@ TEST_F(BackupTest, GoesOnLikeAnyOtherStore) {
     const kv::SlotCommands slot{restored.machine().applied().next(), {command}};
     return restored.machine().Apply({&slot, 1}).value()[0];
   };
-  EXPECT_EQ(std::get<kv::LeaseRevokeResponse>(apply(kv::LeaseRevokeRequest{7}).response).keys,
+  EXPECT_EQ(std::get<kv::LeaseRevokeResponse>(
+                apply(kv::LeaseRevokeRequest{.id = 7, .large = true}).response)
+                .keys,
             1000);
   const auto deleted = apply(kv::DeleteRangeRequest{.key = "k", .range_end = "l"});
   EXPECT_EQ(std::get<kv::DeleteRangeResponse>(deleted.response).deleted, 1000);

@@ -39,7 +39,8 @@ class LeaseKeeperTest : public ::testing::Test {
     group_.HearResults([this](absl::Span<const kv::Result> results) {
       keeper_.OnApplied(results);
       const auto ended = [](const kv::Result& result) {
-        return std::holds_alternative<kv::LeaseRevokeResponse>(result.response);
+        const auto* revoked = std::get_if<kv::LeaseRevokeResponse>(&result.response);
+        return revoked != nullptr && !revoked->more;
       };
       const auto count = std::count_if(results.begin(), results.end(), ended);
       most_at_once_ = std::max(most_at_once_, static_cast<size_t>(count));
@@ -55,6 +56,20 @@ class LeaseKeeperTest : public ::testing::Test {
     group_.Receive(NodeId(2), {paxos::Heartbeat{{round_ += 100, NodeId(2)}, Slot(), 1, Slot()}});
     group_.Run();
   }
+
+  void Submit(const kv::Request& request) {
+    group_->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(request),
+                    absl::InfiniteDuration(), [](ProposeOutcome) {});
+    group_.Run();
+  }
+  // Advances the clock in small steps, so that periodic work runs on time.
+  void PassInSteps(absl::Duration time) {
+    constexpr absl::Duration kStep = absl::Milliseconds(100);
+    for (; time > absl::ZeroDuration(); time -= kStep) {
+      group_.Pass(kStep);
+    }
+  }
+  absl::Duration Now() { return group_->around().clock->Monotonic(); }
 
   kv::Result Apply(const kv::Request& request) {
     std::optional<ProposeOutcome> outcome;
@@ -74,14 +89,18 @@ class LeaseKeeperTest : public ::testing::Test {
   }
   kv::Lease Stored(int64_t id) { return state_.View()->FindLease(id).response.value(); }
 
-  LeaseAnswer Ask(int64_t id, bool renew = false) {
+  LeaseAnswer Ask(int64_t id, bool renew = false, int64_t grant = 0) {
     std::vector<LeaseAnswer> answers;
-    keeper_.Ask({{id, renew}}, absl::InfiniteDuration(),
+    keeper_.Ask({{id, renew, grant}}, absl::InfiniteDuration(),
                 [&](std::vector<LeaseAnswer> given) { answers = std::move(given); });
     while (answers.empty()) group_.Pass(absl::Milliseconds(10));
     return answers.front();
   }
-  LeaseAnswer Renew(int64_t id) { return Ask(id, /*renew=*/true); }
+  // Tries twice, because the first attempt may only clear a checkpoint.
+  LeaseAnswer Renew(int64_t id) {
+    const LeaseAnswer first = Ask(id, /*renew=*/true);
+    return first.kind == Kind::kAskAgain ? Ask(id, /*renew=*/true) : first;
+  }
 
   static constexpr int64_t kNobody = 4711;
 
@@ -119,6 +138,7 @@ TEST_F(LeaseKeeperTest, ARenewedLeaseLivesItsTtlFromThen) {
 
 TEST_F(LeaseKeeperTest, RenewalsDoNotGoThroughTheLog) {
   Grant(1, 10);
+  Renew(1);
   const Slot applied = state_.View()->applied();
   for (int i = 0; i < 100; ++i) {
     group_.Pass(absl::Seconds(4));
@@ -140,6 +160,7 @@ TEST_F(LeaseKeeperTest, ALeaseThatIsOverCannotBeRenewedWhileItsEndIsUnderWay) {
 
 TEST_F(LeaseKeeperTest, ANewLeaderGivesALeaseInUseItsTtlAgain) {
   Grant(1, 10);
+  Renew(1);
   group_.Pass(absl::Seconds(4));
   Depose();
   AwaitLeading();
@@ -156,15 +177,79 @@ TEST_F(LeaseKeeperTest, ANewLeaderKnowsWhatALeaseHadLeft) {
   group_.Pass(absl::Seconds(20));
   Depose();
   AwaitLeading();
-  EXPECT_NEAR(Ask(1).seconds, 700, 102) << "600, or up to a third more";
-  EXPECT_NEAR(Ask(2).seconds, 12, 3);
+  EXPECT_NEAR(Ask(1).seconds, 601, 2);
+  EXPECT_NEAR(Ask(2).seconds, 11, 1);
+}
+
+TEST_F(LeaseKeeperTest, FrequentLeaderChangesDoNotKeepALeaseAlive) {
+  Grant(1, 20);
+  const absl::Duration granted = Now();
+  absl::Duration without_leader;
+  int changes = 0;
+  for (absl::Duration next_change = granted + absl::Seconds(8); KeyOfIsThere(1);) {
+    ASSERT_LT(Now() - granted, absl::Seconds(60));
+    PassInSteps(absl::Milliseconds(100));
+    if (Now() < next_change) continue;
+    const absl::Duration deposed = Now();
+    Depose();
+    AwaitLeading();
+    without_leader += Now() - deposed;
+    next_change += absl::Seconds(8);
+    ++changes;
+  }
+  const absl::Duration lifetime = Now() - granted - without_leader;
+  EXPECT_GE(lifetime, absl::Seconds(20) + changes * kElectionTimeout);
+  // Each change also loses the time since the last checkpoint.
+  EXPECT_LE(lifetime, absl::Seconds(21) + changes * (kElectionTimeout + absl::Seconds(1)));
+}
+
+TEST_F(LeaseKeeperTest, AStableLeaderRarelyCheckpointsALongLease) {
+  Grant(1, 3600);
+  PassInSteps(absl::Minutes(5));
+  const Slot applied = state_.View()->applied();
+  PassInSteps(absl::Minutes(1));
+  EXPECT_LE(state_.View()->applied() - applied, 4u);
+}
+
+TEST_F(LeaseKeeperTest, ExpiryInFlightSparesALeaseThatReusesTheId) {
+  Grant(500, 2);
+  group_.Pass(absl::Milliseconds(1600));
+  group_.Hold(Task::kApply);
+  Submit(kv::LeaseRevokeRequest{500});
+  Submit(kv::LeaseGrantRequest{500, 600});
+  Submit(kv::PutRequest{.key = "500", .lease = 500});
+  PassInSteps(absl::Seconds(1));
+  group_.LetGo(Task::kApply);
+  PassInSteps(absl::Seconds(5));
+  EXPECT_TRUE(KeyOfIsThere(500));
+  EXPECT_NEAR(Ask(500).seconds, 595, 1);
+}
+
+TEST_F(LeaseKeeperTest, CheckpointInFlightSparesALeaseThatReusesTheId) {
+  Grant(500, 10);
+  group_.Hold(Task::kApply);
+  Submit(kv::LeaseRevokeRequest{500});
+  Submit(kv::LeaseGrantRequest{500, 600});
+  PassInSteps(absl::Seconds(7));
+  group_.LetGo(Task::kApply);
+  group_.Run();
+  EXPECT_EQ(Stored(500).remaining, 0);
+}
+
+TEST_F(LeaseKeeperTest, RenewalOfAnEndedGrantDoesNotRenewItsSuccessor) {
+  Grant(1, 10);
+  const int64_t old_grant = Stored(1).grant;
+  Apply(kv::LeaseRevokeRequest{1});
+  Grant(1, 10);
+  EXPECT_EQ(Ask(1, /*renew=*/true, old_grant).kind, Kind::kNoLease);
+  EXPECT_EQ(Ask(1, /*renew=*/true, Stored(1).grant).kind, Kind::kSeconds);
 }
 
 // Else the next leader would end the lease before the time that its client was told.
 TEST_F(LeaseKeeperTest, ARenewalAfterACheckpointPutsTheLogRightFirst) {
   Grant(1, 3600);
   group_.Pass(absl::Minutes(50));
-  EXPECT_EQ(Renew(1).kind, Kind::kAskAgain);
+  EXPECT_EQ(Ask(1, /*renew=*/true).kind, Kind::kAskAgain);
   group_.Run();
   EXPECT_EQ(Stored(1).remaining, 0);
   EXPECT_EQ(Renew(1), (LeaseAnswer{Kind::kSeconds, 3600}));
@@ -176,14 +261,14 @@ TEST_F(LeaseKeeperTest, ThousandsThatEndAtOnceGoFewAtATime) {
   group_.Pass(absl::Seconds(11));
   EXPECT_TRUE(state_.View()->Leases(0, 1).response.empty());
   EXPECT_GT(most_at_once_, 16u);
-  EXPECT_LE(most_at_once_, 128u);
+  EXPECT_LE(most_at_once_, 64u);
 }
 
 // Others wait for each of them.
 TEST_F(LeaseKeeperTest, LeasesWithManyKeysGoOneByOne) {
   for (int64_t id = 1; id <= 4; ++id) {
     Apply(kv::LeaseGrantRequest{id, 10});
-    for (int key = 0; key < 1200; ++key) {
+    for (int key = 0; key <= kv::kMaxSmallLeaseKeys; ++key) {
       Apply(kv::PutRequest{.key = absl::StrCat(id, "/", key), .lease = id});
     }
     Renew(id);

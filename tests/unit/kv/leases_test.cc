@@ -4,7 +4,6 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include <atomic>
 #include <string>
 #include <vector>
 
@@ -28,7 +27,7 @@ class LeasesTest : public ::testing::Test {
   Error Put(const std::string& key, int64_t lease) {
     return store_.Apply(PutRequest{.key = key, .value = "v", .lease = lease}).error;
   }
-  Result Revoke(int64_t id) { return store_.Apply(LeaseRevokeRequest{id}); }
+  Result Revoke(int64_t id) { return store_.Apply(LeaseRevokeRequest{.id = id, .large = true}); }
 
   // What a leader decides.
   Result Decide(const CommandHeader& leader, const Request& request) {
@@ -40,8 +39,8 @@ class LeasesTest : public ::testing::Test {
   std::vector<std::string> KeysOf(int64_t lease) {
     return store_.machine().View()->KeysOfLease(lease, {[] { return false; }}).response;
   }
-  size_t IndexRecords(int64_t lease) {
-    return store_.RecordsIn(storage::Column::kMeta, AttachedKey(lease));
+  size_t IndexRecords(int64_t lease, int64_t grant = 1) {
+    return store_.RecordsIn(storage::Column::kMeta, AttachedKey(lease, grant));
   }
 
   Store store_;
@@ -52,8 +51,10 @@ TEST_F(LeasesTest, AnIdIsGrantedOnce) {
   EXPECT_EQ(Grant(7, 90), Error::kLeaseExists);
   EXPECT_EQ(Grant(-1), Error::kNone);
   EXPECT_EQ(Grant(INT64_MAX), Error::kNone);
-  EXPECT_THAT(Leases(), ElementsAre(Lease{7, 60}, Lease{INT64_MAX, 60}, Lease{-1, 60}));
-  EXPECT_THAT(store_.machine().View()->Leases(7, 1).response, ElementsAre(Lease{INT64_MAX, 60}));
+  EXPECT_THAT(Leases(),
+              ElementsAre(Lease{7, 60, 0, 1}, Lease{INT64_MAX, 60, 0, 3}, Lease{-1, 60, 0, 2}));
+  EXPECT_THAT(store_.machine().View()->Leases(7, 1).response,
+              ElementsAre(Lease{INT64_MAX, 60, 0, 3}));
   EXPECT_EQ(store_.revision(), 1) << "leases make no revision";
 }
 
@@ -72,7 +73,7 @@ TEST_F(LeasesTest, EndWithAllTheirKeysAtOneRevision) {
   EXPECT_THAT(store_.Get("a"), IsEmpty());
   EXPECT_EQ(store_.Get("a", before).size(), 1u);
   EXPECT_EQ(store_.Range({.key = FromKey(), .range_end = FromKey()}).count, 2);
-  EXPECT_THAT(Leases(), ElementsAre(Lease{8, 60}));
+  EXPECT_THAT(Leases(), ElementsAre(Lease{8, 60, 0, 2}));
   EXPECT_EQ(IndexRecords(7), 0u);
   EXPECT_EQ(Put("a", 7), Error::kLeaseNotFound);
   EXPECT_EQ(Revoke(7).error, Error::kLeaseNotFound);
@@ -143,7 +144,7 @@ TEST_F(LeasesTest, KeysTakenByALargeDeleteAreNotTheirs) {
   const Revision before = store_.revision();
   EXPECT_EQ(Revoke(7).revision, before);
   Grant(7);
-  EXPECT_EQ(IndexRecords(7), 0u);
+  EXPECT_EQ(IndexRecords(7, /*grant=*/2), 0u);
   store_.Put("k1", "free");
   Put("k2", 7);
   EXPECT_THAT(KeysOf(7), ElementsAre("k2"));
@@ -160,54 +161,6 @@ TEST_F(LeasesTest, WhatALargeDeleteLeavesInTheIndexIsSweptWithTheKeys) {
   EXPECT_EQ(IndexRecords(7), 0u);
 }
 
-TEST_F(LeasesTest, MoreKeysThanACommandMayTakeGoInPieces) {
-  Grant(7);
-  for (const char* key : {"a", "b", "c", "d", "e"}) Put(key, 7);
-  const std::atomic<Revision> dropped{-1};
-  Buckets buckets = *Buckets::Load(store_.engine());
-  const EngineVersions stored(store_.engine(), buckets, dropped, {});
-  WriteSet writes(store_.engine(), stored, buckets, 4096);
-  Mutation mutation(writes, {.revision = store_.revision()});
-  LeaseRevokeResponse ended = *EndLease(writes, mutation, 7, {.keys = 3});
-  EXPECT_EQ(ended.keys, 3);
-  EXPECT_TRUE(ended.more);
-  EXPECT_TRUE(FindLease(writes, 7)->has_value());
-  ended = *EndLease(writes, mutation, 7, {.keys = 3});
-  EXPECT_EQ(ended.keys, 2);
-  EXPECT_FALSE(ended.more);
-  EXPECT_FALSE(FindLease(writes, 7)->has_value());
-}
-
-TEST_F(LeasesTest, KeysWithMoreBytesThanACommandMayCopyGoInPieces) {
-  Grant(7);
-  for (const char* key : {"a", "b", "c"}) {
-    store_.Apply(PutRequest{.key = key, .value = std::string(4000, 'v'), .lease = 7});
-  }
-  const std::atomic<Revision> dropped{-1};
-  Buckets buckets = *Buckets::Load(store_.engine());
-  const EngineVersions stored(store_.engine(), buckets, dropped, {});
-  WriteSet writes(store_.engine(), stored, buckets, 4096);
-  Mutation mutation(writes, {.revision = store_.revision()});
-  const LeaseRevokeResponse ended = *EndLease(writes, mutation, 7, {.bytes = 5000});
-  EXPECT_EQ(ended.keys, 2);
-  EXPECT_TRUE(ended.more);
-  EXPECT_TRUE(FindLease(writes, 7)->has_value());
-}
-
-TEST_F(LeasesTest, ASlotEndsOneLargeLeaseAndTheNextOneIsAskedForAgain) {
-  constexpr int kKeys = 5000;
-  Grant(1);
-  Grant(2);
-  for (int i = 0; i < 2 * kKeys; ++i) Put(absl::StrCat(i), 1 + i % 2);
-  const std::string first = EncodeCommand(LeaseRevokeRequest{1});
-  const std::string second = EncodeCommand(LeaseRevokeRequest{2});
-  const std::vector<Result> results = store_.ApplyBytes({first, second});
-  EXPECT_FALSE(std::get<LeaseRevokeResponse>(results[0].response).more);
-  EXPECT_TRUE(std::get<LeaseRevokeResponse>(results[1].response).more);
-  EXPECT_EQ(std::ssize(KeysOf(2)), kKeys) << "all at one revision";
-  EXPECT_EQ(std::get<LeaseRevokeResponse>(Revoke(2).response).keys, kKeys);
-}
-
 TEST_F(LeasesTest, LastAsLongAsTheSlotThatGrantedThem) {
   Grant(7);
   Put("a", 7);
@@ -215,7 +168,7 @@ TEST_F(LeasesTest, LastAsLongAsTheSlotThatGrantedThem) {
   Put("b", 7);
   Revoke(7);
   store_.Reopen();  // at the flush
-  EXPECT_THAT(Leases(), ElementsAre(Lease{7, 60}));
+  EXPECT_THAT(Leases(), ElementsAre(Lease{7, 60, 0, 1}));
   EXPECT_THAT(KeysOf(7), ElementsAre("a"));
   EXPECT_EQ(Revoke(7).error, Error::kNone);
   EXPECT_THAT(store_.Get("a"), IsEmpty());
@@ -232,18 +185,37 @@ TEST_F(LeasesTest, ALeaderTakesThemOverFromThoseBeforeIt) {
   // What the first one decided comes late: a client may have renewed the lease at the next one.
   EXPECT_EQ(Decide(kNextLeader, LeaseCheckpointRequest()).error, Error::kNone);
   EXPECT_EQ(Decide(kFirstLeader, LeaseRevokeRequest{8}).error, Error::kLeaderChanged);
-  EXPECT_EQ(Decide(kFirstLeader, LeaseCheckpointRequest{{{8, 5}}}).error, Error::kLeaderChanged);
-  EXPECT_THAT(Leases(), ElementsAre(Lease{8, 60}));
+  EXPECT_EQ(Decide(kFirstLeader, LeaseCheckpointRequest{{{8, 2, 5000}}}).error,
+            Error::kLeaderChanged);
+  EXPECT_THAT(Leases(), ElementsAre(Lease{8, 60, 0, 2}));
   EXPECT_EQ(Revoke(8).error, Error::kNone) << "a client's counts always";
 }
 
-TEST_F(LeasesTest, CheckpointsSayWhatIsLeft) {
+TEST_F(LeasesTest, CheckpointedLeasesLoseTtlAsLeaseTimeAdvances) {
   Grant(7);
   Grant(8);
-  Decide(kFirstLeader, LeaseCheckpointRequest{{{7, 25}, {9, 5}}});
-  EXPECT_THAT(Leases(), ElementsAre(Lease{7, 60, 25}, Lease{8, 60}));
-  Decide(kFirstLeader, LeaseCheckpointRequest{{{7, 0}}});
-  EXPECT_THAT(Leases(), ElementsAre(Lease{7, 60}, Lease{8, 60}));
+  Decide(kFirstLeader, LeaseCheckpointRequest{{{7, 1, 25'000}, {9, 3, 5'000}}});
+  EXPECT_THAT(Leases(), ElementsAre(Lease{7, 60, 25, 1}, Lease{8, 60, 0, 2}));
+  Decide(kFirstLeader, LeaseCheckpointRequest{.time_ms = 10'900});
+  EXPECT_EQ(Leases()[0].remaining, 15) << "rounded up";
+  const Result takeover = Decide(kNextLeader, LeaseCheckpointRequest());
+  EXPECT_EQ(std::get<LeaseCheckpointResponse>(takeover.response).time_ms, 10'900);
+  Decide(kNextLeader, LeaseCheckpointRequest{.time_ms = 99'000});
+  EXPECT_EQ(Leases()[0].remaining, 1) << "zero would mean the full TTL";
+  Decide(kNextLeader, LeaseCheckpointRequest{{{7, 1, 0}}});
+  EXPECT_THAT(Leases(), ElementsAre(Lease{7, 60, 0, 1}, Lease{8, 60, 0, 2}));
+}
+
+TEST_F(LeasesTest, ExpiryAndCheckpointOfAnEndedGrantSpareALeaseWithTheSameId) {
+  Decide(kFirstLeader, LeaseCheckpointRequest());
+  Grant(500, 2);
+  Revoke(500);
+  Grant(500, 600);
+  Put("a", 500);
+  Decide(kFirstLeader, LeaseCheckpointRequest{{{.id = 500, .grant = 1, .time_ms = 1000}}});
+  EXPECT_EQ(Decide(kFirstLeader, LeaseRevokeRequest{.id = 500, .grant = 1}).error, Error::kNone);
+  EXPECT_THAT(Leases(), ElementsAre(Lease{500, 600, 0, 2}));
+  EXPECT_THAT(KeysOf(500), ElementsAre("a"));
 }
 
 TEST_F(LeasesTest, WithoutSpaceNoneIsGranted) {

@@ -211,7 +211,7 @@ AlarmResponse Twin::ApplyAlarm(const AlarmRequest& request) {
 
 std::vector<Lease> Twin::Leases() const {
   std::vector<Lease> leases;
-  for (const auto& [id, ttl] : leases_) leases.push_back({.id = id, .ttl = ttl});
+  for (const auto& [id, lease] : leases_) leases.push_back(lease);
   return leases;
 }
 
@@ -224,10 +224,9 @@ std::vector<std::string> Twin::KeysOfLease(int64_t id) const {
 }
 
 Result Twin::ApplyGrant(const LeaseGrantRequest& request) {
-  if (!leases_.emplace(request.id, request.ttl).second) {
-    return {Error::kLeaseExists, {}, revision()};
-  }
-  return {Error::kNone, LeaseGrantResponse{request.id, request.ttl}, revision()};
+  if (leases_.contains(request.id)) return {Error::kLeaseExists, {}, revision()};
+  leases_[request.id] = {.id = request.id, .ttl = request.ttl, .grant = ++grants_};
+  return {Error::kNone, LeaseGrantResponse{request.id, request.ttl, grants_}, revision()};
 }
 
 Result Twin::ApplyRevoke(const LeaseRevokeRequest& request) {

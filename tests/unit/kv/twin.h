@@ -63,7 +63,8 @@ class Twin {
   std::vector<std::vector<Change>> changes_ = {{}};  // likewise
   Revision floor_ = -1;
   std::vector<Alarm> alarms_;
-  std::map<int64_t, int64_t> leases_;  // and their TTLs
+  std::map<int64_t, Lease> leases_;  // by ID
+  int64_t grants_ = 0;
 };
 
 }  // namespace synod::kv
