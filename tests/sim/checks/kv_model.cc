@@ -77,11 +77,13 @@ void AppendResponse(std::string& out, const kv::AlarmResponse& response) {
 void AppendResponse(std::string& out, const kv::LeaseGrantResponse& response) {
   AppendNumber(out, response.id);
   AppendNumber(out, response.ttl);
+  AppendNumber(out, response.grant);
 }
 
 void AppendResponse(std::string& out, const kv::LeaseRevokeResponse& response) {
   AppendNumber(out, response.id);
   AppendNumber(out, response.keys);
+  AppendNumber(out, response.grant);
 }
 
 void AppendResponse(std::string&, const kv::LeaseCheckpointResponse&) {}
@@ -242,15 +244,22 @@ void KvModel::ChangeLeases(const kv::Request& request, const kv::CommandHeader& 
                            kv::Result& result) {
   const std::pair ballot(header.ballot_round, header.ballot_node);
   if (const auto* grant = std::get_if<kv::LeaseGrantRequest>(&request)) {
-    result.response = kv::LeaseGrantResponse{grant->id, grant->ttl};
-    if (!leases_.insert(grant->id).second) result.error = kv::Error::kLeaseExists;
+    if (leases_.contains(grant->id)) {
+      result.error = kv::Error::kLeaseExists;
+    } else {
+      leases_[grant->id] = ++grants_;
+      result.response = kv::LeaseGrantResponse{grant->id, grant->ttl, grants_};
+    }
   } else if (const auto* revoke = std::get_if<kv::LeaseRevokeRequest>(&request)) {
+    const int64_t current = leases_.contains(revoke->id) ? leases_.at(revoke->id) : 0;
+    const int64_t target = revoke->grant != 0 ? revoke->grant : current;
     if (header.ballot_round != 0 && ballot != lease_ballot_) {
       result.error = kv::Error::kLeaderChanged;
-    } else if (!leases_.contains(revoke->id)) {
+    } else if (target == 0) {
       result.error = kv::Error::kLeaseNotFound;
     } else {
-      result.response = kv::LeaseRevokeResponse{revoke->id, EndLease(revoke->id)};
+      const int64_t keys = target == current ? EndLease(revoke->id) : 0;
+      result.response = kv::LeaseRevokeResponse{.id = revoke->id, .keys = keys, .grant = target};
     }
   } else if (std::holds_alternative<kv::LeaseCheckpointRequest>(request)) {
     result.response = kv::LeaseCheckpointResponse();

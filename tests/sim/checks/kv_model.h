@@ -11,7 +11,6 @@
 #include <cstdint>
 #include <map>
 #include <memory>
-#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -77,7 +76,8 @@ class KvModel {
   kv::Revision revision_ = 1;
   kv::Revision floor_ = -1;  // of compaction
   bool wrote_ = false;
-  std::set<int64_t> leases_;
+  std::map<int64_t, int64_t> leases_;  // grant numbers by lease ID
+  int64_t grants_ = 0;
   RequestIdModel request_ids_;
   std::pair<uint64_t, NodeId> lease_ballot_;   // of the leader that has them
 };

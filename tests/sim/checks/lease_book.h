@@ -1,11 +1,14 @@
 // What clients were promised about their leases, on the true clock, and whether it is kept:
 //
-//   T1. No lease ends before its TTL has passed since the last renewal that a leader acknowledged.
+//   T1. No lease ends before its TTL has passed since the last renewal that a leader acknowledged,
+//       unless its client revoked it.
 //   T2. A lease that was granted is known to every leader until it ends.
 //   T3. Every lease ends, at last.
 //   K1. A lock is not granted to a session that had ended when it asked.
 //   K2. A lock is granted only when every session that entered before has ended: one holder at a
 //       time, first come, first served.
+//
+// Clients reuse lease IDs, so the book identifies a lease by its grant number.
 //
 // Thread-safety: none; one run owns it.
 #ifndef SYNOD_TESTS_SIM_CHECKS_LEASE_BOOK_H_
@@ -30,35 +33,50 @@ class LeaseBook {
   void OnApplied(const kv::Result& result) {
     if (result.error != kv::Error::kNone) return;
     if (const auto* granted = std::get_if<kv::LeaseGrantResponse>(&result.response)) {
-      if (leases_.try_emplace(granted->id).second) Promise(granted->id, granted->ttl);
+      if (leases_.try_emplace(granted->grant, Lease{.id = granted->id}).second) {
+        Promise(granted->grant, granted->ttl);
+      }
     } else if (const auto* revoked = std::get_if<kv::LeaseRevokeResponse>(&result.response)) {
-      End(revoked->id);
+      End(revoked->grant);
+    }
+  }
+
+  // A client sends a revocation of `id`. Until its result is known, which may be never, it can
+  // explain the early end of any lease with that ID.
+  void BeginRevocation(int64_t id) { ++open_revocations_[id]; }
+
+  // The revocation ended the lease `revoked_grant`, or none if that is zero.
+  void FinishRevocation(int64_t id, int64_t revoked_grant) {
+    --open_revocations_[id];
+    if (revoked_grant != 0) leases_[revoked_grant].ended_early_by = absl::ZeroDuration();
+    for (const auto& [grant, lease] : leases_) {
+      if (lease.id == id) CheckEnd(grant);
     }
   }
 
   // A leader says that the lease has so many seconds from now on.
-  void Promise(int64_t id, int64_t seconds) {
-    absl::Duration& until = leases_[id].until;
+  void Promise(int64_t grant, int64_t seconds) {
+    absl::Duration& until = leases_[grant].until;
     until = std::max(until, world_.loop.now() + absl::Seconds(seconds));
   }
 
   // A leader says that there is no such lease, which was granted before it was asked.
-  void Deny(int64_t id) {
-    if (leases_[id].ended) return;
-    world_.verdict.Fail(Say("T2: lease ", id, " is denied while it lives"));
+  void Deny(int64_t grant) {
+    if (leases_[grant].ended) return;
+    world_.verdict.Fail(Say("T2: lease ", grant, " is denied while it lives"));
   }
 
   // The session has entered the line for the lock at that revision.
-  void Enter(int64_t id, kv::Revision revision) { leases_[id].entered = revision; }
+  void Enter(int64_t grant, kv::Revision revision) { leases_[grant].entered = revision; }
 
-  bool Ended(int64_t id) const { return leases_.at(id).ended; }
+  bool Ended(int64_t grant) const { return leases_.at(grant).ended; }
 
-  void GrantLock(int64_t id, bool ended_when_asked) {
+  void GrantLock(int64_t grant, bool ended_when_asked) {
     if (ended_when_asked)
-      world_.verdict.Fail(Say("K1: session ", id, " has ended and gets the lock"));
+      world_.verdict.Fail(Say("K1: session ", grant, " has ended and gets the lock"));
     for (const auto& [other, lease] : leases_) {
-      if (lease.ended || lease.entered == 0 || lease.entered >= leases_[id].entered) continue;
-      world_.verdict.Fail(Say("K2: session ", id, " gets the lock in the turn of ", other));
+      if (lease.ended || lease.entered == 0 || lease.entered >= leases_[grant].entered) continue;
+      world_.verdict.Fail(Say("K2: session ", grant, " gets the lock in the turn of ", other));
     }
   }
 
@@ -69,23 +87,31 @@ class LeaseBook {
 
  private:
   struct Lease {
-    absl::Duration until;
+    int64_t id = 0;
+    absl::Duration until{};
     bool ended = false;
+    absl::Duration ended_early_by{};
     kv::Revision entered = 0;  // zero: not that its client knows
   };
 
-  void End(int64_t id) {
-    Lease& lease = leases_[id];
+  void End(int64_t grant) {
+    Lease& lease = leases_[grant];
     if (lease.ended) return;
     lease.ended = true;
-    const absl::Duration left = lease.until - world_.loop.now();
-    if (left <= absl::ZeroDuration()) return;
-    world_.verdict.Fail(
-        Say("T1: lease ", id, " ends ", absl::FormatDuration(left), " before its time"));
+    lease.ended_early_by = lease.until - world_.loop.now();
+    CheckEnd(grant);
+  }
+
+  void CheckEnd(int64_t grant) {
+    const Lease& lease = leases_.at(grant);
+    if (lease.ended_early_by <= absl::ZeroDuration() || open_revocations_[lease.id] > 0) return;
+    world_.verdict.Fail(Say("T1: lease ", grant, " ends ",
+                            absl::FormatDuration(lease.ended_early_by), " before its time"));
   }
 
   World& world_;
-  std::map<int64_t, Lease> leases_;
+  std::map<int64_t, Lease> leases_;          // by grant number
+  std::map<int64_t, int> open_revocations_;  // by lease ID
 };
 
 }  // namespace synod::sim

@@ -20,24 +20,29 @@ void LeaseHolder::After(absl::Duration delay, std::function<void()> action) {
   });
 }
 
-void LeaseHolder::Write(kv::Request request, std::function<void(const WriteReply&)> then) {
+void LeaseHolder::Write(Node& node, kv::Request request, OnReply then) {
   // The answer is late, or the node is gone: another lease.
   After(kPatience, [this] { Grant(); });
-  Node& node = AnyNode();
+  Send(node, std::move(request), [this, step = step_, then](const WriteReply& reply) {
+    if (active_ && step == step_) then(reply);
+  });
+}
+
+void LeaseHolder::Send(Node& node, kv::Request request, OnReply then) {
   if (node.paused()) return;
   const size_t index = around_.history.size();
   Operation& operation = around_.history.emplace_back();
   operation.client = number_;
   operation.sent = world_.loop.now();
   operation.body = WriteOperation{std::move(request), {}, {}, {}};
-  Deliver(node, around_.history, index, [this, index, step = step_, then](Reply&& reply) {
+  Deliver(node, around_.history, index, [this, index, then](Reply&& reply) {
     // Not at once: the operation does not know its command yet.
-    world_.loop.After(kPause / 10, [this, index, step, then, reply = std::move(reply)] {
+    world_.loop.After(kPause / 10, [this, index, then, reply = std::move(reply)] {
       const auto& written = std::get<WriteReply>(reply);
       Operation& answered = around_.history[index];
       std::get<WriteOperation>(answered.body).reply = written;
       if (written.outcome == Outcome::kOk) answered.answered = world_.loop.now();
-      if (active_ && step == step_) then(written);
+      then(written);
     });
   });
 }
@@ -46,10 +51,31 @@ void LeaseHolder::Grant() {
   lease_ = static_cast<int64_t>(random_.Next() >> 1);
   ttl_ = static_cast<int64_t>(random_.Between(1, 6));
   renewals_left_ = static_cast<int>(random_.Below(8));
-  Write(kv::LeaseGrantRequest{lease_, ttl_}, [this](const WriteReply& reply) {
-    if (reply.outcome == Outcome::kOk) return Put();
-    After(kPause, [this] { Grant(); });
+  Write(AnyNode(), kv::LeaseGrantRequest{lease_, ttl_},
+        [this](const WriteReply& reply) { OnGranted(reply); });
+}
+
+// Sends both writes back to back, so that both can enter the log ahead of the old lease's expiry.
+void LeaseHolder::ReuseId() {
+  Node& node = AnyNode();
+  around_.book.BeginRevocation(lease_);
+  Send(node, kv::LeaseRevokeRequest{lease_}, [this, id = lease_](const WriteReply& reply) {
+    if (reply.outcome != Outcome::kOk) return;
+    const auto* revoked = std::get_if<kv::LeaseRevokeResponse>(&reply.result.response);
+    around_.book.FinishRevocation(id, revoked != nullptr ? revoked->grant : 0);
   });
+  ttl_ = static_cast<int64_t>(random_.Between(1, 2));
+  renewals_left_ = static_cast<int>(random_.Below(2));
+  Write(node, kv::LeaseGrantRequest{lease_, ttl_},
+        [this](const WriteReply& reply) { OnGranted(reply); });
+}
+
+void LeaseHolder::OnGranted(const WriteReply& reply) {
+  if (reply.outcome != Outcome::kOk || reply.result.error != kv::Error::kNone) {
+    return After(kPause, [this] { Grant(); });
+  }
+  grant_ = std::get<kv::LeaseGrantResponse>(reply.result.response).grant;
+  Put();
 }
 
 void LeaseHolder::Put() {
@@ -58,23 +84,28 @@ void LeaseHolder::Put() {
   const kv::PutRequest put{.key = locks ? lock_.KeyOf(lease_) : absl::StrCat("k", random_.Below(8)),
                            .value = "leased",
                            .lease = lease_};
-  Write(put, [this, locks](const WriteReply& reply) {
+  Write(AnyNode(), put, [this, locks](const WriteReply& reply) {
     const bool done = reply.outcome == Outcome::kOk && reply.result.error == kv::Error::kNone;
     entered_ = locks && done ? reply.result.revision : 0;
-    around_.book.Enter(lease_, entered_);
+    around_.book.Enter(grant_, entered_);
     RenewLater();
   });
 }
 
 void LeaseHolder::AskForLock() {
   AnyNode().AskForLock(lock_, {.key = lock_.KeyOf(lease_), .create_revision = entered_},
-                       [this, lease = lease_, ended = around_.book.Ended(lease_)] {
-                         around_.book.GrantLock(lease, ended);
+                       [this, grant = grant_, ended = around_.book.Ended(grant_)] {
+                         around_.book.GrantLock(grant, ended);
                        });
 }
 
 void LeaseHolder::RenewLater() {
-  if (renewals_left_-- == 0) return After(kPause, [this] { Grant(); });
+  if (renewals_left_-- == 0) {
+    if (random_.Chance(0.4)) return After(kPause, [this] { Grant(); });
+    const absl::Duration ttl = absl::Seconds(ttl_);
+    const absl::Duration expiry = renewed_ + DrawBetween(random_, ttl - kPause, ttl + 3 * kPause);
+    return After(std::max(expiry - world_.loop.now(), kPause), [this] { ReuseId(); });
+  }
   // Clients do so after a third of the time. This one likes to be late.
   const absl::Duration at =
       renewed_ + DrawBetween(random_, 0.2 * absl::Seconds(ttl_), 1.1 * absl::Seconds(ttl_));
@@ -85,14 +116,14 @@ void LeaseHolder::Renew() {
   if (entered_ != 0) AskForLock();
   // Nobody answers: again, elsewhere.
   After(kPatience / 4, [this] { Renew(); });
-  AnyNode().AskAboutLease({lease_, /*renew=*/true},
+  AnyNode().AskAboutLease({.id = lease_, .renew = true, .grant = grant_},
                           [this, step = step_](group::LeaseAnswer answer) {
                             if (!active_ || step != step_) return;
                             switch (answer.kind) {
                               case group::LeaseAnswer::Kind::kAskAgain:
                                 return After(kPause, [this] { Renew(); });
                               case group::LeaseAnswer::Kind::kNoLease:
-                                around_.book.Deny(lease_);
+                                around_.book.Deny(grant_);
                                 return After(kPause, [this] { Grant(); });
                               case group::LeaseAnswer::Kind::kSeconds:
                                 renewed_ = world_.loop.now();

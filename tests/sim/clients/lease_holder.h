@@ -1,6 +1,6 @@
 // A client with leases: it is granted one, puts a key with it or waits for a lock, renews it for a
 // while, often in the last moment, and forgets it. Its writes go into the history, what it hears of
-// renewals into the book.
+// renewals into the book. It often revokes an expiring lease and grants the same ID again.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_LEASE_HOLDER_H_
 #define SYNOD_TESTS_SIM_CLIENTS_LEASE_HOLDER_H_
 
@@ -35,13 +35,18 @@ class LeaseHolder {
 
  private:
   void Grant();
+  void ReuseId();
+  void OnGranted(const WriteReply& reply);
   void Put();
   void AskForLock();
   void RenewLater();
   void Renew();
 
-  // At any node. `then` hears the outcome, unless none comes in time.
-  void Write(kv::Request request, std::function<void(const WriteReply&)> then);
+  using OnReply = std::function<void(const WriteReply&)>;
+  // Adds the write to the history and sends it. `then` runs if there is a reply.
+  void Send(Node& node, kv::Request request, OnReply then);
+  // Like Send(), but starts over with a new lease if the reply is late.
+  void Write(Node& node, kv::Request request, OnReply then);
   Node& AnyNode() { return *around_.nodes[random_.Below(around_.nodes.size())]; }
   // Runs if nothing else has been begun meanwhile.
   void After(absl::Duration delay, std::function<void()> action);
@@ -53,6 +58,7 @@ class LeaseHolder {
   bool active_ = true;
   uint64_t step_ = 0;  // rises with each thing that it begins
   int64_t lease_ = 0;
+  int64_t grant_ = 0;
   int64_t ttl_ = 0;
   const api::Candidates lock_{"lock"};
   kv::Revision entered_ = 0;  // the line for that lock; zero: it does not wait

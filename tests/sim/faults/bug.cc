@@ -100,6 +100,8 @@ const std::vector<BugInfo>& Bugs() {
        "a read of a compacted revision is answered, with nothing"},
       {Bug::kEndWithoutBallot, "end-without-ballot",
        "the end of a lease does not say at which ballot it was decided"},
+      {Bug::kExpireAnyGrant, "expire-any-grant",
+       "the expiry of a lease does not name the grant that expired"},
       {Bug::kRenewInVain, "renew-in-vain",
        "a keep-alive is promised more time than the leader notes"},
       {Bug::kLockWithoutSession, "lock-without-session",

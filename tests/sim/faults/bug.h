@@ -79,6 +79,7 @@ enum class Bug {
   kReadBelowFloor,
   // Leases.
   kEndWithoutBallot,
+  kExpireAnyGrant,
   kRenewInVain,
   // Locks.
   kLockWithoutSession,

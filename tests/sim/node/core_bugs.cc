@@ -28,6 +28,14 @@ void ObservedCore::ForgetBallot(paxos::Command& command) {
   }
 }
 
+void ObservedCore::ForgetGrant(paxos::Command& command) {
+  auto decoded = kv::DecodeCommand(command.payload);
+  auto* revoke = decoded.ok() ? std::get_if<kv::LeaseRevokeRequest>(&decoded->request) : nullptr;
+  if (revoke == nullptr) return;
+  revoke->grant = 0;
+  command.payload = kv::EncodeCommand(decoded->request, decoded->header);
+}
+
 void ObservedCore::BendReady(paxos::Ready& ready) {
   if (Injected(Bug::kReplyBeforeSync)) {
     for (paxos::Message& message : std::exchange(ready.messages_after_sync, {})) {

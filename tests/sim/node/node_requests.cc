@@ -99,7 +99,7 @@ void Node::AskKeeper(const group::LeaseQuestion& question, LeaseAnswered done) {
                      [this, question, done](const std::vector<group::LeaseAnswer>& answers) {
                        const group::LeaseAnswer& answer = answers.front();
                        if (question.renew && answer.kind == group::LeaseAnswer::Kind::kSeconds) {
-                         leases_->Promise(question.id,
+                         leases_->Promise(question.grant,
                                           answer.seconds + Injected(Bug::kRenewInVain));
                        }
                        done(answer);

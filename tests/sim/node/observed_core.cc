@@ -25,6 +25,7 @@ void ObservedCore::Step(paxos::Message message) {
 
 paxos::Admission ObservedCore::Propose(paxos::Command command) {
   if (Injected(Bug::kEndWithoutBallot)) ForgetBallot(command);
+  if (Injected(Bug::kExpireAnyGrant)) ForgetGrant(command);
   around_.observer.OnProposed(command);
   if (Injected(Bug::kProposeTwice)) core_->Propose(command);
   return core_->Propose(std::move(command));

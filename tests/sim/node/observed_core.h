@@ -52,6 +52,7 @@ class ObservedCore final : public testing::ForwardingReplica {
 
   // Where an injected bug bends a rule: core_bugs.cc.
   static void ForgetBallot(paxos::Command& command);
+  static void ForgetGrant(paxos::Command& command);
   void BendReady(paxos::Ready& ready);
   void BendChosen(std::vector<paxos::ChosenValue>& chosen) const;
   void BendReceived(paxos::Message& message);
