@@ -10,6 +10,7 @@
 #include "common/grpc/slow_clients.h"
 #include "common/utf8.h"
 #include "services/api/error_table.h"
+#include "services/kv/apply_cost.h"
 #include "services/kv/dedup/request_id.h"
 #include "services/kv/validate.h"
 
@@ -19,8 +20,6 @@ namespace {
 // Reads of one kind that wait for a thread.
 constexpr size_t kMaxQueuedReads = 16'384;
 constexpr size_t kMaxQueuedLargeReads = 1'024;
-constexpr int kLargeWritesAtOnce = 4;
-constexpr size_t kMaxQueuedLargeWrites = 1'024;
 // Of the whole store, one after the other.
 constexpr size_t kMaxQueuedWholeReads = 16;
 constexpr size_t kMaxQueuedPasswords = 1'024;
@@ -65,7 +64,7 @@ CallEnvironment::CallEnvironment(ClientServerOptions given_options, Backend* giv
                   &answers),
       range_reads(options.read_threads, kMaxQueuedReads),
       whole_reads(1, kMaxQueuedWholeReads),
-      large_writes(kLargeWritesAtOnce, kMaxQueuedLargeWrites),
+      writes([this] { return backend->Now(); }),
       passwords(options.password_threads, kMaxQueuedPasswords),
       tokens(options.tokens != nullptr
                  ? options.tokens
@@ -335,19 +334,24 @@ void Call::ProposeInTurn(kv::Request request) {
         absl::StrCat("synod: a key has ", key_bytes, " bytes; at most ", kv::kMaxKeyBytes,
                      " are allowed: put the rest into its value")));
   }
-  if (!kv::ReturnsManyValues(request)) return ProposeNow(std::move(request), nullptr);
-  const bool posted = environment_.large_writes.Post([this, request = std::move(request)] {
-    if (cancelled() || backend().Now() >= deadline_) {
-      return Fail(Explain(group::Failure::kTimeout));
-    }
-    const auto applied = std::make_shared<Event>();
-    ProposeNow(request, applied);
-    applied->WaitWithTimeout(absl::InfiniteDuration());
+  const int64_t cost = kv::EstimateApplyCost(request);
+  if (cost <= WriteScheduler::kMaxCheapCost) return ProposeNow(std::move(request), std::nullopt);
+  // All connections of an authenticated user share one account.
+  const std::string& user = header_.asker.user;
+  const ClientId payer = user.empty() ? client() : ClientId{std::hash<std::string>()(user)};
+  const WriteQueue::Charge charge{payer, cost};
+  const bool queued = environment_.writes.Submit({
+      .charge = charge,
+      .deadline = deadline_,
+      .start = [this, charge,
+                request = std::move(request)]() mutable { ProposeNow(std::move(request), charge); },
+      // The write was never proposed, and the wait is not a sign of an unhealthy member.
+      .expire = [this] { Fail(Explain(group::Failure::kOverloaded)); },
   });
-  if (!posted) Fail(Explain(group::Failure::kOverloaded));
+  if (!queued) Fail(Explain(group::Failure::kOverloaded));
 }
 
-void Call::ProposeNow(kv::Request request, std::shared_ptr<Event> applied) {
+void Call::ProposeNow(kv::Request request, const std::optional<WriteQueue::Charge>& charge) {
   // A call may propose again, in the name of the same client.
   kv::Command command{
       std::move(request),
@@ -355,8 +359,12 @@ void Call::ProposeNow(kv::Request request, std::shared_ptr<Event> applied) {
   if (command.header.deduplicated() && header_.asker.user.empty()) {
     command.header.client_hash = static_cast<uint8_t>(client());
   }
-  backend().Propose(std::move(command), Deadline(), [this, applied](group::ProposeOutcome outcome) {
-    if (applied != nullptr) applied->Notify();
+  backend().Propose(std::move(command), Deadline(), [this, charge](group::ProposeOutcome outcome) {
+    if (charge.has_value()) {
+      const bool timed_out = outcome.failure == group::Failure::kTimeout;
+      environment_.writes.Finish(
+          *charge, timed_out ? std::nullopt : std::make_optional(outcome.result.apply_time));
+    }
     if (outcome.failure != group::Failure::kNone) return Fail(Explain(outcome.failure));
     if (outcome.result.error != kv::Error::kNone) return Fail(ToStatus(outcome.result.error));
     has_written_ = true;

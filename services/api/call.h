@@ -13,6 +13,7 @@
 #include <atomic>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "absl/status/status.h"
@@ -35,6 +36,7 @@
 #include "services/api/client_server.h"
 #include "services/api/large_reads.h"
 #include "services/api/read_gate.h"
+#include "services/api/write_scheduler.h"
 #include "services/kv/auth/access.h"
 
 namespace synod::api {
@@ -61,7 +63,7 @@ struct CallEnvironment {
   LargeReads large_reads;
   WorkPool range_reads;
   WorkPool whole_reads;   // of the whole store
-  WorkPool large_writes;  // each thread waits for the one that it has proposed
+  WriteScheduler writes;
   WorkPool passwords;
 
   std::atomic<int> backups{0};  // that are being made or sent
@@ -148,8 +150,8 @@ class Call : public GrpcCall {
   const Tokens& tokens() const { return *environment_.tokens; }
 
   // Runs Written once the request is applied here, or completes the call with the reason why not. A
-  // request that an alarm stands against is refused without being proposed. Those that may have
-  // large answers take turns: all other writes wait while the replicas are at such an answer.
+  // request that an alarm stands against is refused without being proposed. Expensive requests
+  // wait for their client's turn (write_queue.h).
   void Propose(kv::Request request);
   virtual void Written(kv::Result result);
   // Proposes without a look at the alarms: from any thread, for one who has passed them before.
@@ -196,8 +198,8 @@ class Call : public GrpcCall {
   Credentials credentials() const {
     return {Metadata("token"), Metadata("authorization"), certificate_name_};
   }
-  // Tells `applied`, if there is one, when the outcome is known.
-  void ProposeNow(kv::Request request, std::shared_ptr<Event> applied);
+  // `charge` is set if the write scheduler started the request.
+  void ProposeNow(kv::Request request, const std::optional<WriteQueue::Charge>& charge);
   void Answer(const absl::Status& status, std::string message, HeaderList trailers = {});
   void PostRead();
   void ReleaseAnswer();

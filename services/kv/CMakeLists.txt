@@ -3,7 +3,7 @@ synod_library(kv
   SOURCES
     alarms.cc changes.cc command.cc command_runner.cc key_range.cc key_set.cc
     leases.cc range.cc read_view.cc state_hash.cc state_machine.cc store_import.cc txn.cc
-    validate.cc
+    apply_cost.cc validate.cc
     auth/access.cc auth/rights.cc
     dedup/large_responses.cc dedup/lookup.cc dedup/records.cc dedup/request_id.cc
     dedup/response_codec.cc dedup/session.cc dedup/table.cc

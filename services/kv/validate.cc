@@ -128,37 +128,6 @@ bool OnlyReads(const TxnRequest& request, const Accept& accept) {
   return true;
 }
 
-// How many values an operation returns at most; a range counts as many.
-struct ReturnedValues {
-  static constexpr size_t kMany = 5;
-
-  static size_t Of(bool returned, const std::string& range_end) {
-    if (!returned) return 0;
-    return range_end.empty() ? 1 : kMany;
-  }
-
-  size_t operator()(const PutRequest& put) const { return Of(put.prev_kv, ""); }
-  size_t operator()(const DeleteRangeRequest& erase) const {
-    return Of(erase.prev_kv, erase.range_end);
-  }
-  size_t operator()(const RangeRequest& range) const {
-    return Of(!range.keys_only && !range.count_only, range.range_end);
-  }
-  size_t operator()(const TxnRequest& txn) const {
-    size_t most = 0;
-    for (const auto* branch : {&txn.success, &txn.failure}) {
-      size_t sum = 0;
-      for (const Operation& operation : *branch) sum += std::visit(*this, operation);
-      most = std::max(most, sum);
-    }
-    return most;
-  }
-  template <class Other>
-  size_t operator()(const Other&) const {
-    return 0;
-  }
-};
-
 struct LongestKey {
   size_t operator()(const PutRequest& put) const { return put.key.size(); }
   size_t operator()(const TxnRequest& txn) const {
@@ -219,10 +188,6 @@ bool IsPointRead(const RangeRequest& request) {
 
 bool IsPointRead(const TxnRequest& request) {
   return OnlyReads(request, [](const auto& one) { return one.range_end.empty(); });
-}
-
-bool ReturnsManyValues(const Request& request) {
-  return std::visit(ReturnedValues(), request) >= ReturnedValues::kMany;
 }
 
 size_t LongestKeyPut(const Request& request) {

@@ -26,9 +26,6 @@ bool IsSerializable(const TxnRequest& request);
 bool IsPointRead(const RangeRequest& request);
 bool IsPointRead(const TxnRequest& request);
 
-// True when the answer to a write may hold the values of a range, or of more than a few keys.
-bool ReturnsManyValues(const Request& request);
-
 // The work of a request is bounded in keys, so a key must be bounded in bytes. Our own rule.
 inline constexpr size_t kMaxKeyBytes = 8 << 10;
 // Of the keys that the request may put, at any depth; zero without one.

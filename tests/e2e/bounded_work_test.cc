@@ -288,7 +288,7 @@ void WriteAndRead(Client& client, int clients, const pb::RequestOp& read) {
       ++answered;
     } else if (absl::StrContains(written.error_message(), "applied, but its answer is lost")) {
       ++lost;
-    } else {
+    } else if (!absl::StrContains(written.error_message(), "too many requests")) {
       EXPECT_EQ(Text(written), "14 etcdserver: request timed out");
     }
   });

@@ -7,6 +7,7 @@
 #include <tuple>
 
 #include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
 #include "gtest/gtest.h"
 #include "tests/e2e/client.h"
 #include "tests/e2e/cluster.h"
@@ -69,6 +70,27 @@ TEST_P(LeaseTest, KeptAliveItOutlivesTheLeaderAndLeftAloneItEnds) {
   keep_alive.reset();
   EXPECT_TRUE(testing::Await(kLimit, [&] { return Run({"get", "session"}).empty(); }));
   EXPECT_EQ(Run({"lease", "timetolive", "77"}), "lease 0000000000000077 already expired\n");
+}
+
+TEST(LeaseCheckpointTest, LeaseExpiresAlthoughNoLeaderLastsHalfItsTtl) {
+  constexpr absl::Duration kTtl = absl::Seconds(8);
+  constexpr absl::Duration kTerm = absl::Milliseconds(3500);
+  Cluster cluster({});
+  Client client(cluster.endpoint(1));
+  const absl::Time granted = absl::Now();
+  ASSERT_TRUE(client.LeaseGrant(1, absl::ToInt64Seconds(kTtl), kLimit).ok());
+  const auto expired = [&] {
+    etcdserverpb::LeaseTimeToLiveRequest request;
+    request.set_id(1);
+    etcdserverpb::LeaseTimeToLiveResponse response;
+    client.Call(&etcdserverpb::Lease::Stub::LeaseTimeToLive, request, {kLimit}, &response);
+    return response.ttl() == -1;
+  };
+  while (!testing::Await(kTerm, expired)) {
+    ASSERT_LT(absl::Now() - granted, 4 * kTtl);
+    ASSERT_TRUE(cluster.MoveLeader(cluster.Leader() % cluster.size() + 1, kLimit));
+  }
+  EXPECT_GE(absl::Now() - granted, kTtl);
 }
 
 std::string TestName(const ::testing::TestParamInfo<LeaseTest::ParamType>& test) {

@@ -5,6 +5,7 @@
 #include "common/check.h"
 #include "etcd/kv.pb.h"
 #include "services/api/etcd_codec.h"
+#include "services/kv/apply_cost.h"
 #include "services/kv/command.h"
 #include "services/kv/validate.h"
 #include "tests/fuzz/target.h"
@@ -54,7 +55,7 @@ void Txn(const pb::TxnRequest& message) {
   kv::TxnRequest txn;
   if (!api::FromProto(message, kMaxTxnOps, txn).ok()) return;
   if (kv::Validate(txn, kMaxTxnOps) != kv::Error::kNone) return;
-  kv::ReturnsManyValues(txn);
+  kv::EstimateApplyCost(txn);
   if (!kv::IsReadOnly(txn)) return Write(std::move(txn));
   kv::Store store = NewStore();
   SYNOD_CHECK(store.machine().View()->Txn(txn).error != kv::Error::kCorrupt);

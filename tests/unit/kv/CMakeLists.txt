@@ -1,7 +1,7 @@
 synod_test(kv_test
   SOURCES
     access_test.cc alarms_test.cc answer_size_test.cc changes_test.cc command_test.cc compaction_test.cc
-    dedup_eviction_test.cc dedup_request_id_test.cc dedup_session_test.cc
+    apply_cost_test.cc dedup_eviction_test.cc dedup_request_id_test.cc dedup_session_test.cc
     hash_test.cc large_ranges_test.cc large_values_test.cc leases_test.cc
     large_leases_test.cc range_test.cc rights_test.cc skip_path_test.cc state_machine_test.cc
     twin_test.cc txn_test.cc validate_test.cc version_cache_test.cc random_requests.cc text.cc

@@ -185,21 +185,5 @@ TEST(ValidateTest, APointReadNamesNoRangeAnywhere) {
   EXPECT_FALSE(IsPointRead(TxnRequest{.compare = {{.key = "a", .range_end = "b"}}}));
 }
 
-TEST(ValidateTest, KnowsWritesThatReturnManyValues) {
-  RangeRequest range = Get("a");
-  range.range_end = "b";
-  EXPECT_TRUE(ReturnsManyValues(ThenElse({Put("a")}, {range})));
-  EXPECT_TRUE(ReturnsManyValues(Then({Then({range})})));
-  EXPECT_TRUE(ReturnsManyValues(Then({Get("a"), Get("b"), Get("c"), Get("d"), Get("e")})));
-  EXPECT_FALSE(ReturnsManyValues(ThenElse({Get("a"), Get("b"), Get("c")}, {Get("d"), Get("e")})));
-  range.count_only = true;
-  EXPECT_FALSE(ReturnsManyValues(Then({Put("a"), range})));
-  EXPECT_FALSE(ReturnsManyValues(PutRequest{.key = "a", .prev_kv = true}));
-  DeleteRangeRequest erase{.key = "a", .range_end = "b"};
-  EXPECT_FALSE(ReturnsManyValues(erase));
-  erase.prev_kv = true;
-  EXPECT_TRUE(ReturnsManyValues(erase));
-}
-
 }  // namespace
 }  // namespace synod::kv

@@ -1,0 +1,73 @@
+#include "services/kv/apply_cost.h"
+
+#include <algorithm>
+#include <variant>
+
+namespace synod::kv {
+namespace {
+
+constexpr size_t kValueBytesPerCostUnit = 8 << 10;
+// The stored value may be large.
+constexpr int64_t kValueCompareCost = 8;
+// Only the keys in the buckets at both ends of the range are deleted individually.
+constexpr int64_t kRangeDeleteCost = kMaxApplyCost / 4;
+// A response with more stored values than this may be very large.
+constexpr int64_t kMaxPredictableValues = 4;
+
+struct WorkEstimate {
+  int64_t cost = 1;
+  int64_t returned_values = 0;
+};
+
+struct WorkEstimator {
+  WorkEstimate operator()(const PutRequest& put) const {
+    return {1 + static_cast<int64_t>(put.value.size() / kValueBytesPerCostUnit), put.prev_kv};
+  }
+  WorkEstimate operator()(const DeleteRangeRequest& request) const {
+    if (request.range_end.empty()) return {1, request.prev_kv};
+    return {request.prev_kv ? kMaxApplyCost : kRangeDeleteCost};
+  }
+  WorkEstimate operator()(const RangeRequest& range) const {
+    if (!range.range_end.empty()) return {kMaxApplyCost};
+    return {1, !range.keys_only && !range.count_only};
+  }
+  WorkEstimate operator()(const Compare& compare) const {
+    if (!compare.range_end.empty()) return {kMaxApplyCost};
+    return {compare.target == CompareTarget::kValue ? kValueCompareCost : 1};
+  }
+  // Both branches are decoded and authorized, but only one returns values.
+  WorkEstimate operator()(const TxnRequest& txn) const {
+    WorkEstimate total;
+    for (const Compare& compare : txn.compare) total.cost += (*this)(compare).cost;
+    for (const auto* branch : {&txn.success, &txn.failure}) {
+      int64_t values = 0;
+      for (const Operation& operation : *branch) {
+        const WorkEstimate one = std::visit(*this, operation);
+        total.cost += one.cost;
+        values += one.returned_values;
+      }
+      total.returned_values = std::max(total.returned_values, values);
+    }
+    return total;
+  }
+  WorkEstimate operator()(const LeaseRevokeRequest& revoke) const {
+    return {revoke.large ? kMaxApplyCost : kMaxSmallLeaseKeys};
+  }
+  // Every change copies and rewrites all users and roles.
+  WorkEstimate operator()(const RightsRequest&) const { return {kMaxApplyCost}; }
+
+  template <class Other>
+  WorkEstimate operator()(const Other&) const {
+    return {};
+  }
+};
+
+}  // namespace
+
+int64_t EstimateApplyCost(const Request& request) {
+  const WorkEstimate work = std::visit(WorkEstimator(), request);
+  if (work.returned_values > kMaxPredictableValues) return kMaxApplyCost;
+  return std::min(work.cost, kMaxApplyCost);
+}
+
+}  // namespace synod::kv

@@ -1,0 +1,157 @@
+// One client's large leases and expensive writes must not delay the puts of other clients for long.
+// Every limit is relative to a time measured in the same run, so it holds on slow machines too.
+#include <algorithm>
+#include <atomic>
+#include <functional>
+#include <iostream>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "absl/strings/str_format.h"
+#include "absl/time/clock.h"
+#include "gtest/gtest.h"
+#include "tests/e2e/client.h"
+#include "tests/e2e/cluster.h"
+
+namespace synod::e2e {
+namespace {
+
+namespace pb = etcdserverpb;
+
+constexpr absl::Duration kLimit = absl::Seconds(60);
+constexpr int kKeysPerLease = 50'000;
+
+absl::Duration Measure(const std::function<void()>& work) {
+  const absl::Time start = absl::Now();
+  work();
+  return absl::Now() - start;
+}
+
+absl::Duration MeasureMedian(const std::function<void()>& work) {
+  std::vector<absl::Duration> times(15);
+  for (absl::Duration& time : times) time = Measure(work);
+  std::sort(times.begin(), times.end());
+  return times[times.size() / 2];
+}
+
+void Put(Client& client, const std::string& key, int64_t lease = 0) {
+  pb::PutRequest put;
+  put.set_key(key);
+  put.set_lease(lease);
+  const grpc::Status status = client.Call(&pb::KV::Stub::Put, put, {kLimit});
+  EXPECT_TRUE(status.ok()) << status.error_message();
+}
+
+// Grants the leases 1 to `leases` and interleaves their keys under "k/".
+void FillLeases(Client& client, int leases) {
+  for (int id = 1; id <= leases; ++id) ASSERT_TRUE(client.LeaseGrant(id, 3600, kLimit).ok());
+  for (int key = 0; key < leases * kKeysPerLease;) {
+    pb::TxnRequest txn;
+    for (; txn.success_size() < 125; ++key) {
+      pb::PutRequest& put = *txn.add_success()->mutable_request_put();
+      put.set_key(absl::StrFormat("k/%08d", key));
+      put.set_lease(1 + key % leases);
+    }
+    ASSERT_TRUE(client.Call(&pb::KV::Stub::Txn, txn, {kLimit}).ok());
+  }
+}
+
+// Adds the user "u", who may read and write "k/".
+void AddUser(Client& root) {
+  using Auth = pb::Auth::Stub;
+  pb::AuthUserAddRequest user;
+  user.set_name("u");
+  user.set_password("secret");
+  ASSERT_TRUE(root.Call(&Auth::UserAdd, user, {kLimit}).ok());
+  pb::AuthRoleAddRequest role;
+  role.set_name("r");
+  ASSERT_TRUE(root.Call(&Auth::RoleAdd, role, {kLimit}).ok());
+  pb::AuthRoleGrantPermissionRequest permission;
+  permission.set_name("r");
+  permission.mutable_perm()->set_permtype(authpb::Permission::READWRITE);
+  permission.mutable_perm()->set_key("k/");
+  permission.mutable_perm()->set_range_end("k0");
+  ASSERT_TRUE(root.Call(&Auth::RoleGrantPermission, permission, {kLimit}).ok());
+  pb::AuthUserGrantRoleRequest grant;
+  grant.set_user("u");
+  grant.set_role("r");
+  ASSERT_TRUE(root.Call(&Auth::UserGrantRole, grant, {kLimit}).ok());
+}
+
+TEST(WriteFairnessTest, PutsAndKeepAlivesOnALargeLeaseCostNoMoreThanOnASmallOne) {
+  Cluster cluster({.nodes = 1, .security = kTlsAndAuth});
+  Client root(cluster.endpoint(1));
+  ASSERT_NO_FATAL_FAILURE(AddUser(root));
+  ASSERT_NO_FATAL_FAILURE(FillLeases(root, 1));
+  Endpoint endpoint = cluster.endpoint(1);
+  endpoint.credentials.user = "u";
+  endpoint.credentials.password = "secret";
+  Client user(endpoint);
+  ASSERT_TRUE(user.LeaseGrant(2, 3600, kLimit).ok());
+  const auto use = [&](int64_t lease) {
+    return MeasureMedian([&] {
+      Put(user, "k/mine", lease);
+      int64_t ttl = 0;
+      EXPECT_TRUE(user.LeaseKeepAlive(lease, kLimit, &ttl).ok());
+    });
+  };
+  const absl::Duration small = use(2);
+  const absl::Duration large = use(1);
+  std::cout << "small lease: " << small << ", large lease: " << large << std::endl;
+  EXPECT_LT(large, 3 * small + absl::Milliseconds(10));
+}
+
+TEST(WriteFairnessTest, RevokingScatteredLeasesBarelyDelaysPuts) {
+  constexpr int kLeases = 4;
+  Cluster cluster({.nodes = 1});
+  Client owner(cluster.endpoint(1));
+  Client other(cluster.endpoint(1));
+  const absl::Duration fill = Measure([&] { FillLeases(owner, kLeases); });
+  std::atomic<int> revoked{0};
+  std::vector<std::jthread> threads;
+  for (int id = 1; id <= kLeases; ++id) {
+    threads.emplace_back([&, id] {
+      EXPECT_TRUE(owner.LeaseRevoke(id, kLimit).ok());
+      ++revoked;
+    });
+  }
+  absl::Duration longest;
+  while (revoked < kLeases) longest = std::max(longest, Measure([&] { Put(other, "other"); }));
+  std::cout << "writing the keys: " << fill << ", longest put: " << longest << std::endl;
+  EXPECT_LT(longest, fill / 10);
+  pb::RangeResponse left;
+  ASSERT_TRUE(other.List("k/", Read::kLinearizable, kLimit, &left).ok());
+  EXPECT_EQ(left.count(), 0);
+}
+
+TEST(WriteFairnessTest, ManyExpensiveTransactionsDoNotStarveAnotherClient) {
+  Cluster cluster({.nodes = 1});
+  Client greedy(cluster.endpoint(1));
+  Client other(cluster.endpoint(1));
+  ASSERT_NO_FATAL_FAILURE(FillLeases(greedy, 1));
+  pb::TxnRequest scan;
+  pb::Compare& compare = *scan.add_compare();
+  compare.set_key("k/");
+  compare.set_range_end("k0");
+  compare.set_target(pb::Compare::VERSION);
+  compare.set_version(1);
+  scan.add_success()->mutable_request_put()->set_key("scanned");
+  const auto run_scan = [&] { return greedy.Call(&pb::KV::Stub::Txn, scan, {kLimit}); };
+  const absl::Duration one_scan = Measure([&] { EXPECT_TRUE(run_scan().ok()); });
+
+  std::atomic<bool> measured{false};
+  std::vector<std::jthread> threads;
+  for (int i = 0; i < 32; ++i) {
+    threads.emplace_back([&] {
+      while (!measured) run_scan();  // May time out while it waits for its turn.
+    });
+  }
+  const absl::Duration put = MeasureMedian([&] { Put(other, "other"); });
+  measured = true;
+  std::cout << "one scan: " << one_scan << ", median put: " << put << std::endl;
+  EXPECT_LT(put, 4 * one_scan);
+}
+
+}  // namespace
+}  // namespace synod::e2e

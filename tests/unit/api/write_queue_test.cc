@@ -1,0 +1,119 @@
+#include "services/api/write_queue.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <vector>
+
+#include "services/kv/apply_cost.h"
+
+namespace synod::api {
+namespace {
+
+using ::testing::ElementsAre;
+using ::testing::IsEmpty;
+using ::testing::SizeIs;
+
+class WriteQueueTest : public ::testing::Test {
+ protected:
+  bool Add(uint64_t principal, int64_t cost = kv::kMaxApplyCost) {
+    return queue_.Add({.charge = {ClientId{principal}, cost}, .deadline = now_ + kTimeout});
+  }
+  void Finish(uint64_t principal, absl::Duration apply_time = absl::Milliseconds(1),
+              int64_t cost = kv::kMaxApplyCost) {
+    queue_.Finish({ClientId{principal}, cost}, apply_time, now_);
+  }
+  // Returns the principals of the writes that start now.
+  std::vector<uint64_t> Start() {
+    std::vector<uint64_t> principals;
+    for (const auto& write : queue_.TakeReady(now_)) {
+      uint64_t principal = 1;
+      while (ClientId{principal} != write.charge.client) ++principal;
+      principals.push_back(principal);
+    }
+    return principals;
+  }
+
+  static constexpr absl::Duration kTimeout = absl::Seconds(7);
+
+  WriteQueue queue_{100};
+  absl::Duration now_ = absl::Hours(1);
+};
+
+TEST_F(WriteQueueTest, LimitsTheCostThatAClientHasInFlight) {
+  for (int i = 0; i < 10; ++i) {
+    Add(1);
+    Add(2, kv::kMaxApplyCost / 3);
+  }
+  EXPECT_THAT(Start(), ElementsAre(1, 2, 2, 2));
+  EXPECT_THAT(Start(), IsEmpty());
+  Add(3);
+  EXPECT_THAT(Start(), ElementsAre(3));
+  Finish(1);
+  EXPECT_THAT(Start(), ElementsAre(1));
+}
+
+TEST_F(WriteQueueTest, ClientsTakeTurnsWhenTheTotalIsReached) {
+  for (uint64_t principal = 1; principal <= 6; ++principal) {
+    Add(principal);
+    Add(principal);
+  }
+  EXPECT_THAT(Start(), ElementsAre(1, 2, 3, 4));
+  for (uint64_t principal = 1; principal <= 3; ++principal) Finish(principal);
+  EXPECT_THAT(Start(), ElementsAre(5, 6, 1));
+}
+
+TEST_F(WriteQueueTest, CheaperWritesDoNotStarveAnExpensiveOne) {
+  for (uint64_t principal = 1; principal <= 3; ++principal) Add(principal);
+  Add(4, 100);
+  Add(5);
+  Add(4, 100);
+  EXPECT_THAT(Start(), ElementsAre(1, 2, 3, 4));
+  Finish(4, absl::ZeroDuration(), 100);
+  EXPECT_THAT(Start(), ElementsAre(5));
+}
+
+TEST_F(WriteQueueTest, PausesOnlyTheClientOfASlowWrite) {
+  Add(1);
+  Start();
+  Finish(1, absl::Milliseconds(110));
+  Add(1);
+  Add(2);
+  now_ += absl::Milliseconds(299);
+  EXPECT_THAT(Start(), ElementsAre(2));
+  now_ += absl::Milliseconds(1);
+  EXPECT_THAT(Start(), ElementsAre(1));
+}
+
+TEST_F(WriteQueueTest, ShortDeadlinesDoNotBuyMoreApplyTime) {
+  Add(1);
+  Add(1);
+  Start();
+  queue_.Finish({ClientId{1}, kv::kMaxApplyCost}, std::nullopt, now_);
+  now_ += absl::Seconds(2);
+  EXPECT_THAT(Start(), IsEmpty());
+  now_ += absl::Seconds(1);
+  EXPECT_THAT(Start(), ElementsAre(1));
+}
+
+TEST_F(WriteQueueTest, ExpiresWaitingWritesAndForgetsIdleClients) {
+  for (int i = 0; i < 3; ++i) Add(1);
+  Start();
+  EXPECT_THAT(queue_.TakeExpired(now_), IsEmpty());
+  now_ += kTimeout;
+  EXPECT_THAT(queue_.TakeExpired(now_), SizeIs(2));
+  Finish(1, absl::Hours(1));
+  EXPECT_FALSE(queue_.empty());
+  queue_.TakeExpired(now_ + absl::Seconds(3));
+  EXPECT_TRUE(queue_.empty());
+}
+
+TEST_F(WriteQueueTest, OneClientCannotFillTheQueue) {
+  int added = 0;
+  while (Add(1)) ++added;
+  EXPECT_EQ(added, 50);
+  EXPECT_TRUE(Add(2));
+}
+
+}  // namespace
+}  // namespace synod::api

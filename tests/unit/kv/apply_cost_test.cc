@@ -1,0 +1,43 @@
+#include "services/kv/apply_cost.h"
+
+#include <gtest/gtest.h>
+
+#include <string>
+#include <vector>
+
+namespace synod::kv {
+namespace {
+
+TxnRequest Repeated(size_t count, const Operation& operation) {
+  return {.success = std::vector<Operation>(count, operation)};
+}
+
+TEST(ApplyCostTest, GrowsWithOperationsAndBytes) {
+  EXPECT_EQ(EstimateApplyCost(PutRequest{.key = "a", .prev_kv = true}), 1);
+  EXPECT_EQ(EstimateApplyCost(PutRequest{.key = "a", .value = std::string(1 << 20, 'v')}), 129);
+  const TxnRequest compare_and_swap{.compare = {{.key = "a"}},
+                                    .success = {PutRequest{.key = "a"}},
+                                    .failure = {RangeRequest{.key = "a"}}};
+  EXPECT_EQ(EstimateApplyCost(compare_and_swap), 4);
+  EXPECT_EQ(EstimateApplyCost(Repeated(128, PutRequest{.key = "a"})), 129);
+  EXPECT_EQ(EstimateApplyCost(Repeated(64, Repeated(64, PutRequest{.key = "a"}))), kMaxApplyCost);
+  EXPECT_EQ(EstimateApplyCost(LeaseRevokeRequest{.id = 1}), kMaxSmallLeaseKeys);
+  EXPECT_EQ(EstimateApplyCost(DeleteRangeRequest{.key = "a", .range_end = "b"}), kMaxApplyCost / 4);
+}
+
+TEST(ApplyCostTest, IsTheMaximumWhenItDependsOnTheStore) {
+  const Request requests[] = {
+      Repeated(1, Repeated(1, RangeRequest{.key = "a", .range_end = "b", .count_only = true})),
+      Repeated(5, RangeRequest{.key = "a"}),
+      TxnRequest{.compare = {{.key = "a", .range_end = "b"}}},
+      DeleteRangeRequest{.key = "a", .range_end = "b", .prev_kv = true},
+      LeaseRevokeRequest{.id = 1, .large = true},
+      RightsRequest{AddRole{"r"}},
+  };
+  for (const Request& request : requests) {
+    EXPECT_EQ(EstimateApplyCost(request), kMaxApplyCost) << &request - requests;
+  }
+}
+
+}  // namespace
+}  // namespace synod::kv
