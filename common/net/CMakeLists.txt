@@ -1,5 +1,5 @@
 # Sockets and the loop that serves them.
 synod_library(net
-  SOURCES byte_queue.cc event_loop.cc socket.cc transport.cc
+  SOURCES byte_queue.cc event_loop.cc name_lookup.cc socket.cc transport.cc
   DEPS synod::base synod::tls absl::statusor absl::strings absl::synchronization absl::time
   PRIVATE_DEPS synod::url absl::cleanup OpenSSL::SSL)
