@@ -35,6 +35,11 @@ void GrpcClientCall::Send(std::string message) {
   connection_->session().Resume(this);
 }
 
+void GrpcClientCall::CloseSend() {
+  body.End(HeaderList());
+  connection_->session().Resume(this);
+}
+
 void GrpcClientCall::End(absl::Status status) {
   if (status_) return;
   status_ = std::move(status);

@@ -31,6 +31,12 @@ class GrpcClientCall : private Http2Stream {
   // `message` comes from GrpcFrame. Does nothing once the call is done.
   void Send(std::string message);
 
+  // Tells the server that no more messages follow.
+  void CloseSend();
+
+  // Replaces the limit on the size of the server's messages for the rest of the call.
+  void SetMaxMessageBytes(size_t bytes) { reader_.set_max_message_bytes(bytes); }
+
   // What was sent and has not left for the connection.
   size_t unsent() const { return body.unsent(); }
 

@@ -31,13 +31,16 @@ class GrpcMessageReader {
   // or is not what its mark says (Internal).
   absl::Status Read(absl::string_view bytes, absl::FunctionRef<void(absl::string_view)> take);
 
+  // Applies from the next message on. May be called from `take`.
+  void set_max_message_bytes(size_t bytes) { max_message_bytes_ = bytes; }
+
   // What a message that is not complete yet takes.
   size_t held() const { return partial_.empty() ? 0 : partial_.capacity(); }
 
  private:
   absl::Status Deliver(absl::string_view framed, absl::FunctionRef<void(absl::string_view)> take);
 
-  const size_t max_message_bytes_;
+  size_t max_message_bytes_;
   bool compressed_ = false;  // by zlib or gzip
   std::string partial_;
 };

@@ -277,10 +277,11 @@ void GrpcCall::OnSendComplete() {
   if (!half_closed_) session_->Reset(this, NGHTTP2_NO_ERROR);
 }
 
-void GrpcCall::OnClose(const StreamEnd&) {
+void GrpcCall::OnClose(const StreamEnd& end) {
   closed_ = true;
   session_ = &connection_->session();            // whatever carried the stream may go
   if (finished_) return connection_->End(this);  // deletes the call
+  if (end.connection_lost) OnConnectionLost(end.reason);
   Cancel();
 }
 

@@ -84,6 +84,9 @@ class GrpcCall : public Exchange, private Http2Stream {
   // Runs `task` on the loop. From any thread, as long as Finish has not been called.
   void PostToLoop(std::function<void()> task) { connection_->loop().Post(std::move(task)); }
 
+  // Replaces the server's limit on the size of a message for the rest of this call.
+  void SetMaxMessageBytes(size_t bytes) { reader_.set_max_message_bytes(bytes); }
+
   // Sends the response's headers now, with metadata of the method's own. Precondition: nothing is
   // sent yet.
   void SendHeaders(const HeaderList& metadata);
@@ -102,6 +105,8 @@ class GrpcCall : public Exchange, private Http2Stream {
   // Whether the client may take its time to read what is sent before the end. Otherwise a call that
   // it keeps waiting is ended.
   virtual bool MayBeReadSlowly() const { return false; }
+  // The connection has ended for `reason` before Finish was called. Precedes OnCancel.
+  virtual void OnConnectionLost(absl::string_view /*reason*/) {}
   // cancelled() has become true: nobody wants the answer. Finish is still to be called.
   virtual void OnCancel() = 0;
 

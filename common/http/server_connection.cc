@@ -25,10 +25,6 @@ constexpr double kMisusesPerSecond = 1000;
 constexpr double kControlBurst = 1000;
 constexpr double kControlPerSecond = 100;
 
-// etcd's defaults: a client that has said nothing for so long is asked by a PING, and must answer.
-constexpr absl::Duration kKeepAliveInterval = absl::Hours(2);
-constexpr absl::Duration kKeepAliveTimeout = absl::Seconds(20);
-
 // A client that does not acknowledge the first GOAWAY gets the second one after this.
 constexpr absl::Duration kDrainRoundTrip = absl::Seconds(1);
 
@@ -73,6 +69,7 @@ ServerConnection::ServerConnection(EventLoop* loop, std::unique_ptr<Transport> t
       session_(
           std::make_unique<Http2Session>(loop, std::move(transport), ServerSession(options), this)),
       last_used_(loop->now()),
+      close_at_(loop->now() + options.identify_timeout),
       misuses_(kMisuseBurst, kMisusesPerSecond, loop->now()),
       control_frames_(kControlBurst, kControlPerSecond, loop->now()) {}
 
@@ -202,6 +199,7 @@ void ServerConnection::Drop(absl::string_view reason) {
 }
 
 void ServerConnection::CheckTimes() {
+  if (loop_->now() >= close_at_) Close("the client did not identify itself in time");
   const absl::Duration open = session_->HeadersOpenFor(loop_->now());
   if (!session_->closed()) CheckClient(open);
   if (http1_ != nullptr) http1_->CheckTimes(options_.header_timeout, options_.stall_timeout);
@@ -224,11 +222,11 @@ void ServerConnection::CheckClient(absl::Duration headers_open) {
 
 void ServerConnection::CheckAlive() {
   const absl::Duration now = loop_->now();
-  if (now - session_->last_read() < kKeepAliveInterval) return;
+  if (now - session_->last_read() < options_.ping_interval) return;
   if (pinged_at_ < session_->last_read()) {
     pinged_at_ = now;
     session_->Ping();
-  } else if (now - pinged_at_ >= kKeepAliveTimeout) {
+  } else if (now - pinged_at_ >= options_.ping_timeout) {
     Drop("the client does not answer a PING");
   }
 }

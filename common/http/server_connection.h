@@ -88,6 +88,11 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   // Closes now. Not from within a callback of the session.
   void Close(absl::string_view reason);
 
+  // Exempts the connection from HttpServerOptions::identify_timeout.
+  void MarkIdentified() { close_at_ = absl::InfiniteDuration(); }
+
+  // The socket, for setting options while the session is open.
+  int fd() const { return fd_; }
   EventLoop& loop() const { return *loop_; }
   // The client's IP address.
   const std::string& host() const { return host_; }
@@ -156,6 +161,7 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   bool punished_ = false;
   bool session_ended_ = false;
   absl::Duration pinged_at_ = -absl::InfiniteDuration();  // for its silence
+  absl::Duration close_at_;                               // unless the client is identified by then
   TokenBucket misuses_;
   TokenBucket control_frames_;
   EventLoop::TimerId check_timer_;

@@ -46,6 +46,14 @@ struct HttpServerOptions {
   absl::Duration header_timeout = absl::Seconds(10);  // preface, SETTINGS and each header section
   // How long a client's socket may refuse what is sent, and an exchange may wait for its client.
   absl::Duration stall_timeout = absl::Seconds(30);
+
+  // The following are checked once per header_timeout.
+  // A client that has been silent for ping_interval is sent a PING and must respond within
+  // ping_timeout. The defaults are etcd's.
+  absl::Duration ping_interval = absl::Hours(2);
+  absl::Duration ping_timeout = absl::Seconds(20);
+  // A connection of this age is closed unless ServerConnection::MarkIdentified has been called.
+  absl::Duration identify_timeout = absl::InfiniteDuration();
 };
 
 }  // namespace synod

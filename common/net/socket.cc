@@ -175,4 +175,8 @@ void SetConnectionOptions(int fd) {
   SetOption(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, 120'000);
 }
 
+void LimitUnsentBytes(int fd, int bytes) {
+  SetOption(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, bytes);
+}
+
 }  // namespace synod

@@ -52,6 +52,10 @@ absl::StatusOr<int> StartConnect(const SocketAddress& address);
 // Options of every connection, accepted or made: no delay, and probes that find a dead host.
 void SetConnectionOptions(int fd);
 
+// Makes the kernel accept writes only while it holds fewer than `bytes` that it has not sent yet.
+// The remaining data waits in the process, where an urgent HTTP/2 stream can overtake it.
+void LimitUnsentBytes(int fd, int bytes);
+
 }  // namespace synod
 
 #endif  // SYNOD_COMMON_NET_SOCKET_H_
