@@ -129,6 +129,27 @@ absl::StatusOr<std::vector<Url>> ParseUrlList(absl::string_view text) {
   return urls;
 }
 
+absl::StatusOr<std::vector<std::string>> NormalizePeerUrls(const std::vector<std::string>& texts) {
+  constexpr size_t kMaxUrls = 16;
+  constexpr size_t kMaxUrlBytes = 512;
+  if (texts.empty() || texts.size() > kMaxUrls) {
+    return absl::InvalidArgumentError(
+        absl::StrCat("a member needs 1 to ", kMaxUrls, " peer URLs, not ", texts.size()));
+  }
+  std::set<std::string> urls;
+  for (const std::string& text : texts) {
+    if (text.size() > kMaxUrlBytes) {
+      return absl::InvalidArgumentError(
+          absl::StrCat("a peer URL has ", text.size(), " bytes; the limit is ", kMaxUrlBytes));
+    }
+    const auto url = ParseUrl(text);
+    if (!url.ok()) return url.status();
+    if (url->address.port == 0) return Bad(text, "has port 0");
+    urls.insert(url->ToString());
+  }
+  return std::vector<std::string>(urls.begin(), urls.end());
+}
+
 absl::StatusOr<std::vector<ClusterMember>> ParseCluster(absl::string_view text) {
   std::vector<ClusterMember> members;
   std::set<std::string> seen;

@@ -57,6 +57,11 @@ absl::StatusOr<Url> ParseUrl(absl::string_view text);
 // One or more, separated by commas.
 absl::StatusOr<std::vector<Url>> ParseUrlList(absl::string_view text);
 
+// Checks the peer URLs of one member, as given in a membership change, and returns them sorted, in
+// canonical form and without duplicates. There must be 1 to 16 URLs of at most 512 bytes each, and
+// no port may be 0.
+absl::StatusOr<std::vector<std::string>> NormalizePeerUrls(const std::vector<std::string>& texts);
+
 struct ClusterMember {
   std::string name;
   std::vector<Url> peer_urls;

@@ -1,4 +1,3 @@
-#include <algorithm>
 #include <memory>
 #include <optional>
 #include <string>
@@ -27,22 +26,6 @@ void Fill(const group::Member& member, pb::Member& out) {
   out.set_islearner(member.non_voting);
 }
 
-// Sorted, each once and in one spelling; nothing when they are no URLs that a node could be reached
-// at.
-template <class Urls>
-std::optional<std::vector<std::string>> CheckUrls(const Urls& urls) {
-  std::vector<std::string> checked;
-  for (const std::string& text : urls) {
-    const auto url = ParseUrl(text);
-    if (!url.ok() || url->address.port == 0) return std::nullopt;
-    checked.push_back(url->ToString());
-  }
-  if (checked.empty()) return std::nullopt;
-  std::sort(checked.begin(), checked.end());
-  checked.erase(std::unique(checked.begin(), checked.end()), checked.end());
-  return checked;
-}
-
 class MemberListCall final : public UnaryCall<pb::MemberListRequest, pb::MemberListResponse> {
  public:
   using UnaryCall::UnaryCall;
@@ -64,16 +47,16 @@ class MemberListCall final : public UnaryCall<pb::MemberListRequest, pb::MemberL
 
 // What a request asks for; nothing when its URLs are none.
 std::optional<group::MemberChange> ChangeOf(const pb::MemberAddRequest& request) {
-  auto urls = CheckUrls(request.peerurls());
-  if (!urls) return std::nullopt;
+  auto urls = NormalizePeerUrls({request.peerurls().begin(), request.peerurls().end()});
+  if (!urls.ok()) return std::nullopt;
   return group::AddMember{*std::move(urls), request.islearner()};
 }
 std::optional<group::MemberChange> ChangeOf(const pb::MemberRemoveRequest& request) {
   return group::RemoveMember{NodeId(request.id())};
 }
 std::optional<group::MemberChange> ChangeOf(const pb::MemberUpdateRequest& request) {
-  auto urls = CheckUrls(request.peerurls());
-  if (!urls) return std::nullopt;
+  auto urls = NormalizePeerUrls({request.peerurls().begin(), request.peerurls().end()});
+  if (!urls.ok()) return std::nullopt;
   return group::UpdateMember{NodeId(request.id()), *std::move(urls)};
 }
 std::optional<group::MemberChange> ChangeOf(const pb::MemberPromoteRequest& request) {

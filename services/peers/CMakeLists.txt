@@ -6,7 +6,8 @@ synod_library(peer_codec
 # Members and their changes as protobuf.
 synod_library(member_codec
   SOURCES member_codec.cc
-  DEPS synod::base synod::group synod::protos absl::status absl::statusor)
+  DEPS synod::base synod::group synod::protos absl::status absl::statusor
+  PRIVATE_DEPS synod::url)
 
 # Streams between nodes, and the few calls.
 synod_library(peers

@@ -1,5 +1,9 @@
 #include "services/peers/member_codec.h"
 
+#include <utility>
+
+#include "common/url/url.h"
+
 namespace synod::peers {
 namespace {
 
@@ -51,12 +55,18 @@ void EncodeMemberChange(const group::MemberChange& change, paxos::v1::ChangeMemb
 absl::StatusOr<group::MemberChange> DecodeMemberChange(const paxos::v1::ChangeMembersRequest& in) {
   using Request = paxos::v1::ChangeMembersRequest;
   switch (in.change_case()) {
-    case Request::kAdd:
-      return group::AddMember{ToVector(in.add().peer_urls()), in.add().non_voting()};
+    case Request::kAdd: {
+      auto urls = NormalizePeerUrls(ToVector(in.add().peer_urls()));
+      if (!urls.ok()) return urls.status();
+      return group::AddMember{*std::move(urls), in.add().non_voting()};
+    }
     case Request::kRemove:
       return group::RemoveMember{NodeId(in.remove())};
-    case Request::kUpdate:
-      return group::UpdateMember{NodeId(in.update().id()), ToVector(in.update().peer_urls())};
+    case Request::kUpdate: {
+      auto urls = NormalizePeerUrls(ToVector(in.update().peer_urls()));
+      if (!urls.ok()) return urls.status();
+      return group::UpdateMember{NodeId(in.update().id()), *std::move(urls)};
+    }
     case Request::kPromote:
       return group::PromoteMember{NodeId(in.promote())};
     case Request::CHANGE_NOT_SET:

@@ -16,7 +16,7 @@ group::Member DecodeMember(const cluster::v1::Member& in);
 
 void EncodeMemberChange(const group::MemberChange& change, paxos::v1::ChangeMembersRequest& out);
 
-// InvalidArgument when it asks for nothing this release knows.
+// InvalidArgument when it asks for nothing this release knows, or has invalid peer URLs.
 absl::StatusOr<group::MemberChange> DecodeMemberChange(const paxos::v1::ChangeMembersRequest& in);
 
 void EncodeMemberOutcome(const group::MemberOutcome& outcome,

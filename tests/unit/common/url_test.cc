@@ -65,6 +65,15 @@ TEST(UrlTest, SaysWhatIsWrong) {
   }
 }
 
+TEST(UrlTest, NormalizesPeerUrlsAndBoundsThem) {
+  EXPECT_EQ(*NormalizePeerUrls({"https://b:1", "http://a:01", "https://b:1"}),
+            (std::vector<std::string>{"http://a:1", "https://b:1"}));
+  EXPECT_FALSE(NormalizePeerUrls({}).ok());
+  EXPECT_FALSE(NormalizePeerUrls({"http://a:0"}).ok());
+  EXPECT_FALSE(NormalizePeerUrls({"http://" + std::string(512, 'a') + ":1"}).ok());
+  EXPECT_FALSE(NormalizePeerUrls(std::vector<std::string>(17, "http://a:1")).ok());
+}
+
 TEST(ListenerTest, NoTwoMayBeInEachOthersWay) {
   const struct {
     HostPort first, second;
