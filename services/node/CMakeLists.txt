@@ -8,6 +8,6 @@ synod_library(node
     synod::api synod::backup synod::config synod::group synod::log synod::metrics synod::peers
     synod::storage synod::url
     absl::synchronization prometheus-cpp::core
-  PRIVATE_DEPS synod::grpc_credentials synod::rocksdb_engine OpenSSL::Crypto)
+  PRIVATE_DEPS synod::rocksdb_engine OpenSSL::Crypto)
 
 synod_binary(synod-node SOURCES main.cc DEPS synod::allocator synod::node)

@@ -1,5 +1,6 @@
 #include "services/node/joining.h"
 
+#include <future>
 #include <utility>
 #include <vector>
 
@@ -9,7 +10,7 @@
 #include "services/node/data_dir.h"
 #include "services/node/identity.h"
 #include "services/node/membership.h"
-#include "services/peers/peer_calls.h"
+#include "services/peers/join_call.h"
 #include "services/storage/env.h"
 #include "services/storage/log/identity.h"
 
@@ -32,9 +33,8 @@ std::vector<std::string> OwnUrls(const NodeOptions& options) {
 RunningCluster ToRunningCluster(const peers::JoinAnswer& answer) {
   RunningCluster running{answer.cluster, answer.member, answer.configuration_version, {}};
   for (const group::Member& member : answer.members) {
-    if (member.id == answer.member || member.peer_urls.empty()) continue;
-    const auto url = ParseUrl(member.peer_urls.front());
-    if (url.ok()) running.peers[member.id] = url->address.ToString();
+    std::vector<Url> urls = ParsePeerUrls(member.peer_urls);
+    if (member.id != answer.member && !urls.empty()) running.peers[member.id] = std::move(urls);
   }
   return running;
 }
@@ -48,12 +48,17 @@ struct Round {
 
 Round AskEverybody(const NodeOptions& options, const Asking& asking,
                    const std::vector<std::string>& own) {
-  Round round;
+  // In parallel, so that a name that does not resolve holds up no other member.
+  std::vector<std::pair<const ClusterMember*, std::future<absl::StatusOr<peers::JoinAnswer>>>>
+      calls;
   for (const ClusterMember& member : options.initial_cluster) {
-    if (member.name == options.name) continue;
-    if (asking.stopped()) break;
-    const std::string address = member.peer_urls.front().address.ToString();
-    auto answer = asking.ask(address, own);
+    if (member.name == options.name || asking.stopped()) continue;
+    calls.emplace_back(&member,
+                       std::async(std::launch::async, asking.ask, member.peer_urls.front(), own));
+  }
+  Round round;
+  for (auto& [member, call] : calls) {
+    auto answer = call.get();
     if (answer.ok()) {
       if (!round.best || answer->configuration_version > round.best->configuration_version) {
         round.best = *std::move(answer);
@@ -63,7 +68,8 @@ Round AskEverybody(const NodeOptions& options, const Asking& asking,
     } else {
       round.failure =
           absl::Status(answer.status().code(),
-                       absl::StrCat(member.name, " at ", address, ": ", answer.status().message()));
+                       absl::StrCat(member->name, " at ", member->peer_urls.front().ToString(),
+                                    ": ", answer.status().message()));
     }
   }
   return round;
@@ -72,9 +78,9 @@ Round AskEverybody(const NodeOptions& options, const Asking& asking,
 }  // namespace
 
 Asking AskOverNetwork(const Clock* clock, std::function<bool()> stopped,
-                      std::shared_ptr<grpc::ChannelCredentials> credentials) {
-  return {[credentials](const std::string& address, const std::vector<std::string>& peer_urls) {
-            return peers::AskWhoIAm({address, credentials}, peer_urls, kQuestionTimeout);
+                      std::shared_ptr<TlsContext> tls) {
+  return {[tls](const Url& url, const std::vector<std::string>& peer_urls) {
+            return peers::AskWhoIAm(url, tls.get(), peer_urls, kQuestionTimeout);
           },
           [clock, until = clock->Monotonic() + kJoinTimeout] {
             if (clock->Monotonic() >= until) return false;

@@ -13,7 +13,7 @@
 #define SYNOD_SERVICES_NODE_JOINING_H_
 
 #include <functional>
-#include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
@@ -25,10 +25,6 @@
 #include "services/paxos/configuration.h"
 #include "services/peers/peer_transport.h"
 
-namespace grpc {
-class ChannelCredentials;
-}
-
 namespace synod::node {
 
 // What the members of a running cluster say to a node that knows nothing of it.
@@ -36,13 +32,13 @@ struct RunningCluster {
   ClusterId cluster;
   NodeId self;
   uint64_t configuration_version = 0;
-  std::map<NodeId, std::string> peers;  // the other members, host:port
+  peers::PeerUrls peers;  // the other members
 };
 
 // How members are asked.
 struct Asking {
-  // Asks the one at host:port who has these peer URLs; as peers::AskWhoIAm.
-  std::function<absl::StatusOr<peers::JoinAnswer>(const std::string& address,
+  // Asks the member at `url` who has these peer URLs; as peers::AskWhoIAm. Must be thread-safe.
+  std::function<absl::StatusOr<peers::JoinAnswer>(const Url& url,
                                                   const std::vector<std::string>& peer_urls)>
       ask;
   // Called when nobody answered: pauses. False when that was the last time.
@@ -52,9 +48,9 @@ struct Asking {
 };
 
 // Members that start at the same time need a moment before they answer: for 20 s from now on. The
-// clock outlives it. Without credentials they are asked without TLS.
+// clock outlives it. `tls` is used for https URLs and may be null.
 Asking AskOverNetwork(const Clock* clock, std::function<bool()> stopped,
-                      std::shared_ptr<grpc::ChannelCredentials> credentials);
+                      std::shared_ptr<TlsContext> tls);
 
 // Asks the members that --initial-cluster names for the member with this node's URLs; of several
 // answers the one that knows the newest configuration counts. Errors say what to do:

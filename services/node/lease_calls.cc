@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "services/node/membership.h"
-
 namespace synod::node {
 namespace {
 
@@ -36,10 +34,8 @@ void LeaseCalls::Try(const CallPtr& call) {
                                  OnAnswer(call, answers.front());
                                });
   }
-  const auto addresses = PeerAddresses(shared_.members->Get());
-  const auto leader = addresses.find(status.leader);
-  if (leader == addresses.end() || status.leader == status.self) return TryLater(call);
-  shared_.link->Ask(leader->second, call->question,
+  if (!status.leader || status.leader == status.self) return TryLater(call);
+  shared_.link->Ask(status.leader, call->question,
                     [this, call](const group::LeaseAnswer& answer) { OnAnswer(call, answer); });
 }
 

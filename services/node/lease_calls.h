@@ -10,7 +10,6 @@
 
 #include "absl/time/time.h"
 #include "common/clock.h"
-#include "services/group/applied_members.h"
 #include "services/group/leader/leader_duties.h"
 #include "services/group/leader/lease_keeper.h"
 #include "services/group/leader/lease_question.h"
@@ -26,7 +25,6 @@ class LeaseCalls {
     group::LeaderDuties* duties;
     group::LeaseKeeper* keeper;
     peers::LeaseLink* link;
-    const group::AppliedMembers* members;
     const StatusBoard* board;
     const Clock* clock;
   };

@@ -112,11 +112,8 @@ void MemberChanges::Decide(const CallPtr& call) {
 }
 
 void MemberChanges::TryThrough(NodeId leader, const CallPtr& call) {
-  const auto addresses = PeerAddresses(shared_.members->Get());
-  const auto address = addresses.find(leader);
-  if (address == addresses.end()) return TryLater(call, Failure::kNoLeader);
   outlets_.ask_for_change(
-      address->second, call->change, call->deadline,
+      leader, call->change, call->deadline,
       [this, call](absl::StatusOr<group::MemberOutcome> answer) {
         // Nothing was proposed: there may be another leader by now.
         if (absl::IsFailedPrecondition(answer.status()) ||

@@ -56,9 +56,9 @@ class MemberChanges {
     std::function<void(std::string payload, absl::Duration deadline, group::ProposeDone done)>
         propose;
     std::function<void(NodeId to)> transfer;
-    // Hands the change to the leader at host:port; ends as peers::AskForChange, and with Cancelled
+    // Hands the change to the leader; ends as peers::AskForChange, and with Cancelled
     // soon after the node has begun to stop.
-    std::function<void(std::string address, group::MemberChange change, absl::Duration deadline,
+    std::function<void(NodeId leader, group::MemberChange change, absl::Duration deadline,
                        std::function<void(absl::StatusOr<group::MemberOutcome>)> done)>
         ask_for_change;
   };

@@ -260,20 +260,23 @@ std::vector<group::Member> MembersOf(const Configuration& configuration) {
   return members;
 }
 
-std::map<NodeId, std::string> PeerAddresses(const paxos::ConfigurationHistory& history) {
-  std::map<NodeId, std::string> addresses;
-  // The newest address of each wins.
+std::vector<Url> ParsePeerUrls(const std::vector<std::string>& texts) {
+  std::vector<Url> urls;
+  for (const std::string& text : texts) {
+    if (auto url = ParseUrl(text); url.ok()) urls.push_back(*std::move(url));
+  }
+  return urls;
+}
+
+std::map<NodeId, std::vector<Url>> PeerUrlsOf(const paxos::ConfigurationHistory& history) {
+  std::map<NodeId, std::vector<Url>> peers;
   for (const paxos::ConfigurationHistory::Era& era : history) {
     for (const ConfigMember& member : era.configuration->members()) {
-      for (const std::string& text : AttributesOf(member).peer_urls) {
-        if (const auto url = ParseUrl(text); url.ok()) {
-          addresses[member.id] = url->address.ToString();
-          break;
-        }
-      }
+      std::vector<Url> urls = ParsePeerUrls(AttributesOf(member).peer_urls);
+      if (!urls.empty()) peers[member.id] = std::move(urls);
     }
   }
-  return addresses;
+  return peers;
 }
 
 NodeId FindByPeerUrls(const Configuration& configuration, std::vector<std::string> peer_urls) {

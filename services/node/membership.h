@@ -20,6 +20,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "common/ids.h"
+#include "common/url/url.h"
 #include "services/group/member_change.h"
 #include "services/node/identity.h"
 #include "services/paxos/configuration.h"
@@ -45,8 +46,11 @@ paxos::Configuration FirstConfiguration(const Identity& identity);
 // shown without.
 std::vector<group::Member> MembersOf(const paxos::Configuration& configuration);
 
-// Where everybody who may still have a say is reached: host:port.
-std::map<NodeId, std::string> PeerAddresses(const paxos::ConfigurationHistory& history);
+// Parses peer URLs and omits those that are malformed.
+std::vector<Url> ParsePeerUrls(const std::vector<std::string>& texts);
+
+// The newest peer URLs of every member of any configuration in `history`.
+std::map<NodeId, std::vector<Url>> PeerUrlsOf(const paxos::ConfigurationHistory& history);
 
 // The member with exactly these peer URLs, in any order; NodeId() when there is none.
 NodeId FindByPeerUrls(const paxos::Configuration& configuration,

@@ -5,7 +5,6 @@
 #include <utility>
 #include <vector>
 
-#include "common/grpc/credentials.h"
 #include "common/random.h"
 #include "common/tls/tls_context.h"
 #include "services/node/identity.h"
@@ -42,9 +41,13 @@ api::NodeStatus FixedStatus(const NodeOptions& options, const WhoIAm& self) {
 
 absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Log* log,
                                                   const Clock* clock, Endings endings) {
-  std::shared_ptr<grpc::ChannelCredentials> credentials;
-  if (options.peers_speak_tls) credentials = ChannelCredentials(options.peer_tls);
-  auto self = FindOutWhoIAm(options, AskOverNetwork(clock, endings.told_to_stop, credentials));
+  std::shared_ptr<TlsContext> client_tls;
+  if (options.may_dial_tls) {
+    auto loaded = TlsContext::Load(TlsContext::Side::kClient, options.peer_tls, clock, log);
+    if (!loaded.ok()) return loaded.status();
+    client_tls = *std::move(loaded);
+  }
+  auto self = FindOutWhoIAm(options, AskOverNetwork(clock, endings.told_to_stop, client_tls));
   if (!self.ok()) return self.status();
   auto data = DataDir::Open({options.data_dir, self->cluster, self->self, self->first,
                              RandomNumber(), endings.told_to_stop});
@@ -54,7 +57,7 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
   if (recovered.configurations.empty() && !self->running) {
     // With patience of its own: a large log or snapshot may have taken minutes to be read.
     auto running =
-        AskRunningCluster(options, AskOverNetwork(clock, endings.told_to_stop, credentials));
+        AskRunningCluster(options, AskOverNetwork(clock, endings.told_to_stop, client_tls));
     if (!running.ok()) return running.status();
     if (running->cluster != self->cluster || running->self != self->self) {
       return absl::FailedPreconditionError(
@@ -64,22 +67,20 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
     }
     self->running = *std::move(running);
   }
-  std::unique_ptr<Node> node(new Node(options, *std::move(self), *std::move(data), log, clock,
-                                      std::move(endings), std::move(credentials)));
-  if (auto status = node->Listen(); !status.ok()) return status;
+  std::unique_ptr<Node> node(
+      new Node(options, *std::move(self), *std::move(data), log, clock, std::move(endings)));
+  if (auto status = node->Listen(std::move(client_tls)); !status.ok()) return status;
   node->StartGroup(std::move(recovered));
   return node;
 }
 
 Node::Node(const NodeOptions& options, WhoIAm self, std::unique_ptr<DataDir> data, Log* log,
-           const Clock* clock, Endings endings,
-           std::shared_ptr<grpc::ChannelCredentials> peer_credentials)
+           const Clock* clock, Endings endings)
     : options_(options),
       self_(std::move(self)),
       log_(log),
       clock_(clock),
       endings_(std::move(endings)),
-      peer_credentials_(std::move(peer_credentials)),
       data_(std::move(data)),
       board_(FixedStatus(options_, self_)),
       members_(self_.self, {}, self_.told_version()),
@@ -93,23 +94,19 @@ Node::Node(const NodeOptions& options, WhoIAm self, std::unique_ptr<DataDir> dat
   board_.Introduce(self_.self, {options_.name, Texts(options_.advertise_client_urls)});
 }
 
-absl::Status Node::Listen() {
+absl::Status Node::Listen(std::shared_ptr<TlsContext> client_tls) {
   peers::PeerTransportOptions transport;
   transport.cluster = self_.cluster;
   transport.self = self_.self;
   transport.listen = options_.listen_peer_url.address.ToString();
-  const auto load_tls = [&](TlsContext::Side side, std::shared_ptr<TlsContext>& tls) {
-    auto loaded = TlsContext::Load(side, options_.peer_tls, clock_, log_);
-    if (loaded.ok()) tls = *std::move(loaded);
-    return loaded.status();
-  };
-  if (options_.peers_speak_tls) {
-    const auto status = load_tls(TlsContext::Side::kClient, transport.client_tls);
-    if (!status.ok()) return status;
-  }
+  transport.client_tls = std::move(client_tls);
   if (options_.listen_peer_url.scheme == "https") {
-    const auto status = load_tls(TlsContext::Side::kServer, transport.server_tls);
-    if (!status.ok()) return status;
+    auto loaded = TlsContext::Load(TlsContext::Side::kServer, options_.peer_tls, clock_, log_);
+    if (!loaded.ok()) return loaded.status();
+    transport.server_tls = *std::move(loaded);
+  } else if (!options_.peer_tls.empty()) {
+    log_->Warn("the peer port accepts plaintext; the peer TLS files apply only to https peer URLs")
+        .With("listen_peer_url", options_.listen_peer_url.ToString());
   }
   transport.introduction = {options_.name, Texts(options_.advertise_client_urls)};
   transport.configuration_version = [this] { return members_.version(); };
@@ -154,7 +151,7 @@ void Node::StartGroup(paxos::RecoveredState recovered) {
     ShowMembers(recovered.configurations);
   }
   if (self_.running) {
-    for (const auto& [peer, address] : self_.running->peers) recovered.contacts.push_back(peer);
+    for (const auto& [peer, urls] : self_.running->peers) recovered.contacts.push_back(peer);
   }
   log_->Info("recovered")
       .With("node", HexId(self_.self))
@@ -191,7 +188,7 @@ void Node::StartGroup(paxos::RecoveredState recovered) {
                                  &metrics_.group, log_, clock_},
       paxos::Replica::New(std::move(replica), std::move(recovered)), std::move(known));
   fetch_.emplace(
-      self_.cluster, self_.self,
+      self_.cluster,
       SnapshotFetch::Surroundings{data_->state_directories(), data_->state(), &kv_group().applier(),
                                   log_, clock_},
       [this](Slot slot) { return TruncateLogDurably(slot); }, endings_.fatal);
@@ -228,14 +225,14 @@ void Node::StartDuties() {
                                std::move(done));
           },
           [this](NodeId to) { kv_group().TransferLeadership(to); },
-          [this](const std::string& address, const group::MemberChange& change,
-                 absl::Duration deadline, const auto& done) {
+          [this](NodeId leader, const group::MemberChange& change, absl::Duration deadline,
+                 const auto& done) {
             const bool posted = asker_->Post([=, this] {
               const absl::Duration left = deadline - clock_->Monotonic();
               // Its caller has given up, and must not find it done later.
               if (left <= absl::ZeroDuration())
                 return done(absl::FailedPreconditionError("too late"));
-              done(peers::AskForChange({address, peer_credentials_}, self_.cluster, change, left,
+              done(peers::AskForChange({transport_.get(), leader}, change, left,
                                        [this] { return stopping_.load(); }));
             });
             if (!posted) done(absl::FailedPreconditionError("too many changes wait here"));
@@ -243,10 +240,9 @@ void Node::StartDuties() {
       });
   leases_.emplace(group::LeaseKeeper::Options{.election_timeout = options_.election_timeout},
                   &kv_group());
-  lease_link_.emplace(
-      peers::LeaseLink::Options{self_.cluster, options_.election_timeout, peer_credentials_});
-  lease_calls_.emplace(LeaseCalls::Shared{&kv_group().duties(), &*leases_, &*lease_link_, &members_,
-                                          &board_, clock_});
+  lease_link_.emplace(transport_.get(), options_.election_timeout);
+  lease_calls_.emplace(
+      LeaseCalls::Shared{&kv_group().duties(), &*leases_, &*lease_link_, &board_, clock_});
   if (options_.corrupt_check_time > absl::ZeroDuration()) {
     comparison_.emplace(options_.corrupt_check_time, &kv_group(),
                         [this](const group::Comparison::Question& question, const auto& done) {
@@ -265,7 +261,6 @@ void Node::StartDuties() {
 absl::Duration Node::KeepHouse() {
   space_->Look();
   snapshots_.RemoveIdle();
-  fetch_->CancelIfStuck();
   return kHousekeepingInterval;
 }
 

@@ -100,9 +100,8 @@ class Node final : public api::Backend, private group::Host {
 
  private:
   Node(const NodeOptions& options, WhoIAm self, std::unique_ptr<DataDir> data, Log* log,
-       const Clock* clock, Endings endings,
-       std::shared_ptr<grpc::ChannelCredentials> peer_credentials);
-  absl::Status Listen();
+       const Clock* clock, Endings endings);
+  absl::Status Listen(std::shared_ptr<TlsContext> client_tls);
   void StartGroup(paxos::RecoveredState recovered);
   void StartDuties();
   absl::Duration KeepHouse();
@@ -133,7 +132,6 @@ class Node final : public api::Backend, private group::Host {
   void ConnectToMembers();
   group::FetchEnd FetchNow(const paxos::SnapshotFetch& wanted);
   absl::Status TruncateLogDurably(Slot slot);
-  std::string AddressOf(NodeId peer) const;
 
   // The group that holds the keys.
   group::Group& kv_group() const { return *groups_.at(kGroup); }
@@ -143,7 +141,6 @@ class Node final : public api::Backend, private group::Host {
   Log* const log_;
   const Clock* const clock_;
   const Endings endings_;
-  const std::shared_ptr<grpc::ChannelCredentials> peer_credentials_;  // null: without TLS
 
   // Built and destroyed in the order in which they need one another.
   const std::unique_ptr<DataDir> data_;

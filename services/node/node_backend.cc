@@ -160,14 +160,13 @@ void Node::OnConfigured(const paxos::ConfigurationHistory& configurations) {
 
 void Node::ConnectToMembers() {
   const paxos::ConfigurationHistory configurations = members_.Get();
-  std::map<NodeId, std::string> peers;
+  peers::PeerUrls peers;
   if (!configurations.empty()) {
-    peers = PeerAddresses(configurations);
+    peers = PeerUrlsOf(configurations);
   } else if (self_.running) {
     peers = self_.running->peers;
   }
   peers.erase(self_.self);
-  board_.SetPeers(peers);
   transport_->SetPeers(std::move(peers), group::VersionOf(configurations));
 }
 
@@ -235,7 +234,7 @@ group::FetchEnd Node::FetchNow(const paxos::SnapshotFetch& wanted) {
   // A snapshot from before this node was a member would tell it that it is none.
   const uint64_t told = self_.told_version();
   const Slot at_least = std::max(wanted.at_least, Slot(told == 0 ? 0 : told - 1));
-  const auto installed = fetch_->Fetch({AddressOf(wanted.from), peer_credentials_}, at_least);
+  const auto installed = fetch_->Fetch({transport_.get(), wanted.from}, at_least);
   if (!installed.ok()) {
     log_->Warn("fetching a snapshot failed; it will be tried again")
         .With("peer", HexId(wanted.from))
@@ -253,14 +252,6 @@ absl::Status Node::TruncateLogDurably(Slot slot) {
     if (stopping_.load()) return absl::CancelledError("the node stops");
   }
   return absl::OkStatus();
-}
-
-std::string Node::AddressOf(NodeId peer) const {
-  const paxos::ConfigurationHistory configurations = members_.Get();
-  const auto addresses = configurations.empty() && self_.running ? self_.running->peers
-                                                                 : PeerAddresses(configurations);
-  const auto found = addresses.find(peer);
-  return found == addresses.end() ? "" : found->second;
 }
 
 // --- hashes of whole stores: this member's for others, and others' for this one ----------------
@@ -292,10 +283,7 @@ absl::StatusOr<kv::HashResponse> Node::AskForHash(const group::Comparison::Quest
   const auto& [member, revision, over] = question;
   const auto give_up = [&] { return stopping_.load() || over(); };
   if (member == self_.self) return HashStore(revision, give_up);
-  const std::string address = AddressOf(member);
-  if (address.empty()) return absl::NotFoundError("it is no member any more");
-  return peers::AskForHash({address, peer_credentials_}, {self_.cluster, self_.self, revision},
-                           kHashTimeout, give_up);
+  return peers::AskForHash({transport_.get(), member}, revision, kHashTimeout, give_up);
 }
 
 }  // namespace synod::node

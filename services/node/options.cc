@@ -163,7 +163,6 @@ absl::Status ReadCluster(const RawOptions& raw, NodeOptions& options) {
   return absl::OkStatus();
 }
 
-// Links are all of one kind: who dials looks at no URL's scheme.
 absl::Status ReadTls(const RawOptions& raw, NodeOptions& options) {
   const std::vector<Url>& clients = options.listen_client_urls;
   const bool clients_tls = AnyTls(clients) || AnyTls(options.listen_metrics_urls);
@@ -180,20 +179,10 @@ absl::Status ReadTls(const RawOptions& raw, NodeOptions& options) {
       !status.ok()) {
     return status;
   }
-  std::vector<Url> peers;
+  // Each peer is dialed by the scheme of its own URL, so the schemes may differ during a migration.
+  options.may_dial_tls = !raw.peer_tls.files.empty();
   for (const ClusterMember& member : options.initial_cluster) {
-    peers.insert(peers.end(), member.peer_urls.begin(), member.peer_urls.end());
-  }
-  options.peers_speak_tls = AnyTls(peers);
-  if (options.peers_speak_tls && !std::all_of(peers.begin(), peers.end(), [](const Url& url) {
-        return url.scheme == "https";
-      })) {
-    return FlagError("initial-cluster",
-                     "has http and https URLs: the members speak TLS among "
-                     "themselves, or none does");
-  }
-  if (!listens && !options.peers_speak_tls && !raw.peer_tls.files.empty()) {
-    return FlagError("listen-peer-urls", "is no https URL that --peer-cert-file would be for");
+    if (AnyTls(member.peer_urls)) options.may_dial_tls = true;
   }
   options.client_tls = raw.client_tls.files;
   options.client_cert_auth = raw.client_tls.client_cert_auth;

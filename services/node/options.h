@@ -31,7 +31,7 @@ struct NodeOptions {
   TlsFiles client_tls;            // for the https URLs among those above
   bool client_cert_auth = false;  // the certificates of clients name users
   TlsFiles peer_tls;              // of both ends of the links between members
-  bool peers_speak_tls = false;   // their URLs are https
+  bool may_dial_tls = false;      // https peer URLs can be dialed, using peer_tls
 
   std::vector<ClusterMember> initial_cluster;  // contains this node
   std::string initial_cluster_token = "etcd-cluster";

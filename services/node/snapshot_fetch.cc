@@ -23,36 +23,13 @@ constexpr absl::Duration kReadersPause = absl::Milliseconds(5);
 
 }  // namespace
 
-absl::StatusOr<Slot> SnapshotFetch::Fetch(const peers::PeerAddress& peer, Slot at_least) {
+absl::StatusOr<Slot> SnapshotFetch::Fetch(peers::Callee sender, Slot at_least) {
   if (cancelled()) return absl::CancelledError("the node stops");
-  if (auto status = Download(peer, at_least); !status.ok()) return status;
+  if (auto status = Download(sender, at_least); !status.ok()) return status;
   return Install();
 }
 
-void SnapshotFetch::Cancel() {
-  absl::MutexLock lock(&mutex_);
-  cancelled_ = true;
-  if (call_ != nullptr) call_->Cancel();
-}
-
-bool SnapshotFetch::cancelled() {
-  absl::MutexLock lock(&mutex_);
-  return cancelled_;
-}
-
-void SnapshotFetch::CancelIfStuck() {
-  absl::MutexLock lock(&mutex_);
-  if (call_ == nullptr || around_.clock->Monotonic() - progress_at_ < kPatience) return;
-  stuck_ = true;
-  call_->Cancel();
-}
-
-void SnapshotFetch::NoteProgress() {
-  absl::MutexLock lock(&mutex_);
-  progress_at_ = around_.clock->Monotonic();
-}
-
-absl::Status SnapshotFetch::Download(const peers::PeerAddress& peer, Slot at_least) {
+absl::Status SnapshotFetch::Download(peers::Callee sender, Slot at_least) {
   const auto& incoming = around_.directories->incoming();
   // What an earlier try left may not be far enough any more.
   if (incoming && incoming->descriptor.slot < at_least) {
@@ -63,7 +40,7 @@ absl::Status SnapshotFetch::Download(const peers::PeerAddress& peer, Slot at_lea
   absl::Status status;
   for (int i = 0; i < kTries; ++i) {
     if (incoming && incoming->complete) return absl::OkStatus();
-    status = DownloadRest(peer, at_least, download);
+    status = DownloadRest(sender, at_least, download);
     if (absl::IsNotFound(status)) {
       download.reset();
       if (auto discarded = around_.directories->Discard(); !discarded.ok()) return discarded;
@@ -74,9 +51,9 @@ absl::Status SnapshotFetch::Download(const peers::PeerAddress& peer, Slot at_lea
   return status;
 }
 
-absl::Status SnapshotFetch::DownloadRest(const peers::PeerAddress& peer, Slot at_least,
+absl::Status SnapshotFetch::DownloadRest(peers::Callee sender, Slot at_least,
                                          std::unique_ptr<storage::SnapshotDownload>& download) {
-  peers::SnapshotCall::Request request{peer, cluster_, self_, at_least, {}};
+  peers::SnapshotRequest request{at_least, {}};
   const auto& incoming = around_.directories->incoming();
   const auto start = [&](const storage::SnapshotDescriptor& descriptor) -> absl::Status {
     auto started = storage::SnapshotDownload::Start(storage::Env::Posix(), around_.directories,
@@ -97,7 +74,7 @@ absl::Status SnapshotFetch::DownloadRest(const peers::PeerAddress& peer, Slot at
     }
   }
   uint64_t id = request.from.snapshot;
-  peers::SnapshotCall::Sink sink;
+  peers::SnapshotSink sink;
   sink.begin = [&](absl::string_view bytes) -> absl::Status {
     auto descriptor = storage::SnapshotDescriptor::Parse(bytes);
     if (!descriptor.ok()) return descriptor.status();
@@ -106,38 +83,35 @@ absl::Status SnapshotFetch::DownloadRest(const peers::PeerAddress& peer, Slot at
       return absl::InvalidArgumentError("this is not the snapshot that was asked for");
     }
     id = descriptor->id();
-    NoteProgress();
     around_.log->Info("fetching a snapshot")
-        .With("from", peer.host_port)
+        .With("from", HexId(sender.member))
         .With("slot", descriptor->slot)
         .With("bytes", descriptor->TotalBytes());
-    return download == nullptr ? start(*descriptor) : absl::OkStatus();
+    const absl::Status status = download == nullptr ? start(*descriptor) : absl::OkStatus();
+    NoteProgress();
+    return status;
   };
   sink.take = [&](uint32_t file, uint64_t offset, absl::string_view data) -> absl::Status {
+    const absl::Status status = download->Write(id, {file, offset}, data);
     NoteProgress();
-    return download->Write(id, {file, offset}, data);
+    return status;
   };
-  if (auto status = Call(request, sink); !status.ok()) return status;
+  if (auto status = Call(sender, request, sink); !status.ok()) return status;
   if (download == nullptr || download->next()) {
     return absl::UnavailableError("the sender ended before the end");
   }
   return download->Finish();
 }
 
-absl::Status SnapshotFetch::Call(const peers::SnapshotCall::Request& request,
-                                 const peers::SnapshotCall::Sink& sink) {
-  peers::SnapshotCall call;
-  {
-    absl::MutexLock lock(&mutex_);
-    if (cancelled_) return absl::CancelledError("the node stops");
-    call_ = &call;
-    progress_at_ = around_.clock->Monotonic();
-    stuck_ = false;
-  }
-  absl::Status status = call.Run(request, sink);
-  absl::MutexLock lock(&mutex_);
-  call_ = nullptr;
-  if (status.ok() || !stuck_ || cancelled_) return status;
+absl::Status SnapshotFetch::Call(peers::Callee sender, const peers::SnapshotRequest& request,
+                                 const peers::SnapshotSink& sink) {
+  NoteProgress();
+  bool stalled = false;
+  const absl::Status status = peers::FetchSnapshot(sender, request, sink, [&] {
+    stalled = around_.clock->Monotonic() - progress_at_ >= kPatience;
+    return stalled || cancelled();
+  });
+  if (!stalled) return status;
   return absl::DeadlineExceededError(
       absl::StrCat("nothing has come for ", absl::FormatDuration(kPatience)));
 }

@@ -11,18 +11,17 @@
 // start (data_dir.h). A snapshot that turns out to be of no use before 3 leaves the log as it is:
 // the state that stays may have applied more than is durable, and only the log has that.
 //
-// Thread-safety: Fetch on one thread; the others from any.
+// Thread-safety: Fetch on one thread; Cancel from any.
 #ifndef SYNOD_SERVICES_NODE_SNAPSHOT_FETCH_H_
 #define SYNOD_SERVICES_NODE_SNAPSHOT_FETCH_H_
 
+#include <atomic>
 #include <functional>
 #include <memory>
 #include <string>
 
-#include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "absl/synchronization/mutex.h"
 #include "common/clock.h"
 #include "common/ids.h"
 #include "common/log/log.h"
@@ -49,49 +48,41 @@ class SnapshotFetch {
   // Truncates the log durably through the slot; OK when it is.
   using TruncateLog = std::function<absl::Status(Slot slot)>;
 
-  SnapshotFetch(ClusterId cluster, NodeId self, const Surroundings& around,
-                TruncateLog truncate_log, group::FatalHandler fatal)
+  SnapshotFetch(ClusterId cluster, const Surroundings& around, TruncateLog truncate_log,
+                group::FatalHandler fatal)
       : cluster_(cluster),
-        self_(self),
         around_(around),
         truncate_log_(std::move(truncate_log)),
         fatal_(std::move(fatal)) {}
 
   // Blocks. The slot of the state that was installed; not OK: nothing has changed, and what has
-  // come in is kept for the next try.
-  absl::StatusOr<Slot> Fetch(const peers::PeerAddress& peer, Slot at_least);
+  // come in is kept for the next try. DeadlineExceeded if the sender has stalled: its disk may hang
+  // while its connection stays alive.
+  absl::StatusOr<Slot> Fetch(peers::Callee sender, Slot at_least);
 
   // Ends the fetch under way, and all later ones, soon.
-  void Cancel();
-
-  // Ends the fetch under way, with DeadlineExceeded, when nothing has come for a while: the
-  // sender's disk may hang though its connection lives. To be called every few seconds.
-  void CancelIfStuck();
+  void Cancel() { cancelled_.store(true); }
 
  private:
-  absl::Status Download(const peers::PeerAddress& peer, Slot at_least);
+  absl::Status Download(peers::Callee sender, Slot at_least);
   // Goes on with `download`, or makes it.
-  absl::Status DownloadRest(const peers::PeerAddress& peer, Slot at_least,
+  absl::Status DownloadRest(peers::Callee sender, Slot at_least,
                             std::unique_ptr<storage::SnapshotDownload>& download);
-  absl::Status Call(const peers::SnapshotCall::Request& request,
-                    const peers::SnapshotCall::Sink& sink);
-  void NoteProgress();
-  bool cancelled();
+  absl::Status Call(peers::Callee sender, const peers::SnapshotRequest& request,
+                    const peers::SnapshotSink& sink);
+  void NoteProgress() { progress_at_ = around_.clock->Monotonic(); }
+  bool cancelled() const { return cancelled_.load(); }
   absl::StatusOr<Slot> Install();
   absl::Status ReplaceState(Slot slot);
   absl::Status ReplaceHeld(std::shared_ptr<group::State> state);
 
   const ClusterId cluster_;
-  const NodeId self_;
   const Surroundings around_;
   const TruncateLog truncate_log_;
   const group::FatalHandler fatal_;
 
-  absl::Mutex mutex_;
-  peers::SnapshotCall* call_ ABSL_GUARDED_BY(mutex_) = nullptr;
-  absl::Duration progress_at_ ABSL_GUARDED_BY(mutex_);  // when something came last
-  bool stuck_ ABSL_GUARDED_BY(mutex_) = false;
-  bool cancelled_ ABSL_GUARDED_BY(mutex_) = false;
+  absl::Duration progress_at_;  // when the last chunk arrived
+  std::atomic<bool> cancelled_{false};
 };
 
 }  // namespace synod::node

@@ -40,10 +40,6 @@ class StatusBoard {
   // What a node, this one too, says of itself; tells of the change when that is news of a member.
   void Introduce(NodeId node, peers::PeerIntroduction introduction);
 
-  // From now on connections are to these, at host:port; what there was to others, or elsewhere, has
-  // ended. To be called before they change.
-  void SetPeers(std::map<NodeId, std::string> peers);
-
   // Whether this node has a connection to the peer, from now on.
   void SetLink(NodeId peer, bool up, absl::Duration now);
 
@@ -73,7 +69,6 @@ class StatusBoard {
   std::map<NodeId, peers::PeerIntroduction> introductions_ ABSL_GUARDED_BY(mutex_);
   paxos::ReplicaStatus status_ ABSL_GUARDED_BY(mutex_);
   std::vector<paxos::MemberProgress> progress_ ABSL_GUARDED_BY(mutex_);
-  std::map<NodeId, std::string> peers_ ABSL_GUARDED_BY(mutex_);
   std::map<NodeId, absl::Duration> links_ ABSL_GUARDED_BY(mutex_);
   absl::Duration contact_ ABSL_GUARDED_BY(mutex_);
 

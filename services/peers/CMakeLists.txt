@@ -9,13 +9,12 @@ synod_library(member_codec
   DEPS synod::base synod::group synod::protos absl::status absl::statusor
   PRIVATE_DEPS synod::url)
 
-# Streams between nodes, and the few calls.
+# The links between members.
 synod_library(peers
   SOURCES
-    lease_link.cc peer_calls.cc peer_channel.cc peer_link.cc peer_service.cc peer_transport.cc
+    dialed_connection.cc hello.cc join_call.cc lease_link.cc peer_calls.cc peer_connection.cc
+    peer_dialer.cc peer_link.cc peer_server.cc peer_service.cc peer_transport.cc
   DEPS
-    synod::group synod::grpc_service synod::kv synod::paxos synod::tls
-    absl::status absl::statusor absl::time gRPC::grpc++
-  PRIVATE_DEPS
-    synod::member_codec synod::peer_codec synod::stubs synod::url
-    absl::synchronization)
+    synod::group synod::grpc_service synod::kv synod::paxos synod::protos synod::tls synod::url
+    absl::status absl::statusor absl::synchronization absl::time
+  PRIVATE_DEPS synod::member_codec synod::peer_codec)

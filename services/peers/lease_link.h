@@ -1,14 +1,13 @@
-// Takes this node's questions about leases to the leader. What gathers while a call is under way
-// goes together in the next, so ten thousand renewals cost few calls.
+// Forwards this node's keep-alives and time-to-live requests to the leader. Requests that arrive
+// during one call are batched into the next, so ten thousand renewals cost few calls.
 //
 // Thread-safety: all methods from any thread.
 #ifndef SYNOD_SERVICES_PEERS_LEASE_LINK_H_
 #define SYNOD_SERVICES_PEERS_LEASE_LINK_H_
 
+#include <atomic>
+#include <deque>
 #include <functional>
-#include <memory>
-#include <string>
-#include <vector>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
@@ -16,50 +15,41 @@
 #include "common/ids.h"
 #include "common/work_pool.h"
 #include "services/group/leader/lease_question.h"
-
-namespace grpc {
-class ChannelCredentials;
-class ClientContext;
-}  // namespace grpc
+#include "services/peers/peer_transport.h"
 
 namespace synod::peers {
 
 class LeaseLink {
  public:
-  struct Options {
-    ClusterId cluster;
-    absl::Duration timeout;                                 // of one call
-    std::shared_ptr<grpc::ChannelCredentials> credentials;  // null: without TLS
-  };
-  // Runs once, on the thread that asks, which must not be kept.
+  // Runs once and must not block. It runs on the link's own thread, so that responding to clients
+  // does not delay Paxos messages, or within Ask when the queue is full.
   using Done = std::function<void(group::LeaseAnswer)>;
 
-  explicit LeaseLink(Options options);
-  // Answers what waits with kAskAgain. Nothing may be asked any more.
-  ~LeaseLink();
+  // `transport` must outlive the link. `timeout` applies to each call.
+  LeaseLink(PeerTransport* transport, absl::Duration timeout)
+      : transport_(transport), timeout_(timeout) {}
+  // Completes the pending requests with kAskAgain. Ask must not be called any more.
+  ~LeaseLink() { stopping_.store(true); }
 
-  // Asks the node at `leader`, a host:port. kAskAgain also when it does not answer.
-  void Ask(const std::string& leader, const group::LeaseQuestion& question, Done done);
+  // Sends the request to `leader`. The result is also kAskAgain if the call fails.
+  void Ask(NodeId leader, const group::LeaseQuestion& question, Done done);
 
  private:
-  struct Connection;
+  struct Pending {
+    group::LeaseQuestion question;
+    Done done;
+  };
 
-  // On the thread, as long as anybody waits.
-  void AskAll();
-  // Nothing when that failed.
-  std::vector<group::LeaseAnswer> AskLeader(const std::string& leader,
-                                            const std::vector<group::LeaseQuestion>& questions,
-                                            grpc::ClientContext& context);
+  // Runs on the thread until the queue is empty.
+  void SendBatches();
 
-  const Options options_;
-  std::unique_ptr<Connection> connection_;  // the thread's
+  PeerTransport* const transport_;
+  const absl::Duration timeout_;
+  std::atomic<bool> stopping_{false};
   absl::Mutex mutex_;
-  std::string leader_ ABSL_GUARDED_BY(mutex_);  // as named last
-  std::vector<group::LeaseQuestion> questions_ ABSL_GUARDED_BY(mutex_);
-  std::vector<Done> waiting_ ABSL_GUARDED_BY(mutex_);  // for the answers to these
-  bool asking_ ABSL_GUARDED_BY(mutex_) = false;
-  grpc::ClientContext* under_way_ ABSL_GUARDED_BY(mutex_) = nullptr;
-  bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
+  NodeId leader_ ABSL_GUARDED_BY(mutex_);  // the callee of the next batch
+  std::deque<Pending> queue_ ABSL_GUARDED_BY(mutex_);
+  bool sending_ ABSL_GUARDED_BY(mutex_) = false;
   WorkPool thread_{/*threads=*/1, /*max_work=*/2};
 };
 

@@ -1,133 +1,160 @@
 #include "services/peers/peer_calls.h"
 
-#include <chrono>
+#include <algorithm>
+#include <deque>
 #include <memory>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
+#include "common/clock.h"
+#include "common/steady_wait.h"
 #include "services/peers/member_codec.h"
-#include "services/peers/peer_channel.h"
-#include "services/peers/peer_codec.h"
-#include "synod/paxos/v1/peer.grpc.pb.h"
+#include "synod/paxos/v1/peer.pb.h"
 
 namespace synod::peers {
 namespace {
 
-using paxos::v1::Peer;
+constexpr absl::Duration kCancellationPollInterval = absl::Milliseconds(20);
 
-template <class Request, class Response>
-using Method = std::unique_ptr<grpc::ClientAsyncResponseReaderInterface<Response>> (
-    Peer::StubInterface::*)(grpc::ClientContext*, const Request&, grpc::CompletionQueue*);
+// Chunks of at most 1 MiB that the receiver of a snapshot requests in advance.
+constexpr size_t kSnapshotWindow = 4;
 
-absl::Status FromGrpc(const grpc::Status& status) {
-  return {static_cast<absl::StatusCode>(status.error_code()), status.error_message()};
+// A call in progress. Destroying it cancels the call.
+class PendingCall {
+ public:
+  PendingCall(Callee callee, paxos::v1::Request request)
+      : callee_(callee),
+        id_(callee.transport->Call(callee.member, std::move(request),
+                                   [state = state_](auto result) {
+                                     state->result = std::move(result);
+                                     state->done.Notify();
+                                   })) {}
+  PendingCall(const PendingCall&) = delete;
+  PendingCall& operator=(const PendingCall&) = delete;
+  ~PendingCall() {
+    if (!state_->done.HasBeenNotified()) callee_.transport->CancelCall(callee_.member, id_);
+  }
+
+  // Waits for the response, which must have a body of the `expected` kind. Call at most once.
+  absl::StatusOr<paxos::v1::Response> Wait(paxos::v1::Response::BodyCase expected,
+                                           absl::Duration timeout, kv::GiveUp is_cancelled) {
+    const SystemClock clock;
+    const absl::Duration deadline = clock.Monotonic() + timeout;
+    do {
+      if (is_cancelled()) return absl::CancelledError("the call was cancelled");
+      if (clock.Monotonic() >= deadline) {
+        return absl::DeadlineExceededError(
+            absl::StrCat("no response within ", absl::FormatDuration(timeout)));
+      }
+    } while (!state_->done.WaitWithTimeout(
+        std::min(kCancellationPollInterval, deadline - clock.Monotonic())));
+    if (state_->result.ok() && state_->result->body_case() != expected) {
+      return absl::InternalError("the response does not match the request");
+    }
+    return std::move(state_->result);
+  }
+
+ private:
+  struct State {
+    absl::StatusOr<paxos::v1::Response> result;
+    Event done;
+  };
+
+  const std::shared_ptr<State> state_ = std::make_shared<State>();
+  const Callee callee_;
+  const uint64_t id_;
+};
+
+paxos::v1::Request RequestWithTimeout(absl::Duration timeout) {
+  paxos::v1::Request request;
+  request.set_timeout_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(timeout)));
+  return request;
 }
 
-// Between two looks at whether the caller still waits.
-constexpr std::chrono::milliseconds kGiveUpCheck(20);
+absl::Status ReceiveSnapshot(Callee sender, const SnapshotRequest& request,
+                             const SnapshotSink& sink, kv::GiveUp is_cancelled) {
+  paxos::v1::Request open;
+  open.mutable_open_snapshot()->set_at_least(request.at_least.value());
+  open.mutable_open_snapshot()->set_snapshot(request.from.snapshot);
+  open.mutable_open_snapshot()->set_file(request.from.file);
+  open.mutable_open_snapshot()->set_offset(request.from.offset);
+  const auto opened =
+      PendingCall(sender, std::move(open))
+          .Wait(paxos::v1::Response::kSnapshotDescriptor, absl::InfiniteDuration(), is_cancelled);
+  if (!opened.ok()) return opened.status();
+  if (absl::Status status = sink.begin(opened->snapshot_descriptor()); !status.ok()) return status;
 
-// One call on a connection of its own. It ends soon when the caller gives it up. Not by gRPC's
-// callbacks: the threads for them end with the last channel of the process, and in gRPC 1.51 that
-// may fail while a callback is ending.
-template <class Request, class Response>
-absl::StatusOr<Response> Ask(const PeerAddress& peer, Method<Request, Response> method,
-                             const Request& request, absl::Duration timeout, kv::GiveUp give_up) {
-  grpc::ClientContext context;
-  context.set_deadline(std::chrono::system_clock::now() + absl::ToChronoMilliseconds(timeout));
-  const auto stub = Peer::NewStub(ConnectToPeer(peer));
-  Response response;
-  grpc::Status status;
-  grpc::CompletionQueue ended;
-  const auto call = (static_cast<Peer::StubInterface&>(*stub).*method)(&context, request, &ended);
-  call->Finish(&response, &status, &response);
-  void* tag = nullptr;
-  bool ok = false;
-  while (ended.AsyncNext(&tag, &ok, std::chrono::system_clock::now() + kGiveUpCheck) ==
-         grpc::CompletionQueue::TIMEOUT) {
-    if (give_up()) context.TryCancel();
+  paxos::v1::Request read;
+  read.mutable_read_snapshot();
+  for (std::deque<PendingCall> window;; window.pop_front()) {
+    while (window.size() < kSnapshotWindow) window.emplace_back(sender, read);
+    const auto response = window.front().Wait(paxos::v1::Response::kSnapshotChunk,
+                                              absl::InfiniteDuration(), is_cancelled);
+    if (!response.ok()) return response.status();
+    const paxos::v1::SnapshotChunk& chunk = response->snapshot_chunk();
+    if (chunk.data().empty()) return absl::OkStatus();
+    if (absl::Status status = sink.take(chunk.file(), chunk.offset(), chunk.data()); !status.ok()) {
+      return status;
+    }
   }
-  if (!status.ok()) return FromGrpc(status);
-  return response;
 }
 
 }  // namespace
 
-absl::StatusOr<JoinAnswer> AskWhoIAm(const PeerAddress& peer,
-                                     const std::vector<std::string>& peer_urls,
-                                     absl::Duration timeout) {
-  paxos::v1::JoinRequest request;
-  request.set_protocol_version(kPeerProtocolVersion);
-  request.mutable_peer_urls()->Assign(peer_urls.begin(), peer_urls.end());
-  const absl::StatusOr<paxos::v1::JoinResponse> response =
-      Ask(peer, &Peer::StubInterface::AsyncJoin, request, timeout, [] { return false; });
+absl::StatusOr<group::MemberOutcome> AskForChange(Callee leader, const group::MemberChange& change,
+                                                  absl::Duration timeout, kv::GiveUp is_cancelled) {
+  paxos::v1::Request request = RequestWithTimeout(timeout);
+  EncodeMemberChange(change, *request.mutable_change_members());
+  const auto response = PendingCall(leader, std::move(request))
+                            .Wait(paxos::v1::Response::kChangeMembers, timeout, is_cancelled);
   if (!response.ok()) return response.status();
-  JoinAnswer answer{ClusterId(response->cluster_id()),
-                    NodeId(response->member_id()),
-                    response->configuration_version(),
-                    {}};
-  for (const cluster::v1::Member& member : response->members()) {
-    answer.members.push_back(DecodeMember(member));
-  }
-  return answer;
+  return DecodeMemberOutcome(response->change_members());
 }
 
-absl::StatusOr<group::MemberOutcome> AskForChange(const PeerAddress& peer, ClusterId cluster,
-                                                  const group::MemberChange& change,
-                                                  absl::Duration timeout, kv::GiveUp give_up) {
-  paxos::v1::ChangeMembersRequest request;
-  request.set_cluster_id(cluster.value());
-  request.set_protocol_version(kPeerProtocolVersion);
-  request.set_timeout_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(timeout)));
-  EncodeMemberChange(change, request);
-  const absl::StatusOr<paxos::v1::ChangeMembersResponse> response =
-      Ask(peer, &Peer::StubInterface::AsyncChangeMembers, request, timeout, give_up);
+absl::StatusOr<std::vector<group::LeaseAnswer>> AskAboutLeases(
+    Callee leader, const std::vector<group::LeaseQuestion>& questions, absl::Duration timeout,
+    kv::GiveUp is_cancelled) {
+  paxos::v1::Request request = RequestWithTimeout(timeout);
+  for (const group::LeaseQuestion& question : questions) {
+    paxos::v1::LeaseQuestion& out = *request.mutable_leases()->add_questions();
+    out.set_id(static_cast<uint64_t>(question.id));
+    out.set_renew(question.renew);
+  }
+  const auto response = PendingCall(leader, std::move(request))
+                            .Wait(paxos::v1::Response::kLeases, timeout, is_cancelled);
   if (!response.ok()) return response.status();
-  return DecodeMemberOutcome(*response);
+  std::vector<group::LeaseAnswer> results;
+  for (const paxos::v1::LeaseAnswer& in : response->leases().answers()) {
+    if (in.kind() > static_cast<uint32_t>(group::LeaseAnswer::Kind::kSeconds)) break;
+    results.push_back(
+        {static_cast<group::LeaseAnswer::Kind>(in.kind()), static_cast<int64_t>(in.seconds())});
+  }
+  if (results.size() != questions.size()) {
+    return absl::InternalError("the response does not have a valid result for each lease");
+  }
+  return results;
 }
 
-absl::StatusOr<kv::HashResponse> AskForHash(const PeerAddress& peer, const HashQuestion& question,
-                                            absl::Duration timeout, kv::GiveUp give_up) {
-  paxos::v1::HashStoreRequest request;
-  request.set_cluster_id(question.cluster.value());
-  request.set_from(question.self.value());
-  request.set_revision(question.revision);
-  request.set_form(kv::kHashForm);
-  const absl::StatusOr<paxos::v1::HashStoreResponse> response =
-      Ask(peer, &Peer::StubInterface::AsyncHashStore, request, timeout, give_up);
+absl::StatusOr<kv::HashResponse> AskForHash(Callee callee, kv::Revision revision,
+                                            absl::Duration timeout, kv::GiveUp is_cancelled) {
+  paxos::v1::Request request = RequestWithTimeout(timeout);
+  request.mutable_hash_store()->set_revision(revision);
+  request.mutable_hash_store()->set_form(kv::kHashForm);
+  const auto response = PendingCall(callee, std::move(request))
+                            .Wait(paxos::v1::Response::kHashStore, timeout, is_cancelled);
   if (!response.ok()) return response.status();
-  return kv::HashResponse{response->hash(), response->compact_revision(), question.revision};
+  const paxos::v1::HashStoreResponse& hash = response->hash_store();
+  return kv::HashResponse{hash.hash(), hash.compact_revision(), revision};
 }
 
-absl::Status SnapshotCall::Run(const Request& request, const Sink& sink) {
-  paxos::v1::FetchSnapshotRequest message;
-  message.set_protocol_version(kPeerProtocolVersion);
-  message.set_cluster_id(request.cluster.value());
-  message.set_from(request.self.value());
-  message.set_at_least(request.at_least.value());
-  message.set_snapshot(request.from.snapshot);
-  message.set_file(request.from.file);
-  message.set_offset(request.from.offset);
-  const auto stub = Peer::NewStub(ConnectToPeer(request.peer));
-  const auto reader = stub->FetchSnapshot(&context_, message);
-
-  paxos::v1::SnapshotChunk chunk;
-  absl::Status status;
-  bool begun = false;
-  while (status.ok() && reader->Read(&chunk)) {
-    if (!begun) {
-      status = sink.begin(chunk.snapshot());
-      begun = true;
-    } else {
-      status = sink.take(chunk.file(), chunk.offset(), chunk.data());
-    }
-  }
-  if (!status.ok()) {
-    context_.TryCancel();
-    // Whatever the sender sent beyond it is not wanted.
-    while (reader->Read(&chunk)) {
-    }
-  }
-  const absl::Status end = FromGrpc(reader->Finish());
-  return status.ok() ? end : status;
+absl::Status FetchSnapshot(Callee sender, const SnapshotRequest& request, const SnapshotSink& sink,
+                           kv::GiveUp is_cancelled) {
+  const absl::Status status = ReceiveSnapshot(sender, request, sink, is_cancelled);
+  // The sender executes this request even when it is cancelled, so there is no need to wait.
+  paxos::v1::Request close;
+  close.mutable_close_snapshot();
+  const PendingCall closing(sender, std::move(close));
+  return status;
 }
 
 }  // namespace synod::peers

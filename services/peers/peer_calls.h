@@ -1,12 +1,15 @@
-// What one node seldom asks another on the peer port, each time on a connection of its own: who it
-// is, a change of the members, a hash of the store, a snapshot.
+// Typed, blocking calls to another member, over the connection of a PeerTransport.
 //
-// Thread-safety: the functions may run on any thread, and block up to their timeout.
+// Every call fails with FailedPrecondition if there is no connection, in which case nothing was
+// sent, and with Unavailable if the connection ends before the response. `is_cancelled` is polled
+// about fifty times per second and ends the call with Cancelled.
+//
+// Thread-safety: the functions may be called from any thread except the transport's event loop.
 #ifndef SYNOD_SERVICES_PEERS_PEER_CALLS_H_
 #define SYNOD_SERVICES_PEERS_PEER_CALLS_H_
 
+#include <cstdint>
 #include <functional>
-#include <string>
 #include <vector>
 
 #include "absl/status/status.h"
@@ -14,70 +17,50 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "common/ids.h"
-#include "grpcpp/client_context.h"
+#include "services/group/leader/lease_question.h"
 #include "services/group/member_change.h"
 #include "services/group/snapshot_source.h"
-#include "services/peers/peer_channel.h"
 #include "services/peers/peer_transport.h"
 
 namespace synod::peers {
 
-// Asks the member at `peer` who the member with these peer URLs is. NotFound when it
-// knows none; Unavailable or DeadlineExceeded when it does not answer; FailedPrecondition when it
-// runs another release.
-absl::StatusOr<JoinAnswer> AskWhoIAm(const PeerAddress& peer,
-                                     const std::vector<std::string>& peer_urls,
-                                     absl::Duration timeout);
-
-// Hands a change to the leader at `peer`. FailedPrecondition when it does not lead: nothing was
-// done. Any other error: the outcome is unknown. `give_up` is asked some fifty times a second and
-// ends it with Cancelled.
-absl::StatusOr<group::MemberOutcome> AskForChange(const PeerAddress& peer, ClusterId cluster,
-                                                  const group::MemberChange& change,
-                                                  absl::Duration timeout, kv::GiveUp give_up);
-
-struct HashQuestion {
-  ClusterId cluster;
-  NodeId self;
-  kv::Revision revision = 0;
+// A member to call, and the transport that reaches it.
+struct Callee {
+  PeerTransport* transport;
+  NodeId member;
 };
 
-// The hash of the store of the member at `peer` as of a revision that `self` has applied.
-// OutOfRange when it has been compacted there, FailedPrecondition when that member runs another
-// release, DataLoss when it cannot read its store. `give_up` is asked some fifty times a second and
-// ends it with Cancelled.
-absl::StatusOr<kv::HashResponse> AskForHash(const PeerAddress& peer, const HashQuestion& question,
-                                            absl::Duration timeout, kv::GiveUp give_up);
+// Forwards a membership change to the leader. After FailedPrecondition, which includes a callee
+// that is not the leader, nothing has changed. After any other error the outcome is unknown.
+absl::StatusOr<group::MemberOutcome> AskForChange(Callee leader, const group::MemberChange& change,
+                                                  absl::Duration timeout, kv::GiveUp is_cancelled);
 
-// Fetches a snapshot and gives chunk after chunk to the caller.
-//
-// Thread-safety: Run once; Cancel from any thread, also before Run.
-class SnapshotCall {
- public:
-  struct Request {
-    PeerAddress peer;
-    ClusterId cluster;
-    NodeId self;
-    Slot at_least;
-    group::SnapshotPlace from;
-  };
+// Forwards at most kMaxLeaseQuestions to the leader and returns one result for each, in order.
+absl::StatusOr<std::vector<group::LeaseAnswer>> AskAboutLeases(
+    Callee leader, const std::vector<group::LeaseQuestion>& questions, absl::Duration timeout,
+    kv::GiveUp is_cancelled);
 
-  // What arrives, in order; an error ends the call with it. The descriptor comes once, first.
-  struct Sink {
-    std::function<absl::Status(absl::string_view descriptor)> begin;
-    std::function<absl::Status(uint32_t file, uint64_t offset, absl::string_view data)> take;
-  };
+// Returns the hash of the callee's store at a revision that this node has applied. OutOfRange if
+// the callee has compacted the revision, DataLoss if it cannot read its store.
+absl::StatusOr<kv::HashResponse> AskForHash(Callee callee, kv::Revision revision,
+                                            absl::Duration timeout, kv::GiveUp is_cancelled);
 
-  // Blocks until everything from the place on has come. Errors are the sink's, and the sender's:
-  // NotFound when the snapshot to be resumed is gone, ResourceExhausted when it serves too many,
-  // Unavailable when the connection broke.
-  absl::Status Run(const Request& request, const Sink& sink);
-
-  void Cancel() { context_.TryCancel(); }
-
- private:
-  grpc::ClientContext context_;
+struct SnapshotRequest {
+  Slot at_least;
+  group::SnapshotPlace from;
 };
+
+// Receives a snapshot on the calling thread. An error ends the transfer.
+struct SnapshotSink {
+  std::function<absl::Status(absl::string_view descriptor)> begin;  // called once, first
+  std::function<absl::Status(uint32_t file, uint64_t offset, absl::string_view data)> take;
+};
+
+// Passes the callee's snapshot, from the requested position to its end, to `sink`. The sender stays
+// at most a few chunks ahead of the sink. Returns the sink's error, or the sender's: NotFound if
+// the snapshot to resume is gone. There is no timeout.
+absl::Status FetchSnapshot(Callee sender, const SnapshotRequest& request, const SnapshotSink& sink,
+                           kv::GiveUp is_cancelled);
 
 }  // namespace synod::peers
 

@@ -1,181 +1,117 @@
 #include "services/peers/peer_link.h"
 
-#include <algorithm>
-#include <array>
-#include <limits>
 #include <utility>
 
-#include "common/grpc/client_call.h"
-#include "common/grpc/message_reader.h"
-#include "common/net/transport.h"
-#include "common/url/url.h"
-#include "google/protobuf/arena.h"
-#include "services/peers/peer_codec.h"
-#include "synod/paxos/v1/peer.pb.h"
+#include "absl/strings/str_cat.h"
+#include "services/peers/dialed_connection.h"
 
 namespace synod::peers {
 namespace {
 
-// Large enough that its framing costs nothing, small enough to keep memory and latency down.
-constexpr size_t kEnvelopeBytes = 1 << 20;
-
-constexpr absl::Duration kFirstBackoff = absl::Milliseconds(20);
-constexpr absl::Duration kMaxBackoff = absl::Milliseconds(320);
-
-// A peer that vanished without a word is given up after four seconds.
-constexpr absl::Duration kSilence = absl::Seconds(2);
-
-ClientConnectionOptions ConnectionOptions() {
-  ClientConnectionOptions options;
-  options.ping_interval = kSilence;
-  options.ping_timeout = kSilence;
-  return options;
+absl::Status Replaced() {
+  return absl::UnavailableError("a newer connection has replaced this one");
 }
 
 }  // namespace
 
-// The envelopes of one attempt, and the peer's answers.
-class PeerLink::Stream final : public GrpcClientCall {
- public:
-  explicit Stream(PeerLink* link)
-      : GrpcClientCall(std::numeric_limits<int>::max()),
-        link_(link),
-        arena_(block_.data(), block_.size()) {}
-
-  bool Start() {
-    if (!GrpcClientCall::Start(link_->connection_.get(), link_->address_,
-                               "/synod.paxos.v1.Peer/Exchange")) {
-      return false;
-    }
-    const PeerTransportOptions& options = link_->around_.options;
-    paxos::v1::Envelope envelope;
-    auto* hello = envelope.mutable_hello();
-    hello->set_cluster_id(options.cluster.value());
-    hello->set_from(options.self.value());
-    hello->set_to(link_->peer_.value());
-    hello->set_protocol_version(kPeerProtocolVersion);
-    for (const std::string& url : options.introduction.client_urls) hello->add_client_urls(url);
-    hello->set_name(options.introduction.name);
-    hello->set_configuration_version(options.configuration_version());
-    Send(GrpcFrame(envelope));
-    return true;
-  }
-
-  bool full() const { return unsent() >= kEnvelopeBytes; }
-
-  void Write(const std::vector<paxos::Message>& batch) {
-    // In memory that is used again for the next.
-    arena_.Reset();
-    auto* envelope = google::protobuf::Arena::CreateMessage<paxos::v1::Envelope>(&arena_);
-    for (const paxos::Message& message : batch) EncodeMessage(message, *envelope->add_messages());
-    Send(GrpcFrame(*envelope));
-    was_full_ = full();
-  }
-
- private:
-  void OnMessage(absl::string_view) override { link_->Welcomed(); }
-  void OnRoom() override {
-    if (was_full_ && !full()) link_->around_.loop->ScheduleFlush(link_);
-  }
-  void OnDone(const absl::Status& status) override {
-    // A receiver never ends a stream by itself, so OK too means that it is gone.
-    link_->Failed(status.ok() ? absl::UnavailableError("the peer ended the stream") : status);
-    link_->connection_->Retire();
-  }
-
-  PeerLink* const link_;
-  alignas(8) std::array<char, 4096> block_;  // enough for the envelopes of a quiet moment
-  google::protobuf::Arena arena_;
-  bool was_full_ = false;
-};
-
-PeerLink::PeerLink(const Surroundings& around, NodeId peer, std::string address)
-    : around_(around),
+PeerLink::PeerLink(const LinkDeps& deps, NodeId peer)
+    : deps_(deps),
       peer_(peer),
-      address_(std::move(address)),
-      backoff_(kFirstBackoff),
-      random_(around.options.self.value() ^ (peer.value() << 1)) {}
+      reporter_([this](const absl::Status& status) { deps_.options.link_changed(peer_, status); }),
+      dialer_(deps, peer,
+              {.dial = [this](const DialTarget& target) { Dial(target); },
+               .lookup_failed = [this](const absl::Status& reason) { OnDialFailed(reason); }}),
+      scope_(deps.loop) {}
 
-PeerLink::~PeerLink() = default;
-
-void PeerLink::Connect() {
-  pause_.reset();
-  const auto numeric = Resolve(address_, /*numeric_only=*/true);
-  if (numeric.ok()) return OnResolved(numeric);
-  const bool posted = around_.resolver->Post(
-      [this, loop = around_.loop, address = address_, alive = std::weak_ptr(alive_)] {
-        loop->Post([this, alive, resolved = Resolve(address, /*numeric_only=*/false)] {
-          if (!alive.expired()) OnResolved(resolved);
-        });
-      });
-  if (!posted) OnResolved(absl::UnavailableError("too many names wait to be looked up"));
+void PeerLink::SetUrls(std::vector<Url> urls) {
+  if (!dialer_.SetUrls(std::move(urls)) || open_ != nullptr) return;
+  Discard(std::move(dialing_), Replaced());
+  dialer_.Schedule();
 }
 
-void PeerLink::OnResolved(const absl::StatusOr<std::vector<SocketAddress>>& addresses) {
-  if (closed_) return;
-  const absl::StatusOr<int> socket =
-      addresses.ok() ? StartConnect((*addresses)[attempts_++ % addresses->size()])
-                     : absl::StatusOr<int>(addresses.status());
-  if (!socket.ok()) {
-    Failed(absl::UnavailableError(socket.status().message()));
-    return ConnectLater();
+void PeerLink::Dial(const DialTarget& target) {
+  auto connection = DialPeer(deps_, peer_, target, this);
+  if (connection.ok()) {
+    dialing_ = *std::move(connection);
+  } else {
+    OnDialFailed(connection.status());
+    dialer_.Schedule();
   }
-  TlsContext* const tls = around_.options.client_tls.get();
-  TlsSession session =
-      tls == nullptr ? nullptr : tls->Connect(*socket, ParseHostPort(address_)->host);
-  connection_ = std::make_unique<ClientConnection>(
-      around_.loop, std::make_unique<Transport>(*socket, std::move(session)), ConnectionOptions(),
-      this);
-  connection_->Start();
 }
 
-void PeerLink::OnReady() {
-  stream_ = std::make_unique<Stream>(this);
-  if (stream_->Start()) return;
-  stream_.reset();
-  connection_->Retire();
+void PeerLink::OnDialFailed(const absl::Status& reason) {
+  reporter_.Update({reason.code(), absl::StrCat(dialer_.url().ToString(), ": ", reason.message())},
+                   deps_.loop->now());
 }
 
-void PeerLink::Welcomed() {
-  {
-    absl::MutexLock lock(&mutex_);
-    open_ = true;
+void PeerLink::Accept(std::unique_ptr<PeerConnection> connection) {
+  Discard(std::exchange(accepting_, std::move(connection)), Replaced());
+  if (dialing_ != nullptr && deps_.options.self > peer_) {
+    Discard(std::move(dialing_), Replaced());
+    dialer_.Schedule();  // in case the peer does not complete the handshake
   }
-  backoff_ = kFirstBackoff;
-  Report(absl::OkStatus());
 }
 
-void PeerLink::Failed(const absl::Status& why) {
-  Drop();
-  Report(why);
+void PeerLink::OnOpen(PeerConnection* connection) {
+  auto opened = std::move(connection == dialing_.get() ? dialing_ : accepting_);
+  if (open_ != nullptr) open_->Close(Replaced());
+  StopConnecting();
+  open_ = std::move(opened);
+  blocked_ = false;
+  SetQueueOpen(true);
+  reporter_.Update(absl::OkStatus(), deps_.loop->now());
 }
 
-void PeerLink::OnGone(ClientConnection*, absl::string_view reason) {
-  if (stream_ == nullptr) Failed(absl::UnavailableError(reason));
-  stream_.reset();
-  around_.loop->DeleteLater(std::move(connection_));
-  ConnectLater();
+void PeerLink::OnClosed(PeerConnection* connection, const absl::Status& reason) {
+  if (connection == accepting_.get()) {
+    deps_.loop->DeleteLater(std::move(accepting_));
+  } else if (connection == dialing_.get()) {
+    deps_.loop->DeleteLater(std::move(dialing_));
+    OnDialFailed(reason);
+    dialer_.Schedule();
+  } else if (connection == open_.get()) {
+    deps_.loop->DeleteLater(std::move(open_));
+    SetQueueOpen(false);
+    reporter_.Update(reason, deps_.loop->now());
+    if (!retired_) dialer_.Schedule();
+  }
 }
 
-void PeerLink::ConnectLater() {
-  if (closed_) return;
-  pause_ = around_.loop->AddTimer(backoff_ * (0.5 + 0.5 * random_.Unit()), [this] { Connect(); });
-  backoff_ = std::min(2 * backoff_, kMaxBackoff);
+void PeerLink::Retire() {
+  retired_ = true;
+  StopConnecting();
+  SetQueueOpen(false);
+  if (open_ != nullptr) {
+    open_->Retire();
+    reporter_.Update(absl::UnavailableError("it is no longer a member"), deps_.loop->now());
+  }
+  reporter_.Stop();
 }
 
-void PeerLink::Close() {
-  closed_ = true;
-  Drop();
-  if (pause_) around_.loop->CancelTimer(*pause_);
-  if (connection_ != nullptr) connection_->session().Close("it is no peer any more");
+void PeerLink::Close(const absl::Status& reason) {
+  StopConnecting();
+  SetQueueOpen(false);
+  Discard(std::move(open_), reason);
+}
+
+void PeerLink::StopConnecting() {
+  dialer_.Cancel();
+  Discard(std::move(dialing_), Replaced());
+  Discard(std::move(accepting_), Replaced());
+}
+
+void PeerLink::Discard(std::unique_ptr<PeerConnection> connection, const absl::Status& reason) {
+  if (connection == nullptr) return;
+  connection->Close(reason);
+  deps_.loop->DeleteLater(std::move(connection));
 }
 
 void PeerLink::Send(paxos::Message message) {
   const size_t bytes = SizeOf(message);
   absl::MutexLock lock(&mutex_);
-  if (!open_) return;
+  if (!queue_open_) return;
   // A message larger than the queue goes alone: it would never get through otherwise.
-  if (!queue_.empty() && queued_bytes_ + bytes > around_.options.max_queue_bytes) return;
+  if (!queue_.empty() && queued_bytes_ + bytes > deps_.options.max_queue_bytes) return;
   queue_.push_back(std::move(message));
   queued_bytes_ += bytes;
 }
@@ -186,18 +122,24 @@ void PeerLink::Flush() {
     if (queue_.empty()) return;
   }
   if (flush_wanted_.exchange(true)) return;
-  if (around_.loop->OnItsThread()) return around_.loop->ScheduleFlush(this);
-  around_.loop->Post([this] { around_.loop->ScheduleFlush(this); });
+  if (deps_.loop->OnItsThread()) return deps_.loop->ScheduleFlush(this);
+  scope_.poster().Post([this] { deps_.loop->ScheduleFlush(this); });
+}
+
+void PeerLink::OnDrained() {
+  if (std::exchange(blocked_, false)) deps_.loop->ScheduleFlush(this);
 }
 
 void PeerLink::OnFlush() {
-  // Before it looks at the queue: who queues more afterwards has it run again.
+  // Cleared before reading the queue, so that a message queued later schedules another flush.
   flush_wanted_.store(false);
-  while (stream_ != nullptr && !stream_->full()) {
+  if (open_ == nullptr) return;
+  while (!open_->full()) {
     const std::vector<paxos::Message> batch = TakeBatch();
     if (batch.empty()) return;
-    stream_->Write(batch);
+    open_->SendMessages(batch);
   }
+  blocked_ = true;
 }
 
 std::vector<paxos::Message> PeerLink::TakeBatch() {
@@ -213,17 +155,11 @@ std::vector<paxos::Message> PeerLink::TakeBatch() {
   return batch;
 }
 
-void PeerLink::Drop() {
+void PeerLink::SetQueueOpen(bool open) {
   absl::MutexLock lock(&mutex_);
-  open_ = false;
+  queue_open_ = open;
   queue_.clear();
   queued_bytes_ = 0;
-}
-
-void PeerLink::Report(const absl::Status& status) {
-  if (closed_ || reported_ == status.code()) return;
-  reported_ = status.code();
-  around_.options.link_changed(peer_, status);
 }
 
 }  // namespace synod::peers

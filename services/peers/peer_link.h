@@ -1,11 +1,14 @@
-// The outgoing half of the peer transport: a connection to one peer with one stream on it, made
-// again for ever.
+// The link to one peer: keeps one connection open, dialed by either side, and queues Paxos messages
+// for it.
 //
-//   connecting --Welcome--> open --stream ends--> waiting (back-off) --> connecting
+// Both members dial while they have no connection. A connection that completes its handshake
+// replaces all others, because the peer would not have dialed if its old one still worked. When
+// both dial at once, the member with the higher ID abandons its attempt on receiving the other's
+// hello.
 //
-// While it is not open, messages are dropped: what waits for a dead peer is stale when it returns.
+// Messages are dropped while there is no connection: they would be stale when the peer returns.
 //
-// Thread-safety: Send and Flush from any thread; the rest on the event loop.
+// Thread-safety: Send and Flush may be called from any thread, the rest only on the event loop.
 #ifndef SYNOD_SERVICES_PEERS_PEER_LINK_H_
 #define SYNOD_SERVICES_PEERS_PEER_LINK_H_
 
@@ -13,87 +16,77 @@
 #include <cstddef>
 #include <deque>
 #include <memory>
-#include <optional>
-#include <string>
 #include <vector>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
-#include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
-#include "absl/time/time.h"
-#include "common/http/client_connection.h"
 #include "common/ids.h"
 #include "common/net/event_loop.h"
-#include "common/net/socket.h"
-#include "common/random.h"
-#include "common/work_pool.h"
+#include "common/net/task_scope.h"
+#include "common/url/url.h"
 #include "services/paxos/message.h"
-#include "services/peers/peer_transport.h"
+#include "services/peers/link_reporter.h"
+#include "services/peers/peer_connection.h"
+#include "services/peers/peer_dialer.h"
 
 namespace synod::peers {
 
-class PeerLink final : public EventLoop::Handler, public ClientConnection::Observer {
+class PeerLink final : public EventLoop::Handler, public PeerConnection::Observer {
  public:
-  // What all links share; outlives them.
-  struct Surroundings {
-    const PeerTransportOptions& options;
-    EventLoop* loop;
-    WorkPool* resolver;  // looks names up, which blocks
-  };
+  PeerLink(const LinkDeps& deps, NodeId peer);
 
-  // To host:port.
-  PeerLink(const Surroundings& around, NodeId peer, std::string address);
-  ~PeerLink() override;
+  // Sets the URLs to dial, and starts dialing unless a connection is open.
+  void SetUrls(std::vector<Url> urls);
 
-  const std::string& address() const { return address_; }
+  // Takes over a connection that the peer dialed, whose hello has been accepted and whose observer
+  // is this link.
+  void Accept(std::unique_ptr<PeerConnection> connection);
 
-  void Connect();
-  // Reports nothing from now on. Deleting the link is the caller's, by DeleteLater.
-  void Close();
+  // The open connection, or null.
+  PeerConnection* connection() const { return open_.get(); }
 
-  // Queues the message, or drops it when the link is not open or the queue is full.
+  // Queues the message, or drops it when there is no connection or the queue is full.
   void Send(paxos::Message message);
-
-  // Has what is queued written.
+  // Has the queued messages written at the end of the loop's turn.
   void Flush();
 
- private:
-  class Stream;
+  // Stops dialing and reporting, because the peer is no longer a member. The connection stays open
+  // for the responses that the peer is waiting for, such as the one to its own removal.
+  void Retire();
+  // Closes all connections without a report. Delete the link with EventLoop::DeleteLater.
+  void Close(const absl::Status& reason);
 
-  void OnReady() override;
-  void OnGone(ClientConnection* connection, absl::string_view reason) override;
+ private:
+  void OnOpen(PeerConnection* connection) override;
+  void OnDrained() override;
+  void OnClosed(PeerConnection* connection, const absl::Status& reason) override;
   void OnFlush() override;
 
-  void OnResolved(const absl::StatusOr<std::vector<SocketAddress>>& addresses);
-  void Welcomed();
-  void Failed(const absl::Status& why);
-  void ConnectLater();
-  void Report(const absl::Status& status);
-
-  void Drop();
+  void Dial(const DialTarget& target);
+  void OnDialFailed(const absl::Status& reason);
+  // Closes a connection that the link no longer holds.
+  void Discard(std::unique_ptr<PeerConnection> connection, const absl::Status& reason);
+  void StopConnecting();
+  void SetQueueOpen(bool open);
   std::vector<paxos::Message> TakeBatch();
 
-  const Surroundings around_;
+  const LinkDeps& deps_;
   const NodeId peer_;
-  const std::string address_;
+  LinkReporter reporter_;
+  PeerDialer dialer_;
+  std::unique_ptr<PeerConnection> open_;
+  std::unique_ptr<PeerConnection> dialing_;    // in its handshake; null while open_ is set
+  std::unique_ptr<PeerConnection> accepting_;  // in its handshake
+  bool blocked_ = false;                       // waits for OnDrained
+  bool retired_ = false;
 
   absl::Mutex mutex_;
-  bool open_ ABSL_GUARDED_BY(mutex_) = false;  // welcomed, and may still be written to
+  bool queue_open_ ABSL_GUARDED_BY(mutex_) = false;
   std::deque<paxos::Message> queue_ ABSL_GUARDED_BY(mutex_);
   size_t queued_bytes_ ABSL_GUARDED_BY(mutex_) = 0;
   std::atomic<bool> flush_wanted_{false};
-
-  std::unique_ptr<ClientConnection> connection_;  // null between two
-  std::unique_ptr<Stream> stream_;                // on it, once it is ready
-  std::optional<EventLoop::TimerId> pause_;       // between two
-  size_t attempts_ = 0;                           // each takes the next of the name's addresses
-  absl::Duration backoff_;
-  Random random_;
-  bool closed_ = false;
-  std::optional<absl::StatusCode> reported_;  // of the last report
-  // Gone with the link: who looks a name up may come too late.
-  const std::shared_ptr<const bool> alive_ = std::make_shared<const bool>(true);
+  TaskScope scope_;
 };
 
 }  // namespace synod::peers

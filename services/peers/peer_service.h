@@ -1,67 +1,60 @@
-// The incoming half of the peer transport: serves synod.paxos.v1.Peer.
+// Executes the requests that peers send over their connections.
 //
-// Thread-safety: none; the event loop that serves it owns it. What may block runs on threads of its
-// own.
+// Thread-safety: Serve is called on the transport's event loop. Work that may block runs on the
+// service's own threads.
 #ifndef SYNOD_SERVICES_PEERS_PEER_SERVICE_H_
 #define SYNOD_SERVICES_PEERS_PEER_SERVICE_H_
 
-#include <cstdint>
-#include <map>
-#include <set>
+#include <atomic>
+#include <memory>
 
-#include "absl/status/status.h"
-#include "common/grpc/service.h"
-#include "common/ids.h"
+#include "absl/status/statusor.h"
 #include "common/work_pool.h"
+#include "services/group/snapshot_source.h"
 #include "services/peers/peer_transport.h"
 #include "synod/paxos/v1/peer.pb.h"
 
 namespace synod::peers {
 
-template <class Request, class Response>
-class PeerCall;
+// The snapshot transfer of one connection. Only the service's snapshot thread accesses it.
+struct SnapshotCursor {
+  std::shared_ptr<const group::SnapshotSource> source;  // null between transfers
+  group::SnapshotPlace next;
+};
+
+// A peer's request while it is being executed.
+struct IncomingCall {
+  paxos::v1::Request request;
+  std::shared_ptr<SnapshotCursor> snapshot;
+  // Must be called exactly once, from any thread, even if the call has been cancelled.
+  PeerTransport::ResponseCallback respond;
+  std::atomic<bool> cancelled{false};
+};
 
 class PeerService final {
  public:
-  // `options` outlive it. Outlives the server that has its methods, whose end is that of all calls.
-  PeerService(const PeerTransportOptions& options, PeerTransport::Receiver receiver);
+  // `options` must outlive the service.
+  explicit PeerService(const PeerTransportOptions& options);
 
-  GrpcMethods Methods();
-
-  // Whose hellos are answered; streams of others are ended.
-  void SetMembers(std::set<NodeId> members, uint64_t configuration_version);
+  // Starts executing the call. Never blocks.
+  void Serve(const std::shared_ptr<IncomingCall>& call);
 
  private:
-  class Stream;
-  class SnapshotStream;
-  using JoinCall = PeerCall<paxos::v1::JoinRequest, paxos::v1::JoinResponse>;
-  using ChangeCall = PeerCall<paxos::v1::ChangeMembersRequest, paxos::v1::ChangeMembersResponse>;
-  using LeaseCall = PeerCall<paxos::v1::LeaseQuestions, paxos::v1::LeaseAnswers>;
-  using HashCall = PeerCall<paxos::v1::HashStoreRequest, paxos::v1::HashStoreResponse>;
+  using Result = absl::StatusOr<paxos::v1::Response>;
+  using BlockingMethod = Result (PeerService::*)(const IncomingCall&) const;
 
-  void Join(JoinCall* call);
-  void ChangeMembers(ChangeCall* call);
-  void AskAboutLeases(LeaseCall* call);
-  void HashStore(HashCall* call);
+  void ChangeMembers(const IncomingCall& call) const;
+  void AskAboutLeases(const IncomingCall& call) const;
 
-  // FailedPrecondition, with what to do, when a caller speaks another version than this node.
-  absl::Status CheckProtocol(uint32_t version) const;
-
-  // FailedPrecondition says what is wrong with the hello, Unavailable that nobody can tell yet, and
-  // NotFound that its sender is no member any more. Otherwise the stream becomes its sender's; one
-  // that the sender left behind is ended.
-  absl::Status Admit(const paxos::v1::Hello& hello, Stream* stream);
-  void Remove(NodeId from, Stream* stream);
+  void RunOn(WorkPool& pool, BlockingMethod method, const std::shared_ptr<IncomingCall>& call);
+  Result HashStore(const IncomingCall& call) const;
+  Result OpenSnapshot(const IncomingCall& call) const;
+  Result ReadSnapshot(const IncomingCall& call) const;
+  Result CloseSnapshot(const IncomingCall& call) const;
 
   const PeerTransportOptions& options_;
-  const PeerTransport::Receiver receiver_;
-  WorkPool snapshots_;
+  WorkPool snapshots_;  // one thread, so that the requests of a transfer run in order
   WorkPool hashes_;
-  int snapshot_streams_ = 0;
-  bool knows_members_ = false;  // SetMembers has been called
-  std::set<NodeId> members_;
-  uint64_t configuration_version_ = 0;
-  std::map<NodeId, Stream*> streams_;
 };
 
 }  // namespace synod::peers

@@ -1,65 +1,57 @@
 #include "services/peers/peer_transport.h"
 
-#include <limits>
-#include <set>
+#include <atomic>
+#include <optional>
 #include <utility>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/functional/function_ref.h"
-#include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
 #include "common/check.h"
 #include "common/clock.h"
-#include "common/grpc/service.h"
 #include "common/http/server.h"
 #include "common/steady_wait.h"
-#include "common/work_pool.h"
+#include "services/peers/hello.h"
 #include "services/peers/peer_link.h"
+#include "services/peers/peer_server.h"
 #include "services/peers/peer_service.h"
 
 namespace synod::peers {
 namespace {
 
-// What a peer may send ahead, also to one that is far away.
-constexpr size_t kStreamBytes = 8 << 20;
-constexpr size_t kConnectionBytes = 16 << 20;
-
-constexpr size_t kMaxLookups = 64;
+// How often the link of a removed member is checked for requests in progress.
+constexpr absl::Duration kRetiredLinkPollInterval = absl::Milliseconds(20);
 
 class LoopPeerTransport final : public PeerTransport {
  public:
   LoopPeerTransport(PeerTransportOptions options, Receiver receiver)
-      : options_(std::move(options)),
-        service_(options_, std::move(receiver)),
-        methods_(service_.Methods()) {}
+      : options_(std::move(options)), receiver_(std::move(receiver)), service_(options_) {}
 
   ~LoopPeerTransport() override {
-    if (server_ != nullptr) SetLinks({}, [] {});
+    if (server_ == nullptr) return;
+    RunOnLoop([this] { CloseLinks(); });
+    server_.reset();
   }
 
   absl::Status Start() {
-    HttpServerOptions options;
-    options.program = "synod-node";
-    options.listen = {absl::StrCat(options_.server_tls ? "https://" : "", options_.listen)};
-    options.tls = options_.server_tls;
-    options.stream_buffer_bytes = kStreamBytes;
-    options.connection_buffer_bytes = kConnectionBytes;
-    auto server = HttpServer::Start(std::move(options), &clock_, [this](EventLoop* loop) {
-      loop_ = loop;
-      return std::make_unique<GrpcService>(&methods_, &limits_);
+    auto server = HttpServer::Start(PeerServerOptions(options_), &clock_, [this](EventLoop* loop) {
+      deps_.loop = loop;
+      return MakePeerServer(deps_, [this](const paxos::v1::Hello& hello) { return Admit(hello); });
     });
     if (!server.ok()) return server.status();
     server_ = *std::move(server);
     return absl::OkStatus();
   }
 
-  EventLoop* loop() override { return loop_; }
+  EventLoop* loop() override { return deps_.loop; }
 
-  void SetPeers(std::map<NodeId, std::string> peers, uint64_t configuration_version) override {
-    std::set<NodeId> members;
-    for (const auto& [peer, address] : peers) members.insert(peer);
-    SetLinks(std::move(peers),
-             [&] { service_.SetMembers(std::move(members), configuration_version); });
+  void SetPeers(PeerUrls peers, uint64_t configuration_version) override {
+    SYNOD_CHECK(!peers.contains(options_.self)) << "self=" << options_.self;
+    RunOnLoop([&] {
+      configuration_version_ = configuration_version;
+      for (auto& [peer, link] : ReplaceLinks(peers)) RetireLink(std::move(link));
+      for (auto& [peer, urls] : peers) FindLink(peer)->SetUrls(std::move(urls));
+    });
   }
 
   void Send(std::vector<paxos::Message> messages) override {
@@ -71,57 +63,113 @@ class LoopPeerTransport final : public PeerTransport {
     for (const auto& [peer, link] : links_) link->Flush();
   }
 
+  uint64_t Call(NodeId peer, paxos::v1::Request request, ResponseCallback done) override {
+    const uint64_t id = next_call_id_.fetch_add(1);
+    request.set_id(id);
+    loop()->Post([this, peer, request = std::move(request), done = std::move(done)]() mutable {
+      PeerConnection* const connection = FindConnection(peer);
+      if (connection == nullptr) {
+        return done(absl::FailedPreconditionError("there is no connection to the member"));
+      }
+      connection->Call(std::move(request), std::move(done));
+    });
+    return id;
+  }
+
+  void CancelCall(NodeId peer, uint64_t id) override {
+    loop()->Post([this, peer, id] {
+      if (PeerConnection* connection = FindConnection(peer)) connection->CancelCall(id);
+    });
+  }
+
   uint16_t port() const override { return server_->ports().front(); }
 
  private:
   using Links = std::map<NodeId, std::unique_ptr<PeerLink>>;
 
-  // Runs `first` on the loop before it opens new links and closes old ones.
-  void SetLinks(std::map<NodeId, std::string> peers, absl::FunctionRef<void()> first) {
-    Links gone;
-    std::vector<PeerLink*> come;
-    {
-      absl::WriterMutexLock lock(&mutex_);
-      gone.swap(links_);
-      for (auto& [peer, address] : peers) {
-        SYNOD_CHECK(peer != options_.self) << "peer=" << peer;
-        std::unique_ptr<PeerLink>& link = links_[peer];
-        const auto old = gone.find(peer);
-        if (old != gone.end() && old->second->address() == address) {
-          link = std::move(old->second);
-          gone.erase(old);
-        } else {
-          link = std::make_unique<PeerLink>(PeerLink::Surroundings{options_, loop_, &resolver_},
-                                            peer, address);
-          come.push_back(link.get());
-        }
-      }
-    }
+  void RunOnLoop(absl::FunctionRef<void()> task) {
     Event done;
-    loop_->Post([&] {
-      first();
-      for (PeerLink* link : come) link->Connect();
-      for (auto& [peer, link] : gone) {
-        link->Close();
-        loop_->DeleteLater(std::move(link));
-      }
+    loop()->Post([&] {
+      task();
       done.Notify();
     });
     done.WaitWithTimeout(absl::InfiniteDuration());
   }
 
-  const PeerTransportOptions options_;
-  const SystemClock clock_;
-  PeerService service_;  // the loop's
-  const GrpcMethods methods_;
-  // Peers are trusted with any size: one message may carry all a node missed.
-  const GrpcServerLimits limits_{.max_message_bytes = std::numeric_limits<int>::max(),
-                                 .shut_down = absl::UnavailableError("it has shut down")};
-  std::unique_ptr<HttpServer> server_;  // of one thread
-  EventLoop* loop_ = nullptr;           // that thread's
-  WorkPool resolver_{/*threads=*/1, kMaxLookups};
+  // The remaining methods run on the loop.
 
-  absl::Mutex mutex_;  // Send shares it: a link is in use only under it
+  PeerLink* FindLink(NodeId peer) {
+    absl::ReaderMutexLock lock(&mutex_);
+    const auto link = links_.find(peer);
+    return link == links_.end() ? nullptr : link->second.get();
+  }
+
+  PeerConnection* FindConnection(NodeId peer) {
+    PeerLink* const link = FindLink(peer);
+    return link == nullptr ? nullptr : link->connection();
+  }
+
+  absl::StatusOr<PeerLink*> Admit(const paxos::v1::Hello& hello) {
+    if (PeerLink* link = FindLink(NodeId(hello.from()))) return link;
+    return UnknownPeerError(options_.self, configuration_version_, hello);
+  }
+
+  // Keeps or creates a link for each of `peers`, and returns the other links.
+  Links ReplaceLinks(const PeerUrls& peers) {
+    absl::WriterMutexLock lock(&mutex_);
+    Links others = std::exchange(links_, {});
+    for (const auto& [peer, urls] : peers) {
+      auto kept = others.extract(peer);
+      links_[peer] = kept ? std::move(kept.mapped()) : std::make_unique<PeerLink>(deps_, peer);
+    }
+    return others;
+  }
+
+  void RetireLink(std::unique_ptr<PeerLink> link) {
+    link->Retire();
+    retired_.push_back(std::move(link));
+    if (retired_.size() == 1) PollRetiredLinks();
+  }
+
+  void PollRetiredLinks() {
+    loop()->AddTimer(kRetiredLinkPollInterval, [this] {
+      for (std::unique_ptr<PeerLink>& link : std::exchange(retired_, {})) {
+        if (link->connection() != nullptr && link->connection()->serving()) {
+          retired_.push_back(std::move(link));
+        } else {
+          DeleteLink(std::move(link), absl::UnavailableError("the members have changed"));
+        }
+      }
+      if (!retired_.empty()) PollRetiredLinks();
+    });
+  }
+
+  void CloseLinks() {
+    configuration_version_.reset();  // otherwise a late hello would be rejected as removed
+    const absl::Status reason = absl::UnavailableError("the peer has shut down");
+    for (auto& [peer, link] : ReplaceLinks({})) DeleteLink(std::move(link), reason);
+    for (auto& link : std::exchange(retired_, {})) DeleteLink(std::move(link), reason);
+  }
+
+  void DeleteLink(std::unique_ptr<PeerLink> link, const absl::Status& reason) {
+    link->Close(reason);
+    loop()->DeleteLater(std::move(link));
+  }
+
+  const PeerTransportOptions options_;
+  const Receiver receiver_;
+  const SystemClock clock_;
+  PeerService service_;
+  LinkDeps deps_{options_, receiver_, &service_, /*loop=*/nullptr};  // complete after Start
+  std::unique_ptr<HttpServer> server_;                               // its one thread runs the loop
+  std::atomic<uint64_t> next_call_id_{1};
+
+  // Accessed only on the loop.
+  std::optional<uint64_t> configuration_version_;
+  std::vector<std::unique_ptr<PeerLink>> retired_;
+
+  // Only the loop changes the map. Other threads use a link only while they hold the mutex.
+  absl::Mutex mutex_;
   Links links_ ABSL_GUARDED_BY(mutex_);
 };
 

@@ -1,14 +1,12 @@
-// Carries Paxos messages between nodes: one long-lived outgoing stream per peer
-// (synod.paxos.v1.Peer), messages coalesced into envelopes while a write is under way.
+// Connects this node to the other members. Each pair of members shares one connection, which either
+// of them may have dialed, and which carries everything between them: Paxos messages, keep-alives,
+// membership changes, hashes and snapshots (synod/paxos/v1/peer.proto).
 //
-// Not reliable, and need not be: messages are dropped when a peer is unreachable or its queue is
-// full. It reconnects for ever, with bounded jittered back-off.
+// Paxos messages are dropped while a peer is unreachable or its queue is full. A lost connection is
+// dialed again indefinitely, with jittered backoff. peer_calls.h has the typed calls to a peer.
 //
-// The peer port also answers the calls of joining nodes and takes member changes for the leader;
-// the asking side of those is peer_calls.h.
-//
-// Thread-safety: all methods from any thread; SetPeers from one at a time. The receiver and the
-// functions of the options are called on the transport's event loop and must not block.
+// Thread-safety: all methods may be called from any thread, SetPeers from one at a time. Unless
+// noted otherwise, callbacks run on the transport's event loop and must not block.
 #ifndef SYNOD_SERVICES_PEERS_PEER_TRANSPORT_H_
 #define SYNOD_SERVICES_PEERS_PEER_TRANSPORT_H_
 
@@ -25,14 +23,27 @@
 #include "absl/time/time.h"
 #include "common/ids.h"
 #include "common/net/event_loop.h"
+#include "common/net/name_lookup.h"
 #include "common/tls/tls_context.h"
+#include "common/url/url.h"
 #include "services/group/leader/lease_question.h"
 #include "services/group/member_change.h"
 #include "services/group/snapshot_source.h"
 #include "services/kv/state_machine.h"
 #include "services/paxos/message.h"
 
+namespace synod::paxos::v1 {
+class Request;
+class Response;
+}  // namespace synod::paxos::v1
+
 namespace synod::peers {
+
+// The peer URLs of each member; at least one per member.
+using PeerUrls = std::map<NodeId, std::vector<Url>>;
+
+// Limit on the lease questions in one request.
+inline constexpr size_t kMaxLeaseQuestions = 16'384;
 
 // What a node says of itself when it connects.
 struct PeerIntroduction {
@@ -54,9 +65,12 @@ struct PeerTransportOptions {
   std::string listen;  // host:port of this node's peer server; port 0 picks a free one
   size_t max_queue_bytes = 64 << 20;  // per peer; beyond it new messages are dropped
 
-  // Null: without TLS.
+  // For the listener. Null: it accepts plaintext.
   std::shared_ptr<TlsContext> server_tls;
+  // For dialing https URLs, which fails when this is null. http URLs are dialed in plaintext.
   std::shared_ptr<TlsContext> client_tls;
+
+  NameLookup::Resolver resolver = NameLookup::SystemResolver;
 
   // Told to the peers.
   PeerIntroduction introduction;
@@ -67,8 +81,9 @@ struct PeerTransportOptions {
   // What a peer said of itself when it connected.
   std::function<void(NodeId peer, PeerIntroduction introduction)> peer_introduced;
 
-  // A link to a peer opened (OK), or broke or was refused (why; NotFound: the peer says
-  // that this node has been removed from the cluster). Not repeated while the code stays the same.
+  // A connection to a peer has opened (OK), has ended, or could not be established. NotFound means
+  // that the peer reports this node as removed from the cluster. A failure is reported again only
+  // when its reason changes.
   std::function<void(NodeId peer, const absl::Status&)> link_changed;
 
   // The member with these peer URLs. NotFound when there is none.
@@ -99,24 +114,36 @@ class PeerTransport {
  public:
   // Messages that arrived, in order per sender; must not block.
   using Receiver = std::function<void(std::vector<paxos::Message>)>;
+  using ResponseCallback = std::function<void(absl::StatusOr<paxos::v1::Response>)>;
 
   // FailedPrecondition, with the address, when the port is in use.
   static absl::StatusOr<std::unique_ptr<PeerTransport>> Start(PeerTransportOptions options,
                                                               Receiver receiver);
 
-  // Ends all streams and waits for the calls that peers have made, whose functions must therefore
-  // end. No receiver call after it returns.
+  // Closes all connections, which fails the calls in progress, and waits for `open_snapshot` and
+  // `hash_store` to return. No callback runs afterwards. The `done` functions that were passed to
+  // callbacks may still be called.
   virtual ~PeerTransport() = default;
 
   // Where messages arrive and leave; runs as long as the transport exists.
   virtual EventLoop* loop() = 0;
 
-  // Replaces the set of peers (id -> host:port, without self), which is that of the configuration
-  // with this version. Waits for the links of those that went. Not from a callback.
-  virtual void SetPeers(std::map<NodeId, std::string> peers, uint64_t configuration_version) = 0;
+  // Replaces the set of peers with that of the configuration with this version. `peers` must not
+  // contain this node. An open connection survives a change of its peer's URLs. Blocks until the
+  // change is in effect, so it must not be called from a callback.
+  virtual void SetPeers(PeerUrls peers, uint64_t configuration_version) = 0;
 
   // Never blocks; a message to an unknown peer is dropped.
   virtual void Send(std::vector<paxos::Message> messages) = 0;
+
+  // Sends `request` to `peer` and returns the ID of the call. Never blocks. `done` runs once unless
+  // the call is cancelled, with the peer's response or error, or with
+  //   FailedPrecondition  if there is no connection; the request was not sent;
+  //   Unavailable         if the connection ended; the peer may have executed the request.
+  virtual uint64_t Call(NodeId peer, paxos::v1::Request request, ResponseCallback done) = 0;
+
+  // Abandons a call and tells the peer. `done` may still run if the response is already arriving.
+  virtual void CancelCall(NodeId peer, uint64_t id) = 0;
 
   virtual uint16_t port() const = 0;
 };

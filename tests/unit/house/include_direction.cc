@@ -48,10 +48,8 @@ struct Library {
 
 const std::vector<Library>& WalledLibraries() {
   static const auto& libraries = *new std::vector<Library>{
-      {"grpc/",
-       {"common/grpc", "services/peers", "services/api", "services/ctl", "balancer/control"}},
-      {"grpcpp/",
-       {"common/grpc", "services/peers", "services/api", "services/ctl", "balancer/control"}},
+      {"grpc/", {"common/grpc", "services/api", "services/ctl", "balancer/control"}},
+      {"grpcpp/", {"common/grpc", "services/ctl", "balancer/control"}},
       {"google/protobuf/",
        {"common/grpc", "services/peers", "services/api", "services/ctl", "balancer/control"}},
       {"rocksdb/", {"services/storage"}},

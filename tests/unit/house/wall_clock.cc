@@ -35,7 +35,6 @@ constexpr std::array kWays = {
 constexpr std::array kUsers = {
     "common/clock.h",                    // the seam itself
     "services/api/",                     // gRPC's deadlines are points of that clock
-    "services/peers/",                   // likewise
     "services/ctl/",                     // likewise
     "balancer/control/subscription.h",   // likewise
     "balancer/control/admin_server.cc",  // likewise

@@ -8,6 +8,8 @@
 #include <utility>
 #include <vector>
 
+#include "absl/synchronization/mutex.h"
+#include "common/steady_wait.h"
 #include "services/node/identity.h"
 #include "services/storage/env.h"
 #include "services/storage/log/identity.h"
@@ -20,6 +22,7 @@ using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 using ::testing::IsEmpty;
 using ::testing::Pair;
+using ::testing::UnorderedElementsAre;
 
 using Answer = absl::StatusOr<peers::JoinAnswer>;
 
@@ -48,7 +51,9 @@ class JoiningTest : public ::testing::Test {
   }
 
   Asking MakeAsking() {
-    return {[this](const std::string& address, const std::vector<std::string>& peer_urls) {
+    return {[this](const Url& url, const std::vector<std::string>& peer_urls) {
+              const std::string address = url.address.ToString();
+              absl::MutexLock lock(&mutex_);
               asked_.push_back(address);
               own_urls_ = peer_urls;
               return answers_.at(address);
@@ -77,6 +82,7 @@ class JoiningTest : public ::testing::Test {
   int pauses_left_ = 3;
   bool stopped_ = false;
   std::function<void()> on_pause_ = [] {};
+  absl::Mutex mutex_;  // for the two below, while members are being asked
   std::vector<std::string> asked_;
   std::vector<std::string> own_urls_;
 };
@@ -88,9 +94,21 @@ TEST_F(JoiningTest, IsWhoTheOthersSayItIs) {
   EXPECT_EQ(running->cluster, ClusterId(0xc1));
   EXPECT_EQ(running->self, NodeId(7));
   EXPECT_EQ(running->configuration_version, 3u);
-  EXPECT_THAT(running->peers, ElementsAre(Pair(NodeId(1), "a:1"), Pair(NodeId(2), "b:1")));
-  EXPECT_THAT(asked_, ElementsAre("a:1", "b:1")) << "all the others, and not itself";
+  EXPECT_THAT(running->peers, ElementsAre(Pair(NodeId(1), *ParseUrlList("http://a:1")),
+                                          Pair(NodeId(2), *ParseUrlList("http://b:1,http://b:2"))));
+  EXPECT_THAT(asked_, UnorderedElementsAre("a:1", "b:1")) << "all the others, and not itself";
   EXPECT_THAT(own_urls_, ElementsAre("http://c:1", "http://c:2"));
+}
+
+TEST_F(JoiningTest, ASlowMemberDoesNotDelayTheCallToAnother) {
+  Event second_called;
+  Asking asking = MakeAsking();
+  asking.ask = [&](const Url& url, const std::vector<std::string>&) -> Answer {
+    if (url.address.host == "b") second_called.Notify();
+    EXPECT_TRUE(second_called.WaitWithTimeout(absl::Seconds(20)));
+    return Knows(7, 3);
+  };
+  EXPECT_TRUE(AskRunningCluster(options_, asking).ok());
 }
 
 TEST_F(JoiningTest, BelievesWhoKnowsTheNewestConfiguration) {
@@ -129,21 +147,21 @@ TEST_F(JoiningTest, AsksAgainUntilSomebodyIsThere) {
 TEST_F(JoiningTest, GivesUpInTheEnd) {
   const absl::Status status = Ask().status();
   EXPECT_EQ(status.code(), absl::StatusCode::kUnavailable);
-  EXPECT_THAT(std::string(status.message()), HasSubstr("b at b:1: connection refused"));
+  EXPECT_THAT(std::string(status.message()), HasSubstr("b at http://b:1: connection refused"));
   EXPECT_EQ(asked_.size(), 8u) << "once, and after each of three pauses";
 }
 
 TEST_F(JoiningTest, StopsWhenToldTo) {
   on_pause_ = [this] { stopped_ = true; };
   EXPECT_EQ(Ask().status().code(), absl::StatusCode::kCancelled);
-  EXPECT_THAT(asked_, ElementsAre("a:1", "b:1")) << "once";
+  EXPECT_THAT(asked_, UnorderedElementsAre("a:1", "b:1")) << "once";
 }
 
 TEST_F(JoiningTest, AnotherReleaseIsNotWaitedFor) {
   answers_["b:1"] = absl::FailedPreconditionError("peer protocol 3");
   const absl::Status status = Ask().status();
   EXPECT_EQ(status.code(), absl::StatusCode::kFailedPrecondition);
-  EXPECT_THAT(std::string(status.message()), HasSubstr("b at b:1: peer protocol 3"));
+  EXPECT_THAT(std::string(status.message()), HasSubstr("b at http://b:1: peer protocol 3"));
   EXPECT_EQ(pauses_left_, 3);
 }
 

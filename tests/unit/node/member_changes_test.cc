@@ -119,7 +119,7 @@ class MemberChangesTest : public ::testing::Test {
   std::function<absl::StatusOr<MemberOutcome>()> on_ask_ = [] { return MemberOutcome(); };
   std::vector<ConfigurationChange> proposed_;
   std::vector<NodeId> handed_to_;
-  std::vector<std::string> asked_;
+  std::vector<NodeId> asked_;
   MemberChanges changes_{
       {kSelf, kElection, 10},
       {&duties_, &members_, &board_, &log_, &clock_},
@@ -132,8 +132,8 @@ class MemberChangesTest : public ::testing::Test {
          handed_to_.push_back(to);
          on_transfer_(to);
        },
-       [this](const std::string& address, const MemberChange&, absl::Duration, const auto& done) {
-         asked_.push_back(address);
+       [this](NodeId leader, const MemberChange&, absl::Duration, const auto& done) {
+         asked_.push_back(leader);
          done(on_ask_());
        }}};
 };
@@ -166,15 +166,6 @@ TEST_F(MemberChangesTest, AVoterThatHasJustComeBackDoesNotCountYet) {
   EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).refusal, MemberRefusal::kNone);
 }
 
-TEST_F(MemberChangesTest, AVoterThatIsReachedElsewhereIsConnectedAnew) {
-  board_.SetPeers({{NodeId(2), "host2:2380"}, {NodeId(3), "host3:2380"}});
-  board_.SetPeers({{NodeId(2), "host2:2380"}, {NodeId(3), "moved:2380"}});
-  board_.SetLink(NodeId(3), true, clock_.Monotonic());
-  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).refusal, MemberRefusal::kUnhealthy);
-  clock_.Advance(5 * kElection);
-  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).refusal, MemberRefusal::kNone);
-}
-
 // Of one that it has not heard yet a new leader's progress says that it is silent since the
 // election. etcd, too, removes a member without a connection.
 TEST_F(MemberChangesTest, ADeadVoterMayGoRightAfterAnElection) {
@@ -195,7 +186,7 @@ TEST_F(MemberChangesTest, AFollowerHandsTheChangeToItsLeaderOnce) {
   Lead(NodeId(3));
   on_ask_ = [] { return MemberOutcome{{}, MemberRefusal::kUnhealthy, {}, {}}; };
   EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).refusal, MemberRefusal::kUnhealthy);
-  EXPECT_THAT(asked_, ElementsAre("host3:2380"));
+  EXPECT_THAT(asked_, ElementsAre(NodeId(3)));
   // The node that took this one for the leader finds the right one by itself: no chains.
   EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}, /*handed_on=*/true).failure, Failure::kNoLeader);
   EXPECT_EQ(asked_.size(), 1u);
@@ -274,7 +265,7 @@ TEST_F(MemberChangesTest, OneChangeAtATime) {
 TEST_F(MemberChangesTest, ALeaderToBeRemovedTransfersAndGoesThroughTheNewOne) {
   EXPECT_EQ(Change(RemoveMember{kSelf}).failure, Failure::kNone);
   EXPECT_THAT(handed_to_, ElementsAre(NodeId(3))) << "who has least to catch up";
-  EXPECT_THAT(asked_, ElementsAre("host3:2380"));
+  EXPECT_THAT(asked_, ElementsAre(NodeId(3)));
   EXPECT_THAT(proposed_, IsEmpty());
 }
 

@@ -33,6 +33,13 @@ TEST(NodeOptionsTest, DefaultsAreEtcds) {
   EXPECT_EQ(options.corrupt_check_time, absl::Hours(12));
 }
 
+TEST(NodeOptionsTest, PeerUrlsMayMixHttpAndHttps) {
+  const auto parsed = Parse({"--name=n1", "--initial-cluster=n1=http://a:1,n2=https://b:1"});
+  ASSERT_TRUE(parsed.ok()) << parsed.status();
+  EXPECT_TRUE(parsed->options.may_dial_tls);
+  EXPECT_FALSE(Parse({})->options.may_dial_tls);
+}
+
 TEST(NodeOptionsTest, TakesEtcdsCommandLine) {
   const auto parsed =
       Parse({"--name=n2", "--data-dir=/tmp/n2", "--listen-client-urls=http://127.0.0.1:22379",
@@ -102,9 +109,6 @@ TEST(NodeOptionsTest, BadInputIsAnErrorThatNamesTheFlag) {
       {{"--cert-file=a", "--key-file=b"},
        "--listen-client-urls: has no https URL that --cert-file would be for"},
       {{"--client-cert-auth"}, "--client-cert-auth needs --trusted-ca-file"},
-      {{"--name=n1", "--initial-cluster=n1=http://a:1,n2=https://b:1",
-        "--initial-advertise-peer-urls=http://a:1"},
-       "--initial-cluster: has http and https URLs"},
       {{"--listen-peer-urls=http://a:1,http://b:1"}, "--listen-peer-urls: give exactly one URL"},
       {{"--listen-metrics-urls=x"}, "--listen-metrics-urls: \"x\" is not a URL"},
       {{"--listen-client-urls=http://a:1", "--listen-peer-urls=http://a:1"},

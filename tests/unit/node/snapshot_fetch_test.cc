@@ -17,11 +17,13 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/notification.h"
+#include "common/steady_wait.h"
 #include "services/group/applier.h"
 #include "services/group/snapshot_store.h"
 #include "services/kv/command.h"
 #include "services/node/data_dir.h"
 #include "services/peers/peer_transport.h"
+#include "tests/support/await.h"
 #include "tests/support/configuration_of.h"
 #include "tests/support/manual_clock.h"
 #include "tests/support/temp_dir.h"
@@ -82,6 +84,17 @@ struct Gift {
   WatchedSource::OnRead on_read = [](uint32_t, uint64_t) { return absl::OkStatus(); };
 };
 
+peers::PeerTransportOptions TransportOptions(NodeId self) {
+  peers::PeerTransportOptions options;
+  options.cluster = kCluster;
+  options.self = self;
+  options.listen = "127.0.0.1:0";
+  options.configuration_version = [] { return 1; };
+  options.peer_introduced = [](NodeId, const peers::PeerIntroduction&) {};
+  options.link_changed = [](NodeId, const absl::Status&) {};
+  return options;
+}
+
 class Giver {
  public:
   Giver(std::string dir, const Gift& gift, const Clock* clock)
@@ -96,13 +109,7 @@ class Giver {
             },
             clock) {
     Fill(*state_, gift.value_bytes);
-    peers::PeerTransportOptions options;
-    options.cluster = kCluster;
-    options.self = kGiver;
-    options.listen = "127.0.0.1:0";
-    options.configuration_version = [] { return 1; };
-    options.peer_introduced = [](NodeId, const peers::PeerIntroduction&) {};
-    options.link_changed = [](NodeId, const absl::Status&) {};
+    peers::PeerTransportOptions options = TransportOptions(kGiver);
     options.open_snapshot = [this, on_read = gift.on_read](Slot at_least, uint64_t id)
         -> absl::StatusOr<std::shared_ptr<const group::SnapshotSource>> {
       auto source = store_.Open(at_least, id);
@@ -110,10 +117,10 @@ class Giver {
       return std::make_shared<WatchedSource>(*std::move(source), on_read);
     };
     transport_ = *peers::PeerTransport::Start(options, [](std::vector<paxos::Message>) {});
-    transport_->SetPeers({{kTaker, "127.0.0.1:1"}}, 1);
+    transport_->SetPeers({{kTaker, *ParseUrlList("http://127.0.0.1:1")}}, 1);
   }
 
-  std::string address() const { return absl::StrCat("127.0.0.1:", transport_->port()); }
+  Url url() const { return {"http", {"127.0.0.1", transport_->port()}}; }
 
  private:
   const std::shared_ptr<group::State> state_;
@@ -136,10 +143,21 @@ class SnapshotFetchTest : public ::testing::Test {
  protected:
   void StartGiver(const Gift& gift = {}) {
     giver_ = std::make_unique<Giver>(dir_ / "giver", gift, &giver_clock_);
-    address_ = giver_->address();
+    transport_->SetPeers({{kGiver, {giver_->url()}}}, 1);
+    ASSERT_TRUE(connected_.WaitWithTimeout(absl::Seconds(20)));
   }
 
-  absl::StatusOr<Slot> Fetch(Slot at_least = Slot(1)) { return fetch_.Fetch({address_}, at_least); }
+  std::unique_ptr<peers::PeerTransport> StartTransport() {
+    peers::PeerTransportOptions options = TransportOptions(kTaker);
+    options.link_changed = [this](NodeId, const absl::Status& status) {
+      if (status.ok()) connected_.Notify();
+    };
+    return *peers::PeerTransport::Start(options, [](std::vector<paxos::Message>) {});
+  }
+
+  absl::StatusOr<Slot> Fetch(Slot at_least = Slot(1)) {
+    return fetch_.Fetch({transport_.get(), kGiver}, at_least);
+  }
 
   Slot applied() { return state_.Get()->machine->applied(); }
   bool incoming() const { return directories_->incoming().has_value(); }
@@ -149,7 +167,8 @@ class SnapshotFetchTest : public ::testing::Test {
   WaitedClock clock_;
   Log log_{{}, &clock_, [](absl::string_view) {}};
   std::unique_ptr<Giver> giver_;
-  std::string address_;
+  Event connected_;
+  const std::unique_ptr<peers::PeerTransport> transport_ = StartTransport();
 
   const std::unique_ptr<storage::StateDirectories> directories_ =
       *storage::StateDirectories::Open(storage::Env::Posix(), dir_ / "taker");
@@ -160,7 +179,6 @@ class SnapshotFetchTest : public ::testing::Test {
   std::vector<std::string> steps_;
   absl::Status truncation_;
   SnapshotFetch fetch_{kCluster,
-                       kTaker,
                        {directories_.get(), &state_, &group_->applier(), &log_, &clock_},
                        [this](Slot slot) {
                          steps_.push_back(absl::StrCat("truncate ", slot.value()));
@@ -184,8 +202,7 @@ TEST_F(SnapshotFetchTest, TruncatesTheLogReplacesTheStateThenTheDirectory) {
 }
 
 TEST_F(SnapshotFetchTest, NothingChangesWhenNobodyGivesOne) {
-  address_ = "127.0.0.1:1";
-  EXPECT_TRUE(absl::IsUnavailable(Fetch().status()));
+  EXPECT_TRUE(absl::IsFailedPrecondition(Fetch().status())) << "no connection";
   StartGiver();
   EXPECT_TRUE(absl::IsFailedPrecondition(Fetch(kTaken.next()).status())) << "it has none so new";
   EXPECT_THAT(steps_, IsEmpty());
@@ -289,7 +306,7 @@ TEST_F(SnapshotFetchTest, AReaderThatNeverEndsDoesNotHoldItUp) {
   StartGiver();
   const std::shared_ptr<const kv::ReadView> reader = state_.View();
   absl::Duration now;
-  clock_.OnLook([&] { return now += absl::Seconds(20); });
+  clock_.OnLook([&] { return applied() == kTaken ? now += absl::Seconds(20) : now; });
   EXPECT_TRUE(Fetch().ok());
   EXPECT_NE(directories_->current(), first_dir_);
 }
@@ -330,14 +347,14 @@ TEST_F(SnapshotFetchTest, AGiverThatSendsNothingMoreIsGivenUp) {
     ended.Notify();
   });
   asked.WaitForNotification();
-  seconds = 60;
-  fetch_.CancelIfStuck();
-  EXPECT_TRUE(ended.WaitForNotificationWithTimeout(absl::Seconds(20)));
+  EXPECT_TRUE(testing::Await(absl::Seconds(20), [&] {
+    seconds += 60;
+    return ended.HasBeenNotified();
+  }));
   answer.Notify();
   fetching.join();
   giver_.reset();
   EXPECT_TRUE(absl::IsDeadlineExceeded(status)) << status;
-  fetch_.CancelIfStuck();  // nothing is under way
 }
 
 TEST_F(SnapshotFetchTest, ASlowGiverIsWaitedFor) {
@@ -345,7 +362,6 @@ TEST_F(SnapshotFetchTest, ASlowGiverIsWaitedFor) {
   clock_.OnLook([&] { return absl::Seconds(seconds.load()); });
   StartGiver({.on_read = [&](uint32_t, uint64_t) {
     seconds = 29;
-    fetch_.CancelIfStuck();
     return absl::OkStatus();
   }});
   EXPECT_TRUE(Fetch().ok());

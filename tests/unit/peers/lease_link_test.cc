@@ -4,11 +4,9 @@
 
 #include <future>
 #include <memory>
-#include <string>
 #include <utility>
 #include <vector>
 
-#include "tests/support/tcp_ports.h"
 #include "tests/unit/peers/peer_node.h"
 
 namespace synod::peers {
@@ -17,22 +15,23 @@ namespace {
 using group::LeaseAnswer;
 using Kind = LeaseAnswer::Kind;
 
-std::future<LeaseAnswer> Ask(LeaseLink& link, const std::string& leader, int64_t id) {
+std::future<LeaseAnswer> Ask(LeaseLink& link, NodeId leader, int64_t id) {
   const auto answer = std::make_shared<std::promise<LeaseAnswer>>();
   link.Ask(leader, {id, /*renew=*/true}, [answer](LeaseAnswer given) { answer->set_value(given); });
   return answer->get_future();
 }
 
 TEST(LeaseLinkTest, WhatGathersDuringACallGoesTogetherInTheNext) {
-  PeerNode leader(1);
-  LeaseLink link({kCluster, kPatience, nullptr});
-  auto first = Ask(link, leader.address(), -7);
+  PeerNode leader(1), follower(2);
+  ASSERT_TRUE(ConnectOneWay(leader, follower));
+  LeaseLink link(&follower.transport(), kPatience);
+  auto first = Ask(link, leader.id(), -7);
   const PeerNode::LeaseCall call = leader.TakeLeaseCall();
   ASSERT_EQ(call.questions.size(), 1u);
   EXPECT_EQ(call.questions[0].id, -7);
   EXPECT_TRUE(call.questions[0].renew);
-  auto second = Ask(link, leader.address(), 8);
-  auto third = Ask(link, leader.address(), 9);
+  auto second = Ask(link, leader.id(), 8);
+  auto third = Ask(link, leader.id(), 9);
   call.done({{Kind::kSeconds, 60}});
   EXPECT_EQ(first.get(), (LeaseAnswer{Kind::kSeconds, 60}));
 
@@ -44,36 +43,34 @@ TEST(LeaseLinkTest, WhatGathersDuringACallGoesTogetherInTheNext) {
   EXPECT_EQ(third.get(), LeaseAnswer());
 }
 
-TEST(LeaseLinkTest, OneThatCannotBeAskedMeansAskAgain) {
-  std::string gone;
-  {
-    PeerNode leader(1);
-    gone = leader.address();
-  }
-  LeaseLink link({kCluster, kPatience, nullptr});
-  EXPECT_EQ(Ask(link, gone, 7).get(), LeaseAnswer());
-  PeerNode stranger(1, ClusterId(0xc2));
-  EXPECT_EQ(Ask(link, stranger.address(), 7).get(), LeaseAnswer()) << "of another cluster";
+TEST(LeaseLinkTest, AFailedCallMeansAskAgain) {
+  PeerNode follower(2);
+  LeaseLink link(&follower.transport(), absl::Hours(1));
+  EXPECT_EQ(Ask(link, NodeId(1), 7).get(), LeaseAnswer()) << "no connection";
+
+  auto leader = std::make_unique<PeerNode>(1);
+  ASSERT_TRUE(ConnectOneWay(follower, *leader));
+  auto answer = Ask(link, NodeId(1), 7);
+  const PeerNode::LeaseCall call = leader->TakeLeaseCall();
+  leader.reset();
+  EXPECT_EQ(answer.get(), LeaseAnswer()) << "the connection ended";
+  call.done({{Kind::kSeconds, 60}});  // harmless after the transport is gone
 }
 
-TEST(LeaseLinkTest, ALeaderThatHasRestartedIsAskedAtOnce) {
-  const std::string address = testing::Loopback(testing::FreePorts(1)[0]);
-  LeaseLink link({kCluster, kPatience, nullptr});
-  EXPECT_EQ(Ask(link, address, 7).get(), LeaseAnswer());
-  PeerNode leader(1, kCluster, address);
-  auto answer = Ask(link, address, 7);
-  const PeerNode::LeaseCall call = leader.TakeLeaseCall();
-  ASSERT_EQ(call.questions.size(), 1u);
-  call.done({{Kind::kSeconds, 60}});
-  EXPECT_EQ(answer.get(), (LeaseAnswer{Kind::kSeconds, 60}));
+TEST(LeaseLinkTest, ALeaderThatDoesNotRespondInTimeMeansAskAgain) {
+  PeerNode leader(1), follower(2);
+  ASSERT_TRUE(ConnectOneWay(follower, leader));
+  LeaseLink link(&follower.transport(), absl::Milliseconds(10));
+  EXPECT_EQ(Ask(link, leader.id(), 7).get(), LeaseAnswer());
 }
 
 TEST(LeaseLinkTest, ItsEndAnswersWhatWaits) {
-  PeerNode leader(1);
-  auto link = std::make_unique<LeaseLink>(LeaseLink::Options{kCluster, kPatience, nullptr});
-  auto first = Ask(*link, leader.address(), 7);
+  PeerNode leader(1), follower(2);
+  ASSERT_TRUE(ConnectOneWay(follower, leader));
+  auto link = std::make_unique<LeaseLink>(&follower.transport(), kPatience);
+  auto first = Ask(*link, leader.id(), 7);
   const PeerNode::LeaseCall call = leader.TakeLeaseCall();
-  auto second = Ask(*link, leader.address(), 8);
+  auto second = Ask(*link, leader.id(), 8);
   link.reset();
   EXPECT_EQ(first.get(), LeaseAnswer());
   EXPECT_EQ(second.get(), LeaseAnswer());

@@ -1,182 +1,205 @@
-// What peers ask of one another beside messages: who they are, snapshots, changes of the members.
+// Calls between members: joining, snapshots, hashes and membership changes.
 #include "services/peers/peer_calls.h"
 
 #include <gtest/gtest.h>
 
+#include <atomic>
+#include <future>
+#include <memory>
 #include <string>
 #include <utility>
 #include <vector>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "services/peers/peer_channel.h"
-#include "services/peers/peer_codec.h"
-#include "synod/paxos/v1/peer.grpc.pb.h"
+#include "services/peers/join_call.h"
+#include "synod/paxos/v1/peer.pb.h"
+#include "tests/support/await.h"
 #include "tests/unit/peers/peer_node.h"
 
 namespace synod::peers {
 namespace {
 
-TEST(PeerCallsTest, AnswersWhoAJoiningNodeIs) {
+const auto kNeverCancelled = [] { return false; };
+const group::MemberChange kAddMember = group::AddMember{{"http://new:1"}, false};
+
+TEST(JoinCallTest, ReturnsTheIdsOfAKnownMember) {
   PeerNode a(1);
-  const auto known = AskWhoIAm({a.address()}, {"http://known:1"}, kPatience);
+  const auto known = AskWhoIAm(a.url(), nullptr, {"http://known:1"}, kPatience);
   ASSERT_TRUE(known.ok()) << known.status();
   EXPECT_EQ(known->cluster, kCluster);
   EXPECT_EQ(known->member, NodeId(77));
   EXPECT_EQ(known->configuration_version, 5u);
   ASSERT_EQ(known->members.size(), 1u);
   EXPECT_EQ(known->members[0].peer_urls, std::vector<std::string>{"http://a:1"});
-  EXPECT_TRUE(absl::IsNotFound(AskWhoIAm({a.address()}, {"http://other:1"}, kPatience).status()));
+  EXPECT_TRUE(
+      absl::IsNotFound(AskWhoIAm(a.url(), nullptr, {"http://other:1"}, kPatience).status()));
 }
 
-TEST(PeerCallsTest, ACallerOfAnotherVersionIsRefusedByName) {
+TEST(JoinCallTest, ResolvesNamesAndReportsWhyAMemberIsUnreachable) {
   PeerNode a(1);
-  const auto stub = paxos::v1::Peer::NewStub(ConnectToPeer({a.address()}));
-  const auto expect_refused = [](const grpc::Status& status) {
-    EXPECT_EQ(status.error_code(), grpc::StatusCode::FAILED_PRECONDITION);
-    EXPECT_EQ(status.error_message(),
-              absl::StrCat("node 1 speaks version ", kPeerProtocolVersion,
-                           " of the peer protocol, its caller version 3: run the newer of their "
-                           "releases on both"));
-  };
-  grpc::ClientContext exchange, join, change, fetch;
-  paxos::v1::Envelope hello;
-  hello.mutable_hello()->set_protocol_version(3);
-  const auto stream = stub->Exchange(&exchange);
-  stream->Write(hello);
-  expect_refused(stream->Finish());
-
-  paxos::v1::JoinRequest who;
-  paxos::v1::JoinResponse member;
-  who.set_protocol_version(3);
-  expect_refused(stub->Join(&join, who, &member));
-
-  paxos::v1::ChangeMembersRequest removal;
-  paxos::v1::ChangeMembersResponse members;
-  removal.set_remove(2);
-  removal.set_protocol_version(3);
-  expect_refused(stub->ChangeMembers(&change, removal, &members));
-
-  paxos::v1::FetchSnapshotRequest snapshot;
-  snapshot.set_protocol_version(3);
-  expect_refused(stub->FetchSnapshot(&fetch, snapshot)->Finish());
+  const Url by_name{"http", {"localhost", a.transport().port()}};
+  EXPECT_TRUE(AskWhoIAm(by_name, nullptr, {"http://known:1"}, kPatience).ok());
+  EXPECT_EQ(AskWhoIAm(kDeadUrl, nullptr, {"http://known:1"}, kPatience).status(),
+            absl::UnavailableError("Connection refused"));
 }
 
-TEST(PeerCallsTest, SendsASnapshotFromAnyPlaceToMembersOnly) {
-  PeerNode a(1), b(2);
-  const auto fetch = [&](group::SnapshotPlace from, NodeId self, std::string& files) {
-    SnapshotCall call;
-    bool begun = false;
-    return call.Run({{a.address()}, kCluster, self, Slot(3), from},
-                    {[&](absl::string_view descriptor) {
-                       EXPECT_EQ(descriptor, "three files");
-                       EXPECT_FALSE(std::exchange(begun, true));
-                       return absl::OkStatus();
-                     },
-                     [&](uint32_t file, uint64_t offset, absl::string_view data) {
-                       EXPECT_TRUE(begun);
-                       EXPECT_EQ(kSnapshotFiles[file].substr(offset, data.size()), data);
-                       absl::StrAppend(&files, data);
-                       return absl::OkStatus();
-                     }});
-  };
+// Every call must work on a connection that the caller dialed (true) and on one that it accepted.
+class PeerCallsTest : public ::testing::TestWithParam<bool> {
+ protected:
+  void SetUp() override { Connect(callee_); }
+  void Connect(PeerNode& callee) {
+    ASSERT_TRUE(GetParam() ? ConnectOneWay(caller_, callee) : ConnectOneWay(callee, caller_));
+  }
+  Callee callee() { return caller_.callee(callee_); }
+
+  PeerNode caller_{1};
+  PeerNode callee_{2};
+};
+
+INSTANTIATE_TEST_SUITE_P(, PeerCallsTest, ::testing::Bool(),
+                         [](const auto& dials) { return dials.param ? "Dialed" : "Accepted"; });
+
+TEST_P(PeerCallsTest, SendsASnapshotFromAnyPosition) {
   std::string files;
-  EXPECT_TRUE(absl::IsFailedPrecondition(fetch({}, b.id(), files))) << "no member";
-  a.transport().SetPeers({{b.id(), b.address()}}, 1);
-  ASSERT_TRUE(fetch({}, b.id(), files).ok());
-  EXPECT_EQ(files, "abcdefghij");
-  files.clear();
-  ASSERT_TRUE(fetch({5, 0, 4}, b.id(), files).ok());
-  EXPECT_EQ(files, "efghij");
-  files.clear();
-  ASSERT_TRUE(fetch({5, 2, 4}, b.id(), files).ok());
-  EXPECT_EQ(files, "") << "everything had come";
-  EXPECT_TRUE(absl::IsNotFound(fetch({6, 0, 0}, b.id(), files)));
-  EXPECT_TRUE(absl::IsOutOfRange(fetch({5, 0, 7}, b.id(), files)));
-}
-
-TEST(PeerCallsTest, ASinkThatRefusesEndsTheSnapshot) {
-  PeerNode a(1), b(2);
-  a.transport().SetPeers({{b.id(), b.address()}}, 1);
-  SnapshotCall call;
-  const absl::Status status = call.Run({{a.address()}, kCluster, b.id(), Slot(3), {}},
-                                       {[](absl::string_view) { return absl::OkStatus(); },
-                                        [](uint32_t, uint64_t, absl::string_view) {
-                                          return absl::ResourceExhaustedError("the disk is full");
-                                        }});
-  EXPECT_TRUE(absl::IsResourceExhausted(status)) << status;
-}
-
-TEST(PeerCallsTest, HashesItsStoreForMembersOnly) {
-  PeerNode a(1), b(2);
-  const auto ask = [&](ClusterId cluster, NodeId self, kv::Revision revision) {
-    return AskForHash({a.address()}, {cluster, self, revision}, kPatience, [] { return false; });
+  const auto fetch = [&](group::SnapshotPlace from) {
+    files.clear();
+    bool begun = false;
+    return FetchSnapshot(callee(), {Slot(3), from},
+                         {[&](absl::string_view descriptor) {
+                            EXPECT_EQ(descriptor, "three files");
+                            EXPECT_FALSE(std::exchange(begun, true));
+                            return absl::OkStatus();
+                          },
+                          [&](uint32_t file, uint64_t offset, absl::string_view data) {
+                            EXPECT_TRUE(begun);
+                            EXPECT_EQ(kSnapshotFiles[file].substr(offset, data.size()), data);
+                            absl::StrAppend(&files, data);
+                            return absl::OkStatus();
+                          }},
+                         kNeverCancelled);
   };
-  EXPECT_TRUE(absl::IsFailedPrecondition(ask(kCluster, b.id(), 10).status())) << "no member";
-  a.transport().SetPeers({{b.id(), b.address()}}, 1);
-  EXPECT_TRUE(absl::IsFailedPrecondition(ask(ClusterId(0xbad), b.id(), 10).status()));
-  const auto hash = ask(kCluster, b.id(), kHashed.revision);
+  ASSERT_TRUE(fetch({}).ok());
+  EXPECT_EQ(files, "abcdefghij");
+  ASSERT_TRUE(fetch({5, 0, 4}).ok());
+  EXPECT_EQ(files, "efghij");
+  ASSERT_TRUE(fetch({5, 2, 4}).ok());
+  EXPECT_EQ(files, "");
+  EXPECT_TRUE(absl::IsNotFound(fetch({6, 0, 0})));
+  EXPECT_TRUE(absl::IsOutOfRange(fetch({5, 0, 7})));
+}
+
+// One file of 1 TiB, which counts its reads.
+class HugeSnapshot final : public group::SnapshotSource {
+ public:
+  std::string descriptor() const override { return "huge"; }
+  uint32_t files() const override { return 1; }
+  uint64_t FileBytes(uint32_t) const override { return uint64_t{1} << 40; }
+  absl::StatusOr<std::string> Read(uint32_t, uint64_t) const override {
+    ++reads;
+    return std::string(1 << 20, 's');
+  }
+
+  mutable std::atomic<int> reads{0};
+};
+
+TEST_P(PeerCallsTest, AStalledSnapshotReceiverThrottlesTheSenderButNotHeartbeats) {
+  const auto snapshot = std::make_shared<const HugeSnapshot>();
+  PeerNode sender(3, [&](PeerTransportOptions& options) {
+    options.open_snapshot = [&](Slot, uint64_t) { return snapshot; };
+  });
+  ASSERT_NO_FATAL_FAILURE(Connect(sender));
+  const auto stall = [&](uint32_t, uint64_t, absl::string_view) {
+    for (size_t round = 1; round <= 100; ++round) {
+      sender.transport().Send({Heartbeat(sender.id(), caller_.id(), round)});
+      EXPECT_TRUE(caller_.AwaitReceived(round));
+    }
+    EXPECT_LE(snapshot->reads.load(), 4);
+    return absl::ResourceExhaustedError("the disk is full");
+  };
+  const absl::Status status =
+      FetchSnapshot(caller_.callee(sender), {Slot(3), {}},
+                    {[](absl::string_view) { return absl::OkStatus(); }, stall}, kNeverCancelled);
+  EXPECT_TRUE(absl::IsResourceExhausted(status)) << status;
+  EXPECT_TRUE(testing::Await(kPatience, [&] { return snapshot.use_count() == 1; }))
+      << "the sender still holds the snapshot";
+}
+
+TEST_P(PeerCallsTest, HashesTheStore) {
+  const auto hash = AskForHash(callee(), kHashed.revision, kPatience, kNeverCancelled);
   ASSERT_TRUE(hash.ok()) << hash.status();
   EXPECT_EQ(hash->hash, kHashed.hash);
   EXPECT_EQ(hash->compact_revision, kHashed.compact_revision);
   EXPECT_EQ(hash->revision, kHashed.revision);
-  EXPECT_TRUE(absl::IsOutOfRange(ask(kCluster, b.id(), 9).status()));
+  EXPECT_TRUE(absl::IsOutOfRange(AskForHash(callee(), 9, kPatience, kNeverCancelled).status()));
 }
 
-TEST(PeerCallsTest, RefusesToCompareHashesOfAnotherForm) {
-  PeerNode a(1), b(2);
-  a.transport().SetPeers({{b.id(), b.address()}}, 1);
-  paxos::v1::HashStoreRequest request;
-  request.set_cluster_id(kCluster.value());
-  request.set_from(b.id().value());
-  request.set_revision(kHashed.revision);
-  request.set_form(kv::kHashForm + 1);
-  paxos::v1::HashStoreResponse response;
-  grpc::ClientContext context;
-  const grpc::Status status = paxos::v1::Peer::NewStub(ConnectToPeer({a.address()}))
-                                  ->HashStore(&context, request, &response);
-  EXPECT_EQ(status.error_code(), grpc::StatusCode::FAILED_PRECONDITION);
-  EXPECT_NE(status.error_message().find("run the same release"), std::string::npos);
+TEST_P(PeerCallsTest, RejectsAHashOfAnotherForm) {
+  paxos::v1::Request request;
+  request.mutable_hash_store()->set_revision(kHashed.revision);
+  request.mutable_hash_store()->set_form(kv::kHashForm + 1);
+  const auto result = std::make_shared<std::promise<absl::Status>>();
+  caller_.transport().Call(callee_.id(), request, [result](const auto& response) {
+    result->set_value(response.status());
+  });
+  const absl::Status status = result->get_future().get();
+  EXPECT_TRUE(absl::IsFailedPrecondition(status));
+  EXPECT_TRUE(absl::StrContains(status.message(), "run the same release"));
 }
 
-TEST(PeerCallsTest, AHashEndsWithWhoeverWaitsForIt) {
-  PeerNode a(1), b(2);
-  a.transport().SetPeers({{b.id(), b.address()}}, 1);
-  const auto hash = AskForHash({a.address()}, {kCluster, b.id(), 11}, kPatience,
-                               [&] { return a.AwaitHashing(); });
+TEST_P(PeerCallsTest, CancellingAHashStopsTheWork) {
+  const auto hash = AskForHash(callee(), 11, kPatience, [&] { return callee_.AwaitHashing(); });
   EXPECT_TRUE(absl::IsCancelled(hash.status())) << hash.status();
-  EXPECT_TRUE(a.AwaitHashGivenUp());
+  EXPECT_TRUE(callee_.AwaitHashGivenUp());
 }
 
-const auto kGoOn = [] { return false; };
-
-TEST(PeerCallsTest, TakesChangesOfTheMembersOnlyWhileItLeads) {
-  PeerNode a(1);
-  const group::MemberChange change = group::AddMember{{"http://new:1"}, false};
+TEST_P(PeerCallsTest, OnlyTheLeaderAcceptsAMembershipChange) {
   EXPECT_TRUE(absl::IsFailedPrecondition(
-      AskForChange({a.address()}, kCluster, change, kPatience, kGoOn).status()));
-  a.Lead();
-  const auto outcome = AskForChange({a.address()}, kCluster, change, kPatience, kGoOn);
+      AskForChange(callee(), kAddMember, kPatience, kNeverCancelled).status()));
+  callee_.Lead();
+  const auto outcome = AskForChange(callee(), kAddMember, kPatience, kNeverCancelled);
   ASSERT_TRUE(outcome.ok()) << outcome.status();
   EXPECT_EQ(outcome->added, NodeId(9));
   ASSERT_EQ(outcome->members.size(), 1u);
   EXPECT_EQ(outcome->members[0].peer_urls, std::vector<std::string>{"http://new:1"});
   EXPECT_TRUE(outcome->members[0].non_voting);
-  EXPECT_EQ(a.change_timeout(), kPatience);
+  EXPECT_EQ(callee_.change_timeout(), kPatience);
+}
+
+TEST_P(PeerCallsTest, TheLeaderValidatesTheUrlsOfAForwardedChange) {
+  callee_.Lead();
+  EXPECT_TRUE(absl::IsInvalidArgument(
+      AskForChange(callee(), group::AddMember{{}, false}, kPatience, kNeverCancelled).status()));
+}
+
+TEST_P(PeerCallsTest, AChangeThatWasNotSentIsKnownNotToHaveHappened) {
+  const Callee unknown{&caller_.transport(), NodeId(7)};
   EXPECT_TRUE(absl::IsFailedPrecondition(
-      AskForChange({a.address()}, ClusterId(0xbad), change, kPatience, kGoOn).status()))
-      << "a change meant for another cluster";
+      AskForChange(unknown, kAddMember, kPatience, kNeverCancelled).status()));
 }
 
 // A node that stops does not wait for a leader that hangs.
-TEST(PeerCallsTest, AskingForAChangeEndsWhenItIsCancelled) {
-  PeerNode a(1);
-  a.Lead();
-  a.HoldChanges();
-  int asked = 0;
+TEST_P(PeerCallsTest, AMembershipChangeCanBeCancelled) {
+  callee_.Lead();
+  callee_.HoldChanges();
+  int polls = 0;
   const auto outcome =
-      AskForChange({a.address()}, kCluster, group::AddMember{{"http://new:1"}, false},
-                   absl::Hours(1), [&asked] { return ++asked == 2; });
+      AskForChange(callee(), kAddMember, absl::Hours(1), [&] { return ++polls == 2; });
   EXPECT_TRUE(absl::IsCancelled(outcome.status())) << outcome.status();
+}
+
+TEST_P(PeerCallsTest, AMemberReceivesTheResponseToItsOwnRemoval) {
+  callee_.Lead();
+  callee_.HoldChanges();
+  auto outcome = std::async(std::launch::async, [&] {
+    return AskForChange(callee(), group::RemoveMember{caller_.id()}, kPatience, kNeverCancelled);
+  });
+  const group::MembersDone respond = callee_.TakeHeldChange();
+  ASSERT_TRUE(respond);
+  callee_.transport().SetPeers({}, 2);
+  respond({});
+  EXPECT_TRUE(outcome.get().ok());
+  EXPECT_TRUE(testing::Await(kPatience, [&] { return !caller_.link(callee_.id()).ok(); }));
 }
 
 }  // namespace

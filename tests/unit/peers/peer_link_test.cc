@@ -2,12 +2,18 @@
 
 #include <gtest/gtest.h>
 
+#include <atomic>
 #include <memory>
 #include <string>
-#include <variant>
+#include <thread>
+#include <vector>
 
 #include "absl/strings/match.h"
 #include "absl/time/clock.h"
+#include "services/peers/link_reporter.h"
+#include "tests/support/await.h"
+#include "tests/support/delay_proxy.h"
+#include "tests/support/tcp_ports.h"
 #include "tests/unit/peers/peer_node.h"
 
 namespace synod::peers {
@@ -25,9 +31,9 @@ TEST(PeerLinkTest, ReachesARestartedPeerWithinASecondOrSo) {
   ASSERT_TRUE(a.AwaitLink(NodeId(2), absl::StatusCode::kUnavailable));
   a.transport().Send({Heartbeat(a.id(), NodeId(2), 1)});  // dropped
 
-  b = std::make_unique<PeerNode>(2, kCluster, address);
+  b = std::make_unique<PeerNode>(2, [&](auto& options) { options.listen = address; });
   const absl::Time restarted = absl::Now();
-  b->transport().SetPeers({{a.id(), a.address()}}, 1);
+  b->transport().SetPeers({{a.id(), {kDeadUrl}}}, 1);
   ASSERT_TRUE(a.AwaitLink(NodeId(2), absl::StatusCode::kOk));
   EXPECT_LT(absl::Now() - restarted, absl::Seconds(3));  // 1 s, and slack for a loaded machine
   a.transport().Send({Heartbeat(a.id(), NodeId(2), 2)});
@@ -36,7 +42,7 @@ TEST(PeerLinkTest, ReachesARestartedPeerWithinASecondOrSo) {
 }
 
 TEST(PeerLinkTest, RefusesAnotherCluster) {
-  PeerNode a(1), b(2, ClusterId(0xbad));
+  PeerNode a(1), b(2, [](auto& options) { options.cluster = ClusterId(0xbad); });
   Introduce(a, b);
   ASSERT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kFailedPrecondition));
   ASSERT_TRUE(b.AwaitLink(a.id(), absl::StatusCode::kFailedPrecondition));
@@ -49,11 +55,11 @@ TEST(PeerLinkTest, RefusesAnotherCluster) {
 TEST(PeerLinkTest, RefusesStrangersAndMisdirectedStreams) {
   PeerNode a(1), b(2), c(3);
   // c is no member for b; a takes b's address for node 9's.
-  a.transport().SetPeers({{NodeId(9), b.address()}}, 1);
-  b.transport().SetPeers({{a.id(), a.address()}}, 1);
-  c.transport().SetPeers({{b.id(), b.address()}}, 1);
+  a.transport().SetPeers({{NodeId(9), {b.url()}}}, 1);
+  b.transport().SetPeers({{a.id(), {kDeadUrl}}}, 1);
+  c.transport().SetPeers({{b.id(), {b.url()}}}, 1);
   ASSERT_TRUE(c.AwaitLink(b.id(), absl::StatusCode::kFailedPrecondition));
-  EXPECT_TRUE(absl::StrContains(c.link(b.id()).message(), "node 3 is no member"));
+  EXPECT_TRUE(absl::StrContains(c.link(b.id()).message(), "node 3 is not a known member"));
   ASSERT_TRUE(a.AwaitLink(NodeId(9), absl::StatusCode::kFailedPrecondition));
   EXPECT_TRUE(absl::StrContains(a.link(NodeId(9)).message(), "meant for node 9"));
 }
@@ -71,26 +77,156 @@ TEST(PeerLinkTest, EndsTheStreamsOfRemovedMembers) {
 TEST(PeerLinkTest, TellsAMemberItDoesNotKnowYetToComeAgain) {
   PeerNode a(1), b(2);
   b.transport().SetPeers({}, 1);
-  a.transport().SetPeers({{b.id(), b.address()}}, 1);
+  a.transport().SetPeers({{b.id(), {b.url()}}}, 1);
   ASSERT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kFailedPrecondition));
-  b.transport().SetPeers({{a.id(), a.address()}}, 2);
+  b.transport().SetPeers({{a.id(), {a.url()}}}, 2);
   ASSERT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kOk));
 }
 
 TEST(PeerLinkTest, IntroducesItselfToThosePeersItConnectsTo) {
   PeerNode a(1), b(2);
-  Introduce(a, b);
-  ASSERT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kOk));
+  ASSERT_TRUE(ConnectOneWay(a, b));
+  EXPECT_EQ(a.introduction(b.id()).name, "n2");
   EXPECT_EQ(b.introduction(a.id()).name, "n1");
   EXPECT_EQ(b.introduction(a.id()).client_urls, std::vector<std::string>{"http://n1:2379"});
 }
 
-// The last connection of a process takes a thread of gRPC's with it, which it must not be on.
-TEST(PeerLinkTest, EndsAsTheLastConnectionOfAProcess) {
+TEST(PeerLinkTest, StopsWhileItIsDialing) {
   for (int round = 0; round < 200; ++round) {
     PeerNode a(1);
-    a.transport().SetPeers({{NodeId(2), a.address()}}, 1);
+    a.transport().SetPeers({{NodeId(2), {a.url()}}}, 1);
   }
+}
+
+// Sends heartbeats until each of the two has received one from the other.
+bool ExchangeHeartbeats(PeerNode& a, PeerNode& b) {
+  return testing::Await(kPatience, [&] {
+    a.transport().Send({Heartbeat(a.id(), b.id(), 1)});
+    b.transport().Send({Heartbeat(b.id(), a.id(), 1)});
+    return !a.received().empty() && !b.received().empty();
+  });
+}
+
+bool AwaitReason(PeerNode& node, NodeId peer, absl::string_view text) {
+  return testing::Await(kPatience, [&] {
+    for (const absl::Status& report : node.link_reports(peer)) {
+      if (absl::StrContains(report.message(), text)) return true;
+    }
+    return false;
+  });
+}
+
+TEST(PeerLinkTest, ConnectsWhenBothMembersDialAtOnce) {
+  for (int round = 0; round < 50; ++round) {
+    PeerNode a(1), b(2);
+    std::thread other([&] { b.transport().SetPeers({{a.id(), {a.url()}}}, 1); });
+    a.transport().SetPeers({{b.id(), {b.url()}}}, 1);
+    other.join();
+    ASSERT_TRUE(ExchangeHeartbeats(a, b));
+  }
+}
+
+// The old process stands for one that vanished without closing its socket.
+TEST(PeerLinkTest, AMemberAtANewAddressReplacesItsStaleConnectionByDialingOut) {
+  for (const uint64_t moved_id : {1, 3}) {
+    PeerNode stays(2), stale(moved_id), moved(moved_id);
+    stale.transport().SetPeers({{stays.id(), {kDeadUrl}}}, 1);
+    stays.transport().SetPeers({{stale.id(), {stale.url()}}}, 1);
+    ASSERT_TRUE(stays.AwaitLink(stale.id(), absl::StatusCode::kOk));
+
+    moved.transport().SetPeers({{stays.id(), {stays.url()}}}, 1);
+    EXPECT_TRUE(ExchangeHeartbeats(stays, moved));
+    EXPECT_TRUE(AwaitReason(stays, moved.id(), "replaced"));
+  }
+}
+
+TEST(PeerLinkTest, BothSidesDetectASilentConnection) {
+  PeerNode dialer(1), acceptor(2);
+  const int port = testing::FreePorts(1)[0];
+  testing::DelayProxy proxy(port, acceptor.transport().port());
+  acceptor.transport().SetPeers({{dialer.id(), {kDeadUrl}}}, 1);
+  dialer.transport().SetPeers({{acceptor.id(), {*ParseUrl("http://" + testing::Loopback(port))}}},
+                              1);
+  ASSERT_TRUE(acceptor.AwaitLink(dialer.id(), absl::StatusCode::kOk));
+  // The open connection stays, but no new one can replace it.
+  dialer.transport().SetPeers({{acceptor.id(), {kDeadUrl}}}, 2);
+  proxy.Freeze();
+  EXPECT_TRUE(AwaitReason(dialer, acceptor.id(), "PING"));
+  EXPECT_TRUE(AwaitReason(acceptor, dialer.id(), "PING"));
+}
+
+TEST(PeerLinkTest, KeepsTheConnectionWhenThePeersUrlChanges) {
+  PeerNode a(1), b(2);
+  ASSERT_TRUE(ConnectOneWay(a, b));
+  a.transport().SetPeers({{b.id(), {kDeadUrl}}}, 2);
+  EXPECT_TRUE(ExchangeHeartbeats(a, b));
+}
+
+TEST(PeerLinkTest, TriesEveryUrlOfAPeer) {
+  PeerNode a(1), b(2);
+  b.transport().SetPeers({{a.id(), {kDeadUrl}}}, 1);
+  a.transport().SetPeers({{b.id(), {kDeadUrl, b.url()}}}, 1);
+  EXPECT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kOk));
+}
+
+TEST(PeerLinkTest, NeverDialsAnHttpsUrlInPlaintext) {
+  PeerNode a(1), b(2);
+  b.transport().SetPeers({{a.id(), {kDeadUrl}}}, 1);
+  a.transport().SetPeers({{b.id(), {Url{"https", b.url().address}}}}, 1);
+  EXPECT_TRUE(AwaitReason(a, b.id(), "--peer-trusted-ca-file"));
+}
+
+TEST(PeerLinkTest, AHungNameLookupDelaysNeitherAnotherPeerNorShutdown) {
+  const auto release = std::make_shared<Event>();
+  const auto hung_lookups = std::make_shared<std::atomic<int>>(0);
+  PeerNode c(3);
+  auto a = std::make_unique<PeerNode>(1, [&](PeerTransportOptions& options) {
+    options.resolver = [=, address = c.address()](const std::string& name) {
+      if (name == "hung:1") {
+        ++*hung_lookups;
+        release->WaitWithTimeout(absl::InfiniteDuration());
+      }
+      return Resolve(address, /*numeric_only=*/true);
+    };
+  });
+  c.transport().SetPeers({{a->id(), {kDeadUrl}}}, 1);
+  a->transport().SetPeers(
+      {{NodeId(2), {*ParseUrl("http://hung:1")}}, {c.id(), {*ParseUrl("http://fine:1")}}}, 1);
+  EXPECT_TRUE(a->AwaitLink(c.id(), absl::StatusCode::kOk));
+  EXPECT_TRUE(AwaitReason(*a, NodeId(2), "http://hung:1: name resolution has not finished"));
+  EXPECT_EQ(hung_lookups->load(), 1);
+  a.reset();
+  release->Notify();
+}
+
+TEST(PeerLinkTest, ReportsANewReasonWithTheSameCode) {
+  const auto resolves = std::make_shared<std::atomic<bool>>(true);
+  PeerNode a(1, [&](PeerTransportOptions& options) {
+    options.resolver = [=](const std::string&) -> NameLookup::Result {
+      if (!resolves->load()) return absl::UnavailableError("no such name");
+      return Resolve(kDeadUrl.address.ToString(), /*numeric_only=*/true);
+    };
+  });
+  a.transport().SetPeers({{NodeId(2), {*ParseUrl("http://b:1")}}}, 1);
+  ASSERT_TRUE(AwaitReason(a, NodeId(2), "Connection refused"));
+  resolves->store(false);
+  EXPECT_TRUE(AwaitReason(a, NodeId(2), "no such name"));
+  EXPECT_EQ(a.link_reports(NodeId(2)).size(), 2u);
+}
+
+TEST(LinkReporterTest, ReportsEveryTransitionButLimitsAlternatingReasons) {
+  const absl::Status up;
+  const absl::Status refused = absl::UnavailableError("refused");
+  const absl::Status expired = absl::UnavailableError("expired");
+  std::vector<absl::Status> reports;
+  LinkReporter reporter([&](const absl::Status& status) { reports.push_back(status); });
+  for (const absl::Status& status : {refused, refused, up, refused, expired, refused, expired}) {
+    reporter.Update(status, absl::ZeroDuration());
+  }
+  EXPECT_EQ(reports, (std::vector{refused, up, refused, expired}));
+  reporter.Update(expired, LinkReporter::kRepeatInterval);
+  reporter.Update(refused, LinkReporter::kRepeatInterval);
+  EXPECT_EQ(reports, (std::vector{refused, up, refused, expired, refused}));
 }
 
 }  // namespace

@@ -42,13 +42,12 @@ Message Accept(NodeId from, NodeId to, size_t bytes) {
                         Slot()}};
 }
 
-PeerNode::PeerNode(uint64_t id, ClusterId cluster, std::string listen, size_t max_queue_bytes)
+PeerNode::PeerNode(uint64_t id, const std::function<void(PeerTransportOptions&)>& configure)
     : id_(id) {
   PeerTransportOptions options;
-  options.cluster = cluster;
+  options.cluster = kCluster;
   options.self = id_;
-  options.listen = std::move(listen);
-  options.max_queue_bytes = max_queue_bytes;
+  options.listen = "127.0.0.1:0";
   options.introduction = {absl::StrCat("n", id), {absl::StrCat("http://n", id, ":2379")}};
   options.configuration_version = [] { return 1; };
   options.peer_introduced = [this](NodeId peer, PeerIntroduction introduction) {
@@ -102,8 +101,9 @@ PeerNode::PeerNode(uint64_t id, ClusterId cluster, std::string listen, size_t ma
   };
   options.link_changed = [this](NodeId peer, const absl::Status& status) {
     absl::MutexLock lock(&mutex_);
-    links_[peer] = status;
+    links_[peer].push_back(status);
   };
+  if (configure) configure(options);
   auto transport = PeerTransport::Start(options, [this](std::vector<Message> messages) {
     absl::MutexLock lock(&mutex_);
     const auto released = [this] { return !blocked_; };
@@ -126,8 +126,15 @@ PeerNode::~PeerNode() {
 }
 
 void Introduce(PeerNode& a, PeerNode& b) {
-  a.transport().SetPeers({{b.id(), b.address()}}, 1);
-  b.transport().SetPeers({{a.id(), a.address()}}, 1);
+  a.transport().SetPeers({{b.id(), {b.url()}}}, 1);
+  b.transport().SetPeers({{a.id(), {a.url()}}}, 1);
+}
+
+bool ConnectOneWay(PeerNode& dialer, PeerNode& acceptor) {
+  acceptor.transport().SetPeers({{dialer.id(), {kDeadUrl}}}, 1);
+  dialer.transport().SetPeers({{acceptor.id(), {acceptor.url()}}}, 1);
+  return dialer.AwaitLink(acceptor.id(), absl::StatusCode::kOk) &&
+         acceptor.AwaitLink(dialer.id(), absl::StatusCode::kOk);
 }
 
 }  // namespace synod::peers

@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <deque>
+#include <functional>
 #include <map>
 #include <memory>
 #include <string>
@@ -13,12 +14,16 @@
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
 #include "common/steady_wait.h"
+#include "services/peers/peer_calls.h"
 #include "services/peers/peer_transport.h"
 
 namespace synod::peers {
 
 constexpr absl::Duration kPatience = absl::Seconds(20);
 constexpr ClusterId kCluster(0xc1);
+
+// Connections to this URL are refused.
+inline const Url kDeadUrl{"http", {"127.0.0.1", 1}};
 
 paxos::Message Heartbeat(NodeId from, NodeId to, uint64_t round);
 uint64_t RoundOf(const paxos::Message& heartbeat);
@@ -35,13 +40,16 @@ inline constexpr kv::HashResponse kHashed{.hash = 123, .compact_revision = 4, .r
 // members while it leads.
 class PeerNode {
  public:
-  explicit PeerNode(uint64_t id, ClusterId cluster = kCluster, std::string listen = "127.0.0.1:0",
-                    size_t max_queue_bytes = 64 << 20);
+  // `configure` may change the options of the transport before it starts.
+  explicit PeerNode(uint64_t id,
+                    const std::function<void(PeerTransportOptions&)>& configure = nullptr);
   ~PeerNode();
 
   NodeId id() const { return id_; }
   PeerTransport& transport() { return *transport_; }
   std::string address() const { return absl::StrCat("127.0.0.1:", transport_->port()); }
+  Url url() const { return {"http", {"127.0.0.1", transport_->port()}}; }
+  Callee callee(const PeerNode& peer) { return {transport_.get(), peer.id()}; }
 
   // While blocked the receiver does not return, which no production receiver may do.
   void Block(bool blocked) {
@@ -53,7 +61,7 @@ class PeerNode {
     absl::MutexLock lock(&mutex_);
     const auto reached = [&] {
       const auto found = links_.find(peer);
-      return found != links_.end() && found->second.code() == code;
+      return found != links_.end() && found->second.back().code() == code;
     };
     return mutex_.AwaitWithTimeout(absl::Condition(&reached), kPatience);
   }
@@ -98,7 +106,15 @@ class PeerNode {
     absl::MutexLock lock(&mutex_);
     return introductions_[peer];
   }
-  absl::Status link(NodeId peer) {
+  // Waits until the leader holds a change, and returns its callback, which the test must call.
+  group::MembersDone TakeHeldChange() {
+    absl::MutexLock lock(&mutex_);
+    const auto held = [this] { return !held_changes_.empty(); };
+    if (!mutex_.AwaitWithTimeout(absl::Condition(&held), kPatience)) return nullptr;
+    return std::exchange(held_changes_, {}).front();
+  }
+  absl::Status link(NodeId peer) { return link_reports(peer).back(); }
+  std::vector<absl::Status> link_reports(NodeId peer) {
     absl::MutexLock lock(&mutex_);
     return links_[peer];
   }
@@ -112,7 +128,7 @@ class PeerNode {
   Event hashing_;
   Event hash_given_up_;
   absl::Mutex mutex_;
-  std::map<NodeId, absl::Status> links_;
+  std::map<NodeId, std::vector<absl::Status>> links_;
   std::vector<paxos::Message> received_;
   std::map<NodeId, PeerIntroduction> introductions_;
   bool blocked_ = false;
@@ -126,6 +142,10 @@ class PeerNode {
 
 // Has the two connect to one another.
 void Introduce(PeerNode& a, PeerNode& b);
+
+// Connects the two over a connection that `dialer` dials; `acceptor` has a stale URL for it.
+// Returns whether both report the link as up.
+bool ConnectOneWay(PeerNode& dialer, PeerNode& acceptor);
 
 }  // namespace synod::peers
 

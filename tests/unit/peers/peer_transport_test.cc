@@ -8,9 +8,6 @@
 #include <vector>
 
 #include "absl/strings/match.h"
-#include "grpcpp/create_channel.h"
-#include "services/peers/peer_codec.h"
-#include "synod/paxos/v1/peer.grpc.pb.h"
 #include "tests/unit/peers/peer_node.h"
 
 namespace synod::peers {
@@ -20,9 +17,7 @@ using paxos::Message;
 
 TEST(PeerTransportTest, CarriesMessagesBothWaysInOrder) {
   PeerNode a(1), b(2);
-  Introduce(a, b);
-  ASSERT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kOk));
-  ASSERT_TRUE(b.AwaitLink(a.id(), absl::StatusCode::kOk));
+  ASSERT_TRUE(ConnectOneWay(a, b));
 
   constexpr uint64_t kCount = 5'000;
   for (uint64_t i = 0; i < kCount; ++i) {
@@ -43,18 +38,19 @@ TEST(PeerTransportTest, CarriesMessagesBothWaysInOrder) {
 
 TEST(PeerTransportTest, CarriesMessagesLargerThanGrpcsDefaultLimit) {
   PeerNode a(1), b(2);
-  Introduce(a, b);
-  ASSERT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kOk));
+  ASSERT_TRUE(ConnectOneWay(a, b));
   a.transport().Send({Accept(a.id(), b.id(), 20 << 20)});
   ASSERT_TRUE(b.AwaitReceived(1));
   EXPECT_EQ(std::get<paxos::Accept>(b.received()[0].body).value.Commands()[0].payload.size(),
             20u << 20);
+  // The other direction, with a message that has to wait for the large one to drain.
+  b.transport().Send({Accept(b.id(), a.id(), 20 << 20), Heartbeat(b.id(), a.id(), 1)});
+  EXPECT_TRUE(a.AwaitReceived(2));
 }
 
 TEST(PeerTransportTest, DropsMessagesToUnknownPeers) {
   PeerNode a(1), b(2);
-  Introduce(a, b);
-  ASSERT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kOk));
+  ASSERT_TRUE(ConnectOneWay(a, b));
   a.transport().Send({Heartbeat(a.id(), NodeId(3), 1), Heartbeat(a.id(), b.id(), 2)});
   ASSERT_TRUE(b.AwaitReceived(1));
   EXPECT_EQ(RoundOf(b.received()[0]), 2u);
@@ -63,9 +59,8 @@ TEST(PeerTransportTest, DropsMessagesToUnknownPeers) {
 TEST(PeerTransportTest, BoundsTheQueueOfASlowPeer) {
   constexpr size_t kQueue = 1 << 20;
   constexpr size_t kMessage = 64 << 10;
-  PeerNode a(1, kCluster, "127.0.0.1:0", kQueue), b(2);
-  Introduce(a, b);
-  ASSERT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kOk));
+  PeerNode a(1, [](PeerTransportOptions& options) { options.max_queue_bytes = kQueue; }), b(2);
+  ASSERT_TRUE(ConnectOneWay(a, b));
   b.Block(true);
   // 256 MiB, far more than the queue, an envelope and all buffers of the connection hold.
   constexpr size_t kCount = 4'096;
@@ -86,31 +81,6 @@ TEST(PeerTransportTest, BoundsTheQueueOfASlowPeer) {
   }
   EXPECT_GT(kept, 0u);
   EXPECT_LT(kept, kCount / 2) << "nothing was dropped";
-}
-
-TEST(PeerTransportTest, EndsAStreamThatSpeaksNonsense) {
-  PeerNode b(2);
-  b.transport().SetPeers({{NodeId(1), "127.0.0.1:1"}}, 1);
-  auto stub = paxos::v1::Peer::NewStub(
-      grpc::CreateChannel(b.address(), grpc::InsecureChannelCredentials()));
-  grpc::ClientContext context;
-  auto stream = stub->Exchange(&context);
-  paxos::v1::Envelope hello;
-  hello.mutable_hello()->set_cluster_id(kCluster.value());
-  hello.mutable_hello()->set_from(1);
-  hello.mutable_hello()->set_to(2);
-  hello.mutable_hello()->set_protocol_version(kPeerProtocolVersion);
-  ASSERT_TRUE(stream->Write(hello));
-  paxos::v1::Welcome welcome;
-  ASSERT_TRUE(stream->Read(&welcome));
-  paxos::v1::Envelope bad;
-  EncodeMessage(Heartbeat(NodeId(1), NodeId(2), 1), *bad.add_messages());
-  bad.add_messages()->set_group(1);  // no body
-  stream->Write(bad);
-  EXPECT_FALSE(stream->Read(&welcome));
-  const grpc::Status status = stream->Finish();
-  EXPECT_EQ(status.error_code(), grpc::StatusCode::INVALID_ARGUMENT) << status.error_message();
-  EXPECT_TRUE(b.received().empty()) << "nothing of a bad envelope may get through";
 }
 
 TEST(PeerTransportTest, APortInUseIsAnErrorThatNamesTheAddress) {

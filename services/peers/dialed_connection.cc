@@ -1,0 +1,138 @@
+#include "services/peers/dialed_connection.h"
+
+#include <string>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "common/grpc/client_call.h"
+#include "common/net/transport.h"
+#include "services/peers/hello.h"
+
+namespace synod::peers {
+namespace {
+
+class DialedConnection final : public PeerConnection, private ClientConnection::Observer {
+ public:
+  DialedConnection(const LinkDeps& deps, NodeId peer, PeerConnection::Observer* observer)
+      : PeerConnection(deps, peer, observer) {}
+  ~DialedConnection() override { deps().loop->CancelTimer(handshake_timer_); }
+
+  absl::Status Start(const DialTarget& target) {
+    auto http = ConnectToPeerPort(deps().loop, target, deps().options.client_tls.get(), this);
+    if (!http.ok()) return http.status();
+    http_ = *std::move(http);
+    authority_ = target.url.address.ToString();
+    handshake_timer_ = deps().loop->AddTimer(kHandshakeTimeout, [this] {
+      if (!in_handshake()) return;
+      Close(absl::UnavailableError(absl::StrCat("connected, but received no hello within ",
+                                                absl::FormatDuration(kHandshakeTimeout))));
+    });
+    return absl::OkStatus();
+  }
+
+ private:
+  class Stream final : public GrpcClientCall {
+   public:
+    Stream(DialedConnection* owner, Channel channel)
+        : GrpcClientCall(kMaxHelloBytes), owner_(owner), channel_(channel) {}
+
+   private:
+    void OnMessage(absl::string_view bytes) override {
+      if (owner_->in_handshake()) return owner_->OnHello(bytes);
+      owner_->OnEnvelope(channel_, bytes);
+    }
+    void OnRoom() override {
+      if (unsent() == 0) owner_->OnDrained(channel_);
+    }
+    void OnDone(const absl::Status& status) override {
+      owner_->Close(status.ok() ? absl::UnavailableError("the peer ended the stream") : status);
+    }
+
+    DialedConnection* const owner_;
+    const Channel channel_;
+  };
+
+  void OnReady() override {
+    if (in_handshake() && StartStream(exchange_, kExchangePath)) SendHello();
+  }
+
+  void OnHello(absl::string_view bytes) {
+    paxos::v1::Envelope envelope;
+    if (!envelope.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
+      return Close(absl::InvalidArgumentError("received a hello that cannot be parsed"));
+    }
+    const paxos::v1::Hello& hello = envelope.hello();
+    if (absl::Status status = CheckHello(deps().options, hello); !status.ok()) return Close(status);
+    if (NodeId(hello.from()) != peer()) {
+      return Close(absl::FailedPreconditionError(
+          absl::StrCat("this address belongs to node ", absl::Hex(hello.from()))));
+    }
+    if (!StartStream(snapshots_, kSnapshotsPath)) return;
+    exchange_.SetMaxMessageBytes(kMaxEnvelopeBytes);
+    snapshots_.SetMaxMessageBytes(kMaxEnvelopeBytes);
+    AcceptHello(hello);
+    Open();
+  }
+
+  // Returns false if the connection has been closed instead.
+  bool StartStream(Stream& stream, absl::string_view path) {
+    if (http_->HasRoom() && stream.Start(http_.get(), authority_, path)) return true;
+    Close(absl::UnavailableError("the peer accepts no new streams"));
+    return false;
+  }
+
+  void OnGone(ClientConnection*, absl::string_view reason) override {
+    Close(absl::UnavailableError(reason));
+  }
+
+  void Write(Channel channel, std::string frame) override {
+    (channel == kExchange ? exchange_ : snapshots_).Send(std::move(frame));
+  }
+  size_t Unsent(Channel channel) const override {
+    return (channel == kExchange ? exchange_ : snapshots_).unsent();
+  }
+  void CloseSocket() override { http_->session().Close("closed by this node"); }
+
+  std::string authority_;
+  // nghttp2 sends from the older of two streams first, so Exchange has priority.
+  Stream exchange_{this, kExchange};
+  Stream snapshots_{this, kSnapshots};
+  std::unique_ptr<ClientConnection> http_;
+  EventLoop::TimerId handshake_timer_{absl::InfiniteDuration(), 0};
+};
+
+}  // namespace
+
+absl::StatusOr<std::unique_ptr<ClientConnection>> ConnectToPeerPort(
+    EventLoop* loop, const DialTarget& target, TlsContext* tls,
+    ClientConnection::Observer* observer) {
+  const bool https = target.url.scheme == "https";
+  if (https && tls == nullptr) {
+    return absl::UnavailableError(
+        "this node has no peer TLS settings; give it --peer-cert-file, --peer-key-file and "
+        "--peer-trusted-ca-file");
+  }
+  const absl::StatusOr<int> socket = StartConnect(target.address);
+  if (!socket.ok()) return socket.status();
+  LimitUnsentBytes(*socket, kMaxUnsentSocketBytes);
+  auto transport = std::make_unique<Transport>(
+      *socket, https ? tls->Connect(*socket, target.url.address.host) : nullptr);
+  ClientConnectionOptions options;
+  options.session.stream_window = kStreamWindowBytes;
+  options.session.connection_window = kConnectionWindowBytes;
+  options.ping_interval = kPingInterval;
+  options.ping_timeout = kPingInterval;
+  auto http = std::make_unique<ClientConnection>(loop, std::move(transport), options, observer);
+  http->Start();
+  return http;
+}
+
+absl::StatusOr<std::unique_ptr<PeerConnection>> DialPeer(const LinkDeps& deps, NodeId peer,
+                                                         const DialTarget& target,
+                                                         PeerConnection::Observer* observer) {
+  auto connection = std::make_unique<DialedConnection>(deps, peer, observer);
+  if (absl::Status status = connection->Start(target); !status.ok()) return status;
+  return connection;
+}
+
+}  // namespace synod::peers

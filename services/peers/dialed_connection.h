@@ -1,0 +1,39 @@
+// The connections that this node dials.
+//
+// Thread-safety: none; everything runs on the event loop.
+#ifndef SYNOD_SERVICES_PEERS_DIALED_CONNECTION_H_
+#define SYNOD_SERVICES_PEERS_DIALED_CONNECTION_H_
+
+#include <memory>
+
+#include "absl/status/statusor.h"
+#include "common/http/client_connection.h"
+#include "common/ids.h"
+#include "common/net/event_loop.h"
+#include "common/net/socket.h"
+#include "common/tls/tls_context.h"
+#include "common/url/url.h"
+#include "services/peers/peer_connection.h"
+
+namespace synod::peers {
+
+struct DialTarget {
+  Url url;                // selects TLS, and names the host that the certificate must be valid for
+  SocketAddress address;  // one of the host's addresses
+};
+
+// Starts an HTTP/2 connection to a peer port. Returns Unavailable if it cannot be started, which
+// includes an https URL when `tls` is null.
+absl::StatusOr<std::unique_ptr<ClientConnection>> ConnectToPeerPort(
+    EventLoop* loop, const DialTarget& target, TlsContext* tls,
+    ClientConnection::Observer* observer);
+
+// Connects to `peer` and runs the dialer's side of the handshake. Errors as for ConnectToPeerPort.
+// The observer is not called before this returns.
+absl::StatusOr<std::unique_ptr<PeerConnection>> DialPeer(const LinkDeps& deps, NodeId peer,
+                                                         const DialTarget& target,
+                                                         PeerConnection::Observer* observer);
+
+}  // namespace synod::peers
+
+#endif  // SYNOD_SERVICES_PEERS_DIALED_CONNECTION_H_

@@ -1,0 +1,70 @@
+#include "services/peers/hello.h"
+
+#include <string>
+
+#include "absl/strings/str_cat.h"
+#include "services/peers/peer_codec.h"
+
+namespace synod::peers {
+namespace {
+
+template <class... Reason>
+absl::Status HelloRejected(NodeId self, const Reason&... reason) {
+  return absl::FailedPreconditionError(
+      absl::StrCat("node ", absl::Hex(self.value()), " rejects the connection: ", reason...));
+}
+
+}  // namespace
+
+paxos::v1::Hello MakeHello(const PeerTransportOptions& options, NodeId to) {
+  paxos::v1::Hello hello;
+  hello.set_cluster_id(options.cluster.value());
+  hello.set_from(options.self.value());
+  hello.set_to(to.value());
+  hello.set_protocol_version(kPeerProtocolVersion);
+  for (const std::string& url : options.introduction.client_urls) hello.add_client_urls(url);
+  hello.set_name(options.introduction.name);
+  hello.set_configuration_version(options.configuration_version());
+  return hello;
+}
+
+absl::Status CheckProtocolVersion(NodeId self, uint32_t version) {
+  if (version == kPeerProtocolVersion) return absl::OkStatus();
+  return absl::FailedPreconditionError(
+      absl::StrCat("node ", absl::Hex(self.value()), " speaks version ", kPeerProtocolVersion,
+                   " of the peer protocol, its caller version ", version,
+                   ": run the newer of their releases on both"));
+}
+
+absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::Hello& hello) {
+  const NodeId self = options.self;
+  if (auto status = CheckProtocolVersion(self, hello.protocol_version()); !status.ok()) {
+    return status;
+  }
+  if (ClusterId(hello.cluster_id()) != options.cluster) {
+    return HelloRejected(
+        self, "cluster ", absl::Hex(hello.cluster_id()), ", this node belongs to ",
+        absl::Hex(options.cluster.value()),
+        "; compare --initial-cluster and --initial-cluster-token (after a restore: the backup and "
+        "--bump-revision, too), or, to join a running cluster, start with an empty --data-dir and "
+        "--initial-cluster-state=existing");
+  }
+  if (NodeId(hello.to()) != self) {
+    return HelloRejected(self, "it is meant for node ", absl::Hex(hello.to()),
+                         "; compare the peer addresses in --initial-cluster");
+  }
+  return absl::OkStatus();
+}
+
+absl::Status UnknownPeerError(NodeId self, std::optional<uint64_t> configuration_version,
+                              const paxos::v1::Hello& hello) {
+  if (!configuration_version) return absl::UnavailableError("the peer is starting or stopping");
+  if (hello.configuration_version() < *configuration_version) {
+    // No proxy or firewall produces NotFound: a response that is not gRPC becomes Unavailable.
+    return absl::NotFoundError(
+        absl::StrCat("node ", absl::Hex(hello.from()), " has been removed from the cluster"));
+  }
+  return HelloRejected(self, "node ", absl::Hex(hello.from()), " is not a known member");
+}
+
+}  // namespace synod::peers

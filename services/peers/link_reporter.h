@@ -1,0 +1,50 @@
+// Decides which events of a link to report. Every transition between up and down is reported, and
+// so is every new reason why the link is down. Failures that repeat with each attempt are not.
+//
+// Thread-safety: none.
+#ifndef SYNOD_SERVICES_PEERS_LINK_REPORTER_H_
+#define SYNOD_SERVICES_PEERS_LINK_REPORTER_H_
+
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "absl/status/status.h"
+#include "absl/time/time.h"
+
+namespace synod::peers {
+
+class LinkReporter {
+ public:
+  // Reasons can alternate, for example between two addresses of a peer. A reason that returns is
+  // reported again only after this time.
+  static constexpr absl::Duration kRepeatInterval = absl::Seconds(30);
+
+  explicit LinkReporter(std::function<void(const absl::Status&)> report)
+      : report_(std::move(report)) {}
+
+  // `status` is OK when the link is up. `now` is monotonic.
+  void Update(const absl::Status& status, absl::Duration now) {
+    if (!report_ || last_ == status) return;
+    std::erase_if(reported_at_, [&](const auto& entry) {
+      return status.ok() || now - entry.second >= kRepeatInterval;
+    });
+    if (!status.ok() && !reported_at_.emplace(status.ToString(), now).second) return;
+    last_ = status;
+    report_(status);
+  }
+
+  // Ignores all further updates.
+  void Stop() { report_ = nullptr; }
+
+ private:
+  std::function<void(const absl::Status&)> report_;
+  std::optional<absl::Status> last_;
+  std::map<std::string, absl::Duration> reported_at_;  // recent failures since the link was up
+};
+
+}  // namespace synod::peers
+
+#endif  // SYNOD_SERVICES_PEERS_LINK_REPORTER_H_

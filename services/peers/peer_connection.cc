@@ -1,0 +1,183 @@
+#include "services/peers/peer_connection.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "common/grpc/message_reader.h"
+#include "services/peers/hello.h"
+#include "services/peers/peer_codec.h"
+
+namespace synod::peers {
+namespace {
+
+// Limits on what one peer's requests may hold. A correct peer stays far below both.
+constexpr size_t kMaxIncomingCalls = 64;
+constexpr size_t kMaxUnsentResponseBytes = 32 << 20;
+
+PeerConnection::Channel ChannelOf(const paxos::v1::Request& request) {
+  const bool snapshot =
+      request.has_open_snapshot() || request.has_read_snapshot() || request.has_close_snapshot();
+  return snapshot ? PeerConnection::kSnapshots : PeerConnection::kExchange;
+}
+
+absl::Status StatusOf(const paxos::v1::Response& response) {
+  if (response.code() > static_cast<uint32_t>(absl::StatusCode::kUnauthenticated)) {
+    return absl::UnknownError(response.error());
+  }
+  return {static_cast<absl::StatusCode>(response.code()), response.error()};
+}
+
+}  // namespace
+
+paxos::v1::Envelope& PeerConnection::ScratchEnvelope::Reset() {
+  arena_.Reset();
+  return *google::protobuf::Arena::CreateMessage<paxos::v1::Envelope>(&arena_);
+}
+
+PeerConnection::PeerConnection(const LinkDeps& deps, NodeId peer, Observer* observer)
+    : deps_(deps), peer_(peer), observer_(observer), scope_(deps.loop) {}
+
+void PeerConnection::SendHello() {
+  paxos::v1::Envelope envelope;
+  *envelope.mutable_hello() = MakeHello(deps_.options, peer_);
+  Write(kExchange, GrpcFrame(envelope));
+}
+
+void PeerConnection::AcceptHello(const paxos::v1::Hello& hello) {
+  deps_.options.peer_introduced(
+      peer_, {hello.name(), {hello.client_urls().begin(), hello.client_urls().end()}});
+}
+
+void PeerConnection::Open() {
+  state_ = State::kOpen;
+  observer_->OnOpen(this);
+}
+
+void PeerConnection::Retire() {
+  state_ = State::kRetired;
+  for (const auto& [id, call] : incoming_) call->cancelled.store(true);
+}
+
+void PeerConnection::Close(const absl::Status& reason) {
+  if (std::exchange(state_, State::kClosed) == State::kClosed) return;
+  EndStreams(reason);
+  deps_.loop->ScheduleFlush(this);
+  for (const auto& [id, call] : std::exchange(incoming_, {})) call->cancelled.store(true);
+  for (const auto& [id, call] : std::exchange(outgoing_, {})) {
+    call.done(absl::UnavailableError(reason.message()));
+  }
+  observer_->OnClosed(this, reason);
+}
+
+void PeerConnection::SendMessages(const std::vector<paxos::Message>& messages) {
+  paxos::v1::Envelope& envelope = sending_.Reset();
+  for (const paxos::Message& message : messages) EncodeMessage(message, *envelope.add_messages());
+  Write(kExchange, GrpcFrame(envelope));
+}
+
+void PeerConnection::Call(paxos::v1::Request request, PeerTransport::ResponseCallback done) {
+  const Channel channel = ChannelOf(request);
+  outgoing_[request.id()] = {channel, std::move(done)};
+  paxos::v1::Envelope envelope;
+  *envelope.mutable_request() = std::move(request);
+  Write(channel, GrpcFrame(envelope));
+}
+
+void PeerConnection::CancelCall(uint64_t id) {
+  const auto call = outgoing_.extract(id);
+  if (call.empty()) return;
+  paxos::v1::Envelope envelope;
+  envelope.set_cancel(id);
+  Write(call.mapped().channel, GrpcFrame(envelope));
+}
+
+void PeerConnection::OnEnvelope(Channel channel, absl::string_view bytes) {
+  if (state_ == State::kClosed) return;
+  if (in_handshake()) {
+    return Close(absl::InvalidArgumentError("received an envelope during the handshake"));
+  }
+  paxos::v1::Envelope& envelope = receiving_.Reset();
+  if (!envelope.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
+    return Close(absl::InvalidArgumentError("received an envelope that cannot be parsed"));
+  }
+  if (absl::Status status = Dispatch(channel, envelope); !status.ok()) Close(status);
+}
+
+absl::Status PeerConnection::Dispatch(Channel channel, paxos::v1::Envelope& envelope) {
+  if (envelope.messages_size() > 0) return DeliverMessages(envelope);
+  if (envelope.has_request()) return Serve(channel, envelope.request());
+  if (envelope.has_response()) {
+    CompleteCall(envelope.response());
+  } else if (const auto call = incoming_.find(envelope.cancel()); call != incoming_.end()) {
+    call->second->cancelled.store(true);
+  }
+  return absl::OkStatus();
+}
+
+absl::Status PeerConnection::DeliverMessages(paxos::v1::Envelope& envelope) {
+  if (state_ == State::kRetired) return absl::OkStatus();
+  std::vector<paxos::Message> messages;
+  messages.reserve(static_cast<size_t>(envelope.messages_size()));
+  for (paxos::v1::Message& encoded : *envelope.mutable_messages()) {
+    absl::StatusOr<paxos::Message> message = DecodeMessage(encoded, peer_, deps_.options.self);
+    if (!message.ok()) return message.status();
+    messages.push_back(*std::move(message));
+  }
+  deps_.receiver(std::move(messages));
+  return absl::OkStatus();
+}
+
+absl::Status PeerConnection::Serve(Channel channel, const paxos::v1::Request& request) {
+  const uint64_t id = request.id();
+  if (id == 0 || incoming_.contains(id)) {
+    return absl::InvalidArgumentError(absl::StrCat("received a request with the invalid ID ", id));
+  }
+  size_t& unsent = unsent_response_bytes_[channel];
+  unsent = std::min(unsent, Unsent(channel));
+  if (unsent > kMaxUnsentResponseBytes) {
+    return absl::ResourceExhaustedError("the caller sends requests but does not read responses");
+  }
+  if (state_ == State::kRetired) {
+    Respond(channel, id, absl::FailedPreconditionError("the caller is no longer a member"));
+  } else if (incoming_.size() >= kMaxIncomingCalls) {
+    Respond(channel, id, absl::ResourceExhaustedError("the caller has too many calls in progress"));
+  } else {
+    const auto call = std::make_shared<IncomingCall>();
+    call->request = request;
+    call->snapshot = snapshot_;
+    call->respond = [this, channel, id, poster = scope_.poster()](auto result) {
+      poster.Post([this, channel, id, result = std::move(result)]() mutable {
+        if (incoming_.erase(id) > 0) Respond(channel, id, std::move(result));
+      });
+    };
+    incoming_[id] = call;
+    deps_.service->Serve(call);
+  }
+  return absl::OkStatus();
+}
+
+void PeerConnection::Respond(Channel channel, uint64_t id,
+                             absl::StatusOr<paxos::v1::Response> result) {
+  paxos::v1::Envelope envelope;
+  paxos::v1::Response& response = *envelope.mutable_response();
+  if (result.ok()) {
+    response = *std::move(result);
+  } else {
+    response.set_code(static_cast<uint32_t>(result.status().code()));
+    response.set_error(std::string(result.status().message()));
+  }
+  response.set_id(id);
+  std::string frame = GrpcFrame(envelope);
+  unsent_response_bytes_[channel] += frame.size();
+  Write(channel, std::move(frame));
+}
+
+void PeerConnection::CompleteCall(const paxos::v1::Response& response) {
+  const auto call = outgoing_.extract(response.id());
+  if (call.empty()) return;  // cancelled
+  if (response.code() != 0) return call.mapped().done(StatusOf(response));
+  call.mapped().done(response);
+}
+
+}  // namespace synod::peers

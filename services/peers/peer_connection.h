@@ -1,0 +1,164 @@
+// One connection to a peer, in the part that is the same whichever side dialed it: Paxos messages
+// and calls in both directions. The subclasses supply the streams and the handshake
+// (dialed_connection.h, peer_server.h).
+//
+//   handshake --Open()--> open --Close()--> closed
+//
+// Thread-safety: none; the transport's event loop owns it.
+#ifndef SYNOD_SERVICES_PEERS_PEER_CONNECTION_H_
+#define SYNOD_SERVICES_PEERS_PEER_CONNECTION_H_
+
+#include <array>
+#include <cstddef>
+#include <cstdint>
+#include <limits>
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "absl/time/time.h"
+#include "common/ids.h"
+#include "common/net/event_loop.h"
+#include "common/net/task_scope.h"
+#include "google/protobuf/arena.h"
+#include "services/peers/peer_service.h"
+#include "services/peers/peer_transport.h"
+#include "synod/paxos/v1/peer.pb.h"
+
+namespace synod::peers {
+
+inline constexpr char kExchangePath[] = "/synod.paxos.v1.Peer/Exchange";
+inline constexpr char kSnapshotsPath[] = "/synod.paxos.v1.Peer/Snapshots";
+inline constexpr char kJoinPath[] = "/synod.paxos.v1.Peer/Join";
+
+// Target size of an envelope: large enough to amortize framing, small enough to bound latency.
+inline constexpr size_t kEnvelopeBytes = 1 << 20;
+// Members are trusted with any size, because one message may carry everything that a node missed.
+inline constexpr size_t kMaxEnvelopeBytes = std::numeric_limits<int>::max();
+
+// HTTP/2 flow-control windows, large enough for a distant peer.
+inline constexpr uint32_t kStreamWindowBytes = 8 << 20;
+inline constexpr uint32_t kConnectionWindowBytes = 16 << 20;
+// Bounds the snapshot data in the socket that a heartbeat has to wait for.
+inline constexpr int kMaxUnsentSocketBytes = 128 << 10;
+
+// A peer that is silent for this long is sent a PING, and has as long again to respond.
+inline constexpr absl::Duration kPingInterval = absl::Seconds(2);
+// Limit on the time from connecting to the end of the handshake.
+inline constexpr absl::Duration kHandshakeTimeout = absl::Seconds(4);
+
+// Shared by all links and connections of a transport, and outlives them.
+struct LinkDeps {
+  const PeerTransportOptions& options;
+  const PeerTransport::Receiver& receiver;
+  PeerService* service;
+  EventLoop* loop;
+};
+
+class PeerConnection : public EventLoop::Handler {
+ public:
+  enum Channel { kExchange, kSnapshots };
+
+  class Observer {
+   public:
+    virtual ~Observer() = default;
+    // The handshake is complete.
+    virtual void OnOpen(PeerConnection* connection) = 0;
+    // Everything that was queued on the Exchange stream has been handed to the socket.
+    virtual void OnDrained() = 0;
+    // Called once. The observer must delete the connection with EventLoop::DeleteLater.
+    virtual void OnClosed(PeerConnection* connection, const absl::Status& reason) = 0;
+  };
+
+  // Whether SendMessages should wait for OnDrained.
+  bool full() const { return Unsent(kExchange) >= kEnvelopeBytes; }
+
+  // The following three require an open connection. See PeerTransport for their meaning.
+  void SendMessages(const std::vector<paxos::Message>& messages);
+  void Call(paxos::v1::Request request, PeerTransport::ResponseCallback done);
+  void CancelCall(uint64_t id);
+
+  // Ignores the peer's messages and rejects its requests from now on. Requests in progress are
+  // marked as cancelled, but their responses are still sent.
+  void Retire();
+  // Whether a request of the peer is in progress.
+  bool serving() const { return !incoming_.empty(); }
+
+  // Fails the calls in progress and notifies the observer. The socket closes at the end of the
+  // loop's turn. Idempotent.
+  void Close(const absl::Status& reason);
+
+ protected:
+  PeerConnection(const LinkDeps& deps, NodeId peer, Observer* observer);
+
+  const LinkDeps& deps() const { return deps_; }
+  NodeId peer() const { return peer_; }
+  bool in_handshake() const { return state_ == State::kHandshake; }
+
+  // Sends this node's hello.
+  void SendHello();
+  // Reports the introduction in the peer's hello, which must have passed its checks.
+  void AcceptHello(const paxos::v1::Hello& hello);
+  // Completes the handshake. Both streams must exist.
+  void Open();
+
+  // Events of the streams.
+  void OnEnvelope(Channel channel, absl::string_view bytes);
+  void OnDrained(Channel channel) {
+    if (channel == kExchange) observer_->OnDrained();
+  }
+
+  // Queues a framed gRPC message on a stream.
+  virtual void Write(Channel channel, std::string frame) = 0;
+  virtual size_t Unsent(Channel channel) const = 0;
+  // Stops using the streams, and tells the peer the reason where that is possible.
+  virtual void EndStreams(const absl::Status& /*reason*/) {}
+  // Runs after Close, outside of the HTTP/2 session's callbacks.
+  virtual void CloseSocket() = 0;
+
+ private:
+  enum class State { kHandshake, kOpen, kRetired, kClosed };
+
+  struct OutgoingCall {
+    Channel channel;
+    PeerTransport::ResponseCallback done;
+  };
+
+  // An envelope in memory that is reused for the next one.
+  class ScratchEnvelope {
+   public:
+    paxos::v1::Envelope& Reset();
+
+   private:
+    alignas(8) std::array<char, 4096> block_;  // enough for the envelopes of an idle cluster
+    google::protobuf::Arena arena_{block_.data(), block_.size()};
+  };
+
+  void OnFlush() final { CloseSocket(); }
+
+  absl::Status Dispatch(Channel channel, paxos::v1::Envelope& envelope);
+  absl::Status DeliverMessages(paxos::v1::Envelope& envelope);
+  absl::Status Serve(Channel channel, const paxos::v1::Request& request);
+  void Respond(Channel channel, uint64_t id, absl::StatusOr<paxos::v1::Response> result);
+  void CompleteCall(const paxos::v1::Response& response);
+
+  const LinkDeps& deps_;
+  const NodeId peer_;
+  Observer* const observer_;
+  State state_ = State::kHandshake;
+  ScratchEnvelope sending_;
+  ScratchEnvelope receiving_;
+  std::map<uint64_t, OutgoingCall> outgoing_;
+  std::map<uint64_t, std::shared_ptr<IncomingCall>> incoming_;
+  std::array<size_t, 2> unsent_response_bytes_{};  // upper bound, by channel
+  const std::shared_ptr<SnapshotCursor> snapshot_ = std::make_shared<SnapshotCursor>();
+  TaskScope scope_;
+};
+
+}  // namespace synod::peers
+
+#endif  // SYNOD_SERVICES_PEERS_PEER_CONNECTION_H_

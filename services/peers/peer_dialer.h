@@ -1,0 +1,67 @@
+// Decides when and where to dial one peer: waits out the backoff, resolves the name, and rotates
+// through the peer's URLs and their addresses.
+//
+// Thread-safety: none; the event loop owns it.
+#ifndef SYNOD_SERVICES_PEERS_PEER_DIALER_H_
+#define SYNOD_SERVICES_PEERS_PEER_DIALER_H_
+
+#include <cstddef>
+#include <functional>
+#include <optional>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/time/time.h"
+#include "common/ids.h"
+#include "common/net/event_loop.h"
+#include "common/net/name_lookup.h"
+#include "common/random.h"
+#include "common/url/url.h"
+#include "services/peers/dialed_connection.h"
+
+namespace synod::peers {
+
+class PeerDialer {
+ public:
+  struct Callbacks {
+    // Makes an attempt. Call Schedule again if it fails.
+    std::function<void(const DialTarget& target)> dial;
+    // Name resolution has failed or is slow. The dialer keeps trying.
+    std::function<void(const absl::Status& reason)> lookup_failed;
+  };
+
+  PeerDialer(const LinkDeps& deps, NodeId peer, Callbacks callbacks);
+  ~PeerDialer() { CancelTimer(); }
+
+  // Replaces the URLs and returns whether they changed. If so, the pending attempt is cancelled,
+  // and the next one has no backoff. `urls` must not be empty.
+  bool SetUrls(std::vector<Url> urls);
+
+  // The URL of the latest attempt.
+  const Url& url() const { return urls_[attempt_ % urls_.size()]; }
+
+  // Arranges for one attempt after the backoff, unless one is already pending.
+  void Schedule();
+  // Cancels the pending attempt and resets the backoff.
+  void Cancel();
+
+ private:
+  void StartLookup();
+  void OnLookupDone(const NameLookup::Result& addresses);
+  void CancelTimer();
+
+  const LinkDeps& deps_;
+  const Callbacks callbacks_;
+  std::vector<Url> urls_;
+  size_t attempt_ = 0;
+  bool pending_ = false;
+  absl::Duration backoff_;  // zero before the first attempt
+  Random random_;
+  std::optional<EventLoop::TimerId> timer_;  // for the backoff, then for a slow lookup
+  // Survives Cancel, so that a hung resolver holds only one thread per peer.
+  std::optional<NameLookup> lookup_;
+};
+
+}  // namespace synod::peers
+
+#endif  // SYNOD_SERVICES_PEERS_PEER_DIALER_H_

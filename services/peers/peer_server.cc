@@ -1,0 +1,251 @@
+#include "services/peers/peer_server.h"
+
+#include <array>
+#include <map>
+#include <string>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "common/grpc/message_reader.h"
+#include "common/grpc/service.h"
+#include "common/net/socket.h"
+#include "services/peers/hello.h"
+#include "services/peers/member_codec.h"
+
+namespace synod::peers {
+namespace {
+
+// Members need one connection each. A flood that takes the rest does not isolate this node, because
+// it also dials out.
+constexpr size_t kMaxPeerConnections = 128;
+constexpr uint32_t kMaxStreamsPerConnection = 4;
+
+class AcceptedStream;
+class AcceptedConnection;
+
+// What the streams of the peer port share.
+struct ServerState {
+  const LinkDeps& deps;
+  const FindLink find_link;
+  // The connections whose hello has been accepted, until they are closed.
+  std::map<ServerConnection*, AcceptedConnection*> connections = {};
+};
+
+class AcceptedConnection final : public PeerConnection {
+ public:
+  AcceptedConnection(ServerState* server, ServerConnection* http, NodeId peer, Observer* observer)
+      : PeerConnection(server->deps, peer, observer), server_(server), http_(http) {
+    server_->connections[http_] = this;
+  }
+
+  // The two steps of the handshake.
+  void AttachExchange(AcceptedStream* stream, const paxos::v1::Hello& hello);
+  void AttachSnapshots(AcceptedStream* stream);
+
+  using PeerConnection::in_handshake;
+  using PeerConnection::OnDrained;
+  using PeerConnection::OnEnvelope;
+
+ private:
+  void Write(Channel channel, std::string frame) override;
+  size_t Unsent(Channel channel) const override;
+  void EndStreams(const absl::Status& reason) override;
+  // The server deletes `http_` no earlier than at the end of the turn in which the streams end.
+  void CloseSocket() override { http_->Close("closed by this node"); }
+
+  ServerState* const server_;
+  ServerConnection* const http_;
+  std::array<AcceptedStream*, 2> streams_{};  // by channel
+};
+
+// An Exchange or Snapshots stream. It belongs to the HTTP server, and is attached to a connection
+// from its step of the handshake until that connection closes.
+class AcceptedStream final : public GrpcCall {
+ public:
+  AcceptedStream(const GrpcStart& start, ServerState* server, PeerConnection::Channel channel)
+      : GrpcCall(start), server_(server), http_(start.connection), channel_(channel) {}
+
+  using GrpcCall::unsent;
+
+  void End(const absl::Status& reason) {
+    connection_ = nullptr;
+    if (!std::exchange(ended_, true)) Finish(reason);
+  }
+
+ private:
+  void OnStart() override {
+    if (channel_ != PeerConnection::kSnapshots) return;
+    const auto found = server_->connections.find(http_);
+    if (found == server_->connections.end() || !found->second->in_handshake()) {
+      return End(absl::FailedPreconditionError("this stream must follow an accepted hello"));
+    }
+    Attach(found->second);
+    connection_->AttachSnapshots(this);
+  }
+
+  void OnMessage(absl::string_view bytes) override {
+    if (connection_ != nullptr) return connection_->OnEnvelope(channel_, bytes);
+    if (ended_) return;
+    if (absl::Status status = OnHello(bytes); !status.ok()) End(status);
+  }
+
+  absl::Status OnHello(absl::string_view bytes) {
+    paxos::v1::Envelope envelope;
+    if (!envelope.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
+      return absl::InvalidArgumentError("the hello cannot be parsed");
+    }
+    const paxos::v1::Hello& hello = envelope.hello();
+    if (absl::Status status = CheckHello(server_->deps.options, hello); !status.ok()) return status;
+    const absl::StatusOr<PeerLink*> link = server_->find_link(hello);
+    if (!link.ok()) return link.status();
+    if (server_->connections.contains(http_)) {
+      return absl::FailedPreconditionError("this connection has already sent a hello");
+    }
+    auto accepted =
+        std::make_unique<AcceptedConnection>(server_, http_, NodeId(hello.from()), *link);
+    Attach(accepted.get());
+    accepted->AttachExchange(this, hello);
+    (*link)->Accept(std::move(accepted));
+    return absl::OkStatus();
+  }
+
+  void Attach(AcceptedConnection* connection) {
+    connection_ = connection;
+    SetMaxMessageBytes(kMaxEnvelopeBytes);
+  }
+
+  void OnAllSent() override {
+    if (connection_ != nullptr) connection_->OnDrained(channel_);
+  }
+  // Pings detect a dead peer, and the link bounds what waits for a slow one.
+  bool MayBeReadSlowly() const override { return true; }
+
+  void OnHalfClose() override { Fail("the peer ended the stream"); }
+  void OnConnectionLost(absl::string_view reason) override {
+    Fail(absl::StrCat("connection lost: ", reason));
+  }
+  void OnCancel() override { Fail("the stream was cancelled"); }
+
+  void Fail(absl::string_view reason) {
+    const absl::Status status = absl::UnavailableError(reason);
+    connection_ != nullptr ? connection_->Close(status) : End(status);
+  }
+
+  ServerState* const server_;
+  ServerConnection* const http_;
+  const PeerConnection::Channel channel_;
+  AcceptedConnection* connection_ = nullptr;
+  bool ended_ = false;
+};
+
+void AcceptedConnection::AttachExchange(AcceptedStream* stream, const paxos::v1::Hello& hello) {
+  streams_[kExchange] = stream;
+  AcceptHello(hello);
+  SendHello();
+}
+
+void AcceptedConnection::AttachSnapshots(AcceptedStream* stream) {
+  streams_[kSnapshots] = stream;
+  http_->MarkIdentified();
+  LimitUnsentBytes(http_->fd(), kMaxUnsentSocketBytes);
+  Open();
+}
+
+void AcceptedConnection::Write(Channel channel, std::string frame) {
+  streams_[channel]->Send(std::move(frame));
+}
+
+size_t AcceptedConnection::Unsent(Channel channel) const {
+  return streams_[channel]->unsent();
+}
+
+void AcceptedConnection::EndStreams(const absl::Status& reason) {
+  server_->connections.erase(http_);
+  for (AcceptedStream* stream : std::exchange(streams_, {})) {
+    if (stream != nullptr) stream->End(reason);
+  }
+}
+
+class ServedJoinCall final : public GrpcCall {
+ public:
+  ServedJoinCall(const GrpcStart& start, const PeerTransportOptions& options)
+      : GrpcCall(start), options_(options) {}
+
+ private:
+  void OnMessage(absl::string_view bytes) override {
+    parsed_ = request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
+  }
+  void OnCancel() override { Finish(absl::CancelledError()); }
+
+  void OnHalfClose() override {
+    if (!parsed_) return Finish(absl::InvalidArgumentError("the request cannot be parsed"));
+    const absl::Status version = CheckProtocolVersion(options_.self, request_.protocol_version());
+    if (!version.ok()) return Finish(version);
+    const auto joined = options_.join({request_.peer_urls().begin(), request_.peer_urls().end()});
+    if (!joined.ok()) return Finish(joined.status());
+    paxos::v1::JoinResponse response;
+    response.set_cluster_id(joined->cluster.value());
+    response.set_member_id(joined->member.value());
+    response.set_configuration_version(joined->configuration_version);
+    for (const group::Member& member : joined->members) {
+      EncodeMember(member, *response.add_members());
+    }
+    Finish(absl::OkStatus(), {}, GrpcFrame(response));
+  }
+
+  const PeerTransportOptions& options_;
+  paxos::v1::JoinRequest request_;
+  bool parsed_ = false;
+};
+
+class PeerServer final : public HttpService {
+ public:
+  PeerServer(const LinkDeps& deps, FindLink find_link) : state_{deps, std::move(find_link)} {
+    limits_.max_message_bytes = kMaxHelloBytes;
+    limits_.shut_down = absl::UnavailableError("the peer has shut down");
+    methods_[kExchangePath] = [this](const GrpcStart& start) {
+      return std::make_unique<AcceptedStream>(start, &state_, PeerConnection::kExchange);
+    };
+    methods_[kSnapshotsPath] = [this](const GrpcStart& start) {
+      return std::make_unique<AcceptedStream>(start, &state_, PeerConnection::kSnapshots);
+    };
+    methods_[kJoinPath] = [this](const GrpcStart& start) {
+      return std::make_unique<ServedJoinCall>(start, state_.deps.options);
+    };
+  }
+
+  std::unique_ptr<Exchange> Begin(const HeaderList& headers,
+                                  ServerConnection* connection) override {
+    return grpc_.Begin(headers, connection);
+  }
+
+ private:
+  ServerState state_;
+  GrpcMethods methods_;
+  GrpcServerLimits limits_;
+  GrpcService grpc_{&methods_, &limits_};
+};
+
+}  // namespace
+
+HttpServerOptions PeerServerOptions(const PeerTransportOptions& options) {
+  HttpServerOptions server;
+  server.program = "synod-node";
+  server.listen = {absl::StrCat(options.server_tls ? "https://" : "", options.listen)};
+  server.tls = options.server_tls;
+  server.max_connections = kMaxPeerConnections;
+  server.max_streams_per_connection = kMaxStreamsPerConnection;
+  server.stream_buffer_bytes = kStreamWindowBytes;
+  server.connection_buffer_bytes = kConnectionWindowBytes;
+  server.header_timeout = kPingInterval;  // also the interval at which the timeouts are checked
+  server.ping_interval = kPingInterval;
+  server.ping_timeout = kPingInterval;
+  server.identify_timeout = kHandshakeTimeout;
+  return server;
+}
+
+std::unique_ptr<HttpService> MakePeerServer(const LinkDeps& deps, FindLink find_link) {
+  return std::make_unique<PeerServer>(deps, std::move(find_link));
+}
+
+}  // namespace synod::peers

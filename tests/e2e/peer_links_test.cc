@@ -1,0 +1,207 @@
+// The links between real members when addresses, certificates and URL schemes change.
+#include <csignal>
+#include <filesystem>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "gmock/gmock.h"
+#include "gtest/gtest.h"
+#include "nlohmann/json.hpp"
+#include "tests/e2e/cluster.h"
+#include "tests/support/await.h"
+#include "tests/support/process.h"
+#include "tests/support/tcp_ports.h"
+#include "tests/support/temp_dir.h"
+
+namespace synod::e2e {
+namespace {
+
+using ::testing::HasSubstr;
+using ::testing::Not;
+
+constexpr absl::Duration kLimit = absl::Seconds(30);
+constexpr int kMembers = 3;
+
+// Three members whose peer flags can change from one start to the next. Clients use plaintext.
+class PeerLinksTest : public ::testing::Test {
+ protected:
+  struct Member {
+    int client_port = 0;
+    int peer_port = 0;
+    bool tls = false;
+    std::unique_ptr<testing::Process> process = nullptr;
+  };
+
+  void StartCluster(bool tls) {
+    ASSERT_NO_FATAL_FAILURE(IssueCertificates("tls"));
+    std::vector<std::string> urls;
+    for (int i = 0; i < kMembers; ++i) {
+      const std::vector<int> ports = testing::FreePorts(2);
+      members_.push_back({ports[0], ports[1], tls});
+      urls.push_back(absl::StrCat("n", i, "=", PeerUrl(i)));
+    }
+    initial_cluster_ = absl::StrJoin(urls, ",");
+    for (int i = 0; i < kMembers; ++i) Start(i);
+    for (int i = 0; i < kMembers; ++i) ASSERT_TRUE(AwaitSuccess(i, {"put", "key", "value"}));
+  }
+
+  void TearDown() override {
+    for (int i = 0; i < kMembers && HasFailure(); ++i) std::cerr << "n" << i << ":\n" << LogOf(i);
+  }
+
+  // Creates a CA and a certificate in a directory of that name.
+  void IssueCertificates(const std::string& name) {
+    const auto made = testing::RunToEnd(
+        {.argv = {SYNOD_SOURCE_DIR "/deploy/local/certificates.sh", dir_ / name, "peer"}}, kLimit);
+    ASSERT_EQ(made.exit_code, 0) << made.error;
+  }
+
+  std::string PeerUrl(int i) const {
+    return absl::StrCat(members_[i].tls ? "https://" : "http://",
+                        testing::Loopback(members_[i].peer_port));
+  }
+  std::string LogPath(int i) const { return dir_ / absl::StrCat("n", i, ".log"); }
+  std::string LogOf(int i) const { return testing::ReadFile(LogPath(i)); }
+
+  void Start(int i) {
+    testing::Command command{
+        .argv = {Program("synod-node"), absl::StrCat("--name=n", i),
+                 "--data-dir=" + dir_ / absl::StrCat("n", i),
+                 "--listen-client-urls=http://" + testing::Loopback(members_[i].client_port),
+                 "--listen-peer-urls=" + PeerUrl(i), "--initial-cluster=" + initial_cluster_}};
+    if (members_[i].tls) {
+      command.argv.insert(
+          command.argv.end(),
+          {"--peer-cert-file=" + dir_ / "tls/peer.crt", "--peer-key-file=" + dir_ / "tls/peer.key",
+           "--peer-trusted-ca-file=" + dir_ / "tls/ca.crt", "--peer-client-cert-auth"});
+    }
+    members_[i].process = std::make_unique<testing::Process>(command, LogPath(i));
+  }
+
+  void Stop(int i) {
+    members_[i].process->Signal(SIGTERM);
+    EXPECT_EQ(members_[i].process->WaitForEnd(kLimit), 0);
+  }
+
+  testing::Finished Etcdctl(int i, std::vector<std::string> arguments) const {
+    arguments.insert(arguments.begin(),
+                     {testing::FindProgram("etcdctl"),
+                      "--endpoints=" + testing::Loopback(members_[i].client_port)});
+    return testing::RunToEnd({.argv = arguments, .environment = {{"ETCDCTL_API", "3"}}},
+                             absl::Seconds(10));
+  }
+  bool AwaitSuccess(int i, const std::vector<std::string>& arguments) const {
+    return testing::Await(kLimit, [&] { return Etcdctl(i, arguments).exit_code == 0; });
+  }
+
+  nlohmann::json StatusOf(int i) const {
+    return nlohmann::json::parse(
+        Etcdctl(i, {"endpoint", "status", "-w", "json"}).output)[0]["Status"];
+  }
+  std::string IdOf(int i) const {
+    return absl::StrCat(absl::Hex(StatusOf(i)["header"]["member_id"].get<uint64_t>()));
+  }
+  int Leader() const {
+    int leader = 0;
+    EXPECT_TRUE(testing::Await(kLimit, [&] {
+      leader = (leader + 1) % kMembers;
+      const nlohmann::json status = StatusOf(leader);
+      return status.value("leader", uint64_t{0}) == status["header"]["member_id"].get<uint64_t>();
+    }));
+    return leader;
+  }
+
+  // Grants a lease and renews it through every member.
+  void ExpectKeepAlivesToWork() const {
+    const auto granted =
+        nlohmann::json::parse(Etcdctl(0, {"lease", "grant", "60", "-w", "json"}).output);
+    const std::string lease = absl::StrCat(absl::Hex(granted["ID"].get<int64_t>()));
+    for (int i = 0; i < kMembers; ++i) {
+      EXPECT_THAT(Etcdctl(i, {"lease", "keep-alive", "--once", lease}).output, HasSubstr("TTL(60)"))
+          << "through n" << i;
+    }
+  }
+
+  testing::TempDir dir_;
+  std::string initial_cluster_;
+  std::vector<Member> members_;
+};
+
+// An untrusted certificate prevents new connections, as an expired one or a DNS outage does.
+TEST_F(PeerLinksTest, KeepAlivesAndMembershipChangesNeedNoNewConnection) {
+  ASSERT_NO_FATAL_FAILURE(StartCluster(/*tls=*/true));
+  ASSERT_TRUE(testing::Await(kLimit, [&] {
+    for (int i = 0; i < kMembers; ++i) {
+      const std::string log = LogOf(i);
+      if (log.find("peer reached") == log.rfind("peer reached")) return false;
+    }
+    return true;
+  }));
+  ASSERT_NO_FATAL_FAILURE(IssueCertificates("untrusted"));
+  for (const std::string file : {"peer.crt", "peer.key"}) {
+    std::filesystem::rename(dir_ / ("untrusted/" + file), dir_ / ("tls/" + file));
+  }
+  for (int i = 0; i < kMembers; ++i) {
+    ASSERT_TRUE(testing::Await(kLimit, [&] {
+      testing::Accepts(testing::Loopback(members_[i].peer_port));  // makes it check the files
+      return absl::StrContains(LogOf(i), "certificates read again");
+    }));
+  }
+
+  const int follower = Leader();
+  const int leader = (follower + 1) % kMembers;
+  ASSERT_EQ(Etcdctl(follower, {"move-leader", IdOf(leader)}).exit_code, 0);
+  ExpectKeepAlivesToWork();
+  EXPECT_EQ(
+      Etcdctl(follower, {"member", "update", IdOf(follower), "--peer-urls=https://a:1"}).error, "");
+
+  // The log names the reason why a new connection fails, not just the first failure.
+  Stop(follower);
+  Start(follower);
+  EXPECT_TRUE(testing::Await(kLimit, [&] { return absl::StrContains(LogOf(follower), "TLS: "); }));
+}
+
+// The others keep dialing the old address, as they would behind a caching DNS server.
+TEST_F(PeerLinksTest, AMemberWithANewAddressRejoinsByDialingOut) {
+  ASSERT_NO_FATAL_FAILURE(StartCluster(/*tls=*/false));
+  Stop(2);
+  members_[2].peer_port = testing::FreePorts(1)[0];
+  Start(2);
+  ASSERT_TRUE(AwaitSuccess(2, {"put", "key", "moved"}));
+  ExpectKeepAlivesToWork();
+  Stop(0);
+  EXPECT_TRUE(AwaitSuccess(1, {"put", "key", "needs the moved member for a quorum"}));
+}
+
+// The procedure of docs/operations.md.
+TEST_F(PeerLinksTest, ARunningClusterMovesToHttpsOneMemberAtATime) {
+  ASSERT_NO_FATAL_FAILURE(StartCluster(/*tls=*/false));
+  for (int moved = 0; moved < kMembers; ++moved) {
+    SCOPED_TRACE(absl::StrCat("moving n", moved));
+    members_[moved].tls = true;
+    const std::string urls = "--peer-urls=" + PeerUrl(moved);
+    ASSERT_EQ(Etcdctl(moved, {"member", "update", IdOf(moved), urls}).error, "");
+    Stop(moved);
+    EXPECT_TRUE(AwaitSuccess((moved + 1) % kMembers, {"put", "key", "while one is down"}));
+    Start(moved);
+    for (int i = 0; i < kMembers; ++i) ASSERT_TRUE(AwaitSuccess(i, {"put", "key", "value"}));
+    ExpectKeepAlivesToWork();
+  }
+  for (int i = 0; i < kMembers; ++i) Stop(i);
+  for (int i = 0; i < kMembers; ++i) Start(i);
+  for (int i = 0; i < kMembers; ++i) ASSERT_TRUE(AwaitSuccess(i, {"put", "key", "restarted"}));
+  EXPECT_THAT(Etcdctl(0, {"member", "list"}).output, HasSubstr(PeerUrl(2)));
+}
+
+TEST(NodeProgramTest, DoesNotLinkTheGrpcLibrary) {
+  const auto libraries = testing::RunToEnd({.argv = {"ldd", Program("synod-node")}}, kLimit);
+  EXPECT_THAT(libraries.output, HasSubstr("libc."));
+  EXPECT_THAT(libraries.output, Not(HasSubstr("libgrpc")));
+}
+
+}  // namespace
+}  // namespace synod::e2e

@@ -1,0 +1,157 @@
+// The peer port, as seen by a caller that does not follow the protocol.
+#include <gtest/gtest.h>
+
+#include <functional>
+#include <memory>
+#include <string>
+
+#include "absl/strings/str_cat.h"
+#include "common/grpc/message_reader.h"
+#include "services/peers/hello.h"
+#include "services/peers/peer_codec.h"
+#include "services/peers/peer_connection.h"
+#include "tests/support/http2/raw_peer.h"
+#include "tests/unit/peers/peer_node.h"
+
+namespace synod::peers {
+namespace {
+
+class PeerPortTest : public ::testing::Test {
+ protected:
+  PeerPortTest() { node_.transport().SetPeers({{kCaller, {kDeadUrl}}}, 1); }
+
+  static paxos::v1::Envelope Hello() {
+    paxos::v1::Envelope envelope;
+    envelope.mutable_hello()->set_cluster_id(kCluster.value());
+    envelope.mutable_hello()->set_from(kCaller.value());
+    envelope.mutable_hello()->set_to(2);
+    envelope.mutable_hello()->set_protocol_version(kPeerProtocolVersion);
+    return envelope;
+  }
+
+  static paxos::v1::Envelope AddMemberRequest(uint64_t id) {
+    paxos::v1::Envelope envelope;
+    envelope.mutable_request()->set_id(id);
+    envelope.mutable_request()->mutable_change_members()->mutable_add()->add_peer_urls(
+        "http://a:1");
+    return envelope;
+  }
+
+  int32_t Open(const std::string& path, const std::string& body, bool end = false) {
+    return raw_->Request({{":method", "POST"},
+                          {":scheme", "http"},
+                          {":path", path},
+                          {":authority", "peer"},
+                          {"content-type", "application/grpc"}},
+                         body, end);
+  }
+
+  // Completes the handshake and returns the Exchange stream.
+  int32_t Handshake() {
+    const int32_t exchange = Open(kExchangePath, GrpcFrame(Hello()));
+    EXPECT_TRUE(RunUntil([&] { return !raw_->stream(exchange).data.empty(); }));
+    Open(kSnapshotsPath, "");
+    EXPECT_TRUE(test::TurnTwice(*raw_));
+    EXPECT_TRUE(node_.AwaitLink(kCaller, absl::StatusCode::kOk));
+    return exchange;
+  }
+
+  absl::Status AwaitStatus(int32_t id) {
+    const test::RawStream& stream = raw_->stream(id);
+    if (!RunUntil([&] { return stream.ended; })) return absl::UnknownError("the stream is open");
+    const auto field = [&](const char* name) { return stream.Header(name) + stream.Trailer(name); };
+    return {static_cast<absl::StatusCode>(std::stoi(field("grpc-status"))), field("grpc-message")};
+  }
+
+  bool RunUntil(const std::function<bool()>& done) {
+    return test::RunUntil({raw_.get()}, done, kPatience);
+  }
+
+  static constexpr NodeId kCaller{1};
+  PeerNode node_{2};
+  const std::unique_ptr<test::RawPeer> raw_ = test::RawPeer::Connect(node_.transport().port());
+};
+
+TEST_F(PeerPortTest, RejectsALargeMessageBeforeTheHelloByItsLengthPrefix) {
+  std::string prefix;
+  AddGrpcPrefix(kMaxHelloBytes + 1, prefix);
+  EXPECT_TRUE(absl::IsResourceExhausted(AwaitStatus(Open(kExchangePath, prefix))));
+  EXPECT_TRUE(absl::IsResourceExhausted(AwaitStatus(Open(kJoinPath, prefix))));
+  EXPECT_TRUE(absl::IsFailedPrecondition(AwaitStatus(Open(kSnapshotsPath, prefix))));
+}
+
+TEST_F(PeerPortTest, ClosesConnectionsThatDoNotCompleteTheHandshakeAndKeepsTheOthers) {
+  Handshake();
+  const auto idle = test::RawPeer::Connect(node_.transport().port());
+  EXPECT_TRUE(test::RunUntil(
+      {raw_.get(), idle.get()}, [&] { return idle->closed(); }, kPatience));
+  EXPECT_TRUE(test::TurnTwice(*raw_));
+  EXPECT_TRUE(node_.link(kCaller).ok());
+}
+
+TEST_F(PeerPortTest, AHelloAloneDoesNotReplaceAnOpenConnection) {
+  PeerNode member(kCaller.value());
+  ASSERT_TRUE(ConnectOneWay(member, node_));
+  const int32_t exchange = Open(kExchangePath, GrpcFrame(Hello()));
+  ASSERT_TRUE(RunUntil([&] { return !raw_->stream(exchange).data.empty(); }));
+  node_.transport().Send({Heartbeat(node_.id(), kCaller, 1)});
+  EXPECT_TRUE(member.AwaitReceived(1));
+}
+
+TEST_F(PeerPortTest, ExecutesNoRequestBeforeTheHandshake) {
+  node_.Lead();
+  paxos::v1::Envelope request = AddMemberRequest(1);
+  request.mutable_request()->set_timeout_ms(1000);
+  EXPECT_FALSE(AwaitStatus(Open(kExchangePath, GrpcFrame(request))).ok());
+  EXPECT_FALSE(AwaitStatus(Open(kSnapshotsPath, GrpcFrame(request))).ok());
+  EXPECT_FALSE(AwaitStatus(Open(kExchangePath, GrpcFrame(Hello()) + GrpcFrame(request))).ok());
+  EXPECT_EQ(node_.change_timeout(), absl::ZeroDuration());
+}
+
+TEST_F(PeerPortTest, RejectsAnotherProtocolVersionAndNamesBoth) {
+  const absl::Status expected = absl::FailedPreconditionError(
+      absl::StrCat("node 2 speaks version ", kPeerProtocolVersion,
+                   " of the peer protocol, its caller version 3: run the newer of their releases "
+                   "on both"));
+  paxos::v1::Envelope hello = Hello();
+  hello.mutable_hello()->set_protocol_version(3);
+  EXPECT_EQ(AwaitStatus(Open(kExchangePath, GrpcFrame(hello))), expected);
+  paxos::v1::JoinRequest join;
+  join.set_protocol_version(3);
+  EXPECT_EQ(AwaitStatus(Open(kJoinPath, GrpcFrame(join), /*end=*/true)), expected);
+}
+
+TEST_F(PeerPortTest, DeliversNothingOfAnInvalidEnvelope) {
+  const int32_t exchange = Handshake();
+  paxos::v1::Envelope bad;
+  EncodeMessage(Heartbeat(kCaller, node_.id(), 1), *bad.add_messages());
+  bad.add_messages()->set_group(1);  // no body
+  raw_->Send(exchange, GrpcFrame(bad), /*end=*/false);
+  EXPECT_TRUE(absl::IsInvalidArgument(AwaitStatus(exchange)));
+  EXPECT_TRUE(node_.received().empty());
+}
+
+TEST_F(PeerPortTest, BoundsTheCallsOfOnePeer) {
+  node_.Lead();
+  node_.HoldChanges();
+  const int32_t exchange = Handshake();
+  for (uint64_t id = 1; id <= 100; ++id) {
+    raw_->Send(exchange, GrpcFrame(AddMemberRequest(id)), /*end=*/false);
+  }
+  EXPECT_TRUE(RunUntil([&] {
+    return raw_->stream(exchange).data.find("too many calls in progress") != std::string::npos;
+  }));
+}
+
+TEST_F(PeerPortTest, BoundsTheTimeoutOfACall) {
+  node_.Lead();
+  const int32_t exchange = Handshake();
+  paxos::v1::Envelope request = AddMemberRequest(1);
+  request.mutable_request()->set_timeout_ms(~uint64_t{0});
+  raw_->Send(exchange, GrpcFrame(request), /*end=*/false);
+  ASSERT_TRUE(test::TurnTwice(*raw_));
+  EXPECT_EQ(node_.change_timeout(), absl::Minutes(5));
+}
+
+}  // namespace
+}  // namespace synod::peers
