@@ -18,7 +18,9 @@ namespace {
 void NameClient(const ServerConnection* client, HeaderList& headers) {
   const absl::string_view path = headers.Get(":path");
   if (!absl::StartsWith(path, "/etcdserverpb.") && !absl::StartsWith(path, "/v3")) return;
-  const std::string name = absl::StrCat(absl::Hex(static_cast<uint32_t>(absl::HashOf(client))));
+  const std::string name =
+      absl::StrCat(absl::Hex(static_cast<uint32_t>(absl::HashOf(client->host()))), "/",
+                   absl::Hex(static_cast<uint32_t>(absl::HashOf(client))));
   if (headers.Get(etcd::kClientKey).data() != nullptr) return headers.Set(etcd::kClientKey, name);
   headers.Add(etcd::kClientKey, name, /*never_index=*/true);
 }

@@ -70,7 +70,14 @@ void AddStatus(const absl::Status& status, HeaderList& trailers) {
 }  // namespace
 
 ClientId ClientOf(const HeaderList& headers, const ServerConnection* connection) {
-  return ClientId{absl::HashOf(connection, headers.Get(etcd::kClientKey))};
+  ClientId client{.principal = absl::HashOf(connection->host()),
+                  .connection = absl::HashOf(connection)};
+  const absl::string_view proxied = headers.Get(etcd::kClientKey);
+  if (!proxied.empty()) {
+    client.proxied_host = absl::HashOf(proxied.substr(0, proxied.find('/')));
+    client.proxied_connection = absl::HashOf(proxied);
+  }
+  return client;
 }
 
 GrpcCall::GrpcCall(const GrpcStart& start)

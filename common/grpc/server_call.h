@@ -46,8 +46,8 @@ struct GrpcServerLimits {
   absl::Status shut_down = absl::UnavailableError("the server has shut down");
 };
 
-// Who makes a call: its connection, or the one at a proxy that the metadata synod-client stands
-// for.
+// Identifies an anonymous caller by its IP address and connection. A proxy adds its own client as
+// the metadata "synod-client: HOST/CONNECTION", both parts being opaque.
 ClientId ClientOf(const HeaderList& headers, const ServerConnection* connection);
 
 // What a call is made of.
