@@ -17,6 +17,7 @@ synod_library(gateway_text
 # gRPC on our own HTTP/2: a server, and calls to one. The server for clients that speak JSON.
 synod_library(grpc_service
   SOURCES
-    client_call.cc json_call.cc json_gateway.cc json_messages.cc message_reader.cc server_call.cc service.cc
+    client_call.cc decoded_size.cc json_call.cc json_gateway.cc json_messages.cc message_reader.cc
+    server_call.cc service.cc
   DEPS synod::etcd synod::http absl::flat_hash_map absl::function_ref absl::statusor protobuf::libprotobuf
   PRIVATE_DEPS synod::gateway_text synod::grpc_text absl::cleanup ZLIB::ZLIB)

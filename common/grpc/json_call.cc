@@ -8,6 +8,7 @@
 #include "absl/strings/strip.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/outcome.h"
+#include "common/grpc/decoded_size.h"
 #include "common/grpc/gateway_text.h"
 #include "common/grpc/grpc_text.h"
 #include "common/grpc/message_reader.h"
@@ -18,6 +19,9 @@ namespace {
 
 // Larger messages are read and written on those threads: it takes a millisecond at worst.
 constexpr size_t kQuickBytes = 4 << 10;
+
+// After this many messages of one stream, the event loop serves other connections.
+constexpr int kMaxMessagesPerTurn = 256;
 
 constexpr char kMetadata[] = "grpc-metadata-";
 
@@ -50,6 +54,7 @@ JsonCall::JsonCall(JsonCallEnvironment* environment,
       method_(method),
       make_(make),
       connection_(start.connection),
+      objects_(start.limits.max_decoding_overhead / kFieldOverheadBytes),
       request_memory_(start.limits.requests, ClientOf(start.headers, connection_),
                       kCountedRequestBytes),
       answer_memory_(start.limits.answers, request_memory_.client(), kCountedAnswerBytes) {}
@@ -63,16 +68,30 @@ JsonCall::~JsonCall() {
 void JsonCall::OnHeaders(HeaderList&& headers, bool end_stream) {
   const std::string path = absl::StrCat("/", method_.service()->full_name(), "/", method_.name());
   HeaderList request = HeadersFor(path, headers);
-  std::unique_ptr<Exchange> call = make_({request, connection_, environment_.limits, this});
-  called_ = call->stream();
+  std::unique_ptr<GrpcCall> call = make_({request, connection_, environment_.limits, this});
+  call_ = call.get();
+  called_ = static_cast<Exchange*>(call_)->stream();
   connection_->Adopt(std::move(call));
   called_->OnHeaders(std::move(request), /*end_stream=*/false);
+  AdoptClient();
   if (end_stream) OnEnd(HeaderList());
+}
+
+void JsonCall::OnRequestResumed() {
+  AdoptClient();
+  KeepRequest();
+  Schedule();
+}
+
+void JsonCall::AdoptClient() {
+  request_memory_.Reassign(call_->client());
+  answer_memory_.Reassign(call_->client());
 }
 
 void JsonCall::OnData(absl::string_view bytes) {
   unreleased_ += bytes.size();
-  const bool wanted = !concluded_ && (!asked_ || method_.client_streaming());
+  const bool wanted =
+      !concluded_ && call_->wants_messages() && (!asked_ || method_.client_streaming());
   if (wanted && objects_.held() == 0) waiting_since_ = now();
   if (wanted) objects_.Add(bytes);
   KeepRequest();
@@ -86,8 +105,9 @@ void JsonCall::OnEnd(HeaderList&&) {
 
 void JsonCall::KeepRequest() {
   if (working_ || concluded_) return;  // what comes meanwhile is bounded by the client's window
+  if (!call_->wants_messages()) return;
   const size_t held = objects_.held();
-  const size_t most = environment_.limits.max_message_bytes / 2 * 3;  // base64 takes a third more
+  const size_t most = call_->max_message_bytes() / 2 * 3;  // base64 takes a third more
   if (held > most) {
     Conclude(absl::ResourceExhaustedError(
         absl::StrCat("grpc: received message larger than max (", held, " vs. ", most, ")")));
@@ -99,7 +119,9 @@ void JsonCall::KeepRequest() {
 }
 
 void JsonCall::Ask() {
-  while (!working_ && !concluded_ && !asked_all_) {
+  for (int messages = 0; !working_ && !concluded_ && !asked_all_; ++messages) {
+    if (call_->paused() || !call_->wants_messages()) break;
+    if (messages == kMaxMessagesPerTurn) return Schedule();
     absl::StatusOr<std::optional<std::string>> object = std::nullopt;
     if (!asked_ || method_.client_streaming()) object = objects_.Next();
     if (!object.ok()) {
@@ -127,7 +149,9 @@ void JsonCall::Tell() {
   asked_ = true;
   std::string frame;
   AddGrpcPrefix(message_->size(), frame);
-  called_->OnData(frame.append(*message_));
+  frame.append(*message_);
+  std::string().swap(*message_);  // A stream may stay open for days.
+  called_->OnData(frame);
 }
 
 void JsonCall::EndRequest() {
@@ -156,7 +180,9 @@ void JsonCall::Schedule() {
   if (std::exchange(scheduled_, true)) return;
   connection_->loop().Post([this] {
     scheduled_ = false;
-    closed_ ? Leave() : Answer();
+    if (closed_) return Leave();
+    Ask();
+    Answer();
   });
 }
 
@@ -285,7 +311,8 @@ void JsonCall::Do(size_t bytes, const std::function<void()>& work,
     work();
     return then();
   }
-  working_ = environment_.large.Post([this, work, then, loop = &connection_->loop()] {
+  working_ = environment_.large.Post(request_memory_.client(), [this, work, then,
+                                                                loop = &connection_->loop()] {
     work();
     loop->Post([this, then] {
       working_ = false;

@@ -21,6 +21,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
+#include "common/fair_pool.h"
 #include "common/grpc/json_messages.h"
 #include "common/grpc/server_call.h"
 #include "common/grpc/service.h"
@@ -30,7 +31,6 @@
 #include "common/http/server_connection.h"
 #include "common/memory_budget.h"
 #include "common/net/event_loop.h"
-#include "common/work_pool.h"
 
 namespace synod {
 
@@ -39,7 +39,7 @@ struct JsonCallEnvironment {
   // Of limits.answers they take what the text of their answers needs.
   const GrpcServerLimits& limits;
   const JsonMessages messages;
-  WorkPool large;  // for messages that would hold up an event loop
+  FairPool large;  // for messages that would hold up an event loop
 };
 
 class JsonCall final : public Exchange, private Http2Stream, private HttpSession {
@@ -70,6 +70,7 @@ class JsonCall final : public Exchange, private Http2Stream, private HttpSession
   void Resume(Http2Stream*) override { Schedule(); }
   void Reset(Http2Stream*, uint32_t code) override { connection_->session().Reset(this, code); }
   void Release(Http2Stream*, size_t) override {}  // it gets a message at a time
+  void OnRequestResumed() override;
   bool closed() const override { return closed_; }
 
   // Gives the method the messages that have come whole.
@@ -77,6 +78,8 @@ class JsonCall final : public Exchange, private Http2Stream, private HttpSession
   void Parse(absl::string_view json);
   void Tell();
   void EndRequest();
+  // Charges memory to the client that the method has identified.
+  void AdoptClient();
   // Refuses more than the client may send.
   void KeepRequest();
 
@@ -108,6 +111,7 @@ class JsonCall final : public Exchange, private Http2Stream, private HttpSession
   const google::protobuf::MethodDescriptor& method_;
   const GrpcMethods::mapped_type& make_;
   ServerConnection* const connection_;
+  GrpcCall* call_ = nullptr;       // Valid as long as called_ is set.
   Http2Stream* called_ = nullptr;  // the method's, until it is closed
   bool working_ = false;           // on another thread
   bool scheduled_ = false;

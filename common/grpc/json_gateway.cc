@@ -21,7 +21,7 @@ std::unique_ptr<Exchange> Reject(ServerConnection* connection, int http_status,
 }  // namespace
 
 JsonGateway::JsonGateway(const GrpcServerLimits* limits)
-    : environment_{*limits, JsonMessages(), WorkPool(kThreads, kMaxWaiting)} {}
+    : environment_{*limits, JsonMessages(), FairPool(kThreads, kMaxWaiting)} {}
 
 std::unique_ptr<Exchange> JsonGateway::Begin(const HeaderList& headers,
                                              ServerConnection* connection,

@@ -21,6 +21,7 @@ namespace protobuf = google::protobuf;
 constexpr char kTypes[] = "synod";
 constexpr size_t kLeastRoom = 1 << 10;
 constexpr size_t kMostRoom = 1 << 20;
+constexpr int kMaxJsonDepth = 100;
 
 std::string UrlOf(const protobuf::Descriptor& type) {
   return absl::StrCat(kTypes, "/", type.full_name());
@@ -93,28 +94,42 @@ absl::Status JsonMessages::Print(const protobuf::Descriptor& type, absl::string_
 }
 
 absl::StatusOr<std::optional<std::string>> JsonObjects::Next() {
-  if (depth_ == 0) text_.erase(0, text_.size() - absl::StripLeadingAsciiWhitespace(text_).size());
   for (; seen_ < text_.size(); ++seen_) {
     const char c = text_[seen_];
-    if (seen_ == 0 && c != '{') {
+    if (depth_ == 0 && absl::ascii_isspace(static_cast<unsigned char>(c))) {
+      ++begin_;
+    } else if (depth_ == 0 && c != '{') {
       return absl::InvalidArgumentError("the JSON cannot be read: a message is an object: {...}");
-    }
-    if (quoted_) {
+    } else if (quoted_) {
       quoted_ = escaped_ || c != '"';
       escaped_ = !escaped_ && c == '\\';
     } else if (c == '"') {
       quoted_ = true;
-    } else if (c == '{' || c == '[') {
-      ++depth_;
-    } else if (c == '}' || c == ']') {
-      if (--depth_ > 0) continue;
-      std::string object = text_.substr(0, seen_ + 1);
-      text_.erase(0, seen_ + 1);
-      seen_ = 0;
+    } else if (c == '{' || c == '[' || c == ',') {
+      if (c != ',' && ++depth_ > kMaxJsonDepth) {
+        return absl::InvalidArgumentError(absl::StrCat(
+            "the JSON cannot be read: it is nested more than ", kMaxJsonDepth, " levels deep"));
+      }
+      if (++values_ > max_values_) {
+        return absl::InvalidArgumentError(
+            absl::StrCat("the JSON cannot be read: it has more than ", max_values_, " values"));
+      }
+    } else if ((c == '}' || c == ']') && --depth_ == 0) {
+      std::string object = text_.substr(begin_, ++seen_ - begin_);
+      begin_ = seen_;
+      values_ = 0;
+      DropConsumed();
       return object;
     }
   }
+  DropConsumed();
   return std::nullopt;
+}
+
+void JsonObjects::DropConsumed() {
+  if (begin_ == 0 || begin_ < held()) return;
+  text_.substr(begin_).swap(text_);
+  seen_ -= std::exchange(begin_, 0);
 }
 
 }  // namespace synod

@@ -46,18 +46,28 @@ class JsonMessages {
 // Thread-safety: none.
 class JsonObjects {
  public:
+  // `max_values` limits the members and array elements of one object, at all depths together.
+  explicit JsonObjects(size_t max_values = 128 << 10) : max_values_(max_values) {}
+
   void Add(absl::string_view bytes) { text_.append(bytes.data(), bytes.size()); }
 
-  // The next object when all of it has come. InvalidArgument when something else follows.
+  // Returns the next object once it is complete. InvalidArgument if something else follows, or if
+  // the object has too many values or is nested too deeply.
   absl::StatusOr<std::optional<std::string>> Next();
 
   // What waits for the rest of an object.
-  size_t held() const { return text_.size(); }
+  size_t held() const { return text_.size() - begin_; }
 
  private:
-  std::string text_;  // white space at the front is dropped
-  size_t seen_ = 0;   // of it
-  int depth_ = 0;     // of brackets, there
+  // Frees the text before begin_ if that is at least half of it, which keeps the total cost linear.
+  void DropConsumed();
+
+  const size_t max_values_;
+  std::string text_;
+  size_t begin_ = 0;   // The offset of the current object.
+  size_t seen_ = 0;    // The offset of the first byte that has not been scanned.
+  int depth_ = 0;      // Open brackets at seen_.
+  size_t values_ = 0;  // In the current object, up to seen_.
   bool quoted_ = false;
   bool escaped_ = false;
 };

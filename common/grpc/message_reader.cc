@@ -14,6 +14,10 @@
 namespace synod {
 namespace {
 
+// Decompression runs on the event loop. One message may expand up to the size limit, but a stream
+// of them must be paid for in bytes on the wire.
+constexpr size_t kMaxSustainedCompressionRatio = 64;
+
 size_t MessageBytes(absl::string_view prefix) {
   size_t size = 0;
   for (char byte : prefix.substr(1, 4)) size = size << 8 | static_cast<uint8_t>(byte);
@@ -114,8 +118,15 @@ absl::Status GrpcMessageReader::Deliver(absl::string_view framed,
         "synod: the request cannot be parsed: it is marked as compressed, and grpc-encoding does "
         "not say how");
   }
+  if (unpacked_bytes_ > max_message_bytes_ + kMaxSustainedCompressionRatio * packed_bytes_) {
+    return absl::ResourceExhaustedError(
+        absl::StrCat("synod: the messages of this stream expand more than ",
+                     kMaxSustainedCompressionRatio, " times; send them uncompressed"));
+  }
   std::string plain;
   if (absl::Status status = Unpack(message, max_message_bytes_, plain); !status.ok()) return status;
+  packed_bytes_ += message.size();
+  unpacked_bytes_ += plain.size();
   take(plain);
   return absl::OkStatus();
 }

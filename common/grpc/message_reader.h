@@ -31,6 +31,8 @@ class GrpcMessageReader {
   // or is not what its mark says (Internal).
   absl::Status Read(absl::string_view bytes, absl::FunctionRef<void(absl::string_view)> take);
 
+  // The limit on a message, both on the wire and after decompression.
+  size_t max_message_bytes() const { return max_message_bytes_; }
   // Applies from the next message on. May be called from `take`.
   void set_max_message_bytes(size_t bytes) { max_message_bytes_ = bytes; }
 
@@ -43,6 +45,9 @@ class GrpcMessageReader {
   size_t max_message_bytes_;
   bool compressed_ = false;  // by zlib or gzip
   std::string partial_;
+  // Totals of the compressed messages so far.
+  size_t packed_bytes_ = 0;
+  size_t unpacked_bytes_ = 0;
 };
 
 // The message as it travels, with its mark and its length before it.

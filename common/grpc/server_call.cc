@@ -1,5 +1,6 @@
 #include "common/grpc/server_call.h"
 
+#include <google/protobuf/message.h>
 #include <google/protobuf/unknown_field_set.h>
 
 #include <algorithm>
@@ -11,6 +12,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/outcome.h"
+#include "common/grpc/decoded_size.h"
 #include "common/grpc/grpc_text.h"
 #include "common/grpc/slow_clients.h"
 
@@ -202,7 +204,40 @@ void GrpcCall::WatchClient() {
 
 void GrpcCall::Cancel() {
   if (finished_ || cancelled_.exchange(true, std::memory_order_relaxed)) return;
-  OnCancel();
+  if (!paused_) OnCancel();
+}
+
+void GrpcCall::ResumeRequest(absl::FunctionRef<void()> first) {
+  paused_ = false;
+  const std::string bytes = std::exchange(held_back_, {});
+  request_memory_.Resize(0);
+  if (cancelled()) return OnCancel();
+  first();
+  if (wants_messages()) ReadMessages(bytes);
+  if (half_closed_) OnEnd(HeaderList());
+  session_->OnRequestResumed();
+}
+
+absl::StatusOr<size_t> GrpcCall::Decode(absl::string_view bytes,
+                                        google::protobuf::Message& message) {
+  const std::optional<size_t> overhead =
+      DecodingOverhead(*message.GetDescriptor(), bytes, limits_.max_decoding_overhead);
+  if (overhead.has_value()) {
+    if (*overhead > limits_.max_decoding_overhead) return TooManyFields();
+    const size_t total = bytes.size() + *overhead;
+    // The bytes of a kept message are part of kept_ already.
+    const size_t needed = AwaitsWholeRequest() ? kept_ + *overhead : total;
+    if (!request_memory_.Resize(needed)) return limits_.no_memory;
+    if (AwaitsWholeRequest()) kept_ = needed;
+    if (message.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return total;
+  }
+  return absl::InvalidArgumentError("synod: the request cannot be parsed");
+}
+
+absl::Status GrpcCall::TooManyFields() const {
+  return absl::InvalidArgumentError(
+      absl::StrCat("synod: the request has too many fields; decoding it would take more than ",
+                   limits_.max_decoding_overhead >> 20, " MiB"));
 }
 
 void GrpcCall::Abort(absl::string_view) {
@@ -241,7 +276,13 @@ void GrpcCall::OnHeaders(HeaderList&& headers, bool end_stream) {
 
 void GrpcCall::OnData(absl::string_view bytes) {
   session_->Release(this, bytes.size());
-  if (responded_ || cancelled()) return;
+  if (!wants_messages()) return;
+  if (!paused_) return ReadMessages(bytes);
+  held_back_.append(bytes.data(), bytes.size());
+  if (!request_memory_.Resize(held_back_.capacity())) GiveUp(limits_.no_memory);
+}
+
+void GrpcCall::ReadMessages(absl::string_view bytes) {
   if (!AwaitsWholeRequest() && reader_.held() == 0) waiting_since_ = connection_->loop().now();
   bool room = true;
   const absl::Status status = reader_.Read(bytes, [&](absl::string_view message) {
@@ -262,7 +303,7 @@ void GrpcCall::OnData(absl::string_view bytes) {
 
 void GrpcCall::OnEnd(HeaderList&&) {
   half_closed_ = true;
-  if (responded_ || cancelled()) return;
+  if (paused_ || !wants_messages()) return;
   if (reader_.held() > 0) {
     return GiveUp(absl::InvalidArgumentError(
         "synod: the request cannot be parsed: it ends in the middle of a message"));

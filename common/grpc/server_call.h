@@ -20,7 +20,9 @@
 #include <utility>
 
 #include "absl/base/thread_annotations.h"
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
+#include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
@@ -32,11 +34,17 @@
 #include "common/memory_budget.h"
 #include "common/net/event_loop.h"
 
+namespace google::protobuf {
+class Message;
+}
+
 namespace synod {
 
 // What the calls of one server share.
 struct GrpcServerLimits {
   size_t max_message_bytes = 4 << 20;
+  // Limit on DecodingOverhead() of one message (decoded_size.h).
+  size_t max_decoding_overhead = 8 << 20;
   // For the messages of clients, complete or not, from 4 KiB on; outlives the server.
   MemoryBudget* requests = nullptr;
   // What the methods take for large answers; outlives the server.
@@ -71,10 +79,16 @@ class GrpcCall : public Exchange, private Http2Stream {
   // type's URL. A failure is sent with its outcome (common/etcd/outcome.h).
   void Finish(const absl::Status& status, HeaderList trailers = {}, std::string message = {});
 
+  // Whose share of limited resources the call uses.
+  const ClientId& client() const { return request_memory_.client(); }
+  size_t max_message_bytes() const { return reader_.max_message_bytes(); }
+  bool paused() const { return paused_; }
+  // False once further messages would be dropped.
+  bool wants_messages() const { return !responded_ && !cancelled(); }
+
  protected:
   // All there is of the client's metadata; never changes.
   absl::string_view Metadata(absl::string_view name) const { return headers_.Get(name); }
-  ClientId client() const { return request_memory_.client(); }
   // How long the client waits for the answer, counted from the call's arrival.
   absl::Duration timeout() const { return timeout_; }
   // The client has gone away, or the server gives the call up.
@@ -90,6 +104,24 @@ class GrpcCall : public Exchange, private Http2Stream {
   // Sends the response's headers now, with metadata of the method's own. Precondition: nothing is
   // sent yet.
   void SendHeaders(const HeaderList& metadata);
+
+  // Holds back OnMessage(), OnHalfClose() and OnCancel(). Bytes that arrive are kept as they are
+  // and count as request memory. Call it from OnStart(), and do not call Finish() while paused.
+  void PauseRequest() { paused_ = true; }
+  // Ends the pause, runs `first` unless the call was cancelled, and delivers what was held back.
+  void ResumeRequest(absl::FunctionRef<void()> first);
+
+  // Selects whose share the call uses. May be called only before the first message.
+  void ChargeTo(const ClientId& client) { request_memory_.Reassign(client); }
+
+  // Parses the argument of OnMessage(). The memory that this takes is bounded and reserved first,
+  // and stays reserved as long as that of the message. Returns that memory in bytes. Fails with
+  // InvalidArgument, TooManyFields() or GrpcServerLimits::no_memory.
+  absl::StatusOr<size_t> Decode(absl::string_view bytes, google::protobuf::Message& message);
+  virtual absl::Status TooManyFields() const;
+
+  // Responds in the method's place and cancels the call. The method must still call Finish().
+  void GiveUp(const absl::Status& status, HeaderList trailers = {});
 
   // The metadata are there.
   virtual void OnStart() {}
@@ -133,8 +165,7 @@ class GrpcCall : public Exchange, private Http2Stream {
   void Put(std::string messages, std::optional<HeaderList> trailers);
   void TakeOver();
   void Respond(std::string messages, std::optional<HeaderList> trailers);
-  // Answers in the method's place and tells it that the call is cancelled.
-  void GiveUp(const absl::Status& status, HeaderList trailers = {});
+  void ReadMessages(absl::string_view bytes);
   void Cancel();
   // Whether the method has received something that it may act on.
   bool dispatched() const { return dispatched_.load(std::memory_order_relaxed); }
@@ -152,6 +183,7 @@ class GrpcCall : public Exchange, private Http2Stream {
   const absl::Duration deadline_;
   HeaderList headers_;
   GrpcMessageReader reader_;
+  std::string held_back_;       // Bytes that arrived while paused.
   size_t kept_ = 0;             // bytes of messages that the method keeps
   MemoryShare request_memory_;  // of limits_.requests
   std::atomic<bool> cancelled_{false};
@@ -165,6 +197,7 @@ class GrpcCall : public Exchange, private Http2Stream {
   bool responding_ = false;      // response headers are submitted
   bool responded_ = false;       // and so is the end
   bool half_closed_ = false;
+  bool paused_ = false;
   bool finished_ = false;  // Finish was taken over
   bool closed_ = false;    // the stream is gone
 

@@ -28,6 +28,8 @@ class HttpSession {
   virtual void Reset(Http2Stream* stream, uint32_t code) = 0;
   // `n` bytes that OnData delivered are no longer held.
   virtual void Release(Http2Stream* stream, size_t n) = 0;
+  // The stream has stopped holding back its request (GrpcCall::PauseRequest).
+  virtual void OnRequestResumed() {}
 
   virtual bool closed() const = 0;
 

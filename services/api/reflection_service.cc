@@ -28,7 +28,9 @@ template <class Request, class Response>
 class Conversation final : public GrpcCall {
  public:
   Conversation(const GrpcStart& start, const GrpcMethods& methods)
-      : GrpcCall(start), methods_(methods) {}
+      : GrpcCall(start), methods_(methods) {
+    SetMaxMessageBytes(kMaxRequestBytes);
+  }
 
  private:
   void OnMessage(absl::string_view bytes) override {
@@ -36,17 +38,16 @@ class Conversation final : public GrpcCall {
     if (!request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
       return End(absl::InvalidArgumentError("synod: the request cannot be parsed"));
     }
-    if (bytes.size() > kMaxRequestBytes) {
-      return End(absl::InvalidArgumentError("reflection: the name is too long"));
-    }
     if (unsent() > kMaxUnsentBytes) {
       return End(absl::ResourceExhaustedError("reflection: read the answers before asking more"));
     }
-    response_.Clear();
     response_.set_valid_host(request_.host());
     *response_.mutable_original_request() = request_;
     Answer();
     Send(GrpcFrame(response_));
+    // Clear() would keep the memory of unknown fields for the life of the stream.
+    Request().Swap(&request_);
+    Response().Swap(&response_);
   }
   void OnHalfClose() override { End(absl::OkStatus()); }
   void OnCancel() override { End(absl::CancelledError()); }

@@ -10,12 +10,15 @@ namespace synod::api {
 
 class HealthService::Check final : public GrpcCall {
  public:
-  Check(const GrpcStart& start, HealthService* service) : GrpcCall(start), service_(service) {}
+  Check(const GrpcStart& start, HealthService* service) : GrpcCall(start), service_(service) {
+    SetMaxMessageBytes(kMaxRequestBytes);
+  }
 
  private:
-  void OnMessage(absl::string_view bytes) override {
-    parsed_ = request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
-  }
+  static constexpr size_t kMaxRequestBytes = 4 << 10;
+
+  bool AwaitsWholeRequest() const override { return true; }
+  void OnMessage(absl::string_view bytes) override { parsed_ = Decode(bytes, request_).ok(); }
   void OnHalfClose() override {
     if (!parsed_) return Finish(absl::InvalidArgumentError("synod: the request cannot be parsed"));
     if (!service_->services_.contains(request_.service())) {

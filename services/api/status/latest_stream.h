@@ -6,6 +6,7 @@
 #define SYNOD_SERVICES_API_STATUS_LATEST_STREAM_H_
 
 #include <optional>
+#include <string>
 #include <utility>
 
 #include "absl/base/thread_annotations.h"
@@ -30,7 +31,9 @@ class LatestStream final : public GrpcCall {
   };
 
   LatestStream(const GrpcStart& start, Owner* owner)
-      : GrpcCall(start), connection_(start.connection), owner_(owner) {}
+      : GrpcCall(start), connection_(start.connection), owner_(owner) {
+    SetMaxMessageBytes(kMaxRequestBytes);
+  }
   ~LatestStream() override { owner_->OnGone(this); }
 
   const ServerConnection* connection() const { return connection_; }
@@ -55,15 +58,12 @@ class LatestStream final : public GrpcCall {
   static constexpr size_t kMaxRequestBytes = 4 << 10;  // kept as long as the stream lasts
 
   bool MayBeReadSlowly() const override { return true; }
-  void OnMessage(absl::string_view bytes) override {
-    if (bytes.size() > kMaxRequestBytes) {
-      return End(absl::InvalidArgumentError("synod: the request is too large"));
-    }
-    parsed_ = request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
-  }
+  void OnMessage(absl::string_view bytes) override { request_ = std::string(bytes); }
   void OnHalfClose() override {
-    if (!parsed_) return End(absl::InvalidArgumentError("synod: the request cannot be parsed"));
-    owner_->OnOpen(this, request_);
+    Request request;
+    if (!request_.has_value() || !request.ParseFromString(*request_))
+      return End(absl::InvalidArgumentError("synod: the request cannot be parsed"));
+    owner_->OnOpen(this, request);
   }
   void OnAllSent() override {
     absl::MutexLock lock(&mutex_);
@@ -81,8 +81,7 @@ class LatestStream final : public GrpcCall {
 
   const ServerConnection* const connection_;
   Owner* const owner_;
-  Request request_;
-  bool parsed_ = false;
+  std::optional<std::string> request_;  // Kept encoded, which bounds its memory.
   absl::Mutex mutex_;
   std::optional<Value> next_ ABSL_GUARDED_BY(mutex_);
   bool sending_ ABSL_GUARDED_BY(mutex_) = false;

@@ -1,0 +1,94 @@
+#include "common/grpc/decoded_size.h"
+
+#include <google/protobuf/descriptor.h>
+#include <google/protobuf/io/coded_stream.h>
+#include <google/protobuf/wire_format_lite.h>
+
+#include <cstdint>
+
+namespace synod {
+namespace {
+
+using google::protobuf::Descriptor;
+using google::protobuf::FieldDescriptor;
+using google::protobuf::internal::WireFormatLite;
+using google::protobuf::io::CodedInputStream;
+
+// At least the size of the largest request message.
+constexpr size_t kMessageOverheadBytes = 128;
+// One byte of a packed field becomes up to eight, in an array that grows by doubling.
+constexpr size_t kPackedOverheadPerByte = 16;
+
+class OverheadScanner {
+ public:
+  OverheadScanner(absl::string_view wire, size_t limit)
+      : input_(reinterpret_cast<const uint8_t*>(wire.data()), static_cast<int>(wire.size())),
+        limit_(limit) {}
+
+  // Scans up to the end of the current message. `type` is null within an unknown group, which ends
+  // at its end tag. Returns false if the input is malformed or the limit is exceeded.
+  bool ScanFields(const Descriptor* type) {
+    while (input_.BytesUntilLimit() > 0) {
+      const uint32_t tag = input_.ReadTag();
+      if (WireFormatLite::GetTagWireType(tag) == WireFormatLite::WIRETYPE_END_GROUP) {
+        return type == nullptr;
+      }
+      overhead_ += kFieldOverheadBytes;
+      if (!ScanValue(type, tag) || overhead_ > limit_) return false;
+    }
+    return type != nullptr;
+  }
+
+  size_t overhead() const { return overhead_; }
+
+ private:
+  bool ScanValue(const Descriptor* type, uint32_t tag) {
+    switch (WireFormatLite::GetTagWireType(tag)) {
+      case WireFormatLite::WIRETYPE_START_GROUP:
+        return ScanNested(nullptr);
+      case WireFormatLite::WIRETYPE_LENGTH_DELIMITED:
+        return ScanDelimited(type == nullptr
+                                 ? nullptr
+                                 : type->FindFieldByNumber(WireFormatLite::GetTagFieldNumber(tag)));
+      default:
+        return WireFormatLite::SkipField(&input_, tag);
+    }
+  }
+
+  bool ScanDelimited(const FieldDescriptor* field) {
+    int length = 0;
+    if (!input_.ReadVarintSizeAsInt(&length) || length > input_.BytesUntilLimit()) return false;
+    if (field == nullptr || field->message_type() == nullptr) {
+      if (field != nullptr && field->is_packable()) {
+        overhead_ += kPackedOverheadPerByte * static_cast<size_t>(length);
+      }
+      return input_.Skip(length);
+    }
+    const CodedInputStream::Limit outer = input_.PushLimit(length);
+    const bool scanned = ScanNested(field->message_type());
+    input_.PopLimit(outer);
+    return scanned;
+  }
+
+  bool ScanNested(const Descriptor* type) {
+    overhead_ += kMessageOverheadBytes;
+    const bool scanned = input_.IncrementRecursionDepth() && ScanFields(type);
+    input_.DecrementRecursionDepth();
+    return scanned;
+  }
+
+  CodedInputStream input_;
+  const size_t limit_;
+  size_t overhead_ = 0;
+};
+
+}  // namespace
+
+std::optional<size_t> DecodingOverhead(const Descriptor& type, absl::string_view wire,
+                                       size_t limit) {
+  OverheadScanner scanner(wire, limit);
+  if (!scanner.ScanFields(&type) && scanner.overhead() <= limit) return std::nullopt;
+  return scanner.overhead();
+}
+
+}  // namespace synod
