@@ -73,7 +73,7 @@ class MemberChangeCall final : public UnaryCall<Request, Response> {
     if (const absl::Status status = this->Admit(); !status.ok()) return this->Fail(status);
     change_ = ChangeOf(this->request_);
     if (!change_) return this->Fail(ToStatus(errors::kMemberBadUrls));
-    this->BeginRead(/*linearizable=*/false);
+    this->BeginRead(/*linearizable=*/true);
   }
 
  private:

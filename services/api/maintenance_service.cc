@@ -114,7 +114,7 @@ class DefragmentCall final : public UnaryCall<pb::DefragmentRequest, pb::Defragm
  public:
   using UnaryCall::UnaryCall;
 
-  void Begin() override { BeginRead(/*linearizable=*/false); }
+  void Begin() override { BeginRead(/*linearizable=*/true); }
 
   // Also when the server stops, which waits for this call.
   void OnAbandon() override { cancel_->store(true); }
@@ -186,7 +186,7 @@ class MoveLeaderCall final : public UnaryCall<pb::MoveLeaderRequest, pb::MoveLea
 
   void Begin() override {
     if (const absl::Status status = Admit(); !status.ok()) return Fail(status);
-    BeginRead(/*linearizable=*/false);
+    BeginRead(/*linearizable=*/true);
   }
 
  private:
@@ -216,7 +216,7 @@ class DowngradeCall final : public UnaryCall<pb::DowngradeRequest, pb::Downgrade
 
   void Begin() override {
     if (const absl::Status status = Admit(); !status.ok()) return Fail(status);
-    BeginRead(/*linearizable=*/false);
+    BeginRead(/*linearizable=*/request_.action() != pb::DowngradeRequest::VALIDATE);
   }
 
  private:
@@ -238,7 +238,8 @@ class DowngradeCall final : public UnaryCall<pb::DowngradeRequest, pb::Downgrade
 
   // etcd goes down by one minor version at a time.
   absl::Status CheckTarget() const {
-    const std::vector<std::string> parts = absl::StrSplit(request_.version(), '.');
+    const std::vector<std::string> parts =
+        absl::StrSplit(request_.version(), absl::MaxSplits('.', 3));
     int numbers[3] = {};
     bool good = parts.size() == 2 || parts.size() == 3;
     for (size_t i = 0; good && i < parts.size(); ++i)
