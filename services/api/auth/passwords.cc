@@ -5,6 +5,7 @@
 
 #include <memory>
 
+#include "absl/strings/match.h"
 #include "absl/strings/string_view.h"
 #include "common/check.h"
 
@@ -44,7 +45,8 @@ absl::StatusOr<std::string> HashPassword(const std::string& password, int cost) 
 }
 
 bool IsPassword(const std::string& password, const std::string& hash) {
-  const bool may_be = !hash.empty() && password.find('\0') == std::string::npos;
+  // A client may set the hash directly, and libcrypt has other methods with unbounded memory use.
+  const bool may_be = absl::StartsWith(hash, "$2") && password.find('\0') == std::string::npos;
   // Go's "2a" is what libcrypt calls "2b".
   std::string known = may_be ? hash : kNobodys;
   if (absl::string_view(known).substr(0, 4) == "$2a$") known[2] = 'b';

@@ -35,6 +35,11 @@ json ReadPart(absl::string_view part) {
   return claims.is_object() ? claims : json::object();
 }
 
+// Returns whether a claim is a number that converts to a 64-bit integer without overflow.
+bool IsInRange(const json& claim) {
+  return claim.is_number() && claim.get<double>() >= 0 && claim.get<double>() < 0x1p63;
+}
+
 absl::Status OptionError(absl::string_view problem) {
   return absl::InvalidArgumentError(absl::StrCat("--auth-token: ", problem));
 }
@@ -108,15 +113,16 @@ std::optional<Tokens::Claims> Tokens::Verify(const std::string& token,
   const std::vector<absl::string_view> parts = absl::StrSplit(token, '.');
   std::string signature;
   if (parts.size() != 3 || !absl::WebSafeBase64Unescape(parts[2], &signature)) return std::nullopt;
-  // The algorithm is ours to say, not the token's.
-  if (ReadPart(parts[0]).value("alg", json()) != key->algorithm()) return std::nullopt;
   const absl::string_view text = absl::string_view(token).substr(0, token.rfind('.'));
   if (!key->Verify(text, signature)) return std::nullopt;
+  // Only signed text reaches the JSON library, which copies nested values recursively.
+  if (ReadPart(parts[0]).value("alg", json()) != key->algorithm()) return std::nullopt;
   const json claims = ReadPart(parts[1]);
   const json name = claims.value("username", json());
   const json revision = claims.value("revision", json());
   const json end = claims.value("exp", json());
-  if (!name.is_string() || !revision.is_number()) return std::nullopt;
+  if (!name.is_string() || !IsInRange(revision)) return std::nullopt;
+  if (end.is_number() && !IsInRange(end)) return std::nullopt;
   const Claims signed_claims{
       {name.get<std::string>(), revision.get<uint64_t>()},
       end.is_number() ? absl::FromUnixSeconds(end.get<int64_t>()) : absl::InfiniteFuture(),
