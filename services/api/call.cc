@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/hash/hash.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "common/check.h"
@@ -28,6 +29,10 @@ constexpr size_t kMaxQueuedPasswords = 1'024;
 constexpr size_t kRequestBytes = 128 << 20;
 constexpr size_t kAnswerBytes = 192 << 20;
 constexpr size_t kAnswerBytesOfAClient = 32 << 20;
+
+// One connection may have two backups at a time, and one principal three.
+constexpr size_t kMaxBackups = 4;
+constexpr FairShare::Reserves kBackupReserves = {1, 2, 2, 2};
 
 // The part of a client's deadline, and its most, that is left for our answer to travel.
 constexpr int kMarginPart = 10;
@@ -58,6 +63,8 @@ CallEnvironment::CallEnvironment(ClientServerOptions given_options, Backend* giv
       options(std::move(given_options)),
       requests(kRequestBytes),
       answers(kAnswerBytes),
+      streams(options.max_long_lived_calls),
+      backups(kMaxBackups, kBackupReserves),
       large_reads({.share_bytes = kAnswerBytesOfAClient,
                    .reads_of_a_client = kMaxQueuedLargeReads,
                    .reads = kMaxQueuedReads},
@@ -85,11 +92,10 @@ std::string CallEnvironment::CertificateName(const GrpcStart& start) const {
 }
 
 Call::Call(const LoopEnvironment& environment, Method method, const GrpcStart& start)
-    : GrpcCall(start),
+    : AdmittedCall(environment, method, start),
       environment_(environment.server),
       gate_(environment.gate),
       method_(method),
-      certificate_name_(environment_.CertificateName(start)),
       started_(environment_.backend->Now()) {
   client_deadline_ = started_ + Patience(timeout());
   if (options().observer != nullptr) options().observer->Started(method_);
@@ -100,7 +106,10 @@ Call::~Call() {
 }
 
 void Call::OnMessage(absl::string_view bytes) {
-  parsed_ = ++messages_ == 1 && ParseRequest(bytes);
+  if (std::exchange(parsed_, true)) {
+    return Fail(absl::InvalidArgumentError("synod: the request cannot be parsed"));
+  }
+  if (const auto decoded = Decode(bytes, request_message()); !decoded.ok()) Fail(decoded.status());
 }
 
 void Call::OnHalfClose() {
@@ -118,6 +127,7 @@ void Call::BeginAnew() {
 
 void Call::OutliveClient() {
   client_deadline_ = absl::InfiniteDuration();
+  header_.member = environment_.self;
   BeginAnew();
 }
 
@@ -171,8 +181,9 @@ void Call::BeginRead(bool linearizable, ReadKind kind) {
 void Call::PostRead() {
   const auto read = [this] { ReadNewest(); };
   const bool posted = read_kind_ == ReadKind::kLarge ? environment_.large_reads.Post(client(), read)
-                      : read_kind_ == ReadKind::kWhole ? environment_.whole_reads.Post(read)
-                                                       : environment_.range_reads.Post(read);
+                      : read_kind_ == ReadKind::kWhole
+                          ? environment_.whole_reads.Post(client(), read)
+                          : environment_.range_reads.Post(client(), read);
   if (!posted) Fail(Explain(group::Failure::kOverloaded));
 }
 
@@ -233,22 +244,30 @@ void Call::ReadNewest() {
 
 bool Call::MayRead(const kv::ReadView& view) {
   if (!view.rights().enabled()) return true;
-  const absl::Status refusal =
-      api::FindRefusal(credentials(), tokens(), Needs(), view, [this] { return GivenUp(); });
+  const absl::Status refusal = Authorize(Needs(), view, [this] { return GivenUp(); });
   if (refusal.ok()) return true;
   if (absl::IsCancelled(refusal)) {
     FailRead(kv::Error::kGivenUp);
   } else if (caught_up_) {
     Fail(refusal);
   } else {
-    PostToLoop([this] { BeginRead(/*linearizable=*/true, read_kind_); });
+    PostToLoop([this, denial = refusal] { RecheckAfterRead(denial); });
   }
   return false;
 }
 
-void Call::HashInTurn(std::function<void()> work) {
+void Call::RecheckAfterRead(const absl::Status& denial) {
+  caught_up_ = true;
+  gate_.Await(Deadline(), [this, denial](group::Failure failure) {
+    if (IsQuorumUnavailable(failure)) return Fail(denial);
+    if (failure != group::Failure::kNone) return Fail(Explain(failure));
+    read_kind_ == ReadKind::kPoint ? ReadNewest() : PostRead();
+  });
+}
+
+void Call::HashInTurn(const ClientId& share, std::function<void()> work) {
   // One who has gone must not keep the others waiting.
-  const bool posted = environment_.passwords.Post([this, work = std::move(work)] {
+  const bool posted = environment_.passwords.Post(share, [this, work = std::move(work)] {
     if (cancelled()) return Fail(ToStatus(kv::Error::kGivenUp));
     if (backend().Now() >= deadline_) return Fail(Explain(group::Failure::kTimeout));
     work();
@@ -304,7 +323,7 @@ void Call::Propose(kv::Request request) {
 
 void Call::ReplayWithoutSpace(kv::Request request) {
   const std::shared_ptr<const kv::ReadView> view = backend().View();
-  absl::StatusOr<kv::Asker> principal = FindAsker(credentials(), tokens(), view->rights());
+  absl::StatusOr<kv::Asker> principal = Identify(view->rights());
   if (!principal.ok()) return Fail(principal.status());
   if (view->rights().enabled() && principal->user.empty()) {
     return Fail(ToStatus(kv::Error::kNoSpace));
@@ -319,8 +338,7 @@ void Call::ReplayWithoutSpace(kv::Request request) {
 absl::Status Call::FindRefusal(const kv::Request& request) {
   kv::Error error = backend().Refuses(request, header_);
   if (error == kv::Error::kUserEmpty) {
-    absl::StatusOr<kv::Asker> asker =
-        FindAsker(credentials(), tokens(), backend().View()->rights());
+    absl::StatusOr<kv::Asker> asker = Identify(backend().View()->rights());
     if (!asker.ok()) return asker.status();
     header_.asker = *std::move(asker);
     error = backend().Refuses(request, header_);
@@ -337,8 +355,7 @@ void Call::ProposeInTurn(kv::Request request) {
   const int64_t cost = kv::EstimateApplyCost(request);
   if (cost <= WriteScheduler::kMaxCheapCost) return ProposeNow(std::move(request), std::nullopt);
   // All connections of an authenticated user share one account.
-  const std::string& user = header_.asker.user;
-  const ClientId payer = user.empty() ? client() : ClientId{std::hash<std::string>()(user)};
+  const ClientId payer = header_.asker.user.empty() ? client() : ClientId{client().principal};
   const WriteQueue::Charge charge{payer, cost};
   const bool queued = environment_.writes.Submit({
       .charge = charge,
@@ -353,11 +370,12 @@ void Call::ProposeInTurn(kv::Request request) {
 
 void Call::ProposeNow(kv::Request request, const std::optional<WriteQueue::Charge>& charge) {
   // A call may propose again, in the name of the same client.
-  kv::Command command{
-      std::move(request),
-      {.request_id = std::exchange(header_.request_id, {}), .asker = header_.asker}};
+  kv::Command command{std::move(request),
+                      {.request_id = std::exchange(header_.request_id, {}),
+                       .asker = header_.asker,
+                       .member = header_.member}};
   if (command.header.deduplicated() && header_.asker.user.empty()) {
-    command.header.client_hash = static_cast<uint8_t>(client());
+    command.header.client_hash = static_cast<uint8_t>(absl::HashOf(client().groups().back()));
   }
   backend().Propose(std::move(command), Deadline(), [this, charge](group::ProposeOutcome outcome) {
     if (charge.has_value()) {

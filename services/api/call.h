@@ -10,7 +10,6 @@
 #ifndef SYNOD_SERVICES_API_CALL_H_
 #define SYNOD_SERVICES_API_CALL_H_
 
-#include <atomic>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -22,14 +21,15 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "common/clock.h"
+#include "common/fair_pool.h"
 #include "common/grpc/message_reader.h"
 #include "common/grpc/server_call.h"
 #include "common/grpc/service.h"
 #include "common/memory_budget.h"
 #include "common/steady_wait.h"
-#include "common/work_pool.h"
 #include "etcd/header.pb.h"
-#include "services/api/auth/credentials.h"
+#include "services/api/admitted_call.h"
+#include "services/api/auth/revocation_monitor.h"
 #include "services/api/auth/tokens.h"
 #include "services/api/backend.h"
 #include "services/api/call_observer.h"
@@ -60,13 +60,13 @@ struct CallEnvironment {
   // Each may use those before it.
   MemoryBudget requests;
   MemoryBudget answers;
+  MemoryBudget streams;  // One unit for each long-lived call.
+  MemoryBudget backups;  // One unit for each backup that is being made or sent.
   LargeReads large_reads;
-  WorkPool range_reads;
-  WorkPool whole_reads;   // of the whole store
+  FairPool range_reads;
+  FairPool whole_reads;  // of the whole store
   WriteScheduler writes;
-  WorkPool passwords;
-
-  std::atomic<int> backups{0};  // that are being made or sent
+  FairPool passwords;
 
   const SystemClock clock;
   const std::shared_ptr<const Tokens> tokens;
@@ -83,9 +83,10 @@ struct LoopEnvironment {
   CallEnvironment& server;
   ReadGate& gate;
   WatchService& watches;
+  RevocationMonitor& revocations;
 };
 
-class Call : public GrpcCall {
+class Call : public AdmittedCall {
  public:
   Call(const LoopEnvironment& environment, Method method, const GrpcStart& start);
   ~Call() override;
@@ -146,7 +147,7 @@ class Call : public GrpcCall {
 
   // Runs work that takes a password's time, or completes the call when too much of it waits. Tokens
   // are the server's.
-  void HashInTurn(std::function<void()> work);
+  void HashInTurn(const ClientId& share, std::function<void()> work);
   const Tokens& tokens() const { return *environment_.tokens; }
 
   // Runs Written once the request is applied here, or completes the call with the reason why not. A
@@ -164,7 +165,8 @@ class Call : public GrpcCall {
   // What the call has waited for others does not count: the node's own work has its whole time
   // again.
   void BeginAnew();
-  // The same, and the client's patience does not count any more.
+  // Like BeginAnew(), for cleanup after the client. Its deadline and its permissions, which may
+  // have been revoked, no longer apply.
   void OutliveClient();
 
   // What the client is told.
@@ -179,10 +181,12 @@ class Call : public GrpcCall {
   virtual void Fail(const absl::Status& status) { Answer(status, std::string()); }
 
  private:
-  virtual bool ParseRequest(absl::string_view bytes) = 0;
+  virtual google::protobuf::Message& request_message() = 0;
   // Framed; the response is empty afterwards.
   virtual std::string TakeResponse() = 0;
 
+  void OnAdmitted() final { answer_memory_.Reassign(client()); }
+  void Reject(const absl::Status& status) final { Fail(status); }
   void OnMessage(absl::string_view bytes) final;
   bool AwaitsWholeRequest() const final { return true; }
   void OnHalfClose() final;
@@ -190,14 +194,13 @@ class Call : public GrpcCall {
   void OnAllSent() final;
   bool MayBeReadSlowly() const final { return answer_memory_.taken() == 0; }
   void ReadNewest();
+  // Authorizes again after a linearizable read. Without a quorum, the local denial stands.
+  void RecheckAfterRead(const absl::Status& denial);
   // Why there is no use in proposing the request now. Finds out who asks when that matters.
   absl::Status FindRefusal(const kv::Request& request);
   // Completes a write with a request ID under the NOSPACE alarm, without using the log: with its
   // stored result if it has executed, or else with the alarm's error. The view must be current.
   void ReplayWithoutSpace(kv::Request request);
-  Credentials credentials() const {
-    return {Metadata("token"), Metadata("authorization"), certificate_name_};
-  }
   // `charge` is set if the write scheduler started the request.
   void ProposeNow(kv::Request request, const std::optional<WriteQueue::Charge>& charge);
   void Answer(const absl::Status& status, std::string message, HeaderList trailers = {});
@@ -214,7 +217,6 @@ class Call : public GrpcCall {
   CallEnvironment& environment_;
   ReadGate& gate_;
   const Method method_;
-  const std::string certificate_name_;
   absl::Duration client_deadline_;
   absl::Duration started_;  // when the request was there, or BeginAnew was called
   absl::Duration deadline_;
@@ -226,7 +228,6 @@ class Call : public GrpcCall {
   MemoryShare answer_memory_{&environment_.answers, client()};
   bool sending_part_ = false;
   bool has_written_ = false;  // A proposal of this call has been applied.
-  int messages_ = 0;
   bool parsed_ = false;
   bool begun_ = false;
 };
@@ -259,9 +260,7 @@ class UnaryCall : public Base {
   std::string encoded_ = std::string(kGrpcPrefixBytes, '\0');
 
  private:
-  bool ParseRequest(absl::string_view bytes) final {
-    return request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
-  }
+  google::protobuf::Message& request_message() final { return request_; }
   std::string TakeResponse() final {
     ResponseMessage response;
     response.Swap(&response_);

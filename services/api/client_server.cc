@@ -34,6 +34,10 @@ constexpr size_t kConnectionBytes = 4 << 20;
 // Of answers as JSON that clients have not read; as much as the answers themselves may take.
 constexpr size_t kJsonBytes = 192 << 20;
 
+// Decoding one request may take this much for each operation that --max-txn-ops allows. Nested
+// transactions may have 64 times that many operations (etcd_codec.cc), of up to 1 KiB each.
+constexpr size_t kDecodingBytesPerTxnOp = 64 << 10;
+
 constexpr absl::Duration kHealthInterval = absl::Milliseconds(200);
 
 HttpServerOptions ServerOptions(const ClientServerOptions& options) {
@@ -57,7 +61,8 @@ class LoopService final : public HttpService {
   LoopService(EventLoop* loop, CallEnvironment& shared, const GrpcServerLimits* limits,
               JsonGateway* gateway, HealthService* health, ViewService* view, WatchService* watch)
       : gate_(shared.backend, loop),
-        environment_{shared, gate_, *watch},
+        revocations_(shared.backend, loop),
+        environment_{shared, gate_, *watch, revocations_},
         service_(&methods_, limits),
         gateway_(*gateway) {
     ServeKv(environment_, methods_);
@@ -83,6 +88,7 @@ class LoopService final : public HttpService {
 
  private:
   ReadGate gate_;
+  RevocationMonitor revocations_;
   const LoopEnvironment environment_;
   GrpcMethods methods_;
   GrpcService service_;
@@ -155,6 +161,8 @@ class GrpcClientServer final : public ClientServer {
   WatchService watch_;
   GrpcServerLimits Limits(MemoryBudget* answers) {
     return {.max_message_bytes = environment_.options.max_request_bytes + kOversizeBytes,
+            .max_decoding_overhead =
+                kDecodingBytesPerTxnOp * std::max<size_t>(environment_.options.max_txn_ops, 128),
             .requests = &environment_.requests,
             .answers = answers,
             .no_memory = ToStatus(group::Failure::kOverloaded),

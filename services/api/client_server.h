@@ -29,6 +29,7 @@ struct ClientServerOptions {
   int max_txn_ops = 128;
   int64_t min_lease_ttl = 2;                          // seconds; shorter ones are raised to it
   uint32_t max_concurrent_streams = 1'000;            // per connection
+  size_t max_long_lived_calls = 128 << 10;  // Streams and lock waiters of all clients together.
   absl::Duration request_timeout = absl::Seconds(7);  // etcd: 5 s + 2 election timeouts
 
   // Health: a node that has been without quorum contact for longer is NOT_SERVING, ...

@@ -203,6 +203,7 @@ class TxnCall final : public KvCall<pb::TxnRequest, pb::TxnResponse> {
     Reply(view.revision());
   }
   kv::Access Needs() const override { return kv::AccessOf(txn_); }
+  absl::Status TooManyFields() const override { return ToStatus(kv::Error::kTooManyOps); }
 
   void Written(kv::Result result) override {
     ToProto(std::get<kv::TxnResponse>(std::move(result.response)), result.revision, response_);

@@ -8,11 +8,8 @@ namespace synod::api {
 
 bool LargeReads::Post(ClientId id, std::function<void()> read) {
   absl::MutexLock lock(&mutex_);
-  if (reads_ >= limits_.reads) return false;
-  Client& client = clients_[id];
-  if (client.reads.size() >= limits_.reads_of_a_client) return false;
-  client.reads.push_back(std::move(read));
-  ++reads_;
+  if (slots_.HeldBy(id) >= limits_.reads_of_a_client || !slots_.Acquire(id)) return false;
+  clients_[id].reads.push_back(std::move(read));
   Advance(id);
   return true;
 }
@@ -31,10 +28,10 @@ void LargeReads::Advance(ClientId id) {
   }
   if (!HasRoom(id)) return;
   client.has_turn = true;
-  const bool posted = thread_.Post([this, id, read = std::move(client.reads.front())] {
+  const bool posted = thread_.Post(id, [this, id, read = std::move(client.reads.front())] {
     read();
     absl::MutexLock lock(&mutex_);
-    --reads_;
+    slots_.Release(id);
     clients_.at(id).has_turn = false;
     Advance(id);
   });

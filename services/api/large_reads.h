@@ -9,12 +9,14 @@
 #include <cstddef>
 #include <deque>
 #include <functional>
+#include <limits>
 #include <map>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
+#include "common/fair_pool.h"
+#include "common/fair_share.h"
 #include "common/memory_budget.h"
-#include "common/work_pool.h"
 
 namespace synod::api {
 
@@ -28,7 +30,7 @@ class LargeReads {
 
   // `answers` outlives it.
   LargeReads(const Limits& limits, const MemoryBudget* answers)
-      : limits_(limits), answers_(*answers), thread_(1, limits.reads + 1) {}
+      : limits_(limits), answers_(*answers), slots_(limits.reads) {}
 
   // Runs `read` in the client's turn. False when too many wait: it is not taken.
   bool Post(ClientId id, std::function<void()> read);
@@ -51,8 +53,8 @@ class LargeReads {
   const MemoryBudget& answers_;
   absl::Mutex mutex_;
   std::map<ClientId, Client> clients_ ABSL_GUARDED_BY(mutex_);
-  size_t reads_ ABSL_GUARDED_BY(mutex_) = 0;
-  WorkPool thread_;
+  FairShare slots_ ABSL_GUARDED_BY(mutex_);
+  FairPool thread_{1, std::numeric_limits<size_t>::max()};  // slots_ bounds its queue.
 };
 
 }  // namespace synod::api

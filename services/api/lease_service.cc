@@ -148,13 +148,12 @@ class LeaseLeasesCall final : public UnaryCall<pb::LeaseLeasesRequest, pb::Lease
 // that keeps ten thousand leases alive sends as many together.
 //
 // It lives on its event loop, where answers are taken over; it ends when none is outstanding.
-class LeaseKeepAliveCall final : public GrpcCall {
+class LeaseKeepAliveCall final : public AdmittedCall {
  public:
   LeaseKeepAliveCall(const LoopEnvironment& environment, const GrpcStart& start)
-      : GrpcCall(start),
+      : AdmittedCall(environment, Method::kLeaseKeepAlive, start),
         server_(environment.server),
-        loop_(start.connection->loop()),
-        certificate_name_(server_.CertificateName(start)) {}
+        loop_(start.connection->loop()) {}
 
  private:
   // Beyond either the stream ends: its client asks faster than it takes the answers.
@@ -176,7 +175,8 @@ class LeaseKeepAliveCall final : public GrpcCall {
     bool answered = false;
   };
 
-  void OnStart() override {
+  void OnAdmitted() override {
+    FinishWhenDone();  // The server may have begun to drain during admission.
     if (Metadata("hasleader") == "true" && !server_.backend->Status().leader) {
       End(ToStatus(group::Failure::kNoLeader));
     }
@@ -185,9 +185,7 @@ class LeaseKeepAliveCall final : public GrpcCall {
   void OnMessage(absl::string_view bytes) override {
     if (end_.has_value()) return;
     pb::LeaseKeepAliveRequest request;
-    if (!request.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
-      return End(absl::InvalidArgumentError("synod: the request cannot be parsed"));
-    }
+    if (const auto decoded = Decode(bytes, request); !decoded.ok()) return End(decoded.status());
     if (renewals_.size() >= kMostWaiting || unsent() >= kMostUnsent) {
       return End(ToStatus(group::Failure::kOverloaded));
     }
@@ -207,11 +205,9 @@ class LeaseKeepAliveCall final : public GrpcCall {
 
   // Checks that the client may write all keys of the lease. Returns the grant number of the lease
   // that was checked, or zero if the local view has no such lease. Thread-safe.
-  absl::StatusOr<int64_t> Authorize(int64_t id, kv::GiveUp is_cancelled) const {
+  absl::StatusOr<int64_t> AuthorizeRenewal(int64_t id, kv::GiveUp is_cancelled) const {
     const std::shared_ptr<const kv::ReadView> view = server_.backend->View();
-    const absl::Status status =
-        FindRefusal({Metadata("token"), Metadata("authorization"), certificate_name_},
-                    *server_.tokens, kv::AccessOf(kv::RenewLease{id}), *view, is_cancelled);
+    const absl::Status status = Authorize(kv::AccessOf(kv::RenewLease{id}), *view, is_cancelled);
     if (!status.ok()) return status;
     const auto lease = view->FindLease(id);
     if (lease.error != kv::Error::kNone) return ToStatus(lease.error);
@@ -220,10 +216,10 @@ class LeaseKeepAliveCall final : public GrpcCall {
 
   void Check(Attempt attempt) {
     int seeks = 0;
-    const auto grant = Authorize(attempt.id, [&seeks] { return ++seeks > kMaxSeeksOnLoop; });
+    const auto grant = AuthorizeRenewal(attempt.id, [&seeks] { return ++seeks > kMaxSeeksOnLoop; });
     if (seeks <= kMaxSeeksOnLoop) return OnChecked(attempt, grant);
-    const bool posted = server_.range_reads.Post([this, attempt] {
-      const auto checked = Authorize(attempt.id, [this] { return cancelled(); });
+    const bool posted = server_.range_reads.Post(client(), [this, attempt] {
+      const auto checked = AuthorizeRenewal(attempt.id, [this] { return cancelled(); });
       loop_.Post([this, attempt, checked] { OnChecked(attempt, checked); });
     });
     if (!posted) OnAnswer(attempt.number, {group::Failure::kOverloaded, {}});
@@ -300,12 +296,12 @@ class LeaseKeepAliveCall final : public GrpcCall {
   }
 
   void FinishWhenDone() {
+    if (paused()) return;
     if (end_.has_value() && outstanding_ == 0 && !std::exchange(finished_, true)) Finish(*end_);
   }
 
   CallEnvironment& server_;
   EventLoop& loop_;
-  const std::string certificate_name_;
   std::deque<Renewal> renewals_;  // whose answers have not been sent
   uint64_t first_ = 0;            // the number of the first of them
   size_t outstanding_ = 0;        // answers of the backend

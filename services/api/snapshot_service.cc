@@ -12,7 +12,6 @@
 #include "absl/synchronization/mutex.h"
 #include "common/utf8.h"
 #include "etcd/maintenance.pb.h"
-#include "services/api/auth/credentials.h"
 #include "services/api/error_table.h"
 #include "services/api/etcd_services.h"
 #include "services/backup/backup_stream.h"
@@ -20,21 +19,17 @@
 namespace synod::api {
 namespace {
 
-constexpr int kMostAtOnce = 2;
-
 // A backup has all that was acknowledged before it was asked for, if that can be found out by then.
 // A member without a quorum gives what it has: that may be all there is left.
 constexpr absl::Duration kPatience = absl::Seconds(2);
 
-class SnapshotCall final : public GrpcCall {
+class SnapshotCall final : public AdmittedCall {
  public:
   SnapshotCall(const LoopEnvironment& environment, const GrpcStart& start)
-      : GrpcCall(start),
+      : AdmittedCall(environment, Method::kSnapshot, start),
         environment_(environment.server),
         gate_(environment.gate),
-        certificate_name_(environment_.CertificateName(start)),
-        admitted_(environment_.backups.fetch_add(1) < kMostAtOnce) {}
-  ~SnapshotCall() override { environment_.backups.fetch_sub(1); }
+        slot_(&environment_.backups, client()) {}
 
  private:
   enum class Phase : uint8_t { kWaiting, kWorking, kEnded };
@@ -50,14 +45,24 @@ class SnapshotCall final : public GrpcCall {
     if (options.backups.dir.empty()) {
       return End(absl::UnimplementedError("synod: this member has no place to make backups in"));
     }
-    if (!admitted_) {
-      return End(absl::ResourceExhaustedError(
-          absl::StrCat("synod: this member is at ", kMostAtOnce,
-                       " backups already: wait for their end, or ask another one")));
-    }
     if (!StartWork()) return;
-    gate_.Await(environment_.backend->Now() + kPatience,
-                [this](group::Failure) { Post(environment_.whole_reads, [this] { Copy(); }); });
+    gate_.Await(environment_.backend->Now() + kPatience, [this](group::Failure) { Reserve(); });
+  }
+
+  // Only an authorized caller may take a slot or a place in the queue.
+  void Reserve() {
+    const absl::Status authorized = AuthorizeBackup(*environment_.backend->View());
+    if (!authorized.ok()) return End(authorized);
+    slot_.Reassign(client());
+    if (!slot_.Resize(1)) {
+      return End(absl::ResourceExhaustedError(
+          "synod: too many backups are in progress; wait for one to end or use another endpoint"));
+    }
+    Post(environment_.whole_reads, [this] { Copy(); });
+  }
+
+  absl::Status AuthorizeBackup(const kv::ReadView& view) const {
+    return Authorize(kv::AccessOf(kv::Administer()), view, [this] { return cancelled(); });
   }
 
   void OnAllSent() override {
@@ -77,16 +82,13 @@ class SnapshotCall final : public GrpcCall {
     return true;
   }
 
-  void Post(WorkPool& pool, std::function<void()> work) {
-    if (!pool.Post(std::move(work))) End(ToStatus(group::Failure::kOverloaded));
+  void Post(FairPool& pool, std::function<void()> work) {
+    if (!pool.Post(client(), std::move(work))) End(ToStatus(group::Failure::kOverloaded));
   }
 
   void Copy() {
     const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
-    const absl::Status refusal = FindRefusal(
-        {Metadata("token"), Metadata("authorization"), certificate_name_}, *environment_.tokens,
-        kv::AccessOf(kv::Administer()), *view, [this] { return cancelled(); });
-    if (!refusal.ok()) return End(refusal);
+    if (const absl::Status status = AuthorizeBackup(*view); !status.ok()) return End(status);
     revision_ = view->revision();
     const auto& [dir, reserve_bytes] = environment_.options.backups;
     auto stream = backup::BackupStream::Make(*view, {.dir = dir, .reserve_bytes = reserve_bytes},
@@ -124,6 +126,7 @@ class SnapshotCall final : public GrpcCall {
   // Last of all: the call may be gone when it returns.
   void End(const absl::Status& status) {
     stream_.reset();
+    slot_.Resize(0);
     {
       absl::MutexLock lock(&mutex_);
       phase_ = Phase::kEnded;
@@ -135,9 +138,8 @@ class SnapshotCall final : public GrpcCall {
 
   CallEnvironment& environment_;
   ReadGate& gate_;
-  const std::string certificate_name_;
-  const bool admitted_;  // there was room for it
   // Of the one at work.
+  MemoryShare slot_;
   kv::Revision revision_ = 0;
   std::unique_ptr<backup::BackupStream> stream_;
 

@@ -2,6 +2,7 @@
 #include <string>
 #include <utility>
 
+#include "absl/hash/hash.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/escaping.h"
 #include "etcd/auth.pb.h"
@@ -26,7 +27,6 @@ class AuthenticateCall final : public UnaryCall<pb::AuthenticateRequest, pb::Aut
   }
 
  private:
-  // The token is of the rights that know the password: a change meanwhile makes it void.
   void Read(const kv::ReadView& view) override {
     const kv::Rights& rights = view.rights();
     if (!rights.enabled()) return Fail(ToStatus(errors::kAuthNotEnabled));
@@ -39,17 +39,30 @@ class AuthenticateCall final : public UnaryCall<pb::AuthenticateRequest, pb::Aut
       return Fail(absl::UnknownError(
           "auth: authentication failed, password was given for no password user"));
     }
-    std::string hash;
-    if (user != nullptr) {
-      hash = user->password_hash;
-      response_.set_token(tokens().Sign(request_.name(), rights));
-    }
-    HashInTurn([this, hash = std::move(hash), revision = view.revision()] {
-      const bool right = IsPassword(request_.password(), hash);
+    // Logins are anonymous. Those of one host share by the name that they claim, with one share for
+    // all unknown names, so that failed logins as one user do not delay another user.
+    ClientId share = client();
+    share.principal = absl::HashOf(share.principal, user == nullptr ? "" : request_.name());
+    HashInTurn(share, [this, hash = user == nullptr ? "" : user->password_hash] {
+      const bool correct = IsPassword(request_.password(), hash);
       Forget(request_.mutable_password());
-      right ? Reply(revision) : Fail(ToStatus(errors::kAuthFailed));
+      correct ? IssueToken(hash) : Fail(ToStatus(errors::kAuthFailed));
     });
   }
+
+  // Signing may take milliseconds, so it follows the password check, on the same thread.
+  void IssueToken(const std::string& checked_hash) {
+    const std::shared_ptr<const kv::ReadView> view = backend().View();
+    const kv::Rights& rights = view->rights();
+    if (!rights.enabled()) return Fail(ToStatus(errors::kAuthNotEnabled));
+    const kv::User* const user = rights.FindUser(request_.name());
+    if (user == nullptr || user->password_hash != checked_hash) {
+      return Fail(ToStatus(errors::kAuthFailed));
+    }
+    response_.set_token(tokens().Sign(request_.name(), rights));
+    Reply(view->revision());
+  }
+
   kv::Access Needs() const override { return kv::AccessOf(kv::ShowAuth()); }
 
   // The first login after a restore chooses the key through the log, and then starts over.
@@ -163,7 +176,7 @@ class PasswordCall final : public UnaryCall<Request, Response> {
  private:
   void Read(const kv::ReadView&) override {
     if (!NeedsHash(this->request_)) return ProposeWith(GivenHash(this->request_));
-    this->HashInTurn([this] {
+    this->HashInTurn(this->client(), [this] {
       const absl::StatusOr<std::string> hash =
           HashPassword(this->request_.password(), this->options().password_cost);
       this->PostToLoop([this, hash] { ProposeWith(hash); });

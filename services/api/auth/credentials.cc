@@ -21,13 +21,9 @@ absl::StatusOr<kv::Asker> FindAsker(const Credentials& credentials, const Tokens
   return *std::move(asker);
 }
 
-absl::Status FindRefusal(const Credentials& credentials, const Tokens& tokens,
-                         const kv::Access& access, const kv::ReadView& view, kv::GiveUp give_up) {
-  // Clients ask for a new token with the old one in hand.
-  const bool open = !view.rights().enabled() || access.to == kv::Access::To::kEverybody;
-  if (open) return absl::OkStatus();
-  const absl::StatusOr<kv::Asker> asker = FindAsker(credentials, tokens, view.rights());
-  return asker.ok() ? ToStatus(view.Check(*asker, access, give_up)) : asker.status();
+bool IsCurrent(const kv::Asker& principal, const kv::Rights& rights) {
+  const kv::User* const user = rights.FindUser(principal.user);
+  return user != nullptr && principal.revision >= user->since;
 }
 
 }  // namespace synod::api

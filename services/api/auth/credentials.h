@@ -4,16 +4,15 @@
 #ifndef SYNOD_SERVICES_API_AUTH_CREDENTIALS_H_
 #define SYNOD_SERVICES_API_AUTH_CREDENTIALS_H_
 
+#include <cstdint>
 #include <string>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/api/auth/tokens.h"
-#include "services/kv/auth/access.h"
 #include "services/kv/auth/rights.h"
 #include "services/kv/command.h"
-#include "services/kv/state_machine.h"
 
 namespace synod::api {
 
@@ -31,11 +30,19 @@ struct Credentials {
 absl::StatusOr<kv::Asker> FindAsker(const Credentials& credentials, const Tokens& tokens,
                                     const kv::Rights& rights);
 
-// Why the one who calls may not, as the view knows it; OK also while authentication is off. What to
-// do next is for the caller to say: this replica may have yet to learn of the user, or of a grant.
-// Cancelled when given up.
-absl::Status FindRefusal(const Credentials& credentials, const Tokens& tokens,
-                         const kv::Access& access, const kv::ReadView& view, kv::GiveUp give_up);
+// Returns whether the user exists and has not changed its password since it authenticated.
+bool IsCurrent(const kv::Asker& principal, const kv::Rights& rights);
+
+// Differs between two states if authentication or authorization may differ between them.
+struct AuthVersion {
+  bool enabled = false;
+  uint64_t revision = 0;
+
+  bool operator==(const AuthVersion&) const = default;
+};
+inline AuthVersion VersionOf(const kv::Rights& rights) {
+  return {rights.enabled(), rights.revision()};
+}
 
 }  // namespace synod::api
 

@@ -1,0 +1,121 @@
+#include "services/api/admitted_call.h"
+
+#include <algorithm>
+#include <memory>
+#include <utility>
+
+#include "absl/hash/hash.h"
+#include "services/api/call.h"
+#include "services/api/error_table.h"
+
+namespace synod::api {
+namespace {
+
+// Limit on each message, after decompression, of a caller that is admitted without credentials.
+constexpr size_t kMaxAnonymousMessageBytes = 64 << 10;
+
+// The part of the client's timeout that admission may take, so that a rejection arrives in time.
+constexpr double kAdmissionTimeoutFraction = 0.8;
+
+// These ignore credentials, because clients send their old token when they ask for a new one.
+bool IsPublic(Method method) {
+  return method == Method::kAuthenticate || method == Method::kAuthStatus;
+}
+
+// As in etcd, a Watch stream stays open and denies each watcher. Clients then renew their token.
+bool RequiresUser(Method method) {
+  return !IsPublic(method) && method != Method::kWatch;
+}
+
+bool IsLongLived(Method method) {
+  return etcd::InfoOf(method).kind == etcd::MethodKind::kStream;
+}
+
+}  // namespace
+
+bool IsQuorumUnavailable(group::Failure failure) {
+  return failure == group::Failure::kNoLeader || failure == group::Failure::kTimeout ||
+         failure == group::Failure::kTimeoutLeaderFailed;
+}
+
+AdmittedCall::AdmittedCall(const LoopEnvironment& environment, Method method,
+                           const GrpcStart& start)
+    : GrpcCall(start),
+      loop_environment_(environment),
+      etcd_method_(method),
+      certificate_name_(environment.server.CertificateName(start)) {}
+
+AdmittedCall::~AdmittedCall() {
+  if (stream_slot_.has_value()) loop_environment_.revocations.Remove(this);
+}
+
+void AdmittedCall::OnStart() {
+  TryAdmit(std::nullopt);
+}
+
+void AdmittedCall::TryAdmit(std::optional<group::Failure> read) {
+  const CallEnvironment& server = loop_environment_.server;
+  if (IsPublic(etcd_method_)) return Accept(/*anonymous=*/true);
+  const std::shared_ptr<const kv::ReadView> view = server.backend->View();
+  if (!view->rights().enabled()) return Accept(/*anonymous=*/false);
+
+  absl::StatusOr<kv::Asker> principal = Authenticate(view->rights());
+  if (principal.ok()) {
+    principal_ = *std::move(principal);
+    ClientId user = client();
+    user.principal = absl::HashOf(absl::string_view("user"), principal_.user);
+    ChargeTo(user);
+    return Accept(/*anonymous=*/false);
+  }
+  if (!read.has_value()) return RetryAfterRead(server.options.request_timeout);
+  if (!RequiresUser(etcd_method_)) return Accept(/*anonymous=*/true);
+  const bool final_verdict = *read == group::Failure::kNone || IsQuorumUnavailable(*read);
+  Reject(final_verdict ? principal.status() : ToStatus(*read));
+}
+
+void AdmittedCall::RetryAfterRead(absl::Duration max_wait) {
+  PauseRequest();
+  const absl::Duration deadline = loop_environment_.server.backend->Now() +
+                                  std::min(max_wait, timeout() * kAdmissionTimeoutFraction);
+  loop_environment_.gate.Await(deadline, [this](group::Failure failure) {
+    ResumeRequest([this, failure] { TryAdmit(failure); });
+  });
+}
+
+void AdmittedCall::Accept(bool anonymous) {
+  if (anonymous) SetMaxMessageBytes(kMaxAnonymousMessageBytes);
+  if (IsLongLived(etcd_method_)) {
+    stream_slot_.emplace(&loop_environment_.server.streams, client());
+    if (!stream_slot_->Resize(1)) return Reject(ToStatus(group::Failure::kOverloaded));
+    loop_environment_.revocations.Add(this);
+  }
+  OnAdmitted();
+}
+
+void AdmittedCall::CheckCredentials(const kv::Rights& rights) {
+  if (!principal_.user.empty()) {
+    if (!IsCurrent(principal_, rights)) GiveUp(ToStatus(errors::kInvalidAuthToken));
+  } else if (RequiresUser(etcd_method_)) {  // Authentication was enabled after admission.
+    if (const auto principal = Authenticate(rights); !principal.ok()) GiveUp(principal.status());
+  }
+}
+
+absl::StatusOr<kv::Asker> AdmittedCall::Identify(const kv::Rights& rights) const {
+  if (IsCurrent(principal_, rights)) return principal_;
+  return FindAsker(credentials(), *loop_environment_.server.tokens, rights);
+}
+
+absl::StatusOr<kv::Asker> AdmittedCall::Authenticate(const kv::Rights& rights) const {
+  absl::StatusOr<kv::Asker> principal = Identify(rights);
+  if (principal.ok() && principal->user.empty()) return ToStatus(kv::Error::kUserEmpty);
+  return principal;
+}
+
+absl::Status AdmittedCall::Authorize(const kv::Access& access, const kv::ReadView& view,
+                                     kv::GiveUp give_up) const {
+  if (!view.rights().enabled() || access.to == kv::Access::To::kEverybody) return absl::OkStatus();
+  const absl::StatusOr<kv::Asker> principal = Identify(view.rights());
+  return principal.ok() ? ToStatus(view.Check(*principal, access, give_up)) : principal.status();
+}
+
+}  // namespace synod::api

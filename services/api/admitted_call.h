@@ -1,0 +1,79 @@
+// The base of every call of an etcd service. It admits or rejects the call from its metadata alone,
+// before any message is decompressed or parsed and before the method reserves anything.
+//
+// Admission authenticates the caller and selects the share of limited resources that the call uses.
+// It does not authorize: that needs the request, so the methods do it. A member that would reject a
+// call first performs a linearizable read, because it may be behind.
+//
+// Thread-safety: as GrpcCall. The const methods may be called from any thread after admission.
+#ifndef SYNOD_SERVICES_API_ADMITTED_CALL_H_
+#define SYNOD_SERVICES_API_ADMITTED_CALL_H_
+
+#include <optional>
+#include <string>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "common/etcd/metadata.h"
+#include "common/etcd/methods.h"
+#include "common/grpc/server_call.h"
+#include "common/memory_budget.h"
+#include "services/api/auth/credentials.h"
+#include "services/api/auth/revocation_monitor.h"
+#include "services/group/outcome.h"
+#include "services/kv/auth/access.h"
+#include "services/kv/state_machine.h"
+
+namespace synod::api {
+
+struct LoopEnvironment;
+
+// Returns whether a failed linearizable read means that no quorum is available. The member then
+// authorizes against its local state.
+bool IsQuorumUnavailable(group::Failure failure);
+
+class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
+ public:
+  // `environment` outlives the call.
+  AdmittedCall(const LoopEnvironment& environment, etcd::Method method, const GrpcStart& start);
+  ~AdmittedCall() override;
+
+  Credentials credentials() const {
+    return {Metadata(etcd::kTokenKey), Metadata(etcd::kAuthorizationKey), certificate_name_};
+  }
+
+ protected:
+  // Runs before the first message, unless the call is rejected or cancelled first.
+  virtual void OnAdmitted() {}
+  // Ends a call that was not admitted. By default this responds and then runs OnCancel().
+  virtual void Reject(const absl::Status& status) { GiveUp(status); }
+
+  // Returns the caller according to `rights`; errors are those of FindAsker(). A call outlives the
+  // expiry of the token that it was admitted with.
+  absl::StatusOr<kv::Asker> Identify(const kv::Rights& rights) const;
+
+  // Returns OK if `view` grants `access` to the caller, and Cancelled if `give_up` returned true.
+  absl::Status Authorize(const kv::Access& access, const kv::ReadView& view,
+                         kv::GiveUp give_up) const;
+
+ private:
+  void OnStart() final;
+  void CheckCredentials(const kv::Rights& rights) final;
+
+  // `read` is the result of the linearizable read that this call waited for, if it did.
+  void TryAdmit(std::optional<group::Failure> read);
+  void RetryAfterRead(absl::Duration max_wait);
+  void Accept(bool anonymous);
+  // Like Identify(), but a caller without credentials is an error.
+  absl::StatusOr<kv::Asker> Authenticate(const kv::Rights& rights) const;
+
+  const LoopEnvironment& loop_environment_;
+  const etcd::Method etcd_method_;
+  const std::string certificate_name_;
+  kv::Asker principal_;                     // Empty unless admission authenticated the caller.
+  std::optional<MemoryShare> stream_slot_;  // Held by long-lived calls only.
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_ADMITTED_CALL_H_

@@ -1,0 +1,39 @@
+#include "services/api/auth/revocation_monitor.h"
+
+#include <memory>
+#include <utility>
+#include <vector>
+
+namespace synod::api {
+namespace {
+
+constexpr absl::Duration kRevocationPollInterval = absl::Milliseconds(200);
+
+}  // namespace
+
+void RevocationMonitor::Add(Call* call) {
+  calls_.insert(call);
+  if (!timer_.has_value()) SchedulePoll();
+}
+
+void RevocationMonitor::Remove(Call* call) {
+  calls_.erase(call);
+  if (calls_.empty() && timer_.has_value()) loop_.CancelTimer(*std::exchange(timer_, {}));
+}
+
+void RevocationMonitor::SchedulePoll() {
+  timer_ = loop_.AddTimer(kRevocationPollInterval, [this] { Poll(); });
+}
+
+void RevocationMonitor::Poll() {
+  SchedulePoll();
+  const std::shared_ptr<const kv::ReadView> view = backend_.View();
+  const AuthVersion version = VersionOf(view->rights());
+  if (std::exchange(checked_, version) == version || !version.enabled) return;
+  // Ending a call may remove calls.
+  for (Call* call : std::vector<Call*>(calls_.begin(), calls_.end())) {
+    if (calls_.contains(call)) call->CheckCredentials(view->rights());
+  }
+}
+
+}  // namespace synod::api

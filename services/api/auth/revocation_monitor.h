@@ -1,0 +1,49 @@
+// Rechecks the credentials of an event loop's long-lived calls whenever users or roles change, so
+// that an idle stream does not survive a password change or the deletion of its user.
+//
+// The monitor polls. Calls therefore also check for themselves before they disclose new data.
+//
+// Thread-safety: none; the event loop owns it.
+#ifndef SYNOD_SERVICES_API_AUTH_REVOCATION_MONITOR_H_
+#define SYNOD_SERVICES_API_AUTH_REVOCATION_MONITOR_H_
+
+#include <optional>
+
+#include "absl/container/flat_hash_set.h"
+#include "common/net/event_loop.h"
+#include "services/api/auth/credentials.h"
+#include "services/api/backend.h"
+#include "services/kv/auth/rights.h"
+
+namespace synod::api {
+
+class RevocationMonitor {
+ public:
+  class Call {
+   public:
+    virtual ~Call() = default;
+    // Ends the call if `rights`, in which authentication is enabled, do not accept its caller.
+    virtual void CheckCredentials(const kv::Rights& rights) = 0;
+  };
+
+  // Both outlive the monitor, which outlives its calls.
+  RevocationMonitor(const Backend* backend, EventLoop* loop) : backend_(*backend), loop_(*loop) {}
+
+  void Add(Call* call);
+  // Has no effect if the call was not added.
+  void Remove(Call* call);
+
+ private:
+  void SchedulePoll();
+  void Poll();
+
+  const Backend& backend_;
+  EventLoop& loop_;
+  absl::flat_hash_set<Call*> calls_;
+  std::optional<EventLoop::TimerId> timer_;  // Set while there are calls.
+  AuthVersion checked_;
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_AUTH_REVOCATION_MONITOR_H_
