@@ -73,7 +73,7 @@ class LoopService final : public HttpService {
     ServeLock(environment_, methods_);
     ServeElection(environment_, methods_);
     ServeSnapshot(environment_, methods_);
-    watch->Serve(methods_);
+    watch->Serve(environment_, methods_);
     view->Serve(methods_);
     health->Serve(methods_);
     ServeReflection(methods_);

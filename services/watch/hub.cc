@@ -8,12 +8,11 @@
 namespace synod::watch {
 namespace {
 
-// Of all watchers.
-constexpr size_t kMostBytes = 256 << 20;
-
+// A watcher keeps its request and both bounds of its range. Both bounds of a single key are copies
+// of that key.
 size_t CostOf(const WatchRequest& request) {
-  constexpr size_t kCopies = 2;  // of each key: as asked for, and as a range
-  return sizeof(Watcher) + kCopies * (request.key.size() + request.range_end.size());
+  const size_t upper = request.range_end.empty() ? request.key.size() : request.range_end.size();
+  return sizeof(Watcher) + 2 * request.key.size() + request.range_end.size() + upper;
 }
 
 const std::string& FromKey() {
@@ -37,14 +36,12 @@ Hub::Created Hub::Create(Stream* stream, WatchRequest request, kv::Revision now)
     return {Refusal::kEmptyRange};
   }
   auto& watchers = stream->watchers_;
-  const size_t cost = CostOf(request);
-  if (bytes_ + cost > kMostBytes) return {Refusal::kTooMany};
   int64_t id = request.id;
+  if (id != 0 && watchers.contains(id)) return {Refusal::kDuplicateId};
+  if (!memory_.Acquire(stream->share(), CostOf(request))) return {Refusal::kTooMany};
   if (id == 0) {
     while (watchers.contains(stream->next_id_)) ++stream->next_id_;
     id = stream->next_id_++;
-  } else if (watchers.contains(id)) {
-    return {Refusal::kDuplicateId};
   }
   request.id = id;
   newest_ = std::max(newest_, now);
@@ -53,7 +50,6 @@ Hub::Created Hub::Create(Stream* stream, WatchRequest request, kv::Revision now)
   if (watcher->request.start == 0) watcher->next = now + 1;
   ++stream->late_;
   ++size_;
-  bytes_ += cost;
   Settle(watcher.get());
   watchers.emplace(id, std::move(watcher));
   return {Refusal::kNone, id};
@@ -144,7 +140,7 @@ void Hub::End(Watcher* watcher) {
   Unsettle(watcher);
   if (watcher->place != Place::kLive) --watcher->stream->late_;
   --size_;
-  bytes_ -= CostOf(watcher->request);
+  memory_.Release(watcher->stream->share(), CostOf(watcher->request));
   Stream& stream = *watcher->stream;
   const int64_t id = watcher->request.id;
   stream.watchers_.erase(id);

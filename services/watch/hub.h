@@ -20,6 +20,7 @@
 #include <cstdint>
 #include <vector>
 
+#include "common/fair_share.h"
 #include "services/kv/state_machine.h"
 #include "services/kv/types.h"
 #include "services/watch/cohort.h"
@@ -33,7 +34,10 @@ class Hub {
       : live_(Cohort::Pace::kLive, encode, limits),
         behind_(Cohort::Pace::kBehind, encode, limits) {}
 
-  // kTooMany: those that there are take what memory there is for them.
+  // The memory for all watchers, divided among clients by FairShare.
+  static constexpr size_t kMaxWatcherBytes = 256 << 20;
+
+  // kTooMany: the client's share of the watcher memory is used up.
   enum class Refusal : uint8_t { kNone, kEmptyRange, kDuplicateId, kTooMany };
   struct Created {
     Refusal refusal = Refusal::kNone;
@@ -103,7 +107,7 @@ class Hub {
   std::vector<Stream*> to_tell_;      // of their progress
   std::vector<const Event*> events_;  // of one watcher
   size_t size_ = 0;
-  size_t bytes_ = 0;  // what they take
+  FairShare memory_{kMaxWatcherBytes};
 };
 
 }  // namespace synod::watch

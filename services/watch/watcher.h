@@ -14,6 +14,7 @@
 
 #include "absl/strings/string_view.h"
 #include "absl/types/span.h"
+#include "common/client_id.h"
 #include "services/kv/types.h"
 #include "services/watch/range_index.h"
 
@@ -87,6 +88,9 @@ class Watcher final : public IndexedRange {
 class Stream {
  public:
   virtual ~Stream() = default;
+
+  // Whose share of the watcher memory the stream uses. Must not change while it has watchers.
+  virtual ClientId share() const { return {}; }
 
   // All of one revision come together. False, and nothing is taken, when there is no room: all the
   // stream's watchers wait for Hub::Resume then, so that none of them gets behind the others.

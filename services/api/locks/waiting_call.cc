@@ -17,8 +17,8 @@ void WaitingCall::Begin() {
 void WaitingCall::Await(std::vector<watch::WatchRequest> any_of) {
   PostToLoop([this, any_of = std::move(any_of)]() mutable {
     if (cancelled()) return Fail(ToStatus(kv::Error::kGivenUp));
-    wait_ =
-        watches_.Await(std::move(any_of), [this](const absl::Status& status, std::string events) {
+    wait_ = watches_.Await(
+        {client(), std::move(any_of)}, [this](const absl::Status& status, std::string events) {
           PostToLoop([this, status, events = std::move(events)] {
             wait_.reset();
             BeginAnew();

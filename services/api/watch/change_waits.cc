@@ -4,26 +4,31 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/grpc/slow_clients.h"
 #include "services/api/error_table.h"
 
 namespace synod::api {
-namespace {
-
-constexpr size_t kMostWaits = 64 << 10;
-
-}  // namespace
 
 class ChangeWaits::Wait final : public watch::Stream {
  public:
-  Wait(uint64_t id, Told told, std::vector<uint64_t>* changed)
-      : told_(std::move(told)), id_(id), changed_ids_(*changed) {}
+  Wait(uint64_t id, const ClientId& client, Told told, ChangeWaits* waits)
+      : told_(std::move(told)),
+        id_(id),
+        changed_ids_(waits->changed_),
+        memory_(waits->event_memory_, client, kCountedAnswerBytes) {}
+
+  ClientId share() const override { return memory_.client(); }
 
   void Tell(const absl::Status& status) { told_(status, std::move(events_)); }
 
   bool Deliver(const watch::Watcher& watcher,
                absl::Span<const watch::Event* const> events) override {
     if (changed_) return false;
-    for (const watch::Event* event : events) absl::StrAppend(&events_, watcher.BytesOf(*event));
+    size_t bytes = 0;
+    for (const watch::Event* event : events) bytes += watcher.BytesOf(*event).size();
+    if (memory_.Resize(bytes)) {
+      for (const watch::Event* event : events) absl::StrAppend(&events_, watcher.BytesOf(*event));
+    }
     Change();
     return true;
   }
@@ -39,21 +44,21 @@ class ChangeWaits::Wait final : public watch::Stream {
   const Told told_;
   const uint64_t id_;
   std::vector<uint64_t>& changed_ids_;
+  MemoryShare memory_;
   std::string events_;
   bool changed_ = false;
 };
 
-ChangeWaits::ChangeWaits(watch::Hub* hub) : hub_(*hub) {}
+ChangeWaits::ChangeWaits(watch::Hub* hub, MemoryBudget* event_memory)
+    : hub_(*hub), event_memory_(event_memory) {}
 
 ChangeWaits::~ChangeWaits() = default;
 
-void ChangeWaits::Begin(uint64_t id, std::vector<watch::WatchRequest> any_of, kv::Revision now,
-                        Told told) {
-  const bool room = waits_.size() < kMostWaits;
+void ChangeWaits::Begin(uint64_t id, Request request, kv::Revision now, Told told) {
   auto& wait = waits_[id];
-  wait = std::make_unique<Wait>(id, std::move(told), &changed_);
-  for (watch::WatchRequest& request : any_of) {
-    if (room && hub_.Create(wait.get(), std::move(request), now).id >= 0) continue;
+  wait = std::make_unique<Wait>(id, request.client, std::move(told), this);
+  for (watch::WatchRequest& watch : request.any_of) {
+    if (hub_.Create(wait.get(), std::move(watch), now).id >= 0) continue;
     return End(id, ToStatus(group::Failure::kOverloaded));
   }
 }

@@ -13,6 +13,8 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "common/client_id.h"
+#include "common/memory_budget.h"
 #include "services/kv/types.h"
 #include "services/watch/hub.h"
 #include "services/watch/watcher.h"
@@ -22,17 +24,21 @@ namespace synod::api {
 class ChangeWaits {
  public:
   // OK: something has changed. `events` are the first of that, as the events of a WatchResponse;
-  // none when they cannot be told any more, because of a compaction: the keys must be read.
-  // Otherwise the wait has ended without a change. Runs once, and must be quick.
+  // none when they cannot be told any more, because of a compaction or a lack of memory: the keys
+  // must be read. Otherwise the wait has ended without a change. Runs once, and must be quick.
   using Told = std::function<void(const absl::Status&, std::string events)>;
 
-  // The hub outlives it.
-  explicit ChangeWaits(watch::Hub* hub);
+  // Large events are charged to `event_memory`. Both arguments outlive this object.
+  ChangeWaits(watch::Hub* hub, MemoryBudget* event_memory);
   ~ChangeWaits();
 
   // Waits for the first event that one of the requests asks for. `now` is the store's revision.
-  // ResourceExhausted when too many wait.
-  void Begin(uint64_t id, std::vector<watch::WatchRequest> any_of, kv::Revision now, Told told);
+  // Ends with ResourceExhausted if the client's share of the watcher memory is used up.
+  struct Request {
+    ClientId client{};
+    std::vector<watch::WatchRequest> any_of{};
+  };
+  void Begin(uint64_t id, Request request, kv::Revision now, Told told);
 
   // Precondition: the status is not OK. No effect when there is no such wait any more.
   void End(uint64_t id, const absl::Status& status);
@@ -45,6 +51,7 @@ class ChangeWaits {
   class Wait;
 
   watch::Hub& hub_;
+  MemoryBudget* const event_memory_;
   std::map<uint64_t, std::unique_ptr<Wait>> waits_;
   std::vector<uint64_t> changed_;
 };

@@ -59,6 +59,10 @@ WatchService::WatchService(const CallEnvironment* environment)
       hub_(EncodeEvent),
       random_(environment->self.value()),
       thread_(1, std::numeric_limits<size_t>::max()) {
+  {
+    absl::MutexLock lock(&self_->mutex);
+    self_->service = this;
+  }
   environment_.backend->OnNewState([this] {
     if (waits_.exchange(false)) thread_.Post([this] { Turn(); });
   });
@@ -66,24 +70,26 @@ WatchService::WatchService(const CallEnvironment* environment)
 
 WatchService::~WatchService() {
   environment_.backend->OnNewState(nullptr);
+  absl::MutexLock lock(&self_->mutex);
+  self_->service = nullptr;
 }
 
-void WatchService::Serve(GrpcMethods& methods) {
+void WatchService::Serve(const LoopEnvironment& environment, GrpcMethods& methods) {
   WatchStream::Owner* const owner = this;
-  methods["/etcdserverpb.Watch/Watch"] = [this, owner](const GrpcStart& start) {
-    return std::make_unique<WatchStream>(start, environment_, &large_, owner);
+  methods["/etcdserverpb.Watch/Watch"] = [this, &environment, owner](const GrpcStart& start) {
+    return std::make_unique<WatchStream>(start, environment, &large_, owner);
   };
 }
 
-uint64_t WatchService::Await(std::vector<watch::WatchRequest> any_of, ChangeWaits::Told told) {
+uint64_t WatchService::Await(ChangeWaits::Request request, ChangeWaits::Told told) {
   const uint64_t id = ++last_wait_;
   ++open_;
   auto over = [this, told = std::move(told)](const absl::Status& status, std::string events) {
     --open_;
     told(status, std::move(events));
   };
-  thread_.Post([this, id, any_of = std::move(any_of), over = std::move(over)]() mutable {
-    change_waits_.Begin(id, std::move(any_of), environment_.backend->View()->revision(),
+  thread_.Post([this, id, request = std::move(request), over = std::move(over)]() mutable {
+    change_waits_.Begin(id, std::move(request), environment_.backend->View()->revision(),
                         std::move(over));
     if (shut_down_) change_waits_.End(id, ToStatus(group::Failure::kStopped));
     Wake();
@@ -119,8 +125,14 @@ void WatchService::OnOpen(WatchStream* stream) {
   });
 }
 
-void WatchService::OnRequest(uint64_t stream, pb::WatchRequest request) {
-  Post(stream, [this, request = std::move(request)](WatchStream& open) { Answer(open, request); });
+void WatchService::OnRequest(uint64_t stream, WatchStream::Request request) {
+  thread_.Post([this, stream, request = std::move(request)]() mutable {
+    const auto found = streams_.find(stream);
+    if (found == streams_.end()) return;
+    Open& open = found->second;
+    open.backlog.push_back(std::move(request));
+    if (open.backlog.size() == 1) HandleBacklog(open, /*caught_up=*/0);
+  });
 }
 
 void WatchService::OnRoom(uint64_t stream) {
@@ -143,23 +155,41 @@ void WatchService::Post(uint64_t stream, std::function<void(WatchStream&)> task)
 
 // --- on the thread -----------------------------------------------------------------------------
 
-void WatchService::Answer(WatchStream& stream, const pb::WatchRequest& request) {
-  stream.Handled(request);
-  if (request.has_create_request()) {
-    Create(stream, request.create_request(), /*caught_up=*/false);
-  } else if (request.has_cancel_request()) {
+void WatchService::HandleBacklog(Open& open, size_t caught_up) {
+  for (size_t handled = 0; !open.backlog.empty(); ++handled) {
+    if (!Handle(*open.stream, open.backlog.front().message, handled < caught_up)) break;
+    open.stream->Handled(open.backlog.front());
+    open.backlog.pop_front();
+  }
+  if (open.backlog.empty()) return;
+  environment_.backend->AwaitReadable(
+      environment_.backend->Now() + environment_.options.request_timeout,
+      [self = self_, id = open.stream->id(), count = open.backlog.size()](group::Failure) {
+        absl::MutexLock lock(&self->mutex);
+        WatchService* const service = self->service;
+        if (service == nullptr) return;
+        service->Post(id, [service, id, count](WatchStream&) {
+          service->HandleBacklog(service->streams_[id], count);
+        });
+      });
+}
+
+bool WatchService::Handle(WatchStream& stream, const pb::WatchRequest& request, bool caught_up) {
+  if (request.has_create_request()) return Create(stream, request.create_request(), caught_up);
+  if (request.has_cancel_request()) {
     pb::WatchResponse response;
     response.set_watch_id(request.cancel_request().watch_id());
     response.set_canceled(true);
-    if (!hub_.Cancel(&stream, response.watch_id())) return;  // as etcd: no answer
+    if (!hub_.Cancel(&stream, response.watch_id())) return true;  // as etcd: no answer
     stream.Tell(environment_.backend->View()->revision(), std::move(response));
   } else if (request.has_progress_request()) {
     hub_.AskProgress(&stream);
     Wake();
   }
+  return true;
 }
 
-void WatchService::Create(WatchStream& stream, const pb::WatchCreateRequest& request,
+bool WatchService::Create(WatchStream& stream, const pb::WatchCreateRequest& request,
                           bool caught_up) {
   const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
   const kv::Revision now = view->revision();
@@ -170,20 +200,14 @@ void WatchService::Create(WatchStream& stream, const pb::WatchCreateRequest& req
     response.set_canceled(true);
     response.set_cancel_reason(std::string(why));
     stream.Tell(now, std::move(response));
+    return true;
   };
   if (request.start_revision() < 0) return refuse(ToStatus(kv::Error::kCompacted).message());
   const absl::StatusOr<kv::Asker> asker =
       FindAsker(stream.credentials(), *environment_.tokens, view->rights());
   const absl::Status refusal =
       asker.ok() ? MayWatch(*view, *asker, request.key(), request.range_end()) : asker.status();
-  if (!refusal.ok()) {
-    if (caught_up) return refuse(GoText(refusal));
-    return environment_.backend->AwaitReadable(
-        environment_.backend->Now() + environment_.options.request_timeout,
-        [this, id = stream.id(), request](group::Failure) {
-          Post(id, [this, request](WatchStream& open) { Create(open, request, true); });
-        });
-  }
+  if (!refusal.ok()) return caught_up && refuse(GoText(refusal));
   const watch::Hub::Created created = hub_.Create(&stream, FromProto(request), now);
   switch (created.refusal) {
     case watch::Hub::Refusal::kNone:
@@ -193,24 +217,32 @@ void WatchService::Create(WatchStream& stream, const pb::WatchCreateRequest& req
     case watch::Hub::Refusal::kDuplicateId:
       return refuse("mvcc: duplicate watch ID provided on the WatchStream");
     case watch::Hub::Refusal::kTooMany:
-      return refuse("synod: this node has its most watchers: cancel some, or ask another one");
+      return refuse(absl::StrCat("synod: this client's share of the watcher memory (",
+                                 watch::Hub::kMaxWatcherBytes >> 20,
+                                 " MiB) is used up; cancel watches or use another endpoint"));
   }
-  streams_[stream.id()].user = asker->user;
+  kv::Asker& principal = streams_[stream.id()].principal;
+  if (principal.user.empty()) principal = *asker;
   response.set_watch_id(created.id);
   stream.Tell(now, std::move(response));
   Wake();
+  return true;
 }
 
-// By the user's name alone: a stream outlives the token that it began with.
+// A stream outlives the expiry of its token, but not the password that the token was issued for.
 void WatchService::CheckRights(const kv::ReadView& view) {
   const kv::Rights& rights = view.rights();
-  const RightsMark mark{rights.enabled(), rights.revision()};
+  const AuthVersion mark = VersionOf(rights);
   if (std::exchange(rights_, mark) == mark || !rights.enabled()) return;
-  for (auto& [id, open] : streams_) {
+  for (auto next = streams_.begin(); next != streams_.end();) {
+    const Open& open = (next++)->second;
+    if (!open.principal.user.empty() && !IsCurrent(open.principal, rights)) {
+      End(*open.stream, ToStatus(errors::kInvalidAuthToken));
+      continue;
+    }
     for (const watch::Watcher* watcher : hub_.WatchersOf(*open.stream)) {
       const watch::WatchRequest& wanted = watcher->request;
-      const absl::Status refusal =
-          MayWatch(view, {open.user, rights.revision()}, wanted.key, wanted.range_end);
+      const absl::Status refusal = MayWatch(view, open.principal, wanted.key, wanted.range_end);
       if (refusal.ok()) continue;
       pb::WatchResponse response;
       response.set_watch_id(wanted.id);

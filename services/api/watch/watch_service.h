@@ -5,7 +5,7 @@
 // neither the writes nor the loops wait for a watcher.
 //
 // While authentication is on, a watcher sees what its client may read now: unlike etcd's it ends
-// when the right does.
+// when the right does. A stream ends when its user is deleted or gets a new password.
 //
 // Thread-safety: all methods from any thread.
 #ifndef SYNOD_SERVICES_API_WATCH_WATCH_SERVICE_H_
@@ -15,11 +15,15 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <list>
 #include <map>
+#include <memory>
 #include <string>
 #include <vector>
 
+#include "absl/base/thread_annotations.h"
 #include "absl/status/status.h"
+#include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/grpc/service.h"
 #include "common/memory_budget.h"
@@ -40,10 +44,10 @@ class WatchService final : private WatchStream::Owner {
   ~WatchService() override;
 
   // Adds the method; the service outlives its calls.
-  void Serve(GrpcMethods& methods);
+  void Serve(const LoopEnvironment& environment, GrpcMethods& methods);
 
   // ChangeWaits::Begin on the service's thread, where `told` runs. Returns the wait's id.
-  uint64_t Await(std::vector<watch::WatchRequest> any_of, ChangeWaits::Told told);
+  uint64_t Await(ChangeWaits::Request request, ChangeWaits::Told told);
   // Ends it with Cancelled, unless it has ended.
   void Forget(uint64_t wait);
 
@@ -59,19 +63,20 @@ class WatchService final : private WatchStream::Owner {
   struct Open {
     WatchStream* stream = nullptr;
     absl::Duration next_progress;  // of the backend's clock
-    std::string user{};            // who has signed in; empty: nobody
+    kv::Asker principal{};         // The creator of the watchers; empty without authentication.
+    // Clients match responses to requests by order, so requests wait here while the first of them
+    // waits for a linearizable read.
+    std::list<WatchStream::Request> backlog{};
   };
 
-  // Of the rights, what tells that they have changed.
-  struct RightsMark {
-    bool enabled = false;
-    uint64_t revision = 0;
-
-    bool operator==(const RightsMark&) const = default;
+  // Lets a linearizable read complete after the service has been destroyed.
+  struct WeakRef {
+    absl::Mutex mutex;
+    WatchService* service ABSL_GUARDED_BY(mutex) = nullptr;
   };
 
   void OnOpen(WatchStream* stream) override;
-  void OnRequest(uint64_t stream, etcdserverpb::WatchRequest request) override;
+  void OnRequest(uint64_t stream, WatchStream::Request request) override;
   void OnRoom(uint64_t stream) override;
   void OnOver(uint64_t stream, const absl::Status& status) override;
 
@@ -79,9 +84,13 @@ class WatchService final : private WatchStream::Owner {
   void Post(uint64_t stream, std::function<void(WatchStream&)> task);
 
   // What follows is the thread's.
-  void Answer(WatchStream& stream, const etcdserverpb::WatchRequest& request);
-  // `caught_up`: whether this replica knows every change of rights made before the request.
-  void Create(WatchStream& stream, const etcdserverpb::WatchCreateRequest& request, bool caught_up);
+  // Handles requests in order until one must wait. The first `caught_up` of them arrived before a
+  // linearizable read that has completed.
+  void HandleBacklog(Open& open, size_t caught_up);
+  // These return false, without any effect, if the request would be denied and `caught_up` is
+  // false.
+  bool Handle(WatchStream& stream, const etcdserverpb::WatchRequest& request, bool caught_up);
+  bool Create(WatchStream& stream, const etcdserverpb::WatchCreateRequest& request, bool caught_up);
   // Ends the watchers whose clients may not see any more what they watch.
   void CheckRights(const kv::ReadView& view);
   void TellDue();
@@ -95,15 +104,16 @@ class WatchService final : private WatchStream::Owner {
   const CallEnvironment& environment_;
   MemoryBudget large_;  // of the events that slow clients have not read
   watch::Hub hub_;
-  ChangeWaits change_waits_{&hub_};
+  ChangeWaits change_waits_{&hub_, &large_};
   std::map<uint64_t, Open> streams_;
   Random random_;
-  RightsMark rights_;  // that the watchers were checked by
+  AuthVersion rights_;  // that the watchers were checked by
   bool shut_down_ = false;
   bool awake_ = false;              // a turn is on its way
   std::atomic<bool> waits_{false};  // for the state machine to apply something
   std::atomic<uint64_t> last_wait_{0};
   std::atomic<size_t> open_{0};  // streams and waits
+  const std::shared_ptr<WeakRef> self_ = std::make_shared<WeakRef>();
   WorkPool thread_;
 };
 

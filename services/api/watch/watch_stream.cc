@@ -1,5 +1,6 @@
 #include "services/api/watch/watch_stream.h"
 
+#include <atomic>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -20,15 +21,11 @@ constexpr size_t kRoom = 256 << 10;
 constexpr size_t kMostWaiting = 4 << 20;
 
 // Of requests that wait to be dealt with; one always may.
-constexpr size_t kMostAskedBytes = 4 << 20;
-constexpr size_t kWatchRequestOverheadBytes = 64;  // of any
+constexpr size_t kMaxPendingBytes = 16 << 20;
+constexpr size_t kQueuedRequestBytes = 128;  // The cost of queueing an empty request.
 
 // Beside --max-request-bytes, where fragments end (etcd: embed/config.go).
 constexpr size_t kFragmentOverhead = 512 << 10;
-
-size_t CostOf(const pb::WatchRequest& request) {
-  return kWatchRequestOverheadBytes + request.ByteSizeLong();
-}
 
 uint64_t NextId() {
   static std::atomic<uint64_t> last{0};
@@ -46,18 +43,26 @@ std::string EncodeEvent(const kv::Change& change, bool with_previous) {
   return response.SerializeAsString();
 }
 
-WatchStream::WatchStream(const GrpcStart& start, const CallEnvironment& environment,
+WatchStream::WatchStream(const GrpcStart& start, const LoopEnvironment& environment,
                          MemoryBudget* large, Owner* owner)
-    : GrpcCall(start),
-      environment_(environment),
+    : AdmittedCall(environment, Method::kWatch, start),
+      environment_(environment.server),
       owner_(owner),
       id_(NextId()),
-      certificate_name_(environment.CertificateName(start)),
-      large_(large, client()) {}
+      large_(large, client()),
+      pending_memory_(&environment.server.requests, client(), kCountedRequestBytes),
+      control_memory_(large, client(), kCountedRequestBytes) {}
 
 // --- the client's ------------------------------------------------------------------------------
 
-void WatchStream::OnStart() {
+void WatchStream::OnAdmitted() {
+  {
+    absl::MutexLock lock(&mutex_);
+    for (MemoryShare* memory : {&large_, &pending_memory_, &control_memory_}) {
+      memory->Reassign(client());
+    }
+  }
+  opened_ = true;
   owner_->OnOpen(this);
   if (!IsUtf8(Metadata("client-api-version"))) {
     return owner_->OnOver(id_, ToStatus(errors::kInvalidClientApiVersion));
@@ -68,21 +73,27 @@ void WatchStream::OnStart() {
 }
 
 void WatchStream::OnMessage(absl::string_view bytes) {
-  pb::WatchRequest request;
-  if (!request.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
-    return owner_->OnOver(id_, absl::InvalidArgumentError("synod: the request cannot be parsed"));
-  }
-  const size_t cost = CostOf(request);
-  const size_t asked = asked_bytes_.fetch_add(cost);
-  if (asked > 0 && asked + cost > kMostAskedBytes) {
-    return owner_->OnOver(id_, absl::ResourceExhaustedError(
-                                   "synod: too many requests at once on one watch stream: wait for "
-                                   "the answers"));
+  Request request;
+  const absl::StatusOr<size_t> decoded = Decode(bytes, request.message);
+  if (!decoded.ok()) return GiveUp(decoded.status());
+  request.bytes = kQueuedRequestBytes + *decoded;
+  if (!ReserveRequest(request.bytes)) {
+    return GiveUp(absl::ResourceExhaustedError(
+        "synod: too many requests at once on one watch stream; wait for the responses"));
   }
   owner_->OnRequest(id_, std::move(request));
 }
 
+bool WatchStream::ReserveRequest(size_t bytes) {
+  absl::MutexLock lock(&mutex_);
+  if (pending_bytes_ > 0 && pending_bytes_ + bytes > kMaxPendingBytes) return false;
+  if (!pending_memory_.Resize(pending_bytes_ + bytes)) return false;
+  pending_bytes_ += bytes;
+  return true;
+}
+
 void WatchStream::OnCancel() {
+  if (!opened_) return End(ToStatus(errors::kWatchCanceled));
   owner_->OnOver(id_, ToStatus(errors::kWatchCanceled));
 }
 
@@ -91,6 +102,8 @@ void WatchStream::OnAllSent() {
     absl::MutexLock lock(&mutex_);
     sending_ = false;
     large_.Resize(waiting_.large);
+    control_bytes_ = waiting_.control;
+    control_memory_.Resize(control_bytes_);
     if (ended_) return;
     SendNext();
     if (!std::exchange(refused_, false)) return;
@@ -106,8 +119,10 @@ bool WatchStream::MayBeReadSlowly() const {
 
 // --- the watch thread's ------------------------------------------------------------------------
 
-void WatchStream::Handled(const pb::WatchRequest& request) {
-  asked_bytes_.fetch_sub(CostOf(request));
+void WatchStream::Handled(const Request& request) {
+  absl::MutexLock lock(&mutex_);
+  pending_bytes_ -= request.bytes;
+  pending_memory_.Resize(pending_bytes_);
 }
 
 void WatchStream::FillHeader(kv::Revision revision, pb::WatchResponse& response) const {
@@ -122,18 +137,23 @@ void WatchStream::SendNext() {
   if (sending_ || waiting_.bytes.empty()) return;
   sending_ = true;
   waiting_.large = 0;
+  waiting_.control = 0;
   Send(std::exchange(waiting_.bytes, {}));
 }
 
 void WatchStream::Tell(kv::Revision revision, pb::WatchResponse response) {
   FillHeader(revision, response);
+  const std::string frame = GrpcFrame(response);
   {
     absl::MutexLock lock(&mutex_);
     if (ended_) return;
-    if (waiting_.bytes.size() - waiting_.large <= kMostWaiting) {
-      waiting_.bytes.append(GrpcFrame(response));
+    if (waiting_.control <= kMostWaiting && control_memory_.Resize(control_bytes_ + frame.size())) {
+      control_bytes_ += frame.size();
+      waiting_.control += frame.size();
+      waiting_.bytes.append(frame);
       return SendNext();
     }
+    ended_ = true;  // Later responses must not follow the one that is dropped.
   }
   owner_->OnOver(id_, absl::ResourceExhaustedError(
                           "synod: read the answers before asking more on a watch stream"));

@@ -10,7 +10,6 @@
 #ifndef SYNOD_SERVICES_API_WATCH_WATCH_STREAM_H_
 #define SYNOD_SERVICES_API_WATCH_WATCH_STREAM_H_
 
-#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <string>
@@ -23,7 +22,7 @@
 #include "common/grpc/server_call.h"
 #include "common/memory_budget.h"
 #include "etcd/watch.pb.h"
-#include "services/api/auth/credentials.h"
+#include "services/api/admitted_call.h"
 #include "services/api/call.h"
 #include "services/kv/changes.h"
 #include "services/watch/watcher.h"
@@ -33,35 +32,38 @@ namespace synod::api {
 // An event, as a piece of a WatchResponse.
 std::string EncodeEvent(const kv::Change& change, bool with_previous);
 
-class WatchStream final : public GrpcCall, public watch::Stream {
+class WatchStream final : public AdmittedCall, public watch::Stream {
  public:
+  struct Request {
+    etcdserverpb::WatchRequest message;
+    size_t bytes = 0;  // The memory that it takes, charged until Handled().
+  };
+
   // What the stream belongs to; outlives it. Called on the event loop; must be quick.
   class Owner {
    public:
     virtual ~Owner() = default;
     virtual void OnOpen(WatchStream* stream) = 0;
     // `stream` names it from now on: it may be gone when the owner gets there.
-    virtual void OnRequest(uint64_t stream, etcdserverpb::WatchRequest request) = 0;
+    virtual void OnRequest(uint64_t stream, Request request) = 0;
     virtual void OnRoom(uint64_t stream) = 0;
     // To be answered by End.
     virtual void OnOver(uint64_t stream, const absl::Status& status) = 0;
   };
 
   // `large` is what large events of all streams may take; both outlive the stream.
-  WatchStream(const GrpcStart& start, const CallEnvironment& environment, MemoryBudget* large,
+  WatchStream(const GrpcStart& start, const LoopEnvironment& environment, MemoryBudget* large,
               Owner* owner);
 
   uint64_t id() const { return id_; }
-  Credentials credentials() const {
-    return {Metadata("token"), Metadata("authorization"), certificate_name_};
-  }
+  ClientId share() const override { return client(); }
   // The client wants no events from a node that has lost touch with the cluster.
   bool needs_leader() const { return Metadata("hasleader") == "true"; }
 
   // A response with a header of this revision, whether there is room or not.
   void Tell(kv::Revision revision, etcdserverpb::WatchResponse response);
   // A request has been dealt with.
-  void Handled(const etcdserverpb::WatchRequest& request);
+  void Handled(const Request& request);
   // Last of all: the stream may be gone when this returns.
   void End(const absl::Status& status);
   // Whether Deliver refused for want of memory that others have, not of room: nobody will tell.
@@ -78,16 +80,18 @@ class WatchStream final : public GrpcCall, public watch::Stream {
   struct Frames {
     std::string bytes{};
     size_t large = 0;
+    size_t control = 0;  // Bytes of responses without events.
   };
 
   bool MayBeReadSlowly() const override;
-  void OnStart() override;
+  void OnAdmitted() override;
   void OnMessage(absl::string_view bytes) override;
   // etcd's streams go on when the client has nothing more to ask.
   void OnHalfClose() override {}
   void OnAllSent() override;
   void OnCancel() override;
 
+  bool ReserveRequest(size_t bytes);
   void FillHeader(kv::Revision revision, etcdserverpb::WatchResponse& response) const;
   void AddResponse(const watch::Watcher& watcher, absl::Span<const watch::Event* const> events,
                    bool more, std::string& frames) const;
@@ -96,12 +100,15 @@ class WatchStream final : public GrpcCall, public watch::Stream {
   const CallEnvironment& environment_;
   Owner* const owner_;
   const uint64_t id_;
-  const std::string certificate_name_;
-  std::atomic<size_t> asked_bytes_{0};  // of requests not dealt with
+  bool opened_ = false;  // The owner knows the stream. Used on the event loop only.
 
   mutable absl::Mutex mutex_;
   Frames waiting_ ABSL_GUARDED_BY(mutex_);
   MemoryShare large_ ABSL_GUARDED_BY(mutex_);  // of what waits, and what is being sent
+  size_t pending_bytes_ ABSL_GUARDED_BY(mutex_) = 0;  // Requests that have not been handled.
+  MemoryShare pending_memory_ ABSL_GUARDED_BY(mutex_);
+  size_t control_bytes_ ABSL_GUARDED_BY(mutex_) = 0;  // Frames::control, waiting or being sent.
+  MemoryShare control_memory_ ABSL_GUARDED_BY(mutex_);
   bool sending_ ABSL_GUARDED_BY(mutex_) = false;
   bool refused_ ABSL_GUARDED_BY(mutex_) = false;
   bool ended_ ABSL_GUARDED_BY(mutex_) = false;

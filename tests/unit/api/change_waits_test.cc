@@ -17,7 +17,7 @@ class ChangeWaitsTest : public ::testing::Test {
  protected:
   // Notes "ID STATUS", and "+" when there are events.
   void Begin(uint64_t id, watch::WatchRequest request) {
-    waits.Begin(id, {std::move(request)}, node.View()->revision(),
+    waits.Begin(id, {.any_of = {std::move(request)}}, node.View()->revision(),
                 [this, id](const absl::Status& status, const std::string& events) {
                   told.push_back(absl::StrCat(id, " ", absl::StatusCodeToString(status.code()),
                                               events.empty() ? "" : "+"));
@@ -31,7 +31,8 @@ class ChangeWaitsTest : public ::testing::Test {
 
   TestNode node;
   watch::Hub hub{EncodeEvent};
-  ChangeWaits waits{&hub};
+  MemoryBudget event_memory{1 << 20};
+  ChangeWaits waits{&hub, &event_memory};
   std::vector<std::string> told;
 };
 
@@ -58,11 +59,19 @@ TEST_F(ChangeWaitsTest, WhatIsCompactedHasChanged) {
   EXPECT_EQ(told, std::vector<std::string>{"1 OK"});
 }
 
-TEST_F(ChangeWaitsTest, ThereIsAMost) {
-  for (uint64_t id = 0; id < 64 << 10; ++id) Begin(id, {.key = "a"});
-  EXPECT_TRUE(told.empty());
-  Begin(64 << 10, {.key = "a"});
-  EXPECT_EQ(told, std::vector<std::string>{"65536 RESOURCE_EXHAUSTED"});
+TEST_F(ChangeWaitsTest, RejectsWaitsBeyondTheWatcherMemory) {
+  const std::string key(1 << 20, 'k');
+  uint64_t id = 0;
+  while (told.empty() && id < 100) Begin(++id, {.key = key});
+  EXPECT_EQ(told, std::vector<std::string>{absl::StrCat(id, " RESOURCE_EXHAUSTED")});
+}
+
+TEST_F(ChangeWaitsTest, ReportsAChangeWithoutItsEventsWhenMemoryIsShort) {
+  for (uint64_t id = 1; id <= 2; ++id) Begin(id, {.key = "a"});
+  node.Apply(kv::PutRequest{.key = "a", .value = std::string(600'000, 'v')});
+  Turn();
+  ASSERT_EQ(told.size(), 2u);
+  EXPECT_NE(told[0].back() == '+', told[1].back() == '+');
 }
 
 }  // namespace
