@@ -6,7 +6,7 @@ synod_library(api
   SOURCES
     admitted_call.cc call.cc client_server.cc cluster_service.cc error_table.cc etcd_codec.cc
     kv_service.cc large_reads.cc lease_service.cc maintenance_service.cc read_gate.cc
-    reflection_service.cc snapshot_service.cc
+    reflection_service.cc snapshot_service.cc startup_gate.cc
     write_queue.cc write_scheduler.cc
     auth/auth_service.cc auth/credentials.cc auth/passwords.cc auth/revocation_monitor.cc
     auth/signing_key.cc auth/tokens.cc

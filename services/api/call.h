@@ -36,6 +36,7 @@
 #include "services/api/client_server.h"
 #include "services/api/large_reads.h"
 #include "services/api/read_gate.h"
+#include "services/api/startup_gate.h"
 #include "services/api/write_scheduler.h"
 #include "services/kv/auth/access.h"
 
@@ -56,6 +57,8 @@ struct CallEnvironment {
   ClusterId cluster;
   NodeId self;
   std::string name;
+
+  StartupGate startup;
 
   // Each may use those before it.
   MemoryBudget requests;
@@ -99,6 +102,7 @@ class Call : public AdmittedCall {
 
   Backend& backend() { return *environment_.backend; }
   const ClientServerOptions& options() const { return environment_.options; }
+  bool starting() const { return !environment_.startup.is_open(); }
 
   // Reads the request's metadata. Not OK: complete the call with it.
   //   client-api-version    must be UTF-8; nothing else is made of it

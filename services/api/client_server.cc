@@ -39,6 +39,7 @@ constexpr size_t kJsonBytes = 192 << 20;
 constexpr size_t kDecodingBytesPerTxnOp = 64 << 10;
 
 constexpr absl::Duration kHealthInterval = absl::Milliseconds(200);
+constexpr absl::Duration kStartupInterval = absl::Milliseconds(20);
 
 HttpServerOptions ServerOptions(const ClientServerOptions& options) {
   HttpServerOptions server;
@@ -136,14 +137,17 @@ class GrpcClientServer final : public ClientServer {
       if (status.leader) led_at_ = now;
       const bool keeps_up = status.quorum_contact_age <= limits.quorum_contact_limit &&
                             status.stalled_for <= limits.stall_limit;
-      health_.SetServing(keeps_up && now - led_at_ <= limits.leader_gap);
+      environment_.startup.Probe(*environment_.backend, limits.request_timeout);
+      const bool started = ready();
+      health_.SetServing(started && keeps_up && now - led_at_ <= limits.leader_gap);
       watch_.Look(keeps_up && now - led_at_ <= limits.quorum_contact_limit);
-      return std::min(kHealthInterval, view_.Publish(changed));
+      return std::min(started ? kHealthInterval : kStartupInterval, view_.Publish(changed));
     });
     return absl::OkStatus();
   }
 
   std::vector<uint16_t> ports() const override { return server_->ports(); }
+  bool ready() const override { return environment_.startup.is_open(); }
 
   void Shutdown(absl::Duration grace) override {
     health_.Shutdown();

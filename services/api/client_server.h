@@ -84,6 +84,9 @@ class ClientServer {
 
   virtual std::vector<uint16_t> ports() const = 0;
 
+  // Whether a linearizable read has succeeded since the start (startup_gate.h).
+  virtual bool ready() const = 0;
+
   // Health turns NOT_SERVING and streams end; calls under way may finish until the deadline, then
   // are cancelled. Returns when all are done, which a cancelled call is only once the backend has
   // answered: let it answer with kStopped by then. The destructor does this without grace.

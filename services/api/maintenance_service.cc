@@ -34,9 +34,25 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
 
   // Answered from what this member knows, leader or not; hence no Admit. As a range, because the
   // size is looked for in all files.
-  void Begin() override { BeginRead(/*linearizable=*/false, ReadKind::kRange); }
+  void Begin() override {
+    starting() ? ReplyWhileStarting() : BeginRead(/*linearizable=*/false, ReadKind::kRange);
+  }
 
  private:
+  // The caller cannot be authorized yet, so this reports nothing about the data or other members.
+  void ReplyWhileStarting() {
+    const NodeStatus status = backend().Status();
+    response_.set_version(kEtcdVersion);
+    if (!status.leader) {
+      response_.add_errors(std::string(ToStatus(group::Failure::kNoLeader).message()));
+    }
+    response_.add_errors(std::string(StillStarting().message()));
+    for (const group::Member& member : status.members) {
+      if (member.id == status.self) response_.set_islearner(member.non_voting);
+    }
+    Reply(/*revision=*/0);
+  }
+
   void Read(const kv::ReadView& view) override {
     const NodeStatus status = backend().Status();
     response_.set_version(kEtcdVersion);

@@ -7,6 +7,7 @@
 #include <chrono>
 #include <memory>
 #include <string>
+#include <thread>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -24,6 +25,8 @@ class ServedNode {
     auto started = ClientServer::Start(std::move(options), &node);
     EXPECT_TRUE(started.ok()) << started.status();
     server = *std::move(started);
+    // The first linearizable read must not run into a failure that the test is about to set up.
+    while (!server->ready()) std::this_thread::yield();
     channel = grpc::CreateChannel(address(), grpc::InsecureChannelCredentials());
   }
 
