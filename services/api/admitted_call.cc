@@ -55,6 +55,7 @@ void AdmittedCall::OnStart() {
 
 void AdmittedCall::TryAdmit(std::optional<group::Failure> read) {
   const CallEnvironment& server = loop_environment_.server;
+  if (!server.startup.is_open()) return AdmitWhileStarting(read);
   if (IsPublic(etcd_method_)) return Accept(/*anonymous=*/true);
   const std::shared_ptr<const kv::ReadView> view = server.backend->View();
   if (!view->rights().enabled()) return Accept(/*anonymous=*/false);
@@ -71,6 +72,23 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read) {
   if (!RequiresUser(etcd_method_)) return Accept(/*anonymous=*/true);
   const bool final_verdict = *read == group::Failure::kNone || IsQuorumUnavailable(*read);
   Reject(final_verdict ? principal.status() : ToStatus(*read));
+}
+
+void AdmittedCall::AdmitWhileStarting(std::optional<group::Failure> read) {
+  CallEnvironment& server = loop_environment_.server;
+  const bool is_status = etcd_method_ == Method::kStatus;
+  if (!read.has_value()) {
+    constexpr absl::Duration kMaxStatusWait = absl::Milliseconds(200);
+    return RetryAfterRead(is_status ? kMaxStatusWait : server.options.quorum_contact_limit);
+  }
+  if (*read == group::Failure::kNone) {
+    server.startup.Open();
+    return TryAdmit(read);
+  }
+  if (is_status) return Accept(/*anonymous=*/true);  // It has a minimal form for this case.
+  const bool has_etcd_text =
+      *read == group::Failure::kNoLeader || *read == group::Failure::kStopped;
+  Reject(has_etcd_text ? ToStatus(*read) : StillStarting());
 }
 
 void AdmittedCall::RetryAfterRead(absl::Duration max_wait) {

@@ -62,6 +62,9 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
 
   // `read` is the result of the linearizable read that this call waited for, if it did.
   void TryAdmit(std::optional<group::Failure> read);
+  // Handles a call that arrives before the member's first linearizable read. The call waits briefly
+  // for such a read, so that a client that connects during the first election sees no error.
+  void AdmitWhileStarting(std::optional<group::Failure> read);
   void RetryAfterRead(absl::Duration max_wait);
   void Accept(bool anonymous);
   // Like Identify(), but a caller without credentials is an error.
