@@ -1,10 +1,8 @@
 // Signing in, and what it is good for: every method as a client with and without a token meets it.
 #include <gmock/gmock.h>
-#include <grpcpp/generic/generic_stub.h>
 #include <gtest/gtest.h>
 
 #include <csignal>
-#include <map>
 #include <memory>
 #include <string>
 #include <utility>
@@ -14,11 +12,7 @@
 #include "common/log/log.h"
 #include "common/tls/tls_context.h"
 #include "etcd/auth.grpc.pb.h"
-#include "etcd/cluster.pb.h"
-#include "etcd/election.pb.h"
 #include "etcd/lease.grpc.pb.h"
-#include "etcd/lock.pb.h"
-#include "etcd/maintenance.pb.h"
 #include "etcd/watch.grpc.pb.h"
 #include "services/api/auth/passwords.h"
 #include "tests/support/process.h"
@@ -183,78 +177,6 @@ TEST(AuthServiceTest, AMemberThatIsBehindRefusesNothingThatIsAllowed) {
   EXPECT_EQ(guarded.Put(ahead.Token("v"), "k"), kDenied);
 }
 
-// One message, and how the call ends; whatever kind of method it is.
-grpc::Status CallWith(const std::string& bytes, const std::string& path,
-                      const std::shared_ptr<grpc::Channel>& channel) {
-  grpc::GenericStub stub(channel);
-  Context context;
-  grpc::CompletionQueue queue;
-  const auto await = [&queue] {
-    void* tag = nullptr;
-    bool ok = false;
-    return queue.Next(&tag, &ok) && ok;
-  };
-  const auto call = stub.PrepareCall(&context, path, &queue);
-  call->StartCall(nullptr);
-  await();
-  const grpc::Slice slice(bytes);
-  call->WriteLast(grpc::ByteBuffer(&slice, 1), grpc::WriteOptions(), nullptr);
-  await();
-  grpc::ByteBuffer response;
-  do {
-    call->Read(&response, nullptr);
-  } while (await());
-  grpc::Status status;
-  call->Finish(&status, nullptr);
-  await();
-  return status;
-}
-
-// Of everything that etcd has. What comes to be served must ask, too, or stand here with a reason.
-TEST(AuthServiceTest, EveryMethodWantsToKnowWhoAsks) {
-  Guarded guarded;
-  const std::map<std::string, std::string> others = {
-      {"/etcdserverpb.Auth/AuthStatus", ""},
-      {"/etcdserverpb.Auth/Authenticate",
-       "etcdserver: authentication failed, invalid user ID or password"}};
-  // A key "\x1a\x01k", or a message whose third field is "k". Where that is no request that could
-  // pass, there is one here.
-  const std::string usual("\n\x03\x1a\x01k", 5);
-  const std::map<std::string, std::string> requests = {
-      {"/etcdserverpb.Cluster/MemberAdd", "\n\x0ahttp://a:1"},
-      {"/etcdserverpb.Cluster/MemberUpdate", "\x12\x0ahttp://a:1"},
-      {"/etcdserverpb.Maintenance/Downgrade",
-       "\x12\x05"
-       "3.6.0"},
-      {"/v3electionpb.Election/Proclaim", "\n\x03\x12\x01k"},
-      {"/v3electionpb.Election/Resign", "\n\x03\x12\x01k"},
-      {"/etcdserverpb.Auth/RoleGrantPermission", std::string("\x12\0", 2)}};
-  int served = 0;
-  for (const google::protobuf::Descriptor* message :
-       {pb::RangeRequest::descriptor(), pb::WatchRequest::descriptor(),
-        pb::LeaseGrantRequest::descriptor(), pb::MemberAddRequest::descriptor(),
-        pb::AlarmRequest::descriptor(), pb::AuthEnableRequest::descriptor(),
-        v3lockpb::LockRequest::descriptor(), v3electionpb::CampaignRequest::descriptor()}) {
-    const google::protobuf::ServiceDescriptor& service = *message->file()->service(0);
-    for (int i = 0; i < service.method_count(); ++i) {
-      const std::string path =
-          absl::StrCat("/", service.full_name(), "/", service.method(i)->name());
-      if (path == "/etcdserverpb.Watch/Watch") continue;  // refuses watches, not the stream
-      const auto other = others.find(path);
-      const auto request = requests.find(path);
-      const grpc::Status status = CallWith(request == requests.end() ? usual : request->second,
-                                           path, guarded.served.channel);
-      if (status.error_code() == grpc::StatusCode::UNIMPLEMENTED) continue;
-      // By itself: locks and elections have etcd's texts without their codes.
-      EXPECT_EQ(status.error_message(),
-                other == others.end() ? "etcdserver: user name is empty" : other->second)
-          << path;
-      ++served;
-    }
-  }
-  EXPECT_GE(served, kMethodCount);
-}
-
 TEST(AuthServiceTest, UsersAndRolesAreManagedByRoot) {
   Guarded guarded;
   const auto add = [&](const std::string& token, const std::string& name,
@@ -317,11 +239,6 @@ TEST(AuthServiceTest, AWatchLastsAsLongAsTheRight) {
   guarded.served.node.Apply(kv::PutRequest{.key = "k", .value = "seen"});
   ASSERT_TRUE(stream->Read(&response));
   EXPECT_EQ(response.events(0).kv().value(), "seen");
-  // A new password is no reason to end it.
-  guarded.Change(kv::ChangePassword{"u", "hash"});
-  guarded.served.node.Apply(kv::PutRequest{.key = "k", .value = "seen, too"});
-  ASSERT_TRUE(stream->Read(&response));
-  EXPECT_EQ(response.events_size(), 1);
 
   guarded.Change(kv::RevokeRole{"u", "r"});
   guarded.served.node.Apply(kv::PutRequest{.key = "k", .value = "not seen"});

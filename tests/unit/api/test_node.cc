@@ -256,6 +256,7 @@ kv::Result TestNode::ApplyNext(const kv::Command& command) {
 void TestNode::Propose(kv::Command command, absl::Duration deadline, group::ProposeDone done) {
   Enqueue(deadline, [this, command = std::move(command),
                      done = std::move(done)](group::Failure failure) {
+    ApplyMissing();
     done(failure == group::Failure::kNone ? group::ProposeOutcome{failure, ApplyNext(command)}
                                           : group::ProposeOutcome{failure, {}});
   });
@@ -266,14 +267,18 @@ void TestNode::ApplyWhenAwaited(const kv::Request& request) {
   missing_ = request;
 }
 
+void TestNode::ApplyMissing() {
+  std::optional<kv::Request> missing;
+  {
+    absl::MutexLock lock(&mutex_);
+    missing.swap(missing_);
+  }
+  if (missing) ApplyNext({*missing, kOfMember});
+}
+
 void TestNode::AwaitReadable(absl::Duration deadline, group::ReadableDone done) {
   Enqueue(deadline, [this, done = std::move(done)](group::Failure failure) {
-    std::optional<kv::Request> missing;
-    {
-      absl::MutexLock lock(&mutex_);
-      missing.swap(missing_);
-    }
-    if (missing) ApplyNext({*missing, kOfMember});
+    ApplyMissing();
     done(failure);
   });
 }

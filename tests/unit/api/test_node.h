@@ -105,6 +105,7 @@ class TestNode final : public Backend {
   bool Hold(kv::GiveUp give_up) const;  // false when given up
   void Run();
   void Change(const std::function<void()>& change);
+  void ApplyMissing();  // The request of ApplyWhenAwaited(), which also precedes any proposal.
   kv::Result ApplyNext(const kv::Command& command);
 
   SystemClock clock_;

@@ -108,6 +108,13 @@ TEST_F(TokensTest, NothingElseIsAToken) {
   }
 }
 
+TEST_F(TokensTest, AnUnsignedHeaderIsNotParsed) {
+  constexpr size_t kDepth = 1'000'000;  // Enough to overflow the stack of a recursive copy.
+  const std::string header =
+      absl::StrCat("{\"alg\":", std::string(kDepth, '['), std::string(kDepth, ']'), "}");
+  EXPECT_FALSE(Make("simple")->Read(absl::WebSafeBase64Escape(header) + "..", rights_));
+}
+
 TEST_F(TokensTest, KeysOfTheOperatorsSignByEveryAlgorithm) {
   const std::string secret = directory_ / "secret";
   testing::WriteFile(secret, "a secret of the operator's");
@@ -160,6 +167,11 @@ TEST_F(TokensTest, OptionsThatCannotWorkAreRefused) {
     EXPECT_EQ(tokens.status().code(), absl::StatusCode::kInvalidArgument) << option;
     EXPECT_THAT(std::string(tokens.status().message()), HasSubstr(problem)) << option;
   }
+}
+
+TEST(PasswordsTest, OnlyBcryptHashesMatch) {
+  // The MD5-crypt hash of "password".
+  EXPECT_FALSE(IsPassword("password", "$1$salt$qJH7.N4xYta3aEG/dfqo/0"));
 }
 
 TEST(PasswordsTest, AreHashedAsEtcdDoes) {

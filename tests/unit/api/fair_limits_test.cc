@@ -1,0 +1,161 @@
+// One principal uses up its share of a limit, and another one is still served.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <deque>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "etcd/auth.pb.h"
+#include "etcd/kv.pb.h"
+#include "etcd/lock.pb.h"
+#include "etcd/watch.pb.h"
+#include "tests/unit/api/auth_fixture.h"
+
+namespace synod::api {
+namespace {
+
+using etcd::Method;
+using ::testing::HasSubstr;
+using ::testing::StartsWith;
+
+class FairLimitsTest : public AuthFixture {
+ protected:
+  // Creates a watcher on a new stream. Returns the reason if it is rejected.
+  static std::string Watch(RawClient& client, std::string key) {
+    etcdserverpb::WatchRequest request;
+    request.mutable_create_request()->set_key(std::move(key));
+    const int32_t id = client.Start(Method::kWatch, GrpcFrame(request), /*end=*/false);
+    const auto responses = client.AwaitMessages<etcdserverpb::WatchResponse>(id, 1);
+    return responses.empty() ? client.AwaitStatus(id) : responses[0].cancel_reason();
+  }
+
+  static int32_t StartLogin(RawClient& client, const std::string& user,
+                            const std::string& password) {
+    etcdserverpb::AuthenticateRequest request;
+    request.set_name(user);
+    request.set_password(password);
+    return client.Start(Method::kAuthenticate, GrpcFrame(request));
+  }
+
+  // Returns "started" once the first bytes have arrived. A client without auto_window stalls then.
+  static std::string StartBackup(RawClient& client) {
+    const int32_t id = client.Start(Method::kSnapshot, Framed(""));
+    client.peer().GrantConnection(1 << 20);
+    client.Await([&] { return client.stream(id).have_headers; });
+    return client.stream(id).ended ? client.AwaitStatus(id) : "started";
+  }
+
+  RawClient& NewClient(const std::string& user, test::RawOptions raw = {}) {
+    return clients_.emplace_back(Connect(user, std::move(raw)));
+  }
+
+  std::deque<RawClient> clients_;
+};
+
+TEST_F(FairLimitsTest, OneUserCannotUseUpTheWatcherMemory) {
+  node_.Apply(kv::LeaseGrantRequest{1, 60});
+  node_.Apply(kv::PutRequest{.key = "lock/0"});
+  ServeWithAuth();
+  for (size_t key_bytes = 2'000'000; key_bytes > 0; key_bytes /= 8) {
+    std::string reason;
+    while (reason.empty()) reason = Watch(NewClient("u"), std::string(key_bytes, 'k'));
+    ASSERT_THAT(reason, HasSubstr("watcher memory"));
+  }
+  RawClient& root = NewClient("root");
+  EXPECT_EQ(Watch(root, std::string(100'000, 'k')), "");
+
+  v3lockpb::LockRequest lock;
+  lock.set_name("lock");
+  lock.set_lease(1);
+  const int32_t waiter = root.Start(Method::kLock, GrpcFrame(lock));
+  ASSERT_TRUE(
+      root.Await([&] { return node_.View()->Range({.key = "lock/1"}).response.count > 0; }));
+  ASSERT_EQ(Watch(root, "k"), "");  // Gives the waiter time to reach the watch thread.
+  node_.Apply(kv::DeleteRangeRequest{.key = "lock/0"});
+  EXPECT_EQ(root.AwaitStatus(waiter), "OK");
+}
+
+TEST_F(FairLimitsTest, FailedLoginsDoNotDelayAnotherClient) {
+  Change(kv::ChangePassword{"root", *HashPassword("pass", 8)});
+  options_.request_timeout = absl::Minutes(5);
+  ServeWithAuth();
+  for (const int connections : {1, 100}) {
+    std::vector<std::pair<RawClient*, int32_t>> attempts;
+    for (int i = 0; i < connections; ++i) {
+      RawClient& attacker = NewClient("");
+      for (int j = 0; j < 400 / connections; ++j) {
+        attempts.emplace_back(&attacker, StartLogin(attacker, "root", "wrong"));
+      }
+      attacker.peer().Step(0);
+    }
+    attempts.back().first->AwaitStatus(StartLogin(*attempts.back().first, "u", "wrong"));
+    RawClient& root = NewClient("");
+    EXPECT_EQ(root.AwaitStatus(StartLogin(root, "root", "pass")), "OK");
+    const auto pending = std::ranges::count_if(attempts, [](const auto& attempt) {
+      attempt.first->peer().Step(0);
+      return !attempt.first->stream(attempt.second).ended;
+    });
+    EXPECT_GT(pending, 100) << connections << " connections";
+    clients_.clear();
+  }
+}
+
+TEST_F(FairLimitsTest, BackupSlotsAreSharedAndNeedAuthorization) {
+  node_.Apply(kv::PutRequest{.key = "large", .value = std::string(1'000'000, 'v')});
+  ServeWithAuth();
+  for (const char* user : {"", "u"}) {
+    RawClient& unauthorized = NewClient(user);
+    for (int i = 0; i < 4; ++i) unauthorized.Start(Method::kSnapshot, "", /*end=*/false);
+    ASSERT_TRUE(test::TurnTwice(unauthorized.peer()));
+  }
+  const test::RawOptions stalling{.auto_window = false};
+  for (int i = 0; i < 3; ++i) EXPECT_EQ(StartBackup(NewClient("admin", stalling)), "started");
+  EXPECT_THAT(StartBackup(NewClient("admin", stalling)), StartsWith("8 synod: too many backups"));
+  EXPECT_EQ(StartBackup(NewClient("root", stalling)), "started");
+}
+
+TEST_F(FairLimitsTest, LongLivedCallsAreSharedByUser) {
+  options_.max_long_lived_calls = 32;
+  ServeWithAuth();
+  for (int i = 0; i < 30; ++i) ASSERT_EQ(Watch(NewClient("u"), "k"), "");
+  EXPECT_EQ(Watch(NewClient("u"), "k"), "8 etcdserver: too many requests");
+  EXPECT_EQ(Watch(NewClient("root"), "k"), "");
+}
+
+TEST_F(FairLimitsTest, InventedClientNamesDoNotEnlargeAShare) {
+  options_.max_long_lived_calls = 32;
+  Serve();
+  RawClient& forger = NewClient("");
+  for (int i = 0; i < 32; ++i) {
+    forger.Start(Method::kWatch, "", /*end=*/false, {{"synod-client", absl::StrCat(i, "/", i)}});
+  }
+  ASSERT_TRUE(test::TurnTwice(forger.peer()));
+  EXPECT_EQ(Watch(NewClient(""), "k"), "");
+}
+
+TEST_F(FairLimitsTest, RequestMemoryIsSharedByUser) {
+  ServeWithAuth();
+  // Each request reserves 7 MiB for decoding, and the later ones fill the rest.
+  for (const int compares : {40'000, 5'000, 600}) {
+    etcdserverpb::TxnRequest txn;
+    for (int i = 0; i < compares; ++i) txn.add_compare();
+    for (bool rejected = false; !rejected;) {
+      RawClient& client = NewClient("u");
+      const int32_t id = client.Start(Method::kTxn, GrpcFrame(txn), /*end=*/false);
+      ASSERT_TRUE(client.Await([&] { return client.peer().bytes_unsent(id) == 0; }));
+      ASSERT_TRUE(test::TurnTwice(client.peer()));
+      rejected = client.stream(id).ended;
+    }
+  }
+  etcdserverpb::PutRequest put;
+  put.set_key("k");
+  put.set_value(std::string(1'000'000, 'v'));
+  RawClient& root = NewClient("root");
+  EXPECT_EQ(root.AwaitStatus(root.Start(Method::kPut, GrpcFrame(put))), "OK");
+}
+
+}  // namespace
+}  // namespace synod::api

@@ -1,0 +1,128 @@
+// Requests that cost far more to decode or to keep than to send.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+#include <zlib.h>
+
+#include <algorithm>
+#include <string>
+#include <utility>
+
+#include "etcd/kv.pb.h"
+#include "tests/unit/api/auth_fixture.h"
+
+namespace synod::api {
+namespace {
+
+using etcd::Method;
+using ::testing::HasSubstr;
+using ::testing::StartsWith;
+
+std::string Repeat(const std::string& text, size_t times) {
+  std::string out;
+  for (size_t i = 0; i < times; ++i) out += text;
+  return out;
+}
+
+std::string CompressedFrame(const std::string& message) {
+  uLongf size = compressBound(message.size());
+  std::string packed(size, '\0');
+  EXPECT_EQ(compress(reinterpret_cast<Bytef*>(packed.data()), &size,
+                     reinterpret_cast<const Bytef*>(message.data()), message.size()),
+            Z_OK);
+  std::string frame = Framed(packed.substr(0, size));
+  frame[0] = 1;
+  return frame;
+}
+
+class HostileRequestsTest : public AuthFixture {
+ protected:
+  // Sends compressed frames and leaves the stream open.
+  int32_t StartCompressed(RawClient& client, Method method, const std::string& frames) {
+    return client.Start(method, frames, /*end=*/false, {{"grpc-encoding", "deflate"}});
+  }
+
+  const std::string empty_compare_{"\x0a\x00", 2};
+  const std::string unknown_field_{"\x7a\x00", 2};
+};
+
+TEST_F(HostileRequestsTest, AMillionEmptyComparesAreRejectedBeforeTheyAreParsed) {
+  Serve();
+  RawClient client = Connect();
+  const std::string bomb = CompressedFrame(Repeat(empty_compare_, 1'000'000));
+  EXPECT_EQ(client.AwaitStatus(StartCompressed(client, Method::kTxn, bomb)),
+            "3 etcdserver: too many operations in txn request");
+}
+
+TEST_F(HostileRequestsTest, UnknownFieldsAreBoundedInEveryKindOfCall) {
+  Serve();
+  RawClient client = Connect();
+  const std::string bomb = CompressedFrame(Repeat(unknown_field_, 1'000'000));
+  for (const Method method : {Method::kRange, Method::kWatch, Method::kLeaseKeepAlive}) {
+    EXPECT_THAT(client.AwaitStatus(StartCompressed(client, method, bomb)),
+                StartsWith("3 synod: the request has too many fields"));
+  }
+  for (const Method method : {Method::kAuthenticate, Method::kHealthCheck, Method::kHealthWatch,
+                              Method::kWatchView, Method::kReflection}) {
+    EXPECT_THAT(client.AwaitStatus(StartCompressed(client, method, bomb)),
+                StartsWith("8 grpc: received message larger than max"));
+  }
+}
+
+TEST_F(HostileRequestsTest, OpenRequestsAreChargedByTheirDecodedSize) {
+  Serve();
+  RawClient client = Connect();
+  const std::string request = CompressedFrame(Repeat(empty_compare_, 40'000));  // 80 KB
+  int32_t last = 0;
+  for (int i = 0; i < 20; ++i) last = StartCompressed(client, Method::kTxn, request);
+  EXPECT_EQ(client.AwaitStatus(last), "8 etcdserver: too many requests");
+}
+
+TEST_F(HostileRequestsTest, AnAnonymousCallIsRejectedBeforeItsMessageIsRead) {
+  ServeWithAuth();
+  RawClient client = Connect();
+  const std::string not_deflate("\1\0\0\0\1x", 6);
+  EXPECT_EQ(client.AwaitStatus(StartCompressed(client, Method::kTxn, not_deflate)), kNoUserError);
+  EXPECT_EQ(client.AwaitStatus(client.StartJson(Method::kTxn, "not JSON")), kNoUserError);
+}
+
+TEST_F(HostileRequestsTest, AStreamOfHighlyCompressedMessagesIsEnded) {
+  Serve();
+  RawClient client = Connect();
+  etcdserverpb::RangeRequest padding;  // Its range_end is an unknown field of a keep-alive.
+  padding.set_range_end(std::string(1'000'000, 'x'));
+  const std::string frames = Repeat(CompressedFrame(padding.SerializeAsString()), 100);
+  EXPECT_THAT(client.AwaitStatus(StartCompressed(client, Method::kLeaseKeepAlive, frames)),
+              HasSubstr("send them uncompressed"));
+}
+
+TEST_F(HostileRequestsTest, DeepAndWideJsonIsRejected) {
+  Serve();
+  RawClient client = Connect();
+  const std::string deep = "{\"compare\":" + Repeat("[", 10'000) + Repeat("]", 10'000) + "}";
+  const std::string wide = "{\"compare\":[" + Repeat("{},", 100'000) + "{}]}";
+  for (const auto& [json, reason] : {std::pair(deep, "levels deep"), std::pair(wide, "values")}) {
+    const int32_t id = client.StartJson(Method::kTxn, json);
+    client.AwaitStatus(id);
+    EXPECT_EQ(client.stream(id).Header(":status"), "400");
+    EXPECT_THAT(client.stream(id).data, HasSubstr(reason));
+  }
+}
+
+TEST_F(HostileRequestsTest, AJsonStreamOfManySmallMessagesIsServedCompletely) {
+  Serve();
+  RawClient client = Connect();
+  const int32_t id = client.StartJson(Method::kLeaseKeepAlive, Repeat("{}", 1'000));
+  EXPECT_EQ(client.AwaitStatus(id), "OK");
+  EXPECT_EQ(std::ranges::count(client.stream(id).data, '\n'), 1'000);
+}
+
+TEST_F(HostileRequestsTest, AWatchWithAnUnknownEncodingDoesNotBlockShutdown) {
+  Serve();
+  RawClient client = Connect();
+  const int32_t id = client.Start(Method::kWatch, "", /*end=*/false, {{"grpc-encoding", "lz4"}});
+  EXPECT_THAT(client.AwaitStatus(id), StartsWith("12 "));
+  server_->Shutdown(absl::ZeroDuration());  // Waits for every call to finish.
+}
+
+}  // namespace
+}  // namespace synod::api

@@ -1,0 +1,274 @@
+// Who may call each method of the client port, and when. A new method must be added to kCases.
+#include <gmock/gmock.h>
+#include <google/protobuf/descriptor.h>
+#include <google/protobuf/message.h>
+#include <google/protobuf/util/json_util.h>
+#include <gtest/gtest.h>
+
+#include <memory>
+#include <set>
+#include <string>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_replace.h"
+#include "common/etcd/metadata.h"
+#include "etcd/maintenance.pb.h"
+#include "etcd/watch.pb.h"
+#include "grpc/health/v1/health.pb.h"
+#include "grpc/reflection/v1/reflection.pb.h"
+#include "tests/unit/api/auth_fixture.h"
+
+namespace synod::api {
+namespace {
+
+namespace protobuf = google::protobuf;
+using enum etcd::Method;
+using ::testing::HasSubstr;
+using ::testing::StartsWith;
+
+enum class Effect {
+  kNone,    // Serves no data: health, reflection and the restricted view.
+  kLogin,   // Available to anonymous clients.
+  kRead,    // May be authorized against the local state.
+  kChange,  // Must be authorized against linearizable state.
+};
+
+struct AccessCase {
+  etcd::Method method;
+  Effect effect;
+  const char* request = "{}";  // A valid request, as JSON. "aw==" is the key "k".
+};
+
+constexpr char kKey[] = R"({"key":"aw=="})";
+constexpr char kLocalKey[] = R"({"key":"aw==","serializable":true})";
+constexpr char kName[] = R"({"name":"aw=="})";
+constexpr char kLeaderKey[] = R"({"leader":{"key":"aw=="}})";
+constexpr char kUrls[] = R"({"peerURLs":["http://a:1"]})";
+
+constexpr AccessCase kCases[] = {
+    {kRange, Effect::kRead, kLocalKey},
+    {kRangeStream, Effect::kRead, kLocalKey},
+    {kPut, Effect::kChange, kKey},
+    {kDeleteRange, Effect::kChange, kKey},
+    {kTxn, Effect::kChange, R"({"success":[{"request_put":{"key":"aw=="}}]})"},
+    {kCompact, Effect::kChange},
+    {kMemberList, Effect::kRead},
+    {kMemberAdd, Effect::kChange, kUrls},
+    {kMemberRemove, Effect::kChange},
+    {kMemberUpdate, Effect::kChange, kUrls},
+    {kMemberPromote, Effect::kChange},
+    {kStatus, Effect::kRead},
+    {kAlarm, Effect::kChange, R"({"action":"ACTIVATE","alarm":"NOSPACE"})"},
+    {kDefragment, Effect::kChange},
+    {kHash, Effect::kRead},
+    {kHashKv, Effect::kRead},
+    {kMoveLeader, Effect::kChange},
+    {kDowngrade, Effect::kChange, R"({"action":"CANCEL"})"},
+    {kLeaseGrant, Effect::kChange, R"({"TTL":60})"},
+    {kLeaseRevoke, Effect::kChange, R"({"ID":7})"},
+    {kLeaseTimeToLive, Effect::kRead},
+    {kLeaseLeases, Effect::kRead},
+    {kLock, Effect::kChange, kName},
+    {kUnlock, Effect::kChange, kKey},
+    {kCampaign, Effect::kChange, kName},
+    {kProclaim, Effect::kChange, kLeaderKey},
+    {kLeader, Effect::kRead, kName},
+    {kObserve, Effect::kRead, kName},
+    {kResign, Effect::kChange, kLeaderKey},
+    {kAuthEnable, Effect::kChange},
+    {kAuthDisable, Effect::kChange},
+    {kAuthStatus, Effect::kLogin},
+    {kAuthenticate, Effect::kLogin, R"({"name":"u","password":"pass"})"},
+    {kUserAdd, Effect::kChange, R"({"name":"v","password":"pass"})"},
+    {kUserGet, Effect::kRead},
+    {kUserList, Effect::kRead},
+    {kUserDelete, Effect::kChange},
+    {kUserChangePassword, Effect::kChange, R"({"name":"root","password":"new"})"},
+    {kUserGrantRole, Effect::kChange},
+    {kUserRevokeRole, Effect::kChange},
+    {kRoleAdd, Effect::kChange},
+    {kRoleGet, Effect::kRead},
+    {kRoleList, Effect::kRead},
+    {kRoleDelete, Effect::kChange},
+    {kRoleGrantPermission, Effect::kChange, R"({"perm":{"key":"aw=="}})"},
+    {kRoleRevokePermission, Effect::kChange},
+    {kSnapshot, Effect::kRead},
+    {kLeaseKeepAlive, Effect::kChange, R"({"ID":7})"},
+    {kWatch, Effect::kRead, R"({"create_request":{"key":"aw=="}})"},
+    {kWatchView, Effect::kNone},
+    {kHealthCheck, Effect::kNone},
+    {kHealthWatch, Effect::kNone},
+    {kReflection, Effect::kNone, R"({"list_services":""})"},
+    {kReflectionV1Alpha, Effect::kNone, R"({"list_services":""})"},
+};
+
+std::string EncodeRequest(const AccessCase& one) {
+  const auto* method = protobuf::DescriptorPool::generated_pool()->FindMethodByName(
+      absl::StrReplaceAll(etcd::InfoOf(one.method).path.substr(1), {{"/", "."}}));
+  const std::unique_ptr<protobuf::Message> request(
+      protobuf::MessageFactory::generated_factory()->GetPrototype(method->input_type())->New());
+  EXPECT_TRUE(protobuf::util::JsonStringToMessage(one.request, request.get()).ok()) << one.request;
+  return GrpcFrame(*request);
+}
+
+class MethodAccessTest : public AuthFixture {
+ protected:
+  MethodAccessTest() { node_.Apply(kv::LeaseGrantRequest{7, 60}); }
+
+  // Makes the call and returns "served", or the text of the error or of the denied watcher.
+  static std::string Result(RawClient& client, const AccessCase& one, bool json) {
+    const int32_t id = json ? client.StartJson(one.method, one.request)
+                            : client.Start(one.method, EncodeRequest(one));
+    const test::RawStream& stream = client.stream(id);
+    EXPECT_TRUE(client.Await([&] { return stream.ended || !stream.data.empty(); }));
+    if (json ? stream.Header(":status") != "200" : stream.data.empty()) {
+      return client.AwaitStatus(id);
+    }
+    const size_t denial = stream.data.find("rpc error");
+    std::string result = denial == std::string::npos ? "served" : stream.data.substr(denial);
+    client.peer().Reset(id, NGHTTP2_CANCEL);
+    return result;
+  }
+
+  // Runs `check(case, json)` for each method over each protocol that serves it.
+  template <class Check>
+  static void ForEachCase(Check check) {
+    for (const AccessCase& one : kCases) {
+      for (const bool json : {false, true}) {
+        if (json && etcd::InfoOf(one.method).gateway_path.empty()) continue;
+        SCOPED_TRACE(absl::StrCat(etcd::InfoOf(one.method).path, json ? " by JSON" : ""));
+        check(one, json);
+      }
+    }
+  }
+};
+
+TEST_F(MethodAccessTest, TheTableHasEveryMethodOfEveryListedService) {
+  Serve();
+  RawClient client = Connect();
+  const int32_t id =
+      client.Start(kReflection, EncodeRequest({kReflection, {}, R"({"list_services":""})"}));
+  const auto responses =
+      client.AwaitMessages<grpc::reflection::v1::ServerReflectionResponse>(id, 1);
+  std::set<std::string> served;
+  for (const auto& listed : responses.at(0).list_services_response().service()) {
+    const auto* service =
+        protobuf::DescriptorPool::generated_pool()->FindServiceByName(listed.name());
+    for (int i = 0; i < service->method_count(); ++i) {
+      served.insert(absl::StrCat("/", listed.name(), "/", service->method(i)->name()));
+    }
+  }
+  std::set<std::string> covered;
+  for (const AccessCase& one : kCases) covered.emplace(etcd::InfoOf(one.method).path);
+  EXPECT_EQ(covered, served);
+}
+
+TEST_F(MethodAccessTest, AnonymousClientsCanOnlyLogIn) {
+  ServeWithAuth();
+  const Slot applied = node_.View()->applied();
+  RawClient client = Connect();
+  ForEachCase([&](const AccessCase& one, bool json) {
+    const bool open = one.effect == Effect::kNone || one.effect == Effect::kLogin;
+    EXPECT_THAT(Result(client, one, json), HasSubstr(open ? "served" : "user name is empty"));
+  });
+  EXPECT_EQ(node_.View()->applied(), applied) << "nothing may enter the log";
+}
+
+TEST_F(MethodAccessTest, AMemberThatMissedAuthEnableChangesNothingForAnonymousClients) {
+  Serve();
+  RawClient client = Connect();
+  ForEachCase([&](const AccessCase& one, bool json) {
+    if (one.effect != Effect::kChange) return;
+    ChangeElsewhere(EnableAuth());
+    EXPECT_THAT(Result(client, one, json), HasSubstr("user name is empty"));
+    Change(kv::DisableAuth());
+  });
+}
+
+TEST_F(MethodAccessTest, AMemberThatMissedAUserDeletionChangesNothingForThatUser) {
+  ServeWithAuth();
+  ForEachCase([&](const AccessCase& one, bool json) {
+    if (one.effect != Effect::kChange) return;
+    RawClient client = Connect("admin");
+    ChangeElsewhere(kv::DeleteUser{"admin"});
+    EXPECT_THAT(
+        Result(client, one, json),
+        ::testing::ContainsRegex("invalid auth token|permission denied|user name not found"));
+    Change(kv::AddUser{"admin"});
+    Change(kv::GrantRole{"admin", "root"});
+  });
+}
+
+TEST_F(MethodAccessTest, LocalReadsContinueWithoutAQuorumAndStayAuthorized) {
+  ServeWithAuth();
+  node_.FailWith(group::Failure::kNoLeader);
+  RawClient root = Connect("root");
+  RawClient anonymous = Connect();
+  const std::set<etcd::Method> local = {kRange,  kRangeStream, kMemberList,
+                                        kStatus, kHash,        kSnapshot};
+  ForEachCase([&](const AccessCase& one, bool json) {
+    if (!local.contains(one.method)) return;
+    EXPECT_EQ(Result(root, one, json), "served");
+    EXPECT_EQ(Result(anonymous, one, json), kNoUserError);
+  });
+  RawClient user = Connect("u");
+  EXPECT_EQ(Result(user, {kHash, Effect::kRead}, /*json=*/false), kDeniedError);
+}
+
+TEST_F(MethodAccessTest, AStartingMemberServesOnlyHealthAndStatus) {
+  node_.FailWith(group::Failure::kTimeoutNotApplied);
+  StartServer();
+  RawClient client = Connect();
+  ForEachCase([&](const AccessCase& one, bool json) {
+    const bool open = one.effect == Effect::kNone || one.method == kStatus;
+    EXPECT_THAT(Result(client, one, json),
+                StartsWith(open ? "served" : "14 synod: this member has not caught up"));
+  });
+  const int32_t put = client.Start(kPut, EncodeRequest({kPut, Effect::kChange, kKey}));
+  client.AwaitStatus(put);
+  EXPECT_THAT(client.Metadata(put, etcd::kOutcomeKey), StartsWith("not-executed"));
+}
+
+TEST_F(MethodAccessTest, AStartingMemberIsNotServingAndReportsAMinimalStatus) {
+  using grpc::health::v1::HealthCheckResponse;
+  node_.Apply(kv::PutRequest{.key = "k"});
+  node_.FailWith(group::Failure::kTimeoutNotApplied);
+  StartServer();
+  RawClient client = Connect();
+  const auto status =
+      client.AwaitMessages<etcdserverpb::StatusResponse>(client.Start(kStatus, Framed("")), 1)
+          .at(0);
+  EXPECT_NE(status.version(), "");
+  EXPECT_THAT(status.errors(), ::testing::ElementsAre(HasSubstr("has not caught up")));
+  EXPECT_EQ(status.header().revision(), 0);
+  EXPECT_EQ(status.leader(), 0u);
+  EXPECT_EQ(status.dbsize(), 0);
+
+  const int32_t health = client.Start(kHealthWatch, Framed(""));
+  EXPECT_EQ(client.AwaitMessages<HealthCheckResponse>(health, 1).at(0).status(),
+            HealthCheckResponse::NOT_SERVING);
+  node_.FailWith(group::Failure::kNone);
+  EXPECT_EQ(client.AwaitMessages<HealthCheckResponse>(health, 2).at(1).status(),
+            HealthCheckResponse::SERVING);
+}
+
+TEST_F(MethodAccessTest, ACallThatWaitsForTheFirstReadIsAuthorizedAgainstItsResult) {
+  options_.quorum_contact_limit = options_.request_timeout = absl::Minutes(1);
+  node_.Stall(true);
+  ChangeElsewhere(EnableAuth());
+  StartServer();
+  RawClient client = Connect();
+  const int32_t range = client.Start(kRange, EncodeRequest({kRange, Effect::kRead, kLocalKey}));
+  const int32_t status = client.StartJson(kAuthStatus, "{}");
+  const int32_t cancelled = client.Start(kWatch, "", /*end=*/false);
+  ASSERT_TRUE(test::TurnTwice(client.peer()));
+  client.peer().Reset(cancelled, NGHTTP2_CANCEL);
+  ASSERT_TRUE(test::TurnTwice(client.peer()));
+  node_.Stall(false);
+  EXPECT_EQ(client.AwaitStatus(range), kNoUserError);
+  EXPECT_EQ(client.AwaitStatus(status), "OK");
+  EXPECT_THAT(client.stream(status).data, HasSubstr(R"("enabled":true)"));
+}
+
+}  // namespace
+}  // namespace synod::api

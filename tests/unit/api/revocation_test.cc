@@ -1,0 +1,132 @@
+// Long-lived calls while users and roles change.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "etcd/election.pb.h"
+#include "etcd/lock.pb.h"
+#include "etcd/watch.pb.h"
+#include "tests/support/await.h"
+#include "tests/unit/api/auth_fixture.h"
+
+namespace synod::api {
+namespace {
+
+using etcd::Method;
+using etcdserverpb::WatchResponse;
+
+std::string CreateWatch(const std::string& key, int64_t id = 0) {
+  etcdserverpb::WatchRequest request;
+  request.mutable_create_request()->set_key(key);
+  request.mutable_create_request()->set_watch_id(id);
+  return GrpcFrame(request);
+}
+
+class RevocationTest : public AuthFixture, public ::testing::WithParamInterface<kv::RightsChange> {
+ protected:
+  RevocationTest() {
+    for (const int64_t id : {1, 2}) node_.Apply(kv::LeaseGrantRequest{id, 60});
+    node_.Apply(kv::PutRequest{.key = "lock/1", .lease = 1});
+    ServeWithAuth();
+  }
+
+  bool AwaitKey(const std::string& key, bool exists) {
+    return testing::Await(absl::Seconds(20), [&] {
+      return (node_.View()->Range({.key = key}).response.count > 0) == exists;
+    });
+  }
+};
+
+TEST_P(RevocationTest, AWatchEndsWithoutAnotherEvent) {
+  RawClient client = Connect("admin");
+  const int32_t id = client.Start(Method::kWatch, CreateWatch("k"), /*end=*/false);
+  ASSERT_FALSE(client.AwaitMessages<WatchResponse>(id, 1).at(0).canceled());
+  Change(GetParam());
+  node_.Apply(kv::PutRequest{.key = "k", .value = "secret"});
+  EXPECT_EQ(client.AwaitStatus(id), kInvalidTokenError);
+  EXPECT_THAT(client.stream(id).data, ::testing::Not(::testing::HasSubstr("secret")));
+}
+
+TEST_P(RevocationTest, IdleStreamsEndButThoseOfOtherUsersContinue) {
+  v3electionpb::LeaderRequest observe;
+  observe.set_name("lock");
+  RawClient client = Connect("admin");
+  RawClient other = Connect("u");
+  const int32_t ids[] = {client.Start(Method::kWatch, "", /*end=*/false),
+                         client.Start(Method::kLeaseKeepAlive, "", /*end=*/false),
+                         client.Start(Method::kObserve, GrpcFrame(observe))};
+  const int32_t unaffected = other.Start(Method::kWatch, CreateWatch("k"), /*end=*/false);
+  client.AwaitMessages<v3electionpb::LeaderResponse>(ids[2], 1);
+  other.AwaitMessages<WatchResponse>(unaffected, 1);
+  Change(GetParam());
+  for (const int32_t id : ids) EXPECT_EQ(client.AwaitStatus(id), kInvalidTokenError);
+  node_.Apply(kv::PutRequest{.key = "k"});
+  EXPECT_EQ(other.AwaitMessages<WatchResponse>(unaffected, 2).at(1).events_size(), 1);
+}
+
+TEST_P(RevocationTest, ALockWaiterEndsAndLeavesTheQueue) {
+  v3lockpb::LockRequest lock;
+  lock.set_name("lock");
+  lock.set_lease(2);
+  RawClient client = Connect("admin");
+  const int32_t id = client.Start(Method::kLock, GrpcFrame(lock));
+  ASSERT_TRUE(test::TurnTwice(client.peer()));
+  ASSERT_TRUE(AwaitKey("lock/2", true));
+  Change(GetParam());
+  EXPECT_THAT(client.AwaitStatus(id), ::testing::EndsWith("etcdserver: invalid auth token"));
+  EXPECT_TRUE(AwaitKey("lock/2", false));
+}
+
+TEST_P(RevocationTest, ABackupEnds) {
+  node_.Apply(kv::PutRequest{.key = "large", .value = std::string(1'000'000, 'v')});
+  RawClient client = Connect("admin", {.auto_window = false});
+  const int32_t id = client.Start(Method::kSnapshot, Framed(""));
+  const int32_t idle = client.Start(Method::kWatch, "", /*end=*/false);
+  ASSERT_TRUE(client.Await([&] { return !client.stream(id).data.empty(); }));
+  Change(GetParam());
+  ASSERT_EQ(client.AwaitStatus(idle), kInvalidTokenError);  // The change has been noticed.
+  size_t consumed = 0;
+  client.Await([&] {
+    const size_t received = client.stream(id).data.size();
+    client.peer().Consume(id, received - std::exchange(consumed, received));
+    return client.stream(id).ended;
+  });
+  EXPECT_EQ(client.AwaitStatus(id), kInvalidTokenError);
+}
+
+INSTANTIATE_TEST_SUITE_P(Changes, RevocationTest,
+                         ::testing::Values(kv::ChangePassword{"admin", "hash"},
+                                           kv::DeleteUser{"admin"}),
+                         [](const auto& param_info) {
+                           return param_info.index == 0 ? "NewPassword" : "Deleted";
+                         });
+
+using WatchOrderTest = AuthFixture;
+
+TEST_F(WatchOrderTest, ResponsesFollowTheRequestsWhenACreationIsDeniedAtFirst) {
+  Change(kv::AddUser{"v"});
+  Change(kv::AddRole{"r"});
+  Change(kv::GrantRole{"v", "r"});
+  Change(kv::GrantPermission{"r", {kv::Right::kRead, "allowed"}});
+  ServeWithAuth();
+  ChangeElsewhere(kv::GrantPermission{"r", {kv::Right::kRead, "late"}});
+  node_.Stall(true);
+  RawClient client = Connect("v");
+  const std::string requests =
+      CreateWatch("late", 1) + CreateWatch("denied", 2) + CreateWatch("allowed", 3);
+  const int32_t id = client.Start(Method::kWatch, requests, /*end=*/false);
+  ASSERT_TRUE(test::TurnTwice(client.peer()));
+  ASSERT_TRUE(node_.AwaitStalled(1));
+  node_.Stall(false);
+  std::vector<int64_t> watch_ids;
+  for (const auto& response : client.AwaitMessages<WatchResponse>(id, 3)) {
+    watch_ids.push_back(response.watch_id());
+  }
+  EXPECT_THAT(watch_ids, ::testing::ElementsAre(1, -1, 3));
+}
+
+}  // namespace
+}  // namespace synod::api

@@ -1,0 +1,72 @@
+#include "common/grpc/decoded_size.h"
+
+#include <gtest/gtest.h>
+
+#include <optional>
+#include <string>
+
+#include "etcd/kv.pb.h"
+#include "etcd/watch.pb.h"
+
+namespace synod {
+namespace {
+
+constexpr size_t kNoOverheadLimit = 1 << 30;
+
+std::optional<size_t> TxnOverhead(const std::string& wire, size_t limit = kNoOverheadLimit) {
+  return DecodingOverhead(*etcdserverpb::TxnRequest::descriptor(), wire, limit);
+}
+
+template <class Message>
+void ExpectCovered(const Message& original) {
+  const std::string wire = original.SerializeAsString();
+  Message parsed;
+  ASSERT_TRUE(parsed.ParseFromString(wire));
+  const auto overhead = DecodingOverhead(*Message::descriptor(), wire, kNoOverheadLimit);
+  ASSERT_TRUE(overhead.has_value());
+  EXPECT_GE(wire.size() + *overhead, parsed.SpaceUsedLong() - sizeof(Message));
+}
+
+TEST(DecodingOverheadTest, CoversTheMemoryOfTheParsedMessage) {
+  etcdserverpb::TxnRequest nested;
+  etcdserverpb::TxnRequest unknown;
+  etcdserverpb::WatchRequest packed;
+  for (int i = 0; i < 1025; ++i) {
+    nested.add_compare();
+    nested.add_success()->mutable_request_txn()->add_failure()->mutable_request_range();
+    auto* fields = unknown.GetReflection()->MutableUnknownFields(&unknown);
+    fields->AddLengthDelimited(9);
+    fields->AddGroup(1)->AddLengthDelimited(2, "not a message");
+    packed.mutable_create_request()->add_filters(etcdserverpb::WatchCreateRequest::NODELETE);
+  }
+  ExpectCovered(nested);
+  ExpectCovered(unknown);
+  ExpectCovered(packed);
+}
+
+TEST(DecodingOverheadTest, DoesNotDependOnTheSizeOfValues) {
+  etcdserverpb::TxnRequest txn;
+  txn.add_success()->mutable_request_put()->set_value(std::string(1 << 20, '\n'));
+  EXPECT_LT(TxnOverhead(txn.SerializeAsString()).value(), 1024u);
+  EXPECT_EQ(TxnOverhead(""), 0u);
+}
+
+TEST(DecodingOverheadTest, StopsAtTheLimit) {
+  etcdserverpb::TxnRequest txn;
+  for (int i = 0; i < 1000; ++i) txn.add_compare();
+  const size_t overhead = TxnOverhead(txn.SerializeAsString(), 1000).value();
+  EXPECT_GT(overhead, 1000u);
+  EXPECT_LT(overhead, 2000u);
+}
+
+TEST(DecodingOverheadTest, RejectsMalformedAndDeeplyNestedMessages) {
+  for (const std::string& wire :
+       {std::string("\x0a\x05"), std::string("\x0a\xff\xff\xff\xff\x0f"), std::string(1, '\0'),
+        std::string("\x0b"), std::string("\x0c"), std::string("\x0f"), std::string("\x0a\x01\x08"),
+        std::string(1000, '\x0b') + std::string(1000, '\x0c')}) {
+    EXPECT_EQ(TxnOverhead(wire), std::nullopt) << ::testing::PrintToString(wire);
+  }
+}
+
+}  // namespace
+}  // namespace synod
