@@ -179,7 +179,8 @@ class Balancer {
          .listen = {(admin_tls_ ? "https://" : "http://") + options_.admin_listen.ToString()},
          .tls = admin_tls_,
          .pages = std::make_shared<HttpPages>(pages, "This port is for administration."),
-         .log = &log_},
+         .log = &log_,
+         .allowed_hosts = options_.proxy.allowed_hosts},
         &clock_);
     if (!http.ok()) return http.status();
     http_ = *std::move(http);

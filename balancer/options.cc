@@ -62,6 +62,8 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.Add("admin-listen", &values->admin_listen,
             "HTTP: status page, /metrics, /healthz, /readyz, /state");
   flags.Add("admin-grpc-listen", &values->admin_grpc_listen, "gRPC: synod.balancer.v1.Admin");
+  flags.Add("host-whitelist", &values->host_whitelist,
+            "Host names that HTTP requests without TLS may use, separated by commas; * allows all");
   flags.Add("threads", &values->threads, "Data-plane workers; 0: one per core");
   flags.Add("drain-timeout", &values->drain_timeout,
             "Longest time for calls under way to end after SIGTERM");
@@ -125,6 +127,7 @@ absl::StatusOr<Options> CheckFlags(const FlagValues& values) {
   options.proxy.threads =
       values.threads > 0 ? values.threads
                          : std::clamp<int>(std::thread::hardware_concurrency(), 1, kMaxThreads);
+  options.proxy.allowed_hosts = AllowedHosts(values.host_whitelist);
   options.proxy.drain_timeout = values.drain_timeout;
   options.log.level = ParseLogLevel(values.log_level).value_or(LogLevel::kInfo);
   options.log.format = values.log_format == "json" ? LogFormat::kJson : LogFormat::kText;

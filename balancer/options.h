@@ -24,6 +24,7 @@ struct FlagValues {
   std::string policy = "round_robin";
   std::string weights;
   std::string write_routing = "leader";
+  std::string host_whitelist = "*";
   bool generic = false;
   int threads = 0;
   absl::Duration drain_timeout = absl::Seconds(10);

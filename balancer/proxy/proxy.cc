@@ -19,6 +19,7 @@ HttpServerOptions ServerOptions(const ProxyOptions& options) {
   server.tls = options.tls;
   server.pages = options.pages;
   server.log = options.log;
+  server.allowed_hosts = options.allowed_hosts;
   server.role = options.role;
   server.threads = options.threads;
   server.max_connections = options.max_client_connections;

@@ -39,6 +39,7 @@ struct ProxyOptions {
   int threads = 1;                        // at least one
   Log* log = nullptr;                     // hears of connections that end with calls on them
   ListenerRole role = ListenerRole::kClients;
+  AllowedHosts allowed_hosts = {};
 
   // The addresses of a backend's name; blocks.
   std::function<absl::StatusOr<std::vector<SocketAddress>>(const std::string&)> resolve =

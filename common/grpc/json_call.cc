@@ -68,6 +68,7 @@ JsonCall::~JsonCall() {
 void JsonCall::OnHeaders(HeaderList&& headers, bool end_stream) {
   const std::string path = absl::StrCat("/", method_.service()->full_name(), "/", method_.name());
   HeaderList request = HeadersFor(path, headers);
+  origin_ = std::string(headers.Get("origin"));
   std::unique_ptr<GrpcCall> call = make_({request, connection_, environment_.limits, this});
   call_ = call.get();
   called_ = static_cast<Exchange*>(call_)->stream();
@@ -259,6 +260,7 @@ void JsonCall::Respond(int http_status, const HeaderList& more) {
   HeaderList headers;
   headers.Add(":status", absl::StrCat(http_status));
   headers.Add("content-type", "application/json");
+  if (!origin_.empty()) headers.Add("access-control-allow-origin", origin_);
   headers.Append(more);
   connection_->session().SubmitResponse(headers, this);
 }

@@ -128,6 +128,7 @@ class JsonCall final : public Exchange, private Http2Stream, private HttpSession
   std::optional<EventLoop::TimerId> hurry_;
   uint64_t shortages_ = 0;  // of memory(), when last looked at
 
+  std::string origin_;   // The browser's origin, which the gateway has allowed. May be empty.
   HeaderList metadata_;  // in the headers of the method's answer
   size_t printed_ = 0;   // bytes at the front of its body that text_, or what was sent, is made of
   std::string growing_;  // a copy of what the method may add to

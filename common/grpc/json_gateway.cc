@@ -2,10 +2,13 @@
 
 #include <google/protobuf/descriptor.h>
 
+#include <utility>
+
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_replace.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/gateway_text.h"
+#include "common/http/page_exchange.h"
 
 namespace synod {
 namespace {
@@ -18,14 +21,34 @@ std::unique_ptr<Exchange> Reject(ServerConnection* connection, int http_status,
   return RejectRequest(connection, {http_status, "application/json", GatewayError(why)});
 }
 
+// The response to a browser that asks whether a page may send a POST.
+std::unique_ptr<Exchange> AllowPreflight(ServerConnection* connection, absl::string_view origin) {
+  HeaderList headers;
+  headers.Add("access-control-allow-origin", origin);
+  headers.Add("access-control-allow-methods", "POST");
+  headers.Add("access-control-allow-headers", "accept, authorization, content-type");
+  return std::make_unique<PageExchange>(connection, HttpResponse(), std::move(headers));
+}
+
 }  // namespace
 
-JsonGateway::JsonGateway(const GrpcServerLimits* limits)
-    : environment_{*limits, JsonMessages(), FairPool(kThreads, kMaxWaiting)} {}
+JsonGateway::JsonGateway(const GrpcServerLimits* limits, AllowedOrigins origins)
+    : origins_(std::move(origins)),
+      environment_{*limits, JsonMessages(), FairPool(kThreads, kMaxWaiting)} {}
 
 std::unique_ptr<Exchange> JsonGateway::Begin(const HeaderList& headers,
                                              ServerConnection* connection,
                                              const GrpcMethods& methods) {
+  const absl::string_view origin = headers.Get("origin");
+  if (!origins_.Allows(headers)) {
+    return Reject(
+        connection, 403,
+        absl::PermissionDeniedError(absl::StrCat("synod: requests from the origin '", origin,
+                                                 "' are not allowed; see --cors")));
+  }
+  if (!origin.empty() && headers.Get(":method") == "OPTIONS") {
+    return AllowPreflight(connection, origin);
+  }
   const etcd::MethodInfo* const info = etcd::FindMethod(headers.Get(":path"));
   if (info == nullptr) return Reject(connection, 404, absl::NotFoundError("Not Found"));
   if (headers.Get(":method") != "POST") {

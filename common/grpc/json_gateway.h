@@ -15,6 +15,7 @@
 #include "common/grpc/json_call.h"
 #include "common/grpc/server_call.h"
 #include "common/grpc/service.h"
+#include "common/http/browser_rules.h"
 #include "common/http/header_list.h"
 #include "common/http/server_connection.h"
 
@@ -24,13 +25,15 @@ class JsonGateway {
  public:
   // The limits outlive the gateway, and it outlives the server. limits->answers is for the text of
   // answers: no budget that the methods take of, or large ones would wait for each other.
-  explicit JsonGateway(const GrpcServerLimits* limits);
+  // Browser requests from an origin that `origins` does not allow get status 403.
+  explicit JsonGateway(const GrpcServerLimits* limits, AllowedOrigins origins = {});
 
   // Returns the exchange for a request on a gateway path. `methods` outlives it.
   std::unique_ptr<Exchange> Begin(const HeaderList& headers, ServerConnection* connection,
                                   const GrpcMethods& methods);
 
  private:
+  const AllowedOrigins origins_;
   JsonCallEnvironment environment_;
 };
 

@@ -142,9 +142,16 @@ Http2Stream* ServerConnection::OnNewStream(const HeaderList& headers) {
   if (!Recharge(charge, kExchangeBytes + headers.wire_size())) return nullptr;
   last_used_ = loop_->now();
   const absl::string_view method = headers.Get(":method");
-  Adopt(method == "GET" || method == "HEAD"
-            ? std::make_unique<PageExchange>(this, options_.pages.get())
-            : service_->Begin(headers, this));
+  if (!headers.empty() && !options_.allowed_hosts.Allows(headers)) {
+    Adopt(std::make_unique<PageExchange>(
+        this, HttpResponse{.status = 421,
+                           .body = "the Host header is not listed in --host-whitelist; add it "
+                                   "there, or use TLS\n"}));
+  } else {
+    Adopt(method == "GET" || method == "HEAD"
+              ? std::make_unique<PageExchange>(this, options_.pages.get())
+              : service_->Begin(headers, this));
+  }
   exchanges_.back()->fixed_bytes_ = charge;
   return exchanges_.back()->stream();
 }

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "absl/time/time.h"
+#include "common/http/browser_rules.h"
 #include "common/http/pages.h"
 #include "common/log/log.h"
 #include "common/tls/tls_context.h"
@@ -30,6 +31,7 @@ struct HttpServerOptions {
   std::shared_ptr<HttpPages> pages = {};  // for GET; without them every path is a 404
   Log* log = nullptr;  // hears of clients whose connection was ended for what they did
   ListenerRole role = ListenerRole::kControl;
+  AllowedHosts allowed_hosts = {};  // Requests for any other host get status 421.
 
   // Bounds. Each has a counter and a clear refusal.
   size_t max_connections = 10'000;  // Lowered to the share of the role.

@@ -48,6 +48,7 @@ HttpServerOptions ServerOptions(const ClientServerOptions& options) {
   server.tls = options.tls;
   server.pages = options.pages;
   server.log = options.log;
+  server.allowed_hosts = options.allowed_hosts;
   server.threads = options.serving_threads;
   server.role = ListenerRole::kClients;
   server.max_streams_per_connection = options.max_concurrent_streams;
@@ -176,7 +177,7 @@ class GrpcClientServer final : public ClientServer {
   const GrpcServerLimits limits_ = Limits(&environment_.answers);
   MemoryBudget json_{kJsonBytes};
   const GrpcServerLimits json_limits_ = Limits(&json_);
-  JsonGateway gateway_{&json_limits_};
+  JsonGateway gateway_{&json_limits_, environment_.options.allowed_origins};
   std::unique_ptr<HttpServer> server_;
   absl::Duration led_at_ = -absl::InfiniteDuration();  // the feed's: when a leader was last known
   std::optional<StatusFeed> feed_;

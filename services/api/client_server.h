@@ -11,6 +11,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
+#include "common/http/browser_rules.h"
 #include "common/http/pages.h"
 #include "common/log/log.h"
 #include "common/tls/tls_context.h"
@@ -25,6 +26,8 @@ struct ClientServerOptions {
   std::vector<std::string> listen;   // URLs, or host:port; port 0 picks a free one
   std::shared_ptr<TlsContext> tls;   // for https:// among them
   std::shared_ptr<HttpPages> pages;  // for HTTP/1.1 on the same ports
+  AllowedHosts allowed_hosts;
+  AllowedOrigins allowed_origins;
   size_t max_request_bytes = 1'572'864;
   int max_txn_ops = 128;
   int64_t min_lease_ttl = 2;                          // seconds; shorter ones are raised to it

@@ -150,6 +150,8 @@ api::ClientServerOptions ServeOptions(const NodeOptions& options) {
   serve.certificates_name_users = options.client_cert_auth;
   serve.password_cost = options.bcrypt_cost;
   serve.password_threads = std::max(1, static_cast<int>(std::thread::hardware_concurrency()) / 2);
+  serve.allowed_hosts = AllowedHosts(options.host_whitelist);
+  serve.allowed_origins = AllowedOrigins(options.cors);
   for (const Url& url : options.listen_client_urls) serve.listen.push_back(url.ToString());
   serve.max_request_bytes = options.max_request_bytes;
   serve.max_txn_ops = options.max_txn_ops;

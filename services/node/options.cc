@@ -75,6 +75,11 @@ void Define(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.Add("auth-token-ttl", &options.auth_token_ttl, "Seconds until a simple token ends");
   flags.Add("bcrypt-cost", &options.bcrypt_cost,
             "Work for each hash of a password, from 4 to 31; each more takes twice the time");
+  flags.Add("host-whitelist", &options.host_whitelist,
+            "Host names that HTTP requests without TLS may use, separated by commas; * allows all");
+  flags.Add(
+      "cors", &options.cors,
+      "Origins of web pages that may call the JSON gateway, separated by commas; * allows all");
   flags.Add("max-txn-ops", &options.max_txn_ops, "Operations allowed in a transaction");
   flags.Add("max-request-bytes", &options.max_request_bytes, "Size allowed for a client's request");
   flags.AddChoice("log-level", &raw.log_level, {"debug", "info", "warn", "error"},

@@ -75,6 +75,10 @@ struct NodeOptions {
   int64_t auth_token_ttl = absl::ToInt64Seconds(api::kDefaultTokenTtl);  // of simple ones
   int bcrypt_cost = api::kDefaultPasswordCost;
 
+  // Lists as in common/http/browser_rules.h.
+  std::string host_whitelist = "*";
+  std::string cors;
+
   int max_txn_ops = 128;
   int64_t max_request_bytes = 1'572'864;
 
