@@ -17,6 +17,7 @@
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_join.h"
 #include "absl/time/clock.h"
+#include "common/private_files.h"
 #include "common/sha256.h"
 #include "etcd/maintenance.grpc.pb.h"
 #include "services/backup/backup_file.h"
@@ -91,7 +92,8 @@ class NewFile {
     if (std::filesystem::exists(there) && !std::filesystem::is_regular_file(there)) {
       return absl::InvalidArgumentError(absl::StrCat(path_, " is not a file: name a new one"));
     }
-    file_ = open(part_.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    unlink(part_.c_str());  // An existing file would keep its mode.
+    file_ = open(part_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     return file_ >= 0 ? absl::OkStatus() : Failed("make");
   }
 
@@ -214,6 +216,7 @@ ExitCode Restore(const Session&, const SnapshotArguments& arguments) {
   for (const auto& [flag, value] : arguments.node_flags) {
     if (!value.empty()) options.flags.push_back(absl::StrCat("--", flag, "=", value));
   }
+  KeepNewFilesPrivate();
   const auto dir = node::RestoreDataDir(*file, options);
   if (!dir.ok()) return Session::Fail(dir.status());
   std::cout << "Restored into " << *dir << "\n"

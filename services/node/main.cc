@@ -23,6 +23,7 @@
 #include "common/log/log.h"
 #include "common/metrics/certificate_pages.h"
 #include "common/net/socket.h"
+#include "common/private_files.h"
 #include "common/steady_wait.h"
 #include "common/tls/certificates.h"
 #include "services/api/client_server.h"
@@ -177,6 +178,7 @@ int Run(const NodeOptions& options) {
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
   std::signal(SIGPIPE, SIG_IGN);
   KeepMemoryOutOfCoreFiles();
+  KeepNewFilesPrivate();
 
   SystemClock clock;
   Log log(options.log, &clock);

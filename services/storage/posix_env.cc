@@ -124,7 +124,7 @@ class PosixEnv final : public Env {
 
   absl::StatusOr<std::unique_ptr<File>> CreateZeroed(const std::string& path,
                                                      uint64_t size) override {
-    const int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0640);
+    const int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0) return ErrnoError("create", path, errno);
     auto file = std::make_unique<PosixFile>(path, fd);
     // All or nothing, and at once: a nearly full disk is not filled up first. A filesystem that
@@ -170,7 +170,7 @@ class PosixEnv final : public Env {
     for (const auto& part : path) {
       const std::filesystem::path parent = made;
       made /= part;
-      if (part.empty() || ::mkdir(made.c_str(), 0750) == 0) {
+      if (part.empty() || ::mkdir(made.c_str(), 0700) == 0) {
         if (part.empty()) continue;
         if (absl::Status status = SyncDir(parent.string()); !status.ok()) return status;
       } else if (const int error = errno; error != EEXIST || !std::filesystem::is_directory(made)) {
