@@ -72,6 +72,9 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.AddChoice("log-format", &values->log_format, {"text", "json"}, "Format of log lines");
   values->client_tls.AddTo(flags, "clients");
   values->admin_tls.AddTo(flags, "administrators");
+  flags.Add("backend-user", &values->backend_user,
+            "NAME:PASSWORD of any user, to discover members while authentication is enabled; not "
+            "needed if the nodes verify --backend-cert-file");
   flags.Add("backend-trusted-ca-file", &values->backend_tls.trusted_ca,
             "PEM file with the authority that signs the nodes' certificates; with it the nodes are "
             "called by TLS");
@@ -120,6 +123,14 @@ absl::StatusOr<Options> CheckFlags(const FlagValues& values) {
   for (TlsFiles* files : {&options.client_tls, &options.admin_tls, &options.backend_tls}) {
     files->policy = values.tls_policy;
     if (status = TlsContext::Check(*files); !status.ok()) return status;
+  }
+  if (!values.backend_user.empty()) {
+    const size_t colon = values.backend_user.find(':');
+    if (colon == 0 || colon == std::string::npos) {
+      return absl::InvalidArgumentError("--backend-user must be NAME:PASSWORD");
+    }
+    options.control.backend_user = values.backend_user.substr(0, colon);
+    options.control.backend_password = values.backend_user.substr(colon + 1);
   }
   options.control.generic = values.generic;
   if (options.control.seeds.dns) options.proxy.backend_dns_name = options.control.seeds.dns->host;

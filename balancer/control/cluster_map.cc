@@ -18,6 +18,21 @@ bool HasVoter(const std::vector<Member>& members) {
   return std::any_of(members.begin(), members.end(), [](const Member& m) { return !m.non_voting; });
 }
 
+// Records that the sender of a restricted view is a member. It replaces any other member that was
+// known at `address`, and all placeholders.
+void UpsertMember(const NodeView& view, const std::string& address, std::vector<Member>& members) {
+  std::erase_if(members, [&](const Member& member) {
+    return member.id == 0 || (member.id != view.member_id &&
+                              std::ranges::count(member.client_addresses, address) > 0);
+  });
+  auto member = std::ranges::find(members, view.member_id, &Member::id);
+  if (member == members.end()) member = members.emplace(members.end());
+  member->id = view.member_id;
+  member->name = view.name;
+  member->non_voting = view.restriction->non_voting;
+  if (member->client_addresses.empty()) member->client_addresses = {address};
+}
+
 }  // namespace
 
 void ClusterMap::Update(const ObservedBackends& observed, const std::vector<std::string>& seeds) {
@@ -25,6 +40,7 @@ void ClusterMap::Update(const ObservedBackends& observed, const std::vector<std:
   for (const auto& [address, about] : observed) {
     if (about.connected && about.view && Belongs(*about.view)) Learn(*about.view);
   }
+  InferMembers(observed);
 }
 
 // Until a majority of the seeds has spoken, the id that most nodes report is believed: one mistyped
@@ -64,6 +80,28 @@ void ClusterMap::Learn(const NodeView& view) {
     leader_ballot_ = view.leader_ballot;
     leader_id_ = view.leader_id;
   }
+}
+
+void ClusterMap::InferMembers(const ObservedBackends& observed) {
+  const NodeView* newest = nullptr;
+  std::set<uint64_t> responding;
+  for (const auto& [address, about] : observed) {
+    if (!about.connected || !about.view || !Belongs(*about.view)) continue;
+    const NodeView& view = *about.view;
+    responding.insert(view.member_id);
+    if (!view.restriction || view.configuration_version <= configuration_version_) continue;
+    UpsertMember(view, address, members_);
+    if (newest == nullptr || view.configuration_version > newest->configuration_version) {
+      newest = &view;
+    }
+  }
+  if (newest == nullptr) return;
+  // A removed member stops. Which one it was is certain only while all others respond.
+  const size_t count = newest->restriction->member_count;
+  if (responding.size() >= count) {
+    std::erase_if(members_, [&](const Member& member) { return !responding.contains(member.id); });
+  }
+  if (members_.size() < count) members_.resize(count);
 }
 
 std::optional<std::string> AddressOf(const ClusterMap& cluster, const Member& member,

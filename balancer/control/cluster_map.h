@@ -35,7 +35,8 @@ class ClusterMap {
     return Belongs(view) && view.member_id == member_id;
   }
 
-  // Empty before a list was learned.
+  // Empty before a list was learned. While nodes send only restricted views, the list consists of
+  // the members known from before, the nodes that have responded, and placeholders with ID 0.
   const std::vector<Member>& members() const { return members_; }
 
   // 0: none known.
@@ -45,6 +46,8 @@ class ClusterMap {
  private:
   void ChooseCluster(const ObservedBackends& observed, size_t seeds);
   void Learn(const NodeView& view);
+  // Updates the members from the restricted views that are newer than the last full list.
+  void InferMembers(const ObservedBackends& observed);
 
   uint64_t cluster_id_ = 0;
   bool pinned_ = false;

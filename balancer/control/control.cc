@@ -221,6 +221,8 @@ class LoopControl final : public Control {
       if (follower == nullptr) {
         FollowerOptions options = options_.follower;
         options.generic = options_.generic;
+        options.user = options_.backend_user;
+        options.password = options_.backend_password;
         if (options_.seeds.dns) options.dns_name = options_.seeds.dns->host;
         follower = Follower::Start(
             address, options, options_.backend_credentials,

@@ -36,6 +36,9 @@ struct ControlOptions {
   Seeds seeds;
   bool generic = false;
   Settings settings;  // checked by CheckSettings
+  // The flag --backend-user. Empty if the balancer does not log in.
+  std::string backend_user = {};
+  std::string backend_password = {};
   FollowerOptions follower;
   std::shared_ptr<grpc::ChannelCredentials> backend_credentials = {};  // null: without TLS
   absl::Duration tick = absl::Milliseconds(50);

@@ -11,7 +11,9 @@
 
 #include "balancer/control/from_node.h"
 #include "balancer/control/subscription.h"
+#include "common/etcd/metadata.h"
 #include "common/net/socket.h"
+#include "etcd/auth.grpc.pb.h"
 #include "grpc/health/v1/health.grpc.pb.h"
 #include "synod/cluster/v1/cluster.grpc.pb.h"
 
@@ -61,6 +63,7 @@ class GrpcFollower final : public Follower {
       Reconnect();
       heard_at_ = now;
     }
+    if (!options_.user.empty()) RenewToken(now);
     if (!options_.generic && Due(view_stream_, now, options_.retry_interval, view_due_)) {
       FollowView();
     }
@@ -89,10 +92,33 @@ class GrpcFollower final : public Follower {
     view_stream_.reset();
     health_stream_.reset();
     check_.reset();
+    login_.reset();
     reconnecting_ = false;
     const auto channel = Connect(address_, credentials_, options_.dns_name);
     cluster_ = cluster::v1::Cluster::NewStub(channel);
     health_ = health::Health::NewStub(channel);
+    auth_ = etcdserverpb::Auth::NewStub(channel);
+  }
+
+  // Logs in if the view is restricted, and restarts the view stream once there is a new token.
+  void RenewToken(absl::Duration now) {
+    if (login_ != nullptr && login_->ended() && !new_token_.empty()) {
+      token_ = std::exchange(new_token_, {});
+      replacing_view_ = true;
+      view_stream_.reset();
+      replacing_view_ = false;
+      needs_login_ = false;
+      view_due_ = now;
+    }
+    if (!needs_login_ || !Due(login_, now, options_.login_interval, login_due_)) return;
+    login_request_.set_name(std::string(options_.user));
+    login_request_.set_password(std::string(options_.password));
+    login_ = std::make_unique<PendingCall<etcdserverpb::AuthenticateResponse>>(
+        [this](grpc::ClientContext* context, auto* response, auto on_end) {
+          auth_->async()->Authenticate(context, &login_request_, response, std::move(on_end));
+        },
+        options_.login_interval,
+        [this](const grpc::Status&, const auto& response) { new_token_ = response.token(); });
   }
 
   void FollowView() {
@@ -100,10 +126,12 @@ class GrpcFollower final : public Follower {
         static_cast<uint32_t>(absl::ToInt64Milliseconds(options_.view_interval)));
     view_stream_ = std::make_unique<Subscription<cluster::v1::View>>(
         [this](grpc::ClientContext* context, grpc::ClientReadReactor<cluster::v1::View>* reactor) {
+          if (!token_.empty()) context->AddMetadata(etcd::kTokenKey, token_);
           cluster_->async()->WatchView(context, &view_request_, reactor);
         },
         [this](const cluster::v1::View& message) {
           heard_ = true;
+          needs_login_ = message.has_restriction() && !message.restriction().starting();
           const absl::Duration now = clock_->Monotonic();
           observe_([&](ObservedBackend& observed) {
             observed.connected = true;
@@ -114,6 +142,7 @@ class GrpcFollower final : public Follower {
           });
         },
         [this](const grpc::Status& status) {
+          if (replacing_view_) return;
           heard_ = true;
           observe_([&](ObservedBackend& observed) {
             observed.speaks_cluster = status.error_code() != grpc::StatusCode::UNIMPLEMENTED;
@@ -198,6 +227,14 @@ class GrpcFollower final : public Follower {
   const Clock* const clock_;
   std::unique_ptr<cluster::v1::Cluster::Stub> cluster_;
   std::unique_ptr<health::Health::Stub> health_;
+  std::unique_ptr<etcdserverpb::Auth::Stub> auth_;
+
+  etcdserverpb::AuthenticateRequest login_request_;
+  std::string token_;
+  std::string new_token_;  // Owned by login_ until that has ended.
+  std::atomic<bool> needs_login_{false};
+  std::atomic<bool> replacing_view_{false};
+  absl::Duration login_due_ = -absl::InfiniteDuration();
 
   cluster::v1::WatchViewRequest view_request_;
   const health::HealthCheckRequest health_request_;  // "": the whole server
@@ -213,6 +250,7 @@ class GrpcFollower final : public Follower {
   std::unique_ptr<Subscription<cluster::v1::View>> view_stream_;
   std::unique_ptr<Subscription<health::HealthCheckResponse>> health_stream_;
   std::unique_ptr<PendingCall<health::HealthCheckResponse>> check_;
+  std::unique_ptr<PendingCall<etcdserverpb::AuthenticateResponse>> login_;
 };
 
 }  // namespace

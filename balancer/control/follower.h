@@ -34,6 +34,11 @@ struct FollowerOptions {
   absl::Duration check_interval = absl::Seconds(1);
   absl::Duration check_timeout = absl::Seconds(1);
   absl::Duration silence_limit = absl::Seconds(2);  // above five view intervals and check_timeout
+  // If `user` is not empty, the follower logs in whenever the node restricts its view. Both
+  // texts outlive the follower.
+  absl::string_view user = {};
+  absl::string_view password = {};
+  absl::Duration login_interval = absl::Seconds(5);
 };
 
 class Follower {

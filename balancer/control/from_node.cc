@@ -1,5 +1,6 @@
 #include "balancer/control/from_node.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "absl/algorithm/container.h"
@@ -38,6 +39,11 @@ NodeView FromProto(const cluster::v1::View& message) {
   }
   for (const char* known : {"NOSPACE", "CORRUPT"}) {
     if (absl::c_linear_search(message.alarms(), known)) view.alarms.push_back(known);
+  }
+  if (message.has_restriction()) {
+    constexpr uint32_t kMaxMemberCount = 256;
+    view.restriction = {message.restriction().non_voting(),
+                        std::min(message.restriction().member_count(), kMaxMemberCount)};
   }
   return view;
 }

@@ -4,6 +4,7 @@
 #define SYNOD_BALANCER_CONTROL_OBSERVED_H_
 
 #include <compare>
+#include <cstddef>
 #include <cstdint>
 #include <map>
 #include <optional>
@@ -42,6 +43,13 @@ struct NodeView {
   double requests_per_second = 0;
   double errors_per_second = 0;
   std::vector<std::string> alarms;
+
+  // Set in place of `members` if the node does not show them to the balancer.
+  struct Restriction {
+    bool non_voting = false;
+    size_t member_count = 0;
+  };
+  std::optional<Restriction> restriction = {};
 };
 
 enum class Health : uint8_t { kUnknown, kServing, kNotServing };

@@ -42,6 +42,7 @@ std::string LeaderName(const cluster::v1::View& view) {
   for (const auto& member : view.members()) {
     if (member.id() == view.leader_id()) return member.name();
   }
+  if (view.leader_id() == view.member_id()) return view.name();
   return view.leader_id() == 0 ? "unknown" : absl::StrCat(absl::Hex(view.leader_id()));
 }
 
@@ -93,7 +94,7 @@ class Examination {
     for (const std::string& endpoint : session_.endpoints()) {
       const auto view = Examine(endpoint);
       if (view.ok()) {
-        NoteMembers(*view);
+        view->has_restriction() ? NoteRestricted(endpoint, *view) : NoteMembers(*view);
         continue;
       }
       silent_.insert(endpoint);
@@ -143,6 +144,16 @@ class Examination {
     std::string endpoint;
   };
 
+  void NoteRestricted(const std::string& endpoint, const cluster::v1::View& view) {
+    silent_.insert(endpoint);
+    Complain(absl::StrCat(
+        view.name(), " (", endpoint, ") ",
+        view.restriction().starting()
+            ? "has not caught up with a quorum since it started and rejects all calls; check that "
+              "a majority runs and that peers reach one another on their peer ports"
+            : "requires authentication to show its members; pass --user"));
+  }
+
   // Members by id; a view that knows more of one adds it.
   void NoteMembers(const cluster::v1::View& view) {
     for (const auto& one : view.members()) {
@@ -169,6 +180,7 @@ class Examination {
                             "); start it: the cluster stops when a majority is down"));
       return;
     }
+    if (view->has_restriction()) return NoteRestricted(endpoint, *view);
     views_[endpoint] = *view;
     const std::string who = absl::StrCat(view->name(), " (", endpoint, ")");
     if (view->leader_id() == 0) {

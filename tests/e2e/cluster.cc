@@ -344,6 +344,9 @@ void Cluster::StartBalancer() {
                                "--config-file=" + balancer_config_path(),
                            }};
   Append(command.argv, certificates_.BalancerFlags());
+  if (options_.security.auth && !options_.security.tls) {
+    command.argv.push_back("--backend-user=root:secret");  // To discover members that are added.
+  }
   Append(command.argv, options_.balancer_flags);
   balancer_ = std::make_unique<testing::Process>(command, PathOf("balancer.log"));
 }

@@ -13,8 +13,10 @@
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
+#include "common/etcd/metadata.h"
 #include "common/grpc/message_reader.h"
 #include "common/grpc/server_call.h"
+#include "services/api/auth/credentials.h"
 
 namespace synod::api {
 
@@ -30,13 +32,19 @@ class LatestStream final : public GrpcCall {
     virtual void OnGone(LatestStream* stream) = 0;
   };
 
-  LatestStream(const GrpcStart& start, Owner* owner)
-      : GrpcCall(start), connection_(start.connection), owner_(owner) {
+  LatestStream(const GrpcStart& start, Owner* owner, std::string certificate_name = "")
+      : GrpcCall(start),
+        connection_(start.connection),
+        owner_(owner),
+        certificate_name_(std::move(certificate_name)) {
     SetMaxMessageBytes(kMaxRequestBytes);
   }
   ~LatestStream() override { owner_->OnGone(this); }
 
   const ServerConnection* connection() const { return connection_; }
+  Credentials credentials() const {
+    return {Metadata(etcd::kTokenKey), Metadata(etcd::kAuthorizationKey), certificate_name_};
+  }
 
   void Publish(Value value) {
     absl::MutexLock lock(&mutex_);
@@ -81,6 +89,7 @@ class LatestStream final : public GrpcCall {
 
   const ServerConnection* const connection_;
   Owner* const owner_;
+  const std::string certificate_name_;
   std::optional<std::string> request_;  // Kept encoded, which bounds its memory.
   absl::Mutex mutex_;
   std::optional<Value> next_ ABSL_GUARDED_BY(mutex_);

@@ -3,8 +3,10 @@
 #include <algorithm>
 #include <memory>
 #include <optional>
+#include <utility>
 
 #include "common/http/server_connection.h"
+#include "services/api/call.h"
 #include "services/api/error_table.h"
 #include "services/peers/member_codec.h"
 
@@ -43,7 +45,54 @@ wire::View ViewOf(const Backend& backend) {
   return view;
 }
 
+// Removes what only MemberList and Status disclose. The node's own ID and name remain, because
+// every response carries them, including that of AuthStatus.
+wire::View Restrict(wire::View view, bool starting) {
+  wire::Restriction& restriction = *view.mutable_restriction();
+  restriction.set_starting(starting);
+  restriction.set_member_count(static_cast<uint32_t>(view.members_size()));
+  for (const wire::Member& member : view.members()) {
+    if (member.id() == view.member_id()) restriction.set_non_voting(member.non_voting());
+  }
+  view.clear_members();
+  view.clear_revision();
+  if (view.leader_id() != view.member_id()) view.clear_leader_id();
+  if (view.leader_ballot().node() != view.member_id()) view.mutable_leader_ballot()->clear_node();
+  return view;
+}
+
 }  // namespace
+
+struct ViewService::Views {
+  explicit Views(const CallEnvironment& environment)
+      : starting(!environment.startup.is_open()),
+        full(ViewOf(*environment.backend)),
+        restricted(Restrict(full, starting)),
+        state(environment.backend->View()) {}
+
+  const bool starting;  // Read first, so that `state` is at least as new as the first read.
+  const wire::View full;
+  const wire::View restricted;
+  const std::shared_ptr<const kv::ReadView> state;
+};
+
+ViewService::ViewService(const CallEnvironment* environment)
+    : environment_(*environment), backend_(environment->backend) {}
+
+const wire::View& ViewService::Select(const Views& views, const Stream& stream,
+                                      Schedule& schedule) const {
+  const Credentials credentials = stream.credentials();
+  // The name need not be that of a user, so a balancer needs nothing but its certificate.
+  if (!credentials.certificate_name.empty()) return views.full;
+  if (views.starting) return views.restricted;
+  const kv::Rights& rights = views.state->rights();
+  if (!rights.enabled()) return views.full;
+  if (std::exchange(schedule.checked, VersionOf(rights)) != VersionOf(rights)) {
+    const absl::StatusOr<kv::Asker> caller = FindAsker(credentials, *environment_.tokens, rights);
+    schedule.authenticated = caller.ok() && !caller->user.empty();
+  }
+  return schedule.authenticated ? views.full : views.restricted;
+}
 
 std::vector<std::string> RaisedAlarms(const kv::ReadView& state) {
   const auto raised = [&](kv::AlarmType type) {
@@ -57,7 +106,7 @@ std::vector<std::string> RaisedAlarms(const kv::ReadView& state) {
 
 void ViewService::Serve(GrpcMethods& methods) {
   methods["/synod.cluster.v1.Cluster/WatchView"] = [this](const GrpcStart& start) {
-    return std::make_unique<Stream>(start, this);
+    return std::make_unique<Stream>(start, this, environment_.CertificateName(start));
   };
 }
 
@@ -73,8 +122,8 @@ void ViewService::OnOpen(Stream* stream, const wire::WatchViewRequest& request) 
     stream->End(absl::ResourceExhaustedError(
         "synod: this node already serves its most view streams; close some"));
   } else {
-    stream->Publish(ViewOf(*backend_));
     Schedule& schedule = streams_[{stream->connection(), stream}];
+    stream->Publish(Select(Views(environment_), *stream, schedule));
     schedule.host = stream->connection()->host();
     schedule.interval = interval;
     ++streams_by_host_[schedule.host];
@@ -104,11 +153,11 @@ absl::Duration ViewService::Publish(bool to_all) {
   absl::MutexLock lock(&mutex_);
   const absl::Duration now = backend_->Now();
   absl::Duration next = absl::InfiniteDuration();
-  std::optional<wire::View> view;
+  std::optional<Views> views;
   for (auto& [key, schedule] : streams_) {
     if (to_all || schedule.due <= now) {
-      if (!view) view = ViewOf(*backend_);
-      key.second->Publish(*view);
+      if (!views) views.emplace(environment_);
+      key.second->Publish(Select(*views, *key.second, schedule));
       schedule.due = now + IntervalOf(schedule);
     }
     next = std::min(next, schedule.due - now);

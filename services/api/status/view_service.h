@@ -1,11 +1,16 @@
 // synod.cluster.v1.Cluster: the node's view of its cluster, for balancers and tools.
 //
+// The members are shown to callers with a valid token or a verified client certificate, and to all
+// callers while authentication is disabled. Other callers get a restricted view, which is enough
+// for a balancer to route among the addresses that it already knows.
+//
 // Thread-safety: all methods from any thread.
 #ifndef SYNOD_SERVICES_API_STATUS_VIEW_SERVICE_H_
 #define SYNOD_SERVICES_API_STATUS_VIEW_SERVICE_H_
 
 #include <cstddef>
 #include <map>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -24,6 +29,8 @@ namespace synod::api {
 // The kinds of the alarms that are raised, each once, by etcd's names: "NOSPACE", "CORRUPT".
 std::vector<std::string> RaisedAlarms(const kv::ReadView& state);
 
+struct CallEnvironment;
+
 class ViewService final
     : public LatestStream<cluster::v1::WatchViewRequest, cluster::v1::View>::Owner {
  public:
@@ -33,8 +40,8 @@ class ViewService final
   // The streams of one host share this rate: many of them get longer intervals than they ask for.
   static constexpr int kViewsPerSecondOfAHost = 2000;
 
-  // The backend outlives the service.
-  explicit ViewService(Backend* backend) : backend_(backend) {}
+  // The environment outlives the service.
+  explicit ViewService(const CallEnvironment* environment);
 
   // Adds WatchView; the service outlives its calls.
   void Serve(GrpcMethods& methods);
@@ -56,11 +63,20 @@ class ViewService final
     std::string host;
     absl::Duration interval;  // as asked for
     absl::Duration due;       // of the backend's clock
+    // The state of authentication in which the caller's token was last checked, and the result.
+    std::optional<AuthVersion> checked;
+    bool authenticated = false;
   };
+
+  // The two forms of the view at one moment.
+  struct Views;
+  const cluster::v1::View& Select(const Views& views, const Stream& stream,
+                                  Schedule& schedule) const;
 
   bool HasStream(const ServerConnection* connection) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   absl::Duration IntervalOf(const Schedule& schedule) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
+  const CallEnvironment& environment_;
   Backend* const backend_;
   absl::Mutex mutex_;
   bool shut_down_ ABSL_GUARDED_BY(mutex_) = false;

@@ -8,6 +8,7 @@
 #include <memory>
 #include <set>
 #include <string>
+#include <vector>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_replace.h"
@@ -16,6 +17,7 @@
 #include "etcd/watch.pb.h"
 #include "grpc/health/v1/health.pb.h"
 #include "grpc/reflection/v1/reflection.pb.h"
+#include "synod/cluster/v1/cluster.pb.h"
 #include "tests/unit/api/auth_fixture.h"
 
 namespace synod::api {
@@ -215,6 +217,25 @@ TEST_F(MethodAccessTest, LocalReadsContinueWithoutAQuorumAndStayAuthorized) {
   EXPECT_EQ(Result(user, {kHash, Effect::kRead}, /*json=*/false), kDeniedError);
 }
 
+TEST_F(MethodAccessTest, TheViewShowsOtherMembersOnlyToAuthenticatedCallers) {
+  using cluster::v1::View;
+  node_.SetLeader(NodeId(0xa2));
+  ServeWithAuth();
+  RawClient anonymous = Connect();
+  const View restricted =
+      anonymous.AwaitMessages<View>(anonymous.Start(kWatchView, Framed("")), 1).at(0);
+  EXPECT_EQ(restricted.members_size(), 0);
+  EXPECT_EQ(restricted.leader_id(), 0u);
+  EXPECT_EQ(restricted.restriction().member_count(), 2u);
+
+  RawClient user = Connect("u");
+  const int32_t id = user.Start(kWatchView, Framed(""));
+  const std::vector<View> before = user.AwaitMessages<View>(id, 1);
+  EXPECT_EQ(before.at(0).members_size(), 2);
+  Change(kv::DeleteUser{"u"});
+  EXPECT_TRUE(user.Await([&] { return user.AwaitMessages<View>(id, 0).back().has_restriction(); }));
+}
+
 TEST_F(MethodAccessTest, AStartingMemberServesOnlyHealthAndStatus) {
   node_.FailWith(group::Failure::kTimeoutNotApplied);
   StartServer();
@@ -243,6 +264,9 @@ TEST_F(MethodAccessTest, AStartingMemberIsNotServingAndReportsAMinimalStatus) {
   EXPECT_EQ(status.header().revision(), 0);
   EXPECT_EQ(status.leader(), 0u);
   EXPECT_EQ(status.dbsize(), 0);
+
+  const int32_t views = client.Start(kWatchView, Framed(""));
+  EXPECT_TRUE(client.AwaitMessages<cluster::v1::View>(views, 1).at(0).restriction().starting());
 
   const int32_t health = client.Start(kHealthWatch, Framed(""));
   EXPECT_EQ(client.AwaitMessages<HealthCheckResponse>(health, 1).at(0).status(),

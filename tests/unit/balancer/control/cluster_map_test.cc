@@ -56,6 +56,55 @@ TEST(ClusterMapTest, MembersFollowTheHighestConfigurationOnly) {
   EXPECT_THAT(map.members(), SizeIs(4));
 }
 
+// What member `id` of `count` shows to a balancer without credentials.
+ObservedBackend RestrictedNode(uint64_t id, size_t count, uint64_t configuration_version) {
+  NodeView view = ViewOf(id);
+  view.members.clear();
+  view.configuration_version = configuration_version;
+  if (view.leader_id != id) view.leader_id = 0;
+  view.restriction = {.member_count = count};
+  return Reachable(view);
+}
+
+std::vector<uint64_t> MemberIds(const ClusterMap& map) {
+  std::vector<uint64_t> ids;
+  for (const Member& member : map.members()) ids.push_back(member.id);
+  return ids;
+}
+
+TEST(ClusterMapTest, InfersMembersAndLeaderFromRestrictedViews) {
+  ClusterMap map;
+  ObservedBackends observed = {{AddressOfNode(1), RestrictedNode(1, 3, 1)},
+                               {AddressOfNode(2), RestrictedNode(2, 3, 1)},
+                               {AddressOfNode(3), Unreachable()}};
+  map.Update(observed, ThreeSeeds());
+  EXPECT_THAT(MemberIds(map), ElementsAre(1, 2, 0));
+  EXPECT_EQ(map.leader_id(), 2);
+
+  observed[AddressOfNode(3)] = RestrictedNode(3, 3, 1);
+  map.Update(observed, ThreeSeeds());
+  EXPECT_THAT(MemberIds(map), ElementsAre(1, 2, 3));
+
+  observed[AddressOfNode(3)] = RestrictedNode(4, 3, 3);  // A replacement at the same address.
+  map.Update(observed, ThreeSeeds());
+  EXPECT_THAT(MemberIds(map), ElementsAre(1, 2, 4));
+}
+
+TEST(ClusterMapTest, KeepsDiscoveredMembersWhenViewsBecomeRestricted) {
+  ClusterMap map;
+  const std::vector<std::string> seeds = {AddressOfNode(1)};
+  ObservedBackends observed = ThreeNodes();
+  map.Update(observed, seeds);
+  for (uint64_t id = 1; id <= 3; ++id) observed[AddressOfNode(id)] = RestrictedNode(id, 4, 2);
+  map.Update(observed, seeds);
+  EXPECT_THAT(AddressesToFollow(map, observed, seeds), SizeIs(3));
+
+  for (uint64_t id = 1; id <= 2; ++id) observed[AddressOfNode(id)] = RestrictedNode(id, 2, 4);
+  observed[AddressOfNode(3)] = Unreachable();
+  map.Update(observed, seeds);
+  EXPECT_THAT(MemberIds(map), ElementsAre(1, 2));
+}
+
 TEST(ClusterMapTest, AListWithoutVotersIsNeverApplied) {
   ClusterMap map;
   ObservedBackends observed = ThreeNodes();
