@@ -1,0 +1,163 @@
+// What real processes disclose to anonymous clients, to web pages and to other local users.
+#include <csignal>
+#include <filesystem>
+#include <string>
+#include <system_error>
+#include <vector>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "gmock/gmock.h"
+#include "gtest/gtest.h"
+#include "tests/e2e/cluster.h"
+#include "tests/support/await.h"
+#include "tests/support/http_get.h"
+#include "tests/support/process.h"
+#include "tests/support/tcp_ports.h"
+#include "tests/support/temp_dir.h"
+
+namespace synod::e2e {
+namespace {
+
+namespace fs = std::filesystem;
+using ::testing::EndsWith;
+using ::testing::HasSubstr;
+using ::testing::Not;
+
+constexpr absl::Duration kLimit = absl::Seconds(30);
+constexpr char kRoot[] = "--user=root:pw";
+constexpr char kKeyK[] = R"({"key":"aw==","serializable":true})";
+
+testing::Finished Ctl(const std::string& endpoint, std::vector<std::string> arguments) {
+  arguments.insert(arguments.begin(), {Program("synodctl"), "--endpoints=" + endpoint});
+  return testing::RunToEnd({.argv = arguments}, kLimit);
+}
+
+// Returns the response's headers and body, followed by its status code.
+std::string Curl(const std::string& address, const std::string& path,
+                 std::vector<std::string> arguments) {
+  arguments.insert(arguments.begin(), {"curl", "-si", "--noproxy", "*", "-w", "%{http_code}",
+                                       absl::StrCat("http://", address, path)});
+  return testing::RunToEnd({.argv = arguments}, kLimit).output;
+}
+
+void EnableAuth(const std::string& endpoint) {
+  ASSERT_EQ(Ctl(endpoint, {"user", "add", "root:pw"}).exit_code, 0);
+  ASSERT_EQ(Ctl(endpoint, {"user", "grant-role", "root", "root"}).exit_code, 0);
+  ASSERT_EQ(Ctl(endpoint, {"auth", "enable"}).exit_code, 0);
+}
+
+TEST(ExposureTest, AMemberThatMissedAuthEnableServesNothingAfterARestart) {
+  Cluster cluster({});
+  const std::string member = cluster.node_address(3);
+  ASSERT_EQ(Ctl(member, {"put", "k", "secret"}).exit_code, 0);
+  cluster.process(3).Signal(SIGTERM);
+  ASSERT_EQ(cluster.process(3).WaitForEnd(kLimit), 0);
+  ASSERT_TRUE(cluster.AwaitServing(kLimit));
+  ASSERT_NO_FATAL_FAILURE(EnableAuth(cluster.node_address(1)));
+  cluster.KillNode(1);
+  cluster.KillNode(2);
+
+  cluster.StartNode(3);
+  ASSERT_TRUE(
+      testing::Await(kLimit, [&] { return testing::HttpGet(member, "/livez").status == 200; }));
+  EXPECT_THAT(Curl(member, "/v3/kv/range", {"-d", kKeyK}), EndsWith("503"));
+  EXPECT_THAT(Curl(member, "/v3/cluster/member/list", {"-d", "{}"}), EndsWith("503"));
+  EXPECT_THAT(Curl(member, "/v3/maintenance/status", {"-d", "{}"}), HasSubstr("has not caught up"));
+  EXPECT_THAT(Curl(member, "/readyz", {}), EndsWith("503"));
+  EXPECT_THAT(Ctl(member, {"doctor"}).output, HasSubstr("has not caught up"));
+
+  cluster.StartNode(1);
+  EXPECT_TRUE(testing::Await(kLimit, [&] {
+    return Ctl(member, {kRoot, "get", "k"}).exit_code == 0;
+  }));
+  EXPECT_THAT(Curl(member, "/v3/kv/range", {"-d", kKeyK}), HasSubstr("user name is empty"));
+}
+
+TEST(ExposureTest, TheBalancerWorksWhileAnonymousViewsHideTheMembers) {
+  Cluster cluster({});
+  ASSERT_NO_FATAL_FAILURE(EnableAuth(cluster.node_address(1)));
+  const std::vector<std::string> view = {"paxos", "status", "-w", "json"};
+  EXPECT_THAT(Ctl(cluster.node_address(1), view).output, Not(HasSubstr("127.0.0.1")));
+  EXPECT_THAT(Ctl(cluster.node_address(1), {kRoot, "paxos", "status", "-w", "json"}).output,
+              HasSubstr(cluster.peer_address(2)));
+
+  cluster.KillBalancer();
+  cluster.StartBalancer();
+  EXPECT_TRUE(cluster.AwaitAllReady(kLimit));
+  EXPECT_EQ(Ctl(cluster.front_door(), {kRoot, "put", "k", "v"}).exit_code, 0);
+  EXPECT_THAT(Ctl(cluster.front_door(), view).output, Not(HasSubstr("127.0.0.1")));
+
+  // With credentials, a single seed is enough to discover the other members.
+  const std::vector<int> ports = testing::FreePorts(3);
+  const testing::TempDir directory;
+  const testing::Process second(
+      {.argv = {Program("synod-balancer"), "--backends=" + cluster.node_address(1),
+                "--backend-user=root:pw", "--listen=" + testing::Loopback(ports[0]),
+                "--admin-listen=" + testing::Loopback(ports[1]),
+                "--admin-grpc-listen=" + testing::Loopback(ports[2])}},
+      directory / "balancer.log");
+  EXPECT_TRUE(testing::Await(kLimit, [&] {
+    const std::string state = testing::HttpGet(testing::Loopback(ports[1]), "/state").body;
+    return absl::StrContains(state, cluster.node_address(3));
+  }));
+}
+
+TEST(ExposureTest, TheGatewayRejectsCrossOriginRequests) {
+  const Cluster cluster({.nodes = 1});
+  for (const std::string& address : cluster.endpoints()) {
+    EXPECT_THAT(
+        Curl(address, "/v3/kv/put",
+             {"-d", kKeyK, "-H", "Content-Type: text/plain", "-H", "Origin: http://evil.test"}),
+        EndsWith("403"));
+    const std::string range = Curl(address, "/v3/kv/range", {"-d", kKeyK});
+    EXPECT_THAT(range, EndsWith("200"));
+    EXPECT_THAT(range, Not(HasSubstr("kvs")));
+  }
+}
+
+TEST(ExposureTest, ANodesHostAndOriginListsAlsoApplyThroughTheBalancer) {
+  const Cluster cluster(
+      {.nodes = 1, .node_flags = {"--host-whitelist=good.test", "--cors=http://ui.test"}});
+  for (const std::string& address : cluster.endpoints()) {
+    EXPECT_THAT(Curl(address, "/v3/kv/put", {"-d", kKeyK, "-H", "Host: evil.test"}),
+                EndsWith("421"));
+    for (const char* method : {"OPTIONS", "POST"}) {
+      const std::string response = Curl(address, "/v3/kv/put",
+                                        {"-X", method, "-d", kKeyK, "-H", "Host: good.test:2379",
+                                         "-H", "Origin: http://ui.test"});
+      EXPECT_THAT(response, EndsWith("200"));
+      EXPECT_THAT(response, HasSubstr("access-control-allow-origin: http://ui.test"));
+    }
+  }
+  EXPECT_THAT(Curl(cluster.node_address(1), "/metrics", {"-H", "Host: evil.test"}),
+              EndsWith("421"));
+}
+
+void ExpectPrivate(const fs::path& path) {
+  std::error_code deleted;  // A running node removes files.
+  const fs::file_status status = fs::status(path, deleted);
+  if (deleted) return;
+  EXPECT_EQ(static_cast<int>(status.permissions()), fs::is_directory(status) ? 0700 : 0600) << path;
+  if (!fs::is_directory(status)) return;
+  for (const auto& entry : fs::directory_iterator(path, deleted)) ExpectPrivate(entry.path());
+}
+
+TEST(ExposureTest, DataAndBackupsAreAccessibleToTheirOwnerOnly) {
+  const Cluster cluster({.nodes = 1});
+  const testing::TempDir directory;
+  testing::WriteFile(directory / "backup.part", "left by an earlier attempt");
+  ASSERT_EQ(Ctl(cluster.node_address(1), {"snapshot", "save", directory / "backup"}).exit_code, 0);
+  ASSERT_EQ(Ctl(cluster.node_address(1), {"snapshot", "restore", directory / "backup",
+                                          "--data-dir=" + directory / "restored"})
+                .exit_code,
+            0);
+  for (const std::string& path :
+       {cluster.data_dir(1), directory / "backup", directory / "restored"}) {
+    ASSERT_TRUE(fs::exists(path));
+    ExpectPrivate(path);
+  }
+}
+
+}  // namespace
+}  // namespace synod::e2e
