@@ -41,6 +41,9 @@ func (c *comparison) call(user, name string, request proto.Message) proto.Messag
 			ours, ourError = ask(server, c.synod.tokens[user], m, request)
 		}
 	}
+	if user == nobody && c.synod.tokens[root] != "" && theirError != nil && isUserEmpty(ourError) {
+		ourError = theirError
+	}
 	theirs, ours = withoutOwn(request, theirs), withoutOwn(request, ours)
 	if proto.Equal(ours, theirs) && fmt.Sprint(ourError) == fmt.Sprint(theirError) {
 		c.alike.add(m, request, theirError == nil)

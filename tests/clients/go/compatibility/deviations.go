@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -66,6 +67,12 @@ func isVoid(request proto.Message) (void bool) {
 		}
 	})
 	return
+}
+
+// isUserEmpty reports whether the call was rejected as anonymous. Synod does that before it reads the
+// request, whereas etcd reports some invalid requests first (9).
+func isUserEmpty(err error) bool {
+	return err != nil && strings.HasSuffix(err.Error(), "etcdserver: user name is empty")
 }
 
 // hideDeviations clears what may differ in one message of a response.
