@@ -8,6 +8,7 @@
 #include <variant>
 #include <vector>
 
+#include "common/grpc/slow_clients.h"
 #include "common/random.h"
 #include "etcd/lease.pb.h"
 #include "services/api/error_table.h"
@@ -153,12 +154,16 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   LeaseKeepAliveCall(const LoopEnvironment& environment, const GrpcStart& start)
       : AdmittedCall(environment, Method::kLeaseKeepAlive, start),
         server_(environment.server),
-        loop_(start.connection->loop()) {}
+        gate_(environment.gate),
+        loop_(start.connection->loop()),
+        memory_(&server_.requests, client(), kCountedAnswerBytes) {}
 
  private:
   // Beyond either the stream ends: its client asks faster than it takes the answers.
   static constexpr size_t kMostWaiting = 64 << 10;
   static constexpr size_t kMostUnsent = 4 << 20;
+  // The approximate memory of a renewal that is in progress.
+  static constexpr size_t kBytesPerRenewal = 256;
 
   // A permission check that needs more seeks than this moves off the event loop.
   static constexpr int kMaxSeeksOnLoop = 8;
@@ -167,7 +172,6 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   struct Attempt {
     uint64_t number = 0;
     int64_t id = 0;
-    bool caught_up = false;  // the local view shows every write that preceded the request
   };
 
   struct Renewal {
@@ -176,6 +180,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   };
 
   void OnAdmitted() override {
+    memory_.Reassign(client());
     FinishWhenDone();  // The server may have begun to drain during admission.
     if (Metadata("hasleader") == "true" && !server_.backend->Status().leader) {
       End(ToStatus(group::Failure::kNoLeader));
@@ -186,7 +191,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     if (end_.has_value()) return;
     pb::LeaseKeepAliveRequest request;
     if (const auto decoded = Decode(bytes, request); !decoded.ok()) return End(decoded.status());
-    if (renewals_.size() >= kMostWaiting || unsent() >= kMostUnsent) {
+    if (renewals_.size() >= kMostWaiting || unsent() >= kMostUnsent || !UpdateMemory()) {
       return End(ToStatus(group::Failure::kOverloaded));
     }
     Renewal& renewal = renewals_.emplace_back();
@@ -195,9 +200,28 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     const std::shared_ptr<const kv::ReadView> view = server_.backend->View();
     FillHeader(server_, view->revision(), renewal.response.mutable_header());
     ++outstanding_;
-    const Attempt attempt{.number = first_ + renewals_.size() - 1, .id = request.id()};
-    view->rights().enabled() ? Check(attempt) : Renew(attempt, /*grant=*/0);
+    CatchUp();
   }
+
+  // A renewal changes when a lease ends, so it is authorized against linearizable state, even if
+  // the local state shows authentication as disabled. One read covers all renewals that wait.
+  void CatchUp() {
+    const uint64_t end = first_ + renewals_.size();
+    if (next_unchecked_ == end || std::exchange(catching_up_, true)) return;
+    gate_.Await(Deadline(), [this, end](group::Failure failure) {
+      while (next_unchecked_ < end) {
+        const uint64_t number = next_unchecked_++;
+        failure == group::Failure::kNone ? Check({number, renewals_[number - first_].response.id()})
+                                         : OnAnswer(number, {failure, {}});
+      }
+      catching_up_ = false;
+      CatchUp();
+    });
+  }
+
+  // Returns false if the client's share of the request memory is used up.
+  bool UpdateMemory() { return memory_.Resize(renewals_.size() * kBytesPerRenewal + unsent()); }
+  void OnAllSent() override { UpdateMemory(); }
 
   absl::Duration Deadline() const {
     return server_.backend->Now() + server_.options.request_timeout;
@@ -215,6 +239,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   }
 
   void Check(Attempt attempt) {
+    if (!server_.backend->View()->rights().enabled()) return Renew(attempt, /*grant=*/0);
     int seeks = 0;
     const auto grant = AuthorizeRenewal(attempt.id, [&seeks] { return ++seeks > kMaxSeeksOnLoop; });
     if (seeks <= kMaxSeeksOnLoop) return OnChecked(attempt, grant);
@@ -227,7 +252,6 @@ class LeaseKeepAliveCall final : public AdmittedCall {
 
   void OnChecked(Attempt attempt, const absl::StatusOr<int64_t>& grant) {
     if (grant.ok() && *grant != 0) return Renew(attempt, *grant);
-    if (!attempt.caught_up) return CheckAfterCatchingUp(attempt);
     if (grant.ok()) {
       return OnAnswer(attempt.number, {.answer = {group::LeaseAnswer::Kind::kNoLease, 0}});
     }
@@ -235,26 +259,11 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     End(grant.status());
   }
 
-  void CheckAfterCatchingUp(Attempt attempt) {
-    attempt.caught_up = true;
-    server_.backend->AwaitReadable(Deadline(), [this, attempt](group::Failure failure) {
-      loop_.Post([this, attempt, failure] {
-        failure == group::Failure::kNone ? Check(attempt) : OnAnswer(attempt.number, {failure, {}});
-      });
-    });
-  }
-
   // A nonzero `grant` restricts the renewal to the lease that was authorized.
   void Renew(Attempt attempt, int64_t grant) {
     const group::LeaseQuestion question{.id = attempt.id, .renew = true, .grant = grant};
-    const bool may_be_stale = grant != 0 && !attempt.caught_up;
     server_.backend->AskAboutLease(
-        question, Deadline(), [this, attempt, may_be_stale](const group::LeaseOutcome& outcome) {
-          // The ID may have been granted again in a slot that this member has not applied yet.
-          if (may_be_stale && outcome.failure == group::Failure::kNone &&
-              outcome.answer.kind == group::LeaseAnswer::Kind::kNoLease) {
-            return CheckAfterCatchingUp(attempt);
-          }
+        question, Deadline(), [this, attempt](const group::LeaseOutcome& outcome) {
           loop_.Post([this, attempt, outcome] { OnAnswer(attempt.number, outcome); });
         });
   }
@@ -301,9 +310,13 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   }
 
   CallEnvironment& server_;
+  ReadGate& gate_;
   EventLoop& loop_;
+  MemoryShare memory_;
   std::deque<Renewal> renewals_;  // whose answers have not been sent
   uint64_t first_ = 0;            // the number of the first of them
+  uint64_t next_unchecked_ = 0;   // The first renewal that still needs a linearizable read.
+  bool catching_up_ = false;
   size_t outstanding_ = 0;        // answers of the backend
   std::optional<absl::Status> end_;
   bool finished_ = false;
