@@ -1,8 +1,8 @@
 // Ranges of keys, to find those that hold a key without a look at the others.
 //
 // An interval tree (Cormen et al., Introduction to Algorithms, section 14.3), balanced as a treap.
-// Its shape depends on the order of the calls alone, and so does the order of visits: by lower end,
-// equal ones in the order in which they were added.
+// The priorities are unpredictable, so a client cannot choose keys that make the tree a chain. The
+// order of visits is deterministic: by lower end, and equal ones in the order of their addition.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_WATCH_RANGE_INDEX_H_
@@ -75,7 +75,7 @@ class RangeIndex {
   IndexedRange* root_ = nullptr;
   size_t size_ = 0;
   uint64_t added_ = 0;
-  Random random_{0};
+  Random random_{RandomNumber()};
 };
 
 }  // namespace synod::watch

@@ -3,11 +3,13 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
+#include <deque>
 #include <memory>
 #include <set>
 #include <string>
 #include <vector>
 
+#include "absl/strings/str_cat.h"
 #include "common/random.h"
 
 namespace synod::watch {
@@ -30,6 +32,19 @@ struct Known {
 };
 
 // Against a look at each of them.
+// With predictable priorities these keys form a chain, and every operation recurses through it.
+TEST(RangeIndexTest, StaysBalancedWhenKeysFollowAFixedRandomSequence) {
+  Random predicted(0);
+  std::deque<IndexedRange> ranges;
+  RangeIndex index;
+  for (int i = 0; i < 100'000; ++i) {
+    const std::string key = absl::StrCat(absl::Hex(predicted.Next(), absl::kZeroPad16));
+    index.Add(&ranges.emplace_back(key, key + "0"));
+  }
+  for (IndexedRange& range : ranges) index.Remove(&range);
+  EXPECT_EQ(index.size(), 0u);
+}
+
 TEST(RangeIndexTest, FindsWhatALookAtAllFinds) {
   Random random(7);
   RangeIndex index;
