@@ -119,6 +119,7 @@ absl::StatusOr<std::vector<group::LeaseAnswer>> AskAboutLeases(
     paxos::v1::LeaseQuestion& out = *request.mutable_leases()->add_questions();
     out.set_id(static_cast<uint64_t>(question.id));
     out.set_renew(question.renew);
+    out.set_grant(question.grant);
   }
   const auto response = PendingCall(leader, std::move(request))
                             .Wait(paxos::v1::Response::kLeases, timeout, is_cancelled);

@@ -71,7 +71,7 @@ void PeerService::AskAboutLeases(const IncomingCall& call) const {
   }
   std::vector<group::LeaseQuestion> questions;
   for (const paxos::v1::LeaseQuestion& question : encoded) {
-    questions.push_back({static_cast<int64_t>(question.id()), question.renew()});
+    questions.push_back({static_cast<int64_t>(question.id()), question.renew(), question.grant()});
   }
   const auto done = [respond = call.respond](const std::vector<group::LeaseAnswer>& results) {
     paxos::v1::Response response;

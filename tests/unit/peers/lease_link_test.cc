@@ -17,7 +17,8 @@ using Kind = LeaseAnswer::Kind;
 
 std::future<LeaseAnswer> Ask(LeaseLink& link, NodeId leader, int64_t id) {
   const auto answer = std::make_shared<std::promise<LeaseAnswer>>();
-  link.Ask(leader, {id, /*renew=*/true}, [answer](LeaseAnswer given) { answer->set_value(given); });
+  link.Ask(leader, {.id = id, .renew = true, .grant = 3},
+           [answer](LeaseAnswer given) { answer->set_value(given); });
   return answer->get_future();
 }
 
@@ -30,6 +31,7 @@ TEST(LeaseLinkTest, WhatGathersDuringACallGoesTogetherInTheNext) {
   ASSERT_EQ(call.questions.size(), 1u);
   EXPECT_EQ(call.questions[0].id, -7);
   EXPECT_TRUE(call.questions[0].renew);
+  EXPECT_EQ(call.questions[0].grant, 3);
   auto second = Ask(link, leader.id(), 8);
   auto third = Ask(link, leader.id(), 9);
   call.done({{Kind::kSeconds, 60}});
