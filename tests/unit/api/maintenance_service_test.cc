@@ -143,13 +143,12 @@ TEST_F(MaintenanceServiceTest, DefragmentAnswersWhenItIsDone) {
   EXPECT_EQ(defragment(), "OK");
   served.node.DefragmentWith(absl::FailedPreconditionError("busy"));
   EXPECT_EQ(defragment(), "9 synod: busy");
-  served.node.FailWith(group::Failure::kNoLeader);  // which is no matter of this member's disk
-  served.node.DefragmentWith(absl::OkStatus());
-  EXPECT_EQ(defragment(), "OK");
+  served.node.FailWith(group::Failure::kNoLeader);  // The caller cannot be authorized.
+  EXPECT_EQ(defragment(), "14 etcdserver: no leader");
 }
 
 TEST_F(MaintenanceServiceTest, DefragmentIsCancelledWithItsCall) {
-  served.node.Stall(true);
+  served.node.StallAtDefragment();
   Context context;
   pb::DefragmentRequest request;
   pb::DefragmentResponse response;

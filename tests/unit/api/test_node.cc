@@ -129,7 +129,7 @@ void TestNode::Stall(bool stalled) {
 
 bool TestNode::AwaitStalled(size_t count) {
   absl::MutexLock lock(&mutex_);
-  const auto reached = [&] { return work_.size() >= count; };
+  const auto reached = [&] { return stalled_ && work_.size() >= count; };
   return mutex_.AwaitWithTimeout(absl::Condition(&reached), absl::Seconds(20));
 }
 
@@ -377,6 +377,7 @@ void TestNode::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
     cancel_ = std::move(cancel);
     status = defragmented_;
   }
+  if (stall_at_defragment_.exchange(false)) Stall(true);
   Enqueue(Now() + absl::Seconds(10),
           [status, done = std::move(done)](group::Failure) { done(status); });
 }

@@ -69,6 +69,8 @@ class TestNode final : public Backend {
 
   // How Defragment ends.
   void DefragmentWith(absl::Status status);
+  // Makes the next Defragment() call Stall(true), after its linearizable read has passed.
+  void StallAtDefragment() { stall_at_defragment_ = true; }
   // Whether the last one has been cancelled.
   bool defragment_cancelled() const;
 
@@ -110,6 +112,7 @@ class TestNode final : public Backend {
 
   SystemClock clock_;
   std::atomic<int64_t> advanced_ms_{0};
+  std::atomic<bool> stall_at_defragment_{false};
   std::unique_ptr<storage::Engine> engine_;
   std::unique_ptr<kv::StateMachine> machine_;
   absl::Mutex apply_mutex_;
