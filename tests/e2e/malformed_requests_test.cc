@@ -1,0 +1,52 @@
+// Malformed HTTP requests through a real balancer to a real node.
+#include <nlohmann/json.hpp>
+#include <string>
+#include <vector>
+
+#include "gmock/gmock.h"
+#include "gtest/gtest.h"
+#include "tests/e2e/cluster.h"
+#include "tests/support/http_get.h"
+
+namespace synod::e2e {
+namespace {
+
+class MalformedRequestsTest : public ::testing::Test {
+ protected:
+  // Returns the HTTP status of a put.
+  std::string Put(const std::vector<std::string>& curl_flags) const {
+    testing::Command curl{{"curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", "-d",
+                           R"({"key":"YQ=="})", "http://" + cluster_.front_door() + "/v3/kv/put"}};
+    curl.argv.insert(curl.argv.end(), curl_flags.begin(), curl_flags.end());
+    return testing::RunToEnd(curl, absl::Seconds(20)).output;
+  }
+
+  const Cluster cluster_{{.nodes = 1}};
+};
+
+TEST_F(MalformedRequestsTest, OversizedHeadersGet431FromWhicheverHopRejectsThem) {
+  // The balancer adds a header, so there are sizes that only the node rejects.
+  int puts = 0;
+  for (size_t size = 15'800; size <= 16'100; size += 25) {
+    const std::string status = Put({"-H", "cookie: " + std::string(size, 'c')});
+    EXPECT_THAT(status, ::testing::AnyOf("200", "431")) << size;
+    puts += status == "200";
+  }
+  EXPECT_GT(puts, 0);
+  const testing::Finished range =
+      testing::RunToEnd({{"curl", "-s", "-d", R"({"key":"YQ=="})",
+                          "http://" + cluster_.front_door() + "/v3/kv/range"}},
+                        absl::Seconds(20));
+  EXPECT_THAT(range.output, ::testing::HasSubstr("\"version\":\"" + std::to_string(puts) + "\""));
+}
+
+TEST_F(MalformedRequestsTest, TheyGetA4xxAndDoNotCountAgainstTheNode) {
+  EXPECT_EQ(Put({"-X", "PUT"}), "405");
+  EXPECT_EQ(Put({"-H", "synod-min-revision: x"}), "400");
+  EXPECT_EQ(Put({"-H", "cookie: " + std::string(20'000, 'c')}), "431");
+  const auto state = nlohmann::json::parse(testing::HttpGet(cluster_.admin(), "/state").body);
+  EXPECT_EQ(state["backends"][0]["failures_total"], 0);
+}
+
+}  // namespace
+}  // namespace synod::e2e
