@@ -10,6 +10,7 @@
 
 #include "absl/strings/string_view.h"
 #include "common/check.h"
+#include "common/etcd/metadata.h"
 #include "common/http/http2_session.h"
 
 namespace synod {
@@ -17,7 +18,7 @@ namespace synod {
 // Whether a header differs from call to call. In the table of HPACK it would push out what repeats,
 // and each of its values would be compared with all older ones: a fifth of a proxy's work.
 inline bool ChangesWithEachCall(absl::string_view name) {
-  return name == "grpc-timeout" || name == "synod-revision" || name == "synod-request-id" ||
+  return name == "grpc-timeout" || name == etcd::kRevisionKey || name == etcd::kRequestIdKey ||
          name == "traceparent" || name == "grpc-trace-bin";
 }
 

@@ -7,6 +7,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "common/check.h"
+#include "common/etcd/metadata.h"
 #include "common/etcd/outcome.h"
 #include "common/grpc/slow_clients.h"
 #include "common/utf8.h"
@@ -85,7 +86,7 @@ CallEnvironment::CallEnvironment(ClientServerOptions given_options, Backend* giv
 // What another program passes on is not the doing of the one that its certificate names.
 std::string CallEnvironment::CertificateName(const GrpcStart& start) const {
   if (!options.certificates_name_users) return "";
-  for (const char* forwarder : {"synod-forwarded", "grpcgateway-accept"}) {
+  for (const char* forwarder : {etcd::kForwardedKey, "grpcgateway-accept"}) {
     if (start.headers.Get(forwarder).data() != nullptr) return "";
   }
   return (start.session != nullptr ? start.session : &start.connection->session())->PeerName();
@@ -137,19 +138,19 @@ void Call::OnCancel() {
 }
 
 absl::Status Call::Admit() {
-  if (!IsUtf8(Metadata("client-api-version"))) {
+  if (!IsUtf8(Metadata(etcd::kClientApiVersionKey))) {
     return ToStatus(errors::kInvalidClientApiVersion);
   }
-  if (Metadata("hasleader") == "true" && !backend().Status().leader) {
+  if (Metadata(etcd::kHasLeaderKey) == "true" && !backend().Status().leader) {
     return ToStatus(group::Failure::kNoLeader);
   }
-  const absl::string_view min_revision = Metadata("synod-min-revision");
+  const absl::string_view min_revision = Metadata(etcd::kMinRevisionKey);
   if (!min_revision.empty() && !absl::SimpleAtoi(min_revision, &min_revision_)) {
     return absl::InvalidArgumentError(absl::StrCat("synod: metadata synod-min-revision is '",
                                                    min_revision,
                                                    "'; it must be a revision in decimal"));
   }
-  const absl::string_view request_id = Metadata("synod-request-id");
+  const absl::string_view request_id = Metadata(etcd::kRequestIdKey);
   if (request_id.size() > kMaxRequestIdBytes) {
     return absl::InvalidArgumentError(absl::StrCat("synod: metadata synod-request-id has ",
                                                    request_id.size(), " bytes; at most ",
@@ -404,12 +405,12 @@ void FillHeader(const CallEnvironment& environment, kv::Revision revision,
 
 void Call::Complete(kv::Revision revision) {
   HeaderList trailers;
-  trailers.Add("synod-revision", absl::StrCat(revision), /*never_index=*/true);
+  trailers.Add(etcd::kRevisionKey, absl::StrCat(revision), /*never_index=*/true);
   Answer(absl::OkStatus(), TakeResponse(), std::move(trailers));
 }
 
 void Call::Answer(const absl::Status& status, std::string message, HeaderList trailers) {
-  trailers.Add("synod-member", environment_.name);
+  trailers.Add(etcd::kMemberKey, environment_.name);
   if (options().observer != nullptr) {
     options().observer->Finished(method_, status, backend().Now() - started_);
   }

@@ -8,6 +8,7 @@
 #include <variant>
 #include <vector>
 
+#include "common/etcd/metadata.h"
 #include "common/grpc/slow_clients.h"
 #include "common/random.h"
 #include "etcd/lease.pb.h"
@@ -182,7 +183,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   void OnAdmitted() override {
     memory_.Reassign(client());
     FinishWhenDone();  // The server may have begun to drain during admission.
-    if (Metadata("hasleader") == "true" && !server_.backend->Status().leader) {
+    if (Metadata(etcd::kHasLeaderKey) == "true" && !server_.backend->Status().leader) {
       End(ToStatus(group::Failure::kNoLeader));
     }
   }

@@ -10,6 +10,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
+#include "common/etcd/metadata.h"
 #include "common/utf8.h"
 #include "etcd/maintenance.pb.h"
 #include "services/api/error_table.h"
@@ -39,7 +40,7 @@ class SnapshotCall final : public AdmittedCall {
 
   void OnHalfClose() override {
     const ClientServerOptions& options = environment_.options;
-    if (!IsUtf8(Metadata("client-api-version"))) {
+    if (!IsUtf8(Metadata(etcd::kClientApiVersionKey))) {
       return End(ToStatus(errors::kInvalidClientApiVersion));
     }
     if (options.backups.dir.empty()) {
@@ -132,7 +133,7 @@ class SnapshotCall final : public AdmittedCall {
       phase_ = Phase::kEnded;
     }
     HeaderList trailers;
-    trailers.Add("synod-member", environment_.name);
+    trailers.Add(etcd::kMemberKey, environment_.name);
     Finish(status, std::move(trailers));
   }
 

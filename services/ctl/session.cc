@@ -7,6 +7,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
+#include "common/etcd/metadata.h"
 #include "common/grpc/credentials.h"
 #include "common/tls/tls_context.h"
 #include "common/url/url.h"
@@ -204,7 +205,7 @@ std::unique_ptr<grpc::ClientContext> Session::NewContext() const {
 }
 
 void Session::AddToken(grpc::ClientContext& context) const {
-  if (!token_.empty()) context.AddMetadata("token", token_);
+  if (!token_.empty()) context.AddMetadata(etcd::kTokenKey, token_);
 }
 
 ExitCode Session::Fail(const absl::Status& status) {

@@ -10,6 +10,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/time/clock.h"
+#include "common/etcd/metadata.h"
 #include "common/utf8.h"
 #include "etcd/watch.grpc.pb.h"
 #include "services/ctl/child_program.h"
@@ -113,7 +114,7 @@ bool RunForEvents(const std::vector<std::string>& program, const pb::WatchRespon
 absl::Status Follow(const Session& session, const std::shared_ptr<grpc::Channel>& channel,
                     const std::vector<std::string>& program, pb::WatchCreateRequest& watch) {
   grpc::ClientContext context;
-  context.AddMetadata("hasleader", "true");
+  context.AddMetadata(etcd::kHasLeaderKey, "true");
   session.AddToken(context);
   const auto stub = pb::Watch::NewStub(channel);
   const auto stream = stub->Watch(&context);

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/etcd/metadata.h"
 #include "common/grpc/message_reader.h"
 #include "common/grpc/slow_clients.h"
 #include "common/utf8.h"
@@ -64,7 +65,7 @@ void WatchStream::OnAdmitted() {
   }
   opened_ = true;
   owner_->OnOpen(this);
-  if (!IsUtf8(Metadata("client-api-version"))) {
+  if (!IsUtf8(Metadata(etcd::kClientApiVersionKey))) {
     return owner_->OnOver(id_, ToStatus(errors::kInvalidClientApiVersion));
   }
   if (needs_leader() && !environment_.backend->Status().leader) {

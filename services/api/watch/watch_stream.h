@@ -19,6 +19,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/types/span.h"
+#include "common/etcd/metadata.h"
 #include "common/grpc/server_call.h"
 #include "common/memory_budget.h"
 #include "etcd/watch.pb.h"
@@ -58,7 +59,7 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   uint64_t id() const { return id_; }
   ClientId share() const override { return client(); }
   // The client wants no events from a node that has lost touch with the cluster.
-  bool needs_leader() const { return Metadata("hasleader") == "true"; }
+  bool needs_leader() const { return Metadata(etcd::kHasLeaderKey) == "true"; }
 
   // A response with a header of this revision, whether there is room or not.
   void Tell(kv::Revision revision, etcdserverpb::WatchResponse response);
