@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "absl/hash/hash.h"
+#include "common/etcd/outcome.h"
 #include "services/api/call.h"
 #include "services/api/error_table.h"
 
@@ -71,7 +72,11 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read) {
   if (!read.has_value()) return RetryAfterRead(server.options.request_timeout);
   if (!RequiresUser(etcd_method_)) return Accept(/*anonymous=*/true);
   const bool final_verdict = *read == group::Failure::kNone || IsQuorumUnavailable(*read);
-  Reject(final_verdict ? principal.status() : ToStatus(*read));
+  if (final_verdict) return Reject(principal.status());
+  if (*read != group::Failure::kTimeoutNotApplied) return Reject(ToStatus(*read));
+  // A caller without valid credentials must not be able to count a timeout against this member.
+  Reject(
+      etcd::WithOutcome(ToStatus(*read), etcd::Reason::kDeadline, etcd::Execution::kNotExecuted));
 }
 
 void AdmittedCall::AdmitWhileStarting(std::optional<group::Failure> read) {
