@@ -99,6 +99,7 @@ absl::Status Node::Listen(std::shared_ptr<TlsContext> client_tls) {
   transport.cluster = self_.cluster;
   transport.self = self_.self;
   transport.listen = options_.listen_peer_url.address.ToString();
+  transport.log = log_;
   transport.client_tls = std::move(client_tls);
   if (options_.listen_peer_url.scheme == "https") {
     auto loaded = TlsContext::Load(TlsContext::Side::kServer, options_.peer_tls, clock_, log_);

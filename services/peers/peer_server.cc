@@ -233,6 +233,7 @@ HttpServerOptions PeerServerOptions(const PeerTransportOptions& options) {
   server.program = "synod-node";
   server.listen = {absl::StrCat(options.server_tls ? "https://" : "", options.listen)};
   server.tls = options.server_tls;
+  server.log = options.log;
   server.max_connections = kMaxPeerConnections;
   server.max_streams_per_connection = kMaxStreamsPerConnection;
   server.stream_buffer_bytes = kStreamWindowBytes;

@@ -22,6 +22,7 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "common/ids.h"
+#include "common/log/log.h"
 #include "common/net/event_loop.h"
 #include "common/net/name_lookup.h"
 #include "common/tls/tls_context.h"
@@ -69,6 +70,8 @@ struct PeerTransportOptions {
   std::shared_ptr<TlsContext> server_tls;
   // For dialing https URLs, which fails when this is null. http URLs are dialed in plaintext.
   std::shared_ptr<TlsContext> client_tls;
+
+  Log* log = nullptr;  // Receives the reasons for rejected connections. Outlives the transport.
 
   NameLookup::Resolver resolver = NameLookup::SystemResolver;
 

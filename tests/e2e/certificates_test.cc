@@ -125,9 +125,9 @@ TEST_F(CertificatesTest, AllowedNamesKeepClientsOffThePeerPort) {
   ASSERT_NO_FATAL_FAILURE(Start("node.log", NodeLine(flags)));
   EXPECT_TRUE(Accepts(kPeer, "node"));
   EXPECT_FALSE(Accepts(kPeer, "alice"));
+  EXPECT_TRUE(Logs("node.log", "none of the allowed names"));
   EXPECT_TRUE(Accepts(kClient, "alice"));
   EXPECT_FALSE(Accepts(kClient, "node"));
-  EXPECT_TRUE(Logs("node.log", "none of the allowed names"));
 }
 
 TEST_F(CertificatesTest, ARevokedCertificateIsRejectedOnEveryPortWithoutARestart) {
