@@ -21,9 +21,8 @@ constexpr absl::Duration kMaxClientPause = absl::Seconds(3);
 }  // namespace
 
 bool WriteQueue::Add(Write write) {
+  if (!slots_.Acquire(write.charge.client)) return false;
   Account& account = accounts_[write.charge.client];
-  if (account.waiting.size() >= free_slots_) return false;
-  --free_slots_;
   if (account.waiting.empty()) rotation_.push_back(&account);
   account.waiting.push_back(std::move(write));
   return true;
@@ -43,7 +42,7 @@ std::vector<WriteQueue::Write> WriteQueue::TakeReady(absl::Duration now) {
     if (cost_in_flight_ + charge.cost > kMaxTotalCostInFlight) break;
     cost_in_flight_ += charge.cost;
     account.cost_in_flight += charge.cost;
-    ++free_slots_;
+    slots_.Release(charge.client);
     ready.push_back(std::move(account.waiting.front()));
     account.waiting.pop_front();
     if (!account.waiting.empty()) rotation_.push_back(&account);
@@ -60,7 +59,7 @@ std::vector<WriteQueue::Write> WriteQueue::TakeExpired(absl::Duration now) {
         ++write;
         continue;
       }
-      ++free_slots_;
+      slots_.Release(write->charge.client);
       expired.push_back(std::move(*write));
       write = account->waiting.erase(write);
     }

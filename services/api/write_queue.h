@@ -24,7 +24,8 @@
 #include <vector>
 
 #include "absl/time/time.h"
-#include "common/memory_budget.h"
+#include "common/client_id.h"
+#include "common/fair_share.h"
 
 namespace synod::api {
 
@@ -44,9 +45,8 @@ class WriteQueue {
     std::function<void()> expire{};
   };
 
-  // `max_waiting` limits the writes that have not started. A client may have at most as many as
-  // remain free.
-  explicit WriteQueue(size_t max_waiting) : free_slots_(max_waiting) {}
+  // `max_waiting` limits the writes that have not started. FairShare divides it among clients.
+  explicit WriteQueue(size_t max_waiting) : slots_(max_waiting) {}
 
   // Returns false, and drops the write, if the client's share of the queue is full.
   bool Add(Write write);
@@ -76,7 +76,7 @@ class WriteQueue {
     absl::Duration paused_until = -absl::InfiniteDuration();
   };
 
-  size_t free_slots_;
+  FairShare slots_;
   std::map<ClientId, Account> accounts_;
   std::list<Account*> rotation_;  // the accounts with waiting writes; the front one is next
   int64_t cost_in_flight_ = 0;
