@@ -199,7 +199,7 @@ class PasswordCall final : public UnaryCall<Request, Response> {
     if (!NeedsHash(this->request_)) {
       return finish(GivenHash(this->request_).value_or("") == first->password_hash);
     }
-    this->HashInTurn([this, finish, hash = std::move(first->password_hash)] {
+    this->HashInTurn(this->client(), [this, finish, hash = std::move(first->password_hash)] {
       finish(IsPassword(this->request_.password(), hash));
     });
   }
