@@ -1,7 +1,8 @@
 # What everything stands on. Headers of `base` need Abseil only.
 synod_library(base
-  SOURCES check.cc descriptor_budget.cc fair_pool.cc fair_share.cc memory_budget.cc random.cc
-    utf8.cc work_pool.cc
+  SOURCES
+    check.cc cluster_uuid.cc descriptor_budget.cc fair_pool.cc fair_share.cc memory_budget.cc
+    random.cc utf8.cc work_pool.cc
   DEPS absl::status absl::statusor absl::strings absl::synchronization absl::time
     Threads::Threads)
 

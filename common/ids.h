@@ -42,7 +42,7 @@ using NodeId = Id<struct NodeIdTag>;
 // One Multi-Paxos instance sequence. A process may host several groups; today there is one.
 using GroupId = Id<struct GroupIdTag>;
 
-// One installation; peers of another cluster are refused.
+// etcd's "cluster ID", derived from flags. Only the ClusterUuid identifies a cluster.
 using ClusterId = Id<struct ClusterIdTag>;
 
 // A position in a group's sequence of Paxos instances; the first is 1, Slot() is "before the

@@ -64,6 +64,12 @@ class AdminService final : public proto::Admin::Service {
     return Answer(control_->SetDrained(request->backend(), false), state);
   }
 
+  grpc::Status AdoptCluster(grpc::ServerContext*, const proto::AdoptClusterRequest* request,
+                            proto::State* state) override {
+    log_->Info("admin: adopt cluster").With("cluster_uuid", request->cluster_uuid());
+    return Answer(control_->AdoptCluster(request->cluster_uuid()), state);
+  }
+
  private:
   grpc::Status Answer(const absl::Status& status, proto::State* state) {
     if (!status.ok()) {

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "absl/algorithm/container.h"
+
 namespace synod::balancer {
 namespace {
 
@@ -36,31 +38,83 @@ void UpsertMember(const NodeView& view, const std::string& address, std::vector<
 }  // namespace
 
 void ClusterMap::Update(const ObservedBackends& observed, const std::vector<std::string>& seeds) {
-  if (!pinned_) ChooseCluster(observed, seeds.size());
+  if (selection_ != Selection::kPinned) {
+    SelectFromSeeds(observed, seeds);
+  } else if (const ClusterUuid successor = FindSuccessor(observed)) {
+    Adopt(successor);
+  }
   for (const auto& [address, about] : observed) {
-    if (about.connected && about.view && Belongs(*about.view)) Learn(*about.view);
+    if (!about.connected || !about.view || !Belongs(*about.view)) continue;
+    Learn(*about.view);
+    last_addresses_[about.view->member_id] = address;
+  }
+  std::erase_if(last_addresses_, [this](const auto& entry) {
+    return std::none_of(members_.begin(), members_.end(),
+                        [&](const Member& member) { return member.id == entry.first; });
+  });
+}
+
+void ClusterMap::Adopt(ClusterUuid uuid) {
+  if (uuid != uuid_) *this = ClusterMap();
+  uuid_ = uuid;
+  selection_ = Selection::kPinned;
+}
+
+void ClusterMap::SelectFromSeeds(const ObservedBackends& observed,
+                                 const std::vector<std::string>& seeds) {
+  std::map<ClusterUuid, size_t> votes;
+  if (uuid_) votes[uuid_] = 0;  // It has been served, even if no seed reports it anymore.
+  bool seed_pending = false;
+  for (const std::string& seed : seeds) {
+    const ObservedBackend* about = Find(observed, seed);
+    if (about == nullptr || (!about->view && about->problem.empty() && about->speaks_cluster)) {
+      seed_pending = true;
+    } else if (about->view && about->view->cluster_uuid) {
+      ++votes[about->view->cluster_uuid];
+    }
+  }
+  for (const auto& [uuid, count] : votes) {
+    if (count > seeds.size() / 2) return Adopt(uuid);
+  }
+  if (votes.size() > 1) {
+    *this = ClusterMap();
+    selection_ = Selection::kSeedsDisagree;
+  } else if (votes.size() == 1 && !seed_pending && !seeds_disagree()) {
+    uuid_ = votes.begin()->first;
   }
   InferMembers(observed);
 }
 
-// Until a majority of the seeds has spoken, the id that most nodes report is believed: one mistyped
-// seed that happens to answer first must not keep the others out.
-void ClusterMap::ChooseCluster(const ObservedBackends& observed, size_t seeds) {
-  std::map<uint64_t, size_t> reporters;
-  for (const auto& [address, about] : observed) {
-    if (about.connected && about.view && about.view->cluster_id != 0)
-      ++reporters[about.view->cluster_id];
+ClusterUuid ClusterMap::FindSuccessor(const ObservedBackends& observed) const {
+  // Counts addresses, because several members may advertise the same one.
+  std::map<ClusterUuid, std::set<std::string>> addresses;
+  for (const Member& member : members_) {
+    const auto* replacement = FindReplacement(member, observed);
+    if (replacement == nullptr) continue;
+    const ClusterUuid uuid = replacement->second.view->cluster_uuid;
+    addresses[uuid].insert(replacement->first);
+    if (addresses[uuid].size() > members_.size() / 2) return uuid;
   }
-  for (const auto& [id, count] : reporters) {
-    if (id != cluster_id_ && count > reporters[cluster_id_]) {
-      *this = ClusterMap();
-      cluster_id_ = id;
-    }
+  return {};
+}
+
+const ObservedBackends::value_type* ClusterMap::FindReplacement(
+    const Member& member, const ObservedBackends& observed) const {
+  const auto last = last_addresses_.find(member.id);
+  const ObservedBackends::value_type* replacement = nullptr;
+  for (const auto& entry : observed) {
+    const auto& [address, about] = entry;
+    if (!about.connected || !about.view) continue;
+    if (SpeaksFor(*about.view, member.id)) return nullptr;
+    const bool at_member = (last != last_addresses_.end() && last->second == address) ||
+                           absl::c_linear_search(member.client_addresses, address);
+    if (at_member && about.view->cluster_uuid && !Belongs(*about.view)) replacement = &entry;
   }
-  pinned_ = cluster_id_ != 0 && reporters[cluster_id_] > seeds / 2;
+  return replacement;
 }
 
 void ClusterMap::Learn(const NodeView& view) {
+  cluster_id_ = view.cluster_id;
   if (HasVoter(view.members) && view.configuration_version >= configuration_version_) {
     std::vector<Member> members = view.members;
     if (view.configuration_version == configuration_version_) {

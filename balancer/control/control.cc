@@ -71,6 +71,25 @@ class LoopControl final : public Control {
     return absl::OkStatus();
   }
 
+  absl::Status AdoptCluster(absl::string_view text) override {
+    const ClusterUuid uuid = ClusterUuid::Parse(text).value_or(ClusterUuid());
+    std::set<std::string> reported;
+    const uint64_t generation = Change([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+      for (const auto& [address, backend] : observed_) {
+        if (!backend.connected || !backend.view || !backend.view->cluster_uuid) continue;
+        reported.insert(backend.view->cluster_uuid.ToString());
+        if (backend.view->cluster_uuid == uuid) adopt_ = uuid;
+      }
+    });
+    if (!reported.contains(uuid.ToString())) {
+      return absl::NotFoundError(absl::StrCat(
+          "no backend reports cluster \"", text,
+          "\"; reported: ", reported.empty() ? "none" : absl::StrJoin(reported, ", ")));
+    }
+    Await(generation);
+    return absl::OkStatus();
+  }
+
   bool AwaitReady(absl::Duration timeout) const override {
     const auto ready = [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
       return latest_->ReadyVoters() > 0;
@@ -187,6 +206,7 @@ class LoopControl final : public Control {
       observed = observed_;
       publish = publish_;
       generation = wanted_;
+      if (adopt_) keeper_.Adopt(std::exchange(adopt_, {}));
     }
     const absl::Duration now = clock_->Monotonic();
     ResolveSeeds(now);
@@ -254,6 +274,7 @@ class LoopControl final : public Control {
   mutable SteadyCondVar turned_;  // signalled after each turn
   ObservedBackends observed_ ABSL_GUARDED_BY(mutex_);  // of every address with a follower
   DesiredState desired_ ABSL_GUARDED_BY(mutex_);
+  ClusterUuid adopt_ ABSL_GUARDED_BY(mutex_);  // an operator's choice, for the next turn
   absl::Duration resolve_at_ ABSL_GUARDED_BY(mutex_) = -absl::InfiniteDuration();
   Publish publish_ ABSL_GUARDED_BY(mutex_);
   uint64_t wanted_ ABSL_GUARDED_BY(mutex_) = 0;

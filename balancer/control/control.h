@@ -73,6 +73,10 @@ class Control {
   // By name or address; NotFound, with the names there are, for an unknown backend.
   virtual absl::Status SetDrained(absl::string_view backend, bool drained) = 0;
 
+  // Serves the cluster with this UUID from now on, and ends all calls to the previous one. Returns
+  // NotFound, with the UUIDs that backends report, if no backend reports this one.
+  virtual absl::Status AdoptCluster(absl::string_view uuid) = 0;
+
   // True once a backend is ready; false after `timeout`.
   virtual bool AwaitReady(absl::Duration timeout) const = 0;
 

@@ -14,6 +14,7 @@ namespace synod::balancer {
 NodeView FromProto(const cluster::v1::View& message) {
   NodeView view;
   view.cluster_id = message.cluster_id();
+  view.cluster_uuid = ClusterUuid::Parse(message.cluster_uuid()).value_or(ClusterUuid());
   view.member_id = message.member_id();
   view.name = message.name();
   for (const cluster::v1::Member& from : message.members()) {

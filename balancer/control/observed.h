@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "absl/time/time.h"
+#include "common/cluster_uuid.h"
 
 namespace synod::balancer {
 
@@ -31,6 +32,7 @@ struct LeaderBallot {
 // One message of a node's view stream.
 struct NodeView {
   uint64_t cluster_id = 0;
+  ClusterUuid cluster_uuid = {};  // nil: the node has not learned it yet
   uint64_t member_id = 0;
   std::string name;
   std::vector<Member> members;

@@ -32,6 +32,7 @@ nlohmann::json BackendJson(const View& view, const Backend& backend, absl::Durat
       {"role", view.generic ? "" : std::string(BackendRoleName(backend.role))},
       {"state", std::string(BackendStateName(backend.state))},
       {"reason", backend.reason},
+      {"cluster_uuid", backend.cluster_uuid},
       {"leader", &backend == view.ConfirmedLeader()},
       {"weight", OrNull(backend.weight)},
       {"calls_in_flight", backend.stats->in_flight()},
@@ -58,6 +59,7 @@ void FillState(const View& view, absl::Duration now, v1::State* state) {
   const absl::string_view routing = WriteRoutingName(view.write_routing);
   state->set_write_routing(routing.data(), routing.size());
   state->set_cluster_id(view.cluster_id);
+  state->set_cluster_uuid(view.cluster_uuid);
   state->set_leader_ballot_round(view.leader_ballot_round);
   if (const Backend* leader = view.ConfirmedLeader()) state->set_leader(leader->name);
   for (const Backend& from : view.backends) {
@@ -67,6 +69,7 @@ void FillState(const View& view, absl::Duration now, v1::State* state) {
     const absl::string_view name = BackendStateName(from.state);
     to->set_state(name.data(), name.size());
     to->set_reason(from.reason);
+    to->set_cluster_uuid(from.cluster_uuid);
     to->set_leader(&from == view.ConfirmedLeader());
     if (from.weight) to->set_weight(*from.weight);
     to->set_calls_in_flight(from.stats->in_flight());
@@ -91,6 +94,7 @@ std::string StateJson(const View& view, const ProxyCounters& counters, absl::Dur
       {"write_routing", std::string(WriteRoutingName(view.write_routing))},
       {"generic", view.generic},
       {"cluster_id", absl::StrFormat("%016x", view.cluster_id)},
+      {"cluster_uuid", view.cluster_uuid},
       {"leader", leader == nullptr ? "" : leader->name},
       {"leader_ballot_round", view.leader_ballot_round},
       {"alarms", view.alarms},

@@ -24,10 +24,10 @@ std::optional<absl::Duration> LatencyOf(const Backend& backend, MethodClass meth
 void FillState(const View& view, absl::Duration now, v1::State* state);
 
 // One object: version, policy, policies (all there are), write_routing, generic, cluster_id (hex),
-// leader ("": no node names one), leader_ballot_round, alarms, minimum_in_use, proxy
+// cluster_uuid, leader ("": no node names one), leader_ballot_round, alarms, minimum_in_use, proxy
 // {client_connections, streams_open, calls_total, refusals_total, replays_total, retries_total,
 // yields_total, connections_refused_total, connections_punished_total} and backends [{name,
-// address, role ("" in generic mode), state, reason, leader, weight (null: unknown),
+// address, role ("" in generic mode), state, reason, cluster_uuid, leader, weight (null: unknown),
 // calls_in_flight, calls_total, failures_total, read_latency_us, write_latency_us (null: not
 // measured lately), applied_slot, quorum_contact_age_ms}].
 std::string StateJson(const View& view, const ProxyCounters& counters, absl::Duration now);

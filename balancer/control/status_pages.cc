@@ -109,7 +109,7 @@ function show(state, at) {
     fact("writes go to", state.generic ? "any backend" : state.write_routing === "leader"
       ? "the leader, " + (state.leader || "unknown") : "any backend"),
     fact("cluster", state.generic ? "generic: any gRPC service"
-      : state.cluster_id + ", ballot round " + state.leader_ballot_round),
+      : (state.cluster_uuid || "none selected") + ", ballot round " + state.leader_ballot_round),
     fact("calls/s", rate(state.proxy.calls_total, last ? last.state.proxy.calls_total : undefined, seconds)),
     fact("calls under way", count(state.proxy.streams_open)),
     fact("client connections", count(state.proxy.client_connections)),

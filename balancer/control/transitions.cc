@@ -23,6 +23,12 @@ std::string LeaderName(const View* view) {
 }  // namespace
 
 void LogTransitions(const View* before, const View& after, Log& log) {
+  const std::string previous_uuid = before == nullptr ? "" : before->cluster_uuid;
+  if (previous_uuid != after.cluster_uuid) {
+    (previous_uuid.empty() ? log.Info("cluster selected") : log.Warn("cluster changed"))
+        .With("cluster_uuid", after.cluster_uuid)
+        .With("previous", previous_uuid);
+  }
   for (const Backend& backend : after.backends) {
     const Backend* old = Find(before, backend.address);
     // Not for a new reason alone: a dead node gives three within a second.

@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_format.h"
 
 namespace synod::balancer {
 namespace {
@@ -95,6 +94,7 @@ class Builder {
     backend.weight = WeightOf(backend);
     const ObservedBackend& observed = ObservedAt(address);
     if (observed.view) {
+      backend.cluster_uuid = observed.view->cluster_uuid.ToString();
       backend.applied_slot = observed.view->applied_slot;
       backend.quorum_contact_age = QuorumContactAge(observed);
     }
@@ -128,12 +128,9 @@ class Builder {
   std::pair<BackendState, std::string> StateOf(const Backend& backend,
                                                const ObservedBackend& observed) const {
     using enum BackendState;
-    if (!in_.generic && observed.view && !in_.cluster.Belongs(*observed.view)) {
-      return {
-          kUnhealthy,
-          absl::StrFormat("belongs to cluster %016x, not to %016x; remove it from --backends, or "
-                          "restart the balancer if the cluster was set up anew",
-                          observed.view->cluster_id, in_.cluster.cluster_id())};
+    if (!in_.generic && observed.connected && observed.view &&
+        !in_.cluster.Belongs(*observed.view)) {
+      return StateOutsideCluster(observed);
     }
     if (in_.desired.drained.count(backend.name) != 0 ||
         in_.desired.drained.count(backend.address) != 0) {
@@ -158,7 +155,25 @@ class Builder {
     return {kReady, ""};
   }
 
+  // The state of a connected node that does not report the UUID of the served cluster.
+  std::pair<BackendState, std::string> StateOutsideCluster(const ObservedBackend& observed) const {
+    using enum BackendState;
+    const std::string uuid = observed.view->cluster_uuid.ToString();
+    if (uuid.empty()) {
+      return {kConnecting, "has no cluster UUID yet; a new cluster waits for all initial members"};
+    }
+    if (!in_.cluster.uuid() && !in_.cluster.seeds_disagree()) {
+      return {kConnecting, "waiting for the other seeds to respond"};
+    }
+    const std::string conflict = in_.cluster.uuid()
+                                     ? absl::StrCat("not to ", in_.cluster.uuid().ToString())
+                                     : "but the seeds report different clusters without a majority";
+    return {kUnhealthy, absl::StrCat("belongs to cluster ", uuid, ", ", conflict,
+                                     "; stop it, or serve its cluster with synodctl lb adopt")};
+  }
+
   void SetLeader(View& view) const {
+    view.cluster_uuid = in_.cluster.uuid().ToString();
     view.cluster_id = in_.cluster.cluster_id();
     view.leader_ballot_round = in_.cluster.leader_ballot().round;
     if (in_.cluster.leader_id() == 0) return;
@@ -217,8 +232,8 @@ View BuildView(const ViewInputs& inputs) {
 
 bool SameForRouting(const View& a, const View& b) {
   const auto parts = [](const View& v) {
-    return std::tie(v.leader, v.leader_ballot_round, v.cluster_id, v.policy, v.write_routing,
-                    v.generic);
+    return std::tie(v.leader, v.leader_ballot_round, v.cluster_id, v.cluster_uuid, v.policy,
+                    v.write_routing, v.generic);
   };
   return parts(a) == parts(b) &&
          std::equal(

@@ -29,6 +29,9 @@ class ViewKeeper {
   std::shared_ptr<const View> Turn(const DesiredState& desired, const ObservedBackends& observed,
                                    absl::Duration now);
 
+  // Serves the cluster `uuid` from the next turn on. Precondition: it is not nil.
+  void Adopt(ClusterUuid uuid) { inputs_.cluster.Adopt(uuid); }
+
   // As of the latest turn.
   const ClusterMap& cluster() const { return inputs_.cluster; }
 

@@ -49,6 +49,7 @@ class BackendPool::Group final : public ClientConnection::Observer {
   void Cancel(Waiter* waiter);
   void Retire();
   void Suspect();
+  const std::vector<std::unique_ptr<ClientConnection>>& connections() const { return connections_; }
   bool empty() const { return connections_.empty() && resolving_ == 0 && waiting_.empty(); }
 
   void OnReady() override;
@@ -287,9 +288,28 @@ void BackendPool::Cancel(const std::string& address, Lane lane, Waiter* waiter) 
   if (found != groups.end()) found->second->Cancel(waiter);
 }
 
+void BackendPool::CloseAll(absl::string_view reason) {
+  // Closing a connection replays its calls, which may add groups and connections.
+  std::vector<ClientConnection*> open;
+  for (const Groups& groups : groups_) {
+    for (const auto& [address, group] : groups) {
+      for (const auto& connection : group->connections()) {
+        if (connection->established()) open.push_back(connection.get());
+      }
+    }
+  }
+  for (ClientConnection* connection : open) connection->Retire();
+  for (ClientConnection* connection : open) connection->session().Close(reason);
+}
+
 void BackendPool::SetView(const View& view) {
   // Backends of any gRPC service may punish pings (gRFC A8); the cluster's own nodes allow them.
   ping_ = !view.generic;
+  // A watch or a keep-alive stream must not stay with the previous cluster.
+  if (cluster_uuid_ != view.cluster_uuid &&
+      !std::exchange(cluster_uuid_, view.cluster_uuid).empty()) {
+    CloseAll("the balancer no longer serves this cluster");
+  }
   for (Groups& groups : groups_) {
     std::vector<Group*> gone;
     absl::erase_if(groups, [](const auto& entry) { return entry.second->empty(); });

@@ -54,12 +54,14 @@ class BackendPool {
 
   // Retires the connections to backends that are not in the view, and has those tested that lead to
   // a node which the control plane does not reach: what waits there goes on elsewhere, or learns
-  // that its outcome is unknown.
+  // that its outcome is unknown. Closes all connections when the view names another cluster.
   void SetView(const View& view);
 
  private:
   class Group;
   using Groups = absl::flat_hash_map<std::string, std::unique_ptr<Group>>;
+
+  void CloseAll(absl::string_view reason);
 
   EventLoop* loop_;
   WorkPool* resolver_;
@@ -67,6 +69,7 @@ class BackendPool {
   const size_t max_connections_;  // This worker's share of the file descriptors.
   size_t connections_ = 0;        // Connections of all groups, even if retired.
   bool ping_ = true;
+  std::string cluster_uuid_;      // from the latest view
   std::array<Groups, 2> groups_;  // by Lane
 };
 

@@ -20,6 +20,14 @@ constexpr absl::Duration kCrowdedLimit = absl::Seconds(1);
 // Error messages quote the request's path, and clients limit the size of headers.
 constexpr size_t kMaxMessageBytes = 4 << 10;
 
+// A node that restarts as a member of another cluster accepts connections before the control plane
+// has received its view. It rejects requests that name a different cluster.
+void SetExpectedCluster(const std::string& uuid, HeaderList& headers) {
+  if (uuid.empty()) return;
+  if (headers.Get(etcd::kClusterKey).data() != nullptr) return headers.Set(etcd::kClusterKey, uuid);
+  headers.Add(etcd::kClusterKey, uuid);
+}
+
 }  // namespace
 
 Call::Call(Worker* worker, ServerConnection* client, bool grpc)
@@ -67,6 +75,7 @@ void Call::StartAttempt() {
         Explain(last_failure_.empty() ? route_.error
                                       : absl::StrCat(route_.error, "; before: ", last_failure_)));
   }
+  SetExpectedCluster(route_.view->cluster_uuid, request_headers_);
   // Kept alive by the view, whose references only this worker counts.
   active_ = ActiveCall({route_.view, route_.backend->stats.get()}, route_.method_class);
   StartWaiting();

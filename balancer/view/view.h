@@ -31,6 +31,7 @@ struct Backend {
   std::string address;  // host:port; the identity under which stats and connections are kept
   BackendState state = BackendState::kConnecting;
   std::string reason;  // why it is not ready
+  std::string cluster_uuid = {};  // the one that it reports; empty if none
   BackendRole role = BackendRole::kVoter;
   // Reachable, but cut off from its quorum or not serving: may still answer reads that allow
   // staleness, which only the node can tell from those that do not. In generic mode: late to answer
@@ -56,6 +57,8 @@ struct View {
   bool leader_confirmed = false;
   uint64_t leader_ballot_round = 0;
   uint64_t cluster_id = 0;          // 0 in generic mode
+  // The cluster that is served. Empty in generic mode and while no cluster is selected.
+  std::string cluster_uuid = {};
   std::vector<std::string> alarms;  // by the node that has applied the most: "NOSPACE"
   std::string policy;               // a registered name
   WriteRouting write_routing = WriteRouting::kLeader;

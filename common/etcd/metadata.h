@@ -18,6 +18,9 @@ inline constexpr char kMinRevisionKey[] = "synod-min-revision";
 inline constexpr char kClientKey[] = "synod-client";
 // Set by a balancer that presents its own certificate, which must not identify the user.
 inline constexpr char kForwardedKey[] = "synod-forwarded";
+// Set by a balancer to the UUID of the cluster that it serves. A node of any other cluster resets
+// the stream with REFUSED_STREAM.
+inline constexpr char kClusterKey[] = "synod-cluster";
 
 // Response metadata: the responding member, its revision, and the outcome of a failure (outcome.h).
 inline constexpr char kMemberKey[] = "synod-member";

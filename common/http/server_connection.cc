@@ -142,16 +142,22 @@ Http2Stream* ServerConnection::OnNewStream(const HeaderList& headers) {
   if (!Recharge(charge, kExchangeBytes + headers.wire_size())) return nullptr;
   last_used_ = loop_->now();
   const absl::string_view method = headers.Get(":method");
+  std::unique_ptr<Exchange> exchange;
   if (!headers.empty() && !options_.allowed_hosts.Allows(headers)) {
-    Adopt(std::make_unique<PageExchange>(
+    exchange = std::make_unique<PageExchange>(
         this, HttpResponse{.status = 421,
                            .body = "the Host header is not listed in --host-whitelist; add it "
-                                   "there, or use TLS\n"}));
+                                   "there, or use TLS\n"});
+  } else if (method == "GET" || method == "HEAD") {
+    exchange = std::make_unique<PageExchange>(this, options_.pages.get());
   } else {
-    Adopt(method == "GET" || method == "HEAD"
-              ? std::make_unique<PageExchange>(this, options_.pages.get())
-              : service_->Begin(headers, this));
+    exchange = service_->Begin(headers, this);
   }
+  if (exchange == nullptr) {
+    Recharge(charge, 0);
+    return nullptr;
+  }
+  Adopt(std::move(exchange));
   exchanges_.back()->fixed_bytes_ = charge;
   return exchanges_.back()->stream();
 }

@@ -54,7 +54,8 @@ class HttpService {
  public:
   virtual ~HttpService() = default;
   // The stream receives the headers next. If they were too large, only content-type is left of
-  // them, and the stream gets OnHeadersTooLarge instead.
+  // them, and the stream gets OnHeadersTooLarge instead. Returning null rejects the request as
+  // unprocessed: REFUSED_STREAM in HTTP/2, status 503 in HTTP/1.1.
   virtual std::unique_ptr<Exchange> Begin(const HeaderList& headers,
                                           ServerConnection* connection) = 0;
 };

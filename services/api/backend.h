@@ -14,6 +14,7 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
+#include "common/cluster_uuid.h"
 #include "common/ids.h"
 #include "services/group/leader/lease_question.h"
 #include "services/group/member_change.h"
@@ -34,6 +35,7 @@ struct LoadReport {
 // A consistent-enough copy for Status, view streams and response headers.
 struct NodeStatus {
   ClusterId cluster;
+  ClusterUuid cluster_uuid = {};  // nil until the node has learned it; then it never changes
   NodeId self;
   std::string name;
   std::vector<group::Member> members;  // ascending by id

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "common/clock.h"
+#include "common/etcd/metadata.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/json_gateway.h"
 #include "common/grpc/service.h"
@@ -83,12 +84,24 @@ class LoopService final : public HttpService {
 
   std::unique_ptr<Exchange> Begin(const HeaderList& headers,
                                   ServerConnection* connection) override {
+    if (!IsForThisCluster(headers)) return nullptr;
     const bool json = etcd::IsGatewayPath(headers.Get(":path"));
     return json ? gateway_.Begin(headers, connection, methods_)
                 : service_.Begin(headers, connection);
   }
 
  private:
+  // A balancer may not have noticed yet that this address now belongs to another cluster.
+  bool IsForThisCluster(const HeaderList& headers) {
+    const absl::string_view expected = headers.Get(etcd::kClusterKey);
+    if (expected.empty()) return true;
+    if (cluster_uuid_.empty()) {
+      cluster_uuid_ = environment_.server.backend->Status().cluster_uuid.ToString();
+    }
+    return expected == cluster_uuid_;
+  }
+
+  std::string cluster_uuid_;  // cached once the node knows it
   ReadGate gate_;
   RevocationMonitor revocations_;
   const LoopEnvironment environment_;

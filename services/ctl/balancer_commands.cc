@@ -32,6 +32,8 @@ void PrintState(const State& state) {
   } else {
     std::cout << "writes to " << state.write_routing() << ", leader "
               << (state.leader().empty() ? "unknown" : state.leader()) << "\n";
+    std::cout << "cluster "
+              << (state.cluster_uuid().empty() ? "not selected" : state.cluster_uuid()) << "\n";
   }
   int ready = 0;
   bool weighted = false;
@@ -98,6 +100,19 @@ void AddDrain(CLI::App& lb, Action& action, const std::string& name, const std::
   });
 }
 
+void AddAdopt(CLI::App& lb, Action& action) {
+  const auto uuid = std::make_shared<std::string>();
+  auto* command = lb.add_subcommand("adopt", "Makes the balancer serve another cluster");
+  command->add_option("uuid", *uuid, "Cluster UUID, as shown by 'lb status'")->required();
+  command->callback([uuid, &action] {
+    action = [uuid](const Session& session) {
+      balancer::v1::AdoptClusterRequest request;
+      request.set_cluster_uuid(*uuid);
+      return CallAdmin(session, &Admin::Stub::AdoptCluster, request);
+    };
+  });
+}
+
 }  // namespace
 
 void AddBalancerCommands(CLI::App& app, Action& action) {
@@ -135,6 +150,7 @@ void AddBalancerCommands(CLI::App& app, Action& action) {
 
   AddDrain(*lb, action, "drain", "Sends a backend no new calls", &Admin::Stub::Drain);
   AddDrain(*lb, action, "undrain", "Takes a drained backend back", &Admin::Stub::Undrain);
+  AddAdopt(*lb, action);
 }
 
 }  // namespace synod::ctl

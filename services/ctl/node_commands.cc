@@ -5,11 +5,13 @@
 #include <map>
 #include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
+#include "absl/strings/str_join.h"
 #include "absl/strings/strip.h"
 #include "absl/time/clock.h"
 #include "common/tls/certificates.h"
@@ -94,6 +96,7 @@ class Examination {
     for (const std::string& endpoint : session_.endpoints()) {
       const auto view = Examine(endpoint);
       if (view.ok()) {
+        NoteCluster(endpoint, *view);
         view->has_restriction() ? NoteRestricted(endpoint, *view) : NoteMembers(*view);
         continue;
       }
@@ -101,7 +104,7 @@ class Examination {
       Complain(absl::StrCat(endpoint, " does not answer (", view.status().message(),
                             "); start it, or correct --endpoints"));
     }
-    for (const auto& [id, member] : members_) Visit(id, member);
+    for (const auto& [key, member] : members_) Visit(key.second, member);
     Compare();
     for (const auto& [endpoint, view] : views_) {
       if (AskForAlarms(endpoint)) break;  // one answer speaks for all
@@ -154,10 +157,15 @@ class Examination {
             : "requires authentication to show its members; pass --user"));
   }
 
+  void NoteCluster(const std::string& endpoint, const cluster::v1::View& view) {
+    if (view.cluster_uuid().empty()) return;
+    clusters_[view.cluster_uuid()].insert(absl::StrCat(view.name(), " (", endpoint, ")"));
+  }
+
   // Members by id; a view that knows more of one adds it.
   void NoteMembers(const cluster::v1::View& view) {
     for (const auto& one : view.members()) {
-      Member& member = members_[one.id()];
+      Member& member = members_[{view.cluster_uuid(), one.id()}];
       if (member.name.empty()) member.name = one.name();
       if (member.endpoint.empty()) member.endpoint = EndpointOf(one);
     }
@@ -180,9 +188,14 @@ class Examination {
                             "); start it: the cluster stops when a majority is down"));
       return;
     }
+    NoteCluster(endpoint, *view);
     if (view->has_restriction()) return NoteRestricted(endpoint, *view);
-    views_[endpoint] = *view;
+    if (!views_.try_emplace(endpoint, *view).second) return;
     const std::string who = absl::StrCat(view->name(), " (", endpoint, ")");
+    if (view->cluster_uuid().empty()) {
+      Complain(absl::StrCat(who, " has no cluster UUID yet; a new cluster starts once all members ",
+                            "in --initial-cluster are running"));
+    }
     if (view->leader_id() == 0) {
       Complain(absl::StrCat(who,
                             " knows no leader; check that a majority runs and that peers reach ",
@@ -199,14 +212,16 @@ class Examination {
 
   // Members of two clusters, and members far behind.
   void Compare() {
-    std::set<uint64_t> clusters;
     uint64_t newest = 0;
     for (const auto& [endpoint, view] : views_) {
-      clusters.insert(view.cluster_id());
       newest = std::max(newest, view.chosen_slot());
     }
-    if (clusters.size() > 1) {
-      Complain("the endpoints belong to different clusters; name the members of one");
+    if (clusters_.size() > 1) {
+      std::string text = "the nodes belong to different clusters (split brain): ";
+      for (const auto& [uuid, nodes] : clusters_) {
+        absl::StrAppend(&text, "cluster ", uuid, " has ", absl::StrJoin(nodes, ", "), "; ");
+      }
+      Complain(text + "correct --endpoints, or stop the nodes of the unintended cluster");
       return;
     }
     for (const auto& [endpoint, view] : views_) {
@@ -234,7 +249,8 @@ class Examination {
   }
 
   const Session& session_;
-  std::map<uint64_t, Member> members_;
+  std::map<std::pair<std::string, uint64_t>, Member> members_;  // by cluster UUID and member ID
+  std::map<std::string, std::set<std::string>> clusters_;       // the nodes that report each UUID
   std::map<std::string, cluster::v1::View> views_;  // by endpoint
   std::set<std::string> silent_;                    // of --endpoints
   std::set<std::string> examined_;                  // Endpoints whose certificates were checked.

@@ -1,6 +1,7 @@
 # The node without its main function, so that tests can run whole clusters in one process.
 synod_library(node
   SOURCES
+    cluster_files.cc cluster_identity.cc
     data_dir.cc http_pages.cc identity.cc joining.cc lease_calls.cc load_meter.cc
     member_changes.cc membership.cc metrics.cc node.cc node_backend.cc options.cc
     restore.cc snapshot_fetch.cc space_watch.cc status_board.cc threads.cc

@@ -15,6 +15,7 @@
 #include "common/clock.h"
 #include "services/group/recovery.h"
 #include "services/kv/state_machine.h"
+#include "services/node/cluster_files.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/env.h"
 #include "services/storage/log/identity.h"
@@ -164,6 +165,7 @@ DataDir::~DataDir() {
 }
 
 absl::Status DataDir::Load() {
+  if (auto status = CheckNotDuplicateCluster(options_.env, path()); !status.ok()) return status;
   // The log first: it knows whose directory this is.
   if (auto status = LoadLog(); !status.ok()) return status;
   if (auto status = LoadState(); !status.ok()) return status;
@@ -176,6 +178,7 @@ absl::Status DataDir::Load() {
   if (!values.ok()) return values.status();
   auto configurations = Configurations();
   if (!configurations.ok()) return configurations.status();
+  if (auto status = LoadClusterUuid(*configurations); !status.ok()) return status;
   recovered_ = group::Recover(log_->State(kGroup), log_->incarnation(), applied,
                               *std::move(configurations), *std::move(values));
   return absl::OkStatus();
@@ -224,6 +227,31 @@ absl::Status DataDir::LoadState() {
       if (!state.ok()) return state.status();
   }
   state_ = std::make_unique<group::AppliedState>(*std::move(state));
+  return absl::OkStatus();
+}
+
+absl::Status DataDir::LoadClusterUuid(const paxos::ConfigurationHistory& configurations) {
+  const absl::StatusOr<ClusterUuid> recorded = ReadClusterUuid(options_.env, path());
+  if (recorded.ok()) {
+    cluster_uuid_ = *recorded;
+  } else if (absl::IsDataLoss(recorded.status())) {
+    remarks_.push_back(absl::StrCat(recorded.status().message(), "; it will be rewritten"));
+  } else {
+    return recorded.status();
+  }
+  if (configurations.empty()) return absl::OkStatus();
+  return RecordClusterUuid(configurations.latest().configuration->cluster_uuid());
+}
+
+absl::Status DataDir::RecordClusterUuid(ClusterUuid uuid) {
+  if (!uuid || uuid == cluster_uuid_) return absl::OkStatus();
+  if (cluster_uuid_) {
+    return absl::FailedPreconditionError(absl::StrCat(
+        "the log belongs to cluster ", cluster_uuid_.ToString(), ", but the state to cluster ",
+        uuid.ToString(), "; if the state was copied here, delete it so that it is rebuilt"));
+  }
+  if (auto status = WriteClusterUuid(options_.env, path(), uuid); !status.ok()) return status;
+  cluster_uuid_ = uuid;
   return absl::OkStatus();
 }
 

@@ -1,6 +1,7 @@
 // Everything a node keeps on disk, opened and put together:
 //
 //   <data-dir>/log/                       the acceptor log (identity included)
+//   <data-dir>/log/cluster-uuid           a copy of the cluster UUID (cluster_files.h)
 //   <data-dir>/state/, state-2/           the state engine, and where a snapshot comes in
 //   <data-dir>/state-control              which is which (storage/state_directories.h)
 //   <data-dir>/state.damaged-<n>/         a damaged state, kept for inspection
@@ -18,6 +19,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "common/cluster_uuid.h"
 #include "common/ids.h"
 #include "services/group/applied_state.h"
 #include "services/paxos/configuration.h"
@@ -85,6 +87,13 @@ class DataDir {
   group::AppliedState* state() const { return state_.get(); }
   storage::StateDirectories* state_directories() const { return directories_.get(); }
 
+  // The UUID of the cluster that the directory belongs to, or nil if none is recorded yet.
+  ClusterUuid cluster_uuid() const { return cluster_uuid_; }
+
+  // Durably records the UUID unless it is nil or already recorded. Returns FailedPrecondition if
+  // another UUID is recorded. Must not run concurrently with itself or cluster_uuid().
+  absl::Status RecordClusterUuid(ClusterUuid uuid);
+
   // What log and engine add up to, for the replica; once. Its configurations are empty when only
   // another member can say who the members are.
   paxos::RecoveredState TakeRecovered() { return std::move(recovered_); }
@@ -101,6 +110,7 @@ class DataDir {
   absl::Status Load();
   absl::Status LoadLog();
   absl::Status LoadState();
+  absl::Status LoadClusterUuid(const paxos::ConfigurationHistory& configurations);
   absl::StatusOr<std::shared_ptr<group::State>> OpenOrReplaceState();
   absl::Status FinishInstalling();
   absl::StatusOr<paxos::ConfigurationHistory> Configurations() const;
@@ -111,6 +121,7 @@ class DataDir {
   std::unique_ptr<storage::StateDirectories> directories_;
   std::unique_ptr<group::AppliedState> state_;
   paxos::RecoveredState recovered_;
+  ClusterUuid cluster_uuid_;
   std::vector<std::string> remarks_;
 };
 

@@ -128,7 +128,7 @@ absl::StatusOr<WhoIAm> FindOutWhoIAm(const NodeOptions& options, const Asking& a
       return WhoIAm{found->cluster, found->node, FirstConfiguration(derived), {}};
     }
     if (found->node == restored.self && IsRestoredAs(found->cluster, restored.cluster)) {
-      return WhoIAm{found->cluster, found->node, FirstConfiguration(restored), {}};
+      return WhoIAm{found->cluster, found->node, FirstConfiguration(restored), {}, true};
     }
     if (options.join_existing) return WhoIAm{found->cluster, found->node, {}, {}};
   } else if (absl::IsNotFound(found.status()) && options.join_existing) {

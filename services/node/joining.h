@@ -68,6 +68,9 @@ struct WhoIAm {
   // When the cluster had to be asked.
   std::optional<RunningCluster> running;
 
+  // Whether the data directory was made from a backup.
+  bool restored = false;
+
   // Of the configuration that a joining node was told it is a member by; 0 when it was not.
   uint64_t told_version() const { return running ? running->configuration_version : 0; }
 };

@@ -37,6 +37,15 @@ api::NodeStatus FixedStatus(const NodeOptions& options, const WhoIAm& self) {
   return status;
 }
 
+ClusterIdentity::Options IdentityOptions(const WhoIAm& self, const DataDir& data) {
+  ClusterIdentity::Options options{.uuid = data.cluster_uuid(),
+                                   .incarnation = data.log()->incarnation(),
+                                   .peer_incarnations = data.log()->State(kGroup).incarnations,
+                                   .restored = self.restored};
+  if (self.first) options.founders.insert(self.first->voters().begin(), self.first->voters().end());
+  return options;
+}
+
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Log* log,
@@ -82,6 +91,7 @@ Node::Node(const NodeOptions& options, WhoIAm self, std::unique_ptr<DataDir> dat
       clock_(clock),
       endings_(std::move(endings)),
       data_(std::move(data)),
+      identity_(IdentityOptions(self_, *data_), clock),
       board_(FixedStatus(options_, self_)),
       members_(self_.self, {}, self_.told_version()),
       load_(Cores()),
@@ -157,6 +167,7 @@ void Node::StartGroup(paxos::RecoveredState recovered) {
   log_->Info("recovered")
       .With("node", HexId(self_.self))
       .With("cluster", HexId(self_.cluster))
+      .With("cluster_uuid", identity_.uuid().ToString())
       .With("promised", recovered.promised)
       .With("applied", recovered.applied)
       .With("chosen_beyond", recovered.chosen.size())
@@ -168,6 +179,7 @@ void Node::StartGroup(paxos::RecoveredState recovered) {
   replica.group = kGroup;
   replica.self = self_.self;
   replica.seed = RandomNumber();
+  replica.candidate_uuid = identity_.GenerateCandidate();
   ticks.SetIn(replica);
 
   group::Group::Options options{
@@ -262,7 +274,15 @@ void Node::StartDuties() {
 absl::Duration Node::KeepHouse() {
   space_->Look();
   snapshots_.RemoveIdle();
+  RecordClusterUuid();
   return kHousekeepingInterval;
+}
+
+// A failure is not fatal: the replicated state holds the UUID, and the write is retried.
+void Node::RecordClusterUuid() {
+  if (auto status = data_->RecordClusterUuid(identity_.uuid()); !status.ok()) {
+    log_->Warn("cannot record the cluster UUID").With("error", status.message());
+  }
 }
 
 Node::~Node() {
@@ -280,6 +300,7 @@ Node::~Node() {
   log_writer_.Stop();
   connector_.reset();
   transport_.reset();
+  RecordClusterUuid();
   if (auto status = data_->state()->Get()->engine->Flush(); !status.ok()) {
     log_->Error("flushing the state engine failed").With("error", status.message());
   }

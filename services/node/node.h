@@ -29,6 +29,7 @@
 #include "services/group/leader/comparison.h"
 #include "services/group/leader/lease_keeper.h"
 #include "services/group/snapshot_store.h"
+#include "services/node/cluster_identity.h"
 #include "services/node/data_dir.h"
 #include "services/node/joining.h"
 #include "services/node/lease_calls.h"
@@ -105,6 +106,7 @@ class Node final : public api::Backend, private group::Host {
   void StartGroup(paxos::RecoveredState recovered);
   void StartDuties();
   absl::Duration KeepHouse();
+  void RecordClusterUuid();
 
   // What the group tells and asks.
   void Send(std::vector<paxos::Message> messages) override;
@@ -144,6 +146,7 @@ class Node final : public api::Backend, private group::Host {
 
   // Built and destroyed in the order in which they need one another.
   const std::unique_ptr<DataDir> data_;
+  ClusterIdentity identity_;
   NodeMetrics metrics_;
   StatusBoard board_;
   Hook applied_;

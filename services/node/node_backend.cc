@@ -87,6 +87,7 @@ void Node::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
 
 api::NodeStatus Node::Status() const {
   api::NodeStatus status = board_.Read(clock_->Monotonic());
+  status.cluster_uuid = identity_.uuid();
   status.applied = kv_group().applier().applied();
   status.stalled_for = std::max(log_writer_.stalled_for(), kv_group().applier().stalled_for());
   status.load = load_.Report(
@@ -147,6 +148,9 @@ void Node::OnStateFailure(const group::State& state, absl::string_view doing,
 // --- members -----------------------------------------------------------------------------------
 
 void Node::ShowMembers(const paxos::ConfigurationHistory& configurations) {
+  if (auto status = identity_.Update(*configurations.latest().configuration); !status.ok()) {
+    return endings_.fatal("applying a configuration", status);
+  }
   board_.SetMembers(group::VersionOf(configurations),
                     MembersOf(*configurations.latest().configuration));
 }

@@ -31,7 +31,8 @@ const char* Problem(const std::vector<ConfigMember>& members) {
 
 }  // namespace
 
-Configuration::Configuration(std::vector<ConfigMember> members) : members_(std::move(members)) {
+Configuration::Configuration(std::vector<ConfigMember> members, ClusterUuid cluster_uuid)
+    : members_(std::move(members)), cluster_uuid_(cluster_uuid) {
   std::sort(members_.begin(), members_.end(), ById);
   const char* problem = Problem(members_);
   SYNOD_CHECK(problem == nullptr) << problem;
@@ -59,6 +60,10 @@ std::string Configuration::Encode() const {
     AppendFixed(out, member.incarnation);
     AppendBytes(out, member.attributes);
   }
+  if (cluster_uuid_) {
+    AppendFixed(out, cluster_uuid_.high());
+    AppendFixed(out, cluster_uuid_.low());
+  }
   return out;
 }
 
@@ -73,11 +78,17 @@ absl::StatusOr<Configuration> Configuration::Parse(absl::string_view bytes) {
     const absl::string_view attributes = reader.Bytes();
     member.attributes.assign(attributes.data(), attributes.size());
   }
+  ClusterUuid cluster_uuid;
+  if (reader.ok() && !reader.done()) {
+    const auto high = reader.Fixed<uint64_t>();
+    cluster_uuid = ClusterUuid(high, reader.Fixed<uint64_t>());
+    if (!cluster_uuid) return absl::InvalidArgumentError("configuration: nil cluster UUID");
+  }
   if (!reader.done()) return absl::InvalidArgumentError("configuration: not its exact bytes");
   if (const char* problem = Problem(members)) {
     return absl::InvalidArgumentError(std::string("configuration: ") + problem);
   }
-  return Configuration(std::move(members));
+  return Configuration(std::move(members), cluster_uuid);
 }
 
 std::string ConfigurationChange::Encode() const {
@@ -166,8 +177,10 @@ bool ConfigurationHistory::Choose(Slot slot, const Value& value, uint64_t window
   if (!change.ok() || change->based_on != latest().chosen_at || slot < latest().governs_from) {
     return false;
   }
-  eras_.push_back(
-      {slot, slot + window, std::make_shared<const Configuration>(std::move(change->next))});
+  const ClusterUuid known = latest().configuration->cluster_uuid();
+  eras_.push_back({slot, slot + window,
+                   std::make_shared<const Configuration>(
+                       change->next.members(), known ? known : change->next.cluster_uuid())});
   return true;
 }
 

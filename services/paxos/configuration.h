@@ -12,6 +12,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
+#include "common/cluster_uuid.h"
 #include "common/ids.h"
 #include "services/paxos/value.h"
 
@@ -30,7 +31,7 @@ struct ConfigMember {
 class Configuration {
  public:
   // Preconditions: distinct non-zero ids, 1 to kMaxVoters voters, at most kMaxMembers members.
-  explicit Configuration(std::vector<ConfigMember> members);
+  explicit Configuration(std::vector<ConfigMember> members, ClusterUuid cluster_uuid = {});
 
   static constexpr size_t kMaxVoters = 63;
   static constexpr size_t kMaxMembers = 128;
@@ -41,6 +42,10 @@ class Configuration {
   bool Contains(NodeId node) const { return Find(node) != nullptr; }
   bool IsVoter(NodeId node) const;
 
+  // Nil in a cluster's first configuration. The first leader proposes the UUID, and
+  // ConfigurationHistory::Choose copies it into every later configuration.
+  ClusterUuid cluster_uuid() const { return cluster_uuid_; }
+
   // Any two quorums share a voter.
   size_t quorum_size() const { return voters_.size() / 2 + 1; }
 
@@ -49,12 +54,13 @@ class Configuration {
   static absl::StatusOr<Configuration> Parse(absl::string_view bytes);
 
   friend bool operator==(const Configuration& a, const Configuration& b) {
-    return a.members_ == b.members_;
+    return a.members_ == b.members_ && a.cluster_uuid_ == b.cluster_uuid_;
   }
 
  private:
   std::vector<ConfigMember> members_;
   std::vector<NodeId> voters_;
+  ClusterUuid cluster_uuid_;
 };
 
 // What a command of kind kConfiguration asks for. Void unless `based_on` is still the slot of the

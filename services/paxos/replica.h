@@ -14,6 +14,7 @@
 #include <memory>
 #include <vector>
 
+#include "common/cluster_uuid.h"
 #include "common/ids.h"
 #include "services/paxos/ballot.h"
 #include "services/paxos/configuration.h"
@@ -44,6 +45,9 @@ struct ReplicaOptions {
 
   // For election timeouts and the nonces of this life: different on each node and in each life.
   uint64_t seed = 1;
+
+  // Proposed as the cluster's UUID if this replica leads before one has been chosen.
+  ClusterUuid candidate_uuid = {};
 };
 
 enum class Admission {

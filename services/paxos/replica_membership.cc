@@ -73,10 +73,11 @@ void Replica::Core::NameLogsIfDue() {
   if (!serves() || leadership_->named_logs) return;
   leadership_->named_logs = true;
   if (const std::optional<Configuration> named = incarnations_.Naming(history_)) {
+    const ConfigurationChange change{Slot(),
+                                     Configuration(named->members(), options_.candidate_uuid)};
     // Nobody waits for it, so that any number of this life will do.
-    leadership_->naming = Value::OfCommands({{{options_.self, life_},
-                                              ConfigurationChange{Slot(), *named}.Encode(),
-                                              CommandKind::kConfiguration}});
+    leadership_->naming =
+        Value::OfCommands({{{options_.self, life_}, change.Encode(), CommandKind::kConfiguration}});
   }
 }
 

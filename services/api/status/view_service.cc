@@ -22,6 +22,7 @@ wire::View ViewOf(const Backend& backend) {
   const NodeStatus status = backend.Status();
   wire::View view;
   view.set_cluster_id(status.cluster.value());
+  view.set_cluster_uuid(status.cluster_uuid.ToString());
   view.set_member_id(status.self.value());
   view.set_name(status.name);
   for (const group::Member& member : status.members)

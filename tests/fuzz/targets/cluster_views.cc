@@ -29,6 +29,7 @@ constexpr uint32_t kMostWeight = 10'000;
 cluster::v1::View Honest(uint64_t node) {
   cluster::v1::View view;
   view.set_cluster_id(7);
+  view.set_cluster_uuid(ClusterUuid(7, 7).ToString());
   view.set_member_id(node);
   for (uint64_t id = 1; id <= kAddresses.size(); ++id) {
     cluster::v1::Member* member = view.add_members();

@@ -36,6 +36,7 @@ balancer::NodeView ViewOf(const Node& node) {
   const paxos::ReplicaStatus status = *node.Status();
   balancer::NodeView view;
   view.cluster_id = kViewClusterId;
+  view.cluster_uuid = ClusterUuid(0, kViewClusterId);
   view.member_id = node.id().value();
   view.name = NameOf(node.id());
   if (status.configuration != nullptr) {
@@ -174,6 +175,7 @@ balancer::ObservedBackends Balancer::BentObservations() const {
 
 void Balancer::CheckLeader() {
   Life& life = *life_;
+  if (!life.keeper.cluster().uuid()) return;  // Views are not used until a cluster is selected.
   for (const auto& [address, following] : life.following) {
     if (!life.observed[address].connected || following.leader == 0) continue;
     if (following.ballot > life.highest) {

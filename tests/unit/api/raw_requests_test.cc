@@ -56,6 +56,23 @@ TEST_F(RawRequestsTest, WhatCannotBeParsedIsNotCalledUnserved) {
   EXPECT_EQ(Range(Frame(KeyA()) + Frame(KeyA())), refused) << "two messages";
 }
 
+TEST_F(RawRequestsTest, ARequestForAnotherClusterIsRejectedAsUnprocessed) {
+  const std::string own = served.node.Status().cluster_uuid.ToString();
+  EXPECT_EQ(Range(Frame(KeyA()), {{"synod-cluster", own}}), "0 ");
+  const auto client = test::RawPeer::Connect(served.server->ports().at(0));
+  for (const char* path : {"/etcdserverpb.KV/Put", "/v3/kv/put"}) {
+    const int32_t id = client->Request({{":method", "POST"},
+                                        {":scheme", "http"},
+                                        {":path", path},
+                                        {":authority", "localhost"},
+                                        {"content-type", "application/grpc"},
+                                        {"synod-cluster", ClusterUuid(0xbad, 1).ToString()}},
+                                       Frame(KeyA()));
+    ASSERT_TRUE(test::RunUntil({client.get()}, [&] { return client->stream(id).closed; }));
+    EXPECT_EQ(client->stream(id).reset_code, uint32_t{NGHTTP2_REFUSED_STREAM}) << path;
+  }
+}
+
 TEST_F(RawRequestsTest, TheClientsApiVersionIsText) {
   EXPECT_EQ(Range(Frame(KeyA()), {{"client-api-version", "3.6.\xc3\xa4"}}), "0 ");
   EXPECT_EQ(Range(Frame(KeyA()), {{"client-api-version", "3.6.\xff"}}),

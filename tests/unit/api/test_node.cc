@@ -92,6 +92,7 @@ TestNode::TestNode()
   {
     absl::MutexLock lock(&mutex_);
     status_.cluster = ClusterId(0xc1);
+    status_.cluster_uuid = ClusterUuid(0xc1, 1);
     status_.self = NodeId(0xa1);
     status_.name = "n1";
     status_.members = {{NodeId(0xa1), "n1", {"http://n1:2380"}, {"http://n1:2379"}, false},

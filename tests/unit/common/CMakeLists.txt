@@ -1,6 +1,6 @@
 synod_test(common_test
   SOURCES certificates_test.cc descriptor_budget_test.cc random_test.cc flags_test.cc url_test.cc log_test.cc memory_budget_test.cc
-          fair_share_test.cc steady_wait_test.cc utf8_test.cc
+          cluster_uuid_test.cc fair_share_test.cc steady_wait_test.cc utf8_test.cc
   DEPS synod::base synod::config synod::log synod::metrics synod::tls synod::url absl::synchronization)
 synod_test(etcd_test SOURCES etcd_test.cc DEPS synod::etcd)
 synod_test(grpc_service_test SOURCES grpc_service_test.cc

@@ -303,6 +303,7 @@ class DoctorTest : public ProgramTest {
   cluster::v1::View ViewOf(FakeNode* self) const {
     cluster::v1::View view;
     view.set_cluster_id(7);
+    view.set_cluster_uuid("first");
     view.set_member_id(self == &node ? 1 : 2);
     view.set_name(self == &node ? "n1" : "n2");
     view.set_leader_id(1);
@@ -357,8 +358,11 @@ TEST_F(DoctorTest, SaysWhatIsWrong) {
   EXPECT_THAT(complaint([](auto& view) { view.set_leader_id(0); }), HasSubstr("knows no leader"));
   EXPECT_THAT(complaint([](auto& view) { view.set_quorum_contact_age_ms(9000); }),
               HasSubstr("has not heard a quorum for 9000 ms"));
-  EXPECT_THAT(complaint([](auto& view) { view.set_cluster_id(8); }),
-              HasSubstr("different clusters"));
+  EXPECT_THAT(complaint([](auto& view) { view.set_cluster_uuid("second"); }),
+              HasSubstr("different clusters (split brain): cluster first has n1 (" +
+                        node.address() + "); cluster second has n2"));
+  EXPECT_THAT(complaint([](auto& view) { view.clear_cluster_uuid(); }),
+              HasSubstr("has no cluster UUID yet"));
   EXPECT_THAT(complaint([](auto& view) { view.set_chosen_slot(5000); }), HasSubstr("slots late"));
   EXPECT_THAT(complaint([](auto& view) {
                 view.set_chosen_slot(5000);

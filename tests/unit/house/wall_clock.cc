@@ -39,6 +39,8 @@ constexpr std::array kUsers = {
     "balancer/control/subscription.h",   // likewise
     "balancer/control/admin_server.cc",  // likewise
     "balancer/proxy/proxy.cc",           // seeds a generator
+    // The age of a cluster must survive restarts.
+    "services/node/cluster_identity.cc",
 };
 
 bool MayUse(const std::string& path) {

@@ -106,6 +106,35 @@ TEST_F(ReconfigurationTest, AWipedDiskDoesNotVote) {
   MustPut(0, "k", "w");
 }
 
+TEST_F(ReconfigurationTest, TheClusterUuidIsKnownAtStartupEvenWithoutTheState) {
+  Define(1);
+  ASSERT_NO_FATAL_FAILURE(StartAll());
+  const ClusterUuid uuid = AwaitClusterUuid(0);
+  ASSERT_NO_FATAL_FAILURE(Grow());
+  EXPECT_EQ(nodes_[1]->Status().cluster_uuid, uuid);
+  nodes_[1].reset();
+  std::filesystem::remove_all(options_[1].data_dir + "/state");
+  std::filesystem::remove_all(options_[1].data_dir + "/state-2");
+  ASSERT_NO_FATAL_FAILURE(Start(1));
+  EXPECT_EQ(nodes_[1]->Status().cluster_uuid, uuid);
+}
+
+TEST_F(ReconfigurationTest, AStateFromAnotherClusterWithTheSameFlagsIsRejected) {
+  Define(1);
+  const std::string data_dir = options_[0].data_dir;
+  for (const char* copy : {"/first", "/second"}) {
+    ASSERT_NO_FATAL_FAILURE(StartAll());
+    AwaitClusterUuid(0);
+    nodes_[0].reset();
+    std::filesystem::rename(data_dir, dir_ + copy);
+  }
+  std::filesystem::rename(dir_ + "/second", data_dir);
+  std::filesystem::remove_all(data_dir + "/state");
+  std::filesystem::rename(dir_ + "/first/state", data_dir + "/state");
+  const auto node = Node::Start(options_[0], &log_, &clock_, {[](auto, const auto&) {}, [] {}});
+  EXPECT_THAT(std::string(node.status().message()), HasSubstr("the log belongs to cluster"));
+}
+
 TEST_F(ReconfigurationTest, ALostStateComesBackOutOfTheLog) {
   Define(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());

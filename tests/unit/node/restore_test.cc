@@ -6,6 +6,7 @@
 #include <gtest/gtest.h>
 
 #include <filesystem>
+#include <set>
 #include <string>
 
 #include "absl/strings/str_join.h"
@@ -86,6 +87,21 @@ TEST_F(RestoreTest, AMemberWithAnotherBackupBelongsToAnotherCluster) {
   ASSERT_NO_FATAL_FAILURE(Start(0));
   ASSERT_NO_FATAL_FAILURE(Start(1));
   EXPECT_NE(nodes_[0]->Status().cluster, nodes_[1]->Status().cluster);
+}
+
+TEST_F(RestoreTest, EachRestoreChoosesANewClusterUuid) {
+  Define(2);
+  std::set<ClusterUuid> uuids;
+  for (size_t restores = 1; restores <= 2; ++restores) {
+    for (size_t i = 0; i < 2; ++i) {
+      nodes_[i].reset();
+      std::filesystem::remove_all(options_[i].data_dir);
+      ASSERT_TRUE(Restore(i).ok());
+    }
+    ASSERT_NO_FATAL_FAILURE(StartAll());
+    for (size_t i = 0; i < 2; ++i) uuids.insert(AwaitClusterUuid(i));
+    EXPECT_EQ(uuids.size(), restores);
+  }
 }
 
 TEST_F(RestoreTest, TakesAnEmptyDirectoryAlone) {

@@ -140,6 +140,12 @@ class ClusterTest : public ::testing::Test {
     return true;
   }
 
+  ClusterUuid AwaitClusterUuid(size_t i) {
+    EXPECT_TRUE(AwaitStatus(
+        i, [](const api::NodeStatus& status) { return static_cast<bool>(status.cluster_uuid); }));
+    return nodes_[i]->Status().cluster_uuid;
+  }
+
   void Ended(size_t i, const absl::Status& why) {
     absl::MutexLock lock(&ended_mutex_);
     ended_[i] = why;

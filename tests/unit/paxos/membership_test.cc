@@ -32,6 +32,22 @@ TEST(ConfigurationTest, ParsesWhatItEncodesAndNothingElse) {
   EXPECT_FALSE(Configuration::Parse(bytes + "x").ok());
 }
 
+TEST(ConfigurationHistoryTest, KeepsTheFirstClusterUuidThatIsChosen) {
+  const Configuration first = testing::ConfigurationOf({NodeId(1)});
+  const auto change = [&](Slot based_on, ClusterUuid uuid) {
+    const ConfigurationChange next{based_on, Configuration(first.members(), uuid)};
+    return Value::OfCommands({{{NodeId(1), 1}, next.Encode(), CommandKind::kConfiguration}});
+  };
+  ConfigurationHistory history(first);
+  EXPECT_TRUE(history.Choose(Slot(2), change(Slot(), {1, 2}), 8));
+  EXPECT_FALSE(history.Choose(Slot(3), change(Slot(), {3, 4}), 8)) << "a second leader's proposal";
+  EXPECT_TRUE(history.Choose(Slot(20), change(Slot(2), {}), 8));
+  EXPECT_TRUE(history.Choose(Slot(30), change(Slot(20), {5, 6}), 8));
+  const auto parsed = ConfigurationHistory::Parse(history.Encode());
+  ASSERT_TRUE(parsed.ok());
+  EXPECT_EQ(parsed->latest().configuration->cluster_uuid(), ClusterUuid(1, 2));
+}
+
 TEST(ConfigurationHistoryTest, AChangeGovernsOneWindowAfterItsSlot) {
   ConfigurationHistory history(testing::ConfigurationOf({NodeId(1)}));
   EXPECT_TRUE(history.Choose(Slot(5), ChangeOf(Slot(), {NodeId(1), NodeId(2)}), 8));

@@ -12,7 +12,7 @@ using ::testing::SizeIs;
 
 TEST(ClusterMapTest, LearnsClusterMembersAndLeaderFromOneNode) {
   ClusterMap map;
-  map.Update({{AddressOfNode(1), Reachable(ViewOf(1))}}, ThreeSeeds());
+  map.Update({{AddressOfNode(1), Reachable(ViewOf(1))}}, {AddressOfNode(1)});
   EXPECT_EQ(map.cluster_id(), kCluster);
   EXPECT_THAT(map.members(), SizeIs(3));
   EXPECT_EQ(map.leader_id(), 2);
@@ -135,32 +135,109 @@ TEST(ClusterMapTest, ANodeThatLagsDoesNotHideAddressesOthersKnow) {
   }
 }
 
-TEST(ClusterMapTest, AMistypedSeedThatAnswersFirstDoesNotKeepTheOthersOut) {
-  ClusterMap map;
-  ObservedBackends observed;
-  observed[AddressOfNode(3)] = Reachable(ViewOf(3));
-  observed[AddressOfNode(3)].view->cluster_id = 0xbad;
-  map.Update(observed, ThreeSeeds());
-  EXPECT_EQ(map.cluster_id(), 0xbad);
-  observed[AddressOfNode(1)] = Reachable(ViewOf(1));
-  observed[AddressOfNode(2)] = Reachable(ViewOf(2));
-  map.Update(observed, ThreeSeeds());
-  EXPECT_EQ(map.cluster_id(), kCluster);
+// Both clusters were founded with the same flags, so only their UUIDs differ.
+class ClusterSelectionTest : public ::testing::Test {
+ protected:
+  void Report(uint64_t node, ClusterUuid uuid) {
+    observed_[AddressOfNode(node)] = Reachable(ViewOf(node));
+    observed_[AddressOfNode(node)].view->cluster_uuid = uuid;
+  }
+  void Fail(uint64_t node) { observed_[AddressOfNode(node)] = Unreachable(); }
+  ClusterUuid Served() {
+    map_.Update(observed_, seeds_);
+    return map_.uuid();
+  }
+
+  ClusterMap map_;
+  ObservedBackends observed_;
+  std::vector<std::string> seeds_ = ThreeSeeds();
+};
+
+TEST_F(ClusterSelectionTest, DoesNotServeTheFirstSeedThatResponds) {
+  Report(1, kOtherUuid);
+  EXPECT_FALSE(Served());
+  Report(2, kUuid);
+  EXPECT_FALSE(Served());
+  Report(3, kUuid);
+  EXPECT_EQ(Served(), kUuid);
 }
 
-TEST(ClusterMapTest, OnceAMajorityAgreedTheClusterNeverChanges) {
-  ClusterMap map;
-  ObservedBackends observed = ThreeNodes();
-  observed[AddressOfNode(3)].view->cluster_id = 0xbad;
-  observed[AddressOfNode(3)].view->configuration_version = 99;
-  observed[AddressOfNode(3)].view->leader_ballot = {99, 1};
-  observed[AddressOfNode(3)].view->leader_id = 1;
-  map.Update(observed, ThreeSeeds());
-  observed[AddressOfNode(1)] = Unreachable();
-  observed[AddressOfNode(2)] = Unreachable();
-  map.Update(observed, ThreeSeeds());
-  EXPECT_EQ(map.cluster_id(), kCluster);
-  EXPECT_EQ(map.leader_id(), 2);
+TEST_F(ClusterSelectionTest, ServesAMinorityOfSeedsOnlyUntilAnotherClusterAppears) {
+  Report(1, kOtherUuid);
+  Fail(2);
+  Fail(3);
+  EXPECT_EQ(Served(), kOtherUuid);
+  Report(2, kUuid);
+  EXPECT_FALSE(Served());
+  Fail(2);
+  EXPECT_FALSE(Served()) << "a failure does not resolve the conflict";
+  map_.Adopt(kOtherUuid);
+  EXPECT_EQ(Served(), kOtherUuid);
+}
+
+TEST_F(ClusterSelectionTest, DoesNotFollowTheOnlyRunningSeedToAnotherCluster) {
+  Report(1, kUuid);
+  Fail(2);
+  Fail(3);
+  EXPECT_EQ(Served(), kUuid);
+  Report(1, kOtherUuid);
+  EXPECT_FALSE(Served());
+}
+
+TEST_F(ClusterSelectionTest, KeepsThePinnedClusterWhenAMinorityIsReplaced) {
+  observed_ = ThreeNodes();
+  EXPECT_EQ(Served(), kUuid);
+  Report(1, kOtherUuid);
+  NodeView& replaced = *observed_[AddressOfNode(1)].view;
+  replaced.configuration_version = 99;
+  replaced.members = {MemberOf(1)};
+  replaced.leader_ballot = {99, 1};
+  replaced.leader_id = 1;
+  Fail(2);
+  Report(3, ClusterUuid());
+  EXPECT_EQ(Served(), kUuid);
+  EXPECT_EQ(map_.leader_id(), 2);
+  EXPECT_THAT(map_.members(), SizeIs(3));
+}
+
+TEST_F(ClusterSelectionTest, CountsMembersAndNotSeedsOncePinned) {
+  seeds_ = {AddressOfNode(1)};
+  observed_ = ThreeNodes();
+  EXPECT_EQ(Served(), kUuid);
+  Report(1, kOtherUuid);
+  EXPECT_EQ(Served(), kUuid);
+}
+
+TEST_F(ClusterSelectionTest, AdoptsAClusterAtAMajorityOfTheMembersAddresses) {
+  observed_ = ThreeNodes();
+  EXPECT_EQ(Served(), kUuid);
+  for (const uint64_t node : {1, 2}) {
+    Report(node, kOtherUuid);
+    observed_[AddressOfNode(node)].view->leader_id = 1;
+    observed_[AddressOfNode(node)].view->leader_ballot = {1, 1};
+  }
+  EXPECT_EQ(Served(), kOtherUuid);
+  EXPECT_EQ(map_.leader_id(), 1) << "the higher ballot of the previous cluster is discarded";
+}
+
+TEST_F(ClusterSelectionTest, AdoptsAClusterAtSeedsThatMembersDoNotAdvertise) {
+  seeds_ = {"a:1", "b:1"};
+  observed_ = {{"a:1", Reachable(ViewOf(1))}, {"b:1", Reachable(ViewOf(2))}};
+  EXPECT_EQ(Served(), kUuid);
+  for (auto& [address, about] : observed_) about.view->cluster_uuid = kOtherUuid;
+  EXPECT_EQ(Served(), kOtherUuid);
+}
+
+TEST_F(ClusterSelectionTest, CountsAnAddressThatAllMembersAdvertiseOnce) {
+  observed_ = ThreeNodes();
+  for (auto& [address, about] : observed_) {
+    for (Member& member : about.view->members) member.client_addresses = {AddressOfNode(1)};
+  }
+  EXPECT_EQ(Served(), kUuid);
+  Report(1, kOtherUuid);
+  Fail(2);
+  Fail(3);
+  EXPECT_EQ(Served(), kUuid);
 }
 
 class AddressOfTest : public ::testing::Test {
@@ -184,7 +261,7 @@ TEST_F(AddressOfTest, ASeedThatSpeaksForTheMemberBeatsWhatItAdvertises) {
 
 TEST_F(AddressOfTest, ASeedOfAnotherClusterSpeaksForNoOne) {
   Address(MemberOf(1));
-  observed_["seed:1"].view->cluster_id = 0xbad;
+  observed_["seed:1"].view->cluster_uuid = kOtherUuid;
   EXPECT_EQ(Address(MemberOf(1)), AddressOfNode(1));
 }
 

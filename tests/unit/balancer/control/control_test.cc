@@ -147,7 +147,7 @@ TEST_F(ControlTest, ANodeOfAnotherClusterIsKeptOut) {
   const auto nodes = StartFakeCluster(3);
   FakeNode other;
   auto view = FakeView(nodes, 0, 1, 99);
-  view.set_cluster_id(0xbad);
+  view.set_cluster_uuid(ClusterUuid(0xbad, 1).ToString());
   other.SetView(view);
   Start({nodes[0]->address(), nodes[1]->address(), nodes[2]->address(), other.address()});
   for (const char* name : {"n2", "n3"}) EXPECT_TRUE(Becomes(name, kReady)) << name;
@@ -156,6 +156,28 @@ TEST_F(ControlTest, ANodeOfAnotherClusterIsKeptOut) {
   }));
   EXPECT_EQ(Now(other.address()).role, BackendRole::kStranger);
   EXPECT_EQ(Leader(), "");
+}
+
+TEST_F(ControlTest, AdoptsOnlyAClusterThatABackendReports) {
+  const std::string uuid = ClusterUuid(0xbad, 1).ToString();
+  const auto nodes = StartFakeCluster(3);
+  StartOn(nodes);
+  for (const char* name : {"n1", "n2", "n3"}) ASSERT_TRUE(Becomes(name, kReady)) << name;
+  EXPECT_TRUE(absl::IsNotFound(control_->AdoptCluster(uuid)));
+  EXPECT_TRUE(absl::IsNotFound(control_->AdoptCluster("")));
+
+  auto view = FakeView(nodes, 0, 0, 0);
+  view.set_cluster_uuid(uuid);
+  nodes[0]->SetView(view);
+  ASSERT_TRUE(Becomes("n1", kUnhealthy));
+  view.mutable_members()->DeleteSubrange(1, 2);
+  view.set_applied_slot(777);
+  nodes[0]->SetView(view);
+  ASSERT_TRUE(Await(kLimit, [&] { return Now("n1").applied_slot == 777; }));
+  ASSERT_TRUE(control_->AdoptCluster(uuid).ok());
+  EXPECT_EQ(control_->view()->cluster_uuid, uuid);
+  EXPECT_EQ(Now("n1").state, kReady);
+  EXPECT_EQ(Now("n2").state, kUnhealthy);
 }
 
 TEST_F(ControlTest, HealthIsFollowed) {

@@ -8,6 +8,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/check.h"
+#include "common/cluster_uuid.h"
 
 namespace synod::balancer {
 
@@ -80,6 +81,7 @@ cluster::View FakeView(const std::vector<std::unique_ptr<FakeNode>>& nodes, size
                        uint64_t leader_id, uint64_t round) {
   cluster::View view;
   view.set_cluster_id(0xc1);
+  view.set_cluster_uuid(ClusterUuid(0xc1, 1).ToString());
   view.set_member_id(index + 1);
   view.set_name(absl::StrCat("n", index + 1));
   view.set_configuration_version(1);

@@ -12,6 +12,8 @@ namespace synod::balancer {
 
 inline constexpr absl::Duration kNow = absl::Hours(5);
 inline constexpr uint64_t kCluster = 0xc1;
+inline constexpr ClusterUuid kUuid(0xc1, 1);
+inline constexpr ClusterUuid kOtherUuid(0xbad, 1);
 
 // "10.0.0.N:2379", what member N advertises.
 inline std::string AddressOfNode(uint64_t id) {
@@ -30,6 +32,7 @@ inline Member MemberOf(uint64_t id) {
 inline NodeView ViewOf(uint64_t id) {
   NodeView view;
   view.cluster_id = kCluster;
+  view.cluster_uuid = kUuid;
   view.member_id = id;
   view.name = absl::StrCat("n", id);
   view.members = {MemberOf(1), MemberOf(2), MemberOf(3)};

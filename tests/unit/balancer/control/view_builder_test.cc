@@ -171,14 +171,14 @@ TEST_F(ViewBuilderTest, NonVotingMembersAreShownWithTheirRole) {
 }
 
 TEST_F(ViewBuilderTest, ANodeOfAnotherClusterIsKeptOutAndSaysWhy) {
-  observed(3).view->cluster_id = 0xbad;
+  observed(3).view->cluster_uuid = kOtherUuid;
   observed(3).view->members = {MemberOf(3)};
   inputs_.desired.drained = {AddressOfNode(3)};
   const View view = Build();
   const Backend& stranger = Find(view, AddressOfNode(3));
   EXPECT_EQ(stranger.state, kUnhealthy);
-  EXPECT_THAT(stranger.reason,
-              HasSubstr("belongs to cluster 0000000000000bad, not to 00000000000000c1"));
+  EXPECT_THAT(stranger.reason, HasSubstr(absl::StrCat("belongs to cluster ", kOtherUuid.ToString(),
+                                                      ", not to ", kUuid.ToString())));
   EXPECT_FALSE(stranger.last_resort);
 
   inputs_.desired.seeds.push_back("10.9.9.9:2379");
@@ -186,6 +186,19 @@ TEST_F(ViewBuilderTest, ANodeOfAnotherClusterIsKeptOutAndSaysWhy) {
   const View wider = Build();
   EXPECT_EQ(Find(wider, "10.9.9.9:2379").role, BackendRole::kStranger);
   EXPECT_EQ(MinimumInUse(wider), 2);
+}
+
+TEST_F(ViewBuilderTest, NoBackendIsUsedWhileTheSeedsDisagree) {
+  observed(1).view->cluster_uuid = kOtherUuid;
+  observed(3).view->cluster_uuid = ClusterUuid();
+  const View view = Build();
+  EXPECT_EQ(view.cluster_uuid, "");
+  EXPECT_THAT(Find(view, "n2").reason, HasSubstr("the seeds report different clusters"));
+  EXPECT_THAT(Find(view, "n3").reason, HasSubstr("has no cluster UUID yet"));
+  for (const Backend& backend : view.backends) {
+    EXPECT_NE(backend.state, kReady) << backend.name;
+    EXPECT_FALSE(backend.last_resort) << backend.name;
+  }
 }
 
 TEST_F(ViewBuilderTest, ASecondAddressOfAMemberIsNotASecondBackend) {

@@ -40,6 +40,13 @@ class TestProxy {
     proxy_->SetView(MakeView(addresses, generic));
   }
 
+  // Serves the cluster with this UUID.
+  void SetCluster(const std::string& uuid, const std::vector<std::string>& addresses) {
+    auto view = MakeView(addresses, /*generic=*/false);
+    view->cluster_uuid = uuid;
+    proxy_->SetView(std::move(view));
+  }
+
   // As when the control plane hears nothing of `lost`.
   void LoseSightOf(const std::string& lost, std::vector<std::string> addresses) {
     auto view = MakeView(std::move(addresses), /*generic=*/false);

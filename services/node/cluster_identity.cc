@@ -1,0 +1,80 @@
+#include "services/node/cluster_identity.h"
+
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+
+namespace synod::node {
+namespace {
+
+bool IsOtherLog(uint64_t expected, uint64_t actual) {
+  return expected != 0 && expected != actual;
+}
+
+}  // namespace
+
+ClusterIdentity::ClusterIdentity(Options options, const Clock* clock)
+    : options_(std::move(options)),
+      clock_(clock),
+      uuid_(options_.uuid),
+      members_(options_.founders),
+      incarnations_(options_.peer_incarnations) {}
+
+ClusterUuid ClusterIdentity::GenerateCandidate() const {
+  return ClusterUuid::Generate(clock_->Wall());
+}
+
+ClusterUuid ClusterIdentity::uuid() const {
+  absl::MutexLock lock(&mutex_);
+  return uuid_;
+}
+
+absl::Status ClusterIdentity::Update(const paxos::Configuration& configuration) {
+  absl::MutexLock lock(&mutex_);
+  if (const ClusterUuid chosen = configuration.cluster_uuid()) {
+    if (uuid_ && uuid_ != chosen) {
+      return absl::DataLossError(absl::StrCat("the replicated state belongs to cluster ",
+                                              chosen.ToString(), ", but the data directory to ",
+                                              uuid_.ToString(), "; replace this member"));
+    }
+    uuid_ = chosen;
+  }
+  members_.clear();
+  for (const paxos::ConfigMember& member : configuration.members()) {
+    members_.insert(member.id);
+    if (member.incarnation != 0) incarnations_[member.id] = member.incarnation;
+  }
+  return absl::OkStatus();
+}
+
+peers::PeerIdentity ClusterIdentity::IdentityFor(NodeId peer) const {
+  absl::MutexLock lock(&mutex_);
+  return {uuid_, options_.incarnation, members_.contains(peer) ? IncarnationOf(peer) : 0};
+}
+
+ClusterIdentity::Verdict ClusterIdentity::Check(NodeId peer,
+                                                const peers::PeerIdentity& remote) const {
+  absl::MutexLock lock(&mutex_);
+  const bool listed_with_other_log = IsOtherLog(remote.receiver_incarnation, options_.incarnation);
+  const bool same_cluster =
+      uuid_ && remote.cluster_uuid
+          ? uuid_ == remote.cluster_uuid
+          : !listed_with_other_log && !IsOtherLog(IncarnationOf(peer), remote.incarnation);
+  if (same_cluster) return Verdict::kSameCluster;
+  if (!listed_with_other_log || options_.restored) return Verdict::kOtherCluster;
+  // A sole founder needs no peer, so it would found its cluster after a restart.
+  if (!uuid_) return members_.size() == 1 ? Verdict::kDuplicateCluster : Verdict::kWiped;
+  // If both clusters list each other's node, nothing shows which one is the original. The peer
+  // may be running on a stale disk.
+  const bool newly_founded =
+      members_ == options_.founders && clock_->Wall() - uuid_.generated_at() < kNewClusterPeriod;
+  return newly_founded && !members_.contains(peer) ? Verdict::kDuplicateCluster
+                                                   : Verdict::kOtherCluster;
+}
+
+uint64_t ClusterIdentity::IncarnationOf(NodeId peer) const {
+  const auto found = incarnations_.find(peer);
+  return found == incarnations_.end() ? 0 : found->second;
+}
+
+}  // namespace synod::node

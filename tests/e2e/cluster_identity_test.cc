@@ -1,0 +1,119 @@
+// A founder loses its data directory and starts again with its original flags, which found a second
+// cluster with the same cluster and member IDs.
+#include <filesystem>
+#include <nlohmann/json.hpp>
+#include <string>
+#include <vector>
+
+#include "absl/strings/match.h"
+#include "gmock/gmock.h"
+#include "gtest/gtest.h"
+#include "tests/e2e/client.h"
+#include "tests/e2e/cluster.h"
+#include "tests/support/await.h"
+#include "tests/support/http_get.h"
+#include "tests/support/process.h"
+#include "tests/support/tcp_ports.h"
+#include "tests/support/temp_dir.h"
+
+namespace synod::e2e {
+namespace {
+
+using ::testing::HasSubstr;
+
+constexpr absl::Duration kLimit = absl::Seconds(30);
+
+// Returns the number of keys with the prefix, or -1 if the linearizable read fails.
+int64_t CountKeys(Client& client, const std::string& prefix) {
+  etcdserverpb::RangeResponse response;
+  if (!client.List(prefix, Read::kLinearizable, absl::Seconds(2), &response).ok()) return -1;
+  return response.count();
+}
+
+// Starts n1 alone, adds n2 and n3, writes a key, and then kills and wipes n1.
+class WipedFounderTest : public ::testing::Test {
+ protected:
+  void SetUp() override {
+    ASSERT_EQ(cluster_.Grow(kLimit), 2);
+    ASSERT_EQ(cluster_.Grow(kLimit), 3);
+    ASSERT_TRUE(cluster_.AwaitAllReady(kLimit));
+    ASSERT_TRUE(balancer_.Put("original", "value", kLimit).ok());
+    cluster_.KillNode(1);
+    std::filesystem::remove_all(cluster_.data_dir(1));
+  }
+
+  // Every read through the balancer sees the original cluster, and every write goes there.
+  void ExpectOnlyTheOriginalCluster() {
+    constexpr int kRounds = 30;
+    ASSERT_TRUE(cluster_.AwaitServing(kLimit));
+    for (int i = 0; i < kRounds; ++i) {
+      ASSERT_NE(CountKeys(balancer_, "original"), 0) << "read " << i;
+      ASSERT_TRUE(testing::Await(
+          kLimit, [&] { return balancer_.Put("new" + std::to_string(i), "", kLimit).ok(); }));
+    }
+    Client n2(cluster_.node_address(2));
+    EXPECT_EQ(CountKeys(n2, "new"), kRounds);
+  }
+
+  static testing::Finished Synodctl(std::vector<std::string> arguments) {
+    arguments.insert(arguments.begin(), Program("synodctl"));
+    return testing::RunToEnd({.argv = arguments}, kLimit);
+  }
+
+  Cluster cluster_{{.nodes = 1}};
+  Client balancer_{cluster_.front_door()};
+};
+
+// The second cluster listens for peers on another port, so it never learns of the first one.
+TEST_F(WipedFounderTest, TheBalancerAndDoctorTellTheClustersApart) {
+  const testing::TempDir directory;
+  const std::string client_url = "http://" + cluster_.node_address(1);
+  const std::string peer_url = "http://" + cluster_.peer_address(1);
+  const testing::Process duplicate(
+      {.argv = {Program("synod-node"), "--name=n1", "--data-dir=" + cluster_.data_dir(1),
+                "--listen-client-urls=" + client_url, "--advertise-client-urls=" + client_url,
+                "--listen-peer-urls=http://" + testing::Loopback(testing::FreePorts(1)[0]),
+                "--initial-advertise-peer-urls=" + peer_url, "--initial-cluster=n1=" + peer_url,
+                "--initial-cluster-token=e2e"}},
+      directory / "n1.log");
+  Client n1(cluster_.node_address(1));
+  ASSERT_TRUE(testing::Await(kLimit, [&] {
+    EXPECT_NE(CountKeys(balancer_, "original"), 0);
+    return n1.Put("duplicate", "", absl::Milliseconds(100)).ok();
+  }));
+  ExpectOnlyTheOriginalCluster();
+  EXPECT_EQ(CountKeys(n1, "new"), 0);
+
+  const testing::Finished doctor = Synodctl({"--endpoints=" + cluster_.front_door(), "doctor"});
+  EXPECT_EQ(doctor.exit_code, 5);
+  EXPECT_THAT(doctor.output, HasSubstr("different clusters"));
+
+  std::string uuid;
+  ASSERT_TRUE(testing::Await(kLimit, [&] {
+    const auto state = nlohmann::json::parse(testing::HttpGet(cluster_.admin(), "/state").body);
+    for (const auto& backend : state["backends"]) {
+      if (backend["name"] == "n1") uuid = backend.value("cluster_uuid", "");
+    }
+    return !uuid.empty() && uuid != state.value("cluster_uuid", "");
+  }));
+  const testing::Finished adopt =
+      Synodctl({"lb", "adopt", uuid, "--admin=" + cluster_.admin_grpc()});
+  ASSERT_EQ(adopt.exit_code, 0) << adopt.error;
+  EXPECT_TRUE(testing::Await(kLimit, [&] { return CountKeys(balancer_, "duplicate") == 1; }));
+}
+
+TEST(ClusterAdoptionTest, TheBalancerFollowsAClusterThatReplacesAllMembers) {
+  Cluster cluster({});
+  Client balancer(cluster.front_door());
+  ASSERT_TRUE(balancer.Put("original", "value", kLimit).ok());
+  for (int node = 1; node <= cluster.size(); ++node) {
+    cluster.KillNode(node);
+    std::filesystem::remove_all(cluster.data_dir(node));
+  }
+  for (int node = 1; node <= cluster.size(); ++node) cluster.StartNode(node);
+  EXPECT_TRUE(testing::Await(kLimit, [&] { return CountKeys(balancer, "original") == 0; }));
+  EXPECT_TRUE(cluster.AwaitAllReady(kLimit));
+}
+
+}  // namespace
+}  // namespace synod::e2e

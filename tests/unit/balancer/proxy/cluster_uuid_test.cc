@@ -1,0 +1,35 @@
+// The data plane's part in keeping two clusters apart.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include "tests/unit/balancer/proxy/proxy_fixture.h"
+
+namespace synod::balancer {
+namespace {
+
+TEST(ProxyClusterUuidTest, RequestsNameTheServedClusterAndEndWhenItChanges) {
+  test::RawListener listener;
+  TestProxy proxy({listener.address()}, {}, kCluster);
+  proxy.SetCluster("first", {listener.address()});
+  const auto client = Settle(proxy);
+  const int32_t id = client->Request(
+      GrpcRequest("/etcdserverpb.Watch/Watch", {{"synod-cluster", "forged"}}), "", /*end=*/false);
+  client->Step(0);
+  const auto backend = listener.Accept();
+  ASSERT_NE(backend, nullptr);
+  ASSERT_TRUE(test::RunUntil({client.get(), backend.get()},
+                             [&] { return backend->stream(1).have_headers; }));
+  EXPECT_EQ(backend->stream(1).Header("synod-cluster"), "first");
+  backend->Respond(1, GrpcResponse(), /*end=*/false);
+  ASSERT_TRUE(test::RunUntil({client.get(), backend.get()},
+                             [&] { return client->stream(id).have_headers; }));
+
+  proxy.SetCluster("second", {listener.address()});
+  ASSERT_TRUE(test::RunUntil({client.get()}, [&] { return client->stream(id).ended; }));
+  EXPECT_EQ(client->stream(id).Trailer("grpc-status"), "14");
+  EXPECT_THAT(client->stream(id).Trailer("grpc-message"),
+              ::testing::HasSubstr("no longer serves this cluster"));
+}
+
+}  // namespace
+}  // namespace synod::balancer
