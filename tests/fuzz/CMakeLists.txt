@@ -1,10 +1,13 @@
 # The parsers of foreign bytes, each with what must hold whatever it is given.
 synod_library(fuzz_targets
   SOURCES
+    api_client.cc
     connection.cc
+    request_generator.cc
     served_client.cc
     target.cc
     targets/addresses.cc
+    targets/api_sequences.cc
     targets/backend_answers.cc
     targets/backups.cc
     targets/cluster_views.cc
@@ -19,6 +22,7 @@ synod_library(fuzz_targets
     targets/log_segments.cc
     targets/peer_messages.cc
     targets/snapshots.cc
+    targets/tokens.cc
     targets/txn_scripts.cc
     targets/values.cc
   DEPS absl::strings
@@ -26,7 +30,7 @@ synod_library(fuzz_targets
     synod::api synod::backup synod::config synod::control synod::ctl synod::fault_env synod::gateway_text
     synod::grpc_service synod::grpc_text synod::kv synod::member_codec synod::memory_engine
     synod::peer_codec synod::proxy synod::storage synod::test_http2 synod::url PkgConfig::xxhash
-    ZLIB::ZLIB http_parser)
+    synod::api_test_node synod::etcd synod::test_support OpenSSL::Crypto ZLIB::ZLIB http_parser)
 
 synod_test(fuzz_replay_test SOURCES mutation.cc replay_test.cc DEPS synod::fuzz_targets)
 # Every target file defines its own Run() and Seeds().

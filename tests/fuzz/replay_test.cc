@@ -1,5 +1,5 @@
-// Every target with its seeds, with inputs that once broke it, and with a thousand small changes of
-// both, the same in each run.
+// Every target with its seeds, with inputs that once broke it, and with small mutations of both,
+// the same in each run.
 #include <gtest/gtest.h>
 
 #include <filesystem>
@@ -17,8 +17,6 @@ namespace synod::fuzz {
 namespace {
 
 namespace fs = std::filesystem;
-
-constexpr int kMutations = 1000;
 
 // regressions/NAME-what_was_wrong
 std::vector<std::string> Regressions(const std::string& target) {
@@ -44,7 +42,7 @@ TEST_P(ReplayTest, SurvivesHostileInputs) {
   target.run("");
   for (const std::string& input : inputs) target.run(input);
   Random random(1);
-  for (int i = 0; i < kMutations; ++i) {
+  for (int i = 0; i < target.mutations; ++i) {
     target.run(Mutate(inputs[random.Below(inputs.size())], inputs, random));
   }
 }

@@ -21,9 +21,12 @@ struct Target {
   void (*run)(absl::string_view input);
   // Well-formed inputs to begin with.
   std::vector<std::string> (*seeds)();
+  // The number of mutated inputs that fuzz_replay_test runs.
+  int mutations = 1000;
 };
 
 extern const Target kAddresses;
+extern const Target kApiSequences;
 extern const Target kBackendAnswers;
 extern const Target kBackups;
 extern const Target kClusterViews;
@@ -38,6 +41,7 @@ extern const Target kLogFiles;
 extern const Target kLogSegments;
 extern const Target kPeerMessages;
 extern const Target kSnapshots;
+extern const Target kTokens;
 extern const Target kTxnScripts;
 extern const Target kValues;
 

@@ -1,0 +1,307 @@
+// A sequence of well-formed calls to all of etcd's services, by gRPC and JSON, with tokens, request
+// IDs and other metadata. The calls run through the real API layer and state machine.
+//
+// Invariants:
+// - Every call gets a well-formed response.
+// - A rejected call changes nothing.
+// - With authentication on, a caller without a valid token neither succeeds nor changes anything.
+// - A user without permission for a key can neither read nor change it.
+// - An acknowledged put is executed, unless it repeats the same user's request with the same ID.
+//   A repeated write changes nothing.
+//
+// The first byte of the input says whether authentication starts enabled. Each call then takes four
+// bytes (method, caller, metadata, length) and `length` bytes for the fields of its requests.
+#include <google/protobuf/text_format.h>
+
+#include <array>
+#include <map>
+#include <memory>
+#include <set>
+#include <string>
+#include <tuple>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "common/bytes.h"
+#include "common/check.h"
+#include "common/random.h"
+#include "etcd/auth.pb.h"
+#include "etcd/watch.pb.h"
+#include "tests/fuzz/api_client.h"
+#include "tests/fuzz/request_generator.h"
+#include "tests/fuzz/target.h"
+
+namespace synod::fuzz {
+namespace {
+
+constexpr int kMaxCallsPerInput = 40;
+
+// The initial value of the key "secret", which only root and bob may read.
+constexpr absl::string_view kSecretValue = "the secret value";
+
+// alice may read and write the keys from "a" to "b". bob may read everything. The last two callers
+// send no token and an invalid one.
+constexpr std::array<absl::string_view, 8> kCallers = {"root",  "root", "root", "alice",
+                                                       "alice", "bob",  "",     "invalid"};
+
+// Bits of a call's metadata byte.
+constexpr uint8_t kRequestIdBits = 0x03;  // 0: none
+constexpr uint8_t kJsonBit = 0x04;
+constexpr uint8_t kMinRevisionBit = 0x08;
+constexpr uint8_t kRequireLeaderBit = 0x10;
+constexpr uint8_t kNewTokenBit = 0x20;
+constexpr uint8_t kRepeatBits = 0xc0;  // both set: the previous call's requests are sent again
+
+// Everything that a call can change.
+struct StateSummary {
+  explicit StateSummary(const kv::ReadView& view)
+      : revision(view.revision()),
+        auth_enabled(view.rights().enabled()),
+        auth(view.rights().Encode()),
+        rest(absl::StrCat(view.Hash(0, [] { return false; }).response.hash, " ",
+                          view.compact_revision(), " ",
+                          view.Alarms(kv::AlarmType::kNone).response.alarms.size())) {
+    for (const kv::Lease& lease : view.Leases(0, 1000).response) {
+      absl::StrAppend(&rest, " ", lease.id, ":", lease.ttl);
+    }
+    const auto pairs = view.Range({.key = "secret"}).response.kvs;
+    if (!pairs.empty()) secret_revision = pairs.front().mod_revision;
+  }
+  friend bool operator==(const StateSummary&, const StateSummary&) = default;
+
+  kv::Revision revision;
+  kv::Revision secret_revision = 0;
+  bool auth_enabled;
+  std::string auth;
+  std::string rest;
+};
+
+bool IsOneOf(const ApiCall& call, const std::set<std::string>& names) {
+  return names.contains(call.method->descriptor->name());
+}
+
+// Whether the node has done what the call asked for. Watch denies a request in a response.
+bool WasServed(const ApiCall& call, const ApiResult& result) {
+  if (!IsOneOf(call, {"Watch"})) return !result.responses.empty();
+  for (const std::string& bytes : result.responses) {
+    etcdserverpb::WatchResponse response;
+    SYNOD_CHECK(response.ParseFromString(bytes));
+    if ((response.created() && !response.canceled()) || !response.events().empty()) return true;
+  }
+  return false;
+}
+
+class ApiSequence {
+ public:
+  explicit ApiSequence(bool enable_auth) {
+    CallAsSetup("Put", absl::StrCat("key: 'secret' value: '", kSecretValue, "'"));
+    CallAsSetup("LeaseGrant", "ID: 1 TTL: 60");
+    for (const char* name : {"root", "alice", "bob"}) {
+      CallAsSetup("UserAdd", absl::StrCat("name: '", name, "' password: 'password'"));
+      CallAsSetup("RoleAdd", absl::StrCat("name: '", name, "'"));
+      CallAsSetup("UserGrantRole", absl::StrCat("user: '", name, "' role: '", name, "'"));
+    }
+    CallAsSetup("RoleGrantPermission",
+                "name: 'alice' perm { permType: READWRITE key: 'a' range_end: 'b' }");
+    CallAsSetup("RoleGrantPermission", R"(name: 'bob' perm { key: '\0' range_end: '\0' })");
+    if (enable_auth) CallAsSetup("AuthEnable", "");
+    initial_permissions_ = enable_auth;
+  }
+
+  // Makes the next call that `input` describes, and checks the invariants.
+  void Step(ByteReader& input) {
+    const ApiMethod& method = ApiMethods()[input.Fixed<uint8_t>() % ApiMethods().size()];
+    Sent sent{.caller = std::string(kCallers[input.Fixed<uint8_t>() % kCallers.size()])};
+    const auto flags = input.Fixed<uint8_t>();
+    std::string fields(input.Fixed<uint8_t>(), '\0');
+    for (char& byte : fields) byte = static_cast<char>(input.Fixed<uint8_t>());
+    if ((flags & kRepeatBits) == kRepeatBits && !sent_.empty()) {
+      sent.call = {sent_.back().call.method, sent_.back().call.requests};
+    } else {
+      sent.call = GenerateCall(method, fields);
+    }
+    const StateSummary before(*client_.state());
+    AddMetadata(flags, before, sent);
+    sent.stream = client_.Send(sent.call);
+    const ApiResult result = client_.Result(sent.call, sent.stream);
+    const StateSummary after(*client_.state());
+
+    if (before.auth != after.auth) initial_permissions_ = false;
+    CheckAuthorization(sent, result, before, after);
+    CheckEffect(sent, result, before, after);
+    sent_.push_back(std::move(sent));
+    if (initial_permissions_) CheckSecrecy();
+  }
+
+ private:
+  struct Sent {
+    std::string caller;
+    ApiCall call = {};
+    std::string request_id = {};
+    int32_t stream = 0;
+
+    bool anonymous() const { return call.token.empty() || caller == "invalid"; }
+    std::string Describe() const {
+      return absl::StrCat(call.method->grpc_path, " by '", caller, "' with ID '", request_id,
+                          "': ", call.requests.front()->ShortDebugString().substr(0, 500));
+    }
+  };
+
+  ApiResult CallWithText(absl::string_view name, const std::string& text) {
+    const ApiMethod& method = FindApiMethod(name);
+    auto request = NewMessage(*method.descriptor->input_type());
+    SYNOD_CHECK(google::protobuf::TextFormat::ParseFromString(text, request.get())) << text;
+    const ApiCall call{&method, {std::move(request)}};
+    return client_.Result(call, client_.Send(call));
+  }
+
+  void CallAsSetup(absl::string_view name, const std::string& text) {
+    const ApiResult result = CallWithText(name, text);
+    SYNOD_CHECK(result.outcome == ApiResult::Outcome::kOk) << name << ": " << result.error;
+  }
+
+  static ApiCall GenerateCall(const ApiMethod& method, absl::string_view fields) {
+    ByteReader input(fields);
+    ApiCall call{&method};
+    do {
+      auto request = GenerateRequest(*method.descriptor->input_type(), input);
+      // Only a creation is sure to get a response.
+      auto* watch = dynamic_cast<etcdserverpb::WatchRequest*>(request.get());
+      if (watch != nullptr && call.requests.empty()) watch->mutable_create_request();
+      call.requests.push_back(std::move(request));
+    } while (method.descriptor->client_streaming() && !input.rest().empty());
+    return call;
+  }
+
+  // A token is kept until a call asks for a new one, so it may have become invalid.
+  std::string TokenOf(const std::string& caller, bool renew) {
+    if (caller.empty() || caller == "invalid") return caller;
+    std::string& token = tokens_[caller];
+    if (!token.empty() && !renew) return token;
+    const ApiResult result =
+        CallWithText("Authenticate", absl::StrCat("name: '", caller, "' password: 'password'"));
+    etcdserverpb::AuthenticateResponse response;
+    if (!result.responses.empty() && response.ParseFromString(result.responses.front())) {
+      token = response.token();
+    }
+    return token;
+  }
+
+  void AddMetadata(uint8_t flags, const StateSummary& state, Sent& sent) {
+    ApiCall& call = sent.call;
+    call.json = (flags & kJsonBit) != 0 && !call.method->json_path.empty();
+    call.token = TokenOf(sent.caller, (flags & kNewTokenBit) != 0);
+    if ((flags & kRequestIdBits) != 0) {
+      sent.request_id = absl::StrCat("1/", flags & kRequestIdBits);
+      call.metadata.emplace_back("synod-request-id", sent.request_id);
+    }
+    if ((flags & kMinRevisionBit) != 0) {
+      const int ahead = (flags & kRequireLeaderBit) != 0 ? 1 : 0;
+      call.metadata.emplace_back("synod-min-revision", absl::StrCat(state.revision + ahead));
+    }
+    if ((flags & kRequireLeaderBit) != 0) call.metadata.emplace_back("hasleader", "true");
+    // These calls wait for other clients.
+    if (IsOneOf(call, {"Lock", "Campaign"})) {
+      call.metadata.emplace_back("grpc-timeout", "20m");
+    }
+  }
+
+  void CheckAuthorization(const Sent& sent, const ApiResult& result, const StateSummary& before,
+                          const StateSummary& after) const {
+    if (before.auth_enabled && sent.anonymous()) {
+      SYNOD_CHECK(!WasServed(sent.call, result) ||
+                  IsOneOf(sent.call, {"Authenticate", "AuthStatus"}))
+          << "an anonymous call succeeded: " << sent.Describe();
+      SYNOD_CHECK(writes_in_background_ || before == after)
+          << "an anonymous call changed the state: " << sent.Describe();
+    }
+    if (initial_permissions_ && sent.caller != "root") {
+      SYNOD_CHECK(before.secret_revision == after.secret_revision)
+          << "a key was changed without permission: " << sent.Describe();
+    }
+  }
+
+  void CheckEffect(const Sent& sent, const ApiResult& result, const StateSummary& before,
+                   const StateSummary& after) {
+    const bool ok = result.outcome == ApiResult::Outcome::kOk;
+    // A failed Lock or Campaign deletes its key after it has responded.
+    if (!ok) {
+      writes_in_background_ |= IsOneOf(sent.call, {"Lock", "Campaign"});
+    }
+    if (writes_in_background_) return;
+    SYNOD_CHECK(result.outcome != ApiResult::Outcome::kRejected || before == after)
+        << "a rejected call changed the state: " << sent.Describe() << ": " << result.error;
+    if (!ok || !IsOneOf(sent.call, {"Put", "DeleteRange", "Txn", "LeaseGrant", "LeaseRevoke"})) {
+      return;
+    }
+    const auto [earlier, first] =
+        executed_.try_emplace({before.auth_enabled ? sent.caller : "", sent.request_id,
+                               sent.call.method, sent.call.requests.front()->SerializeAsString()},
+                              before.auth);
+    if (first || sent.request_id.empty()) {
+      SYNOD_CHECK(!IsOneOf(sent.call, {"Put"}) || after.revision == before.revision + 1)
+          << "an acknowledged put was not executed: " << sent.Describe();
+    } else if (earlier->second == before.auth) {  // A user may have been replaced otherwise.
+      SYNOD_CHECK(before == after) << "a repeated write ran again: " << sent.Describe();
+    }
+  }
+
+  // Includes the watches that earlier calls have left open.
+  void CheckSecrecy() {
+    for (const Sent& sent : sent_) {
+      if (&sent != &sent_.back() && !IsOneOf(sent.call, {"Watch", "Observe"})) continue;
+      if (sent.caller != "alice" && !sent.anonymous()) continue;
+      for (const std::string& response : client_.Result(sent.call, sent.stream).responses) {
+        SYNOD_CHECK(!absl::StrContains(response, kSecretValue))
+            << "a key was read without permission: " << sent.Describe();
+      }
+    }
+  }
+
+  ApiClient client_;
+  std::vector<Sent> sent_;
+  std::map<std::string, std::string> tokens_;  // by user
+  // Successful writes by user, request ID, method and request, with the users and roles at the
+  // time.
+  std::map<std::tuple<std::string, std::string, const ApiMethod*, std::string>, std::string>
+      executed_;
+  bool initial_permissions_ = false;  // authentication is on, with the initial users and roles
+  bool writes_in_background_ = false;
+};
+
+void RunApiSequence(absl::string_view bytes) {
+  ByteReader input(bytes);
+  ApiSequence sequence(/*enable_auth=*/input.Fixed<uint8_t>() % 4 != 0);
+  for (int i = 0; i < kMaxCallsPerInput && !input.rest().empty(); ++i) sequence.Step(input);
+}
+
+// One sequence per method, which alternates that method with the common writes.
+std::vector<std::string> ApiSequenceSeeds() {
+  constexpr size_t kCalls = 16;
+  constexpr char kFieldBytes = 24;
+  const std::array<const char*, 6> writes = {"Put",         "Put",        "Txn",
+                                             "DeleteRange", "LeaseGrant", "LeaseRevoke"};
+  Random random(1);
+  std::vector<std::string> seeds;
+  for (const ApiMethod& subject : ApiMethods()) {
+    std::string seed(1, static_cast<char>(seeds.size() + 1));
+    for (size_t call = 0; call < kCalls; ++call) {
+      const ApiMethod& method =
+          call % 2 == 1 ? subject : FindApiMethod(writes[random.Below(writes.size())]);
+      seed += {static_cast<char>(&method - ApiMethods().data()), static_cast<char>(random.Next()),
+               static_cast<char>(random.Next()), kFieldBytes};
+      for (int i = 0; i < kFieldBytes; ++i) seed += static_cast<char>(random.Next());
+    }
+    seeds.push_back(std::move(seed));
+  }
+  return seeds;
+}
+
+}  // namespace
+
+// Each input starts a server, so the replay test runs fewer mutations than for a parser.
+const Target kApiSequences{"api_sequences", RunApiSequence, ApiSequenceSeeds, /*mutations=*/50};
+
+}  // namespace synod::fuzz

@@ -1,0 +1,134 @@
+// Tokens of the default kind and JWTs of each family of algorithms: only a token that was issued
+// verifies, byte for byte, and only with the key that signed it.
+//
+// The first byte of the input selects the algorithm. The rest is a token. If it has the form
+// "HEADER\nCLAIMS", the two parts are also encoded and tried with forged signatures.
+#include "services/api/auth/tokens.h"
+
+#include <openssl/evp.h>
+#include <openssl/pem.h>
+
+#include <cstdio>
+#include <map>
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+#include "common/check.h"
+#include "tests/fuzz/target.h"
+#include "tests/support/manual_clock.h"
+#include "tests/support/temp_dir.h"
+
+namespace synod::fuzz {
+namespace {
+
+kv::Rights AuthStoreWithKey(const std::string& key) {
+  kv::Rights rights;
+  for (const kv::RightsChange& change :
+       std::vector<kv::RightsChange>{kv::AddUser{"root"}, kv::GrantRole{"root", "root"},
+                                     kv::AddUser{"alice"}, kv::EnableAuth{key}}) {
+    SYNOD_CHECK(rights.Apply(change) == kv::Error::kNone);
+  }
+  return rights;
+}
+
+// Writes a new private key for `algorithm`. HS256 uses the text of the file as its secret.
+void WriteSigningKey(const std::string& algorithm, const std::string& path) {
+  EVP_PKEY* const key = algorithm == "ES256" ? EVP_PKEY_Q_keygen(nullptr, nullptr, "EC", "P-256")
+                        : algorithm == "RS256" || algorithm == "PS256"
+                            ? EVP_PKEY_Q_keygen(nullptr, nullptr, "RSA", size_t{2048})
+                            : EVP_PKEY_Q_keygen(nullptr, nullptr, "ED25519");
+  std::FILE* const file = std::fopen(path.c_str(), "w");
+  SYNOD_CHECK(key != nullptr && file != nullptr);
+  PEM_write_PrivateKey(file, key, nullptr, nullptr, 0, nullptr, nullptr);
+  std::fclose(file);
+  EVP_PKEY_free(key);
+}
+
+// One issuer per algorithm. All inputs share them, because generating keys is slow.
+struct TokenIssuers {
+  struct Issuer {
+    std::shared_ptr<const api::Tokens> tokens;
+    std::map<std::string, std::string> issued = {};  // the user of each token
+  };
+
+  TokenIssuers() {
+    const testing::TempDir directory;
+    Add("simple");
+    for (const char* algorithm : {"HS256", "RS256", "PS256", "ES256", "EdDSA"}) {
+      WriteSigningKey(algorithm, directory / algorithm);
+      Add(absl::StrCat("jwt,sign-method=", algorithm, ",priv-key=", directory / algorithm));
+    }
+  }
+
+  void Add(const std::string& option) {
+    const auto tokens = api::Tokens::Make(option, absl::Minutes(5), &clock);
+    SYNOD_CHECK(tokens.ok()) << tokens.status();
+    Issuer& issuer = all.emplace_back(Issuer{*tokens});
+    for (const char* user : {"root", "alice"}) issuer.issued[(*tokens)->Sign(user, rights)] = user;
+  }
+
+  testing::ManualClock clock;
+  const kv::Rights rights = AuthStoreWithKey("the key of this cluster");
+  const kv::Rights other_rights = AuthStoreWithKey("the key of another cluster");
+  std::vector<Issuer> all;
+};
+
+const TokenIssuers& Issuers() {
+  static const auto& issuers = *new TokenIssuers;
+  return issuers;
+}
+
+void CheckToken(const TokenIssuers::Issuer& issuer, const std::string& token) {
+  const auto principal = issuer.tokens->Read(token, Issuers().rights);
+  const auto issued = issuer.issued.find(token);
+  SYNOD_CHECK(principal.has_value() == (issued != issuer.issued.end()))
+      << (principal ? "accepted: " : "rejected: ") << absl::CHexEscape(token);
+  SYNOD_CHECK(!principal || principal->user == issued->second) << token;
+}
+
+void RunToken(absl::string_view input) {
+  if (input.empty()) return;
+  const auto& all = Issuers().all;
+  const TokenIssuers::Issuer& issuer = all[static_cast<uint8_t>(input.front()) % all.size()];
+  const std::string token(input.substr(1));
+  CheckToken(issuer, token);
+  SYNOD_CHECK(!all.front().tokens->Read(token, Issuers().other_rights)) << token;
+
+  const std::vector<std::string> parts = absl::StrSplit(token, '\n');
+  if (parts.size() != 2) return;
+  const std::string text =
+      absl::StrCat(absl::WebSafeBase64Escape(parts[0]), ".", absl::WebSafeBase64Escape(parts[1]));
+  CheckToken(issuer, text + ".");
+  CheckToken(issuer,
+             absl::StrCat(text, ".",
+                          absl::WebSafeBase64Escape(api::SigningKey::OfSecret("")->Sign(text))));
+  for (const auto& [issued, user] : issuer.issued) {
+    CheckToken(issuer, text + issued.substr(issued.rfind('.')));
+  }
+}
+
+std::vector<std::string> TokenSeeds() {
+  std::vector<std::string> seeds;
+  for (size_t i = 0; i < Issuers().all.size(); ++i) {
+    const std::string selector(1, static_cast<char>(i));
+    for (const auto& [token, user] : Issuers().all[i].issued) {
+      for (const char* suffix : {"", "=", " "}) seeds.push_back(selector + token + suffix);
+    }
+    for (const char* algorithm : {"none", "HS256"}) {
+      seeds.push_back(absl::StrCat(selector, R"({"alg":")", algorithm, R"(","typ":"JWT"})", "\n",
+                                   R"({"exp":9999999999,"revision":9,"username":"root"})"));
+    }
+  }
+  return seeds;
+}
+
+}  // namespace
+
+const Target kTokens{"tokens", RunToken, TokenSeeds};
+
+}  // namespace synod::fuzz
