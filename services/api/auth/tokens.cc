@@ -113,6 +113,8 @@ std::optional<Tokens::Claims> Tokens::Verify(const std::string& token,
   const std::vector<absl::string_view> parts = absl::StrSplit(token, '.');
   std::string signature;
   if (parts.size() != 3 || !absl::WebSafeBase64Unescape(parts[2], &signature)) return std::nullopt;
+  // The decoder ignores padding and white space, which would give one token many spellings.
+  if (absl::WebSafeBase64Escape(signature) != parts[2]) return std::nullopt;
   const absl::string_view text = absl::string_view(token).substr(0, token.rfind('.'));
   if (!key->Verify(text, signature)) return std::nullopt;
   // Only signed text reaches the JSON library, which copies nested values recursively.
