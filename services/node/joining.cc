@@ -1,6 +1,7 @@
 #include "services/node/joining.h"
 
 #include <future>
+#include <set>
 #include <utility>
 #include <vector>
 
@@ -36,18 +37,20 @@ RunningCluster ToRunningCluster(const peers::JoinAnswer& answer) {
     std::vector<Url> urls = ParsePeerUrls(member.peer_urls);
     if (member.id != answer.member && !urls.empty()) running.peers[member.id] = std::move(urls);
   }
+  running.cluster_uuid = answer.cluster_uuid;
   return running;
 }
 
 // What asking everybody once came to.
 struct Round {
   std::optional<peers::JoinAnswer> best;
+  std::set<std::string> cluster_uuids;  // of the clusters that list this node
   bool strangers = false;  // somebody answered that it knows no such member
   absl::Status failure = absl::UnavailableError("--initial-cluster names nobody else");
 };
 
 Round AskEverybody(const NodeOptions& options, const Asking& asking,
-                   const std::vector<std::string>& own) {
+                   const std::vector<std::string>& own, ClusterUuid expected) {
   // In parallel, so that a name that does not resolve holds up no other member.
   std::vector<std::pair<const ClusterMember*, std::future<absl::StatusOr<peers::JoinAnswer>>>>
       calls;
@@ -59,7 +62,13 @@ Round AskEverybody(const NodeOptions& options, const Asking& asking,
   Round round;
   for (auto& [member, call] : calls) {
     auto answer = call.get();
+    const ClusterUuid uuid = answer.ok() ? answer->cluster_uuid : ClusterUuid();
+    if (uuid && expected && uuid != expected) {
+      answer = absl::UnavailableError(absl::StrCat("it belongs to cluster ", uuid.ToString(),
+                                                   ", not to ", expected.ToString()));
+    }
     if (answer.ok()) {
+      if (uuid) round.cluster_uuids.insert(uuid.ToString());
       if (!round.best || answer->configuration_version > round.best->configuration_version) {
         round.best = *std::move(answer);
       }
@@ -90,7 +99,8 @@ Asking AskOverNetwork(const Clock* clock, std::function<bool()> stopped,
           std::move(stopped)};
 }
 
-absl::StatusOr<RunningCluster> AskRunningCluster(const NodeOptions& options, const Asking& asking) {
+absl::StatusOr<RunningCluster> AskRunningCluster(const NodeOptions& options, const Asking& asking,
+                                                 ClusterUuid expected) {
   const std::vector<std::string> own = OwnUrls(options);
   if (options.initial_cluster.size() < 2) {
     return absl::FailedPreconditionError(
@@ -98,7 +108,12 @@ absl::StatusOr<RunningCluster> AskRunningCluster(const NodeOptions& options, con
         "a new one with --initial-cluster-state=new");
   }
   while (true) {
-    Round round = AskEverybody(options, asking, own);
+    Round round = AskEverybody(options, asking, own, expected);
+    if (round.cluster_uuids.size() > 1) {
+      return absl::FailedPreconditionError(absl::StrCat(
+          "the members in --initial-cluster belong to different clusters (",
+          absl::StrJoin(round.cluster_uuids, ", "), "); list the members of only one"));
+    }
     if (round.best) return ToRunningCluster(*round.best);
     if (round.strangers) {
       return absl::FailedPreconditionError(absl::StrCat(

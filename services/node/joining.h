@@ -33,6 +33,7 @@ struct RunningCluster {
   NodeId self;
   uint64_t configuration_version = 0;
   peers::PeerUrls peers;  // the other members
+  ClusterUuid cluster_uuid = {};
 };
 
 // How members are asked.
@@ -56,7 +57,11 @@ Asking AskOverNetwork(const Clock* clock, std::function<bool()> stopped,
 // answers the one that knows the newest configuration counts. Errors say what to do:
 // FailedPrecondition when this node is no member yet, or runs another release; Unavailable when
 // nobody answers as long as there are pauses; Cancelled when it was told to stop.
-absl::StatusOr<RunningCluster> AskRunningCluster(const NodeOptions& options, const Asking& asking);
+//
+// If `expected` is not nil, responses from other clusters are ignored. Otherwise responses from two
+// clusters are a FailedPrecondition error.
+absl::StatusOr<RunningCluster> AskRunningCluster(const NodeOptions& options, const Asking& asking,
+                                                 ClusterUuid expected = {});
 
 struct WhoIAm {
   ClusterId cluster;

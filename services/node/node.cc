@@ -1,6 +1,7 @@
 #include "services/node/node.h"
 
 #include <algorithm>
+#include <functional>
 #include <thread>
 #include <utility>
 #include <vector>
@@ -65,8 +66,8 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
   paxos::RecoveredState recovered = (*data)->TakeRecovered();
   if (recovered.configurations.empty() && !self->running) {
     // With patience of its own: a large log or snapshot may have taken minutes to be read.
-    auto running =
-        AskRunningCluster(options, AskOverNetwork(clock, endings.told_to_stop, client_tls));
+    auto running = AskRunningCluster(
+        options, AskOverNetwork(clock, endings.told_to_stop, client_tls), (*data)->cluster_uuid());
     if (!running.ok()) return running.status();
     if (running->cluster != self->cluster || running->self != self->self) {
       return absl::FailedPreconditionError(
@@ -75,6 +76,10 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
                        "this one an empty directory"));
     }
     self->running = *std::move(running);
+  }
+  if (self->running) {
+    const absl::Status recorded = (*data)->RecordClusterUuid(self->running->cluster_uuid);
+    if (!recorded.ok()) return recorded;
   }
   std::unique_ptr<Node> node(
       new Node(options, *std::move(self), *std::move(data), log, clock, std::move(endings)));
@@ -121,6 +126,8 @@ absl::Status Node::Listen(std::shared_ptr<TlsContext> client_tls) {
   }
   transport.introduction = {options_.name, Texts(options_.advertise_client_urls)};
   transport.configuration_version = [this] { return members_.version(); };
+  transport.identity_for = [this](NodeId peer) { return identity_.IdentityFor(peer); };
+  transport.accept_identity = std::bind_front(&Node::AcceptIdentity, this);
   transport.peer_introduced = [this](NodeId peer, peers::PeerIntroduction introduction) {
     board_.Introduce(peer, std::move(introduction));
   };

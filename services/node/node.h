@@ -123,12 +123,14 @@ class Node final : public api::Backend, private group::Host {
 
   // What the links tell and ask.
   void Receive(std::vector<paxos::Message> messages);
+  bool AcceptIdentity(NodeId peer, const peers::PeerIdentity& identity);
   void OnLink(NodeId peer, const absl::Status& status);
   absl::StatusOr<peers::JoinAnswer> AnswerJoining(const std::vector<std::string>& peer_urls) const;
   absl::StatusOr<kv::HashResponse> HashStore(kv::Revision revision, kv::GiveUp give_up);
   absl::StatusOr<kv::HashResponse> AskForHash(const group::Comparison::Question& question);
   bool TakeChange(group::MemberChange change, absl::Duration timeout, group::MembersDone done);
 
+  void StopDuplicateCluster(NodeId peer, ClusterUuid existing);
   void Remove(absl::string_view why);
   void ShowMembers(const paxos::ConfigurationHistory& configurations);
   void ConnectToMembers();
@@ -156,6 +158,7 @@ class Node final : public api::Backend, private group::Host {
   group::LogWriter log_writer_;
   std::atomic<bool> stopping_{false};
   std::atomic<bool> removed_{false};
+  std::atomic<bool> identity_conflict_{false};  // the node stops because of another cluster
   group::SnapshotStore snapshots_;
   std::unique_ptr<peers::PeerTransport> transport_;
   std::optional<Threads> group_threads_;

@@ -7,6 +7,7 @@
 #include "common/await_result.h"
 #include "common/steady_wait.h"
 #include "services/kv/command.h"
+#include "services/node/cluster_files.h"
 #include "services/node/membership.h"
 #include "services/node/node.h"
 #include "services/peers/peer_calls.h"
@@ -174,6 +175,29 @@ void Node::ConnectToMembers() {
   transport_->SetPeers(std::move(peers), group::VersionOf(configurations));
 }
 
+bool Node::AcceptIdentity(NodeId peer, const peers::PeerIdentity& identity) {
+  using Verdict = ClusterIdentity::Verdict;
+  const Verdict verdict = identity_.Check(peer, identity);
+  if (verdict == Verdict::kSameCluster) return true;
+  if (verdict != Verdict::kOtherCluster && !identity_conflict_.exchange(true)) {
+    verdict == Verdict::kWiped ? OnWiped() : StopDuplicateCluster(peer, identity.cluster_uuid);
+  }
+  return false;
+}
+
+void Node::StopDuplicateCluster(NodeId peer, ClusterUuid existing) {
+  const std::string message = absl::StrCat(
+      "this node started with an empty data directory to found a new cluster, but member ",
+      HexId(peer), " of the existing cluster ", existing.ToString(),
+      " still lists it as a member. To rejoin, run 'synodctl member remove ", HexId(self_.self),
+      "' and 'synodctl member add' there, empty the data directory, and start this node with "
+      "--initial-cluster-state=existing");
+  const absl::Status marked =
+      MarkDuplicateCluster(storage::Env::Posix(), options_.data_dir, message);
+  if (!marked.ok()) log_->Error("cannot mark the data directory").With("error", marked.message());
+  endings_.fatal("founding a cluster", absl::FailedPreconditionError(message));
+}
+
 void Node::OnLink(NodeId peer, const absl::Status& status) {
   board_.SetLink(peer, status.ok(), clock_->Monotonic());
   if (status.ok()) {
@@ -181,7 +205,7 @@ void Node::OnLink(NodeId peer, const absl::Status& status) {
     return;
   }
   log_->Warn("peer out of reach").With("peer", HexId(peer)).With("error", status.message());
-  if (absl::IsNotFound(status)) Remove(status.message());
+  if (absl::IsNotFound(status) && identity_.AcceptsRemoval()) Remove(status.message());
 }
 
 void Node::OnRemoved() {
@@ -216,7 +240,7 @@ absl::StatusOr<peers::JoinAnswer> Node::AnswerJoining(
   const NodeId member = FindByPeerUrls(latest, peer_urls);
   if (!member) return absl::NotFoundError("no member has these peer URLs");
   return peers::JoinAnswer{self_.cluster, member, group::VersionOf(configurations),
-                           MembersOf(latest)};
+                           MembersOf(latest), identity_.uuid()};
 }
 
 bool Node::TakeChange(group::MemberChange change, absl::Duration timeout, group::MembersDone done) {

@@ -14,6 +14,22 @@ absl::Status HelloRejected(NodeId self, const Reason&... reason) {
       absl::StrCat("node ", absl::Hex(self.value()), " rejects the connection: ", reason...));
 }
 
+absl::Status CheckHelloIdentity(const PeerTransportOptions& options,
+                                const paxos::v1::Hello& hello) {
+  const NodeId sender(hello.from());
+  const std::optional<ClusterUuid> uuid = ClusterUuid::Parse(hello.cluster_uuid());
+  if (!uuid) return absl::InvalidArgumentError("the hello has a malformed cluster UUID");
+  if (!options.accept_identity(sender,
+                               {*uuid, hello.incarnation(), hello.receiver_incarnation()})) {
+    const auto describe = [](ClusterUuid id) { return id ? id.ToString() : "not chosen yet"; };
+    return HelloRejected(options.self,
+                         "different clusters with the same flags: its cluster UUID is ",
+                         describe(options.identity_for(sender).cluster_uuid), ", that of node ",
+                         absl::Hex(hello.from()), " is ", describe(*uuid), "; run synodctl doctor");
+  }
+  return absl::OkStatus();
+}
+
 }  // namespace
 
 paxos::v1::Hello MakeHello(const PeerTransportOptions& options, NodeId to) {
@@ -25,6 +41,10 @@ paxos::v1::Hello MakeHello(const PeerTransportOptions& options, NodeId to) {
   for (const std::string& url : options.introduction.client_urls) hello.add_client_urls(url);
   hello.set_name(options.introduction.name);
   hello.set_configuration_version(options.configuration_version());
+  const PeerIdentity identity = options.identity_for(to);
+  hello.set_cluster_uuid(identity.cluster_uuid.ToString());
+  hello.set_incarnation(identity.incarnation);
+  hello.set_receiver_incarnation(identity.receiver_incarnation);
   return hello;
 }
 
@@ -53,7 +73,7 @@ absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::He
     return HelloRejected(self, "it is meant for node ", absl::Hex(hello.to()),
                          "; compare the peer addresses in --initial-cluster");
   }
-  return absl::OkStatus();
+  return CheckHelloIdentity(options, hello);
 }
 
 absl::Status UnknownPeerError(NodeId self, std::optional<uint64_t> configuration_version,

@@ -109,6 +109,7 @@ absl::StatusOr<JoinAnswer> AskWhoIAm(const Url& url, TlsContext* tls,
   for (const cluster::v1::Member& member : response->members()) {
     joined.members.push_back(DecodeMember(member));
   }
+  joined.cluster_uuid = ClusterUuid::Parse(response->cluster_uuid()).value_or(ClusterUuid());
   return joined;
 }
 

@@ -185,6 +185,7 @@ class ServedJoinCall final : public GrpcCall {
     if (!joined.ok()) return Finish(joined.status());
     paxos::v1::JoinResponse response;
     response.set_cluster_id(joined->cluster.value());
+    response.set_cluster_uuid(joined->cluster_uuid.ToString());
     response.set_member_id(joined->member.value());
     response.set_configuration_version(joined->configuration_version);
     for (const group::Member& member : joined->members) {

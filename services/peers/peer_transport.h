@@ -32,6 +32,7 @@
 #include "services/group/snapshot_source.h"
 #include "services/kv/state_machine.h"
 #include "services/paxos/message.h"
+#include "services/peers/peer_identity.h"
 
 namespace synod::paxos::v1 {
 class Request;
@@ -58,6 +59,7 @@ struct JoinAnswer {
   NodeId member;
   uint64_t configuration_version = 0;
   std::vector<group::Member> members;  // all of them
+  ClusterUuid cluster_uuid = {};
 };
 
 struct PeerTransportOptions {
@@ -80,6 +82,14 @@ struct PeerTransportOptions {
 
   // Of the newest configuration that has this node as a member. Told to the peers.
   std::function<uint64_t()> configuration_version;
+
+  // Returns the identity to send in a hello to `peer`.
+  std::function<PeerIdentity(NodeId peer)> identity_for = [](NodeId) { return PeerIdentity(); };
+
+  // Returns false if the identity in a peer's hello is that of another cluster. The hello is then
+  // rejected before its sender is looked up among the members.
+  std::function<bool(NodeId peer, const PeerIdentity&)> accept_identity =
+      [](NodeId, const PeerIdentity&) { return true; };
 
   // What a peer said of itself when it connected.
   std::function<void(NodeId peer, PeerIntroduction introduction)> peer_introduced;

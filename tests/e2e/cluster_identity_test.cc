@@ -64,6 +64,32 @@ class WipedFounderTest : public ::testing::Test {
   Client balancer_{cluster_.front_door()};
 };
 
+TEST_F(WipedFounderTest, StopsAtEveryStartAndServesNoRequest) {
+  for (int start = 1; start <= 3; ++start) {
+    cluster_.StartNode(1);
+    ASSERT_TRUE(testing::Await(kLimit, [&] {
+      return CountKeys(balancer_, "original") == 0 || !cluster_.process(1).Running();
+    }));
+    ASSERT_EQ(cluster_.process(1).WaitForEnd(absl::ZeroDuration()), 1) << "split brain";
+  }
+  EXPECT_THAT(cluster_.LogOf(1), HasSubstr("still lists it as a member"));
+  ExpectOnlyTheOriginalCluster();
+}
+
+TEST_F(WipedFounderTest, StopsWhenTheOriginalMembersReturn) {
+  cluster_.KillNode(2);
+  cluster_.KillNode(3);
+  cluster_.StartNode(1);
+  Client n1(cluster_.node_address(1));
+  ASSERT_TRUE(testing::Await(kLimit, [&] { return n1.Put("duplicate", "", kLimit).ok(); }));
+  EXPECT_FALSE(balancer_.Put("lost", "", absl::Seconds(1)).ok());
+
+  cluster_.StartNode(2);
+  cluster_.StartNode(3);
+  EXPECT_EQ(cluster_.process(1).WaitForEnd(kLimit), 1);
+  ExpectOnlyTheOriginalCluster();
+}
+
 // The second cluster listens for peers on another port, so it never learns of the first one.
 TEST_F(WipedFounderTest, TheBalancerAndDoctorTellTheClustersApart) {
   const testing::TempDir directory;
@@ -100,6 +126,34 @@ TEST_F(WipedFounderTest, TheBalancerAndDoctorTellTheClustersApart) {
       Synodctl({"lb", "adopt", uuid, "--admin=" + cluster_.admin_grpc()});
   ASSERT_EQ(adopt.exit_code, 0) << adopt.error;
   EXPECT_TRUE(testing::Await(kLimit, [&] { return CountKeys(balancer_, "duplicate") == 1; }));
+}
+
+// Two restores of one backup with the same flags have the same cluster and member IDs.
+TEST(ClusterAdoptionTest, ARestoredClusterRejectsAMemberOfThePreviousRestore) {
+  namespace fs = std::filesystem;
+  Cluster cluster({});
+  const std::string backup = cluster.SaveBackup();
+  cluster.RestoreFrom(backup);
+  ASSERT_TRUE(cluster.AwaitServing(kLimit));
+  ASSERT_TRUE(Client(cluster.node_address(3)).Put("previous", "", kLimit).ok());
+  cluster.StopNodes();
+  const std::string previous_disk = cluster.data_dir(3) + ".previous";
+  fs::copy(cluster.data_dir(3), previous_disk, fs::copy_options::recursive);
+  cluster.RestoreFrom(backup);
+  ASSERT_TRUE(cluster.AwaitServing(kLimit));
+
+  cluster.KillNode(3);
+  fs::remove_all(cluster.data_dir(3));
+  fs::rename(previous_disk, cluster.data_dir(3));
+  cluster.StartNode(3);
+  for (const int node : {1, 2, 3}) {
+    EXPECT_TRUE(testing::Await(
+        kLimit, [&] { return absl::StrContains(cluster.LogOf(node), "different clusters"); }));
+  }
+  Client balancer(cluster.front_door());
+  ASSERT_TRUE(testing::Await(kLimit, [&] { return balancer.Put("new", "", kLimit).ok(); }));
+  for (int i = 0; i < 30; ++i) EXPECT_NE(CountKeys(balancer, "previous"), 1);
+  for (const int node : {1, 2, 3}) EXPECT_TRUE(cluster.process(node).Running()) << node;
 }
 
 TEST(ClusterAdoptionTest, TheBalancerFollowsAClusterThatReplacesAllMembers) {

@@ -121,6 +121,20 @@ TEST_F(JoiningTest, BelievesWhoKnowsTheNewestConfiguration) {
   }
 }
 
+TEST_F(JoiningTest, DoesNotChooseBetweenTwoClusters) {
+  const ClusterUuid own(1, 1);
+  answers_["a:1"] = Knows(7, 3);
+  answers_["a:1"]->cluster_uuid = own;
+  answers_["b:1"] = Knows(8, 5);
+  answers_["b:1"]->cluster_uuid = ClusterUuid(2, 2);
+  EXPECT_THAT(std::string(Ask().status().message()), HasSubstr("different clusters"));
+
+  const auto running = AskRunningCluster(options_, MakeAsking(), own);
+  ASSERT_TRUE(running.ok()) << running.status();
+  EXPECT_EQ(running->self, NodeId(7));
+  EXPECT_EQ(running->cluster_uuid, own);
+}
+
 TEST_F(JoiningTest, OneThatKnowsItCountsMoreThanOneThatIsBehind) {
   answers_["a:1"] = kStranger;
   answers_["b:1"] = Knows(7, 3);
