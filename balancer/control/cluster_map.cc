@@ -48,6 +48,7 @@ void ClusterMap::Update(const ObservedBackends& observed, const std::vector<std:
     Learn(*about.view);
     last_addresses_[about.view->member_id] = address;
   }
+  InferMembers(observed);
   std::erase_if(last_addresses_, [this](const auto& entry) {
     return std::none_of(members_.begin(), members_.end(),
                         [&](const Member& member) { return member.id == entry.first; });
@@ -82,7 +83,6 @@ void ClusterMap::SelectFromSeeds(const ObservedBackends& observed,
   } else if (votes.size() == 1 && !seed_pending && !seeds_disagree()) {
     uuid_ = votes.begin()->first;
   }
-  InferMembers(observed);
 }
 
 ClusterUuid ClusterMap::FindSuccessor(const ObservedBackends& observed) const {
