@@ -55,7 +55,7 @@ class Restored {
       const auto engine = storage::OpenMemoryEngine(disk_).value();
       const auto backup = OpenText(file);
       SYNOD_CHECK(backup.ok()) << backup.status();
-      status_ = Import(*backup, {raise, Slot(1), "members", "secret"}, engine.get());
+      status_ = Import(*backup, {raise, Slot(1), "members"}, engine.get());
       if (!status_.ok()) return;
     }
     // What was not durable is gone.
