@@ -326,13 +326,11 @@ void Call::ReplayWithoutSpace(kv::Request request) {
   const std::shared_ptr<const kv::ReadView> view = backend().View();
   absl::StatusOr<kv::Asker> principal = Identify(view->rights());
   if (!principal.ok()) return Fail(principal.status());
-  if (view->rights().enabled() && principal->user.empty()) {
-    return Fail(ToStatus(kv::Error::kNoSpace));
-  }
   header_.asker = *std::move(principal);
   auto [error, result] = view->FindRetryResult({std::move(request), header_});
   if (error == kv::Error::kNone) error = result ? result->error : kv::Error::kNoSpace;
   if (error != kv::Error::kNone) return Fail(ToStatus(error));
+  has_written_ = true;
   Written(*std::move(result));
 }
 

@@ -137,7 +137,7 @@ TEST_F(ApiRequestIdTest, OnlyAnAuthenticatedRetryGetsItsResultUnderTheNoSpaceAla
   token_ = "forged";
   EXPECT_EQ(Put("1/done"), "16 etcdserver: invalid auth token");
   token_.clear();
-  EXPECT_EQ(Put("1/done"), kNoSpaceError);
+  EXPECT_EQ(Put("1/done"), "3 etcdserver: user name is empty");
   EXPECT_EQ(last_slot(), before);
 }
 
