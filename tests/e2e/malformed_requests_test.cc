@@ -27,7 +27,7 @@ class MalformedRequestsTest : public ::testing::Test {
 TEST_F(MalformedRequestsTest, OversizedHeadersGet431FromWhicheverHopRejectsThem) {
   // The balancer adds a header, so there are sizes that only the node rejects.
   int puts = 0;
-  for (size_t size = 15'800; size <= 16'100; size += 25) {
+  for (size_t size = 15'600; size <= 16'100; size += 25) {
     const std::string status = Put({"-H", "cookie: " + std::string(size, 'c')});
     EXPECT_THAT(status, ::testing::AnyOf("200", "431")) << size;
     puts += status == "200";
