@@ -28,8 +28,9 @@ bool FairPool::Post(const ClientId& client, std::function<void()> work) {
   return threads_.Post([this] { RunNext(); });
 }
 
-// Every other turn goes to the member that joined last. Otherwise a burst from many connections of
-// one principal would delay a later connection until the whole burst has been served.
+// Every other turn is taken from the back of the rotation, starting at the member that joined last.
+// Otherwise a burst from many connections of one principal would delay a connection that arrives
+// near its end until the whole burst has been served.
 FairPool::Task FairPool::Group::Pop() {
   if (!tasks.empty()) {
     Task task = std::move(tasks.front());
@@ -38,7 +39,9 @@ FairPool::Task FairPool::Group::Pop() {
   }
   served_newcomer = newcomer.has_value() && !served_newcomer;
   const auto next = served_newcomer ? *newcomer : rotation.begin();
-  if (next == newcomer) newcomer.reset();
+  if (next == newcomer) {
+    newcomer = next == rotation.begin() ? std::nullopt : std::make_optional(std::prev(next));
+  }
   const auto member = members.find(*next);
   Task task = member->second->Pop();
   if (member->second->empty()) {

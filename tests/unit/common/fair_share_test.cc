@@ -98,7 +98,8 @@ TEST_F(FairPoolTest, PrincipalsTakeTurnsRegardlessOfTheirConnections) {
 TEST_F(FairPoolTest, ANewConnectionDoesNotWaitForAnEarlierBurst) {
   for (uint64_t connection = 0; connection < 100; ++connection) Post({1, connection}, 'a');
   Post({1, 100}, 'b');
-  EXPECT_LE(RunAll().find('b'), 1u);
+  for (uint64_t connection = 101; connection < 104; ++connection) Post({1, connection}, 'a');
+  EXPECT_LE(RunAll().find('b'), 7u);
 }
 
 TEST_F(FairPoolTest, OneClientCannotFillTheQueue) {
