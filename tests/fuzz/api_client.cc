@@ -94,6 +94,11 @@ const std::vector<ApiMethod>& ApiMethods() {
   return methods;
 }
 
+bool ApiMethod::waits_for_others() const {
+  const std::string& name = descriptor->name();
+  return name == "Lock" || name == "Campaign" || name == "Observe";
+}
+
 const ApiMethod& FindApiMethod(absl::string_view name) {
   const auto found = absl::c_find_if(
       ApiMethods(), [name](const ApiMethod& method) { return method.descriptor->name() == name; });
@@ -128,22 +133,17 @@ int32_t ApiClient::Send(const ApiCall& call) {
   const bool watch = call.method->descriptor->name() == "Watch";
   const int32_t id = connection_->Request(headers, EncodeBody(call), /*end=*/!watch);
   const test::RawStream& stream = connection_->stream(id);
-  const bool observe = call.method->descriptor->name() == "Observe";
-  const auto responded = [&] {
-    return stream.ended || ((watch || observe) && !stream.data.empty());
-  };
-  // Observe sends nothing until its election has a leader.
+  const auto responded = [&] { return stream.ended || (watch && !stream.data.empty()); };
+  const bool blocks = call.method->waits_for_others();
   test::RunUntil({connection_.get()}, responded,
-                 observe ? absl::Milliseconds(10) : absl::Seconds(9));
-  SYNOD_CHECK(observe || responded())
-      << "no response to " << call.method->grpc_path << " " << call.requests[0]->ShortDebugString();
+                 blocks ? absl::Milliseconds(10) : absl::Seconds(9));
+  SYNOD_CHECK(blocks || responded()) << "no response to " << call.method->grpc_path;
   return id;
 }
 
 ApiResult ApiClient::Result(const ApiCall& call, int32_t id) {
   const test::RawStream& stream = connection_->stream(id);
-  ApiResult result{.metadata = stream.headers};
-  result.metadata.insert(result.metadata.end(), stream.trailers.begin(), stream.trailers.end());
+  ApiResult result{.ended = stream.ended};
   call.json ? ReadJsonResult(*call.method, stream, result) : ReadGrpcResult(stream, result);
   return result;
 }

@@ -24,6 +24,9 @@ struct ApiMethod {
   const google::protobuf::MethodDescriptor* descriptor = nullptr;
   std::string grpc_path = {};
   std::string json_path = {};  // empty if the gateway does not serve the method
+
+  // Whether a call may get no response until another client acts.
+  bool waits_for_others() const;
 };
 
 // Every method of etcd's services, in a fixed order.
@@ -51,7 +54,7 @@ struct ApiResult {
   // The responses so far, serialized as protobuf messages for either protocol.
   std::vector<std::string> responses = {};
   std::string error = {};
-  test::Headers metadata = {};  // headers and trailers
+  bool ended = false;
 };
 
 class ApiClient {
@@ -59,8 +62,9 @@ class ApiClient {
   ApiClient();
   ~ApiClient();
 
-  // Sends the call and waits for its end, or for the first response of Watch or Observe, which
-  // stay open. Returns the stream's ID. CHECK-fails if the node does not respond.
+  // Sends the call and returns the stream's ID. Waits for the end of the call, for the first
+  // response of a watch, or briefly for a call that waits for other clients. Such streams stay
+  // open. CHECK-fails if the node does not respond.
   int32_t Send(const ApiCall& call);
 
   // Returns what has arrived for `call` on `stream`. CHECK-fails if a response is malformed.

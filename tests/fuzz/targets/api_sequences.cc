@@ -202,10 +202,6 @@ class ApiSequence {
       call.metadata.emplace_back("synod-min-revision", absl::StrCat(state.revision + ahead));
     }
     if ((flags & kRequireLeaderBit) != 0) call.metadata.emplace_back("hasleader", "true");
-    // These calls wait for other clients.
-    if (IsOneOf(call, {"Lock", "Campaign"})) {
-      call.metadata.emplace_back("grpc-timeout", "20m");
-    }
   }
 
   void CheckAuthorization(const Sent& sent, const ApiResult& result, const StateSummary& before,
@@ -226,9 +222,9 @@ class ApiSequence {
   void CheckEffect(const Sent& sent, const ApiResult& result, const StateSummary& before,
                    const StateSummary& after) {
     const bool ok = result.outcome == ApiResult::Outcome::kOk;
-    // A failed Lock or Campaign deletes its key after it has responded.
-    if (!ok) {
-      writes_in_background_ |= IsOneOf(sent.call, {"Lock", "Campaign"});
+    // Lock and Campaign write while they wait, and delete their key after they have failed.
+    if ((!ok || !result.ended) && IsOneOf(sent.call, {"Lock", "Campaign"})) {
+      writes_in_background_ = true;
     }
     if (writes_in_background_) return;
     SYNOD_CHECK(result.outcome != ApiResult::Outcome::kRejected || before == after)
