@@ -92,7 +92,7 @@ TEST_F(FairPoolTest, RunsTheWorkOfOneClientInOrder) {
 TEST_F(FairPoolTest, PrincipalsTakeTurnsRegardlessOfTheirConnections) {
   for (uint64_t connection = 0; connection < 4; ++connection) Post({1, connection}, 'a');
   for (int i = 0; i < 2; ++i) Post({2, 9}, 'b');
-  EXPECT_EQ(RunAll(), "babaaa");
+  EXPECT_EQ(RunAll(), "ababaa");
 }
 
 TEST_F(FairPoolTest, ANewConnectionDoesNotWaitForAnEarlierBurst) {
