@@ -183,10 +183,12 @@ TEST_F(JsonGatewayTest, AProxyHearsOfAFailureAhead) {
       {":method", "POST"}, {":scheme", "http"}, {":path", "/v3/kv/range"}};
   const test::RawStream& answer = client->stream(client->Request(headers, "{}"));
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return answer.closed; }));
-  const test::Headers status = {{"grpc-status", "3"}, {"grpc-message", "no \"key\""}};
-  EXPECT_EQ(answer.headers,
-            (test::Headers{
-                {":status", "400"}, {"content-type", "application/json"}, status[0], status[1]}));
+  const test::Headers status = {{"grpc-status", "3"},
+                                {"synod-outcome", "unknown;reason=rejected;fault=client"},
+                                {"grpc-message", "no \"key\""}};
+  test::Headers expected = {{":status", "400"}, {"content-type", "application/json"}};
+  expected.insert(expected.end(), status.begin(), status.end());
+  EXPECT_EQ(answer.headers, expected);
   EXPECT_EQ(answer.trailers, status);
 }
 
