@@ -3,7 +3,6 @@
 
 #include <gtest/gtest.h>
 
-#include <atomic>
 #include <future>
 #include <memory>
 #include <string>
@@ -88,20 +87,6 @@ TEST_P(PeerCallsTest, SendsASnapshotFromAnyPosition) {
   EXPECT_TRUE(absl::IsNotFound(fetch({6, 0, 0})));
   EXPECT_TRUE(absl::IsOutOfRange(fetch({5, 0, 7})));
 }
-
-// One file of 1 TiB, which counts its reads.
-class HugeSnapshot final : public group::SnapshotSource {
- public:
-  std::string descriptor() const override { return "huge"; }
-  uint32_t files() const override { return 1; }
-  uint64_t FileBytes(uint32_t) const override { return uint64_t{1} << 40; }
-  absl::StatusOr<std::string> Read(uint32_t, uint64_t) const override {
-    ++reads;
-    return std::string(1 << 20, 's');
-  }
-
-  mutable std::atomic<int> reads{0};
-};
 
 TEST_P(PeerCallsTest, AStalledSnapshotReceiverThrottlesTheSenderButNotHeartbeats) {
   const auto snapshot = std::make_shared<const HugeSnapshot>();

@@ -2,6 +2,7 @@
 #ifndef SYNOD_TESTS_UNIT_PEERS_PEER_NODE_H_
 #define SYNOD_TESTS_UNIT_PEERS_PEER_NODE_H_
 
+#include <atomic>
 #include <cstdint>
 #include <deque>
 #include <functional>
@@ -31,6 +32,20 @@ paxos::Message Accept(NodeId from, NodeId to, size_t bytes);
 
 // The files of the one snapshot that there is.
 inline const std::vector<std::string> kSnapshotFiles = {"abcdef", "", "ghij"};
+
+// One file of 1 TiB, which counts its reads.
+class HugeSnapshot final : public group::SnapshotSource {
+ public:
+  std::string descriptor() const override { return "huge"; }
+  uint32_t files() const override { return 1; }
+  uint64_t FileBytes(uint32_t) const override { return uint64_t{1} << 40; }
+  absl::StatusOr<std::string> Read(uint32_t, uint64_t) const override {
+    ++reads;
+    return std::string(1 << 20, 's');
+  }
+
+  mutable std::atomic<int> reads{0};
+};
 
 // What a store of this one revision is hashed to; an older one has been compacted, and a newer one
 // takes until nobody waits for it.

@@ -10,6 +10,7 @@
 #include "services/peers/hello.h"
 #include "services/peers/peer_codec.h"
 #include "services/peers/peer_connection.h"
+#include "tests/support/await.h"
 #include "tests/support/http2/raw_peer.h"
 #include "tests/unit/peers/peer_node.h"
 
@@ -50,7 +51,7 @@ class PeerPortTest : public ::testing::Test {
   int32_t Handshake() {
     const int32_t exchange = Open(kExchangePath, GrpcFrame(Hello()));
     EXPECT_TRUE(RunUntil([&] { return !raw_->stream(exchange).data.empty(); }));
-    Open(kSnapshotsPath, "");
+    snapshots_ = Open(kSnapshotsPath, "");
     EXPECT_TRUE(test::TurnTwice(*raw_));
     EXPECT_TRUE(node_.AwaitLink(kCaller, absl::StatusCode::kOk));
     return exchange;
@@ -68,7 +69,11 @@ class PeerPortTest : public ::testing::Test {
   }
 
   static constexpr NodeId kCaller{1};
-  PeerNode node_{2};
+  const std::shared_ptr<const HugeSnapshot> snapshot_ = std::make_shared<const HugeSnapshot>();
+  PeerNode node_{2, [this](PeerTransportOptions& options) {
+                   options.open_snapshot = [this](Slot, uint64_t) { return snapshot_; };
+                 }};
+  int32_t snapshots_ = 0;  // the stream, after the handshake
   const std::unique_ptr<test::RawPeer> raw_ = test::RawPeer::Connect(node_.transport().port());
 };
 
@@ -129,6 +134,37 @@ TEST_F(PeerPortTest, DeliversNothingOfAnInvalidEnvelope) {
   raw_->Send(exchange, GrpcFrame(bad), /*end=*/false);
   EXPECT_TRUE(absl::IsInvalidArgument(AwaitStatus(exchange)));
   EXPECT_TRUE(node_.received().empty());
+}
+
+// A caller that does not read stands for a slow network.
+TEST_F(PeerPortTest, AHeartbeatOvertakesQueuedSnapshotData) {
+  constexpr uint64_t kChunks = 8;
+  raw_->Settings({{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 64 << 20}});
+  raw_->GrantConnection(64 << 20);
+  const int32_t exchange = Handshake();
+  const size_t hello_bytes = raw_->stream(exchange).data.size();
+  paxos::v1::Envelope envelope;
+  envelope.mutable_request()->mutable_open_snapshot();
+  for (uint64_t id = 1; id <= 1 + kChunks; ++id) {
+    envelope.mutable_request()->set_id(id);
+    raw_->Send(snapshots_, GrpcFrame(envelope), /*end=*/false);
+    envelope.mutable_request()->mutable_read_snapshot();
+  }
+  raw_->Step(/*timeout_ms=*/0);
+  ASSERT_TRUE(testing::Await(kPatience, [&] { return snapshot_->reads.load() == int{kChunks}; }));
+  // SetPeers waits for the loop, which by then has queued the chunks, and later the heartbeat.
+  node_.transport().SetPeers({{kCaller, {kDeadUrl}}}, 1);
+  node_.transport().Send({Heartbeat(node_.id(), kCaller, 1)});
+  node_.transport().SetPeers({{kCaller, {kDeadUrl}}}, 1);
+
+  // Counts the snapshot bytes that have arrived while the heartbeat has not.
+  size_t ahead = 0;
+  ASSERT_TRUE(RunUntil([&] {
+    if (raw_->stream(exchange).data.size() > hello_bytes) return true;
+    ahead = raw_->stream(snapshots_).data.size();
+    return false;
+  }));
+  EXPECT_LT(ahead, size_t{1} << 20);
 }
 
 TEST_F(PeerPortTest, BoundsTheCallsOfOnePeer) {
