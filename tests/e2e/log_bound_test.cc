@@ -165,7 +165,12 @@ int GiverOf(const Cluster& cluster, int node) {
   if (begin == std::string::npos) return 0;
   const std::string line = log.substr(begin, log.find('\n', begin) - begin);
   for (int giver = 1; giver <= cluster.size(); ++giver) {
-    if (absl::StrContains(line, cluster.peer_address(giver))) return giver;
+    etcdserverpb::StatusResponse status;
+    if (giver == node || !Client(cluster.endpoint(giver)).MemberStatus(kLimit, &status).ok()) {
+      continue;
+    }
+    const std::string field = absl::StrCat("from=", absl::Hex(status.header().member_id()), " ");
+    if (absl::StrContains(line, field)) return giver;
   }
   return 0;
 }
