@@ -11,6 +11,9 @@ constexpr size_t kValueBytesPerCostUnit = 8 << 10;
 constexpr int64_t kValueCompareCost = 8;
 // Only the keys in the buckets at both ends of the range are deleted individually.
 constexpr int64_t kRangeDeleteCost = kMaxApplyCost / 4;
+// Most leases have very few keys, and a put has paid for each. Ending a session or releasing a lock
+// should not wait for a turn among expensive writes.
+constexpr int64_t kSmallRevocationCost = kMaxSmallLeaseKeys / 4;
 // A response with more stored values than this may be very large.
 constexpr int64_t kMaxPredictableValues = 4;
 
@@ -51,7 +54,7 @@ struct WorkEstimator {
     return total;
   }
   WorkEstimate operator()(const LeaseRevokeRequest& revoke) const {
-    return {revoke.large ? kMaxApplyCost : kMaxSmallLeaseKeys};
+    return {revoke.large ? kMaxApplyCost : kSmallRevocationCost};
   }
   // Every change copies and rewrites all users and roles.
   WorkEstimate operator()(const RightsRequest&) const { return {kMaxApplyCost}; }

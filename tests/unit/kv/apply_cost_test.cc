@@ -21,7 +21,7 @@ TEST(ApplyCostTest, GrowsWithOperationsAndBytes) {
   EXPECT_EQ(EstimateApplyCost(compare_and_swap), 4);
   EXPECT_EQ(EstimateApplyCost(Repeated(128, PutRequest{.key = "a"})), 129);
   EXPECT_EQ(EstimateApplyCost(Repeated(64, Repeated(64, PutRequest{.key = "a"}))), kMaxApplyCost);
-  EXPECT_EQ(EstimateApplyCost(LeaseRevokeRequest{.id = 1}), kMaxSmallLeaseKeys);
+  EXPECT_EQ(EstimateApplyCost(LeaseRevokeRequest{.id = 1}), 16);
   EXPECT_EQ(EstimateApplyCost(DeleteRangeRequest{.key = "a", .range_end = "b"}), kMaxApplyCost / 4);
 }
 
