@@ -138,6 +138,7 @@ void ClusterMap::Learn(const NodeView& view) {
 
 void ClusterMap::InferMembers(const ObservedBackends& observed) {
   const NodeView* newest = nullptr;
+  const size_t known_count = members_.size();  // includes placeholders
   std::set<uint64_t> responding;
   for (const auto& [address, about] : observed) {
     if (!about.connected || !about.view || !Belongs(*about.view)) continue;
@@ -150,6 +151,11 @@ void ClusterMap::InferMembers(const ObservedBackends& observed) {
     }
   }
   if (newest == nullptr) return;
+  // A member that replays its log reports old configurations, which must not shrink the list.
+  if (newest->configuration_version < inferred_version_) {
+    return members_.resize(std::max(members_.size(), known_count));
+  }
+  inferred_version_ = newest->configuration_version;
   // A removed member stops. Which one it was is certain only while all others respond.
   const size_t count = newest->restriction->member_count;
   if (responding.size() >= count) {

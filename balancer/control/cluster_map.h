@@ -79,6 +79,7 @@ class ClusterMap {
   // Where each member last responded, by ID. A seed need not be an address that it advertises.
   std::map<uint64_t, std::string> last_addresses_;
   uint64_t configuration_version_ = 0;
+  uint64_t inferred_version_ = 0;  // the highest configuration version in a restricted view
   uint64_t leader_id_ = 0;
   LeaderBallot leader_ballot_;
 };

@@ -228,6 +228,24 @@ TEST_F(ClusterSelectionTest, AdoptsAClusterAtSeedsThatMembersDoNotAdvertise) {
   EXPECT_EQ(Served(), kOtherUuid);
 }
 
+TEST_F(ClusterSelectionTest, AnOldRestrictedViewDoesNotLowerTheMajority) {
+  observed_ = ThreeNodes();
+  for (auto& [address, about] : observed_) {
+    about.view->members.clear();
+    about.view->configuration_version = 9;
+    about.view->restriction = {.non_voting = false, .member_count = 3};
+  }
+  EXPECT_EQ(Served(), kUuid);
+  Fail(2);
+  Fail(3);
+  NodeView& replaying = *observed_[AddressOfNode(1)].view;
+  replaying.configuration_version = 1;
+  replaying.restriction->member_count = 1;
+  EXPECT_EQ(Served(), kUuid);
+  Report(1, kOtherUuid);
+  EXPECT_EQ(Served(), kUuid);
+}
+
 TEST_F(ClusterSelectionTest, CountsAnAddressThatAllMembersAdvertiseOnce) {
   observed_ = ThreeNodes();
   for (auto& [address, about] : observed_) {
