@@ -334,7 +334,7 @@ TEST_F(GrpcServiceTest, AClientThatStopsHalfWayHoldsNothingForLong) {
   const std::string large = Frame(std::string(600'000, 'x'));
   const int32_t half = sender->Request(Request("/test/Unary"), large.substr(0, 500'000), false);
   ASSERT_TRUE(RunUntil({sender.get()}, [&] { return sender->bytes_unsent(half) == 0; }));
-  const auto reader = RawPeer::Connect(port(), {.auto_window = false});
+  const auto reader = RawPeer::Connect(port(), {.auto_window = false, .host = 2});
   const int32_t unread = reader->Request(Request("/test/Unary"), Frame(std::string(300'000, 'y')));
   ASSERT_TRUE(
       RunUntil({reader.get()}, [&] { return reader->stream(unread).data.size() > 60'000; }));
