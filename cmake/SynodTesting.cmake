@@ -15,13 +15,11 @@ target_compile_options(synod_test_main PRIVATE ${SYNOD_TEST_OPTIONS})
 target_link_libraries(synod_test_main PUBLIC GTest::gmock)
 target_precompile_headers(synod_test_main PRIVATE ${CMAKE_SOURCE_DIR}/tests/support/precompiled.h)
 
-# Compiles TARGET without optimization and with the precompiled headers. Tests reuse the names of
-# fixtures and helpers from file to file, so they are not unity builds.
+# Compiles TARGET without optimization and with the precompiled headers.
 function(synod_compile_as_test target)
   target_compile_options(${target} PRIVATE ${SYNOD_TEST_OPTIONS})
   target_link_libraries(${target} PRIVATE GTest::gmock)
   target_precompile_headers(${target} REUSE_FROM synod_test_main)
-  set_target_properties(${target} PROPERTIES UNITY_BUILD OFF)
 endfunction()
 
 # synod_test_library(NAME SOURCES a.cc ... [DEPS ...] [PRIVATE_DEPS ...])

@@ -12,7 +12,7 @@
 namespace synod::clients {
 namespace {
 
-constexpr absl::Duration kLimit = absl::Minutes(3);
+constexpr absl::Duration kRunLimit = absl::Minutes(3);
 
 class RunningClient {
  public:
@@ -24,12 +24,12 @@ class RunningClient {
   void Mark() { mark_ = Log().size(); }
   void AwaitRound() {
     const auto done = [this] { return Log().find("round done", mark_) != std::string::npos; };
-    testing::Await(kLimit, [&] { return done() || !process_.Running(); });
+    testing::Await(kRunLimit, [&] { return done() || !process_.Running(); });
     ASSERT_TRUE(done()) << EndOfLog();
   }
 
   void AskToEnd() { testing::WriteFile(directory_ / "enough", ""); }
-  void ExpectSuccess() { EXPECT_EQ(process_.WaitForEnd(kLimit), 0) << EndOfLog(); }
+  void ExpectSuccess() { EXPECT_EQ(process_.WaitForEnd(kRunLimit), 0) << EndOfLog(); }
 
  private:
   std::string Log() const { return testing::ReadFile(directory_ / "log"); }
@@ -48,14 +48,15 @@ enum class Fault { kKillLeader, kPauseLeader, kPauseFollower };
 // It lasts until the balancer has given the node up and the others serve.
 void Inflict(Fault fault, e2e::Cluster& cluster) {
   int node = 0;
-  ASSERT_TRUE(testing::Await(kLimit, [&] { return (node = cluster.Leader()) != 0; }));
+  ASSERT_TRUE(testing::Await(kRunLimit, [&] { return (node = cluster.Leader()) != 0; }));
   if (fault == Fault::kPauseFollower) node = node % cluster.size() + 1;
   const bool kill = fault == Fault::kKillLeader;
   kill ? cluster.KillNode(node) : cluster.process(node).Signal(SIGSTOP);
-  EXPECT_TRUE(testing::Await(kLimit, [&] { return !cluster.AwaitAllReady(absl::ZeroDuration()); }));
-  EXPECT_TRUE(cluster.AwaitServing(kLimit));
+  EXPECT_TRUE(
+      testing::Await(kRunLimit, [&] { return !cluster.AwaitAllReady(absl::ZeroDuration()); }));
+  EXPECT_TRUE(cluster.AwaitServing(kRunLimit));
   kill ? cluster.StartNode(node) : cluster.process(node).Signal(SIGCONT);
-  ASSERT_TRUE(cluster.AwaitAllReady(kLimit));
+  ASSERT_TRUE(cluster.AwaitAllReady(kRunLimit));
 }
 
 }  // namespace

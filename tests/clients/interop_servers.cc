@@ -15,7 +15,7 @@
 namespace synod::clients {
 namespace {
 
-constexpr absl::Duration kLimit = absl::Seconds(20);
+constexpr absl::Duration kStartLimit = absl::Seconds(20);
 
 }  // namespace
 
@@ -74,7 +74,7 @@ void InteropServers::StartBalancer(Place backend) {
   const std::string log = directory_ / absl::StrCat(ports[0], ".log");
   balancers_.push_back(std::make_unique<testing::Process>(
       testing::Command{.argv = backend.tls ? argv + tls_flags : argv}, log));
-  EXPECT_TRUE(testing::Await(kLimit, [&] {
+  EXPECT_TRUE(testing::Await(kStartLimit, [&] {
     return testing::HttpGet(testing::Loopback(ports[1]), "/readyz").status == 200;
   })) << testing::ReadFile(log);
   places_.push_back({ports[0], backend.tls});

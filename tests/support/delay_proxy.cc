@@ -15,6 +15,7 @@
 
 #include "absl/time/clock.h"
 #include "common/check.h"
+#include "tests/support/tcp_ports.h"
 
 namespace synod::testing {
 namespace {
@@ -22,14 +23,6 @@ namespace {
 constexpr size_t kReadBytes = 64 * 1024;
 // A direction that holds this much reads no more: the sender waits, as behind a full socket.
 constexpr size_t kHeldBytes = 8 * 1024 * 1024;
-
-sockaddr_in LoopbackAddress(int port) {
-  sockaddr_in address{};
-  address.sin_family = AF_INET;
-  address.sin_port = htons(static_cast<uint16_t>(port));
-  address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-  return address;
-}
 
 struct Chunk {
   absl::Time due;

@@ -17,14 +17,6 @@ namespace {
 constexpr int kFirstPort = 15000;
 constexpr int kLastPort = 31999;
 
-sockaddr_in LoopbackAddress(int port) {
-  sockaddr_in address{};
-  address.sin_family = AF_INET;
-  address.sin_port = htons(static_cast<uint16_t>(port));
-  address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-  return address;
-}
-
 bool CanBind(int port) {
   const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
   SYNOD_CHECK(fd >= 0);
@@ -57,6 +49,14 @@ std::vector<int> FreePorts(int count) {
     if (ClaimPort(next)) ports.push_back(next);
   }
   return ports;
+}
+
+sockaddr_in LoopbackAddress(int port) {
+  sockaddr_in address{};
+  address.sin_family = AF_INET;
+  address.sin_port = htons(static_cast<uint16_t>(port));
+  address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
+  return address;
 }
 
 std::string Loopback(int port) {

@@ -2,6 +2,8 @@
 #ifndef SYNOD_TESTS_SUPPORT_TCP_PORTS_H_
 #define SYNOD_TESTS_SUPPORT_TCP_PORTS_H_
 
+#include <netinet/in.h>
+
 #include <string>
 #include <vector>
 
@@ -17,6 +19,7 @@ bool ClaimPort(int port);
 
 // "127.0.0.1:PORT"
 std::string Loopback(int port);
+sockaddr_in LoopbackAddress(int port);
 
 // Whether somebody accepts connections at "host:port" (host as an IPv4 address).
 bool Accepts(const std::string& address);

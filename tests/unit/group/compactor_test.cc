@@ -7,18 +7,11 @@
 #include <optional>
 
 #include "services/kv/command.h"
-#include "tests/support/memory_engine.h"
+#include "tests/unit/group/empty_state.h"
 #include "tests/unit/group/lone_group.h"
 
 namespace synod::group {
 namespace {
-
-std::shared_ptr<State> EmptyState() {
-  auto state = std::make_shared<State>();
-  state->engine = storage::OpenMemoryEngine(std::make_shared<storage::MemoryDisk>()).value();
-  state->machine = kv::StateMachine::Open(state->engine.get()).value();
-  return state;
-}
 
 // One member, which leads, and writes one revision after another.
 class CompactorTest : public ::testing::Test {

@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "services/kv/command.h"
-#include "tests/support/memory_engine.h"
+#include "tests/unit/group/empty_state.h"
 #include "tests/unit/group/lone_group.h"
 
 namespace synod::group {
@@ -61,14 +61,7 @@ TEST(DeviatingTest, ComparesOnlyHashesOfOneCompactionFloor) {
               ElementsAre(NodeId(2), NodeId(3)));
 }
 
-constexpr absl::Duration kInterval = absl::Minutes(1);
-
-std::shared_ptr<State> EmptyState() {
-  auto state = std::make_shared<State>();
-  state->engine = storage::OpenMemoryEngine(std::make_shared<storage::MemoryDisk>()).value();
-  state->machine = kv::StateMachine::Open(state->engine.get()).value();
-  return state;
-}
+constexpr absl::Duration kCheckInterval = absl::Minutes(1);
 
 // The group's only voter compares itself with two non-voting members.
 class ComparisonTest : public ::testing::Test {
@@ -110,7 +103,7 @@ class ComparisonTest : public ::testing::Test {
       {LoneGroup::kSelf, [this] { return Same(); }},
       {NodeId(2), [this] { return Same(); }},
       {NodeId(3), [this] { return Other(); }}};
-  Comparison comparison_{kInterval, &*group_,
+  Comparison comparison_{kCheckInterval, &*group_,
                          [this](Comparison::Question question, const auto& done) {
                            asked_.push_back(std::move(question));
                            done(answers_[asked_.back().member]());
@@ -119,20 +112,20 @@ class ComparisonTest : public ::testing::Test {
 
 TEST_F(ComparisonTest, RaisesNothingWhenAllHoldTheSame) {
   answers_[NodeId(3)] = answers_[NodeId(2)];
-  group_.Pass(kInterval);
+  group_.Pass(kCheckInterval);
   ASSERT_EQ(asked_.size(), 3u);
   for (const Comparison::Question& question : asked_) EXPECT_EQ(question.revision, 2);
   EXPECT_THAT(Raised(), IsEmpty());
 }
 
 TEST_F(ComparisonTest, RaisesTheAlarmOfTheMemberThatDiffers) {
-  group_.Pass(kInterval);
+  group_.Pass(kCheckInterval);
   EXPECT_THAT(Raised(), ElementsAre(kAlarm));
 }
 
 TEST_F(ComparisonTest, LeavesOutWhoDoesNotAnswer) {
   answers_[NodeId(3)] = [] { return absl::DataLossError("cannot read its own store"); };
-  group_.Pass(kInterval);
+  group_.Pass(kCheckInterval);
   EXPECT_EQ(asked_.size(), 3u);
   EXPECT_THAT(Raised(), IsEmpty());
 }
@@ -145,7 +138,7 @@ TEST_F(ComparisonTest, EndsWithTheBallotOfItsLeader) {
     EXPECT_TRUE(asked_.back().give_up());
     return Other();
   };
-  group_.Pass(kInterval);
+  group_.Pass(kCheckInterval);
   EXPECT_EQ(asked_.size(), 2u) << "the third is not asked";
   EXPECT_THAT(Raised(), IsEmpty());
 }
@@ -156,7 +149,7 @@ TEST_F(ComparisonTest, TriesAgainWhenTheAlarmIsRefused) {
     Put(std::string(5'000, 'v'));  // from now on commands are refused
     return Other();
   };
-  group_.Pass(kInterval);
+  group_.Pass(kCheckInterval);
   group_.LetGo(Task::kLog);
   group_.Run();
   EXPECT_THAT(Raised(), IsEmpty());

@@ -9,13 +9,13 @@
 namespace synod::group {
 namespace {
 
-paxos::Command CommandOf(size_t bytes) {
+paxos::Command CommandWithBytes(size_t bytes) {
   return {{NodeId(1), 1}, std::string(bytes, 'x')};
 }
 
 paxos::Message AcceptOf(size_t bytes) {
   paxos::Accept accept;
-  accept.value = paxos::Value::OfCommands({CommandOf(bytes)});
+  accept.value = paxos::Value::OfCommands({CommandWithBytes(bytes)});
   return {GroupId(1), NodeId(2), NodeId(1), accept};
 }
 
@@ -28,7 +28,7 @@ class InboxTest : public ::testing::Test {
 TEST_F(InboxTest, TakesEverythingAtOnce) {
   Inbox inbox({}, driver_.get());
   Inputs inputs;
-  EXPECT_TRUE(inbox.PostCommand(CommandOf(1)));
+  EXPECT_TRUE(inbox.PostCommand(CommandWithBytes(1)));
   inbox.PostMessages({AcceptOf(1)});
   inbox.PostMessages({AcceptOf(1), AcceptOf(1)});
   inbox.PostPersisted(3);
@@ -45,11 +45,11 @@ TEST_F(InboxTest, TakesEverythingAtOnce) {
 
 TEST_F(InboxTest, RefusesCommandsBeyondItsBound) {
   Inbox inbox({.command_bytes = 1000, .message_bytes = 1000}, driver_.get());
-  EXPECT_TRUE(inbox.PostCommand(CommandOf(700)));
-  EXPECT_FALSE(inbox.PostCommand(CommandOf(700)));
+  EXPECT_TRUE(inbox.PostCommand(CommandWithBytes(700)));
+  EXPECT_FALSE(inbox.PostCommand(CommandWithBytes(700)));
   Inputs inputs;
   inbox.Take(inputs);
-  EXPECT_TRUE(inbox.PostCommand(CommandOf(700))) << "room again";
+  EXPECT_TRUE(inbox.PostCommand(CommandWithBytes(700))) << "room again";
 }
 
 TEST_F(InboxTest, DropsAndCountsMessagesBeyondItsBound) {

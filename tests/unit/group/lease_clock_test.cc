@@ -13,7 +13,7 @@ using ::testing::IsEmpty;
 using ::testing::SizeIs;
 
 constexpr absl::Duration kNow = absl::Hours(1);
-constexpr int64_t kFirst = std::numeric_limits<int64_t>::min();
+constexpr int64_t kLowestLeaseId = std::numeric_limits<int64_t>::min();
 
 GrantRef Ref(int64_t id) {
   return {.id = id, .grant = id};
@@ -81,7 +81,8 @@ TEST(LeaseClockTest, CheckpointIsDueOnceWhenALeaseIsNotRenewed) {
   LeaseClock clock;
   const auto due_after = [&](int seconds) {
     std::vector<GrantRef> refs;
-    for (const auto& due : clock.TakeCheckpoints(kFirst, kNow + absl::Seconds(seconds)).due) {
+    for (const auto& due :
+         clock.TakeCheckpoints(kLowestLeaseId, kNow + absl::Seconds(seconds)).due) {
       refs.push_back(due.ref);
       clock.Note(due.ref, LeaseClock::Noted::kLess);
     }
@@ -96,13 +97,13 @@ TEST(LeaseClockTest, CheckpointIsDueOnceWhenALeaseIsNotRenewed) {
   EXPECT_THAT(due_after(149), IsEmpty());
   EXPECT_THAT(due_after(150), ElementsAre(Ref(3)));
   EXPECT_THAT(due_after(299), IsEmpty());
-  EXPECT_EQ(clock.TakeCheckpoints(kFirst, kNow).earliest_end, kNow + absl::Seconds(300));
+  EXPECT_EQ(clock.TakeCheckpoints(kLowestLeaseId, kNow).earliest_end, kNow + absl::Seconds(300));
 }
 
 TEST(LeaseClockTest, CheckpointsComeInPages) {
   LeaseClock clock;
   for (int64_t id = 1; id <= 2500; ++id) clock.Grant(Ref(id), 3600, kNow);
-  std::optional<int64_t> from = kFirst;
+  std::optional<int64_t> from = kLowestLeaseId;
   for (const size_t size : {1000, 1000, 500}) {
     ASSERT_TRUE(from.has_value());
     const auto page = clock.TakeCheckpoints(*from, kNow + absl::Minutes(5));

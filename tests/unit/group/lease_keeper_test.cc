@@ -12,7 +12,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/kv/command.h"
-#include "tests/support/memory_engine.h"
+#include "tests/unit/group/empty_state.h"
 #include "tests/unit/group/lone_group.h"
 
 namespace synod::group {
@@ -23,13 +23,6 @@ using Kind = LeaseAnswer::Kind;
 constexpr absl::Duration kElectionTimeout = absl::Seconds(1);
 // Within it the end of a lease is noticed.
 constexpr absl::Duration kMoment = absl::Milliseconds(400);
-
-std::shared_ptr<State> EmptyState() {
-  auto state = std::make_shared<State>();
-  state->engine = storage::OpenMemoryEngine(std::make_shared<storage::MemoryDisk>()).value();
-  state->machine = kv::StateMachine::Open(state->engine.get()).value();
-  return state;
-}
 
 // The group's only voter. It is deposed by a message of a leader that there never was, and then
 // elects itself again.

@@ -40,9 +40,10 @@ std::vector<Alarm> Raised(Store& store, AlarmType type = AlarmType::kNone) {
 const PutRequest kPut{.key = "a", .value = "1"};
 
 // A transaction whose then-branch is `operation`, `depth` levels down.
-TxnRequest Then(Operation operation, int depth = 1) {
+TxnRequest Nested(Operation operation, int depth = 1) {
   TxnRequest txn;
-  txn.success.push_back(depth == 1 ? std::move(operation) : Then(std::move(operation), depth - 1));
+  txn.success.push_back(depth == 1 ? std::move(operation)
+                                   : Nested(std::move(operation), depth - 1));
   return txn;
 }
 
@@ -78,7 +79,7 @@ TEST(AlarmsTest, WithoutSpaceNothingIsPutAndTheRestRuns) {
   TxnRequest otherwise;
   otherwise.failure.emplace_back(kPut);
   for (const Request& grows :
-       {Request(kPut), Request(Then(kPut)), Request(Then(kPut, 3)), Request(otherwise)}) {
+       {Request(kPut), Request(Nested(kPut)), Request(Nested(kPut, 3)), Request(otherwise)}) {
     const Result result = store.Apply(grows);
     EXPECT_EQ(result.error, Error::kNoSpace) << grows.index();
     EXPECT_EQ(result.revision, 3);
@@ -86,8 +87,8 @@ TEST(AlarmsTest, WithoutSpaceNothingIsPutAndTheRestRuns) {
   }
   EXPECT_EQ(store.Get("a")[0].value, "0");
   EXPECT_EQ(store.Delete("a").deleted, 1);
-  EXPECT_EQ(store.Apply(Then(DeleteRangeRequest{.key = "b"})).revision, 5);
-  EXPECT_EQ(store.Apply(Then(RangeRequest{.key = "b"})).error, Error::kNone);
+  EXPECT_EQ(store.Apply(Nested(DeleteRangeRequest{.key = "b"})).revision, 5);
+  EXPECT_EQ(store.Apply(Nested(RangeRequest{.key = "b"})).error, Error::kNone);
   EXPECT_EQ(store.Compact(4), Error::kNone);
   EXPECT_EQ(store.machine().Refuses(DeleteRangeRequest{.key = "a"}, {}), Error::kNone);
 
@@ -105,8 +106,8 @@ TEST(AlarmsTest, WithCorruptDataNothingIsWritten) {
   store.Apply(Activate(kNoSpace1));
   store.Apply(Activate(kCorrupt1));
   for (const Request& writes :
-       {Request(kPut), Request(DeleteRangeRequest{.key = "a"}), Request(Then(kPut)),
-        Request(Then(DeleteRangeRequest{.key = "a"})), Request(CompactRequest{.revision = 2})}) {
+       {Request(kPut), Request(DeleteRangeRequest{.key = "a"}), Request(Nested(kPut)),
+        Request(Nested(DeleteRangeRequest{.key = "a"})), Request(CompactRequest{.revision = 2})}) {
     EXPECT_EQ(store.Apply(writes).error, Error::kCorrupt) << writes.index();
     EXPECT_EQ(store.machine().Refuses(writes, {}), Error::kCorrupt);
   }

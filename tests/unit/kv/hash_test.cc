@@ -30,7 +30,7 @@ uint32_t HashOf(Store& store, Revision revision = 0) {
 }
 
 // Revisions 2 to 6.
-void Fill(Store& store) {
+void WriteHistory(Store& store) {
   store.Put("a", "1");
   store.Put("b", "1");
   store.Put("a", "2");
@@ -40,7 +40,7 @@ void Fill(Store& store) {
 
 TEST(HashTest, SaysOfWhatItIs) {
   Store store;
-  Fill(store);
+  WriteHistory(store);
   ASSERT_EQ(store.Compact(3), Error::kNone);
   const HashResponse newest = TryHash(store).response;
   EXPECT_EQ(newest.revision, 6);
@@ -54,9 +54,9 @@ TEST(HashTest, SaysOfWhatItIs) {
 // Members are never asked at the same moment: what has come since must not show.
 TEST(HashTest, OfARevisionIsTheSameWhateverCameLater) {
   Store early;
-  Fill(early);
+  WriteHistory(early);
   Store late;
-  Fill(late);
+  WriteHistory(late);
   for (int i = 0; i < 20; ++i) late.Put(absl::StrCat("key", i % 3), std::string(100, 'x'));
   late.Delete("a", "d");
   for (Revision revision = 1; revision <= 6; ++revision) {
@@ -133,7 +133,7 @@ TEST(HashTest, SeesEveryDifferenceThatCanBeRead) {
   };
   const std::vector<std::function<void(Store&)>> different = {
       [](Store&) {},
-      [](Store& store) { Fill(store); },
+      [](Store& store) { WriteHistory(store); },
       [](Store& store) { store.Put("a", "1"); },
       [](Store& store) { store.Put("a", "2"); },
       [](Store& store) { store.Put("b", "1"); },
@@ -172,7 +172,7 @@ TEST(HashTest, SeesEveryDifferenceThatCanBeRead) {
 // One bit of one version that nobody has read since.
 TEST(HashTest, SeesAVersionThatRotted) {
   Store store;
-  Fill(store);
+  WriteHistory(store);
   const uint32_t sound = HashOf(store);
   std::string bytes;
   const std::string key = HistoryKey({4, 0}, "a");  // has the version that was replaced
@@ -189,7 +189,7 @@ TEST(HashTest, SeesAVersionThatRotted) {
 
 TEST(HashTest, OfAViewThatACompactionOvertookIsNone) {
   Store store;
-  Fill(store);
+  WriteHistory(store);
   const auto view = store.machine().View();
   ASSERT_EQ(store.Compact(5), Error::kNone);
   EXPECT_EQ(view->Hash(0, Never).error, Error::kNone) << "nothing is gone yet";

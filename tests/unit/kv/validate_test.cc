@@ -17,13 +17,13 @@ const std::string kAllFrom(1, '\0');
 PutRequest Put(const std::string& key) {
   return {.key = key};
 }
-DeleteRangeRequest Del(const std::string& key, const std::string& range_end = "") {
+DeleteRangeRequest DeleteOf(const std::string& key, const std::string& range_end = "") {
   return {.key = key, .range_end = range_end};
 }
-RangeRequest Get(const std::string& key) {
+RangeRequest GetOf(const std::string& key) {
   return {.key = key};
 }
-TxnRequest Then(std::vector<Operation> success) {
+TxnRequest TxnOf(std::vector<Operation> success) {
   return {.success = std::move(success)};
 }
 TxnRequest ThenElse(std::vector<Operation> success, std::vector<Operation> failure) {
@@ -31,12 +31,12 @@ TxnRequest ThenElse(std::vector<Operation> success, std::vector<Operation> failu
 }
 
 TEST(ValidateTest, Range) {
-  EXPECT_EQ(Validate(Get("a")), Error::kNone);
-  EXPECT_EQ(Validate(Get("")), Error::kEmptyKey);
-  RangeRequest range = Get("a");
+  EXPECT_EQ(Validate(GetOf("a")), Error::kNone);
+  EXPECT_EQ(Validate(GetOf("")), Error::kEmptyKey);
+  RangeRequest range = GetOf("a");
   range.sort_order = static_cast<SortOrder>(3);
   EXPECT_EQ(Validate(range), Error::kInvalidSortOption);
-  range = Get("a");
+  range = GetOf("a");
   range.sort_target = static_cast<SortTarget>(5);
   EXPECT_EQ(Validate(range), Error::kInvalidSortOption);
   range.key = "";
@@ -58,8 +58,8 @@ TEST(ValidateTest, Put) {
 }
 
 TEST(ValidateTest, DeleteRange) {
-  EXPECT_EQ(Validate(Del("a", kAllFrom)), Error::kNone);
-  EXPECT_EQ(Validate(Del("", "b")), Error::kEmptyKey);
+  EXPECT_EQ(Validate(DeleteOf("a", kAllFrom)), Error::kNone);
+  EXPECT_EQ(Validate(DeleteOf("", "b")), Error::kEmptyKey);
 }
 
 TEST(ValidateTest, TxnChecksEveryPart) {
@@ -67,10 +67,10 @@ TEST(ValidateTest, TxnChecksEveryPart) {
   TxnRequest empty_compare;
   empty_compare.compare.emplace_back();
   EXPECT_EQ(Validate(empty_compare, kMaxOps), Error::kEmptyKey);
-  EXPECT_EQ(Validate(Then({Put("")}), kMaxOps), Error::kEmptyKey);
-  EXPECT_EQ(Validate(ThenElse({}, {Get("")}), kMaxOps), Error::kEmptyKey);
-  EXPECT_EQ(Validate(Then({Then({Del("")})}), kMaxOps), Error::kEmptyKey);
-  EXPECT_EQ(Validate(Then({PutRequest{.key = "a", .value = "v", .ignore_value = true}}), kMaxOps),
+  EXPECT_EQ(Validate(TxnOf({Put("")}), kMaxOps), Error::kEmptyKey);
+  EXPECT_EQ(Validate(ThenElse({}, {GetOf("")}), kMaxOps), Error::kEmptyKey);
+  EXPECT_EQ(Validate(TxnOf({TxnOf({DeleteOf("")})}), kMaxOps), Error::kEmptyKey);
+  EXPECT_EQ(Validate(TxnOf({PutRequest{.key = "a", .value = "v", .ignore_value = true}}), kMaxOps),
             Error::kValueProvided);
 }
 
@@ -80,12 +80,12 @@ TEST(ValidateTest, TxnFieldsComeBeforeOverlaps) {
 
 TEST(ValidateTest, EachPartMayHoldMaxOps) {
   const auto gets = [](int count) {
-    return std::vector<Operation>(static_cast<size_t>(count), Get("a"));
+    return std::vector<Operation>(static_cast<size_t>(count), GetOf("a"));
   };
   TxnRequest full = ThenElse(gets(kMaxOps), gets(kMaxOps));
   full.compare.resize(kMaxOps, Compare{.key = "a"});
   EXPECT_EQ(Validate(full, kMaxOps), Error::kNone);
-  EXPECT_EQ(Validate(Then(gets(kMaxOps + 1)), kMaxOps), Error::kTooManyOps);
+  EXPECT_EQ(Validate(TxnOf(gets(kMaxOps + 1)), kMaxOps), Error::kTooManyOps);
   EXPECT_EQ(Validate(ThenElse({}, gets(kMaxOps + 1)), kMaxOps), Error::kTooManyOps);
   full.compare.resize(kMaxOps + 1, Compare{.key = "a"});
   EXPECT_EQ(Validate(full, kMaxOps), Error::kTooManyOps);
@@ -93,7 +93,7 @@ TEST(ValidateTest, EachPartMayHoldMaxOps) {
 
 TEST(ValidateTest, NestedTxnsDrawOnWhatTheLongestPartLeaves) {
   const auto nested = [](size_t inner, size_t compares) {
-    TxnRequest txn = Then({Then(std::vector<Operation>(inner, Get("a")))});
+    TxnRequest txn = TxnOf({TxnOf(std::vector<Operation>(inner, GetOf("a")))});
     txn.compare.resize(compares, Compare{.key = "a"});
     return txn;
   };
@@ -105,9 +105,9 @@ TEST(ValidateTest, NestedTxnsDrawOnWhatTheLongestPartLeaves) {
 
 TEST(ValidateTest, NestingDeeperThanACommandCanHoldIsTooMuch) {
   TxnRequest txn;
-  for (int depth = 1; depth < kMaxTxnDepth; ++depth) txn = Then({std::move(txn)});
+  for (int depth = 1; depth < kMaxTxnDepth; ++depth) txn = TxnOf({std::move(txn)});
   EXPECT_EQ(Validate(txn, kMaxOps), Error::kNone);
-  EXPECT_EQ(Validate(Then({std::move(txn)}), kMaxOps), Error::kTooManyOps);
+  EXPECT_EQ(Validate(TxnOf({std::move(txn)}), kMaxOps), Error::kTooManyOps);
 }
 
 struct Overlap {
@@ -118,36 +118,37 @@ struct Overlap {
 
 TEST(ValidateTest, Overlaps) {
   const std::vector<Overlap> cases = {
-      {"two keys", Then({Put("a"), Put("b")}), false},
-      {"put twice", Then({Put("a"), Put("a")}), true},
+      {"two keys", TxnOf({Put("a"), Put("b")}), false},
+      {"put twice", TxnOf({Put("a"), Put("a")}), true},
       {"put twice in the other branch", ThenElse({}, {Put("a"), Put("a")}), true},
       {"once in each branch", ThenElse({Put("a")}, {Put("a")}), false},
-      {"deleted twice", Then({Del("a"), Del("a", "c")}), false},
-      {"read and put", Then({Get("a"), Put("a"), Get("a")}), false},
-      {"put and deleted", Then({Put("a"), Del("a")}), true},
-      {"deleted and put", Then({Del("a"), Put("a")}), true},
-      {"deleted next to it", Then({Del("a"), Put(std::string("a\0", 2))}), false},
-      {"deleted range begins at it", Then({Put("a"), Del("a", "b")}), true},
-      {"deleted range around it", Then({Put("ab"), Del("a", "b")}), true},
-      {"deleted range ends before it", Then({Put("b"), Del("a", "b")}), false},
-      {"several deleted ranges", Then({Del("a", "c"), Del("x", "z"), Del("b", "e"), Put("d")}),
-       true},
-      {"between deleted ranges", Then({Del("a", "c"), Del("x", "z"), Put("d")}), false},
-      {"inverted range deletes nothing", Then({Put("b"), Del("b", "a")}), false},
+      {"deleted twice", TxnOf({DeleteOf("a"), DeleteOf("a", "c")}), false},
+      {"read and put", TxnOf({GetOf("a"), Put("a"), GetOf("a")}), false},
+      {"put and deleted", TxnOf({Put("a"), DeleteOf("a")}), true},
+      {"deleted and put", TxnOf({DeleteOf("a"), Put("a")}), true},
+      {"deleted next to it", TxnOf({DeleteOf("a"), Put(std::string("a\0", 2))}), false},
+      {"deleted range begins at it", TxnOf({Put("a"), DeleteOf("a", "b")}), true},
+      {"deleted range around it", TxnOf({Put("ab"), DeleteOf("a", "b")}), true},
+      {"deleted range ends before it", TxnOf({Put("b"), DeleteOf("a", "b")}), false},
+      {"several deleted ranges",
+       TxnOf({DeleteOf("a", "c"), DeleteOf("x", "z"), DeleteOf("b", "e"), Put("d")}), true},
+      {"between deleted ranges", TxnOf({DeleteOf("a", "c"), DeleteOf("x", "z"), Put("d")}), false},
+      {"inverted range deletes nothing", TxnOf({Put("b"), DeleteOf("b", "a")}), false},
       // etcd compares the bytes of "\0" as an end like any other: such a range is inverted.
-      {"deleted from a key on", Then({Put("b"), Del("a", kAllFrom)}), false},
-      {"put here and nested", Then({Put("a"), Then({Put("a")})}), true},
-      {"put nested and here", Then({ThenElse({}, {Put("a")}), Put("a")}), true},
-      {"put in both nested branches", Then({ThenElse({Put("a")}, {Put("a")})}), false},
-      {"put in two nested", Then({Then({Put("a")}), ThenElse({}, {Put("a")})}), true},
-      {"put nested, deleted here", Then({Then({Put("a")}), Del("a")}), true},
-      {"deleted nested, put here", Then({Put("a"), Then({Del("a")})}), true},
-      {"deleted nested, then put nested", Then({Then({Del("a")}), Then({Put("a")})}), true},
+      {"deleted from a key on", TxnOf({Put("b"), DeleteOf("a", kAllFrom)}), false},
+      {"put here and nested", TxnOf({Put("a"), TxnOf({Put("a")})}), true},
+      {"put nested and here", TxnOf({ThenElse({}, {Put("a")}), Put("a")}), true},
+      {"put in both nested branches", TxnOf({ThenElse({Put("a")}, {Put("a")})}), false},
+      {"put in two nested", TxnOf({TxnOf({Put("a")}), ThenElse({}, {Put("a")})}), true},
+      {"put nested, deleted here", TxnOf({TxnOf({Put("a")}), DeleteOf("a")}), true},
+      {"deleted nested, put here", TxnOf({Put("a"), TxnOf({DeleteOf("a")})}), true},
+      {"deleted nested, then put nested", TxnOf({TxnOf({DeleteOf("a")}), TxnOf({Put("a")})}), true},
       // Nested transactions are looked at one by one, earlier ones not again.
-      {"put nested, then deleted nested", Then({Then({Put("a")}), Then({Del("a")})}), false},
-      {"put or deleted nested", Then({ThenElse({Put("a")}, {Del("a")})}), false},
-      {"two levels down", Then({Then({Then({Put("a")})}), Put("a")}), true},
-      {"inside a nested branch", Then({ThenElse({}, {Put("a"), Put("a")})}), true},
+      {"put nested, then deleted nested", TxnOf({TxnOf({Put("a")}), TxnOf({DeleteOf("a")})}),
+       false},
+      {"put or deleted nested", TxnOf({ThenElse({Put("a")}, {DeleteOf("a")})}), false},
+      {"two levels down", TxnOf({TxnOf({TxnOf({Put("a")})}), Put("a")}), true},
+      {"inside a nested branch", TxnOf({ThenElse({}, {Put("a"), Put("a")})}), true},
   };
   for (const Overlap& one : cases) {
     EXPECT_EQ(Validate(one.txn, kMaxOps), one.duplicate ? Error::kDuplicateKey : Error::kNone)
@@ -157,31 +158,31 @@ TEST(ValidateTest, Overlaps) {
 
 TEST(ValidateTest, ReadOnlyLooksIntoBothBranchesAtAnyDepth) {
   EXPECT_TRUE(IsReadOnly(TxnRequest()));
-  EXPECT_TRUE(IsReadOnly(ThenElse({Get("a"), Then({Get("b")})}, {Get("c")})));
+  EXPECT_TRUE(IsReadOnly(ThenElse({GetOf("a"), TxnOf({GetOf("b")})}, {GetOf("c")})));
   EXPECT_FALSE(IsReadOnly(ThenElse({}, {Put("a")})));
-  EXPECT_FALSE(IsReadOnly(Then({Del("a")})));
-  EXPECT_FALSE(IsReadOnly(Then({ThenElse({}, {Put("a")})})));
+  EXPECT_FALSE(IsReadOnly(TxnOf({DeleteOf("a")})));
+  EXPECT_FALSE(IsReadOnly(TxnOf({ThenElse({}, {Put("a")})})));
 }
 
 TEST(ValidateTest, SerializableNeedsEveryRangeToBe) {
-  RangeRequest loose = Get("a");
+  RangeRequest loose = GetOf("a");
   loose.serializable = true;
   EXPECT_TRUE(IsSerializable(TxnRequest()));
-  EXPECT_TRUE(IsSerializable(ThenElse({loose, Then({loose})}, {loose})));
-  EXPECT_FALSE(IsSerializable(ThenElse({loose}, {Get("a")})));
-  EXPECT_FALSE(IsSerializable(Then({loose, Then({Get("a")})})));
-  EXPECT_FALSE(IsSerializable(Then({Put("a")})));
+  EXPECT_TRUE(IsSerializable(ThenElse({loose, TxnOf({loose})}, {loose})));
+  EXPECT_FALSE(IsSerializable(ThenElse({loose}, {GetOf("a")})));
+  EXPECT_FALSE(IsSerializable(TxnOf({loose, TxnOf({GetOf("a")})})));
+  EXPECT_FALSE(IsSerializable(TxnOf({Put("a")})));
 }
 
 TEST(ValidateTest, APointReadNamesNoRangeAnywhere) {
-  RangeRequest range = Get("a");
+  RangeRequest range = GetOf("a");
   EXPECT_TRUE(IsPointRead(range));
   range.range_end = "b";
   EXPECT_FALSE(IsPointRead(range));
   EXPECT_TRUE(IsPointRead(TxnRequest()));
-  EXPECT_TRUE(IsPointRead(ThenElse({Get("a"), Then({Get("b")})}, {Get("c")})));
-  EXPECT_FALSE(IsPointRead(ThenElse({Get("a")}, {range})));
-  EXPECT_FALSE(IsPointRead(Then({Get("a"), Then({range})})));
+  EXPECT_TRUE(IsPointRead(ThenElse({GetOf("a"), TxnOf({GetOf("b")})}, {GetOf("c")})));
+  EXPECT_FALSE(IsPointRead(ThenElse({GetOf("a")}, {range})));
+  EXPECT_FALSE(IsPointRead(TxnOf({GetOf("a"), TxnOf({range})})));
   EXPECT_FALSE(IsPointRead(TxnRequest{.compare = {{.key = "a", .range_end = "b"}}}));
 }
 

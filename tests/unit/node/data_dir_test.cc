@@ -27,8 +27,8 @@ using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 using ::testing::IsEmpty;
 
-constexpr ClusterId kCluster(0xc1);
-constexpr NodeId kSelf(1);
+constexpr ClusterId kOwnCluster(0xc1);
+constexpr NodeId kOwner(1);
 
 // A key in each of ten slots, durably.
 void Fill(group::State& state) {
@@ -45,7 +45,7 @@ void Fill(group::State& state) {
 class DataDirTest : public ::testing::Test {
  protected:
   absl::StatusOr<std::unique_ptr<DataDir>> Open() {
-    return DataDir::Open({dir_.path(), kCluster, kSelf, std::nullopt, 7});
+    return DataDir::Open({dir_.path(), kOwnCluster, kOwner, std::nullopt, 7});
   }
   // A snapshot of slot 10 that has come in and waits to be installed; says where.
   std::string TakeInSnapshot() {
@@ -55,7 +55,7 @@ class DataDirTest : public ::testing::Test {
       EXPECT_TRUE(state->engine->Checkpoint(dir_ / "snapshot").ok());
     }
     storage::Env* const env = storage::Env::Posix();
-    const auto snapshot = *storage::DescribeSnapshot(env, dir_ / "snapshot", kCluster, Slot(10));
+    const auto snapshot = *storage::DescribeSnapshot(env, dir_ / "snapshot", kOwnCluster, Slot(10));
     const auto directories = *storage::StateDirectories::Open(env, dir_.path());
     EXPECT_TRUE(directories->Begin(snapshot).ok());
     fs::remove_all(directories->incoming_dir());
@@ -173,7 +173,7 @@ TEST_F(DataDirTest, WhoIsToldToStopLeavesASnapshotToTheNextStart) {
   ASSERT_TRUE(Open().ok());
   TakeInSnapshot();
   const auto stopped =
-      DataDir::Open({dir_.path(), kCluster, kSelf, std::nullopt, 7, [] { return true; }});
+      DataDir::Open({dir_.path(), kOwnCluster, kOwner, std::nullopt, 7, [] { return true; }});
   EXPECT_TRUE(absl::IsCancelled(stopped.status())) << stopped.status();
   const auto opened = Open();
   ASSERT_TRUE(opened.ok()) << opened.status();

@@ -15,12 +15,12 @@ namespace {
 
 using ::testing::IsEmpty;
 
-const GroupId kGroup(1);
+const GroupId kScannedGroup(1);
 
 TEST(SegmentScanTest, ABatchThatSkipsASequenceIsDamageEvenAtTheEnd) {
   const SegmentIdentity segment{ClusterId(1), NodeId(1), 1};
   const LogRecord record{
-      {RecordKind::kAccepted, kGroup, Slot(1), {1, NodeId(1)}}, Slot(), ValueOf(1)};
+      {RecordKind::kAccepted, kScannedGroup, Slot(1), {1, NodeId(1)}}, Slot(), ValueOf(1)};
   std::string records(kSegmentHeaderBytes, '\0');
   records += EncodeBatch(segment, records.size(), 7, {record}).bytes;
   EXPECT_THAT(ScanSegment(segment, 7, std::nullopt, records, "").damage, IsEmpty());
@@ -39,7 +39,7 @@ TEST(SegmentScanTest, ABatchWithoutHeadIsCompleteOnlyWithAllItsIdentifiers) {
   const SegmentIdentity segment{ClusterId(1), NodeId(1), 1};
   std::vector<LogRecord> batch;
   for (uint64_t slot = 1; slot <= 3; ++slot) {
-    batch.push_back({{RecordKind::kAccepted, kGroup, Slot(slot), {1, NodeId(1)}},
+    batch.push_back({{RecordKind::kAccepted, kScannedGroup, Slot(slot), {1, NodeId(1)}},
                      Slot(),
                      ValueOf(slot, 64 * slot)});
   }

@@ -16,7 +16,7 @@
 namespace synod::storage {
 namespace {
 
-const ClusterId kCluster(7);
+const ClusterId kEngineCluster(7);
 
 void Put(Engine& engine, const std::string& key, const std::string& value) {
   const auto batch = engine.NewBatch();
@@ -39,7 +39,7 @@ void Fill(Engine& engine, int from, int through) {
 
 // The whole way of a snapshot, into the state directories at `root`.
 void Transfer(Env& from, const std::string& dir, Env& to, StateDirectories& dirs, Slot slot) {
-  const auto snapshot = DescribeSnapshot(&from, dir, kCluster, slot).value();
+  const auto snapshot = DescribeSnapshot(&from, dir, kEngineCluster, slot).value();
   auto download = SnapshotDownload::Start(&to, &dirs, snapshot).value();
   while (const auto at = download->next()) {
     const auto chunk = ReadSnapshotChunk(&from, dir, snapshot, at->file, at->offset, 4096);

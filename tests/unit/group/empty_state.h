@@ -1,0 +1,21 @@
+// An empty store in memory, for tests of what a leader does with it.
+#ifndef SYNOD_TESTS_UNIT_GROUP_EMPTY_STATE_H_
+#define SYNOD_TESTS_UNIT_GROUP_EMPTY_STATE_H_
+
+#include <memory>
+
+#include "services/group/applied_state.h"
+#include "tests/support/memory_engine.h"
+
+namespace synod::group {
+
+inline std::shared_ptr<State> EmptyState() {
+  auto state = std::make_shared<State>();
+  state->engine = storage::OpenMemoryEngine(std::make_shared<storage::MemoryDisk>()).value();
+  state->machine = kv::StateMachine::Open(state->engine.get()).value();
+  return state;
+}
+
+}  // namespace synod::group
+
+#endif  // SYNOD_TESTS_UNIT_GROUP_EMPTY_STATE_H_
