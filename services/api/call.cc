@@ -72,7 +72,7 @@ CallEnvironment::CallEnvironment(ClientServerOptions given_options, Backend* giv
                   &answers),
       range_reads(options.read_threads, kMaxQueuedReads),
       whole_reads(1, kMaxQueuedWholeReads),
-      writes([this] { return backend->Now(); }),
+      writes(backend),
       passwords(options.password_threads, kMaxQueuedPasswords),
       tokens(options.tokens != nullptr
                  ? options.tokens
@@ -377,10 +377,10 @@ void Call::ProposeNow(kv::Request request, const std::optional<WriteQueue::Charg
     command.header.client_hash = static_cast<uint8_t>(absl::HashOf(client().groups().back()));
   }
   backend().Propose(std::move(command), Deadline(), [this, charge](group::ProposeOutcome outcome) {
-    if (charge.has_value()) {
-      const bool timed_out = outcome.failure == group::Failure::kTimeout;
-      environment_.writes.Finish(
-          *charge, timed_out ? std::nullopt : std::make_optional(outcome.result.apply_time));
+    if (charge.has_value() && outcome.failure == group::Failure::kTimeout) {
+      environment_.writes.FinishAfterTimeout(*charge);
+    } else if (charge.has_value()) {
+      environment_.writes.Finish(*charge, outcome.result.apply_time);
     }
     if (outcome.failure != group::Failure::kNone) return Fail(Explain(outcome.failure));
     if (outcome.result.error != kv::Error::kNone) return Fail(ToStatus(outcome.result.error));

@@ -69,20 +69,13 @@ std::vector<WriteQueue::Write> WriteQueue::TakeExpired(absl::Duration now) {
   return expired;
 }
 
-void WriteQueue::Finish(const Charge& charge, std::optional<absl::Duration> apply_time,
-                        absl::Duration now) {
+void WriteQueue::Finish(const Charge& charge, absl::Duration apply_time, absl::Duration now) {
   const auto entry = accounts_.find(charge.client);
   SYNOD_CHECK(entry != accounts_.end()) << "a write finished that was not started";
   Account& account = entry->second;
   cost_in_flight_ -= charge.cost;
   account.cost_in_flight -= charge.cost;
-  absl::Duration pause;
-  if (apply_time.has_value()) {
-    pause = kPauseFactor * (*apply_time - kPredictedApplyTime);
-  } else if (charge.cost == kv::kMaxApplyCost) {
-    // Assume the worst, or short deadlines would let a client fill the log with slow writes.
-    pause = kMaxClientPause;
-  }
+  const absl::Duration pause = kPauseFactor * (apply_time - kPredictedApplyTime);
   if (pause > absl::ZeroDuration()) {
     account.paused_until =
         std::min(std::max(account.paused_until, now) + pause, now + kMaxClientPause);

@@ -3,8 +3,7 @@
 // The log is applied in order, so a write waits for everything that was proposed before it.
 // Fairness therefore has to be enforced before proposing:
 //   1. A client's writes in flight cost at most kv::kMaxApplyCost together. A write of
-//   unpredictable
-//      cost has that maximum, so a client has one of those in flight at a time.
+//      unpredictable cost has that maximum, so a client has one of those in flight at a time.
 //   2. All writes in flight cost at most four times as much. Waiting clients take turns.
 //   3. When a write takes longer to apply than any estimate stands for, its client pauses for three
 //      times the excess. One client thus gets about a quarter of the applier through each member.
@@ -20,7 +19,6 @@
 #include <functional>
 #include <list>
 #include <map>
-#include <optional>
 #include <vector>
 
 #include "absl/time/time.h"
@@ -58,9 +56,8 @@ class WriteQueue {
   // Takes time proportional to the size of the queue.
   std::vector<Write> TakeExpired(absl::Duration now);
 
-  // Reports that a write is no longer in flight. `apply_time` is nullopt if the write timed out and
-  // may still be applied.
-  void Finish(const Charge& charge, std::optional<absl::Duration> apply_time, absl::Duration now);
+  // Reports that a write is no longer in flight.
+  void Finish(const Charge& charge, absl::Duration apply_time, absl::Duration now);
 
   // Returns true if no client has a write or a pause.
   bool empty() const { return accounts_.empty(); }

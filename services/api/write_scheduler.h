@@ -7,14 +7,14 @@
 #define SYNOD_SERVICES_API_WRITE_SCHEDULER_H_
 
 #include <cstdint>
-#include <functional>
-#include <optional>
+#include <memory>
 #include <thread>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/steady_wait.h"
+#include "services/api/backend.h"
 #include "services/api/write_queue.h"
 
 namespace synod::api {
@@ -24,8 +24,8 @@ class WriteScheduler {
   // Writes up to this cost (kv::EstimateApplyCost) are proposed without being scheduled.
   static constexpr int64_t kMaxCheapCost = 16;
 
-  // `now` returns the monotonic time in which deadlines are given.
-  explicit WriteScheduler(std::function<absl::Duration()> now);
+  // `backend` must outlive this object.
+  explicit WriteScheduler(Backend* backend);
   WriteScheduler(const WriteScheduler&) = delete;
   WriteScheduler& operator=(const WriteScheduler&) = delete;
 
@@ -36,13 +36,23 @@ class WriteScheduler {
   // first. Returns false, and calls neither, if the client's share of the queue is full.
   bool Submit(WriteQueue::Write write);
 
-  // Must be called once for each write that was started. See WriteQueue::Finish().
-  void Finish(const WriteQueue::Charge& charge, std::optional<absl::Duration> apply_time);
+  // One of these must be called for each write that was started. A write that timed out may still
+  // be in the log, so it stays in flight until a linearizable read has completed. Otherwise short
+  // deadlines would let a client fill the log with slow writes.
+  void Finish(const WriteQueue::Charge& charge, absl::Duration apply_time);
+  void FinishAfterTimeout(const WriteQueue::Charge& charge);
 
  private:
+  // Lets a linearizable read complete after the scheduler has been destroyed.
+  struct WeakRef {
+    absl::Mutex mutex;
+    WriteScheduler* scheduler ABSL_GUARDED_BY(mutex) = nullptr;
+  };
+
   void Run();
 
-  const std::function<absl::Duration()> now_;
+  Backend* const backend_;
+  const std::shared_ptr<WeakRef> self_ = std::make_shared<WeakRef>();
   absl::Mutex mutex_;
   SteadyCondVar changed_;
   WriteQueue queue_ ABSL_GUARDED_BY(mutex_);

@@ -83,17 +83,6 @@ TEST_F(WriteQueueTest, PausesOnlyTheClientOfASlowWrite) {
   EXPECT_THAT(Start(), ElementsAre(1));
 }
 
-TEST_F(WriteQueueTest, ShortDeadlinesDoNotBuyMoreApplyTime) {
-  Add(1);
-  Add(1);
-  Start();
-  queue_.Finish({ClientId{1}, kv::kMaxApplyCost}, std::nullopt, now_);
-  now_ += absl::Seconds(2);
-  EXPECT_THAT(Start(), IsEmpty());
-  now_ += absl::Seconds(1);
-  EXPECT_THAT(Start(), ElementsAre(1));
-}
-
 TEST_F(WriteQueueTest, ExpiresWaitingWritesAndForgetsIdleClients) {
   for (int i = 0; i < 3; ++i) Add(1);
   Start();
