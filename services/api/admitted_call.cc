@@ -106,9 +106,11 @@ void AdmittedCall::RetryAfterRead(absl::Duration max_wait) {
 }
 
 void AdmittedCall::Accept(bool anonymous) {
+  anonymous_ = anonymous;
   if (anonymous) SetMaxMessageBytes(kMaxAnonymousMessageBytes);
   if (IsLongLived(etcd_method_)) {
-    stream_slot_.emplace(&loop_environment_.server.streams, client());
+    CallEnvironment& server = loop_environment_.server;
+    stream_slot_.emplace(anonymous ? &server.anonymous_streams : &server.streams, client());
     if (!stream_slot_->Resize(1)) return Reject(ToStatus(group::Failure::kOverloaded));
     loop_environment_.revocations.Add(this);
   }

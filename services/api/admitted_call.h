@@ -43,6 +43,9 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   }
 
  protected:
+  // Whether the call was admitted without the credentials that other calls need.
+  bool anonymous() const { return anonymous_; }
+
   // Runs before the first message, unless the call is rejected or cancelled first.
   virtual void OnAdmitted() {}
   // Ends a call that was not admitted. By default this responds and then runs OnCancel().
@@ -75,6 +78,7 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   const std::string certificate_name_;
   kv::Asker principal_;                     // Empty unless admission authenticated the caller.
   std::optional<MemoryShare> stream_slot_;  // Held by long-lived calls only.
+  bool anonymous_ = false;
 };
 
 }  // namespace synod::api

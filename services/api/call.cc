@@ -65,6 +65,7 @@ CallEnvironment::CallEnvironment(ClientServerOptions given_options, Backend* giv
       requests(kRequestBytes),
       answers(kAnswerBytes),
       streams(options.max_long_lived_calls),
+      anonymous_streams(options.max_long_lived_calls / 8),
       backups(kMaxBackups, kBackupReserves),
       large_reads({.share_bytes = kAnswerBytesOfAClient,
                    .reads_of_a_client = kMaxQueuedLargeReads,

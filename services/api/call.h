@@ -64,6 +64,7 @@ struct CallEnvironment {
   MemoryBudget requests;
   MemoryBudget answers;
   MemoryBudget streams;  // One unit for each long-lived call.
+  MemoryBudget anonymous_streams;  // Replaces `streams` for callers that failed to authenticate.
   MemoryBudget backups;  // One unit for each backup that is being made or sent.
   LargeReads large_reads;
   FairPool range_reads;

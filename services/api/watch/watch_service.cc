@@ -203,8 +203,14 @@ bool WatchService::Create(WatchStream& stream, const pb::WatchCreateRequest& req
     return true;
   };
   if (request.start_revision() < 0) return refuse(ToStatus(kv::Error::kCompacted).message());
+  Open& open = streams_[stream.id()];
+  const AuthVersion version = VersionOf(view->rights());
   const absl::StatusOr<kv::Asker> asker =
-      FindAsker(stream.credentials(), *environment_.tokens, view->rights());
+      !open.token_error.ok() && open.token_checked == version
+          ? absl::StatusOr<kv::Asker>(open.token_error)
+          : FindAsker(stream.credentials(), *environment_.tokens, view->rights());
+  open.token_error = asker.status();
+  open.token_checked = version;
   const absl::Status refusal =
       asker.ok() ? MayWatch(*view, *asker, request.key(), request.range_end()) : asker.status();
   if (!refusal.ok()) return caught_up && refuse(GoText(refusal));
@@ -221,8 +227,7 @@ bool WatchService::Create(WatchStream& stream, const pb::WatchCreateRequest& req
                                  watch::Hub::kMaxWatcherBytes >> 20,
                                  " MiB) is used up; cancel watches or use another endpoint"));
   }
-  kv::Asker& principal = streams_[stream.id()].principal;
-  if (principal.user.empty()) principal = *asker;
+  if (open.principal.user.empty()) open.principal = *asker;
   response.set_watch_id(created.id);
   stream.Tell(now, std::move(response));
   Wake();

@@ -64,6 +64,9 @@ class WatchService final : private WatchStream::Owner {
     WatchStream* stream = nullptr;
     absl::Duration next_progress;  // of the backend's clock
     kv::Asker principal{};         // The creator of the watchers; empty without authentication.
+    // Why the stream's token was rejected, so that its signature is not verified for each request.
+    absl::Status token_error{};
+    AuthVersion token_checked{};
     // Clients match responses to requests by order, so requests wait here while the first of them
     // waits for a linearizable read.
     std::list<WatchStream::Request> backlog{};

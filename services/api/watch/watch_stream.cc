@@ -23,6 +23,7 @@ constexpr size_t kMostWaiting = 4 << 20;
 
 // Of requests that wait to be dealt with; one always may.
 constexpr size_t kMaxPendingBytes = 16 << 20;
+constexpr size_t kMaxAnonymousPendingBytes = 64 << 10;
 constexpr size_t kQueuedRequestBytes = 128;  // The cost of queueing an empty request.
 
 // Beside --max-request-bytes, where fragments end (etcd: embed/config.go).
@@ -87,7 +88,8 @@ void WatchStream::OnMessage(absl::string_view bytes) {
 
 bool WatchStream::ReserveRequest(size_t bytes) {
   absl::MutexLock lock(&mutex_);
-  if (pending_bytes_ > 0 && pending_bytes_ + bytes > kMaxPendingBytes) return false;
+  const size_t limit = anonymous() ? kMaxAnonymousPendingBytes : kMaxPendingBytes;
+  if (pending_bytes_ > 0 && pending_bytes_ + bytes > limit) return false;
   if (!pending_memory_.Resize(pending_bytes_ + bytes)) return false;
   pending_bytes_ += bytes;
   return true;

@@ -125,6 +125,13 @@ TEST_F(FairLimitsTest, LongLivedCallsAreSharedByUser) {
   EXPECT_EQ(Watch(NewClient("root"), "k"), "");
 }
 
+TEST_F(FairLimitsTest, AnonymousStreamsTakeNoSlotsFromUsers) {
+  options_.max_long_lived_calls = 32;
+  ServeWithAuth();
+  for (int i = 0; i < 32; ++i) ASSERT_NE(Watch(NewClient(""), "k"), "");
+  for (int i = 0; i < 30; ++i) ASSERT_EQ(Watch(NewClient("u"), "k"), "");
+}
+
 TEST_F(FairLimitsTest, InventedClientNamesDoNotEnlargeAShare) {
   options_.max_long_lived_calls = 32;
   Serve();
