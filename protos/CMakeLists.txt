@@ -13,8 +13,7 @@ set(client_services
   etcd/maintenance
   etcd/watch
   synod/balancer/v1/admin
-  synod/cluster/v1/cluster
-  synod/paxos/v1/peer)
+  synod/cluster/v1/cluster)
 # Services that only tests call with the gRPC library.
 set(test_services
   grpc/reflection/v1/reflection
@@ -23,7 +22,8 @@ set(messages_only
   etcd/auth_types
   etcd/header
   etcd/mvcc
-  etcd/stored_lease)
+  etcd/stored_lease
+  synod/paxos/v1/peer)
 
 # Defines the library synod::NAME from what protoc's GENERATOR (cpp or grpc) writes for the given
 # files, which end in SUFFIX.h and SUFFIX.cc.
