@@ -48,7 +48,7 @@ class FairPool {
     std::list<Task> tasks;
     std::unordered_map<uint64_t, std::unique_ptr<Group>> members;
     std::list<uint64_t> rotation;  // The keys of the members. The front one is next.
-    // The member that joined the rotation last, until its first turn.
+    // The next member to be served out of order. Moves from the latest arrival toward the front.
     std::optional<std::list<uint64_t>::iterator> newcomer;
     bool served_newcomer = false;  // The previous turn was taken out of order.
   };
