@@ -17,6 +17,8 @@ synod_library(sim
     synod::candidates synod::storage synod::watch
     absl::any_invocable absl::synchronization
   PRIVATE_DEPS PkgConfig::xxhash synod::peer_codec synod::scenario_words)
+# GCC 12 reports the inactive alternative of a moved std::variant as uninitialized.
+target_compile_options(synod_sim PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
 
 synod_binary(synod-sim SOURCES main.cc DEPS synod::allocator synod::sim synod::config)
 

@@ -5,11 +5,6 @@
 namespace synod::storage {
 namespace {
 
-struct Entry {
-  std::string key;
-  std::string value;
-};
-
 // FNV-1a, then a finalizer (murmur3's) that spreads the last bytes into the high bits, which decide
 // most comparisons.
 uint64_t Priority(absl::string_view key) {
@@ -22,9 +17,15 @@ uint64_t Priority(absl::string_view key) {
 
 }  // namespace
 
+struct TreeEntry {
+  std::string key;
+  std::string value;
+};
+
 // Heap-ordered by priority; equal priorities may lie either way.
 struct MemoryTree::Node {
-  std::shared_ptr<const Entry> entry;  // shared between versions: copying a path copies no bytes
+  std::shared_ptr<const TreeEntry>
+      entry;  // shared between versions: copying a path copies no bytes
   uint64_t priority = 0;
   uint64_t bytes = 0;  // of the whole subtree
   Link left;
@@ -115,7 +116,7 @@ const std::string* MemoryTree::Find(absl::string_view key) const {
 
 void MemoryTree::Put(absl::string_view key, absl::string_view value) {
   auto fresh = std::make_shared<Node>();
-  fresh->entry = std::make_shared<const Entry>(Entry{std::string(key), std::string(value)});
+  fresh->entry = std::make_shared<const TreeEntry>(TreeEntry{std::string(key), std::string(value)});
   fresh->priority = Priority(key);
   root_ = Insert(std::move(root_), std::move(fresh));
 }
