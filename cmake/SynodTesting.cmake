@@ -8,7 +8,8 @@
 find_package(GTest REQUIRED)
 
 # Test code runs once and spends its time in the product, so optimizing it only slows the build.
-set(SYNOD_TEST_OPTIONS ${SYNOD_WARNINGS} -O0)
+# Some libraries add -pthread, which must match between the precompiled header and its users.
+set(SYNOD_TEST_OPTIONS ${SYNOD_WARNINGS} -O0 -pthread)
 
 add_library(synod_test_main OBJECT ${CMAKE_SOURCE_DIR}/tests/support/test_main.cc)
 target_compile_options(synod_test_main PRIVATE ${SYNOD_TEST_OPTIONS})

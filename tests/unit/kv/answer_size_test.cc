@@ -28,7 +28,8 @@ void Fill(Store& store) {
 }
 
 ReadLimits Bytes(size_t bytes) {
-  return {[] { return false; }, bytes};
+  static constexpr auto kNever = [] { return false; };  // ReadLimits only refers to it.
+  return {kNever, bytes};
 }
 
 TEST(AnswerSizeTest, AReadEndsWhenItsAnswerIsTooLarge) {

@@ -83,10 +83,10 @@ TEST_F(LeasesTest, EndWithAllTheirKeysAtOneRevision) {
 
 // etcd issue 9294.
 TEST_F(LeasesTest, AHundredThousandKeysEndAtOneRevision) {
-  constexpr int kKeys = 100'000;
+  constexpr int kLeasedKeys = 100'000;
   Grant(7);
   store_.Put("free", "v");
-  for (int first = 0; first < kKeys; first += 1000) {
+  for (int first = 0; first < kLeasedKeys; first += 1000) {
     std::vector<std::string> puts;
     for (int i = first; i < first + 1000; ++i) {
       puts.push_back(EncodeCommand(PutRequest{.key = absl::StrCat("k", i), .lease = 7}));
@@ -96,7 +96,7 @@ TEST_F(LeasesTest, AHundredThousandKeysEndAtOneRevision) {
   const Revision before = store_.revision();
   const Result result = Revoke(7);
   EXPECT_EQ(result.revision, before + 1);
-  EXPECT_EQ(std::get<LeaseRevokeResponse>(result.response).keys, kKeys);
+  EXPECT_EQ(std::get<LeaseRevokeResponse>(result.response).keys, kLeasedKeys);
   EXPECT_EQ(store_.Range({.key = FromKey(), .range_end = FromKey()}).count, 1);
 }
 

@@ -102,13 +102,13 @@ class CrashingLog {
       EXPECT_GE(state.promised, twin_.Replay(GroupId(id), acknowledged_).promised);
       EXPECT_LE(state.promised, twin_.Replay(GroupId(id), twin_.records.size()).promised);
       EXPECT_LE(state.truncated_through, requested_truncation_[GroupId(id)]);
-      EXPECT_THAT(state.unknown, testing::IsEmpty());
+      EXPECT_THAT(state.unknown, ::testing::IsEmpty());
       EXPECT_EQ(state.lost_through, paxos::Ballot());
       EXPECT_TRUE(state.may_vote || !twin_.Replay(GroupId(id), acknowledged_).may_vote);
       EXPECT_TRUE(HasBeenTold(GroupId(id), state))
           << "incarnations of no record since the last sync";
     }
-    EXPECT_THAT(log_->damage(), testing::IsEmpty());
+    EXPECT_THAT(log_->damage(), ::testing::IsEmpty());
     // What was lost was never acknowledged; promises that survived on their own stay promised.
     twin_.records.resize(survived);
     for (uint64_t id = 1; id <= kGroups; ++id) {
@@ -154,7 +154,7 @@ TEST(AcceptorLogCrashTest, EverythingAcknowledgedSurvivesACrashAtEveryPoint) {
     SCOPED_TRACE(point);
     CrashingLog log(11);
     log.LiveAndCrash(point);
-    if (testing::Test::HasFatalFailure()) return;
+    if (::testing::Test::HasFatalFailure()) return;
   }
 }
 
@@ -166,7 +166,7 @@ TEST(AcceptorLogCrashTest, EverythingAcknowledgedSurvivesManyLives) {
     Random when(seed);
     for (int life = 0; life < 20; ++life) {
       log.LiveAndCrash(1 + when.Below(250));
-      if (testing::Test::HasFatalFailure()) return;
+      if (::testing::Test::HasFatalFailure()) return;
     }
     failures += log.failures();
   }

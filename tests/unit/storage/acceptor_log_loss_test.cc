@@ -101,7 +101,7 @@ TEST_F(AcceptorLogLossTest, ATruncationThatFreesALostSegmentForgetsNoSlotAboveIt
   ASSERT_TRUE(log->TruncateThrough(kGroup, Slot(2)).ok());
   log.reset();
   log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  ASSERT_THAT(log->damage(), testing::IsEmpty()) << "the segment is gone";
+  ASSERT_THAT(log->damage(), ::testing::IsEmpty()) << "the segment is gone";
   const GroupLogState state = log->State(kGroup);
   EXPECT_EQ(state.truncated_through, Slot(2));
   std::vector<Slot> unknown;
@@ -111,7 +111,7 @@ TEST_F(AcceptorLogLossTest, ATruncationThatFreesALostSegmentForgetsNoSlotAboveIt
   }
   std::vector<Slot> missing;
   for (Slot slot(3); slot < first; ++slot) missing.push_back(slot);
-  EXPECT_THAT(unknown, testing::ElementsAreArray(missing));
+  EXPECT_THAT(unknown, ::testing::ElementsAreArray(missing));
 }
 
 TEST_F(AcceptorLogLossTest, SectorsThatCannotBeReadAreDamageOfTheirBatchesOnly) {
@@ -272,7 +272,7 @@ TEST_F(AcceptorLogLossTest, ARepairIsNotDurableBeforeWhatItRestsOn) {
     was_repaired = true;
     const auto values = (*again)->ReadAbove(kGroup, Slot(16));
     ASSERT_TRUE(values.ok());
-    EXPECT_THAT(*values, testing::Contains(testing::Field(&paxos::AcceptedValue::slot, Slot(17))))
+    EXPECT_THAT(*values, ::testing::Contains(testing::Field(&paxos::AcceptedValue::slot, Slot(17))))
         << "crash at operation " << operation;
   }
   EXPECT_TRUE(was_repaired);

@@ -209,7 +209,7 @@ TEST(AcceptorLogMishapTest, SeveralDamagesAtOnceHideNothing) {
     mishap.Run();
     lost += mishap.lost();
     stale += mishap.stale();
-    if (testing::Test::HasFailure()) return;
+    if (::testing::Test::HasFailure()) return;
   }
   EXPECT_GT(lost, 5000);
   EXPECT_GT(stale, 200) << "old votes that would have passed for chosen values";

@@ -56,7 +56,7 @@ std::string GetOr(const EngineReader& reader, Column column, absl::string_view k
   return found.value_or(false) ? value : absent;
 }
 
-class EngineTest : public testing::TestWithParam<EngineKind> {
+class EngineTest : public ::testing::TestWithParam<EngineKind> {
  protected:
   EngineTest() : under_test_(MakeEngineUnderTest(GetParam())) {}
 
@@ -258,7 +258,7 @@ TEST_P(EngineTest, AgreesWithAMap) {
     } else if (random.Chance(0.02)) {
       under_test_->Crash();
       live = stored();
-      ASSERT_THAT(since_flush, testing::Contains(live)) << "not the state after a whole batch";
+      ASSERT_THAT(since_flush, ::testing::Contains(live)) << "not the state after a whole batch";
       since_flush = {live};
     }
   }
@@ -284,7 +284,7 @@ TEST_P(EngineTest, ReadersRunBesideTheWriter) {
   reader.join();
 }
 
-INSTANTIATE_TEST_SUITE_P(Engines, EngineTest, testing::ValuesIn(AllEngineKinds()),
+INSTANTIATE_TEST_SUITE_P(Engines, EngineTest, ::testing::ValuesIn(AllEngineKinds()),
                          [](const auto& test) { return EngineKindName(test.param); });
 
 }  // namespace

@@ -54,7 +54,7 @@ std::string Bytes(uint64_t seed, size_t size) {
   return bytes;
 }
 
-class SnapshotTest : public testing::Test {
+class SnapshotTest : public ::testing::Test {
  protected:
   SnapshotTest() {
     WriteFiles(giver_, "out", files_);
