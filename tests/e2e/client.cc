@@ -79,6 +79,12 @@ grpc::Status Client::Run(const CallOptions& options,
     context.AddMetadata("token", token);
   }
   grpc::Status status = call(context);
+  if (options.outcome != nullptr) {
+    const auto& trailers = context.GetServerTrailingMetadata();
+    const auto found = trailers.find("synod-outcome");
+    if (found != trailers.end())
+      options.outcome->assign(found->second.data(), found->second.size());
+  }
   if (status.error_code() == grpc::StatusCode::UNAUTHENTICATED) ForgetToken();
   return status;
 }

@@ -51,6 +51,8 @@ struct CallOptions {
   absl::Duration timeout;
   // Sent as synod-request-id unless it is empty.
   std::string request_id = {};
+  // If not null, receives the trailer synod-outcome if the response has one.
+  std::string* outcome = nullptr;
 };
 
 class Client {

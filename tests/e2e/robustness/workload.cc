@@ -4,6 +4,7 @@
 #include <chrono>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "common/check.h"
@@ -206,8 +207,12 @@ void Workload::Write(KeyOperation& operation, int64_t expected_version, Random& 
   if (options_.request_ids) {
     call.request_id = absl::StrCat(options_.start_revision, "/", operation.value);
   }
+  operation.outcome = Outcome::kNotExecuted;
   for (int attempt = 0; attempt < (options_.request_ids ? kMaxAttempts : 1); ++attempt) {
+    std::string outcome;
+    call.outcome = &outcome;
     if (SendPut(*Pick(random)->root, expected_version, call, operation).ok()) break;
+    if (!absl::StartsWith(outcome, "not-executed")) operation.outcome = Outcome::kUnknown;
     PauseUpTo(50, random);
   }
   if (expected_version >= 0 && operation.revision > 0 &&
