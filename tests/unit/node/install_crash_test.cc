@@ -229,8 +229,7 @@ class InstallCrashTest : public ::testing::Test {
                          fatal);
     log.Start();
     SnapshotFetch fetch(
-        kCluster, kSelf,
-        {node.state_directories(), node.state(), &group->applier(), &log_, &clock_},
+        kCluster, {node.state_directories(), node.state(), &group->applier(), &log_, &clock_},
         [&](Slot slot) {
           bool truncated = false;
           log.TruncateDurably(kGroup, slot, [&truncated] { truncated = true; });
@@ -245,7 +244,7 @@ class InstallCrashTest : public ::testing::Test {
       ASSERT_FALSE(download->next());
       ASSERT_TRUE(download->Finish().ok());
     }
-    const auto installed = fetch.Fetch({"nobody is asked"}, kSnapshot);
+    const auto installed = fetch.Fetch(peers::Callee{}, kSnapshot);  // The files are complete.
     ASSERT_TRUE(installed.ok()) << installed.status();
   }
 
