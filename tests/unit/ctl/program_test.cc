@@ -210,7 +210,7 @@ TEST_F(ProgramTest, NamesACommandThatDoesNotExist) {
   EXPECT_THAT(error({"frobnicate", "a"}), HasSubstr(", put, "));
   EXPECT_EQ(error({"lb", "stop"}),
             "Error: unknown command \"stop\" of lb; there are: status, policy, weights, drain, "
-            "undrain\n");
+            "undrain, adopt\n");
   EXPECT_EQ(error({"lb", "polcy"}),
             "Error: unknown command \"polcy\" of lb; did you mean \"policy\"?\n");
   EXPECT_THAT(error({"member"}), HasSubstr("member needs a command; there are: list, "));

@@ -41,6 +41,10 @@ constexpr std::array kUsers = {
     "balancer/proxy/proxy.cc",           // seeds a generator
     // The age of a cluster must survive restarts.
     "services/node/cluster_identity.cc",
+    // Certificates expire at a point of that clock.
+    "balancer/main.cc",
+    "common/tls/certificates.cc",
+    "services/node/main.cc",
 };
 
 bool MayUse(const std::string& path) {

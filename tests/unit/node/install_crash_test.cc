@@ -244,7 +244,7 @@ class InstallCrashTest : public ::testing::Test {
       ASSERT_FALSE(download->next());
       ASSERT_TRUE(download->Finish().ok());
     }
-    const auto installed = fetch.Fetch(peers::Callee{}, kSnapshot);  // The files are complete.
+    const auto installed = fetch.Fetch({nullptr, NodeId()}, kSnapshot);  // The files are complete.
     ASSERT_TRUE(installed.ok()) << installed.status();
   }
 
