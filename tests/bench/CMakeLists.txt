@@ -6,10 +6,11 @@ synod_library(bench
     synod::grpc_service synod::grpc_text synod::protos synod::url absl::str_format nlohmann_json::nlohmann_json)
 synod_binary(synod-bench SOURCES main.cc DEPS synod::allocator synod::bench synod::config)
 synod_binary(bench-plot SOURCES plot_main.cc DEPS synod::bench nlohmann_json::nlohmann_json)
-synod_binary(watch-bench SOURCES watch.cc DEPS synod::bench synod::protos absl::synchronization)
+synod_binary(watch-bench SOURCES watch.cc DEPS synod::bench synod::stubs absl::synchronization)
 synod_test(bench_test
   SOURCES histogram_test.cc load_test.cc report_test.cc schedule_test.cc workload_test.cc
-  DEPS synod::bench synod::grpc_service synod::protos nlohmann_json::nlohmann_json)
+  DEPS synod::bench synod::grpc_service synod::protos nlohmann_json::nlohmann_json
+  LABELS integration)
 
 # By hand only (docs/benchmarks.md).
 synod_binary(log-sync-bench SOURCES log_sync.cc DEPS synod::storage)
