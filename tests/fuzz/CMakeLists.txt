@@ -32,7 +32,8 @@ synod_library(fuzz_targets
     synod::peer_codec synod::proxy synod::storage synod::test_http2 synod::url PkgConfig::xxhash
     synod::api_test_node synod::etcd synod::test_support OpenSSL::Crypto ZLIB::ZLIB http_parser)
 
-synod_test(fuzz_replay_test SOURCES mutation.cc replay_test.cc DEPS synod::fuzz_targets)
+synod_test(fuzz_replay_test SOURCES mutation.cc replay_test.cc DEPS synod::fuzz_targets
+  LABELS integration)
 # Every target file defines its own Run() and Seeds().
 set_target_properties(synod_fuzz_targets PROPERTIES UNITY_BUILD OFF)
 target_compile_definitions(fuzz_replay_test PRIVATE

@@ -7,14 +7,20 @@ synod_test(node_test
 # Some hundred starts of a node, each with the syncs of an engine that opens.
 synod_test(node_install_crash_test
   SOURCES install_crash_test.cc DEPS synod::node synod::scenarios synod::test_support
-  TIMEOUT 400)
+  TIMEOUT 400
+  LABELS integration)
 synod_test(node_cluster_test SOURCES cluster_test.cc
-  DEPS synod::node synod::stubs synod::test_support)
+  DEPS synod::node synod::stubs synod::test_support
+  LABELS integration)
 synod_test(node_reconfiguration_test SOURCES reconfiguration_test.cc
-  DEPS synod::node synod::stubs synod::test_support)
+  DEPS synod::node synod::stubs synod::test_support
+  LABELS integration)
 synod_test(node_corruption_test SOURCES corruption_test.cc
-  DEPS synod::node synod::rocksdb_engine synod::stubs synod::test_support)
+  DEPS synod::node synod::rocksdb_engine synod::stubs synod::test_support
+  LABELS integration)
 synod_test(node_leases_test SOURCES leases_test.cc
-  DEPS synod::node synod::stubs synod::test_support)
+  DEPS synod::node synod::stubs synod::test_support
+  LABELS integration)
 synod_test(node_restore_test SOURCES restore_test.cc
-  DEPS synod::backup synod::memory_engine synod::node synod::stubs synod::test_support)
+  DEPS synod::backup synod::memory_engine synod::node synod::stubs synod::test_support
+  LABELS integration)

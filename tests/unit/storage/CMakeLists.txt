@@ -4,7 +4,8 @@ synod_test(storage_engine_test
 
 synod_test(storage_kill_test
   SOURCES rocksdb_kill_test.cc
-  DEPS synod::rocksdb_engine synod::test_support)
+  DEPS synod::rocksdb_engine synod::test_support
+  LABELS integration)
 
 synod_test(storage_env_test
   SOURCES posix_env_test.cc
@@ -21,7 +22,8 @@ synod_test(storage_damage_test
   SOURCES acceptor_log_damage_test.cc acceptor_log_loss_test.cc acceptor_log_mishap_test.cc
           segment_scan_test.cc sequence_ranges_test.cc
   DEPS synod::fault_env synod::storage
-  TIMEOUT 400)
+  TIMEOUT 400
+  LABELS integration)
 
 synod_test(storage_snapshot_test
   SOURCES snapshot_test.cc snapshot_engine_test.cc
