@@ -3,6 +3,7 @@
 //
 // SYNOD_SEED draws others than the usual ones.
 #include <cstdlib>
+#include <deque>
 #include <future>
 #include <regex>
 #include <string>
@@ -90,7 +91,7 @@ class BothSides {
   const e2e::EtcdRelease release_;
   const e2e::Etcd etcd_;
   const e2e::Cluster synod_{{.node_flags = quick_}};
-  std::vector<e2e::Client> clients_;
+  std::deque<e2e::Client> clients_;
 };
 
 std::string TableOfCommands() {

@@ -42,7 +42,7 @@ constexpr size_t kMaxMembers = 5;
 constexpr int64_t kProbeLease = 1;
 constexpr int64_t kOperationsBetweenActions = 100;
 constexpr absl::Duration kTimeout = absl::Seconds(60);
-constexpr absl::Duration kCallTimeout = absl::Seconds(1);
+constexpr absl::Duration kProbeTimeout = absl::Seconds(1);
 
 struct Configuration {
   Security security;
@@ -264,9 +264,9 @@ class Scenario {
       const bool healthy = testing::Await(kTimeout, [&] {
         const std::string key = absl::StrCat(kKeyPrefix, "probe");
         etcdserverpb::RangeResponse found;
-        status = client.Put(key, "probe", kCallTimeout);
-        if (status.ok()) status = client.Get(key, Read::kLinearizable, kCallTimeout, &found);
-        if (status.ok()) status = client.LeaseKeepAlive(kProbeLease, kCallTimeout, &ttl);
+        status = client.Put(key, "probe", kProbeTimeout);
+        if (status.ok()) status = client.Get(key, Read::kLinearizable, kProbeTimeout, &found);
+        if (status.ok()) status = client.LeaseKeepAlive(kProbeLease, kProbeTimeout, &ttl);
         return status.ok();
       });
       ASSERT_TRUE(healthy) << endpoint.address << ": " << status.error_message();
