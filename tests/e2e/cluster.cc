@@ -366,10 +366,11 @@ int Cluster::Leader() const {
 
 bool Cluster::AwaitServing(absl::Duration limit) const {
   Client client(endpoint());
-  return testing::Await(limit, [&] {
-    etcdserverpb::RangeResponse response;
-    return client.Get("a key", Read::kLinearizable, kProbeLimit, &response).ok();
-  });
+  // The balancer routes a transaction like a write, so it needs a node that has reported itself
+  // healthy. A get would pass a few milliseconds earlier.
+  etcdserverpb::TxnRequest read;
+  read.add_success()->mutable_request_range()->set_key("a key");
+  return testing::Await(limit, [&] { return client.Txn(read, kProbeLimit, nullptr).ok(); });
 }
 
 bool Cluster::AwaitAllReady(absl::Duration limit) const {
