@@ -1,7 +1,6 @@
 #include "tests/sim/faults/bug_table.h"
 
 #include <optional>
-#include <string>
 
 #include "tests/sim/faults/bug.h"
 #include "tests/sim/faults/shrink.h"
@@ -11,9 +10,8 @@ namespace {
 
 bool PrintFirstSeed(const BugInfo& info, uint64_t last, std::ostream& out) {
   for (uint64_t seed = 1; seed <= last; ++seed) {
-    const std::string rule = RunApart({seed, info.bug, std::nullopt});
-    if (rule.empty()) continue;
-    out << info.name << " " << seed << " " << rule << std::endl;
+    if (RunApart({seed, info.bug, std::nullopt}).empty()) continue;
+    out << info.name << " " << seed << std::endl;
     return true;
   }
   out << info.name << " never" << std::endl;

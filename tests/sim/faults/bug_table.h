@@ -9,7 +9,7 @@
 namespace synod::sim {
 
 // For each injected bug, runs seeds 1 to `last` until one fails, and prints a line with the name of
-// the bug, that seed and the check that failed. Returns false if no seed catches some bug.
+// the bug and that seed. Returns false if no seed catches some bug.
 bool PrintBugTable(uint64_t last, std::ostream& out);
 
 }  // namespace synod::sim
