@@ -39,6 +39,8 @@ if [ ${#tests[@]} = 0 ]; then
   echo "run.sh: no test matches '$*'; list them with: ctest --test-dir build/release -N" >&2
   exit 1
 fi
+# A complete run also checks that the programs that no test uses still build.
+[ "$tier:$implied_tier" != full:default ] || tests=(all)
 deploy/build.sh release "${tests[@]}"
 
 PATH=$PATH:$PWD/build/peers/usr/bin \
