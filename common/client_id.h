@@ -9,8 +9,8 @@
 
 namespace synod {
 
-// The groups that a client belongs to. Each field is a hash that is valid only within this process,
-// so a ClientId must not be stored or influence replicated state.
+// The groups that a client belongs to. Each field is a hash that is valid only within this process.
+// A proposer may put a derived value in a command, but replicas must not compute one.
 //
 // The server verifies the first two fields. The last two come from metadata that a proxy adds and
 // that any client can forge. They only subdivide the shares of the first two, so forging them
