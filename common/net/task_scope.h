@@ -8,58 +8,42 @@
 #define SYNOD_COMMON_NET_TASK_SCOPE_H_
 
 #include <functional>
-#include <memory>
 #include <utility>
 
-#include "absl/base/thread_annotations.h"
-#include "absl/synchronization/mutex.h"
+#include "common/lifetime_guard.h"
 #include "common/net/event_loop.h"
 
 namespace synod {
 
 class TaskScope {
-  struct State {
-    explicit State(EventLoop* event_loop) : loop(event_loop) {}
-    bool alive() {
-      absl::MutexLock lock(&mutex);
-      return loop != nullptr;
-    }
-
-    absl::Mutex mutex;
-    EventLoop* loop ABSL_GUARDED_BY(mutex);  // null once the scope is destroyed
-  };
-
  public:
   class Poster {
    public:
     // Runs `task` on the loop, unless the scope has been destroyed by then.
     void Post(std::function<void()> task) const {
-      absl::MutexLock lock(&state_->mutex);
-      if (state_->loop == nullptr) return;
-      state_->loop->Post([state = state_, task = std::move(task)] {
-        if (state->alive()) task();
+      scope_.RunIfAlive([&] {
+        // The task runs outside the guard, because it may destroy the scope.
+        loop_->Post([scope = scope_, task = std::move(task)] {
+          if (scope.RunIfAlive([] {})) task();
+        });
       });
     }
 
    private:
     friend class TaskScope;
-    explicit Poster(std::shared_ptr<State> state) : state_(std::move(state)) {}
+    Poster(EventLoop* loop, LifetimeGuard::Token scope) : loop_(loop), scope_(std::move(scope)) {}
 
-    std::shared_ptr<State> state_;
+    EventLoop* loop_;
+    LifetimeGuard::Token scope_;
   };
 
   // `loop` must outlive the scope.
-  explicit TaskScope(EventLoop* loop) : poster_(std::make_shared<State>(loop)) {}
-  TaskScope(const TaskScope&) = delete;
-  TaskScope& operator=(const TaskScope&) = delete;
-  ~TaskScope() {
-    absl::MutexLock lock(&poster_.state_->mutex);
-    poster_.state_->loop = nullptr;
-  }
+  explicit TaskScope(EventLoop* loop) : poster_(loop, lifetime_.token()) {}
 
   const Poster& poster() const { return poster_; }
 
  private:
+  LifetimeGuard lifetime_;
   const Poster poster_;
 };
 

@@ -59,10 +59,6 @@ WatchService::WatchService(const CallEnvironment* environment)
       hub_(EncodeEvent),
       random_(environment->self.value()),
       thread_(1, std::numeric_limits<size_t>::max()) {
-  {
-    absl::MutexLock lock(&self_->mutex);
-    self_->service = this;
-  }
   environment_.backend->OnNewState([this] {
     if (waits_.exchange(false)) thread_.Post([this] { Turn(); });
   });
@@ -70,13 +66,13 @@ WatchService::WatchService(const CallEnvironment* environment)
 
 WatchService::~WatchService() {
   environment_.backend->OnNewState(nullptr);
-  absl::MutexLock lock(&self_->mutex);
-  self_->service = nullptr;
+  lifetime_.End();
 }
 
 void WatchService::Serve(const LoopEnvironment& environment, GrpcMethods& methods) {
   WatchStream::Owner* const owner = this;
-  methods["/etcdserverpb.Watch/Watch"] = [this, &environment, owner](const GrpcStart& start) {
+  methods[etcd::InfoOf(etcd::Method::kWatch).path] = [this, &environment,
+                                                      owner](const GrpcStart& start) {
     return std::make_unique<WatchStream>(start, environment, &large_, owner);
   };
 }
@@ -164,12 +160,10 @@ void WatchService::HandleBacklog(Open& open, size_t caught_up) {
   if (open.backlog.empty()) return;
   environment_.backend->AwaitReadable(
       environment_.backend->Now() + environment_.options.request_timeout,
-      [self = self_, id = open.stream->id(), count = open.backlog.size()](group::Failure) {
-        absl::MutexLock lock(&self->mutex);
-        WatchService* const service = self->service;
-        if (service == nullptr) return;
-        service->Post(id, [service, id, count](WatchStream&) {
-          service->HandleBacklog(service->streams_[id], count);
+      [this, alive = lifetime_.token(), id = open.stream->id(),
+       count = open.backlog.size()](group::Failure) {
+        alive.RunIfAlive([&] {
+          Post(id, [this, id, count](WatchStream&) { HandleBacklog(streams_[id], count); });
         });
       });
 }

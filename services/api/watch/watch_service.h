@@ -26,6 +26,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/grpc/service.h"
+#include "common/lifetime_guard.h"
 #include "common/memory_budget.h"
 #include "common/random.h"
 #include "common/work_pool.h"
@@ -72,12 +73,6 @@ class WatchService final : private WatchStream::Owner {
     std::list<WatchStream::Request> backlog{};
   };
 
-  // Lets a linearizable read complete after the service has been destroyed.
-  struct WeakRef {
-    absl::Mutex mutex;
-    WatchService* service ABSL_GUARDED_BY(mutex) = nullptr;
-  };
-
   void OnOpen(WatchStream* stream) override;
   void OnRequest(uint64_t stream, WatchStream::Request request) override;
   void OnRoom(uint64_t stream) override;
@@ -116,7 +111,7 @@ class WatchService final : private WatchStream::Owner {
   std::atomic<bool> waits_{false};  // for the state machine to apply something
   std::atomic<uint64_t> last_wait_{0};
   std::atomic<size_t> open_{0};  // streams and waits
-  const std::shared_ptr<WeakRef> self_ = std::make_shared<WeakRef>();
+  LifetimeGuard lifetime_;       // A linearizable read may complete after the service is destroyed.
   WorkPool thread_;
 };
 
