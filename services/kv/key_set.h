@@ -29,9 +29,6 @@ class KeySet {
   // set contains every key from there on.
   std::optional<Span> NextGap(absl::string_view from) const;
 
-  // The number of disjoint ranges.
-  size_t ranges() const { return ranges_.size(); }
-
  private:
   // From the lower bound to the upper one, which is empty at the end of all keys.
   using Ranges = std::map<std::string, std::string, std::less<>>;

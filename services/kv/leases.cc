@@ -10,9 +10,6 @@ namespace {
 // Index records read per seek. A read can be canceled between two seeks.
 constexpr size_t kIndexPageRecords = 64;
 
-// A permission check searches each gap separately if there are at most this many ranges.
-constexpr size_t kMaxRangesForSeparateGaps = 16;
-
 LeaderBallot BallotOf(const CommandHeader& header) {
   return {header.ballot_round, header.ballot_node};
 }
@@ -133,20 +130,16 @@ absl::StatusOr<bool> ContainsLeaseKeys(const KeySet& allowed, const Versions& ve
   const absl::StatusOr<std::optional<LeaseRecord>> lease = ReadGrant(versions, id, grant);
   if (!lease.ok()) return lease.status();
   if (!lease->has_value()) return true;
-  for (std::optional<Span> gap = allowed.NextGap(""); gap.has_value();) {
-    // A search that stops at the end of the gap never steps over deleted records in the allowed
-    // ranges. With many ranges it is cheaper to continue to the next key and skip the gaps between.
-    if (allowed.ranges() > kMaxRangesForSeparateGaps) gap->upper.clear();
-    std::string next = gap->upper;
-    bool denied = false;
-    const absl::Status status = WalkIndex(versions, **lease, *gap, [&](absl::string_view key) {
-      denied = !allowed.Contains(key);
-      next = std::string(key);
+  // Each search stops at the end of its gap, so it never steps over the deleted records that the
+  // user can leave in the allowed ranges.
+  for (auto gap = allowed.NextGap(""); gap.has_value(); gap = allowed.NextGap(gap->upper)) {
+    bool found = false;
+    const absl::Status status = WalkIndex(versions, **lease, *gap, [&](absl::string_view) {
+      found = true;
       return false;
     });
     if (!status.ok()) return status;
-    if (denied || next.empty()) return !denied;
-    gap = allowed.NextGap(next);
+    if (found || gap->upper.empty()) return !found;
   }
   return true;
 }
