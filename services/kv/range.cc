@@ -236,7 +236,7 @@ absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const Range
 absl::StatusOr<bool> HoldAll(const Versions& versions, const std::vector<Compare>& compares,
                              Allowance& allowance) {
   for (const Compare& compare : compares) {
-    if (!compare.range_end.empty() && !allowance.Look(kKeysOfARange)) return false;
+    if (!allowance.Look(compare.range_end.empty() ? 0 : kKeysOfARange)) return false;
     bool holds = true;
     bool missing = true;
     const Reading reading{.fetch_values = compare.target == CompareTarget::kValue};
@@ -244,8 +244,8 @@ absl::StatusOr<bool> HoldAll(const Versions& versions, const std::vector<Compare
         WalkLive(versions, {compare.key, compare.range_end}, reading,
                  [&](absl::string_view, const Version& version) {
                    missing = false;
-                   holds = Holds(compare, version) &&
-                           allowance.Look(reading.fetch_values ? CostOf(version) : 1);
+                   holds = allowance.Look(reading.fetch_values ? CostOf(version) : 1) &&
+                           Holds(compare, version);
                    return holds;
                  });
     if (!status.ok()) return status;

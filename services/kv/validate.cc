@@ -187,7 +187,10 @@ bool IsPointRead(const RangeRequest& request) {
 }
 
 bool IsPointRead(const TxnRequest& request) {
-  return OnlyReads(request, [](const auto& one) { return one.range_end.empty(); });
+  constexpr int kMaxLookups = 8;
+  int lookups = 0;
+  return OnlyReads(
+      request, [&](const auto& one) { return one.range_end.empty() && ++lookups <= kMaxLookups; });
 }
 
 size_t LongestKeyPut(const Request& request) {

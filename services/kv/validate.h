@@ -22,7 +22,8 @@ bool IsReadOnly(const TxnRequest& request);
 // True when the transaction is read-only and every range in it is serializable.
 bool IsSerializable(const TxnRequest& request);
 
-// True when the read looks at single keys only: short, whatever the store holds.
+// Returns true if the read looks up only a few single keys, so it is short whatever the store
+// holds.
 bool IsPointRead(const RangeRequest& request);
 bool IsPointRead(const TxnRequest& request);
 

@@ -135,6 +135,14 @@ TEST_F(LargeRangesTest, ARefusedTransactionLeavesNothingOfItsLargeDelete) {
   EXPECT_EQ(store_.Delete("k/", "k0").deleted, kKeys);
 }
 
+TEST_F(LargeRangesTest, ComparesThatFailAreChargedForTheValuesTheyRead) {
+  store_.Put("large", std::string(1'400'000, 'x'));
+  const TxnRequest fails{.compare = {{.target = CompareTarget::kValue, .key = "large"}}};
+  TxnRequest txn{.success = {PutRequest{.key = "a"}}};
+  txn.success.insert(txn.success.end(), 120, fails);
+  EXPECT_EQ(store_.Apply(txn).error, Error::kTooManyKeys);
+}
+
 // 130 bytes that would hold up all writes for minutes, on every replica and at each restart.
 TEST_F(LargeRangesTest, ACommandLooksAtSoManyKeysAndNoMore) {
   const RangeRequest none{.key = "k/", .range_end = "k0", .min_mod_revision = 1'000'000};

@@ -183,6 +183,7 @@ TEST(ValidateTest, APointReadNamesNoRangeAnywhere) {
   EXPECT_TRUE(IsPointRead(ThenElse({GetOf("a"), TxnOf({GetOf("b")})}, {GetOf("c")})));
   EXPECT_FALSE(IsPointRead(ThenElse({GetOf("a")}, {range})));
   EXPECT_FALSE(IsPointRead(TxnOf({GetOf("a"), TxnOf({range})})));
+  EXPECT_FALSE(IsPointRead(TxnOf(std::vector<Operation>(9, GetOf("a"))))) << "too many lookups";
   EXPECT_FALSE(IsPointRead(TxnRequest{.compare = {{.key = "a", .range_end = "b"}}}));
 }
 
