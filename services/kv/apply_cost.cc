@@ -6,7 +6,7 @@
 namespace synod::kv {
 namespace {
 
-constexpr size_t kValueBytesPerCostUnit = 8 << 10;
+constexpr size_t kBytesPerCostUnit = 8 << 10;
 // The stored value may be large.
 constexpr int64_t kValueCompareCost = 8;
 // Only the keys in the buckets at both ends of the range are deleted individually.
@@ -22,21 +22,27 @@ struct WorkEstimate {
   int64_t returned_values = 0;
 };
 
+// Counts all bytes of an operation, so that a bound on cost also bounds the size of requests.
+int64_t CostOfBytes(const auto&... fields) {
+  return static_cast<int64_t>((fields.size() + ...) / kBytesPerCostUnit);
+}
+
 struct WorkEstimator {
   WorkEstimate operator()(const PutRequest& put) const {
-    return {1 + static_cast<int64_t>(put.value.size() / kValueBytesPerCostUnit), put.prev_kv};
+    return {1 + CostOfBytes(put.key, put.value), put.prev_kv};
   }
   WorkEstimate operator()(const DeleteRangeRequest& request) const {
-    if (request.range_end.empty()) return {1, request.prev_kv};
+    if (request.range_end.empty()) return {1 + CostOfBytes(request.key), request.prev_kv};
     return {request.prev_kv ? kMaxApplyCost : kRangeDeleteCost};
   }
   WorkEstimate operator()(const RangeRequest& range) const {
     if (!range.range_end.empty()) return {kMaxApplyCost};
-    return {1, !range.keys_only && !range.count_only};
+    return {1 + CostOfBytes(range.key), !range.keys_only && !range.count_only};
   }
   WorkEstimate operator()(const Compare& compare) const {
     if (!compare.range_end.empty()) return {kMaxApplyCost};
-    return {compare.target == CompareTarget::kValue ? kValueCompareCost : 1};
+    const int64_t lookup = compare.target == CompareTarget::kValue ? kValueCompareCost : 1;
+    return {lookup + CostOfBytes(compare.key, compare.value)};
   }
   // Both branches are decoded and authorized, but only one returns values.
   WorkEstimate operator()(const TxnRequest& txn) const {

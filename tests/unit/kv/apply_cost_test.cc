@@ -15,6 +15,8 @@ TxnRequest Repeated(size_t count, const Operation& operation) {
 TEST(ApplyCostTest, GrowsWithOperationsAndBytes) {
   EXPECT_EQ(EstimateApplyCost(PutRequest{.key = "a", .prev_kv = true}), 1);
   EXPECT_EQ(EstimateApplyCost(PutRequest{.key = "a", .value = std::string(1 << 20, 'v')}), 129);
+  EXPECT_EQ(EstimateApplyCost(DeleteRangeRequest{.key = std::string(1 << 20, 'k')}), 129);
+  EXPECT_EQ(EstimateApplyCost(TxnRequest{.compare = {{.key = std::string(1 << 20, 'k')}}}), 130);
   const TxnRequest compare_and_swap{.compare = {{.key = "a"}},
                                     .success = {PutRequest{.key = "a"}},
                                     .failure = {RangeRequest{.key = "a"}}};
