@@ -1,6 +1,7 @@
 #include "services/watch/cohort.h"
 
 #include <algorithm>
+#include <map>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -40,7 +41,7 @@ kv::Error Cohort::Read(const kv::ReadView& view) {
   if (next() > view.revision()) return kv::Error::kNone;
   if (!within_) page_began_ = next();
   floor_ = view.compact_revision();
-  looked_at_ = 0;
+  page_ = {};
   kv::ReadResult<kv::ChangePlace> end = view.Changes(at_, *this);
   if (end.error != kv::Error::kNone) {
     Restart();
@@ -69,31 +70,62 @@ std::vector<Watcher*> Cohort::TakeHeard() {
   return heard;
 }
 
-void Cohort::FindEvents(const Watcher& watcher, std::vector<const Event*>& events) const {
+void Cohort::FindEvents(const Watcher& watcher, bool first_only,
+                        std::vector<const Event*>& events) const {
   events.clear();
   for (size_t i = watcher.first; i <= watcher.last && i < events_.size(); ++i) {
     if (watcher.Wants(events_[i])) events.push_back(&events_[i]);
+    if (first_only && !events.empty()) return;
   }
 }
 
-Cohort::Interest Cohort::Ask(kv::Revision revision, absl::string_view key) {
-  if (revision != reading_) {
-    if (looked_at_ >= limits_.page_changes || bytes_ >= limits_.page_bytes) return Interest::kEnd;
-    reading_ = revision;
-    revision_bytes_ = 0;
-  } else if (looked_at_ >= limits_.most_page_changes && pace_ == Pace::kBehind) {
-    return Interest::kEnd;
+void Cohort::VisitKey(absl::string_view key, absl::FunctionRef<void(Watcher*)> visit) const {
+  index_.VisitOverlapping(key, absl::StrCat(key, absl::string_view("\0", 1)),
+                          [&](IndexedRange* range) { visit(static_cast<Watcher*>(range)); });
+}
+
+std::vector<Watcher*> Cohort::TakeMostExpensive() {
+  if (!std::exchange(page_.ended_by_visits, false)) return {};
+  std::map<uint64_t, std::vector<Watcher*>> by_principal;
+  VisitKey(page_.busiest_key, [&](Watcher* watcher) {
+    by_principal[watcher->stream->share().principal].push_back(watcher);
+  });
+  std::vector<Watcher*> most;
+  for (auto& [principal, watchers] : by_principal) {
+    if (watchers.size() > most.size()) most = std::move(watchers);
   }
-  ++looked_at_;
+  return most;
+}
+
+// `revision` is that of the next change.
+bool Cohort::IsPageFull(kv::Revision revision) {
+  page_.ended_by_visits = page_.changes > 0 && page_.visits >= limits_.page_visits;
+  if (page_.ended_by_visits) return true;
+  if (revision == reading_) {
+    return page_.changes >= limits_.most_page_changes && pace_ == Pace::kBehind;
+  }
+  // A page that completes a revision ends there, so that the events that waited are delivered.
+  return within_ || page_.changes >= limits_.page_changes || bytes_ >= limits_.page_bytes;
+}
+
+Cohort::Interest Cohort::Ask(kv::Revision revision, absl::string_view key) {
+  if (IsPageFull(revision)) return Interest::kEnd;
+  if (std::exchange(reading_, revision) != revision) revision_bytes_ = 0;
   asked_.clear();
   bool previous = false;
-  index_.VisitOverlapping(key, absl::StrCat(key, absl::string_view("\0", 1)),
-                          [&](IndexedRange* range) {
-                            auto* watcher = static_cast<Watcher*>(range);
-                            if (revision < watcher->next || revision >= watcher->leaves_at) return;
-                            previous = previous || watcher->request.previous;
-                            asked_.push_back(watcher);
-                          });
+  size_t visits = 0;
+  VisitKey(key, [&](Watcher* watcher) {
+    ++visits;
+    if (revision < watcher->next || revision >= watcher->leaves_at) return;
+    previous = previous || watcher->request.previous;
+    asked_.push_back(watcher);
+  });
+  ++page_.changes;
+  page_.visits += visits;
+  if (visits > page_.busiest_key_visits) {
+    page_.busiest_key.assign(key.data(), key.size());
+    page_.busiest_key_visits = visits;
+  }
   if (asked_.empty()) return Interest::kNone;
   return previous ? Interest::kWithPrevious : Interest::kChange;
 }
@@ -102,6 +134,7 @@ bool Cohort::AskMany(kv::Revision revision, absl::string_view lower, absl::strin
   bool wanted = false;
   index_.VisitOverlapping(lower, upper, [&](IndexedRange* range) {
     auto* watcher = static_cast<Watcher*>(range);
+    ++page_.visits;
     if (!watcher->request.deletes) return;
     if (revision < watcher->next || revision >= watcher->leaves_at) return;
     if (pace_ == Pace::kLive) return Leave(watcher, Watcher::Leaving::kLater, revision);

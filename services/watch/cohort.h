@@ -1,7 +1,7 @@
 // Watchers that read the history together: each change is looked at once, whoever it concerns.
 //
 // Reads go by pages. A page ends between two revisions, except that one with a very large delete
-// may take several, whose events are kept until it is complete.
+// or with very many watchers may take several, whose events are kept until it is complete.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_WATCH_COHORT_H_
@@ -34,6 +34,9 @@ struct ReadLimits {
   size_t page_bytes = 512 << 10;
   // ... and within a revision when it has so many. Only large deletes change more.
   size_t most_page_changes = 4096;
+  // A page also ends, even within a revision, after this many pairs of a change and a watcher of
+  // its key. Filtered changes produce no events, so no other limit covers this work.
+  size_t page_visits = 64 << 10;
   // The events of one revision, which are to leave together: for those who are live, and at all.
   size_t live_revision_bytes = 8 << 20;
   size_t revision_bytes = 64 << 20;
@@ -69,11 +72,15 @@ class Cohort final : private kv::ChangeReader {
   // kNone or an error of ReadView::Changes: goes back to given() then.
   kv::Error Read(const kv::ReadView& view);
 
+  // If the last page ended at ReadLimits::page_visits, returns the watchers that cost the most: on
+  // the key with the most watchers, those of the principal that has the most. Otherwise none.
+  std::vector<Watcher*> TakeMostExpensive();
+
   // Those for whom there is something, or who leave; empties the page's list of them. Precondition:
   // not within a revision.
   std::vector<Watcher*> TakeHeard();
-  // In order. Until Clear.
-  void FindEvents(const Watcher& watcher, std::vector<const Event*>& events) const;
+  // In order. Until Clear. Finds only the first one if `first_only` is set.
+  void FindEvents(const Watcher& watcher, bool first_only, std::vector<const Event*>& events) const;
   void Clear() { events_.clear(), bytes_ = 0; }
 
  private:
@@ -81,6 +88,18 @@ class Cohort final : private kv::ChangeReader {
   bool AskMany(kv::Revision revision, absl::string_view lower, absl::string_view upper) override;
   void Take(kv::Change change) override;
 
+  // The work of one call of Read().
+  struct PageWork {
+    size_t changes = 0;
+    size_t visits = 0;
+    std::string busiest_key;
+    size_t busiest_key_visits = 0;
+    bool ended_by_visits = false;
+  };
+
+  // Visits the watchers whose range contains `key`.
+  void VisitKey(absl::string_view key, absl::FunctionRef<void(Watcher*)> visit) const;
+  bool IsPageFull(kv::Revision revision);
   static void Forget(Watcher* watcher);
   void Restart();
   void Hear(Watcher* watcher);
@@ -96,7 +115,7 @@ class Cohort final : private kv::ChangeReader {
   kv::Revision page_began_ = 0;
   kv::Revision reading_ = 0;     // the last one that was asked about
   kv::Revision floor_ = 0;       // of the view that is read
-  size_t looked_at_ = 0;         // changes, in this page
+  PageWork page_;
   std::vector<Watcher*> asked_;  // whom the change that is read may concern
 
   std::vector<Event> events_;

@@ -103,28 +103,30 @@ void Hub::Settle(Watcher* watcher) {
 }
 
 void Hub::FallBehind(Watcher* watcher) {
-  const bool joins = behind_.size() > 0 && !alone_ && !watcher->alone &&
-                     watcher->next >= behind_.next() + (behind_.within() ? 1 : 0);
+  Lane& lane = LaneOf(*watcher);
+  const bool joins = lane.behind.size() > 0 && !lane.alone && !watcher->alone &&
+                     watcher->next >= lane.behind.next() + (lane.behind.within() ? 1 : 0);
   if (joins) {
-    behind_.Add(watcher);
+    lane.behind.Add(watcher);
     SetPlace(watcher, Place::kBehind);
   } else {
-    waiting_.Add(watcher);
+    lane.waiting.Add(watcher);
     SetPlace(watcher, Place::kWaiting);
   }
 }
 
 void Hub::GoLive(Watcher* watcher, kv::Revision next) {
   if (live_.size() == 0) live_.SkipTo(next);
-  watcher->alone = false;
+  watcher->alone = watcher->throttled = false;
   live_.Add(watcher);
   SetPlace(watcher, Place::kLive);
 }
 
 void Hub::Unsettle(Watcher* watcher) {
-  if (watcher->place == Place::kWaiting) return waiting_.Remove(watcher);
+  Lane& lane = LaneOf(*watcher);
+  if (watcher->place == Place::kWaiting) return lane.waiting.Remove(watcher);
   if (watcher->place == Place::kHeld) return;
-  Cohort& cohort = watcher->place == Place::kLive ? live_ : behind_;
+  Cohort& cohort = watcher->place == Place::kLive ? live_ : lane.behind;
   watcher->next = std::min(watcher->leaves_at, std::max(watcher->next, cohort.given()));
   cohort.Remove(watcher);
 }
@@ -150,11 +152,11 @@ void Hub::End(Watcher* watcher) {
   }
 }
 
-void Hub::BoardWaiting() {
-  if (behind_.size() > 0 || waiting_.size() == 0) return;
+void Hub::BoardWaiting(Lane& lane) {
+  if (lane.behind.size() > 0 || lane.waiting.size() == 0) return;
   std::vector<Watcher*> boarding;
   Watcher* lonely = nullptr;
-  waiting_.VisitAll([&](IndexedRange* range) {
+  lane.waiting.VisitAll([&](IndexedRange* range) {
     auto* watcher = static_cast<Watcher*>(range);
     if (!watcher->alone) {
       boarding.push_back(watcher);
@@ -163,25 +165,28 @@ void Hub::BoardWaiting() {
     }
   });
   // In turn with the others.
-  alone_ = lonely != nullptr && (boarding.empty() || !alone_);
-  if (alone_) boarding = {lonely};
-  kv::Revision first = Watcher::kNever;
+  lane.alone = lonely != nullptr && (boarding.empty() || !lane.alone);
+  if (lane.alone) boarding = {lonely};
+  kv::Revision first = newest_ + 1;  // A throttled watcher may start in the future.
   for (const Watcher* watcher : boarding) first = std::min(first, watcher->next);
-  behind_.SkipTo(first);
+  lane.behind.SkipTo(first);
   for (Watcher* watcher : boarding) {
-    waiting_.Remove(watcher);
-    behind_.Add(watcher);
+    lane.waiting.Remove(watcher);
+    lane.behind.Add(watcher);
     SetPlace(watcher, Place::kBehind);
   }
 }
 
-void Hub::ArriveBehind() {
-  if (behind_.within() || behind_.next() < live_.next()) return;
+void Hub::ArriveBehind(Lane& lane) {
+  Cohort& behind = lane.behind;
+  if (behind.within() || behind.next() < live_.next() + (live_.within() ? 1 : 0)) return;
+  // The live cohort visits watchers even for revisions that they have already read.
+  if (&lane == &throttled_ && behind.next() > live_.next()) return;
   std::vector<Watcher*> arriving;
-  behind_.VisitAll([&](Watcher* watcher) { arriving.push_back(watcher); });
+  behind.VisitAll([&](Watcher* watcher) { arriving.push_back(watcher); });
   for (Watcher* watcher : arriving) {
     Unsettle(watcher);
-    GoLive(watcher, behind_.next());
+    GoLive(watcher, behind.next());
   }
 }
 
@@ -191,21 +196,32 @@ Hub::Next Hub::Turn(const kv::ReadView& view) {
   newest_ = std::max(newest_, view.revision());
   if (live_.size() == 0) live_.SkipTo(newest_ + 1);
   bool readable = ReadPage(live_, view);
-  BoardWaiting();
-  if (readable && behind_.size() > 0) {
-    readable = ReadPage(behind_, view);
-    ArriveBehind();
+  ThrottleMostExpensive(live_);
+  for (Lane* lane : {&normal_, &throttled_}) {
+    BoardWaiting(*lane);
+    if (!readable || lane->behind.size() == 0) continue;
+    readable = ReadPage(lane->behind, view);
+    if (lane == &normal_) ThrottleMostExpensive(lane->behind);
+    ArriveBehind(*lane);
   }
   if (!readable) return Next::kUnreadable;
   if (live_.next() > newest_) TellProgress();
-  const bool more = live_.next() <= newest_ || behind_.size() > 0 || waiting_.size() > 0;
+  const bool more = live_.next() <= newest_ || !normal_.empty() || !throttled_.empty();
   return more ? Next::kMore : Next::kIdle;
+}
+
+void Hub::ThrottleMostExpensive(Cohort& cohort) {
+  for (Watcher* watcher : cohort.TakeMostExpensive()) {
+    Unsettle(watcher);
+    watcher->throttled = true;
+    FallBehind(watcher);
+  }
 }
 
 bool Hub::ReadPage(Cohort& cohort, const kv::ReadView& view) {
   // Those who are live may read below the floor for the moment that it takes to get there.
   const kv::Revision floor = view.compact_revision();
-  if (&cohort == &behind_ && !cohort.within() && cohort.next() < floor) {
+  if (&cohort != &live_ && !cohort.within() && cohort.next() < floor) {
     EndCompacted(cohort, floor);
   }
   if (cohort.size() == 0) return true;
@@ -242,9 +258,9 @@ void Hub::Deliver(Cohort& cohort) {
 }
 
 void Hub::DeliverTo(Watcher* watcher, const Cohort& cohort) {
-  cohort.FindEvents(*watcher, events_);
-  if (events_.empty()) return;
   Stream& stream = *watcher->stream;
+  cohort.FindEvents(*watcher, /*first_only=*/stream.full_, events_);
+  if (events_.empty()) return;
   if (!stream.full_ && stream.Deliver(*watcher, events_)) {
     watcher->told = true;
     return;

@@ -8,6 +8,10 @@
 // So a watcher that is slow, or begins in the past, costs a place in the history and holds up
 // nobody; and the work for a change grows with those whom it concerns.
 //
+// Watchers that are not live catch up in one of two lanes. If one principal's watchers make a page
+// too expensive (ReadLimits::page_visits), they move to the throttled lane until they have caught
+// up. The live watchers and each lane get one page per turn.
+//
 // Invariants, of each watcher: it hears each change that it asked for once, in the order in which
 // they were made, all of one revision together, or that it has ended and why. A notice of progress
 // comes behind everything up to its revision.
@@ -32,7 +36,8 @@ class Hub {
  public:
   explicit Hub(const Encode& encode, const ReadLimits& limits = {})
       : live_(Cohort::Pace::kLive, encode, limits),
-        behind_(Cohort::Pace::kBehind, encode, limits) {}
+        normal_(encode, limits),
+        throttled_(encode, limits) {}
 
   // The memory for all watchers, divided among clients by FairShare.
   static constexpr size_t kMaxWatcherBytes = 256 << 20;
@@ -66,7 +71,7 @@ class Hub {
   void ProgressIsDue(Stream* stream);
 
   enum class Next : uint8_t { kIdle, kMore, kUnreadable };
-  // Reads a page for those who are live and one for those who are behind. `view` is never older
+  // Reads a page for those who are live and one for each lane. `view` is never older
   // than the last one. kMore: there is more to read; kIdle: not until the store changes, or one of
   // the calls above; kUnreadable: the store cannot be read, and nobody will hear anything more.
   Next Turn(const kv::ReadView& view);
@@ -75,6 +80,19 @@ class Hub {
 
  private:
   using Place = Watcher::Place;
+
+  // Watchers that catch up with the live ones.
+  struct Lane {
+    Lane(const Encode& encode, const ReadLimits& limits)
+        : behind(Cohort::Pace::kBehind, encode, limits) {}
+    bool empty() const { return behind.size() == 0 && waiting.size() == 0; }
+
+    Cohort behind;
+    bool alone = false;  // `behind` has a single watcher, and no other may join it.
+    RangeIndex waiting;
+  };
+
+  Lane& LaneOf(const Watcher& watcher) { return watcher.throttled ? throttled_ : normal_; }
 
   // Where the watcher waits for what it has not heard.
   void Settle(Watcher* watcher);
@@ -93,17 +111,17 @@ class Hub {
   void Leave(Watcher* watcher);
   void EndCompacted(Cohort& cohort, kv::Revision readable);
 
-  void BoardWaiting();
-  void ArriveBehind();
+  void ThrottleMostExpensive(Cohort& cohort);
+  void BoardWaiting(Lane& lane);
+  void ArriveBehind(Lane& lane);
   void TellProgress();
   // False when it has to wait.
   bool TellProgress(Stream* stream);
 
   kv::Revision newest_ = 0;  // of the store, as far as known
   Cohort live_;
-  Cohort behind_;
-  bool alone_ = false;  // there is one watcher behind, and nobody may join it
-  RangeIndex waiting_;
+  Lane normal_;
+  Lane throttled_;
   std::vector<Stream*> to_tell_;      // of their progress
   std::vector<const Event*> events_;  // of one watcher
   size_t size_ = 0;

@@ -76,6 +76,7 @@ class Watcher final : public IndexedRange {
 
   Place place = Place::kWaiting;
   bool alone = false;               // reads the history by itself
+  bool throttled = false;           // It catches up in the lane for expensive watchers.
   Leaving leaving = Leaving::kNo;   // the cohort, and why
   kv::Revision leaves_at = kNever;  // what it is not given any more
   size_t heard = 0;                 // its number among those for which there are events, from 1

@@ -123,6 +123,33 @@ TEST_F(HubTest, ProgressIsDueWhereNothingWasHeard) {
   EXPECT_THAT(Heard(), ElementsAre("1: progress 2", "2: progress 2"));
 }
 
+TEST_F(HubTest, ManyFilteredWatchersOfOnePrincipalDelayNoOther) {
+  Hub hub(EncodeText, {.page_visits = 200});
+  Listener expensive;
+  expensive.client.principal = 1;
+  kv::TxnRequest txn;
+  for (int i = 0; i < 100; ++i) {
+    hub.Create(&expensive, {.key = "a", .range_end = "b", .puts = false}, store_.revision());
+    hub.Create(&expensive, {.key = "a", .range_end = "b", .start = 1000}, store_.revision());
+    txn.success.push_back(kv::PutRequest{.key = absl::StrCat("a", i)});
+  }
+  hub.Create(&stream_, {.key = "a", .range_end = "c"}, store_.revision());
+  store_.Apply(txn);
+  store_.Delete("a7");
+  const auto turn = [&] { return hub.Turn(*store_.machine().View()); };
+  for (int i = 0; i < 4; ++i) turn();
+  EXPECT_THAT(stream_.events_of[0], SizeIs(101));
+  EXPECT_THAT(expensive.Take(), IsEmpty()) << "a turn exceeded its limit";
+
+  Listener late;
+  hub.Create(&late, {.key = "a7", .start = 1}, store_.revision());
+  for (int i = 0; i < 3; ++i) turn();
+  EXPECT_THAT(late.events_of[0], SizeIs(2));
+
+  while (turn() == Hub::Next::kMore) continue;
+  EXPECT_THAT(expensive.Take(), SizeIs(100));
+}
+
 TEST_F(HubTest, AStreamWithoutRoomHoldsUpNobody) {
   Listener quick;
   Watch({.id = 1, .key = "a"});

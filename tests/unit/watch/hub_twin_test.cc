@@ -96,14 +96,19 @@ class HubTwinTest : public ::testing::TestWithParam<uint64_t> {
   kv::Twin twin_;
   kv::Store store_{{.cache_bytes = 700, .bucket_keys = 2, .large_value = 1}};
   // Small pages, that end everywhere, and revisions that are too large for those who are live.
-  Hub hub_{
-      EncodeText,
-      {.page_changes = 1 + random_.Below(4), .most_page_changes = 4, .live_revision_bytes = 400}};
+  Hub hub_{EncodeText,
+           {.page_changes = 1 + random_.Below(4),
+            .most_page_changes = 4,
+            .page_visits = 1 + random_.Below(40),
+            .live_revision_bytes = 400}};
   std::vector<std::unique_ptr<Client>> clients_;
 };
 
 TEST_P(HubTwinTest, EveryWatcherHearsWhatItMust) {
-  for (int i = 0; i < 4; ++i) clients_.push_back(std::make_unique<Client>());
+  for (uint64_t i = 0; i < 4; ++i) {
+    clients_.push_back(std::make_unique<Client>());
+    clients_.back()->listener.client.principal = i;
+  }
   for (int step = 0; step < 600; ++step) {
     Client& client = *clients_[random_.Below(clients_.size())];
     if (random_.Chance(0.6)) Write();

@@ -23,6 +23,7 @@ inline std::string EncodeText(const kv::Change& change, bool with_previous) {
 
 class Listener final : public Stream {
  public:
+  ClientId share() const override { return client; }
   bool Deliver(const Watcher& watcher, absl::Span<const Event* const> events) override {
     if (room == 0) return false;
     --room;
@@ -57,6 +58,7 @@ class Listener final : public Stream {
     std::string text;
   };
 
+  ClientId client;
   int room = 1 << 30;  // for so many deliveries
   std::vector<std::string> heard;
   std::map<int64_t, std::vector<Heard>> events_of;
