@@ -19,6 +19,15 @@ namespace {
 constexpr double kMisuseBurst = 10'000;
 constexpr double kMisusesPerSecond = 1000;
 
+// HPACK lets a few bytes on the wire stand for kilobytes of headers, which a proxy then encodes and
+// its backend decodes again. Charging extra for unusually large headers bounds that work too.
+size_t CostOfHeaders(const HeaderList& headers) {
+  constexpr size_t kUsualBytes = 2 << 10;
+  constexpr size_t kExcessFactor = 8;
+  const size_t bytes = headers.wire_size();
+  return bytes <= kUsualBytes ? bytes : kUsualBytes + kExcessFactor * (bytes - kUsualBytes);
+}
+
 // PING, SETTINGS, and DATA without data; nghttp2 skips PRIORITY. gRPC clients measure their
 // bandwidth with PINGs, about one per round trip while data comes in, so every frame sent to a
 // client pays for one.
@@ -95,7 +104,7 @@ bool ServerConnection::IsEvictable() const {
 
 bool ServerConnection::Recharge(size_t& charge, size_t bytes) {
   const size_t total = charged_bytes_ - charge + bytes;
-  if (!owner_->ChargeMemory(charged_bytes_, total)) return false;
+  if (!owner_->ChargeMemory(*this, charged_bytes_, total)) return false;
   charged_bytes_ = total;
   charge = bytes;
   return true;
@@ -137,9 +146,8 @@ Http2Stream* ServerConnection::OnNewStream(const HeaderList& headers) {
   // A request that its client has given up may still be at work.
   const bool too_many = exchanges_.size() >= 2 * size_t{options_.max_streams_per_connection};
   if (drained_ == Drained::kFinal || punished_ || too_many) return nullptr;
-  // HPACK lets a few bytes on the wire stand for kilobytes of headers.
   size_t charge = 0;
-  if (!Recharge(charge, kExchangeBytes + headers.wire_size())) return nullptr;
+  if (!Recharge(charge, kExchangeBytes + CostOfHeaders(headers))) return nullptr;
   last_used_ = loop_->now();
   const absl::string_view method = headers.Get(":method");
   std::unique_ptr<Exchange> exchange;

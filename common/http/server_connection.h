@@ -71,7 +71,9 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
     virtual void OnGone(ServerConnection* connection) = 0;
     // Changes the bytes that one connection's exchanges hold. Returns false, and changes nothing,
     // if an increase exceeds the connection's share.
-    virtual bool ChargeMemory(size_t /*before*/, size_t /*after*/) { return true; }
+    virtual bool ChargeMemory(const ServerConnection&, size_t /*before*/, size_t /*after*/) {
+      return true;
+    }
   };
 
   // All but the transport outlive the connection.
@@ -125,7 +127,15 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   // Closes when drained and empty: outside of the session's callbacks.
   void OnFlush() override;
 
-  size_t index = 0;  // the owner's
+  // What all connections of one host use on one thread.
+  struct HostUsage {
+    size_t connections = 0;
+    size_t exchange_bytes = 0;
+  };
+
+  // The owner sets these.
+  size_t index = 0;
+  HostUsage* host_usage = nullptr;
 
  private:
   enum class Drained { kNo, kAnnounced, kFinal };

@@ -36,7 +36,7 @@ struct HttpServerOptions {
   // Bounds. Each has a counter and a clear refusal.
   size_t max_connections = 10'000;  // Lowered to the share of the role.
   // Per thread, for the headers and buffers of exchanges. Beyond it, connections that hold more
-  // than an equal share get no new streams.
+  // than their share get no new streams. Shares are equal among hosts, and then within each host.
   size_t exchange_memory_bytes = 128 << 20;
   uint32_t max_streams_per_connection = 1'000;
   size_t max_header_bytes = 16 << 10;

@@ -148,13 +148,22 @@ bool HttpServerThread::EvictFor(const std::string& host) {
   return true;
 }
 
-bool HttpServerThread::ChargeMemory(size_t before, size_t after) {
+bool HttpServerThread::ChargeMemory(const ServerConnection& connection, size_t before,
+                                    size_t after) {
+  // The connection limit bounds the guaranteed bytes, so only the rest counts against the budget.
+  before -= std::min(before, kGuaranteedExchangeBytes);
+  after -= std::min(after, kGuaranteedExchangeBytes);
+  ServerConnection::HostUsage& host = *connection.host_usage;
   const size_t total = exchange_bytes_ - before + after;
   const size_t budget = options_.exchange_memory_bytes;
-  if (total > budget && after > before && after > kGuaranteedExchangeBytes) {
-    // Shares shrink as connections are added while the earlier ones keep theirs, hence the cap.
-    if (after > budget / connections_.size() || total > 2 * budget) return false;
+  if (total > budget && after > before) {
+    const size_t host_share = budget / hosts_.size();
+    if (after > host_share / host.connections) return false;
+    // Shares shrink as connections are added while the earlier ones keep theirs, hence the caps.
+    // The last part is reserved for hosts that are within their share.
+    if (total > (host.exchange_bytes > host_share ? budget + budget / 2 : 2 * budget)) return false;
   }
+  host.exchange_bytes = host.exchange_bytes - before + after;
   exchange_bytes_ = total;
   return true;
 }
@@ -168,9 +177,12 @@ void HttpServerThread::PauseAccepting() {
 }
 
 void HttpServerThread::Adopt(std::unique_ptr<Transport> transport, std::string host) {
+  ServerConnection::HostUsage& usage = hosts_[host];
+  ++usage.connections;
   connections_.push_back(std::make_unique<ServerConnection>(
       &loop_, std::move(transport), std::move(host), options_, service_.get(), this));
   connections_.back()->index = connections_.size() - 1;
+  connections_.back()->host_usage = &usage;
   connections_.back()->Start();
   if (draining_) connections_.back()->Drain();
 }
@@ -188,6 +200,7 @@ HttpServerThread* HttpServerThread::LeastLoaded() const {
 
 void HttpServerThread::OnGone(ServerConnection* connection) {
   limit_->Release(connection->host());
+  if (--connection->host_usage->connections == 0) hosts_.erase(connection->host());
   const size_t index_of_connection = connection->index;
   loop_.DeleteLater(std::move(connections_[index_of_connection]));
   if (index_of_connection + 1 != connections_.size()) {

@@ -10,6 +10,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <string>
 #include <thread>
@@ -55,7 +56,7 @@ class HttpServerThread final : public ServerConnection::Owner {
 
   void OnPunished() override { ++counters_.punished_total; }
   void OnGone(ServerConnection* connection) override;
-  bool ChargeMemory(size_t before, size_t after) override;
+  bool ChargeMemory(const ServerConnection& connection, size_t before, size_t after) override;
 
   void Accept(const Listener& listener);
   // Closes the least recently used evictable connection of `host`, or of a host that has more
@@ -77,6 +78,7 @@ class HttpServerThread final : public ServerConnection::Owner {
   absl::Span<const std::unique_ptr<HttpServerThread>> peers_;
   std::vector<std::unique_ptr<Listener>> listeners_;  // none once it drains
   std::vector<std::unique_ptr<ServerConnection>> connections_;
+  std::map<std::string, ServerConnection::HostUsage> hosts_;
   size_t eviction_cursor_ = 0;
   size_t exchange_bytes_ = 0;  // Charged by all connections.
   bool draining_ = false;

@@ -91,5 +91,16 @@ TEST_F(ServerLimitsTest, UnreadPagesAndLargeHeadersAreBoundedAndSpareOtherClient
   EXPECT_EQ(Get(*Connect()), "200");
 }
 
+TEST_F(ServerLimitsTest, ManyConnectionsOfOneHostLeaveExchangeMemoryForOtherHosts) {
+  Start({.exchange_memory_bytes = 2'000'000});
+  std::vector<std::unique_ptr<test::RawPeer>> hogs;
+  for (int i = 0; i < 40; ++i) {
+    hogs.push_back(Connect(NotReading()));
+    while (Get(*hogs.back()) == "200") continue;
+  }
+  const auto other = Connect(NotReading(/*host=*/2));
+  for (int i = 0; i < 5; ++i) EXPECT_EQ(Get(*other), "200") << i;
+}
+
 }  // namespace
 }  // namespace synod
