@@ -278,6 +278,9 @@ void GrpcCall::OnData(absl::string_view bytes) {
   session_->Release(this, bytes.size());
   if (!wants_messages()) return;
   if (!paused_) return ReadMessages(bytes);
+  if (held_back_.size() + bytes.size() > kGrpcPrefixBytes + max_message_bytes()) {
+    return GiveUp(limits_.no_memory);
+  }
   held_back_.append(bytes.data(), bytes.size());
   if (!request_memory_.Resize(held_back_.capacity())) GiveUp(limits_.no_memory);
 }

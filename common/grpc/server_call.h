@@ -105,8 +105,8 @@ class GrpcCall : public Exchange, private Http2Stream {
   // sent yet.
   void SendHeaders(const HeaderList& metadata);
 
-  // Holds back OnMessage(), OnHalfClose() and OnCancel(). Bytes that arrive are kept as they are
-  // and count as request memory. Call it from OnStart(), and do not call Finish() while paused.
+  // Holds back OnMessage(), OnHalfClose() and OnCancel(). Up to max_message_bytes() are kept and
+  // count as request memory; more ends the call. Call it from OnStart(). Do not Finish() meanwhile.
   void PauseRequest() { paused_ = true; }
   // Ends the pause, runs `first` unless the call was cancelled, and delivers what was held back.
   void ResumeRequest(absl::FunctionRef<void()> first);
