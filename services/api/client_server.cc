@@ -153,7 +153,6 @@ class GrpcClientServer final : public ClientServer {
                             status.stalled_for <= limits.stall_limit;
       environment_.startup.Probe(*environment_.backend, limits.request_timeout);
       const bool started = ready();
-      if (started && !std::exchange(announced_start_, true)) changed = true;
       health_.SetServing(started && keeps_up && now - led_at_ <= limits.leader_gap);
       watch_.Look(keeps_up && now - led_at_ <= limits.quorum_contact_limit);
       return std::min(started ? kHealthInterval : kStartupInterval, view_.Publish(changed));
@@ -194,7 +193,6 @@ class GrpcClientServer final : public ClientServer {
   JsonGateway gateway_{&json_limits_, environment_.options.allowed_origins};
   std::unique_ptr<HttpServer> server_;
   absl::Duration led_at_ = -absl::InfiniteDuration();  // the feed's: when a leader was last known
-  bool announced_start_ = false;  // The feed has published views since the gate opened.
   std::optional<StatusFeed> feed_;
 };
 

@@ -82,6 +82,7 @@ ViewService::ViewService(const CallEnvironment* environment)
 
 const wire::View& ViewService::Select(const Views& views, const Stream& stream,
                                       Schedule& schedule) const {
+  schedule.sent_while_starting = views.starting;
   const Credentials credentials = stream.credentials();
   // The name need not be that of a user, so a balancer needs nothing but its certificate.
   if (!credentials.certificate_name.empty()) return views.full;
@@ -106,7 +107,7 @@ std::vector<std::string> RaisedAlarms(const kv::ReadView& state) {
 }
 
 void ViewService::Serve(GrpcMethods& methods) {
-  methods["/synod.cluster.v1.Cluster/WatchView"] = [this](const GrpcStart& start) {
+  methods[etcd::InfoOf(etcd::Method::kWatchView).path] = [this](const GrpcStart& start) {
     return std::make_unique<Stream>(start, this, environment_.CertificateName(start));
   };
 }
@@ -154,9 +155,10 @@ absl::Duration ViewService::Publish(bool to_all) {
   absl::MutexLock lock(&mutex_);
   const absl::Duration now = backend_->Now();
   absl::Duration next = absl::InfiniteDuration();
+  const bool started = environment_.startup.is_open();
   std::optional<Views> views;
   for (auto& [key, schedule] : streams_) {
-    if (to_all || schedule.due <= now) {
+    if (to_all || schedule.due <= now || (started && schedule.sent_while_starting)) {
       if (!views) views.emplace(environment_);
       key.second->Publish(Select(*views, *key.second, schedule));
       schedule.due = now + IntervalOf(schedule);

@@ -66,6 +66,7 @@ class ViewService final
     // The state of authentication in which the caller's token was last checked, and the result.
     std::optional<AuthVersion> checked;
     bool authenticated = false;
+    bool sent_while_starting = false;  // The last view predates the end of startup.
   };
 
   // The two forms of the view at one moment.
