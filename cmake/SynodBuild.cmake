@@ -39,6 +39,12 @@ endif()
 # translation unit, so names in anonymous namespaces must be unique within a target.
 set(CMAKE_UNITY_BUILD_BATCH_SIZE 0)
 
+# For the targets on the request path. GCC limits how much inlining may grow a large translation
+# unit, so in a unity build it would stop inlining even string moves and comparisons.
+function(synod_inline_more target)
+  target_compile_options(${target} PRIVATE $<$<CXX_COMPILER_ID:GNU>:--param=inline-unit-growth=100>)
+endfunction()
+
 # synod_library(NAME SOURCES a.cc ... [DEPS ...] [PRIVATE_DEPS ...])
 # Target synod_NAME, alias synod::NAME. DEPS are what its headers expose. Without sources it is
 # an INTERFACE library.

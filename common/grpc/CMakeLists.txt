@@ -21,3 +21,4 @@ synod_library(grpc_service
     server_call.cc service.cc
   DEPS synod::etcd synod::http absl::flat_hash_map absl::function_ref absl::statusor protobuf::libprotobuf
   PRIVATE_DEPS synod::gateway_text synod::grpc_text absl::cleanup ZLIB::ZLIB)
+synod_inline_more(synod_grpc_service)

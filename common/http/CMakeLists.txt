@@ -9,3 +9,4 @@ synod_library(http
     synod::net synod::log absl::flat_hash_map absl::inlined_vector absl::span absl::synchronization
     PkgConfig::nghttp2
   PRIVATE_DEPS absl::cleanup absl::memory http_parser)
+synod_inline_more(synod_http)
