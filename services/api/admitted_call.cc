@@ -100,7 +100,7 @@ void AdmittedCall::RetryAfterRead(absl::Duration max_wait) {
   PauseRequest();
   const absl::Duration deadline = loop_environment_.server.backend->Now() +
                                   std::min(max_wait, timeout() * kAdmissionTimeoutFraction);
-  loop_environment_.gate.Await(deadline, [this](group::Failure failure) {
+  loop_environment_.gate.Await(client(), deadline, [this](group::Failure failure) {
     ResumeRequest([this, failure] { TryAdmit(failure); });
   });
 }

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "absl/hash/hash.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "common/check.h"
@@ -12,9 +11,7 @@
 #include "common/grpc/slow_clients.h"
 #include "common/utf8.h"
 #include "services/api/error_table.h"
-#include "services/kv/apply_cost.h"
 #include "services/kv/dedup/request_id.h"
-#include "services/kv/validate.h"
 
 namespace synod::api {
 namespace {
@@ -173,7 +170,7 @@ void Call::BeginRead(bool linearizable, ReadKind kind) {
     return kind == ReadKind::kPoint ? ReadNewest() : PostRead();
   }
   caught_up_ = true;
-  gate_.Await(Deadline(), [this](group::Failure failure) {
+  gate_.Await(client(), Deadline(), [this](group::Failure failure) {
     if (failure != group::Failure::kNone) return Fail(Explain(failure));
     read_kind_ == ReadKind::kPoint ? ReadNewest() : PostRead();
   });
@@ -236,9 +233,8 @@ void Call::ReadNewest() {
   const std::shared_ptr<const kv::ReadView> view = backend().View();
   if (view->revision() < min_revision_) {
     const absl::Status too_new = absl::UnavailableError(
-        absl::StrCat("synod: revision ", min_revision_,
-                     ", asked for in synod-min-revision, does not exist yet: the store is at ",
-                     view->revision()));
+        absl::StrCat("synod: synod-min-revision ", min_revision_,
+                     " is ahead of this member's revision ", view->revision()));
     return Fail(etcd::WithOutcome(too_new, etcd::Reason::kRejected, etcd::Execution::kNotExecuted));
   }
   if (MayRead(*view)) Read(*view);
@@ -260,7 +256,7 @@ bool Call::MayRead(const kv::ReadView& view) {
 
 void Call::RecheckAfterRead(const absl::Status& denial) {
   caught_up_ = true;
-  gate_.Await(Deadline(), [this, denial](group::Failure failure) {
+  gate_.Await(client(), Deadline(), [this, denial](group::Failure failure) {
     if (IsQuorumUnavailable(failure)) return Fail(denial);
     if (failure != group::Failure::kNone) return Fail(Explain(failure));
     read_kind_ == ReadKind::kPoint ? ReadNewest() : PostRead();
@@ -305,92 +301,6 @@ void Call::FailRead(kv::Error error) {
 }
 
 void Call::Read(const kv::ReadView&) {
-  SYNOD_CHECK(false) << MethodName(method_);
-}
-
-void Call::Propose(kv::Request request) {
-  if (FindRefusal(request).ok()) return ProposeInTurn(std::move(request));
-  // The log of a full disk has no room for what would be refused in the end. But the alarm may be
-  // over, or there may be such a user, and this replica have yet to learn it.
-  gate_.Await(Deadline(), [this, request = std::move(request)](group::Failure failure) mutable {
-    if (failure != group::Failure::kNone) return Fail(Explain(failure));
-    const absl::Status rejection = FindRefusal(request);
-    if (rejection.ok()) return ProposeInTurn(std::move(request));
-    if (header_.deduplicated() && backend().Refuses(request, header_) == kv::Error::kNoSpace) {
-      return ReplayWithoutSpace(std::move(request));
-    }
-    Fail(rejection);
-  });
-}
-
-void Call::ReplayWithoutSpace(kv::Request request) {
-  const std::shared_ptr<const kv::ReadView> view = backend().View();
-  absl::StatusOr<kv::Asker> principal = Identify(view->rights());
-  if (!principal.ok()) return Fail(principal.status());
-  header_.asker = *std::move(principal);
-  auto [error, result] = view->FindRetryResult({std::move(request), header_});
-  if (error == kv::Error::kNone) error = result ? result->error : kv::Error::kNoSpace;
-  if (error != kv::Error::kNone) return Fail(ToStatus(error));
-  has_written_ = true;
-  Written(*std::move(result));
-}
-
-absl::Status Call::FindRefusal(const kv::Request& request) {
-  kv::Error error = backend().Refuses(request, header_);
-  if (error == kv::Error::kUserEmpty) {
-    absl::StatusOr<kv::Asker> asker = Identify(backend().View()->rights());
-    if (!asker.ok()) return asker.status();
-    header_.asker = *std::move(asker);
-    error = backend().Refuses(request, header_);
-  }
-  return ToStatus(error);
-}
-
-void Call::ProposeInTurn(kv::Request request) {
-  if (const size_t key_bytes = kv::LongestKeyPut(request); key_bytes > kv::kMaxKeyBytes) {
-    return Fail(absl::InvalidArgumentError(
-        absl::StrCat("synod: a key has ", key_bytes, " bytes; at most ", kv::kMaxKeyBytes,
-                     " are allowed: put the rest into its value")));
-  }
-  const int64_t cost = kv::EstimateApplyCost(request);
-  if (cost <= WriteScheduler::kMaxCheapCost) return ProposeNow(std::move(request), std::nullopt);
-  // All connections of an authenticated user share one account.
-  const ClientId payer = header_.asker.user.empty() ? client() : ClientId{client().principal};
-  const WriteQueue::Charge charge{payer, cost};
-  const bool queued = environment_.writes.Submit({
-      .charge = charge,
-      .deadline = deadline_,
-      .start = [this, charge,
-                request = std::move(request)]() mutable { ProposeNow(std::move(request), charge); },
-      // The write was never proposed, and the wait is not a sign of an unhealthy member.
-      .expire = [this] { Fail(Explain(group::Failure::kOverloaded)); },
-  });
-  if (!queued) Fail(Explain(group::Failure::kOverloaded));
-}
-
-void Call::ProposeNow(kv::Request request, const std::optional<WriteQueue::Charge>& charge) {
-  // A call may propose again, in the name of the same client.
-  kv::Command command{std::move(request),
-                      {.request_id = std::exchange(header_.request_id, {}),
-                       .asker = header_.asker,
-                       .member = header_.member}};
-  if (command.header.deduplicated() && header_.asker.user.empty()) {
-    command.header.client_hash = static_cast<uint8_t>(absl::HashOf(client().groups().back()));
-  }
-  backend().Propose(std::move(command), Deadline(), [this, charge](group::ProposeOutcome outcome) {
-    if (charge.has_value() && outcome.failure == group::Failure::kTimeout) {
-      environment_.writes.FinishAfterTimeout(*charge);
-    } else if (charge.has_value()) {
-      environment_.writes.Finish(*charge, outcome.result.apply_time);
-    }
-    if (outcome.failure != group::Failure::kNone) return Fail(Explain(outcome.failure));
-    if (outcome.result.error != kv::Error::kNone) return Fail(ToStatus(outcome.result.error));
-    has_written_ = true;
-    Written(std::move(outcome.result));
-  });
-}
-
-void Call::Written(kv::Result) {
   SYNOD_CHECK(false) << MethodName(method_);
 }
 

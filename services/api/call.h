@@ -156,8 +156,8 @@ class Call : public AdmittedCall {
   const Tokens& tokens() const { return *environment_.tokens; }
 
   // Runs Written once the request is applied here, or completes the call with the reason why not. A
-  // request that an alarm stands against is refused without being proposed. Expensive requests
-  // wait for their client's turn (write_queue.h).
+  // request that an alarm blocks is rejected without being proposed. A request may have
+  // to wait for its client's turn (write_scheduler.h).
   void Propose(kv::Request request);
   virtual void Written(kv::Result result);
   // Proposes without a look at the alarms: from any thread, for one who has passed them before.
@@ -206,8 +206,8 @@ class Call : public AdmittedCall {
   // Completes a write with a request ID under the NOSPACE alarm, without using the log: with its
   // stored result if it has executed, or else with the alarm's error. The view must be current.
   void ReplayWithoutSpace(kv::Request request);
-  // `charge` is set if the write scheduler started the request.
-  void ProposeNow(kv::Request request, const std::optional<WriteQueue::Charge>& charge);
+  void ProposeNow(kv::Request request, group::ProposeDone done);
+  void OnProposeOutcome(group::ProposeOutcome outcome);
   void Answer(const absl::Status& status, std::string message, HeaderList trailers = {});
   void PostRead();
   void ReleaseAnswer();
@@ -276,7 +276,7 @@ class UnaryCall : public Base {
 // Answers the method by calls of that type. The environment outlives them.
 template <class SomeCall>
 void Serve(const LoopEnvironment& environment, Method method, GrpcMethods& methods) {
-  methods[absl::StrCat("/", MethodName(method))] = [&environment, method](const GrpcStart& start) {
+  methods[etcd::InfoOf(method).path] = [&environment, method](const GrpcStart& start) {
     return std::make_unique<SomeCall>(environment, method, start);
   };
 }

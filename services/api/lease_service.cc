@@ -168,6 +168,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
 
   // A permission check that needs more seeks than this moves off the event loop.
   static constexpr int kMaxSeeksOnLoop = 8;
+  static constexpr uint64_t kChecksPerBatch = 64;
 
   // The progress of one renewal.
   struct Attempt {
@@ -209,15 +210,21 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   void CatchUp() {
     const uint64_t end = first_ + renewals_.size();
     if (next_unchecked_ == end || std::exchange(catching_up_, true)) return;
-    gate_.Await(Deadline(), [this, end](group::Failure failure) {
-      while (next_unchecked_ < end) {
-        const uint64_t number = next_unchecked_++;
-        failure == group::Failure::kNone ? Check({number, renewals_[number - first_].response.id()})
-                                         : OnAnswer(number, {failure, {}});
-      }
-      catching_up_ = false;
-      CatchUp();
-    });
+    gate_.Await(client(), Deadline(), [this, end](group::Failure read) { CheckUntil(end, read); });
+  }
+
+  // Continues the renewals before number `end`, whose linearizable read ended with `read`. Returns
+  // to the event loop between batches, so that a long backlog does not delay other clients.
+  void CheckUntil(uint64_t end, group::Failure read) {
+    const uint64_t batch_end = std::min(end, next_unchecked_ + kChecksPerBatch);
+    while (next_unchecked_ < batch_end) {
+      const uint64_t number = next_unchecked_++;
+      read == group::Failure::kNone ? Check({number, renewals_[number - first_].response.id()})
+                                    : OnAnswer(number, {read, {}});
+    }
+    if (batch_end < end) return loop_.Post([this, end, read] { CheckUntil(end, read); });
+    catching_up_ = false;
+    CatchUp();
   }
 
   // Returns false if the client's share of the request memory is used up.
@@ -330,9 +337,10 @@ void ServeLease(const LoopEnvironment& environment, GrpcMethods& methods) {
   Serve<LeaseRevokeCall>(environment, Method::kLeaseRevoke, methods);
   Serve<LeaseTimeToLiveCall>(environment, Method::kLeaseTimeToLive, methods);
   Serve<LeaseLeasesCall>(environment, Method::kLeaseLeases, methods);
-  methods["/etcdserverpb.Lease/LeaseKeepAlive"] = [&environment](const GrpcStart& start) {
-    return std::make_unique<LeaseKeepAliveCall>(environment, start);
-  };
+  methods[etcd::InfoOf(etcd::Method::kLeaseKeepAlive).path] =
+      [&environment](const GrpcStart& start) {
+        return std::make_unique<LeaseKeepAliveCall>(environment, start);
+      };
 }
 
 }  // namespace synod::api

@@ -6,10 +6,15 @@
 
 namespace synod::api {
 
-void ReadGate::Await(absl::Duration deadline, Done done) {
-  if (waiting_ >= kMaxWaiting) return done(group::Failure::kOverloaded);
-  ++waiting_;
-  arrived_.push_back({deadline, std::move(done)});
+void ReadGate::Await(const ClientId& client, absl::Duration deadline, Done done) {
+  if (uncharged_ < kMaxUnchargedReads) {
+    ++uncharged_;
+    arrived_.push_back({deadline, std::move(done), nullptr});
+  } else if (charged_.Acquire(client)) {
+    arrived_.push_back({deadline, std::move(done), std::make_unique<ClientId>(client)});
+  } else {
+    return done(group::Failure::kOverloaded);
+  }
   loop_->ScheduleFlush(this);
 }
 
@@ -41,8 +46,14 @@ void ReadGate::Answered(std::shared_ptr<Batch> batch, group::Failure failure) {
       batch->erase(rest, batch->end());
     }
   }
-  waiting_ -= batch->size();
-  for (Read& read : *batch) read.done(failure);
+  for (Read& read : *batch) {
+    if (read.charged != nullptr) {
+      charged_.Release(*read.charged);
+    } else {
+      --uncharged_;
+    }
+    read.done(failure);
+  }
 }
 
 }  // namespace synod::api

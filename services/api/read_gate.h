@@ -12,6 +12,8 @@
 
 #include "absl/functional/any_invocable.h"
 #include "absl/time/time.h"
+#include "common/client_id.h"
+#include "common/fair_share.h"
 #include "common/net/event_loop.h"
 #include "services/api/backend.h"
 #include "services/group/outcome.h"
@@ -23,12 +25,17 @@ class ReadGate final : public EventLoop::Handler {
   // Runs on the loop.
   using Done = absl::AnyInvocable<void(group::Failure)>;
 
+  // Limits on the waiting reads. The first ones are not charged to a client, which saves time.
+  static constexpr size_t kMaxUnchargedReads = 4 << 10;
+  static constexpr size_t kMaxChargedReads = 60 << 10;
+
   // Both outlive the gate.
   ReadGate(Backend* backend, EventLoop* loop) : backend_(backend), loop_(loop) {}
 
   // `done` runs once the backend's view shows every write acknowledged anywhere before this call,
-  // or with a failure: soon after `deadline` (the backend's clock), at once when too many wait.
-  void Await(absl::Duration deadline, Done done);
+  // or with a failure: soon after `deadline` (the backend's clock), or at once with kOverloaded if
+  // `client` has used up its share of the waiting reads.
+  void Await(const ClientId& client, absl::Duration deadline, Done done);
 
   void OnFlush() override;
 
@@ -36,9 +43,9 @@ class ReadGate final : public EventLoop::Handler {
   struct Read {
     absl::Duration deadline;
     Done done;
+    std::unique_ptr<ClientId> charged;  // The client whose share the read uses, if any.
   };
   using Batch = std::vector<Read>;
-  static constexpr size_t kMaxWaiting = 64 << 10;
 
   void Ask(std::shared_ptr<Batch> batch);
   void Answered(std::shared_ptr<Batch> batch, group::Failure failure);
@@ -46,7 +53,8 @@ class ReadGate final : public EventLoop::Handler {
   Backend* const backend_;
   EventLoop* const loop_;
   Batch arrived_;       // in this turn
-  size_t waiting_ = 0;  // these and those that the cluster was asked for
+  size_t uncharged_ = 0;
+  FairShare charged_{kMaxChargedReads};
 };
 
 }  // namespace synod::api

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "absl/strings/string_view.h"
+#include "common/etcd/methods.h"
 #include "google/protobuf/descriptor.h"
 #include "google/protobuf/descriptor.pb.h"
 #include "grpc/reflection/v1/reflection.pb.h"
@@ -136,7 +137,7 @@ class Conversation final : public GrpcCall {
 };
 
 template <class Request, class Response>
-void Serve(const char* path, GrpcMethods& methods) {
+void Serve(absl::string_view path, GrpcMethods& methods) {
   methods[path] = [&methods](const GrpcStart& start) {
     return std::make_unique<Conversation<Request, Response>>(start, methods);
   };
@@ -148,9 +149,9 @@ void ServeReflection(GrpcMethods& methods) {
   namespace v1 = grpc::reflection::v1;
   namespace v1alpha = grpc::reflection::v1alpha;
   Serve<v1::ServerReflectionRequest, v1::ServerReflectionResponse>(
-      "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", methods);
+      etcd::InfoOf(etcd::Method::kReflection).path, methods);
   Serve<v1alpha::ServerReflectionRequest, v1alpha::ServerReflectionResponse>(
-      "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", methods);
+      etcd::InfoOf(etcd::Method::kReflectionV1Alpha).path, methods);
 }
 
 }  // namespace synod::api

@@ -47,7 +47,8 @@ class SnapshotCall final : public AdmittedCall {
       return End(absl::UnimplementedError("synod: this member has no place to make backups in"));
     }
     if (!StartWork()) return;
-    gate_.Await(environment_.backend->Now() + kPatience, [this](group::Failure) { Reserve(); });
+    gate_.Await(client(), environment_.backend->Now() + kPatience,
+                [this](group::Failure) { Reserve(); });
   }
 
   // Only an authorized caller may take a slot or a place in the queue.
@@ -151,7 +152,7 @@ class SnapshotCall final : public AdmittedCall {
 }  // namespace
 
 void ServeSnapshot(const LoopEnvironment& environment, GrpcMethods& methods) {
-  methods["/etcdserverpb.Maintenance/Snapshot"] = [&environment](const GrpcStart& start) {
+  methods[etcd::InfoOf(etcd::Method::kSnapshot).path] = [&environment](const GrpcStart& start) {
     return std::make_unique<SnapshotCall>(environment, start);
   };
 }

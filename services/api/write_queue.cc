@@ -20,51 +20,62 @@ constexpr absl::Duration kMaxClientPause = absl::Seconds(3);
 
 }  // namespace
 
-bool WriteQueue::Add(Write write) {
+bool WriteQueue::Add(Write write, absl::Duration now) {
   if (!slots_.Acquire(write.charge.client)) return false;
   Account& account = accounts_[write.charge.client];
-  if (account.waiting.empty()) rotation_.push_back(&account);
   account.waiting.push_back(std::move(write));
+  RequestTurn(account, now);
   return true;
+}
+
+void WriteQueue::RequestTurn(Account& account, absl::Duration now) {
+  if (account.has_turn || !account.MayStart(now)) return;
+  account.has_turn = true;
+  turns_.Push(account.waiting.front().charge.client, &account);
+}
+
+bool WriteQueue::Account::MayStart(absl::Duration now) const {
+  return !waiting.empty() && paused_until <= now &&
+         cost_in_flight + waiting.front().charge.cost <= kMaxClientCostInFlight;
 }
 
 std::vector<WriteQueue::Write> WriteQueue::TakeReady(absl::Duration now) {
   std::vector<Write> ready;
-  for (auto turn = rotation_.begin(); turn != rotation_.end();) {
-    Account& account = **turn;
-    const Charge charge = account.waiting.front().charge;
-    if (now < account.paused_until ||
-        account.cost_in_flight + charge.cost > kMaxClientCostInFlight) {
-      ++turn;
-      continue;
+  while (next_ != nullptr || !turns_.empty()) {
+    if (next_ == nullptr) next_ = turns_.Pop();
+    Account& account = *next_;
+    // While it waited for its turn, the account may have been paused or lost writes to expiry.
+    if (account.MayStart(now)) {
+      const Charge charge = account.waiting.front().charge;
+      // Cheaper writes must not overtake this one, or it might never fit.
+      if (cost_in_flight_ + charge.cost > kMaxTotalCostInFlight) break;
+      cost_in_flight_ += charge.cost;
+      account.cost_in_flight += charge.cost;
+      slots_.Release(charge.client);
+      ready.push_back(std::move(account.waiting.front()));
+      account.waiting.pop_front();
     }
-    // Cheaper writes must not overtake this one, or it might never fit.
-    if (cost_in_flight_ + charge.cost > kMaxTotalCostInFlight) break;
-    cost_in_flight_ += charge.cost;
-    account.cost_in_flight += charge.cost;
-    slots_.Release(charge.client);
-    ready.push_back(std::move(account.waiting.front()));
-    account.waiting.pop_front();
-    if (!account.waiting.empty()) rotation_.push_back(&account);
-    turn = rotation_.erase(turn);
+    next_ = nullptr;
+    account.has_turn = false;
+    RequestTurn(account, now);
   }
   return ready;
 }
 
-std::vector<WriteQueue::Write> WriteQueue::TakeExpired(absl::Duration now) {
+std::vector<WriteQueue::Write> WriteQueue::Poll(absl::Duration now) {
   std::vector<Write> expired;
-  for (Account* account : rotation_) {
-    for (auto write = account->waiting.begin(); write != account->waiting.end();) {
+  for (auto& [client, account] : accounts_) {
+    for (auto write = account.waiting.begin(); write != account.waiting.end();) {
       if (write->deadline > now) {
         ++write;
         continue;
       }
-      slots_.Release(write->charge.client);
+      slots_.Release(client);
       expired.push_back(std::move(*write));
-      write = account->waiting.erase(write);
+      write = account.waiting.erase(write);
     }
+    RequestTurn(account, now);
   }
-  rotation_.remove_if([](const Account* account) { return account->waiting.empty(); });
   std::erase_if(accounts_, [now](const auto& entry) { return entry.second.IsIdle(now); });
   return expired;
 }
@@ -80,6 +91,7 @@ void WriteQueue::Finish(const Charge& charge, absl::Duration apply_time, absl::D
     account.paused_until =
         std::min(std::max(account.paused_until, now) + pause, now + kMaxClientPause);
   }
+  RequestTurn(account, now);
   if (account.IsIdle(now)) accounts_.erase(entry);
 }
 

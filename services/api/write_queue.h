@@ -4,7 +4,8 @@
 // Fairness therefore has to be enforced before proposing:
 //   1. A client's writes in flight cost at most kv::kMaxApplyCost together. A write of
 //      unpredictable cost has that maximum, so a client has one of those in flight at a time.
-//   2. All writes in flight cost at most four times as much. Waiting clients take turns.
+//   2. All writes in flight cost at most four times as much. Waiting clients take turns
+//      (FairQueue), so more connections or proxied names do not gain a principal more turns.
 //   3. When a write takes longer to apply than any estimate stands for, its client pauses for three
 //      times the excess. One client thus gets about a quarter of the applier through each member.
 //
@@ -23,6 +24,7 @@
 
 #include "absl/time/time.h"
 #include "common/client_id.h"
+#include "common/fair_queue.h"
 #include "common/fair_share.h"
 
 namespace synod::api {
@@ -47,14 +49,14 @@ class WriteQueue {
   explicit WriteQueue(size_t max_waiting) : slots_(max_waiting) {}
 
   // Returns false, and drops the write, if the client's share of the queue is full.
-  bool Add(Write write);
+  bool Add(Write write, absl::Duration now);
 
   // Removes and returns the writes that may start. Finish() must be called for each of them.
   std::vector<Write> TakeReady(absl::Duration now);
 
-  // Removes and returns the waiting writes whose deadline has passed, and forgets idle clients.
-  // Takes time proportional to the size of the queue.
-  std::vector<Write> TakeExpired(absl::Duration now);
+  // Removes and returns the waiting writes whose deadline has passed. Also ends the pauses that are
+  // over and forgets idle clients. Takes time proportional to the size of the queue.
+  std::vector<Write> Poll(absl::Duration now);
 
   // Reports that a write is no longer in flight.
   void Finish(const Charge& charge, absl::Duration apply_time, absl::Duration now);
@@ -64,18 +66,25 @@ class WriteQueue {
 
  private:
   struct Account {
+    // Whether the limits of this account allow its first waiting write to start.
+    bool MayStart(absl::Duration now) const;
     bool IsIdle(absl::Duration now) const {
-      return waiting.empty() && cost_in_flight == 0 && paused_until <= now;
+      return waiting.empty() && !has_turn && cost_in_flight == 0 && paused_until <= now;
     }
 
     std::list<Write> waiting;
     int64_t cost_in_flight = 0;
     absl::Duration paused_until = -absl::InfiniteDuration();
+    bool has_turn = false;  // It is in `turns_` or is `next_`.
   };
+
+  // Queues a turn for the account if it has none and may start a write.
+  void RequestTurn(Account& account, absl::Duration now);
 
   FairShare slots_;
   std::map<ClientId, Account> accounts_;
-  std::list<Account*> rotation_;  // the accounts with waiting writes; the front one is next
+  FairQueue<Account*> turns_;
+  Account* next_ = nullptr;  // Its turn has come, but the total in flight leaves no room yet.
   int64_t cost_in_flight_ = 0;
 };
 

@@ -17,16 +17,10 @@ constexpr absl::Duration kMaxTimeInFlight = absl::Seconds(3);
 }  // namespace
 
 WriteScheduler::WriteScheduler(Backend* backend)
-    : backend_(backend), queue_(kMaxWaitingWrites), thread_([this] { Run(); }) {
-  absl::MutexLock lock(&self_->mutex);
-  self_->scheduler = this;
-}
+    : backend_(backend), queue_(kMaxWaitingWrites), thread_([this] { Run(); }) {}
 
 WriteScheduler::~WriteScheduler() {
-  {
-    absl::MutexLock lock(&self_->mutex);
-    self_->scheduler = nullptr;
-  }
+  lifetime_.End();
   {
     absl::MutexLock lock(&mutex_);
     stopping_ = true;
@@ -35,38 +29,60 @@ WriteScheduler::~WriteScheduler() {
   thread_.join();
 }
 
+bool WriteScheduler::TryStartUnqueued(int64_t cost) {
+  if (cost > kMaxCheapCost) return false;
+  if (unqueued_cost_.fetch_add(cost, std::memory_order_relaxed) < kMaxUnqueuedCost) return true;
+  unqueued_cost_.fetch_sub(cost, std::memory_order_relaxed);
+  return false;
+}
+
 bool WriteScheduler::Submit(WriteQueue::Write write) {
   std::vector<WriteQueue::Write> ready;
   {
     absl::MutexLock lock(&mutex_);
-    if (!queue_.Add(std::move(write))) return false;
-    ready = queue_.TakeReady(backend_->Now());
+    const absl::Duration now = backend_->Now();
+    if (!queue_.Add(std::move(write), now)) return false;
+    ready = queue_.TakeReady(now);
     changed_.Signal();
   }
   for (const WriteQueue::Write& one : ready) one.start();
   return true;
 }
 
+void WriteScheduler::Finish(const WriteQueue::Charge& charge,
+                            const group::ProposeOutcome& outcome) {
+  if (outcome.failure != group::Failure::kTimeout)
+    return Release(charge, outcome.result.apply_time);
+  AfterApplierCatchesUp([this, charge](absl::Duration waited) { Release(charge, waited); });
+}
+
+void WriteScheduler::FinishUnqueued(int64_t cost, const group::ProposeOutcome& outcome) {
+  const auto release = [this, cost](absl::Duration) {
+    unqueued_cost_.fetch_sub(cost, std::memory_order_relaxed);
+  };
+  if (outcome.failure != group::Failure::kTimeout) return release(absl::ZeroDuration());
+  AfterApplierCatchesUp(release);
+}
+
 // Leaves the next start to the scheduler's thread. A start can fail at once and call Finish(), so
 // starting here could recurse through the whole queue.
-void WriteScheduler::Finish(const WriteQueue::Charge& charge, absl::Duration apply_time) {
+void WriteScheduler::Release(const WriteQueue::Charge& charge, absl::Duration apply_time) {
   absl::MutexLock lock(&mutex_);
   queue_.Finish(charge, apply_time, backend_->Now());
   if (!queue_.empty()) changed_.Signal();
 }
 
-void WriteScheduler::FinishAfterTimeout(const WriteQueue::Charge& charge) {
-  const absl::Duration timed_out = backend_->Now();
-  const auto finish = [self = self_, charge, timed_out](group::Failure failure) {
-    absl::MutexLock lock(&self->mutex);
-    if (self->scheduler == nullptr) return;
+void WriteScheduler::AfterApplierCatchesUp(std::function<void(absl::Duration)> release) {
+  const absl::Duration start = backend_->Now();
+  auto done = [this, alive = lifetime_.token(), release = std::move(release),
+               start](group::Failure failure) {
     // Other failures mean that the read waited for a quorum, not for the applier.
     const bool waited_for_applier =
         failure == group::Failure::kNone || failure == group::Failure::kTimeoutNotApplied;
-    const absl::Duration waited = self->scheduler->backend_->Now() - timed_out;
-    self->scheduler->Finish(charge, waited_for_applier ? waited : absl::ZeroDuration());
+    alive.RunIfAlive(
+        [&] { release(waited_for_applier ? backend_->Now() - start : absl::ZeroDuration()); });
   };
-  backend_->AwaitReadable(timed_out + kMaxTimeInFlight, finish);
+  backend_->AwaitReadable(start + kMaxTimeInFlight, std::move(done));
 }
 
 void WriteScheduler::Run() {
@@ -79,7 +95,7 @@ void WriteScheduler::Run() {
       if (stopping_) return;
       const absl::Duration now = backend_->Now();
       if (now >= next_expiry_scan) {
-        expired = queue_.TakeExpired(now);
+        expired = queue_.Poll(now);
         next_expiry_scan = now + kWritePollInterval;
       }
       ready = queue_.TakeReady(now);

@@ -1,18 +1,22 @@
-// Starts expensive writes when their WriteQueue allows it. Cheap writes do not pass through here,
-// so they never wait for more than the expensive writes that are in flight.
+// Decides when writes are proposed. A cheap write is proposed at once while few of them are in
+// flight. Every other write waits until its WriteQueue allows it, so no client can fill the queues
+// of the replication pipeline.
 //
 // Thread-safety: all methods may be called from any thread. Callbacks run without a lock, on the
 // scheduler's thread or on a thread that calls Submit().
 #ifndef SYNOD_SERVICES_API_WRITE_SCHEDULER_H_
 #define SYNOD_SERVICES_API_WRITE_SCHEDULER_H_
 
+#include <atomic>
+#include <cstddef>
 #include <cstdint>
-#include <memory>
+#include <functional>
 #include <thread>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
+#include "common/lifetime_guard.h"
 #include "common/steady_wait.h"
 #include "services/api/backend.h"
 #include "services/api/write_queue.h"
@@ -21,8 +25,10 @@ namespace synod::api {
 
 class WriteScheduler {
  public:
-  // Writes up to this cost (kv::EstimateApplyCost) are proposed without being scheduled.
+  // The highest cost (kv::EstimateApplyCost) of a cheap write.
   static constexpr int64_t kMaxCheapCost = 16;
+  // The total cost of the writes that may be in flight without having been queued.
+  static constexpr int64_t kMaxUnqueuedCost = 2048;
 
   // `backend` must outlive this object.
   explicit WriteScheduler(Backend* backend);
@@ -32,27 +38,30 @@ class WriteScheduler {
   // Precondition: every submitted write has expired or finished.
   ~WriteScheduler();
 
+  // Returns true if a write of this cost may be proposed at once. FinishUnqueued() must then be
+  // called for it. Takes no lock.
+  bool TryStartUnqueued(int64_t cost);
+
   // Calls `write.start` when it is the write's turn, or `write.expire` if its deadline passes
   // first. Returns false, and calls neither, if the client's share of the queue is full.
   bool Submit(WriteQueue::Write write);
 
-  // One of these must be called for each write that was started. A write that timed out may still
+  // Report the outcome of a write that was started. A write that timed out may still
   // be in the log, so it stays in flight until a linearizable read has completed. Otherwise short
   // deadlines would let a client fill the log with slow writes.
-  void Finish(const WriteQueue::Charge& charge, absl::Duration apply_time);
-  void FinishAfterTimeout(const WriteQueue::Charge& charge);
+  void Finish(const WriteQueue::Charge& charge, const group::ProposeOutcome& outcome);
+  void FinishUnqueued(int64_t cost, const group::ProposeOutcome& outcome);
 
  private:
-  // Lets a linearizable read complete after the scheduler has been destroyed.
-  struct WeakRef {
-    absl::Mutex mutex;
-    WriteScheduler* scheduler ABSL_GUARDED_BY(mutex) = nullptr;
-  };
-
+  void Release(const WriteQueue::Charge& charge, absl::Duration apply_time);
+  // Calls `release` with the time spent waiting for the applier, once a linearizable read has
+  // completed. Does not call it if the scheduler has been destroyed by then.
+  void AfterApplierCatchesUp(std::function<void(absl::Duration)> release);
   void Run();
 
   Backend* const backend_;
-  const std::shared_ptr<WeakRef> self_ = std::make_shared<WeakRef>();
+  LifetimeGuard lifetime_;
+  std::atomic<int64_t> unqueued_cost_{0};
   absl::Mutex mutex_;
   SteadyCondVar changed_;
   WriteQueue queue_ ABSL_GUARDED_BY(mutex_);

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/etcd/methods.h"
 #include "services/api/error_table.h"
 
 namespace synod::api {
@@ -42,10 +43,10 @@ HealthService::HealthService(std::set<std::string> services)
       }()) {}
 
 void HealthService::Serve(GrpcMethods& methods) {
-  methods["/grpc.health.v1.Health/Check"] = [this](const GrpcStart& start) {
+  methods[etcd::InfoOf(etcd::Method::kHealthCheck).path] = [this](const GrpcStart& start) {
     return std::make_unique<Check>(start, this);
   };
-  methods["/grpc.health.v1.Health/Watch"] = [this](const GrpcStart& start) {
+  methods[etcd::InfoOf(etcd::Method::kHealthWatch).path] = [this](const GrpcStart& start) {
     return std::make_unique<Watch>(start, this);
   };
 }

@@ -35,5 +35,5 @@ synod_test(election_service_test SOURCES election_service_test.cc
   DEPS synod::api_test_node synod::test_support)
 synod_test(range_stream_test SOURCES range_stream_test.cc DEPS synod::api_test_node)
 synod_test(change_waits_test SOURCES change_waits_test.cc DEPS synod::api_test_node)
-synod_test(write_queue_test SOURCES write_queue_test.cc write_scheduler_test.cc
+synod_test(write_queue_test SOURCES read_gate_test.cc write_queue_test.cc write_scheduler_test.cc
   DEPS synod::api_test_node)

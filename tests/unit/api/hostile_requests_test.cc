@@ -85,6 +85,31 @@ TEST_F(HostileRequestsTest, AnAnonymousCallIsRejectedBeforeItsMessageIsRead) {
   EXPECT_EQ(client.AwaitStatus(client.StartJson(Method::kTxn, "not JSON")), kNoUserError);
 }
 
+TEST_F(HostileRequestsTest, ACallThatWaitsForAdmissionBuffersAtMostOneMessage) {
+  options_.max_request_bytes = 1 << 10;
+  options_.request_timeout = absl::Minutes(5);
+  ServeWithAuth();
+  node_.Stall(true);
+  RawClient client = Connect();
+  const int32_t id = client.Start(Method::kPut, std::string(1 << 20, '\0'), /*end=*/false);
+  EXPECT_EQ(client.AwaitStatus(id), "8 etcdserver: too many requests");
+  node_.Stall(false);
+}
+
+TEST_F(HostileRequestsTest, AWriteWithoutPermissionIsNotProposed) {
+  Change(kv::AddUser{"nobody", "hash"});
+  ServeWithAuth();
+  etcdserverpb::DeleteRangeRequest request;
+  request.set_key("k");
+  RawClient client = Connect("nobody");
+  EXPECT_EQ(client.AwaitStatus(client.Start(Method::kDeleteRange, GrpcFrame(request))),
+            kDeniedError);
+  EXPECT_EQ(node_.last_header().asker.user, "");
+
+  ChangeElsewhere(kv::GrantRole{"nobody", "all"});
+  EXPECT_EQ(client.AwaitStatus(client.Start(Method::kDeleteRange, GrpcFrame(request))), "OK");
+}
+
 TEST_F(HostileRequestsTest, AStreamOfHighlyCompressedMessagesIsEnded) {
   Serve();
   RawClient client = Connect();

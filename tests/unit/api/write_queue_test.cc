@@ -10,14 +10,20 @@
 namespace synod::api {
 namespace {
 
+using ::testing::AllOf;
+using ::testing::Contains;
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 using ::testing::SizeIs;
+using ::testing::UnorderedElementsAre;
 
 class WriteQueueTest : public ::testing::Test {
  protected:
   bool Add(uint64_t principal, int64_t cost = kv::kMaxApplyCost) {
-    return queue_.Add({.charge = {ClientId{principal}, cost}, .deadline = now_ + kTimeout});
+    return Add(ClientId{principal}, cost);
+  }
+  bool Add(const ClientId& client, int64_t cost = kv::kMaxApplyCost) {
+    return queue_.Add({.charge = {client, cost}, .deadline = now_ + kTimeout}, now_);
   }
   void Finish(uint64_t principal, absl::Duration apply_time = absl::Milliseconds(1),
               int64_t cost = kv::kMaxApplyCost) {
@@ -26,6 +32,7 @@ class WriteQueueTest : public ::testing::Test {
   // Returns the principals of the writes that start now.
   std::vector<uint64_t> Start() {
     std::vector<uint64_t> principals;
+    queue_.Poll(now_);
     for (const auto& write : queue_.TakeReady(now_)) {
       principals.push_back(write.charge.client.principal);
     }
@@ -43,7 +50,7 @@ TEST_F(WriteQueueTest, LimitsTheCostThatAClientHasInFlight) {
     Add(1);
     Add(2, kv::kMaxApplyCost / 3);
   }
-  EXPECT_THAT(Start(), ElementsAre(1, 2, 2, 2));
+  EXPECT_THAT(Start(), UnorderedElementsAre(1, 2, 2, 2));
   EXPECT_THAT(Start(), IsEmpty());
   Add(3);
   EXPECT_THAT(Start(), ElementsAre(3));
@@ -52,21 +59,40 @@ TEST_F(WriteQueueTest, LimitsTheCostThatAClientHasInFlight) {
 }
 
 TEST_F(WriteQueueTest, ClientsTakeTurnsWhenTheTotalIsReached) {
-  for (uint64_t principal = 1; principal <= 6; ++principal) {
+  for (uint64_t principal = 1; principal <= 4; ++principal) {
     Add(principal);
     Add(principal);
   }
-  EXPECT_THAT(Start(), ElementsAre(1, 2, 3, 4));
+  EXPECT_THAT(Start(), UnorderedElementsAre(1, 2, 3, 4));
+  Add(5);
+  Add(6);
+  EXPECT_THAT(Start(), IsEmpty());
   for (uint64_t principal = 1; principal <= 3; ++principal) Finish(principal);
-  EXPECT_THAT(Start(), ElementsAre(5, 6, 1));
+  EXPECT_THAT(Start(), AllOf(SizeIs(3), Contains(5), Contains(6)));
+}
+
+TEST_F(WriteQueueTest, InventedClientNamesGainNoTurns) {
+  const auto invented = [](uint64_t name) { return ClientId{1, 1, name, name}; };
+  for (uint64_t name = 1; name <= 4; ++name) Add(invented(name));
+  EXPECT_THAT(Start(), SizeIs(4));
+  for (uint64_t name = 5; name <= 40; ++name) {
+    Add(invented(name));
+    if (name == 20) Add(2);
+  }
+  for (uint64_t name = 1; name <= 2; ++name) {
+    queue_.Finish({invented(name), kv::kMaxApplyCost}, absl::ZeroDuration(), now_);
+  }
+  EXPECT_THAT(Start(), UnorderedElementsAre(1, 2));
 }
 
 TEST_F(WriteQueueTest, CheaperWritesDoNotStarveAnExpensiveOne) {
   for (uint64_t principal = 1; principal <= 3; ++principal) Add(principal);
   Add(4, 100);
+  EXPECT_THAT(Start(), SizeIs(4));
   Add(5);
+  EXPECT_THAT(Start(), IsEmpty());
   Add(4, 100);
-  EXPECT_THAT(Start(), ElementsAre(1, 2, 3, 4));
+  EXPECT_THAT(Start(), IsEmpty());
   Finish(4, absl::ZeroDuration(), 100);
   EXPECT_THAT(Start(), ElementsAre(5));
 }
@@ -86,12 +112,12 @@ TEST_F(WriteQueueTest, PausesOnlyTheClientOfASlowWrite) {
 TEST_F(WriteQueueTest, ExpiresWaitingWritesAndForgetsIdleClients) {
   for (int i = 0; i < 3; ++i) Add(1);
   Start();
-  EXPECT_THAT(queue_.TakeExpired(now_), IsEmpty());
+  EXPECT_THAT(queue_.Poll(now_), IsEmpty());
   now_ += kTimeout;
-  EXPECT_THAT(queue_.TakeExpired(now_), SizeIs(2));
+  EXPECT_THAT(queue_.Poll(now_), SizeIs(2));
   Finish(1, absl::Hours(1));
   EXPECT_FALSE(queue_.empty());
-  queue_.TakeExpired(now_ + absl::Seconds(3));
+  queue_.Poll(now_ + absl::Seconds(3));
   EXPECT_TRUE(queue_.empty());
 }
 

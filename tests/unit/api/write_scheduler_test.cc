@@ -23,12 +23,28 @@ TEST(WriteSchedulerTest, WriteThatTimedOutIsInFlightUntilTheApplierCatchesUp) {
   first_started.WaitForNotification();
 
   node.Stall(true);
-  scheduler.FinishAfterTimeout(charge);
+  scheduler.Finish(charge, {group::Failure::kTimeout, {}});
   ASSERT_TRUE(node.AwaitStalled(1));
   EXPECT_FALSE(second_started.HasBeenNotified());
   node.Stall(false);
   second_started.WaitForNotification();
-  scheduler.Finish(charge, absl::ZeroDuration());
+  scheduler.Finish(charge, {});
+}
+
+TEST(WriteSchedulerTest, LimitsTheCostOfUnqueuedWrites) {
+  TestNode node;
+  WriteScheduler scheduler(&node);
+  EXPECT_FALSE(scheduler.TryStartUnqueued(WriteScheduler::kMaxCheapCost + 1));
+  for (int i = 0; i < WriteScheduler::kMaxUnqueuedCost; ++i) {
+    ASSERT_TRUE(scheduler.TryStartUnqueued(1));
+  }
+  EXPECT_FALSE(scheduler.TryStartUnqueued(1));
+
+  node.Stall(true);
+  scheduler.FinishUnqueued(1, {group::Failure::kTimeout, {}});
+  EXPECT_FALSE(scheduler.TryStartUnqueued(1)) << "a write that timed out may still be in the log";
+  scheduler.FinishUnqueued(1, {});
+  EXPECT_TRUE(scheduler.TryStartUnqueued(1));
 }
 
 }  // namespace
