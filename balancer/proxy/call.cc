@@ -68,6 +68,10 @@ void Call::CheckStall(absl::Duration limit) {
 }
 
 void Call::StartAttempt() {
+  if (retry_.maybe_executed() && route_.view->cluster_uuid != worker_->router.view().cluster_uuid) {
+    // The new cluster has never seen the request ID, so it would execute the call again.
+    return Reply(absl::StatusCode::kUnavailable, Explain(last_failure_));
+  }
   route_ = retry_.Pick(worker_->router, request_headers_.Get(":path"), worker_->loop.now());
   if (route_.backend == nullptr) {
     return Reply(
@@ -170,8 +174,8 @@ void Call::AttemptFailed(FailedAttempt failed, const std::string& why) {
       absl::StatusCode::kAborted,
       Explain(absl::StrCat(why, " after ",
                            absl::FormatDuration(absl::Trunc(failed.at_dead, absl::Milliseconds(1))),
-                           " of work on this read, which may have been the reason, so "
-                           "that no other backend is asked"),
+                           " of work on this read; it may have caused the failure and was not "
+                           "retried"),
               "read less at a time, in pages"));
 }
 

@@ -31,5 +31,25 @@ TEST(ProxyClusterUuidTest, RequestsNameTheServedClusterAndEndWhenItChanges) {
               ::testing::HasSubstr("no longer serves this cluster"));
 }
 
+TEST(ProxyClusterUuidTest, ACallInFlightIsNotReplayedInAnotherCluster) {
+  test::RawListener old_member;
+  test::RawListener new_member;
+  TestProxy proxy({old_member.address()}, {}, kCluster);
+  proxy.SetCluster("first", {old_member.address()});
+  const auto client = Settle(proxy);
+  const int32_t id = client->Request(
+      GrpcRequest("/etcdserverpb.KV/Put", {{"synod-request-id", "1/x"}}), std::string(5, '\0'));
+  client->Step(0);
+  const auto backend = old_member.Accept();
+  ASSERT_NE(backend, nullptr);
+  ASSERT_TRUE(
+      test::RunUntil({client.get(), backend.get()}, [&] { return backend->stream(1).ended; }));
+
+  proxy.SetCluster("second", {new_member.address()});
+  ASSERT_TRUE(test::RunUntil({client.get()}, [&] { return client->stream(id).ended; }));
+  EXPECT_THAT(client->stream(id).Header("grpc-message"),
+              ::testing::HasSubstr("no longer serves this cluster"));
+}
+
 }  // namespace
 }  // namespace synod::balancer

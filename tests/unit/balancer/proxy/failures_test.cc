@@ -226,7 +226,7 @@ TEST_F(FailuresTest, AReadThatMayHaveKilledItsBackendIsNotGivenToTheNext) {
   ASSERT_TRUE(RunUntil({client_.get(), backend_.get()}, [&] { return client_->stream(1).ended; }));
   EXPECT_EQ(client_->stream(1).Header("grpc-status"), "10") << "ABORTED";
   EXPECT_THAT(client_->stream(1).Header("grpc-message"),
-              HasSubstr("of work on this read, which may have been the reason"));
+              HasSubstr("of work on this read; it may have caused the failure"));
   EXPECT_EQ(other_listener_->Accept({}, absl::Milliseconds(50)), nullptr);
 }
 
