@@ -63,17 +63,7 @@ bool SparesLeader(absl::string_view path) {
 
 MethodClass ClassifyMethod(absl::string_view path) {
   const etcd::MethodInfo* const method = etcd::FindMethod(path);
-  switch (method == nullptr ? etcd::MethodKind::kWrite : method->kind) {
-    case etcd::MethodKind::kRead:
-      return MethodClass::kRead;
-    case etcd::MethodKind::kStream:
-      return MethodClass::kStream;
-    case etcd::MethodKind::kMember:
-      return MethodClass::kMember;
-    case etcd::MethodKind::kWrite:
-      break;
-  }
-  return MethodClass::kWrite;
+  return method == nullptr ? MethodClass::kWrite : method->kind;
 }
 
 Router::Router(std::shared_ptr<const View> view, uint64_t seed) : random_(seed) {

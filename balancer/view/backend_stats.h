@@ -17,12 +17,13 @@
 #include "absl/time/time.h"
 #include "balancer/view/peak_ewma.h"
 #include "balancer/view/sharded_counter.h"
+#include "common/etcd/methods.h"
 
 namespace synod::balancer {
 
 // Latency of a put says nothing about a get: one estimate each. Streams have no latency, and what
 // they hold open says nothing about calls.
-enum class MethodClass : uint8_t { kRead, kWrite, kStream, kMember };
+using MethodClass = etcd::MethodKind;
 inline constexpr int kMethodClasses = 4;
 
 struct ClassStats {
