@@ -8,6 +8,7 @@
 #include <memory>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
 #include "common/clock.h"
@@ -50,6 +51,9 @@ class HttpExchange {
       if (read.kind != IoResult::kClosed) continue;
       const size_t body = response.find("\r\n\r\n");
       if (body == std::string::npos) return absl::UnavailableError(read.error);
+      const absl::string_view status_line =
+          absl::string_view(response).substr(0, response.find('\r'));
+      if (!absl::StrContains(status_line, " 200")) return absl::UnavailableError(status_line);
       return response.substr(body + 4);
     }
     return absl::UnavailableError("the response is too large");
