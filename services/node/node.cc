@@ -68,6 +68,12 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
     // With patience of its own: a large log or snapshot may have taken minutes to be read.
     auto running = AskRunningCluster(
         options, AskOverNetwork(clock, endings.told_to_stop, client_tls), (*data)->cluster_uuid());
+    if (absl::IsUnavailable(running.status())) {
+      return absl::UnavailableError(absl::StrCat(
+          "this member has no state and must fetch it, but ", running.status().message(),
+          "; if the membership has changed, list the current members in --initial-cluster and set "
+          "--initial-cluster-state=existing"));
+    }
     if (!running.ok()) return running.status();
     if (running->cluster != self->cluster || running->self != self->self) {
       return absl::FailedPreconditionError(

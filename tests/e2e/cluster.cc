@@ -6,6 +6,7 @@
 #include <filesystem>
 #include <set>
 
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
@@ -228,6 +229,15 @@ void Cluster::SetDnsFailing(bool failing) const {
   } else {
     std::filesystem::remove(PathOf("dns-fails"));
   }
+}
+
+void Cluster::UpdateStaleFlags(int number) {
+  Node& node = nodes_.at(number - 1);
+  for (const int other : members()) {
+    if (other != number && absl::StrContains(node.initial_cluster, peer_url(other))) return;
+  }
+  node.initial_cluster = InitialCluster();
+  node.joins = true;
 }
 
 void Cluster::StartNode(int number) {

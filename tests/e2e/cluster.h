@@ -85,6 +85,9 @@ class Cluster {
   std::string LogOf(int node) const;
   testing::Process& process(int node) { return *nodes_.at(node - 1).process; }
 
+  // Makes the node start with the current members in --initial-cluster if that flag lists none of
+  // the others any longer. A node needs one of them to find its cluster after losing its state.
+  void UpdateStaleFlags(int node);
   void StartNode(int node);
   void KillNode(int node);
   // Tells all that run to stop (SIGTERM); the test fails unless each ends with success.

@@ -130,6 +130,7 @@ class Scenario {
     cluster_.KillNode(node);
     std::filesystem::remove_all(cluster_.data_dir(node) + "/state");
     std::filesystem::remove_all(cluster_.data_dir(node) + "/state-2");
+    cluster_.UpdateStaleFlags(node);
     Start(node);
   }
 
