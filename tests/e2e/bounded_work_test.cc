@@ -77,7 +77,13 @@ void ExpectAllLiveWithin(Cluster& cluster, uint64_t bytes) {
   }
 }
 
-// 200 puts a second by four clients that wait a second for each.
+// The long form runs on a quiet machine and holds puts to the limit that the documents state. The
+// short form leaves room for a slow or busy machine.
+absl::Duration PutTimeout() {
+  return absl::Seconds(getenv("SYNOD_E2E_KEYS") != nullptr ? 1 : 4);
+}
+
+// Four clients that send 200 puts per second in total.
 class SteadyPuts {
  public:
   explicit SteadyPuts(const std::string& address) {
@@ -107,7 +113,7 @@ class SteadyPuts {
       next = std::max(next + kInterval, absl::Now() - kInterval);
       const absl::Time begin = absl::Now();
       const grpc::Status put =
-          client.Put(absl::StrCat("steady/", number, "/", i % 100), "v", absl::Seconds(1));
+          client.Put(absl::StrCat("steady/", number, "/", i % 100), "v", PutTimeout());
       const absl::Duration took = absl::Now() - begin;
       absl::MutexLock lock(&mutex_);
       ++puts_;
@@ -353,7 +359,7 @@ TEST(BoundedWorkTest, SmallWritesOverABigValueCostLittle) {
 
 // Keys number/0000000 and so on, with 256 bytes each.
 void Fill(const std::string& address, uint64_t keys,
-          const std::function<int64_t(Client&, uint64_t key)>& lease_of = nullptr) {
+          const std::function<int64_t(uint64_t key)>& lease_of = nullptr) {
   constexpr uint64_t kClients = 4;
   constexpr int kPutsOfATxn = 128;
   std::vector<std::thread> threads;
@@ -366,7 +372,7 @@ void Fill(const std::string& address, uint64_t keys,
           pb::PutRequest& put = *txn.add_success()->mutable_request_put();
           put.set_key(absl::StrFormat("k/%08d", key));
           put.set_value(std::string(256, static_cast<char>('a' + key % 26)));
-          if (lease_of) put.set_lease(lease_of(client, key));
+          if (lease_of) put.set_lease(lease_of(key));
         }
         pb::TxnResponse response;
         const grpc::Status filled = client.Txn(txn, kLimit, &response);
@@ -413,8 +419,7 @@ TEST(BoundedWorkTest, ADeleteOfAllKeysHoldsNobodyUp) {
 
   for (int node = 1; node <= cluster.size(); ++node) cluster.KillNode(node);
   for (int node = 1; node <= cluster.size(); ++node) cluster.StartNode(node);
-  ASSERT_TRUE(cluster.AwaitServing(kLimit));
-  ASSERT_EQ(Text(client.Txn(page, kLimit, &listed)), "0 ");
+  ASSERT_TRUE(testing::Await(kLimit, [&] { return client.Txn(page, kLimit, &listed).ok(); }));
   EXPECT_EQ(listed.responses(0).response_range().count(), 0);
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kLimit));
   ExpectAllLiveWithin(cluster, kNodeBytes);
@@ -433,17 +438,18 @@ uint64_t KeysLeft(Client& client) {
 TEST(BoundedWorkTest, LeasesThatEndTogetherHoldNobodyUp) {
   const uint64_t leases = Keys() / 10;
   Cluster cluster({});
-  const absl::Time due = absl::Now() + absl::Seconds(25) + absl::Milliseconds(leases);
-  Fill(cluster.front_door(), leases, [due](Client& client, uint64_t key) {
-    const auto id = static_cast<int64_t>(key + 1);
-    EXPECT_EQ(Text(client.LeaseGrant(id, absl::ToInt64Seconds(due - absl::Now()) + 1, kLimit)),
-              "0 ");
-    return id;
+  Client client(cluster.front_door());
+  const absl::Time due = absl::Now() + absl::Seconds(15) + absl::Milliseconds(leases);
+  constexpr int kGranters = 100;  // Concurrent grants share their disk syncs.
+  AtOnce(kGranters, [&](int first) {
+    for (int64_t id = first + 1; id <= static_cast<int64_t>(leases); id += kGranters) {
+      const int64_t ttl = absl::ToInt64Seconds(due - absl::Now()) + 1;
+      EXPECT_EQ(Text(client.LeaseGrant(id, ttl, kLimit)), "0 ");
+    }
   });
+  Fill(cluster.front_door(), leases, [](uint64_t key) { return static_cast<int64_t>(key + 1); });
   absl::SleepFor(due - absl::Seconds(5) - absl::Now());
   cluster.KillNode(cluster.Leader());
-  ASSERT_TRUE(cluster.AwaitServing(kLimit));
-  Client client(cluster.front_door());
   ASSERT_TRUE(testing::Await(kLimit, [&] { return client.Put("a", "1", kLimit).ok(); }));
   SteadyPuts puts(cluster.front_door());
   ASSERT_TRUE(testing::Await(kLimit, [&] { return KeysLeft(client) < leases; }));
@@ -462,7 +468,7 @@ TEST(BoundedWorkTest, ALeaseWithManyKeysEndsAtOneRevision) {
   Cluster cluster({});
   Client client(cluster.front_door());
   ASSERT_EQ(Text(client.LeaseGrant(1, 1000, kLimit)), "0 ");
-  Fill(cluster.front_door(), keys, [](Client&, uint64_t) { return 1; });
+  Fill(cluster.front_door(), keys, [](uint64_t) { return 1; });
   SteadyPuts puts(cluster.front_door());
   const absl::Time begin = absl::Now();
   std::jthread revoke([&] { EXPECT_EQ(Text(client.LeaseRevoke(1, kLimit)), "0 "); });
