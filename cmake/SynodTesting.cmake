@@ -16,11 +16,25 @@ target_compile_options(synod_test_main PRIVATE ${SYNOD_TEST_OPTIONS})
 target_link_libraries(synod_test_main PUBLIC GTest::gmock)
 target_precompile_headers(synod_test_main PRIVATE ${CMAKE_SOURCE_DIR}/tests/support/precompiled.h)
 
-# Compiles TARGET without optimization and with the precompiled headers.
+# This target exists only to own a precompiled header.
+file(CONFIGURE OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/empty.cc CONTENT "")
+add_library(synod_etcd_headers OBJECT ${CMAKE_CURRENT_BINARY_DIR}/empty.cc)
+target_compile_options(synod_etcd_headers PRIVATE ${SYNOD_TEST_OPTIONS})
+target_include_directories(synod_etcd_headers PRIVATE ${CMAKE_SOURCE_DIR})
+target_link_libraries(synod_etcd_headers PRIVATE GTest::gmock synod::stubs)
+target_precompile_headers(synod_etcd_headers PRIVATE
+  ${CMAKE_SOURCE_DIR}/tests/support/precompiled_etcd.h)
+
+# Compiles TARGET without optimization and with the precompiled header that suits its dependencies.
 function(synod_compile_as_test target)
   target_compile_options(${target} PRIVATE ${SYNOD_TEST_OPTIONS})
   target_link_libraries(${target} PRIVATE GTest::gmock)
-  target_precompile_headers(${target} REUSE_FROM synod_test_main)
+  get_target_property(dependencies ${target} LINK_LIBRARIES)
+  if(dependencies MATCHES "synod::(stubs|api_test_node|e2e_support|clients_support)")
+    target_precompile_headers(${target} REUSE_FROM synod_etcd_headers)
+  else()
+    target_precompile_headers(${target} REUSE_FROM synod_test_main)
+  endif()
 endfunction()
 
 # synod_test_library(NAME SOURCES a.cc ... [DEPS ...] [PRIVATE_DEPS ...])
@@ -59,9 +73,9 @@ endfunction()
 function(synod_test name)
   cmake_parse_arguments(ARG "" "TIMEOUT" "SOURCES;DEPS;ARGS;LABELS" ${ARGN})
   add_executable(${name} ${ARG_SOURCES})
-  synod_compile_as_test(${name})
   target_include_directories(${name} PRIVATE ${CMAKE_SOURCE_DIR})
   target_link_libraries(${name} PRIVATE ${ARG_DEPS} synod_test_main)
+  synod_compile_as_test(${name})
   set_target_properties(${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
   synod_command_test(${name}
     COMMAND ${name} ${ARG_ARGS} LABELS ${ARG_LABELS} TIMEOUT ${ARG_TIMEOUT})

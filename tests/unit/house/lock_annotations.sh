@@ -8,6 +8,15 @@ generated=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 
 headers=$(grep -rlE 'ABSL_(GUARDED_BY|[A-Z_]+LOCKS_REQUIRED)' --include='*.h' common services balancer)
-grep -rlF -e MutexLock -f <(echo "$headers") --include='*.cc' common services balancer |
+sources=$(grep -rlF -e MutexLock -f <(echo "$headers") --include='*.cc' common services balancer)
+
+# One translation unit per component, because most of the time goes to parsing shared headers.
+units=$(mktemp -d)
+trap 'rm -r "$units"' EXIT
+for source in $sources; do
+  component=$(dirname "$source" | cut -d/ -f1-2 | tr / _)
+  echo "#include \"$source\"" >> "$units/$component.cc"
+done
+find "$units" -name '*.cc' |
   xargs -P "$(nproc)" -n 1 clang++-16 -fsyntax-only -std=c++20 -I. -isystem "$generated" \
     -Wthread-safety -Werror=thread-safety
