@@ -5,7 +5,7 @@
 #
 # Two numbers bound the jobs: the cores, and 1.5 GB of free memory for each, which is what the
 # heaviest files that include gRPC take. SYNOD_JOBS overrides both. SYNOD_WERROR=ON makes
-# compiler warnings errors in this build directory from now on, as tests/run.sh does.
+# compiler warnings errors in this build directory from now on, as .ci/run does.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

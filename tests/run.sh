@@ -29,7 +29,6 @@ case ${tier:-$implied_tier} in
 esac
 
 deploy/packages.sh test
-export SYNOD_WERROR=ON
 deploy/build.sh release build.ninja
 
 # Every test has a build target of the same name (cmake/SynodTesting.cmake).
