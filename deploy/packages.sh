@@ -20,7 +20,7 @@ build_packages=(
   "protobuf-compiler           generates the messages of protos/"
   "protobuf-compiler-grpc      generates the services of protos/"
   "libprotobuf-dev             runtime of the messages"
-  "libgrpc++-dev               client API, peer links, admin and control plane"
+  "libgrpc++-dev               synodctl, and the balancer's control plane and admin service"
   "libabsl-dev                 Status, strings, time, hash maps, mutexes with annotations"
   "librocksdb-dev              the state engine: snapshots by hard link, no stop for defragmentation"
   "libssl-dev                  TLS, and SHA-1 of what makes a cluster id"

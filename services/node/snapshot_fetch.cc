@@ -113,7 +113,7 @@ absl::Status SnapshotFetch::Call(peers::Callee sender, const peers::SnapshotRequ
   });
   if (!stalled) return status;
   return absl::DeadlineExceededError(
-      absl::StrCat("nothing has come for ", absl::FormatDuration(kPatience)));
+      absl::StrCat("no snapshot data received for ", absl::FormatDuration(kPatience)));
 }
 
 absl::StatusOr<Slot> SnapshotFetch::Install() {

@@ -50,10 +50,9 @@ paxos::v1::Hello MakeHello(const PeerTransportOptions& options, NodeId to) {
 
 absl::Status CheckProtocolVersion(NodeId self, uint32_t version) {
   if (version == kPeerProtocolVersion) return absl::OkStatus();
-  return absl::FailedPreconditionError(
-      absl::StrCat("node ", absl::Hex(self.value()), " speaks version ", kPeerProtocolVersion,
-                   " of the peer protocol, its caller version ", version,
-                   ": run the newer of their releases on both"));
+  return absl::FailedPreconditionError(absl::StrCat(
+      "peer protocol mismatch: node ", absl::Hex(self.value()), " uses version ",
+      kPeerProtocolVersion, " and its peer uses version ", version, "; upgrade the older member"));
 }
 
 absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::Hello& hello) {

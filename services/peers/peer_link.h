@@ -48,7 +48,7 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
 
   // Queues the message, or drops it when there is no connection or the queue is full.
   void Send(paxos::Message message);
-  // Has the queued messages written at the end of the loop's turn.
+  // Schedules the queued messages to be written at the end of the loop iteration.
   void Flush();
 
   // Stops dialing and reporting, because the peer is no longer a member. The connection stays open

@@ -11,9 +11,9 @@
 //     first. A write in an unknown session is rejected.
 //
 // Invariants:
-//   1. When the table is full, the largest account loses entries. Every account keeps its newest
-//      DedupLimits::guaranteed_entries request IDs. Accounts of deleted users go first and have no
-//      guarantee.
+//   1. When the table is full, the largest account loses entries. Every account keeps the
+//      DedupLimits::guaranteed_entries request IDs with the highest revisions. Accounts of deleted
+//      users go first and have no guarantee.
 //   2. Fewer than half of the guaranteed entries of an account have the current revision in their
 //      IDs. If writes that change no key would break this, the store advances by an empty revision.
 //   3. Therefore the horizon stays below the revision of the principal's latest write, whatever

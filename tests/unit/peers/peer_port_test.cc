@@ -115,9 +115,8 @@ TEST_F(PeerPortTest, ExecutesNoRequestBeforeTheHandshake) {
 
 TEST_F(PeerPortTest, RejectsAnotherProtocolVersionAndNamesBoth) {
   const absl::Status expected = absl::FailedPreconditionError(
-      absl::StrCat("node 2 speaks version ", kPeerProtocolVersion,
-                   " of the peer protocol, its caller version 3: run the newer of their releases "
-                   "on both"));
+      absl::StrCat("peer protocol mismatch: node 2 uses version ", kPeerProtocolVersion,
+                   " and its peer uses version 3; upgrade the older member"));
   paxos::v1::Envelope hello = Hello();
   hello.mutable_hello()->set_protocol_version(3);
   EXPECT_EQ(AwaitStatus(Open(kExchangePath, GrpcFrame(hello))), expected);
