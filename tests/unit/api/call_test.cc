@@ -43,14 +43,14 @@ TEST_F(CallTest, FailuresOfTheNodeAreUnavailableWithTheReason) {
 TEST_F(CallTest, AnswersWithinItsOwnTimeout) {
   served.node.Stall(true);
   EXPECT_EQ(Text(Put("a", "1")), "14 etcdserver: request timed out");
-  EXPECT_LE(served.node.last_budget(), absl::Milliseconds(300));
+  EXPECT_LE(served.node.last_proposal_budget(), absl::Milliseconds(300));
 }
 
 TEST(CallDeadlineTest, AnswersBeforeTheDeadlineOfTheClient) {
   ServedNode served;
   auto kv = pb::KV::NewStub(served.channel);
   served.node.Stall(true);
-  for (const bool write : {true, false}) {
+  for (const bool write : {false, true}) {
     Context context(absl::Seconds(1));
     pb::PutRequest put;
     put.set_key("a");
@@ -61,7 +61,8 @@ TEST(CallDeadlineTest, AnswersBeforeTheDeadlineOfTheClient) {
     EXPECT_EQ(Text(write ? kv->Put(&context, put, &put_response)
                          : kv->Range(&context, range, &range_response)),
               "14 etcdserver: request timed out");
-    EXPECT_LE(served.node.last_budget(), absl::Milliseconds(950));
+    EXPECT_LE(write ? served.node.last_proposal_budget() : served.node.last_budget(),
+              absl::Milliseconds(950));
   }
 }
 
@@ -100,7 +101,7 @@ TEST_F(CallTest, MinRevisionIsAwaitedOrRefused) {
   // Not in the future of the whole cluster either.
   const grpc::Status refused = range("4", true);
   EXPECT_EQ(refused.error_code(), StatusCode::UNAVAILABLE);
-  EXPECT_NE(refused.error_message().find("the store is at 3"), std::string::npos)
+  EXPECT_NE(refused.error_message().find("this member's revision 3"), std::string::npos)
       << refused.error_message();
   EXPECT_EQ(range("four", true).error_code(), StatusCode::INVALID_ARGUMENT);
 }

@@ -233,6 +233,11 @@ absl::Duration TestNode::last_budget() const {
   return last_budget_;
 }
 
+absl::Duration TestNode::last_proposal_budget() const {
+  absl::MutexLock lock(&mutex_);
+  return last_proposal_budget_;
+}
+
 kv::Revision TestNode::Apply(const kv::Request& request) {
   return ApplyNext({request, kOfMember}).revision;
 }
@@ -255,6 +260,10 @@ kv::Result TestNode::ApplyNext(const kv::Command& command) {
 }
 
 void TestNode::Propose(kv::Command command, absl::Duration deadline, group::ProposeDone done) {
+  {
+    absl::MutexLock lock(&mutex_);
+    last_proposal_budget_ = deadline - Now();
+  }
   Enqueue(deadline, [this, command = std::move(command),
                      done = std::move(done)](group::Failure failure) {
     ApplyMissing();

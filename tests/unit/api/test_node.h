@@ -64,8 +64,9 @@ class TestNode final : public Backend {
   // Of the last command that was applied.
   kv::CommandHeader last_header() const;
 
-  // The deadline given with the last request, as time from then.
+  // The time that the last request, or the last proposal, had until its deadline.
   absl::Duration last_budget() const;
+  absl::Duration last_proposal_budget() const;
 
   // How Defragment ends.
   void DefragmentWith(absl::Status status);
@@ -129,6 +130,7 @@ class TestNode final : public Backend {
   kv::CommandHeader last_header_ ABSL_GUARDED_BY(mutex_);
   std::optional<kv::Request> missing_ ABSL_GUARDED_BY(mutex_);
   absl::Duration last_budget_ ABSL_GUARDED_BY(mutex_);
+  absl::Duration last_proposal_budget_ ABSL_GUARDED_BY(mutex_);
   absl::Duration last_deadline_ ABSL_GUARDED_BY(mutex_);
   bool ranges_held_ ABSL_GUARDED_BY(mutex_) = false;
   mutable size_t ranges_waiting_ ABSL_GUARDED_BY(mutex_) = 0;
