@@ -68,15 +68,21 @@ function(synod_command_test name)
 endfunction()
 
 # synod_test(NAME SOURCES a_test.cc ... [DEPS ...] [ARGS argument ...] [LABELS unit]
-#            [TIMEOUT seconds])
-# A GoogleTest program. CTest reports it as skipped if it passed but skipped one of its tests.
+#            [TIMEOUT seconds] [SLOW filter])
+# A GoogleTest program. CTest reports it as skipped if it passed but skipped one of its tests. The
+# cases that match the GoogleTest filter SLOW run as NAME_slow, which is not in the quick tier.
 function(synod_test name)
-  cmake_parse_arguments(ARG "" "TIMEOUT" "SOURCES;DEPS;ARGS;LABELS" ${ARGN})
+  cmake_parse_arguments(ARG "" "TIMEOUT;SLOW" "SOURCES;DEPS;ARGS;LABELS" ${ARGN})
   add_executable(${name} ${ARG_SOURCES})
   target_include_directories(${name} PRIVATE ${CMAKE_SOURCE_DIR})
   target_link_libraries(${name} PRIVATE ${ARG_DEPS} synod_test_main)
   synod_compile_as_test(${name})
   set_target_properties(${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
+  if(ARG_SLOW)
+    synod_command_test(${name}_slow
+      COMMAND ${name} --gtest_filter=${ARG_SLOW} BUILD ${name} LABELS integration TIMEOUT 300)
+    list(APPEND ARG_ARGS --gtest_filter=-${ARG_SLOW})
+  endif()
   synod_command_test(${name}
     COMMAND ${name} ${ARG_ARGS} LABELS ${ARG_LABELS} TIMEOUT ${ARG_TIMEOUT})
 endfunction()

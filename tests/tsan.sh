@@ -42,7 +42,7 @@ mkdir "$reports"
 status=0
 LD_LIBRARY_PATH=$abseil/lib LD_PRELOAD=$abseil/lib/tsan_grpc.so \
   TSAN_OPTIONS="$options log_path=$reports/report exitcode=0" \
-  ctest --test-dir build/tsan -R "^($(IFS='|'; echo "${tests[*]}"))\$" --output-on-failure "$@" ||
+  ctest --test-dir build/tsan -R "^($(IFS='|'; echo "${tests[*]}"))(_slow)?\$" --output-on-failure "$@" ||
   status=$?
 if grep -rh SUMMARY "$reports" | sort | uniq -c; then status=1; fi
 exit "$status"

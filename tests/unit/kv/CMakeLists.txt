@@ -6,7 +6,8 @@ synod_test(kv_test
     large_leases_test.cc range_test.cc rights_test.cc skip_path_test.cc state_machine_test.cc
     twin_test.cc txn_test.cc validate_test.cc version_cache_test.cc random_requests.cc text.cc
     twin.cc
-  DEPS synod::kv synod::memory_engine Threads::Threads)
+  DEPS synod::kv synod::memory_engine Threads::Threads
+  SLOW KeyAllowanceTest.*:LargeRangesTest.*:Seeds/TwinTest.*)
 
 # The only one with threads: tests/tsan.sh runs it.
 synod_test(kv_concurrent_test

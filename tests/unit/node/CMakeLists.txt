@@ -3,7 +3,8 @@ synod_test(node_test
     cluster_identity_test.cc
     data_dir_test.cc identity_test.cc joining_test.cc load_meter_test.cc member_changes_test.cc
     membership_test.cc options_test.cc snapshot_fetch_test.cc space_watch_test.cc threads_test.cc
-  DEPS synod::fault_env synod::node synod::scenarios synod::api_test_node synod::test_support)
+  DEPS synod::fault_env synod::node synod::scenarios synod::api_test_node synod::test_support
+  SLOW DataDirTest.*)
 # Some hundred starts of a node, each with the syncs of an engine that opens.
 synod_test(node_install_crash_test
   SOURCES install_crash_test.cc DEPS synod::node synod::scenarios synod::test_support

@@ -16,7 +16,8 @@ synod_library(fault_env SOURCES fault_env.cc DEPS synod::storage)
 synod_test(storage_log_test
   SOURCES acceptor_log_test.cc acceptor_log_open_test.cc acceptor_log_crash_test.cc
           acceptor_log_order_test.cc acceptor_log_reopened_test.cc
-  DEPS synod::fault_env synod::storage PkgConfig::xxhash synod::test_support)
+  DEPS synod::fault_env synod::storage PkgConfig::xxhash synod::test_support
+  SLOW AcceptorLogCrashTest.*)
 
 synod_test(storage_damage_test
   SOURCES acceptor_log_damage_test.cc acceptor_log_loss_test.cc acceptor_log_mishap_test.cc
