@@ -144,9 +144,16 @@ class Scenario {
     cluster_.KillNode(node);
     std::filesystem::remove_all(cluster_.data_dir(node));
     cluster_.StartNode(node);
-    const std::optional<int> exit_code = cluster_.process(node).WaitForEnd(kTimeout);
-    ASSERT_TRUE(exit_code.has_value()) << "the wiped member n" << node << " keeps running";
-    EXPECT_EQ(*exit_code, 1);
+    if (node <= last_restored_node_) {
+      // A restored cluster has other IDs than its flags imply, so the node cannot recognize it. The
+      // members reject each other, and the balancer must not use the node.
+      for (int i = 0; i < 5; ++i) AwaitLoad();
+      cluster_.KillNode(node);
+    } else {
+      const std::optional<int> exit_code = cluster_.process(node).WaitForEnd(kTimeout);
+      ASSERT_TRUE(exit_code.has_value()) << "the wiped member n" << node << " keeps running";
+      EXPECT_EQ(*exit_code, 1);
+    }
     ASSERT_TRUE(cluster_.Remove(node, kTimeout));
     Add();
   }
@@ -182,6 +189,7 @@ class Scenario {
     AwaitLoad();
     const History history = FinishWorkload();
     cluster_.RestoreFrom(backup);
+    last_restored_node_ = cluster_.size();
     ExpectNoAnonymousAccess(PickMember());
     ASSERT_NO_FATAL_FAILURE(AwaitHealthy());
 
@@ -303,6 +311,7 @@ class Scenario {
   Random random_;
   Cluster cluster_;
   std::unique_ptr<Workload> workload_;
+  int last_restored_node_ = 0;  // Nodes with higher numbers were added after the restore.
 };
 
 void RunSeed(uint64_t seed) {
