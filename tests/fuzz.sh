@@ -41,8 +41,9 @@ for target in "${targets[@]}"; do
   for input in tests/fuzz/regressions/"$target"-*; do
     if [ -e "$input" ]; then cp "$input" "$corpus"; fi
   done
+  # On the large targets, the entropic power schedule takes more time than the inputs do.
   if build/fuzz/bin/synod-fuzz --target="$target" --seeds="$corpus" -max_total_time="$seconds" \
-    -timeout=10 -print_final_stats=1 -artifact_prefix="$found/$target-" "$corpus" \
+    -timeout=10 -entropic=0 -print_final_stats=1 -artifact_prefix="$found/$target-" "$corpus" \
     > "$log" 2>&1; then
     awk -v target="$target" -v seconds="$seconds" '
       /number_of_executed_units/ { runs = $2 }
