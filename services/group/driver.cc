@@ -258,10 +258,14 @@ void Driver::OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now)
   // A read through the new leader names a slot behind everything that survived the old one. Once it
   // is applied here, what went to the old one and is still pending has been lost, or is on its way
   // again: its client should not wait for the deadline to hear that the outcome is unknown.
-  ReadableDone barrier = [pending = around_.pending, through = given_to_older_](Failure failure) {
-    if (failure == Failure::kNone) pending->FailThrough(through, Failure::kTimeoutLeaderFailed);
+  // The commands also fail if the read does, because those of a leader's tasks have no deadline.
+  ReadableDone barrier = [pending = around_.pending, through = given_to_older_](Failure) {
+    pending->FailThrough(through, Failure::kTimeoutLeaderFailed);
   };
-  around_.reads->Add(now + kBarrierPatience * options_.leader_patience, barrier);
+  const absl::Duration deadline = now + kBarrierPatience * options_.leader_patience;
+  if (around_.reads->Add(deadline, barrier) == ReadBatcher::Added::kFull) {
+    return barrier(Failure::kOverloaded);
+  }
   StartReads();
   CarryOut();
 }

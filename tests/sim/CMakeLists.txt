@@ -68,8 +68,9 @@ synod_sim_test(sim_sweep synod-sim --seeds 10001-10500 --coverage)
 #   590175265011: a wrong read happened to give the bytes that a wrong write had replaced
 #   765381153167, 765381155919: a view that a stall had held up made a dead node look alive
 #   765381176914: a new leader had to fetch some fifty votes, with room for one or two in a promise
+#   891589649594: a leader never expired leases, because it waited for a command of an earlier term
 foreach(seed 1650 1709 3393 3539 3711 3835 4845 132967858082 451308266856 590175265011 756356893171
-             765381153167 765381155919 765381176914)
+             765381153167 765381155919 765381176914 891589649594)
   synod_sim_test(sim_seed_${seed} synod-sim --seed ${seed})
 endforeach()
 

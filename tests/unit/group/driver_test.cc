@@ -152,6 +152,17 @@ TEST_F(DriverTest, ANewLeaderFailsWhatWentToTheOldOneAlone) {
   EXPECT_EQ(*kept, std::nullopt);
 }
 
+TEST_F(DriverTest, ALostCommandFailsEvenIfTheNewLeaderConfirmsNoRead) {
+  Follow(ballot_);
+  const auto lost = Propose();
+  group_.Run();
+  for (int i = 0; i < 150; ++i) {
+    Follow(BallotOf(6, NodeId(3)));
+    group_.Pass(absl::Milliseconds(100));
+  }
+  EXPECT_EQ(*lost, Failure::kTimeoutLeaderFailed);
+}
+
 TEST_F(DriverTest, WithoutALeaderCallsWaitAWhileAndAreThenRefused) {
   const auto write = Propose();
   std::optional<Failure> read;
