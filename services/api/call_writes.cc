@@ -13,8 +13,8 @@ namespace synod::api {
 
 void Call::Propose(kv::Request request) {
   if (FindRefusal(request).ok()) return ProposeInTurn(std::move(request));
-  // The log of a full disk has no room for what would be refused in the end. But the alarm may be
-  // over, or there may be such a user, and this replica have yet to learn it.
+  // This replica may be behind: the alarm may have ended, or the user may have gained permission.
+  // Check again after a linearizable read, which does not use the log.
   gate_.Await(
       client(), Deadline(), [this, request = std::move(request)](group::Failure failure) mutable {
         if (failure != group::Failure::kNone) return Fail(Explain(failure));

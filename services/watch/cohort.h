@@ -1,7 +1,7 @@
 // Watchers that read the history together: each change is looked at once, whoever it concerns.
 //
-// Reads go by pages. A page ends between two revisions, except that one with a very large delete
-// or with very many watchers may take several, whose events are kept until it is complete.
+// History is read in pages. A page normally ends between two revisions. A revision with a very
+// large delete or very many watchers takes several pages, and its events wait until it is complete.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_WATCH_COHORT_H_

@@ -1,3 +1,4 @@
+// This file is long because all operator actions share the ports, flags and credentials of nodes.
 #include "tests/e2e/cluster.h"
 
 #include <algorithm>

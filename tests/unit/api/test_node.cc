@@ -1,3 +1,4 @@
+// This file is long because TestNode implements all of Backend, with fault injection for each call.
 #include "tests/unit/api/test_node.h"
 
 #include <algorithm>
