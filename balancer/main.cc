@@ -45,14 +45,14 @@ namespace {
 constexpr absl::Duration kNamesTimeout = absl::Seconds(5);
 constexpr absl::Duration kReadyTimeout = absl::Seconds(2);
 
-sigset_t SetOf(std::initializer_list<int> signals) {
+sigset_t MakeSignalSet(std::initializer_list<int> signals) {
   sigset_t set;
   sigemptyset(&set);
   for (const int signal : signals) sigaddset(&set, signal);
   return set;
 }
 
-const sigset_t kHandledSignals = SetOf({SIGTERM, SIGINT, SIGHUP});
+const sigset_t kHandledSignals = MakeSignalSet({SIGTERM, SIGINT, SIGHUP});
 
 int Fail(const absl::Status& status) {
   std::fprintf(stderr, "synod-balancer: %s\n", std::string(status.message()).c_str());
@@ -76,16 +76,16 @@ int CheckConfig(const Options& options) {
 }
 
 // Does `work` on a thread of its own; a SIGTERM or SIGINT meanwhile ends the program with `code`.
-void DoUnlessStopped(int code, const std::function<void()>& work) {
-  const sigset_t signals = SetOf({SIGTERM, SIGINT});
+void RunUnlessSignaled(int code, const std::function<void()>& work) {
+  const sigset_t signals = MakeSignalSet({SIGTERM, SIGINT});
   std::atomic<bool> done{false};
   std::thread worker([&] {
     work();
     done = true;
   });
   while (!done) {
-    const timespec moment{.tv_sec = 0, .tv_nsec = 20'000'000};
-    if (sigtimedwait(&signals, nullptr, &moment) > 0) std::_Exit(code);
+    const timespec poll_interval{.tv_sec = 0, .tv_nsec = 20'000'000};
+    if (sigtimedwait(&signals, nullptr, &poll_interval) > 0) std::_Exit(code);
   }
   worker.join();
 }
@@ -103,7 +103,7 @@ class Balancer {
     control_ = Control::Start(options_.control, &log_, &clock_);
     absl::Status names;
     // Nothing is served yet, so there is nothing to drain.
-    DoUnlessStopped(EXIT_SUCCESS, [&] { names = AwaitNodes(); });
+    RunUnlessSignaled(EXIT_SUCCESS, [&] { names = AwaitNodes(); });
     return names.ok() ? StartServing() : names;
   }
 
@@ -116,7 +116,7 @@ class Balancer {
     log_.Info("draining").With("timeout", options_.proxy.drain_timeout);
     draining_ = true;
     admin_->SetServing(false);
-    DoUnlessStopped(EXIT_FAILURE, [this] { proxy_->Drain(); });
+    RunUnlessSignaled(EXIT_FAILURE, [this] { proxy_->Drain(); });
     log_.Info("stopped");
   }
 
@@ -126,12 +126,12 @@ class Balancer {
       const TlsFiles& files;
       TlsContext::Side side;
       std::shared_ptr<TlsContext>& context;
-    } const wanted[] = {
+    } const contexts[] = {
         {options_.client_tls, TlsContext::Side::kServer, options_.proxy.tls},
         {options_.admin_tls, TlsContext::Side::kServer, admin_tls_},
         {options_.backend_tls, TlsContext::Side::kClient, options_.proxy.backend_tls},
     };
-    for (const auto& [files, side, context] : wanted) {
+    for (const auto& [files, side, context] : contexts) {
       if (files.empty()) continue;
       auto loaded = TlsContext::Load(side, files, &clock_, &log_);
       if (!loaded.ok()) return loaded.status();
@@ -156,30 +156,32 @@ class Balancer {
   absl::Status StartServing() {
     const StateSource source{[this] { return control_->view(); }, [this] { return Counters(); }};
     const auto draining = [this] { return draining_.load(); };
-    const auto pages = WithCertificatePages(StatusPages(source, draining, &clock_), &certificates_);
+    const auto handlers =
+        WithCertificateEndpoints(StatusHandlers(source, draining, &clock_), &certificates_);
     ProxyOptions options = options_.proxy;
     options.log = &log_;
-    options.pages = std::make_shared<HttpPages>(
-        FrontPages(pages), "This port is the way to the cluster by gRPC: call it with etcdctl.");
+    options.endpoints = std::make_shared<HttpEndpoints>(
+        ClientPortHandlers(handlers),
+        "This port is the way to the cluster by gRPC: call it with etcdctl.");
     auto proxy = Proxy::Start(std::move(options), control_->view(), &clock_);
     if (!proxy.ok()) return proxy.status();
     proxy_ = *std::move(proxy);
     serving_ = true;
     control_->PublishTo(
         [this](std::shared_ptr<const View> view) { proxy_->SetView(std::move(view)); });
-    return StartAdmin(pages);
+    return StartAdmin(handlers);
   }
 
   // Pages may be asked for before the proxy has been handed over.
   ProxyCounters Counters() const { return serving_ ? proxy_->counters() : ProxyCounters(); }
 
-  absl::Status StartAdmin(const std::map<std::string, HttpHandler>& pages) {
+  absl::Status StartAdmin(const std::map<std::string, HttpHandler>& handlers) {
     auto http = HttpServer::Start(
         {.program = "synod-balancer",
          .listen = {(admin_tls_ ? "https://" : "http://") + options_.admin_listen.ToString()},
          .tls = admin_tls_,
-         .pages = std::make_shared<HttpPages>(pages, "This port is for administration."),
-         .log = &log_,
+         .endpoints = std::make_shared<HttpEndpoints>(handlers, "This port is for administration."),
+         .logger = &log_,
          .allowed_hosts = options_.proxy.allowed_hosts},
         &clock_);
     if (!http.ok()) return http.status();
@@ -214,7 +216,7 @@ class Balancer {
     auto values = flags_->ReadFile();
     absl::Status status = values.status();
     if (status.ok()) {
-      for (const std::string& key : KeysForRestart(file_at_start_, *values)) {
+      for (const std::string& key : KeysRequiringRestart(file_at_start_, *values)) {
         if (flags_->OverridesFile(key)) continue;
         log_.Warn("key of the file takes effect at the next start only").With("key", key);
       }
@@ -241,7 +243,7 @@ class Balancer {
   const Flags* const flags_;
   const std::map<std::string, std::string> file_at_start_;
   const SystemClock clock_;
-  Log log_{options_.log, &clock_};
+  Logger log_{options_.log, &clock_};
   CertificateMonitor certificates_{TlsFilesOf(options_), &clock_, &log_};
   std::atomic<bool> draining_{false};
   std::atomic<bool> serving_{false};  // proxy_ is there
@@ -267,8 +269,8 @@ int Main(int argc, const char* const* argv) {
   // Before any thread starts, so that all of them leave these to Wait.
   pthread_sigmask(SIG_BLOCK, &kHandledSignals, nullptr);
   std::signal(SIGPIPE, SIG_IGN);
-  KeepMemoryOutOfCoreFiles();
-  QuietGrpc();
+  ExcludeMemoryFromCoreDumps();
+  DisableGrpcLogging();
 
   Balancer balancer(*std::move(options), &flags);
   if (auto status = balancer.Start(); !status.ok()) return Fail(status);

@@ -13,25 +13,26 @@ namespace {
 
 constexpr int kMaxThreads = 256;
 
-absl::Status Named(absl::string_view flag, const absl::Status& status) {
+absl::Status WithFlagName(absl::string_view flag, const absl::Status& status) {
   return {status.code(), absl::StrCat("--", flag, ": ", status.message())};
 }
 
 // Assigns the parsed value, or keeps the first error with the flag's name.
 template <class T>
-void Take(absl::string_view flag, absl::StatusOr<T> parsed, T& target, absl::Status& status) {
+void AssignOrKeepError(absl::string_view flag, absl::StatusOr<T> parsed, T& target,
+                       absl::Status& status) {
   if (parsed.ok()) {
     target = *std::move(parsed);
   } else if (status.ok()) {
-    status = Named(flag, parsed.status());
+    status = WithFlagName(flag, parsed.status());
   }
 }
 
 absl::Status CheckTls(const FlagValues& values) {
   for (const ServerTlsFlags* tls : {&values.client_tls, &values.admin_tls}) {
-    const bool asks = !tls->files.trusted_ca.empty();
+    const bool has_ca = !tls->files.trusted_ca.empty();
     const auto status =
-        tls->Check(asks ? absl::StrCat("--", tls->prefix, "trusted-ca-file asks for TLS") : "");
+        tls->Check(has_ca ? absl::StrCat("--", tls->prefix, "trusted-ca-file asks for TLS") : "");
     if (!status.ok()) return status;
   }
   const TlsFiles& backends = values.backend_tls;
@@ -92,25 +93,27 @@ absl::StatusOr<Options> CheckFlags(const FlagValues& values) {
         "--backends is needed: host:port,host:port or dns:///name:port");
   }
   HostPort listen;
-  Take("listen", ParseHostPort(values.listen), listen, status);
-  Take("admin-listen", ParseHostPort(values.admin_listen), options.admin_listen, status);
-  Take("admin-grpc-listen", ParseHostPort(values.admin_grpc_listen), options.admin_grpc_listen,
-       status);
-  Take("backends", ParseSeeds(values.backends), options.control.seeds, status);
-  Take("weights", ParseWeights(values.weights), options.control.settings.weights, status);
-  Take("write-routing", ParseWriteRouting(values.write_routing),
-       options.control.settings.write_routing, status);
+  AssignOrKeepError("listen", ParseHostPort(values.listen), listen, status);
+  AssignOrKeepError("admin-listen", ParseHostPort(values.admin_listen), options.admin_listen,
+                    status);
+  AssignOrKeepError("admin-grpc-listen", ParseHostPort(values.admin_grpc_listen),
+                    options.admin_grpc_listen, status);
+  AssignOrKeepError("backends", ParseSeeds(values.backends), options.control.seeds, status);
+  AssignOrKeepError("weights", ParseWeights(values.weights), options.control.settings.weights,
+                    status);
+  AssignOrKeepError("write-routing", ParseWriteRouting(values.write_routing),
+                    options.control.settings.write_routing, status);
   if (!status.ok()) return status;
-  status = CheckApart({{"listen", listen},
-                       {"admin-listen", options.admin_listen},
-                       {"admin-grpc-listen", options.admin_grpc_listen}});
+  status = CheckNoAddressConflicts({{"listen", listen},
+                                    {"admin-listen", options.admin_listen},
+                                    {"admin-grpc-listen", options.admin_grpc_listen}});
   if (!status.ok()) return status;
 
   options.control.settings.policy = values.policy;
   if (status = CheckSettings(options.control.settings); !status.ok()) return status;
   if (values.generic && !options.control.seeds.dns) {
     status = CheckWeightNames(options.control.settings.weights, options.control.seeds.addresses);
-    if (!status.ok()) return Named("weights", status);
+    if (!status.ok()) return WithFlagName("weights", status);
   }
   if (values.threads < 0 || values.threads > kMaxThreads) {
     return absl::InvalidArgumentError(

@@ -15,8 +15,8 @@ template <class Result, class Begin>
 Result AwaitResult(Begin begin) {
   Result result{};
   absl::Notification done;
-  begin([&](Result given) {
-    result = std::move(given);
+  begin([&](Result value) {
+    result = std::move(value);
     done.Notify();
   });
   done.WaitForNotification();

@@ -30,37 +30,37 @@ inline void AppendBytes(std::string& out, absl::string_view bytes) {
 // for good, so that a decoder checks once, at its end. Views point into the input.
 class ByteReader {
  public:
-  explicit ByteReader(absl::string_view input) : rest_(input) {}
+  explicit ByteReader(absl::string_view input) : remaining_(input) {}
 
   template <std::unsigned_integral T>
   T Fixed() {
     T value = 0;
-    if (!Need(sizeof value)) return 0;
-    std::memcpy(&value, rest_.data(), sizeof value);
-    rest_.remove_prefix(sizeof value);
+    if (!Require(sizeof value)) return 0;
+    std::memcpy(&value, remaining_.data(), sizeof value);
+    remaining_.remove_prefix(sizeof value);
     return value;
   }
 
   absl::string_view Bytes() {
     const auto size = Fixed<uint32_t>();
-    if (!Need(size)) return {};
-    const absl::string_view bytes = rest_.substr(0, size);
-    rest_.remove_prefix(size);
+    if (!Require(size)) return {};
+    const absl::string_view bytes = remaining_.substr(0, size);
+    remaining_.remove_prefix(size);
     return bytes;
   }
 
   bool ok() const { return ok_; }
   // True when everything was read and nothing is left over.
-  bool done() const { return ok_ && rest_.empty(); }
-  absl::string_view rest() const { return rest_; }
+  bool done() const { return ok_ && remaining_.empty(); }
+  absl::string_view remaining() const { return remaining_; }
 
  private:
-  bool Need(size_t size) {
-    ok_ = ok_ && rest_.size() >= size;
+  bool Require(size_t size) {
+    ok_ = ok_ && remaining_.size() >= size;
     return ok_;
   }
 
-  absl::string_view rest_;
+  absl::string_view remaining_;
   bool ok_ = true;
 };
 

@@ -31,8 +31,8 @@ struct CheckVoidify {
 
 }  // namespace synod::internal
 
-#define SYNOD_CHECK(condition)                  \
-  (condition) ? (void)0                         \
+#define SYNOD_CHECK(condition)                      \
+  (condition) ? (void)0                             \
               : ::synod::internal::CheckVoidify() & \
                     ::synod::internal::CheckFailure(__FILE__, __LINE__, #condition).stream()
 

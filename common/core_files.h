@@ -9,7 +9,7 @@ namespace synod {
 // From now on a core file of this process holds none of its memory (core(5)). Unlike a limit of its
 // size this also binds the programs that collect core files, and an operator can take it back
 // while the process runs: echo 0x33 > /proc/PID/coredump_filter.
-inline void KeepMemoryOutOfCoreFiles() {
+inline void ExcludeMemoryFromCoreDumps() {
   std::ofstream("/proc/self/coredump_filter") << 0;
 }
 

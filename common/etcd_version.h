@@ -12,7 +12,7 @@ inline constexpr int kEtcdMajor = 3;
 inline constexpr int kEtcdMinor = 7;
 
 // /version, as etcd has it.
-inline HttpResponse VersionPage() {
+inline HttpResponse MakeVersionResponse() {
   return {.content_type = "application/json",
           .body = absl::StrCat("{\"etcdserver\":\"", kEtcdVersion, "\",\"etcdcluster\":\"",
                                kEtcdVersion, "\"}")};

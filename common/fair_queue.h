@@ -30,7 +30,7 @@ class FairQueue {
       if (member == nullptr) {
         member = std::make_unique<FairQueue>();
         group->rotation_.push_back(key);
-        group->newcomer_ = std::prev(group->rotation_.end());
+        group->newest_ = std::prev(group->rotation_.end());
       }
       group = member.get();
     }
@@ -65,10 +65,10 @@ class FairQueue {
   // last. Otherwise a burst from many connections of one principal would delay a connection that
   // arrives near its end until the whole burst has been served.
   Turn NextTurn() {
-    served_newcomer_ = newcomer_.has_value() && !served_newcomer_;
-    const Turn turn = served_newcomer_ ? *newcomer_ : rotation_.begin();
-    if (turn == newcomer_) {
-      newcomer_ = turn == rotation_.begin() ? std::nullopt : std::make_optional(std::prev(turn));
+    served_newest_ = newest_.has_value() && !served_newest_;
+    const Turn turn = served_newest_ ? *newest_ : rotation_.begin();
+    if (turn == newest_) {
+      newest_ = turn == rotation_.begin() ? std::nullopt : std::make_optional(std::prev(turn));
     }
     return turn;
   }
@@ -78,8 +78,8 @@ class FairQueue {
   std::unordered_map<uint64_t, std::unique_ptr<FairQueue>> members_;
   std::list<uint64_t> rotation_;  // The keys of the members. The front one is next.
   // The next member to be served out of order. Moves from the latest arrival toward the front.
-  std::optional<Turn> newcomer_;
-  bool served_newcomer_ = false;  // The previous turn was taken out of order.
+  std::optional<Turn> newest_;
+  bool served_newest_ = false;  // The previous turn was taken out of order.
 };
 
 }  // namespace synod

@@ -13,11 +13,11 @@ namespace synod {
 
 // OK when `what` has the format `known`. Otherwise FailedPrecondition: it names both, and which
 // program to start.
-inline absl::Status CheckFormat(absl::string_view what, uint64_t found, uint64_t known) {
-  if (found == known) return absl::OkStatus();
-  return absl::FailedPreconditionError(
-      absl::StrCat(what, ": it has format ", found, ", this program reads format ", known,
-                   ": start the ", found > known ? "newer" : "older", " release that wrote it"));
+inline absl::Status CheckFormat(absl::string_view what, uint64_t found, uint64_t supported) {
+  if (found == supported) return absl::OkStatus();
+  return absl::FailedPreconditionError(absl::StrCat(
+      what, ": it has format ", found, ", this program reads format ", supported, ": start the ",
+      found > supported ? "newer" : "older", " release that wrote it"));
 }
 
 }  // namespace synod

@@ -5,7 +5,7 @@
 namespace synod {
 namespace {
 
-constexpr absl::Duration kGiveUpCheck = absl::Milliseconds(20);
+constexpr absl::Duration kCancellationPollInterval = absl::Milliseconds(20);
 
 }  // namespace
 
@@ -16,16 +16,17 @@ bool MemoryBudget::Resize(const ClientId& client, size_t from, size_t to) {
     const size_t held = shares_.HeldBy(client);
     if (held - from <= shares_.used() - held) ++shortages_;
   }
-  if (to < from) given_back_.SignalAll();
+  if (to < from) released_.SignalAll();
   return granted;
 }
 
-bool MemoryBudget::Await(const ClientId& client, size_t bytes, absl::FunctionRef<bool()> give_up) {
+bool MemoryBudget::Await(const ClientId& client, size_t bytes,
+                         absl::FunctionRef<bool()> is_cancelled) {
   absl::MutexLock lock(&mutex_);
   while (!shares_.Acquire(client, bytes)) {
     ++shortages_;
-    if (give_up()) return false;
-    given_back_.WaitWithTimeout(&mutex_, kGiveUpCheck);
+    if (is_cancelled()) return false;
+    released_.WaitWithTimeout(&mutex_, kCancellationPollInterval);
   }
   return true;
 }

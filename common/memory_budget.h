@@ -27,7 +27,7 @@ class MemoryBudget {
 
   // Waits until the client may have `bytes` more, and takes them.
   // False when `give_up` says that nobody wants them any more.
-  bool Await(const ClientId& client, size_t bytes, absl::FunctionRef<bool()> give_up);
+  bool Await(const ClientId& client, size_t bytes, absl::FunctionRef<bool()> is_cancelled);
 
   size_t HeldBy(const ClientId& client) const;
 
@@ -37,7 +37,7 @@ class MemoryBudget {
 
  private:
   mutable absl::Mutex mutex_;
-  SteadyCondVar given_back_;
+  SteadyCondVar released_;
   FairShare shares_ ABSL_GUARDED_BY(mutex_);
   std::atomic<uint64_t> shortages_{0};
 };
@@ -64,8 +64,8 @@ class MemoryShare {
   }
 
   // MemoryBudget::Await for so many more. Precondition: there is a budget.
-  bool Await(size_t bytes, absl::FunctionRef<bool()> give_up) {
-    if (!budget_->Await(client_, bytes, give_up)) return false;
+  bool Await(size_t bytes, absl::FunctionRef<bool()> is_cancelled) {
+    if (!budget_->Await(client_, bytes, is_cancelled)) return false;
     taken_ += bytes;
     return true;
   }

@@ -8,7 +8,7 @@ namespace synod {
 
 // From now on the process creates directories with mode 0700 and files with mode 0600. This uses
 // the umask because RocksDB has no option that covers all the files that it creates.
-inline void KeepNewFilesPrivate() {
+inline void SetPrivateUmask() {
   umask(S_IRWXG | S_IRWXO);
 }
 

@@ -28,7 +28,7 @@ class SteadyCondVar {
   bool WaitWithTimeout(absl::Mutex* mutex, absl::Duration timeout)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex) {
     Lockable lockable{mutex};
-    return changed_.wait_for(lockable, absl::ToChronoNanoseconds(std::min(timeout, kLongest))) ==
+    return changed_.wait_for(lockable, absl::ToChronoNanoseconds(std::min(timeout, kMaxTimeout))) ==
            std::cv_status::timeout;
   }
 
@@ -48,7 +48,7 @@ class SteadyCondVar {
 
  private:
   // Can be added to the time that it is without overflow.
-  static constexpr absl::Duration kLongest = absl::Hours(24 * 365);
+  static constexpr absl::Duration kMaxTimeout = absl::Hours(24 * 365);
 
   struct Lockable {
     absl::Mutex* mutex;

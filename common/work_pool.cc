@@ -23,17 +23,17 @@ WorkPool::~WorkPool() {
 bool WorkPool::Post(std::function<void()> work) {
   {
     absl::MutexLock lock(&mutex_);
-    if (!HasRoom()) return false;
+    if (!HasCapacity()) return false;
     queue_.push_back(std::move(work));
   }
   wake_.Signal();
   return true;
 }
 
-void WorkPool::PostWhenRoom(std::function<void()> work) {
+void WorkPool::PostBlocking(std::function<void()> work) {
   {
     absl::MutexLock lock(&mutex_);
-    mutex_.Await(absl::Condition(this, &WorkPool::HasRoom));
+    mutex_.Await(absl::Condition(this, &WorkPool::HasCapacity));
     queue_.push_back(std::move(work));
   }
   wake_.Signal();

@@ -29,11 +29,11 @@ class WorkPool {
   // False when there is too much already: the work is not taken.
   bool Post(std::function<void()> work);
   // Waits while there is too much. Not for the pool's own threads.
-  void PostWhenRoom(std::function<void()> work);
+  void PostBlocking(std::function<void()> work);
 
  private:
   void Run();
-  bool HasRoom() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+  bool HasCapacity() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
     return queue_.size() + running_ < max_work_;
   }
 

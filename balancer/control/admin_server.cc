@@ -31,47 +31,47 @@ constexpr int kMaxRequestBytes = 64 << 10;
 // The synchronous API: rare calls, some of which wait for the control loop.
 class AdminService final : public proto::Admin::Service {
  public:
-  AdminService(Control* control, Log* log, const Clock* clock)
+  AdminService(Control* control, Logger* log, const Clock* clock)
       : control_(control), log_(log), clock_(clock) {}
 
   grpc::Status GetState(grpc::ServerContext*, const proto::GetStateRequest*,
                         proto::State* state) override {
-    return Answer(absl::OkStatus(), state);
+    return Respond(absl::OkStatus(), state);
   }
 
   grpc::Status SetPolicy(grpc::ServerContext*, const proto::SetPolicyRequest* request,
                          proto::State* state) override {
     log_->Info("admin: set policy").With("policy", request->policy());
-    return Answer(control_->SetPolicy(request->policy()), state);
+    return Respond(control_->SetPolicy(request->policy()), state);
   }
 
   grpc::Status SetWeights(grpc::ServerContext*, const proto::SetWeightsRequest* request,
                           proto::State* state) override {
     log_->Info("admin: set weights").With("count", request->weights_size());
-    return Answer(control_->SetWeights({request->weights().begin(), request->weights().end()}),
-                  state);
+    return Respond(control_->SetWeights({request->weights().begin(), request->weights().end()}),
+                   state);
   }
 
   grpc::Status Drain(grpc::ServerContext*, const proto::DrainRequest* request,
                      proto::State* state) override {
     log_->Info("admin: drain").With("backend", request->backend());
-    return Answer(control_->SetDrained(request->backend(), true), state);
+    return Respond(control_->SetDrained(request->backend(), true), state);
   }
 
   grpc::Status Undrain(grpc::ServerContext*, const proto::DrainRequest* request,
                        proto::State* state) override {
     log_->Info("admin: undrain").With("backend", request->backend());
-    return Answer(control_->SetDrained(request->backend(), false), state);
+    return Respond(control_->SetDrained(request->backend(), false), state);
   }
 
   grpc::Status AdoptCluster(grpc::ServerContext*, const proto::AdoptClusterRequest* request,
                             proto::State* state) override {
     log_->Info("admin: adopt cluster").With("cluster_uuid", request->cluster_uuid());
-    return Answer(control_->AdoptCluster(request->cluster_uuid()), state);
+    return Respond(control_->AdoptCluster(request->cluster_uuid()), state);
   }
 
  private:
-  grpc::Status Answer(const absl::Status& status, proto::State* state) {
+  grpc::Status Respond(const absl::Status& status, proto::State* state) {
     if (!status.ok()) {
       // The codes have the same numbers by definition.
       return {static_cast<grpc::StatusCode>(status.code()), std::string(status.message())};
@@ -81,22 +81,22 @@ class AdminService final : public proto::Admin::Service {
   }
 
   Control* const control_;
-  Log* const log_;
+  Logger* const log_;
   const Clock* const clock_;
 };
 
 // Returns one end of a new socket pair whose other end `server` serves.
 absl::StatusOr<int> ConnectTo(grpc::Server* server) {
-  int ends[2];
-  if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, ends) != 0) {
+  int fds[2];
+  if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, fds) != 0) {
     return absl::UnavailableError(std::strerror(errno));
   }
-  grpc::AddInsecureChannelFromFd(server, ends[1]);
-  return ends[0];
+  grpc::AddInsecureChannelFromFd(server, fds[1]);
+  return fds[0];
 }
 
 // The proxy's only backend. Its address is a placeholder that is never dialed.
-std::shared_ptr<const View> ViewOfAdminService() {
+std::shared_ptr<const View> AdminServiceView() {
   auto view = std::make_shared<View>();
   view->generic = true;
   view->policy = "round_robin";
@@ -112,7 +112,7 @@ std::shared_ptr<const View> ViewOfAdminService() {
 
 absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(const HostPort& listen,
                                                                 std::shared_ptr<TlsContext> tls,
-                                                                Control* control, Log* log,
+                                                                Control* control, Logger* log,
                                                                 const Clock* clock) {
   grpc::EnableDefaultHealthCheckService(true);
   grpc::reflection::InitProtoReflectionServerBuilderPlugin();
@@ -136,7 +136,7 @@ absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(const HostPort& 
   };
   options.max_connections_per_backend = 1;
   options.drain_timeout = absl::ZeroDuration();
-  auto proxy = Proxy::Start(std::move(options), ViewOfAdminService(), clock);
+  auto proxy = Proxy::Start(std::move(options), AdminServiceView(), clock);
   if (!proxy.ok()) return proxy.status();
   admin->proxy_ = *std::move(proxy);
   return admin;

@@ -27,7 +27,7 @@ class AdminServer {
   // `control`, `log` and `clock` outlive it. Without `tls` it speaks no TLS.
   static absl::StatusOr<std::unique_ptr<AdminServer>> Start(const HostPort& listen,
                                                             std::shared_ptr<TlsContext> tls,
-                                                            Control* control, Log* log,
+                                                            Control* control, Logger* log,
                                                             const Clock* clock);
 
   // Cancels what is under way.

@@ -12,8 +12,8 @@ const ObservedBackend* Find(const ObservedBackends& observed, const std::string&
   return found == observed.end() ? nullptr : &found->second;
 }
 
-bool SpeaksFor(const ClusterMap& cluster, const ObservedBackend* observed, uint64_t member_id) {
-  return observed != nullptr && observed->view && cluster.SpeaksFor(*observed->view, member_id);
+bool IsFromMember(const ClusterMap& cluster, const ObservedBackend* observed, uint64_t member_id) {
+  return observed != nullptr && observed->view && cluster.IsFromMember(*observed->view, member_id);
 }
 
 bool HasVoter(const std::vector<Member>& members) {
@@ -43,10 +43,10 @@ void ClusterMap::Update(const ObservedBackends& observed, const std::vector<std:
   } else if (const ClusterUuid successor = FindSuccessor(observed)) {
     Adopt(successor);
   }
-  for (const auto& [address, about] : observed) {
-    if (!about.connected || !about.view || !Belongs(*about.view)) continue;
-    Learn(*about.view);
-    last_addresses_[about.view->member_id] = address;
+  for (const auto& [address, backend] : observed) {
+    if (!backend.connected || !backend.view || !IsFromCluster(*backend.view)) continue;
+    MergeView(*backend.view);
+    last_addresses_[backend.view->member_id] = address;
   }
   InferMembers(observed);
   std::erase_if(last_addresses_, [this](const auto& entry) {
@@ -67,11 +67,12 @@ void ClusterMap::SelectFromSeeds(const ObservedBackends& observed,
   if (uuid_) votes[uuid_] = 0;  // It has been served, even if no seed reports it anymore.
   bool seed_pending = false;
   for (const std::string& seed : seeds) {
-    const ObservedBackend* about = Find(observed, seed);
-    if (about == nullptr || (!about->view && about->problem.empty() && about->speaks_cluster)) {
+    const ObservedBackend* backend = Find(observed, seed);
+    if (backend == nullptr ||
+        (!backend->view && backend->error.empty() && backend->has_cluster_service)) {
       seed_pending = true;
-    } else if (about->view && about->view->cluster_uuid) {
-      ++votes[about->view->cluster_uuid];
+    } else if (backend->view && backend->view->cluster_uuid) {
+      ++votes[backend->view->cluster_uuid];
     }
   }
   for (const auto& [uuid, count] : votes) {
@@ -103,17 +104,18 @@ const ObservedBackends::value_type* ClusterMap::FindReplacement(
   const auto last = last_addresses_.find(member.id);
   const ObservedBackends::value_type* replacement = nullptr;
   for (const auto& entry : observed) {
-    const auto& [address, about] = entry;
-    if (!about.connected || !about.view) continue;
-    if (SpeaksFor(*about.view, member.id)) return nullptr;
+    const auto& [address, backend] = entry;
+    if (!backend.connected || !backend.view) continue;
+    if (IsFromMember(*backend.view, member.id)) return nullptr;
     const bool at_member = (last != last_addresses_.end() && last->second == address) ||
                            absl::c_linear_search(member.client_addresses, address);
-    if (at_member && about.view->cluster_uuid && !Belongs(*about.view)) replacement = &entry;
+    if (at_member && backend.view->cluster_uuid && !IsFromCluster(*backend.view))
+      replacement = &entry;
   }
   return replacement;
 }
 
-void ClusterMap::Learn(const NodeView& view) {
+void ClusterMap::MergeView(const NodeView& view) {
   cluster_id_ = view.cluster_id;
   if (HasVoter(view.members) && view.configuration_version >= configuration_version_) {
     std::vector<Member> members = view.members;
@@ -140,9 +142,9 @@ void ClusterMap::InferMembers(const ObservedBackends& observed) {
   const NodeView* newest = nullptr;
   const size_t known_count = members_.size();  // includes placeholders
   std::set<uint64_t> responding;
-  for (const auto& [address, about] : observed) {
-    if (!about.connected || !about.view || !Belongs(*about.view)) continue;
-    const NodeView& view = *about.view;
+  for (const auto& [address, backend] : observed) {
+    if (!backend.connected || !backend.view || !IsFromCluster(*backend.view)) continue;
+    const NodeView& view = *backend.view;
     responding.insert(view.member_id);
     if (!view.restriction || view.configuration_version <= configuration_version_) continue;
     UpsertMember(view, address, members_);
@@ -169,26 +171,27 @@ std::optional<std::string> AddressOf(const ClusterMap& cluster, const Member& me
                                      const std::vector<std::string>& seeds) {
   std::vector<std::string> candidates;
   for (const std::string& seed : seeds) {
-    if (SpeaksFor(cluster, Find(observed, seed), member.id)) candidates.push_back(seed);
+    if (IsFromMember(cluster, Find(observed, seed), member.id)) candidates.push_back(seed);
   }
   candidates.insert(candidates.end(), member.client_addresses.begin(),
                     member.client_addresses.end());
   for (const std::string& address : candidates) {
-    const ObservedBackend* about = Find(observed, address);
-    if (about != nullptr && about->connected && SpeaksFor(cluster, about, member.id))
+    const ObservedBackend* backend = Find(observed, address);
+    if (backend != nullptr && backend->connected && IsFromMember(cluster, backend, member.id))
       return address;
   }
   if (candidates.empty()) return std::nullopt;
   return candidates.front();
 }
 
-std::set<std::string> AddressesToFollow(const ClusterMap& cluster, const ObservedBackends& observed,
-                                        const std::vector<std::string>& seeds) {
+std::set<std::string> AddressesToMonitor(const ClusterMap& cluster,
+                                         const ObservedBackends& observed,
+                                         const std::vector<std::string>& seeds) {
   std::set<std::string> addresses(seeds.begin(), seeds.end());
   for (const Member& member : cluster.members()) {
     const bool covered = std::any_of(seeds.begin(), seeds.end(), [&](const std::string& seed) {
-      const ObservedBackend* about = Find(observed, seed);
-      return SpeaksFor(cluster, about, member.id) && about->connected;
+      const ObservedBackend* backend = Find(observed, seed);
+      return IsFromMember(cluster, backend, member.id) && backend->connected;
     });
     if (!covered && !member.client_addresses.empty()) {
       addresses.insert(member.client_addresses.front());

@@ -44,11 +44,11 @@ class ClusterMap {
   bool seeds_disagree() const { return selection_ == Selection::kSeedsDisagree; }
   // 0 while no cluster is served.
   uint64_t cluster_id() const { return cluster_id_; }
-  bool Belongs(const NodeView& view) const { return uuid_ && view.cluster_uuid == uuid_; }
+  bool IsFromCluster(const NodeView& view) const { return uuid_ && view.cluster_uuid == uuid_; }
 
   // True when `view` is that of this cluster's member; ids may repeat between clusters.
-  bool SpeaksFor(const NodeView& view, uint64_t member_id) const {
-    return Belongs(view) && view.member_id == member_id;
+  bool IsFromMember(const NodeView& view, uint64_t member_id) const {
+    return IsFromCluster(view) && view.member_id == member_id;
   }
 
   // Empty before a list was learned. While nodes send only restricted views, the list consists of
@@ -68,7 +68,7 @@ class ClusterMap {
   // Returns the address at which another cluster has replaced `member`, or null.
   const ObservedBackends::value_type* FindReplacement(const Member& member,
                                                       const ObservedBackends& observed) const;
-  void Learn(const NodeView& view);
+  void MergeView(const NodeView& view);
   // Updates the members from the restricted views that are newer than the last full list.
   void InferMembers(const ObservedBackends& observed);
 
@@ -92,8 +92,9 @@ std::optional<std::string> AddressOf(const ClusterMap& cluster, const Member& me
 
 // The seeds always, so that a map gone stale can be learned anew, and every member that no
 // connected seed speaks for.
-std::set<std::string> AddressesToFollow(const ClusterMap& cluster, const ObservedBackends& observed,
-                                        const std::vector<std::string>& seeds);
+std::set<std::string> AddressesToMonitor(const ClusterMap& cluster,
+                                         const ObservedBackends& observed,
+                                         const std::vector<std::string>& seeds);
 
 }  // namespace synod::balancer
 

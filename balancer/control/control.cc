@@ -22,8 +22,8 @@ namespace {
 
 class LoopControl final : public Control {
  public:
-  LoopControl(ControlOptions options, Log* log, const Clock* clock)
-      : options_(std::move(options)), log_(log), clock_(clock), keeper_(options_.generic) {
+  LoopControl(ControlOptions options, Logger* log, const Clock* clock)
+      : options_(std::move(options)), log_(log), clock_(clock), updater_(options_.generic) {
     desired_.settings = options_.settings;
     desired_.seeds = options_.seeds.addresses;
     Step();
@@ -33,7 +33,7 @@ class LoopControl final : public Control {
   ~LoopControl() override {
     Change([this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { stopping_ = true; });
     thread_.join();
-    followers_.clear();
+    monitors_.clear();
   }
 
   void PublishTo(Publish publish) override {
@@ -95,7 +95,7 @@ class LoopControl final : public Control {
       return latest_->ReadyVoters() > 0;
     };
     const absl::MutexLock lock(&mutex_);
-    return turned_.Await(&mutex_, timeout, ready);
+    return step_done_.Await(&mutex_, timeout, ready);
   }
 
   absl::Status AwaitWeightNames(absl::Duration timeout) const override {
@@ -103,9 +103,10 @@ class LoopControl final : public Control {
       return CheckWeightNames(desired_.settings.weights, WeightNames(*latest_)).ok();
     };
     const absl::MutexLock lock(&mutex_);
-    if (turned_.Await(&mutex_, timeout, known)) return absl::OkStatus();
-    const bool asked = options_.generic ? !latest_->backends.empty() : latest_->cluster_id != 0;
-    if (!asked) return absl::OkStatus();
+    if (step_done_.Await(&mutex_, timeout, known)) return absl::OkStatus();
+    const bool names_known =
+        options_.generic ? !latest_->backends.empty() : latest_->cluster_id != 0;
+    if (!names_known) return absl::OkStatus();
     return CheckWeightNames(desired_.settings.weights, WeightNames(*latest_));
   }
 
@@ -116,13 +117,13 @@ class LoopControl final : public Control {
     const absl::MutexLock lock(&mutex_);
     change();
     changed_.Signal();
-    return ++wanted_;
+    return ++desired_generation_;
   }
 
   // Until the loop has built and published that generation.
   void Await(uint64_t generation) const {
     const auto built = [this, generation]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
-      return built_ >= generation || stopping_;
+      return built_generation_ >= generation || stopping_;
     };
     const absl::MutexLock lock(&mutex_);
     mutex_.Await(absl::Condition(&built));
@@ -187,7 +188,8 @@ class LoopControl final : public Control {
     for (;;) {
       {
         const absl::MutexLock lock(&mutex_);
-        if (built_ == wanted_) changed_.WaitWithTimeout(&mutex_, options_.tick);
+        if (built_generation_ == desired_generation_)
+          changed_.WaitWithTimeout(&mutex_, options_.tick);
         if (stopping_) return;
       }
       Step();
@@ -205,50 +207,50 @@ class LoopControl final : public Control {
       desired = desired_;
       observed = observed_;
       publish = publish_;
-      generation = wanted_;
-      if (adopt_) keeper_.Adopt(std::exchange(adopt_, {}));
+      generation = desired_generation_;
+      if (adopt_) updater_.Adopt(std::exchange(adopt_, {}));
     }
     const absl::Duration now = clock_->Monotonic();
     ResolveSeeds(now);
-    problems_.LogNew(observed, *log_);
-    std::shared_ptr<const View> view = keeper_.Turn(desired, observed, now);
-    Follow(AddressesToFollow(keeper_.cluster(), observed, desired.seeds));
+    error_log_.LogNew(observed, *log_);
+    std::shared_ptr<const View> view = updater_.Update(desired, observed, now);
+    SyncMonitors(AddressesToMonitor(updater_.cluster(), observed, desired.seeds));
 
     const bool routing_changed = published_ == nullptr || published_->version != view->version;
     if (routing_changed) LogTransitions(published_.get(), *view, *log_);
-    if (publish != nullptr && (routing_changed || !handed_over_)) {
+    if (publish != nullptr && (routing_changed || !initial_view_published_)) {
       publish(view);
-      handed_over_ = true;
+      initial_view_published_ = true;
     }
     if (routing_changed) published_ = view;
     const absl::MutexLock lock(&mutex_);
     latest_ = std::move(view);
-    built_ = generation;
-    turned_.SignalAll();
+    built_generation_ = generation;
+    step_done_.SignalAll();
   }
 
-  void Follow(const std::set<std::string>& addresses) {
+  void SyncMonitors(const std::set<std::string>& addresses) {
     const auto unwanted = [&](const auto& entry) { return !addresses.contains(entry.first); };
     // Not under the lock: a follower's end waits for its last observation.
-    std::erase_if(followers_, unwanted);
+    std::erase_if(monitors_, unwanted);
     {
       const absl::MutexLock lock(&mutex_);
       std::erase_if(observed_, unwanted);
       for (const std::string& address : addresses) observed_.try_emplace(address);
     }
     for (const std::string& address : addresses) {
-      std::unique_ptr<Follower>& follower = followers_[address];
-      if (follower == nullptr) {
-        FollowerOptions options = options_.follower;
+      std::unique_ptr<BackendMonitor>& monitor = monitors_[address];
+      if (monitor == nullptr) {
+        BackendMonitorOptions options = options_.monitor;
         options.generic = options_.generic;
         options.user = options_.backend_user;
         options.password = options_.backend_password;
         if (options_.seeds.dns) options.dns_name = options_.seeds.dns->host;
-        follower = Follower::Start(
+        monitor = BackendMonitor::Start(
             address, options, options_.backend_credentials,
             [this, address](const auto& change) { Observe(address, change); }, clock_);
       } else {
-        follower->Tick();
+        monitor->Tick();
       }
     }
   }
@@ -259,26 +261,26 @@ class LoopControl final : public Control {
   }
 
   const ControlOptions options_;
-  Log* const log_;
+  Logger* const log_;
   const Clock* const clock_;
 
   // The loop's own.
-  ViewKeeper keeper_;
-  ProblemLog problems_;
-  std::map<std::string, std::unique_ptr<Follower>> followers_;
+  ViewUpdater updater_;
+  BackendErrorLog error_log_;
+  std::map<std::string, std::unique_ptr<BackendMonitor>> monitors_;
   std::shared_ptr<const View> published_;
-  bool handed_over_ = false;
+  bool initial_view_published_ = false;
 
   mutable absl::Mutex mutex_;
-  SteadyCondVar changed_;         // signalled when observed_ or desired_ changes
-  mutable SteadyCondVar turned_;  // signalled after each turn
+  SteadyCondVar changed_;            // signalled when observed_ or desired_ changes
+  mutable SteadyCondVar step_done_;  // signalled after each turn
   ObservedBackends observed_ ABSL_GUARDED_BY(mutex_);  // of every address with a follower
   DesiredState desired_ ABSL_GUARDED_BY(mutex_);
   ClusterUuid adopt_ ABSL_GUARDED_BY(mutex_);  // an operator's choice, for the next turn
   absl::Duration resolve_at_ ABSL_GUARDED_BY(mutex_) = -absl::InfiniteDuration();
   Publish publish_ ABSL_GUARDED_BY(mutex_);
-  uint64_t wanted_ ABSL_GUARDED_BY(mutex_) = 0;
-  uint64_t built_ ABSL_GUARDED_BY(mutex_) = 0;
+  uint64_t desired_generation_ ABSL_GUARDED_BY(mutex_) = 0;
+  uint64_t built_generation_ ABSL_GUARDED_BY(mutex_) = 0;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   std::shared_ptr<const View> latest_ ABSL_GUARDED_BY(mutex_);
 
@@ -288,15 +290,15 @@ class LoopControl final : public Control {
 
 }  // namespace
 
-absl::StatusOr<std::vector<std::string>> ResolveBySystem(const HostPort& name) {
+absl::StatusOr<std::vector<std::string>> SystemResolve(const HostPort& name) {
   const auto addresses = Resolve(name.ToString(), /*numeric_only=*/false);
   if (!addresses.ok()) return addresses.status();
-  std::vector<std::string> texts;
-  for (const SocketAddress& address : *addresses) texts.push_back(address.ToString());
-  return texts;
+  std::vector<std::string> result;
+  for (const SocketAddress& address : *addresses) result.push_back(address.ToString());
+  return result;
 }
 
-std::unique_ptr<Control> Control::Start(ControlOptions options, Log* log, const Clock* clock) {
+std::unique_ptr<Control> Control::Start(ControlOptions options, Logger* log, const Clock* clock) {
   return std::make_unique<LoopControl>(std::move(options), log, clock);
 }
 

@@ -30,7 +30,7 @@ namespace synod::balancer {
 
 // host:port for every address of the name; an error says what the system said. May block.
 using ResolveFunction = std::function<absl::StatusOr<std::vector<std::string>>(const HostPort&)>;
-absl::StatusOr<std::vector<std::string>> ResolveBySystem(const HostPort& name);
+absl::StatusOr<std::vector<std::string>> SystemResolve(const HostPort& name);
 
 struct ControlOptions {
   Seeds seeds;
@@ -39,11 +39,11 @@ struct ControlOptions {
   // The flag --backend-user. Empty if the balancer does not log in.
   std::string backend_user = {};
   std::string backend_password = {};
-  FollowerOptions follower;
+  BackendMonitorOptions monitor;
   std::shared_ptr<grpc::ChannelCredentials> backend_credentials = {};  // null: without TLS
   absl::Duration tick = absl::Milliseconds(50);
   absl::Duration resolve_interval = absl::Seconds(5);
-  ResolveFunction resolve = ResolveBySystem;
+  ResolveFunction resolve = SystemResolve;
 };
 
 class Control {
@@ -51,7 +51,7 @@ class Control {
   using Publish = std::function<void(std::shared_ptr<const View>)>;
 
   // Both outlive it. A first View exists when it returns.
-  static std::unique_ptr<Control> Start(ControlOptions options, Log* log, const Clock* clock);
+  static std::unique_ptr<Control> Start(ControlOptions options, Logger* log, const Clock* clock);
 
   // Stops the loop and ends all streams.
   virtual ~Control() = default;

@@ -14,7 +14,7 @@ void Ejection::Sweep(const std::vector<Candidate>& candidates, size_t minimum_in
   std::vector<std::pair<uint32_t, const Candidate*>> failing;
   for (const Candidate& candidate : candidates) {
     Record& record = records_[candidate.address];
-    LetIn(record, *candidate.stats, now);
+    MaybeUneject(record, *candidate.stats, now);
     if (record.ejected) continue;
     ++in_use;
     const uint32_t failures = candidate.stats->consecutive_failures.load(std::memory_order_relaxed);
@@ -37,16 +37,16 @@ bool Ejection::IsEjected(const std::string& address) const {
   return found != records_.end() && found->second.ejected;
 }
 
-void Ejection::LetIn(Record& record, BackendStats& stats, absl::Duration now) {
+void Ejection::MaybeUneject(Record& record, BackendStats& stats, absl::Duration now) {
   if (record.ejected) {
     if (now < record.until) return;
     record.ejected = false;
-    record.forgive_at = now + kForgiveInterval;
+    record.decay_at = now + kDecayInterval;
     // Its old failures must not eject it again before it had a chance.
     stats.consecutive_failures.store(0, std::memory_order_relaxed);
-  } else if (record.multiplier > 0 && now >= record.forgive_at) {
+  } else if (record.multiplier > 0 && now >= record.decay_at) {
     --record.multiplier;
-    record.forgive_at = now + kForgiveInterval;
+    record.decay_at = now + kDecayInterval;
   }
 }
 

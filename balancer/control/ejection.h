@@ -28,7 +28,7 @@ class Ejection {
   static constexpr absl::Duration kBaseTime = absl::Seconds(5);  // times the multiplier
   static constexpr absl::Duration kMaxTime = absl::Minutes(5);
   // Of health, for one step of the multiplier less.
-  static constexpr absl::Duration kForgiveInterval = absl::Seconds(10);
+  static constexpr absl::Duration kDecayInterval = absl::Seconds(10);
 
   // A backend that would be ready were it not for ejection.
   struct Candidate {
@@ -45,12 +45,12 @@ class Ejection {
  private:
   struct Record {
     bool ejected = false;
-    absl::Duration until;       // when ejected
-    absl::Duration forgive_at;  // when not: one step of the multiplier less
+    absl::Duration until;     // when ejected
+    absl::Duration decay_at;  // when not: one step of the multiplier less
     int multiplier = 0;
   };
 
-  void LetIn(Record& record, BackendStats& stats, absl::Duration now);
+  void MaybeUneject(Record& record, BackendStats& stats, absl::Duration now);
 
   std::map<std::string, Record> records_;
 };

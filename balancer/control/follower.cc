@@ -42,11 +42,11 @@ std::shared_ptr<grpc::Channel> Connect(const std::string& address,
       address, credentials ? credentials : grpc::InsecureChannelCredentials(), arguments);
 }
 
-class GrpcFollower final : public Follower {
+class GrpcBackendMonitor final : public BackendMonitor {
  public:
-  GrpcFollower(std::string address, const FollowerOptions& options,
-               std::shared_ptr<grpc::ChannelCredentials> credentials, Observe observe,
-               const Clock* clock)
+  GrpcBackendMonitor(std::string address, const BackendMonitorOptions& options,
+                     std::shared_ptr<grpc::ChannelCredentials> credentials, Observe observe,
+                     const Clock* clock)
       : address_(std::move(address)),
         options_(options),
         credentials_(std::move(credentials)),
@@ -58,14 +58,14 @@ class GrpcFollower final : public Follower {
 
   void Tick() override {
     const absl::Duration now = clock_->Monotonic();
-    if (heard_.exchange(false)) heard_at_ = now;
-    if (now - heard_at_ > options_.silence_limit) {
+    if (received_.exchange(false)) last_received_at_ = now;
+    if (now - last_received_at_ > options_.idle_timeout) {
       Reconnect();
-      heard_at_ = now;
+      last_received_at_ = now;
     }
     if (!options_.user.empty()) RenewToken(now);
     if (!options_.generic && Due(view_stream_, now, options_.retry_interval, view_due_)) {
-      FollowView();
+      WatchView();
     }
     if ((options_.generic || !has_watch_) &&
         Due(check_, now, options_.check_interval, check_due_)) {
@@ -121,7 +121,7 @@ class GrpcFollower final : public Follower {
         [this](const grpc::Status&, const auto& response) { new_token_ = response.token(); });
   }
 
-  void FollowView() {
+  void WatchView() {
     view_request_.set_interval_ms(
         static_cast<uint32_t>(absl::ToInt64Milliseconds(options_.view_interval)));
     view_stream_ = std::make_unique<Subscription<cluster::v1::View>>(
@@ -130,24 +130,24 @@ class GrpcFollower final : public Follower {
           cluster_->async()->WatchView(context, &view_request_, reactor);
         },
         [this](const cluster::v1::View& message) {
-          heard_ = true;
+          received_ = true;
           needs_login_ = message.has_restriction() && !message.restriction().starting();
           const absl::Duration now = clock_->Monotonic();
           observe_([&](ObservedBackend& observed) {
             observed.connected = true;
-            observed.problem.clear();
-            observed.speaks_cluster = true;
+            observed.error.clear();
+            observed.has_cluster_service = true;
             observed.view = FromProto(message);
-            observed.heard_at = now;
+            observed.received_at = now;
           });
         },
         [this](const grpc::Status& status) {
           if (replacing_view_) return;
-          heard_ = true;
+          received_ = true;
           observe_([&](ObservedBackend& observed) {
-            observed.speaks_cluster = status.error_code() != grpc::StatusCode::UNIMPLEMENTED;
-            observed.connected = !observed.speaks_cluster;
-            observed.problem = observed.connected ? "" : WhyEnded(status);
+            observed.has_cluster_service = status.error_code() != grpc::StatusCode::UNIMPLEMENTED;
+            observed.connected = !observed.has_cluster_service;
+            observed.error = observed.connected ? "" : DisconnectReason(status);
           });
         });
   }
@@ -177,7 +177,7 @@ class GrpcFollower final : public Follower {
         [this](const grpc::Status& status, const health::HealthCheckResponse& response) {
           // The view stream speaks for a node even while its checks are answered.
           if (options_.generic && status.error_code() != grpc::StatusCode::DEADLINE_EXCEEDED) {
-            heard_ = true;
+            received_ = true;
           }
           if (status.ok()) {
             Report(response);
@@ -201,8 +201,8 @@ class GrpcFollower final : public Follower {
       // With a view stream, that one tells whether the node is connected.
       if (!options_.generic) return;
       observed.connected = true;
-      observed.late = false;
-      observed.problem.clear();
+      observed.timed_out = false;
+      observed.error.clear();
     });
   }
 
@@ -211,17 +211,18 @@ class GrpcFollower final : public Follower {
       observed.health = Health::kUnknown;
       if (!options_.generic) return;
       observed.connected = false;
-      observed.late = reconnecting_ || status.error_code() == grpc::StatusCode::DEADLINE_EXCEEDED;
-      observed.problem = WhyEnded(status);
+      observed.timed_out =
+          reconnecting_ || status.error_code() == grpc::StatusCode::DEADLINE_EXCEEDED;
+      observed.error = DisconnectReason(status);
     });
   }
 
-  std::string WhyEnded(const grpc::Status& status) const {
-    return reconnecting_ ? "fell silent; connecting anew" : Problem(status);
+  std::string DisconnectReason(const grpc::Status& status) const {
+    return reconnecting_ ? "fell silent; connecting anew" : DescribeError(status);
   }
 
   const std::string address_;
-  const FollowerOptions options_;
+  const BackendMonitorOptions options_;
   const std::shared_ptr<grpc::ChannelCredentials> credentials_;
   const Observe observe_;
   const Clock* const clock_;
@@ -239,9 +240,9 @@ class GrpcFollower final : public Follower {
   cluster::v1::WatchViewRequest view_request_;
   const health::HealthCheckRequest health_request_;  // "": the whole server
   std::atomic<bool> has_watch_{true};
-  std::atomic<bool> heard_{true};          // since the last Tick
+  std::atomic<bool> received_{true};       // since the last Tick
   std::atomic<bool> reconnecting_{false};  // what ends meanwhile was ended here
-  absl::Duration heard_at_;
+  absl::Duration last_received_at_;
   absl::Duration view_due_ = -absl::InfiniteDuration();
   absl::Duration health_due_ = -absl::InfiniteDuration();
   absl::Duration check_due_ = -absl::InfiniteDuration();
@@ -255,12 +256,11 @@ class GrpcFollower final : public Follower {
 
 }  // namespace
 
-std::unique_ptr<Follower> Follower::Start(const std::string& address,
-                                          const FollowerOptions& options,
-                                          std::shared_ptr<grpc::ChannelCredentials> credentials,
-                                          Observe observe, const Clock* clock) {
-  return std::make_unique<GrpcFollower>(address, options, std::move(credentials),
-                                        std::move(observe), clock);
+std::unique_ptr<BackendMonitor> BackendMonitor::Start(
+    const std::string& address, const BackendMonitorOptions& options,
+    std::shared_ptr<grpc::ChannelCredentials> credentials, Observe observe, const Clock* clock) {
+  return std::make_unique<GrpcBackendMonitor>(address, options, std::move(credentials),
+                                              std::move(observe), clock);
 }
 
 }  // namespace synod::balancer

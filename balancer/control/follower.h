@@ -25,7 +25,7 @@ class ChannelCredentials;
 
 namespace synod::balancer {
 
-struct FollowerOptions {
+struct BackendMonitorOptions {
   bool generic = false;
   // See ProxyOptions::backend_dns_name. The text outlives the follower.
   absl::string_view dns_name = {};
@@ -33,7 +33,7 @@ struct FollowerOptions {
   absl::Duration retry_interval = absl::Milliseconds(200);  // after a stream ended
   absl::Duration check_interval = absl::Seconds(1);
   absl::Duration check_timeout = absl::Seconds(1);
-  absl::Duration silence_limit = absl::Seconds(2);  // above five view intervals and check_timeout
+  absl::Duration idle_timeout = absl::Seconds(2);  // above five view intervals and check_timeout
   // If `user` is not empty, the follower logs in whenever the node restricts its view. Both
   // texts outlive the follower.
   absl::string_view user = {};
@@ -41,18 +41,18 @@ struct FollowerOptions {
   absl::Duration login_interval = absl::Seconds(5);
 };
 
-class Follower {
+class BackendMonitor {
  public:
   // Applies a change to what is known of the backend. Called on any thread.
   using Observe = std::function<void(const std::function<void(ObservedBackend&)>& change)>;
 
   // What `observe` refers to and `clock` outlive it. Without credentials it speaks no TLS.
-  static std::unique_ptr<Follower> Start(const std::string& address, const FollowerOptions& options,
-                                         std::shared_ptr<grpc::ChannelCredentials> credentials,
-                                         Observe observe, const Clock* clock);
+  static std::unique_ptr<BackendMonitor> Start(
+      const std::string& address, const BackendMonitorOptions& options,
+      std::shared_ptr<grpc::ChannelCredentials> credentials, Observe observe, const Clock* clock);
 
   // Cancels what is under way and waits for its end.
-  virtual ~Follower() = default;
+  virtual ~BackendMonitor() = default;
 
   // Starts again what has ended and is due.
   virtual void Tick() = 0;

@@ -51,7 +51,7 @@ NodeView FromProto(const cluster::v1::View& message) {
 
 // gRPC's "failed to connect to all addresses; last error: UNKNOWN: ipv4:...: Failed to connect to
 // remote host: Connection refused" says what matters at its end.
-std::string Problem(const grpc::Status& status) {
+std::string DescribeError(const grpc::Status& status) {
   const std::string message = status.error_message();
   const size_t colon = message.rfind(": ");
   const std::string cause = colon == std::string::npos ? message : message.substr(colon + 2);

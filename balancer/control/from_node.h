@@ -18,7 +18,7 @@ namespace synod::balancer {
 NodeView FromProto(const cluster::v1::View& message);
 
 // Why a call to a node ended that should not have, for people.
-std::string Problem(const grpc::Status& status);
+std::string DescribeError(const grpc::Status& status);
 
 }  // namespace synod::balancer
 

@@ -26,26 +26,26 @@ void LoadWeights::Update(const ObservedBackends& observed, absl::Duration now) {
   if (now - updated_ < kPeriod) return;
   updated_ = now;
   std::erase_if(reports_, [&](const auto& report) { return observed.count(report.first) == 0; });
-  for (const auto& [address, about] : observed) {
-    if (!about.connected) reports_.erase(address);  // A node that returns is measured anew.
-    if (!about.connected || !about.view || Weight(*about.view) <= 0) continue;
-    Report& report =
-        reports_.try_emplace(address, Report{about.heard_at, about.heard_at}).first->second;
-    if (about.heard_at - report.last > kExpiry) report.first = about.heard_at;
-    report.last = about.heard_at;
-    report.weight = Weight(*about.view);
+  for (const auto& [address, backend] : observed) {
+    if (!backend.connected) reports_.erase(address);  // A node that returns is measured anew.
+    if (!backend.connected || !backend.view || Weight(*backend.view) <= 0) continue;
+    Report& report = reports_.try_emplace(address, Report{backend.received_at, backend.received_at})
+                         .first->second;
+    if (backend.received_at - report.last > kExpiry) report.first = backend.received_at;
+    report.last = backend.received_at;
+    report.weight = Weight(*backend.view);
   }
   Publish(now);
 }
 
 void LoadWeights::Publish(absl::Duration now) {
   auto scaled = Scaled(now);
-  const bool same =
-      std::equal(scaled.begin(), scaled.end(), weights_.begin(), weights_.end(),
-                 [](const auto& a, const auto& b) {
-                   const double before = b.second;
-                   return a.first == b.first && std::abs(a.second - before) <= kNoise * before;
-                 });
+  const bool same = std::equal(scaled.begin(), scaled.end(), weights_.begin(), weights_.end(),
+                               [](const auto& a, const auto& b) {
+                                 const double before = b.second;
+                                 return a.first == b.first &&
+                                        std::abs(a.second - before) <= kChangeThreshold * before;
+                               });
   if (!same) weights_ = std::move(scaled);
 }
 

@@ -26,7 +26,7 @@ class LoadWeights {
   static constexpr absl::Duration kExpiry = absl::Seconds(180);
   static constexpr absl::Duration kPeriod = absl::Seconds(1);
   static constexpr double kErrorPenalty = 1;
-  static constexpr double kNoise = 0.05;
+  static constexpr double kChangeThreshold = 0.05;
 
   // Looks at the observed loads once a second; calls in between do nothing. Forgets addresses that
   // are gone.

@@ -63,20 +63,20 @@ std::vector<MetricFamily> Metrics(const View& view, const ProxyCounters& counter
               [now](const Backend& b) { return LatencySeconds(b, MethodClass::kWrite, now); });
   single("synod_balancer_calls_total", "Calls of clients", kCounter, counters.calls.total);
   single("synod_balancer_refusals_total", "Calls answered by the balancer itself", kCounter,
-         counters.calls.refusals_total);
+         counters.calls.rejections_total);
   single("synod_balancer_replays_total", "Attempts repeated at another backend", kCounter,
          counters.calls.replays_total);
   single("synod_balancer_retries_total", "Reads that may have reached a backend, sent to another",
          kCounter, counters.calls.retries_total);
   single("synod_balancer_yields_total", "Calls ended to give their stream to another client",
-         kCounter, counters.calls.yields_total);
+         kCounter, counters.calls.preemptions_total);
   single("synod_balancer_connections_refused_total", "Connections of clients beyond the limit",
-         kCounter, counters.connections.refused_total);
+         kCounter, counters.connections.rejected_total);
   single("synod_balancer_client_connections", "Open connections of clients", kGauge,
          counters.connections.open);
   single("synod_balancer_connections_punished_total",
          "Connections of clients ended for resets or frames beyond their rate", kCounter,
-         counters.connections.punished_total);
+         counters.connections.closed_for_abuse_total);
   single("synod_balancer_streams_open", "Calls under way", kGauge, counters.calls.open);
   single("synod_balancer_view_version", "How often routing changed", kGauge, view.version);
   return families;

@@ -59,12 +59,12 @@ enum class Health : uint8_t { kUnknown, kServing, kNotServing };
 // About one address, as of now.
 struct ObservedBackend {
   bool connected = false;
-  std::string problem;  // why it is not connected
-  bool late = false;    // it is not because no answer came in time: nothing refused or ended
+  std::string error;       // why it is not connected
+  bool timed_out = false;  // it is not because no answer came in time: nothing refused or ended
   Health health = Health::kUnknown;
-  bool speaks_cluster = true;    // false: WatchView is UNIMPLEMENTED there
-  std::optional<NodeView> view;  // the last one, kept after the connection is lost
-  absl::Duration heard_at;       // monotonic time of `view`
+  bool has_cluster_service = true;  // false: WatchView is UNIMPLEMENTED there
+  std::optional<NodeView> view;     // the last one, kept after the connection is lost
+  absl::Duration received_at;       // monotonic time of `view`
 };
 
 using ObservedBackends = std::map<std::string, ObservedBackend>;

@@ -46,9 +46,9 @@ absl::StatusOr<Seeds> ParseSeeds(absl::string_view text) {
     seeds.addresses.push_back(address->ToString());
   }
   std::sort(seeds.addresses.begin(), seeds.addresses.end());
-  const auto twice = std::adjacent_find(seeds.addresses.begin(), seeds.addresses.end());
-  if (twice != seeds.addresses.end()) {
-    return absl::InvalidArgumentError(absl::StrCat("\"", *twice, "\" is listed twice"));
+  const auto duplicate = std::adjacent_find(seeds.addresses.begin(), seeds.addresses.end());
+  if (duplicate != seeds.addresses.end()) {
+    return absl::InvalidArgumentError(absl::StrCat("\"", *duplicate, "\" is listed twice"));
   }
   return seeds;
 }
@@ -105,8 +105,8 @@ absl::Status CheckSettings(const Settings& settings) {
   return MakePolicy(settings.policy).status();
 }
 
-std::vector<std::string> KeysForRestart(const std::map<std::string, std::string>& before,
-                                        const std::map<std::string, std::string>& after) {
+std::vector<std::string> KeysRequiringRestart(const std::map<std::string, std::string>& before,
+                                              const std::map<std::string, std::string>& after) {
   std::map<std::string, std::string> changed;
   std::set_symmetric_difference(before.begin(), before.end(), after.begin(), after.end(),
                                 std::inserter(changed, changed.end()));

@@ -57,8 +57,8 @@ absl::StatusOr<Settings> WithFileValues(Settings current,
                                         const std::map<std::string, std::string>& values);
 
 // The other keys whose values differ between the file as it was and as it is, sorted.
-std::vector<std::string> KeysForRestart(const std::map<std::string, std::string>& before,
-                                        const std::map<std::string, std::string>& after);
+std::vector<std::string> KeysRequiringRestart(const std::map<std::string, std::string>& before,
+                                              const std::map<std::string, std::string>& after);
 
 }  // namespace synod::balancer
 

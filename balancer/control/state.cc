@@ -11,7 +11,7 @@
 namespace synod::balancer {
 namespace {
 
-constexpr absl::Duration kLeastLatency = absl::Microseconds(10);
+constexpr absl::Duration kMinLatency = absl::Microseconds(10);
 
 std::optional<double> LatencyUs(const Backend& backend, MethodClass method_class,
                                 absl::Duration now) {
@@ -50,7 +50,7 @@ nlohmann::json BackendJson(const View& view, const Backend& backend, absl::Durat
 std::optional<absl::Duration> LatencyOf(const Backend& backend, MethodClass method_class,
                                         absl::Duration now) {
   const auto estimate = backend.stats->of(method_class).latency.Estimate(now);
-  return estimate && *estimate >= kLeastLatency ? estimate : std::nullopt;
+  return estimate && *estimate >= kMinLatency ? estimate : std::nullopt;
 }
 
 void FillState(const View& view, absl::Duration now, v1::State* state) {
@@ -103,12 +103,12 @@ std::string StateJson(const View& view, const ProxyCounters& counters, absl::Dur
        {{"client_connections", counters.connections.open},
         {"streams_open", counters.calls.open},
         {"calls_total", counters.calls.total},
-        {"refusals_total", counters.calls.refusals_total},
+        {"refusals_total", counters.calls.rejections_total},
         {"replays_total", counters.calls.replays_total},
         {"retries_total", counters.calls.retries_total},
-        {"yields_total", counters.calls.yields_total},
-        {"connections_refused_total", counters.connections.refused_total},
-        {"connections_punished_total", counters.connections.punished_total}}},
+        {"yields_total", counters.calls.preemptions_total},
+        {"connections_refused_total", counters.connections.rejected_total},
+        {"connections_punished_total", counters.connections.closed_for_abuse_total}}},
       {"backends", std::move(backends)},
   };
   // Names come from others; bytes that are no UTF-8 are replaced rather than thrown over.

@@ -13,7 +13,7 @@ namespace {
 
 // The page for people: one document without outside parts, which reads /state every second.
 // All values go in by textContent: names and reasons come from others.
-constexpr absl::string_view kPage = R"html(<!doctype html>
+constexpr absl::string_view kStatusPageHtml = R"html(<!doctype html>
 <html lang="en">
 <head>
 <meta charset="utf-8">
@@ -136,13 +136,13 @@ refresh();
 </html>
 )html";
 
-bool CanAnswer(const Backend& backend) {
+bool CanServe(const Backend& backend) {
   return backend.state == BackendState::kReady || backend.last_resort;
 }
 
 HttpResponse Ready(const View& view, bool draining) {
   if (draining) return {.status = 503, .body = "draining: the balancer is about to stop\n"};
-  const auto ready = std::count_if(view.backends.begin(), view.backends.end(), CanAnswer);
+  const auto ready = std::count_if(view.backends.begin(), view.backends.end(), CanServe);
   if (ready > 0) {
     return {.body = absl::StrCat("ok: ", ready,
                                  ready == 1 ? " backend answers\n" : " backends answer\n")};
@@ -157,9 +157,9 @@ HttpResponse Ready(const View& view, bool draining) {
 
 // As a node says it of itself: whether the cluster serves linearizable reads, or, when asked for
 // serializable ones, any.
-HttpResponse HealthOfCluster(const View& view, const HttpQuery& query) {
-  return HealthPage(query, view.alarms, [&](bool serializable) -> std::string {
-    if (std::none_of(view.backends.begin(), view.backends.end(), CanAnswer)) {
+HttpResponse ClusterHealth(const View& view, const HttpQuery& query) {
+  return MakeHealthResponse(query, view.alarms, [&](bool serializable) -> std::string {
+    if (std::none_of(view.backends.begin(), view.backends.end(), CanServe)) {
       return "NO NODE ANSWERS";
     }
     return serializable || view.generic || view.ConfirmedLeader() != nullptr ? "" : "NO LEADER";
@@ -168,32 +168,34 @@ HttpResponse HealthOfCluster(const View& view, const HttpQuery& query) {
 
 }  // namespace
 
-std::map<std::string, HttpHandler> StatusPages(StateSource source, std::function<bool()> draining,
-                                               const Clock* clock) {
-  std::map<std::string, HttpHandler> pages;
-  pages["/"] = [](const HttpQuery&) {
-    return HttpResponse{.content_type = "text/html; charset=utf-8", .body = std::string(kPage)};
+std::map<std::string, HttpHandler> StatusHandlers(StateSource source,
+                                                  std::function<bool()> draining,
+                                                  const Clock* clock) {
+  std::map<std::string, HttpHandler> handlers;
+  handlers["/"] = [](const HttpQuery&) {
+    return HttpResponse{.content_type = "text/html; charset=utf-8",
+                        .body = std::string(kStatusPageHtml)};
   };
-  pages["/state"] = [source, clock](const HttpQuery&) {
+  handlers["/state"] = [source, clock](const HttpQuery&) {
     return HttpResponse{.content_type = "application/json",
                         .body = StateJson(*source.view(), source.counters(), clock->Monotonic())};
   };
-  pages["/metrics"] = [source, clock](const HttpQuery&) {
-    return MetricsPage(Metrics(*source.view(), source.counters(), clock->Monotonic()));
+  handlers["/metrics"] = [source, clock](const HttpQuery&) {
+    return MakeMetricsResponse(Metrics(*source.view(), source.counters(), clock->Monotonic()));
   };
-  pages["/healthz"] =
-      pages["/livez"] = [](const HttpQuery&) { return HttpResponse{.body = "ok\n"}; };
-  pages["/health"] = [source](const HttpQuery& query) {
-    return HealthOfCluster(*source.view(), query);
+  handlers["/healthz"] =
+      handlers["/livez"] = [](const HttpQuery&) { return HttpResponse{.body = "ok\n"}; };
+  handlers["/health"] = [source](const HttpQuery& query) {
+    return ClusterHealth(*source.view(), query);
   };
-  pages["/version"] = [](const HttpQuery&) { return VersionPage(); };
-  pages["/readyz"] = [source, draining = std::move(draining)](const HttpQuery&) {
+  handlers["/version"] = [](const HttpQuery&) { return MakeVersionResponse(); };
+  handlers["/readyz"] = [source, draining = std::move(draining)](const HttpQuery&) {
     return Ready(*source.view(), draining());
   };
-  return pages;
+  return handlers;
 }
 
-std::map<std::string, HttpHandler> FrontPages(std::map<std::string, HttpHandler> all) {
+std::map<std::string, HttpHandler> ClientPortHandlers(std::map<std::string, HttpHandler> all) {
   for (const char* path : {"/", "/state", "/healthz"}) all.erase(path);
   return all;
 }

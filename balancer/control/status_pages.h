@@ -22,11 +22,12 @@ struct StateSource {
 // the process lives; /readyz while some backend can answer a call and `draining` is false, quorum
 // or not, else 503 with the reason. /health speaks for the cluster, and /version, as a node's do.
 // What `source` refers to and `clock` outlive the server.
-std::map<std::string, HttpHandler> StatusPages(StateSource source, std::function<bool()> draining,
-                                               const Clock* clock);
+std::map<std::string, HttpHandler> StatusHandlers(StateSource source,
+                                                  std::function<bool()> draining,
+                                                  const Clock* clock);
 
 // Those of them that the front door has: what etcd has on its client port.
-std::map<std::string, HttpHandler> FrontPages(std::map<std::string, HttpHandler> all);
+std::map<std::string, HttpHandler> ClientPortHandlers(std::map<std::string, HttpHandler> all);
 
 }  // namespace synod::balancer
 

@@ -22,7 +22,7 @@ std::string LeaderName(const View* view) {
 
 }  // namespace
 
-void LogTransitions(const View* before, const View& after, Log& log) {
+void LogTransitions(const View* before, const View& after, Logger& log) {
   const std::string previous_uuid = before == nullptr ? "" : before->cluster_uuid;
   if (previous_uuid != after.cluster_uuid) {
     (previous_uuid.empty() ? log.Info("cluster selected") : log.Warn("cluster changed"))
@@ -58,19 +58,19 @@ void LogTransitions(const View* before, const View& after, Log& log) {
   }
 }
 
-void ProblemLog::LogNew(const ObservedBackends& observed, Log& log) {
+void BackendErrorLog::LogNew(const ObservedBackends& observed, Logger& log) {
   constexpr size_t kMaxRemembered = 4;
   std::erase_if(logged_, [&observed](const auto& entry) {
     const auto found = observed.find(entry.first);
-    return found == observed.end() || found->second.problem.empty();
+    return found == observed.end() || found->second.error.empty();
   });
   for (const auto& [address, backend] : observed) {
-    if (backend.problem.empty()) continue;
+    if (backend.error.empty()) continue;
     std::vector<std::string>& logged = logged_[address];
-    if (std::find(logged.begin(), logged.end(), backend.problem) != logged.end()) continue;
+    if (std::find(logged.begin(), logged.end(), backend.error) != logged.end()) continue;
     if (logged.size() == kMaxRemembered) logged.erase(logged.begin());
-    logged.push_back(backend.problem);
-    log.Warn("backend unreachable").With("address", address).With("error", backend.problem);
+    logged.push_back(backend.error);
+    log.Warn("backend unreachable").With("address", address).With("error", backend.error);
   }
 }
 

@@ -13,14 +13,14 @@
 namespace synod::balancer {
 
 // `before` is null for the first view.
-void LogTransitions(const View* before, const View& after, Log& log);
+void LogTransitions(const View* before, const View& after, Logger& log);
 
 // Logs why backends are unreachable, which can change while their state stays the same.
 // Thread-safety: none.
-class ProblemLog {
+class BackendErrorLog {
  public:
   // Logs each problem that is not among the last few logged for its backend during this outage.
-  void LogNew(const ObservedBackends& observed, Log& log);
+  void LogNew(const ObservedBackends& observed, Logger& log);
 
  private:
   std::map<std::string, std::vector<std::string>> logged_;  // By address, oldest first.

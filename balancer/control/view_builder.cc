@@ -19,10 +19,11 @@ class Builder {
     view.write_routing = in_.desired.settings.write_routing;
     view.generic = in_.generic;
     if (in_.generic || in_.cluster.members().empty()) {
-      for (const std::string& seed : in_.desired.seeds) view.backends.push_back(Seed(seed));
+      for (const std::string& seed : in_.desired.seeds)
+        view.backends.push_back(MakeSeedBackend(seed));
     } else {
       AddMembers(view);
-      AddStrangers(view);
+      AddNonMembers(view);
     }
     std::sort(view.backends.begin(), view.backends.end(),
               [](const Backend& a, const Backend& b) { return a.address < b.address; });
@@ -37,11 +38,11 @@ class Builder {
     for (const Member& member : in_.cluster.members()) {
       const auto address = AddressOf(in_.cluster, member, in_.observed, in_.desired.seeds);
       if (!address) {  // It has not told anyone where it is reached.
-        unplaced_voters_ += !member.non_voting;
-        if (!member.name.empty()) view.unplaced.push_back(member.name);
+        voters_without_address_ += !member.non_voting;
+        if (!member.name.empty()) view.members_without_address.push_back(member.name);
         continue;
       }
-      Backend backend = New(*address, member.name);
+      Backend backend = MakeBackend(*address, member.name);
       backend.role = member.non_voting ? BackendRole::kNonVoting : BackendRole::kVoter;
       SetState(backend);
       view.backends.push_back(std::move(backend));
@@ -50,18 +51,18 @@ class Builder {
 
   // Seeds that turned out not to be members, shown so that the operator sees why. A second address
   // of a member is no stranger, and one that never spoke may be a voter whose address nobody knows.
-  void AddStrangers(View& view) {
+  void AddNonMembers(View& view) {
     for (const std::string& seed : in_.desired.seeds) {
       const bool shown = std::any_of(view.backends.begin(), view.backends.end(),
                                      [&](const Backend& b) { return b.address == seed; });
       if (shown || IsMember(ObservedAt(seed))) continue;
-      Backend backend = Seed(seed);
-      if (!ObservedAt(seed).view && unplaced_voters_ > 0) {
-        --unplaced_voters_;
+      Backend backend = MakeSeedBackend(seed);
+      if (!ObservedAt(seed).view && voters_without_address_ > 0) {
+        --voters_without_address_;
         view.backends.push_back(std::move(backend));
         continue;
       }
-      backend.role = BackendRole::kStranger;
+      backend.role = BackendRole::kNonMember;
       if (backend.state == BackendState::kReady) {
         backend.state = BackendState::kUnhealthy;
         backend.reason = "is no member of the cluster";
@@ -74,18 +75,18 @@ class Builder {
   bool IsMember(const ObservedBackend& observed) const {
     const auto& members = in_.cluster.members();
     return observed.view && std::any_of(members.begin(), members.end(), [&](const Member& member) {
-             return in_.cluster.SpeaksFor(*observed.view, member.id);
+             return in_.cluster.IsFromMember(*observed.view, member.id);
            });
   }
 
-  Backend Seed(const std::string& address) const {
+  Backend MakeSeedBackend(const std::string& address) const {
     const ObservedBackend& observed = ObservedAt(address);
-    Backend backend = New(address, observed.view ? observed.view->name : "");
+    Backend backend = MakeBackend(address, observed.view ? observed.view->name : "");
     SetState(backend);
     return backend;
   }
 
-  Backend New(const std::string& address, const std::string& name) const {
+  Backend MakeBackend(const std::string& address, const std::string& name) const {
     Backend backend;
     backend.address = address;
     backend.name = name.empty() ? address : name;
@@ -120,16 +121,17 @@ class Builder {
     std::tie(backend.state, backend.reason) = StateOf(backend, observed);
     // A node that is alive and of this cluster says for itself what it can answer; and a service
     // whose health checks are late may answer all else in time.
-    backend.last_resort = in_.generic ? backend.state == BackendState::kConnecting && observed.late
-                                      : backend.state == BackendState::kUnhealthy &&
-                                            observed.view && in_.cluster.Belongs(*observed.view);
+    backend.last_resort = in_.generic
+                              ? backend.state == BackendState::kConnecting && observed.timed_out
+                              : backend.state == BackendState::kUnhealthy && observed.view &&
+                                    in_.cluster.IsFromCluster(*observed.view);
   }
 
   std::pair<BackendState, std::string> StateOf(const Backend& backend,
                                                const ObservedBackend& observed) const {
     using enum BackendState;
     if (!in_.generic && observed.connected && observed.view &&
-        !in_.cluster.Belongs(*observed.view)) {
+        !in_.cluster.IsFromCluster(*observed.view)) {
       return StateOutsideCluster(observed);
     }
     if (in_.desired.drained.count(backend.name) != 0 ||
@@ -137,17 +139,17 @@ class Builder {
       return {kDraining, "drained by the administrator"};
     }
     if (!observed.connected) {
-      return {kConnecting, observed.problem.empty() ? "not connected yet" : observed.problem};
+      return {kConnecting, observed.error.empty() ? "not connected yet" : observed.error};
     }
-    if (!in_.generic && !observed.speaks_cluster) {
+    if (!in_.generic && !observed.has_cluster_service) {
       return {kUnhealthy,
               "is not a Synod node (no synod.cluster.v1); for other services there is --generic"};
     }
     if (observed.health == Health::kNotServing) return {kUnhealthy, "reports NOT_SERVING"};
     if (!in_.generic && !observed.view) return {kConnecting, "has not told its view yet"};
-    if (!in_.generic && backend.quorum_contact_age > kQuorumContactLimit) {
+    if (!in_.generic && backend.quorum_contact_age > kQuorumContactTimeout) {
       return {kUnhealthy, absl::StrCat("has heard from no quorum for more than ",
-                                       absl::FormatDuration(kQuorumContactLimit))};
+                                       absl::FormatDuration(kQuorumContactTimeout))};
     }
     if (in_.ejected.count(backend.address) != 0) {
       return {kEjected, "failed too many calls in a row; gets calls again after a while"};
@@ -186,11 +188,11 @@ class Builder {
       if (view.backends[i].address == *address) view.leader = i;
     }
     view.leader_confirmed =
-        std::any_of(in_.observed.begin(), in_.observed.end(), [this](const auto& about) {
-          const ObservedBackend& observed = about.second;
-          return observed.connected && observed.view && in_.cluster.Belongs(*observed.view) &&
+        std::any_of(in_.observed.begin(), in_.observed.end(), [this](const auto& entry) {
+          const ObservedBackend& observed = entry.second;
+          return observed.connected && observed.view && in_.cluster.IsFromCluster(*observed.view) &&
                  observed.view->leader_id == in_.cluster.leader_id() &&
-                 QuorumContactAge(observed) <= kQuorumContactLimit;
+                 QuorumContactAge(observed) <= kQuorumContactTimeout;
         });
   }
 
@@ -207,7 +209,7 @@ class Builder {
 
   // Only of observed with a view.
   absl::Duration QuorumContactAge(const ObservedBackend& observed) const {
-    return observed.view->quorum_contact_age + (in_.now - observed.heard_at);
+    return observed.view->quorum_contact_age + (in_.now - observed.received_at);
   }
 
   const ObservedBackend& ObservedAt(const std::string& address) const {
@@ -217,10 +219,10 @@ class Builder {
 
   const ViewInputs& in_;
   const ObservedBackend unknown_;
-  size_t unplaced_voters_ = 0;
+  size_t voters_without_address_ = 0;
 };
 
-auto RoutingParts(const Backend& b) {
+auto RoutingFields(const Backend& b) {
   return std::tie(b.name, b.address, b.state, b.reason, b.role, b.last_resort, b.weight, b.stats);
 }
 
@@ -231,14 +233,15 @@ View BuildView(const ViewInputs& inputs) {
 }
 
 bool SameForRouting(const View& a, const View& b) {
-  const auto parts = [](const View& v) {
+  const auto fields = [](const View& v) {
     return std::tie(v.leader, v.leader_ballot_round, v.cluster_id, v.cluster_uuid, v.policy,
                     v.write_routing, v.generic);
   };
-  return parts(a) == parts(b) &&
-         std::equal(
-             a.backends.begin(), a.backends.end(), b.backends.begin(), b.backends.end(),
-             [](const Backend& x, const Backend& y) { return RoutingParts(x) == RoutingParts(y); });
+  return fields(a) == fields(b) &&
+         std::equal(a.backends.begin(), a.backends.end(), b.backends.begin(), b.backends.end(),
+                    [](const Backend& x, const Backend& y) {
+                      return RoutingFields(x) == RoutingFields(y);
+                    });
 }
 
 std::vector<std::string> BackendNames(const View& view) {
@@ -252,7 +255,8 @@ std::vector<std::string> BackendNames(const View& view) {
 
 std::vector<std::string> WeightNames(const View& view) {
   std::vector<std::string> names = BackendNames(view);
-  names.insert(names.end(), view.unplaced.begin(), view.unplaced.end());
+  names.insert(names.end(), view.members_without_address.begin(),
+               view.members_without_address.end());
   std::sort(names.begin(), names.end());
   return names;
 }

@@ -19,7 +19,7 @@ namespace synod::balancer {
 
 // A node that heard nothing from its quorum for longer answers no linearizable call. Several
 // election timeouts, so that an election alone does not make all nodes look cut off.
-inline constexpr absl::Duration kQuorumContactLimit = absl::Seconds(3);
+inline constexpr absl::Duration kQuorumContactTimeout = absl::Seconds(3);
 
 // What operators and the resolver ask for.
 struct DesiredState {

@@ -5,11 +5,12 @@
 
 namespace synod::balancer {
 
-std::shared_ptr<const View> ViewKeeper::Turn(const DesiredState& desired,
-                                             const ObservedBackends& observed, absl::Duration now) {
+std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
+                                                const ObservedBackends& observed,
+                                                absl::Duration now) {
   if (!inputs_.generic) inputs_.cluster.Update(observed, desired.seeds);
   load_weights_.Update(observed, now);
-  KeepStats(desired.seeds);
+  SyncStats(desired.seeds);
   inputs_.desired = desired;
   inputs_.observed = observed;
   inputs_.load_weights = load_weights_.weights();
@@ -19,7 +20,7 @@ std::shared_ptr<const View> ViewKeeper::Turn(const DesiredState& desired,
     if (ejection_.IsEjected(address)) inputs_.ejected.insert(address);
   }
   auto view = std::make_shared<View>(BuildView(inputs_));
-  if (latest_ != nullptr) ForgiveReturned(*view);
+  if (latest_ != nullptr) ResetFailuresOnReconnect(*view);
   Eject(*view, now);
   const bool same = latest_ != nullptr && SameForRouting(*latest_, *view);
   view->version = (latest_ == nullptr ? 0 : latest_->version) + (same ? 0 : 1);
@@ -28,7 +29,7 @@ std::shared_ptr<const View> ViewKeeper::Turn(const DesiredState& desired,
 }
 
 // For every address that BuildView may show; kept as long as it may.
-void ViewKeeper::KeepStats(const std::vector<std::string>& seeds) {
+void ViewUpdater::SyncStats(const std::vector<std::string>& seeds) {
   std::set<std::string> addresses(seeds.begin(), seeds.end());
   for (const Member& member : inputs_.cluster.members()) {
     addresses.insert(member.client_addresses.begin(), member.client_addresses.end());
@@ -41,19 +42,19 @@ void ViewKeeper::KeepStats(const std::vector<std::string>& seeds) {
 }
 
 // The calls that a backend failed as it died or hung must not eject it when it is back.
-void ViewKeeper::ForgiveReturned(const View& view) {
+void ViewUpdater::ResetFailuresOnReconnect(const View& view) {
   for (const Backend& backend : view.backends) {
     if (backend.state != BackendState::kReady) continue;
-    const bool was_away =
+    const bool was_disconnected =
         std::any_of(latest_->backends.begin(), latest_->backends.end(), [&](const Backend& before) {
           return before.address == backend.address && before.state == BackendState::kConnecting;
         });
-    if (was_away) backend.stats->consecutive_failures.store(0, std::memory_order_relaxed);
+    if (was_disconnected) backend.stats->consecutive_failures.store(0, std::memory_order_relaxed);
   }
 }
 
 // For the next view; turns come often enough.
-void ViewKeeper::Eject(const View& view, absl::Duration now) {
+void ViewUpdater::Eject(const View& view, absl::Duration now) {
   std::vector<Ejection::Candidate> candidates;
   for (const Backend& backend : view.backends) {
     const bool usable =

@@ -20,14 +20,14 @@
 
 namespace synod::balancer {
 
-class ViewKeeper {
+class ViewUpdater {
  public:
-  explicit ViewKeeper(bool generic) { inputs_.generic = generic; }
+  explicit ViewUpdater(bool generic) { inputs_.generic = generic; }
 
   // One turn. The View's version starts at 1 and grows by one when routing changed; otherwise only
   // slots and ages differ from the view before. Ejections decided now show in the next view.
-  std::shared_ptr<const View> Turn(const DesiredState& desired, const ObservedBackends& observed,
-                                   absl::Duration now);
+  std::shared_ptr<const View> Update(const DesiredState& desired, const ObservedBackends& observed,
+                                     absl::Duration now);
 
   // Serves the cluster `uuid` from the next turn on. Precondition: it is not nil.
   void Adopt(ClusterUuid uuid) { inputs_.cluster.Adopt(uuid); }
@@ -36,8 +36,8 @@ class ViewKeeper {
   const ClusterMap& cluster() const { return inputs_.cluster; }
 
  private:
-  void KeepStats(const std::vector<std::string>& seeds);
-  void ForgiveReturned(const View& view);
+  void SyncStats(const std::vector<std::string>& seeds);
+  void ResetFailuresOnReconnect(const View& view);
   void Eject(const View& view, absl::Duration now);
 
   LoadWeights load_weights_;

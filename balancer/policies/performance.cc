@@ -10,7 +10,7 @@ namespace {
 constexpr absl::Duration kNoHistoryPenalty = absl::Seconds(60);
 
 // Below this, latencies are noise: such backends count as equally fast.
-constexpr absl::Duration kFastest = absl::Microseconds(10);
+constexpr absl::Duration kLatencyFloor = absl::Microseconds(10);
 
 double Cost(const Backend& backend, const PickContext& context) {
   const ClassStats& stats = backend.stats->of(context.method_class);
@@ -20,7 +20,7 @@ double Cost(const Backend& backend, const PickContext& context) {
   if (!estimate) {
     return in_flight == 0 ? 0 : absl::ToDoubleMicroseconds(kNoHistoryPenalty) * in_flight;
   }
-  const absl::Duration latency = std::max({*estimate, stats.MeanWait(context.now), kFastest});
+  const absl::Duration latency = std::max({*estimate, stats.MeanWait(context.now), kLatencyFloor});
   return absl::ToDoubleMicroseconds(latency) * (in_flight + 1);
 }
 

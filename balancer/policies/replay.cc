@@ -18,11 +18,11 @@ RetryState::Verdict RetryState::OnFailure(const FailedAttempt& failed, const Rou
   const bool first_loss = failed.kind == kConnectionLost && !maybe_executed_;
   if (failed.kind == kUnknown || failed.kind == kConnectionLost) {
     maybe_executed_ = true;
-    if (!idempotent_) return Verdict::kGiveUp;
-    if (failed.at_dead >= kMayHaveKilled) return Verdict::kSuspect;
+    if (!idempotent_) return Verdict::kFail;
+    if (failed.time_until_close >= kCrashSuspectThreshold) return Verdict::kSuspectedCrash;
   }
-  if (!failed.request_kept || attempts_ > route.view->backends.size()) return Verdict::kGiveUp;
-  if (failed.kind != kUnprocessed && !first_loss && !budget.OnFailure()) return Verdict::kGiveUp;
+  if (!failed.request_buffered || attempts_ > route.view->backends.size()) return Verdict::kFail;
+  if (failed.kind != kUnprocessed && !first_loss && !budget.OnFailure()) return Verdict::kFail;
   tried_.push_back(route.backend->address);
   return Verdict::kRetry;
 }

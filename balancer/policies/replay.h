@@ -39,7 +39,7 @@ class RetryBudget {
 // the next backend, it would end that one, too. Only a connection that the backend's end closes
 // tells of its death: a silent backend may be cut off, and other reads then wait for their second
 // try.
-inline constexpr absl::Duration kMayHaveKilled = absl::Milliseconds(500);
+inline constexpr absl::Duration kCrashSuspectThreshold = absl::Milliseconds(500);
 
 // An attempt that failed before any part of its response was forwarded.
 struct FailedAttempt {
@@ -50,8 +50,9 @@ struct FailedAttempt {
     kConnectionLost,  // The connection ended after the request was written.
   };
   Kind kind;
-  bool request_kept = true;  // The whole request is still buffered and the client still waits.
-  absl::Duration at_dead{};  // How long the backend had the call, if it closed the connection.
+  bool request_buffered = true;  // The whole request is still buffered and the client still waits.
+  absl::Duration
+      time_until_close{};  // How long the backend had the call, if it closed the connection.
 };
 
 // The attempts of one call.
@@ -59,8 +60,8 @@ class RetryState {
  public:
   enum class Verdict : uint8_t {
     kRetry,
-    kGiveUp,
-    kSuspect,  // Give up because the call may have killed its backend.
+    kFail,
+    kSuspectedCrash,  // Give up because the call may have killed its backend.
   };
 
   // `idempotent`: executing the call twice has the same effect as executing it once.

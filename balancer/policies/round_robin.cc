@@ -12,34 +12,35 @@ class RoundRobin final : public Policy {
   size_t Pick(absl::Span<const Backend* const> candidates, const PickContext& context) override {
     // A turn per class: were reads and streams to share one, a client that alternates between them
     // would send all reads to the same half of the backends.
-    Turns& turns = turns_[static_cast<size_t>(context.method_class)];
-    turns.last.Prune(candidates);
+    Rotation& rotation = rotations_[static_cast<size_t>(context.method_class)];
+    rotation.last.Prune(candidates);
     size_t best = 0;
-    uint64_t best_turn = std::numeric_limits<uint64_t>::max();
+    uint64_t oldest_pick = std::numeric_limits<uint64_t>::max();
     for (size_t i = 0; i < candidates.size(); ++i) {
-      const uint64_t turn = TurnOf(turns, *candidates[i], context);
-      if (turn < best_turn) {
+      const uint64_t last_pick = LastPickOf(rotation, *candidates[i], context);
+      if (last_pick < oldest_pick) {
         best = i;
-        best_turn = turn;
+        oldest_pick = last_pick;
       }
     }
-    *turns.last.Find(*candidates[best]) = ++turns.now;
+    *rotation.last.Find(*candidates[best]) = ++rotation.sequence;
     return best;
   }
 
  private:
-  struct Turns {
+  struct Rotation {
     ByAddress<uint64_t> last;
-    uint64_t now = uint64_t{1} << 32;  // above every starting place
+    uint64_t sequence = uint64_t{1} << 32;  // above every starting place
   };
 
   // A backend seen for the first time is due, at a random place among those that are.
-  static uint64_t TurnOf(Turns& turns, const Backend& backend, const PickContext& context) {
-    if (const uint64_t* turn = turns.last.Find(backend)) return *turn;
-    return turns.last.Insert(backend, context.random->Below(uint64_t{1} << 32));
+  static uint64_t LastPickOf(Rotation& rotation, const Backend& backend,
+                             const PickContext& context) {
+    if (const uint64_t* last_pick = rotation.last.Find(backend)) return *last_pick;
+    return rotation.last.Insert(backend, context.random->Below(uint64_t{1} << 32));
   }
 
-  std::array<Turns, kMethodClasses> turns_;
+  std::array<Rotation, kMethodClasses> rotations_;
 };
 
 }  // namespace

@@ -31,7 +31,7 @@ absl::string_view Advice(const View& view, MethodClass method_class) {
   const auto any = [&view](auto matches) {
     return std::any_of(view.backends.begin(), view.backends.end(), matches);
   };
-  const bool missing = !view.unplaced.empty() ||
+  const bool missing = !view.members_without_address.empty() ||
                        any([](const auto& b) { return b.state == BackendState::kConnecting; });
   if (method_class == MethodClass::kWrite && any([](const auto& b) { return b.last_resort; })) {
     return missing
@@ -46,16 +46,16 @@ absl::string_view Advice(const View& view, MethodClass method_class) {
   return "check that the nodes run and that the balancer reaches them";
 }
 
-std::string Refusal(const View& view, const Attempt& attempt, MethodClass method_class) {
-  std::vector<std::string> each;
-  for (const Backend& backend : view.backends) each.push_back(Describe(backend, attempt));
+std::string NoBackendError(const View& view, const Attempt& attempt, MethodClass method_class) {
+  std::vector<std::string> descriptions;
+  for (const Backend& backend : view.backends) descriptions.push_back(Describe(backend, attempt));
   return absl::StrCat("no backend can take ", attempt.path, ": ",
-                      each.empty() ? "none is known" : absl::StrJoin(each, "; "), "; ",
-                      Advice(view, method_class));
+                      descriptions.empty() ? "none is known" : absl::StrJoin(descriptions, "; "),
+                      "; ", Advice(view, method_class));
 }
 
 // A backup is long work that any member does as well as the leader.
-bool SparesLeader(absl::string_view path) {
+bool AvoidsLeader(absl::string_view path) {
   return etcd::FindMethod(path) == &etcd::InfoOf(etcd::Method::kSnapshot);
 }
 
@@ -86,11 +86,11 @@ Route Router::Pick(const Attempt& attempt, absl::Duration now) {
   route.method_class = view_->generic ? MethodClass::kRead : ClassifyMethod(attempt.path);
   FindCandidates(attempt, route.method_class);
   if (route.method_class == MethodClass::kStream && view_->leader && candidates_.size() > 1 &&
-      SparesLeader(attempt.path)) {
+      AvoidsLeader(attempt.path)) {
     std::erase(candidates_, &view_->backends[*view_->leader]);
   }
   if (candidates_.empty()) {
-    route.error = Refusal(*view_, attempt, route.method_class);
+    route.error = NoBackendError(*view_, attempt, route.method_class);
   } else {
     route.backend = Choose({route.method_class, now, &random_});
   }

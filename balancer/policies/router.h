@@ -44,9 +44,9 @@ class Router {
   // fewer than MinimumInUse of them, ejected ones are used again; with none, backends that are cut
   // off from their quorum, except for writes, so that reads which allow staleness get an answer.
   // Writes (unless routed by policy) and calls about one member go to the leader when it is a
-  // candidate; without it, the latter go to the first by address. A call that spares the leader goes
-  // there only when there is no other candidate. All else is the policy's choice.
-  // In generic mode every call is a kRead.
+  // candidate; without it, the latter go to the first by address. A call that spares the leader
+  // goes there only when there is no other candidate. All else is the policy's choice. In generic
+  // mode every call is a kRead.
   Route Pick(const Attempt& attempt, absl::Duration now);
 
   const View& view() const { return *view_; }

@@ -53,31 +53,31 @@ class BackendPool::Group final : public ClientConnection::Observer {
   bool empty() const { return connections_.empty() && resolving_ == 0 && waiting_.empty(); }
 
   void OnReady() override;
-  void OnGone(ClientConnection* connection, absl::string_view reason) override;
+  void OnConnectionClosed(ClientConnection* connection, absl::string_view reason) override;
 
  private:
   void Grant(Waiter* waiter, ClientConnection* connection);
-  void GrantAnothersOrRefuse(Waiter* waiter);
+  void PreemptOrReject(Waiter* waiter);
   ClientConnection* LeastLoaded() const;
   int Opening() const;  // connections that are not yet ready
   int Live() const;     // those, and the ready ones
   bool MayOpen() const;
-  bool Open();          // one connection more; false when that failed at once
+  bool Open();  // one connection more; false when that failed at once
   void StartOpening();
   void OnResolved(const absl::StatusOr<std::vector<SocketAddress>>& addresses);
   TlsSession NewTls(int fd) const;  // null: without TLS
   void OnOpenFailed(absl::string_view reason);
   void ServeWaiting();
   void FailWaiting(bool failed, const std::string& reason);
-  std::string FullText() const;
+  std::string StreamsExhaustedMessage() const;
 
   BackendPool* pool_;
   const std::string address_;
   std::vector<std::unique_ptr<ClientConnection>> connections_;
   int resolving_ = 0;
-  size_t attempts_ = 0;   // each takes the next of the name's addresses
-  size_t addresses_ = 1;  // so many there were
-  size_t failures_ = 0;   // of attempts, since one succeeded
+  size_t attempts_ = 0;       // each takes the next of the name's addresses
+  size_t address_count_ = 1;  // so many there were
+  size_t failures_ = 0;       // of attempts, since one succeeded
   std::deque<Waiter*> waiting_;
   StreamShares shares_;
   absl::Duration backoff_;
@@ -88,7 +88,7 @@ class BackendPool::Group final : public ClientConnection::Observer {
 void BackendPool::Group::Request(Waiter* waiter) {
   if (ClientConnection* best = LeastLoaded()) return Grant(waiter, best);
   if (Opening() == 0) {
-    if (!MayOpen()) return GrantAnothersOrRefuse(waiter);
+    if (!MayOpen()) return PreemptOrReject(waiter);
     if (pool_->loop_->now() >= retry_at_) Open();
     if (Opening() == 0) return waiter->OnNoConnection(/*failed=*/true, last_error_);
   }
@@ -105,20 +105,20 @@ void BackendPool::Group::Grant(Waiter* waiter, ClientConnection* connection) {
   waiter->OnConnection(connection);
 }
 
-void BackendPool::Group::GrantAnothersOrRefuse(Waiter* waiter) {
-  while (StreamShares::Holder* const other =
-             waiter->HasAskedAll() ? shares_.WhoYieldsTo(*waiter) : nullptr) {
-    ClientConnection* const connection = other->backend();
+void BackendPool::Group::PreemptOrReject(Waiter* waiter) {
+  while (StreamShares::Holder* const victim =
+             waiter->HasTriedAllBackends() ? shares_.FindVictim(*waiter) : nullptr) {
+    ClientConnection* const connection = victim->backend();
     if (connection->state() != ClientConnection::State::kReady) {
-      other->Leave();  // its stream is of no use to anybody else
+      victim->Leave();  // its stream is of no use to anybody else
       continue;
     }
-    other->Yield();
+    victim->Preempt();
     // The reset may have retired the connection; then another may be opened.
     const bool ready = connection->state() == ClientConnection::State::kReady;
     return ready ? Grant(waiter, connection) : Request(waiter);
   }
-  waiter->OnNoConnection(/*failed=*/false, FullText());
+  waiter->OnNoConnection(/*failed=*/false, StreamsExhaustedMessage());
 }
 
 void BackendPool::Group::Cancel(Waiter* waiter) {
@@ -132,7 +132,7 @@ void BackendPool::Group::Retire() {
 }
 
 void BackendPool::Group::Suspect() {
-  for (auto& connection : connections_) connection->Suspect();
+  for (auto& connection : connections_) connection->CheckLiveness();
 }
 
 void BackendPool::Group::OnReady() {
@@ -142,7 +142,8 @@ void BackendPool::Group::OnReady() {
   ServeWaiting();
 }
 
-void BackendPool::Group::OnGone(ClientConnection* connection, absl::string_view reason) {
+void BackendPool::Group::OnConnectionClosed(ClientConnection* connection,
+                                            absl::string_view reason) {
   const auto found = absl::c_find_if(
       connections_, [connection](const auto& owned) { return owned.get() == connection; });
   if (pool_->options_.log != nullptr && connection->streams() > 0) {
@@ -160,7 +161,7 @@ void BackendPool::Group::OnGone(ClientConnection* connection, absl::string_view 
 ClientConnection* BackendPool::Group::LeastLoaded() const {
   ClientConnection* best = nullptr;
   for (const auto& connection : connections_) {
-    if (!connection->HasRoom()) continue;
+    if (!connection->HasCapacity()) continue;
     if (best == nullptr || connection->streams() < best->streams()) best = connection.get();
   }
   return best;
@@ -196,14 +197,14 @@ void BackendPool::Group::StartOpening() {
   const auto numeric = Resolve(address_, /*numeric_only=*/true);
   if (numeric.ok()) return OnResolved(numeric);
   // The group outlives this: SetView keeps groups that are resolving.
-  const bool taken = pool_->resolver_->Post([this, loop = pool_->loop_] {
+  const bool posted = pool_->resolver_->Post([this, loop = pool_->loop_] {
     if (loop->stopping()) return;
     loop->Post([this, resolved = pool_->options_.resolve(address_)] {
       --resolving_;
       OnResolved(resolved);
     });
   });
-  if (!taken) return OnOpenFailed("too many names wait to be resolved");
+  if (!posted) return OnOpenFailed("too many names wait to be resolved");
   ++resolving_;
 }
 
@@ -216,7 +217,7 @@ TlsSession BackendPool::Group::NewTls(int fd) const {
 
 void BackendPool::Group::OnResolved(const absl::StatusOr<std::vector<SocketAddress>>& addresses) {
   if (!addresses.ok()) return OnOpenFailed(addresses.status().message());
-  addresses_ = addresses->size();
+  address_count_ = addresses->size();
   const absl::StatusOr<int> fd =
       pool_->options_.connect((*addresses)[attempts_++ % addresses->size()]);
   if (!fd.ok()) return OnOpenFailed(fd.status().message());
@@ -230,14 +231,15 @@ void BackendPool::Group::OnResolved(const absl::StatusOr<std::vector<SocketAddre
 void BackendPool::Group::OnOpenFailed(absl::string_view reason) {
   last_error_ = std::string(reason);
   // The backend may listen at another address of its name.
-  if (++failures_ % addresses_ != 0 && !waiting_.empty()) return StartOpening();
+  if (++failures_ % address_count_ != 0 && !waiting_.empty()) return StartOpening();
   backoff_ = std::clamp(backoff_ * 2, kFirstBackoff, kMaxBackoff);
   retry_at_ = pool_->loop_->now() + backoff_;
-  if (Opening() == 0) FailWaiting(/*failed=*/Live() == 0, Live() == 0 ? last_error_ : FullText());
+  if (Opening() == 0)
+    FailWaiting(/*failed=*/Live() == 0, Live() == 0 ? last_error_ : StreamsExhaustedMessage());
 }
 
 void BackendPool::Group::ServeWaiting() {
-  size_t room_per_connection = 1;
+  size_t streams_per_connection = 1;
   while (!waiting_.empty()) {
     ClientConnection* best = LeastLoaded();
     if (best == nullptr) break;
@@ -247,21 +249,21 @@ void BackendPool::Group::ServeWaiting() {
   }
   for (const auto& connection : connections_) {
     if (connection->state() != ClientConnection::State::kReady) continue;
-    room_per_connection =
-        std::max<size_t>(room_per_connection, connection->session().peer_max_concurrent_streams());
+    streams_per_connection = std::max<size_t>(streams_per_connection,
+                                              connection->session().peer_max_concurrent_streams());
   }
-  while (waiting_.size() > room_per_connection * static_cast<size_t>(Opening()) && MayOpen()) {
+  while (waiting_.size() > streams_per_connection * static_cast<size_t>(Opening()) && MayOpen()) {
     if (!Open()) break;
   }
   if (Opening() > 0) return;
-  for (Waiter* waiter : std::exchange(waiting_, {})) GrantAnothersOrRefuse(waiter);
+  for (Waiter* waiter : std::exchange(waiting_, {})) PreemptOrReject(waiter);
 }
 
 void BackendPool::Group::FailWaiting(bool failed, const std::string& reason) {
   for (Waiter* waiter : std::exchange(waiting_, {})) waiter->OnNoConnection(failed, reason);
 }
 
-std::string BackendPool::Group::FullText() const {
+std::string BackendPool::Group::StreamsExhaustedMessage() const {
   return absl::StrCat("all ", Live(), " connections have all their streams in use (at most ",
                       pool_->options_.max_connections_per_backend,
                       " connections per worker); raise the backend's MAX_CONCURRENT_STREAMS or add "
@@ -311,20 +313,20 @@ void BackendPool::SetView(const View& view) {
     CloseAll("the balancer no longer serves this cluster");
   }
   for (Groups& groups : groups_) {
-    std::vector<Group*> gone;
+    std::vector<Group*> removed;
     absl::erase_if(groups, [](const auto& entry) { return entry.second->empty(); });
     for (auto& [address, group] : groups) {
       const std::string& key = address;
       const auto backend =
           absl::c_find_if(view.backends, [&key](const auto& b) { return b.address == key; });
       if (backend == view.backends.end()) {
-        gone.push_back(group.get());
+        removed.push_back(group.get());
       } else if (backend->state == BackendState::kConnecting) {
         group->Suspect();
       }
     }
     // Failing a waiter makes it ask again, possibly for a group that is new.
-    for (Group* group : gone) group->Retire();
+    for (Group* group : removed) group->Retire();
   }
 }
 

@@ -36,7 +36,7 @@ class BackendPool {
    public:
     using Holder::Holder;
     // Every backend that it may go to has been asked in vain.
-    virtual bool HasAskedAll() const = 0;
+    virtual bool HasTriedAllBackends() const = 0;
     // It holds one more stream of the connection, until it leaves.
     virtual void OnConnection(ClientConnection* connection) = 0;
     // `failed`: the backend could not be reached; otherwise it is there, but full.

@@ -14,8 +14,8 @@ namespace synod::balancer {
 namespace {
 
 // Of answers that the clients of one worker do not read, before they are given less time for it.
-constexpr size_t kCrowdedBytes = 32 << 20;
-constexpr absl::Duration kCrowdedLimit = absl::Seconds(1);
+constexpr size_t kUnreadBytesHighWatermark = 32 << 20;
+constexpr absl::Duration kHighWatermarkStallTimeout = absl::Seconds(1);
 
 // Error messages quote the request's path, and clients limit the size of headers.
 constexpr size_t kMaxMessageBytes = 4 << 10;
@@ -43,9 +43,9 @@ Call::Call(Worker* worker, ServerConnection* client, bool grpc)
 
 Call::~Call() {
   // The client's clock and this one differ a little.
-  const bool overdue = worker_->loop.now() - arrived_ >= timeout_ * 0.9;
-  AbandonBackend(overdue ? CallResult::kOverdue : CallResult::kGivenUp);
-  worker_->unread -= unread_;
+  const bool expired = worker_->loop.now() - arrived_ >= timeout_ * 0.9;
+  AbandonBackend(expired ? CallResult::kDeadlineExceeded : CallResult::kClientCancelled);
+  worker_->unread_bytes -= unread_;
   --worker_->counters.open;
 }
 
@@ -62,22 +62,24 @@ void Call::CheckStall(absl::Duration limit) {
     if (now - arrived_ >= limit) connection_->End(this);
     return;
   }
-  const bool crowded = worker_->unread > kCrowdedBytes;
-  if (unread_ == 0 || now - read_at_ < (crowded ? std::min(limit, kCrowdedLimit) : limit)) return;
+  const bool above_watermark = worker_->unread_bytes > kUnreadBytesHighWatermark;
+  if (unread_ == 0 ||
+      now - read_at_ < (above_watermark ? std::min(limit, kHighWatermarkStallTimeout) : limit))
+    return;
   client_->Reset(&client_end_, NGHTTP2_ENHANCE_YOUR_CALM);
 }
 
 void Call::StartAttempt() {
   if (retry_.maybe_executed() && route_.view->cluster_uuid != worker_->router.view().cluster_uuid) {
     // The new cluster has never seen the request ID, so it would execute the call again.
-    return Reply(absl::StatusCode::kUnavailable, Explain(last_failure_));
+    return Reject(absl::StatusCode::kUnavailable, FormatError(last_failure_));
   }
   route_ = retry_.Pick(worker_->router, request_headers_.Get(":path"), worker_->loop.now());
   if (route_.backend == nullptr) {
-    return Reply(
-        absl::StatusCode::kUnavailable,
-        Explain(last_failure_.empty() ? route_.error
-                                      : absl::StrCat(route_.error, "; before: ", last_failure_)));
+    return Reject(absl::StatusCode::kUnavailable,
+                  FormatError(last_failure_.empty()
+                                  ? route_.error
+                                  : absl::StrCat(route_.error, "; before: ", last_failure_)));
   }
   SetExpectedCluster(route_.view->cluster_uuid, request_headers_);
   // Kept alive by the view, whose references only this worker counts.
@@ -100,9 +102,10 @@ void Call::OnConnection(ClientConnection* connection) {
   const absl::Duration elapsed = worker_->loop.now() - arrived_;
   if (timeout_ != absl::InfiniteDuration() && elapsed > absl::ZeroDuration()) {
     if (elapsed >= timeout_) {
-      return Reply(absl::StatusCode::kDeadlineExceeded,
-                   Explain(absl::StrCat("the call's time was over before backend ",
-                                        route_.backend->NameAndAddress(), " could be reached")));
+      return Reject(
+          absl::StatusCode::kDeadlineExceeded,
+          FormatError(absl::StrCat("the call's time was over before backend ",
+                                   route_.backend->NameAndAddress(), " could be reached")));
     }
     request_headers_.Set("grpc-timeout", FormatGrpcTimeout(timeout_ - elapsed));
   }
@@ -127,8 +130,8 @@ void Call::OnNoConnection(bool failed, absl::string_view reason) {
                              route_.backend->NameAndAddress(), ": ", reason));
 }
 
-void Call::Yield() {
-  ++worker_->counters.yields_total;
+void Call::Preempt() {
+  ++worker_->counters.preemptions_total;
   if (worker_->options.log != nullptr) {
     worker_->options.log->Warn("all streams to a backend are in use; a call gives way")
         .With("backend", route_.backend->address)
@@ -145,45 +148,47 @@ void Call::Yield() {
                     "another client's"));
 }
 
-bool Call::TryElsewhere(const HeaderList& response) {
+bool Call::MaybeRetry(const HeaderList& response) {
   if (worker_->loop.now() - arrived_ >= timeout_ / 2) return false;
   const std::optional<etcd::Outcome> outcome = OutcomeIn(response);
   const bool not_executed = outcome && outcome->execution == etcd::Execution::kNotExecuted;
   const FailedAttempt failed{.kind = not_executed ? FailedAttempt::Kind::kNotExecuted
                                                   : FailedAttempt::Kind::kUnknown};
-  if (Judge(failed) != RetryState::Verdict::kRetry) return false;
-  const std::string why = absl::StrCat("backend ", route_.backend->NameAndAddress(),
-                                       " responded: ", PercentDecode(response.Get("grpc-message")));
+  if (RecordFailure(failed) != RetryState::Verdict::kRetry) return false;
+  const std::string reason =
+      absl::StrCat("backend ", route_.backend->NameAndAddress(),
+                   " responded: ", PercentDecode(response.Get("grpc-message")));
   AbandonBackend(CallResult::kFailed);
-  Replay(failed, why);
+  Replay(failed, reason);
   return true;
 }
 
-RetryState::Verdict Call::Judge(FailedAttempt failed) {
-  failed.request_kept = backend_end_.body.whole() && !client_->closed();
+RetryState::Verdict Call::RecordFailure(FailedAttempt failed) {
+  failed.request_buffered = backend_end_.body.can_rewind() && !client_->closed();
   return retry_.OnFailure(failed, route_, worker_->retry_budget);
 }
 
-void Call::AttemptFailed(FailedAttempt failed, const std::string& why) {
-  const RetryState::Verdict verdict = Judge(failed);
-  if (verdict == RetryState::Verdict::kRetry) return Replay(failed, why);
-  if (verdict == RetryState::Verdict::kGiveUp || method_->replay != etcd::Replay::kAlways) {
-    return Reply(absl::StatusCode::kUnavailable, Explain(why));
+void Call::AttemptFailed(FailedAttempt failed, const std::string& reason) {
+  const RetryState::Verdict verdict = RecordFailure(failed);
+  if (verdict == RetryState::Verdict::kRetry) return Replay(failed, reason);
+  if (verdict == RetryState::Verdict::kFail || method_->replay != etcd::Replay::kAlways) {
+    return Reject(absl::StatusCode::kUnavailable, FormatError(reason));
   }
-  Reply(
-      absl::StatusCode::kAborted,
-      Explain(absl::StrCat(why, " after ",
-                           absl::FormatDuration(absl::Trunc(failed.at_dead, absl::Milliseconds(1))),
-                           " of work on this read; it may have caused the failure and was not "
-                           "retried"),
-              "read less at a time, in pages"));
+  Reject(absl::StatusCode::kAborted,
+         FormatError(
+             absl::StrCat(
+                 reason, " after ",
+                 absl::FormatDuration(absl::Trunc(failed.time_until_close, absl::Milliseconds(1))),
+                 " of work on this read; it may have caused the failure and was not "
+                 "retried"),
+             "read less at a time, in pages"));
 }
 
-void Call::Replay(const FailedAttempt& failed, const std::string& why) {
+void Call::Replay(const FailedAttempt& failed, const std::string& reason) {
   const bool transparent = failed.kind == FailedAttempt::Kind::kUnprocessed;
   ++(transparent ? worker_->counters.replays_total : worker_->counters.retries_total);
   backend_end_.body.Rewind();
-  last_failure_ = why;
+  last_failure_ = reason;
   StartAttempt();
 }
 
@@ -193,16 +198,17 @@ BackendPool::Lane Call::lane() const {
   return long_lived ? BackendPool::Lane::kStreams : BackendPool::Lane::kCalls;
 }
 
-std::string Call::Explain(absl::string_view reason, absl::string_view advice) const {
-  const bool maybe = MayHaveExecuted();
+std::string Call::FormatError(absl::string_view reason, absl::string_view advice) const {
+  const bool maybe_executed = MayHaveExecuted();
   if (advice.empty()) {
-    const bool again = !maybe || retry_.idempotent() || route_.method_class == MethodClass::kStream;
-    advice = again ? "call again" : "read back before writing again";
+    const bool retryable =
+        !maybe_executed || retry_.idempotent() || route_.method_class == MethodClass::kStream;
+    advice = retryable ? "call again" : "read back before writing again";
   }
   return absl::StrCat("synod-balancer: ", reason,
-                      responding_ ? "; the call was executed, at least in part: "
-                      : maybe     ? "; the call may or may not have been executed: "
-                                  : "; the call was not executed: ",
+                      responding_      ? "; the call was executed, at least in part: "
+                      : maybe_executed ? "; the call may or may not have been executed: "
+                                       : "; the call was not executed: ",
                       advice);
 }
 
@@ -238,20 +244,20 @@ void Call::EndResponse(const HeaderList& last) {
   response_done_ = true;
   if (failed_in_headers_) return;
   const CallResult result = ResultOf(last);
-  if (result == CallResult::kAnswered) worker_->retry_budget.OnSuccess();
+  if (result == CallResult::kCompleted) worker_->retry_budget.OnSuccess();
   active_.Finish(result, worker_->loop.now());
 }
 
 void Call::Fail(absl::StatusCode code, absl::string_view reason, absl::string_view advice) {
   if (response_done_) return;
-  if (!responding_) return Reply(code, Explain(reason, advice));
+  if (!responding_) return Reject(code, FormatError(reason, advice));
   AbandonBackend(CallResult::kCancelled);
   request_dropped_ = true;
   DropRequest();
   response_done_ = true;
   if (!grpc_) return client_->Reset(&client_end_, NGHTTP2_INTERNAL_ERROR);
   HeaderList trailers;
-  AddFailure(code, Explain(reason, advice), trailers);
+  AddFailure(code, FormatError(reason, advice), trailers);
   client_end_.body.End(std::move(trailers));
   client_->Resume(&client_end_);
 }
@@ -266,8 +272,8 @@ void Call::AddFailure(absl::StatusCode code, absl::string_view message, HeaderLi
   section.Add(etcd::kOutcomeKey, etcd::FormatOutcome(outcome));
 }
 
-void Call::Reply(absl::StatusCode code, absl::string_view message, int http_status) {
-  ++worker_->counters.refusals_total;
+void Call::Reject(absl::StatusCode code, absl::string_view message, int http_status) {
+  ++worker_->counters.rejections_total;
   HeaderList headers;
   if (grpc_) {
     headers.Add(":status", "200");

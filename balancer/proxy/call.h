@@ -80,18 +80,18 @@ class Call final : public Exchange, private BackendPool::Waiter {
 
   void OnConnection(ClientConnection* connection) override;
   void OnNoConnection(bool failed, absl::string_view reason) override;
-  bool HasAskedAll() const override { return retry_.tried_all(); }
+  bool HasTriedAllBackends() const override { return retry_.tried_all(); }
   ClientConnection* backend() const override { return backend_; }
-  void Yield() override;
+  void Preempt() override;
 
   void StartAttempt();
   // The attempt ended before response headers; `failed` says how. `why` names the backend and the
   // reason.
-  void AttemptFailed(FailedAttempt failed, const std::string& why);
+  void AttemptFailed(FailedAttempt failed, const std::string& reason);
   // Retries a call that the backend failed by its own fault, if it may be retried. Does not retry
   // late in the call's time, when the reason is worth more to the client than another attempt.
-  bool TryElsewhere(const HeaderList& response);
-  RetryState::Verdict Judge(FailedAttempt failed);
+  bool MaybeRetry(const HeaderList& response);
+  RetryState::Verdict RecordFailure(FailedAttempt failed);
   // Starts measuring the backend's latency if the request is complete.
   void StartWaiting();
   // Whether the client must assume that the call may have had an effect.
@@ -100,10 +100,10 @@ class Call final : public Exchange, private BackendPool::Waiter {
   void AccountForEarlierAttempts(HeaderList& section) const;
   // Adds the status and outcome of a failure that the balancer reports itself.
   void AddFailure(absl::StatusCode code, absl::string_view message, HeaderList& section) const;
-  void Replay(const FailedAttempt& failed, const std::string& why);
+  void Replay(const FailedAttempt& failed, const std::string& reason);
   BackendPool::Lane lane() const;
   // The message of every failure that the balancer makes; see Fail.
-  std::string Explain(absl::string_view reason, absl::string_view advice = {}) const;
+  std::string FormatError(absl::string_view reason, absl::string_view advice = {}) const;
 
   // Ends the backend's side, wherever it stands; what it still sends is dropped.
   void AbandonBackend(CallResult result);
@@ -111,7 +111,7 @@ class Call final : public Exchange, private BackendPool::Waiter {
   void EndResponse(const HeaderList& last);
   // The same as Fail, before response headers and with the whole message.
   // `http_status` replaces the status that `code` implies for clients that do not speak gRPC.
-  void Reply(absl::StatusCode code, absl::string_view message, int http_status = 0);
+  void Reject(absl::StatusCode code, absl::string_view message, int http_status = 0);
   // Charges the buffered request and response to the client's connection. False if it has no room.
   bool ChargeBuffers() {
     return connection_->ChargeBuffer(this, backend_end_.body.held() + unread_);
@@ -142,17 +142,17 @@ class Call final : public Exchange, private BackendPool::Waiter {
   absl::Duration attempt_began_;
   std::string last_failure_;
 
-  bool client_closed_ = false;    // the client's stream is gone
-  bool responding_ = false;       // response headers went to the client
+  bool client_closed_ = false;      // the client's stream is gone
+  bool responding_ = false;         // response headers went to the client
   bool failed_in_headers_ = false;  // and already reported an error
-  bool response_done_ = false;    // all of the response is in client_end_.body
-  bool response_sent_ = false;    // and went to the client's connection
-  bool request_dropped_ = false;  // nobody wants the rest of the request
-  size_t request_held_ = 0;       // bytes of the client's window not yet given back
-  size_t attempt_sent_ = 0;       // request bytes this attempt has sent
-  size_t credited_ = 0;           // most that any attempt has sent
-  size_t unread_ = 0;             // bytes of the answer that wait for the client
-  absl::Duration read_at_;        // when it last took some, or the first of them came
+  bool response_done_ = false;      // all of the response is in client_end_.body
+  bool response_sent_ = false;      // and went to the client's connection
+  bool request_dropped_ = false;    // nobody wants the rest of the request
+  size_t request_held_ = 0;         // bytes of the client's window not yet given back
+  size_t attempt_sent_ = 0;         // request bytes this attempt has sent
+  size_t credited_ = 0;             // most that any attempt has sent
+  size_t unread_ = 0;               // bytes of the answer that wait for the client
+  absl::Duration read_at_;          // when it last took some, or the first of them came
 };
 
 }  // namespace synod::balancer

@@ -15,7 +15,7 @@ namespace {
 
 // A node shares its memory among clients, and cannot tell them apart on the
 // balancer's connection.
-void NameClient(const ServerConnection* client, HeaderList& headers) {
+void SetClientId(const ServerConnection* client, HeaderList& headers) {
   const absl::string_view path = headers.Get(":path");
   if (!absl::StartsWith(path, "/etcdserverpb.") && !absl::StartsWith(path, "/v3")) return;
   const std::string name =
@@ -34,7 +34,7 @@ void Call::ClientEnd::OnHeaders(HeaderList&& headers, bool end_stream) {
     call.timeout_ = *timeout;
   }
   if (call.worker_->options.has_certificate) call.request_headers_.Add(etcd::kForwardedKey, "1");
-  NameClient(call.connection_, call.request_headers_);
+  SetClientId(call.connection_, call.request_headers_);
   if (!call.worker_->router.view().generic) {
     call.method_ = etcd::FindMethod(call.request_headers_.Get(":path"));
   }
@@ -43,14 +43,14 @@ void Call::ClientEnd::OnHeaders(HeaderList&& headers, bool end_stream) {
   call.backend_end_.body.Keep();
   if (end_stream) call.backend_end_.body.End(HeaderList());
   if (call.request_headers_.Get(":path").data() == nullptr) {  // CONNECT
-    return call.Reply(absl::StatusCode::kInvalidArgument,
-                      call.Explain("the request has no :path", "CONNECT is not supported"));
+    return call.Reject(absl::StatusCode::kInvalidArgument,
+                       call.FormatError("the request has no :path", "CONNECT is not supported"));
   }
   // HTTP/1.1 responses have no trailers here, so a failure would look like a success.
   if (call.connection_->uses_http1() &&
       IsGrpcContentType(call.request_headers_.Get("content-type"))) {
-    return call.Reply(absl::StatusCode::kInvalidArgument,
-                      call.Explain("gRPC requires HTTP/2", "use HTTP/2"), 415);
+    return call.Reject(absl::StatusCode::kInvalidArgument,
+                       call.FormatError("gRPC requires HTTP/2", "use HTTP/2"), 415);
   }
   call.StartAttempt();
 }
@@ -83,13 +83,13 @@ void Call::ClientEnd::OnHeadersTooLarge() {
   constexpr absl::StatusCode kCode = absl::StatusCode::kResourceExhausted;
   constexpr absl::string_view kAdvice = "send less metadata";
   if (call.responding_) return call.Fail(kCode, reason, kAdvice);  // They are trailers.
-  call.Reply(kCode, call.Explain(reason, kAdvice), 431);
+  call.Reject(kCode, call.FormatError(reason, kAdvice), 431);
 }
 
 void Call::ClientEnd::OnSent(size_t n) {
   const size_t read = std::min(n, call_->unread_);  // not what the balancer said itself
   call_->unread_ -= read;
-  call_->worker_->unread -= read;
+  call_->worker_->unread_bytes -= read;
   call_->read_at_ = call_->worker_->loop.now();
   call_->ChargeBuffers();
   if (call_->attempt_open_) call_->backend_->session().Release(&call_->backend_end_, n);
@@ -109,8 +109,9 @@ void Call::ClientEnd::OnClose(const StreamEnd& end) {
   call.client_closed_ = true;
   // Both sides have said all; what the backend has not yet read of the request it still gets. Some
   // clients cancel by the code 0: without the whole answer that is no order.
-  const bool in_order = !end.connection_lost && end.code == NGHTTP2_NO_ERROR && call.response_sent_;
-  if (in_order && call.attempt_open_ && call.backend_end_.body.ended()) return;
+  const bool clean_close =
+      !end.connection_lost && end.code == NGHTTP2_NO_ERROR && call.response_sent_;
+  if (clean_close && call.attempt_open_ && call.backend_end_.body.ended()) return;
   call.DropRequest();
   call.connection_->End(call_);  // deletes the call
 }
@@ -119,9 +120,9 @@ void Call::BackendEnd::OnHeaders(HeaderList&& headers, bool end_stream) {
   Call& call = *call_;
   // An error is in the headers of a trailers-only response and of a gateway response.
   const CallResult result = ResultOf(headers);
-  if (result == CallResult::kFailed && call.TryElsewhere(headers)) return;
+  if (result == CallResult::kFailed && call.MaybeRetry(headers)) return;
   call.Commit();
-  if (result != CallResult::kAnswered) {
+  if (result != CallResult::kCompleted) {
     call.failed_in_headers_ = true;
     call.active_.Finish(result, call.worker_->loop.now());
     call.AccountForEarlierAttempts(headers);
@@ -138,7 +139,7 @@ void Call::BackendEnd::OnHeaders(HeaderList&& headers, bool end_stream) {
 void Call::BackendEnd::OnData(absl::string_view bytes) {
   if (call_->unread_ == 0) call_->read_at_ = call_->worker_->loop.now();
   call_->unread_ += bytes.size();
-  call_->worker_->unread += bytes.size();
+  call_->worker_->unread_bytes += bytes.size();
   call_->client_end_.body.Append(bytes);
   if (!call_->ChargeBuffers()) {
     return call_->client_->Reset(&call_->client_end_, NGHTTP2_ENHANCE_YOUR_CALM);
@@ -181,7 +182,7 @@ void Call::BackendEnd::OnClose(const StreamEnd& end) {
     return call.connection_->End(call_);  // deletes the call
   }
   if (call.response_done_) return call.EndRequest();
-  const std::string why =
+  const std::string reason =
       end.connection_lost
           ? absl::StrCat("connection to backend ", call.route_.backend->NameAndAddress(),
                          " lost: ", end.reason)
@@ -189,17 +190,18 @@ void Call::BackendEnd::OnClose(const StreamEnd& end) {
                          " ended the stream: ", nghttp2_http2_strerror(end.code));
   call.active_.Finish(ResultOf(end), call.worker_->loop.now());
   if (call.responding_) {
-    if (end.connection_lost) return call.Fail(absl::StatusCode::kUnavailable, why);
+    if (end.connection_lost) return call.Fail(absl::StatusCode::kUnavailable, reason);
     call.client_->Reset(&call.client_end_, end.code);
     call.request_dropped_ = true;
     return;
   }
   if (end.connection_lost || end.unprocessed) {
-    const absl::Duration worked = call.worker_->loop.now() - call.attempt_began_;
-    return call.AttemptFailed({.kind = end.unprocessed ? FailedAttempt::Kind::kUnprocessed
-                                                       : FailedAttempt::Kind::kConnectionLost,
-                               .at_dead = end.closed_by_peer ? worked : absl::ZeroDuration()},
-                              why);
+    const absl::Duration elapsed = call.worker_->loop.now() - call.attempt_began_;
+    return call.AttemptFailed(
+        {.kind = end.unprocessed ? FailedAttempt::Kind::kUnprocessed
+                                 : FailedAttempt::Kind::kConnectionLost,
+         .time_until_close = end.closed_by_peer ? elapsed : absl::ZeroDuration()},
+        reason);
   }
   call.request_dropped_ = true;
   call.client_->Reset(&call.client_end_, end.code);

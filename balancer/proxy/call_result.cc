@@ -12,7 +12,7 @@ std::optional<etcd::Outcome> OutcomeIn(const HeaderList& section) {
 
 CallResult ResultOf(const HeaderList& section) {
   const absl::string_view grpc_status = section.Get("grpc-status");
-  if (grpc_status == "0") return CallResult::kAnswered;
+  if (grpc_status == "0") return CallResult::kCompleted;
   if (const std::optional<etcd::Outcome> outcome = OutcomeIn(section)) {
     switch (outcome->fault) {
       case etcd::Fault::kClient:
@@ -26,10 +26,10 @@ CallResult ResultOf(const HeaderList& section) {
   if (grpc_status.data() != nullptr) {
     const auto code = ParseGrpcStatus(grpc_status).value_or(absl::StatusCode::kUnavailable);
     if (code == absl::StatusCode::kInternal) return CallResult::kClientError;
-    return code == absl::StatusCode::kUnavailable ? CallResult::kFailed : CallResult::kAnswered;
+    return code == absl::StatusCode::kUnavailable ? CallResult::kFailed : CallResult::kCompleted;
   }
   const absl::string_view http_status = section.Get(":status");
-  if (http_status.empty() || http_status.front() < '4') return CallResult::kAnswered;
+  if (http_status.empty() || http_status.front() < '4') return CallResult::kCompleted;
   const bool unavailable = http_status == "502" || http_status == "503" || http_status == "504";
   return unavailable ? CallResult::kFailed : CallResult::kClientError;
 }

@@ -17,8 +17,8 @@ HttpServerOptions ServerOptions(const ProxyOptions& options) {
   server.program = "synod-balancer";
   server.listen = {options.tls == nullptr ? options.listen : "https://" + options.listen};
   server.tls = options.tls;
-  server.pages = options.pages;
-  server.log = options.log;
+  server.endpoints = options.endpoints;
+  server.logger = options.log;
   server.allowed_hosts = options.allowed_hosts;
   server.role = options.role;
   server.threads = options.threads;
@@ -65,10 +65,10 @@ ProxyCounters Proxy::counters() const {
   for (const Worker* worker : workers_) {
     sum.calls.open += worker->counters.open;
     sum.calls.total += worker->counters.total;
-    sum.calls.refusals_total += worker->counters.refusals_total;
+    sum.calls.rejections_total += worker->counters.rejections_total;
     sum.calls.replays_total += worker->counters.replays_total;
     sum.calls.retries_total += worker->counters.retries_total;
-    sum.calls.yields_total += worker->counters.yields_total;
+    sum.calls.preemptions_total += worker->counters.preemptions_total;
   }
   return sum;
 }

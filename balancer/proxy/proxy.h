@@ -35,9 +35,9 @@ struct ProxyOptions {
   // Backends see a certificate of the balancer's, which is not its clients': calls say so, by the
   // metadata synod-forwarded.
   bool has_certificate = false;
-  std::shared_ptr<HttpPages> pages = {};  // for GET on the same port
-  int threads = 1;                        // at least one
-  Log* log = nullptr;                     // hears of connections that end with calls on them
+  std::shared_ptr<HttpEndpoints> endpoints = {};  // for GET on the same port
+  int threads = 1;                                // at least one
+  Logger* log = nullptr;  // hears of connections that end with calls on them
   ListenerRole role = ListenerRole::kClients;
   AllowedHosts allowed_hosts = {};
 
@@ -74,10 +74,10 @@ template <class Number>
 struct CallCounters {
   Number open{0};
   Number total{0};
-  Number refusals_total{0};  // answered by the balancer itself
-  Number replays_total{0};   // transparent: the backend provably never processed the call
-  Number retries_total{0};   // of methods that change nothing, by budget
-  Number yields_total{0};    // gave their stream to another client
+  Number rejections_total{0};   // answered by the balancer itself
+  Number replays_total{0};      // transparent: the backend provably never processed the call
+  Number retries_total{0};      // of methods that change nothing, by budget
+  Number preemptions_total{0};  // gave their stream to another client
 };
 
 struct ProxyCounters {

@@ -9,8 +9,8 @@ namespace synod::balancer {
 namespace {
 
 // The factor keeps two clients of about one size from taking streams back and forth.
-bool MustYield(size_t held, size_t held_by_newcomer) {
-  return held >= 2 * (held_by_newcomer + 1);
+bool ShouldPreempt(size_t held, size_t held_by_requester) {
+  return held >= 2 * (held_by_requester + 1);
 }
 
 }  // namespace
@@ -38,24 +38,25 @@ void StreamShares::Add(Holder* holder) {
   ++host.streams;
 }
 
-StreamShares::Holder* StreamShares::WhoYieldsTo(const Holder& newcomer) const {
+StreamShares::Holder* StreamShares::FindVictim(const Holder& requester) const {
   if (hosts_.empty()) return nullptr;
-  const Host& most = absl::c_max_element(hosts_, [](const auto& a, const auto& b) {
-                       return a.second.streams < b.second.streams;
-                     })->second;
-  const auto own = hosts_.find(newcomer.client_->host());
-  const bool stranger = own == hosts_.end();
-  if (MustYield(most.streams, stranger ? 0 : own->second.streams)) return LargestOf(most).back();
-  if (stranger) return nullptr;
+  const Host& largest_host = absl::c_max_element(hosts_, [](const auto& a, const auto& b) {
+                               return a.second.streams < b.second.streams;
+                             })->second;
+  const auto own = hosts_.find(requester.client_->host());
+  const bool is_new_host = own == hosts_.end();
+  if (ShouldPreempt(largest_host.streams, is_new_host ? 0 : own->second.streams))
+    return LargestClient(largest_host).back();
+  if (is_new_host) return nullptr;
 
   const auto& clients = own->second.clients;
-  const auto self = clients.find(newcomer.client_);
-  const Holders& largest = LargestOf(own->second);
+  const auto self = clients.find(requester.client_);
+  const Holders& largest = LargestClient(own->second);
   const size_t held = self == clients.end() ? 0 : self->second.size();
-  return MustYield(largest.size(), held) ? largest.back() : nullptr;
+  return ShouldPreempt(largest.size(), held) ? largest.back() : nullptr;
 }
 
-const StreamShares::Holders& StreamShares::LargestOf(const Host& host) {
+const StreamShares::Holders& StreamShares::LargestClient(const Host& host) {
   const auto smaller = [](const auto& a, const auto& b) {
     return a.second.size() < b.second.size();
   };

@@ -34,7 +34,7 @@ class StreamShares {
     // Where its stream is.
     virtual ClientConnection* backend() const = 0;
     // Resets its stream and leaves; it may delete itself.
-    virtual void Yield() = 0;
+    virtual void Preempt() = 0;
     // No effect when it does not count.
     void Leave();
 
@@ -50,7 +50,7 @@ class StreamShares {
 
   // A call that must yield to `newcomer`, most likely a recent one; or null. Takes a look at all
   // hosts and at all connections of one.
-  Holder* WhoYieldsTo(const Holder& newcomer) const;
+  Holder* FindVictim(const Holder& requester) const;
 
  private:
   using Holders = absl::InlinedVector<Holder*, 2>;  // never empty
@@ -59,7 +59,7 @@ class StreamShares {
     absl::flat_hash_map<const ServerConnection*, Holders> clients;  // never empty
   };
 
-  static const Holders& LargestOf(const Host& host);
+  static const Holders& LargestClient(const Host& host);
 
   absl::flat_hash_map<std::string, Host> hosts_;
 };

@@ -35,7 +35,7 @@ struct Worker final : public HttpService {
   BackendPool pool;
   RetryBudget retry_budget;
   CallCounters<std::atomic<uint64_t>> counters;
-  size_t unread = 0;  // bytes of answers that wait for clients
+  size_t unread_bytes = 0;  // bytes of answers that wait for clients
 };
 
 }  // namespace synod::balancer

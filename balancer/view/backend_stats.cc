@@ -80,7 +80,7 @@ void ActiveCall::StartWaiting(absl::Duration now) {
 void ActiveCall::ResponseStarted(absl::Duration now) {
   latest_ = now;
   if (!stats_) return;
-  Clear(stats_->unanswered_since_ms);
+  Clear(stats_->unresponsive_since_ms);
   if (!waiting_) return;
   StopWaiting();
   stats_->of(method_class_).latency.Observe(now - started_, now);
@@ -91,7 +91,7 @@ void ActiveCall::Finish(CallResult result, absl::Duration now) {
   ClassStats& counts = stats_->of(method_class_);
   const absl::Duration elapsed = waiting_ ? now - started_ : absl::ZeroDuration();
   switch (result) {
-    case CallResult::kAnswered:
+    case CallResult::kCompleted:
       if (waiting_) counts.latency.Observe(elapsed, now);
       Clear(stats_->consecutive_failures);
       break;
@@ -103,15 +103,15 @@ void ActiveCall::Finish(CallResult result, absl::Duration now) {
       stats_->consecutive_failures.fetch_add(1, std::memory_order_relaxed);
       break;
     case CallResult::kCancelled:
-    case CallResult::kGivenUp:
-    case CallResult::kOverdue:
+    case CallResult::kClientCancelled:
+    case CallResult::kDeadlineExceeded:
       if (waiting_) counts.latency.ObserveAtLeast(elapsed, now);
       break;
   }
-  if (result == CallResult::kOverdue) {
-    if (elapsed >= BackendStats::kMinOverdueWait) CountUnanswered(now);
-  } else if (result != CallResult::kGivenUp) {
-    Clear(stats_->unanswered_since_ms);
+  if (result == CallResult::kDeadlineExceeded) {
+    if (elapsed >= BackendStats::kMinTimeoutWait) RecordTimeout(now);
+  } else if (result != CallResult::kClientCancelled) {
+    Clear(stats_->unresponsive_since_ms);
   }
   if (waiting_) StopWaiting();
   counts.in_flight.Subtract(1);
@@ -119,12 +119,12 @@ void ActiveCall::Finish(CallResult result, absl::Duration now) {
 }
 
 // Streams may wait for long before they have anything to say, and calls about a member take long.
-void ActiveCall::CountUnanswered(absl::Duration now) {
+void ActiveCall::RecordTimeout(absl::Duration now) {
   if (method_class_ != MethodClass::kRead && method_class_ != MethodClass::kWrite) return;
   const int64_t started = std::max<int64_t>(1, absl::ToInt64Milliseconds(started_));
   int64_t since = 0;
-  if (stats_->unanswered_since_ms.compare_exchange_strong(since, started)) since = started;
-  if (now - absl::Milliseconds(since) < BackendStats::kSilence) return;
+  if (stats_->unresponsive_since_ms.compare_exchange_strong(since, started)) since = started;
+  if (now - absl::Milliseconds(since) < BackendStats::kUnresponsiveThreshold) return;
   stats_->consecutive_failures.fetch_add(1, std::memory_order_relaxed);
 }
 

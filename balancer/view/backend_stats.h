@@ -50,11 +50,11 @@ struct BackendStats {
   // once the backend has answered nothing at all for kSilence.
   std::atomic<uint32_t> consecutive_failures{0};
 
-  static constexpr absl::Duration kSilence = absl::Seconds(1);
+  static constexpr absl::Duration kUnresponsiveThreshold = absl::Seconds(1);
   // An overdue call counts only if the backend had this long, however short its deadline was.
-  static constexpr absl::Duration kMinOverdueWait = absl::Milliseconds(50);
+  static constexpr absl::Duration kMinTimeoutWait = absl::Milliseconds(50);
   // When the first of those calls began that were overdue since the last answer; 0: none was.
-  std::atomic<int64_t> unanswered_since_ms{0};
+  std::atomic<int64_t> unresponsive_since_ms{0};
 
   ClassStats& of(MethodClass method_class) { return by_class[static_cast<size_t>(method_class)]; }
 
@@ -62,12 +62,12 @@ struct BackendStats {
 };
 
 enum class CallResult : uint8_t {
-  kAnswered,     // A success, or an error from a backend that does not say whose fault it is.
-  kClientError,  // The client's fault. It says nothing about the backend's health or speed.
-  kFailed,       // The backend's fault, including a refused or lost connection.
-  kCancelled,    // Ended by the balancer, or failed by the cluster's fault.
-  kGivenUp,      // the client went away
-  kOverdue,      // so it did, because the call's deadline had passed
+  kCompleted,         // A success, or an error from a backend that does not say whose fault it is.
+  kClientError,       // The client's fault. It says nothing about the backend's health or speed.
+  kFailed,            // The backend's fault, including a refused or lost connection.
+  kCancelled,         // Ended by the balancer, or failed by the cluster's fault.
+  kClientCancelled,   // the client went away
+  kDeadlineExceeded,  // so it did, because the call's deadline had passed
 };
 
 // One attempt at one backend. Destroying it before Finish means kCancelled at the last time told.
@@ -96,7 +96,7 @@ class ActiveCall {
 
  private:
   void StopWaiting();
-  void CountUnanswered(absl::Duration now);
+  void RecordTimeout(absl::Duration now);
 
   std::shared_ptr<BackendStats> stats_;  // null: finished or moved from
   MethodClass method_class_ = MethodClass::kRead;

@@ -16,8 +16,8 @@ namespace synod::balancer {
 
 class ShardedCounter {
  public:
-  void Add(uint64_t amount) { Mine().fetch_add(amount, std::memory_order_relaxed); }
-  void Subtract(uint64_t amount) { Mine().fetch_sub(amount, std::memory_order_relaxed); }
+  void Add(uint64_t amount) { LocalShard().fetch_add(amount, std::memory_order_relaxed); }
+  void Subtract(uint64_t amount) { LocalShard().fetch_sub(amount, std::memory_order_relaxed); }
 
   uint64_t Sum() const {
     const size_t used = std::min(writers_.load(std::memory_order_relaxed), kShards);
@@ -33,7 +33,7 @@ class ShardedCounter {
     std::atomic<uint64_t> value{0};
   };
 
-  std::atomic<uint64_t>& Mine() {
+  std::atomic<uint64_t>& LocalShard() {
     thread_local const size_t index = writers_.fetch_add(1, std::memory_order_relaxed) % kShards;
     return shards_[index].value;
   }

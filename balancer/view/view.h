@@ -23,14 +23,14 @@ enum class BackendState : uint8_t { kReady, kConnecting, kUnhealthy, kDraining, 
 enum class BackendRole : uint8_t {
   kVoter,
   kNonVoting,  // a member that catches up and may not vote yet
-  kStranger,   // a seed that no member answers at: of another cluster, or not heard of yet
+  kNonMember,  // a seed that no member answers at: of another cluster, or not heard of yet
 };
 
 struct Backend {
   std::string name;     // node name when known, else the address
   std::string address;  // host:port; the identity under which stats and connections are kept
   BackendState state = BackendState::kConnecting;
-  std::string reason;  // why it is not ready
+  std::string reason;             // why it is not ready
   std::string cluster_uuid = {};  // the one that it reports; empty if none
   BackendRole role = BackendRole::kVoter;
   // Reachable, but cut off from its quorum or not serving: may still answer reads that allow
@@ -49,14 +49,15 @@ enum class WriteRouting : uint8_t { kLeader, kPolicy };
 
 struct View {
   uint64_t version = 0;
-  std::vector<Backend> backends;      // ordered by address; never empty once the seeds are read
-  std::vector<std::string> unplaced;  // names of members that nobody knows an address of
-  std::optional<size_t> leader;       // index into backends: the highest ballot seen wins
+  std::vector<Backend> backends;  // ordered by address; never empty once the seeds are read
+  std::vector<std::string>
+      members_without_address;   // names of members that nobody knows an address of
+  std::optional<size_t> leader;  // index into backends: the highest ballot seen wins
   // Whether a node that hears its quorum names that leader now. Otherwise it is the last one known:
   // still the best guess for writes, and no answer to who leads.
   bool leader_confirmed = false;
   uint64_t leader_ballot_round = 0;
-  uint64_t cluster_id = 0;          // 0 in generic mode
+  uint64_t cluster_id = 0;  // 0 in generic mode
   // The cluster that is served. Empty in generic mode and while no cluster is selected.
   std::string cluster_uuid = {};
   std::vector<std::string> alarms;  // by the node that has applied the most: "NOSPACE"

@@ -66,14 +66,14 @@ void Flags::AddChoice(absl::string_view name, FlagTarget value, std::vector<std:
 
 absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
                                           const Values& environment) {
-  Values line;
-  auto outcome = ParseLine(argc, argv, line);
+  Values command_line;
+  auto outcome = ParseCommandLine(argc, argv, command_line);
   if (!outcome.ok() || *outcome == FlagsOutcome::kExit) return outcome;
   auto variables = ParseEnvironment(environment);
   if (!variables.ok()) return variables.status();
 
   Values file;
-  if (const auto path = line.find("config-file"); path != line.end()) {
+  if (const auto path = command_line.find("config-file"); path != command_line.end()) {
     config_file_ = path->second;
   } else if (const auto variable = variables->find("config-file"); variable != variables->end()) {
     config_file_ = variable->second;
@@ -84,8 +84,8 @@ absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
     file = *std::move(read);
   }
 
-  for (const Values* given : {&*variables, &line}) {
-    for (const auto& [name, value] : *given) overriding_.insert(name);
+  for (const Values* source : {&*variables, &command_line}) {
+    for (const auto& [name, value] : *source) overriding_.insert(name);
   }
   // The lowest precedence first, so that the later ones win. Every source is checked, even where
   // another one overrides it: a typo does not hide behind a flag.
@@ -93,7 +93,8 @@ absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
     return absl::StrCat("--config-file ", config_file_, ": key \"", name, "\"");
   });
   if (status.ok()) status = SetAll(*variables, [this](auto& name) { return VariableName(name); });
-  if (status.ok()) status = SetAll(line, [](auto& name) { return absl::StrCat("--", name); });
+  if (status.ok())
+    status = SetAll(command_line, [](auto& name) { return absl::StrCat("--", name); });
   if (!status.ok()) return status;
   return outcome;
 }
@@ -103,14 +104,16 @@ absl::StatusOr<Flags::Values> Flags::ReadFile() const {
   if (!text.ok()) return text.status();
   nlohmann::json document;
   std::set<std::string> keys;
-  std::string twice;
-  const auto note = [&](int depth, nlohmann::json::parse_event_t event, nlohmann::json& parsed) {
+  std::string duplicate_key;
+  const auto track_keys = [&](int depth, nlohmann::json::parse_event_t event,
+                              nlohmann::json& parsed) {
     const bool is_key = depth == 1 && event == nlohmann::json::parse_event_t::key;
-    if (is_key && !keys.insert(parsed.get<std::string>()).second) twice = parsed.get<std::string>();
+    if (is_key && !keys.insert(parsed.get<std::string>()).second)
+      duplicate_key = parsed.get<std::string>();
     return true;
   };
   try {
-    document = nlohmann::json::parse(*text, note, true, /*ignore_comments=*/true);
+    document = nlohmann::json::parse(*text, track_keys, true, /*ignore_comments=*/true);
   } catch (const nlohmann::json::exception& error) {
     // "[json.exception.parse_error.101] parse error at line 1 ...": the number is the library's.
     const std::pair<absl::string_view, absl::string_view> parts =
@@ -118,7 +121,8 @@ absl::StatusOr<Flags::Values> Flags::ReadFile() const {
     return FileError(parts.second);
   }
   if (!document.is_object()) return FileError("is not a JSON object of flag names and values");
-  if (!twice.empty()) return FileError(absl::StrCat("key \"", twice, "\" twice; keep one"));
+  if (!duplicate_key.empty())
+    return FileError(absl::StrCat("key \"", duplicate_key, "\" twice; keep one"));
   Values values;
   for (const auto& [key, value] : document.items()) {
     if (flags_.count(key) == 0 || key == "config-file") {
@@ -138,12 +142,12 @@ absl::Status Flags::CheckValues(int argc, const char* const* argv) const {
   for (int i = 1; i < argc; ++i) {
     absl::string_view name = argv[i];
     if (!absl::ConsumePrefix(&name, "--")) continue;
-    const bool ends_open = absl::ConsumeSuffix(&name, "=");
+    const bool empty_value = absl::ConsumeSuffix(&name, "=");
     const auto flag = flags_.find(std::string(name));
     if (flag == flags_.end()) continue;
     const bool is_switch = std::holds_alternative<bool*>(flag->second.target);
     const bool has_value = i + 1 < argc && !absl::StartsWith(argv[i + 1], "--");
-    if (ends_open || (!is_switch && !has_value)) {
+    if (empty_value || (!is_switch && !has_value)) {
       return absl::InvalidArgumentError(
           absl::StrCat("--", name, ": has no value; write --", name, "=VALUE"));
     }
@@ -153,16 +157,16 @@ absl::Status Flags::CheckValues(int argc, const char* const* argv) const {
 }
 
 // Collects the flags given on the command line as text.
-absl::StatusOr<FlagsOutcome> Flags::ParseLine(int argc, const char* const* argv,
-                                              Values& values) const {
+absl::StatusOr<FlagsOutcome> Flags::ParseCommandLine(int argc, const char* const* argv,
+                                                     Values& values) const {
   if (auto status = CheckValues(argc, argv); !status.ok()) return status;
   CLI::App app(description_, program_);
   app.set_version_flag("--version", absl::StrCat(program_, " ", SYNOD_VERSION));
   bool check_config = false;
   app.add_flag("--check-config", check_config, "Validate the configuration and exit");
-  std::map<std::string, std::pair<CLI::Option*, std::string>> given;
+  std::map<std::string, std::pair<CLI::Option*, std::string>> options;
   for (const auto& [name, flag] : flags_) {
-    auto& [option, text] = given[name];
+    auto& [option, text] = options[name];
     const bool is_switch = std::holds_alternative<bool*>(flag.target);
     option = is_switch ? app.add_flag("--" + name, text, flag.help)
                        : app.add_option("--" + name, text, flag.help);
@@ -189,7 +193,7 @@ absl::StatusOr<FlagsOutcome> Flags::ParseLine(int argc, const char* const* argv,
             : absl::StrCat("unexpected argument \"", extras.front(),
                            "\"; flags are written --name=value"));
   }
-  for (const auto& [name, option] : given) {
+  for (const auto& [name, option] : options) {
     if (option.first->count() > 0) values[name] = option.second;
   }
   return check_config ? FlagsOutcome::kCheckConfig : FlagsOutcome::kRun;
@@ -213,14 +217,14 @@ absl::StatusOr<Flags::Values> Flags::ParseEnvironment(const Values& environment)
   return values;
 }
 
-template <class Where>
-absl::Status Flags::SetAll(const Values& values, Where where) {
+template <class DescribeSource>
+absl::Status Flags::SetAll(const Values& values, DescribeSource describe_source) {
   for (const auto& [name, value] : values) {
     const Flag& flag = flags_.at(name);
     const absl::Status status = SetFlagValue(value, flag.allowed, flag.target);
     if (status.ok()) continue;
     return absl::InvalidArgumentError(
-        absl::StrCat(where(name), ": \"", value, "\" ", status.message()));
+        absl::StrCat(describe_source(name), ": \"", value, "\" ", status.message()));
   }
   return absl::OkStatus();
 }

@@ -63,11 +63,12 @@ class Flags {
   };
 
   absl::Status CheckValues(int argc, const char* const* argv) const;
-  absl::StatusOr<FlagsOutcome> ParseLine(int argc, const char* const* argv, Values& values) const;
+  absl::StatusOr<FlagsOutcome> ParseCommandLine(int argc, const char* const* argv,
+                                                Values& values) const;
   absl::StatusOr<Values> ParseEnvironment(const Values& environment) const;
   // `where` names a value's source by the flag's name, for people.
-  template <class Where>
-  absl::Status SetAll(const Values& values, Where where);
+  template <class DescribeSource>
+  absl::Status SetAll(const Values& values, DescribeSource describe_source);
   std::string VariableName(absl::string_view name) const;
   std::string AllowedNames(absl::string_view prefix) const;
   absl::Status FileError(absl::string_view problem) const;

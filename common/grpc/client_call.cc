@@ -8,7 +8,7 @@
 namespace synod {
 namespace {
 
-absl::Status StatusIn(const HeaderList& trailers) {
+absl::Status StatusFromTrailers(const HeaderList& trailers) {
   const auto code = ParseGrpcStatus(trailers.Get("grpc-status"));
   if (!code) return absl::UnknownError("the server ended the call without a status");
   return {*code, PercentDecode(trailers.Get("grpc-message"))};
@@ -21,7 +21,7 @@ bool GrpcClientCall::Start(ClientConnection* connection, absl::string_view autho
   connection_ = connection;
   HeaderList headers;
   headers.Add(":method", "POST");
-  headers.Add(":scheme", connection->speaks_tls() ? "https" : "http");
+  headers.Add(":scheme", connection->uses_tls() ? "https" : "http");
   headers.Add(":path", path);
   headers.Add(":authority", authority);
   headers.Add("te", "trailers");
@@ -53,7 +53,7 @@ void GrpcClientCall::OnHeaders(HeaderList&& headers, bool end_stream) {
     return End(absl::UnavailableError(
         absl::StrCat("the server answers by HTTP status ", http_status, " instead of gRPC")));
   }
-  if (end_stream) return End(StatusIn(headers));
+  if (end_stream) return End(StatusFromTrailers(headers));
   if (!reader_.SetEncoding(headers.Get("grpc-encoding"))) {
     End(absl::InternalError("the server compresses its answers in a way that nobody asked for"));
   }
@@ -69,7 +69,7 @@ void GrpcClientCall::OnData(absl::string_view bytes) {
 }
 
 void GrpcClientCall::OnEnd(HeaderList&& trailers) {
-  End(StatusIn(trailers));
+  End(StatusFromTrailers(trailers));
 }
 
 void GrpcClientCall::OnHeadersTooLarge() {

@@ -43,7 +43,7 @@ class GrpcClientCall : private Http2Stream {
  protected:
   virtual void OnMessage(absl::string_view bytes) = 0;
   // Some of what was sent has left for the connection.
-  virtual void OnRoom() {}
+  virtual void OnWritable() {}
   // The server's status, or Unavailable with the reason when the connection was lost before. May
   // delete the call.
   virtual void OnDone(const absl::Status& status) = 0;
@@ -53,7 +53,7 @@ class GrpcClientCall : private Http2Stream {
   void OnData(absl::string_view bytes) final;
   void OnEnd(HeaderList&& trailers) final;
   void OnHeadersTooLarge() final;
-  void OnSent(size_t) final { OnRoom(); }
+  void OnSent(size_t) final { OnWritable(); }
   void OnSendComplete() final {}
   void OnClose(const StreamEnd& end) final;
 

@@ -8,7 +8,7 @@ namespace {
 
 namespace tls = grpc::experimental;
 
-constexpr unsigned kLookSeconds = 1;
+constexpr unsigned kRefreshIntervalSeconds = 1;
 
 }  // namespace
 
@@ -16,7 +16,7 @@ std::shared_ptr<grpc::ChannelCredentials> ChannelCredentials(const TlsFiles& fil
   tls::TlsChannelCredentialsOptions options;
   if (!files.empty()) {
     options.set_certificate_provider(std::make_shared<tls::FileWatcherCertificateProvider>(
-        files.key, files.certificate, files.trusted_ca, kLookSeconds));
+        files.key, files.certificate, files.trusted_ca, kRefreshIntervalSeconds));
   }
   if (!files.certificate.empty()) options.watch_identity_key_cert_pairs();
   if (!files.trusted_ca.empty()) options.watch_root_certs();

@@ -41,8 +41,8 @@ std::optional<absl::Duration> ParseGrpcTimeout(absl::string_view text) {
 std::string FormatGrpcTimeout(absl::Duration timeout) {
   timeout = std::max(timeout, absl::Nanoseconds(1));
   for (const Unit& unit : kUnitsFinestFirst) {
-    absl::Duration rest;
-    const int64_t value = absl::IDivDuration(timeout, unit.size, &rest);
+    absl::Duration remainder;
+    const int64_t value = absl::IDivDuration(timeout, unit.size, &remainder);
     if (value <= kMaxTimeoutValue) return absl::StrCat(value, std::string(1, unit.letter));
   }
   return absl::StrCat(kMaxTimeoutValue, "H");

@@ -38,15 +38,15 @@ namespace synod {
 struct JsonCallEnvironment {
   // Of limits.answers they take what the text of their answers needs.
   const GrpcServerLimits& limits;
-  const JsonMessages messages;
-  FairPool large;  // for messages that would hold up an event loop
+  const JsonCodec messages;
+  FairPool conversion_pool;  // for messages that would hold up an event loop
 };
 
 class JsonCall final : public Exchange, private Http2Stream, private HttpSession {
  public:
   // All but `start` outlives the call; `make` makes the method's.
   JsonCall(JsonCallEnvironment* environment, const google::protobuf::MethodDescriptor& method,
-           const GrpcMethods::mapped_type& make, const GrpcStart& start);
+           const GrpcMethods::mapped_type& factory, const GrpcCallArgs& start);
   ~JsonCall() override;
 
  private:
@@ -59,14 +59,14 @@ class JsonCall final : public Exchange, private Http2Stream, private HttpSession
   void OnEnd(HeaderList&& trailers) override;
   void OnHeadersTooLarge() override { OnEnd(HeaderList()); }  // they are trailers
   void OnSent(size_t) override {
-    if (body.unsent() == 0 && !concluded_) Schedule();
+    if (body.unsent() == 0 && !finished_) Schedule();
   }
   // What the client still sends is dropped; see PageExchange.
   void OnSendComplete() override {}
   void OnClose(const StreamEnd& end) override;
 
   // The method's session.
-  void SubmitResponse(const HeaderList& headers, Http2Stream* called) override;
+  void SubmitResponse(const HeaderList& headers, Http2Stream* inner_stream) override;
   void Resume(Http2Stream*) override { Schedule(); }
   void Reset(Http2Stream*, uint32_t code) override { connection_->session().Reset(this, code); }
   void Release(Http2Stream*, size_t) override {}  // it gets a message at a time
@@ -74,69 +74,70 @@ class JsonCall final : public Exchange, private Http2Stream, private HttpSession
   bool closed() const override { return closed_; }
 
   // Gives the method the messages that have come whole.
-  void Ask();
+  void ProcessRequest();
   void Parse(absl::string_view json);
-  void Tell();
+  void DeliverMessage();
   void EndRequest();
   // Charges memory to the client that the method has identified.
   void AdoptClient();
   // Refuses more than the client may send.
-  void KeepRequest();
+  void ChargeRequestMemory();
 
   // Goes on with the answer, but not from within the method's own functions.
   void Schedule();
-  void Answer();
+  void ProcessResponse();
   void Print(absl::string_view frames);
-  void PassOn(size_t frames);
+  void SendPrinted(size_t frame_bytes);
   // Ends the answer, by an error unless it is OK, and the method's call.
-  void Conclude(const absl::Status& status, HeaderList trailers = {});
-  void Respond(int http_status, const HeaderList& more = {});
+  void Finish(const absl::Status& status, HeaderList trailers = {});
+  void Respond(int http_status, const HeaderList& extra_headers = {});
 
   // While others find no memory, a client must be quick with what it holds of it: of the answer
   // once there is some, before of the request.
-  void StartWatch();
-  void WatchClient();
+  void StartSlowClientTimer();
+  void CheckSlowClient();
   const MemoryShare& memory() const;
 
   // Runs `work` and then `then`: at once, or the first on another thread when it is much. Nothing
   // else happens to the call in between.
-  void Do(size_t bytes, const std::function<void()>& work, const std::function<void()>& then);
-  void CloseMethod();
+  void RunOrOffload(size_t bytes, const std::function<void()>& work,
+                    const std::function<void()>& then);
+  void CloseInnerCall();
   // Deletes the call once the client has gone and nothing is under way.
-  void Leave();
+  void MaybeDelete();
 
   absl::Duration now() const { return connection_->loop().now(); }
 
   JsonCallEnvironment& environment_;
   const google::protobuf::MethodDescriptor& method_;
-  const GrpcMethods::mapped_type& make_;
+  const GrpcMethods::mapped_type& factory_;
   ServerConnection* const connection_;
-  GrpcCall* call_ = nullptr;       // Valid as long as called_ is set.
-  Http2Stream* called_ = nullptr;  // the method's, until it is closed
-  bool working_ = false;           // on another thread
+  GrpcCall* call_ = nullptr;             // Valid as long as called_ is set.
+  Http2Stream* inner_stream_ = nullptr;  // the method's, until it is closed
+  bool offloaded_ = false;               // on another thread
   bool scheduled_ = false;
   bool closed_ = false;
 
-  JsonObjects objects_;
+  JsonObjectSplitter objects_;
   MemoryShare request_memory_;
   absl::StatusOr<std::string> message_;  // the last object
   size_t unreleased_ = 0;                // bytes of the client's window
-  bool asked_ = false;                   // the method has had a message
-  bool ended_ = false;                   // the client sends no more
-  bool asked_all_ = false;               // and the method knows
+  bool message_delivered_ = false;       // the method has had a message
+  bool client_half_closed_ = false;      // the client sends no more
+  bool half_close_delivered_ = false;    // and the method knows
   absl::Duration waiting_since_;  // for the rest of an object, or for the last answer's reader
-  std::optional<EventLoop::TimerId> hurry_;
+  std::optional<EventLoop::TimerId> slow_client_timer_;
   uint64_t shortages_ = 0;  // of memory(), when last looked at
 
   std::string origin_;   // The browser's origin, which the gateway has allowed. May be empty.
   HeaderList metadata_;  // in the headers of the method's answer
   size_t printed_ = 0;   // bytes at the front of its body that text_, or what was sent, is made of
-  std::string growing_;  // a copy of what the method may add to
+  std::string frames_copy_;  // a copy of what the method may add to
   std::string text_;
   absl::Status print_status_;
-  MemoryShare answer_memory_;
+  MemoryShare response_memory_;
   bool responding_ = false;
-  bool concluded_ = false;
+  bool finished_ = false;
 };
 
 }  // namespace synod

@@ -17,8 +17,8 @@ constexpr int kThreads = 2;
 constexpr size_t kMaxWaiting = 1'000;
 
 std::unique_ptr<Exchange> Reject(ServerConnection* connection, int http_status,
-                                 const absl::Status& why) {
-  return RejectRequest(connection, {http_status, "application/json", GatewayError(why)});
+                                 const absl::Status& status) {
+  return RejectRequest(connection, {http_status, "application/json", GatewayError(status)});
 }
 
 // The response to a browser that asks whether a page may send a POST.
@@ -27,14 +27,14 @@ std::unique_ptr<Exchange> AllowPreflight(ServerConnection* connection, absl::str
   headers.Add("access-control-allow-origin", origin);
   headers.Add("access-control-allow-methods", "POST");
   headers.Add("access-control-allow-headers", "accept, authorization, content-type");
-  return std::make_unique<PageExchange>(connection, HttpResponse(), std::move(headers));
+  return std::make_unique<EndpointExchange>(connection, HttpResponse(), std::move(headers));
 }
 
 }  // namespace
 
 JsonGateway::JsonGateway(const GrpcServerLimits* limits, AllowedOrigins origins)
     : origins_(std::move(origins)),
-      environment_{*limits, JsonMessages(), FairPool(kThreads, kMaxWaiting)} {}
+      environment_{*limits, JsonCodec(), FairPool(kThreads, kMaxWaiting)} {}
 
 std::unique_ptr<Exchange> JsonGateway::Begin(const HeaderList& headers,
                                              ServerConnection* connection,
@@ -57,13 +57,13 @@ std::unique_ptr<Exchange> JsonGateway::Begin(const HeaderList& headers,
   const absl::string_view path = info->path;
   const auto* method = google::protobuf::DescriptorPool::generated_pool()->FindMethodByName(
       absl::StrReplaceAll(path.substr(1), {{"/", "."}}));
-  const auto make = methods.find(path);
-  if (method == nullptr || make == methods.end()) {
+  const auto factory = methods.find(path);
+  if (method == nullptr || factory == methods.end()) {
     return Reject(connection, 501,
                   absl::UnimplementedError(absl::StrCat("synod: ", path, " is not served")));
   }
-  return std::make_unique<JsonCall>(&environment_, *method, make->second,
-                                    GrpcStart{headers, connection, environment_.limits});
+  return std::make_unique<JsonCall>(&environment_, *method, factory->second,
+                                    GrpcCallArgs{headers, connection, environment_.limits});
 }
 
 }  // namespace synod

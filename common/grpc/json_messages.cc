@@ -18,13 +18,13 @@ namespace {
 
 namespace protobuf = google::protobuf;
 
-constexpr char kTypes[] = "synod";
-constexpr size_t kLeastRoom = 1 << 10;
-constexpr size_t kMostRoom = 1 << 20;
+constexpr char kTypeUrlPrefix[] = "synod";
+constexpr size_t kMinGrowthBytes = 1 << 10;
+constexpr size_t kMaxGrowthBytes = 1 << 20;
 constexpr int kMaxJsonDepth = 100;
 
-std::string UrlOf(const protobuf::Descriptor& type) {
-  return absl::StrCat(kTypes, "/", type.full_name());
+std::string TypeUrl(const protobuf::Descriptor& type) {
+  return absl::StrCat(kTypeUrlPrefix, "/", type.full_name());
 }
 
 // A string that grows as long as there is memory for it.
@@ -35,12 +35,12 @@ class CountedOutput final : public protobuf::io::ZeroCopyOutputStream {
 
   bool Next(void** data, int* size) override {
     const size_t written = out_.size();
-    const size_t room = std::clamp(written, kLeastRoom, kMostRoom);
-    full_ = !memory_.Resize(written + room);
+    const size_t growth = std::clamp(written, kMinGrowthBytes, kMaxGrowthBytes);
+    full_ = !memory_.Resize(written + growth);
     if (full_) return false;
-    out_.resize(written + room);
+    out_.resize(written + growth);
     *data = out_.data() + written;
-    *size = static_cast<int>(room);
+    *size = static_cast<int>(growth);
     return true;
   }
   void BackUp(int count) override { out_.resize(out_.size() - static_cast<size_t>(count)); }
@@ -57,17 +57,17 @@ class CountedOutput final : public protobuf::io::ZeroCopyOutputStream {
 
 }  // namespace
 
-JsonMessages::JsonMessages()
+JsonCodec::JsonCodec()
     : types_(protobuf::util::NewTypeResolverForDescriptorPool(
-          kTypes, protobuf::DescriptorPool::generated_pool())) {}
+          kTypeUrlPrefix, protobuf::DescriptorPool::generated_pool())) {}
 
-absl::StatusOr<std::string> JsonMessages::Parse(const protobuf::Descriptor& type,
-                                                absl::string_view json) const {
+absl::StatusOr<std::string> JsonCodec::Parse(const protobuf::Descriptor& type,
+                                             absl::string_view json) const {
   protobuf::util::JsonParseOptions options;
   options.ignore_unknown_fields = true;
   std::string message;
   const auto status = protobuf::util::JsonToBinaryString(
-      types_.get(), UrlOf(type), {json.data(), json.size()}, &message, options);
+      types_.get(), TypeUrl(type), {json.data(), json.size()}, &message, options);
   if (status.ok()) return message;
   // Its text goes on with the place, drawn on lines of their own.
   const absl::string_view text(status.message().data(), status.message().size());
@@ -76,14 +76,14 @@ absl::StatusOr<std::string> JsonMessages::Parse(const protobuf::Descriptor& type
                    absl::StripLeadingAsciiWhitespace(text.substr(0, text.find('\n')))));
 }
 
-absl::Status JsonMessages::Print(const protobuf::Descriptor& type, absl::string_view message,
-                                 MemoryShare& memory, std::string& out) const {
+absl::Status JsonCodec::Print(const protobuf::Descriptor& type, absl::string_view message,
+                              MemoryShare& memory, std::string& out) const {
   protobuf::util::JsonPrintOptions options;
   options.preserve_proto_field_names = true;
   protobuf::io::ArrayInputStream input(message.data(), static_cast<int>(message.size()));
   CountedOutput output(&out, &memory);
   const auto status =
-      protobuf::util::BinaryToJsonStream(types_.get(), UrlOf(type), &input, &output, options);
+      protobuf::util::BinaryToJsonStream(types_.get(), TypeUrl(type), &input, &output, options);
   if (output.full()) {
     return absl::ResourceExhaustedError(
         "synod: there is no memory to write the answer as JSON: read less at a time, or by gRPC");
@@ -93,9 +93,9 @@ absl::Status JsonMessages::Print(const protobuf::Descriptor& type, absl::string_
                      : absl::InternalError("synod: the answer cannot be written as JSON");
 }
 
-absl::StatusOr<std::optional<std::string>> JsonObjects::Next() {
-  for (; seen_ < text_.size(); ++seen_) {
-    const char c = text_[seen_];
+absl::StatusOr<std::optional<std::string>> JsonObjectSplitter::Next() {
+  for (; scanned_ < text_.size(); ++scanned_) {
+    const char c = text_[scanned_];
     if (depth_ == 0 && absl::ascii_isspace(static_cast<unsigned char>(c))) {
       ++begin_;
     } else if (depth_ == 0 && c != '{') {
@@ -115,8 +115,8 @@ absl::StatusOr<std::optional<std::string>> JsonObjects::Next() {
             absl::StrCat("the JSON cannot be read: it has more than ", max_values_, " values"));
       }
     } else if ((c == '}' || c == ']') && --depth_ == 0) {
-      std::string object = text_.substr(begin_, ++seen_ - begin_);
-      begin_ = seen_;
+      std::string object = text_.substr(begin_, ++scanned_ - begin_);
+      begin_ = scanned_;
       values_ = 0;
       DropConsumed();
       return object;
@@ -126,10 +126,10 @@ absl::StatusOr<std::optional<std::string>> JsonObjects::Next() {
   return std::nullopt;
 }
 
-void JsonObjects::DropConsumed() {
-  if (begin_ == 0 || begin_ < held()) return;
+void JsonObjectSplitter::DropConsumed() {
+  if (begin_ == 0 || begin_ < buffered_bytes()) return;
   text_.substr(begin_).swap(text_);
-  seen_ -= std::exchange(begin_, 0);
+  scanned_ -= std::exchange(begin_, 0);
 }
 
 }  // namespace synod

@@ -22,10 +22,10 @@
 namespace synod {
 
 // Thread-safe.
-class JsonMessages {
+class JsonCodec {
  public:
   // Of the types that are compiled into the program.
-  JsonMessages();
+  JsonCodec();
 
   // The message on the wire. InvalidArgument says what is wrong with the text.
   absl::StatusOr<std::string> Parse(const google::protobuf::Descriptor& type,
@@ -44,10 +44,10 @@ class JsonMessages {
 // for others to check.
 //
 // Thread-safety: none.
-class JsonObjects {
+class JsonObjectSplitter {
  public:
   // `max_values` limits the members and array elements of one object, at all depths together.
-  explicit JsonObjects(size_t max_values = 128 << 10) : max_values_(max_values) {}
+  explicit JsonObjectSplitter(size_t max_values = 128 << 10) : max_values_(max_values) {}
 
   void Add(absl::string_view bytes) { text_.append(bytes.data(), bytes.size()); }
 
@@ -56,7 +56,7 @@ class JsonObjects {
   absl::StatusOr<std::optional<std::string>> Next();
 
   // What waits for the rest of an object.
-  size_t held() const { return text_.size() - begin_; }
+  size_t buffered_bytes() const { return text_.size() - begin_; }
 
  private:
   // Frees the text before begin_ if that is at least half of it, which keeps the total cost linear.
@@ -64,10 +64,10 @@ class JsonObjects {
 
   const size_t max_values_;
   std::string text_;
-  size_t begin_ = 0;   // The offset of the current object.
-  size_t seen_ = 0;    // The offset of the first byte that has not been scanned.
-  int depth_ = 0;      // Open brackets at seen_.
-  size_t values_ = 0;  // In the current object, up to seen_.
+  size_t begin_ = 0;    // The offset of the current object.
+  size_t scanned_ = 0;  // The offset of the first byte that has not been scanned.
+  int depth_ = 0;       // Open brackets at seen_.
+  size_t values_ = 0;   // In the current object, up to seen_.
   bool quoted_ = false;
   bool escaped_ = false;
 };

@@ -24,27 +24,27 @@ size_t MessageBytes(absl::string_view prefix) {
   return size;
 }
 
-absl::Status TooLarge(size_t bytes, size_t most) {
+absl::Status TooLarge(size_t bytes, size_t max_bytes) {
   return absl::ResourceExhaustedError(
-      absl::StrCat("grpc: received message larger than max (", bytes, " vs. ", most, ")"));
+      absl::StrCat("grpc: received message larger than max (", bytes, " vs. ", max_bytes, ")"));
 }
 
 // gzip or zlib, which say themselves which they are.
-absl::Status Unpack(absl::string_view packed, size_t max_bytes, std::string& out) {
+absl::Status Decompress(absl::string_view compressed, size_t max_bytes, std::string& out) {
   z_stream stream{};
   constexpr int kWindowBits = 15;
-  constexpr int kEither = 32;
-  SYNOD_CHECK(inflateInit2(&stream, kWindowBits + kEither) == Z_OK);
+  constexpr int kAutoDetectHeader = 32;
+  SYNOD_CHECK(inflateInit2(&stream, kWindowBits + kAutoDetectHeader) == Z_OK);
   const auto end = absl::MakeCleanup([&stream] { inflateEnd(&stream); });
-  stream.next_in = reinterpret_cast<Bytef*>(const_cast<char*>(packed.data()));
-  stream.avail_in = static_cast<uInt>(packed.size());
-  std::array<char, 16 << 10> piece;
+  stream.next_in = reinterpret_cast<Bytef*>(const_cast<char*>(compressed.data()));
+  stream.avail_in = static_cast<uInt>(compressed.size());
+  std::array<char, 16 << 10> chunk;
   int result = Z_OK;
   while (result == Z_OK) {
-    stream.next_out = reinterpret_cast<Bytef*>(piece.data());
-    stream.avail_out = piece.size();
+    stream.next_out = reinterpret_cast<Bytef*>(chunk.data());
+    stream.avail_out = chunk.size();
     result = inflate(&stream, Z_NO_FLUSH);
-    out.append(piece.data(), piece.size() - stream.avail_out);
+    out.append(chunk.data(), chunk.size() - stream.avail_out);
     if (out.size() > max_bytes) return TooLarge(out.size(), max_bytes);
   }
   if (result == Z_STREAM_END && stream.avail_in == 0) return absl::OkStatus();
@@ -63,14 +63,14 @@ std::string GrpcFrame(const google::protobuf::MessageLite& message) {
   return GrpcFrame(message, std::string(kGrpcPrefixBytes, '\0'));
 }
 
-std::string GrpcFrame(const google::protobuf::MessageLite& rest, std::string fields) {
-  const size_t size = fields.size();
-  fields.resize(size + rest.ByteSizeLong());
-  rest.SerializeWithCachedSizesToArray(reinterpret_cast<uint8_t*>(fields.data() + size));
+std::string GrpcFrame(const google::protobuf::MessageLite& message, std::string encoded_fields) {
+  const size_t size = encoded_fields.size();
+  encoded_fields.resize(size + message.ByteSizeLong());
+  message.SerializeWithCachedSizesToArray(reinterpret_cast<uint8_t*>(encoded_fields.data() + size));
   std::string prefix;
-  AddGrpcPrefix(fields.size() - kGrpcPrefixBytes, prefix);
-  std::copy(prefix.begin(), prefix.end(), fields.begin());
-  return fields;
+  AddGrpcPrefix(encoded_fields.size() - kGrpcPrefixBytes, prefix);
+  std::copy(prefix.begin(), prefix.end(), encoded_fields.begin());
+  return encoded_fields;
 }
 
 bool GrpcMessageReader::SetEncoding(absl::string_view encoding) {
@@ -79,7 +79,7 @@ bool GrpcMessageReader::SetEncoding(absl::string_view encoding) {
 }
 
 absl::Status GrpcMessageReader::Read(absl::string_view bytes,
-                                     absl::FunctionRef<void(absl::string_view)> take) {
+                                     absl::FunctionRef<void(absl::string_view)> on_message) {
   while (!bytes.empty()) {
     const bool whole_prefix = partial_.empty() && bytes.size() >= kGrpcPrefixBytes;
     if (!whole_prefix && partial_.size() < kGrpcPrefixBytes) {
@@ -99,35 +99,37 @@ absl::Status GrpcMessageReader::Read(absl::string_view bytes,
     absl::string_view framed = bytes.substr(0, missing);
     if (!partial_.empty()) framed = partial_.append(framed.data(), framed.size());
     bytes.remove_prefix(missing);
-    if (absl::Status status = Deliver(framed, take); !status.ok()) return status;
+    if (absl::Status status = Deliver(framed, on_message); !status.ok()) return status;
     std::string().swap(partial_);
   }
   return absl::OkStatus();
 }
 
 absl::Status GrpcMessageReader::Deliver(absl::string_view framed,
-                                        absl::FunctionRef<void(absl::string_view)> take) {
-  const char mark = framed.front();
+                                        absl::FunctionRef<void(absl::string_view)> on_message) {
+  const char compressed_flag = framed.front();
   const absl::string_view message = framed.substr(kGrpcPrefixBytes);
-  if (mark == 0) {
-    take(message);
+  if (compressed_flag == 0) {
+    on_message(message);
     return absl::OkStatus();
   }
-  if (mark != 1 || !compressed_) {
+  if (compressed_flag != 1 || !compressed_) {
     return absl::InvalidArgumentError(
         "synod: the request cannot be parsed: it is marked as compressed, and grpc-encoding does "
         "not say how");
   }
-  if (unpacked_bytes_ > max_message_bytes_ + kMaxSustainedCompressionRatio * packed_bytes_) {
+  if (decompressed_bytes_ >
+      max_message_bytes_ + kMaxSustainedCompressionRatio * compressed_bytes_) {
     return absl::ResourceExhaustedError(
         absl::StrCat("synod: the messages of this stream expand more than ",
                      kMaxSustainedCompressionRatio, " times; send them uncompressed"));
   }
-  std::string plain;
-  if (absl::Status status = Unpack(message, max_message_bytes_, plain); !status.ok()) return status;
-  packed_bytes_ += message.size();
-  unpacked_bytes_ += plain.size();
-  take(plain);
+  std::string decompressed;
+  if (absl::Status status = Decompress(message, max_message_bytes_, decompressed); !status.ok())
+    return status;
+  compressed_bytes_ += message.size();
+  decompressed_bytes_ += decompressed.size();
+  on_message(decompressed);
   return absl::OkStatus();
 }
 

@@ -29,7 +29,7 @@ class GrpcMessageReader {
   // Gives `take` each message that these bytes complete; it may keep no view of it. Not OK, and the
   // stream cannot be read any further, when one is too large (ResourceExhausted, with gRPC's words)
   // or is not what its mark says (Internal).
-  absl::Status Read(absl::string_view bytes, absl::FunctionRef<void(absl::string_view)> take);
+  absl::Status Read(absl::string_view bytes, absl::FunctionRef<void(absl::string_view)> on_message);
 
   // The limit on a message, both on the wire and after decompression.
   size_t max_message_bytes() const { return max_message_bytes_; }
@@ -37,17 +37,18 @@ class GrpcMessageReader {
   void set_max_message_bytes(size_t bytes) { max_message_bytes_ = bytes; }
 
   // What a message that is not complete yet takes.
-  size_t held() const { return partial_.empty() ? 0 : partial_.capacity(); }
+  size_t buffered_bytes() const { return partial_.empty() ? 0 : partial_.capacity(); }
 
  private:
-  absl::Status Deliver(absl::string_view framed, absl::FunctionRef<void(absl::string_view)> take);
+  absl::Status Deliver(absl::string_view framed,
+                       absl::FunctionRef<void(absl::string_view)> on_message);
 
   size_t max_message_bytes_;
   bool compressed_ = false;  // by zlib or gzip
   std::string partial_;
   // Totals of the compressed messages so far.
-  size_t packed_bytes_ = 0;
-  size_t unpacked_bytes_ = 0;
+  size_t compressed_bytes_ = 0;
+  size_t decompressed_bytes_ = 0;
 };
 
 // The message as it travels, with its mark and its length before it.
@@ -55,7 +56,7 @@ std::string GrpcFrame(const google::protobuf::MessageLite& message);
 
 // The same, where some of the message's fields are encoded already, behind kGrpcPrefixBytes of
 // room.
-std::string GrpcFrame(const google::protobuf::MessageLite& rest, std::string fields);
+std::string GrpcFrame(const google::protobuf::MessageLite& message, std::string encoded_fields);
 inline constexpr size_t kGrpcPrefixBytes = 5;
 
 // Adds to `out` what stands before a message of so many bytes, which the caller adds.

@@ -9,14 +9,14 @@
 namespace synod {
 
 // Otherwise every message whose text is no UTF-8 makes a line, and anybody can send them.
-inline void QuietProtobuf() {
+inline void DisableProtobufLogging() {
   google::protobuf::SetLogHandler(nullptr);
 }
 
 // What it tells reaches us as a status.
-inline void QuietGrpc() {
+inline void DisableGrpcLogging() {
   gpr_set_log_function([](gpr_log_func_args*) {});
-  QuietProtobuf();
+  DisableProtobufLogging();
 }
 
 }  // namespace synod

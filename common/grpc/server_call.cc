@@ -35,9 +35,9 @@ constexpr size_t kMaxStatusText = 4 << 10;
 // Answers share a connection. One that takes so much, all together, has not stopped reading any of
 // them; but it may not keep one for ever by reading the others.
 constexpr size_t kBusyBytesPerSecond = 16 << 20;
-constexpr absl::Duration kLongestBusy = absl::Seconds(10);
+constexpr absl::Duration kMaxBusyDuration = absl::Seconds(10);
 
-absl::Status DeadlinePassed() {
+absl::Status DeadlineExceeded() {
   return absl::DeadlineExceededError("context deadline exceeded");
 }
 
@@ -82,19 +82,19 @@ ClientId ClientOf(const HeaderList& headers, const ServerConnection* connection)
   return client;
 }
 
-GrpcCall::GrpcCall(const GrpcStart& start)
-    : connection_(start.connection),
-      session_(start.session != nullptr ? start.session : &connection_->session()),
-      limits_(start.limits),
+GrpcCall::GrpcCall(const GrpcCallArgs& args)
+    : connection_(args.connection),
+      session_(args.session != nullptr ? args.session : &connection_->session()),
+      limits_(args.limits),
       timeout_(
-          ParseGrpcTimeout(start.headers.Get("grpc-timeout")).value_or(absl::InfiniteDuration())),
+          ParseGrpcTimeout(args.headers.Get("grpc-timeout")).value_or(absl::InfiniteDuration())),
       deadline_(connection_->loop().now() + timeout_),
-      reader_(start.limits.max_message_bytes),
-      request_memory_(limits_.requests, ClientOf(start.headers, connection_), kCountedRequestBytes),
+      reader_(args.limits.max_message_bytes),
+      request_memory_(limits_.requests, ClientOf(args.headers, connection_), kCountedRequestBytes),
       waiting_since_(connection_->loop().now()) {}
 
 GrpcCall::~GrpcCall() {
-  if (watch_) connection_->loop().CancelTimer(*watch_);
+  if (slow_client_timer_) connection_->loop().CancelTimer(*slow_client_timer_);
   if (deadline_timer_) connection_->loop().CancelTimer(*deadline_timer_);
 }
 
@@ -102,7 +102,7 @@ void GrpcCall::Finish(const absl::Status& status, HeaderList trailers, std::stri
   // Only a method with a single request can tell that it has had no effect.
   const bool method_knows = status.ok() || (dispatched() && AwaitsWholeRequest());
   AddStatus(method_knows ? status : WithExecutionSoFar(status), trailers);
-  Put(std::move(message), std::move(trailers));
+  EnqueueOutput(std::move(message), std::move(trailers));
 }
 
 absl::Status GrpcCall::WithExecutionSoFar(const absl::Status& status) const {
@@ -117,9 +117,9 @@ void GrpcCall::SendHeaders(const HeaderList& metadata) {
   session_->SubmitResponse(headers, this);
 }
 
-void GrpcCall::Put(std::string messages, std::optional<HeaderList> trailers) {
+void GrpcCall::EnqueueOutput(std::string messages, std::optional<HeaderList> trailers) {
   EventLoop& loop = connection_->loop();
-  const bool here = loop.OnItsThread();
+  const bool on_loop_thread = loop.IsInLoopThread();
   {
     absl::MutexLock lock(&mutex_);
     if (outbox_.messages.empty()) {
@@ -130,19 +130,19 @@ void GrpcCall::Put(std::string messages, std::optional<HeaderList> trailers) {
     if (trailers.has_value()) outbox_.trailers = std::move(trailers);
     if (std::exchange(outbox_.posted, true)) return;
   }
-  if (here) return TakeOver();
-  loop.Post([this] { TakeOver(); });
+  if (on_loop_thread) return FlushOutbox();
+  loop.Post([this] { FlushOutbox(); });
 }
 
-void GrpcCall::TakeOver() {
-  Outbox said;
+void GrpcCall::FlushOutbox() {
+  Outbox pending;
   {
     absl::MutexLock lock(&mutex_);
-    std::swap(said, outbox_);
+    std::swap(pending, outbox_);
   }
-  const bool last = said.trailers.has_value();
+  const bool last = pending.trailers.has_value();
   finished_ = last;
-  if (!closed_ && !responded_) Respond(std::move(said.messages), std::move(said.trailers));
+  if (!closed_ && !responded_) Respond(std::move(pending.messages), std::move(pending.trailers));
   // Not now: this may be within one of the call's own functions.
   if (last && closed_) connection_->loop().Post([this] { connection_->End(this); });
 }
@@ -154,7 +154,7 @@ void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers)
     waiting_bytes_ = unsent() + messages.size();
     written_before_ = session_->written();
   }
-  if (responded_ && waiting_bytes_ >= kCountedAnswerBytes) StartWatch();
+  if (responded_ && waiting_bytes_ >= kCountedResponseBytes) StartSlowClientTimer();
   if (responding_) {
     body.Append(std::move(messages));
     if (trailers.has_value()) body.End(*std::move(trailers));
@@ -172,7 +172,7 @@ void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers)
   session_->SubmitResponse(ResponseHeaders(), this);
 }
 
-void GrpcCall::GiveUp(const absl::Status& status, HeaderList trailers) {
+void GrpcCall::AbortWithStatus(const absl::Status& status, HeaderList trailers) {
   if (!responded_ && !closed_) {
     AddStatus(WithExecutionSoFar(status), trailers);
     Respond(std::string(), std::move(trailers));
@@ -180,26 +180,27 @@ void GrpcCall::GiveUp(const absl::Status& status, HeaderList trailers) {
   Cancel();
 }
 
-void GrpcCall::StartWatch() {
+void GrpcCall::StartSlowClientTimer() {
   if (memory() == nullptr) return;
-  if (watch_) connection_->loop().CancelTimer(*watch_);
+  if (slow_client_timer_) connection_->loop().CancelTimer(*slow_client_timer_);
   shortages_ = memory()->shortages();
-  watch_ = connection_->loop().AddTimer(kHurry, [this] { WatchClient(); });
+  slow_client_timer_ =
+      connection_->loop().AddTimer(kMemoryPressureTimeout, [this] { CheckSlowClient(); });
 }
 
-void GrpcCall::WatchClient() {
-  watch_.reset();
+void GrpcCall::CheckSlowClient() {
+  slow_client_timer_.reset();
   const size_t bytes = responded_ ? BytesDue(waiting_bytes_, unsent()) : request_memory_.taken();
-  if (responded_ ? bytes < kCountedAnswerBytes : half_closed_ || bytes == 0) return;
-  const absl::Duration most = HurriedTimeFor(bytes);
+  if (responded_ ? bytes < kCountedResponseBytes : half_closed_ || bytes == 0) return;
+  const absl::Duration allowed = TransferTimeoutUnderPressure(bytes);
   const absl::Duration waited = connection_->loop().now() - waiting_since_;
-  const bool busy = responded_ && waited < kLongestBusy &&
+  const bool busy = responded_ && waited < kMaxBusyDuration &&
                     static_cast<double>(session_->written() - written_before_) >=
                         absl::ToDoubleSeconds(waited) * kBusyBytesPerSecond;
-  const bool slow = waited >= most && !busy;
-  if (!slow || memory()->shortages() == shortages_) return StartWatch();
+  const bool slow = waited >= allowed && !busy;
+  if (!slow || memory()->shortages() == shortages_) return StartSlowClientTimer();
   if (responded_) return session_->Reset(this, NGHTTP2_ENHANCE_YOUR_CALM);
-  GiveUp(limits_.no_memory);
+  AbortWithStatus(limits_.no_memory);
 }
 
 void GrpcCall::Cancel() {
@@ -209,7 +210,7 @@ void GrpcCall::Cancel() {
 
 void GrpcCall::ResumeRequest(absl::FunctionRef<void()> first) {
   paused_ = false;
-  const std::string bytes = std::exchange(held_back_, {});
+  const std::string bytes = std::exchange(paused_input_, {});
   request_memory_.Resize(0);
   if (cancelled()) return OnCancel();
   first();
@@ -226,9 +227,9 @@ absl::StatusOr<size_t> GrpcCall::Decode(absl::string_view bytes,
     if (*overhead > limits_.max_decoding_overhead) return TooManyFields();
     const size_t total = bytes.size() + *overhead;
     // The bytes of a kept message are part of kept_ already.
-    const size_t needed = AwaitsWholeRequest() ? kept_ + *overhead : total;
+    const size_t needed = AwaitsWholeRequest() ? retained_bytes_ + *overhead : total;
     if (!request_memory_.Resize(needed)) return limits_.no_memory;
-    if (AwaitsWholeRequest()) kept_ = needed;
+    if (AwaitsWholeRequest()) retained_bytes_ = needed;
     if (message.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return total;
   }
   return absl::InvalidArgumentError("synod: the request cannot be parsed");
@@ -241,19 +242,21 @@ absl::Status GrpcCall::TooManyFields() const {
 }
 
 void GrpcCall::Abort(absl::string_view) {
-  GiveUp(limits_.shut_down);
+  AbortWithStatus(limits_.shut_down);
 }
 
 void GrpcCall::CheckStall(absl::Duration limit) {
-  if (!responded_ && connection_->loop().now() >= deadline_) return GiveUp(DeadlinePassed());
-  const bool sending = !half_closed_ && (AwaitsWholeRequest() || reader_.held() > 0);
-  const size_t bytes = unsent() > 0 ? BytesDue(waiting_bytes_, unsent()) : kept_ + reader_.held();
-  const absl::Duration most = TimeFor(bytes, limit);
-  if (closed_ || connection_->loop().now() - waiting_since_ < most) return;
-  if (responded_ || (unsent() > 0 && !MayBeReadSlowly())) {
+  if (!responded_ && connection_->loop().now() >= deadline_)
+    return AbortWithStatus(DeadlineExceeded());
+  const bool sending = !half_closed_ && (AwaitsWholeRequest() || reader_.buffered_bytes() > 0);
+  const size_t bytes = unsent() > 0 ? BytesDue(waiting_bytes_, unsent())
+                                    : retained_bytes_ + reader_.buffered_bytes();
+  const absl::Duration allowed = TransferTimeout(bytes, limit);
+  if (closed_ || connection_->loop().now() - waiting_since_ < allowed) return;
+  if (responded_ || (unsent() > 0 && !AllowsSlowReader())) {
     session_->Reset(this, NGHTTP2_CANCEL);
   } else if (sending) {
-    GiveUp(RequestTooSlow(most));
+    AbortWithStatus(RequestTooSlow(allowed));
   }
 }
 
@@ -261,14 +264,16 @@ void GrpcCall::OnHeaders(HeaderList&& headers, bool end_stream) {
   headers_ = std::move(headers);
   const absl::string_view encoding = headers_.Get("grpc-encoding");
   if (!reader_.SetEncoding(encoding)) {
-    HeaderList known;
-    known.Add("grpc-accept-encoding", "identity,gzip,deflate");
-    return GiveUp(absl::UnimplementedError(absl::StrCat("messages compressed by '", encoding,
-                                                        "' are not understood: use gzip")),
-                  std::move(known));
+    HeaderList accepted;
+    accepted.Add("grpc-accept-encoding", "identity,gzip,deflate");
+    return AbortWithStatus(
+        absl::UnimplementedError(
+            absl::StrCat("messages compressed by '", encoding, "' are not understood: use gzip")),
+        std::move(accepted));
   }
   if (timeout_ < absl::InfiniteDuration() && !AwaitsWholeRequest()) {
-    deadline_timer_ = connection_->loop().AddTimer(timeout_, [this] { GiveUp(DeadlinePassed()); });
+    deadline_timer_ =
+        connection_->loop().AddTimer(timeout_, [this] { AbortWithStatus(DeadlineExceeded()); });
   }
   OnStart();
   if (end_stream) OnEnd(HeaderList());
@@ -278,37 +283,39 @@ void GrpcCall::OnData(absl::string_view bytes) {
   session_->Release(this, bytes.size());
   if (!wants_messages()) return;
   if (!paused_) return ReadMessages(bytes);
-  if (held_back_.size() + bytes.size() > kGrpcPrefixBytes + max_message_bytes()) {
-    return GiveUp(limits_.no_memory);
+  if (paused_input_.size() + bytes.size() > kGrpcPrefixBytes + max_message_bytes()) {
+    return AbortWithStatus(limits_.no_memory);
   }
-  held_back_.append(bytes.data(), bytes.size());
-  if (!request_memory_.Resize(held_back_.capacity())) GiveUp(limits_.no_memory);
+  paused_input_.append(bytes.data(), bytes.size());
+  if (!request_memory_.Resize(paused_input_.capacity())) AbortWithStatus(limits_.no_memory);
 }
 
 void GrpcCall::ReadMessages(absl::string_view bytes) {
-  if (!AwaitsWholeRequest() && reader_.held() == 0) waiting_since_ = connection_->loop().now();
-  bool room = true;
+  if (!AwaitsWholeRequest() && reader_.buffered_bytes() == 0)
+    waiting_since_ = connection_->loop().now();
+  bool reserved = true;
   const absl::Status status = reader_.Read(bytes, [&](absl::string_view message) {
-    room = room && request_memory_.Resize(kept_ + message.size());
-    if (!room || responded_ || cancelled()) return;
+    reserved = reserved && request_memory_.Resize(retained_bytes_ + message.size());
+    if (!reserved || responded_ || cancelled()) return;
     if (AwaitsWholeRequest()) {
-      kept_ += message.size();
+      retained_bytes_ += message.size();
     } else {
       dispatched_.store(true, std::memory_order_relaxed);
       if (unsent() == 0) waiting_since_ = connection_->loop().now();  // for the next one
     }
     OnMessage(message);
   });
-  if (!status.ok()) return GiveUp(status);
-  if (!room || !request_memory_.Resize(kept_ + reader_.held())) return GiveUp(limits_.no_memory);
-  if (request_memory_.taken() > 0 && !watch_) StartWatch();
+  if (!status.ok()) return AbortWithStatus(status);
+  if (!reserved || !request_memory_.Resize(retained_bytes_ + reader_.buffered_bytes()))
+    return AbortWithStatus(limits_.no_memory);
+  if (request_memory_.taken() > 0 && !slow_client_timer_) StartSlowClientTimer();
 }
 
 void GrpcCall::OnEnd(HeaderList&&) {
   half_closed_ = true;
   if (paused_ || !wants_messages()) return;
-  if (reader_.held() > 0) {
-    return GiveUp(absl::InvalidArgumentError(
+  if (reader_.buffered_bytes() > 0) {
+    return AbortWithStatus(absl::InvalidArgumentError(
         "synod: the request cannot be parsed: it ends in the middle of a message"));
   }
   dispatched_.store(true, std::memory_order_relaxed);
@@ -316,7 +323,8 @@ void GrpcCall::OnEnd(HeaderList&&) {
 }
 
 void GrpcCall::OnHeadersTooLarge() {
-  GiveUp(absl::ResourceExhaustedError("the request's headers are too large: send less metadata"));
+  AbortWithStatus(
+      absl::ResourceExhaustedError("the request's headers are too large: send less metadata"));
 }
 
 void GrpcCall::OnSent(size_t) {

@@ -48,7 +48,7 @@ struct GrpcServerLimits {
   // For the messages of clients, complete or not, from 4 KiB on; outlives the server.
   MemoryBudget* requests = nullptr;
   // What the methods take for large answers; outlives the server.
-  MemoryBudget* answers = nullptr;
+  MemoryBudget* responses = nullptr;
   // What a client hears when there is none left, and when the server shuts down before its answer.
   absl::Status no_memory = absl::ResourceExhaustedError("too many requests");
   absl::Status shut_down = absl::UnavailableError("the server has shut down");
@@ -59,7 +59,7 @@ struct GrpcServerLimits {
 ClientId ClientOf(const HeaderList& headers, const ServerConnection* connection);
 
 // What a call is made of.
-struct GrpcStart {
+struct GrpcCallArgs {
   const HeaderList& headers;
   ServerConnection* connection;
   const GrpcServerLimits& limits;
@@ -69,11 +69,11 @@ struct GrpcStart {
 
 class GrpcCall : public Exchange, private Http2Stream {
  public:
-  explicit GrpcCall(const GrpcStart& start);
+  explicit GrpcCall(const GrpcCallArgs& args);
   ~GrpcCall() override;
 
   // `message` comes from GrpcFrame.
-  void Send(std::string message) { Put(std::move(message), std::nullopt); }
+  void Send(std::string message) { EnqueueOutput(std::move(message), std::nullopt); }
   // Ends the call behind what was sent, and behind `message` if there is one. `trailers` are the
   // method's own metadata. Payloads of `status` become its details: each is a message, by its
   // type's URL. A failure is sent with its outcome (common/etcd/outcome.h).
@@ -121,7 +121,7 @@ class GrpcCall : public Exchange, private Http2Stream {
   virtual absl::Status TooManyFields() const;
 
   // Responds in the method's place and cancels the call. The method must still call Finish().
-  void GiveUp(const absl::Status& status, HeaderList trailers = {});
+  void AbortWithStatus(const absl::Status& status, HeaderList trailers = {});
 
   // The metadata are there.
   virtual void OnStart() {}
@@ -136,7 +136,7 @@ class GrpcCall : public Exchange, private Http2Stream {
   virtual void OnAllSent() {}
   // Whether the client may take its time to read what is sent before the end. Otherwise a call that
   // it keeps waiting is ended.
-  virtual bool MayBeReadSlowly() const { return false; }
+  virtual bool AllowsSlowReader() const { return false; }
   // The connection has ended for `reason` before Finish was called. Precedes OnCancel.
   virtual void OnConnectionLost(absl::string_view /*reason*/) {}
   // cancelled() has become true: nobody wants the answer. Finish is still to be called.
@@ -162,8 +162,8 @@ class GrpcCall : public Exchange, private Http2Stream {
   void OnSendComplete() final;
   void OnClose(const StreamEnd& end) final;
 
-  void Put(std::string messages, std::optional<HeaderList> trailers);
-  void TakeOver();
+  void EnqueueOutput(std::string messages, std::optional<HeaderList> trailers);
+  void FlushOutbox();
   void Respond(std::string messages, std::optional<HeaderList> trailers);
   void ReadMessages(absl::string_view bytes);
   void Cancel();
@@ -173,9 +173,9 @@ class GrpcCall : public Exchange, private Http2Stream {
   absl::Status WithExecutionSoFar(const absl::Status& status) const;
   // While others find no memory, a client must be quick with what it holds of it. Of the answer
   // once there is one, before of the request.
-  void StartWatch();
-  void WatchClient();
-  const MemoryBudget* memory() const { return responded_ ? limits_.answers : limits_.requests; }
+  void StartSlowClientTimer();
+  void CheckSlowClient();
+  const MemoryBudget* memory() const { return responded_ ? limits_.responses : limits_.requests; }
   ServerConnection* const connection_;
   HttpSession* session_;
   const GrpcServerLimits& limits_;
@@ -183,14 +183,14 @@ class GrpcCall : public Exchange, private Http2Stream {
   const absl::Duration deadline_;
   HeaderList headers_;
   GrpcMessageReader reader_;
-  std::string held_back_;       // Bytes that arrived while paused.
-  size_t kept_ = 0;             // bytes of messages that the method keeps
+  std::string paused_input_;    // Bytes that arrived while paused.
+  size_t retained_bytes_ = 0;   // bytes of messages that the method keeps
   MemoryShare request_memory_;  // of limits_.requests
   std::atomic<bool> cancelled_{false};
   std::atomic<bool> dispatched_{false};
   absl::Duration waiting_since_;  // for the rest of a message, or for the answer to be read
   size_t waiting_bytes_ = 0;      // of that answer, at first
-  std::optional<EventLoop::TimerId> watch_;
+  std::optional<EventLoop::TimerId> slow_client_timer_;
   std::optional<EventLoop::TimerId> deadline_timer_;
   uint64_t written_before_ = 0;  // HttpSession::written, when the answer began to wait
   uint64_t shortages_ = 0;       // of memory(), when last looked at

@@ -11,7 +11,7 @@
 namespace synod {
 namespace {
 
-class Unserved final : public GrpcCall {
+class UnimplementedCall final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
 
@@ -31,7 +31,7 @@ std::unique_ptr<Exchange> RejectRequest(ServerConnection* connection, HttpRespon
   headers.Add(etcd::kOutcomeKey,
               etcd::FormatOutcome(
                   {etcd::Execution::kNotExecuted, etcd::Reason::kRejected, etcd::Fault::kClient}));
-  return std::make_unique<PageExchange>(connection, std::move(response), std::move(headers));
+  return std::make_unique<EndpointExchange>(connection, std::move(response), std::move(headers));
 }
 
 std::unique_ptr<Exchange> GrpcService::Begin(const HeaderList& headers,
@@ -47,9 +47,9 @@ std::unique_ptr<Exchange> GrpcService::Begin(const HeaderList& headers,
   if (connection->uses_http1()) {
     return RejectRequest(connection, {.status = 415, .body = "gRPC requires HTTP/2\n"});
   }
-  const GrpcStart start{headers, connection, limits_};
-  if (method == methods_.end()) return std::make_unique<Unserved>(start);
-  return method->second(start);
+  const GrpcCallArgs args{headers, connection, limits_};
+  if (method == methods_.end()) return std::make_unique<UnimplementedCall>(args);
+  return method->second(args);
 }
 
 }  // namespace synod

@@ -16,7 +16,7 @@ namespace synod {
 
 // From "/package.Service/Method" to what makes a call of it.
 using GrpcMethods =
-    absl::flat_hash_map<std::string, std::function<std::unique_ptr<GrpcCall>(const GrpcStart&)>>;
+    absl::flat_hash_map<std::string, std::function<std::unique_ptr<GrpcCall>(const GrpcCallArgs&)>>;
 
 // Returns an exchange that rejects a request with a plain HTTP response and reports the outcome
 // "not executed" in its headers.

@@ -49,8 +49,9 @@ AllowedOrigins::AllowedOrigins(absl::string_view list) {
 bool AllowedOrigins::Allows(const HeaderList& request) const {
   const absl::string_view origin = request.Get("origin");
   if (origin.data() == nullptr) return true;
-  const std::string own = absl::StrCat(request.Get(":scheme"), "://", request.Get(":authority"));
-  return absl::EqualsIgnoreCase(origin, own) || ContainsIgnoringCase(origins_, origin) ||
+  const std::string same_origin =
+      absl::StrCat(request.Get(":scheme"), "://", request.Get(":authority"));
+  return absl::EqualsIgnoreCase(origin, same_origin) || ContainsIgnoringCase(origins_, origin) ||
          ContainsIgnoringCase(origins_, "*");
 }
 

@@ -24,7 +24,7 @@ ClientConnection::ClientConnection(EventLoop* loop, std::unique_ptr<Transport> t
     : loop_(loop),
       options_(options),
       observer_(observer),
-      speaks_tls_(transport->speaks_tls()),
+      uses_tls_(transport->uses_tls()),
       session_(std::make_unique<Http2Session>(loop, std::move(transport), options.session, this)),
       early_resets_(kResetBurst, kResetsPerSecond, loop->now()) {}
 
@@ -37,7 +37,7 @@ void ClientConnection::Start() {
   session_->Start();
 }
 
-bool ClientConnection::HasRoom() const {
+bool ClientConnection::HasCapacity() const {
   return state() == State::kReady && session_->attached() < session_->peer_max_concurrent_streams();
 }
 
@@ -82,7 +82,7 @@ void ClientConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
 
 void ClientConnection::OnSessionClosed(absl::string_view reason) {
   loop_->CancelTimer(timer_);
-  observer_->OnGone(this, reason);
+  observer_->OnConnectionClosed(this, reason);
 }
 
 void ClientConnection::OnFlush() {
@@ -100,7 +100,7 @@ void ClientConnection::OnConnectTimeout() {
                          absl::FormatDuration(options_.connect_timeout)));
 }
 
-void ClientConnection::Suspect() {
+void ClientConnection::CheckLiveness() {
   if (!may_ping() || !established_ || session_->closed()) return;
   if (pinged_at_ && ping_limit_ <= options_.suspect_ping_timeout) return;
   AwaitPing(options_.suspect_ping_timeout);
@@ -124,9 +124,9 @@ void ClientConnection::OnPingTimer() {
         absl::StrCat("no answer to a PING within ", absl::FormatDuration(ping_limit_)));
   }
   pinged_at_.reset();
-  const absl::Duration silent = loop_->now() - session_->last_read();
-  if (silent < options_.ping_interval) {
-    StartPingTimer(options_.ping_interval - silent);
+  const absl::Duration idle = loop_->now() - session_->last_read();
+  if (idle < options_.ping_interval) {
+    StartPingTimer(options_.ping_interval - idle);
   } else {
     AwaitPing(options_.ping_timeout);
   }

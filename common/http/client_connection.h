@@ -44,7 +44,7 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
     // From now on it takes streams.
     virtual void OnReady() = 0;
     // It is gone, and its streams have been told. Deleting it is the observer's, by DeleteLater.
-    virtual void OnGone(ClientConnection* connection, absl::string_view reason) = 0;
+    virtual void OnConnectionClosed(ClientConnection* connection, absl::string_view reason) = 0;
   };
 
   // The transport is still being connected. Loop and observer outlive the connection.
@@ -54,7 +54,7 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
 
   void Start();
 
-  bool speaks_tls() const { return speaks_tls_; }
+  bool uses_tls() const { return uses_tls_; }
 
   // Closed from the session's end on: also while its streams are being told, who may ask for a
   // place elsewhere.
@@ -64,7 +64,7 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   uint32_t streams() const { return streams_; }
   // True when one more stream may be opened now. The place of one that was reset and detached is
   // free at once, though the reset is still to be written.
-  bool HasRoom() const;
+  bool HasCapacity() const;
 
   // Opens a stream. Precondition: HasRoom(), or it is ready and one was reset for this one. False
   // when the session refused it after all.
@@ -76,7 +76,7 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
 
   // Others hear nothing of the server: asks it by a PING at once, and closes unless it answers
   // soon. Does nothing where pings are not allowed.
-  void Suspect();
+  void CheckLiveness();
 
   void OnStreamClosed() override;
   void OnEarlyReset() override;
@@ -96,7 +96,7 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   EventLoop* const loop_;
   const ClientConnectionOptions options_;
   Observer* const observer_;
-  const bool speaks_tls_;
+  const bool uses_tls_;
   const std::unique_ptr<Http2Session> session_;
   State state_ = State::kConnecting;
   bool established_ = false;

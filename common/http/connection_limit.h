@@ -16,7 +16,7 @@ namespace synod {
 
 class ConnectionLimit {
  public:
-  explicit ConnectionLimit(size_t most) : free_(most) {}
+  explicit ConnectionLimit(size_t max_connections) : free_(max_connections) {}
 
   // Counts one more connection of the host, or returns false.
   bool Admit(const std::string& host) {

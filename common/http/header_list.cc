@@ -6,15 +6,15 @@ namespace synod {
 namespace {
 
 // What a gRPC call's headers take, so that neither block grows while they arrive.
-constexpr size_t kUsualText = 384;
-constexpr size_t kUsualFields = 12;
+constexpr size_t kTypicalTextBytes = 384;
+constexpr size_t kTypicalFieldCount = 12;
 
 }  // namespace
 
 void HeaderList::Add(absl::string_view name, absl::string_view value, bool never_index) {
   if (fields_.empty()) {
-    text_.reserve(kUsualText);
-    fields_.reserve(kUsualFields);
+    text_.reserve(kTypicalTextBytes);
+    fields_.reserve(kTypicalFieldCount);
   }
   const uint32_t name_offset = static_cast<uint32_t>(text_.size());
   text_.append(name.data(), name.size());
@@ -24,10 +24,10 @@ void HeaderList::Add(absl::string_view name, absl::string_view value, bool never
                      static_cast<uint32_t>(value.size()), never_index});
 }
 
-void HeaderList::Append(const HeaderList& more) {
+void HeaderList::Append(const HeaderList& other) {
   const uint32_t shift = static_cast<uint32_t>(text_.size());
-  text_.append(more.text_);
-  for (Field field : more.fields_) {
+  text_.append(other.text_);
+  for (Field field : other.fields_) {
     field.name_offset += shift;
     field.value_offset += shift;
     fields_.push_back(field);

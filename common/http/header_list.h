@@ -23,7 +23,7 @@ class HeaderList {
   void Add(absl::string_view name, absl::string_view value, bool never_index = false);
 
   // All fields of another list, behind those that are there.
-  void Append(const HeaderList& more);
+  void Append(const HeaderList& other);
 
   bool empty() const { return fields_.empty(); }
   size_t size() const { return fields_.size(); }

@@ -8,12 +8,12 @@
 namespace synod {
 namespace {
 
-bool Has(const HttpQuery& query, const std::string& name, absl::string_view value) {
+bool HasParameter(const HttpQuery& query, const std::string& name, absl::string_view value) {
   const auto [begin, end] = query.equal_range(name);
   return std::any_of(begin, end, [&](const auto& parameter) { return parameter.second == value; });
 }
 
-HttpResponse Page(absl::string_view reason) {
+HttpResponse ResponseForReason(absl::string_view reason) {
   return {.status = reason.empty() ? 200 : 503,
           .content_type = "application/json",
           .body = absl::StrCat("{\"health\":\"", reason.empty() ? "true" : "false",
@@ -22,12 +22,13 @@ HttpResponse Page(absl::string_view reason) {
 
 }  // namespace
 
-HttpResponse HealthPage(const HttpQuery& query, absl::Span<const std::string> alarms,
-                        absl::FunctionRef<std::string(bool serializable)> why_not) {
+HttpResponse MakeHealthResponse(
+    const HttpQuery& query, absl::Span<const std::string> alarms,
+    absl::FunctionRef<std::string(bool serializable)> unhealthy_reason) {
   for (const std::string& alarm : alarms) {
-    if (!Has(query, "exclude", alarm)) return Page("ALARM " + alarm);
+    if (!HasParameter(query, "exclude", alarm)) return ResponseForReason("ALARM " + alarm);
   }
-  return Page(why_not(Has(query, "serializable", "true")));
+  return ResponseForReason(unhealthy_reason(HasParameter(query, "serializable", "true")));
 }
 
 }  // namespace synod

@@ -13,8 +13,8 @@ namespace synod {
 // 503 for the first of the `alarms` ("NOSPACE") that the query does not exclude (?exclude=NOSPACE),
 // else for what `why_not` says of reads, linearizable ones unless ?serializable=true; 200 when it
 // says nothing. Reasons are words in capitals, and are not escaped.
-HttpResponse HealthPage(const HttpQuery& query, absl::Span<const std::string> alarms,
-                        absl::FunctionRef<std::string(bool serializable)> why_not);
+HttpResponse MakeHealthResponse(const HttpQuery& query, absl::Span<const std::string> alarms,
+                                absl::FunctionRef<std::string(bool serializable)> unhealthy_reason);
 
 }  // namespace synod
 

@@ -20,9 +20,9 @@ constexpr size_t kHttp1ReadBytes = 64 << 10;
 constexpr size_t kOutputLimit = 128 << 10;
 constexpr size_t kChunkBytes = 32 << 10;
 // Of requests that follow before their turn.
-constexpr size_t kMostAhead = 64 << 10;
+constexpr size_t kMaxPipelinedBytes = 64 << 10;
 
-constexpr absl::string_view kGoOn = "HTTP/1.1 100 Continue\r\n\r\n";
+constexpr absl::string_view kContinueResponse = "HTTP/1.1 100 Continue\r\n\r\n";
 constexpr absl::string_view kEndOfChunk = "\r\n";
 constexpr absl::string_view kLastChunk = "0\r\n\r\n";
 
@@ -35,7 +35,7 @@ struct Http1Session::Callbacks {
 
   static int OnText(http_parser* parser, std::string Request::*part, const char* at, size_t size) {
     Http1Session& self = *Self(parser);
-    if (self.request_.begun) return 0;  // a trailer
+    if (self.request_.headers_complete) return 0;  // a trailer
     self.request_.header_bytes += size;
     if (self.request_.header_bytes > self.options_.max_header_bytes) return 1;
     (self.request_.*part).append(at, size);
@@ -53,7 +53,7 @@ struct Http1Session::Callbacks {
       return OnText(parser, &Request::name, at, size);
     };
     settings.on_header_value = [](http_parser* parser, const char* at, size_t size) {
-      Self(parser)->request_.in_value = !Self(parser)->request_.begun;
+      Self(parser)->request_.in_value = !Self(parser)->request_.headers_complete;
       return OnText(parser, &Request::value, at, size);
     };
     settings.on_headers_complete = [](http_parser* parser) {
@@ -62,12 +62,12 @@ struct Http1Session::Callbacks {
       return Self(parser)->BeginRequest() ? 0 : -1;
     };
     settings.on_body = [](http_parser* parser, const char* at, size_t size) {
-      Self(parser)->TakeBody(absl::string_view(at, size));
+      Self(parser)->DeliverBody(absl::string_view(at, size));
       return 0;
     };
     settings.on_message_complete = [](http_parser* parser) {
       Request& request = Self(parser)->request_;
-      request.whole = true;
+      request.complete = true;
       if (request.stream != nullptr) request.stream->OnEnd(HeaderList());
       http_parser_pause(parser, 1);
       return 0;
@@ -82,16 +82,16 @@ Http1Session::Http1Session(EventLoop* loop, std::unique_ptr<Transport> transport
       transport_(std::move(transport)),
       options_(options),
       owner_(owner),
-      began_(loop->now()),
+      request_start_(loop->now()),
       last_write_(loop->now()) {
   http_parser_init(&parser_, HTTP_REQUEST);
   parser_.data = this;
 }
 
-void Http1Session::Start(absl::string_view first) {
+void Http1Session::Start(absl::string_view initial_bytes) {
   interest_ = EPOLLIN;
   loop_->Add(transport_->fd(), interest_, this);
-  input_ = std::string(first);
+  input_ = std::string(initial_bytes);
   Parse();
 }
 
@@ -101,24 +101,25 @@ void Http1Session::ReadSome() {
   static thread_local std::array<char, kHttp1ReadBytes> buffer;
   const IoResult result = transport_->Read(absl::MakeSpan(buffer));
   if (result.kind == IoResult::kClosed) return End(result.error, /*by_peer=*/true);
-  if (result.kind == IoResult::kWouldBlock || leaving_) return;
-  if (input_.empty() && !request_.begun && request_.header_bytes == 0) began_ = loop_->now();
+  if (result.kind == IoResult::kWouldBlock || lingering_) return;
+  if (input_.empty() && !request_.headers_complete && request_.header_bytes == 0)
+    request_start_ = loop_->now();
   input_.append(buffer.data(), result.bytes);
   Parse();
 }
 
 void Http1Session::Parse() {
   static const http_parser_settings kSettings = Callbacks::Make();
-  while (!input_.empty() && !request_.whole && !request_.answered) {
+  while (!input_.empty() && !request_.complete && !request_.response_complete) {
     const size_t parsed = http_parser_execute(&parser_, &kSettings, input_.data(), input_.size());
     const http_errno error = HTTP_PARSER_ERRNO(&parser_);
     if (error == HPE_PAUSED) {
       http_parser_pause(&parser_, 0);
     } else if (error != HPE_OK) {
       if (request_.header_bytes > options_.max_header_bytes) {
-        Refuse(431, "the request's headers are too large");
+        SendError(431, "the request's headers are too large");
       }
-      Refuse(400, "this is neither HTTP/1.1 nor HTTP/2");
+      SendError(400, "this is neither HTTP/1.1 nor HTTP/2");
       break;
     }
     input_.erase(0, parsed);
@@ -134,8 +135,8 @@ void Http1Session::EndHeader() {
   if (name == "host") {
     request.host = value;
   } else if (name == "expect") {
-    request.awaits_word = absl::EqualsIgnoreCase(value, "100-continue");
-  } else if (!IsOfConnection(name) && (name != "te" || value == "trailers")) {
+    request.expects_continue = absl::EqualsIgnoreCase(value, "100-continue");
+  } else if (!IsHopByHopHeader(name) && (name != "te" || value == "trailers")) {
     request.headers.Add(name, value);
   }
 }
@@ -143,31 +144,32 @@ void Http1Session::EndHeader() {
 bool Http1Session::BeginRequest() {
   Request& request = request_;
   if (request.in_value) EndHeader();
-  request.begun = true;
+  request.headers_complete = true;
   HeaderList headers;
   headers.Add(":method", http_method_str(static_cast<http_method>(parser_.method)));
-  headers.Add(":scheme", transport_->speaks_tls() ? "https" : "http");
+  headers.Add(":scheme", transport_->uses_tls() ? "https" : "http");
   headers.Add(":path", request.target);
   headers.Add(":authority", request.host);
   headers.Append(request.headers);
   request.headers.Clear();
   // Count as HTTP/2 does, because a proxy forwards the request by HTTP/2.
   request.header_bytes = headers.wire_size();
-  if (request.header_bytes > options_.max_header_bytes || !AreRequestHeaders(headers)) return false;
+  if (request.header_bytes > options_.max_header_bytes || !AreValidRequestHeaders(headers))
+    return false;
   request.stream = owner_->OnNewStream(headers);
   if (request.stream == nullptr) {
-    Refuse(503, "the server takes no more requests on this connection");
+    SendError(503, "the server takes no more requests on this connection");
     return false;
   }
-  if (request.awaits_word) {
-    output_.Append(kGoOn);
+  if (request.expects_continue) {
+    output_.Append(kContinueResponse);
     ScheduleFlush();
   }
   request.stream->OnHeaders(std::move(headers), /*end_stream=*/false);
   return true;
 }
 
-void Http1Session::TakeBody(absl::string_view bytes) {
+void Http1Session::DeliverBody(absl::string_view bytes) {
   if (request_.stream == nullptr) return;
   request_.held += bytes.size();
   request_.stream->OnData(bytes);
@@ -183,7 +185,7 @@ void Http1Session::Release(Http2Stream* stream, size_t n) {
 
 void Http1Session::SubmitResponse(const HeaderList& headers, Http2Stream* stream) {
   if (closed() || stream != request_.stream) return;
-  request_.answer = headers;
+  request_.response_headers = headers;
   ScheduleFlush();
 }
 
@@ -192,18 +194,18 @@ void Http1Session::Resume(Http2Stream* stream) {
 }
 
 void Http1Session::Reset(Http2Stream* stream, uint32_t) {
-  if (closed() || stream != request_.stream || request_.answered) return;
+  if (closed() || stream != request_.stream || request_.response_complete) return;
   reset_ = true;
   ScheduleFlush();
 }
 
-void Http1Session::Refuse(int status, absl::string_view text) {
-  if (request_.answered) return;
-  last_ = true;
-  if (request_.headed) {  // Part of another response is already written.
+void Http1Session::SendError(int status, absl::string_view text) {
+  if (request_.response_complete) return;
+  close_after_response_ = true;
+  if (request_.response_started) {  // Part of another response is already written.
     reset_ = true;
   } else {
-    request_.answered = true;
+    request_.response_complete = true;
     output_.Append(absl::StrCat(
         "HTTP/1.1 ", status, " ", http_status_str(static_cast<http_status>(status)),
         "\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: ", text.size() + 1,
@@ -214,10 +216,11 @@ void Http1Session::Refuse(int status, absl::string_view text) {
 
 void Http1Session::WriteHead() {
   Request& request = request_;
-  const HeaderList& headers = *request.answer;
+  const HeaderList& headers = *request.response_headers;
   const OutgoingBody& body = request.stream->body;
-  const bool old = parser_.http_major == 1 && parser_.http_minor == 0;
-  last_ = last_ || old || !request.whole || http_should_keep_alive(&parser_) == 0;
+  const bool is_http10 = parser_.http_major == 1 && parser_.http_minor == 0;
+  close_after_response_ = close_after_response_ || is_http10 || !request.complete ||
+                          http_should_keep_alive(&parser_) == 0;
   int status = 0;
   if (!absl::SimpleAtoi(headers.Get(":status"), &status)) status = 500;
   std::string head = absl::StrCat("HTTP/1.1 ", status, " ",
@@ -227,19 +230,19 @@ void Http1Session::WriteHead() {
     absl::StrAppend(&head, headers.name(i), ": ", headers.value(i), "\r\n");
   }
   if (headers.Get("content-length").data() == nullptr) {
-    request.chunked = !body.ended() && !old;
+    request.chunked = !body.ended() && !is_http10;
     if (request.chunked) absl::StrAppend(&head, "transfer-encoding: chunked\r\n");
     if (body.ended()) absl::StrAppend(&head, "content-length: ", body.unsent(), "\r\n");
   }
-  absl::StrAppend(&head, last_ ? "connection: close\r\n\r\n" : "\r\n");
+  absl::StrAppend(&head, close_after_response_ ? "connection: close\r\n\r\n" : "\r\n");
   output_.Append(head);
-  request.headed = true;
+  request.response_started = true;
 }
 
-void Http1Session::TakeAnswer() {
+void Http1Session::BufferResponse() {
   Request& request = request_;
-  if (!request.answer || request.answered) return;
-  if (!request.headed) WriteHead();
+  if (!request.response_headers || request.response_complete) return;
+  if (!request.response_started) WriteHead();
   Http2Stream& stream = *request.stream;
   while (output_.size() < kOutputLimit && stream.body.unsent() > 0) {
     const size_t n = std::min(stream.body.unsent(), kChunkBytes);
@@ -250,19 +253,19 @@ void Http1Session::TakeAnswer() {
   }
   if (stream.body.unsent() > 0 || !stream.body.ended()) return;
   if (request.chunked) output_.Append(kLastChunk);
-  request.answered = true;
+  request.response_complete = true;
   stream.OnSendComplete();
 }
 
 bool Http1Session::WriteSome() {
-  while (!output_.empty() && !blocked_) {
+  while (!output_.empty() && !write_blocked_) {
     const IoResult result = transport_->Write(output_.bytes());
     if (result.kind == IoResult::kClosed) {
       End(result.error, /*by_peer=*/true);
       return false;
     }
-    blocked_ = result.kind == IoResult::kWouldBlock;
-    if (blocked_) break;
+    write_blocked_ = result.kind == IoResult::kWouldBlock;
+    if (write_blocked_) break;
     last_write_ = loop_->now();
     output_.Consume(result.bytes);
   }
@@ -273,27 +276,28 @@ void Http1Session::OnFlush() {
   if (closed()) return;
   if (reset_) return End("the answer was given up", /*by_peer=*/false);
   bool more = true;
-  while (more && !blocked_) {
-    TakeAnswer();
+  while (more && !write_blocked_) {
+    BufferResponse();
     more = output_.size() >= kOutputLimit;
     if (!WriteSome()) return;
   }
-  if (request_.answered && output_.empty() && !leaving_) return EndRequest();
+  if (request_.response_complete && output_.empty() && !lingering_) return EndRequest();
   UpdateInterest();
 }
 
 void Http1Session::EndRequest() {
   Http2Stream* const stream = std::exchange(request_.stream, nullptr);
   if (stream != nullptr) stream->OnClose({});
-  if (last_ && request_.whole) return End("its last request is answered", /*by_peer=*/false);
-  if (last_) {
+  if (close_after_response_ && request_.complete)
+    return End("its last request is answered", /*by_peer=*/false);
+  if (close_after_response_) {
     // What the client still sends is read and thrown away: a reset would take the answer from it.
-    leaving_ = true;
-    transport_->CloseWrites();
+    lingering_ = true;
+    transport_->ShutdownWrite();
     return UpdateInterest();
   }
   request_ = Request();
-  began_ = loop_->now();
+  request_start_ = loop_->now();
   Parse();
 }
 
@@ -302,7 +306,7 @@ void Http1Session::EndRequest() {
 void Http1Session::OnEvents(uint32_t epoll_events) {
   if (closed()) return;
   if ((epoll_events & EPOLLOUT) != 0) {
-    blocked_ = false;
+    write_blocked_ = false;
     ScheduleFlush();
   }
   if ((epoll_events & ~static_cast<uint32_t>(EPOLLOUT)) != 0) ReadSome();
@@ -310,27 +314,28 @@ void Http1Session::OnEvents(uint32_t epoll_events) {
 
 void Http1Session::UpdateInterest() {
   if (closed()) return;
-  const bool full = request_.held >= options_.stream_window || input_.size() >= kMostAhead;
-  const uint32_t wanted = (full && !leaving_ ? 0U : EPOLLIN) | (blocked_ ? EPOLLOUT : 0U);
+  const bool full = request_.held >= options_.stream_window || input_.size() >= kMaxPipelinedBytes;
+  const uint32_t wanted = (full && !lingering_ ? 0U : EPOLLIN) | (write_blocked_ ? EPOLLOUT : 0U);
   if (std::exchange(interest_, wanted) == wanted) return;
   loop_->Modify(transport_->fd(), wanted, this);
 }
 
 void Http1Session::Drain() {
   if (closed()) return;
-  last_ = true;
-  const bool idle = !request_.begun && !request_.answered;
-  if (idle || leaving_) End("the server shuts down", /*by_peer=*/false);
+  close_after_response_ = true;
+  const bool idle = !request_.headers_complete && !request_.response_complete;
+  if (idle || lingering_) End("the server shuts down", /*by_peer=*/false);
 }
 
-void Http1Session::CheckTimes(absl::Duration headers, absl::Duration stall) {
+void Http1Session::CheckTimeouts(absl::Duration header_timeout, absl::Duration stall_timeout) {
   if (closed()) return;
   const absl::Duration now = loop_->now();
-  const bool asking = !request_.begun && !request_.answered && request_.header_bytes > 0;
-  if ((blocked_ || leaving_) && now - last_write_ >= stall) {
+  const bool reading_headers =
+      !request_.headers_complete && !request_.response_complete && request_.header_bytes > 0;
+  if ((write_blocked_ || lingering_) && now - last_write_ >= stall_timeout) {
     End("the client does not read", /*by_peer=*/false);
-  } else if (asking && now - began_ >= headers) {
-    Refuse(408, "the request's headers did not come to their end in time");
+  } else if (reading_headers && now - request_start_ >= header_timeout) {
+    SendError(408, "the request's headers did not come to their end in time");
   }
 }
 

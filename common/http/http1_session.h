@@ -39,7 +39,7 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
                Http2Session::Owner* owner);
 
   // `first`: what the client has said already.
-  void Start(absl::string_view first);
+  void Start(absl::string_view initial_bytes);
 
   void SubmitResponse(const HeaderList& headers, Http2Stream* stream) override;
   void Resume(Http2Stream* stream) override;
@@ -53,7 +53,7 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
   void Close(absl::string_view reason) { End(reason, /*by_peer=*/false); }
   // Refuses a client whose headers have been on their way for longer than `headers`, and closes
   // when it has read nothing for longer than `stall`.
-  void CheckTimes(absl::Duration headers, absl::Duration stall);
+  void CheckTimeouts(absl::Duration header_timeout, absl::Duration stall_timeout);
 
   void OnEvents(uint32_t epoll_events) override;
   void OnFlush() override;
@@ -70,16 +70,16 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
     bool in_value = false;
     HeaderList headers;
     size_t header_bytes = 0;
-    bool awaits_word = false;       // before it sends the body
-    bool begun = false;             // all headers are there
-    bool whole = false;             // and so is the body
+    bool expects_continue = false;  // before it sends the body
+    bool headers_complete = false;  // all headers are there
+    bool complete = false;          // and so is the body
     Http2Stream* stream = nullptr;  // from then on, until its answer is written
     size_t held = 0;                // bytes of its body that the stream has not released
 
-    std::optional<HeaderList> answer;
-    bool headed = false;  // the answer's headers are written
+    std::optional<HeaderList> response_headers;
+    bool response_started = false;  // the answer's headers are written
     bool chunked = false;
-    bool answered = false;  // all of the answer is in output_
+    bool response_complete = false;  // all of the answer is in output_
   };
 
   void ReadSome();
@@ -87,12 +87,12 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
   void Parse();
   void EndHeader();
   bool BeginRequest();
-  void TakeBody(absl::string_view bytes);
+  void DeliverBody(absl::string_view bytes);
 
   // Answers in place of a stream, and ends the connection behind that.
-  void Refuse(int status, absl::string_view text);
+  void SendError(int status, absl::string_view text);
   void WriteHead();
-  void TakeAnswer();
+  void BufferResponse();
   // False when the session closed.
   bool WriteSome();
   void EndRequest();
@@ -108,14 +108,14 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
   http_parser parser_;
   std::string input_;  // read, and not parsed
   Request request_;
-  absl::Duration began_;  // when its first byte came
+  absl::Duration request_start_;  // when its first byte came
   ByteQueue output_;
   absl::Duration last_write_;
-  uint32_t interest_ = 0;  // in events of the socket
-  bool blocked_ = false;   // it takes no more for now
-  bool last_ = false;      // the connection ends behind this answer
-  bool reset_ = false;     // it ends now
-  bool leaving_ = false;   // the last answer is written; what still comes is dropped
+  uint32_t interest_ = 0;              // in events of the socket
+  bool write_blocked_ = false;         // it takes no more for now
+  bool close_after_response_ = false;  // the connection ends behind this answer
+  bool reset_ = false;                 // it ends now
+  bool lingering_ = false;             // the last answer is written; what still comes is dropped
 };
 
 }  // namespace synod

@@ -17,7 +17,7 @@ namespace synod {
 
 // Whether a header differs from call to call. In the table of HPACK it would push out what repeats,
 // and each of its values would be compared with all older ones: a fifth of a proxy's work.
-inline bool ChangesWithEachCall(absl::string_view name) {
+inline bool IsPerCallHeader(absl::string_view name) {
   return name == "grpc-timeout" || name == etcd::kRevisionKey || name == etcd::kRequestIdKey ||
          name == "traceparent" || name == "grpc-trace-bin";
 }
@@ -44,7 +44,7 @@ struct Http2Session::Callbacks {
       self->DropHeader(header, text);
     } else {
       self->headers_.Add(header, text,
-                         (flags & NGHTTP2_NV_FLAG_NO_INDEX) != 0 || ChangesWithEachCall(header));
+                         (flags & NGHTTP2_NV_FLAG_NO_INDEX) != 0 || IsPerCallHeader(header));
     }
     return 0;
   }
@@ -66,10 +66,10 @@ struct Http2Session::Callbacks {
       self->ReleaseConnection(size);
       return 0;
     }
-    if (stream->missing_) *stream->missing_ -= size;
-    const size_t before = self->HeldBeyond();
+    if (stream->remaining_length_) *stream->remaining_length_ -= size;
+    const size_t before = self->ExcessHeldBytes();
     self->held_ += size;
-    self->ReleaseConnection(size - (self->HeldBeyond() - before));
+    self->ReleaseConnection(size - (self->ExcessHeldBytes() - before));
     stream->OnData(absl::string_view(reinterpret_cast<const char*>(data), size));
     return 0;
   }
@@ -80,7 +80,7 @@ struct Http2Session::Callbacks {
     if (id == self->headers_stream_) self->headers_stream_ = 0;
     Http2Stream* stream = self->Find(id);
     if (stream != nullptr) {
-      const bool rapid = self->loop_->now() - stream->opened_ < kRapid;
+      const bool rapid = self->loop_->now() - stream->opened_ < kRapidResetWindow;
       if (stream->reset_by_peer_ && rapid && !stream->sent_all_) self->owner_->OnMisuse();
       self->Unregister(stream);
       stream->OnClose({.code = code,

@@ -15,7 +15,7 @@ namespace synod {
 namespace {
 
 constexpr size_t kReadBytes = 64 << 10;
-constexpr int kReadsPerTurn = 4;  // then the other connections have theirs
+constexpr int kMaxReadsPerIteration = 4;  // then the other connections have theirs
 
 // How every client of HTTP/2 begins.
 constexpr absl::string_view kPreface = "PRI";
@@ -30,8 +30,8 @@ Http2Session::Http2Session(EventLoop* loop, std::unique_ptr<Transport> transport
       transport_(std::move(transport)),
       options_(options),
       owner_(owner),
-      opening_(!options.server || transport_->speaks_tls()),
-      silent_(options.server),
+      opening_(!options.server || transport_->uses_tls()),
+      awaiting_preface_(options.server),
       last_write_(loop->now()),
       last_read_(loop->now()) {
   InitNghttp2();
@@ -83,7 +83,7 @@ bool Http2Session::SubmitRequest(const HeaderList& headers, Http2Stream* stream)
   if (closed()) return false;
   const HeaderList::NvArray nv = headers.ToNv();
   const int32_t id = nghttp2_submit_request(session_, nullptr, nv.data(), nv.size(),
-                                            stream->body.none() ? nullptr : &kBody, stream);
+                                            stream->body.is_absent() ? nullptr : &kBody, stream);
   if (id < 0) return false;
   Register(stream, id);
   ScheduleFlush();
@@ -94,7 +94,7 @@ void Http2Session::SubmitResponse(const HeaderList& headers, Http2Stream* stream
   if (closed() || stream->id_ == 0) return;
   const HeaderList::NvArray nv = headers.ToNv();
   nghttp2_submit_response(session_, stream->id_, nv.data(), nv.size(),
-                          stream->body.none() ? nullptr : &kBody);
+                          stream->body.is_absent() ? nullptr : &kBody);
   ScheduleFlush();
 }
 
@@ -109,7 +109,7 @@ void Http2Session::Reset(Http2Stream* stream, uint32_t code) {
   if (closed() || stream->id_ == 0) return;
   nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, stream->id_, code);
   // The peer may have read the stream's beginning late.
-  if (loop_->now() - stream->opened_ < 4 * kRapid) owner_->OnEarlyReset();
+  if (loop_->now() - stream->opened_ < 4 * kRapidResetWindow) owner_->OnEarlyReset();
   ScheduleFlush();
 }
 
@@ -122,10 +122,10 @@ void Http2Session::Detach(Http2Stream* stream) {
 void Http2Session::Release(Http2Stream* stream, size_t n) {
   if (closed() || n == 0) return;
   if (stream->id_ != 0) nghttp2_session_consume_stream(session_, stream->id_, n);
-  const size_t before = HeldBeyond();
+  const size_t before = ExcessHeldBytes();
   SYNOD_CHECK(n <= held_);
   held_ -= n;
-  ReleaseConnection(before - HeldBeyond());
+  ReleaseConnection(before - ExcessHeldBytes());
   ScheduleFlush();
 }
 
@@ -172,7 +172,7 @@ void Http2Session::CloseWhenWritten() {
 
 void Http2Session::End(absl::string_view reason, bool by_peer) {
   if (closed()) return;
-  const std::string text = absl::StrCat(reason, peers_reason_);
+  const std::string text = absl::StrCat(reason, peer_goaway_reason_);
   loop_->Remove(transport_->fd());
   transport_.reset();
   std::vector<Http2Stream*> streams;
@@ -190,7 +190,7 @@ void Http2Session::End(absl::string_view reason, bool by_peer) {
   owner_->OnSessionClosed(text);
 }
 
-size_t Http2Session::HeldBeyond() const {
+size_t Http2Session::ExcessHeldBytes() const {
   return held_ - std::min(held_, options_.early_release_bytes);
 }
 
@@ -217,7 +217,7 @@ void Http2Session::OnEvents(uint32_t epoll_events) {
 }
 
 void Http2Session::Open() {
-  const Transport::Opening opening = transport_->Open();
+  const Transport::OpenResult opening = transport_->Open();
   if (opening.tls_failed) owner_->OnHandshakeFailed(opening.error);
   if (!opening.error.empty()) return Close(opening.error);
   opening_ = opening.wait_for != 0;
@@ -227,20 +227,20 @@ void Http2Session::Open() {
 
 void Http2Session::ReadSome() {
   static thread_local std::array<char, kReadBytes> buffer;
-  for (int i = 0; i < kReadsPerTurn; ++i) {
+  for (int i = 0; i < kMaxReadsPerIteration; ++i) {
     const IoResult result = transport_->Read(absl::MakeSpan(buffer));
     if (result.kind == IoResult::kWouldBlock) break;
     if (result.kind == IoResult::kClosed) return End(result.error, /*by_peer=*/true);
     last_read_ = loop_->now();
     if (terminated_) continue;
     absl::string_view bytes(buffer.data(), result.bytes);
-    if (silent_) {
-      bytes = first_.append(buffer.data(), result.bytes);
+    if (awaiting_preface_) {
+      bytes = initial_bytes_.append(buffer.data(), result.bytes);
       if (absl::StartsWith(kPreface, bytes) && bytes != kPreface) break;  // it may be either
-      silent_ = false;
+      awaiting_preface_ = false;
       if (!absl::StartsWith(bytes, kPreface)) {
         loop_->Remove(transport_->fd());
-        return owner_->OnOtherProtocol(std::move(transport_), first_);
+        return owner_->OnOtherProtocol(std::move(transport_), initial_bytes_);
       }
     }
     const ssize_t n = nghttp2_session_mem_recv(
@@ -256,7 +256,7 @@ void Http2Session::ReadSome() {
 }
 
 void Http2Session::OnFlush() {
-  if (closed() || opening_ || silent_) return;
+  if (closed() || opening_ || awaiting_preface_) return;
   bool more = true;
   while (more) {
     if (!PullFrames()) return;
@@ -322,7 +322,7 @@ void Http2Session::Register(Http2Stream* stream, int32_t id) {
   stream->opened_ = loop_->now();
   stream->deferred_ = false;
   stream->first_byte_ = Http2Stream::kNotSerialized;
-  stream->missing_.reset();
+  stream->remaining_length_.reset();
   streams_.push_back(stream);
 }
 

@@ -31,7 +31,7 @@
 namespace synod {
 
 // Its code and the beginning of its text, for people.
-std::string ReasonOf(const nghttp2_goaway& goaway);
+std::string GoawayReason(const nghttp2_goaway& goaway);
 
 struct SessionOptions {
   bool server = false;  // otherwise the transport is still being connected
@@ -72,7 +72,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
     virtual void OnSessionClosed(absl::string_view reason) = 0;
   };
 
-  static constexpr absl::Duration kRapid = absl::Milliseconds(10);
+  static constexpr absl::Duration kRapidResetWindow = absl::Milliseconds(10);
 
   Http2Session(EventLoop* loop, std::unique_ptr<Transport> transport, const SessionOptions& options,
                Owner* owner);
@@ -115,7 +115,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   std::string PeerName() const override { return closed() ? "" : transport_->PeerName(); }
   bool opening() const { return opening_; }
   // Server: the peer has said nothing yet.
-  bool silent() const { return silent_; }
+  bool awaiting_preface() const { return awaiting_preface_; }
   absl::Duration last_read() const { return last_read_; }
   uint32_t peer_max_concurrent_streams() const;
   // How long the peer has been sending one header section; zero between them.
@@ -144,7 +144,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   bool WriteSome();
   void WantWrite(bool want);
   // What is held beyond early_release_bytes.
-  size_t HeldBeyond() const;
+  size_t ExcessHeldBytes() const;
   void Register(Http2Stream* stream, int32_t id);
   void Unregister(Http2Stream* stream);
   Http2Stream* Find(int32_t id) const;
@@ -155,7 +155,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   int ReceiveFrame(const nghttp2_frame& frame);
   void ReceiveHeaders(const nghttp2_frame& frame);
   bool IsWellFormed(bool opens, bool ends) const;
-  void RefuseMalformed(int32_t id);
+  void RejectMalformed(int32_t id);
   Http2Stream* OpenStream(int32_t id);
   ssize_t ReadBody(int32_t id, size_t length, uint32_t* flags);
 
@@ -165,14 +165,15 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   Owner* owner_;
   nghttp2_session* session_ = nullptr;
   bool opening_;
-  bool silent_;        // until the peer speaks, a server does not know in what protocol to answer
-  std::string first_;  // what it began with
+  bool awaiting_preface_;      // until the peer speaks, a server does not know in what protocol to
+                               // answer
+  std::string initial_bytes_;  // what it began with
   bool write_blocked_ = false;
   absl::Duration last_write_;
   bool close_when_written_ = false;
-  bool terminated_ = false;     // what still comes is not looked at
-  std::string peers_reason_;    // that of its GOAWAY with an error: " after CODE text"
-  int32_t headers_stream_ = 0;  // whose header section is arriving; 0: none
+  bool terminated_ = false;         // what still comes is not looked at
+  std::string peer_goaway_reason_;  // that of its GOAWAY with an error: " after CODE text"
+  int32_t headers_stream_ = 0;      // whose header section is arriving; 0: none
   absl::Duration headers_since_;
   HeaderList headers_;  // that section; no other frame comes before its end
   bool headers_too_large_ = false;

@@ -11,13 +11,13 @@
 namespace synod {
 namespace {
 
-constexpr size_t kMostOfReason = 256;
+constexpr size_t kMaxReasonBytes = 256;
 
 }  // namespace
 
-std::string ReasonOf(const nghttp2_goaway& goaway) {
+std::string GoawayReason(const nghttp2_goaway& goaway) {
   const absl::string_view text(reinterpret_cast<const char*>(goaway.opaque_data),
-                               std::min(goaway.opaque_data_len, kMostOfReason));
+                               std::min(goaway.opaque_data_len, kMaxReasonBytes));
   return absl::StrCat(nghttp2_http2_strerror(goaway.error_code), " ", text);
 }
 
@@ -43,8 +43,8 @@ int Http2Session::ReceiveFrame(const nghttp2_frame& frame) {
     ReceiveHeaders(frame);
   } else if (frame.hd.type == NGHTTP2_DATA && end_stream) {
     if (Http2Stream* stream = Find(frame.hd.stream_id)) {
-      if (stream->missing_.value_or(0) != 0) {
-        RefuseMalformed(frame.hd.stream_id);
+      if (stream->remaining_length_.value_or(0) != 0) {
+        RejectMalformed(frame.hd.stream_id);
       } else {
         stream->OnEnd(HeaderList());
       }
@@ -52,8 +52,8 @@ int Http2Session::ReceiveFrame(const nghttp2_frame& frame) {
   } else if (frame.hd.type == NGHTTP2_RST_STREAM) {
     if (Http2Stream* stream = Find(frame.hd.stream_id)) stream->reset_by_peer_ = true;
   } else if (frame.hd.type == NGHTTP2_GOAWAY && frame.goaway.error_code != NGHTTP2_NO_ERROR &&
-             peers_reason_.empty()) {
-    peers_reason_ = absl::StrCat(" after ", ReasonOf(frame.goaway));
+             peer_goaway_reason_.empty()) {
+    peer_goaway_reason_ = absl::StrCat(" after ", GoawayReason(frame.goaway));
   }
   return 0;
 }
@@ -61,10 +61,11 @@ int Http2Session::ReceiveFrame(const nghttp2_frame& frame) {
 void Http2Session::ReceiveHeaders(const nghttp2_frame& frame) {
   const bool opens = frame.headers.cat == NGHTTP2_HCAT_REQUEST;
   const bool ends = (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
-  if (options_.server && !IsWellFormed(opens, ends)) return RefuseMalformed(frame.hd.stream_id);
+  if (options_.server && !IsWellFormed(opens, ends)) return RejectMalformed(frame.hd.stream_id);
   Http2Stream* stream = opens ? OpenStream(frame.hd.stream_id) : Find(frame.hd.stream_id);
   if (stream == nullptr) return;
-  if (ends && stream->missing_.value_or(0) != 0) return RefuseMalformed(frame.hd.stream_id);
+  if (ends && stream->remaining_length_.value_or(0) != 0)
+    return RejectMalformed(frame.hd.stream_id);
   const bool interim = !options_.server && absl::StartsWith(headers_.Get(":status"), "1");
   const bool trailers = std::exchange(stream->headers_delivered_, !interim);
   if (headers_too_large_) {
@@ -79,10 +80,10 @@ void Http2Session::ReceiveHeaders(const nghttp2_frame& frame) {
 // Of the section that has come: the first one of a request, or its trailers, which must end it.
 bool Http2Session::IsWellFormed(bool opens, bool ends) const {
   if (headers_too_large_) return opens || ends;
-  return opens ? AreRequestHeaders(headers_) : ends && AreRequestTrailers(headers_);
+  return opens ? AreValidRequestHeaders(headers_) : ends && AreValidRequestTrailers(headers_);
 }
 
-void Http2Session::RefuseMalformed(int32_t id) {
+void Http2Session::RejectMalformed(int32_t id) {
   nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, id, NGHTTP2_PROTOCOL_ERROR);
   owner_->OnMisuse();
 }
@@ -95,7 +96,7 @@ Http2Stream* Http2Session::OpenStream(int32_t id) {
   }
   Register(stream, id);
   uint64_t length;
-  if (absl::SimpleAtoi(headers_.Get("content-length"), &length)) stream->missing_ = length;
+  if (absl::SimpleAtoi(headers_.Get("content-length"), &length)) stream->remaining_length_ = length;
   nghttp2_session_set_stream_user_data(session_, id, stream);
   return stream;
 }

@@ -34,13 +34,13 @@ class OutgoingBody {
 
   bool ended() const { return ended_; }
   // Neither bytes nor trailers will ever come.
-  bool none() const { return ended_ && unsent() == 0 && trailers_.empty(); }
+  bool is_absent() const { return ended_ && unsent() == 0 && trailers_.empty(); }
   size_t unsent() const { return bytes_.size() - sent_; }
   size_t held() const { return bytes_.size(); }
   const HeaderList& trailers() const { return trailers_; }
 
   // The unsent bytes; valid until the body changes.
-  absl::string_view waiting() const { return bytes_.bytes().substr(sent_); }
+  absl::string_view unsent_bytes() const { return bytes_.bytes().substr(sent_); }
   // The next `n` of them are sent. Precondition: n <= unsent().
   void MarkSent(size_t n) {
     sent_ += n;
@@ -48,7 +48,7 @@ class OutgoingBody {
   }
   // Hands the next `n` bytes to `out`. Precondition: n <= unsent().
   void Send(size_t n, ByteQueue& out) {
-    out.Append(waiting().substr(0, n));
+    out.Append(unsent_bytes().substr(0, n));
     MarkSent(n);
   }
 
@@ -59,7 +59,7 @@ class OutgoingBody {
   }
   bool keeping() const { return keep_; }
   // True while the first byte and all that follow are still here.
-  bool whole() const { return whole_; }
+  bool can_rewind() const { return can_rewind_; }
   // Precondition: whole().
   void Rewind() { sent_ = 0; }
 
@@ -71,7 +71,7 @@ class OutgoingBody {
 
  private:
   void DropSent() {
-    whole_ = whole_ && sent_ == 0;
+    can_rewind_ = can_rewind_ && sent_ == 0;
     bytes_.Consume(sent_);
     sent_ = 0;
   }
@@ -79,7 +79,7 @@ class OutgoingBody {
   ByteQueue bytes_;
   size_t sent_ = 0;  // 0 unless keep_
   bool keep_ = false;
-  bool whole_ = true;
+  bool can_rewind_ = true;
   bool ended_ = false;
   HeaderList trailers_;
 };
@@ -128,10 +128,11 @@ class Http2Stream {
   bool reset_by_peer_ = false;
   bool sent_all_ = false;  // our END_STREAM went to the connection's output
   absl::Duration opened_;
-  std::optional<uint64_t> missing_;  // of a request's content-length; wraps when too much comes
-  bool deferred_ = false;            // nghttp2 waits for Resume
-  int32_t id_ = 0;                   // 0: on no session
-  size_t index_ = 0;                 // in the session's list
+  std::optional<uint64_t>
+      remaining_length_;   // of a request's content-length; wraps when too much comes
+  bool deferred_ = false;  // nghttp2 waits for Resume
+  int32_t id_ = 0;         // 0: on no session
+  size_t index_ = 0;       // in the session's list
   uint64_t first_byte_ = kNotSerialized;  // of its HEADERS, counted over the connection's output
 };
 

@@ -16,14 +16,14 @@
 
 namespace synod {
 
-class PageExchange final : public Exchange, private Http2Stream {
+class EndpointExchange final : public Exchange, private Http2Stream {
  public:
   // The page that is asked for; `pages` outlives the exchange.
-  PageExchange(ServerConnection* connection, HttpPages* pages)
-      : connection_(connection), pages_(pages) {}
+  EndpointExchange(ServerConnection* connection, HttpEndpoints* endpoints)
+      : connection_(connection), endpoints_(endpoints) {}
   // A fixed response, with `headers` in addition to the usual ones.
-  PageExchange(ServerConnection* connection, HttpResponse answer, HeaderList headers = {})
-      : connection_(connection), answer_(std::move(answer)), headers_(std::move(headers)) {}
+  EndpointExchange(ServerConnection* connection, HttpResponse response, HeaderList headers = {})
+      : connection_(connection), response_(std::move(response)), headers_(std::move(headers)) {}
 
  private:
   Http2Stream* stream() override { return this; }
@@ -41,13 +41,13 @@ class PageExchange final : public Exchange, private Http2Stream {
   void OnSendComplete() override {}
   void OnClose(const StreamEnd&) override;
 
-  void Answer();
+  void Respond();
 
   ServerConnection* const connection_;
-  HttpPages* const pages_ = nullptr;
-  HttpResponse answer_;
+  HttpEndpoints* const endpoints_ = nullptr;
+  HttpResponse response_;
   const HeaderList headers_ = {};
-  absl::Duration answered_;
+  absl::Duration responded_at_;
   bool head_ = false;     // only the headers are wanted
   bool waiting_ = false;  // for the page, which comes even when its client has gone
   bool closed_ = false;

@@ -42,23 +42,25 @@ HttpQuery ParseQuery(absl::string_view text) {
 
 }  // namespace
 
-HttpPages::HttpPages(std::map<std::string, HttpHandler> handlers, std::string about)
-    : handlers_(std::move(handlers)), about_(std::move(about)), pool_(kThreads, kMaxWaiting) {}
+HttpEndpoints::HttpEndpoints(std::map<std::string, HttpHandler> handlers, std::string description)
+    : handlers_(std::move(handlers)),
+      description_(std::move(description)),
+      pool_(kThreads, kMaxWaiting) {}
 
-void HttpPages::Get(absl::string_view target, std::function<void(HttpResponse)> done) {
+void HttpEndpoints::Get(absl::string_view target, std::function<void(HttpResponse)> done) {
   const std::pair<absl::string_view, absl::string_view> parts =
       absl::StrSplit(target, absl::MaxSplits('?', 1));
-  const auto page = handlers_.find(Decode(parts.first));
-  if (page == handlers_.end()) {
+  const auto endpoint = handlers_.find(Decode(parts.first));
+  if (endpoint == handlers_.end()) {
     std::string known;
     for (const auto& [path, handler] : handlers_) absl::StrAppend(&known, " ", path);
     return done({.status = 404,
-                 .body = absl::StrCat("no such page: ", parts.first, "\n", about_,
+                 .body = absl::StrCat("no such page: ", parts.first, "\n", description_,
                                       "\npages:", known.empty() ? " none" : known, "\n")});
   }
-  const bool taken = pool_.Post(
-      [&handler = page->second, query = ParseQuery(parts.second), done] { done(handler(query)); });
-  if (!taken) done({.status = 503, .body = "too many requests for pages at once\n"});
+  const bool queued = pool_.Post([&handler = endpoint->second, query = ParseQuery(parts.second),
+                                  done] { done(handler(query)); });
+  if (!queued) done({.status = 503, .body = "too many requests for pages at once\n"});
 }
 
 }  // namespace synod

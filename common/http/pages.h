@@ -25,10 +25,10 @@ struct HttpResponse {
 // Several may run at once.
 using HttpHandler = std::function<HttpResponse(const HttpQuery&)>;
 
-class HttpPages {
+class HttpEndpoints {
  public:
   // By exact path. `about` is what the 404 of any other path says: what the port is for.
-  HttpPages(std::map<std::string, HttpHandler> handlers, std::string about);
+  HttpEndpoints(std::map<std::string, HttpHandler> handlers, std::string description);
 
   // Hands the page of a request target ("/health?exclude=NOSPACE") to `done`, on one of the threads
   // or at once.
@@ -36,7 +36,7 @@ class HttpPages {
 
  private:
   const std::map<std::string, HttpHandler> handlers_;
-  const std::string about_;
+  const std::string description_;
   WorkPool pool_;
 };
 

@@ -15,9 +15,9 @@
 namespace synod {
 namespace {
 
-constexpr absl::Duration kPatience = absl::Seconds(1);
+constexpr absl::Duration kProtocolDetectionTimeout = absl::Seconds(1);
 
-std::string Http2Refusal(absl::string_view text) {
+std::string Http2Rejection(absl::string_view text) {
   // An empty SETTINGS, then GOAWAY without its text, and with its length still to be set: last
   // stream 0, ENHANCE_YOUR_CALM.
   constexpr char kFrames[] = {0, 0, 0, 4, 0, 0, 0, 0, 0,  //
@@ -29,27 +29,27 @@ std::string Http2Refusal(absl::string_view text) {
   return frames;
 }
 
-std::string Http1Refusal(absl::string_view text) {
+std::string Http1Rejection(absl::string_view text) {
   return absl::StrCat("HTTP/1.0 503 Service Unavailable\r\ncontent-type: text/plain\r\n",
                       "content-length: ", text.size() + 1, "\r\n\r\n", text, "\n");
 }
 
 // A fresh socket's buffer takes these few bytes; if it does not, the close says enough.
-void Tell(Transport& client, absl::string_view text) {
-  std::array<char, Transport::kLeastRoom> buffer;
+void SendRejection(Transport& client, absl::string_view text) {
+  std::array<char, Transport::kMinReadBufferBytes> buffer;
   const absl::string_view first(buffer.data(), client.Read(absl::MakeSpan(buffer)).bytes);
   const bool http1 = first.size() >= 3 && !absl::StartsWith(first, "PRI");
-  client.Write(http1 ? Http1Refusal(text) : Http2Refusal(text));
+  client.Write(http1 ? Http1Rejection(text) : Http2Rejection(text));
 }
 
 }  // namespace
 
-class Refusals::Waiting final : public EventLoop::Handler {
+class ConnectionRejector::PendingConnection final : public EventLoop::Handler {
  public:
-  Waiting(Refusals* owner, int fd)
+  PendingConnection(ConnectionRejector* owner, int fd)
       : owner_(owner),
         client_(std::in_place, fd),
-        timer_(owner->loop_->AddTimer(kPatience, [this] { End(); })) {
+        timer_(owner->loop_->AddTimer(kProtocolDetectionTimeout, [this] { End(); })) {
     owner_->loop_->Add(fd, EPOLLIN, this);
   }
 
@@ -61,30 +61,31 @@ class Refusals::Waiting final : public EventLoop::Handler {
     EventLoop& loop = *owner_->loop_;
     loop.CancelTimer(timer_);
     loop.Remove(client_->fd());
-    Tell(*client_, owner_->text_);
+    SendRejection(*client_, owner_->text_);
     client_.reset();
-    auto& all = owner_->waiting_;
-    const auto self = absl::c_find_if(all, [this](const auto& one) { return one.get() == this; });
+    auto& pending = owner_->waiting_;
+    const auto self =
+        absl::c_find_if(pending, [this](const auto& entry) { return entry.get() == this; });
     loop.DeleteLater(std::move(*self));
-    all.erase(self);
+    pending.erase(self);
   }
 
  private:
-  Refusals* const owner_;
+  ConnectionRejector* const owner_;
   std::optional<Transport> client_;  // Empty once the connection is closed.
   const EventLoop::TimerId timer_;
 };
 
-Refusals::Refusals(EventLoop* loop, std::string text, size_t max_waiting)
+ConnectionRejector::ConnectionRejector(EventLoop* loop, std::string text, size_t max_waiting)
     : loop_(loop), text_(std::move(text)), max_waiting_(max_waiting) {
   SYNOD_CHECK(text_.size() < 247) << text_;
 }
 
-Refusals::~Refusals() = default;
+ConnectionRejector::~ConnectionRejector() = default;
 
-void Refusals::Add(int fd) {
+void ConnectionRejector::Add(int fd) {
   if (waiting_.size() == max_waiting_) waiting_.front()->End();
-  waiting_.push_back(std::make_unique<Waiting>(this, fd));
+  waiting_.push_back(std::make_unique<PendingConnection>(this, fd));
 }
 
 }  // namespace synod

@@ -15,23 +15,23 @@
 
 namespace synod {
 
-class Refusals {
+class ConnectionRejector {
  public:
   // The loop outlives it. `text` is what all are told, in less than 247 bytes.
   // At most `max_waiting` sockets, which must be at least one, are held at a time.
-  Refusals(EventLoop* loop, std::string text, size_t max_waiting);
-  ~Refusals();
+  ConnectionRejector(EventLoop* loop, std::string text, size_t max_waiting);
+  ~ConnectionRejector();
 
   // Takes over the socket, which does not speak TLS.
   void Add(int fd);
 
  private:
-  class Waiting;
+  class PendingConnection;
 
   EventLoop* const loop_;
   const std::string text_;
   const size_t max_waiting_;
-  std::vector<std::unique_ptr<Waiting>> waiting_;
+  std::vector<std::unique_ptr<PendingConnection>> waiting_;
 };
 
 }  // namespace synod

@@ -21,7 +21,7 @@ const uint8_t* Bytes(absl::string_view text) {
 bool IsRegularField(absl::string_view name, absl::string_view value) {
   uint64_t length;
   return nghttp2_check_header_name(Bytes(name), name.size()) != 0 &&
-         nghttp2_check_header_value(Bytes(value), value.size()) != 0 && !IsOfConnection(name) &&
+         nghttp2_check_header_value(Bytes(value), value.size()) != 0 && !IsHopByHopHeader(name) &&
          (name != "te" || absl::EqualsIgnoreCase(value, "trailers")) &&
          (name != "content-length" || absl::SimpleAtoi(value, &length));
 }
@@ -45,7 +45,7 @@ struct PseudoHeaders {
   absl::string_view authority;
 
   // False for one that is unknown or comes again.
-  bool Take(absl::string_view name, absl::string_view value) {
+  bool Add(absl::string_view name, absl::string_view value) {
     absl::string_view* const field = name == ":method"      ? &method
                                      : name == ":scheme"    ? &scheme
                                      : name == ":path"      ? &path
@@ -56,7 +56,7 @@ struct PseudoHeaders {
     return true;
   }
 
-  bool AreOfRequest() const {
+  bool IsValid() const {
     if (nghttp2_check_method(Bytes(method), method.size()) == 0) return false;
     if (nghttp2_check_header_value(Bytes(authority), authority.size()) == 0) return false;
     if (method == "CONNECT") return scheme.data() == nullptr && path.data() == nullptr;
@@ -70,27 +70,27 @@ bool IsPseudo(absl::string_view name) {
 
 }  // namespace
 
-bool IsOfConnection(absl::string_view name) {
+bool IsHopByHopHeader(absl::string_view name) {
   static constexpr absl::string_view kNames[] = {"connection", "keep-alive", "proxy-connection",
                                                  "transfer-encoding", "upgrade"};
   return std::find(std::begin(kNames), std::end(kNames), name) != std::end(kNames);
 }
 
-bool AreRequestHeaders(const HeaderList& headers) {
+bool AreValidRequestHeaders(const HeaderList& headers) {
   PseudoHeaders pseudo;
   size_t i = 0;
   for (; i < headers.size() && IsPseudo(headers.name(i)); ++i) {
-    if (!pseudo.Take(headers.name(i), headers.value(i))) return false;
+    if (!pseudo.Add(headers.name(i), headers.value(i))) return false;
   }
   for (; i < headers.size(); ++i) {
     if (IsPseudo(headers.name(i)) || !IsRegularField(headers.name(i), headers.value(i))) {
       return false;
     }
   }
-  return pseudo.AreOfRequest();
+  return pseudo.IsValid();
 }
 
-bool AreRequestTrailers(const HeaderList& trailers) {
+bool AreValidRequestTrailers(const HeaderList& trailers) {
   for (size_t i = 0; i < trailers.size(); ++i) {
     if (IsPseudo(trailers.name(i)) || !IsRegularField(trailers.name(i), trailers.value(i))) {
       return false;

@@ -14,10 +14,10 @@
 
 namespace synod {
 
-bool AreRequestHeaders(const HeaderList& headers);
+bool AreValidRequestHeaders(const HeaderList& headers);
 // Whether a header is about one connection of HTTP/1.1: no hop may pass it on.
-bool IsOfConnection(absl::string_view name);
-bool AreRequestTrailers(const HeaderList& trailers);
+bool IsHopByHopHeader(absl::string_view name);
+bool AreValidRequestTrailers(const HeaderList& trailers);
 
 }  // namespace synod
 

@@ -18,16 +18,16 @@
 namespace synod {
 namespace {
 
-class PagesAlone final : public HttpService {
+class GetOnlyService final : public HttpService {
  public:
   std::unique_ptr<Exchange> Begin(const HeaderList&, ServerConnection* connection) override {
-    return std::make_unique<PageExchange>(
+    return std::make_unique<EndpointExchange>(
         connection, HttpResponse{.status = 405, .body = "this port has pages to GET\n"});
   }
 };
 
-std::unique_ptr<HttpService> MakePagesAlone(EventLoop*) {
-  return std::make_unique<PagesAlone>();
+std::unique_ptr<HttpService> MakeGetOnlyService(EventLoop*) {
+  return std::make_unique<GetOnlyService>();
 }
 
 }  // namespace
@@ -42,12 +42,12 @@ HttpServer::~HttpServer() {
 
 absl::StatusOr<std::unique_ptr<HttpServer>> HttpServer::Start(HttpServerOptions options,
                                                               const Clock* clock,
-                                                              const MakeService& make_service) {
+                                                              const ServiceFactory& make_service) {
   SYNOD_CHECK(options.threads >= 1) << "threads=" << options.threads;
   if (options.listen.empty()) return absl::InvalidArgumentError("no address to listen on");
-  if (options.pages == nullptr) {
-    options.pages = std::make_shared<HttpPages>(std::map<std::string, HttpHandler>(),
-                                                "This port speaks gRPC, over HTTP/2.");
+  if (options.endpoints == nullptr) {
+    options.endpoints = std::make_shared<HttpEndpoints>(std::map<std::string, HttpHandler>(),
+                                                        "This port speaks gRPC, over HTTP/2.");
   }
   const DescriptorBudget budget = DescriptorBudget::ForProcess(options.threads);
   options.max_connections = std::min(options.max_connections, options.role == ListenerRole::kClients
@@ -57,8 +57,8 @@ absl::StatusOr<std::unique_ptr<HttpServer>> HttpServer::Start(HttpServerOptions 
   const auto count = static_cast<size_t>(server->options_.threads);
   std::vector<std::vector<ListeningSocket>> sockets(count);  // by thread
   auto close_all = absl::MakeCleanup([&sockets] {
-    for (const auto& of_thread : sockets) {
-      for (const ListeningSocket& socket : of_thread) close(socket.fd);
+    for (const auto& thread_sockets : sockets) {
+      for (const ListeningSocket& socket : thread_sockets) close(socket.fd);
     }
   });
   for (absl::string_view address : server->options_.listen) {
@@ -72,10 +72,10 @@ absl::StatusOr<std::unique_ptr<HttpServer>> HttpServer::Start(HttpServerOptions 
     for (size_t i = 0; i < count; ++i) sockets[i].push_back({(*listeners)[i], tls});
   }
   std::move(close_all).Cancel();
-  for (const auto& of_thread : sockets) {
-    server->threads_.push_back(
-        std::make_unique<HttpServerThread>(of_thread, server->options_, server->limit_.get(), clock,
-                                           make_service ? make_service : MakePagesAlone));
+  for (const auto& thread_sockets : sockets) {
+    server->threads_.push_back(std::make_unique<HttpServerThread>(
+        thread_sockets, server->options_, server->limit_.get(), clock,
+        make_service ? make_service : MakeGetOnlyService));
   }
   for (auto& thread : server->threads_) thread->Start(server->threads_);
   return server;
@@ -85,8 +85,8 @@ ConnectionCounters<uint64_t> HttpServer::counters() const {
   ConnectionCounters<uint64_t> sum;
   for (const auto& thread : threads_) {
     sum.open += thread->counters().open;
-    sum.refused_total += thread->counters().refused_total;
-    sum.punished_total += thread->counters().punished_total;
+    sum.rejected_total += thread->counters().rejected_total;
+    sum.closed_for_abuse_total += thread->counters().closed_for_abuse_total;
   }
   return sum;
 }

@@ -22,8 +22,8 @@ namespace synod {
 template <class Number>
 struct ConnectionCounters {
   Number open{0};
-  Number refused_total{0};   // beyond max_connections
-  Number punished_total{0};  // ended for resets or frames beyond their rate
+  Number rejected_total{0};          // beyond max_connections
+  Number closed_for_abuse_total{0};  // ended for resets or frames beyond their rate
 };
 
 class ConnectionLimit;
@@ -33,13 +33,13 @@ class HttpServer {
  public:
   // Called once for each thread, before any runs. The service is used and deleted on no other
   // thread while that runs, and the loop outlives it.
-  using MakeService = std::function<std::unique_ptr<HttpService>(EventLoop*)>;
+  using ServiceFactory = std::function<std::unique_ptr<HttpService>(EventLoop*)>;
 
   // Listens and starts the threads. InvalidArgument for a bad address; FailedPrecondition, with the
   // address, when it is in use. The clock outlives the server. Without `make_service` there are
   // only the pages of the options.
   static absl::StatusOr<std::unique_ptr<HttpServer>> Start(
-      HttpServerOptions options, const Clock* clock, const MakeService& make_service = nullptr);
+      HttpServerOptions options, const Clock* clock, const ServiceFactory& make_service = nullptr);
   ~HttpServer();
 
   // Those in use, in the order of the addresses.

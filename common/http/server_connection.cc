@@ -22,10 +22,10 @@ constexpr double kMisusesPerSecond = 1000;
 // HPACK lets a few bytes on the wire stand for kilobytes of headers, which a proxy then encodes and
 // its backend decodes again. Charging extra for unusually large headers bounds that work too.
 size_t CostOfHeaders(const HeaderList& headers) {
-  constexpr size_t kUsualBytes = 2 << 10;
+  constexpr size_t kTypicalBytes = 2 << 10;
   constexpr size_t kExcessFactor = 8;
   const size_t bytes = headers.wire_size();
-  return bytes <= kUsualBytes ? bytes : kUsualBytes + kExcessFactor * (bytes - kUsualBytes);
+  return bytes <= kTypicalBytes ? bytes : kTypicalBytes + kExcessFactor * (bytes - kTypicalBytes);
 }
 
 // PING, SETTINGS, and DATA without data; nghttp2 skips PRIORITY. gRPC clients measure their
@@ -60,7 +60,7 @@ bool IsControlFrame(const nghttp2_frame& frame) {
   }
 }
 
-std::string TooMany(absl::string_view what, double per_second) {
+std::string RateLimitMessage(absl::string_view what, double per_second) {
   return absl::StrCat("too many ", what, "; the limit is ", per_second, " a second over time");
 }
 
@@ -97,7 +97,7 @@ void ServerConnection::Close(absl::string_view reason) {
 
 bool ServerConnection::IsEvictable() const {
   if (session_ended_) return false;
-  if (options_.role == ListenerRole::kClients) return exchanges_.empty() && !greeted_;
+  if (options_.role == ListenerRole::kClients) return exchanges_.empty() && !settings_received_;
   return std::all_of(exchanges_.begin(), exchanges_.end(),
                      [](const auto& exchange) { return exchange->IsComplete(); });
 }
@@ -111,13 +111,13 @@ bool ServerConnection::Recharge(size_t& charge, size_t bytes) {
 }
 
 void ServerConnection::Start() {
-  check_timer_ = loop_->AddTimer(options_.header_timeout, [this] { CheckTimes(); });
+  check_timer_ = loop_->AddTimer(options_.header_timeout, [this] { CheckTimeouts(); });
   session_->Start();
 }
 
 void ServerConnection::Drain() {
-  if (drained_ != Drained::kNo || session().closed()) return;
-  drained_ = Drained::kAnnounced;
+  if (drain_state_ != DrainState::kNotStarted || session().closed()) return;
+  drain_state_ = DrainState::kAnnounced;
   session_->SubmitShutdownNotice();
   // HTTP/1.1 has no announcement to wait for.
   const absl::Duration wait = http1_ == nullptr ? kDrainRoundTrip : absl::ZeroDuration();
@@ -125,9 +125,10 @@ void ServerConnection::Drain() {
 }
 
 void ServerConnection::FinishDrain() {
-  if (drained_ != Drained::kAnnounced) return;
-  drained_ = Drained::kFinal;
-  if (session_->silent()) return session_->Close("it asked for nothing before the server's end");
+  if (drain_state_ != DrainState::kAnnounced) return;
+  drain_state_ = DrainState::kFinal;
+  if (session_->awaiting_preface())
+    return session_->Close("it asked for nothing before the server's end");
   session_->SubmitGoaway();
   // From the back, as in Abort.
   for (size_t i = exchanges_.size(); i > 0; --i) exchanges_[i - 1]->OnDrain();
@@ -145,19 +146,19 @@ void ServerConnection::Abort(absl::string_view reason) {
 Http2Stream* ServerConnection::OnNewStream(const HeaderList& headers) {
   // A request that its client has given up may still be at work.
   const bool too_many = exchanges_.size() >= 2 * size_t{options_.max_streams_per_connection};
-  if (drained_ == Drained::kFinal || punished_ || too_many) return nullptr;
+  if (drain_state_ == DrainState::kFinal || abusive_ || too_many) return nullptr;
   size_t charge = 0;
   if (!Recharge(charge, kExchangeBytes + CostOfHeaders(headers))) return nullptr;
   last_used_ = loop_->now();
   const absl::string_view method = headers.Get(":method");
   std::unique_ptr<Exchange> exchange;
   if (!headers.empty() && !options_.allowed_hosts.Allows(headers)) {
-    exchange = std::make_unique<PageExchange>(
+    exchange = std::make_unique<EndpointExchange>(
         this, HttpResponse{.status = 421,
                            .body = "the Host header is not listed in --host-whitelist; add it "
                                    "there, or use TLS\n"});
   } else if (method == "GET" || method == "HEAD") {
-    exchange = std::make_unique<PageExchange>(this, options_.pages.get());
+    exchange = std::make_unique<EndpointExchange>(this, options_.endpoints.get());
   } else {
     exchange = service_->Begin(headers, this);
   }
@@ -178,16 +179,17 @@ void ServerConnection::Adopt(std::unique_ptr<Exchange> exchange) {
 void ServerConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
   const bool ack = (frame.hd.flags & NGHTTP2_FLAG_ACK) != 0;
   if (sent) {
-    if (frame.hd.type == NGHTTP2_DATA || frame.hd.type == NGHTTP2_HEADERS) control_frames_.Earn(1);
+    if (frame.hd.type == NGHTTP2_DATA || frame.hd.type == NGHTTP2_HEADERS)
+      control_frames_.Refund(1);
     if (frame.hd.type == NGHTTP2_GOAWAY && frame.goaway.error_code != NGHTTP2_NO_ERROR) {
-      Blame(ReasonOf(frame.goaway));
+      RecordAbuse(GoawayReason(frame.goaway));
     }
     // Behind the announcement, not before it: its answer means that the client has read both.
-    if (frame.hd.type == NGHTTP2_GOAWAY && drained_ == Drained::kAnnounced) session_->Ping();
+    if (frame.hd.type == NGHTTP2_GOAWAY && drain_state_ == DrainState::kAnnounced) session_->Ping();
   } else if (IsControlFrame(frame)) {
-    if (frame.hd.type == NGHTTP2_SETTINGS) greeted_ = true;
+    if (frame.hd.type == NGHTTP2_SETTINGS) settings_received_ = true;
     if (!control_frames_.Take(loop_->now())) {
-      Punish(TooMany("PING, SETTINGS or empty DATA frames", kControlPerSecond));
+      TerminateForAbuse(RateLimitMessage("PING, SETTINGS or empty DATA frames", kControlPerSecond));
     }
   } else if (frame.hd.type == NGHTTP2_PING && ack) {
     FinishDrain();
@@ -196,36 +198,37 @@ void ServerConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
 
 void ServerConnection::OnMisuse() {
   if (misuses_.Take(loop_->now())) return;
-  Punish(TooMany("calls reset at once or frames that break HTTP/2's rules", kMisusesPerSecond));
+  TerminateForAbuse(RateLimitMessage("calls reset at once or frames that break HTTP/2's rules",
+                                     kMisusesPerSecond));
 }
 
-void ServerConnection::Blame(absl::string_view reason) {
-  if (std::exchange(punished_, true)) return;
-  owner_->OnPunished();
-  if (options_.log == nullptr) return;
-  options_.log->Warn("client's connection ended")
+void ServerConnection::RecordAbuse(absl::string_view reason) {
+  if (std::exchange(abusive_, true)) return;
+  owner_->OnClosedForAbuse();
+  if (options_.logger == nullptr) return;
+  options_.logger->Warn("client's connection ended")
       .With("client", PeerAddress(fd_))
       .With("reason", reason);
 }
 
-void ServerConnection::Punish(absl::string_view reason) {
-  if (punished_) return;
-  Blame(reason);
+void ServerConnection::TerminateForAbuse(absl::string_view reason) {
+  if (abusive_) return;
+  RecordAbuse(reason);
   session_->Terminate(NGHTTP2_ENHANCE_YOUR_CALM, absl::StrCat(options_.program, ": ", reason));
 }
 
-void ServerConnection::Drop(absl::string_view reason) {
-  Blame(reason);
+void ServerConnection::CloseForAbuse(absl::string_view reason) {
+  RecordAbuse(reason);
   session_->Close(reason);
 }
 
-void ServerConnection::CheckTimes() {
+void ServerConnection::CheckTimeouts() {
   if (loop_->now() >= close_at_) Close("the client did not identify itself in time");
   const absl::Duration open = session_->HeadersOpenFor(loop_->now());
   if (!session_->closed()) CheckClient(open);
-  if (http1_ != nullptr) http1_->CheckTimes(options_.header_timeout, options_.stall_timeout);
+  if (http1_ != nullptr) http1_->CheckTimeouts(options_.header_timeout, options_.stall_timeout);
   const absl::Duration limit = options_.header_timeout;
-  check_timer_ = loop_->AddTimer(open < limit ? limit - open : limit, [this] { CheckTimes(); });
+  check_timer_ = loop_->AddTimer(open < limit ? limit - open : limit, [this] { CheckTimeouts(); });
   // From the back, as in Abort.
   for (size_t i = exchanges_.size(); i > 0; --i) {
     exchanges_[i - 1]->CheckStall(options_.stall_timeout);
@@ -233,12 +236,12 @@ void ServerConnection::CheckTimes() {
 }
 
 void ServerConnection::CheckClient(absl::Duration headers_open) {
-  if (!greeted_) return Drop("no HTTP/2 preface and SETTINGS came in time");
-  if (punished_ || session_->BlockedFor(loop_->now()) >= options_.stall_timeout) {
-    return Drop("the client does not read");
+  if (!settings_received_) return CloseForAbuse("no HTTP/2 preface and SETTINGS came in time");
+  if (abusive_ || session_->BlockedFor(loop_->now()) >= options_.stall_timeout) {
+    return CloseForAbuse("the client does not read");
   }
   if (headers_open < options_.header_timeout) return CheckAlive();
-  Punish("a header section did not come to its end in time");
+  TerminateForAbuse("a header section did not come to its end in time");
 }
 
 void ServerConnection::CheckAlive() {
@@ -248,41 +251,41 @@ void ServerConnection::CheckAlive() {
     pinged_at_ = now;
     session_->Ping();
   } else if (now - pinged_at_ >= options_.ping_timeout) {
-    Drop("the client does not answer a PING");
+    CloseForAbuse("the client does not answer a PING");
   }
 }
 
 void ServerConnection::OnOtherProtocol(std::unique_ptr<Transport> transport,
-                                       absl::string_view first) {
+                                       absl::string_view initial_bytes) {
   http1_ =
       std::make_unique<Http1Session>(loop_, std::move(transport), ServerSession(options_), this);
-  http1_->Start(first);
+  http1_->Start(initial_bytes);
 }
 
 void ServerConnection::OnHandshakeFailed(absl::string_view reason) {
-  if (options_.log == nullptr) return;
-  options_.log->Warn("TLS handshake failed").With("client", host_).With("error", reason);
+  if (options_.logger == nullptr) return;
+  options_.logger->Warn("TLS handshake failed").With("client", host_).With("error", reason);
 }
 
 void ServerConnection::OnSessionClosed(absl::string_view) {
   session_ended_ = true;
-  if (exchanges_.empty()) owner_->OnGone(this);
+  if (exchanges_.empty()) owner_->OnConnectionClosed(this);
 }
 
 void ServerConnection::End(Exchange* exchange) {
   size_t charge = exchange->fixed_bytes_ + exchange->buffer_bytes_;
   Recharge(charge, 0);
-  const size_t index_of_exchange = exchange->index_;
-  std::swap(exchanges_[index_of_exchange], exchanges_.back());
-  exchanges_[index_of_exchange]->index_ = index_of_exchange;
+  const size_t position = exchange->index_;
+  std::swap(exchanges_[position], exchanges_.back());
+  exchanges_[position]->index_ = position;
   exchanges_.pop_back();
   if (!exchanges_.empty()) return;
-  if (session_ended_) return owner_->OnGone(this);
-  if (drained_ == Drained::kFinal) loop_->ScheduleFlush(this);
+  if (session_ended_) return owner_->OnConnectionClosed(this);
+  if (drain_state_ == DrainState::kFinal) loop_->ScheduleFlush(this);
 }
 
 void ServerConnection::OnFlush() {
-  if (drained_ == Drained::kFinal && exchanges_.empty()) session_->CloseWhenWritten();
+  if (drain_state_ == DrainState::kFinal && exchanges_.empty()) session_->CloseWhenWritten();
 }
 
 }  // namespace synod

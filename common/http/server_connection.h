@@ -66,9 +66,9 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
    public:
     virtual ~Owner() = default;
     // It was ended for what the client did; OnGone follows.
-    virtual void OnPunished() = 0;
+    virtual void OnClosedForAbuse() = 0;
     // It is closed and its exchanges have ended. Deleting it is the owner's, by DeleteLater.
-    virtual void OnGone(ServerConnection* connection) = 0;
+    virtual void OnConnectionClosed(ServerConnection* connection) = 0;
     // Changes the bytes that one connection's exchanges hold. Returns false, and changes nothing,
     // if an increase exceeds the connection's share.
     virtual bool ChargeMemory(const ServerConnection&, size_t /*before*/, size_t /*after*/) {
@@ -120,7 +120,8 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   Http2Stream* OnNewStream(const HeaderList& headers) override;
   void OnFrame(const nghttp2_frame& frame, bool sent) override;
   void OnMisuse() override;
-  void OnOtherProtocol(std::unique_ptr<Transport> transport, absl::string_view first) override;
+  void OnOtherProtocol(std::unique_ptr<Transport> transport,
+                       absl::string_view initial_bytes) override;
   void OnHandshakeFailed(absl::string_view reason) override;
   void OnSessionClosed(absl::string_view reason) override;
 
@@ -138,7 +139,7 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   HostUsage* host_usage = nullptr;
 
  private:
-  enum class Drained { kNo, kAnnounced, kFinal };
+  enum class DrainState { kNotStarted, kAnnounced, kFinal };
 
   // The estimated size of an exchange without its headers. It includes a small buffer.
   static constexpr size_t kExchangeBytes = 2 << 10;
@@ -148,11 +149,11 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   bool Recharge(size_t& charge, size_t bytes);
   void FinishDrain();
   // Counts and logs, once, that the client has itself to blame for the end of its connection.
-  void Blame(absl::string_view reason);
+  void RecordAbuse(absl::string_view reason);
   // Ends it so by a GOAWAY that says why; or at once, for a client that would not read that.
-  void Punish(absl::string_view reason);
-  void Drop(absl::string_view reason);
-  void CheckTimes();
+  void TerminateForAbuse(absl::string_view reason);
+  void CloseForAbuse(absl::string_view reason);
+  void CheckTimeouts();
   void CheckClient(absl::Duration headers_open);
   void CheckAlive();
 
@@ -167,9 +168,9 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   std::vector<std::unique_ptr<Exchange>> exchanges_;
   size_t charged_bytes_ = 0;
   absl::Duration last_used_;
-  Drained drained_ = Drained::kNo;
-  bool greeted_ = false;  // the client's SETTINGS are there
-  bool punished_ = false;
+  DrainState drain_state_ = DrainState::kNotStarted;
+  bool settings_received_ = false;  // the client's SETTINGS are there
+  bool abusive_ = false;
   bool session_ended_ = false;
   absl::Duration pinged_at_ = -absl::InfiniteDuration();  // for its silence
   absl::Duration close_at_;                               // unless the client is identified by then

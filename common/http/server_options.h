@@ -24,12 +24,12 @@ enum class ListenerRole : uint8_t {
 };
 
 struct HttpServerOptions {
-  std::string program = {};               // who speaks in errors: "synod-node"
-  std::vector<std::string> listen = {};   // URLs, or host:port; port 0 picks a free one
-  std::shared_ptr<TlsContext> tls = {};   // for https:// among them
-  int threads = 1;                        // at least one
-  std::shared_ptr<HttpPages> pages = {};  // for GET; without them every path is a 404
-  Log* log = nullptr;  // hears of clients whose connection was ended for what they did
+  std::string program = {};                       // who speaks in errors: "synod-node"
+  std::vector<std::string> listen = {};           // URLs, or host:port; port 0 picks a free one
+  std::shared_ptr<TlsContext> tls = {};           // for https:// among them
+  int threads = 1;                                // at least one
+  std::shared_ptr<HttpEndpoints> endpoints = {};  // for GET; without them every path is a 404
+  Logger* logger = nullptr;  // hears of clients whose connection was ended for what they did
   ListenerRole role = ListenerRole::kControl;
   AllowedHosts allowed_hosts = {};  // Requests for any other host get status 421.
 

@@ -16,7 +16,7 @@
 namespace synod {
 namespace {
 
-constexpr int kAcceptsPerTurn = 64;
+constexpr int kMaxAcceptsPerIteration = 64;
 // Bounds the search for a connection to evict, which a flood of connections repeats for each one.
 constexpr size_t kMaxEvictionCandidates = 256;
 // What any connection may hold of the memory for exchanges, however much the others hold.
@@ -24,9 +24,9 @@ constexpr size_t kGuaranteedExchangeBytes = 32 << 10;
 constexpr absl::Duration kAcceptPause = absl::Milliseconds(100);
 
 // How long exchanges that outlived the grace have for their last answer to be written.
-constexpr absl::Duration kLastWrites = absl::Milliseconds(500);
+constexpr absl::Duration kFinalWriteTimeout = absl::Milliseconds(500);
 
-std::string RefusalText(const HttpServerOptions& options) {
+std::string RejectionMessage(const HttpServerOptions& options) {
   return absl::StrCat(
       options.program, ": too many connections, the limit is ", options.max_connections,
       ", nine tenths of them for one host; share one among many calls, or connect elsewhere");
@@ -59,11 +59,12 @@ class HttpServerThread::Listener final : public EventLoop::Handler {
 
 HttpServerThread::HttpServerThread(const std::vector<ListeningSocket>& listeners,
                                    const HttpServerOptions& options, ConnectionLimit* limit,
-                                   const Clock* clock, const HttpServer::MakeService& make_service)
+                                   const Clock* clock,
+                                   const HttpServer::ServiceFactory& make_service)
     : options_(options),
       limit_(limit),
       loop_(clock),
-      refusals_(&loop_, RefusalText(options), MaxWaitingRejections(options)),
+      rejector_(&loop_, RejectionMessage(options), MaxWaitingRejections(options)),
       service_(make_service(&loop_)) {
   for (const ListeningSocket& socket : listeners) {
     listeners_.push_back(std::make_unique<Listener>(this, socket));
@@ -89,7 +90,7 @@ void HttpServerThread::Join() {
 }
 
 void HttpServerThread::Accept(const Listener& listener) {
-  for (int i = 0; i < kAcceptsPerTurn && !draining_; ++i) {
+  for (int i = 0; i < kMaxAcceptsPerIteration && !draining_; ++i) {
     const int fd = accept4(listener.fd(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (fd < 0) {
       if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
@@ -99,16 +100,16 @@ void HttpServerThread::Accept(const Listener& listener) {
     }
     const std::string host = HostOf(PeerAddress(fd));
     if (!limit_->Admit(host) && !(EvictFor(host) && limit_->Admit(host))) {
-      ++counters_.refused_total;
-      if (options_.log != nullptr) {
-        options_.log->Warn("too many connections; a new one is refused")
+      ++counters_.rejected_total;
+      if (options_.logger != nullptr) {
+        options_.logger->Warn("too many connections; a new one is refused")
             .With("client", host)
             .With("limit", options_.max_connections);
       }
       if (listener.tls()) {
         close(fd);  // an answer would cost a handshake
       } else {
-        refusals_.Add(fd);
+        rejector_.Add(fd);
       }
       continue;
     }
@@ -139,8 +140,8 @@ bool HttpServerThread::EvictFor(const std::string& host) {
     if (candidate->host() == host || limit_->HeldBy(candidate->host()) > held) victim = candidate;
   }
   if (victim == nullptr) return false;
-  if (options_.log != nullptr) {
-    options_.log->Warn("too many connections; closing an idle one")
+  if (options_.logger != nullptr) {
+    options_.logger->Warn("too many connections; closing an idle one")
         .With("client", victim->host())
         .With("limit", options_.max_connections);
   }
@@ -198,14 +199,14 @@ HttpServerThread* HttpServerThread::LeastLoaded() const {
   return least;
 }
 
-void HttpServerThread::OnGone(ServerConnection* connection) {
+void HttpServerThread::OnConnectionClosed(ServerConnection* connection) {
   limit_->Release(connection->host());
   if (--connection->host_usage->connections == 0) hosts_.erase(connection->host());
-  const size_t index_of_connection = connection->index;
-  loop_.DeleteLater(std::move(connections_[index_of_connection]));
-  if (index_of_connection + 1 != connections_.size()) {
-    connections_[index_of_connection] = std::move(connections_.back());
-    connections_[index_of_connection]->index = index_of_connection;
+  const size_t position = connection->index;
+  loop_.DeleteLater(std::move(connections_[position]));
+  if (position + 1 != connections_.size()) {
+    connections_[position] = std::move(connections_.back());
+    connections_[position]->index = position;
   }
   connections_.pop_back();
   --counters_.open;
@@ -228,10 +229,10 @@ void HttpServerThread::EndDrain() {
   for (size_t i = connections_.size(); i > 0; --i) {
     connections_[i - 1]->Abort("it is shutting down and the call outlived its drain time");
   }
-  loop_.AddTimer(kLastWrites, [this] { CloseRest(); });
+  loop_.AddTimer(kFinalWriteTimeout, [this] { CloseRemaining(); });
 }
 
-void HttpServerThread::CloseRest() {
+void HttpServerThread::CloseRemaining() {
   for (size_t i = connections_.size(); i > 0; --i) {
     connections_[i - 1]->Close("the server has shut down");
   }

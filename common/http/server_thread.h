@@ -38,7 +38,7 @@ class HttpServerThread final : public ServerConnection::Owner {
   // Takes over the sockets. `options`, `limit` and `clock` outlive the thread.
   HttpServerThread(const std::vector<ListeningSocket>& listeners, const HttpServerOptions& options,
                    ConnectionLimit* limit, const Clock* clock,
-                   const HttpServer::MakeService& make_service);
+                   const HttpServer::ServiceFactory& make_service);
   ~HttpServerThread() override;
 
   // `peers`: all threads of the server, this one among them; they outlive its run.
@@ -54,8 +54,8 @@ class HttpServerThread final : public ServerConnection::Owner {
  private:
   class Listener;
 
-  void OnPunished() override { ++counters_.punished_total; }
-  void OnGone(ServerConnection* connection) override;
+  void OnClosedForAbuse() override { ++counters_.closed_for_abuse_total; }
+  void OnConnectionClosed(ServerConnection* connection) override;
   bool ChargeMemory(const ServerConnection& connection, size_t before, size_t after) override;
 
   void Accept(const Listener& listener);
@@ -67,13 +67,13 @@ class HttpServerThread final : public ServerConnection::Owner {
   HttpServerThread* LeastLoaded() const;
   void BeginDrain(absl::Duration grace);
   void EndDrain();
-  void CloseRest();
+  void CloseRemaining();
 
   const HttpServerOptions& options_;
   ConnectionLimit* const limit_;
   EventLoop loop_;
   ConnectionCounters<std::atomic<uint64_t>> counters_;
-  Refusals refusals_;
+  ConnectionRejector rejector_;
   std::unique_ptr<HttpService> service_;
   absl::Span<const std::unique_ptr<HttpServerThread>> peers_;
   std::vector<std::unique_ptr<Listener>> listeners_;  // none once it drains

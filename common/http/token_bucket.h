@@ -26,7 +26,7 @@ class TokenBucket {
   }
 
   // Gives back `tokens`, for work that pays for what the peer will send.
-  void Earn(double tokens) { tokens_ = std::min(burst_, tokens_ + tokens); }
+  void Refund(double tokens) { tokens_ = std::min(burst_, tokens_ + tokens); }
 
  private:
   double burst_;

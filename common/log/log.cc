@@ -24,7 +24,7 @@ namespace {
 // Only the one thread of the pool writes, so the sink needs no lock.
 class FunctionSink final : public spdlog::sinks::base_sink<spdlog::details::null_mutex> {
  public:
-  FunctionSink(Log::Sink write, LogFormat format) : write_(std::move(write)) {
+  FunctionSink(Logger::Sink write, LogFormat format) : write_(std::move(write)) {
     constexpr const char* kText = "%Y-%m-%dT%H:%M:%S.%fZ %v";
     constexpr const char* kJson = "{\"ts\":\"%Y-%m-%dT%H:%M:%S.%fZ\",%v}";
     set_formatter_(std::make_unique<spdlog::pattern_formatter>(
@@ -39,7 +39,7 @@ class FunctionSink final : public spdlog::sinks::base_sink<spdlog::details::null
   }
   void flush_() override {}
 
-  const Log::Sink write_;
+  const Logger::Sink write_;
 };
 
 void WriteToStderr(absl::string_view line) {
@@ -74,26 +74,26 @@ std::optional<LogLevel> ParseLogLevel(absl::string_view name) {
   return std::nullopt;
 }
 
-LogEntry::LogEntry(Log* log, LogLevel level, absl::string_view event) : log_(nullptr) {
-  if (level < log->options_.level) return;
-  const auto left_out = log->limiter_.Admit(event, log->clock_->Monotonic());
-  if (!left_out) return;
-  log_ = log;
+LogEntry::LogEntry(Logger* logger, LogLevel level, absl::string_view event) : logger_(nullptr) {
+  if (level < logger->options_.level) return;
+  const auto suppressed = logger->limiter_.Admit(event, logger->clock_->Monotonic());
+  if (!suppressed) return;
+  logger_ = logger;
   const absl::string_view name = LogLevelName(level);
-  if (log->options_.format == LogFormat::kText) {
+  if (logger->options_.format == LogFormat::kText) {
     line_ = absl::StrFormat("%-5s %s", absl::AsciiStrToUpper(name), event);
   } else {
     absl::StrAppend(&line_, "\"level\":\"", name, "\",\"msg\":", JsonString(event));
   }
-  if (*left_out > 0) With("left_out", *left_out);
+  if (*suppressed > 0) With("left_out", *suppressed);
 }
 
 LogEntry::~LogEntry() {
-  if (log_ != nullptr) log_->logger_->info(spdlog::string_view_t(line_));
+  if (logger_ != nullptr) logger_->backend_->info(spdlog::string_view_t(line_));
 }
 
 void LogEntry::Add(absl::string_view key, absl::string_view value) {
-  if (log_->options_.format == LogFormat::kJson) {
+  if (logger_->options_.format == LogFormat::kJson) {
     absl::StrAppend(&line_, ",\"", key, "\":", JsonString(value));
   } else if (NeedsQuotes(value)) {
     absl::StrAppend(&line_, " ", key, "=\"", absl::CHexEscape(value), "\"");
@@ -102,20 +102,20 @@ void LogEntry::Add(absl::string_view key, absl::string_view value) {
   }
 }
 
-Log::Log(LogOptions options, const Clock* clock) : Log(options, clock, WriteToStderr) {}
+Logger::Logger(LogOptions options, const Clock* clock) : Logger(options, clock, WriteToStderr) {}
 
-Log::Log(LogOptions options, const Clock* clock, Sink sink)
+Logger::Logger(LogOptions options, const Clock* clock, Sink sink)
     : options_(options),
       clock_(clock),
       limiter_(options.repeat_lines, options.repeat_interval),
       pool_(std::make_shared<spdlog::details::thread_pool>(options.queue_lines, 1)),
-      logger_(std::make_shared<spdlog::async_logger>(
+      backend_(std::make_shared<spdlog::async_logger>(
           "", std::make_shared<FunctionSink>(std::move(sink), options.format), pool_,
           spdlog::async_overflow_policy::overrun_oldest)) {}
 
-Log::~Log() = default;
+Logger::~Logger() = default;
 
-uint64_t Log::dropped_total() const {
+uint64_t Logger::dropped_total() const {
   return pool_->overrun_counter();
 }
 

@@ -34,7 +34,7 @@ class thread_pool;
 
 namespace synod {
 
-class Log;
+class Logger;
 
 enum class LogLevel : uint8_t { kDebug, kInfo, kWarn, kError };
 enum class LogFormat : uint8_t { kText, kJson };
@@ -67,7 +67,7 @@ class LogEntry {
   // Keys are plain words of our own; values may hold any bytes.
   template <class T>
   LogEntry& With(absl::string_view key, const T& value) {
-    if (log_ == nullptr) return *this;
+    if (logger_ == nullptr) return *this;
     if constexpr (std::is_convertible_v<T, absl::string_view>) {
       Add(key, value);
     } else if constexpr (std::is_same_v<T, bool>) {
@@ -81,27 +81,27 @@ class LogEntry {
   }
 
  private:
-  friend class Log;
+  friend class Logger;
 
-  LogEntry(Log* log, LogLevel level, absl::string_view event);
+  LogEntry(Logger* logger, LogLevel level, absl::string_view event);
   void Add(absl::string_view key, absl::string_view value);
 
-  Log* log_;  // null when the level is off or this is a repeat too many
+  Logger* logger_;  // null when the level is off or this is a repeat too many
   std::string line_;
 };
 
-class Log {
+class Logger {
  public:
   // Takes one finished line with its newline; called on the log's thread alone.
   using Sink = std::function<void(absl::string_view)>;
 
   // Writes to stderr. The clock outlives the log.
-  Log(LogOptions options, const Clock* clock);
-  Log(LogOptions options, const Clock* clock, Sink sink);
+  Logger(LogOptions options, const Clock* clock);
+  Logger(LogOptions options, const Clock* clock, Sink sink);
   // Writes out what is queued; waits for the sink.
-  ~Log();
-  Log(const Log&) = delete;
-  Log& operator=(const Log&) = delete;
+  ~Logger();
+  Logger(const Logger&) = delete;
+  Logger& operator=(const Logger&) = delete;
 
   // `event` says what happened, in a few fixed words.
   LogEntry Info(absl::string_view event) { return LogEntry(this, LogLevel::kInfo, event); }
@@ -118,7 +118,7 @@ class Log {
   const Clock* const clock_;
   RepeatLimiter limiter_;
   const std::shared_ptr<spdlog::details::thread_pool> pool_;
-  const std::shared_ptr<spdlog::async_logger> logger_;
+  const std::shared_ptr<spdlog::async_logger> backend_;
 };
 
 }  // namespace synod

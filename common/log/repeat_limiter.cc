@@ -13,11 +13,11 @@ std::optional<uint64_t> RepeatLimiter::Admit(absl::string_view event, absl::Dura
     window.lines = 0;
   }
   if (window.lines >= lines_) {
-    ++window.left_out;
+    ++window.suppressed;
     return std::nullopt;
   }
   ++window.lines;
-  return std::exchange(window.left_out, 0);
+  return std::exchange(window.suppressed, 0);
 }
 
 }  // namespace synod

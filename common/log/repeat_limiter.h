@@ -31,7 +31,7 @@ class RepeatLimiter {
   struct Window {
     absl::Duration start;
     int lines = 0;
-    uint64_t left_out = 0;
+    uint64_t suppressed = 0;
   };
 
   // Events are string literals of the program, far fewer than this.

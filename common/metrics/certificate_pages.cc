@@ -25,18 +25,18 @@ prometheus::MetricFamily ExpiryGauges(const CertificateMonitor& monitor) {
 
 }  // namespace
 
-std::map<std::string, HttpHandler> WithCertificatePages(std::map<std::string, HttpHandler> pages,
-                                                        const CertificateMonitor* monitor) {
-  pages["/certificates"] = [monitor](const HttpQuery&) {
+std::map<std::string, HttpHandler> WithCertificateEndpoints(
+    std::map<std::string, HttpHandler> handlers, const CertificateMonitor* monitor) {
+  handlers["/certificates"] = [monitor](const HttpQuery&) {
     return HttpResponse{.body = FormatExpiries(monitor->expiries())};
   };
-  HttpHandler& metrics = pages["/metrics"];
+  HttpHandler& metrics = handlers["/metrics"];
   metrics = [others = std::move(metrics), monitor](const HttpQuery& query) {
     HttpResponse response = others(query);
-    response.body += MetricsPage({ExpiryGauges(*monitor)}).body;
+    response.body += MakeMetricsResponse({ExpiryGauges(*monitor)}).body;
     return response;
   };
-  return pages;
+  return handlers;
 }
 
 }  // namespace synod

@@ -12,8 +12,8 @@ namespace synod {
 
 // Returns `pages` with /certificates added, which `synodctl doctor` reads, and with the gauge
 // synod_certificate_expiry_timestamp_seconds appended to /metrics. `monitor` outlives the handlers.
-std::map<std::string, HttpHandler> WithCertificatePages(std::map<std::string, HttpHandler> pages,
-                                                        const CertificateMonitor* monitor);
+std::map<std::string, HttpHandler> WithCertificateEndpoints(
+    std::map<std::string, HttpHandler> handlers, const CertificateMonitor* monitor);
 
 }  // namespace synod
 

@@ -21,13 +21,13 @@ prometheus::Gauge& NewGauge(prometheus::Registry& registry, const char* name, co
   return prometheus::BuildGauge().Name(name).Help(help).Register(registry).Add({});
 }
 
-prometheus::Histogram& NewSeconds(prometheus::Registry& registry, const char* name,
-                                  const char* help) {
+prometheus::Histogram& NewLatencyHistogram(prometheus::Registry& registry, const char* name,
+                                           const char* help) {
   return NewHistogram(registry, name, help, 0.0000625, 16);
 }
 
-prometheus::Histogram& NewSizes(prometheus::Registry& registry, const char* name,
-                                const char* help) {
+prometheus::Histogram& NewSizeHistogram(prometheus::Registry& registry, const char* name,
+                                        const char* help) {
   return NewHistogram(registry, name, help, 1, 13);
 }
 

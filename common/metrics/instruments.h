@@ -15,9 +15,10 @@ prometheus::Counter& NewCounter(prometheus::Registry& registry, const char* name
 prometheus::Gauge& NewGauge(prometheus::Registry& registry, const char* name, const char* help);
 
 // Buckets in powers of two: from 62.5 us to 2 s, and from 1 to 4096.
-prometheus::Histogram& NewSeconds(prometheus::Registry& registry, const char* name,
-                                  const char* help);
-prometheus::Histogram& NewSizes(prometheus::Registry& registry, const char* name, const char* help);
+prometheus::Histogram& NewLatencyHistogram(prometheus::Registry& registry, const char* name,
+                                           const char* help);
+prometheus::Histogram& NewSizeHistogram(prometheus::Registry& registry, const char* name,
+                                        const char* help);
 
 }  // namespace synod
 

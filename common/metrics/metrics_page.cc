@@ -4,7 +4,7 @@
 
 namespace synod {
 
-HttpResponse MetricsPage(const std::vector<prometheus::MetricFamily>& metrics) {
+HttpResponse MakeMetricsResponse(const std::vector<prometheus::MetricFamily>& metrics) {
   return {200, "text/plain; version=0.0.4; charset=utf-8",
           prometheus::TextSerializer().Serialize(metrics)};
 }

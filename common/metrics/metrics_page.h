@@ -10,7 +10,7 @@
 
 namespace synod {
 
-HttpResponse MetricsPage(const std::vector<prometheus::MetricFamily>& metrics);
+HttpResponse MakeMetricsResponse(const std::vector<prometheus::MetricFamily>& metrics);
 
 }  // namespace synod
 

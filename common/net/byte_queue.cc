@@ -12,15 +12,15 @@ void ByteQueue::Consume(size_t n) {
   consumed_ += n;
   if (!empty()) return;
   // Assigning an empty string would keep the memory.
-  if (block_.capacity() > most_spare_) std::string().swap(block_);
+  if (block_.capacity() > max_spare_) std::string().swap(block_);
   block_.clear();
   consumed_ = 0;
 }
 
 // A string's own growth would double what flow control allows to wait.
-void ByteQueue::MakeRoom(size_t needed) {
+void ByteQueue::Grow(size_t needed) {
   std::string larger;
-  larger.reserve(needed + std::min(needed, most_spare_));
+  larger.reserve(needed + std::min(needed, max_spare_));
   larger.append(block_, consumed_);
   block_ = std::move(larger);
   consumed_ = 0;

@@ -15,7 +15,7 @@ namespace synod {
 
 class ByteQueue {
  public:
-  explicit ByteQueue(size_t most_spare = 16 << 10) : most_spare_(most_spare) {}
+  explicit ByteQueue(size_t max_spare = 16 << 10) : max_spare_(max_spare) {}
 
   size_t size() const { return block_.size() - consumed_; }
   bool empty() const { return size() == 0; }
@@ -24,7 +24,7 @@ class ByteQueue {
   absl::string_view bytes() const { return absl::string_view(block_.data() + consumed_, size()); }
 
   void Append(absl::string_view bytes) {
-    if (block_.size() + bytes.size() > block_.capacity()) MakeRoom(size() + bytes.size());
+    if (block_.size() + bytes.size() > block_.capacity()) Grow(size() + bytes.size());
     block_.append(bytes.data(), bytes.size());
   }
   // Takes the block over when nothing waits.
@@ -38,9 +38,9 @@ class ByteQueue {
   void Consume(size_t n);
 
  private:
-  void MakeRoom(size_t needed);
+  void Grow(size_t needed);
 
-  size_t most_spare_;
+  size_t max_spare_;
   std::string block_;
   size_t consumed_ = 0;  // of the block, from its front
 };

@@ -71,7 +71,7 @@ class EventLoop {
 
   void Run();
   // True on the thread of Run, while it runs. Any thread.
-  bool OnItsThread() const { return thread_.load(std::memory_order_relaxed) == pthread_self(); }
+  bool IsInLoopThread() const { return thread_.load(std::memory_order_relaxed) == pthread_self(); }
   // Makes Run return at the end of its turn.
   void Stop();
   // Any thread.

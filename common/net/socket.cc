@@ -22,7 +22,7 @@ void SetOption(int fd, int level, int name, int value) {
 
 // Empty when `address` is free. It is content with one of a name's addresses when the
 // others are not this machine's.
-std::string WhyNotFree(const std::string& address) {
+std::string ProbeListenError(const std::string& address) {
   const auto name = ParseHostPort(address);
   if (!name.ok()) return std::string(name.status().message());
   addrinfo hints{};
@@ -32,26 +32,27 @@ std::string WhyNotFree(const std::string& address) {
   const int rc =
       getaddrinfo(name->host.c_str(), std::to_string(name->port).c_str(), &hints, &resolved);
   if (rc != 0) return gai_strerror(rc);
-  std::string why;
-  std::string not_here;
+  std::string error;
+  std::string not_local_error;
   bool bound = false;
-  for (const addrinfo* one = resolved; one != nullptr && why.empty(); one = one->ai_next) {
-    const int fd = socket(one->ai_family, one->ai_socktype | SOCK_CLOEXEC, one->ai_protocol);
+  for (const addrinfo* entry = resolved; entry != nullptr && error.empty();
+       entry = entry->ai_next) {
+    const int fd = socket(entry->ai_family, entry->ai_socktype | SOCK_CLOEXEC, entry->ai_protocol);
     if (fd < 0) continue;
     const int on = 1;
     setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-    const bool listens = bind(fd, one->ai_addr, one->ai_addrlen) == 0 && listen(fd, 1) == 0;
-    if (listens) {
+    const bool listening = bind(fd, entry->ai_addr, entry->ai_addrlen) == 0 && listen(fd, 1) == 0;
+    if (listening) {
       bound = true;
     } else if (errno == EADDRNOTAVAIL) {
-      not_here = std::strerror(errno);
+      not_local_error = std::strerror(errno);
     } else {
-      why = std::strerror(errno);
+      error = std::strerror(errno);
     }
     close(fd);
   }
   freeaddrinfo(resolved);
-  return why.empty() && !bound ? not_here : why;
+  return error.empty() && !bound ? not_local_error : error;
 }
 
 }  // namespace
@@ -130,9 +131,9 @@ absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int cou
   return sockets;
 }
 
-absl::Status CheckFree(const std::string& address) {
-  const std::string why = WhyNotFree(address);
-  return why.empty() ? absl::OkStatus() : CannotListen(address, why);
+absl::Status CheckCanListen(const std::string& address) {
+  const std::string error = ProbeListenError(address);
+  return error.empty() ? absl::OkStatus() : CannotListen(address, error);
 }
 
 uint16_t LocalPort(int fd) {

@@ -38,7 +38,7 @@ absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int cou
 
 // Checks that a server could listen on `address` (host:port) now. Returns FailedPrecondition with
 // the address and the reason otherwise. Another process may still take the port first.
-absl::Status CheckFree(const std::string& address);
+absl::Status CheckCanListen(const std::string& address);
 
 uint16_t LocalPort(int fd);
 

@@ -69,12 +69,12 @@ std::string Transport::PeerName() const {
   return CommonNameOf(certificate);
 }
 
-void Transport::CloseWrites() {
+void Transport::ShutdownWrite() {
   shutdown(fd_, SHUT_WR);
 }
 
 IoResult Transport::Read(absl::Span<char> buffer) {
-  SYNOD_CHECK(buffer.size() >= kLeastRoom) << buffer.size();
+  SYNOD_CHECK(buffer.size() >= kMinReadBufferBytes) << buffer.size();
   if (tls_ != nullptr) return ReadTls(buffer);
   const ssize_t n = recv(fd_, buffer.data(), buffer.size(), 0);
   if (n == 0) return {.kind = IoResult::kClosed, .error = kClosedByPeer};
@@ -84,9 +84,9 @@ IoResult Transport::Read(absl::Span<char> buffer) {
 // Record after record while another one has room.
 IoResult Transport::ReadTls(absl::Span<char> buffer) {
   size_t read = 0;
-  while (buffer.size() - read >= kLeastRoom) {
-    const size_t room = std::min<size_t>(buffer.size() - read, INT_MAX);
-    const int n = SSL_read(tls_.get(), buffer.data() + read, static_cast<int>(room));
+  while (buffer.size() - read >= kMinReadBufferBytes) {
+    const size_t available = std::min<size_t>(buffer.size() - read, INT_MAX);
+    const int n = SSL_read(tls_.get(), buffer.data() + read, static_cast<int>(available));
     // An end after the last bytes shows again at the next read.
     if (n <= 0 && read == 0) return TlsResult(n);
     if (n <= 0) break;
@@ -115,15 +115,15 @@ IoResult Transport::TlsResult(int result) {
   }
 }
 
-Transport::Opening Transport::Open() {
+Transport::OpenResult Transport::Open() {
   int error = 0;
   socklen_t size = sizeof error;
   if (getsockopt(fd_, SOL_SOCKET, SO_ERROR, &error, &size) != 0) error = errno;
   if (error != 0) return {.error = std::strerror(error)};
-  return tls_ == nullptr ? Opening() : Handshake();
+  return tls_ == nullptr ? OpenResult() : Handshake();
 }
 
-Transport::Opening Transport::Handshake() {
+Transport::OpenResult Transport::Handshake() {
   ERR_clear_error();
   errno = 0;
   const int done = SSL_do_handshake(tls_.get());
@@ -134,7 +134,7 @@ Transport::Opening Transport::Handshake() {
     case SSL_ERROR_WANT_WRITE:
       return {.wait_for = EPOLLOUT};
     case SSL_ERROR_SSL:
-      if (ERR_GET_REASON(ERR_peek_last_error()) == SSL_R_HTTP_REQUEST) RefusePlainHttp();
+      if (ERR_GET_REASON(ERR_peek_last_error()) == SSL_R_HTTP_REQUEST) RejectPlainHttp();
       return {.error = TlsError(tls_.get()), .tls_failed = true};
     default:
       return {.error = TlsError(tls_.get())};
@@ -142,11 +142,11 @@ Transport::Opening Transport::Handshake() {
 }
 
 // To somebody who forgot the "s".
-void Transport::RefusePlainHttp() {
-  constexpr absl::string_view kAnswer =
+void Transport::RejectPlainHttp() {
+  constexpr absl::string_view kResponse =
       "HTTP/1.0 400 Bad Request\r\ncontent-type: text/plain\r\n\r\n"
       "This port speaks TLS: use https://\n";
-  send(fd_, kAnswer.data(), kAnswer.size(), MSG_NOSIGNAL);
+  send(fd_, kResponse.data(), kResponse.size(), MSG_NOSIGNAL);
 }
 
 }  // namespace synod

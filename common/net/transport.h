@@ -26,7 +26,7 @@ class Transport {
  public:
   // Any buffer to read into has so much room: a record of TLS is taken as a whole, or epoll would
   // not know of the rest.
-  static constexpr size_t kLeastRoom = 16 << 10;
+  static constexpr size_t kMinReadBufferBytes = 16 << 10;
 
   // Takes over the socket. With a session, which is for it, it speaks TLS.
   explicit Transport(int fd, TlsSession tls = nullptr);
@@ -36,28 +36,28 @@ class Transport {
 
   // For the event loop.
   int fd() const { return fd_; }
-  bool speaks_tls() const { return tls_ != nullptr; }
+  bool uses_tls() const { return tls_ != nullptr; }
   // The common name in the certificate of the other end; empty when it need not have one.
   std::string PeerName() const;
 
   IoResult Read(absl::Span<char> buffer);
   IoResult Write(absl::string_view bytes);
   // The other end reads to the end of what was written; it can still be read from.
-  void CloseWrites();
+  void ShutdownWrite();
 
   // What opening has come to: an accepted socket's handshake, or first a connection attempt's end.
-  struct Opening {
-    uint32_t wait_for = 0;   // epoll events, then ask again; 0: it is open, or failed
-    std::string error = {};  // why it failed
+  struct OpenResult {
+    uint32_t wait_for = 0;    // epoll events, then ask again; 0: it is open, or failed
+    std::string error = {};   // why it failed
     bool tls_failed = false;  // The error is from TLS itself and not from a closed connection.
   };
-  Opening Open();
+  OpenResult Open();
 
  private:
   IoResult ReadTls(absl::Span<char> buffer);
   IoResult TlsResult(int result);
-  Opening Handshake();
-  void RefusePlainHttp();
+  OpenResult Handshake();
+  void RejectPlainHttp();
 
   const int fd_;
   const TlsSession tls_;  // may be null

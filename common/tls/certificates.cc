@@ -127,8 +127,8 @@ absl::Status CheckExpiries(const std::vector<FlaggedTlsFiles>& groups, absl::Tim
 }
 
 CertificateMonitor::CertificateMonitor(std::vector<FlaggedTlsFiles> groups, const Clock* clock,
-                                       Log* log)
-    : clock_(clock), log_(log), logged_at_(clock->Monotonic()) {
+                                       Logger* logger)
+    : clock_(clock), logger_(logger), logged_at_(clock->Monotonic()) {
   for (FlaggedTlsFiles& group : groups) tracked_.push_back({std::move(group)});
   Poll();
 }
@@ -151,8 +151,8 @@ void CertificateMonitor::Poll() {
       std::string description = expiry.Describe(now);
       if (std::find(logged_.begin(), logged_.end(), description) != logged_.end()) continue;
       logged_.push_back(std::move(description));
-      (state == CertificateExpiry::State::kExpired ? log_->Error("certificate expired")
-                                                   : log_->Warn("certificate expires soon"))
+      (state == CertificateExpiry::State::kExpired ? logger_->Error("certificate expired")
+                                                   : logger_->Warn("certificate expires soon"))
           .With("flag", expiry.flag)
           .With("not_after", TimeText(expiry.not_after));
     }

@@ -63,7 +63,7 @@ class CertificateMonitor {
   static constexpr absl::Duration kPollInterval = absl::Seconds(2);
 
   // Polls once. `clock` and `log` outlive the monitor.
-  CertificateMonitor(std::vector<FlaggedTlsFiles> groups, const Clock* clock, Log* log);
+  CertificateMonitor(std::vector<FlaggedTlsFiles> groups, const Clock* clock, Logger* logger);
 
   // Reads the files again. Like TlsContext, it keeps the previous state while they do not fit
   // together. Logs a certificate that has expired or expires soon when that changes, and hourly.
@@ -80,7 +80,7 @@ class CertificateMonitor {
   };
 
   const Clock* const clock_;
-  Log* const log_;
+  Logger* const logger_;
   mutable absl::Mutex mutex_;
   std::vector<Tracked> tracked_ ABSL_GUARDED_BY(mutex_);
   std::vector<std::string> logged_ ABSL_GUARDED_BY(mutex_);  // Descriptions since `logged_at_`.

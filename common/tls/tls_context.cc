@@ -22,7 +22,7 @@
 namespace synod {
 namespace {
 
-constexpr absl::Duration kLookInterval = absl::Seconds(1);
+constexpr absl::Duration kReloadCheckInterval = absl::Seconds(1);
 
 // By ALPN's format, a length before each.
 constexpr unsigned char kProtocols[] = "\x02h2\x08http/1.1";
@@ -52,7 +52,7 @@ int ChooseProtocol(SSL*, const unsigned char** chosen, unsigned char* size,
   return found == OPENSSL_NPN_NEGOTIATED ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_NOACK;
 }
 
-absl::Status UsePolicy(SSL_CTX* context, const TlsPolicy& policy) {
+absl::Status ApplyPolicy(SSL_CTX* context, const TlsPolicy& policy) {
   SSL_CTX_set_min_proto_version(context,
                                 policy.min_version == "TLS1.3" ? TLS1_3_VERSION : TLS1_2_VERSION);
   std::string ciphers;
@@ -79,7 +79,7 @@ absl::Status UsePolicy(SSL_CTX* context, const TlsPolicy& policy) {
       "--cipher-suites: none of them is for TLS 1.2; for 1.3, give only --tls-min-version");
 }
 
-absl::Status UseFiles(SSL_CTX* context, TlsContext::Side side, const TlsFiles& files) {
+absl::Status LoadFiles(SSL_CTX* context, TlsContext::Side side, const TlsFiles& files) {
   for (const std::string& path : {files.certificate, files.key, files.trusted_ca, files.crl}) {
     if (!path.empty() && !std::ifstream(path)) return FileError(path, std::strerror(errno));
   }
@@ -111,7 +111,7 @@ absl::StatusOr<SslContext> MakeContext(TlsContext::Side side, const TlsFiles& fi
   const SslContext context(SSL_CTX_new(server ? TLS_server_method() : TLS_client_method()),
                            SSL_CTX_free);
   SYNOD_CHECK(context != nullptr) << LatestError();
-  if (auto status = UsePolicy(context.get(), files.policy); !status.ok()) return status;
+  if (auto status = ApplyPolicy(context.get(), files.policy); !status.ok()) return status;
   SSL_CTX_set_options(context.get(), SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET |
                                          SSL_OP_NO_COMPRESSION | SSL_OP_IGNORE_UNEXPECTED_EOF);
   SSL_CTX_set_session_cache_mode(context.get(), SSL_SESS_CACHE_OFF);
@@ -119,13 +119,14 @@ absl::StatusOr<SslContext> MakeContext(TlsContext::Side side, const TlsFiles& fi
   SSL_CTX_set_mode(context.get(), SSL_MODE_ENABLE_PARTIAL_WRITE |
                                       SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
                                       SSL_MODE_RELEASE_BUFFERS);
-  if (auto status = UseFiles(context.get(), side, files); !status.ok()) return status;
+  if (auto status = LoadFiles(context.get(), side, files); !status.ok()) return status;
   if (server) {
     SSL_CTX_set_alpn_select_cb(context.get(), ChooseProtocol, nullptr);
-    const bool ask = !files.trusted_ca.empty();
-    SSL_CTX_set_verify(context.get(),
-                       ask ? SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT : SSL_VERIFY_NONE,
-                       nullptr);
+    const bool verify_client = !files.trusted_ca.empty();
+    SSL_CTX_set_verify(
+        context.get(),
+        verify_client ? SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT : SSL_VERIFY_NONE,
+        nullptr);
   } else {
     SSL_CTX_set_alpn_protos(context.get(), kHttp2, sizeof kHttp2 - 1);
     SSL_CTX_set_verify(context.get(), SSL_VERIFY_PEER, nullptr);
@@ -134,40 +135,40 @@ absl::StatusOr<SslContext> MakeContext(TlsContext::Side side, const TlsFiles& fi
 }
 
 // What changes when a file does.
-struct Look {
-  timespec changed{};
+struct FileStamp {
+  timespec mtime{};
   ino_t inode = 0;
   off_t size = 0;
 
-  bool operator==(const Look& other) const {
-    return changed.tv_sec == other.changed.tv_sec && changed.tv_nsec == other.changed.tv_nsec &&
+  bool operator==(const FileStamp& other) const {
+    return mtime.tv_sec == other.mtime.tv_sec && mtime.tv_nsec == other.mtime.tv_nsec &&
            inode == other.inode && size == other.size;
   }
 };
-using Looks = std::array<Look, 4>;
+using FileStamps = std::array<FileStamp, 4>;
 
-Looks LookAt(const TlsFiles& files) {
-  Looks looks;
+FileStamps StatFiles(const TlsFiles& files) {
+  FileStamps stamps;
   const std::string* const paths[] = {&files.certificate, &files.key, &files.trusted_ca,
                                       &files.crl};
-  for (size_t i = 0; i < looks.size(); ++i) {
-    struct stat seen {};
-    if (paths[i]->empty() || stat(paths[i]->c_str(), &seen) != 0) continue;
-    looks[i] = {seen.st_mtim, seen.st_ino, seen.st_size};
+  for (size_t i = 0; i < stamps.size(); ++i) {
+    struct stat info {};
+    if (paths[i]->empty() || stat(paths[i]->c_str(), &info) != 0) continue;
+    stamps[i] = {info.st_mtim, info.st_ino, info.st_size};
   }
-  return looks;
+  return stamps;
 }
 
 class FileContext final : public TlsContext {
  public:
-  FileContext(Side side, TlsFiles files, const Clock* clock, Log* log, const Looks& looks,
-              SslContext context)
+  FileContext(Side side, TlsFiles files, const Clock* clock, Logger* logger,
+              const FileStamps& stamps, SslContext context)
       : side_(side),
         files_(std::move(files)),
         clock_(clock),
-        log_(log),
-        looks_(looks),
-        looked_at_(clock->Monotonic()),
+        logger_(logger),
+        stamps_(stamps),
+        checked_at_(clock->Monotonic()),
         context_(std::move(context)) {}
 
   TlsSession Accept(int fd) override {
@@ -179,8 +180,8 @@ class FileContext final : public TlsContext {
   TlsSession Connect(int fd, const std::string& host) override {
     TlsSession session = New(fd);
     SSL_set_connect_state(session.get());
-    X509_VERIFY_PARAM* const wanted = SSL_get0_param(session.get());
-    if (X509_VERIFY_PARAM_set1_ip_asc(wanted, host.c_str()) != 1) {
+    X509_VERIFY_PARAM* const params = SSL_get0_param(session.get());
+    if (X509_VERIFY_PARAM_set1_ip_asc(params, host.c_str()) != 1) {
       SSL_set1_host(session.get(), host.c_str());
       SSL_set_tlsext_host_name(session.get(), host.c_str());
     }
@@ -189,27 +190,27 @@ class FileContext final : public TlsContext {
 
  private:
   TlsSession New(int fd) {
-    TlsSession session(SSL_new(Newest().get()));
+    TlsSession session(SSL_new(CurrentContext().get()));
     SYNOD_CHECK(session != nullptr) << LatestError();
     SYNOD_CHECK(SSL_set_fd(session.get(), fd) == 1);
     return session;
   }
 
-  SslContext Newest() {
+  SslContext CurrentContext() {
     absl::MutexLock lock(&mutex_);
     const absl::Duration now = clock_->Monotonic();
-    if (now - looked_at_ < kLookInterval) return context_;
-    looked_at_ = now;
-    const Looks looks = LookAt(files_);
-    if (looks == looks_) return context_;
-    looks_ = looks;
-    auto fresh = MakeContext(side_, files_);
-    if (fresh.ok()) {
-      context_ = *std::move(fresh);
-      log_->Info("certificates read again").With("file", files_.certificate);
+    if (now - checked_at_ < kReloadCheckInterval) return context_;
+    checked_at_ = now;
+    const FileStamps stamps = StatFiles(files_);
+    if (stamps == stamps_) return context_;
+    stamps_ = stamps;
+    auto reloaded = MakeContext(side_, files_);
+    if (reloaded.ok()) {
+      context_ = *std::move(reloaded);
+      logger_->Info("certificates read again").With("file", files_.certificate);
     } else {
-      log_->Error("certificates not read again; the old ones stay")
-          .With("error", fresh.status().message());
+      logger_->Error("certificates not read again; the old ones stay")
+          .With("error", reloaded.status().message());
     }
     return context_;
   }
@@ -217,10 +218,10 @@ class FileContext final : public TlsContext {
   const Side side_;
   const TlsFiles files_;
   const Clock* const clock_;
-  Log* const log_;
+  Logger* const logger_;
   absl::Mutex mutex_;
-  Looks looks_ ABSL_GUARDED_BY(mutex_);  // when context_ was made, or could not be
-  absl::Duration looked_at_ ABSL_GUARDED_BY(mutex_);
+  FileStamps stamps_ ABSL_GUARDED_BY(mutex_);  // when context_ was made, or could not be
+  absl::Duration checked_at_ ABSL_GUARDED_BY(mutex_);
   SslContext context_ ABSL_GUARDED_BY(mutex_);
 };
 
@@ -235,11 +236,11 @@ absl::Status TlsContext::Check(const TlsFiles& files) {
 }
 
 absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::Load(Side side, const TlsFiles& files,
-                                                             const Clock* clock, Log* log) {
-  const Looks looks = LookAt(files);
+                                                             const Clock* clock, Logger* logger) {
+  const FileStamps stamps = StatFiles(files);
   auto context = MakeContext(side, files);
   if (!context.ok()) return context.status();
-  return std::make_shared<FileContext>(side, files, clock, log, looks, *std::move(context));
+  return std::make_shared<FileContext>(side, files, clock, logger, stamps, *std::move(context));
 }
 
 }  // namespace synod

@@ -30,7 +30,7 @@ class TlsContext {
   // InvalidArgument, naming the file, when one cannot be read or is not what it should be. `clock`
   // and `log`, which hears of files that were read again, outlive the context.
   static absl::StatusOr<std::shared_ptr<TlsContext>> Load(Side side, const TlsFiles& files,
-                                                          const Clock* clock, Log* log);
+                                                          const Clock* clock, Logger* logger);
   virtual ~TlsContext() = default;
 
   // For a connection that was accepted.

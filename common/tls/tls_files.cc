@@ -20,37 +20,37 @@ void TlsPolicy::AddTo(Flags& flags) {
             "IANA names of the cipher suites for TLS 1.2, with commas between them");
 }
 
-void ServerTlsFlags::AddTo(Flags& flags, absl::string_view whose) {
+void ServerTlsFlags::AddTo(Flags& flags, absl::string_view clients) {
   flags.Add(
       absl::StrCat(prefix, "cert-file"), &files.certificate,
-      absl::StrCat("PEM file with the certificate for ", whose, "; read again when it changes"));
+      absl::StrCat("PEM file with the certificate for ", clients, "; read again when it changes"));
   flags.Add(absl::StrCat(prefix, "key-file"), &files.key, "PEM file with that certificate's key");
   flags.Add(absl::StrCat(prefix, "client-cert-auth"), &client_cert_auth,
-            absl::StrCat("Let in only ", whose, " with a certificate of the trusted authority"));
+            absl::StrCat("Let in only ", clients, " with a certificate of the trusted authority"));
   flags.Add(absl::StrCat(prefix, "trusted-ca-file"), &files.trusted_ca,
-            absl::StrCat("PEM file with the authority that signs the certificates of ", whose,
+            absl::StrCat("PEM file with the authority that signs the certificates of ", clients,
                          "; with it they must have one"));
   const std::string rule = RulePrefix(prefix);
   flags.Add(rule + "crl-file", &files.crl,
-            absl::StrCat("Certificate revocation list (PEM or DER) for ", whose,
+            absl::StrCat("Certificate revocation list (PEM or DER) for ", clients,
                          "; read again when it changes"));
   flags.Add(rule + "cert-allowed-cn", &files.allowed_common_names,
-            absl::StrCat("Comma-separated common names; the certificates of ", whose,
+            absl::StrCat("Comma-separated common names; the certificates of ", clients,
                          " must have one of them"));
   flags.Add(rule + "cert-allowed-hostname", &files.allowed_hostnames,
-            absl::StrCat("Comma-separated host names or IP addresses; the certificates of ", whose,
-                         " must be valid for one of them"));
+            absl::StrCat("Comma-separated host names or IP addresses; the certificates of ",
+                         clients, " must be valid for one of them"));
 }
 
-absl::Status ServerTlsFlags::Check(absl::string_view why) const {
+absl::Status ServerTlsFlags::Check(absl::string_view required_by) const {
   const auto flag = [this](absl::string_view name) { return absl::StrCat("--", prefix, name); };
   if (files.certificate.empty() != files.key.empty()) {
     return absl::InvalidArgumentError(
         absl::StrCat(flag("cert-file"), " and ", flag("key-file"), " go together: give both"));
   }
-  if (!why.empty() && files.certificate.empty()) {
+  if (!required_by.empty() && files.certificate.empty()) {
     return absl::InvalidArgumentError(
-        absl::StrCat(why, ", which needs ", flag("cert-file"), " and ", flag("key-file")));
+        absl::StrCat(required_by, ", which needs ", flag("cert-file"), " and ", flag("key-file")));
   }
   if (client_cert_auth && files.trusted_ca.empty()) {
     return absl::InvalidArgumentError(

@@ -49,11 +49,11 @@ struct ServerTlsFlags {
   bool client_cert_auth = false;
 
   // `whose` connections: "clients".
-  void AddTo(Flags& flags, absl::string_view whose);
+  void AddTo(Flags& flags, absl::string_view clients);
 
   // InvalidArgument, naming the flags, for a combination that cannot work. `why`: the reason for a
   // certificate ("--listen-client-urls has an https URL"), or empty.
-  absl::Status Check(absl::string_view why) const;
+  absl::Status Check(absl::string_view required_by) const;
 };
 
 }  // namespace synod

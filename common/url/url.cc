@@ -13,7 +13,7 @@
 namespace synod {
 namespace {
 
-absl::Status Bad(absl::string_view text, absl::string_view problem) {
+absl::Status InvalidAddress(absl::string_view text, absl::string_view problem) {
   return absl::InvalidArgumentError(absl::StrCat("\"", text, "\" ", problem));
 }
 
@@ -53,34 +53,35 @@ std::string HostPort::ToString() const {
 }
 
 absl::StatusOr<HostPort> ParseHostPort(absl::string_view text) {
-  if (absl::StrContains(text, "://")) return Bad(text, "is a URL; write host:port");
+  if (absl::StrContains(text, "://")) return InvalidAddress(text, "is a URL; write host:port");
   const size_t colon = text.rfind(':');
-  if (colon == absl::string_view::npos) return Bad(text, "has no port; write host:port");
+  if (colon == absl::string_view::npos) return InvalidAddress(text, "has no port; write host:port");
   absl::string_view host = text.substr(0, colon);
   const absl::string_view port_text = text.substr(colon + 1);
 
   if (absl::ConsumePrefix(&host, "[")) {
-    if (!absl::ConsumeSuffix(&host, "]")) return Bad(text, "has an unclosed [");
-    if (!IsIpv6Address(host)) return Bad(text, "has no IPv6 address between its brackets");
+    if (!absl::ConsumeSuffix(&host, "]")) return InvalidAddress(text, "has an unclosed [");
+    if (!IsIpv6Address(host))
+      return InvalidAddress(text, "has no IPv6 address between its brackets");
   } else if (absl::StrContains(host, ":")) {
-    return Bad(text, "has an IPv6 address without brackets; write [host]:port");
+    return InvalidAddress(text, "has an IPv6 address without brackets; write [host]:port");
   } else if (!std::all_of(host.begin(), host.end(), IsHostCharacter)) {
-    return Bad(text, "has a host with a character that no host name has");
+    return InvalidAddress(text, "has a host with a character that no host name has");
   }
-  if (host.empty()) return Bad(text, "has no host; write host:port");
+  if (host.empty()) return InvalidAddress(text, "has no host; write host:port");
 
   uint32_t port = 0;
   if (port_text.empty() || !std::all_of(port_text.begin(), port_text.end(), absl::ascii_isdigit) ||
       !absl::SimpleAtoi(port_text, &port) || port > 65535) {
-    return Bad(text, "has a port that is not a number from 0 to 65535");
+    return InvalidAddress(text, "has a port that is not a number from 0 to 65535");
   }
   return HostPort{std::string(host), static_cast<uint16_t>(port)};
 }
 
-absl::Status CheckApart(const std::vector<Listener>& listeners) {
+absl::Status CheckNoAddressConflicts(const std::vector<Listener>& listeners) {
   for (auto second = listeners.begin(); second != listeners.end(); ++second) {
-    const auto first = std::find_if(listeners.begin(), second, [&](const Listener& one) {
-      return Collide(one.address, second->address);
+    const auto first = std::find_if(listeners.begin(), second, [&](const Listener& other) {
+      return Collide(other.address, second->address);
     });
     if (first == second) continue;
     return absl::InvalidArgumentError(absl::StrCat(
@@ -90,9 +91,9 @@ absl::Status CheckApart(const std::vector<Listener>& listeners) {
   return absl::OkStatus();
 }
 
-absl::Status CannotListen(absl::string_view address, absl::string_view why) {
+absl::Status CannotListen(absl::string_view address, absl::string_view reason) {
   return absl::FailedPreconditionError(absl::StrCat(
-      "cannot listen on ", address, ": ", why, "; stop what uses it, or give another address"));
+      "cannot listen on ", address, ": ", reason, "; stop what uses it, or give another address"));
 }
 
 std::string Url::ToString() const {
@@ -102,19 +103,20 @@ std::string Url::ToString() const {
 absl::StatusOr<Url> ParseUrl(absl::string_view text) {
   const size_t separator = text.find("://");
   if (separator == absl::string_view::npos) {
-    return Bad(text, "is not a URL; write http://host:port");
+    return InvalidAddress(text, "is not a URL; write http://host:port");
   }
   Url url;
   url.scheme = std::string(text.substr(0, separator));
   if (url.scheme != "http" && url.scheme != "https") {
-    return Bad(text, "has a scheme other than http and https");
+    return InvalidAddress(text, "has a scheme other than http and https");
   }
   const absl::string_view rest = text.substr(separator + 3);
   if (rest.find_first_of("/?#@") != absl::string_view::npos) {
-    return Bad(text, "has more than a host and a port; write http://host:port");
+    return InvalidAddress(text, "has more than a host and a port; write http://host:port");
   }
   auto address = ParseHostPort(rest);
-  if (!address.ok()) return Bad(text, absl::StrCat("is not a URL: ", address.status().message()));
+  if (!address.ok())
+    return InvalidAddress(text, absl::StrCat("is not a URL: ", address.status().message()));
   url.address = *std::move(address);
   return url;
 }
@@ -144,7 +146,7 @@ absl::StatusOr<std::vector<std::string>> NormalizePeerUrls(const std::vector<std
     }
     const auto url = ParseUrl(text);
     if (!url.ok()) return url.status();
-    if (url->address.port == 0) return Bad(text, "has port 0");
+    if (url->address.port == 0) return InvalidAddress(text, "has port 0");
     urls.insert(url->ToString());
   }
   return std::vector<std::string>(urls.begin(), urls.end());
@@ -158,11 +160,12 @@ absl::StatusOr<std::vector<ClusterMember>> ParseCluster(absl::string_view text) 
         absl::StrSplit(part, absl::MaxSplits('=', 1));
     const auto& [name, address] = pair;
     if (name.empty() || address.empty()) {
-      return Bad(part, "is not a member; write name=http://host:port");
+      return InvalidAddress(part, "is not a member; write name=http://host:port");
     }
     auto url = ParseUrl(address);
     if (!url.ok()) return url.status();
-    if (!seen.insert(url->ToString()).second) return Bad(address, "is given to two members");
+    if (!seen.insert(url->ToString()).second)
+      return InvalidAddress(address, "is given to two members");
     auto member = std::find_if(members.begin(), members.end(),
                                [n = name](const ClusterMember& m) { return m.name == n; });
     if (member == members.end()) {

@@ -36,11 +36,11 @@ struct Listener {
 
 // That no two listeners are in each other's way, the same port on all addresses included. The error
 // names the second flag and the first.
-absl::Status CheckApart(const std::vector<Listener>& listeners);
+absl::Status CheckNoAddressConflicts(const std::vector<Listener>& listeners);
 
 // The one sentence of every server that cannot listen. FailedPrecondition: which address
 // ("host:port"), why ("Address already in use"), what to do.
-absl::Status CannotListen(absl::string_view address, absl::string_view why);
+absl::Status CannotListen(absl::string_view address, absl::string_view reason);
 
 struct Url {
   std::string scheme;  // "http" or "https"

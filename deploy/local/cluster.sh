@@ -22,7 +22,7 @@ case $port in *[!0-9]* | "" | ??????*) fail "SYNOD_PORT is '$port'; say a number
 tls=$state/tls
 
 # All ports move with it. By default node 1 has its client port at 12379, node 2 at 22379, and so on.
-front_door=127.0.0.1:$port
+balancer_address=127.0.0.1:$port
 admin=127.0.0.1:$((port + 2))
 admin_grpc=127.0.0.1:$((port + 3))
 client_address() { echo "127.0.0.1:$((${1}0000 + port))"; }
@@ -47,8 +47,8 @@ recorded_nodes() {
 }
 
 # The argument that tells one of our processes from the others.
-mark_of() {
-  if [ "$1" = balancer ]; then echo "--listen=$front_door"; else echo "--name=$1"; fi
+identifying_flag() {
+  if [ "$1" = balancer ]; then echo "--listen=$balancer_address"; else echo "--name=$1"; fi
 }
 
 # Prints the process id in NAME.pid if that process is alive and is the one we started there: ids
@@ -58,7 +58,7 @@ running_pid() {
   pid=$(cat "$state/$1.pid" 2> /dev/null) || return 1
   exe=$(readlink "/proc/$pid/exe" 2> /dev/null) || return 1
   case "${exe% (deleted)}" in "$bin/synod-node" | "$bin/synod-balancer") ;; *) return 1 ;; esac
-  tr '\0' '\n' 2> /dev/null < "/proc/$pid/cmdline" | grep -qxF -- "$(mark_of "$1")" || return 1
+  tr '\0' '\n' 2> /dev/null < "/proc/$pid/cmdline" | grep -qxF -- "$(identifying_flag "$1")" || return 1
   echo "$pid"
 }
 

@@ -26,7 +26,7 @@ is_open() {
 addresses_of() {
   local i=${1#n}
   case $1 in
-    balancer) echo "$front_door $admin $admin_grpc" ;;
+    balancer) echo "$balancer_address $admin $admin_grpc" ;;
     *) echo "$(client_address "$i") $(peer_address "$i") $(metrics_address "$i")" ;;
   esac
 }
@@ -84,7 +84,7 @@ start_node() {
 start_balancer() {
   # The policy is in a file so that it can be edited and read again on SIGHUP.
   [ -e "$state/balancer.json" ] || echo '{ "policy": "round_robin" }' > "$state/balancer.json"
-  start balancer "$bin/synod-balancer" "--listen=$front_door" "--backends=$backends" \
+  start balancer "$bin/synod-balancer" "--listen=$balancer_address" "--backends=$backends" \
     "--admin-listen=$admin" "--admin-grpc-listen=$admin_grpc" \
     "--config-file=$state/balancer.json" "${balancer_tls[@]}"
 }
@@ -119,26 +119,26 @@ await() {
 }
 
 client() {
-  ETCDCTL_ENDPOINTS=$scheme://$front_door etcdctl "$@"
+  ETCDCTL_ENDPOINTS=$scheme://$balancer_address etcdctl "$@"
 }
 
 write_and_read_one_key() {
   local value read
   value="written $(date -u +%Y-%m-%dT%H:%M:%SZ) by up.sh"
   client put synod/hello "$value" > /dev/null ||
-    fail "the cluster runs but a write through $front_door fails; see $state/*.log"
+    fail "the cluster runs but a write through $balancer_address fails; see $state/*.log"
   read=$(client get synod/hello --print-value-only) ||
-    fail "the cluster runs but a read through $front_door fails; see $state/*.log"
+    fail "the cluster runs but a read through $balancer_address fails; see $state/*.log"
   [ "$read" = "$value" ] || fail "wrote '$value', read '$read'; see $state/*.log"
-  echo "wrote and read the key synod/hello through $front_door"
+  echo "wrote and read the key synod/hello through $balancer_address"
 }
 
-explain() {
+print_summary() {
   local i leader
   leader=$(sed -n 's/.*leader changed leader=\(n[0-9]\).*/\1/p' "$state/balancer.log" | tail -n 1)
   echo
   echo "Synod is up."
-  printf '  %-10s %-16s etcd v3 API, the front door\n' balancer "$front_door"
+  printf '  %-10s %-16s etcd v3 API, the front door\n' balancer "$balancer_address"
   printf '  %-10s %-16s status page: %s://%s/\n' "" "$admin" "$scheme" "$admin"
   printf '  %-10s %-16s admin, gRPC\n' "" "$admin_grpc"
   for ((i = 1; i <= nodes; i++)); do
@@ -149,10 +149,10 @@ explain() {
   echo
   echo "Try next:"
   if [ "$scheme" = https ]; then
-    echo "  export ETCDCTL_CACERT=${tls#"$PWD"/}/ca.crt ETCDCTL_ENDPOINTS=https://$front_door"
+    echo "  export ETCDCTL_CACERT=${tls#"$PWD"/}/ca.crt ETCDCTL_ENDPOINTS=https://$balancer_address"
     authority=" --cacert=${tls#"$PWD"/}/ca.crt"
   elif [ "$port" != 2379 ]; then
-    echo "  export ETCDCTL_ENDPOINTS=$front_door"
+    echo "  export ETCDCTL_ENDPOINTS=$balancer_address"
   fi
   cat << TRY
   etcdctl put greeting hello && etcdctl get greeting
@@ -210,4 +210,4 @@ start_balancer
 for ((i = 1; i <= nodes; i++)); do await "n$i" "$scheme://$(metrics_address "$i")/readyz"; done
 await balancer "$scheme://$admin/readyz"
 write_and_read_one_key
-explain
+print_summary

@@ -40,7 +40,7 @@ bool IsQuorumUnavailable(group::Failure failure) {
 }
 
 AdmittedCall::AdmittedCall(const LoopEnvironment& environment, Method method,
-                           const GrpcStart& start)
+                           const GrpcCallArgs& start)
     : GrpcCall(start),
       loop_environment_(environment),
       etcd_method_(method),
@@ -59,9 +59,9 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read) {
   if (!server.startup.is_open()) return AdmitWhileStarting(read);
   if (IsPublic(etcd_method_)) return Accept(/*anonymous=*/true);
   const std::shared_ptr<const kv::ReadView> view = server.backend->View();
-  if (!view->rights().enabled()) return Accept(/*anonymous=*/false);
+  if (!view->auth().enabled()) return Accept(/*anonymous=*/false);
 
-  absl::StatusOr<kv::Asker> principal = Authenticate(view->rights());
+  absl::StatusOr<kv::Principal> principal = Authenticate(view->auth());
   if (principal.ok()) {
     principal_ = *std::move(principal);
     ClientId user = client();
@@ -71,8 +71,8 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read) {
   }
   if (!read.has_value()) return RetryAfterRead(server.options.request_timeout);
   if (!RequiresUser(etcd_method_)) return Accept(/*anonymous=*/true);
-  const bool final_verdict = *read == group::Failure::kNone || IsQuorumUnavailable(*read);
-  if (final_verdict) return Reject(principal.status());
+  const bool is_definitive = *read == group::Failure::kNone || IsQuorumUnavailable(*read);
+  if (is_definitive) return Reject(principal.status());
   if (*read != group::Failure::kTimeoutNotApplied) return Reject(ToStatus(*read));
   // A caller without valid credentials must not be able to count a timeout against this member.
   Reject(
@@ -117,30 +117,33 @@ void AdmittedCall::Accept(bool anonymous) {
   OnAdmitted();
 }
 
-void AdmittedCall::CheckCredentials(const kv::Rights& rights) {
+void AdmittedCall::CheckCredentials(const kv::AuthStore& auth_store) {
   if (!principal_.user.empty()) {
-    if (!IsCurrent(principal_, rights)) GiveUp(ToStatus(errors::kInvalidAuthToken));
+    if (!IsCurrent(principal_, auth_store)) AbortWithStatus(ToStatus(errors::kInvalidAuthToken));
   } else if (RequiresUser(etcd_method_)) {  // Authentication was enabled after admission.
-    if (const auto principal = Authenticate(rights); !principal.ok()) GiveUp(principal.status());
+    if (const auto principal = Authenticate(auth_store); !principal.ok())
+      AbortWithStatus(principal.status());
   }
 }
 
-absl::StatusOr<kv::Asker> AdmittedCall::Identify(const kv::Rights& rights) const {
-  if (IsCurrent(principal_, rights)) return principal_;
-  return FindAsker(credentials(), *loop_environment_.server.tokens, rights);
+absl::StatusOr<kv::Principal> AdmittedCall::Identify(const kv::AuthStore& auth_store) const {
+  if (IsCurrent(principal_, auth_store)) return principal_;
+  return ResolvePrincipal(credentials(), *loop_environment_.server.tokens, auth_store);
 }
 
-absl::StatusOr<kv::Asker> AdmittedCall::Authenticate(const kv::Rights& rights) const {
-  absl::StatusOr<kv::Asker> principal = Identify(rights);
+absl::StatusOr<kv::Principal> AdmittedCall::Authenticate(const kv::AuthStore& auth_store) const {
+  absl::StatusOr<kv::Principal> principal = Identify(auth_store);
   if (principal.ok() && principal->user.empty()) return ToStatus(kv::Error::kUserEmpty);
   return principal;
 }
 
-absl::Status AdmittedCall::Authorize(const kv::Access& access, const kv::ReadView& view,
-                                     kv::GiveUp give_up) const {
-  if (!view.rights().enabled() || access.to == kv::Access::To::kEverybody) return absl::OkStatus();
-  const absl::StatusOr<kv::Asker> principal = Identify(view.rights());
-  return principal.ok() ? ToStatus(view.Check(*principal, access, give_up)) : principal.status();
+absl::Status AdmittedCall::Authorize(const kv::RequiredAccess& access, const kv::ReadView& view,
+                                     kv::IsCancelled is_cancelled) const {
+  if (!view.auth().enabled() || access.level == kv::RequiredAccess::Level::kPublic)
+    return absl::OkStatus();
+  const absl::StatusOr<kv::Principal> principal = Identify(view.auth());
+  return principal.ok() ? ToStatus(view.Authorize(*principal, access, is_cancelled))
+                        : principal.status();
 }
 
 }  // namespace synod::api

@@ -35,7 +35,7 @@ bool IsQuorumUnavailable(group::Failure failure);
 class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
  public:
   // `environment` outlives the call.
-  AdmittedCall(const LoopEnvironment& environment, etcd::Method method, const GrpcStart& start);
+  AdmittedCall(const LoopEnvironment& environment, etcd::Method method, const GrpcCallArgs& start);
   ~AdmittedCall() override;
 
   Credentials credentials() const {
@@ -49,19 +49,19 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   // Runs before the first message, unless the call is rejected or cancelled first.
   virtual void OnAdmitted() {}
   // Ends a call that was not admitted. By default this responds and then runs OnCancel().
-  virtual void Reject(const absl::Status& status) { GiveUp(status); }
+  virtual void Reject(const absl::Status& status) { AbortWithStatus(status); }
 
   // Returns the caller according to `rights`; errors are those of FindAsker(). A call outlives the
   // expiry of the token that it was admitted with.
-  absl::StatusOr<kv::Asker> Identify(const kv::Rights& rights) const;
+  absl::StatusOr<kv::Principal> Identify(const kv::AuthStore& auth_store) const;
 
   // Returns OK if `view` grants `access` to the caller, and Cancelled if `give_up` returned true.
-  absl::Status Authorize(const kv::Access& access, const kv::ReadView& view,
-                         kv::GiveUp give_up) const;
+  absl::Status Authorize(const kv::RequiredAccess& access, const kv::ReadView& view,
+                         kv::IsCancelled is_cancelled) const;
 
  private:
   void OnStart() final;
-  void CheckCredentials(const kv::Rights& rights) final;
+  void CheckCredentials(const kv::AuthStore& auth_store) final;
 
   // `read` is the result of the linearizable read that this call waited for, if it did.
   void TryAdmit(std::optional<group::Failure> read);
@@ -71,12 +71,12 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   void RetryAfterRead(absl::Duration max_wait);
   void Accept(bool anonymous);
   // Like Identify(), but a caller without credentials is an error.
-  absl::StatusOr<kv::Asker> Authenticate(const kv::Rights& rights) const;
+  absl::StatusOr<kv::Principal> Authenticate(const kv::AuthStore& auth_store) const;
 
   const LoopEnvironment& loop_environment_;
   const etcd::Method etcd_method_;
   const std::string certificate_name_;
-  kv::Asker principal_;                     // Empty unless admission authenticated the caller.
+  kv::Principal principal_;                 // Empty unless admission authenticated the caller.
   std::optional<MemoryShare> stream_slot_;  // Held by long-lived calls only.
   bool anonymous_ = false;
 };

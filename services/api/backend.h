@@ -80,8 +80,8 @@ class Backend {
   virtual void AwaitReadable(absl::Duration deadline, group::ReadableDone done) = 0;
 
   // Asks the leader about a lease, or has it renewed. `done` runs not later than `deadline`.
-  virtual void AskAboutLease(const group::LeaseQuestion& question, absl::Duration deadline,
-                             group::LeaseDone done) = 0;
+  virtual void QueryLease(const group::LeaseQuery& query, absl::Duration deadline,
+                          group::LeaseDone done) = 0;
 
   // Changes the members, through the leader if need be; `done` runs when the change has been
   // applied there, was refused, or not later than `deadline` with a failure. Precondition: peer
@@ -97,7 +97,8 @@ class Backend {
 
   // What an alarm that this replica knows of has against the command, or that nobody says who asks
   // (StateMachine::Refuses); kNone when nothing.
-  virtual kv::Error Refuses(const kv::Request& request, const kv::CommandHeader& header) const = 0;
+  virtual kv::Error CheckAdmission(const kv::Request& request,
+                                   const kv::CommandHeader& header) const = 0;
 
   // Gives back to the disk what erased data still takes of this member's database. That may take
   // minutes; Cancelled soon after `*cancel` turns true. FailedPrecondition while another one is

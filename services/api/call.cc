@@ -20,20 +20,20 @@ namespace {
 constexpr size_t kMaxQueuedReads = 16'384;
 constexpr size_t kMaxQueuedLargeReads = 1'024;
 // Of the whole store, one after the other.
-constexpr size_t kMaxQueuedWholeReads = 16;
+constexpr size_t kMaxQueuedFullScans = 16;
 constexpr size_t kMaxQueuedPasswords = 1'024;
 
 // Of all calls together: a request until it is answered, an answer until the client has it.
-constexpr size_t kRequestBytes = 128 << 20;
-constexpr size_t kAnswerBytes = 192 << 20;
-constexpr size_t kAnswerBytesOfAClient = 32 << 20;
+constexpr size_t kRequestBudgetBytes = 128 << 20;
+constexpr size_t kResponseBudgetBytes = 192 << 20;
+constexpr size_t kResponseBytesPerClient = 32 << 20;
 
 // One connection may have two backups at a time, and one principal three.
 constexpr size_t kMaxBackups = 4;
 constexpr FairShare::Reserves kBackupReserves = {1, 2, 2, 2};
 
 // The part of a client's deadline, and its most, that is left for our answer to travel.
-constexpr int kMarginPart = 10;
+constexpr int kMarginDivisor = 10;
 constexpr absl::Duration kMaxMargin = absl::Milliseconds(250);
 
 // A timeout is the client's fault if its deadline leaves less time than this. Otherwise a client
@@ -42,39 +42,39 @@ constexpr absl::Duration kMinFairTimeout = absl::Milliseconds(800);
 
 // A read holds one of few threads, and the files of a state that a snapshot may have replaced. One
 // of the whole store has a thread of its own and takes as long as its client waits.
-constexpr absl::Duration kLongestRead = absl::Seconds(60);
-constexpr size_t kSmallAnswerBytes = 4 << 20;
-constexpr size_t kLargeAnswerBytes = 128 << 20;
+constexpr absl::Duration kMaxReadDuration = absl::Seconds(60);
+constexpr size_t kMaxSmallResponseBytes = 4 << 20;
+constexpr size_t kMaxLargeResponseBytes = 128 << 20;
 
 // Room for two UUIDs. Every write may carry one, and replicas will have to remember it.
 constexpr size_t kMaxRequestIdBytes = 80;
 
 // How long the client of a call that arrives now waits for the answer to leave.
-absl::Duration Patience(absl::Duration timeout) {
-  return timeout - std::min(timeout / kMarginPart, kMaxMargin);
+absl::Duration TimeoutWithMargin(absl::Duration timeout) {
+  return timeout - std::min(timeout / kMarginDivisor, kMaxMargin);
 }
 
 }  // namespace
 
-CallEnvironment::CallEnvironment(ClientServerOptions given_options, Backend* given_backend)
-    : backend(given_backend),
-      options(std::move(given_options)),
-      requests(kRequestBytes),
-      answers(kAnswerBytes),
+CallEnvironment::CallEnvironment(ClientServerOptions server_options, Backend* node_backend)
+    : backend(node_backend),
+      options(std::move(server_options)),
+      requests(kRequestBudgetBytes),
+      responses(kResponseBudgetBytes),
       streams(options.max_long_lived_calls),
       anonymous_streams(options.max_long_lived_calls / 8),
       backups(kMaxBackups, kBackupReserves),
-      large_reads({.share_bytes = kAnswerBytesOfAClient,
-                   .reads_of_a_client = kMaxQueuedLargeReads,
+      large_reads({.share_bytes = kResponseBytesPerClient,
+                   .reads_per_client = kMaxQueuedLargeReads,
                    .reads = kMaxQueuedReads},
-                  &answers),
+                  &responses),
       range_reads(options.read_threads, kMaxQueuedReads),
-      whole_reads(1, kMaxQueuedWholeReads),
+      full_scans(1, kMaxQueuedFullScans),
       writes(backend),
       passwords(options.password_threads, kMaxQueuedPasswords),
       tokens(options.tokens != nullptr
                  ? options.tokens
-                 : std::make_shared<const Tokens>(nullptr, kDefaultTokenTtl, &clock)) {
+                 : std::make_shared<const TokenProvider>(nullptr, kDefaultTokenTtl, &clock)) {
   const NodeStatus status = backend->Status();
   cluster = status.cluster;
   self = status.self;
@@ -82,26 +82,26 @@ CallEnvironment::CallEnvironment(ClientServerOptions given_options, Backend* giv
 }
 
 // What another program passes on is not the doing of the one that its certificate names.
-std::string CallEnvironment::CertificateName(const GrpcStart& start) const {
-  if (!options.certificates_name_users) return "";
+std::string CallEnvironment::CertificateName(const GrpcCallArgs& start) const {
+  if (!options.cert_common_name_auth) return "";
   for (const char* forwarder : {etcd::kForwardedKey, "grpcgateway-accept"}) {
     if (start.headers.Get(forwarder).data() != nullptr) return "";
   }
   return (start.session != nullptr ? start.session : &start.connection->session())->PeerName();
 }
 
-Call::Call(const LoopEnvironment& environment, Method method, const GrpcStart& start)
+Call::Call(const LoopEnvironment& environment, Method method, const GrpcCallArgs& start)
     : AdmittedCall(environment, method, start),
       environment_(environment.server),
       gate_(environment.gate),
       method_(method),
       started_(environment_.backend->Now()) {
-  client_deadline_ = started_ + Patience(timeout());
+  client_deadline_ = started_ + TimeoutWithMargin(timeout());
   if (options().observer != nullptr) options().observer->Started(method_);
 }
 
 Call::~Call() {
-  ReleaseAnswer();
+  ReleaseResponseMemory();
 }
 
 void Call::OnMessage(absl::string_view bytes) {
@@ -112,30 +112,30 @@ void Call::OnMessage(absl::string_view bytes) {
 }
 
 void Call::OnHalfClose() {
-  BeginAnew();
+  ResetDeadline();
   if (!parsed_) return Fail(absl::InvalidArgumentError("synod: the request cannot be parsed"));
   begun_ = true;
   Begin();
 }
 
-void Call::BeginAnew() {
+void Call::ResetDeadline() {
   started_ = backend().Now();
   deadline_ = std::min(client_deadline_, started_ + options().request_timeout);
   read_kind_ = ReadKind::kNone;
 }
 
-void Call::OutliveClient() {
+void Call::DetachFromClient() {
   client_deadline_ = absl::InfiniteDuration();
   header_.member = environment_.self;
-  BeginAnew();
+  ResetDeadline();
 }
 
 void Call::OnCancel() {
-  const bool working = begun_ && !std::exchange(sending_part_, false);
-  working ? OnAbandon() : Fail(ToStatus(kv::Error::kGivenUp));
+  const bool working = begun_ && !std::exchange(sending_chunk_, false);
+  working ? OnAbandon() : Fail(ToStatus(kv::Error::kCancelled));
 }
 
-absl::Status Call::Admit() {
+absl::Status Call::ParseMetadata() {
   if (!IsUtf8(Metadata(etcd::kClientApiVersionKey))) {
     return ToStatus(errors::kInvalidClientApiVersion);
   }
@@ -167,69 +167,69 @@ absl::Status Call::Admit() {
 void Call::BeginRead(bool linearizable, ReadKind kind) {
   read_kind_ = kind;
   if (!linearizable && (min_revision_ == 0 || backend().View()->revision() >= min_revision_)) {
-    return kind == ReadKind::kPoint ? ReadNewest() : PostRead();
+    return kind == ReadKind::kPoint ? ReadLatest() : PostRead();
   }
   caught_up_ = true;
   gate_.Await(client(), Deadline(), [this](group::Failure failure) {
-    if (failure != group::Failure::kNone) return Fail(Explain(failure));
-    read_kind_ == ReadKind::kPoint ? ReadNewest() : PostRead();
+    if (failure != group::Failure::kNone) return Fail(FailureToStatus(failure));
+    read_kind_ == ReadKind::kPoint ? ReadLatest() : PostRead();
   });
 }
 
 // Only so many of them run at once, of all clients together.
 void Call::PostRead() {
-  const auto read = [this] { ReadNewest(); };
+  const auto read = [this] { ReadLatest(); };
   const bool posted = read_kind_ == ReadKind::kLarge ? environment_.large_reads.Post(client(), read)
-                      : read_kind_ == ReadKind::kWhole
-                          ? environment_.whole_reads.Post(client(), read)
+                      : read_kind_ == ReadKind::kFullScan
+                          ? environment_.full_scans.Post(client(), read)
                           : environment_.range_reads.Post(client(), read);
-  if (!posted) Fail(Explain(group::Failure::kOverloaded));
+  if (!posted) Fail(FailureToStatus(group::Failure::kOverloaded));
 }
 
-bool Call::KeepAnswer(size_t bytes) {
-  if (bytes < kCountedAnswerBytes) return true;
-  if (small_read() && !environment_.large_reads.HasRoom(client())) return false;
-  if (read_kind_ != ReadKind::kLarge) return answer_memory_.Resize(bytes);
-  return answer_memory_.Await(bytes, [this] { return Abandoned(); });
+bool Call::ReserveResponseMemory(size_t bytes) {
+  if (bytes < kCountedResponseBytes) return true;
+  if (small_read() && !environment_.large_reads.HasCapacity(client())) return false;
+  if (read_kind_ != ReadKind::kLarge) return response_memory_.Resize(bytes);
+  return response_memory_.Await(bytes, [this] { return IsAbandoned(); });
 }
 
-void Call::ReleaseAnswer() {
-  if (answer_memory_.taken() == 0) return;
-  answer_memory_.Resize(0);
+void Call::ReleaseResponseMemory() {
+  if (response_memory_.taken() == 0) return;
+  response_memory_.Resize(0);
   environment_.large_reads.OnReleased(client());
 }
 
-void Call::SendPart(std::string messages) {
+void Call::SendChunk(std::string messages) {
   PostToLoop([this, messages = std::move(messages)]() mutable {
-    if (cancelled()) return Fail(ToStatus(kv::Error::kGivenUp));
-    sending_part_ = true;
+    if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
+    sending_chunk_ = true;
     Send(std::move(messages));
   });
 }
 
 void Call::OnAllSent() {
-  if (!std::exchange(sending_part_, false)) return;
-  ReleaseAnswer();
-  BeginAnew();
-  OnPartSent();
+  if (!std::exchange(sending_chunk_, false)) return;
+  ReleaseResponseMemory();
+  ResetDeadline();
+  OnChunkSent();
 }
 
-void Call::OnPartSent() {
+void Call::OnChunkSent() {
   SYNOD_CHECK(false) << MethodName(method_);
 }
 
-void Call::LoseAnswer() {
-  if (read_kind_ == ReadKind::kNone) return Fail(ToStatus(kv::Error::kAnswerDropped));
-  FailRead(kv::Error::kGivenUp);
+void Call::OnResponseDropped() {
+  if (read_kind_ == ReadKind::kNone) return Fail(ToStatus(kv::Error::kResponseDropped));
+  FailRead(kv::Error::kCancelled);
 }
 
-void Call::ReadNewest() {
-  if (Abandoned()) {
+void Call::ReadLatest() {
+  if (IsAbandoned()) {
     // A large read has waited for its turn in vain, which is no sign of a sick node.
-    if (read_kind_ == ReadKind::kLarge) return Fail(Explain(group::Failure::kOverloaded));
-    return FailRead(kv::Error::kGivenUp);
+    if (read_kind_ == ReadKind::kLarge) return Fail(FailureToStatus(group::Failure::kOverloaded));
+    return FailRead(kv::Error::kCancelled);
   }
-  read_began_ = backend().Now();
+  read_started_ = backend().Now();
   const std::shared_ptr<const kv::ReadView> view = backend().View();
   if (view->revision() < min_revision_) {
     const absl::Status too_new = absl::UnavailableError(
@@ -237,19 +237,20 @@ void Call::ReadNewest() {
                      " is ahead of this member's revision ", view->revision()));
     return Fail(etcd::WithOutcome(too_new, etcd::Reason::kRejected, etcd::Execution::kNotExecuted));
   }
-  if (MayRead(*view)) Read(*view);
+  if (AuthorizeRead(*view)) Read(*view);
 }
 
-bool Call::MayRead(const kv::ReadView& view) {
-  if (!view.rights().enabled()) return true;
-  const absl::Status refusal = Authorize(Needs(), view, [this] { return GivenUp(); });
-  if (refusal.ok()) return true;
-  if (absl::IsCancelled(refusal)) {
-    FailRead(kv::Error::kGivenUp);
+bool Call::AuthorizeRead(const kv::ReadView& view) {
+  if (!view.auth().enabled()) return true;
+  const absl::Status rejection =
+      Authorize(RequiredAccess(), view, [this] { return IsReadCancelled(); });
+  if (rejection.ok()) return true;
+  if (absl::IsCancelled(rejection)) {
+    FailRead(kv::Error::kCancelled);
   } else if (caught_up_) {
-    Fail(refusal);
+    Fail(rejection);
   } else {
-    PostToLoop([this, denial = refusal] { RecheckAfterRead(denial); });
+    PostToLoop([this, denial = rejection] { RecheckAfterRead(denial); });
   }
   return false;
 }
@@ -258,46 +259,46 @@ void Call::RecheckAfterRead(const absl::Status& denial) {
   caught_up_ = true;
   gate_.Await(client(), Deadline(), [this, denial](group::Failure failure) {
     if (IsQuorumUnavailable(failure)) return Fail(denial);
-    if (failure != group::Failure::kNone) return Fail(Explain(failure));
-    read_kind_ == ReadKind::kPoint ? ReadNewest() : PostRead();
+    if (failure != group::Failure::kNone) return Fail(FailureToStatus(failure));
+    read_kind_ == ReadKind::kPoint ? ReadLatest() : PostRead();
   });
 }
 
-void Call::HashInTurn(const ClientId& share, std::function<void()> work) {
+void Call::SchedulePasswordHash(const ClientId& share, std::function<void()> work) {
   // One who has gone must not keep the others waiting.
   const bool posted = environment_.passwords.Post(share, [this, work = std::move(work)] {
-    if (cancelled()) return Fail(ToStatus(kv::Error::kGivenUp));
-    if (backend().Now() >= deadline_) return Fail(Explain(group::Failure::kTimeout));
+    if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
+    if (backend().Now() >= deadline_) return Fail(FailureToStatus(group::Failure::kTimeout));
     work();
   });
-  if (!posted) Fail(Explain(group::Failure::kOverloaded));
+  if (!posted) Fail(FailureToStatus(group::Failure::kOverloaded));
 }
 
-size_t Call::answer_bytes() const {
-  return small_read() ? kSmallAnswerBytes : kLargeAnswerBytes;
+size_t Call::max_response_bytes() const {
+  return small_read() ? kMaxSmallResponseBytes : kMaxLargeResponseBytes;
 }
 
-bool Call::GivenUp() const {
-  return Abandoned() ||
-         (small_read() && environment_.backend->Now() - read_began_ > options().longest_small_read);
+bool Call::IsReadCancelled() const {
+  return IsAbandoned() || (small_read() && environment_.backend->Now() - read_started_ >
+                                               options().max_small_read_duration);
 }
 
-bool Call::Abandoned() const {
-  const bool whole = read_kind_ == ReadKind::kWhole;
-  const absl::Duration until =
-      whole ? client_deadline_ : std::min(client_deadline_, started_ + kLongestRead);
-  return cancelled() || environment_.backend->Now() >= until;
+bool Call::IsAbandoned() const {
+  const bool full_scan = read_kind_ == ReadKind::kFullScan;
+  const absl::Duration read_deadline =
+      full_scan ? client_deadline_ : std::min(client_deadline_, started_ + kMaxReadDuration);
+  return cancelled() || environment_.backend->Now() >= read_deadline;
 }
 
 void Call::FailRead(kv::Error error) {
-  const bool needs_more = error == kv::Error::kAnswerTooLarge || error == kv::Error::kGivenUp;
-  if (small_read() && needs_more && !Abandoned()) {
+  const bool needs_more = error == kv::Error::kResponseTooLarge || error == kv::Error::kCancelled;
+  if (small_read() && needs_more && !IsAbandoned()) {
     read_kind_ = ReadKind::kLarge;
     return PostRead();
   }
-  if (error == kv::Error::kAnswerTooLarge) return Fail(AnswerTooLarge(kLargeAnswerBytes));
-  const bool late = error == kv::Error::kGivenUp && !cancelled();
-  Fail(late ? Explain(group::Failure::kTimeout) : ToStatus(error));
+  if (error == kv::Error::kResponseTooLarge) return Fail(ResponseTooLarge(kMaxLargeResponseBytes));
+  const bool timed_out = error == kv::Error::kCancelled && !cancelled();
+  Fail(timed_out ? FailureToStatus(group::Failure::kTimeout) : ToStatus(error));
 }
 
 void Call::Read(const kv::ReadView&) {
@@ -315,10 +316,10 @@ void FillHeader(const CallEnvironment& environment, kv::Revision revision,
 void Call::Complete(kv::Revision revision) {
   HeaderList trailers;
   trailers.Add(etcd::kRevisionKey, absl::StrCat(revision), /*never_index=*/true);
-  Answer(absl::OkStatus(), TakeResponse(), std::move(trailers));
+  SendResponse(absl::OkStatus(), TakeResponse(), std::move(trailers));
 }
 
-void Call::Answer(const absl::Status& status, std::string message, HeaderList trailers) {
+void Call::SendResponse(const absl::Status& status, std::string message, HeaderList trailers) {
   trailers.Add(etcd::kMemberKey, environment_.name);
   if (options().observer != nullptr) {
     options().observer->Finished(method_, status, backend().Now() - started_);
@@ -329,11 +330,11 @@ void Call::Answer(const absl::Status& status, std::string message, HeaderList tr
          std::move(trailers), std::move(message));
 }
 
-absl::Status Call::Explain(group::Failure failure) const {
-  const bool cut_off =
+absl::Status Call::FailureToStatus(group::Failure failure) const {
+  const bool isolated =
       failure == group::Failure::kTimeout &&
       environment_.backend->Status().quorum_contact_age > environment_.options.quorum_contact_limit;
-  if (cut_off) {
+  if (isolated) {
     return etcd::WithOutcome(ToStatus(errors::kTimeoutDueToConnectionLost), etcd::Reason::kIsolated,
                              etcd::Execution::kUnknown);
   }

@@ -45,10 +45,10 @@ namespace synod::api {
 // What the calls of one server share; outlives them.
 struct CallEnvironment {
   // The backend outlives it.
-  CallEnvironment(ClientServerOptions given_options, Backend* given_backend);
+  CallEnvironment(ClientServerOptions server_options, Backend* node_backend);
 
   // The client's name by its certificate, when such names count.
-  std::string CertificateName(const GrpcStart& start) const;
+  std::string CertificateName(const GrpcCallArgs& start) const;
 
   Backend* const backend;
   const ClientServerOptions options;
@@ -62,18 +62,18 @@ struct CallEnvironment {
 
   // Each may use those before it.
   MemoryBudget requests;
-  MemoryBudget answers;
-  MemoryBudget streams;  // One unit for each long-lived call.
+  MemoryBudget responses;
+  MemoryBudget streams;            // One unit for each long-lived call.
   MemoryBudget anonymous_streams;  // Replaces `streams` for callers that failed to authenticate.
-  MemoryBudget backups;  // One unit for each backup that is being made or sent.
+  MemoryBudget backups;            // One unit for each backup that is being made or sent.
   LargeReads large_reads;
   FairPool range_reads;
-  FairPool whole_reads;  // of the whole store
+  FairPool full_scans;  // of the whole store
   WriteScheduler writes;
   FairPool passwords;
 
   const SystemClock clock;
-  const std::shared_ptr<const Tokens> tokens;
+  const std::shared_ptr<const TokenProvider> tokens;
 };
 
 // What every response of etcd's begins with.
@@ -92,7 +92,7 @@ struct LoopEnvironment {
 
 class Call : public AdmittedCall {
  public:
-  Call(const LoopEnvironment& environment, Method method, const GrpcStart& start);
+  Call(const LoopEnvironment& environment, Method method, const GrpcCallArgs& start);
   ~Call() override;
 
  protected:
@@ -110,11 +110,11 @@ class Call : public AdmittedCall {
   //   hasleader: true       refuse at once when no leader is known
   //   synod-min-revision    see BeginRead
   //   synod-request-id      the client's name for a write, which goes into the log with it
-  absl::Status Admit();
+  absl::Status ParseMetadata();
 
   // kWhole: of the whole store, one at a time. kLarge: what a point or a range turns into when its
   // answer is large, when there is no memory for it yet, or when it takes long.
-  enum class ReadKind : uint8_t { kNone, kPoint, kRange, kLarge, kWhole };
+  enum class ReadKind : uint8_t { kNone, kPoint, kRange, kLarge, kFullScan };
 
   // Runs Read with a view: the newest one, or, when `linearizable`, one that shows every write
   // acknowledged before now. Waits likewise when the view is older than the client's
@@ -126,42 +126,44 @@ class Call : public AdmittedCall {
   void BeginRead(bool linearizable, ReadKind kind = ReadKind::kPoint);
   virtual void Read(const kv::ReadView& view);
   // What the client needs for Read; a call that does not say it is the administrator's.
-  virtual kv::Access Needs() const { return kv::AccessOf(kv::Administer()); }
+  virtual kv::RequiredAccess RequiredAccess() const {
+    return kv::RequiredAccessFor(kv::AdminAction());
+  }
 
   // Whether the client still has what it needs. If not, the call is completed, or begins again with
   // a newer view. For those who go on without Read.
-  bool MayRead(const kv::ReadView& view);
+  bool AuthorizeRead(const kv::ReadView& view);
 
   // How large an answer Read may build, and whether it must end: it asks while it walks.
-  size_t answer_bytes() const;
-  bool GivenUp() const;
+  size_t max_response_bytes() const;
+  bool IsReadCancelled() const;
 
   // Completes the call with the error of a read, or reads again as kLarge.
   void FailRead(kv::Error error);
 
   // Takes memory for an answer until the client has it; a large read waits for that. When there is
   // none, let go of the answer and call LoseAnswer.
-  bool KeepAnswer(size_t bytes);
-  void LoseAnswer();
+  bool ReserveResponseMemory(size_t bytes);
+  void OnResponseDropped();
 
   // Sends a part of the answer, of framed messages, for which KeepAnswer was called. When the
   // client has taken it the memory is given back, and OnPartSent runs on the event loop; or Fail,
   // when the client has gone away.
-  void SendPart(std::string messages);
-  virtual void OnPartSent();
+  void SendChunk(std::string messages);
+  virtual void OnChunkSent();
 
   // Runs work that takes a password's time, or completes the call when too much of it waits. Tokens
   // are the server's.
-  void HashInTurn(const ClientId& share, std::function<void()> work);
-  const Tokens& tokens() const { return *environment_.tokens; }
+  void SchedulePasswordHash(const ClientId& share, std::function<void()> work);
+  const TokenProvider& tokens() const { return *environment_.tokens; }
 
   // Runs Written once the request is applied here, or completes the call with the reason why not. A
   // request that an alarm blocks is rejected without being proposed. A request may have
   // to wait for its client's turn (write_scheduler.h).
   void Propose(kv::Request request);
-  virtual void Written(kv::Result result);
+  virtual void OnApplied(kv::Result result);
   // Proposes without a look at the alarms: from any thread, for one who has passed them before.
-  void ProposeInTurn(kv::Request request);
+  void ScheduleProposal(kv::Request request);
 
   // When the node must have answered: after the server's timeout, or before the client loses
   // patience.
@@ -169,13 +171,13 @@ class Call : public AdmittedCall {
 
   // What the call has waited for others does not count: the node's own work has its whole time
   // again.
-  void BeginAnew();
+  void ResetDeadline();
   // Like BeginAnew(), for cleanup after the client. Its deadline and its permissions, which may
   // have been revoked, no longer apply.
-  void OutliveClient();
+  void DetachFromClient();
 
   // What the client is told.
-  absl::Status Explain(group::Failure failure) const;
+  absl::Status FailureToStatus(group::Failure failure) const;
 
   void FillHeader(kv::Revision revision, etcdserverpb::ResponseHeader* header) const {
     api::FillHeader(environment_, revision, header);
@@ -183,37 +185,37 @@ class Call : public AdmittedCall {
 
   // Answer the client; the call must not be touched afterwards.
   void Complete(kv::Revision revision);
-  virtual void Fail(const absl::Status& status) { Answer(status, std::string()); }
+  virtual void Fail(const absl::Status& status) { SendResponse(status, std::string()); }
 
  private:
   virtual google::protobuf::Message& request_message() = 0;
   // Framed; the response is empty afterwards.
   virtual std::string TakeResponse() = 0;
 
-  void OnAdmitted() final { answer_memory_.Reassign(client()); }
+  void OnAdmitted() final { response_memory_.Reassign(client()); }
   void Reject(const absl::Status& status) final { Fail(status); }
   void OnMessage(absl::string_view bytes) final;
   bool AwaitsWholeRequest() const final { return true; }
   void OnHalfClose() final;
   void OnCancel() final;
   void OnAllSent() final;
-  bool MayBeReadSlowly() const final { return answer_memory_.taken() == 0; }
-  void ReadNewest();
+  bool AllowsSlowReader() const final { return response_memory_.taken() == 0; }
+  void ReadLatest();
   // Authorizes again after a linearizable read. Without a quorum, the local denial stands.
   void RecheckAfterRead(const absl::Status& denial);
   // Why there is no use in proposing the request now. Finds out who asks when that matters.
-  absl::Status FindRefusal(const kv::Request& request);
+  absl::Status PrecheckWrite(const kv::Request& request);
   // Completes a write with a request ID under the NOSPACE alarm, without using the log: with its
   // stored result if it has executed, or else with the alarm's error. The view must be current.
   void ReplayWithoutSpace(kv::Request request);
   void ProposeNow(kv::Request request, group::ProposeDone done);
   void OnProposeOutcome(group::ProposeOutcome outcome);
-  void Answer(const absl::Status& status, std::string message, HeaderList trailers = {});
+  void SendResponse(const absl::Status& status, std::string message, HeaderList trailers = {});
   void PostRead();
-  void ReleaseAnswer();
+  void ReleaseResponseMemory();
   // Whether the client went away, or was to be answered by now. As in etcd the server's own timeout
   // does not count for a read that has begun: the node has done its part.
-  bool Abandoned() const;
+  bool IsAbandoned() const;
   // Of a point or a range.
   bool small_read() const {
     return read_kind_ == ReadKind::kPoint || read_kind_ == ReadKind::kRange;
@@ -227,11 +229,11 @@ class Call : public AdmittedCall {
   absl::Duration deadline_;
   ReadKind read_kind_ = ReadKind::kNone;
   bool caught_up_ = false;  // the view shows every write acknowledged before the call
-  absl::Duration read_began_;
+  absl::Duration read_started_;
   kv::Revision min_revision_ = 0;
   kv::CommandHeader header_;
-  MemoryShare answer_memory_{&environment_.answers, client()};
-  bool sending_part_ = false;
+  MemoryShare response_memory_{&environment_.responses, client()};
+  bool sending_chunk_ = false;
   bool has_written_ = false;  // A proposal of this call has been applied.
   bool parsed_ = false;
   bool begun_ = false;
@@ -247,11 +249,11 @@ class UnaryCall : public Base {
   // Answers with what has been put into the response, and a header.
   void Reply(kv::Revision revision) {
     this->FillHeader(revision, response_.mutable_header());
-    if (this->KeepAnswer(encoded_.size() + response_.ByteSizeLong())) {
+    if (this->ReserveResponseMemory(encoded_.size() + response_.ByteSizeLong())) {
       return this->Complete(revision);
     }
     DropResponse();
-    this->LoseAnswer();
+    this->OnResponseDropped();
   }
   // Clearing them would keep their memory.
   void DropResponse() {
@@ -274,10 +276,10 @@ class UnaryCall : public Base {
 };
 
 // Answers the method by calls of that type. The environment outlives them.
-template <class SomeCall>
+template <class CallType>
 void Serve(const LoopEnvironment& environment, Method method, GrpcMethods& methods) {
-  methods[etcd::InfoOf(method).path] = [&environment, method](const GrpcStart& start) {
-    return std::make_unique<SomeCall>(environment, method, start);
+  methods[etcd::InfoOf(method).path] = [&environment, method](const GrpcCallArgs& start) {
+    return std::make_unique<CallType>(environment, method, start);
   };
 }
 

@@ -25,7 +25,7 @@ namespace {
 
 // A request above the limit gets etcd's words as long as it is above it by no more than this;
 // beyond, it is refused unread (RESOURCE_EXHAUSTED), as in etcd.
-constexpr size_t kOversizeBytes = 512 << 10;
+constexpr size_t kGrpcOverheadBytes = 512 << 10;
 
 // Flow-control windows: what a client may send ahead. Nothing of it waits here but what is not yet
 // a whole message.
@@ -47,8 +47,8 @@ HttpServerOptions ServerOptions(const ClientServerOptions& options) {
   server.program = "synod-node";
   server.listen = options.listen;
   server.tls = options.tls;
-  server.pages = options.pages;
-  server.log = options.log;
+  server.endpoints = options.pages;
+  server.logger = options.log;
   server.allowed_hosts = options.allowed_hosts;
   server.threads = options.serving_threads;
   server.role = ListenerRole::kClients;
@@ -148,13 +148,13 @@ class GrpcClientServer final : public ClientServer {
       const NodeStatus status = environment_.backend->Status();
       const ClientServerOptions& limits = environment_.options;
       const absl::Duration now = environment_.backend->Now();
-      if (status.leader) led_at_ = now;
-      const bool keeps_up = status.quorum_contact_age <= limits.quorum_contact_limit &&
-                            status.stalled_for <= limits.stall_limit;
+      if (status.leader) leader_seen_at_ = now;
+      const bool responsive = status.quorum_contact_age <= limits.quorum_contact_limit &&
+                              status.stalled_for <= limits.stall_limit;
       environment_.startup.Probe(*environment_.backend, limits.request_timeout);
       const bool started = ready();
-      health_.SetServing(started && keeps_up && now - led_at_ <= limits.leader_gap);
-      watch_.Look(keeps_up && now - led_at_ <= limits.quorum_contact_limit);
+      health_.SetServing(started && responsive && now - leader_seen_at_ <= limits.leaderless_limit);
+      watch_.Poll(responsive && now - leader_seen_at_ <= limits.quorum_contact_limit);
       return std::min(started ? kHealthInterval : kStartupInterval, view_.Publish(changed));
     });
     return absl::OkStatus();
@@ -177,22 +177,23 @@ class GrpcClientServer final : public ClientServer {
   HealthService health_;
   ViewService view_;
   WatchService watch_;
-  GrpcServerLimits Limits(MemoryBudget* answers) {
-    return {.max_message_bytes = environment_.options.max_request_bytes + kOversizeBytes,
+  GrpcServerLimits Limits(MemoryBudget* responses) {
+    return {.max_message_bytes = environment_.options.max_request_bytes + kGrpcOverheadBytes,
             .max_decoding_overhead =
                 kDecodingBytesPerTxnOp * std::max<size_t>(environment_.options.max_txn_ops, 128),
             .requests = &environment_.requests,
-            .answers = answers,
+            .responses = responses,
             .no_memory = ToStatus(group::Failure::kOverloaded),
             .shut_down = ToStatus(group::Failure::kStopped)};
   }
 
-  const GrpcServerLimits limits_ = Limits(&environment_.answers);
+  const GrpcServerLimits limits_ = Limits(&environment_.responses);
   MemoryBudget json_{kJsonBytes};
   const GrpcServerLimits json_limits_ = Limits(&json_);
   JsonGateway gateway_{&json_limits_, environment_.options.allowed_origins};
   std::unique_ptr<HttpServer> server_;
-  absl::Duration led_at_ = -absl::InfiniteDuration();  // the feed's: when a leader was last known
+  absl::Duration leader_seen_at_ =
+      -absl::InfiniteDuration();  // the feed's: when a leader was last known
   std::optional<StatusFeed> feed_;
 };
 

@@ -23,15 +23,15 @@
 namespace synod::api {
 
 struct ClientServerOptions {
-  std::vector<std::string> listen;   // URLs, or host:port; port 0 picks a free one
-  std::shared_ptr<TlsContext> tls;   // for https:// among them
-  std::shared_ptr<HttpPages> pages;  // for HTTP/1.1 on the same ports
+  std::vector<std::string> listen;       // URLs, or host:port; port 0 picks a free one
+  std::shared_ptr<TlsContext> tls;       // for https:// among them
+  std::shared_ptr<HttpEndpoints> pages;  // for HTTP/1.1 on the same ports
   AllowedHosts allowed_hosts;
   AllowedOrigins allowed_origins;
   size_t max_request_bytes = 1'572'864;
   int max_txn_ops = 128;
-  int64_t min_lease_ttl = 2;                          // seconds; shorter ones are raised to it
-  uint32_t max_concurrent_streams = 1'000;            // per connection
+  int64_t min_lease_ttl = 2;                // seconds; shorter ones are raised to it
+  uint32_t max_concurrent_streams = 1'000;  // per connection
   size_t max_long_lived_calls = 128 << 10;  // Streams and lock waiters of all clients together.
   absl::Duration request_timeout = absl::Seconds(7);  // etcd: 5 s + 2 election timeouts
 
@@ -40,7 +40,7 @@ struct ClientServerOptions {
 
   // ... one that has known no leader for longer, since calls wait while one leader follows another,
   // ...
-  absl::Duration leader_gap = absl::Seconds(1);
+  absl::Duration leaderless_limit = absl::Seconds(1);
 
   // ... and one whose log or state machine has: its disk hangs, or is full, and what comes in
   // waits.
@@ -60,9 +60,9 @@ struct ClientServerOptions {
   } backups;
 
   // Who has signed in; null: simple tokens with their default TTL.
-  std::shared_ptr<const Tokens> tokens;
+  std::shared_ptr<const TokenProvider> tokens;
   // A client without a token is the user that the common name of its certificate says.
-  bool certificates_name_users = false;
+  bool cert_common_name_auth = false;
   int password_cost = kDefaultPasswordCost;
   // Threads for passwords, each of which takes some 50 ms.
   int password_threads = 1;
@@ -72,10 +72,10 @@ struct ClientServerOptions {
   // Threads for ranges.
   int read_threads = 2;
   // A range that takes longer makes room for others: it begins anew among the large reads.
-  absl::Duration longest_small_read = absl::Milliseconds(500);
+  absl::Duration max_small_read_duration = absl::Milliseconds(500);
 
   CallObserver* observer = nullptr;  // outlives the server
-  Log* log = nullptr;                // ditto; hears of clients that misbehave
+  Logger* log = nullptr;             // ditto; hears of clients that misbehave
 };
 
 class ClientServer {

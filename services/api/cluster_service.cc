@@ -31,7 +31,7 @@ class MemberListCall final : public UnaryCall<pb::MemberListRequest, pb::MemberL
   using UnaryCall::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = Admit(); !status.ok()) return Fail(status);
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     BeginRead(request_.linearizable());
   }
 
@@ -42,24 +42,26 @@ class MemberListCall final : public UnaryCall<pb::MemberListRequest, pb::MemberL
     FillHeader(kNoRevision, response_.mutable_header());
     Complete(view.revision());
   }
-  kv::Access Needs() const override { return kv::AccessOf(kv::ShowMembers()); }
+  kv::RequiredAccess RequiredAccess() const override {
+    return kv::RequiredAccessFor(kv::ShowMembers());
+  }
 };
 
 // What a request asks for; nothing when its URLs are none.
-std::optional<group::MemberChange> ChangeOf(const pb::MemberAddRequest& request) {
+std::optional<group::MemberChange> ToMemberChange(const pb::MemberAddRequest& request) {
   auto urls = NormalizePeerUrls({request.peerurls().begin(), request.peerurls().end()});
   if (!urls.ok()) return std::nullopt;
   return group::AddMember{*std::move(urls), request.islearner()};
 }
-std::optional<group::MemberChange> ChangeOf(const pb::MemberRemoveRequest& request) {
+std::optional<group::MemberChange> ToMemberChange(const pb::MemberRemoveRequest& request) {
   return group::RemoveMember{NodeId(request.id())};
 }
-std::optional<group::MemberChange> ChangeOf(const pb::MemberUpdateRequest& request) {
+std::optional<group::MemberChange> ToMemberChange(const pb::MemberUpdateRequest& request) {
   auto urls = NormalizePeerUrls({request.peerurls().begin(), request.peerurls().end()});
   if (!urls.ok()) return std::nullopt;
   return group::UpdateMember{NodeId(request.id()), *std::move(urls)};
 }
-std::optional<group::MemberChange> ChangeOf(const pb::MemberPromoteRequest& request) {
+std::optional<group::MemberChange> ToMemberChange(const pb::MemberPromoteRequest& request) {
   return group::PromoteMember{NodeId(request.id())};
 }
 
@@ -70,8 +72,8 @@ class MemberChangeCall final : public UnaryCall<Request, Response> {
   using UnaryCall<Request, Response>::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = this->Admit(); !status.ok()) return this->Fail(status);
-    change_ = ChangeOf(this->request_);
+    if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
+    change_ = ToMemberChange(this->request_);
     if (!change_) return this->Fail(ToStatus(errors::kMemberBadUrls));
     this->BeginRead(/*linearizable=*/true);
   }
@@ -79,13 +81,14 @@ class MemberChangeCall final : public UnaryCall<Request, Response> {
  private:
   void Read(const kv::ReadView&) override {
     this->backend().ChangeMembers(*std::move(change_), this->Deadline(),
-                                  [this](group::MemberOutcome outcome) { Changed(outcome); });
+                                  [this](group::MemberOutcome outcome) { OnChanged(outcome); });
   }
 
-  void Changed(const group::MemberOutcome& outcome) {
-    if (outcome.failure != group::Failure::kNone) return this->Fail(this->Explain(outcome.failure));
-    if (outcome.refusal != group::MemberRefusal::kNone) {
-      return this->Fail(ToStatus(outcome.refusal));
+  void OnChanged(const group::MemberOutcome& outcome) {
+    if (outcome.failure != group::Failure::kNone)
+      return this->Fail(this->FailureToStatus(outcome.failure));
+    if (outcome.rejection != group::MemberRejection::kNone) {
+      return this->Fail(ToStatus(outcome.rejection));
     }
     for (const group::Member& member : outcome.members) {
       Fill(member, *this->response_.add_members());

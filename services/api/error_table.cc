@@ -21,7 +21,7 @@ absl::Status MaybeExecuted(Reason reason, absl::Status status) {
 }
 
 // Of rights; and what has no other word.
-absl::Status RightsStatus(kv::Error error) {
+absl::Status AuthErrorToStatus(kv::Error error) {
   switch (error) {
     case kv::Error::kRootUserNotFound:
       return {kFailedPrecondition, "etcdserver: root user does not exist"};
@@ -49,10 +49,10 @@ absl::Status RightsStatus(kv::Error error) {
       return {kPermissionDenied, "etcdserver: permission denied"};
     case kv::Error::kAuthOldRevision:
       return {kInvalidArgument, "etcdserver: revision of auth store is old"};
-    case kv::Error::kTooManyRights:
+    case kv::Error::kAuthStoreTooLarge:
       return {kResourceExhausted,
               absl::StrCat("synod: all users and roles together would take more than ",
-                           kv::Rights::kMostBytes >> 20, " MiB: delete some")};
+                           kv::AuthStore::kMaxEncodedBytes >> 20, " MiB: delete some")};
     default:
       return {kDataLoss, "etcdserver: corrupt cluster"};
   }
@@ -94,17 +94,17 @@ absl::Status ToStatus(kv::Error error) {
       return {kInvalidArgument, "synod: the request cannot be encoded as a log command"};
     case kv::Error::kNoSpace:
       return {kResourceExhausted, "etcdserver: mvcc: database space exceeded"};
-    case kv::Error::kGivenUp:
+    case kv::Error::kCancelled:
       return {kCancelled, "etcdserver: request canceled"};
-    case kv::Error::kAnswerTooLarge:
-      return AnswerTooLarge(kv::kMaxResultBytes);
+    case kv::Error::kResponseTooLarge:
+      return ResponseTooLarge(kv::kMaxResultBytes);
     case kv::Error::kTooManyKeys:
       return {
           kResourceExhausted,
           absl::StrCat("synod: the request would look at more than ", kv::kMaxKeys,
                        " keys, or 128 MiB of values, while all writes wait for it: name fewer at a "
                        "time, or read them in a transaction that writes nothing")};
-    case kv::Error::kAnswerDropped:
+    case kv::Error::kResponseDropped:
       return {
           kUnknown,
           "synod: the request was applied, but its answer is lost: this node has too many large "
@@ -130,31 +130,31 @@ absl::Status ToStatus(kv::Error error) {
     case kv::Error::kSessionWindowFull:
       return {kResourceExhausted, "synod: too many unacknowledged writes in the session"};
     default:
-      return RightsStatus(error);
+      return AuthErrorToStatus(error);
   }
 }
 
-absl::Status ToStatus(group::MemberRefusal refusal) {
-  switch (refusal) {
-    case group::MemberRefusal::kNone:
+absl::Status ToStatus(group::MemberRejection rejection) {
+  switch (rejection) {
+    case group::MemberRejection::kNone:
       return absl::OkStatus();
-    case group::MemberRefusal::kNotFound:
+    case group::MemberRejection::kNotFound:
       return {kNotFound, "etcdserver: member not found"};
-    case group::MemberRefusal::kPeerUrlExists:
+    case group::MemberRejection::kPeerUrlExists:
       return {kFailedPrecondition, "etcdserver: Peer URLs already exists"};
-    case group::MemberRefusal::kIsVoter:
+    case group::MemberRejection::kIsVoter:
       return {kFailedPrecondition, "etcdserver: can only promote a learner member"};
-    case group::MemberRefusal::kNotReady:
+    case group::MemberRejection::kNotReady:
       return {kFailedPrecondition,
               "etcdserver: can only promote a learner member which is in sync with leader"};
-    case group::MemberRefusal::kTooManyNonVoting:
+    case group::MemberRejection::kTooManyNonVoting:
       return {kFailedPrecondition, "etcdserver: too many learner members in cluster"};
-    case group::MemberRefusal::kNotEnoughStarted:
+    case group::MemberRejection::kNotEnoughStarted:
       // etcd sends the error that its clients make of this one, which has lost its code.
       return NotExecuted(
           Reason::kRejected,
           {kUnknown, "etcdserver: re-configuration failed due to not enough started members"});
-    case group::MemberRefusal::kUnhealthy:
+    case group::MemberRejection::kUnhealthy:
       break;
   }
   return NotExecuted(Reason::kUnhealthy, {kUnavailable, "etcdserver: unhealthy cluster"});
@@ -190,7 +190,7 @@ absl::Status ToStatus(const EtcdError& error) {
   return {error.code, error.text};
 }
 
-absl::Status AnswerTooLarge(size_t max_bytes) {
+absl::Status ResponseTooLarge(size_t max_bytes) {
   return {kResourceExhausted,
           absl::StrCat("synod: the answer would take more than ", max_bytes >> 20,
                        " MiB: ask for less at a time, with a limit")};

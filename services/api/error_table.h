@@ -15,7 +15,7 @@ namespace synod::api {
 
 // OK for kNone. kAnswerTooLarge is a write's.
 absl::Status ToStatus(kv::Error error);
-absl::Status ToStatus(group::MemberRefusal refusal);
+absl::Status ToStatus(group::MemberRejection rejection);
 absl::Status ToStatus(group::Failure failure);
 
 // What has no value in those enumerations.
@@ -52,7 +52,7 @@ inline constexpr EtcdError kWatchCanceled{kCancelled, "etcdserver: watch cancele
 }  // namespace errors
 
 // Ours: etcd's answers have no limit.
-absl::Status AnswerTooLarge(size_t max_bytes);
+absl::Status ResponseTooLarge(size_t max_bytes);
 
 }  // namespace synod::api
 

@@ -47,8 +47,8 @@ uint8_t* Write(int field, int64_t number, uint8_t* to) {
 
 // Our enumerations have etcd's numbers. Anything else becomes 255, which no check lets through.
 template <class Enum>
-Enum FromNumber(int number, int largest) {
-  return static_cast<Enum>(number < 0 || number > largest ? 255 : number);
+Enum FromNumber(int number, int max_value) {
+  return static_cast<Enum>(number < 0 || number > max_value ? 255 : number);
 }
 
 absl::Status Translate(const pb::Compare& in, kv::Compare& out) {
@@ -94,13 +94,13 @@ absl::Status TranslateLeaf(const In& in, kv::Operation& out) {
 
 // Nested transactions may have so many times the operations of one level: each takes far more
 // memory than the two bytes that it can have in a request.
-constexpr int kMostNested = 64;
+constexpr int kMaxNestedOpsFactor = 64;
 
-int OperationsIn(const pb::TxnRequest& txn) {
+int CountOperations(const pb::TxnRequest& txn) {
   int operations = txn.compare_size() + txn.success_size() + txn.failure_size();
   for (const auto* branch : {&txn.success(), &txn.failure()}) {
-    for (const pb::RequestOp& one : *branch) {
-      if (one.has_request_txn()) operations += OperationsIn(one.request_txn());
+    for (const pb::RequestOp& item : *branch) {
+      if (item.has_request_txn()) operations += CountOperations(item.request_txn());
     }
   }
   return operations;
@@ -150,23 +150,23 @@ absl::Status Translate(const pb::TxnRequest& in, int max_ops, kv::TxnRequest& ou
 // once, with the first operation that has an effect.
 class TxnWriter {
  public:
-  TxnWriter(const kv::TxnResponse& whole, kv::Revision after)
-      : revision_(HasEffect(whole) ? after - 1 : after), after_(after) {}
+  TxnWriter(const kv::TxnResponse& txn, kv::Revision after)
+      : revision_(HasEffect(txn) ? after - 1 : after), after_(after) {}
 
   void Write(kv::TxnResponse in, pb::TxnResponse& out) {
     out.set_succeeded(in.succeeded);
     for (kv::OperationResponse& response : in.responses) {
-      std::visit([&](auto& one) { Add(std::move(one), *out.add_responses()); }, response);
+      std::visit([&](auto& item) { Add(std::move(item), *out.add_responses()); }, response);
     }
   }
 
  private:
   static bool HasEffect(const kv::TxnResponse& response) {
-    for (const kv::OperationResponse& one : response.responses) {
-      if (std::holds_alternative<kv::PutResponse>(one)) return true;
-      const auto* deletion = std::get_if<kv::DeleteRangeResponse>(&one);
+    for (const kv::OperationResponse& item : response.responses) {
+      if (std::holds_alternative<kv::PutResponse>(item)) return true;
+      const auto* deletion = std::get_if<kv::DeleteRangeResponse>(&item);
       if (deletion != nullptr && deletion->deleted > 0) return true;
-      const auto* nested = std::get_if<kv::TxnResponse>(&one);
+      const auto* nested = std::get_if<kv::TxnResponse>(&item);
       if (nested != nullptr && HasEffect(*nested)) return true;
     }
     return false;
@@ -239,7 +239,7 @@ kv::DeleteRangeRequest FromProto(const pb::DeleteRangeRequest& in) {
 }
 
 absl::Status FromProto(const pb::TxnRequest& in, int max_ops, kv::TxnRequest& out) {
-  if (OperationsIn(in) / kMostNested > max_ops) return ToStatus(kv::Error::kTooManyOps);
+  if (CountOperations(in) / kMaxNestedOpsFactor > max_ops) return ToStatus(kv::Error::kTooManyOps);
   return Translate(in, max_ops, out);
 }
 
@@ -254,12 +254,12 @@ void ToProto(kv::KeyValue in, mvccpb::KeyValue& out) {
 
 void ToProto(kv::RangeResponse in, pb::RangeResponse& out) {
   out.mutable_kvs()->Reserve(static_cast<int>(in.kvs.size()));
-  for (kv::KeyValue& one : in.kvs) ToProto(std::move(one), *out.add_kvs());
+  for (kv::KeyValue& item : in.kvs) ToProto(std::move(item), *out.add_kvs());
   out.set_more(in.more);
   out.set_count(in.count);
 }
 
-void AppendPair(const kv::PairView& pair, std::string& response) {
+void AppendPair(const kv::KeyValueView& pair, std::string& response) {
   using Pair = mvccpb::KeyValue;
   const size_t size = SizeOf(pair.key) + SizeOf(pair.create_revision) + SizeOf(pair.mod_revision) +
                       SizeOf(pair.version) + SizeOf(pair.value) + SizeOf(pair.lease);
@@ -282,7 +282,7 @@ void ToProto(kv::PutResponse in, pb::PutResponse& out) {
 
 void ToProto(kv::DeleteRangeResponse in, pb::DeleteRangeResponse& out) {
   out.set_deleted(in.deleted);
-  for (kv::KeyValue& one : in.prev_kvs) ToProto(std::move(one), *out.add_prev_kvs());
+  for (kv::KeyValue& item : in.prev_kvs) ToProto(std::move(item), *out.add_prev_kvs());
 }
 
 void ToProto(kv::TxnResponse in, kv::Revision revision, pb::TxnResponse& out) {

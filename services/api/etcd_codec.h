@@ -33,7 +33,7 @@ void ToProto(kv::PutResponse in, etcdserverpb::PutResponse& out);
 void ToProto(kv::DeleteRangeResponse in, etcdserverpb::DeleteRangeResponse& out);
 
 // Appends the pair to an encoded RangeResponse.
-void AppendPair(const kv::PairView& pair, std::string& response);
+void AppendPair(const kv::KeyValueView& pair, std::string& response);
 
 // `revision`: the store's after the transaction. As in etcd, the header of an inner response has
 // the revision at which that operation ran and nothing else.

@@ -27,7 +27,7 @@ class KvCall : public UnaryCall<Request, Response> {
  protected:
   // Call::Propose, unless the request is too large: what goes to the log is measured, and last of
   // all checks, as in etcd.
-  void ProposeMeasured(kv::Request request) {
+  void ProposeWithSizeCheck(kv::Request request) {
     if (this->request_.ByteSizeLong() + kEnvelopeBytes > this->options().max_request_bytes) {
       return this->Fail(ToStatus(errors::kRequestTooLarge));
     }
@@ -40,7 +40,7 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
   using KvCall::KvCall;
 
   void Begin() override {
-    if (const absl::Status status = Admit(); !status.ok()) return Fail(status);
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     range_ = FromProto(request_);
     if (const kv::Error error = kv::Validate(range_); error != kv::Error::kNone) {
       return Fail(ToStatus(error));
@@ -51,8 +51,8 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
  private:
   void Read(const kv::ReadView& view) override {
     const kv::ReadResult<kv::RangeResponse> result =
-        view.Range(range_, {[this] { return GivenUp(); }, answer_bytes()},
-                   [this](const kv::PairView& pair) { AppendPair(pair, encoded_); });
+        view.Range(range_, {[this] { return IsReadCancelled(); }, max_response_bytes()},
+                   [this](const kv::KeyValueView& pair) { AppendPair(pair, encoded_); });
     if (result.error != kv::Error::kNone) {
       DropResponse();
       return FailRead(result.error);
@@ -61,7 +61,7 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
     response_.set_count(result.response.count);
     Reply(view.revision());
   }
-  kv::Access Needs() const override { return kv::AccessOf(range_); }
+  kv::RequiredAccess RequiredAccess() const override { return kv::RequiredAccessFor(range_); }
 
   kv::RangeRequest range_;
 };
@@ -74,7 +74,7 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
   using UnaryCall::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = Admit(); !status.ok()) return Fail(status);
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     range_ = FromProto(request_);
     if (const kv::Error error = kv::Validate(range_); error != kv::Error::kNone) {
       return Fail(ToStatus(error));
@@ -90,63 +90,63 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
       return Fail(absl::UnimplementedError("RangeStream does not support revision filters"));
     }
     range_.sort_target = kv::SortTarget::kKey;
-    if (range_.limit > 0) left_ = range_.limit;
-    range_.limit = std::min(kFirstKeys, left_);
+    if (range_.limit > 0) remaining_ = range_.limit;
+    range_.limit = std::min(kInitialChunkKeys, remaining_);
     BeginRead(!range_.serializable, ReadKind::kRange);
   }
 
  private:
-  static constexpr int64_t kFirstKeys = 10;
+  static constexpr int64_t kInitialChunkKeys = 10;
 
-  kv::Access Needs() const override { return kv::AccessOf(range_); }
+  kv::RequiredAccess RequiredAccess() const override { return kv::RequiredAccessFor(range_); }
 
   void Read(const kv::ReadView& view) override {
-    const auto given_up = [this] { return GivenUp(); };
-    auto part = view.Range(range_, {given_up, answer_bytes()});
-    while (part.error == kv::Error::kAnswerTooLarge && range_.limit > 1) {
+    const auto is_cancelled = [this] { return IsReadCancelled(); };
+    auto chunk = view.Range(range_, {is_cancelled, max_response_bytes()});
+    while (chunk.error == kv::Error::kResponseTooLarge && range_.limit > 1) {
       range_.limit /= 2;
-      part = view.Range(range_, {given_up, answer_bytes()});
+      chunk = view.Range(range_, {is_cancelled, max_response_bytes()});
     }
-    if (part.error != kv::Error::kNone) return FailRead(part.error);
-    if (!range_.uncounted) {
+    if (chunk.error != kv::Error::kNone) return FailRead(chunk.error);
+    if (!range_.skip_count) {
       revision_ = view.revision();
-      count_ = part.response.count;
+      count_ = chunk.response.count;
       if (range_.revision <= 0) range_.revision = revision_;
-      range_.uncounted = true;
+      range_.skip_count = true;
     }
-    const bool more = part.response.more;
-    const auto read = static_cast<int64_t>(part.response.kvs.size());
-    std::string next = more ? part.response.kvs.back().key + '\0' : "";
-    const bool last = !more || read == left_;
+    const bool more = chunk.response.more;
+    const auto read = static_cast<int64_t>(chunk.response.kvs.size());
+    std::string next = more ? chunk.response.kvs.back().key + '\0' : "";
+    const bool last = !more || read == remaining_;
     pb::RangeResponse& response = *response_.mutable_range_response();
-    ToProto(std::move(part.response), response);
+    ToProto(std::move(chunk.response), response);
     response.set_more(last && more);
     response.set_count(last ? count_ : 0);
     if (last) FillHeader(revision_, response.mutable_header());
     const size_t bytes = response_.ByteSizeLong();
-    const bool kept = KeepAnswer(bytes);
-    if (kept && last) return Complete(revision_);
-    std::string message = kept ? GrpcFrame(response_) : "";
+    const bool reserved = ReserveResponseMemory(bytes);
+    if (reserved && last) return Complete(revision_);
+    std::string message = reserved ? GrpcFrame(response_) : "";
     pb::RangeStreamResponse().Swap(&response_);
-    if (!kept) return LoseAnswer();
+    if (!reserved) return OnResponseDropped();
     range_.key = std::move(next);
-    left_ -= read;
+    remaining_ -= read;
     AdjustLimit(bytes);
-    SendPart(std::move(message));
+    SendChunk(std::move(message));
   }
 
   // Parts are to be about as large as a request may be.
   void AdjustLimit(size_t bytes) {
-    const size_t wanted = options().max_request_bytes;
-    if (bytes < wanted / 2) range_.limit *= 2;
-    if (bytes > wanted * 2) range_.limit = std::max<int64_t>(1, range_.limit / 2);
-    range_.limit = std::min(range_.limit, left_);
+    const size_t target_bytes = options().max_request_bytes;
+    if (bytes < target_bytes / 2) range_.limit *= 2;
+    if (bytes > target_bytes * 2) range_.limit = std::max<int64_t>(1, range_.limit / 2);
+    range_.limit = std::min(range_.limit, remaining_);
   }
 
-  void OnPartSent() override { BeginRead(/*linearizable=*/false, ReadKind::kRange); }
+  void OnChunkSent() override { BeginRead(/*linearizable=*/false, ReadKind::kRange); }
 
   kv::RangeRequest range_;  // of the next part
-  int64_t left_ = std::numeric_limits<int64_t>::max();
+  int64_t remaining_ = std::numeric_limits<int64_t>::max();
   kv::Revision revision_ = 0;  // the store's, at the first part
   int64_t count_ = 0;          // of the whole range
 };
@@ -158,16 +158,16 @@ class WriteCall final : public KvCall<Request, Response> {
   using KvCall<Request, Response>::KvCall;
 
   void Begin() override {
-    if (const absl::Status status = this->Admit(); !status.ok()) return this->Fail(status);
+    if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
     auto write = FromProto(this->request_);
     if (const kv::Error error = kv::Validate(write); error != kv::Error::kNone) {
       return this->Fail(ToStatus(error));
     }
-    this->ProposeMeasured(std::move(write));
+    this->ProposeWithSizeCheck(std::move(write));
   }
 
  private:
-  void Written(kv::Result result) override {
+  void OnApplied(kv::Result result) override {
     ToProto(std::get<KvResponse>(std::move(result.response)), this->response_);
     this->Reply(result.revision);
   }
@@ -181,7 +181,7 @@ class TxnCall final : public KvCall<pb::TxnRequest, pb::TxnResponse> {
   using KvCall::KvCall;
 
   void Begin() override {
-    if (const absl::Status status = Admit(); !status.ok()) return Fail(status);
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     const int max_ops = options().max_txn_ops;
     if (const absl::Status status = FromProto(request_, max_ops, txn_); !status.ok()) {
       return Fail(status);
@@ -189,7 +189,7 @@ class TxnCall final : public KvCall<pb::TxnRequest, pb::TxnResponse> {
     if (const kv::Error error = kv::Validate(txn_, max_ops); error != kv::Error::kNone) {
       return Fail(ToStatus(error));
     }
-    if (!kv::IsReadOnly(txn_)) return ProposeMeasured(std::move(txn_));
+    if (!kv::IsReadOnly(txn_)) return ProposeWithSizeCheck(std::move(txn_));
     BeginRead(!kv::IsSerializable(txn_),
               kv::IsPointRead(txn_) ? ReadKind::kPoint : ReadKind::kRange);
   }
@@ -197,15 +197,15 @@ class TxnCall final : public KvCall<pb::TxnRequest, pb::TxnResponse> {
  private:
   void Read(const kv::ReadView& view) override {
     kv::ReadResult<kv::TxnResponse> result =
-        view.Txn(txn_, {[this] { return GivenUp(); }, answer_bytes()});
+        view.Txn(txn_, {[this] { return IsReadCancelled(); }, max_response_bytes()});
     if (result.error != kv::Error::kNone) return FailRead(result.error);
     ToProto(std::move(result.response), view.revision(), response_);
     Reply(view.revision());
   }
-  kv::Access Needs() const override { return kv::AccessOf(txn_); }
+  kv::RequiredAccess RequiredAccess() const override { return kv::RequiredAccessFor(txn_); }
   absl::Status TooManyFields() const override { return ToStatus(kv::Error::kTooManyOps); }
 
-  void Written(kv::Result result) override {
+  void OnApplied(kv::Result result) override {
     ToProto(std::get<kv::TxnResponse>(std::move(result.response)), result.revision, response_);
     Reply(result.revision);
   }
@@ -218,12 +218,12 @@ class CompactCall final : public KvCall<pb::CompactionRequest, pb::CompactionRes
   using KvCall::KvCall;
 
   void Begin() override {
-    if (const absl::Status status = Admit(); !status.ok()) return Fail(status);
-    ProposeMeasured(kv::CompactRequest{request_.revision(), request_.physical()});
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
+    ProposeWithSizeCheck(kv::CompactRequest{request_.revision(), request_.physical()});
   }
 
  private:
-  void Written(kv::Result result) override { Reply(result.revision); }
+  void OnApplied(kv::Result result) override { Reply(result.revision); }
 };
 
 }  // namespace

@@ -8,7 +8,7 @@ namespace synod::api {
 
 bool LargeReads::Post(ClientId id, std::function<void()> read) {
   absl::MutexLock lock(&mutex_);
-  if (slots_.HeldBy(id) >= limits_.reads_of_a_client || !slots_.Acquire(id)) return false;
+  if (slots_.HeldBy(id) >= limits_.reads_per_client || !slots_.Acquire(id)) return false;
   clients_[id].reads.push_back(std::move(read));
   Advance(id);
   return true;
@@ -21,18 +21,18 @@ void LargeReads::OnReleased(ClientId id) {
 
 void LargeReads::Advance(ClientId id) {
   Client& client = clients_.at(id);
-  if (client.has_turn) return;
+  if (client.scheduled) return;
   if (client.reads.empty()) {
     clients_.erase(id);
     return;
   }
-  if (!HasRoom(id)) return;
-  client.has_turn = true;
+  if (!HasCapacity(id)) return;
+  client.scheduled = true;
   const bool posted = thread_.Post(id, [this, id, read = std::move(client.reads.front())] {
     read();
     absl::MutexLock lock(&mutex_);
     slots_.Release(id);
-    clients_.at(id).has_turn = false;
+    clients_.at(id).scheduled = false;
     Advance(id);
   });
   SYNOD_CHECK(posted);

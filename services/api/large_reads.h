@@ -24,13 +24,13 @@ class LargeReads {
  public:
   struct Limits {
     size_t share_bytes;  // one answer may go beyond it
-    size_t reads_of_a_client;
+    size_t reads_per_client;
     size_t reads;
   };
 
   // `answers` outlives it.
-  LargeReads(const Limits& limits, const MemoryBudget* answers)
-      : limits_(limits), answers_(*answers), slots_(limits.reads) {}
+  LargeReads(const Limits& limits, const MemoryBudget* responses)
+      : limits_(limits), responses_(*responses), slots_(limits.reads) {}
 
   // Runs `read` in the client's turn. False when too many wait: it is not taken.
   bool Post(ClientId id, std::function<void()> read);
@@ -38,19 +38,19 @@ class LargeReads {
   // The client has given back memory of its answers.
   void OnReleased(ClientId id);
   // Whether the client holds less than its share.
-  bool HasRoom(ClientId id) const { return answers_.HeldBy(id) < limits_.share_bytes; }
+  bool HasCapacity(ClientId id) const { return responses_.HeldBy(id) < limits_.share_bytes; }
 
  private:
   struct Client {
     std::deque<std::function<void()>> reads;
-    bool has_turn = false;  // one of its reads is with the thread
+    bool scheduled = false;  // one of its reads is with the thread
   };
 
   // Gives the client a turn if it is due one, and forgets a client that has nothing here.
   void Advance(ClientId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const Limits limits_;
-  const MemoryBudget& answers_;
+  const MemoryBudget& responses_;
   absl::Mutex mutex_;
   std::map<ClientId, Client> clients_ ABSL_GUARDED_BY(mutex_);
   FairShare slots_ ABSL_GUARDED_BY(mutex_);

@@ -25,7 +25,7 @@ class LeaseGrantCall final : public UnaryCall<pb::LeaseGrantRequest, pb::LeaseGr
   using UnaryCall::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = Admit(); !status.ok()) return Fail(status);
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     if (request_.ttl() > kv::kMaxLeaseTtl) return Fail(ToStatus(kv::Error::kLeaseTtlTooLarge));
     kv::LeaseGrantRequest grant{.id = request_.id(),
                                 .ttl = std::max(request_.ttl(), options().min_lease_ttl),
@@ -36,7 +36,7 @@ class LeaseGrantCall final : public UnaryCall<pb::LeaseGrantRequest, pb::LeaseGr
   }
 
  private:
-  void Written(kv::Result result) override {
+  void OnApplied(kv::Result result) override {
     const auto& granted = std::get<kv::LeaseGrantResponse>(result.response);
     response_.set_id(granted.id);
     response_.set_ttl(granted.ttl);
@@ -49,17 +49,17 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
   using UnaryCall::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = Admit(); !status.ok()) return Fail(status);
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     Propose(kv::LeaseRevokeRequest{request_.id()});
   }
 
  private:
-  void Written(kv::Result result) override {
+  void OnApplied(kv::Result result) override {
     const auto* revoked = std::get_if<kv::LeaseRevokeResponse>(&result.response);
     if (revoked == nullptr || !revoked->more) return Reply(result.revision);
     // A retry with the same request ID gets the stored first result and so names the same grant.
     // The follow-up is therefore idempotent and needs no request ID.
-    ProposeInTurn(
+    ScheduleProposal(
         kv::LeaseRevokeRequest{.id = revoked->id, .grant = revoked->grant, .large = true});
   }
 };
@@ -70,7 +70,7 @@ class LeaseTimeToLiveCall final
   using UnaryCall::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = Admit(); !status.ok()) return Fail(status);
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     BeginRead(/*linearizable=*/true, request_.keys() ? ReadKind::kRange : ReadKind::kPoint);
   }
 
@@ -84,25 +84,26 @@ class LeaseTimeToLiveCall final
     if (!lease.response.has_value()) return ReplyWithoutLease(view.revision());
     response_.set_grantedttl(lease.response->ttl);
     if (request_.keys()) {
-      auto keys = view.KeysOfLease(request_.id(), {[this] { return GivenUp(); }, answer_bytes()});
+      auto keys = view.KeysOfLease(request_.id(),
+                                   {[this] { return IsReadCancelled(); }, max_response_bytes()});
       if (keys.error != kv::Error::kNone) return FailRead(keys.error);
       for (std::string& key : keys.response) response_.add_keys(std::move(key));
     }
-    const group::LeaseQuestion question{.id = request_.id(), .grant = lease.response->grant};
-    backend().AskAboutLease(question, Deadline(),
-                            [this, revision = view.revision()](const group::LeaseOutcome& outcome) {
-                              if (outcome.failure != group::Failure::kNone)
-                                return Fail(Explain(outcome.failure));
-                              if (outcome.answer.kind == group::LeaseAnswer::Kind::kNoLease) {
-                                return ReplyWithoutLease(revision);
-                              }
-                              response_.set_ttl(outcome.answer.seconds);
-                              Reply(revision);
-                            });
+    const group::LeaseQuery query{.id = request_.id(), .grant = lease.response->grant};
+    backend().QueryLease(query, Deadline(),
+                         [this, revision = view.revision()](const group::LeaseOutcome& outcome) {
+                           if (outcome.failure != group::Failure::kNone)
+                             return Fail(FailureToStatus(outcome.failure));
+                           if (outcome.result.kind == group::LeaseResult::Kind::kNoLease) {
+                             return ReplyWithoutLease(revision);
+                           }
+                           response_.set_ttl(outcome.result.seconds);
+                           Reply(revision);
+                         });
   }
 
-  kv::Access Needs() const override {
-    return kv::AccessOf(kv::ShowLease{request_.id(), request_.keys()});
+  kv::RequiredAccess RequiredAccess() const override {
+    return kv::RequiredAccessFor(kv::ShowLease{request_.id(), request_.keys()});
   }
 
   void ReplyWithoutLease(kv::Revision revision) {
@@ -119,31 +120,33 @@ class LeaseLeasesCall final : public UnaryCall<pb::LeaseLeasesRequest, pb::Lease
   using UnaryCall::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = Admit(); !status.ok()) return Fail(status);
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     BeginRead(/*linearizable=*/true, ReadKind::kRange);
   }
 
  private:
-  static constexpr size_t kPageLeases = 1024;
+  static constexpr size_t kLeasesPerPage = 1024;
   static constexpr size_t kBytesPerLease = 64;  // in the response before it is encoded
 
   void Read(const kv::ReadView& view) override {
     pb::LeaseLeasesResponse response;
     for (int64_t after = 0;;) {
-      if (GivenUp()) return FailRead(kv::Error::kGivenUp);
-      const auto page = view.Leases(after, kPageLeases);
+      if (IsReadCancelled()) return FailRead(kv::Error::kCancelled);
+      const auto page = view.Leases(after, kLeasesPerPage);
       if (page.error != kv::Error::kNone) return FailRead(page.error);
       for (const kv::Lease& lease : page.response) response.add_leases()->set_id(lease.id);
-      if (static_cast<size_t>(response.leases_size()) * kBytesPerLease > answer_bytes()) {
-        return FailRead(kv::Error::kAnswerTooLarge);
+      if (static_cast<size_t>(response.leases_size()) * kBytesPerLease > max_response_bytes()) {
+        return FailRead(kv::Error::kResponseTooLarge);
       }
-      if (page.response.size() < kPageLeases) break;
+      if (page.response.size() < kLeasesPerPage) break;
       after = page.response.back().id;
     }
     response_.Swap(&response);
     Reply(view.revision());
   }
-  kv::Access Needs() const override { return kv::AccessOf(kv::ShowLeases()); }
+  kv::RequiredAccess RequiredAccess() const override {
+    return kv::RequiredAccessFor(kv::ShowLeases());
+  }
 };
 
 // Renewals as they come, answered in their order as in etcd, but all asked for at once: a client
@@ -152,17 +155,17 @@ class LeaseLeasesCall final : public UnaryCall<pb::LeaseLeasesRequest, pb::Lease
 // It lives on its event loop, where answers are taken over; it ends when none is outstanding.
 class LeaseKeepAliveCall final : public AdmittedCall {
  public:
-  LeaseKeepAliveCall(const LoopEnvironment& environment, const GrpcStart& start)
+  LeaseKeepAliveCall(const LoopEnvironment& environment, const GrpcCallArgs& start)
       : AdmittedCall(environment, Method::kLeaseKeepAlive, start),
         server_(environment.server),
         gate_(environment.gate),
         loop_(start.connection->loop()),
-        memory_(&server_.requests, client(), kCountedAnswerBytes) {}
+        memory_(&server_.requests, client(), kCountedResponseBytes) {}
 
  private:
   // Beyond either the stream ends: its client asks faster than it takes the answers.
-  static constexpr size_t kMostWaiting = 64 << 10;
-  static constexpr size_t kMostUnsent = 4 << 20;
+  static constexpr size_t kMaxPendingRenewals = 64 << 10;
+  static constexpr size_t kMaxUnsentResponseBytes = 4 << 20;
   // The approximate memory of a renewal that is in progress.
   static constexpr size_t kBytesPerRenewal = 256;
 
@@ -178,7 +181,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
 
   struct Renewal {
     pb::LeaseKeepAliveResponse response;
-    bool answered = false;
+    bool completed = false;
   };
 
   void OnAdmitted() override {
@@ -193,7 +196,8 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     if (end_.has_value()) return;
     pb::LeaseKeepAliveRequest request;
     if (const auto decoded = Decode(bytes, request); !decoded.ok()) return End(decoded.status());
-    if (renewals_.size() >= kMostWaiting || unsent() >= kMostUnsent || !UpdateMemory()) {
+    if (renewals_.size() >= kMaxPendingRenewals || unsent() >= kMaxUnsentResponseBytes ||
+        !UpdateMemory()) {
       return End(ToStatus(group::Failure::kOverloaded));
     }
     Renewal& renewal = renewals_.emplace_back();
@@ -220,7 +224,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     while (next_unchecked_ < batch_end) {
       const uint64_t number = next_unchecked_++;
       read == group::Failure::kNone ? Check({number, renewals_[number - first_].response.id()})
-                                    : OnAnswer(number, {read, {}});
+                                    : OnRenewalDone(number, {read, {}});
     }
     if (batch_end < end) return loop_.Post([this, end, read] { CheckUntil(end, read); });
     catching_up_ = false;
@@ -237,9 +241,10 @@ class LeaseKeepAliveCall final : public AdmittedCall {
 
   // Checks that the client may write all keys of the lease. Returns the grant number of the lease
   // that was checked, or zero if the local view has no such lease. Thread-safe.
-  absl::StatusOr<int64_t> AuthorizeRenewal(int64_t id, kv::GiveUp is_cancelled) const {
+  absl::StatusOr<int64_t> AuthorizeRenewal(int64_t id, kv::IsCancelled is_cancelled) const {
     const std::shared_ptr<const kv::ReadView> view = server_.backend->View();
-    const absl::Status status = Authorize(kv::AccessOf(kv::RenewLease{id}), *view, is_cancelled);
+    const absl::Status status =
+        Authorize(kv::RequiredAccessFor(kv::RenewLease{id}), *view, is_cancelled);
     if (!status.ok()) return status;
     const auto lease = view->FindLease(id);
     if (lease.error != kv::Error::kNone) return ToStatus(lease.error);
@@ -247,7 +252,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   }
 
   void Check(Attempt attempt) {
-    if (!server_.backend->View()->rights().enabled()) return Renew(attempt, /*grant=*/0);
+    if (!server_.backend->View()->auth().enabled()) return Renew(attempt, /*grant=*/0);
     int seeks = 0;
     const auto grant = AuthorizeRenewal(attempt.id, [&seeks] { return ++seeks > kMaxSeeksOnLoop; });
     if (seeks <= kMaxSeeksOnLoop) return OnChecked(attempt, grant);
@@ -255,13 +260,13 @@ class LeaseKeepAliveCall final : public AdmittedCall {
       const auto checked = AuthorizeRenewal(attempt.id, [this] { return cancelled(); });
       loop_.Post([this, attempt, checked] { OnChecked(attempt, checked); });
     });
-    if (!posted) OnAnswer(attempt.number, {group::Failure::kOverloaded, {}});
+    if (!posted) OnRenewalDone(attempt.number, {group::Failure::kOverloaded, {}});
   }
 
   void OnChecked(Attempt attempt, const absl::StatusOr<int64_t>& grant) {
     if (grant.ok() && *grant != 0) return Renew(attempt, *grant);
     if (grant.ok()) {
-      return OnAnswer(attempt.number, {.answer = {group::LeaseAnswer::Kind::kNoLease, 0}});
+      return OnRenewalDone(attempt.number, {.result = {group::LeaseResult::Kind::kNoLease, 0}});
     }
     --outstanding_;
     End(grant.status());
@@ -269,33 +274,33 @@ class LeaseKeepAliveCall final : public AdmittedCall {
 
   // A nonzero `grant` restricts the renewal to the lease that was authorized.
   void Renew(Attempt attempt, int64_t grant) {
-    const group::LeaseQuestion question{.id = attempt.id, .renew = true, .grant = grant};
-    server_.backend->AskAboutLease(
-        question, Deadline(), [this, attempt](const group::LeaseOutcome& outcome) {
-          loop_.Post([this, attempt, outcome] { OnAnswer(attempt.number, outcome); });
+    const group::LeaseQuery query{.id = attempt.id, .renew = true, .grant = grant};
+    server_.backend->QueryLease(
+        query, Deadline(), [this, attempt](const group::LeaseOutcome& outcome) {
+          loop_.Post([this, attempt, outcome] { OnRenewalDone(attempt.number, outcome); });
         });
   }
 
-  void OnAnswer(uint64_t number, const group::LeaseOutcome& outcome) {
+  void OnRenewalDone(uint64_t number, const group::LeaseOutcome& outcome) {
     --outstanding_;
     if (outcome.failure == group::Failure::kNone) {
       Renewal& renewal = renewals_[number - first_];
-      renewal.response.set_ttl(outcome.answer.seconds);  // zero without a lease
-      renewal.answered = true;
-      SendAnswers();
+      renewal.response.set_ttl(outcome.result.seconds);  // zero without a lease
+      renewal.completed = true;
+      SendResponses();
     } else {
       SetEnd(ToStatus(outcome.failure));
     }
     FinishWhenDone();
   }
 
-  void SendAnswers() {
-    std::string answers;
-    for (; !renewals_.empty() && renewals_.front().answered; ++first_) {
-      answers += GrpcFrame(renewals_.front().response);
+  void SendResponses() {
+    std::string frames;
+    for (; !renewals_.empty() && renewals_.front().completed; ++first_) {
+      frames += GrpcFrame(renewals_.front().response);
       renewals_.pop_front();
     }
-    if (!answers.empty()) Send(std::move(answers));
+    if (!frames.empty()) Send(std::move(frames));
   }
 
   void OnHalfClose() override { End(absl::OkStatus()); }
@@ -325,7 +330,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   uint64_t first_ = 0;            // the number of the first of them
   uint64_t next_unchecked_ = 0;   // The first renewal that still needs a linearizable read.
   bool catching_up_ = false;
-  size_t outstanding_ = 0;        // answers of the backend
+  size_t outstanding_ = 0;  // answers of the backend
   std::optional<absl::Status> end_;
   bool finished_ = false;
 };
@@ -338,7 +343,7 @@ void ServeLease(const LoopEnvironment& environment, GrpcMethods& methods) {
   Serve<LeaseTimeToLiveCall>(environment, Method::kLeaseTimeToLive, methods);
   Serve<LeaseLeasesCall>(environment, Method::kLeaseLeases, methods);
   methods[etcd::InfoOf(etcd::Method::kLeaseKeepAlive).path] =
-      [&environment](const GrpcStart& start) {
+      [&environment](const GrpcCallArgs& start) {
         return std::make_unique<LeaseKeepAliveCall>(environment, start);
       };
 }

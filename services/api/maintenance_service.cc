@@ -23,7 +23,7 @@ void Write(const kv::Alarm& alarm, pb::AlarmMember& out) {
 }
 
 // As etcd prints an alarm, the space at the end included.
-std::string Text(const kv::Alarm& alarm) {
+std::string FormatAlarm(const kv::Alarm& alarm) {
   return absl::StrCat("memberID:", alarm.member.value(),
                       " alarm:", pb::AlarmType_Name(static_cast<pb::AlarmType>(alarm.type)), " ");
 }
@@ -72,13 +72,15 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
       if (member.id == status.self) response_.set_islearner(member.non_voting);
     }
     for (const kv::Alarm& alarm : view.Alarms(kv::AlarmType::kNone).response.alarms) {
-      response_.add_errors(Text(alarm));
+      response_.add_errors(FormatAlarm(alarm));
     }
     response_.mutable_downgradeinfo();  // there never is one under way
     FillHeader(view.revision(), response_.mutable_header());
     Complete(view.revision());
   }
-  kv::Access Needs() const override { return kv::AccessOf(kv::ShowMembers()); }
+  kv::RequiredAccess RequiredAccess() const override {
+    return kv::RequiredAccessFor(kv::ShowMembers());
+  }
 };
 
 // As in etcd, the member is free: anybody may raise or disarm an alarm in anybody's name, GET gives
@@ -88,7 +90,7 @@ class AlarmCall final : public UnaryCall<pb::AlarmRequest, pb::AlarmResponse> {
   using UnaryCall::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = Admit(); !status.ok()) return Fail(status);
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     if (!pb::AlarmRequest::AlarmAction_IsValid(request_.action()) ||
         !pb::AlarmType_IsValid(request_.alarm())) {
       return Fail({absl::StatusCode::kInvalidArgument,
@@ -112,9 +114,11 @@ class AlarmCall final : public UnaryCall<pb::AlarmRequest, pb::AlarmResponse> {
     if (result.error != kv::Error::kNone) return Fail(ToStatus(result.error));
     ReplyWith(result.response, view.revision());
   }
-  kv::Access Needs() const override { return kv::AccessOf(kv::ShowMembers()); }
+  kv::RequiredAccess RequiredAccess() const override {
+    return kv::RequiredAccessFor(kv::ShowMembers());
+  }
 
-  void Written(kv::Result result) override {
+  void OnApplied(kv::Result result) override {
     ReplyWith(std::get<kv::AlarmResponse>(result.response), result.revision);
   }
 
@@ -155,32 +159,32 @@ class HashCall : public UnaryCall<Request, Response> {
   using UnaryCall<Request, Response>::UnaryCall;
 
   void Begin() final {
-    if (const absl::Status status = this->Admit(); !status.ok()) return this->Fail(status);
-    this->BeginRead(/*linearizable=*/false, Call::ReadKind::kWhole);
+    if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
+    this->BeginRead(/*linearizable=*/false, Call::ReadKind::kFullScan);
   }
 
  private:
   virtual kv::Revision revision() const = 0;  // up to which; zero: the newest
-  virtual void Describe(const kv::HashResponse& hash) = 0;
+  virtual void FillResponse(const kv::HashResponse& hash) = 0;
 
   void Read(const kv::ReadView& view) final {
     const kv::ReadResult<kv::HashResponse> result =
-        view.Hash(revision(), [this] { return this->GivenUp(); });
+        view.Hash(revision(), [this] { return this->IsReadCancelled(); });
     if (result.error != kv::Error::kNone) return this->FailRead(result.error);
     this->response_.set_hash(result.response.hash);
-    Describe(result.response);
+    FillResponse(result.response);
     this->Reply(view.revision());
   }
 };
 
 // Of the whole store.
-class WholeHashCall final : public HashCall<pb::HashRequest, pb::HashResponse> {
+class StoreHashCall final : public HashCall<pb::HashRequest, pb::HashResponse> {
  public:
   using HashCall::HashCall;
 
  private:
   kv::Revision revision() const override { return 0; }
-  void Describe(const kv::HashResponse&) override {}
+  void FillResponse(const kv::HashResponse&) override {}
 };
 
 class HashKvCall final : public HashCall<pb::HashKVRequest, pb::HashKVResponse> {
@@ -189,7 +193,7 @@ class HashKvCall final : public HashCall<pb::HashKVRequest, pb::HashKVResponse> 
 
  private:
   kv::Revision revision() const override { return request_.revision(); }
-  void Describe(const kv::HashResponse& hash) override {
+  void FillResponse(const kv::HashResponse& hash) override {
     response_.set_compact_revision(hash.compact_revision);
     response_.set_hash_revision(hash.revision);
   }
@@ -201,7 +205,7 @@ class MoveLeaderCall final : public UnaryCall<pb::MoveLeaderRequest, pb::MoveLea
   using UnaryCall::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = Admit(); !status.ok()) return Fail(status);
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     BeginRead(/*linearizable=*/true);
   }
 
@@ -231,7 +235,7 @@ class DowngradeCall final : public UnaryCall<pb::DowngradeRequest, pb::Downgrade
   using UnaryCall::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = Admit(); !status.ok()) return Fail(status);
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     BeginRead(/*linearizable=*/request_.action() != pb::DowngradeRequest::VALIDATE);
   }
 
@@ -257,12 +261,12 @@ class DowngradeCall final : public UnaryCall<pb::DowngradeRequest, pb::Downgrade
     const std::vector<std::string> parts =
         absl::StrSplit(request_.version(), absl::MaxSplits('.', 3));
     int numbers[3] = {};
-    bool good = parts.size() == 2 || parts.size() == 3;
-    for (size_t i = 0; good && i < parts.size(); ++i)
-      good = absl::SimpleAtoi(parts[i], &numbers[i]);
-    if (!good) return ToStatus(errors::kBadDowngradeFormat);
-    const bool right = numbers[0] == kEtcdMajor && numbers[1] == kEtcdMinor - 1;
-    return right ? absl::OkStatus() : ToStatus(errors::kBadDowngradeTarget);
+    bool valid = parts.size() == 2 || parts.size() == 3;
+    for (size_t i = 0; valid && i < parts.size(); ++i)
+      valid = absl::SimpleAtoi(parts[i], &numbers[i]);
+    if (!valid) return ToStatus(errors::kBadDowngradeFormat);
+    const bool supported = numbers[0] == kEtcdMajor && numbers[1] == kEtcdMinor - 1;
+    return supported ? absl::OkStatus() : ToStatus(errors::kBadDowngradeTarget);
   }
 };
 
@@ -272,7 +276,7 @@ void ServeMaintenance(const LoopEnvironment& environment, GrpcMethods& methods) 
   Serve<StatusCall>(environment, Method::kStatus, methods);
   Serve<AlarmCall>(environment, Method::kAlarm, methods);
   Serve<DefragmentCall>(environment, Method::kDefragment, methods);
-  Serve<WholeHashCall>(environment, Method::kHash, methods);
+  Serve<StoreHashCall>(environment, Method::kHash, methods);
   Serve<HashKvCall>(environment, Method::kHashKv, methods);
   Serve<MoveLeaderCall>(environment, Method::kMoveLeader, methods);
   Serve<DowngradeCall>(environment, Method::kDowngrade, methods);

@@ -19,31 +19,31 @@ void ReadGate::Await(const ClientId& client, absl::Duration deadline, Done done)
 }
 
 void ReadGate::OnFlush() {
-  if (!arrived_.empty()) Ask(std::make_shared<Batch>(std::exchange(arrived_, {})));
+  if (!arrived_.empty()) SendBatch(std::make_shared<Batch>(std::exchange(arrived_, {})));
 }
 
-void ReadGate::Ask(std::shared_ptr<Batch> batch) {
+void ReadGate::SendBatch(std::shared_ptr<Batch> batch) {
   const auto first = std::min_element(
       batch->begin(), batch->end(),
       [](const Read& left, const Read& right) { return left.deadline < right.deadline; });
   backend_->AwaitReadable(first->deadline, [this, batch](group::Failure failure) {
-    loop_->Post([this, batch, failure] { Answered(batch, failure); });
+    loop_->Post([this, batch, failure] { OnBatchDone(batch, failure); });
   });
 }
 
-void ReadGate::Answered(std::shared_ptr<Batch> batch, group::Failure failure) {
+void ReadGate::OnBatchDone(std::shared_ptr<Batch> batch, group::Failure failure) {
   const auto timed_out = [failure] {
     return failure == group::Failure::kTimeout || failure == group::Failure::kTimeoutNotApplied;
   };
   if (timed_out()) {
     // The time of the first is over; the others ask again.
     const absl::Duration now = backend_->Now();
-    const auto rest = std::partition(batch->begin(), batch->end(),
-                                     [now](const Read& read) { return read.deadline <= now; });
-    if (rest != batch->end() && rest != batch->begin()) {
-      Ask(std::make_shared<Batch>(std::make_move_iterator(rest),
-                                  std::make_move_iterator(batch->end())));
-      batch->erase(rest, batch->end());
+    const auto unexpired = std::partition(batch->begin(), batch->end(),
+                                          [now](const Read& read) { return read.deadline <= now; });
+    if (unexpired != batch->end() && unexpired != batch->begin()) {
+      SendBatch(std::make_shared<Batch>(std::make_move_iterator(unexpired),
+                                        std::make_move_iterator(batch->end())));
+      batch->erase(unexpired, batch->end());
     }
   }
   for (Read& read : *batch) {

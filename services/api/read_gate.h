@@ -47,12 +47,12 @@ class ReadGate final : public EventLoop::Handler {
   };
   using Batch = std::vector<Read>;
 
-  void Ask(std::shared_ptr<Batch> batch);
-  void Answered(std::shared_ptr<Batch> batch, group::Failure failure);
+  void SendBatch(std::shared_ptr<Batch> batch);
+  void OnBatchDone(std::shared_ptr<Batch> batch, group::Failure failure);
 
   Backend* const backend_;
   EventLoop* const loop_;
-  Batch arrived_;       // in this turn
+  Batch arrived_;  // in this turn
   size_t uncharged_ = 0;
   FairShare charged_{kMaxChargedReads};
 };

@@ -26,9 +26,9 @@ constexpr size_t kMaxRequestBytes = 4 << 10;  // an answer quotes it twice
 
 // One stream: answers each question at once.
 template <class Request, class Response>
-class Conversation final : public GrpcCall {
+class ReflectionStream final : public GrpcCall {
  public:
-  Conversation(const GrpcStart& start, const GrpcMethods& methods)
+  ReflectionStream(const GrpcCallArgs& start, const GrpcMethods& methods)
       : GrpcCall(start), methods_(methods) {
     SetMaxMessageBytes(kMaxRequestBytes);
   }
@@ -44,7 +44,7 @@ class Conversation final : public GrpcCall {
     }
     response_.set_valid_host(request_.host());
     *response_.mutable_original_request() = request_;
-    Answer();
+    HandleRequest();
     Send(GrpcFrame(response_));
     // Clear() would keep the memory of unknown fields for the life of the stream.
     Request().Swap(&request_);
@@ -57,28 +57,29 @@ class Conversation final : public GrpcCall {
     if (!std::exchange(finished_, true)) Finish(status);
   }
 
-  void Answer() {
+  void HandleRequest() {
     switch (request_.message_request_case()) {
       case Request::kFileByFilename:
-        return AnswerFile(pool_->FindFileByName(request_.file_by_filename()));
+        return RespondWithFile(pool_->FindFileByName(request_.file_by_filename()));
       case Request::kFileContainingSymbol:
-        return AnswerFile(pool_->FindFileContainingSymbol(request_.file_containing_symbol()));
+        return RespondWithFile(pool_->FindFileContainingSymbol(request_.file_containing_symbol()));
       case Request::kFileContainingExtension: {
-        const auto& wanted = request_.file_containing_extension();
-        const Descriptor* type = pool_->FindMessageTypeByName(wanted.containing_type());
+        const auto& query = request_.file_containing_extension();
+        const Descriptor* type = pool_->FindMessageTypeByName(query.containing_type());
         const FieldDescriptor* extension =
             type == nullptr ? nullptr
-                            : pool_->FindExtensionByNumber(type, wanted.extension_number());
-        return AnswerFile(extension == nullptr ? nullptr : extension->file());
+                            : pool_->FindExtensionByNumber(type, query.extension_number());
+        return RespondWithFile(extension == nullptr ? nullptr : extension->file());
       }
       case Request::kAllExtensionNumbersOfType:
-        return AnswerExtensions(request_.all_extension_numbers_of_type());
+        return RespondWithExtensions(request_.all_extension_numbers_of_type());
       case Request::kListServices:
         return ListServices();
       case Request::MESSAGE_REQUEST_NOT_SET:
         break;
     }
-    Refuse(absl::StatusCode::kInvalidArgument, "reflection: the request asks for nothing");
+    RespondWithError(absl::StatusCode::kInvalidArgument,
+                     "reflection: the request asks for nothing");
   }
 
   void ListServices() {
@@ -91,17 +92,18 @@ class Conversation final : public GrpcCall {
     }
   }
 
-  void AnswerFile(const FileDescriptor* file) {
+  void RespondWithFile(const FileDescriptor* file) {
     if (file == nullptr) {
-      return Refuse(absl::StatusCode::kNotFound, "reflection: no such file, symbol or extension");
+      return RespondWithError(absl::StatusCode::kNotFound,
+                              "reflection: no such file, symbol or extension");
     }
     AddFile(*file, /*asked_for=*/true);
   }
 
   // The file and, before anyone asks, what it imports; each import once per stream.
-  void AddFile(const FileDescriptor& file, bool asked_for) {
+  void AddFile(const FileDescriptor& file, bool requested) {
     const bool is_new = sent_.insert(&file).second;
-    if (!is_new && !asked_for) return;
+    if (!is_new && !requested) return;
     google::protobuf::FileDescriptorProto encoded;
     file.CopyTo(&encoded);
     response_.mutable_file_descriptor_response()->add_file_descriptor_proto(
@@ -109,23 +111,23 @@ class Conversation final : public GrpcCall {
     for (int i = 0; i < file.dependency_count(); ++i) AddFile(*file.dependency(i), false);
   }
 
-  void AnswerExtensions(const std::string& name) {
+  void RespondWithExtensions(const std::string& name) {
     const Descriptor* type = pool_->FindMessageTypeByName(name);
     if (type == nullptr) {
-      return Refuse(absl::StatusCode::kNotFound, "reflection: no such message");
+      return RespondWithError(absl::StatusCode::kNotFound, "reflection: no such message");
     }
-    auto& answer = *response_.mutable_all_extension_numbers_response();
-    answer.set_base_type_name(name);
+    auto& numbers = *response_.mutable_all_extension_numbers_response();
+    numbers.set_base_type_name(name);
     std::vector<const FieldDescriptor*> extensions;
     pool_->FindAllExtensions(type, &extensions);
     for (const FieldDescriptor* extension : extensions) {
-      answer.add_extension_number(extension->number());
+      numbers.add_extension_number(extension->number());
     }
   }
 
-  void Refuse(absl::StatusCode code, const char* why) {
+  void RespondWithError(absl::StatusCode code, const char* message) {
     response_.mutable_error_response()->set_error_code(static_cast<int>(code));
-    response_.mutable_error_response()->set_error_message(why);
+    response_.mutable_error_response()->set_error_message(message);
   }
 
   const GrpcMethods& methods_;
@@ -138,8 +140,8 @@ class Conversation final : public GrpcCall {
 
 template <class Request, class Response>
 void Serve(absl::string_view path, GrpcMethods& methods) {
-  methods[path] = [&methods](const GrpcStart& start) {
-    return std::make_unique<Conversation<Request, Response>>(start, methods);
+  methods[path] = [&methods](const GrpcCallArgs& start) {
+    return std::make_unique<ReflectionStream<Request, Response>>(start, methods);
   };
 }
 

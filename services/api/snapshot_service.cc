@@ -22,11 +22,11 @@ namespace {
 
 // A backup has all that was acknowledged before it was asked for, if that can be found out by then.
 // A member without a quorum gives what it has: that may be all there is left.
-constexpr absl::Duration kPatience = absl::Seconds(2);
+constexpr absl::Duration kBackupReadTimeout = absl::Seconds(2);
 
 class SnapshotCall final : public AdmittedCall {
  public:
-  SnapshotCall(const LoopEnvironment& environment, const GrpcStart& start)
+  SnapshotCall(const LoopEnvironment& environment, const GrpcCallArgs& start)
       : AdmittedCall(environment, Method::kSnapshot, start),
         environment_(environment.server),
         gate_(environment.gate),
@@ -36,7 +36,7 @@ class SnapshotCall final : public AdmittedCall {
   enum class Phase : uint8_t { kWaiting, kWorking, kEnded };
 
   void OnMessage(absl::string_view) override {}
-  bool MayBeReadSlowly() const override { return true; }
+  bool AllowsSlowReader() const override { return true; }
 
   void OnHalfClose() override {
     const ClientServerOptions& options = environment_.options;
@@ -47,7 +47,7 @@ class SnapshotCall final : public AdmittedCall {
       return End(absl::UnimplementedError("synod: this member has no place to make backups in"));
     }
     if (!StartWork()) return;
-    gate_.Await(client(), environment_.backend->Now() + kPatience,
+    gate_.Await(client(), environment_.backend->Now() + kBackupReadTimeout,
                 [this](group::Failure) { Reserve(); });
   }
 
@@ -60,11 +60,12 @@ class SnapshotCall final : public AdmittedCall {
       return End(absl::ResourceExhaustedError(
           "synod: too many backups are in progress; wait for one to end or use another endpoint"));
     }
-    Post(environment_.whole_reads, [this] { Copy(); });
+    Post(environment_.full_scans, [this] { Copy(); });
   }
 
   absl::Status AuthorizeBackup(const kv::ReadView& view) const {
-    return Authorize(kv::AccessOf(kv::Administer()), view, [this] { return cancelled(); });
+    return Authorize(kv::RequiredAccessFor(kv::AdminAction()), view,
+                     [this] { return cancelled(); });
   }
 
   void OnAllSent() override {
@@ -73,7 +74,7 @@ class SnapshotCall final : public AdmittedCall {
 
   // Whoever works finds out by itself. The copy goes away on a thread that may take its time.
   void OnCancel() override {
-    if (StartWork()) Post(environment_.range_reads, [this] { End(GoneAway()); });
+    if (StartWork()) Post(environment_.range_reads, [this] { End(ClientCancelled()); });
   }
 
   // False when somebody is at work or the call has ended.
@@ -93,22 +94,22 @@ class SnapshotCall final : public AdmittedCall {
     if (const absl::Status status = AuthorizeBackup(*view); !status.ok()) return End(status);
     revision_ = view->revision();
     const auto& [dir, reserve_bytes] = environment_.options.backups;
-    auto stream = backup::BackupStream::Make(*view, {.dir = dir, .reserve_bytes = reserve_bytes},
-                                             [this] { return cancelled(); });
+    auto stream = backup::BackupStream::Create(*view, {.dir = dir, .reserve_bytes = reserve_bytes},
+                                               [this] { return cancelled(); });
     if (!stream.ok()) return Fail(stream.status());
     stream_ = *std::move(stream);
     SendNext();
   }
 
   void SendNext() {
-    absl::StatusOr<std::string> piece = stream_->Next();
-    if (!piece.ok()) return Fail(piece.status());
-    if (piece->empty()) return End(absl::OkStatus());
+    absl::StatusOr<std::string> chunk = stream_->Next();
+    if (!chunk.ok()) return Fail(chunk.status());
+    if (chunk->empty()) return End(absl::OkStatus());
     etcdserverpb::SnapshotResponse response;
     FillHeader(environment_, revision_, response.mutable_header());
     response.set_remaining_bytes(stream_->bytes_left());
     response.set_version(backup::kBackupVersion);
-    *response.mutable_blob() = *std::move(piece);
+    *response.mutable_blob() = *std::move(chunk);
     {
       absl::MutexLock lock(&mutex_);
       if (!cancelled()) {
@@ -116,10 +117,12 @@ class SnapshotCall final : public AdmittedCall {
         return Send(GrpcFrame(response));
       }
     }
-    End(GoneAway());
+    End(ClientCancelled());
   }
 
-  static absl::Status GoneAway() { return absl::CancelledError("synod: the client went away"); }
+  static absl::Status ClientCancelled() {
+    return absl::CancelledError("synod: the client went away");
+  }
 
   void Fail(const absl::Status& status) {
     End({status.code(), absl::StrCat("synod: no backup: ", status.message())});
@@ -152,7 +155,7 @@ class SnapshotCall final : public AdmittedCall {
 }  // namespace
 
 void ServeSnapshot(const LoopEnvironment& environment, GrpcMethods& methods) {
-  methods[etcd::InfoOf(etcd::Method::kSnapshot).path] = [&environment](const GrpcStart& start) {
+  methods[etcd::InfoOf(etcd::Method::kSnapshot).path] = [&environment](const GrpcCallArgs& start) {
     return std::make_unique<SnapshotCall>(environment, start);
   };
 }

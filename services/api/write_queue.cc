@@ -24,28 +24,28 @@ bool WriteQueue::Add(Write write, absl::Duration now) {
   if (!slots_.Acquire(write.charge.client)) return false;
   Account& account = accounts_[write.charge.client];
   account.waiting.push_back(std::move(write));
-  RequestTurn(account, now);
+  Schedule(account, now);
   return true;
 }
 
-void WriteQueue::RequestTurn(Account& account, absl::Duration now) {
-  if (account.has_turn || !account.MayStart(now)) return;
-  account.has_turn = true;
-  turns_.Push(account.waiting.front().charge.client, &account);
+void WriteQueue::Schedule(Account& account, absl::Duration now) {
+  if (account.scheduled || !account.CanStart(now)) return;
+  account.scheduled = true;
+  run_queue_.Push(account.waiting.front().charge.client, &account);
 }
 
-bool WriteQueue::Account::MayStart(absl::Duration now) const {
+bool WriteQueue::Account::CanStart(absl::Duration now) const {
   return !waiting.empty() && paused_until <= now &&
          cost_in_flight + waiting.front().charge.cost <= kMaxClientCostInFlight;
 }
 
 std::vector<WriteQueue::Write> WriteQueue::TakeReady(absl::Duration now) {
   std::vector<Write> ready;
-  while (next_ != nullptr || !turns_.empty()) {
-    if (next_ == nullptr) next_ = turns_.Pop();
+  while (next_ != nullptr || !run_queue_.empty()) {
+    if (next_ == nullptr) next_ = run_queue_.Pop();
     Account& account = *next_;
     // While it waited for its turn, the account may have been paused or lost writes to expiry.
-    if (account.MayStart(now)) {
+    if (account.CanStart(now)) {
       const Charge charge = account.waiting.front().charge;
       // Cheaper writes must not overtake this one, or it might never fit.
       if (cost_in_flight_ + charge.cost > kMaxTotalCostInFlight) break;
@@ -56,8 +56,8 @@ std::vector<WriteQueue::Write> WriteQueue::TakeReady(absl::Duration now) {
       account.waiting.pop_front();
     }
     next_ = nullptr;
-    account.has_turn = false;
-    RequestTurn(account, now);
+    account.scheduled = false;
+    Schedule(account, now);
   }
   return ready;
 }
@@ -74,7 +74,7 @@ std::vector<WriteQueue::Write> WriteQueue::Poll(absl::Duration now) {
       expired.push_back(std::move(*write));
       write = account.waiting.erase(write);
     }
-    RequestTurn(account, now);
+    Schedule(account, now);
   }
   std::erase_if(accounts_, [now](const auto& entry) { return entry.second.IsIdle(now); });
   return expired;
@@ -91,7 +91,7 @@ void WriteQueue::Finish(const Charge& charge, absl::Duration apply_time, absl::D
     account.paused_until =
         std::min(std::max(account.paused_until, now) + pause, now + kMaxClientPause);
   }
-  RequestTurn(account, now);
+  Schedule(account, now);
   if (account.IsIdle(now)) accounts_.erase(entry);
 }
 

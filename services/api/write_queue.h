@@ -67,23 +67,23 @@ class WriteQueue {
  private:
   struct Account {
     // Whether the limits of this account allow its first waiting write to start.
-    bool MayStart(absl::Duration now) const;
+    bool CanStart(absl::Duration now) const;
     bool IsIdle(absl::Duration now) const {
-      return waiting.empty() && !has_turn && cost_in_flight == 0 && paused_until <= now;
+      return waiting.empty() && !scheduled && cost_in_flight == 0 && paused_until <= now;
     }
 
     std::list<Write> waiting;
     int64_t cost_in_flight = 0;
     absl::Duration paused_until = -absl::InfiniteDuration();
-    bool has_turn = false;  // It is in `turns_` or is `next_`.
+    bool scheduled = false;  // It is in `turns_` or is `next_`.
   };
 
   // Queues a turn for the account if it has none and may start a write.
-  void RequestTurn(Account& account, absl::Duration now);
+  void Schedule(Account& account, absl::Duration now);
 
   FairShare slots_;
   std::map<ClientId, Account> accounts_;
-  FairQueue<Account*> turns_;
+  FairQueue<Account*> run_queue_;
   Account* next_ = nullptr;  // Its turn has come, but the total in flight leaves no room yet.
   int64_t cost_in_flight_ = 0;
 };

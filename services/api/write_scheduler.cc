@@ -45,7 +45,7 @@ bool WriteScheduler::Submit(WriteQueue::Write write) {
     ready = queue_.TakeReady(now);
     changed_.Signal();
   }
-  for (const WriteQueue::Write& one : ready) one.start();
+  for (const WriteQueue::Write& ready_write : ready) ready_write.start();
   return true;
 }
 

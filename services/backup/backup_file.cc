@@ -30,9 +30,9 @@ constexpr uint64_t kSectorBytes = 512;
 constexpr size_t kReadBytes = 1 << 20;
 
 // Far from where numbers end: 2^60.
-constexpr kv::Revision kMostRevision = kv::Revision{1} << 60;
+constexpr kv::Revision kMaxRevision = kv::Revision{1} << 60;
 
-absl::Status Damaged(absl::string_view what) {
+absl::Status CorruptionError(absl::string_view what) {
   return absl::DataLossError(absl::StrCat("damaged: ", what));
 }
 
@@ -66,16 +66,17 @@ class OpenFile {
 absl::Status CheckHash(const BoltFile::ReadAt& read, uint64_t bytes) {
   Sha256 hash;
   for (uint64_t at = 0; at < bytes;) {
-    const auto piece = read(at, static_cast<size_t>(std::min<uint64_t>(kReadBytes, bytes - at)));
-    if (!piece.ok()) return piece.status();
-    if (piece->empty()) return Damaged("it becomes shorter while it is read");
-    hash.Add(*piece);
-    at += piece->size();
+    const auto chunk = read(at, static_cast<size_t>(std::min<uint64_t>(kReadBytes, bytes - at)));
+    if (!chunk.ok()) return chunk.status();
+    if (chunk->empty()) return CorruptionError("it becomes shorter while it is read");
+    hash.Add(*chunk);
+    at += chunk->size();
   }
   const auto expected = read(bytes, Sha256::kBytes);
   if (!expected.ok()) return expected.status();
   if (hash.Finish() == *expected) return absl::OkStatus();
-  return Damaged("it does not have the SHA-256 that it ends with; copy or save it once more");
+  return CorruptionError(
+      "it does not have the SHA-256 that it ends with; copy or save it once more");
 }
 
 class Crc32c {
@@ -88,13 +89,13 @@ class Crc32c {
  private:
   static const std::array<uint32_t, 256>& table() {
     static const std::array<uint32_t, 256> table = [] {
-      std::array<uint32_t, 256> made;
-      for (uint32_t i = 0; i < made.size(); ++i) {
+      std::array<uint32_t, 256> entries;
+      for (uint32_t i = 0; i < entries.size(); ++i) {
         uint32_t crc = i;
         for (int bit = 0; bit < 8; ++bit) crc = crc >> 1 ^ ((crc & 1) != 0 ? 0x82F63B78 : 0);
-        made[i] = crc;
+        entries[i] = crc;
       }
-      return made;
+      return entries;
     }();
     return table;
   }
@@ -103,11 +104,11 @@ class Crc32c {
 };
 
 absl::StatusOr<std::string> Find(const BoltFile& backup, const std::string& bucket,
-                                 absl::string_view wanted) {
+                                 absl::string_view target) {
   std::string found;
   const absl::Status status =
       backup.Walk(bucket, [&](absl::string_view key, absl::string_view value) {
-        if (key == wanted) found = std::string(value);
+        if (key == target) found = std::string(value);
         return absl::OkStatus();
       });
   if (!status.ok()) return status;
@@ -122,7 +123,8 @@ absl::StatusOr<kv::Revision> CompactedRevision(const BoltFile& backup) {
     if (!bytes.ok()) return bytes.status();
     if (bytes->empty()) continue;
     RevisionKey key;
-    if (!DecodeRevisionKey(*bytes, &key)) return Damaged("the revision of its last compaction");
+    if (!DecodeRevisionKey(*bytes, &key))
+      return CorruptionError("the revision of its last compaction");
     newest = std::max(newest, key.revision);
   }
   return newest;
@@ -132,34 +134,34 @@ absl::StatusOr<kv::Revision> CompactedRevision(const BoltFile& backup) {
 // `pair.key` is empty then.
 absl::Status WalkVersions(
     const BoltFile& backup,
-    absl::FunctionRef<absl::Status(const RevisionKey& at, const mvccpb::KeyValue& pair)> visit) {
+    absl::FunctionRef<absl::Status(const RevisionKey& at, const mvccpb::KeyValue& kv)> visit) {
   return backup.Walk(kKeyBucket, [&](absl::string_view key, absl::string_view value) {
     RevisionKey at;
-    mvccpb::KeyValue pair;
-    if (!DecodeRevisionKey(key, &at) || at.revision > kMostRevision ||
+    mvccpb::KeyValue kv;
+    if (!DecodeRevisionKey(key, &at) || at.revision > kMaxRevision ||
         value.size() > std::numeric_limits<int>::max() ||
-        !pair.ParseFromArray(value.data(), static_cast<int>(value.size()))) {
-      return Damaged(absl::StrCat("a version at revision ", at.revision));
+        !kv.ParseFromArray(value.data(), static_cast<int>(value.size()))) {
+      return CorruptionError(absl::StrCat("a version at revision ", at.revision));
     }
-    return visit(at, pair);
+    return visit(at, kv);
   });
 }
 
-absl::Status ImportVersion(const RevisionKey& at, const mvccpb::KeyValue& pair,
+absl::Status ImportVersion(const RevisionKey& at, const mvccpb::KeyValue& kv,
                            kv::StoreImport& store) {
-  if (pair.key().empty()) return absl::OkStatus();
-  if (at.deleted) return store.Delete(pair.key());
-  if (pair.mod_revision() != at.revision || pair.create_revision() < 1 ||
-      pair.create_revision() > at.revision || pair.version() < 1 ||
+  if (kv.key().empty()) return absl::OkStatus();
+  if (at.deleted) return store.Delete(kv.key());
+  if (kv.mod_revision() != at.revision || kv.create_revision() < 1 ||
+      kv.create_revision() > at.revision || kv.version() < 1 ||
       at.sub > std::numeric_limits<uint32_t>::max()) {
-    return Damaged(absl::StrCat("the numbers of a version at revision ", at.revision));
+    return CorruptionError(absl::StrCat("the numbers of a version at revision ", at.revision));
   }
-  return store.Put({.key = pair.key(),
-                    .value = pair.value(),
-                    .create_revision = pair.create_revision(),
-                    .mod_revision = pair.mod_revision(),
-                    .version = pair.version(),
-                    .lease = pair.lease()},
+  return store.Put({.key = kv.key(),
+                    .value = kv.value(),
+                    .create_revision = kv.create_revision(),
+                    .mod_revision = kv.mod_revision(),
+                    .version = kv.version(),
+                    .lease = kv.lease()},
                    static_cast<uint32_t>(at.sub));
 }
 
@@ -169,27 +171,27 @@ absl::Status ImportLeases(const BoltFile& backup, kv::StoreImport& store) {
     if (!lease.ParseFromArray(value.data(), static_cast<int>(value.size())) || lease.id() == 0 ||
         key != LeaseIdKey(lease.id()) || lease.ttl() < 1 || lease.ttl() > kv::kMaxLeaseTtl ||
         lease.remainingttl() < 0 || lease.remainingttl() > lease.ttl()) {
-      return Damaged("a lease");
+      return CorruptionError("a lease");
     }
     return store.AddLease({lease.id(), lease.ttl(), lease.remainingttl()});
   });
 }
 
-absl::Status Read(const BoltFile& backup, const char* bucket, StoredRights::Records& records) {
+absl::Status ReadBucket(const BoltFile& backup, const char* bucket, StoredAuth::Records& records) {
   return backup.Walk(bucket, [&records](absl::string_view key, absl::string_view value) {
     records.emplace(key, value);
     return absl::OkStatus();
   });
 }
 
-absl::Status ImportRights(const BoltFile& backup, kv::StoreImport& store) {
-  StoredRights stored;
-  absl::Status status = Read(backup, kAuthBucket, stored.auth);
-  if (status.ok()) status = Read(backup, kRoleBucket, stored.roles);
-  if (status.ok()) status = Read(backup, kUserBucket, stored.users);
+absl::Status ImportAuthStore(const BoltFile& backup, kv::StoreImport& store) {
+  StoredAuth stored;
+  absl::Status status = ReadBucket(backup, kAuthBucket, stored.auth);
+  if (status.ok()) status = ReadBucket(backup, kRoleBucket, stored.roles);
+  if (status.ok()) status = ReadBucket(backup, kUserBucket, stored.users);
   if (!status.ok()) return status;
-  const absl::StatusOr<kv::Rights> rights = FromStored(stored);
-  return rights.ok() ? store.SetRights(*rights) : rights.status();
+  const absl::StatusOr<kv::AuthStore> auth = FromStored(stored);
+  return auth.ok() ? store.SetAuthStore(*auth) : auth.status();
 }
 
 }  // namespace
@@ -198,25 +200,25 @@ absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check, On
   const int descriptor = open(path.c_str(), O_RDONLY | O_CLOEXEC);
   if (descriptor < 0) return absl::ErrnoToStatus(errno, "cannot be opened");
   const auto file = std::make_shared<const OpenFile>(descriptor);
-  struct stat about;
-  if (fstat(descriptor, &about) != 0) return absl::ErrnoToStatus(errno, "cannot be looked at");
+  struct stat file_stat;
+  if (fstat(descriptor, &file_stat) != 0) return absl::ErrnoToStatus(errno, "cannot be looked at");
   const BoltFile::ReadAt read = [file, on_read](uint64_t offset, size_t bytes) {
-    absl::StatusOr<std::string> piece = file->ReadAt(offset, bytes);
-    if (piece.ok()) on_read(piece->size());
-    return piece;
+    absl::StatusOr<std::string> chunk = file->ReadAt(offset, bytes);
+    if (chunk.ok()) on_read(chunk->size());
+    return chunk;
   };
-  auto bytes = static_cast<uint64_t>(about.st_size);
-  const bool hashed = bytes % kSectorBytes == Sha256::kBytes;
-  if (hashed) bytes -= Sha256::kBytes;
+  auto bytes = static_cast<uint64_t>(file_stat.st_size);
+  const bool has_hash = bytes % kSectorBytes == Sha256::kBytes;
+  if (has_hash) bytes -= Sha256::kBytes;
   // What is wrong with a file that is none is better said by the reader.
   absl::StatusOr<BoltFile> backup = BoltFile::Open(read, bytes);
   if (!backup.ok() || check == HashCheck::kSkipped) return backup;
-  if (!hashed && check == HashCheck::kRequired) {
+  if (!has_hash && check == HashCheck::kRequired) {
     return absl::FailedPreconditionError(
         "it does not end with a SHA-256: either it is cut off, or a copy of a member's database, "
         "which --skip-hash-check takes as it is");
   }
-  if (hashed) {
+  if (has_hash) {
     if (absl::Status status = CheckHash(read, bytes); !status.ok()) return status;
   }
   return backup;
@@ -237,16 +239,16 @@ absl::StatusOr<uint32_t> HashRecords(const BoltFile& backup) {
   return hash.value();
 }
 
-absl::StatusOr<BackupStatus> Examine(const BoltFile& backup) {
+absl::StatusOr<BackupStatus> GetBackupStatus(const BoltFile& backup) {
   const absl::StatusOr<uint32_t> hash = HashRecords(backup);
   if (!hash.ok()) return hash.status();
   BackupStatus found;
   absl::flat_hash_set<uint64_t> live;  // hashes of keys
   const absl::Status status =
-      WalkVersions(backup, [&](const RevisionKey& at, const mvccpb::KeyValue& pair) {
+      WalkVersions(backup, [&](const RevisionKey& at, const mvccpb::KeyValue& kv) {
         found.revision = std::max(found.revision, at.revision);
-        if (pair.key().empty()) return absl::OkStatus();
-        const uint64_t key = XXH3_64bits(pair.key().data(), pair.key().size());
+        if (kv.key().empty()) return absl::OkStatus();
+        const uint64_t key = XXH3_64bits(kv.key().data(), kv.key().size());
         at.deleted ? live.erase(key) : live.insert(key).second;
         return absl::OkStatus();
       });
@@ -269,17 +271,17 @@ absl::Status Import(const BoltFile& backup, const ImportOptions& options, storag
   kv::Revision newest = std::max<kv::Revision>(1, *compacted);
   kv::StoreImport store(engine);
   absl::Status status =
-      WalkVersions(backup, [&](const RevisionKey& at, const mvccpb::KeyValue& pair) {
+      WalkVersions(backup, [&](const RevisionKey& at, const mvccpb::KeyValue& kv) {
         newest = std::max(newest, at.revision);
-        return ImportVersion(at, pair, store);
+        return ImportVersion(at, kv, store);
       });
   if (status.ok()) status = ImportLeases(backup, store);
-  if (status.ok()) status = ImportRights(backup, store);
+  if (status.ok()) status = ImportAuthStore(backup, store);
   if (!status.ok()) return status;
-  if (options.raise < 1 || options.raise > kMostRevision) {
+  if (options.revision_bump < 1 || options.revision_bump > kMaxRevision) {
     return absl::InvalidArgumentError("the revision cannot be raised by so much");
   }
-  return store.Finish({newest + options.raise, options.applied, options.configurations});
+  return store.Finish({newest + options.revision_bump, options.applied, options.configurations});
 }
 
 }  // namespace synod::backup

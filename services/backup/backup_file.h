@@ -22,7 +22,7 @@
 namespace synod::backup {
 
 // What is made of the SHA-256 that a snapshot ends with. A copy of a member's database has none.
-enum class HashCheck { kRequired, kIfThere, kSkipped };
+enum class HashCheck { kRequired, kIfPresent, kSkipped };
 
 // Hears how many bytes more were read: each of the file once for the hash, and once for what is
 // done with it.
@@ -44,12 +44,12 @@ struct BackupStatus {
   uint64_t bytes = 0;
   std::string version;  // of the format; none before 3.6
 };
-absl::StatusOr<BackupStatus> Examine(const BoltFile& backup);
+absl::StatusOr<BackupStatus> GetBackupStatus(const BoltFile& backup);
 
 struct ImportOptions {
   // How far the new store's revision is above the backup's: at least 1. Clients of the old cluster
   // may have seen revisions that came after the backup, and must not meet them again.
-  kv::Revision raise = 1;
+  kv::Revision revision_bump = 1;
   Slot applied{};
   std::string configurations{};  // kv::StateMachine::configurations
 };

@@ -15,8 +15,8 @@
 namespace synod::backup {
 namespace {
 
-constexpr size_t kPieceBytes = 64 << 10;
-constexpr size_t kLeasesAtOnce = 1024;
+constexpr size_t kChunkBytes = 64 << 10;
+constexpr size_t kLeaseBatchSize = 1024;
 
 // By name. While the records of all are sorted, the place in this list stands before their keys.
 constexpr std::array<const char*, 6> kBuckets = {kAuthBucket, kRoleBucket,  kUserBucket,
@@ -25,13 +25,13 @@ enum Bucket : char { kAuth, kRoles, kUsers, kKeys, kLeases, kMetas };
 
 absl::Status ToStatus(kv::Error error) {
   if (error == kv::Error::kNone) return absl::OkStatus();
-  if (error == kv::Error::kGivenUp) return absl::CancelledError("nobody waits for this backup");
+  if (error == kv::Error::kCancelled) return absl::CancelledError("nobody waits for this backup");
   return absl::DataLossError("this member cannot read its own store");
 }
 
-class Copier {
+class RecordCopier {
  public:
-  explicit Copier(SortedRecords& records) : records_(records) {}
+  explicit RecordCopier(SortedRecords& records) : records_(records) {}
 
   // False when it failed.
   bool Add(Bucket bucket, absl::string_view key, absl::string_view value) {
@@ -41,15 +41,15 @@ class Copier {
     return status_.ok();
   }
 
-  bool Add(const kv::KeyValue& pair, uint32_t sub) {
+  bool Add(const kv::KeyValue& kv, uint32_t sub) {
     mvccpb::KeyValue stored;
-    stored.set_key(pair.key);
-    stored.set_value(pair.value);
-    stored.set_create_revision(pair.create_revision);
-    stored.set_mod_revision(pair.mod_revision);
-    stored.set_version(pair.version);
-    stored.set_lease(pair.lease);
-    return Add(kKeys, EncodeRevisionKey({pair.mod_revision, sub}), stored.SerializeAsString());
+    stored.set_key(kv.key);
+    stored.set_value(kv.value);
+    stored.set_create_revision(kv.create_revision);
+    stored.set_mod_revision(kv.mod_revision);
+    stored.set_version(kv.version);
+    stored.set_lease(kv.lease);
+    return Add(kKeys, EncodeRevisionKey({kv.mod_revision, sub}), stored.SerializeAsString());
   }
 
   bool Add(const kv::Lease& lease) {
@@ -60,15 +60,15 @@ class Copier {
     return Add(kLeases, LeaseIdKey(lease.id), stored.SerializeAsString());
   }
 
-  bool Add(const kv::Rights& rights) {
-    const StoredRights stored = ToStored(rights);
+  bool Add(const kv::AuthStore& auth) {
+    const StoredAuth stored = ToStored(auth);
     return Add(kAuth, stored.auth) && Add(kRoles, stored.roles) && Add(kUsers, stored.users);
   }
 
   const absl::Status& status() const { return status_; }
 
  private:
-  bool Add(Bucket bucket, const StoredRights::Records& records) {
+  bool Add(Bucket bucket, const StoredAuth::Records& records) {
     for (const auto& [key, value] : records) {
       if (!Add(bucket, key, value)) return false;
     }
@@ -89,12 +89,12 @@ class BackupStream::Pages {
 
   // The next ones, about kPieceBytes; none at the end.
   absl::StatusOr<std::string> Next() {
-    while (!finished_ && out_.size() < kPieceBytes) {
+    while (!finished_ && out_.size() < kChunkBytes) {
       const absl::StatusOr<bool> more = reader_.Next();
       if (!more.ok()) return more.status();
       const size_t bucket = *more ? static_cast<size_t>(reader_.key()[0]) : kBuckets.size() - 1;
       // The empty ones, too.
-      while (begun_ <= bucket) writer_.BeginBucket(kBuckets[begun_++]);
+      while (buckets_started_ <= bucket) writer_.BeginBucket(kBuckets[buckets_started_++]);
       if (*more) {
         writer_.Add(reader_.key().substr(1), reader_.value());
       } else {
@@ -111,7 +111,7 @@ class BackupStream::Pages {
   SortedRecords::Reader reader_;
   std::string out_;
   BoltWriter writer_;
-  size_t begun_ = 0;  // of kBuckets
+  size_t buckets_started_ = 0;  // of kBuckets
   bool finished_ = false;
 };
 
@@ -119,25 +119,25 @@ BackupStream::BackupStream(SortedRecords::Options options) : records_(std::move(
 
 BackupStream::~BackupStream() = default;
 
-absl::StatusOr<std::unique_ptr<BackupStream>> BackupStream::Make(const kv::ReadView& view,
-                                                                 SortedRecords::Options options,
-                                                                 kv::GiveUp give_up) {
+absl::StatusOr<std::unique_ptr<BackupStream>> BackupStream::Create(const kv::ReadView& view,
+                                                                   SortedRecords::Options options,
+                                                                   kv::IsCancelled cancelled) {
   std::unique_ptr<BackupStream> stream(new BackupStream(std::move(options)));
-  absl::Status status = stream->Copy(view, give_up);
-  if (status.ok()) status = stream->Measure(give_up);
+  absl::Status status = stream->Copy(view, cancelled);
+  if (status.ok()) status = stream->ComputeSize(cancelled);
   if (!status.ok()) return status;
   return stream;
 }
 
-absl::Status BackupStream::Copy(const kv::ReadView& view, kv::GiveUp give_up) {
-  Copier copier(records_);
+absl::Status BackupStream::Copy(const kv::ReadView& view, kv::IsCancelled cancelled) {
+  RecordCopier copier(records_);
   kv::Revision newest = 1;
   const kv::Error error = view.Walk(
-      [&](const kv::KeyValue& pair, uint32_t sub) {
-        newest = std::max(newest, pair.mod_revision);
-        return copier.Add(pair, sub);
+      [&](const kv::KeyValue& kv, uint32_t sub) {
+        newest = std::max(newest, kv.mod_revision);
+        return copier.Add(kv, sub);
       },
-      give_up);
+      cancelled);
   if (!copier.status().ok()) return copier.status();
   if (error != kv::Error::kNone) return ToStatus(error);
   // etcdutl takes the last version's revision for the store's, and raises that. Where it left no
@@ -146,16 +146,16 @@ absl::Status BackupStream::Copy(const kv::ReadView& view, kv::GiveUp give_up) {
     return copier.status();
   }
   for (int64_t after = 0;;) {
-    const auto leases = view.Leases(after, kLeasesAtOnce);
+    const auto leases = view.Leases(after, kLeaseBatchSize);
     if (leases.error != kv::Error::kNone) return ToStatus(leases.error);
     for (const kv::Lease& lease : leases.response) {
       if (!copier.Add(lease)) return copier.status();
     }
-    if (leases.response.size() < kLeasesAtOnce) break;
+    if (leases.response.size() < kLeaseBatchSize) break;
     after = leases.response.back().id;
   }
   const std::string revision = EncodeRevisionKey({view.revision()});
-  if (copier.Add(view.rights()) && copier.Add(kMetas, kFinishedCompaction, revision) &&
+  if (copier.Add(view.auth()) && copier.Add(kMetas, kFinishedCompaction, revision) &&
       copier.Add(kMetas, kScheduledCompaction, revision) &&
       copier.Add(kMetas, kStorageVersion, kBackupVersion)) {
     return records_.Seal();
@@ -164,32 +164,32 @@ absl::Status BackupStream::Copy(const kv::ReadView& view, kv::GiveUp give_up) {
 }
 
 // The file begins with how long it is.
-absl::Status BackupStream::Measure(kv::GiveUp give_up) {
+absl::Status BackupStream::ComputeSize(kv::IsCancelled cancelled) {
   Pages pages(records_);
   for (;;) {
-    if (give_up()) return ToStatus(kv::Error::kGivenUp);
-    const absl::StatusOr<std::string> piece = pages.Next();
-    if (!piece.ok()) return piece.status();
-    if (piece->empty()) break;
+    if (cancelled()) return ToStatus(kv::Error::kCancelled);
+    const absl::StatusOr<std::string> chunk = pages.Next();
+    if (!chunk.ok()) return chunk.status();
+    if (chunk->empty()) break;
   }
   bytes_left_ = pages.pages() * BoltWriter::kPageBytes;
-  head_ = BoltWriter::Head(pages.pages());
+  header_ = BoltWriter::FileHeader(pages.pages());
   pages_ = std::make_unique<Pages>(records_);
   return absl::OkStatus();
 }
 
 absl::StatusOr<std::string> BackupStream::Next() {
-  if (hashed_) return std::string();
-  absl::StatusOr<std::string> piece = std::exchange(head_, {});
-  if (piece->empty()) piece = pages_->Next();
-  if (!piece.ok()) return piece;
-  if (piece->empty()) {
-    hashed_ = true;
+  if (hash_sent_) return std::string();
+  absl::StatusOr<std::string> chunk = std::exchange(header_, {});
+  if (chunk->empty()) chunk = pages_->Next();
+  if (!chunk.ok()) return chunk;
+  if (chunk->empty()) {
+    hash_sent_ = true;
     return hash_.Finish();
   }
-  hash_.Add(*piece);
-  bytes_left_ -= piece->size();
-  return piece;
+  hash_.Add(*chunk);
+  bytes_left_ -= chunk->size();
+  return chunk;
 }
 
 }  // namespace synod::backup

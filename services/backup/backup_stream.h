@@ -28,9 +28,9 @@ class BackupStream {
  public:
   // Reads the whole store. Cancelled soon after `give_up` says so; DataLoss when the store cannot
   // be read; otherwise as SortedRecords.
-  static absl::StatusOr<std::unique_ptr<BackupStream>> Make(const kv::ReadView& view,
-                                                            SortedRecords::Options options,
-                                                            kv::GiveUp give_up);
+  static absl::StatusOr<std::unique_ptr<BackupStream>> Create(const kv::ReadView& view,
+                                                              SortedRecords::Options options,
+                                                              kv::IsCancelled cancelled);
   ~BackupStream();
 
   // The next bytes, some 64 KiB; the last ones are the SHA-256 of all before, alone; then none.
@@ -43,15 +43,15 @@ class BackupStream {
   class Pages;
 
   explicit BackupStream(SortedRecords::Options options);
-  absl::Status Copy(const kv::ReadView& view, kv::GiveUp give_up);
-  absl::Status Measure(kv::GiveUp give_up);
+  absl::Status Copy(const kv::ReadView& view, kv::IsCancelled cancelled);
+  absl::Status ComputeSize(kv::IsCancelled cancelled);
 
   SortedRecords records_;
   std::unique_ptr<Pages> pages_;
   uint64_t bytes_left_ = 0;
-  std::string head_;  // of the file, before all pages
+  std::string header_;  // of the file, before all pages
   Sha256 hash_;
-  bool hashed_ = false;  // the hash was given out
+  bool hash_sent_ = false;  // the hash was given out
 };
 
 }  // namespace synod::backup

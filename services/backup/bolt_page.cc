@@ -17,21 +17,21 @@ uint64_t ChecksumOf(absl::string_view bytes) {
 
 }  // namespace
 
-void AppendPageHead(const PageHead& head, std::string& out) {
-  AppendFixed(out, head.id);
-  AppendFixed(out, head.kind);
-  AppendFixed(out, head.elements);
-  AppendFixed(out, head.overflow);
+void AppendPageHeader(const PageHeader& header, std::string& out) {
+  AppendFixed(out, header.id);
+  AppendFixed(out, header.kind);
+  AppendFixed(out, header.elements);
+  AppendFixed(out, header.overflow);
 }
 
-PageHead ReadPageHead(absl::string_view bytes) {
+PageHeader ReadPageHeader(absl::string_view bytes) {
   ByteReader reader(bytes);
-  PageHead head;
-  head.id = reader.Fixed<uint64_t>();
-  head.kind = reader.Fixed<uint16_t>();
-  head.elements = reader.Fixed<uint16_t>();
-  head.overflow = reader.Fixed<uint32_t>();
-  return head;
+  PageHeader header;
+  header.id = reader.Fixed<uint64_t>();
+  header.kind = reader.Fixed<uint16_t>();
+  header.elements = reader.Fixed<uint16_t>();
+  header.overflow = reader.Fixed<uint32_t>();
+  return header;
 }
 
 void AppendMeta(const Meta& meta, std::string& out) {
@@ -42,9 +42,9 @@ void AppendMeta(const Meta& meta, std::string& out) {
   AppendFixed(out, uint32_t{0});  // flags
   AppendFixed(out, meta.root);
   AppendFixed(out, uint64_t{0});  // sequence of the bucket of buckets
-  AppendFixed(out, meta.free_pages);
+  AppendFixed(out, meta.freelist_page);
   AppendFixed(out, meta.pages);
-  AppendFixed(out, meta.transaction);
+  AppendFixed(out, meta.txid);
   AppendFixed(out, ChecksumOf(absl::string_view(out).substr(begin)));
 }
 
@@ -56,9 +56,9 @@ bool ReadMeta(absl::string_view bytes, Meta* meta) {
   reader.Fixed<uint32_t>();
   meta->root = reader.Fixed<uint64_t>();
   reader.Fixed<uint64_t>();
-  meta->free_pages = reader.Fixed<uint64_t>();
+  meta->freelist_page = reader.Fixed<uint64_t>();
   meta->pages = reader.Fixed<uint64_t>();
-  meta->transaction = reader.Fixed<uint64_t>();
+  meta->txid = reader.Fixed<uint64_t>();
   const auto checksum = reader.Fixed<uint64_t>();
   return reader.ok() && magic == kMagic && version == kVersion &&
          checksum == ChecksumOf(bytes.substr(0, kMetaBytes - sizeof checksum));

@@ -24,20 +24,20 @@
 
 namespace synod::backup {
 
-inline constexpr size_t kPageHeadBytes = 16;
+inline constexpr size_t kPageHeaderBytes = 16;
 inline constexpr size_t kElementBytes = 16;
-inline constexpr size_t kBucketHeadBytes = 16;
+inline constexpr size_t kBucketHeaderBytes = 16;
 
 enum PageKind : uint16_t {
   kBranchPage = 0x01,
   kLeafPage = 0x02,
   kMetaPage = 0x04,
-  kFreePage = 0x10
+  kFreelistPage = 0x10
 };
 
 inline constexpr uint32_t kBucketElement = 1;
 
-struct PageHead {
+struct PageHeader {
   uint64_t id = 0;
   uint16_t kind = 0;
   uint16_t elements = 0;
@@ -47,17 +47,17 @@ struct PageHead {
 struct Meta {
   uint32_t page_bytes = 0;
   uint64_t root = 0;
-  uint64_t free_pages = 0;  // the page that lists them
-  uint64_t pages = 0;       // of the file
-  uint64_t transaction = 0;
+  uint64_t freelist_page = 0;  // the page that lists them
+  uint64_t pages = 0;          // of the file
+  uint64_t txid = 0;
 };
 inline constexpr size_t kMetaBytes = 64;
 
-void AppendPageHead(const PageHead& head, std::string& out);
+void AppendPageHeader(const PageHeader& header, std::string& out);
 void AppendMeta(const Meta& meta, std::string& out);
 
 // Precondition: kPageHeadBytes.
-PageHead ReadPageHead(absl::string_view bytes);
+PageHeader ReadPageHeader(absl::string_view bytes);
 // False unless `bytes` begin with an intact one.
 bool ReadMeta(absl::string_view bytes, Meta* meta);
 

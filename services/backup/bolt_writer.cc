@@ -8,8 +8,8 @@ namespace synod::backup {
 namespace {
 
 // Two copies of the meta page, and the list of free pages, which is empty.
-constexpr uint64_t kHeadPages = 3;
-constexpr uint64_t kFreeListPage = 2;
+constexpr uint64_t kHeaderPages = 3;
+constexpr uint64_t kFreelistPageId = 2;
 
 void PadPage(std::string& out) {
   out.append(
@@ -19,22 +19,24 @@ void PadPage(std::string& out) {
 
 }  // namespace
 
-BoltWriter::BoltWriter(std::string* out) : out_(*out), pages_(kHeadPages) {}
+BoltWriter::BoltWriter(std::string* out) : out_(*out), pages_(kHeaderPages) {}
 
-std::string BoltWriter::Head(uint64_t pages) {
-  std::string head;
+std::string BoltWriter::FileHeader(uint64_t pages) {
+  std::string header;
   // The bucket of buckets is the last one that is written, and has one page.
-  Meta meta{
-      .page_bytes = kPageBytes, .root = pages - 1, .free_pages = kFreeListPage, .pages = pages};
+  Meta meta{.page_bytes = kPageBytes,
+            .root = pages - 1,
+            .freelist_page = kFreelistPageId,
+            .pages = pages};
   for (const uint64_t copy : {0, 1}) {
-    meta.transaction = copy;
-    AppendPageHead({.id = copy, .kind = kMetaPage}, head);
-    AppendMeta(meta, head);
-    PadPage(head);
+    meta.txid = copy;
+    AppendPageHeader({.id = copy, .kind = kMetaPage}, header);
+    AppendMeta(meta, header);
+    PadPage(header);
   }
-  AppendPageHead({.id = kFreeListPage, .kind = kFreePage}, head);
-  PadPage(head);
-  return head;
+  AppendPageHeader({.id = kFreelistPageId, .kind = kFreelistPage}, header);
+  PadPage(header);
+  return header;
 }
 
 void BoltWriter::BeginBucket(absl::string_view name) {
@@ -53,7 +55,7 @@ void BoltWriter::AddTo(size_t level, const Element& element, absl::string_view k
                        absl::string_view value) {
   if (level == levels_.size()) levels_.emplace_back();
   const Node& open = levels_[level];
-  const size_t bytes = kPageHeadBytes + kElementBytes * (open.elements.size() + 1) +
+  const size_t bytes = kPageHeaderBytes + kElementBytes * (open.elements.size() + 1) +
                        open.bytes.size() + key.size() + value.size();
   if (!open.elements.empty() && bytes > kPageBytes) {
     const std::string first = open.bytes.substr(0, open.elements.front().key_bytes);
@@ -72,19 +74,19 @@ void BoltWriter::AddTo(size_t level, const Element& element, absl::string_view k
 uint64_t BoltWriter::Close(size_t level) {
   Node& node = levels_[level];
   const size_t elements = node.elements.size();
-  const size_t bytes = kPageHeadBytes + kElementBytes * elements + node.bytes.size();
+  const size_t bytes = kPageHeaderBytes + kElementBytes * elements + node.bytes.size();
   const uint64_t pages = (bytes + kPageBytes - 1) / kPageBytes;
   const uint64_t id = pages_;
-  AppendPageHead({.id = id,
-                  .kind = level == 0 ? kLeafPage : kBranchPage,
-                  .elements = static_cast<uint16_t>(elements),
-                  .overflow = static_cast<uint32_t>(pages - 1)},
-                 out_);
+  AppendPageHeader({.id = id,
+                    .kind = level == 0 ? kLeafPage : kBranchPage,
+                    .elements = static_cast<uint16_t>(elements),
+                    .overflow = static_cast<uint32_t>(pages - 1)},
+                   out_);
   for (size_t i = 0; i < elements; ++i) {
     const Element& element = node.elements[i];
-    const auto place = static_cast<uint32_t>(kElementBytes * (elements - i) + element.offset);
+    const auto position = static_cast<uint32_t>(kElementBytes * (elements - i) + element.offset);
     if (level == 0) AppendFixed(out_, element.flags);
-    AppendFixed(out_, place);
+    AppendFixed(out_, position);
     AppendFixed(out_, static_cast<uint32_t>(element.key_bytes));
     if (level == 0) {
       AppendFixed(out_, static_cast<uint32_t>(element.value_bytes));

@@ -36,7 +36,7 @@ class BoltWriter {
   uint64_t pages() const { return pages_; }
 
   // What stands before all that is appended to `out`. `pages` of the finished file.
-  static std::string Head(uint64_t pages);
+  static std::string FileHeader(uint64_t pages);
 
  private:
   struct Element {

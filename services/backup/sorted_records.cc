@@ -19,18 +19,18 @@ namespace {
 // Of key and value, u32 each, which stand before them in a record.
 constexpr size_t kLengthBytes = 8;
 
-constexpr size_t kLeastReadBytes = 4 << 10;
-constexpr size_t kMostReadBytes = 256 << 10;
+constexpr size_t kMinReadBytes = 4 << 10;
+constexpr size_t kMaxReadBytes = 256 << 10;
 
-absl::Status Failed(absl::string_view what, absl::string_view dir) {
+absl::Status TempFileError(absl::string_view what, absl::string_view dir) {
   return absl::ErrnoToStatus(errno, absl::StrCat(what, " a temporary file in ", dir));
 }
 
 // A file that no directory names.
-absl::StatusOr<int> MakeFile(const std::string& dir) {
+absl::StatusOr<int> CreateTempFile(const std::string& dir) {
   std::string path = dir + "/backup-XXXXXX";
   const int file = mkostemp(path.data(), O_CLOEXEC);
-  if (file < 0) return Failed("cannot make", dir);
+  if (file < 0) return TempFileError("cannot make", dir);
   unlink(path.c_str());
   return file;
 }
@@ -47,40 +47,40 @@ absl::Status SortedRecords::Add(absl::string_view key, absl::string_view value) 
   AppendFixed(buffer_, static_cast<uint32_t>(value.size()));
   buffer_.append(key.data(), key.size());
   buffer_.append(value.data(), value.size());
-  places_.push_back({offset, buffer_.size() - offset, key.size()});
-  const size_t held = buffer_.size() + places_.size() * sizeof(Place);
-  return held < options_.memory_bytes ? absl::OkStatus() : WritePiece();
+  buffered_.push_back({offset, buffer_.size() - offset, key.size()});
+  const size_t buffered_bytes = buffer_.size() + buffered_.size() * sizeof(BufferedRecord);
+  return buffered_bytes < options_.memory_bytes ? absl::OkStatus() : SpillRun();
 }
 
-absl::Status SortedRecords::WritePiece() {
-  const auto key = [this](const Place& place) {
-    return absl::string_view(buffer_).substr(place.offset + kLengthBytes, place.key_bytes);
+absl::Status SortedRecords::SpillRun() {
+  const auto key = [this](const BufferedRecord& record) {
+    return absl::string_view(buffer_).substr(record.offset + kLengthBytes, record.key_bytes);
   };
-  std::sort(places_.begin(), places_.end(),
-            [&](const Place& a, const Place& b) { return key(a) < key(b); });
+  std::sort(buffered_.begin(), buffered_.end(),
+            [&](const BufferedRecord& a, const BufferedRecord& b) { return key(a) < key(b); });
   if (file_ < 0) {
-    const absl::StatusOr<int> file = MakeFile(options_.dir);
+    const absl::StatusOr<int> file = CreateTempFile(options_.dir);
     if (!file.ok()) return file.status();
     file_ = *file;
   }
   struct statvfs disk;
-  if (fstatvfs(file_, &disk) != 0) return Failed("cannot look at", options_.dir);
+  if (fstatvfs(file_, &disk) != 0) return TempFileError("cannot look at", options_.dir);
   if (disk.f_bavail * disk.f_frsize < options_.reserve_bytes + buffer_.size()) {
     return absl::ResourceExhaustedError(absl::StrCat(
         "the disk of ", options_.dir, " has no room for a copy of the data: free some"));
   }
   const uint64_t begin = written_;
   std::string out;
-  for (const Place& place : places_) {
-    out.append(buffer_, place.offset, place.bytes);
-    if (out.size() < kMostReadBytes) continue;
+  for (const BufferedRecord& record : buffered_) {
+    out.append(buffer_, record.offset, record.bytes);
+    if (out.size() < kMaxReadBytes) continue;
     if (absl::Status status = Write(out); !status.ok()) return status;
     out.clear();
   }
   if (absl::Status status = Write(out); !status.ok()) return status;
-  pieces_.push_back({begin, written_});
+  runs_.push_back({begin, written_});
   std::string().swap(buffer_);
-  std::vector<Place>().swap(places_);
+  std::vector<BufferedRecord>().swap(buffered_);
   return absl::OkStatus();
 }
 
@@ -88,7 +88,7 @@ absl::Status SortedRecords::Write(absl::string_view bytes) {
   while (!bytes.empty()) {
     const ssize_t n = pwrite(file_, bytes.data(), bytes.size(), static_cast<off_t>(written_));
     if (n < 0 && errno == EINTR) continue;
-    if (n <= 0) return Failed("cannot write", options_.dir);
+    if (n <= 0) return TempFileError("cannot write", options_.dir);
     written_ += static_cast<uint64_t>(n);
     bytes.remove_prefix(static_cast<size_t>(n));
   }
@@ -96,39 +96,39 @@ absl::Status SortedRecords::Write(absl::string_view bytes) {
 }
 
 // One piece of the file, read record by record.
-class SortedRecords::Reader::Piece {
+class SortedRecords::Reader::RunReader {
  public:
-  Piece(int file, Range range, size_t read_bytes)
+  RunReader(int file, Range range, size_t read_bytes)
       : file_(file), next_(range.begin), end_(range.end), read_bytes_(read_bytes) {}
 
   absl::StatusOr<bool> Next() {
-    done_ += record_bytes();
+    consumed_ += record_bytes();
     key_bytes_ = value_bytes_ = 0;
-    if (done_ == buffer_.size() && next_ == end_) return false;
-    if (absl::Status status = Need(kLengthBytes); !status.ok()) return status;
-    ByteReader lengths(absl::string_view(buffer_).substr(done_, kLengthBytes));
+    if (consumed_ == buffer_.size() && next_ == end_) return false;
+    if (absl::Status status = FillBuffer(kLengthBytes); !status.ok()) return status;
+    ByteReader lengths(absl::string_view(buffer_).substr(consumed_, kLengthBytes));
     key_bytes_ = lengths.Fixed<uint32_t>();
     value_bytes_ = lengths.Fixed<uint32_t>();
-    if (absl::Status status = Need(record_bytes()); !status.ok()) return status;
+    if (absl::Status status = FillBuffer(record_bytes()); !status.ok()) return status;
     return true;
   }
 
   absl::string_view key() const {
-    return absl::string_view(buffer_).substr(done_ + kLengthBytes, key_bytes_);
+    return absl::string_view(buffer_).substr(consumed_ + kLengthBytes, key_bytes_);
   }
   absl::string_view value() const {
-    return absl::string_view(buffer_).substr(done_ + kLengthBytes + key_bytes_, value_bytes_);
+    return absl::string_view(buffer_).substr(consumed_ + kLengthBytes + key_bytes_, value_bytes_);
   }
 
  private:
   // Of the present record; none before the first.
-  size_t record_bytes() const { return begun_ ? kLengthBytes + key_bytes_ + value_bytes_ : 0; }
+  size_t record_bytes() const { return started_ ? kLengthBytes + key_bytes_ + value_bytes_ : 0; }
 
   // Has so many bytes from the present record on in the buffer.
-  absl::Status Need(size_t bytes) {
-    begun_ = true;
-    if (buffer_.size() - done_ >= bytes) return absl::OkStatus();
-    buffer_.erase(0, std::exchange(done_, 0));
+  absl::Status FillBuffer(size_t bytes) {
+    started_ = true;
+    if (buffer_.size() - consumed_ >= bytes) return absl::OkStatus();
+    buffer_.erase(0, std::exchange(consumed_, 0));
     size_t size = buffer_.size();
     buffer_.resize(size + std::min<uint64_t>(std::max(bytes - size, read_bytes_), end_ - next_));
     while (size < buffer_.size()) {
@@ -147,17 +147,17 @@ class SortedRecords::Reader::Piece {
   const uint64_t end_;
   const size_t read_bytes_;
   std::string buffer_;
-  size_t done_ = 0;  // of the buffer: records before the present one
-  bool begun_ = false;
+  size_t consumed_ = 0;  // of the buffer: records before the present one
+  bool started_ = false;
   size_t key_bytes_ = 0;
   size_t value_bytes_ = 0;
 };
 
 SortedRecords::Reader::Reader(const SortedRecords& records) {
-  const size_t share = records.options_.memory_bytes / std::max<size_t>(1, records.pieces_.size());
-  const size_t read_bytes = std::clamp(share, kLeastReadBytes, kMostReadBytes);
-  for (const Range& range : records.pieces_) {
-    waiting_.push_back(std::make_unique<Piece>(records.file_, range, read_bytes));
+  const size_t share = records.options_.memory_bytes / std::max<size_t>(1, records.runs_.size());
+  const size_t read_bytes = std::clamp(share, kMinReadBytes, kMaxReadBytes);
+  for (const Range& range : records.runs_) {
+    waiting_.push_back(std::make_unique<RunReader>(records.file_, range, read_bytes));
   }
 }
 

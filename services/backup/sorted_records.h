@@ -37,7 +37,7 @@ class SortedRecords {
   absl::Status Add(absl::string_view key, absl::string_view value);
 
   // After the last Add.
-  absl::Status Seal() { return buffer_.empty() ? absl::OkStatus() : WritePiece(); }
+  absl::Status Seal() { return buffer_.empty() ? absl::OkStatus() : SpillRun(); }
 
   // Reads all of them in order; any number of times, one after the other or at once. The records
   // outlive the reader.
@@ -52,13 +52,13 @@ class SortedRecords {
     absl::string_view value() const;  // ditto
 
    private:
-    class Piece;
-    std::vector<std::unique_ptr<Piece>> waiting_;  // for their next record to be read
-    std::vector<std::unique_ptr<Piece>> merging_;  // a heap: the one with the lowest key first
+    class RunReader;
+    std::vector<std::unique_ptr<RunReader>> waiting_;  // for their next record to be read
+    std::vector<std::unique_ptr<RunReader>> merging_;  // a heap: the one with the lowest key first
   };
 
  private:
-  struct Place {
+  struct BufferedRecord {
     size_t offset;  // in buffer_
     size_t bytes;
     size_t key_bytes;
@@ -68,15 +68,15 @@ class SortedRecords {
     uint64_t end;
   };
 
-  absl::Status WritePiece();
+  absl::Status SpillRun();
   absl::Status Write(absl::string_view bytes);
 
   const Options options_;
-  std::string buffer_;         // records, as they came
-  std::vector<Place> places_;  // theirs
+  std::string buffer_;                    // records, as they came
+  std::vector<BufferedRecord> buffered_;  // theirs
   int file_ = -1;
   uint64_t written_ = 0;
-  std::vector<Range> pieces_;  // of the file, each in order
+  std::vector<Range> runs_;  // of the file, each in order
 };
 
 }  // namespace synod::backup

@@ -11,7 +11,7 @@
 namespace synod::backup {
 namespace {
 
-constexpr absl::string_view kOn = "\1";
+constexpr absl::string_view kEnabledValue = "\1";
 constexpr char kAuthRevision[] = "authRevision";
 
 std::string EncodeRevision(uint64_t revision) {
@@ -26,40 +26,41 @@ uint64_t DecodeRevision(absl::string_view bytes) {
   return revision;
 }
 
-absl::Status Damaged(absl::string_view what, absl::string_view name) {
+absl::Status InvalidRecordError(absl::string_view what, absl::string_view name) {
   return absl::DataLossError(absl::StrCat("damaged: the ", what, " '", name, "'"));
 }
 
 // Makes the changes that lead to what is stored.
-class Builder {
+class AuthStoreBuilder {
  public:
   absl::Status AddRole(const std::string& name, const std::string& bytes) {
     authpb::Role role;
-    bool good = Parse(bytes, role) && role.name() == name && Make(kv::AddRole{name});
-    for (const authpb::Permission& one : role.keypermission()) {
-      const bool known = authpb::Permission::Type_IsValid(one.permtype());
-      good = good && known &&
-             Make(kv::GrantPermission{
-                 name, {static_cast<kv::Right>(one.permtype()), one.key(), one.range_end()}});
+    bool valid = Parse(bytes, role) && role.name() == name && Apply(kv::AddRole{name});
+    for (const authpb::Permission& entry : role.keypermission()) {
+      const bool known = authpb::Permission::Type_IsValid(entry.permtype());
+      valid = valid && known &&
+              Apply(kv::GrantPermission{name,
+                                        {static_cast<kv::PermissionType>(entry.permtype()),
+                                         entry.key(), entry.range_end()}});
     }
-    return good ? absl::OkStatus() : Damaged("role", name);
+    return valid ? absl::OkStatus() : InvalidRecordError("role", name);
   }
 
   absl::Status AddUser(const std::string& name, const std::string& bytes) {
     authpb::User user;
-    bool good = Parse(bytes, user) && user.name() == name &&
-                Make(kv::AddUser{name, user.password(), user.options().no_password()});
-    for (const std::string& role : user.roles()) good = good && Make(kv::GrantRole{name, role});
-    return good ? absl::OkStatus() : Damaged("user", name);
+    bool valid = Parse(bytes, user) && user.name() == name &&
+                 Apply(kv::AddUser{name, user.password(), user.options().no_password()});
+    for (const std::string& role : user.roles()) valid = valid && Apply(kv::GrantRole{name, role});
+    return valid ? absl::OkStatus() : InvalidRecordError("user", name);
   }
 
-  void Begin(uint64_t revision) { rights_.RaiseRevision(revision); }
+  void SetRevision(uint64_t revision) { auth_store_.AdvanceRevision(revision); }
 
-  bool Make(kv::RightsChange change) {
-    return rights_.Apply(std::move(change)) == kv::Error::kNone;
+  bool Apply(kv::AuthChange change) {
+    return auth_store_.Apply(std::move(change)) == kv::Error::kNone;
   }
 
-  kv::Rights Finish() && { return std::move(rights_); }
+  kv::AuthStore Finish() && { return std::move(auth_store_); }
 
  private:
   template <class Message>
@@ -67,44 +68,45 @@ class Builder {
     return bytes.size() <= std::numeric_limits<int>::max() && message.ParseFromString(bytes);
   }
 
-  kv::Rights rights_;
+  kv::AuthStore auth_store_;
 };
 
 }  // namespace
 
-StoredRights ToStored(const kv::Rights& rights) {
-  StoredRights stored;
-  if (rights.enabled()) stored.auth.emplace(kAuthEnabled, kOn);
-  stored.auth.emplace(kAuthRevision, EncodeRevision(rights.revision()));
-  for (const auto& [name, permissions] : rights.roles()) {
+StoredAuth ToStored(const kv::AuthStore& auth_store) {
+  StoredAuth stored;
+  if (auth_store.enabled()) stored.auth.emplace(kAuthEnabled, kEnabledValue);
+  stored.auth.emplace(kAuthRevision, EncodeRevision(auth_store.revision()));
+  for (const auto& [name, permissions] : auth_store.roles()) {
     authpb::Role role;
     role.set_name(name);
-    for (const kv::Permission& one : permissions) {
+    for (const kv::Permission& entry : permissions) {
       authpb::Permission& permission = *role.add_keypermission();
-      permission.set_permtype(static_cast<authpb::Permission::Type>(one.right));
-      permission.set_key(one.key);
-      permission.set_range_end(one.range_end);
+      permission.set_permtype(static_cast<authpb::Permission::Type>(entry.type));
+      permission.set_key(entry.key);
+      permission.set_range_end(entry.range_end);
     }
     stored.roles[name] = role.SerializeAsString();
   }
-  for (const auto& [name, one] : rights.users()) {
+  for (const auto& [name, entry] : auth_store.users()) {
     authpb::User user;
     user.set_name(name);
-    user.set_password(one.password_hash);
-    user.mutable_options()->set_no_password(one.no_password);
-    for (const std::string& role : one.roles) user.add_roles(role);
+    user.set_password(entry.password_hash);
+    user.mutable_options()->set_no_password(entry.no_password);
+    for (const std::string& role : entry.roles) user.add_roles(role);
     stored.users[name] = user.SerializeAsString();
   }
   return stored;
 }
 
-absl::StatusOr<kv::Rights> FromStored(const StoredRights& stored) {
-  Builder builder;
+absl::StatusOr<kv::AuthStore> FromStored(const StoredAuth& stored) {
+  AuthStoreBuilder builder;
   const auto revision = stored.auth.find(kAuthRevision);
   if (revision != stored.auth.end()) {
-    const uint64_t stood_at = DecodeRevision(revision->second);
-    if (stood_at > uint64_t{1} << 60) return absl::DataLossError("damaged: the rights' revision");
-    builder.Begin(stood_at);
+    const uint64_t auth_revision = DecodeRevision(revision->second);
+    if (auth_revision > uint64_t{1} << 60)
+      return absl::DataLossError("damaged: the rights' revision");
+    builder.SetRevision(auth_revision);
   }
   for (const auto& [name, bytes] : stored.roles) {
     if (absl::Status status = builder.AddRole(name, bytes); !status.ok()) return status;
@@ -113,7 +115,8 @@ absl::StatusOr<kv::Rights> FromStored(const StoredRights& stored) {
     if (absl::Status status = builder.AddUser(name, bytes); !status.ok()) return status;
   }
   const auto enabled = stored.auth.find(kAuthEnabled);
-  if (enabled != stored.auth.end() && enabled->second == kOn && !builder.Make(kv::EnableAuth())) {
+  if (enabled != stored.auth.end() && enabled->second == kEnabledValue &&
+      !builder.Apply(kv::EnableAuth())) {
     return absl::DataLossError(
         "damaged: authentication is enabled, and there is no user root with the role root");
   }

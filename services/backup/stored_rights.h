@@ -19,18 +19,18 @@
 
 namespace synod::backup {
 
-struct StoredRights {
+struct StoredAuth {
   using Records = std::map<std::string, std::string>;  // what a bucket has
   Records auth;
   Records roles;
   Records users;
 };
 
-StoredRights ToStored(const kv::Rights& rights);
+StoredAuth ToStored(const kv::AuthStore& auth_store);
 
 // The result has no token key: the new cluster chooses a random one (kv::InitTokenKey).
 // DataLoss when etcd would not have written this.
-absl::StatusOr<kv::Rights> FromStored(const StoredRights& stored);
+absl::StatusOr<kv::AuthStore> FromStored(const StoredAuth& stored);
 
 }  // namespace synod::backup
 

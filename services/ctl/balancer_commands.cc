@@ -21,7 +21,7 @@ using balancer::v1::Admin;
 using balancer::v1::State;
 
 // Zero: not measured lately.
-std::string Latency(double microseconds) {
+std::string FormatLatency(double microseconds) {
   return microseconds == 0 ? "-" : absl::StrFormat("%.2f ms", microseconds / 1000);
 }
 
@@ -44,17 +44,18 @@ void PrintState(const State& state) {
     rows.push_back({backend.name() + (backend.leader() ? " *" : ""), backend.address(),
                     backend.state(), backend.has_weight() ? absl::StrCat(backend.weight()) : "-",
                     absl::StrCat(backend.calls_in_flight()), absl::StrCat(backend.calls_total()),
-                    absl::StrCat(backend.failures_total()), Latency(backend.read_latency_us()),
-                    Latency(backend.write_latency_us()), backend.reason()});
+                    absl::StrCat(backend.failures_total()),
+                    FormatLatency(backend.read_latency_us()),
+                    FormatLatency(backend.write_latency_us()), backend.reason()});
   }
   std::cout << ready << " of " << state.backends_size() << " backends ready\n";
   if (weighted && state.policy() != "weighted" && state.policy() != "least_request") {
     std::cout << "the weights have no effect now: only the policies weighted and least_request "
                  "read them\n";
   }
-  std::cout << Table({"BACKEND", "ADDRESS", "STATE", "WEIGHT", "IN FLIGHT", "CALLS", "FAILURES",
-                      "READ", "WRITE", "REASON"},
-                     rows);
+  std::cout << FormatTable({"BACKEND", "ADDRESS", "STATE", "WEIGHT", "IN FLIGHT", "CALLS",
+                            "FAILURES", "READ", "WRITE", "REASON"},
+                           rows);
 }
 
 // Every method of the balancer answers with its state.
@@ -67,20 +68,20 @@ ExitCode CallAdmin(const Session& session, UnaryMethod<Admin, Request, State> me
         absl::StrCat(session.admin(), ": ", channel.status().message(),
                      "; --admin must be the balancer's gRPC admin listener, not its front door"));
   }
-  return PrintAnswer(session, Call<Admin>(session, channel, method, request), PrintState);
+  return PrintResponse(session, Call<Admin>(session, channel, method, request), PrintState);
 }
 
 absl::StatusOr<balancer::v1::SetWeightsRequest> ParseWeights(const std::string& text) {
   balancer::v1::SetWeightsRequest request;
   for (const absl::string_view part : absl::StrSplit(text, ',', absl::SkipEmpty())) {
-    const std::vector<std::string> sides = absl::StrSplit(part, '=');
+    const std::vector<std::string> fields = absl::StrSplit(part, '=');
     uint32_t weight = 0;
-    if (sides.size() != 2 || sides[0].empty() || !absl::SimpleAtoi(sides[1], &weight)) {
+    if (fields.size() != 2 || fields[0].empty() || !absl::SimpleAtoi(fields[1], &weight)) {
       return absl::InvalidArgumentError(
           absl::StrCat("\"", part, "\" is not NAME=WEIGHT, such as n1=5"));
     }
-    if (!request.mutable_weights()->insert({sides[0], weight}).second) {
-      return absl::InvalidArgumentError(absl::StrCat("\"", sides[0], "\" has two weights"));
+    if (!request.mutable_weights()->insert({fields[0], weight}).second) {
+      return absl::InvalidArgumentError(absl::StrCat("\"", fields[0], "\" has two weights"));
     }
   }
   return request;

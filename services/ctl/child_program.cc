@@ -15,7 +15,7 @@
 namespace synod::ctl {
 namespace {
 
-std::vector<char*> Pointers(std::vector<std::string>& strings) {
+std::vector<char*> ToCStringArray(std::vector<std::string>& strings) {
   std::vector<char*> pointers;
   for (std::string& string : strings) pointers.push_back(string.data());
   pointers.push_back(nullptr);
@@ -27,18 +27,21 @@ std::vector<char*> Pointers(std::vector<std::string>& strings) {
 ExitCode RunProgram(std::vector<std::string> program, std::vector<std::string> environment) {
   for (char** variable = environ; *variable != nullptr; ++variable) {
     const absl::string_view name(*variable, std::strcspn(*variable, "=") + 1);
-    const auto same = [name](const std::string& set) { return absl::StartsWith(set, name); };
-    if (absl::c_none_of(environment, same)) environment.emplace_back(*variable);
+    const auto has_same_name = [name](const std::string& entry) {
+      return absl::StartsWith(entry, name);
+    };
+    if (absl::c_none_of(environment, has_same_name)) environment.emplace_back(*variable);
   }
-  sigset_t none;
-  sigemptyset(&none);
+  sigset_t empty_mask;
+  sigemptyset(&empty_mask);
   posix_spawnattr_t attributes;
   posix_spawnattr_init(&attributes);
   posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK);
-  posix_spawnattr_setsigmask(&attributes, &none);
+  posix_spawnattr_setsigmask(&attributes, &empty_mask);
   pid_t pid = 0;
-  const int error = posix_spawnp(&pid, program.front().c_str(), nullptr, &attributes,
-                                 Pointers(program).data(), Pointers(environment).data());
+  const int error =
+      posix_spawnp(&pid, program.front().c_str(), nullptr, &attributes,
+                   ToCStringArray(program).data(), ToCStringArray(environment).data());
   posix_spawnattr_destroy(&attributes);
   if (error != 0) {
     return Session::Fail(

@@ -26,13 +26,13 @@ using etcdserverpb::Cluster;
 using etcdserverpb::KV;
 using etcdserverpb::Maintenance;
 
-std::string YesNo(bool value) {
+std::string FormatBool(bool value) {
   return value ? "true" : "false";
 }
 
 void PrintRows(const Session& session, const Row& header, const std::vector<Row>& rows) {
   if (session.output() == "table") {
-    std::cout << Table(header, rows);
+    std::cout << FormatTable(header, rows);
     return;
   }
   for (const Row& row : rows) std::cout << absl::StrJoin(row, ", ") << "\n";
@@ -47,7 +47,7 @@ ExitCode MemberList(const Session& session, bool linearizable) {
       rows.push_back({absl::StrFormat("%x", member.id()),
                       member.name().empty() ? "unstarted" : "started", member.name(),
                       absl::StrJoin(member.peerurls(), ","),
-                      absl::StrJoin(member.clienturls(), ","), YesNo(member.islearner())});
+                      absl::StrJoin(member.clienturls(), ","), FormatBool(member.islearner())});
     }
     PrintRows(session, {"ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"}, rows);
   };
@@ -57,9 +57,9 @@ ExitCode MemberList(const Session& session, bool linearizable) {
 // Asks each endpoint for itself and prints a row or, as JSON, what etcdctl calls `name` for each.
 // The exit code is that of the last failure.
 template <class Request, class Response, class MakeRow>
-ExitCode AskEach(const Session& session, absl::string_view name,
-                 UnaryMethod<Maintenance, Request, Response> method, const Request& request,
-                 const Row& header, MakeRow make_row) {
+ExitCode CallEachEndpoint(const Session& session, absl::string_view name,
+                          UnaryMethod<Maintenance, Request, Response> method,
+                          const Request& request, const Row& header, MakeRow make_row) {
   std::vector<Row> rows;
   std::vector<std::string> objects;
   absl::Status failure;
@@ -92,22 +92,22 @@ Row StatusRow(const std::string& endpoint, const etcdserverpb::StatusResponse& s
           absl::StrFormat("%x", status.header().member_id()),
           status.version(),
           status.storageversion(),
-          SizeText(status.dbsize()),
-          SizeText(status.dbsizeinuse()),
+          FormatBytes(status.dbsize()),
+          FormatBytes(status.dbsizeinuse()),
           absl::StrCat(unused_percent, "%"),
-          SizeText(status.dbsizequota()),
-          YesNo(status.leader() == status.header().member_id()),
-          YesNo(status.islearner()),
+          FormatBytes(status.dbsizequota()),
+          FormatBool(status.leader() == status.header().member_id()),
+          FormatBool(status.islearner()),
           absl::StrCat(status.raftterm()),
           absl::StrCat(status.raftindex()),
           absl::StrCat(status.raftappliedindex()),
           absl::StrJoin(status.errors(), ", "),
           status.downgradeinfo().targetversion(),
-          YesNo(status.downgradeinfo().enabled())};
+          FormatBool(status.downgradeinfo().enabled())};
 }
 
 ExitCode EndpointStatus(const Session& session) {
-  return AskEach(
+  return CallEachEndpoint(
       session, "Status", &Maintenance::Stub::Status, etcdserverpb::StatusRequest(),
       {"ENDPOINT", "ID", "VERSION", "STORAGE VERSION", "DB SIZE", "IN USE", "PERCENTAGE NOT IN USE",
        "QUOTA", "IS LEADER", "IS LEARNER", "RAFT TERM", "RAFT INDEX", "RAFT APPLIED INDEX",
@@ -132,14 +132,14 @@ ExitCode EndpointHealth(const Session& session) {
         absl::FormatDuration(absl::FromChrono(std::chrono::steady_clock::now() - begin));
     healthy = healthy && status.ok();
     const std::string error(status.message());
-    rows.push_back({endpoint, YesNo(status.ok()), took, error});
+    rows.push_back({endpoint, FormatBool(status.ok()), took, error});
     objects.push_back({{"endpoint", endpoint}, {"health", status.ok()}, {"took", took}});
     if (!status.ok()) objects.back()["error"] = error;
   }
   if (session.json()) {
     std::cout << objects.dump() << "\n";
   } else if (session.output() == "table") {
-    std::cout << Table({"ENDPOINT", "HEALTH", "TOOK", "ERROR"}, rows);
+    std::cout << FormatTable({"ENDPOINT", "HEALTH", "TOOK", "ERROR"}, rows);
   } else {
     for (const Row& row : rows) {
       const bool ok = row[3].empty();
@@ -156,7 +156,7 @@ ExitCode EndpointHealth(const Session& session) {
 ExitCode EndpointHashKv(const Session& session, int64_t revision) {
   etcdserverpb::HashKVRequest request;
   request.set_revision(revision);
-  return AskEach(
+  return CallEachEndpoint(
       session, "HashKV", &Maintenance::Stub::HashKV, request, {"ENDPOINT", "HASH", "HASH REVISION"},
       [](const std::string& endpoint, const etcdserverpb::HashKVResponse& hash) {
         return Row{endpoint, absl::StrCat(hash.hash()), absl::StrCat(hash.hash_revision())};
@@ -193,17 +193,17 @@ void AddClusterCommands(CLI::App& app, Action& action) {
   AddMemberCommands(app, *member, action);
   auto* endpoint =
       app.add_subcommand("endpoint", "Asks each endpoint for its own state")->require_subcommand(1);
-  const auto at_each = AddClusterFlag(*endpoint);
+  const auto with_cluster_flag = AddClusterFlag(*endpoint);
   endpoint->add_subcommand("status", "Shows version, size, role and progress of each member")
-      ->callback([at_each, &action] { action = at_each(EndpointStatus); });
+      ->callback([with_cluster_flag, &action] { action = with_cluster_flag(EndpointStatus); });
   endpoint->add_subcommand("health", "Tests each member by a read that needs a quorum")
-      ->callback([at_each, &action] { action = at_each(EndpointHealth); });
+      ->callback([with_cluster_flag, &action] { action = with_cluster_flag(EndpointHealth); });
   auto* hashkv = endpoint->add_subcommand("hashkv", "Prints a hash of each member's data");
   const auto revision = std::make_shared<int64_t>(0);
   hashkv->add_option("--rev", *revision, "Hash the data as of this revision (default: the newest)");
-  hashkv->callback([at_each, revision, &action] {
-    action =
-        at_each([revision](const Session& session) { return EndpointHashKv(session, *revision); });
+  hashkv->callback([with_cluster_flag, revision, &action] {
+    action = with_cluster_flag(
+        [revision](const Session& session) { return EndpointHashKv(session, *revision); });
   });
 }
 

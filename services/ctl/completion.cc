@@ -56,41 +56,41 @@ void AddCompletionCommand(CLI::App& app, Action& action) {
 }
 
 const CLI::App* FindCommand(const CLI::App& app, absl::Span<const char* const> words) {
-  const CLI::App* at = &app;
-  bool wants_value = false;
+  const CLI::App* current = &app;
+  bool expects_value = false;
   for (const std::string word : words) {
     const CLI::Option* flag = app.get_option_no_throw(word);
     // bash takes --flag=value for three words.
     const bool is_value =
-        std::exchange(wants_value, word == "=" || (flag != nullptr && flag->get_expected() > 0));
+        std::exchange(expects_value, word == "=" || (flag != nullptr && flag->get_expected() > 0));
     if (is_value || word == "help") continue;
-    for (const CLI::App* command : at->get_subcommands({})) {
-      if (command->get_name() == word) at = command;
+    for (const CLI::App* command : current->get_subcommands({})) {
+      if (command->get_name() == word) current = command;
     }
   }
-  return wants_value ? nullptr : at;
+  return expects_value ? nullptr : current;
 }
 
 void PrintCompletions(const CLI::App& app, absl::Span<const char* const> words) {
-  const absl::string_view begun = words.back();
-  const auto offer = [begun](const std::string& word, const std::string& about) {
-    if (!absl::StartsWith(word, begun)) return;
-    std::cout << word << "\t" << about.substr(0, about.find('\n')) << "\n";
+  const absl::string_view prefix = words.back();
+  const auto print_match = [prefix](const std::string& word, const std::string& description) {
+    if (!absl::StartsWith(word, prefix)) return;
+    std::cout << word << "\t" << description.substr(0, description.find('\n')) << "\n";
   };
   words.remove_suffix(1);
-  const CLI::App* at = FindCommand(app, words);
-  if (at == nullptr || absl::c_linear_search(words, absl::string_view("--"))) return;
-  for (const CLI::App* command : at->get_subcommands({})) {
-    offer(command->get_name(), command->get_description());
+  const CLI::App* current = FindCommand(app, words);
+  if (current == nullptr || absl::c_linear_search(words, absl::string_view("--"))) return;
+  for (const CLI::App* command : current->get_subcommands({})) {
+    print_match(command->get_name(), command->get_description());
   }
-  if (!absl::StartsWith(begun, "-")) return;
+  if (!absl::StartsWith(prefix, "-")) return;
   std::map<std::string, std::string> flags;
-  for (; at != nullptr; at = at->get_parent()) {
-    for (const CLI::Option* flag : at->get_options()) {
+  for (; current != nullptr; current = current->get_parent()) {
+    for (const CLI::Option* flag : current->get_options()) {
       for (const std::string& name : flag->get_lnames()) flags[name] = flag->get_description();
     }
   }
-  for (const auto& [name, about] : flags) offer(absl::StrCat("--", name), about);
+  for (const auto& [name, description] : flags) print_match(absl::StrCat("--", name), description);
 }
 
 }  // namespace synod::ctl

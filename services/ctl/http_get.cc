@@ -32,7 +32,7 @@ class HttpExchange {
   absl::Status Open() {
     for (uint32_t wait_for = EPOLLOUT; wait_for != 0;) {
       if (!Await(wait_for == EPOLLIN ? POLLIN : POLLOUT)) return TimedOut();
-      const Transport::Opening opening = transport_.Open();
+      const Transport::OpenResult opening = transport_.Open();
       if (!opening.error.empty()) return absl::UnavailableError(opening.error);
       wait_for = opening.wait_for;
     }
@@ -43,7 +43,7 @@ class HttpExchange {
     // A new socket takes a short request at once. If it was closed, reading gives the reason.
     transport_.Write(request);
     std::string response;
-    std::array<char, Transport::kLeastRoom> buffer;
+    std::array<char, Transport::kMinReadBufferBytes> buffer;
     while (response.size() <= kMaxHttpResponseBytes) {
       const IoResult read = transport_.Read(absl::MakeSpan(buffer));
       response.append(buffer.data(), read.bytes);
@@ -63,9 +63,9 @@ class HttpExchange {
   static absl::Status TimedOut() { return absl::UnavailableError("timed out"); }
 
   bool Await(short event) {  // NOLINT(google-runtime-int): the type that poll takes
-    const int64_t left = absl::ToInt64Milliseconds(deadline_ - clock_.Monotonic());
-    pollfd wanted{.fd = transport_.fd(), .events = event, .revents = 0};
-    return left > 0 && poll(&wanted, 1, static_cast<int>(left)) > 0;
+    const int64_t remaining_ms = absl::ToInt64Milliseconds(deadline_ - clock_.Monotonic());
+    pollfd poll_fd{.fd = transport_.fd(), .events = event, .revents = 0};
+    return remaining_ms > 0 && poll(&poll_fd, 1, static_cast<int>(remaining_ms)) > 0;
   }
 
   const SystemClock clock_;
@@ -79,7 +79,7 @@ absl::StatusOr<std::string> HttpGet(absl::string_view endpoint, absl::string_vie
                                     const TlsFiles& tls, absl::Duration timeout) {
   std::signal(SIGPIPE, SIG_IGN);
   const SystemClock clock;
-  Log log({.level = LogLevel::kError}, &clock);
+  Logger log({.level = LogLevel::kError}, &clock);
   std::shared_ptr<TlsContext> context;
   if (absl::ConsumePrefix(&endpoint, "https://")) {
     auto loaded = TlsContext::Load(TlsContext::Side::kClient, tls, &clock, &log);

@@ -17,49 +17,49 @@ using google::protobuf::Message;
 using google::protobuf::Reflection;
 using Json = nlohmann::ordered_json;
 
-Json Convert(const Message& message);
+Json MessageToJson(const Message& message);
 
-Json Text(const FieldDescriptor& field, const std::string& value) {
+Json StringToJson(const FieldDescriptor& field, const std::string& value) {
   if (field.type() != FieldDescriptor::TYPE_BYTES) return value;
   return absl::Base64Escape(value);
 }
 
-Json Single(const Message& message, const FieldDescriptor& field) {
-  const Reflection& get = *message.GetReflection();
+Json SingularToJson(const Message& message, const FieldDescriptor& field) {
+  const Reflection& reflection = *message.GetReflection();
   switch (field.cpp_type()) {
     case FieldDescriptor::CPPTYPE_INT32:
-      return get.GetInt32(message, &field);
+      return reflection.GetInt32(message, &field);
     case FieldDescriptor::CPPTYPE_INT64:
-      return get.GetInt64(message, &field);
+      return reflection.GetInt64(message, &field);
     case FieldDescriptor::CPPTYPE_UINT32:
-      return get.GetUInt32(message, &field);
+      return reflection.GetUInt32(message, &field);
     case FieldDescriptor::CPPTYPE_UINT64:
-      return get.GetUInt64(message, &field);
+      return reflection.GetUInt64(message, &field);
     case FieldDescriptor::CPPTYPE_DOUBLE:
-      return get.GetDouble(message, &field);
+      return reflection.GetDouble(message, &field);
     case FieldDescriptor::CPPTYPE_FLOAT:
-      return get.GetFloat(message, &field);
+      return reflection.GetFloat(message, &field);
     case FieldDescriptor::CPPTYPE_BOOL:
-      return get.GetBool(message, &field);
+      return reflection.GetBool(message, &field);
     case FieldDescriptor::CPPTYPE_ENUM:
-      return get.GetEnumValue(message, &field);
+      return reflection.GetEnumValue(message, &field);
     case FieldDescriptor::CPPTYPE_STRING:
-      return Text(field, get.GetString(message, &field));
+      return StringToJson(field, reflection.GetString(message, &field));
     case FieldDescriptor::CPPTYPE_MESSAGE:
-      return Convert(get.GetMessage(message, &field));
+      return MessageToJson(reflection.GetMessage(message, &field));
   }
   return nullptr;
 }
 
 // Of the repeated fields only strings, messages and maps occur in what synodctl prints.
-Json Repeated(const Message& message, const FieldDescriptor& field) {
-  const Reflection& get = *message.GetReflection();
+Json RepeatedToJson(const Message& message, const FieldDescriptor& field) {
+  const Reflection& reflection = *message.GetReflection();
   Json list = Json::array();
-  for (int i = 0; i < get.FieldSize(message, &field); ++i) {
+  for (int i = 0; i < reflection.FieldSize(message, &field); ++i) {
     if (field.cpp_type() == FieldDescriptor::CPPTYPE_MESSAGE) {
-      list.push_back(Convert(get.GetRepeatedMessage(message, &field, i)));
+      list.push_back(MessageToJson(reflection.GetRepeatedMessage(message, &field, i)));
     } else if (field.cpp_type() == FieldDescriptor::CPPTYPE_STRING) {
-      list.push_back(Text(field, get.GetRepeatedString(message, &field, i)));
+      list.push_back(StringToJson(field, reflection.GetRepeatedString(message, &field, i)));
     }
   }
   return list;
@@ -68,26 +68,27 @@ Json Repeated(const Message& message, const FieldDescriptor& field) {
 // target_union as TargetUnion.
 std::string GoName(const std::string& name) {
   std::string out;
-  bool starts = true;
+  bool capitalize = true;
   for (const char c : name) {
-    if (c != '_') out.push_back(starts ? absl::ascii_toupper(static_cast<unsigned char>(c)) : c);
-    starts = c == '_';
+    if (c != '_')
+      out.push_back(capitalize ? absl::ascii_toupper(static_cast<unsigned char>(c)) : c);
+    capitalize = c == '_';
   }
   return out;
 }
 
-Json Convert(const Message& message) {
+Json MessageToJson(const Message& message) {
   Json object = Json::object();
   std::vector<const FieldDescriptor*> fields;
   message.GetReflection()->ListFields(message, &fields);
   for (const FieldDescriptor* field : fields) {
     if (const auto* oneof = field->real_containing_oneof()) {
       // The structs that etcdctl prints have an interface there, with one struct for each choice.
-      object[GoName(oneof->name())][field->name()] = Single(message, *field);
+      object[GoName(oneof->name())][field->name()] = SingularToJson(message, *field);
       continue;
     }
     object[field->name()] =
-        field->is_repeated() ? Repeated(message, *field) : Single(message, *field);
+        field->is_repeated() ? RepeatedToJson(message, *field) : SingularToJson(message, *field);
   }
   return object;
 }
@@ -96,7 +97,7 @@ Json Convert(const Message& message) {
 
 std::string ToJson(const Message& message) {
   // Keys are base64 already; what else is not UTF-8 must not throw.
-  return Convert(message).dump(-1, ' ', false, Json::error_handler_t::replace);
+  return MessageToJson(message).dump(-1, ' ', false, Json::error_handler_t::replace);
 }
 
 }  // namespace synod::ctl

@@ -34,14 +34,14 @@ void AddRangeFlags(CLI::App& command, RangeFlags& flags) {
   from_key->excludes(end)->excludes(prefix);
 }
 
-std::string EndOf(const RangeFlags& flags) {
+std::string RangeEnd(const RangeFlags& flags) {
   if (flags.prefix) return PrefixEnd(flags.key);
   if (flags.from_key) return std::string(1, '\0');
   return flags.end;
 }
 
-std::string BeginOf(const RangeFlags& flags) {
-  return flags.prefix || flags.from_key ? PrefixBegin(flags.key) : flags.key;
+std::string RangeStart(const RangeFlags& flags) {
+  return flags.prefix || flags.from_key ? PrefixStart(flags.key) : flags.key;
 }
 
 // As CallAndPrint; without a call when asked for a form that there is not.
@@ -101,8 +101,8 @@ struct GetFlags {
 
 RangeRequest GetRequest(const GetFlags& flags) {
   RangeRequest request = flags.filters;
-  request.set_key(BeginOf(flags.range));
-  request.set_range_end(EndOf(flags.range));
+  request.set_key(RangeStart(flags.range));
+  request.set_range_end(RangeEnd(flags.range));
   request.set_limit(flags.limit);
   request.set_revision(flags.revision);
   request.set_serializable(flags.consistency == "s");
@@ -119,20 +119,20 @@ RangeRequest GetRequest(const GetFlags& flags) {
 }
 
 // Prints each part as it comes; JSON is one object, and waits for the last part.
-ExitCode GetInParts(const Session& session, const GetFlags& flags) {
+ExitCode GetStreaming(const Session& session, const GetFlags& flags) {
   const auto channel = session.Connect();
   if (!channel.ok()) return Session::Fail(channel.status());
   const auto context = session.NewContext();
   const auto stub = KV::NewStub(*channel);
-  const auto parts = stub->RangeStream(context.get(), GetRequest(flags));
-  RangeResponse whole;
-  for (RangeStreamResponse part; parts->Read(&part);) {
-    session.json() ? whole.MergeFrom(part.range_response())
-                   : Print(part.range_response(), flags.value_only);
+  const auto reader = stub->RangeStream(context.get(), GetRequest(flags));
+  RangeResponse merged;
+  for (RangeStreamResponse chunk; reader->Read(&chunk);) {
+    session.json() ? merged.MergeFrom(chunk.range_response())
+                   : Print(chunk.range_response(), flags.value_only);
   }
-  if (const absl::Status status = ToAbsl(parts->Finish()); !status.ok())
+  if (const absl::Status status = ToAbsl(reader->Finish()); !status.ok())
     return Session::Fail(status);
-  if (session.json()) std::cout << ToJson(whole) << "\n";
+  if (session.json()) std::cout << ToJson(merged) << "\n";
   return kOk;
 }
 
@@ -170,7 +170,7 @@ void AddGet(CLI::App& app, Action& action) {
         return Session::FailInput(
             absl::InvalidArgumentError("--count-only prints nothing without -w json"));
       }
-      if (flags->stream) return GetInParts(session, *flags);
+      if (flags->stream) return GetStreaming(session, *flags);
       return CallKv(session, &KV::Stub::Range, GetRequest(*flags),
                     [&](const RangeResponse& response) { Print(response, flags->value_only); });
     };
@@ -240,8 +240,8 @@ void AddDel(CLI::App& app, Action& action) {
   command->callback([flags, &action] {
     action = [flags](const Session& session) {
       DeleteRangeRequest request;
-      request.set_key(BeginOf(flags->range));
-      request.set_range_end(EndOf(flags->range));
+      request.set_key(RangeStart(flags->range));
+      request.set_range_end(RangeEnd(flags->range));
       request.set_prev_kv(flags->prev_kv);
       return CallKv(session, &KV::Stub::DeleteRange, request,
                     [](const DeleteRangeResponse& response) { Print(response); });

@@ -23,27 +23,27 @@ using namespace etcdserverpb;  // NOLINT: the file speaks of nothing else
 using Json = nlohmann::ordered_json;
 
 // Of leases etcdctl prints the header's fields beside the others, under names of its own.
-ExitCode PrintJson(const ResponseHeader& header, const Json& others) {
+ExitCode PrintJson(const ResponseHeader& header, const Json& fields) {
   Json all = Json::parse(ToJson(header));
-  all.update(others);
+  all.update(fields);
   std::cout << all.dump() << std::endl;
   return kOk;
 }
 
-std::string Name(int64_t id) {
+std::string LeaseLabel(int64_t id) {
   return absl::StrFormat("lease %016x", id);
 }
 
 // As etcdctl says what a call for a lease ended with.
-absl::Status Explain(const absl::Status& status, absl::string_view doing) {
-  return {status.code(), absl::StrCat("failed to ", doing, " lease (", status.message(), ")")};
+absl::Status WrapLeaseError(const absl::Status& status, absl::string_view verb) {
+  return {status.code(), absl::StrCat("failed to ", verb, " lease (", status.message(), ")")};
 }
 
 // A command whose argument is a lease; `run` gets the lease's id.
 template <class Run>
 CLI::App* AddCommand(CLI::App& lease, Action& action, const std::string& name,
-                     const std::string& what, Run run) {
-  auto* command = lease.add_subcommand(name, what);
+                     const std::string& description, Run run) {
+  auto* command = lease.add_subcommand(name, description);
   const auto text = std::make_shared<std::string>();
   command->add_option("lease", *text, "Lease ID in hexadecimal")->required();
   command->callback([text, &action, run] {
@@ -68,13 +68,13 @@ void AddGrant(CLI::App& lease, Action& action) {
       request.set_ttl(*ttl);
       const auto response =
           Call<Lease>(session, session.Connect(), &Lease::Stub::LeaseGrant, request);
-      if (!response.ok()) return Session::Fail(Explain(response.status(), "grant"));
+      if (!response.ok()) return Session::Fail(WrapLeaseError(response.status(), "grant"));
       if (session.json()) {
         return PrintJson(
             response->header(),
             {{"ID", response->id()}, {"TTL", response->ttl()}, {"Error", response->error()}});
       }
-      std::cout << Name(response->id()) << " granted with TTL(" << response->ttl() << "s)\n";
+      std::cout << LeaseLabel(response->id()) << " granted with TTL(" << response->ttl() << "s)\n";
       return kOk;
     };
   });
@@ -84,9 +84,10 @@ ExitCode Revoke(const Session& session, int64_t id) {
   LeaseRevokeRequest request;
   request.set_id(id);
   const auto response = Call<Lease>(session, session.Connect(), &Lease::Stub::LeaseRevoke, request);
-  if (!response.ok()) return Session::Fail(Explain(response.status(), "revoke"));
-  return PrintAnswer(session, response,
-                     [id](const LeaseRevokeResponse&) { std::cout << Name(id) << " revoked\n"; });
+  if (!response.ok()) return Session::Fail(WrapLeaseError(response.status(), "revoke"));
+  return PrintResponse(session, response, [id](const LeaseRevokeResponse&) {
+    std::cout << LeaseLabel(id) << " revoked\n";
+  });
 }
 
 ExitCode TimeToLive(const Session& session, int64_t id, bool with_keys) {
@@ -104,10 +105,10 @@ ExitCode TimeToLive(const Session& session, int64_t id, bool with_keys) {
         {{"id", id}, {"ttl", lease->ttl()}, {"granted-ttl", lease->grantedttl()}, {"keys", keys}});
   }
   if (lease->ttl() == -1) {
-    std::cout << Name(id) << " already expired\n";
+    std::cout << LeaseLabel(id) << " already expired\n";
     return kOk;
   }
-  std::cout << Name(id) << " granted with TTL(" << lease->grantedttl() << "s), remaining("
+  std::cout << LeaseLabel(id) << " granted with TTL(" << lease->grantedttl() << "s), remaining("
             << lease->ttl() << "s)";
   if (with_keys) std::cout << ", attached keys([" << absl::StrJoin(lease->keys(), " ") << "])";
   std::cout << "\n";
@@ -119,12 +120,12 @@ ExitCode ListLeases(const Session& session) {
       Call<Lease>(session, session.Connect(), &Lease::Stub::LeaseLeases, LeaseLeasesRequest());
   if (!response.ok()) return Session::Fail(response.status());
   if (session.json()) {
-    Json others;
-    others["leases"] = Json::array();
+    Json fields;
+    fields["leases"] = Json::array();
     for (const LeaseStatus& lease : response->leases()) {
-      others["leases"].emplace_back()["id"] = lease.id();
+      fields["leases"].emplace_back()["id"] = lease.id();
     }
-    return PrintJson(response->header(), others);
+    return PrintJson(response->header(), fields);
   }
   std::cout << "found " << response->leases_size() << " leases\n";
   for (const LeaseStatus& lease : response->leases()) {
@@ -149,13 +150,13 @@ ExitCode KeepAlive(const Session& session, int64_t id, bool once) {
       return kBadConnection;  // as etcdctl
     }
     if (response.ttl() == 0) {
-      std::cout << Name(id) << " expired or revoked.\n";
+      std::cout << LeaseLabel(id) << " expired or revoked.\n";
       return kOk;
     }
     if (session.json()) {
       PrintJson(response.header(), {{"ID", id}, {"TTL", response.ttl()}});
     } else {
-      std::cout << Name(id) << " keepalived with TTL(" << response.ttl() << ")" << std::endl;
+      std::cout << LeaseLabel(id) << " keepalived with TTL(" << response.ttl() << ")" << std::endl;
     }
     if (once) return kOk;
     absl::SleepFor(absl::Seconds(response.ttl()) / 3);

@@ -31,8 +31,8 @@ void Print(const Session& session, const pb::RangeResponse& response) {
   }
 }
 
-ExitCode Refuse(absl::string_view why) {
-  Session::Fail(absl::InvalidArgumentError(why));
+ExitCode FailUsage(absl::string_view message) {
+  Session::Fail(absl::InvalidArgumentError(message));
   return kBadArguments;
 }
 
@@ -46,13 +46,13 @@ absl::Status PrintKey(const Session& session, const std::string& key) {
 }
 
 // Prints the key, and keeps what it stands for until a signal comes.
-ExitCode Hold(const Session& session, LongCommand& command, const std::string& key,
-              absl::string_view expired) {
+ExitCode HoldUntilSignal(const Session& session, LongRunningCommand& command,
+                         const std::string& key, absl::string_view expired_message) {
   if (const absl::Status status = PrintKey(session, key); !status.ok()) {
     return Session::Fail(status);
   }
-  if (command.Await() == LongCommand::End::kLeaseEnded) {
-    return Session::Fail(absl::UnknownError(expired));
+  if (command.Wait() == LongRunningCommand::ExitReason::kLeaseExpired) {
+    return Session::Fail(absl::UnknownError(expired_message));
   }
   const absl::Status status = command.Revoke();
   return status.ok() ? kOk : Session::Fail(status);
@@ -68,10 +68,10 @@ struct LockFlags {
 
 ExitCode Lock(const Session& session, const LockFlags& flags) {
   if (flags.name.empty()) {
-    return Refuse("lock takes a lock name argument and an optional command to execute");
+    return FailUsage("lock takes a lock name argument and an optional command to execute");
   }
-  if (flags.ttl < 1) return Refuse("--ttl must be at least one second");
-  const auto command = LongCommand::Begin(&session, flags.ttl);
+  if (flags.ttl < 1) return FailUsage("--ttl must be at least one second");
+  const auto command = LongRunningCommand::Start(&session, flags.ttl);
   if (!command.ok()) return Session::Fail(command.status());
   v3lockpb::LockRequest request;
   request.set_name(flags.name);
@@ -84,7 +84,8 @@ ExitCode Lock(const Session& session, const LockFlags& flags) {
     (*command)->Revoke().IgnoreError();  // it ends by itself
     return Session::Fail(status);
   }
-  if (flags.command.empty()) return Hold(session, **command, lock.key(), "session expired");
+  if (flags.command.empty())
+    return HoldUntilSignal(session, **command, lock.key(), "session expired");
   const ExitCode code =
       RunProgram(flags.command, {absl::StrCat("ETCD_LOCK_KEY=", lock.key()),
                                  absl::StrCat("ETCD_LOCK_REV=", lock.header().revision())});
@@ -100,7 +101,7 @@ struct ElectFlags {
 };
 
 ExitCode Campaign(const Session& session, const ElectFlags& flags) {
-  const auto command = LongCommand::Begin(&session, kElectionTtl);
+  const auto command = LongRunningCommand::Start(&session, kElectionTtl);
   if (!command.ok()) return Session::Fail(command.status());
   v3electionpb::CampaignRequest request;
   request.set_name(flags.arguments[0]);
@@ -114,7 +115,7 @@ ExitCode Campaign(const Session& session, const ElectFlags& flags) {
     (*command)->Revoke().IgnoreError();  // it ends by itself
     return Session::Fail(status);
   }
-  return Hold(session, **command, response.leader().key(), "elect: session expired");
+  return HoldUntilSignal(session, **command, response.leader().key(), "elect: session expired");
 }
 
 // Prints each leader, and what it says, once; also when another server has to go on with it.
@@ -122,16 +123,16 @@ ExitCode Observe(const Session& session, const std::string& name) {
   if (const auto channel = session.Connect(); !channel.ok()) {
     return Session::Fail(channel.status());
   }
-  const auto command = LongCommand::Begin(&session, 0);
+  const auto command = LongRunningCommand::Start(&session, 0);
   if (!command.ok()) return Session::Fail(command.status());
   v3electionpb::LeaderRequest request;
   request.set_name(name);
-  int64_t printed = 0;
+  int64_t last_revision = 0;
   const absl::Status status = (*command)->Call([&](const auto& channel, auto* context) {
     const auto stream = v3electionpb::Election::NewStub(channel)->Observe(context, request);
     for (v3electionpb::LeaderResponse leader; stream->Read(&leader);) {
-      if (leader.kv().mod_revision() <= printed) continue;
-      printed = leader.kv().mod_revision();
+      if (leader.kv().mod_revision() <= last_revision) continue;
+      last_revision = leader.kv().mod_revision();
       pb::RangeResponse response;
       *response.mutable_header() = leader.header();
       *response.add_kvs() = leader.kv();
@@ -146,10 +147,10 @@ ExitCode Observe(const Session& session, const std::string& name) {
 ExitCode Elect(const Session& session, const ElectFlags& flags) {
   const size_t count = flags.arguments.size();
   if (count != 1 && count != 2) {
-    return Refuse("elect takes one election name argument and an optional proposal argument");
+    return FailUsage("elect takes one election name argument and an optional proposal argument");
   }
-  if (count == 1 && !flags.listen) return Refuse("no proposal argument but -l not set");
-  if (count == 2 && flags.listen) return Refuse("proposal given but -l is set");
+  if (count == 1 && !flags.listen) return FailUsage("no proposal argument but -l not set");
+  if (count == 2 && flags.listen) return FailUsage("proposal given but -l is set");
   return flags.listen ? Observe(session, flags.arguments[0]) : Campaign(session, flags);
 }
 
@@ -158,24 +159,24 @@ ExitCode Elect(const Session& session, const ElectFlags& flags) {
 void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Action& action) {
   auto* lock =
       app.add_subcommand("lock", "Takes a lock, until interrupted or while a program runs");
-  const auto locking = std::make_shared<LockFlags>();
-  lock->add_option("name", locking->name, "Name of the lock");
-  lock->add_option("program", locking->command, "Program to run, with its arguments, behind --");
-  lock->add_option("--ttl", locking->ttl, "Seconds after which the lock of a dead client ends")
+  const auto lock_flags = std::make_shared<LockFlags>();
+  lock->add_option("name", lock_flags->name, "Name of the lock");
+  lock->add_option("program", lock_flags->command, "Program to run, with its arguments, behind --");
+  lock->add_option("--ttl", lock_flags->ttl, "Seconds after which the lock of a dead client ends")
       ->capture_default_str();
-  lock->callback([locking, &program, &action] {
-    locking->command.insert(locking->command.end(), program.begin(), program.end());
-    LongCommand::TakeSignals();
-    action = [locking](const Session& session) { return Lock(session, *locking); };
+  lock->callback([lock_flags, &program, &action] {
+    lock_flags->command.insert(lock_flags->command.end(), program.begin(), program.end());
+    LongRunningCommand::BlockSignals();
+    action = [lock_flags](const Session& session) { return Lock(session, *lock_flags); };
   });
 
   auto* elect = app.add_subcommand("elect", "Stands for an election, or follows it");
-  const auto electing = std::make_shared<ElectFlags>();
-  elect->add_option("election", electing->arguments, "Its name, and what to say as its leader");
-  elect->add_flag("-l,--listen", electing->listen, "Print who is elected");
-  elect->callback([electing, &action] {
-    LongCommand::TakeSignals();
-    action = [electing](const Session& session) { return Elect(session, *electing); };
+  const auto elect_flags = std::make_shared<ElectFlags>();
+  elect->add_option("election", elect_flags->arguments, "Its name, and what to say as its leader");
+  elect->add_flag("-l,--listen", elect_flags->listen, "Print who is elected");
+  elect->callback([elect_flags, &action] {
+    LongRunningCommand::BlockSignals();
+    action = [elect_flags](const Session& session) { return Elect(session, *elect_flags); };
   });
 }
 

@@ -14,7 +14,7 @@ namespace pb = etcdserverpb;
 
 constexpr absl::Duration kRetryInterval = absl::Milliseconds(500);
 
-sigset_t Signals() {
+sigset_t TerminationSignals() {
   sigset_t signals;
   sigemptyset(&signals);
   sigaddset(&signals, SIGINT);
@@ -24,13 +24,13 @@ sigset_t Signals() {
 
 }  // namespace
 
-void LongCommand::TakeSignals() {
-  const sigset_t signals = Signals();
+void LongRunningCommand::BlockSignals() {
+  const sigset_t signals = TerminationSignals();
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
 }
 
-absl::StatusOr<std::unique_ptr<LongCommand>> LongCommand::Begin(const Session* session,
-                                                                int64_t ttl) {
+absl::StatusOr<std::unique_ptr<LongRunningCommand>> LongRunningCommand::Start(
+    const Session* session, int64_t ttl) {
   pb::LeaseGrantResponse granted;
   if (ttl != 0) {
     pb::LeaseGrantRequest request;
@@ -40,76 +40,78 @@ absl::StatusOr<std::unique_ptr<LongCommand>> LongCommand::Begin(const Session* s
     if (!response.ok()) return response.status();
     granted = *response;
   }
-  return std::unique_ptr<LongCommand>(
-      new LongCommand(session, granted.id(), absl::Seconds(granted.ttl())));
+  return std::unique_ptr<LongRunningCommand>(
+      new LongRunningCommand(session, granted.id(), absl::Seconds(granted.ttl())));
 }
 
-LongCommand::LongCommand(const Session* session, int64_t lease, absl::Duration ttl)
+LongRunningCommand::LongRunningCommand(const Session* session, int64_t lease, absl::Duration ttl)
     : session_(*session),
       lease_(lease),
       ttl_(ttl),
-      lease_ends_(clock_.Monotonic() + ttl),
+      lease_expiry_(clock_.Monotonic() + ttl),
       thread_([this] { Run(); }) {}
 
-LongCommand::~LongCommand() {
+LongRunningCommand::~LongRunningCommand() {
   {
     absl::MutexLock lock(&mutex_);
-    over_ = true;
+    stopping_ = true;
   }
   pthread_kill(thread_.native_handle(), SIGTERM);  // it waits for one
   thread_.join();
 }
 
-void LongCommand::Run() {
-  const sigset_t signals = Signals();
+void LongRunningCommand::Run() {
+  const sigset_t signals = TerminationSignals();
   const absl::Duration interval = lease_ == 0 ? absl::Hours(1) : ttl_ / 3;
-  absl::Duration pause = interval;
+  absl::Duration delay = interval;
   while (true) {
-    const timespec wait = absl::ToTimespec(pause);
-    const bool signalled = sigtimedwait(&signals, nullptr, &wait) > 0;
+    const timespec wait = absl::ToTimespec(delay);
+    const bool signaled = sigtimedwait(&signals, nullptr, &wait) > 0;
     {
       absl::MutexLock lock(&mutex_);
-      if (over_) return;
+      if (stopping_) return;
     }
-    if (signalled) {
-      SetEnd(End::kSignal);
-      pause = std::min(pause, interval);
+    if (signaled) {
+      SetExitReason(ExitReason::kSignal);
+      delay = std::min(delay, interval);
     } else if (lease_ != 0) {
-      pause = Renew() ? interval : std::min(interval, kRetryInterval);
-      if (clock_.Monotonic() >= lease_ends_) SetEnd(End::kLeaseEnded);
+      delay = Renew() ? interval : std::min(interval, kRetryInterval);
+      if (clock_.Monotonic() >= lease_expiry_) SetExitReason(ExitReason::kLeaseExpired);
     }
   }
 }
 
-bool LongCommand::Renew() {
+bool LongRunningCommand::Renew() {
   const auto channel = session_.Connect();
   if (!channel.ok()) return false;
-  const absl::Duration asked = clock_.Monotonic();
+  const absl::Duration sent_at = clock_.Monotonic();
   const auto context = session_.NewContext();
   const auto stream = pb::Lease::NewStub(*channel)->LeaseKeepAlive(context.get());
   pb::LeaseKeepAliveRequest request;
   request.set_id(lease_);
   pb::LeaseKeepAliveResponse response;
-  const bool answered = stream->Write(request) && stream->WritesDone() && stream->Read(&response);
-  if (!stream->Finish().ok() || !answered) return false;
-  lease_ends_ = asked + absl::Seconds(response.ttl());  // zero when it has ended
+  const bool received = stream->Write(request) && stream->WritesDone() && stream->Read(&response);
+  if (!stream->Finish().ok() || !received) return false;
+  lease_expiry_ = sent_at + absl::Seconds(response.ttl());  // zero when it has ended
   return true;
 }
 
-void LongCommand::SetEnd(End end) {
+void LongRunningCommand::SetExitReason(ExitReason reason) {
   absl::MutexLock lock(&mutex_);
-  if (end_ == End::kNotYet) end_ = end;
-  if (calling_ != nullptr) calling_->TryCancel();
+  if (exit_reason_ == ExitReason::kNone) exit_reason_ = reason;
+  if (active_context_ != nullptr) active_context_->TryCancel();
 }
 
-LongCommand::End LongCommand::Await() {
+LongRunningCommand::ExitReason LongRunningCommand::Wait() {
   absl::MutexLock lock(&mutex_);
-  const auto ended = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS { return end_ != End::kNotYet; };
+  const auto ended = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
+    return exit_reason_ != ExitReason::kNone;
+  };
   mutex_.Await(absl::Condition(&ended));
-  return end_;
+  return exit_reason_;
 }
 
-absl::Status LongCommand::Call(Method method) {
+absl::Status LongRunningCommand::Call(Method method) {
   while (true) {
     const auto channel = session_.Connect();
     absl::Status status = channel.status();
@@ -117,21 +119,21 @@ absl::Status LongCommand::Call(Method method) {
     session_.AddToken(context);
     {
       absl::MutexLock lock(&mutex_);
-      calling_ = &context;
-      if (end_ != End::kNotYet) context.TryCancel();
+      active_context_ = &context;
+      if (exit_reason_ != ExitReason::kNone) context.TryCancel();
     }
     if (channel.ok()) status = ToAbsl(method(*channel, &context));
     {
       absl::MutexLock lock(&mutex_);
-      calling_ = nullptr;
-      if (end_ != End::kNotYet) return absl::CancelledError("context canceled");
+      active_context_ = nullptr;
+      if (exit_reason_ != ExitReason::kNone) return absl::CancelledError("context canceled");
     }
     if (!absl::IsUnavailable(status)) return status;
     absl::SleepFor(kRetryInterval);
   }
 }
 
-absl::Status LongCommand::Revoke() {
+absl::Status LongRunningCommand::Revoke() {
   pb::LeaseRevokeRequest request;
   request.set_id(lease_);
   return ctl::Call<pb::Lease>(session_, session_.Connect(), &pb::Lease::Stub::LeaseRevoke, request)

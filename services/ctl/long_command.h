@@ -22,21 +22,22 @@
 
 namespace synod::ctl {
 
-class LongCommand {
+class LongRunningCommand {
  public:
   // Keeps SIGINT and SIGTERM for a LongCommand. To be called before any thread starts.
-  static void TakeSignals();
+  static void BlockSignals();
 
   // With a lease of so many seconds, or without one (0). The session outlives it.
-  static absl::StatusOr<std::unique_ptr<LongCommand>> Begin(const Session* session, int64_t ttl);
-  ~LongCommand();
+  static absl::StatusOr<std::unique_ptr<LongRunningCommand>> Start(const Session* session,
+                                                                   int64_t ttl);
+  ~LongRunningCommand();
 
   int64_t lease() const { return lease_; }
 
-  enum class End : uint8_t { kNotYet, kSignal, kLeaseEnded };
+  enum class ExitReason : uint8_t { kNone, kSignal, kLeaseExpired };
 
   // Until a signal comes or the lease ends.
-  End Await();
+  ExitReason Wait();
 
   // A call that may take as long as the command. When no server can answer it is made again.
   // Cancelled when the command ends before the answer.
@@ -48,23 +49,23 @@ class LongCommand {
   absl::Status Revoke();
 
  private:
-  LongCommand(const Session* session, int64_t lease, absl::Duration ttl);
+  LongRunningCommand(const Session* session, int64_t lease, absl::Duration ttl);
 
   void Run();
   // Whether the lease is still there, as far as anybody knows.
   bool Renew();
-  void SetEnd(End end);
+  void SetExitReason(ExitReason reason);
 
   const Session& session_;
   const int64_t lease_;
   const absl::Duration ttl_;
   const SystemClock clock_;
-  absl::Duration lease_ends_;  // of that clock; the thread's
+  absl::Duration lease_expiry_;  // of that clock; the thread's
 
   absl::Mutex mutex_;
-  End end_ ABSL_GUARDED_BY(mutex_) = End::kNotYet;
-  grpc::ClientContext* calling_ ABSL_GUARDED_BY(mutex_) = nullptr;
-  bool over_ ABSL_GUARDED_BY(mutex_) = false;
+  ExitReason exit_reason_ ABSL_GUARDED_BY(mutex_) = ExitReason::kNone;
+  grpc::ClientContext* active_context_ ABSL_GUARDED_BY(mutex_) = nullptr;
+  bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   std::thread thread_;
 };
 

@@ -2,6 +2,6 @@
 #include "services/ctl/program.h"
 
 int main(int argc, char** argv) {
-  synod::QuietGrpc();
+  synod::DisableGrpcLogging();
   return synod::ctl::Run(argc, argv);
 }

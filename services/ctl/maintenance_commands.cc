@@ -35,11 +35,11 @@ ExitCode AlarmDisarm(const Session& session) {
     request.set_action(etcdserverpb::AlarmRequest::DEACTIVATE);
     request.set_memberid(alarm.memberid());
     request.set_alarm(alarm.alarm());
-    const auto one = Call<Maintenance>(session, channel, &Maintenance::Stub::Alarm, request);
-    if (!one.ok()) return Session::Fail(one.status());
-    disarmed->MergeFrom(*one);
+    const auto response = Call<Maintenance>(session, channel, &Maintenance::Stub::Alarm, request);
+    if (!response.ok()) return Session::Fail(response.status());
+    disarmed->MergeFrom(*response);
   }
-  return PrintAnswer(session, disarmed, PrintAlarms);
+  return PrintResponse(session, disarmed, PrintAlarms);
 }
 
 ExitCode Defrag(const Session& session) {
@@ -63,11 +63,12 @@ void AddDowngrade(CLI::App& app, Action& action) {
   using Request = etcdserverpb::DowngradeRequest;
   auto* downgrade = app.add_subcommand("downgrade", "Asks about going back to an earlier etcd")
                         ->require_subcommand(1);
-  const auto add = [&](const char* verb, Request::DowngradeAction what, const char* help) {
+  const auto add = [&](const char* verb, Request::DowngradeAction downgrade_action,
+                       const char* help) {
     const auto request = std::make_shared<Request>();
-    request->set_action(what);
+    request->set_action(downgrade_action);
     auto* command = downgrade->add_subcommand(verb, help);
-    if (what != Request::CANCEL)
+    if (downgrade_action != Request::CANCEL)
       command->add_option("target", *request->mutable_version(), "Such as 3.6")->required();
     const auto print = [verb](const etcdserverpb::DowngradeResponse& response) {
       std::cout << "Downgrade " << verb << " success, cluster version " << response.version()

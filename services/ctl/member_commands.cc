@@ -40,7 +40,7 @@ std::string Hex(uint64_t id) {
 }
 
 // The settings that the new node is to be started with, as etcdctl prints them.
-void PrintSettings(const MemberArguments& arguments, const pb::MemberAddResponse& response) {
+void PrintStartupFlags(const MemberArguments& arguments, const pb::MemberAddResponse& response) {
   const std::string& name = arguments.name;
   std::vector<std::string> cluster;
   for (const pb::Member& member : response.members()) {
@@ -73,19 +73,19 @@ ExitCode MemberAdd(const Session& session, const MemberArguments& arguments) {
   request.set_islearner(arguments.learner);
   return CallAndPrint<pb::Cluster>(
       session, &pb::Cluster::Stub::MemberAdd, request,
-      [&](const pb::MemberAddResponse& response) { PrintSettings(arguments, response); });
+      [&](const pb::MemberAddResponse& response) { PrintStartupFlags(arguments, response); });
 }
 
 // Changes the member that `arguments` name and says that it was `changed`, such as "removed from".
 template <class Request, class Response>
 ExitCode ChangeMember(const Session& session, const MemberArguments& arguments,
                       UnaryMethod<pb::Cluster, Request, Response> method, Request request,
-                      absl::string_view changed) {
+                      absl::string_view verb) {
   const auto id = ParseId(arguments.id);
   if (!id.ok()) return Session::FailInput(id.status());
   request.set_id(*id);
   return CallAndPrint<pb::Cluster>(session, method, request, [&](const Response& response) {
-    std::cout << "Member " << Hex(*id) << " " << changed << " cluster "
+    std::cout << "Member " << Hex(*id) << " " << verb << " cluster "
               << Hex(response.header().cluster_id()) << "\n";
   });
 }
@@ -130,9 +130,9 @@ ExitCode MoveLeader(const Session& session, const MemberArguments& arguments) {
 
 using Command = ExitCode (*)(const Session&, const MemberArguments&);
 
-CLI::App* AddCommand(CLI::App& app, Action& action, const char* name, const char* about,
+CLI::App* AddCommand(CLI::App& app, Action& action, const char* name, const char* description,
                      const std::shared_ptr<MemberArguments>& arguments, Command command) {
-  return app.add_subcommand(name, about)->callback([&action, arguments, command]() {
+  return app.add_subcommand(name, description)->callback([&action, arguments, command]() {
     action = [arguments, command](const Session& session) { return command(session, *arguments); };
   });
 }
@@ -141,7 +141,7 @@ CLI::App* AddCommand(CLI::App& app, Action& action, const char* name, const char
 
 void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action) {
   const auto arguments = std::make_shared<MemberArguments>();
-  const char* const id_about = "Id of the member, in hexadecimal";
+  const char* const id_description = "Id of the member, in hexadecimal";
   CLI::App* add = AddCommand(member, action, "add", "Adds a member; start its node afterwards",
                              arguments, MemberAdd);
   add->add_option("name", arguments->name, "The --name that its node will have")->required();
@@ -149,20 +149,20 @@ void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action) {
       ->required();
   add->add_flag("--learner", arguments->learner, "Keep it without a vote until `member promote`");
   AddCommand(member, action, "remove", "Removes a member", arguments, MemberRemove)
-      ->add_option("id", arguments->id, id_about)
+      ->add_option("id", arguments->id, id_description)
       ->required();
   CLI::App* update = AddCommand(member, action, "update", "Changes the peer URLs of a member",
                                 arguments, MemberUpdate);
-  update->add_option("id", arguments->id, id_about)->required();
+  update->add_option("id", arguments->id, id_description)->required();
   update
       ->add_option("--peer-urls", arguments->peer_urls, "URLs at which the other members reach it")
       ->required();
   AddCommand(member, action, "promote", "Gives a non-voting member its vote", arguments,
              MemberPromote)
-      ->add_option("id", arguments->id, id_about)
+      ->add_option("id", arguments->id, id_description)
       ->required();
   AddCommand(app, action, "move-leader", "Makes another member the leader", arguments, MoveLeader)
-      ->add_option("id", arguments->id, id_about)
+      ->add_option("id", arguments->id, id_description)
       ->required();
 }
 

@@ -26,7 +26,7 @@ namespace synod::ctl {
 namespace {
 
 // A node's view of its cluster, as it streams it to balancers: the first one that it sends.
-absl::StatusOr<cluster::v1::View> ViewOf(const Session& session, const std::string& endpoint) {
+absl::StatusOr<cluster::v1::View> FetchView(const Session& session, const std::string& endpoint) {
   const auto channel = session.ConnectTo(endpoint);
   if (!channel.ok()) return channel.status();
   const auto context = session.NewContext();
@@ -52,7 +52,7 @@ ExitCode PaxosStatus(const Session& session) {
   std::vector<Row> rows;
   absl::Status failure;
   for (const std::string& endpoint : session.endpoints()) {
-    const auto view = ViewOf(session, endpoint);
+    const auto view = FetchView(session, endpoint);
     if (!view.ok()) {
       std::cerr << endpoint << ": " << view.status().message() << "\n";
       failure = view.status();
@@ -69,15 +69,15 @@ ExitCode PaxosStatus(const Session& session) {
                     absl::StrCat(view->quorum_contact_age_ms(), " ms")});
   }
   if (!rows.empty()) {
-    std::cout << Table({"NODE", "ENDPOINT", "ROLE", "LEADER", "BALLOT", "CHOSEN", "APPLIED",
-                        "REVISION", "QUORUM HEARD"},
-                       rows);
+    std::cout << FormatTable({"NODE", "ENDPOINT", "ROLE", "LEADER", "BALLOT", "CHOSEN", "APPLIED",
+                              "REVISION", "QUORUM HEARD"},
+                             rows);
   }
   return ExitCodeOf(failure);
 }
 
-constexpr uint64_t kQuorumAgeMs = 3000;
-constexpr uint64_t kLagSlots = 1000;
+constexpr uint64_t kMaxQuorumContactAgeMs = 3000;
+constexpr uint64_t kMaxLagSlots = 1000;
 
 // Where to ask a member itself: through a balancer the endpoint is nobody in particular. Empty when
 // it has told nobody.
@@ -88,29 +88,29 @@ std::string EndpointOf(const cluster::v1::Member& member) {
 
 // Looks at every endpoint and at what they say of one another; says what is wrong and what to do
 // about it.
-class Examination {
+class ClusterDoctor {
  public:
-  explicit Examination(const Session& session) : session_(session) {}
+  explicit ClusterDoctor(const Session& session) : session_(session) {}
 
   ExitCode Run() {
     for (const std::string& endpoint : session_.endpoints()) {
-      const auto view = Examine(endpoint);
+      const auto view = CheckEndpoint(endpoint);
       if (view.ok()) {
-        NoteCluster(endpoint, *view);
-        view->has_restriction() ? NoteRestricted(endpoint, *view) : NoteMembers(*view);
+        RecordCluster(endpoint, *view);
+        view->has_restriction() ? ReportRestricted(endpoint, *view) : RecordMembers(*view);
         continue;
       }
-      silent_.insert(endpoint);
-      Complain(absl::StrCat(endpoint, " does not answer (", view.status().message(),
-                            "); start it, or correct --endpoints"));
+      reported_.insert(endpoint);
+      ReportProblem(absl::StrCat(endpoint, " does not answer (", view.status().message(),
+                                 "); start it, or correct --endpoints"));
     }
-    for (const auto& [key, member] : members_) Visit(key.second, member);
-    Compare();
+    for (const auto& [key, member] : members_) CheckMember(key.second, member);
+    CheckConsistency();
     for (const auto& [endpoint, view] : views_) {
-      if (AskForAlarms(endpoint)) break;  // one answer speaks for all
+      if (CheckAlarms(endpoint)) break;  // one answer speaks for all
     }
     if (members_.empty() && healthy_) {
-      Complain("no endpoint knows a member; name running nodes with --endpoints");
+      ReportProblem("no endpoint knows a member; name running nodes with --endpoints");
     }
     if (!healthy_) return kUnhealthy;
     std::cout << "healthy: " << views_.size() << " of " << members_.size()
@@ -119,24 +119,24 @@ class Examination {
   }
 
  private:
-  void Complain(const std::string& text) {
+  void ReportProblem(const std::string& text) {
     healthy_ = false;
     std::cout << "problem: " << text << "\n";
   }
 
   // Reports the endpoint's certificates once, and returns its view. If a TLS connection fails, the
   // error has the reason, such as an expired certificate.
-  absl::StatusOr<cluster::v1::View> Examine(const std::string& endpoint) {
-    auto view = ViewOf(session_, endpoint);
+  absl::StatusOr<cluster::v1::View> CheckEndpoint(const std::string& endpoint) {
+    auto view = FetchView(session_, endpoint);
     if (!view.ok() && !absl::StartsWith(endpoint, "https://")) return view;
-    if (!examined_.insert(endpoint).second) return view;
-    const absl::StatusOr<std::string> page = session_.GetPage(endpoint, "/certificates");
-    if (!page.ok()) return view.ok() ? view : page.status();
+    if (!certificates_checked_.insert(endpoint).second) return view;
+    const absl::StatusOr<std::string> body = session_.FetchHttp(endpoint, "/certificates");
+    if (!body.ok()) return view.ok() ? view : body.status();
     const absl::Time now = absl::Now();
-    for (const CertificateExpiry& expiry : ParseExpiries(*page)) {
+    for (const CertificateExpiry& expiry : ParseExpiries(*body)) {
       const std::string text = absl::StrCat(endpoint, ": ", expiry.Describe(now));
       const CertificateExpiry::State state = expiry.StateAt(now);
-      if (state == CertificateExpiry::State::kExpired) Complain(text);
+      if (state == CertificateExpiry::State::kExpired) ReportProblem(text);
       if (state == CertificateExpiry::State::kExpiresSoon) std::cout << "warning: " << text << "\n";
     }
     return view;
@@ -147,9 +147,9 @@ class Examination {
     std::string endpoint;
   };
 
-  void NoteRestricted(const std::string& endpoint, const cluster::v1::View& view) {
-    silent_.insert(endpoint);
-    Complain(absl::StrCat(
+  void ReportRestricted(const std::string& endpoint, const cluster::v1::View& view) {
+    reported_.insert(endpoint);
+    ReportProblem(absl::StrCat(
         view.name(), " (", endpoint, ") ",
         view.restriction().starting()
             ? "has not caught up with a quorum since it started and rejects all calls; check that "
@@ -157,93 +157,97 @@ class Examination {
             : "requires authentication to show its members; pass --user"));
   }
 
-  void NoteCluster(const std::string& endpoint, const cluster::v1::View& view) {
+  void RecordCluster(const std::string& endpoint, const cluster::v1::View& view) {
     if (view.cluster_uuid().empty()) return;
     clusters_[view.cluster_uuid()].insert(absl::StrCat(view.name(), " (", endpoint, ")"));
   }
 
   // Members by id; a view that knows more of one adds it.
-  void NoteMembers(const cluster::v1::View& view) {
-    for (const auto& one : view.members()) {
-      Member& member = members_[{view.cluster_uuid(), one.id()}];
-      if (member.name.empty()) member.name = one.name();
-      if (member.endpoint.empty()) member.endpoint = EndpointOf(one);
+  void RecordMembers(const cluster::v1::View& view) {
+    for (const auto& listed : view.members()) {
+      Member& member = members_[{view.cluster_uuid(), listed.id()}];
+      if (member.name.empty()) member.name = listed.name();
+      if (member.endpoint.empty()) member.endpoint = EndpointOf(listed);
     }
   }
 
-  void Visit(uint64_t id, const Member& member) {
+  void CheckMember(uint64_t id, const Member& member) {
     const std::string& endpoint = member.endpoint;
-    if (silent_.contains(endpoint)) return;  // told already
+    if (reported_.contains(endpoint)) return;  // told already
     if (endpoint.empty()) {
       const std::string name =
           member.name.empty() ? absl::StrCat("member ", absl::Hex(id)) : member.name;
-      Complain(absl::StrCat(name,
-                            " has not told the others its client URLs since they started: it is ",
-                            "probably down; start it"));
+      ReportProblem(
+          absl::StrCat(name, " has not told the others its client URLs since they started: it is ",
+                       "probably down; start it"));
       return;
     }
-    const auto view = Examine(endpoint);
+    const auto view = CheckEndpoint(endpoint);
     if (!view.ok()) {
-      Complain(absl::StrCat("member at ", endpoint, " does not answer (", view.status().message(),
-                            "); start it: the cluster stops when a majority is down"));
+      ReportProblem(absl::StrCat("member at ", endpoint, " does not answer (",
+                                 view.status().message(),
+                                 "); start it: the cluster stops when a majority is down"));
       return;
     }
-    NoteCluster(endpoint, *view);
-    if (view->has_restriction()) return NoteRestricted(endpoint, *view);
+    RecordCluster(endpoint, *view);
+    if (view->has_restriction()) return ReportRestricted(endpoint, *view);
     if (!views_.try_emplace(endpoint, *view).second) return;
-    const std::string who = absl::StrCat(view->name(), " (", endpoint, ")");
+    const std::string label = absl::StrCat(view->name(), " (", endpoint, ")");
     if (view->cluster_uuid().empty()) {
-      Complain(absl::StrCat(who, " has no cluster UUID yet; a new cluster starts once all members ",
-                            "in --initial-cluster are running"));
+      ReportProblem(absl::StrCat(label,
+                                 " has no cluster UUID yet; a new cluster starts once all members ",
+                                 "in --initial-cluster are running"));
     }
     if (view->leader_id() == 0) {
-      Complain(absl::StrCat(who,
-                            " knows no leader; check that a majority runs and that peers reach ",
-                            "one another on their peer ports"));
-    } else if (view->quorum_contact_age_ms() > kQuorumAgeMs) {
-      Complain(absl::StrCat(who, " has not heard a quorum for ", view->quorum_contact_age_ms(),
-                            " ms; check its network and its peers"));
+      ReportProblem(
+          absl::StrCat(label, " knows no leader; check that a majority runs and that peers reach ",
+                       "one another on their peer ports"));
+    } else if (view->quorum_contact_age_ms() > kMaxQuorumContactAgeMs) {
+      ReportProblem(absl::StrCat(label, " has not heard a quorum for ",
+                                 view->quorum_contact_age_ms(),
+                                 " ms; check its network and its peers"));
     }
-    if (view->chosen_slot() > view->applied_slot() + kLagSlots) {
-      Complain(absl::StrCat(who, " applies ", view->chosen_slot() - view->applied_slot(),
-                            " slots late; its disk or processor is too slow for the load"));
+    if (view->chosen_slot() > view->applied_slot() + kMaxLagSlots) {
+      ReportProblem(absl::StrCat(label, " applies ", view->chosen_slot() - view->applied_slot(),
+                                 " slots late; its disk or processor is too slow for the load"));
     }
   }
 
   // Members of two clusters, and members far behind.
-  void Compare() {
-    uint64_t newest = 0;
+  void CheckConsistency() {
+    uint64_t max_chosen_slot = 0;
     for (const auto& [endpoint, view] : views_) {
-      newest = std::max(newest, view.chosen_slot());
+      max_chosen_slot = std::max(max_chosen_slot, view.chosen_slot());
     }
     if (clusters_.size() > 1) {
       std::string text = "the nodes belong to different clusters (split brain): ";
       for (const auto& [uuid, nodes] : clusters_) {
         absl::StrAppend(&text, "cluster ", uuid, " has ", absl::StrJoin(nodes, ", "), "; ");
       }
-      Complain(text + "correct --endpoints, or stop the nodes of the unintended cluster");
+      ReportProblem(text + "correct --endpoints, or stop the nodes of the unintended cluster");
       return;
     }
     for (const auto& [endpoint, view] : views_) {
-      if (newest <= view.chosen_slot() + kLagSlots) continue;
-      Complain(absl::StrCat(view.name(), " (", endpoint, ") is ", newest - view.chosen_slot(),
-                            " slots behind and should be catching up; see its log if it is not"));
+      if (max_chosen_slot <= view.chosen_slot() + kMaxLagSlots) continue;
+      ReportProblem(
+          absl::StrCat(view.name(), " (", endpoint, ") is ", max_chosen_slot - view.chosen_slot(),
+                       " slots behind and should be catching up; see its log if it is not"));
     }
   }
 
   // False when the member has no answer, as without a quorum.
-  bool AskForAlarms(const std::string& endpoint) {
+  bool CheckAlarms(const std::string& endpoint) {
     using etcdserverpb::Maintenance;
     const auto response =
         Call<Maintenance>(session_, session_.ConnectTo(endpoint), &Maintenance::Stub::Alarm, {});
     if (!response.ok()) return false;
     for (const auto& alarm : response->alarms()) {
-      const bool space = alarm.alarm() == etcdserverpb::NOSPACE;
-      Complain(absl::StrFormat(
+      const bool no_space = alarm.alarm() == etcdserverpb::NOSPACE;
+      ReportProblem(absl::StrFormat(
           "member %x raised the alarm %s: %s", alarm.memberid(),
           etcdserverpb::AlarmType_Name(alarm.alarm()),
-          space ? "puts are refused until there is room on its disk and 'alarm disarm' was given"
-                : "writes are refused until its data is repaired and 'alarm disarm' was given"));
+          no_space ? "puts are refused until there is room on its disk and 'alarm disarm' was given"
+                   : "writes are refused until its data is repaired and 'alarm disarm' was given"));
     }
     return true;
   }
@@ -251,9 +255,9 @@ class Examination {
   const Session& session_;
   std::map<std::pair<std::string, uint64_t>, Member> members_;  // by cluster UUID and member ID
   std::map<std::string, std::set<std::string>> clusters_;       // the nodes that report each UUID
-  std::map<std::string, cluster::v1::View> views_;  // by endpoint
-  std::set<std::string> silent_;                    // of --endpoints
-  std::set<std::string> examined_;                  // Endpoints whose certificates were checked.
+  std::map<std::string, cluster::v1::View> views_;              // by endpoint
+  std::set<std::string> reported_;                              // of --endpoints
+  std::set<std::string> certificates_checked_;  // Endpoints whose certificates were checked.
   bool healthy_ = true;
 };
 
@@ -266,7 +270,7 @@ void AddNodeCommands(CLI::App& app, Action& action) {
       ->callback([&action] { action = PaxosStatus; });
   app.add_subcommand("doctor", "Examines every member; says what is wrong and what to do")
       ->callback([&action] {
-        action = [](const Session& session) { return Examination(session).Run(); };
+        action = [](const Session& session) { return ClusterDoctor(session).Run(); };
       });
 }
 

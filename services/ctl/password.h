@@ -9,10 +9,10 @@
 namespace synod::ctl {
 
 // At the terminal, or without one from standard input.
-std::string AskPassword(const std::string& prompt);
+std::string ReadPassword(const std::string& prompt);
 
 // Twice, as etcdctl; InvalidArgument when it is empty or not the same.
-absl::StatusOr<std::string> AskNewPassword(const std::string& user);
+absl::StatusOr<std::string> ReadNewPassword(const std::string& user);
 
 }  // namespace synod::ctl
 

@@ -47,7 +47,7 @@ void AddGlobalFlags(CLI::App& app, GlobalFlags& flags) {
 }
 
 // How many letters must be inserted, removed or replaced to make `a` of `b`.
-size_t Distance(const std::string& a, const std::string& b) {
+size_t EditDistance(const std::string& a, const std::string& b) {
   std::vector<size_t> row(b.size() + 1);
   std::iota(row.begin(), row.end(), size_t{0});
   for (size_t i = 0; i < a.size(); ++i) {
@@ -62,23 +62,24 @@ size_t Distance(const std::string& a, const std::string& b) {
 }
 
 // CLI11 says only that a subcommand is missing. Empty when that is not what is wrong.
-std::string MissingCommand(const CLI::App& app) {
-  const CLI::App* at = &app;
-  while (!at->get_subcommands().empty()) at = at->get_subcommands().back();
+std::string MissingCommandError(const CLI::App& app) {
+  const CLI::App* current = &app;
+  while (!current->get_subcommands().empty()) current = current->get_subcommands().back();
   std::vector<std::string> allowed;
-  for (const CLI::App* command : at->get_subcommands({})) allowed.push_back(command->get_name());
+  for (const CLI::App* command : current->get_subcommands({}))
+    allowed.push_back(command->get_name());
   if (allowed.empty()) return "";
-  const std::string there_are = absl::StrCat("; there are: ", absl::StrJoin(allowed, ", "));
+  const std::string available = absl::StrCat("; there are: ", absl::StrJoin(allowed, ", "));
   const std::vector<std::string> words = app.remaining(/*recurse=*/true);
-  if (words.empty()) return absl::StrCat(at->get_name(), " needs a command", there_are);
+  if (words.empty()) return absl::StrCat(current->get_name(), " needs a command", available);
   const std::string& word = words.front();
   const auto closest = std::min_element(allowed.begin(), allowed.end(), [&](auto& a, auto& b) {
-    return Distance(word, a) < Distance(word, b);
+    return EditDistance(word, a) < EditDistance(word, b);
   });
-  return absl::StrCat("unknown command \"", word, "\" of ", at->get_name(),
-                      Distance(word, *closest) <= 2
+  return absl::StrCat("unknown command \"", word, "\" of ", current->get_name(),
+                      EditDistance(word, *closest) <= 2
                           ? absl::StrCat("; did you mean \"", *closest, "\"?")
-                          : there_are);
+                          : available);
 }
 
 // `help member add` prints what `member add --help` does.
@@ -88,19 +89,19 @@ void AddHelpCommand(CLI::App& app, Action& action) {
   help->add_option("command", *words, "Such as: member add");
   help->callback([&app, &action, words] {
     action = [&app, words](const Session&) {
-      const CLI::App* at = &app;
+      const CLI::App* current = &app;
       std::string path = app.get_name();
       for (const std::string& word : *words) {
-        const auto found = at->get_subcommands(
+        const auto found = current->get_subcommands(
             [&word](const CLI::App* command) { return command->get_name() == word; });
         if (found.empty()) {
           return Session::FailInput(
               absl::InvalidArgumentError(absl::StrCat(path, " has no command \"", word, "\"")));
         }
-        at = found.front();
+        current = found.front();
         absl::StrAppend(&path, " ", word);
       }
-      std::cout << at->get_formatter()->make_help(at, path, CLI::AppFormatMode::Normal);
+      std::cout << current->get_formatter()->make_help(current, path, CLI::AppFormatMode::Normal);
       return kOk;
     };
   });
@@ -108,7 +109,8 @@ void AddHelpCommand(CLI::App& app, Action& action) {
 
 // Takes what stands behind "--" off the command line of lock or watch. CLI11 must not see it: it
 // would read "[a,b]" as a list.
-std::vector<std::string> TakeProgram(const CLI::App& app, absl::Span<const char* const>& words) {
+std::vector<std::string> ExtractChildCommand(const CLI::App& app,
+                                             absl::Span<const char* const>& words) {
   const auto dashes = std::find(words.begin(), words.end(), absl::string_view("--"));
   const auto before = words.first(static_cast<size_t>(dashes - words.begin()));
   const CLI::App* command = FindCommand(app, before.subspan(1));
@@ -156,11 +158,11 @@ ExitCode Run(int argc, const char* const* argv) {
     PrintCompletions(app, words.subspan(2));
     return kOk;
   }
-  program = TakeProgram(app, words);
+  program = ExtractChildCommand(app, words);
   try {
     app.parse(static_cast<int>(words.size()), words.data());
   } catch (const CLI::RequiredError& error) {
-    const std::string missing = MissingCommand(app);
+    const std::string missing = MissingCommandError(app);
     if (missing.empty()) {
       app.exit(error);
     } else {

@@ -19,7 +19,7 @@ using namespace etcdserverpb;  // NOLINT: the file speaks of nothing else
 
 struct RoleFlags {
   std::string name;
-  std::string right;
+  std::string permission_type;
   std::string key;
   std::string end;
   bool prefix = false;
@@ -27,33 +27,33 @@ struct RoleFlags {
 };
 using RoleCommand = ExitCode (*)(const Session&, const RoleFlags&);
 
-const std::string& ToTheEnd() {
+const std::string& OpenRangeEnd() {
   static const auto& end = *new std::string(1, '\0');
   return end;
 }
 
 // The range as permissions have it: no key is "", so that stands for the first one.
-std::string BeginOf(const RoleFlags& flags) {
+std::string RangeStart(const RoleFlags& flags) {
   return flags.key.empty() ? std::string(1, '\0') : flags.key;
 }
-std::string EndOf(const RoleFlags& flags) {
-  if (flags.from_key || (flags.prefix && flags.key.empty())) return ToTheEnd();
+std::string RangeEnd(const RoleFlags& flags) {
+  if (flags.from_key || (flags.prefix && flags.key.empty())) return OpenRangeEnd();
   return flags.prefix ? PrefixEnd(flags.key) : flags.end;
 }
 
 // "[a, b)", "[a, <open ended>".
-std::string RangeText(const std::string& key, const std::string& end) {
-  return end == ToTheEnd() ? absl::StrCat("[", key, ", <open ended>")
-                           : absl::StrCat("[", key, ", ", end, ")");
+std::string FormatRange(const std::string& key, const std::string& end) {
+  return end == OpenRangeEnd() ? absl::StrCat("[", key, ", <open ended>")
+                               : absl::StrCat("[", key, ", ", end, ")");
 }
 
-std::string PermissionText(const authpb::Permission& permission) {
+std::string FormatPermission(const authpb::Permission& permission) {
   const std::string& key = permission.key();
   const std::string& end = permission.range_end();
   if (end.empty()) return key;
-  return absl::StrCat(RangeText(key, end), !key.empty() && PrefixEnd(key) == end
-                                               ? absl::StrCat(" (prefix ", key, ")")
-                                               : "");
+  return absl::StrCat(FormatRange(key, end), !key.empty() && PrefixEnd(key) == end
+                                                 ? absl::StrCat(" (prefix ", key, ")")
+                                                 : "");
 }
 
 ExitCode AddRole(const Session& session, const RoleFlags& flags) {
@@ -78,7 +78,7 @@ ExitCode GetRole(const Session& session, const RoleFlags& flags) {
   request.set_role(flags.name);
   return CallAndPrint<Auth>(session, &Auth::Stub::RoleGet, request,
                             [&flags](const AuthRoleGetResponse& response) {
-                              std::cout << RoleText(flags.name, response);
+                              std::cout << FormatRole(flags.name, response);
                             });
 }
 
@@ -95,15 +95,15 @@ ExitCode Grant(const Session& session, const RoleFlags& flags) {
   AuthRoleGrantPermissionRequest request;
   request.set_name(flags.name);
   authpb::Permission& permission = *request.mutable_perm();
-  authpb::Permission::Type right = authpb::Permission::READ;
-  if (!authpb::Permission::Type_Parse(absl::AsciiStrToUpper(flags.right), &right)) {
-    Session::Fail(
-        absl::InvalidArgumentError(absl::StrCat("invalid permission type: ", flags.right)));
+  authpb::Permission::Type type = authpb::Permission::READ;
+  if (!authpb::Permission::Type_Parse(absl::AsciiStrToUpper(flags.permission_type), &type)) {
+    Session::Fail(absl::InvalidArgumentError(
+        absl::StrCat("invalid permission type: ", flags.permission_type)));
     return kBadArguments;
   }
-  permission.set_permtype(right);
-  permission.set_key(BeginOf(flags));
-  permission.set_range_end(EndOf(flags));
+  permission.set_permtype(type);
+  permission.set_key(RangeStart(flags));
+  permission.set_range_end(RangeEnd(flags));
   return CallAndPrint<Auth>(session, &Auth::Stub::RoleGrantPermission, request,
                             [&flags](const AuthRoleGrantPermissionResponse&) {
                               std::cout << "Role " << flags.name << " updated\n";
@@ -113,22 +113,22 @@ ExitCode Grant(const Session& session, const RoleFlags& flags) {
 ExitCode Revoke(const Session& session, const RoleFlags& flags) {
   AuthRoleRevokePermissionRequest request;
   request.set_role(flags.name);
-  request.set_key(BeginOf(flags));
-  request.set_range_end(EndOf(flags));
+  request.set_key(RangeStart(flags));
+  request.set_range_end(RangeEnd(flags));
   return CallAndPrint<Auth>(
       session, &Auth::Stub::RoleRevokePermission, request,
       [&](const AuthRoleRevokePermissionResponse&) {
         const std::string& end = request.range_end();
         std::cout << "Permission of "
-                  << (end.empty() ? "key " + flags.key : "range " + RangeText(flags.key, end))
+                  << (end.empty() ? "key " + flags.key : "range " + FormatRange(flags.key, end))
                   << " is revoked from role " << flags.name << "\n";
       });
 }
 
 // With the role's name as its first argument.
 CLI::App* AddCommand(CLI::App& group, Action& action, const std::shared_ptr<RoleFlags>& flags,
-                     const std::string& name, const std::string& what, RoleCommand run) {
-  auto* command = group.add_subcommand(name, what);
+                     const std::string& name, const std::string& description, RoleCommand run) {
+  auto* command = group.add_subcommand(name, description);
   command->add_option("role", flags->name, "The role's name")->required();
   command->callback([flags, run, &action] {
     action = [flags, run](const Session& session) { return run(session, *flags); };
@@ -147,12 +147,13 @@ void AddRangeFlags(CLI::App& command, RoleFlags& flags) {
 
 }  // namespace
 
-std::string RoleText(const std::string& name, const AuthRoleGetResponse& role) {
+std::string FormatRole(const std::string& name, const AuthRoleGetResponse& role) {
   std::string text = absl::StrCat("Role ", name, "\nKV Read:\n");
-  const auto list = [&](authpb::Permission::Type right) {
-    for (const authpb::Permission& one : role.perm()) {
-      if (one.permtype() != right && one.permtype() != authpb::Permission::READWRITE) continue;
-      absl::StrAppend(&text, "\t", PermissionText(one), "\n");
+  const auto list = [&](authpb::Permission::Type type) {
+    for (const authpb::Permission& permission : role.perm()) {
+      if (permission.permtype() != type && permission.permtype() != authpb::Permission::READWRITE)
+        continue;
+      absl::StrAppend(&text, "\t", FormatPermission(permission), "\n");
     }
   };
   list(authpb::Permission::READ);
@@ -164,15 +165,15 @@ std::string RoleText(const std::string& name, const AuthRoleGetResponse& role) {
 void AddRoleCommands(CLI::App& app, Action& action) {
   auto* role = app.add_subcommand("role", "What users may do to keys")->require_subcommand(1);
   const auto flags = std::make_shared<RoleFlags>();
-  const auto add_command = [&](const char* name, const char* what, RoleCommand run) {
-    return AddCommand(*role, action, flags, name, what, run);
+  const auto add_command = [&](const char* name, const char* description, RoleCommand run) {
+    return AddCommand(*role, action, flags, name, description, run);
   };
   add_command("add", "Adds a role", AddRole);
   add_command("delete", "Deletes a role, and takes it from its users", DeleteRole);
   add_command("get", "Prints what a role allows", GetRole);
   role->add_subcommand("list", "Lists all roles")->callback([&action] { action = ListRoles; });
   auto* grant = add_command("grant-permission", "Lets a role's users read or write keys", Grant);
-  grant->add_option("right", flags->right, "read, write or readwrite")->required();
+  grant->add_option("right", flags->permission_type, "read, write or readwrite")->required();
   AddRangeFlags(*grant, *flags);
   AddRangeFlags(*add_command("revoke-permission", "Takes such a permission back", Revoke), *flags);
 }

@@ -8,7 +8,7 @@
 
 namespace synod::ctl {
 
-std::string RoleText(const std::string& name, const etcdserverpb::AuthRoleGetResponse& role);
+std::string FormatRole(const std::string& name, const etcdserverpb::AuthRoleGetResponse& role);
 
 }  // namespace synod::ctl
 

@@ -45,13 +45,13 @@ absl::StatusOr<std::string> ParseEndpoint(absl::string_view text, bool tls) {
 }
 
 // What else it may be. gRPC keeps the reason to itself.
-absl::string_view Doubt(bool tls) {
+absl::string_view TlsHint(bool tls) {
   return tls ? "; does --cacert name the authority of its certificate, and does it ask for --cert "
                "and --key?"
              : "; if it speaks TLS, write https://";
 }
 
-std::chrono::system_clock::time_point In(absl::Duration duration) {
+std::chrono::system_clock::time_point DeadlineAfter(absl::Duration duration) {
   return std::chrono::system_clock::now() + absl::ToChronoMilliseconds(duration);
 }
 
@@ -114,7 +114,7 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
     const size_t colon = flags.user.find(':');
     session.user_ = flags.user.substr(0, colon);
     session.password_ =
-        colon == std::string::npos ? AskPassword("Password: ") : flags.user.substr(colon + 1);
+        colon == std::string::npos ? ReadPassword("Password: ") : flags.user.substr(colon + 1);
   }
   return session;
 }
@@ -136,11 +136,11 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::ConnectTo(
     const std::string& endpoint) const {
   auto channel = Dial(endpoint);
   if (!channel.ok() || endpoint == admin_) return channel;
-  if (const absl::Status status = SignIn(*channel); !status.ok()) return status;
+  if (const absl::Status status = Authenticate(*channel); !status.ok()) return status;
   return channel;
 }
 
-absl::Status Session::SignIn(const std::shared_ptr<grpc::Channel>& channel) const {
+absl::Status Session::Authenticate(const std::shared_ptr<grpc::Channel>& channel) const {
   if (user_.empty() || !token_.empty()) return absl::OkStatus();
   etcdserverpb::AuthenticateRequest request;
   request.set_name(user_);
@@ -171,9 +171,9 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Dial(const std::string& 
   const bool tls = absl::ConsumePrefix(&address, kTlsScheme);
   auto channel = grpc::CreateCustomChannel(
       std::string(address), tls ? tls_ : grpc::InsecureChannelCredentials(), arguments);
-  if (!channel->WaitForConnected(In(dial_timeout_))) {
+  if (!channel->WaitForConnected(DeadlineAfter(dial_timeout_))) {
     return absl::UnavailableError(
-        absl::StrCat("cannot connect within ", absl::FormatDuration(dial_timeout_), Doubt(tls)));
+        absl::StrCat("cannot connect within ", absl::FormatDuration(dial_timeout_), TlsHint(tls)));
   }
   return channel;
 }
@@ -182,24 +182,24 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Connect() const {
   for (const std::string& endpoint : endpoints_) {
     auto channel = Dial(endpoint);
     if (!channel.ok()) continue;
-    if (const absl::Status status = SignIn(*channel); !status.ok()) return status;
+    if (const absl::Status status = Authenticate(*channel); !status.ok()) return status;
     return channel;
   }
   const bool tls = absl::StartsWith(endpoints_.front(), kTlsScheme);
   return absl::UnavailableError(
       absl::StrCat("cannot connect to ", absl::StrJoin(endpoints_, " or "), " within ",
                    absl::FormatDuration(dial_timeout_),
-                   "; is it running? (--endpoints says where to look)", Doubt(tls)));
+                   "; is it running? (--endpoints says where to look)", TlsHint(tls)));
 }
 
-absl::StatusOr<std::string> Session::GetPage(const std::string& endpoint,
-                                             absl::string_view path) const {
+absl::StatusOr<std::string> Session::FetchHttp(const std::string& endpoint,
+                                               absl::string_view path) const {
   return HttpGet(absl::StripPrefix(endpoint, "http://"), path, tls_files_, dial_timeout_);
 }
 
 std::unique_ptr<grpc::ClientContext> Session::NewContext() const {
   auto context = std::make_unique<grpc::ClientContext>();
-  context->set_deadline(In(command_timeout_));
+  context->set_deadline(DeadlineAfter(command_timeout_));
   AddToken(*context);
   return context;
 }

@@ -67,7 +67,7 @@ class Session {
   absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectTo(const std::string& endpoint) const;
 
   // Returns the body of an HTTP endpoint, or the reason why the connection failed.
-  absl::StatusOr<std::string> GetPage(const std::string& endpoint, absl::string_view path) const;
+  absl::StatusOr<std::string> FetchHttp(const std::string& endpoint, absl::string_view path) const;
 
   // A context with the command timeout as deadline.
   std::unique_ptr<grpc::ClientContext> NewContext() const;
@@ -84,7 +84,7 @@ class Session {
 
   absl::StatusOr<std::shared_ptr<grpc::Channel>> Dial(const std::string& endpoint) const;
   // Once, where there is a user. Nothing happens while authentication is off.
-  absl::Status SignIn(const std::shared_ptr<grpc::Channel>& channel) const;
+  absl::Status Authenticate(const std::shared_ptr<grpc::Channel>& channel) const;
 
   std::vector<std::string> endpoints_;
   std::string admin_;

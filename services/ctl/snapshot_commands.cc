@@ -32,12 +32,12 @@ namespace {
 using etcdserverpb::Maintenance;
 
 // As much as clients of the old cluster can have seen after the backup, for years to come.
-constexpr int64_t kDefaultRaise = 1'000'000'000;
+constexpr int64_t kDefaultRevisionBump = 1'000'000'000;
 
 struct SnapshotArguments {
   std::string file;
   bool skip_hash_check = false;
-  int64_t raise = kDefaultRaise;
+  int64_t revision_bump = kDefaultRevisionBump;
   // Of restore, as they go on to the node's own parser; empty: not given.
   std::vector<std::pair<std::string, std::string>> node_flags = {
       {"name", ""},
@@ -48,79 +48,81 @@ struct SnapshotArguments {
 };
 
 // One line that keeps changing, if somebody looks at it.
-class Progress {
+class ProgressMeter {
  public:
-  explicit Progress(std::string doing) : doing_(std::move(doing)) {}
-  ~Progress() {
+  explicit ProgressMeter(std::string label) : label_(std::move(label)) {}
+  ~ProgressMeter() {
     if (shown_) std::cerr << "\n";
   }
 
-  void Add(uint64_t bytes, uint64_t left = 0) {
-    done_ += bytes;
+  void Add(uint64_t bytes, uint64_t remaining = 0) {
+    bytes_done_ += bytes;
     const absl::Time now = absl::Now();
-    if (!watched_ || now < next_) return;
-    next_ = now + absl::Milliseconds(200);
+    if (!is_terminal_ || now < next_update_) return;
+    next_update_ = now + absl::Milliseconds(200);
     shown_ = true;
-    std::cerr << "\r" << doing_ << " " << SizeText(done_)
-              << (left > 0 ? absl::StrCat(" of ", SizeText(done_ + left)) : "") << "   "
-              << std::flush;
+    std::cerr << "\r" << label_ << " " << FormatBytes(bytes_done_)
+              << (remaining > 0 ? absl::StrCat(" of ", FormatBytes(bytes_done_ + remaining)) : "")
+              << "   " << std::flush;
   }
 
  private:
-  const std::string doing_;
-  const bool watched_ = isatty(STDERR_FILENO) != 0;
+  const std::string label_;
+  const bool is_terminal_ = isatty(STDERR_FILENO) != 0;
   bool shown_ = false;
-  uint64_t done_ = 0;
-  absl::Time next_;
+  uint64_t bytes_done_ = 0;
+  absl::Time next_update_;
 };
 
 // --- save --------------------------------------------------------------------------------------
 
 // A file that is there only when it is whole.
-class NewFile {
+class AtomicFileWriter {
  public:
-  explicit NewFile(std::string path) : path_(std::move(path)), part_(path_ + ".part") {}
-  ~NewFile() {
-    if (file_ < 0) return;
-    close(file_);
-    unlink(part_.c_str());
+  explicit AtomicFileWriter(std::string path)
+      : path_(std::move(path)), temp_path_(path_ + ".part") {}
+  ~AtomicFileWriter() {
+    if (fd_ < 0) return;
+    close(fd_);
+    unlink(temp_path_.c_str());
   }
 
   absl::Status Create() {
-    std::error_code none;
-    const auto there = std::filesystem::status(path_, none);
-    if (std::filesystem::exists(there) && !std::filesystem::is_regular_file(there)) {
+    std::error_code ignored;
+    const auto existing = std::filesystem::status(path_, ignored);
+    if (std::filesystem::exists(existing) && !std::filesystem::is_regular_file(existing)) {
       return absl::InvalidArgumentError(absl::StrCat(path_, " is not a file: name a new one"));
     }
-    unlink(part_.c_str());  // An existing file would keep its mode.
-    file_ = open(part_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    return file_ >= 0 ? absl::OkStatus() : Failed("make");
+    unlink(temp_path_.c_str());  // An existing file would keep its mode.
+    fd_ = open(temp_path_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    return fd_ >= 0 ? absl::OkStatus() : IoError("make");
   }
 
   absl::Status Write(absl::string_view bytes) {
     while (!bytes.empty()) {
-      const ssize_t n = write(file_, bytes.data(), bytes.size());
+      const ssize_t n = write(fd_, bytes.data(), bytes.size());
       if (n < 0 && errno == EINTR) continue;
-      if (n <= 0) return Failed("write");
+      if (n <= 0) return IoError("write");
       bytes.remove_prefix(static_cast<size_t>(n));
     }
     return absl::OkStatus();
   }
 
   absl::Status Finish() {
-    if (fsync(file_) != 0 || std::rename(part_.c_str(), path_.c_str()) != 0) return Failed("keep");
-    close(std::exchange(file_, -1));
+    if (fsync(fd_) != 0 || std::rename(temp_path_.c_str(), path_.c_str()) != 0)
+      return IoError("keep");
+    close(std::exchange(fd_, -1));
     return absl::OkStatus();
   }
 
  private:
-  absl::Status Failed(absl::string_view what) const {
-    return absl::ErrnoToStatus(errno, absl::StrCat("cannot ", what, " ", part_));
+  absl::Status IoError(absl::string_view operation) const {
+    return absl::ErrnoToStatus(errno, absl::StrCat("cannot ", operation, " ", temp_path_));
   }
 
   const std::string path_;
-  const std::string part_;
-  int file_ = -1;
+  const std::string temp_path_;
+  int fd_ = -1;
 };
 
 // A backup is work that the leader need not have.
@@ -136,26 +138,26 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectToFollower(const Session& 
 
 // Says which format the file has, if the server does.
 absl::StatusOr<std::string> Receive(const Session& session, Maintenance::Stub& stub,
-                                    NewFile& file) {
+                                    AtomicFileWriter& file) {
   grpc::ClientContext context;  // without a deadline, as with etcdctl
   session.AddToken(context);
   const auto stream = stub.Snapshot(&context, {});
   etcdserverpb::SnapshotResponse response;
   Sha256 hash;
-  Progress progress("received");
-  std::string last;  // what came last is the hash of all before
+  ProgressMeter progress("received");
+  std::string last_chunk;  // what came last is the hash of all before
   absl::Status status;
   while (status.ok() && stream->Read(&response)) {
-    hash.Add(last);
-    last = std::move(*response.mutable_blob());
-    progress.Add(last.size(), response.remaining_bytes());
-    status = file.Write(last);
+    hash.Add(last_chunk);
+    last_chunk = std::move(*response.mutable_blob());
+    progress.Add(last_chunk.size(), response.remaining_bytes());
+    status = file.Write(last_chunk);
   }
   if (!status.ok()) context.TryCancel();
-  const grpc::Status end = stream->Finish();
+  const grpc::Status stream_status = stream->Finish();
   if (!status.ok()) return status;
-  if (!end.ok()) return ToAbsl(end);
-  if (last != hash.Finish()) {
+  if (!stream_status.ok()) return ToAbsl(stream_status);
+  if (last_chunk != hash.Finish()) {
     return absl::DataLossError("what came does not have the SHA-256 that it ended with: try again");
   }
   return response.version();
@@ -164,11 +166,11 @@ absl::StatusOr<std::string> Receive(const Session& session, Maintenance::Stub& s
 ExitCode Save(const Session& session, const SnapshotArguments& arguments) {
   const auto channel = ConnectToFollower(session);
   if (!channel.ok()) return Session::Fail(channel.status());
-  NewFile file(arguments.file);
-  if (auto made = file.Create(); !made.ok()) return Session::Fail(made);
+  AtomicFileWriter file(arguments.file);
+  if (auto created = file.Create(); !created.ok()) return Session::Fail(created);
   const auto version = Receive(session, *Maintenance::NewStub(*channel), file);
   if (!version.ok()) return Session::Fail(version.status());
-  if (auto kept = file.Finish(); !kept.ok()) return Session::Fail(kept);
+  if (auto finished = file.Finish(); !finished.ok()) return Session::Fail(finished);
   std::cout << "Snapshot saved at " << arguments.file << "\n";
   if (!version->empty()) std::cout << "Server version " << *version << "\n";
   return kOk;
@@ -181,20 +183,20 @@ ExitCode FailFile(const SnapshotArguments& arguments, const absl::Status& status
 }
 
 ExitCode ShowStatus(const Session& session, const SnapshotArguments& arguments) {
-  Progress progress("read");
-  const auto file = backup::OpenBackup(arguments.file, backup::HashCheck::kIfThere,
+  ProgressMeter progress("read");
+  const auto file = backup::OpenBackup(arguments.file, backup::HashCheck::kIfPresent,
                                        [&](uint64_t bytes) { progress.Add(bytes); });
   if (!file.ok()) return FailFile(arguments, file.status());
-  const auto found = backup::Examine(*file);
-  if (!found.ok()) return FailFile(arguments, found.status());
-  const Row row = {absl::StrCat(absl::Hex(found->hash)), absl::StrCat(found->revision),
-                   absl::StrCat(found->keys), SizeText(found->bytes), found->version};
+  const auto info = backup::GetBackupStatus(*file);
+  if (!info.ok()) return FailFile(arguments, info.status());
+  const Row row = {absl::StrCat(absl::Hex(info->hash)), absl::StrCat(info->revision),
+                   absl::StrCat(info->keys), FormatBytes(info->bytes), info->version};
   if (session.json()) {
     std::cout << absl::StrFormat(
         "{\"hash\":%d,\"revision\":%d,\"totalKey\":%d,\"totalSize\":%d,\"version\":\"%s\"}\n",
-        found->hash, found->revision, found->keys, found->bytes, found->version);
+        info->hash, info->revision, info->keys, info->bytes, info->version);
   } else if (session.output() == "table") {
-    std::cout << Table({"HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"}, {row});
+    std::cout << FormatTable({"HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"}, {row});
   } else {
     std::cout << absl::StrJoin(row, ", ") << "\n";
   }
@@ -202,21 +204,21 @@ ExitCode ShowStatus(const Session& session, const SnapshotArguments& arguments) 
 }
 
 ExitCode Restore(const Session&, const SnapshotArguments& arguments) {
-  if (arguments.raise < 1) {
+  if (arguments.revision_bump < 1) {
     return Session::FailInput(absl::InvalidArgumentError(
         "--bump-revision must be at least 1: watchers of the old cluster must notice the change"));
   }
-  Progress progress("read");
+  ProgressMeter progress("read");
   const auto check =
       arguments.skip_hash_check ? backup::HashCheck::kSkipped : backup::HashCheck::kRequired;
   const auto file =
       backup::OpenBackup(arguments.file, check, [&](uint64_t bytes) { progress.Add(bytes); });
   if (!file.ok()) return FailFile(arguments, file.status());
-  node::RestoreOptions options{.flags = {}, .raise = arguments.raise};
+  node::RestoreOptions options{.flags = {}, .bump_revision = arguments.revision_bump};
   for (const auto& [flag, value] : arguments.node_flags) {
     if (!value.empty()) options.flags.push_back(absl::StrCat("--", flag, "=", value));
   }
-  KeepNewFilesPrivate();
+  SetPrivateUmask();
   const auto dir = node::RestoreDataDir(*file, options);
   if (!dir.ok()) return Session::Fail(dir.status());
   std::cout << "Restored into " << *dir << "\n"
@@ -232,14 +234,15 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
       app.add_subcommand("snapshot", "Saves and restores backups, which are etcd's snapshots")
           ->require_subcommand(1);
   const auto arguments = std::make_shared<SnapshotArguments>();
-  const auto add = [&](const char* name, const char* about, auto command) {
-    auto* added = snapshot->add_subcommand(name, about)->callback([&action, arguments, command] {
-      action = [arguments, command](const Session& session) {
-        return command(session, *arguments);
-      };
-    });
-    added->add_option("file", arguments->file, "The backup")->required();
-    return added;
+  const auto add = [&](const char* name, const char* description, auto command) {
+    auto* subcommand =
+        snapshot->add_subcommand(name, description)->callback([&action, arguments, command] {
+          action = [arguments, command](const Session& session) {
+            return command(session, *arguments);
+          };
+        });
+    subcommand->add_option("file", arguments->file, "The backup")->required();
+    return subcommand;
   };
   add("save", "Saves what a follower has, while it serves; needs no --command-timeout", Save);
   add("status", "Checks a backup, of etcd or of Synod, and says what is in it", ShowStatus);
@@ -253,7 +256,7 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
   restore->add_flag("--skip-hash-check", arguments->skip_hash_check,
                     "Take a copy of a member's database, which has no hash");
   restore
-      ->add_option("--bump-revision", arguments->raise,
+      ->add_option("--bump-revision", arguments->revision_bump,
                    "How far the revision rises above the backup's")
       ->capture_default_str();
   restore->add_flag("--mark-compacted")

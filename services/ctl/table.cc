@@ -9,18 +9,18 @@
 namespace synod::ctl {
 namespace {
 
-std::string Rule(const std::vector<size_t>& widths) {
+std::string BorderLine(const std::vector<size_t>& widths) {
   std::string line = "+";
   for (const size_t width : widths) absl::StrAppend(&line, std::string(width + 2, '-'), "+");
   return line + "\n";
 }
 
-std::string Line(const Row& row, const std::vector<size_t>& widths, bool centred) {
+std::string FormatTableRow(const Row& row, const std::vector<size_t>& widths, bool centered) {
   std::string line = "|";
   for (size_t i = 0; i < widths.size(); ++i) {
-    const size_t free = widths[i] - row[i].size();
-    const size_t left = centred ? free / 2 : free;
-    absl::StrAppend(&line, std::string(left + 1, ' '), row[i], std::string(free - left + 1, ' '),
+    const size_t padding = widths[i] - row[i].size();
+    const size_t left = centered ? padding / 2 : padding;
+    absl::StrAppend(&line, std::string(left + 1, ' '), row[i], std::string(padding - left + 1, ' '),
                     "|");
   }
   return line + "\n";
@@ -28,19 +28,20 @@ std::string Line(const Row& row, const std::vector<size_t>& widths, bool centred
 
 }  // namespace
 
-std::string Table(const Row& header, const std::vector<Row>& rows) {
+std::string FormatTable(const Row& header, const std::vector<Row>& rows) {
   std::vector<size_t> widths;
   for (size_t i = 0; i < header.size(); ++i) {
     size_t width = header[i].size();
     for (const Row& row : rows) width = std::max(width, row[i].size());
     widths.push_back(width);
   }
-  std::string table = Rule(widths) + Line(header, widths, true) + Rule(widths);
-  for (const Row& row : rows) table += Line(row, widths, false);
-  return table + Rule(widths);
+  std::string table =
+      BorderLine(widths) + FormatTableRow(header, widths, true) + BorderLine(widths);
+  for (const Row& row : rows) table += FormatTableRow(row, widths, false);
+  return table + BorderLine(widths);
 }
 
-std::string SizeText(uint64_t bytes) {
+std::string FormatBytes(uint64_t bytes) {
   constexpr const char* kUnits[] = {"B", "kB", "MB", "GB", "TB", "PB", "EB"};
   if (bytes < 10) return absl::StrCat(bytes, " B");
   auto size = static_cast<double>(bytes);

@@ -11,10 +11,10 @@ namespace synod::ctl {
 using Row = std::vector<std::string>;
 
 // Rows as long as the header; headings are centred, cells flush right as etcdctl's.
-std::string Table(const Row& header, const std::vector<Row>& rows);
+std::string FormatTable(const Row& header, const std::vector<Row>& rows);
 
 // As etcdctl prints sizes: "2.1 GB".
-std::string SizeText(uint64_t bytes);
+std::string FormatBytes(uint64_t bytes);
 
 }  // namespace synod::ctl
 

@@ -16,33 +16,34 @@ namespace {
 using etcdserverpb::Compare;
 using etcdserverpb::RequestOp;
 
-absl::Status BadLine(absl::string_view line, absl::string_view why) {
-  return absl::InvalidArgumentError(absl::StrCat("txn: \"", line, "\": ", why));
+absl::Status SyntaxError(absl::string_view line, absl::string_view reason) {
+  return absl::InvalidArgumentError(absl::StrCat("txn: \"", line, "\": ", reason));
 }
 
 // The place of the first ')' behind the word that begins at `at`, which may be quoted.
-size_t FindClose(absl::string_view line, size_t at) {
-  while (at < line.size() && absl::ascii_isspace(static_cast<unsigned char>(line[at]))) ++at;
-  if (at < line.size() && line[at] == '"') {
-    for (++at; at < line.size() && line[at] != '"'; ++at) {
-      if (line[at] == '\\') ++at;
+size_t FindClosingParen(absl::string_view line, size_t pos) {
+  while (pos < line.size() && absl::ascii_isspace(static_cast<unsigned char>(line[pos]))) ++pos;
+  if (pos < line.size() && line[pos] == '"') {
+    for (++pos; pos < line.size() && line[pos] != '"'; ++pos) {
+      if (line[pos] == '\\') ++pos;
     }
   }
-  return line.find(')', at);
+  return line.find(')', pos);
 }
 
 absl::StatusOr<Compare> ParseCompare(absl::string_view line) {
-  constexpr absl::string_view kForm =
+  constexpr absl::string_view kUsage =
       "a compare looks like mod(\"key\") > \"0\"; mod, create, version, value or lease; =, !=, < "
       "or >";
   const size_t open = line.find('(');
-  if (open == absl::string_view::npos) return BadLine(line, kForm);
-  const size_t close = FindClose(line, open + 1);
-  if (close == absl::string_view::npos) return BadLine(line, kForm);
+  if (open == absl::string_view::npos) return SyntaxError(line, kUsage);
+  const size_t close = FindClosingParen(line, open + 1);
+  if (close == absl::string_view::npos) return SyntaxError(line, kUsage);
   const std::string target(absl::StripAsciiWhitespace(line.substr(0, open)));
   const auto key = SplitWords(line.substr(open + 1, close - open - 1));
   const auto rest = SplitWords(line.substr(close + 1));
-  if (!key.ok() || key->size() != 1 || !rest.ok() || rest->size() != 2) return BadLine(line, kForm);
+  if (!key.ok() || key->size() != 1 || !rest.ok() || rest->size() != 2)
+    return SyntaxError(line, kUsage);
 
   Compare compare;
   compare.set_key((*key)[0]);
@@ -52,7 +53,7 @@ absl::StatusOr<Compare> ParseCompare(absl::string_view line) {
                                                         {"<", Compare::LESS},
                                                         {">", Compare::GREATER}};
   const auto result = results->find((*rest)[0]);
-  if (result == results->end()) return BadLine(line, kForm);
+  if (result == results->end()) return SyntaxError(line, kUsage);
   compare.set_result(result->second);
 
   const std::string& operand = (*rest)[1];
@@ -78,11 +79,11 @@ absl::StatusOr<Compare> ParseCompare(absl::string_view line) {
     compare.set_target(Compare::LEASE);
     compare.set_lease(number);
   } else {
-    return BadLine(line, kForm);
+    return SyntaxError(line, kUsage);
   }
   if (!is_number) {
-    return BadLine(line, is_lease ? "the operand is not a lease ID in hexadecimal"
-                                  : "the operand is not a number");
+    return SyntaxError(line, is_lease ? "the operand is not a lease ID in hexadecimal"
+                                      : "the operand is not a number");
   }
   return compare;
 }
@@ -92,45 +93,48 @@ absl::StatusOr<RequestOp> ParseOperation(absl::string_view line) {
   if (!words.ok()) return words.status();
   bool prefix = false;
   bool prev_kv = false;
-  std::vector<std::string> plain;
+  std::vector<std::string> positional;
   for (std::string& word : *words) {
     if (word == "--prefix") {
       prefix = true;
     } else if (word == "--prev-kv") {
       prev_kv = true;
     } else if (absl::StartsWith(word, "--")) {
-      return BadLine(line, "here only --prefix and --prev-kv are understood");
+      return SyntaxError(line, "here only --prefix and --prev-kv are understood");
     } else {
-      plain.push_back(std::move(word));
+      positional.push_back(std::move(word));
     }
   }
-  constexpr absl::string_view kForm =
+  constexpr absl::string_view kUsage =
       "an operation is put KEY VALUE, get KEY [END] or del KEY [END]";
-  if (plain.size() < 2 || plain.size() > 3) return BadLine(line, kForm);
-  if (prefix && plain.size() == 3) return BadLine(line, "--prefix has no END, and put no --prefix");
-  const std::string begin = prefix ? PrefixBegin(plain[1]) : plain[1];
-  const std::string end = prefix ? PrefixEnd(plain[1]) : plain.size() == 3 ? plain[2] : "";
+  if (positional.size() < 2 || positional.size() > 3) return SyntaxError(line, kUsage);
+  if (prefix && positional.size() == 3)
+    return SyntaxError(line, "--prefix has no END, and put no --prefix");
+  const std::string begin = prefix ? PrefixStart(positional[1]) : positional[1];
+  const std::string end = prefix                   ? PrefixEnd(positional[1])
+                          : positional.size() == 3 ? positional[2]
+                                                   : "";
   RequestOp operation;
-  if (plain[0] == "put" && plain.size() == 3) {
-    operation.mutable_request_put()->set_key(plain[1]);
-    operation.mutable_request_put()->set_value(plain[2]);
+  if (positional[0] == "put" && positional.size() == 3) {
+    operation.mutable_request_put()->set_key(positional[1]);
+    operation.mutable_request_put()->set_value(positional[2]);
     operation.mutable_request_put()->set_prev_kv(prev_kv);
-  } else if (plain[0] == "get") {
+  } else if (positional[0] == "get") {
     operation.mutable_request_range()->set_key(begin);
     operation.mutable_request_range()->set_range_end(end);
-  } else if (plain[0] == "del") {
+  } else if (positional[0] == "del") {
     operation.mutable_request_delete_range()->set_key(begin);
     operation.mutable_request_delete_range()->set_range_end(end);
     operation.mutable_request_delete_range()->set_prev_kv(prev_kv);
   } else {
-    return BadLine(line, kForm);
+    return SyntaxError(line, kUsage);
   }
   return operation;
 }
 
 }  // namespace
 
-std::string PrefixBegin(std::string prefix) {
+std::string PrefixStart(std::string prefix) {
   return prefix.empty() ? std::string(1, '\0') : std::move(prefix);
 }
 
@@ -143,26 +147,27 @@ std::string PrefixEnd(std::string prefix) {
 
 absl::StatusOr<std::vector<std::string>> SplitWords(absl::string_view line) {
   std::vector<std::string> words;
-  size_t at = 0;
-  while (at < line.size()) {
-    if (absl::ascii_isspace(static_cast<unsigned char>(line[at]))) {
-      ++at;
+  size_t pos = 0;
+  while (pos < line.size()) {
+    if (absl::ascii_isspace(static_cast<unsigned char>(line[pos]))) {
+      ++pos;
       continue;
     }
-    const size_t begin = at;
-    if (line[at] != '"') {
-      while (at < line.size() && !absl::ascii_isspace(static_cast<unsigned char>(line[at]))) ++at;
-      words.emplace_back(line.substr(begin, at - begin));
+    const size_t begin = pos;
+    if (line[pos] != '"') {
+      while (pos < line.size() && !absl::ascii_isspace(static_cast<unsigned char>(line[pos])))
+        ++pos;
+      words.emplace_back(line.substr(begin, pos - begin));
       continue;
     }
-    for (++at; at < line.size() && line[at] != '"'; ++at) {
-      if (line[at] == '\\') ++at;
+    for (++pos; pos < line.size() && line[pos] != '"'; ++pos) {
+      if (line[pos] == '\\') ++pos;
     }
     std::string word;
-    if (at >= line.size() || !absl::CUnescape(line.substr(begin + 1, at - begin - 1), &word)) {
-      return BadLine(line, "a quoted word does not end, or has an unknown escape");
+    if (pos >= line.size() || !absl::CUnescape(line.substr(begin + 1, pos - begin - 1), &word)) {
+      return SyntaxError(line, "a quoted word does not end, or has an unknown escape");
     }
-    ++at;
+    ++pos;
     words.push_back(std::move(word));
   }
   return words;
@@ -170,15 +175,15 @@ absl::StatusOr<std::vector<std::string>> SplitWords(absl::string_view line) {
 
 absl::StatusOr<etcdserverpb::TxnRequest> ReadTxn(std::istream& input) {
   etcdserverpb::TxnRequest txn;
-  int paragraph = 0;
+  int section = 0;
   std::string line;
-  while (paragraph < 3 && std::getline(input, line)) {
+  while (section < 3 && std::getline(input, line)) {
     const absl::string_view text = absl::StripAsciiWhitespace(line);
     if (text.empty()) {
-      ++paragraph;
+      ++section;
       continue;
     }
-    if (paragraph == 0) {
+    if (section == 0) {
       absl::StatusOr<Compare> compare = ParseCompare(text);
       if (!compare.ok()) return compare.status();
       *txn.add_compare() = *std::move(compare);
@@ -186,7 +191,7 @@ absl::StatusOr<etcdserverpb::TxnRequest> ReadTxn(std::istream& input) {
     }
     absl::StatusOr<RequestOp> operation = ParseOperation(text);
     if (!operation.ok()) return operation.status();
-    *(paragraph == 1 ? txn.add_success() : txn.add_failure()) = *std::move(operation);
+    *(section == 1 ? txn.add_success() : txn.add_failure()) = *std::move(operation);
   }
   return txn;
 }

@@ -32,7 +32,7 @@ absl::StatusOr<std::vector<std::string>> SplitWords(absl::string_view line);
 
 // Where the range of all keys that begin with `prefix` begins: for the empty one, at the first key
 // there can be.
-std::string PrefixBegin(std::string prefix);
+std::string PrefixStart(std::string prefix);
 
 // The end of the range of all keys that begin with `prefix`; "\0" ("to the end") when there is
 // none.

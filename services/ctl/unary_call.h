@@ -34,8 +34,8 @@ absl::StatusOr<Response> Call(const Session& session,
 
 // Prints the answer as JSON, or by `print(response)`; or what went wrong.
 template <class Response, class Print>
-ExitCode PrintAnswer(const Session& session, const absl::StatusOr<Response>& response,
-                     Print print) {
+ExitCode PrintResponse(const Session& session, const absl::StatusOr<Response>& response,
+                       Print print) {
   if (!response.ok()) return Session::Fail(response.status());
   if (session.json()) {
     std::cout << ToJson(*response) << "\n";
@@ -49,7 +49,7 @@ ExitCode PrintAnswer(const Session& session, const absl::StatusOr<Response>& res
 template <class Service, class Request, class Response, class Print>
 ExitCode CallAndPrint(const Session& session, UnaryMethod<Service, Request, Response> method,
                       const Request& request, Print print) {
-  return PrintAnswer(session, Call<Service>(session, session.Connect(), method, request), print);
+  return PrintResponse(session, Call<Service>(session, session.Connect(), method, request), print);
 }
 
 }  // namespace synod::ctl

@@ -33,7 +33,7 @@ ExitCode FailArguments(const absl::Status& status) {
 
 // Typed by a person, or one word of standard input.
 absl::StatusOr<std::string> NewPassword(const UserFlags& flags) {
-  if (flags.interactive) return AskNewPassword(flags.name);
+  if (flags.interactive) return ReadNewPassword(flags.name);
   std::string password;
   std::cin >> password;
   return password;
@@ -78,7 +78,7 @@ ExitCode GetUser(const Session& session, const UserFlags& flags) {
   request.set_name(flags.name);
   const auto user = Call<Auth>(session, channel, &Auth::Stub::UserGet, request);
   if (!flags.detail || !user.ok()) {
-    return PrintAnswer(session, user, [&flags](const AuthUserGetResponse& response) {
+    return PrintResponse(session, user, [&flags](const AuthUserGetResponse& response) {
       std::cout << "User: " << flags.name << "\nRoles:";
       for (const std::string& role : response.roles()) std::cout << " " << role;
       std::cout << "\n";
@@ -89,10 +89,10 @@ ExitCode GetUser(const Session& session, const UserFlags& flags) {
     std::cout << "\n";
     AuthRoleGetRequest role;
     role.set_role(name);
-    const ExitCode printed = PrintAnswer(
+    const ExitCode exit_code = PrintResponse(
         session, Call<Auth>(session, channel, &Auth::Stub::RoleGet, role),
-        [&name](const AuthRoleGetResponse& response) { std::cout << RoleText(name, response); });
-    if (printed != kOk) return printed;
+        [&name](const AuthRoleGetResponse& response) { std::cout << FormatRole(name, response); });
+    if (exit_code != kOk) return exit_code;
   }
   return kOk;
 }
@@ -139,8 +139,8 @@ ExitCode RevokeRole(const Session& session, const UserFlags& flags) {
 
 // With the user's name as its first argument.
 CLI::App* AddCommand(CLI::App& group, Action& action, const std::shared_ptr<UserFlags>& flags,
-                     const std::string& name, const std::string& what, UserCommand run) {
-  auto* command = group.add_subcommand(name, what);
+                     const std::string& name, const std::string& description, UserCommand run) {
+  auto* command = group.add_subcommand(name, description);
   command->add_option("user", flags->name, "The user's name")->required();
   command->callback([flags, run, &action] {
     action = [flags, run](const Session& session) { return run(session, *flags); };
@@ -153,8 +153,8 @@ CLI::App* AddCommand(CLI::App& group, Action& action, const std::shared_ptr<User
 void AddUserCommands(CLI::App& app, Action& action) {
   auto* user = app.add_subcommand("user", "Who may sign in")->require_subcommand(1);
   const auto flags = std::make_shared<UserFlags>();
-  const auto add_command = [&](const char* name, const char* what, UserCommand run) {
-    return AddCommand(*user, action, flags, name, what, run);
+  const auto add_command = [&](const char* name, const char* description, UserCommand run) {
+    return AddCommand(*user, action, flags, name, description, run);
   };
   auto* add = add_command("add", "Adds a user; NAME may be NAME:PASSWORD", AddUser);
   add->add_option("--new-user-password", flags->password, "The password");

@@ -37,7 +37,7 @@ struct WatchFlags {
 
 pb::WatchCreateRequest MakeWatch(const WatchFlags& flags) {
   pb::WatchCreateRequest request;
-  request.set_key(flags.prefix ? PrefixBegin(flags.key) : flags.key);
+  request.set_key(flags.prefix ? PrefixStart(flags.key) : flags.key);
   request.set_range_end(flags.prefix ? PrefixEnd(flags.key) : flags.end);
   request.set_start_revision(flags.revision);
   request.set_prev_kv(flags.prev_kv);
@@ -45,7 +45,7 @@ pb::WatchCreateRequest MakeWatch(const WatchFlags& flags) {
   return request;
 }
 
-void PrintPair(const mvccpb::KeyValue& kv) {
+void PrintKeyValue(const mvccpb::KeyValue& kv) {
   std::cout << kv.key() << "\n" << kv.value() << "\n";
 }
 
@@ -68,14 +68,14 @@ void Print(const Session& session, const pb::WatchResponse& response) {
   for (const mvccpb::Event& event : response.events()) {
     if (session.json()) break;
     std::cout << mvccpb::Event::EventType_Name(event.type()) << "\n";
-    if (event.has_prev_kv()) PrintPair(event.prev_kv());
-    PrintPair(event.kv());
+    if (event.has_prev_kv()) PrintKeyValue(event.prev_kv());
+    PrintKeyValue(event.kv());
   }
   std::cout << std::flush;
 }
 
 // As a literal of Go.
-std::string Quoted(const std::string& text) {
+std::string GoQuote(const std::string& text) {
   constexpr absl::string_view kSpecial = "\a\b\f\n\r\t\v\"\\";
   constexpr absl::string_view kLetters = "abfnrtv\"\\";
   const bool utf8 = IsUtf8(text);
@@ -96,7 +96,7 @@ std::string Quoted(const std::string& text) {
 // With etcdctl's variables, which are quoted. False when the program has failed.
 bool RunForEvents(const std::vector<std::string>& program, const pb::WatchResponse& response) {
   const auto quoted = [](absl::string_view name, const std::string& text) {
-    return absl::StrCat(name, "=", Quoted(text));
+    return absl::StrCat(name, "=", GoQuote(text));
   };
   return program.empty() || absl::c_all_of(response.events(), [&](const mvccpb::Event& event) {
            return kOk ==
@@ -111,8 +111,9 @@ bool RunForEvents(const std::vector<std::string>& program, const pb::WatchRespon
 
 // Until the stream ends, with its status, or the server ends the watch, with Cancelled and the
 // reason. `watch` then begins where this one has come to.
-absl::Status Follow(const Session& session, const std::shared_ptr<grpc::Channel>& channel,
-                    const std::vector<std::string>& program, pb::WatchCreateRequest& watch) {
+absl::Status RunWatchStream(const Session& session, const std::shared_ptr<grpc::Channel>& channel,
+                            const std::vector<std::string>& program,
+                            pb::WatchCreateRequest& watch) {
   grpc::ClientContext context;
   context.AddMetadata(etcd::kHasLeaderKey, "true");
   session.AddToken(context);
@@ -121,16 +122,17 @@ absl::Status Follow(const Session& session, const std::shared_ptr<grpc::Channel>
   pb::WatchRequest request;
   *request.mutable_create_request() = watch;
   stream->Write(request);
-  const auto end = [&](absl::Status why) {
+  const auto cancel_stream = [&](absl::Status status) {
     context.TryCancel();
     stream->Finish();
-    return why;
+    return status;
   };
   for (pb::WatchResponse response; stream->Read(&response);) {
     if (response.canceled()) {
-      return end(absl::CancelledError(response.compact_revision() != 0
-                                          ? "etcdserver: mvcc: required revision has been compacted"
-                                          : response.cancel_reason()));
+      return cancel_stream(
+          absl::CancelledError(response.compact_revision() != 0
+                                   ? "etcdserver: mvcc: required revision has been compacted"
+                                   : response.cancel_reason()));
     }
     if (!response.events().empty()) {
       watch.set_start_revision(response.events().rbegin()->kv().mod_revision() + 1);
@@ -139,7 +141,7 @@ absl::Status Follow(const Session& session, const std::shared_ptr<grpc::Channel>
     }
     if (!response.created()) Print(session, response);
     if (!RunForEvents(program, response))
-      return end(absl::UnknownError("the watch ends, since its program has failed"));
+      return cancel_stream(absl::UnknownError("the watch ends, since its program has failed"));
   }
   return ToAbsl(stream->Finish());
 }
@@ -154,7 +156,7 @@ ExitCode Watch(const Session& session, const WatchFlags& flags) {
   if (!channel.ok()) return Session::Fail(channel.status());
   while (true) {
     absl::Status status = channel.status();
-    if (status.ok()) status = Follow(session, *channel, flags.program, watch);
+    if (status.ok()) status = RunWatchStream(session, *channel, flags.program, watch);
     if (absl::IsCancelled(status)) {
       std::cerr << "watch was canceled (" << status.message() << ")\n"
                 << "Error: watch is canceled by the server\n";

@@ -11,48 +11,48 @@ namespace {
 
 // What one worker takes at a time: enough to be worth the lock, few enough that many answers are
 // shared.
-constexpr size_t kBatch = 32;
+constexpr size_t kCompletionBatchSize = 32;
 
 }  // namespace
 
-Answers::Answers(Workers& workers, size_t count) {
-  for (size_t i = 0; i < count; ++i) workers_.push_back(workers.New(Task::kAnswer));
+CompletionPool::CompletionPool(Workers& workers, size_t count) {
+  for (size_t i = 0; i < count; ++i) workers_.push_back(workers.New(Task::kComplete));
 }
 
-void Answers::Start() {
+void CompletionPool::Start() {
   for (size_t i = 0; i < workers_.size(); ++i) {
-    workers_[i]->Start([this, i] { return Turn(i); });
+    workers_[i]->Start([this, i] { return RunOnce(i); });
   }
 }
 
-void Answers::StopWork() {
+void CompletionPool::StopWorkers() {
   for (const auto& worker : workers_) worker->Stop();
 }
 
-void Answers::Stop() {
-  StopWork();
-  while (Turn(0) == absl::ZeroDuration()) {
+void CompletionPool::Stop() {
+  StopWorkers();
+  while (RunOnce(0) == absl::ZeroDuration()) {
   }
 }
 
-void Answers::Post(std::vector<Answer> answers) {
-  if (answers.empty()) return;
-  absl::InlinedVector<size_t, 8> needed;
+void CompletionPool::Post(std::vector<Completion> completions) {
+  if (completions.empty()) return;
+  absl::InlinedVector<size_t, 8> to_wake;
   absl::ReleasableMutexLock lock(&mutex_);
-  for (auto begin = answers.begin(); begin != answers.end();) {
-    const auto size = std::min<std::ptrdiff_t>(kBatch, answers.end() - begin);
+  for (auto begin = completions.begin(); begin != completions.end();) {
+    const auto size = std::min<std::ptrdiff_t>(kCompletionBatchSize, completions.end() - begin);
     batches_.emplace_back(std::make_move_iterator(begin), std::make_move_iterator(begin + size));
     begin += size;
     if (idle_.empty()) continue;
-    needed.push_back(idle_.back());
+    to_wake.push_back(idle_.back());
     idle_.pop_back();
   }
   lock.Release();  // which they take first thing
-  for (const size_t worker : needed) workers_[worker]->Wake();
+  for (const size_t worker : to_wake) workers_[worker]->Wake();
 }
 
-absl::Duration Answers::Turn(size_t worker) {
-  std::vector<Answer> batch;
+absl::Duration CompletionPool::RunOnce(size_t worker) {
+  std::vector<Completion> batch;
   {
     absl::MutexLock lock(&mutex_);
     if (batches_.empty()) {
@@ -62,7 +62,7 @@ absl::Duration Answers::Turn(size_t worker) {
     batch = std::move(batches_.front());
     batches_.pop_front();
   }
-  for (Answer& answer : batch) answer();
+  for (Completion& completion : batch) completion();
   return absl::ZeroDuration();
 }
 

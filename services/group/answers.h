@@ -19,26 +19,26 @@
 
 namespace synod::group {
 
-class Answers {
+class CompletionPool {
  public:
-  using Answer = absl::AnyInvocable<void()>;
+  using Completion = absl::AnyInvocable<void()>;
 
-  Answers(Workers& workers, size_t count);
-  ~Answers() { StopWork(); }
+  CompletionPool(Workers& workers, size_t count);
+  ~CompletionPool() { StopWorkers(); }
 
   void Start();
   // Runs what has not been run, on this thread.
   void Stop();
 
-  void Post(std::vector<Answer> answers);
+  void Post(std::vector<Completion> completions);
 
  private:
-  absl::Duration Turn(size_t worker);
-  void StopWork();
+  absl::Duration RunOnce(size_t worker);
+  void StopWorkers();
 
   std::vector<std::unique_ptr<Worker>> workers_;
   absl::Mutex mutex_;
-  std::deque<std::vector<Answer>> batches_ ABSL_GUARDED_BY(mutex_);
+  std::deque<std::vector<Completion>> batches_ ABSL_GUARDED_BY(mutex_);
   std::vector<size_t> idle_ ABSL_GUARDED_BY(mutex_);  // of the workers
 };
 

@@ -23,8 +23,8 @@ inline uint64_t VersionOf(const paxos::ConfigurationHistory& history) {
 class AppliedMembers {
  public:
   // `told`: the version that a joining node was told it is a member by.
-  AppliedMembers(NodeId self, paxos::ConfigurationHistory history, uint64_t told)
-      : self_(self), version_(told) {
+  AppliedMembers(NodeId self, paxos::ConfigurationHistory history, uint64_t join_version)
+      : self_(self), version_(join_version) {
     Set(std::move(history));
   }
 

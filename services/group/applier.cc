@@ -11,7 +11,7 @@ namespace synod::group {
 namespace {
 
 // Between two pieces of a sweep that somebody waits for, so that the worker gets its turn.
-constexpr absl::Duration kApplierPause = absl::Milliseconds(1);
+constexpr absl::Duration kSweepDelay = absl::Milliseconds(1);
 
 size_t CostOf(const paxos::ChosenValue& chosen) {
   return sizeof chosen + chosen.value.bytes().size();
@@ -19,21 +19,21 @@ size_t CostOf(const paxos::ChosenValue& chosen) {
 
 }  // namespace
 
-Applier::Applier(Options options, const Surroundings& around,
-                 paxos::ConfigurationHistory configurations, Workers& workers)
+Applier::Applier(Options options, const Deps& deps, paxos::ConfigurationHistory configurations,
+                 Workers& workers)
     : options_(options),
-      around_(around),
+      deps_(deps),
       worker_(workers.New(Task::kApply)),
       flusher_(workers.New(Task::kFlush)),
-      box_(worker_.get()),
-      stall_(around.clock),
-      applied_(around.state->Get()->machine->applied().value()),
+      mailbox_(worker_.get()),
+      stall_(deps.clock),
+      applied_(deps.state->Get()->machine->applied().value()),
       configurations_(std::move(configurations)),
       durable_(applied()),
-      flush_asked_at_(applied()) {}
+      flush_requested_at_(applied()) {}
 
 void Applier::Start() {
-  worker_->Start([this] { return Turn(); });
+  worker_->Start([this] { return RunOnce(); });
   flusher_->Start([this] { return Flush(); });
 }
 
@@ -43,16 +43,16 @@ void Applier::Stop() {
 }
 
 void Applier::Post(std::vector<paxos::ChosenValue> chosen) {
-  box_.PostAll(std::move(chosen), CostOf);
+  mailbox_.PostAll(std::move(chosen), CostOf);
 }
 
-absl::Duration Applier::Turn() {
-  for (paxos::ChosenValue& chosen : box_.Take()) waiting_.push_back(std::move(chosen));
+absl::Duration Applier::RunOnce() {
+  for (paxos::ChosenValue& chosen : mailbox_.Take()) waiting_.push_back(std::move(chosen));
   if (!waiting_.empty()) stall_.Begin();
   absl::MutexLock lock(&mutex_);
-  if (held_ || failed_) return absl::InfiniteDuration();
+  if (paused_ || failed_) return absl::InfiniteDuration();
   if (!waiting_.empty()) Apply(TakeBatch());
-  const absl::Duration now = around_.clock->Monotonic();
+  const absl::Duration now = deps_.clock->Monotonic();
   if (!failed_ && now >= next_check_) CheckDurable(now);
   if (failed_) return absl::InfiniteDuration();
   if (!waiting_.empty()) return absl::ZeroDuration();
@@ -73,8 +73,8 @@ std::vector<paxos::ChosenValue> Applier::TakeBatch() {
 }
 
 void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
-  const absl::Duration start = around_.clock->Monotonic();
-  kv::StateMachine& machine = *around_.state->Get()->machine;
+  const absl::Duration start = deps_.clock->Monotonic();
+  kv::StateMachine& machine = *deps_.state->Get()->machine;
   const Slot before = machine.applied();
   std::vector<kv::SlotCommands> batch;
   std::vector<paxos::CommandId> ids;  // of the requests, which get a result
@@ -86,7 +86,8 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
     bytes += CostOf(chosen);
     kv::SlotCommands& commands = batch.emplace_back(kv::SlotCommands{chosen.slot, {}});
     if (chosen.slot <= before) continue;  // part of a snapshot that came in between
-    if (Choose(chosen, results) || (machine.configurations().empty() && configurations.empty())) {
+    if (UpdateConfigurations(chosen, results) ||
+        (machine.configurations().empty() && configurations.empty())) {
       commands.configurations = configurations.emplace_back(configurations_.Encode());
     }
     if (chosen.value.kind() == paxos::Value::Kind::kConfiguration) continue;
@@ -96,68 +97,69 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
     }
   }
   // After a restart nobody waits for what is applied again.
-  const std::vector<bool> awaited = around_.pending->Awaits(ids);
+  const std::vector<bool> awaited = deps_.pending->ArePending(ids);
   std::vector<size_t> memory(ids.size());
-  auto answers = machine.Apply(batch, [&](size_t i, size_t answer_bytes) {
-    if (!awaited[i] || !around_.pending->TakeMemory(answer_bytes)) return false;
-    memory[i] = answer_bytes;
+  auto command_results = machine.Apply(batch, [&](size_t i, size_t result_bytes) {
+    if (!awaited[i] || !deps_.pending->ReserveMemory(result_bytes)) return false;
+    memory[i] = result_bytes;
     return true;
   });
-  if (!answers.ok()) {
+  if (!command_results.ok()) {
     failed_ = true;
-    around_.host->OnStateFailure(*around_.state->Get(), "applying chosen commands",
-                                 answers.status());
+    deps_.host->OnStateFailure(*deps_.state->Get(), "applying chosen commands",
+                               command_results.status());
     return;
   }
-  SYNOD_CHECK(answers->size() == ids.size())
-      << answers->size() << " results for " << ids.size() << " commands";
-  around_.host->OnResults(*answers);
+  SYNOD_CHECK(command_results->size() == ids.size())
+      << command_results->size() << " results for " << ids.size() << " commands";
+  deps_.host->OnResults(*command_results);
   for (size_t i = 0; i < ids.size(); ++i) {
-    if (awaited[i]) results.own.push_back({ids[i].sequence, std::move((*answers)[i]), memory[i]});
+    if (awaited[i])
+      results.local.push_back({ids[i].sequence, std::move((*command_results)[i]), memory[i]});
   }
-  box_.Done(bytes);
+  mailbox_.Done(bytes);
   bytes_since_flush_ += bytes;
-  if (!configurations.empty()) around_.host->OnConfigured(configurations_);
-  Show(machine.applied(), std::move(results));
+  if (!configurations.empty()) deps_.host->OnConfigured(configurations_);
+  Publish(machine.applied(), std::move(results));
 
-  around_.metrics->commands_applied.Increment(static_cast<double>(ids.size()));
-  around_.metrics->apply_batch_commands.Observe(static_cast<double>(ids.size()));
-  around_.metrics->apply_seconds.Observe(absl::ToDoubleSeconds(around_.clock->Monotonic() - start));
+  deps_.metrics->commands_applied.Increment(static_cast<double>(ids.size()));
+  deps_.metrics->apply_batch_commands.Observe(static_cast<double>(ids.size()));
+  deps_.metrics->apply_seconds.Observe(absl::ToDoubleSeconds(deps_.clock->Monotonic() - start));
 }
 
-bool Applier::Choose(const paxos::ChosenValue& chosen, Results& results) {
-  const size_t eras = configurations_.size();
+bool Applier::UpdateConfigurations(const paxos::ChosenValue& chosen, Results& results) {
+  const size_t epochs = configurations_.size();
   const bool took_effect = configurations_.Choose(chosen.slot, chosen.value, options_.window);
   if (chosen.value.kind() == paxos::Value::Kind::kConfiguration) {
     const paxos::CommandId id = chosen.value.configuration().id;
     if (id.origin == options_.self && took_effect) {
-      results.own.push_back({id.sequence, {}});
+      results.local.push_back({id.sequence, {}});
     } else if (id.origin == options_.self) {
       results.superseded.push_back(id.sequence);
     }
   }
-  return took_effect || configurations_.size() != eras;
+  return took_effect || configurations_.size() != epochs;
 }
 
 // What is applied is visible before anybody is told.
-void Applier::Show(Slot applied, Results results) {
+void Applier::Publish(Slot applied, Results results) {
   applied_.store(applied.value(), std::memory_order_release);
-  around_.host->OnApplied();
-  around_.pending->Resolve(std::move(results.own));
-  around_.pending->Fail(results.superseded, Failure::kSuperseded);
-  around_.reads->Applied(applied);
+  deps_.host->OnApplied();
+  deps_.pending->Resolve(std::move(results.local));
+  deps_.pending->Fail(results.superseded, Failure::kSuperseded);
+  deps_.reads->Applied(applied);
 }
 
-Slot Applier::Hold() {
+Slot Applier::Pause() {
   absl::MutexLock lock(&mutex_);
-  held_ = true;
+  paused_ = true;
   return applied();
 }
 
 void Applier::Resume() {
   {
     absl::MutexLock lock(&mutex_);
-    held_ = false;
+    paused_ = false;
   }
   worker_->Wake();
 }
@@ -168,22 +170,22 @@ absl::Status Applier::Replace(std::shared_ptr<State> state) {
   if (!configurations.ok()) return configurations.status();
   {
     absl::MutexLock lock(&mutex_);
-    SYNOD_CHECK(held_) << "a state replaced while it may change";
+    SYNOD_CHECK(paused_) << "a state replaced while it may change";
     configurations_ = *std::move(configurations);
-    around_.state->Replace(std::move(state));
+    deps_.state->Replace(std::move(state));
     durable_ = installed;
-    flush_asked_at_ = installed;
+    flush_requested_at_ = installed;
     bytes_since_flush_ = 0;
-    around_.host->OnConfigured(configurations_);
-    Show(installed, {});
-    around_.inbox->PostDurable(installed);
+    deps_.host->OnConfigured(configurations_);
+    Publish(installed, {});
+    deps_.inbox->PostDurable(installed);
   }
   Resume();
   return absl::OkStatus();
 }
 
 absl::StatusOr<Slot> Applier::Checkpoint(const std::string& dir) {
-  const std::shared_ptr<State> state = around_.state->Get();
+  const std::shared_ptr<State> state = deps_.state->Get();
   // The bulk of the work before anybody has to wait for it.
   if (auto status = state->engine->Flush(); !status.ok()) return status;
   absl::MutexLock lock(&mutex_);
@@ -192,42 +194,42 @@ absl::StatusOr<Slot> Applier::Checkpoint(const std::string& dir) {
 }
 
 absl::Status Applier::DropHistory() {
-  if (auto status = around_.state->Get()->engine->Flush(); !status.ok()) return status;
+  if (auto status = deps_.state->Get()->engine->Flush(); !status.ok()) return status;
   absl::StatusOr<bool> more = true;
   while (more.ok() && *more) {
-    absl::SleepFor(kApplierPause);
+    absl::SleepFor(kSweepDelay);
     absl::MutexLock lock(&mutex_);
-    more = around_.state->Get()->machine->Sweep();
+    more = deps_.state->Get()->machine->Sweep();
   }
   if (!more.ok()) return more.status();
   absl::MutexLock lock(&mutex_);
-  return around_.state->Get()->machine->DurableApplied().status();
+  return deps_.state->Get()->machine->DurableApplied().status();
 }
 
 void Applier::CheckDurable(absl::Duration now) {
-  next_check_ = now + options_.durable_check;
-  const std::shared_ptr<State> state = around_.state->Get();
+  next_check_ = now + options_.durable_check_interval;
+  const std::shared_ptr<State> state = deps_.state->Get();
   const auto durable = state->machine->DurableApplied();
   if (!durable.ok()) {
     failed_ = true;
-    around_.host->OnStateFailure(*state, "reading the durable state", durable.status());
+    deps_.host->OnStateFailure(*state, "reading the durable state", durable.status());
     return;
   }
   if (*durable != durable_) {
     durable_ = *durable;
-    around_.inbox->PostDurable(durable_);
+    deps_.inbox->PostDurable(durable_);
   }
   const absl::StatusOr<bool> more = state->machine->Sweep();
   if (!more.ok()) {
     failed_ = true;
-    around_.host->OnStateFailure(*state, "erasing what nobody reads", more.status());
+    deps_.host->OnStateFailure(*state, "erasing what nobody reads", more.status());
     return;
   }
   if (*more) next_check_ = now;
   const Slot applied = state->machine->applied();
-  if (applied - std::max(durable_, flush_asked_at_) >= options_.flush_slots ||
+  if (applied - std::max(durable_, flush_requested_at_) >= options_.flush_slots ||
       bytes_since_flush_ >= options_.flush_bytes) {
-    flush_asked_at_ = applied;
+    flush_requested_at_ = applied;
     bytes_since_flush_ = 0;
     flush_due_.store(true);
     flusher_->Wake();
@@ -236,14 +238,13 @@ void Applier::CheckDurable(absl::Duration now) {
 
 absl::Duration Applier::Flush() {
   if (!flush_due_.exchange(false)) return absl::InfiniteDuration();
-  const absl::Duration start = around_.clock->Monotonic();
+  const absl::Duration start = deps_.clock->Monotonic();
   // Another state may have taken its place by the time that it fails.
-  const std::shared_ptr<State> state = around_.state->Get();
+  const std::shared_ptr<State> state = deps_.state->Get();
   if (auto status = state->engine->Flush(); !status.ok()) {
-    around_.host->OnStateFailure(*state, "flushing the state engine", status);
+    deps_.host->OnStateFailure(*state, "flushing the state engine", status);
   } else {
-    around_.metrics->flush_seconds.Observe(
-        absl::ToDoubleSeconds(around_.clock->Monotonic() - start));
+    deps_.metrics->flush_seconds.Observe(absl::ToDoubleSeconds(deps_.clock->Monotonic() - start));
   }
   return absl::InfiniteDuration();
 }

@@ -45,11 +45,12 @@ class Applier {
     size_t batch_bytes = 1 << 20;    // ... and about so many bytes
     uint64_t flush_slots = 100'000;  // flush when so many slots ...
     size_t flush_bytes = 128 << 20;  // ... or bytes of values would be lost by a crash
-    absl::Duration durable_check = absl::Seconds(1);  // between two looks at what would be lost
+    absl::Duration durable_check_interval =
+        absl::Seconds(1);  // between two looks at what would be lost
   };
 
   // Outlive the applier.
-  struct Surroundings {
+  struct Deps {
     AppliedState* state;
     PendingTable* pending;
     ReadBatcher* reads;
@@ -60,7 +61,7 @@ class Applier {
   };
 
   // `configurations` are those of the state.
-  Applier(Options options, const Surroundings& around, paxos::ConfigurationHistory configurations,
+  Applier(Options options, const Deps& deps, paxos::ConfigurationHistory configurations,
           Workers& workers);
 
   void Start();
@@ -72,7 +73,7 @@ class Applier {
   // How a snapshot takes the state's place, while reads go on: after Hold nothing more is applied,
   // until the state has been replaced by one that is durable and newer, or Resume. Values posted
   // before may be in the new one already. Hold returns the slot that is applied.
-  Slot Hold();
+  Slot Pause();
   void Resume();
   // Precondition: Hold. DataLoss, with nothing changed, when the new state does not say who the
   // members are.
@@ -86,7 +87,7 @@ class Applier {
   absl::Status DropHistory();
 
   // Of values posted and not applied yet.
-  size_t backlog_bytes() const { return box_.backlog(); }
+  size_t backlog_bytes() const { return mailbox_.backlog(); }
   // How long it has been at the same few slots, or at a look at what is durable.
   absl::Duration stalled_for() const { return stall_.Age(); }
   Slot applied() const { return Slot(applied_.load(std::memory_order_acquire)); }
@@ -94,37 +95,37 @@ class Applier {
  private:
   // Of this node's own commands.
   struct Results {
-    std::vector<PendingTable::Applied> own;
+    std::vector<PendingTable::Applied> local;
     std::vector<uint64_t> superseded;  // sequences of changes of the members that are void
   };
 
-  absl::Duration Turn();
+  absl::Duration RunOnce();
   std::vector<paxos::ChosenValue> TakeBatch();
   void Apply(const std::vector<paxos::ChosenValue>& slots) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // True when the configurations changed.
-  bool Choose(const paxos::ChosenValue& chosen, Results& results)
+  bool UpdateConfigurations(const paxos::ChosenValue& chosen, Results& results)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void Show(Slot applied, Results results);
+  void Publish(Slot applied, Results results);
   void CheckDurable(absl::Duration now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   absl::Duration Flush();
 
   const Options options_;
-  const Surroundings around_;
+  const Deps deps_;
   const std::unique_ptr<Worker> worker_;
   const std::unique_ptr<Worker> flusher_;
-  Mailbox<paxos::ChosenValue> box_;
+  Mailbox<paxos::ChosenValue> mailbox_;
   StallMeter stall_;
   std::atomic<uint64_t> applied_;
   std::atomic<bool> flush_due_{false};
   std::deque<paxos::ChosenValue> waiting_;  // the worker's
 
   absl::Mutex mutex_;  // held while something is applied or replaced
-  bool held_ ABSL_GUARDED_BY(mutex_) = false;
+  bool paused_ ABSL_GUARDED_BY(mutex_) = false;
   bool failed_ ABSL_GUARDED_BY(mutex_) = false;
   paxos::ConfigurationHistory configurations_ ABSL_GUARDED_BY(mutex_);
   absl::Duration next_check_ ABSL_GUARDED_BY(mutex_);
   Slot durable_ ABSL_GUARDED_BY(mutex_);
-  Slot flush_asked_at_ ABSL_GUARDED_BY(mutex_);  // applied slot when a flush was last asked for
+  Slot flush_requested_at_ ABSL_GUARDED_BY(mutex_);  // applied slot when a flush was last asked for
   size_t bytes_since_flush_ ABSL_GUARDED_BY(mutex_) = 0;  // of values
 };
 

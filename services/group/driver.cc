@@ -12,7 +12,7 @@ namespace synod::group {
 namespace {
 
 // How often `leader_patience` may pass before the question what survived a leader is given up.
-constexpr int kBarrierPatience = 3;
+constexpr int kBarrierTimeoutFactor = 3;
 
 absl::string_view RoleName(paxos::Role role) {
   constexpr absl::string_view kNames[] = {"follower", "probing", "preparing", "leader"};
@@ -22,30 +22,30 @@ absl::string_view RoleName(paxos::Role role) {
 
 }  // namespace
 
-Driver::Driver(Options options, const Surroundings& around, std::unique_ptr<paxos::Replica> core,
+Driver::Driver(Options options, const Deps& deps, std::unique_ptr<paxos::Replica> core,
                Slot truncated_through)
     : options_(options),
-      around_(around),
+      deps_(deps),
       core_(std::move(core)),
       truncated_through_(truncated_through),
-      last_tick_(around.clock->Monotonic()),
+      last_tick_(deps.clock->Monotonic()),
       leaderless_since_(last_tick_) {}
 
-absl::Duration Driver::Turn() {
-  around_.inbox->Take(inputs_);
-  Feed(inputs_);
-  const absl::Duration now = around_.clock->Monotonic();
+absl::Duration Driver::RunOnce() {
+  deps_.inbox->Take(inputs_);
+  ProcessInputs(inputs_);
+  const absl::Duration now = deps_.clock->Monotonic();
   Tick(now);
   ProposeWaiting();
   StartReads();
-  CarryOut();
-  Observe(now);
-  return last_tick_ + options_.ticks.tick() - around_.clock->Monotonic();
+  ProcessReady();
+  ProcessStatus(now);
+  return last_tick_ + options_.ticks.tick() - deps_.clock->Monotonic();
 }
 
-void Driver::Feed(Inputs& inputs) {
+void Driver::ProcessInputs(Inputs& inputs) {
   const size_t backlog = Backlog();
-  core_->RefuseCommands(backlog > options_.refuse_commands_above);
+  core_->SetRejectCommands(backlog > options_.reject_commands_above);
   if (inputs.empty()) return;
   // What others have done for us first: it makes room and moves the watermark.
   if (inputs.persisted != 0) core_->Persisted(inputs.persisted);
@@ -53,9 +53,10 @@ void Driver::Feed(Inputs& inputs) {
     durable_applied_ = inputs.durable_applied;
     core_->Applied(durable_applied_);
   }
-  if (inputs.fetch_end) {
-    if (inputs.fetch_end->installed) {
-      core_->Installed(inputs.fetch_end->installed, std::move(inputs.fetch_end->configurations));
+  if (inputs.fetch_result) {
+    if (inputs.fetch_result->installed) {
+      core_->Installed(inputs.fetch_result->installed,
+                       std::move(inputs.fetch_result->configurations));
     } else {
       core_->FetchFailed();
     }
@@ -68,14 +69,14 @@ void Driver::Feed(Inputs& inputs) {
       core_->Step(std::move(message));
     }
   }
-  if (dropped > 0) around_.inbox->CountDropped(dropped);
+  if (dropped > 0) deps_.inbox->CountDropped(dropped);
   if (inputs.transfer_to) core_->TransferLeadership(inputs.transfer_to);
-  NoticeLeader();
+  UpdateLeader();
   for (paxos::Command& command : inputs.commands) Propose(std::move(command));
 }
 
 size_t Driver::Backlog() const {
-  return std::max(around_.log->backlog_bytes(), around_.applier->backlog_bytes());
+  return std::max(deps_.log->backlog_bytes(), deps_.applier->backlog_bytes());
 }
 
 // Only what adds work is ever dropped: without heartbeats and votes overload would become an
@@ -88,13 +89,13 @@ size_t Driver::BacklogLimit(const paxos::Message& message) const {
   return std::numeric_limits<size_t>::max();
 }
 
-void Driver::NoticeLeader() {
+void Driver::UpdateLeader() {
   const paxos::ReplicaStatus status = core_->status();
   const paxos::Ballot leader = status.leader_ballot;
-  takes_commands_ = status.takes_commands;
-  if (!leader || leader == giving_to_) return;
-  giving_to_ = leader;
-  given_to_older_ = last_given_;
+  accepts_commands_ = status.accepts_commands;
+  if (!leader || leader == proposal_ballot_) return;
+  proposal_ballot_ = leader;
+  last_proposed_to_old_leader_ = last_proposed_;
 }
 
 void Driver::Tick(absl::Duration now) {
@@ -102,95 +103,95 @@ void Driver::Tick(absl::Duration now) {
   for (int i = 0; i < due; ++i) core_->Tick();
   ticked_ = due > 0;
   if (!ticked_) return;
-  NoticeLeader();
+  UpdateLeader();
 
-  around_.pending->Expire(now);
-  around_.reads->Expire(now);
+  deps_.pending->Expire(now);
+  deps_.reads->Expire(now);
 }
 
-void Driver::CarryOut() {
+void Driver::ProcessReady() {
   while (core_->HasReady()) {
     paxos::Ready ready = core_->TakeReady();
-    if (!ready.messages.empty()) around_.host->Send(std::move(ready.messages));
+    if (!ready.messages.empty()) deps_.host->Send(std::move(ready.messages));
     if (!ready.records.empty() || !ready.messages_after_sync.empty() ||
         !ready.learn_replies.empty()) {
-      around_.log->Post(
-          around_.released, std::move(ready.records),
+      deps_.log->Post(
+          deps_.log_client, std::move(ready.records),
           {ready.token, std::move(ready.messages_after_sync), std::move(ready.learn_replies)});
     }
-    if (!ready.chosen.empty()) around_.applier->Post(std::move(ready.chosen));
-    if (ready.snapshot_fetch) around_.host->Fetch(*ready.snapshot_fetch);
+    if (!ready.chosen.empty()) deps_.applier->Post(std::move(ready.chosen));
+    if (ready.snapshot_fetch) deps_.host->Fetch(*ready.snapshot_fetch);
     for (const paxos::SafeRead& read : ready.reads) {
-      around_.reads->Confirmed(read.read_id, read.slot);
+      deps_.reads->Confirmed(read.read_id, read.slot);
     }
-    if (!ready.refused.empty()) around_.pending->Fail(ready.refused, Failure::kOverloaded);
+    if (!ready.rejected.empty()) deps_.pending->Fail(ready.rejected, Failure::kOverloaded);
     // Reads that arrived during the round that just ended.
     if (!ready.reads.empty()) StartReads();
   }
 }
 
-void Driver::Observe(absl::Duration now) {
+void Driver::ProcessStatus(absl::Duration now) {
   const paxos::ReplicaStatus status = core_->status();
   const absl::Duration contact_age = status.ticks_since_quorum_contact * options_.ticks.tick();
-  if (ticked_ || status.leader_ballot != seen_.leader_ballot ||
-      status.leader_serves != seen_.leader_serves ||
-      status.chosen_through != seen_.chosen_through) {
-    around_.host->OnStatus(status, now - contact_age);
-    around_.duties->OnStatus(status);
+  if (ticked_ || status.leader_ballot != last_status_.leader_ballot ||
+      status.leader_serving != last_status_.leader_serving ||
+      status.chosen_through != last_status_.chosen_through) {
+    deps_.host->OnStatus(status, now - contact_age);
+    deps_.leader_tasks->OnStatus(status);
   }
-  if (ticked_) around_.host->OnProgress(core_->progress());
-  if (status.role != seen_.role) {
-    around_.lines->Info("role changed")
+  if (ticked_) deps_.host->OnProgress(core_->progress());
+  if (status.role != last_status_.role) {
+    deps_.logger->Info("role changed")
         .With("role", RoleName(status.role))
-        .With("was", RoleName(seen_.role))
+        .With("was", RoleName(last_status_.role))
         .With("ballot", status.promised)
         .With("slot", status.chosen_through);
   }
-  if (status.leader_ballot != seen_.leader_ballot) {
+  if (status.leader_ballot != last_status_.leader_ballot) {
     if (status.leader_ballot) {
       OnNewLeader(status, now);
     } else {
       leaderless_since_ = now;
     }
   }
-  if (!status.leader_ballot) GiveUpWithoutLeader(now);
+  if (!status.leader_ballot) CheckNoLeaderTimeout(now);
 
   TruncateLog(status);
-  NoticeEnd(status);
+  CheckWipedOrRemoved(status);
   if (ticked_) UpdateGauges(status, contact_age);
-  seen_ = status;
+  last_status_ = status;
 }
 
 void Driver::TruncateLog(const paxos::ReplicaStatus& status) {
   Slot end = std::min(core_->truncated_through(), durable_applied_);
-  if (const auto bytes = ticked_ ? around_.log->settled_bytes() : std::nullopt) {
-    const LogUse use{truncated_through_, status.chosen_through, *bytes};
+  if (const auto bytes = ticked_ ? deps_.log->settled_bytes() : std::nullopt) {
+    const LogUsage use{truncated_through_, status.chosen_through, *bytes};
     end = std::max(end, std::min(durable_applied_, TruncateToFit(use, options_.max_log_bytes)));
   }
   if (end > truncated_through_) {
     truncated_through_ = end;
-    around_.log->TruncateThrough(options_.group, end);
+    deps_.log->TruncateThrough(options_.group, end);
   }
 }
 
-void Driver::NoticeEnd(const paxos::ReplicaStatus& status) {
-  if (ended_ || (!status.wiped && !status.removed)) return;
-  ended_ = true;
+void Driver::CheckWipedOrRemoved(const paxos::ReplicaStatus& status) {
+  if (stop_requested_ || (!status.wiped && !status.removed)) return;
+  stop_requested_ = true;
   if (status.wiped) {
-    around_.host->OnWiped();
+    deps_.host->OnWiped();
   } else {
-    around_.host->OnRemoved();
+    deps_.host->OnRemoved();
   }
 }
 
 void Driver::Propose(paxos::Command command) {
   // Asked first, because the core keeps the command even when it refuses it.
-  if (!takes_commands_) {
+  if (!accepts_commands_) {
     const size_t size = SizeOf(command);
-    if (leaderless_told_) {
-      around_.pending->Fail({command.id.sequence}, Failure::kNoLeader);
+    if (leaderless_timed_out_) {
+      deps_.pending->Fail({command.id.sequence}, Failure::kNoLeader);
     } else if (waiting_bytes_ + size > options_.max_waiting_bytes) {
-      around_.pending->Fail({command.id.sequence}, Failure::kOverloaded);
+      deps_.pending->Fail({command.id.sequence}, Failure::kOverloaded);
     } else {
       waiting_bytes_ += size;
       waiting_.push_back(std::move(command));
@@ -200,17 +201,17 @@ void Driver::Propose(paxos::Command command) {
   const uint64_t sequence = command.id.sequence;
   switch (core_->Propose(std::move(command))) {
     case paxos::Admission::kAdmitted:
-      last_given_ = std::max(last_given_, sequence);
+      last_proposed_ = std::max(last_proposed_, sequence);
       return;
     case paxos::Admission::kNoLeader:
-      return around_.pending->Fail({sequence}, Failure::kNoLeader);
+      return deps_.pending->Fail({sequence}, Failure::kNoLeader);
     case paxos::Admission::kOverloaded:
-      return around_.pending->Fail({sequence}, Failure::kOverloaded);
+      return deps_.pending->Fail({sequence}, Failure::kOverloaded);
   }
 }
 
 void Driver::ProposeWaiting() {
-  while (takes_commands_ && !waiting_.empty()) {
+  while (accepts_commands_ && !waiting_.empty()) {
     paxos::Command command = std::move(waiting_.front());
     waiting_.pop_front();
     waiting_bytes_ -= SizeOf(command);
@@ -219,61 +220,62 @@ void Driver::ProposeWaiting() {
 }
 
 void Driver::StartReads() {
-  const auto round = around_.reads->StartRound();
+  const auto round = deps_.reads->StartRound();
   if (!round) return;
-  around_.metrics->read_rounds.Increment();
+  deps_.metrics->read_rounds.Increment();
   // Without a leader the reads wait for one, or are given up on with the commands.
-  if (core_->Read(*round) != paxos::Admission::kAdmitted) around_.reads->Abandon(*round);
+  if (core_->Read(*round) != paxos::Admission::kAdmitted) deps_.reads->Abandon(*round);
 }
 
-void Driver::GiveUpWithoutLeader(absl::Duration now) {
-  if (now - leaderless_since_ < options_.leader_patience) return;
-  if (!leaderless_told_) {
-    leaderless_told_ = true;
-    around_.lines->Warn("no leader in sight; refusing writes and linearizable reads")
-        .With("for", absl::FormatDuration(options_.leader_patience));
+void Driver::CheckNoLeaderTimeout(absl::Duration now) {
+  if (now - leaderless_since_ < options_.no_leader_timeout) return;
+  if (!leaderless_timed_out_) {
+    leaderless_timed_out_ = true;
+    deps_.logger->Warn("no leader in sight; refusing writes and linearizable reads")
+        .With("for", absl::FormatDuration(options_.no_leader_timeout));
     // What went to a leader that is gone may have been chosen.
-    around_.pending->FailThrough(last_given_, Failure::kTimeoutLeaderFailed);
+    deps_.pending->FailThrough(last_proposed_, Failure::kTimeoutLeaderFailed);
   }
-  std::vector<uint64_t> refused;
-  for (const paxos::Command& command : waiting_) refused.push_back(command.id.sequence);
-  around_.pending->Fail(refused, Failure::kNoLeader);
+  std::vector<uint64_t> rejected;
+  for (const paxos::Command& command : waiting_) rejected.push_back(command.id.sequence);
+  deps_.pending->Fail(rejected, Failure::kNoLeader);
   waiting_.clear();
   waiting_bytes_ = 0;
   core_->CancelReads();
-  around_.reads->FailUnconfirmed(Failure::kNoLeader);
+  deps_.reads->FailUnconfirmed(Failure::kNoLeader);
 }
 
 void Driver::OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now) {
-  around_.lines->Info("leader known")
+  deps_.logger->Info("leader known")
       .With("leader", HexId(status.leader))
       .With("ballot", status.leader_ballot)
       .With("slot", status.chosen_through);
-  around_.metrics->leader_changes.Increment();
-  leaderless_told_ = false;
+  deps_.metrics->leader_changes.Increment();
+  leaderless_timed_out_ = false;
   const bool replaced = last_leader_ && last_leader_ != status.leader_ballot;
   last_leader_ = status.leader_ballot;
-  if (!replaced || around_.pending->size() == 0) return;
+  if (!replaced || deps_.pending->size() == 0) return;
 
   // A read through the new leader names a slot behind everything that survived the old one. Once it
   // is applied here, what went to the old one and is still pending has been lost, or is on its way
   // again: its client should not wait for the deadline to hear that the outcome is unknown.
   // The commands also fail if the read does, because those of a leader's tasks have no deadline.
-  ReadableDone barrier = [pending = around_.pending, through = given_to_older_](Failure) {
+  ReadableDone barrier = [pending = deps_.pending,
+                          through = last_proposed_to_old_leader_](Failure) {
     pending->FailThrough(through, Failure::kTimeoutLeaderFailed);
   };
-  const absl::Duration deadline = now + kBarrierPatience * options_.leader_patience;
-  if (around_.reads->Add(deadline, barrier) == ReadBatcher::Added::kFull) {
+  const absl::Duration deadline = now + kBarrierTimeoutFactor * options_.no_leader_timeout;
+  if (deps_.reads->Add(deadline, barrier) == ReadBatcher::Added::kFull) {
     return barrier(Failure::kOverloaded);
   }
   StartReads();
-  CarryOut();
+  ProcessReady();
 }
 
 void Driver::UpdateGauges(const paxos::ReplicaStatus& status, absl::Duration contact_age) {
-  GroupMetrics& metrics = *around_.metrics;
+  GroupMetrics& metrics = *deps_.metrics;
   metrics.has_leader.Set(status.leader_ballot ? 1 : 0);
-  metrics.is_leader.Set(status.leader_serves ? 1 : 0);
+  metrics.is_leader.Set(status.leader_serving ? 1 : 0);
   metrics.ballot_round.Set(static_cast<double>(status.promised.round));
   metrics.chosen_slot.Set(static_cast<double>(status.chosen_through.value()));
   metrics.quorum_contact_age_seconds.Set(absl::ToDoubleSeconds(contact_age));

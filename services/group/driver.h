@@ -38,75 +38,75 @@ class Driver {
   struct Options {
     GroupId group;
     Ticks ticks;
-    absl::Duration leader_patience;    // how long clients wait for a leader
+    absl::Duration no_leader_timeout;  // how long clients wait for a leader
     uint64_t max_log_bytes = 1 << 30;  // beyond it, half goes though a member may still need it
     size_t max_waiting_bytes = 16 << 20;
 
     // Of the larger of the two backlogs. Above the first, commands are refused; above the second,
     // values of peers are dropped. Heartbeats and votes always get through.
-    size_t refuse_commands_above = 32 << 20;
+    size_t reject_commands_above = 32 << 20;
     size_t drop_messages_above = 128 << 20;
   };
 
   // Outlive the driver.
-  struct Surroundings {
+  struct Deps {
     Inbox* inbox;
     PendingTable* pending;
     ReadBatcher* reads;
-    LeaderDuties* duties;
+    LeaderTasks* leader_tasks;
     LogWriter* log;
-    LogWriter::Client* released;  // what had to wait for the log
+    LogWriter::Client* log_client;  // what had to wait for the log
     Applier* applier;
     Host* host;
     GroupMetrics* metrics;
-    Log* lines;
+    Logger* logger;
     const Clock* clock;
   };
 
   // `truncated_through`: through where the log has been truncated.
-  Driver(Options options, const Surroundings& around, std::unique_ptr<paxos::Replica> core,
+  Driver(Options options, const Deps& deps, std::unique_ptr<paxos::Replica> core,
          Slot truncated_through);
 
-  absl::Duration Turn();
+  absl::Duration RunOnce();
 
  private:
-  void Feed(Inputs& inputs);
+  void ProcessInputs(Inputs& inputs);
   size_t Backlog() const;
   size_t BacklogLimit(const paxos::Message& message) const;
-  void NoticeLeader();
+  void UpdateLeader();
   void Tick(absl::Duration now);
-  void CarryOut();
-  void Observe(absl::Duration now);
+  void ProcessReady();
+  void ProcessStatus(absl::Duration now);
 
   void Propose(paxos::Command command);
   void ProposeWaiting();
   void StartReads();
-  void GiveUpWithoutLeader(absl::Duration now);
+  void CheckNoLeaderTimeout(absl::Duration now);
   void OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now);
   void TruncateLog(const paxos::ReplicaStatus& status);
-  void NoticeEnd(const paxos::ReplicaStatus& status);
+  void CheckWipedOrRemoved(const paxos::ReplicaStatus& status);
   void UpdateGauges(const paxos::ReplicaStatus& status, absl::Duration contact_age);
 
   const Options options_;
-  const Surroundings around_;
+  const Deps deps_;
   const std::unique_ptr<paxos::Replica> core_;
   Slot truncated_through_;  // of the log
   Inputs inputs_;           // kept for its room
 
   absl::Duration last_tick_;
   bool ticked_ = false;
-  bool takes_commands_ = false;  // the core, after the last messages and ticks
+  bool accepts_commands_ = false;  // the core, after the last messages and ticks
   Slot durable_applied_;
-  bool ended_ = false;  // the host has been told to stop
+  bool stop_requested_ = false;  // the host has been told to stop
 
-  paxos::ReplicaStatus seen_;        // at the last look
-  paxos::Ballot last_leader_;        // the last leader known
-  absl::Duration leaderless_since_;  // meaningful while no leader is known
-  bool leaderless_told_ = false;     // clients have been given up on since then
-  uint64_t last_given_ = 0;          // highest sequence given to the core
-  paxos::Ballot giving_to_;          // the leader that commands are given to
+  paxos::ReplicaStatus last_status_;   // at the last look
+  paxos::Ballot last_leader_;          // the last leader known
+  absl::Duration leaderless_since_;    // meaningful while no leader is known
+  bool leaderless_timed_out_ = false;  // clients have been given up on since then
+  uint64_t last_proposed_ = 0;         // highest sequence given to the core
+  paxos::Ballot proposal_ballot_;      // the leader that commands are given to
   // Highest sequence given to an earlier one.
-  uint64_t given_to_older_ = 0;
+  uint64_t last_proposed_to_old_leader_ = 0;
 
   std::deque<paxos::Command> waiting_;  // for a leader
   size_t waiting_bytes_ = 0;

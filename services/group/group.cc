@@ -12,64 +12,63 @@ constexpr size_t kMaxReads = 64 << 10;
 
 }  // namespace
 
-Group::Group(const Options& options, const Surroundings& around,
-             std::unique_ptr<paxos::Replica> core, Recovered recovered)
-    : around_(around),
+Group::Group(const Options& options, const Deps& deps, std::unique_ptr<paxos::Replica> core,
+             Recovered recovered)
+    : deps_(deps),
       is_decodable_(options.is_decodable),
-      pending_(options.self, options.first_sequence, kMaxPending, &answers_),
-      answers_(*around.workers, options.answer_workers),
-      reads_(kMaxReads, around.state->Get()->machine->applied(), &answers_),
-      duties_(around.clock, around.workers->New(Task::kLead)),
-      drive_(around.workers->New(Task::kDrive)),
-      inbox_(InboxLimits(), drive_.get()),
-      applier_(
-          options.applier,
-          {around.state, &pending_, &reads_, &inbox_, around.host, around.metrics, around.clock},
-          std::move(recovered.configurations), *around.workers),
-      teacher_(options.driver.group, options.self,
-               {around.log, &applier_, around.host, around.metrics, around.lines},
-               around.workers->New(Task::kTeach)),
+      pending_(options.self, options.first_sequence, kMaxPending, &completions_),
+      completions_(*deps.workers, options.completion_workers),
+      reads_(kMaxReads, deps.state->Get()->machine->applied(), &completions_),
+      leader_tasks_(deps.clock, deps.workers->New(Task::kLead)),
+      driver_worker_(deps.workers->New(Task::kDrive)),
+      inbox_(InboxLimits(), driver_worker_.get()),
+      applier_(options.applier,
+               {deps.state, &pending_, &reads_, &inbox_, deps.host, deps.metrics, deps.clock},
+               std::move(recovered.configurations), *deps.workers),
+      catch_up_sender_(options.driver.group, options.self,
+                       {deps.log, &applier_, deps.host, deps.metrics, deps.logger},
+                       deps.workers->New(Task::kCatchUp)),
       driver_(options.driver,
-              {&inbox_, &pending_, &reads_, &duties_, around.log_writer, this, &applier_,
-               around.host, around.metrics, around.lines, around.clock},
+              {&inbox_, &pending_, &reads_, &leader_tasks_, deps.log_writer, this, &applier_,
+               deps.host, deps.metrics, deps.logger, deps.clock},
               std::move(core), recovered.truncated_through) {}
 
 Group::~Group() {
-  StopWork();
+  StopWorkers();
 }
 
 void Group::Start() {
-  answers_.Start();
+  completions_.Start();
   applier_.Start();
-  teacher_.Start();
-  duties_.Start();
-  drive_->Start([this] { return driver_.Turn(); });
+  catch_up_sender_.Start();
+  leader_tasks_.Start();
+  driver_worker_->Start([this] { return driver_.RunOnce(); });
 }
 
 void Group::Stop() {
-  StopWork();
-  Refuse();
-  answers_.Stop();
+  StopWorkers();
+  RejectCalls();
+  completions_.Stop();
 }
 
-void Group::StopWork() {
-  drive_->Stop();
-  duties_.Stop();
-  teacher_.Stop();
+void Group::StopWorkers() {
+  driver_worker_->Stop();
+  leader_tasks_.Stop();
+  catch_up_sender_.Stop();
   applier_.Stop();
 }
 
-void Group::Refuse() {
-  refusing_.store(true);
+void Group::RejectCalls() {
+  rejecting_.store(true);
   pending_.FailAll(Failure::kStopped);
   reads_.FailAll(Failure::kStopped);
-  duties_.Refuse();
+  leader_tasks_.Shutdown();
 }
 
 std::optional<paxos::CommandId> Group::Propose(paxos::CommandKind kind, std::string payload,
                                                absl::Duration deadline, ProposeDone done) {
-  around_.metrics->proposals.Increment();
-  if (refusing_.load(std::memory_order_relaxed)) {
+  deps_.metrics->proposals.Increment();
+  if (rejecting_.load(std::memory_order_relaxed)) {
     done({Failure::kStopped, {}});
     return std::nullopt;
   }
@@ -92,7 +91,7 @@ void Group::Receive(std::vector<paxos::Message> messages) {
       return command.kind == paxos::CommandKind::kRequest && !is_decodable_(command.payload);
     });
     if (dropped > 0) {
-      around_.lines->Error("dropped forwarded commands that cannot be decoded")
+      deps_.logger->Error("dropped forwarded commands that cannot be decoded")
           .With("peer", HexId(message.from))
           .With("commands", dropped);
     }
@@ -101,11 +100,11 @@ void Group::Receive(std::vector<paxos::Message> messages) {
 }
 
 void Group::AwaitReadable(absl::Duration deadline, ReadableDone done) {
-  around_.metrics->reads.Increment();
-  if (refusing_.load(std::memory_order_relaxed)) return done(Failure::kStopped);
+  deps_.metrics->reads.Increment();
+  if (rejecting_.load(std::memory_order_relaxed)) return done(Failure::kStopped);
   switch (reads_.Add(deadline, done)) {
     case ReadBatcher::Added::kFirst:
-      drive_->Wake();
+      driver_worker_->Wake();
       return;
     case ReadBatcher::Added::kJoined:
       return;
@@ -115,13 +114,13 @@ void Group::AwaitReadable(absl::Duration deadline, ReadableDone done) {
 }
 
 void Group::OnDurable(LogWriter::Release release) {
-  if (!release.messages.empty()) around_.host->Send(std::move(release.messages));
-  teacher_.Post(std::move(release.learn_replies));
+  if (!release.messages.empty()) deps_.host->Send(std::move(release.messages));
+  catch_up_sender_.Post(std::move(release.learn_replies));
   if (release.token != 0) inbox_.PostPersisted(release.token);
 }
 
 void Group::UpdateMetrics() {
-  GroupMetrics& metrics = *around_.metrics;
+  GroupMetrics& metrics = *deps_.metrics;
   metrics.pending_proposals.Set(static_cast<double>(pending_.size()));
   metrics.proposals_failed.Set(static_cast<double>(pending_.failed_total()));
   metrics.pending_reads.Set(static_cast<double>(reads_.size()));

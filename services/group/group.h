@@ -44,21 +44,21 @@ class Group final : private LogWriter::Client {
     Driver::Options driver;
     Applier::Options applier;
     uint64_t first_sequence = 1;  // of command ids: no earlier life of this node used it, or above
-    size_t answer_workers = 1;
+    size_t completion_workers = 1;
     // Whether the state machine can decode a request. A chosen request that it cannot decode stops
     // every replica, so such requests are never proposed.
     bool (*is_decodable)(absl::string_view request) = kv::IsDecodable;
   };
 
   // Outlive the group.
-  struct Surroundings {
+  struct Deps {
     Workers* workers;
     const storage::AcceptorLog* log;
     LogWriter* log_writer;
     AppliedState* state;
     Host* host;
     GroupMetrics* metrics;
-    Log* lines;
+    Logger* logger;
     const Clock* clock;
   };
 
@@ -68,7 +68,7 @@ class Group final : private LogWriter::Client {
     paxos::ConfigurationHistory configurations;  // those of the state
   };
 
-  Group(const Options& options, const Surroundings& around, std::unique_ptr<paxos::Replica> core,
+  Group(const Options& options, const Deps& deps, std::unique_ptr<paxos::Replica> core,
         Recovered recovered);
   // Like a crash: nobody is told anything.
   ~Group();
@@ -78,7 +78,7 @@ class Group final : private LogWriter::Client {
   void Stop();
 
   // Fails with kStopped what clients wait for and what they ask from now on.
-  void Refuse();
+  void RejectCalls();
 
   // Proposes on this replica or through its leader; `done` runs when this replica has applied the
   // command, or not later than `deadline` (monotonic) with a failure. The command's id, unless it
@@ -94,10 +94,10 @@ class Group final : private LogWriter::Client {
   void Receive(std::vector<paxos::Message> messages);
   void TransferLeadership(NodeId to) { inbox_.PostTransfer(to); }
   // Ends Host::Fetch.
-  void FetchEnded(FetchEnd end) { inbox_.PostFetchEnd(std::move(end)); }
+  void OnFetchDone(FetchResult result) { inbox_.PostFetchResult(std::move(result)); }
 
-  const Surroundings& around() const { return around_; }
-  LeaderDuties& duties() { return duties_; }
+  const Deps& deps() const { return deps_; }
+  LeaderTasks& leader_tasks() { return leader_tasks_; }
   Applier& applier() { return applier_; }
   const Applier& applier() const { return applier_; }
 
@@ -106,19 +106,19 @@ class Group final : private LogWriter::Client {
 
  private:
   void OnDurable(LogWriter::Release release) override;
-  void StopWork();
+  void StopWorkers();
 
-  const Surroundings around_;
+  const Deps deps_;
   bool (*const is_decodable_)(absl::string_view request);
-  std::atomic<bool> refusing_{false};
+  std::atomic<bool> rejecting_{false};
   PendingTable pending_;  // answers give memory back to it
-  Answers answers_;
+  CompletionPool completions_;
   ReadBatcher reads_;
-  LeaderDuties duties_;
-  const std::unique_ptr<Worker> drive_;
+  LeaderTasks leader_tasks_;
+  const std::unique_ptr<Worker> driver_worker_;
   Inbox inbox_;
   Applier applier_;
-  Teacher teacher_;
+  CatchUpSender catch_up_sender_;
   Driver driver_;
 };
 

@@ -28,11 +28,11 @@ class Host {
 
   // Fetches a snapshot and puts it in the place of the state (applier.h); Group::FetchEnded ends
   // it.
-  virtual void Fetch(const paxos::SnapshotFetch& wanted) = 0;
+  virtual void Fetch(const paxos::SnapshotFetch& request) = 0;
 
   // The replica as it is now. `contact` is when a quorum (leader) or the leader (follower) was last
   // heard, monotonic. `progress`: of the other members, at each tick of a leader.
-  virtual void OnStatus(const paxos::ReplicaStatus& status, absl::Duration contact) = 0;
+  virtual void OnStatus(const paxos::ReplicaStatus& status, absl::Duration last_contact) = 0;
   virtual void OnProgress(std::vector<paxos::MemberProgress> progress) = 0;
 
   // What came of the commands just applied, in order, before anybody else is told.
@@ -49,8 +49,8 @@ class Host {
   virtual void OnRemoved() = 0;
 
   // `state` failed while the group was `doing` something with it, which it does not do any more.
-  virtual void OnStateFailure(const State& state, absl::string_view doing,
-                              const absl::Status& why) = 0;
+  virtual void OnStateFailure(const State& state, absl::string_view operation,
+                              const absl::Status& error) = 0;
 };
 
 }  // namespace synod::group

@@ -11,7 +11,7 @@ void Inputs::Clear() {
   persisted = 0;
   durable_applied = Slot();
   transfer_to = NodeId();
-  fetch_end.reset();
+  fetch_result.reset();
 }
 
 bool Inbox::PostCommand(paxos::Command command) {
@@ -67,10 +67,10 @@ void Inbox::PostTransfer(NodeId to) {
   driver_->Wake();
 }
 
-void Inbox::PostFetchEnd(FetchEnd end) {
+void Inbox::PostFetchResult(FetchResult result) {
   {
     absl::MutexLock lock(&mutex_);
-    inputs_.fetch_end = std::move(end);
+    inputs_.fetch_result = std::move(result);
   }
   driver_->Wake();
 }

@@ -25,7 +25,7 @@
 namespace synod::group {
 
 // How fetching a snapshot ended.
-struct FetchEnd {
+struct FetchResult {
   Slot installed;                              // Slot() when it failed
   paxos::ConfigurationHistory configurations;  // as of that slot
 };
@@ -33,14 +33,14 @@ struct FetchEnd {
 struct Inputs {
   std::vector<paxos::Message> messages;
   std::vector<paxos::Command> commands;
-  paxos::PersistToken persisted = 0;  // the newest; 0 when there is none
-  Slot durable_applied;               // the newest; Slot() when there is none
-  NodeId transfer_to;                 // the newest; NodeId() when there is none
-  std::optional<FetchEnd> fetch_end;  // of Ready::snapshot_fetch
+  paxos::PersistToken persisted = 0;        // the newest; 0 when there is none
+  Slot durable_applied;                     // the newest; Slot() when there is none
+  NodeId transfer_to;                       // the newest; NodeId() when there is none
+  std::optional<FetchResult> fetch_result;  // of Ready::snapshot_fetch
 
   bool empty() const {
     return messages.empty() && commands.empty() && persisted == 0 && !durable_applied &&
-           !transfer_to && !fetch_end;
+           !transfer_to && !fetch_result;
   }
   // Keeps the room of the vectors for the next round.
   void Clear();
@@ -73,7 +73,7 @@ class Inbox {
   void PostDurable(Slot applied);
 
   void PostTransfer(NodeId to);
-  void PostFetchEnd(FetchEnd end);
+  void PostFetchResult(FetchResult result);
 
   // Swaps everything into `inputs`.
   void Take(Inputs& inputs);

@@ -9,7 +9,7 @@
 
 namespace synod::group {
 
-struct LogUse {
+struct LogUsage {
   Slot truncated_through;  // of what it holds: the slots above this one ...
   Slot chosen_through;     // ... through this one
   uint64_t bytes = 0;
@@ -17,14 +17,15 @@ struct LogUse {
 
 // The slot to truncate through so that about half of `max_bytes` is kept, were all slots of one
 // size; `use.truncated_through` when the log fits.
-inline Slot TruncateToFit(const LogUse& use, uint64_t max_bytes) {
-  if (use.bytes <= max_bytes || use.chosen_through <= use.truncated_through) {
-    return use.truncated_through;
+inline Slot TruncateToFit(const LogUsage& usage, uint64_t max_bytes) {
+  if (usage.bytes <= max_bytes || usage.chosen_through <= usage.truncated_through) {
+    return usage.truncated_through;
   }
-  const uint64_t slots = use.chosen_through - use.truncated_through;
+  const uint64_t slots = usage.chosen_through - usage.truncated_through;
   // Slots times bytes does not fit into 64 bits.
-  const double part = static_cast<double>(max_bytes) / 2 / static_cast<double>(use.bytes);
-  return use.truncated_through + (slots - static_cast<uint64_t>(static_cast<double>(slots) * part));
+  const double fraction = static_cast<double>(max_bytes) / 2 / static_cast<double>(usage.bytes);
+  return usage.truncated_through +
+         (slots - static_cast<uint64_t>(static_cast<double>(slots) * fraction));
 }
 
 }  // namespace synod::group

@@ -29,24 +29,24 @@ void Append(std::vector<T>& to, std::vector<T> from) {
 
 }  // namespace
 
-LogWriter::LogWriter(const Surroundings& around, std::unique_ptr<Worker> worker, FatalHandler fatal,
-                     absl::Duration space_retry)
-    : around_(around),
+LogWriter::LogWriter(const Deps& deps, std::unique_ptr<Worker> worker, FatalHandler fatal,
+                     absl::Duration disk_full_retry_interval)
+    : deps_(deps),
       fatal_(std::move(fatal)),
-      space_retry_(space_retry),
+      disk_full_retry_interval_(disk_full_retry_interval),
       worker_(std::move(worker)),
-      box_(worker_.get()),
-      stall_(around.clock),
-      size_bytes_(around.log->SizeBytes()) {}
+      mailbox_(worker_.get()),
+      stall_(deps.clock),
+      size_bytes_(deps.log->SizeBytes()) {}
 
 void LogWriter::Start() {
-  worker_->Start([this] { return Turn(); });
+  worker_->Start([this] { return RunOnce(); });
 }
 
 void LogWriter::Post(Client* client, std::vector<paxos::Record> records, Release release) {
   size_t cost = 0;
   for (const paxos::Record& record : records) cost += RecordCost(record);
-  box_.Post({client, std::move(records), std::move(release), {}, cost}, cost);
+  mailbox_.Post({client, std::move(records), std::move(release), {}, cost}, cost);
 }
 
 void LogWriter::TruncateThrough(GroupId group, Slot slot) {
@@ -54,31 +54,32 @@ void LogWriter::TruncateThrough(GroupId group, Slot slot) {
 }
 
 void LogWriter::TruncateDurably(GroupId group, Slot slot, std::function<void()> done) {
-  truncations_under_way_.fetch_add(1, std::memory_order_relaxed);
-  box_.Post({nullptr, {}, {}, {group, slot, std::move(done)}, 0}, 0);
+  pending_truncations_.fetch_add(1, std::memory_order_relaxed);
+  mailbox_.Post({nullptr, {}, {}, {group, slot, std::move(done)}, 0}, 0);
 }
 
 std::optional<uint64_t> LogWriter::settled_bytes() const {
-  if (truncations_under_way_.load(std::memory_order_acquire) != 0) return std::nullopt;
+  if (pending_truncations_.load(std::memory_order_acquire) != 0) return std::nullopt;
   return size_bytes();
 }
 
-absl::Duration LogWriter::Turn() {
+absl::Duration LogWriter::RunOnce() {
   if (failed_) return absl::InfiniteDuration();
   for (const auto& done : std::exchange(truncations_done_, {})) done();
   if (synced_) ReleaseHeld();
 
   const size_t first = held_.size();
-  Append(held_, box_.Take());
+  Append(held_, mailbox_.Take());
   if (held_.empty()) return absl::InfiniteDuration();
   if (first == 0) stall_.Begin();
   if (absl::Status status = TruncateHeld(first); !status.ok()) {
     return Fail("truncating the acceptor log", status);
   }
-  const absl::Duration until_retry = retry_at_ - around_.clock->Monotonic();
+  const absl::Duration until_retry = retry_at_ - deps_.clock->Monotonic();
   // Whatever comes in meanwhile, at this pace only.
-  const absl::Duration wait = full_ && until_retry > absl::ZeroDuration() ? until_retry : Persist();
-  size_bytes_.store(around_.log->SizeBytes(), std::memory_order_relaxed);
+  const absl::Duration wait =
+      disk_full_ && until_retry > absl::ZeroDuration() ? until_retry : Persist();
+  size_bytes_.store(deps_.log->SizeBytes(), std::memory_order_relaxed);
   return truncations_done_.empty() ? wait : absl::ZeroDuration();
 }
 
@@ -88,24 +89,24 @@ absl::Status LogWriter::TruncateHeld(size_t first) {
     if (!truncation.slot) continue;
     const auto kind =
         truncation.done ? storage::TruncationKind::kDurable : storage::TruncationKind::kLazy;
-    if (auto status = around_.log->TruncateThrough(truncation.group, truncation.slot, kind);
+    if (auto status = deps_.log->TruncateThrough(truncation.group, truncation.slot, kind);
         !status.ok()) {
       return status;
     }
-    size_bytes_.store(around_.log->SizeBytes(), std::memory_order_relaxed);
-    truncations_under_way_.fetch_sub(1, std::memory_order_release);
+    size_bytes_.store(deps_.log->SizeBytes(), std::memory_order_relaxed);
+    pending_truncations_.fetch_sub(1, std::memory_order_release);
     if (truncation.done) truncations_done_.push_back(std::move(truncation.done));
   }
   return absl::OkStatus();
 }
 
 absl::Duration LogWriter::Persist() {
-  const absl::Duration start = around_.clock->Monotonic();
-  const bool was_full = full_;
+  const absl::Duration start = deps_.clock->Monotonic();
+  const bool was_full = disk_full_;
   if (was_full) {
-    if (auto status = around_.log->Sync(); !status.ok()) return WaitForSpace(status);
-    full_ = false;
-    around_.lines->Info("the acceptor log has space again");
+    if (auto status = deps_.log->Sync(); !status.ok()) return WaitForSpace(status);
+    disk_full_ = false;
+    deps_.logger->Info("the acceptor log has space again");
   }
   size_t records = 0;
   for (size_t i = appended_; i < held_.size(); ++i) records += held_[i].records.size();
@@ -115,10 +116,10 @@ absl::Duration LogWriter::Persist() {
     return absl::InfiniteDuration();
   }
   if (records > 0) {
-    if (auto status = around_.log->Sync(); !status.ok()) return WaitForSpace(status);
-    around_.metrics->log_sync_seconds.Observe(
-        absl::ToDoubleSeconds(around_.clock->Monotonic() - start));
-    around_.metrics->log_batch_records.Observe(static_cast<double>(records));
+    if (auto status = deps_.log->Sync(); !status.ok()) return WaitForSpace(status);
+    deps_.metrics->log_sync_seconds.Observe(
+        absl::ToDoubleSeconds(deps_.clock->Monotonic() - start));
+    deps_.metrics->log_batch_records.Observe(static_cast<double>(records));
   }
   synced_ = true;
   return absl::ZeroDuration();
@@ -128,21 +129,21 @@ absl::Status LogWriter::AppendHeld() {
   for (; appended_ < held_.size(); ++appended_) {
     const std::vector<paxos::Record>& records = held_[appended_].records;
     if (records.empty()) continue;
-    if (auto status = around_.log->Append(records); !status.ok()) return status;
+    if (auto status = deps_.log->Append(records); !status.ok()) return status;
   }
   return absl::OkStatus();
 }
 
 absl::Duration LogWriter::WaitForSpace(const absl::Status& status) {
   if (!absl::IsResourceExhausted(status)) return Fail("syncing the acceptor log", status);
-  if (!full_) {
-    around_.lines
+  if (!disk_full_) {
+    deps_.logger
         ->Error("the disk is full: this member votes and answers no more until there is space")
         .With("error", status.message());
   }
-  full_ = true;
-  retry_at_ = around_.clock->Monotonic() + space_retry_;
-  return space_retry_;
+  disk_full_ = true;
+  retry_at_ = deps_.clock->Monotonic() + disk_full_retry_interval_;
+  return disk_full_retry_interval_;
 }
 
 // What several Readys of one group had to hold back goes out together.
@@ -153,7 +154,7 @@ void LogWriter::ReleaseHeld() {
   stall_.End();
   size_t cost = 0;
   for (const Item& item : items) cost += item.cost;
-  box_.Done(cost);
+  mailbox_.Done(cost);
   for (size_t i = 0; i < items.size();) {
     Client* const client = items[i].client;
     Release release;
@@ -166,9 +167,9 @@ void LogWriter::ReleaseHeld() {
   }
 }
 
-absl::Duration LogWriter::Fail(absl::string_view doing, const absl::Status& why) {
+absl::Duration LogWriter::Fail(absl::string_view operation, const absl::Status& error) {
   failed_ = true;
-  fatal_(doing, why);
+  fatal_(operation, error);
   return absl::InfiniteDuration();
 }
 

@@ -51,16 +51,16 @@ class LogWriter {
   };
 
   // Outlive the writer.
-  struct Surroundings {
+  struct Deps {
     storage::AcceptorLog* log;
     GroupMetrics* metrics;
-    Log* lines;
+    Logger* logger;
     const Clock* clock;
   };
 
   // While the disk is full it tries again every `space_retry`.
-  LogWriter(const Surroundings& around, std::unique_ptr<Worker> worker, FatalHandler fatal,
-            absl::Duration space_retry = absl::Seconds(1));
+  LogWriter(const Deps& deps, std::unique_ptr<Worker> worker, FatalHandler fatal,
+            absl::Duration disk_full_retry_interval = absl::Seconds(1));
 
   void Start();
   // Writes nothing more; what was posted and is not durable is forgotten, as by a crash.
@@ -77,7 +77,7 @@ class LogWriter {
   void TruncateDurably(GroupId group, Slot slot, std::function<void()> done);
 
   // Of records posted and not durable yet.
-  size_t backlog_bytes() const { return box_.backlog(); }
+  size_t backlog_bytes() const { return mailbox_.backlog(); }
   uint64_t size_bytes() const { return size_bytes_.load(std::memory_order_relaxed); }
 
   // The same, but nothing while a truncation is under way, which may make it less.
@@ -100,7 +100,7 @@ class LogWriter {
     size_t cost = 0;
   };
 
-  absl::Duration Turn();
+  absl::Duration RunOnce();
   // Carries out the truncations among the items held from `first` on.
   absl::Status TruncateHeld(size_t first);
   // Makes durable what is held, unless the disk is full.
@@ -109,26 +109,26 @@ class LogWriter {
   absl::Status AppendHeld();
   absl::Duration WaitForSpace(const absl::Status& status);
   void ReleaseHeld();
-  absl::Duration Fail(absl::string_view doing, const absl::Status& why);
+  absl::Duration Fail(absl::string_view operation, const absl::Status& error);
 
-  const Surroundings around_;
+  const Deps deps_;
   const FatalHandler fatal_;
-  const absl::Duration space_retry_;
+  const absl::Duration disk_full_retry_interval_;
   const std::unique_ptr<Worker> worker_;
-  Mailbox<Item> box_;
+  Mailbox<Item> mailbox_;
 
   // The worker's.
   std::vector<Item> held_;  // not released yet, in order
   size_t appended_ = 0;     // of those, to the log
   bool synced_ = false;     // all that is held; it is released in the next turn
   std::vector<std::function<void()>> truncations_done_;  // to be told in the next turn
-  bool full_ = false;
+  bool disk_full_ = false;
   bool failed_ = false;
   absl::Duration retry_at_;
 
   StallMeter stall_;
   std::atomic<uint64_t> size_bytes_;
-  std::atomic<size_t> truncations_under_way_{0};
+  std::atomic<size_t> pending_truncations_{0};
 };
 
 }  // namespace synod::group

@@ -46,7 +46,7 @@ using MemberChange = std::variant<AddMember, RemoveMember, UpdateMember, Promote
 
 // Why a change is refused; nothing was changed. error_table.h has etcd's words for each. The
 // numbers travel between nodes.
-enum class MemberRefusal : uint8_t {
+enum class MemberRejection : uint8_t {
   kNone = 0,
   kNotFound = 1,
   kPeerUrlExists = 2,
@@ -59,7 +59,7 @@ enum class MemberRefusal : uint8_t {
 
 struct MemberOutcome {
   Failure failure = Failure::kNone;
-  MemberRefusal refusal = MemberRefusal::kNone;  // meaningful when failure is kNone
+  MemberRejection rejection = MemberRejection::kNone;  // meaningful when failure is kNone
 
   // When neither failed nor refused.
   NodeId added;

@@ -26,20 +26,22 @@ GroupMetrics::GroupMetrics(prometheus::Registry& registry)
                    "Since the leader, or as leader a quorum, was last heard")),
       messages_dropped(NewGauge(registry, "synod_peer_messages_dropped_total",
                                 "Messages from peers that found the queue full")),
-      log_sync_seconds(NewSeconds(registry, "synod_log_sync_seconds",
-                                  "Writing and syncing one batch of the acceptor log")),
+      log_sync_seconds(NewLatencyHistogram(registry, "synod_log_sync_seconds",
+                                           "Writing and syncing one batch of the acceptor log")),
       log_batch_records(
-          NewSizes(registry, "synod_log_batch_records", "Records that shared a sync")),
+          NewSizeHistogram(registry, "synod_log_batch_records", "Records that shared a sync")),
       unreadable_values(NewCounter(registry, "synod_log_unreadable_values_total",
                                    "Requests of peers that the log could not answer for damage")),
       commands_applied(
           NewCounter(registry, "synod_commands_applied_total", "Commands of any node applied")),
-      apply_seconds(NewSeconds(registry, "synod_apply_seconds", "Applying one batch of slots")),
+      apply_seconds(
+          NewLatencyHistogram(registry, "synod_apply_seconds", "Applying one batch of slots")),
       apply_batch_commands(
-          NewSizes(registry, "synod_apply_batch_commands", "Commands applied together")),
+          NewSizeHistogram(registry, "synod_apply_batch_commands", "Commands applied together")),
       applied_slot(NewGauge(registry, "synod_applied_slot", "All slots through this are applied")),
       apply_backlog_bytes(
           NewGauge(registry, "synod_apply_backlog_bytes", "Chosen values not applied yet")),
-      flush_seconds(NewSeconds(registry, "synod_flush_seconds", "Flushing the state engine")) {}
+      flush_seconds(
+          NewLatencyHistogram(registry, "synod_flush_seconds", "Flushing the state engine")) {}
 
 }  // namespace synod::group

@@ -7,7 +7,7 @@
 namespace synod::group {
 namespace {
 
-Answers::Answer Refusal(ProposeDone done, Failure failure) {
+CompletionPool::Completion MakeFailedCompletion(ProposeDone done, Failure failure) {
   return [done = std::move(done), failure] { done({failure, {}}); };
 }
 
@@ -25,22 +25,22 @@ std::optional<paxos::CommandId> PendingTable::Add(absl::Duration deadline, Propo
   return id;
 }
 
-std::vector<bool> PendingTable::Awaits(absl::Span<const paxos::CommandId> commands) const {
-  std::vector<bool> awaits(commands.size());
+std::vector<bool> PendingTable::ArePending(absl::Span<const paxos::CommandId> commands) const {
+  std::vector<bool> is_pending(commands.size());
   absl::MutexLock lock(&mutex_);
   for (size_t i = 0; i < commands.size(); ++i) {
-    awaits[i] = commands[i].origin == self_ && pending_.count(commands[i].sequence) != 0;
+    is_pending[i] = commands[i].origin == self_ && pending_.count(commands[i].sequence) != 0;
   }
-  return awaits;
+  return is_pending;
 }
 
-bool PendingTable::TakeMemory(size_t bytes) {
+bool PendingTable::ReserveMemory(size_t bytes) {
   if (memory_.fetch_add(bytes) + bytes <= kMaxMemory) return true;
   memory_.fetch_sub(bytes);
   return false;
 }
 
-Answers::Answer PendingTable::AnswerOf(ProposeDone done, Applied applied) {
+CompletionPool::Completion PendingTable::MakeCompletion(ProposeDone done, Applied applied) {
   return [this, done = std::move(done), applied = std::move(applied)]() mutable {
     done({Failure::kNone, std::move(applied.result)});
     memory_.fetch_sub(applied.memory);
@@ -48,63 +48,63 @@ Answers::Answer PendingTable::AnswerOf(ProposeDone done, Applied applied) {
 }
 
 void PendingTable::Resolve(std::vector<Applied> applied) {
-  std::vector<Answers::Answer> answers;
-  answers.reserve(applied.size());
+  std::vector<CompletionPool::Completion> completions;
+  completions.reserve(applied.size());
   {
     absl::MutexLock lock(&mutex_);
-    for (Applied& one : applied) {
-      const auto at = pending_.find(one.sequence);
-      if (at == pending_.end()) {
-        memory_.fetch_sub(one.memory);
+    for (Applied& entry : applied) {
+      const auto it = pending_.find(entry.sequence);
+      if (it == pending_.end()) {
+        memory_.fetch_sub(entry.memory);
         continue;
       }
-      answers.push_back(AnswerOf(std::move(at->second.done), std::move(one)));
-      pending_.erase(at);
+      completions.push_back(MakeCompletion(std::move(it->second.done), std::move(entry)));
+      pending_.erase(it);
     }
   }
-  answers_->Post(std::move(answers));
+  completions_->Post(std::move(completions));
 }
 
 template <class Predicate>
-std::vector<Answers::Answer> PendingTable::FailIf(Predicate predicate, Failure failure) {
-  std::vector<Answers::Answer> answers;
+std::vector<CompletionPool::Completion> PendingTable::FailIf(Predicate predicate, Failure failure) {
+  std::vector<CompletionPool::Completion> completions;
   earliest_deadline_ = absl::InfiniteDuration();
-  for (auto at = pending_.begin(); at != pending_.end();) {
-    const auto current = at++;
+  for (auto it = pending_.begin(); it != pending_.end();) {
+    const auto current = it++;
     if (predicate(current->first, current->second)) {
-      answers.push_back(Refusal(std::move(current->second.done), failure));
+      completions.push_back(MakeFailedCompletion(std::move(current->second.done), failure));
       pending_.erase(current);
       ++failed_total_;
     } else {
       earliest_deadline_ = std::min(earliest_deadline_, current->second.deadline);
     }
   }
-  return answers;
+  return completions;
 }
 
 void PendingTable::Fail(absl::Span<const uint64_t> sequences, Failure failure) {
-  std::vector<Answers::Answer> answers;
+  std::vector<CompletionPool::Completion> completions;
   {
     absl::MutexLock lock(&mutex_);
     for (const uint64_t sequence : sequences) {
-      const auto at = pending_.find(sequence);
-      if (at == pending_.end()) continue;
-      answers.push_back(Refusal(std::move(at->second.done), failure));
-      pending_.erase(at);
+      const auto it = pending_.find(sequence);
+      if (it == pending_.end()) continue;
+      completions.push_back(MakeFailedCompletion(std::move(it->second.done), failure));
+      pending_.erase(it);
       ++failed_total_;
     }
   }
-  answers_->Post(std::move(answers));
+  completions_->Post(std::move(completions));
 }
 
 void PendingTable::FailThrough(uint64_t sequence, Failure failure) {
-  std::vector<Answers::Answer> answers;
+  std::vector<CompletionPool::Completion> completions;
   {
     absl::MutexLock lock(&mutex_);
-    answers = FailIf(
+    completions = FailIf(
         [sequence](uint64_t candidate, const Pending&) { return candidate <= sequence; }, failure);
   }
-  answers_->Post(std::move(answers));
+  completions_->Post(std::move(completions));
 }
 
 void PendingTable::FailAll(Failure failure) {
@@ -112,14 +112,15 @@ void PendingTable::FailAll(Failure failure) {
 }
 
 void PendingTable::Expire(absl::Duration now) {
-  std::vector<Answers::Answer> answers;
+  std::vector<CompletionPool::Completion> completions;
   {
     absl::MutexLock lock(&mutex_);
     if (now < earliest_deadline_) return;
-    answers = FailIf([now](uint64_t, const Pending& pending) { return pending.deadline <= now; },
-                     Failure::kTimeout);
+    completions =
+        FailIf([now](uint64_t, const Pending& pending) { return pending.deadline <= now; },
+               Failure::kTimeout);
   }
-  answers_->Post(std::move(answers));
+  completions_->Post(std::move(completions));
 }
 
 size_t PendingTable::size() const {

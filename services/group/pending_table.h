@@ -35,8 +35,12 @@ class PendingTable {
 
   // Sequences count upwards from `first_sequence`, which no earlier life of this node used.
   // `answers` outlives the table.
-  PendingTable(NodeId self, uint64_t first_sequence, size_t max_pending, Answers* answers)
-      : self_(self), max_pending_(max_pending), answers_(answers), next_sequence_(first_sequence) {}
+  PendingTable(NodeId self, uint64_t first_sequence, size_t max_pending,
+               CompletionPool* completions)
+      : self_(self),
+        max_pending_(max_pending),
+        completions_(completions),
+        next_sequence_(first_sequence) {}
 
   // Proposes by `post`, which is called in the order of the ids and must not come back here. The
   // command's id; nothing when the table is full or `post` says no, and `done` is left alone.
@@ -44,11 +48,11 @@ class PendingTable {
                                       absl::FunctionRef<bool(paxos::CommandId)> post);
 
   // For each command whether a client of this node waits for its result.
-  std::vector<bool> Awaits(absl::Span<const paxos::CommandId> commands) const;
+  std::vector<bool> ArePending(absl::Span<const paxos::CommandId> commands) const;
 
-  // Takes memory for an answer from when it is made until its client's call has it. False when there
-  // is none left: answers are made faster than they are told.
-  bool TakeMemory(size_t bytes);
+  // Takes memory for an answer from when it is made until its client's call has it. False when
+  // there is none left: answers are made faster than they are told.
+  bool ReserveMemory(size_t bytes);
 
   // The result of an applied command; one that is not pending any more is ignored.
   struct Applied {
@@ -77,14 +81,14 @@ class PendingTable {
     absl::Duration deadline;
     ProposeDone done;
   };
-  Answers::Answer AnswerOf(ProposeDone done, Applied applied);
+  CompletionPool::Completion MakeCompletion(ProposeDone done, Applied applied);
   template <class Predicate>
-  std::vector<Answers::Answer> FailIf(Predicate predicate, Failure failure)
+  std::vector<CompletionPool::Completion> FailIf(Predicate predicate, Failure failure)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const NodeId self_;
   const size_t max_pending_;
-  Answers* const answers_;
+  CompletionPool* const completions_;
   std::atomic<size_t> memory_{0};  // taken
 
   mutable absl::Mutex mutex_;

@@ -11,21 +11,21 @@ ReadBatcher::Added ReadBatcher::Add(absl::Duration deadline, ReadableDone& done)
   ++size_;
   waiting_.push_back({deadline, std::move(done)});
   earliest_deadline_ = std::min(earliest_deadline_, deadline);
-  return waiting_.size() == 1 && !under_way_ ? Added::kFirst : Added::kJoined;
+  return waiting_.size() == 1 && !round_in_flight_ ? Added::kFirst : Added::kJoined;
 }
 
 std::optional<uint64_t> ReadBatcher::StartRound() {
   absl::MutexLock lock(&mutex_);
-  if (under_way_ || waiting_.empty()) return std::nullopt;
-  under_way_ = true;
+  if (round_in_flight_ || waiting_.empty()) return std::nullopt;
+  round_in_flight_ = true;
   in_round_.swap(waiting_);
   return ++round_;
 }
 
 void ReadBatcher::Abandon(uint64_t round) {
   absl::MutexLock lock(&mutex_);
-  if (!under_way_ || round != round_) return;
-  under_way_ = false;
+  if (!round_in_flight_ || round != round_) return;
+  round_in_flight_ = false;
   // They were there first.
   std::move(waiting_.begin(), waiting_.end(), std::back_inserter(in_round_));
   waiting_.clear();
@@ -33,68 +33,68 @@ void ReadBatcher::Abandon(uint64_t round) {
 }
 
 void ReadBatcher::Confirmed(uint64_t round, Slot slot) {
-  Ended ended;
+  Completions completions;
   {
     absl::MutexLock lock(&mutex_);
-    if (!under_way_ || round != round_) return;
-    under_way_ = false;
+    if (!round_in_flight_ || round != round_) return;
+    round_in_flight_ = false;
     if (slot <= applied_) {
-      End(in_round_, Failure::kNone, ended);
+      Complete(in_round_, Failure::kNone, completions);
     } else {
-      Batch& batch = until_applied_[slot];
+      Batch& batch = awaiting_apply_[slot];
       std::move(in_round_.begin(), in_round_.end(), std::back_inserter(batch));
       in_round_.clear();
     }
   }
-  answers_->Post(std::move(ended));
+  completions_->Post(std::move(completions));
 }
 
 void ReadBatcher::Applied(Slot slot) {
-  Ended ended;
+  Completions completions;
   {
     absl::MutexLock lock(&mutex_);
     applied_ = std::max(applied_, slot);
-    while (!until_applied_.empty() && until_applied_.begin()->first <= applied_) {
-      End(until_applied_.begin()->second, Failure::kNone, ended);
-      until_applied_.erase(until_applied_.begin());
+    while (!awaiting_apply_.empty() && awaiting_apply_.begin()->first <= applied_) {
+      Complete(awaiting_apply_.begin()->second, Failure::kNone, completions);
+      awaiting_apply_.erase(awaiting_apply_.begin());
     }
   }
-  answers_->Post(std::move(ended));
+  completions_->Post(std::move(completions));
 }
 
 void ReadBatcher::FailUnconfirmed(Failure failure) {
-  Ended ended;
+  Completions completions;
   {
     absl::MutexLock lock(&mutex_);
-    EndUnconfirmed(failure, ended);
+    CompleteUnconfirmed(failure, completions);
   }
-  answers_->Post(std::move(ended));
+  completions_->Post(std::move(completions));
 }
 
 void ReadBatcher::FailAll(Failure failure) {
-  Ended ended;
+  Completions completions;
   {
     absl::MutexLock lock(&mutex_);
-    EndUnconfirmed(failure, ended);
-    for (auto& [slot, batch] : until_applied_) End(batch, failure, ended);
-    until_applied_.clear();
+    CompleteUnconfirmed(failure, completions);
+    for (auto& [slot, batch] : awaiting_apply_) Complete(batch, failure, completions);
+    awaiting_apply_.clear();
   }
-  answers_->Post(std::move(ended));
+  completions_->Post(std::move(completions));
 }
 
 void ReadBatcher::Expire(absl::Duration now) {
-  Ended ended;
+  Completions completions;
   {
     absl::MutexLock lock(&mutex_);
     if (now < earliest_deadline_) return;
     earliest_deadline_ = absl::InfiniteDuration();
-    ExpireIn(waiting_, now, Failure::kTimeout, ended);
-    ExpireIn(in_round_, now, Failure::kTimeout, ended);
-    for (auto& [slot, batch] : until_applied_) {
-      ExpireIn(batch, now, Failure::kTimeoutNotApplied, ended);
+    ExpireIn(waiting_, now, Failure::kTimeout, completions);
+    ExpireIn(in_round_, now, Failure::kTimeout, completions);
+    for (auto& [slot, batch] : awaiting_apply_) {
+      ExpireIn(batch, now, Failure::kTimeoutNotApplied, completions);
     }
   }
-  answers_->Post(std::move(ended));
+  completions_->Post(std::move(completions));
 }
 
 size_t ReadBatcher::size() const {
@@ -102,26 +102,27 @@ size_t ReadBatcher::size() const {
   return size_;
 }
 
-void ReadBatcher::EndUnconfirmed(Failure failure, Ended& ended) {
-  End(in_round_, failure, ended);
-  End(waiting_, failure, ended);
-  under_way_ = false;
+void ReadBatcher::CompleteUnconfirmed(Failure failure, Completions& completions) {
+  Complete(in_round_, failure, completions);
+  Complete(waiting_, failure, completions);
+  round_in_flight_ = false;
 }
 
-void ReadBatcher::End(Batch& batch, Failure failure, Ended& ended) {
+void ReadBatcher::Complete(Batch& batch, Failure failure, Completions& completions) {
   for (Read& read : batch) {
-    ended.push_back([done = std::move(read.done), failure] { done(failure); });
+    completions.push_back([done = std::move(read.done), failure] { done(failure); });
   }
   size_ -= batch.size();
   batch.clear();
 }
 
-void ReadBatcher::ExpireIn(Batch& batch, absl::Duration now, Failure failure, Ended& ended) {
-  const auto live = std::partition(batch.begin(), batch.end(),
-                                   [now](const Read& read) { return read.deadline <= now; });
-  Batch expired(std::make_move_iterator(batch.begin()), std::make_move_iterator(live));
-  batch.erase(batch.begin(), live);
-  End(expired, failure, ended);
+void ReadBatcher::ExpireIn(Batch& batch, absl::Duration now, Failure failure,
+                           Completions& completions) {
+  const auto first_unexpired = std::partition(
+      batch.begin(), batch.end(), [now](const Read& read) { return read.deadline <= now; });
+  Batch expired(std::make_move_iterator(batch.begin()), std::make_move_iterator(first_unexpired));
+  batch.erase(batch.begin(), first_unexpired);
+  Complete(expired, failure, completions);
   for (const Read& read : batch) earliest_deadline_ = std::min(earliest_deadline_, read.deadline);
 }
 

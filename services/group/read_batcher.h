@@ -29,8 +29,8 @@ namespace synod::group {
 class ReadBatcher {
  public:
   // `applied`: what the state machine holds at the start. `answers` outlives this.
-  ReadBatcher(size_t max_reads, Slot applied, Answers* answers)
-      : max_reads_(max_reads), answers_(answers), applied_(applied) {}
+  ReadBatcher(size_t max_reads, Slot applied, CompletionPool* completions)
+      : max_reads_(max_reads), completions_(completions), applied_(applied) {}
 
   enum class Added {
     kFirst,   // a round may have to be started: wake the driver
@@ -69,24 +69,26 @@ class ReadBatcher {
   };
   using Batch = std::vector<Read>;
 
-  using Ended = std::vector<Answers::Answer>;
+  using Completions = std::vector<CompletionPool::Completion>;
 
-  void End(Batch& batch, Failure failure, Ended& ended) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void ExpireIn(Batch& batch, absl::Duration now, Failure failure, Ended& ended)
+  void Complete(Batch& batch, Failure failure, Completions& completions)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void EndUnconfirmed(Failure failure, Ended& ended) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void ExpireIn(Batch& batch, absl::Duration now, Failure failure, Completions& completions)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void CompleteUnconfirmed(Failure failure, Completions& completions)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const size_t max_reads_;
-  Answers* const answers_;
+  CompletionPool* const completions_;
 
   mutable absl::Mutex mutex_;
   size_t size_ ABSL_GUARDED_BY(mutex_) = 0;
   Slot applied_ ABSL_GUARDED_BY(mutex_);
   Batch waiting_ ABSL_GUARDED_BY(mutex_);
   uint64_t round_ ABSL_GUARDED_BY(mutex_) = 0;  // the last one started
-  bool under_way_ ABSL_GUARDED_BY(mutex_) = false;
+  bool round_in_flight_ ABSL_GUARDED_BY(mutex_) = false;
   Batch in_round_ ABSL_GUARDED_BY(mutex_);
-  std::map<Slot, Batch> until_applied_ ABSL_GUARDED_BY(mutex_);
+  std::map<Slot, Batch> awaiting_apply_ ABSL_GUARDED_BY(mutex_);
   // No deadline is earlier; it may be that of one already answered.
   absl::Duration earliest_deadline_ ABSL_GUARDED_BY(mutex_) = absl::InfiniteDuration();
 };

@@ -20,15 +20,15 @@ paxos::RecoveredState Recover(const storage::GroupLogState& log, uint64_t incarn
   recovered.configurations = std::move(configurations);
 
   // The log's value may not be its last one there, or nothing more than a vote.
-  std::set<Slot> doubtful(log.reopened.begin(), log.reopened.end());
+  std::set<Slot> uncertain(log.reopened.begin(), log.reopened.end());
   for (const paxos::UnknownVote& vote : log.unknown) {
-    doubtful.insert(vote.slot);
+    uncertain.insert(vote.slot);
     if (vote.slot > applied) recovered.unknown.push_back(vote);
   }
   for (paxos::AcceptedValue& value : values) {
     const bool learned = !value.ballot;
     const bool superseded = !learned && value.ballot < log.lost_through;
-    if (value.slot <= log.chosen_hint && !superseded && !doubtful.contains(value.slot)) {
+    if (value.slot <= log.chosen_hint && !superseded && !uncertain.contains(value.slot)) {
       recovered.chosen.push_back({value.slot, std::move(value.value)});
     } else if (!learned) {
       recovered.promised = std::max(recovered.promised, value.ballot);

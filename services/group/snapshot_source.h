@@ -10,7 +10,7 @@
 namespace synod::group {
 
 // Which byte of a snapshot.
-struct SnapshotPlace {
+struct SnapshotPosition {
   uint64_t snapshot = 0;  // its id; 0: of any, from its first byte on
   uint32_t file = 0;
   uint64_t offset = 0;

@@ -43,9 +43,9 @@ class SnapshotStore::Snapshot final : public SnapshotSource {
 SnapshotStore::SnapshotStore(Options options, storage::Env* env, Checkpoint checkpoint,
                              const Clock* clock)
     : options_(std::move(options)), env_(env), checkpoint_(std::move(checkpoint)), clock_(clock) {
-  const auto left = env_->List(options_.dir);
-  if (!left.ok()) return;
-  for (const std::string& name : *left) {
+  const auto leftovers = env_->List(options_.dir);
+  if (!leftovers.ok()) return;
+  for (const std::string& name : *leftovers) {
     storage::RemoveDirectory(env_, absl::StrCat(options_.dir, "/", name)).IgnoreError();
   }
 }
@@ -56,25 +56,25 @@ absl::StatusOr<std::shared_ptr<const SnapshotSource>> SnapshotStore::Open(Slot a
                                                                           uint64_t id) {
   // A member that asks while one is made waits for it and shares it.
   absl::MutexLock lock(&mutex_);
-  used_at_ = clock_->Monotonic();
+  last_used_ = clock_->Monotonic();
   if (newest_ != nullptr && (id == 0 ? newest_->slot() >= at_least : newest_->id() == id)) {
     return newest_;
   }
   if (id != 0) return absl::NotFoundError("the snapshot is gone; ask for a new one");
 
   if (auto status = env_->CreateDirs(options_.dir); !status.ok()) return status;
-  const std::string dir = absl::StrCat(options_.dir, "/", ++made_);
-  auto made = Make(dir, at_least);
-  if (!made.ok()) {
+  const std::string dir = absl::StrCat(options_.dir, "/", ++created_count_);
+  auto created = Create(dir, at_least);
+  if (!created.ok()) {
     storage::RemoveDirectory(env_, dir).IgnoreError();
-    return made.status();
+    return created.status();
   }
-  newest_ = *std::move(made);
-  used_at_ = clock_->Monotonic();
+  newest_ = *std::move(created);
+  last_used_ = clock_->Monotonic();
   return newest_;
 }
 
-absl::StatusOr<std::shared_ptr<const SnapshotStore::Snapshot>> SnapshotStore::Make(
+absl::StatusOr<std::shared_ptr<const SnapshotStore::Snapshot>> SnapshotStore::Create(
     const std::string& dir, Slot at_least) {
   const auto slot = checkpoint_(dir);
   if (!slot.ok()) return slot.status();
@@ -93,8 +93,9 @@ void SnapshotStore::RemoveIdle() {
   if (newest_ != nullptr) {
     const absl::Duration now = clock_->Monotonic();
     if (newest_.use_count() > 1) {
-      used_at_ = now;
-    } else if (now - used_at_ > (newest_->was_read() ? options_.keep : options_.keep_unread)) {
+      last_used_ = now;
+    } else if (now - last_used_ >
+               (newest_->was_read() ? options_.idle_timeout : options_.unread_timeout)) {
       idle.swap(newest_);
     }
   }

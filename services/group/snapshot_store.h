@@ -34,10 +34,10 @@ class SnapshotStore {
     ClusterId cluster;
     size_t chunk_bytes = storage::kMaxSnapshotChunkBytes;
     // A member whose connection broke comes back for the rest well within this.
-    absl::Duration keep = absl::Seconds(30);
+    absl::Duration idle_timeout = absl::Seconds(30);
     // A member that gave up while a large one was made asks all the others before it comes back.
     // Until then the copy costs what has changed in the meantime.
-    absl::Duration keep_unread = absl::Minutes(10);
+    absl::Duration unread_timeout = absl::Minutes(10);
   };
 
   // The pointers outlive it.
@@ -57,7 +57,7 @@ class SnapshotStore {
   class Snapshot;
 
   // A new one in `dir`; FailedPrecondition when the state is not there yet.
-  absl::StatusOr<std::shared_ptr<const Snapshot>> Make(const std::string& dir, Slot at_least);
+  absl::StatusOr<std::shared_ptr<const Snapshot>> Create(const std::string& dir, Slot at_least);
 
   const Options options_;
   storage::Env* const env_;
@@ -67,9 +67,9 @@ class SnapshotStore {
   std::atomic<bool> stopping_ = false;
 
   absl::Mutex mutex_;
-  uint64_t made_ ABSL_GUARDED_BY(mutex_) = 0;
+  uint64_t created_count_ ABSL_GUARDED_BY(mutex_) = 0;
   std::shared_ptr<const Snapshot> newest_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration used_at_ ABSL_GUARDED_BY(mutex_);  // asked for, or seen in use
+  absl::Duration last_used_ ABSL_GUARDED_BY(mutex_);  // asked for, or seen in use
 };
 
 }  // namespace synod::group

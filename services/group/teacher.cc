@@ -5,7 +5,7 @@
 namespace synod::group {
 namespace {
 
-constexpr size_t kMaxWaiting = 64;
+constexpr size_t kMaxQueuedReplies = 64;
 constexpr size_t kMaxLearnedBytes = 1 << 20;  // in one answer
 
 size_t ReplyCost(const paxos::LearnReply&) {
@@ -14,43 +14,43 @@ size_t ReplyCost(const paxos::LearnReply&) {
 
 }  // namespace
 
-Teacher::Teacher(GroupId group, NodeId self, const Surroundings& around,
-                 std::unique_ptr<Worker> worker)
+CatchUpSender::CatchUpSender(GroupId group, NodeId self, const Deps& deps,
+                             std::unique_ptr<Worker> worker)
     : group_(group),
       self_(self),
-      around_(around),
+      deps_(deps),
       worker_(std::move(worker)),
-      box_(worker_.get()) {}
+      mailbox_(worker_.get()) {}
 
-void Teacher::Start() {
-  worker_->Start([this] { return Turn(); });
+void CatchUpSender::Start() {
+  worker_->Start([this] { return RunOnce(); });
 }
 
-void Teacher::Post(std::vector<paxos::LearnReply> replies) {
-  if (replies.empty() || box_.backlog() >= kMaxWaiting) return;
-  box_.PostAll(std::move(replies), ReplyCost);
+void CatchUpSender::Post(std::vector<paxos::LearnReply> replies) {
+  if (replies.empty() || mailbox_.backlog() >= kMaxQueuedReplies) return;
+  mailbox_.PostAll(std::move(replies), ReplyCost);
 }
 
-absl::Duration Teacher::Turn() {
-  for (const paxos::LearnReply& reply : box_.Take()) {
-    Teach(reply);
-    box_.Done(1);
+absl::Duration CatchUpSender::RunOnce() {
+  for (const paxos::LearnReply& reply : mailbox_.Take()) {
+    SendReply(reply);
+    mailbox_.Done(1);
   }
   return absl::InfiniteDuration();
 }
 
-void Teacher::Teach(const paxos::LearnReply& reply) {
+void CatchUpSender::SendReply(const paxos::LearnReply& reply) {
   absl::StatusOr<std::vector<paxos::AcceptedValue>> values = std::vector<paxos::AcceptedValue>();
   if (reply.first_slot) {
-    values = around_.log->ReadValues(group_, reply.first_slot, reply.last_slot, kMaxLearnedBytes);
+    values = deps_.log->ReadValues(group_, reply.first_slot, reply.last_slot, kMaxLearnedBytes);
   }
   if (!reply.first_slot || absl::IsOutOfRange(values.status())) {
     // A node without a state has no snapshot: another member will be asked.
-    const Slot applied = around_.applier->applied();
-    if (applied) around_.host->Send({{group_, self_, reply.to, paxos::SnapshotOffer{applied}}});
+    const Slot applied = deps_.applier->applied();
+    if (applied) deps_.host->Send({{group_, self_, reply.to, paxos::SnapshotOffer{applied}}});
   } else if (!values.ok()) {
-    around_.metrics->unreadable_values.Increment();
-    around_.lines->Warn("cannot answer a member that is behind; it will ask another one")
+    deps_.metrics->unreadable_values.Increment();
+    deps_.logger->Warn("cannot answer a member that is behind; it will ask another one")
         .With("peer", HexId(reply.to))
         .With("slot", reply.first_slot)
         .With("error", values.status().message());
@@ -61,7 +61,7 @@ void Teacher::Teach(const paxos::LearnReply& reply) {
     for (paxos::AcceptedValue& value : *values) {
       learned.values.push_back({value.slot, std::move(value.value)});
     }
-    around_.host->Send({{group_, self_, reply.to, std::move(learned)}});
+    deps_.host->Send({{group_, self_, reply.to, std::move(learned)}});
   }
 }
 

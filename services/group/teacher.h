@@ -23,18 +23,18 @@
 
 namespace synod::group {
 
-class Teacher {
+class CatchUpSender {
  public:
   // Outlive the teacher.
-  struct Surroundings {
+  struct Deps {
     const storage::AcceptorLog* log;
     const Applier* applier;
     Host* host;
     GroupMetrics* metrics;
-    Log* lines;
+    Logger* logger;
   };
 
-  Teacher(GroupId group, NodeId self, const Surroundings& around, std::unique_ptr<Worker> worker);
+  CatchUpSender(GroupId group, NodeId self, const Deps& deps, std::unique_ptr<Worker> worker);
 
   void Start();
   void Stop() { worker_->Stop(); }
@@ -42,14 +42,14 @@ class Teacher {
   void Post(std::vector<paxos::LearnReply> replies);
 
  private:
-  absl::Duration Turn();
-  void Teach(const paxos::LearnReply& reply);
+  absl::Duration RunOnce();
+  void SendReply(const paxos::LearnReply& reply);
 
   const GroupId group_;
   const NodeId self_;
-  const Surroundings around_;
+  const Deps deps_;
   const std::unique_ptr<Worker> worker_;
-  Mailbox<paxos::LearnReply> box_;
+  Mailbox<paxos::LearnReply> mailbox_;
 };
 
 }  // namespace synod::group

@@ -34,7 +34,7 @@ class Ticks {
   absl::Duration tick() const { return tick_; }
   int election_ticks() const { return election_ticks_; }
 
-  void SetIn(paxos::ReplicaOptions& options) const {
+  void ApplyTo(paxos::ReplicaOptions& options) const {
     options.heartbeat_ticks = kPerHeartbeat;
     options.election_ticks = election_ticks_;
     options.log_stall_ticks = timeout_ticks_;

@@ -16,7 +16,7 @@ namespace synod::group {
 
 // Does some work and returns how long the next turn may wait unless the worker is woken: zero when
 // there is more to do, infinite when there is nothing.
-using Turn = std::function<absl::Duration()>;
+using RunOnceFn = std::function<absl::Duration()>;
 
 // Thread-safety: Wake from any thread, turns included; the rest from one, outside of turns.
 class Worker {
@@ -24,7 +24,7 @@ class Worker {
   virtual ~Worker() = default;
 
   // The first turn comes at once. Called once.
-  virtual void Start(Turn turn) = 0;
+  virtual void Start(RunOnceFn run_once) = 0;
 
   // A turn begins after this call, however many calls come before it.
   virtual void Wake() = 0;
@@ -35,14 +35,14 @@ class Worker {
 
 // What a worker is for: the simulator gives each kind delays of its own.
 enum class Task : uint8_t {
-  kDrive,   // the consensus core
-  kLog,     // writes and syncs of the acceptor log
-  kApply,   // writes of the state machine
-  kFlush,   // of the state engine
-  kTeach,   // old values for members that are behind
-  kLead,    // what only the leader does (leader_duties.h)
-  kAnswer,  // to clients
-  kWatch,   // what the process has besides its groups: space, idle snapshots
+  kDrive,        // the consensus core
+  kLog,          // writes and syncs of the acceptor log
+  kApply,        // writes of the state machine
+  kFlush,        // of the state engine
+  kCatchUp,      // old values for members that are behind
+  kLead,         // what only the leader does (leader_duties.h)
+  kComplete,     // to clients
+  kMaintenance,  // what the process has besides its groups: space, idle snapshots
 };
 
 class Workers {

@@ -9,21 +9,21 @@
 namespace synod::kv {
 namespace {
 
-bool Puts(const TxnRequest& request);
+bool HasPut(const TxnRequest& request);
 
-bool Puts(const Operation& operation) {
-  if (const auto* nested = std::get_if<TxnRequest>(&operation)) return Puts(*nested);
+bool HasPut(const Operation& operation) {
+  if (const auto* nested = std::get_if<TxnRequest>(&operation)) return HasPut(*nested);
   return std::holds_alternative<PutRequest>(operation);
 }
 
-bool Puts(const TxnRequest& request) {
-  const auto puts = [](const Operation& operation) { return Puts(operation); };
-  return std::any_of(request.success.begin(), request.success.end(), puts) ||
-         std::any_of(request.failure.begin(), request.failure.end(), puts);
+bool HasPut(const TxnRequest& request) {
+  const auto has_put = [](const Operation& operation) { return HasPut(operation); };
+  return std::any_of(request.success.begin(), request.success.end(), has_put) ||
+         std::any_of(request.failure.begin(), request.failure.end(), has_put);
 }
 
-bool Grows(const Request& request) {
-  if (const auto* txn = std::get_if<TxnRequest>(&request)) return Puts(*txn);
+bool ConsumesSpace(const Request& request) {
+  if (const auto* txn = std::get_if<TxnRequest>(&request)) return HasPut(*txn);
   return std::holds_alternative<PutRequest>(request) ||
          std::holds_alternative<LeaseGrantRequest>(request);
 }
@@ -32,7 +32,7 @@ bool Grows(const Request& request) {
 
 AlarmResponse Alarms::Activate(Alarm alarm) {
   if (alarm.type == AlarmType::kNone) return {};
-  if (alarms_.size() >= kMost && alarms_.count(alarm) == 0) return {};
+  if (alarms_.size() >= kMaxAlarms && alarms_.count(alarm) == 0) return {};
   alarms_.insert(alarm);
   return {{alarm}};
 }
@@ -50,13 +50,13 @@ std::vector<Alarm> Alarms::List(AlarmType type) const {
   return list;
 }
 
-RaisedKinds Alarms::raised() const {
-  RaisedKinds raised;
+ActiveAlarms Alarms::active() const {
+  ActiveAlarms active;
   for (const Alarm& alarm : alarms_) {
-    raised.no_space = raised.no_space || alarm.type == AlarmType::kNoSpace;
-    raised.corrupt = raised.corrupt || alarm.type == AlarmType::kCorrupt;
+    active.no_space = active.no_space || alarm.type == AlarmType::kNoSpace;
+    active.corrupt = active.corrupt || alarm.type == AlarmType::kCorrupt;
   }
-  return raised;
+  return active;
 }
 
 std::string Alarms::Encode() const {
@@ -73,7 +73,7 @@ absl::StatusOr<Alarms> Alarms::Load(const storage::EngineReader& reader) {
   const absl::StatusOr<bool> found = reader.Get(storage::Column::kMeta, kAlarmsKey, &bytes);
   if (!found.ok()) return found.status();
   Alarms alarms;
-  if (*found && !alarms.Decode(bytes)) return DamagedRecord("list of alarms", kAlarmsKey);
+  if (*found && !alarms.Decode(bytes)) return CorruptRecordError("list of alarms", kAlarmsKey);
   return alarms;
 }
 
@@ -85,16 +85,16 @@ bool Alarms::Decode(absl::string_view bytes) {
     const bool known = type == AlarmType::kNoSpace || type == AlarmType::kCorrupt;
     if (!known || !alarms_.insert({member, type}).second) return false;
   }
-  return reader.done() && alarms_.size() <= kMost;
+  return reader.done() && alarms_.size() <= kMaxAlarms;
 }
 
-Error Refusal(RaisedKinds raised, const Request& request) {
+Error CheckAlarms(ActiveAlarms active, const Request& request) {
   if (std::holds_alternative<AlarmRequest>(request)) return Error::kNone;
   // Without a token key, root could not authenticate to disarm the alarm.
-  const auto* const auth = std::get_if<RightsRequest>(&request);
+  const auto* const auth = std::get_if<AuthRequest>(&request);
   if (auth != nullptr && std::holds_alternative<InitTokenKey>(auth->change)) return Error::kNone;
-  if (raised.corrupt) return Error::kCorrupt;
-  return raised.no_space && Grows(request) ? Error::kNoSpace : Error::kNone;
+  if (active.corrupt) return Error::kCorrupt;
+  return active.no_space && ConsumesSpace(request) ? Error::kNoSpace : Error::kNone;
 }
 
 }  // namespace synod::kv

@@ -18,7 +18,7 @@
 namespace synod::kv {
 
 // Which kinds at least one member has raised.
-struct RaisedKinds {
+struct ActiveAlarms {
   bool no_space = false;
   bool corrupt = false;
 };
@@ -27,7 +27,7 @@ class Alarms {
  public:
   // Anybody may raise alarms in any member's name, so there is a bound; what goes beyond it has no
   // effect, as one alarm of a kind has the effect of all.
-  static constexpr size_t kMost = 1024;
+  static constexpr size_t kMaxAlarms = 1024;
 
   // Both answer with the alarm: if it is raised now, or if it was raised before. Else with none.
   AlarmResponse Activate(Alarm alarm);
@@ -35,7 +35,7 @@ class Alarms {
 
   // Those of `type`, or all for kNone; by member.
   std::vector<Alarm> List(AlarmType type) const;
-  RaisedKinds raised() const;
+  ActiveAlarms active() const;
 
   // The bytes under kAlarmsKey, and what they say there. Status codes: versions.h.
   std::string Encode() const;
@@ -52,7 +52,7 @@ class Alarms {
 // either branch at any depth (etcd overlooks those of nested transactions), nor a new lease, while
 // what frees space and what reads runs. With corrupt data: nothing that writes. Alarms themselves
 // always run.
-Error Refusal(RaisedKinds raised, const Request& request);
+Error CheckAlarms(ActiveAlarms active, const Request& request);
 
 }  // namespace synod::kv
 

@@ -14,55 +14,55 @@
 
 namespace synod::kv {
 
-class Allowance {
+class RequestBudget {
  public:
-  explicit Allowance(size_t answer_bytes, int64_t keys = kAllKeys)
-      : answer_bytes_(answer_bytes), keys_(keys), limited_(keys != kAllKeys) {}
+  explicit RequestBudget(size_t response_bytes, int64_t keys = kUnlimitedKeys)
+      : response_bytes_(response_bytes), keys_(keys), has_key_limit_(keys != kUnlimitedKeys) {}
 
   // Whether it matters what Look is told. Replicas must then tell it the same.
-  bool limited() const { return limited_; }
+  bool has_key_limit() const { return has_key_limit_; }
 
   // False when these are too many: the request must be given up.
-  bool Look(int64_t keys) {
-    if (keys > keys_) Exceed(Error::kTooManyKeys);
+  bool ChargeKeys(int64_t keys) {
+    if (keys > keys_) SetError(Error::kTooManyKeys);
     keys_ -= keys;
     return error_ == Error::kNone;
   }
 
   bool Fits(absl::string_view key, absl::string_view value) const {
-    return CostOf(key, value) <= answer_bytes_;
+    return CostOf(key, value) <= response_bytes_;
   }
 
   // A pair joins the answer. False when it does not fit: the request must be given up.
-  bool Take(absl::string_view key, absl::string_view value) {
-    if (!Fits(key, value)) Exceed(Error::kAnswerTooLarge);
-    if (error_ == Error::kNone) answer_bytes_ -= CostOf(key, value);
+  bool ChargeResponse(absl::string_view key, absl::string_view value) {
+    if (!Fits(key, value)) SetError(Error::kResponseTooLarge);
+    if (error_ == Error::kNone) response_bytes_ -= CostOf(key, value);
     return error_ == Error::kNone;
   }
-  bool Take(const KeyValue& kv) { return Take(kv.key, kv.value); }
+  bool ChargeResponse(const KeyValue& kv) { return ChargeResponse(kv.key, kv.value); }
 
   // For a pair that was taken and will not be part of the answer after all.
-  void GiveBack(const KeyValue& kv) { answer_bytes_ += CostOf(kv.key, kv.value); }
+  void RefundResponse(const KeyValue& kv) { response_bytes_ += CostOf(kv.key, kv.value); }
 
   // What was exceeded first; kNone: nothing.
   Error error() const { return error_; }
-  size_t answer_bytes() const { return answer_bytes_; }
+  size_t response_bytes() const { return response_bytes_; }
 
  private:
-  static constexpr int64_t kAllKeys = std::numeric_limits<int64_t>::max();
+  static constexpr int64_t kUnlimitedKeys = std::numeric_limits<int64_t>::max();
   // What a pair takes beside its bytes: many small ones take more memory than they have bytes.
-  static constexpr size_t kPairBytes = 128;
+  static constexpr size_t kKeyValueOverheadBytes = 128;
 
   static size_t CostOf(absl::string_view key, absl::string_view value) {
-    return kPairBytes + key.size() + value.size();
+    return kKeyValueOverheadBytes + key.size() + value.size();
   }
-  void Exceed(Error error) {
+  void SetError(Error error) {
     if (error_ == Error::kNone) error_ = error;
   }
 
-  size_t answer_bytes_;
+  size_t response_bytes_;
   int64_t keys_;
-  const bool limited_;
+  const bool has_key_limit_;
   Error error_ = Error::kNone;
 };
 

@@ -51,9 +51,9 @@ struct WorkEstimator {
     for (const auto* branch : {&txn.success, &txn.failure}) {
       int64_t values = 0;
       for (const Operation& operation : *branch) {
-        const WorkEstimate one = std::visit(*this, operation);
-        total.cost += one.cost;
-        values += one.returned_values;
+        const WorkEstimate estimate = std::visit(*this, operation);
+        total.cost += estimate.cost;
+        values += estimate.returned_values;
       }
       total.returned_values = std::max(total.returned_values, values);
     }
@@ -63,7 +63,7 @@ struct WorkEstimator {
     return {revoke.large ? kMaxApplyCost : kSmallRevocationCost};
   }
   // Every change copies and rewrites all users and roles.
-  WorkEstimate operator()(const RightsRequest&) const { return {kMaxApplyCost}; }
+  WorkEstimate operator()(const AuthRequest&) const { return {kMaxApplyCost}; }
 
   template <class Other>
   WorkEstimate operator()(const Other&) const {

@@ -25,7 +25,7 @@ struct Change {
 };
 
 // Where a walk begins, or has ended: before the changes at `position` of `key` and of those behind.
-struct ChangePlace {
+struct ChangeCursor {
   Position position{};
   std::string key{};
 };
@@ -36,27 +36,28 @@ class ChangeReader {
     kNone,
     kChange,
     kWithPrevious,
-    kEnd,  // the walk ends before this change
+    kStop,  // the walk ends before this change
   };
 
   virtual ~ChangeReader() = default;
 
   // Asked about each change before it is read.
-  virtual Interest Ask(Revision revision, absl::string_view key) = 0;
+  virtual Interest InterestIn(Revision revision, absl::string_view key) = 0;
 
   // Asked before the keys of a large delete: all that were live in [lower, upper); an empty `upper`
   // means "to the end". False passes over them without a look.
-  virtual bool AskMany(Revision revision, absl::string_view lower, absl::string_view upper) = 0;
+  virtual bool WantsBulkDelete(Revision revision, absl::string_view lower,
+                               absl::string_view upper) = 0;
 
-  virtual void Take(Change change) = 0;
+  virtual void OnChange(Change change) = 0;
 };
 
 // Walks over the changes from `from` up to revision `last`, in the order in which they were made;
 // those of one delete by key. Returns where it ended: at the revision behind `last` unless the
 // reader ended it. Up to `floor`, that of compaction, there are no previous versions, and at it
 // only what the revision left behind. OutOfRange when what is needed has gone.
-absl::StatusOr<ChangePlace> WalkChanges(const Versions& versions, const ChangePlace& from,
-                                        Revision last, Revision floor, ChangeReader& reader);
+absl::StatusOr<ChangeCursor> WalkChanges(const Versions& versions, const ChangeCursor& from,
+                                         Revision last, Revision floor, ChangeReader& reader);
 
 }  // namespace synod::kv
 

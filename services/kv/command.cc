@@ -15,7 +15,7 @@ constexpr uint8_t kFormat = 4;
 constexpr uint8_t kFieldBit = 0x80;
 constexpr uint8_t kRequestId = kFieldBit | 1;
 constexpr uint8_t kBallot = kFieldBit | 2;
-constexpr uint8_t kAsker = kFieldBit | 3;
+constexpr uint8_t kPrincipal = kFieldBit | 3;
 constexpr uint8_t kMember = kFieldBit | 4;
 constexpr uint8_t kSession = kFieldBit | 5;
 constexpr uint8_t kClientHash = kFieldBit | 6;
@@ -38,10 +38,10 @@ class Encoder final : public FieldWriter<RequestKinds> {
       AppendFixed(ballot, header.ballot_node.value());
       Field(kBallot, ballot);
     }
-    if (!header.asker.user.empty()) {
-      std::string asker;
-      AppendFixed(asker, header.asker.revision);
-      Field(kAsker, asker + header.asker.user);
+    if (!header.principal.user.empty()) {
+      std::string principal;
+      AppendFixed(principal, header.principal.revision);
+      Field(kPrincipal, principal + header.principal.user);
     }
     if (header.member) {
       std::string member;
@@ -94,10 +94,10 @@ class Decoder final : public FieldReader<RequestKinds> {
         header.ballot_node = NodeId(field.Fixed<uint64_t>());
         Expect(field.done() && header.ballot_round != 0);
       }
-      if (tag == kAsker) {
-        header.asker.revision = field.Fixed<uint64_t>();
-        header.asker.user = std::string(field.rest());
-        Expect(field.ok() && !header.asker.user.empty());
+      if (tag == kPrincipal) {
+        header.principal.revision = field.Fixed<uint64_t>();
+        header.principal.user = std::string(field.remaining());
+        Expect(field.ok() && !header.principal.user.empty());
       }
       if (tag == kMember) {
         header.member = NodeId(field.Fixed<uint64_t>());
@@ -119,7 +119,7 @@ class Decoder final : public FieldReader<RequestKinds> {
     }
   }
 
-  uint8_t NextByte() const { return ByteReader(reader_.rest()).Fixed<uint8_t>(); }
+  uint8_t NextByte() const { return ByteReader(reader_.remaining()).Fixed<uint8_t>(); }
 };
 
 }  // namespace

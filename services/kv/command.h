@@ -24,11 +24,11 @@
 namespace synod::kv {
 
 // A client that has signed in.
-struct Asker {
+struct Principal {
   std::string user{};     // empty: nobody
   uint64_t revision = 0;  // of the rights (rights.h) when it did
 
-  friend bool operator==(const Asker&, const Asker&) = default;
+  friend bool operator==(const Principal&, const Principal&) = default;
 };
 
 // A session accepts this many sequence numbers, starting at the first one that is still needed.
@@ -55,7 +55,7 @@ struct CommandHeader {
   NodeId ballot_node{};
 
   // Who must have the rights for the request while authentication is on.
-  Asker asker{};
+  Principal principal{};
 
   // Of a command that a member wants for itself, whoever leads: which one.
   NodeId member{};

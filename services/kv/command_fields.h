@@ -21,7 +21,7 @@ enum class Kind : uint8_t {
   kLeaseGrant = 7,
   kLeaseRevoke = 8,
   kLeaseCheckpoint = 9,
-  kRights = 10,
+  kAuth = 10,
   // Within the one above.
   kEnableAuth = 11,
   kDisableAuth = 12,
@@ -50,7 +50,7 @@ constexpr Kind KindOf() {
   if constexpr (std::is_same_v<T, LeaseGrantRequest>) return Kind::kLeaseGrant;
   if constexpr (std::is_same_v<T, LeaseRevokeRequest>) return Kind::kLeaseRevoke;
   if constexpr (std::is_same_v<T, LeaseCheckpointRequest>) return Kind::kLeaseCheckpoint;
-  if constexpr (std::is_same_v<T, RightsRequest>) return Kind::kRights;
+  if constexpr (std::is_same_v<T, AuthRequest>) return Kind::kAuth;
   if constexpr (std::is_same_v<T, OpenSessionRequest>) return Kind::kOpenSession;
   if constexpr (std::is_same_v<T, EnableAuth>) return Kind::kEnableAuth;
   if constexpr (std::is_same_v<T, DisableAuth>) return Kind::kDisableAuth;
@@ -220,7 +220,7 @@ void Fields(Codec& codec, Of<Codec, DeleteRole>& change) {
 template <class Codec>
 void Fields(Codec& codec, Of<Codec, GrantPermission>& change) {
   codec.Bytes(change.role);
-  codec.Enum(change.permission.right, Right::kReadWrite);
+  codec.Enum(change.permission.type, PermissionType::kReadWrite);
   codec.Bytes(change.permission.key);
   codec.Bytes(change.permission.range_end);
 }
@@ -233,7 +233,7 @@ void Fields(Codec& codec, Of<Codec, RevokePermission>& change) {
 }
 
 template <class Codec>
-void Fields(Codec& codec, Of<Codec, RightsRequest>& request) {
+void Fields(Codec& codec, Of<Codec, AuthRequest>& request) {
   codec.OneOf(request.change);
 }
 

@@ -25,64 +25,64 @@ namespace synod::kv {
 class CommandRunner {
  public:
   // What the commands change; outlives the runner.
-  struct Changing {
+  struct Deps {
     WriteSet& writes;
     State& state;  // its revision and its floor
     Alarms& alarms;
-    std::shared_ptr<const Rights>& rights;  // replaced: views of earlier states keep theirs
+    std::shared_ptr<const AuthStore>& auth;  // replaced: views of earlier states keep theirs
     const DedupLimits& dedup;
   };
 
   // `clock` measures Result::apply_time and may be null.
-  CommandRunner(const Changing& changing, const Clock* clock)
+  CommandRunner(const Deps& deps, const Clock* clock)
       : clock_(clock),
-        writes_(changing.writes),
-        state_(changing.state),
-        alarms_(changing.alarms),
-        rights_(changing.rights),
-        dedup_limits_(changing.dedup) {}
+        writes_(deps.writes),
+        state_(deps.state),
+        alarms_(deps.alarms),
+        auth_(deps.auth),
+        dedup_limits_(deps.dedup) {}
 
   // Returns FailedPrecondition if the command cannot be decoded, or the error of the engine.
   absl::StatusOr<Result> Run(absl::string_view command);
 
   // What the pairs in the last answer take.
-  size_t answer_bytes() const { return answer_bytes_; }
+  size_t response_bytes() const { return response_bytes_; }
 
  private:
   // Why the one who asks may not.
-  absl::StatusOr<Error> CheckRights(const Command& command) const;
+  absl::StatusOr<Error> Authorize(const Command& command) const;
   // Authorizes and executes the command.
-  absl::StatusOr<Result> RunNow(const Command& command);
+  absl::StatusOr<Result> Execute(const Command& command);
   // Like RunNow, unless the deduplication table has a result for the command.
-  absl::StatusOr<Result> RunOnce(const Command& command);
+  absl::StatusOr<Result> ExecuteDeduplicated(const Command& command);
 
   Bounds bounds() const { return {.revision = state_.revision, .floor = state_.floor}; }
-  Result Answer(Response response) const;
-  Result Refuse(Error error) const;
+  Result MakeResult(Response response) const;
+  Result Reject(Error error) const;
   template <class T>
   absl::StatusOr<Result> Finish(const Mutation& mutation, absl::StatusOr<T> response,
-                                const Allowance& allowance);
+                                const RequestBudget& budget);
 
   // One for each kind of request.
-  absl::StatusOr<Result> Do(const PutRequest& request);
-  absl::StatusOr<Result> Do(const DeleteRangeRequest& request);
-  absl::StatusOr<Result> Do(const TxnRequest& request);
-  absl::StatusOr<Result> Do(const CompactRequest& request);
-  absl::StatusOr<Result> Do(const AlarmRequest& request);
-  absl::StatusOr<Result> Do(const LeaseGrantRequest& request);
-  absl::StatusOr<Result> Do(const LeaseRevokeRequest& request);
-  absl::StatusOr<Result> Do(const LeaseCheckpointRequest& request);
-  absl::StatusOr<Result> Do(const RightsRequest& request);
-  absl::StatusOr<Result> Do(const OpenSessionRequest& request);
+  absl::StatusOr<Result> Handle(const PutRequest& request);
+  absl::StatusOr<Result> Handle(const DeleteRangeRequest& request);
+  absl::StatusOr<Result> Handle(const TxnRequest& request);
+  absl::StatusOr<Result> Handle(const CompactRequest& request);
+  absl::StatusOr<Result> Handle(const AlarmRequest& request);
+  absl::StatusOr<Result> Handle(const LeaseGrantRequest& request);
+  absl::StatusOr<Result> Handle(const LeaseRevokeRequest& request);
+  absl::StatusOr<Result> Handle(const LeaseCheckpointRequest& request);
+  absl::StatusOr<Result> Handle(const AuthRequest& request);
+  absl::StatusOr<Result> Handle(const OpenSessionRequest& request);
 
   const Clock* const clock_;
   WriteSet& writes_;
   State& state_;
   Alarms& alarms_;
-  std::shared_ptr<const Rights>& rights_;
+  std::shared_ptr<const AuthStore>& auth_;
   const DedupLimits& dedup_limits_;
   CommandHeader header_;  // of the present command
-  size_t answer_bytes_ = 0;
+  size_t response_bytes_ = 0;
 };
 
 }  // namespace synod::kv

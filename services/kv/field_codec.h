@@ -66,9 +66,9 @@ class FieldWriter {
   template <class... T>
   void OneOf(const std::variant<T...>& value) {
     std::visit(
-        [this](const auto& one) {
-          AppendFixed(out_, Kinds::template Of<std::decay_t<decltype(one)>>());
-          Fields(*this, one);
+        [this](const auto& alternative) {
+          AppendFixed(out_, Kinds::template Of<std::decay_t<decltype(alternative)>>());
+          Fields(*this, alternative);
         },
         value);
   }

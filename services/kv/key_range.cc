@@ -21,7 +21,7 @@ Span SpanOf(const KeyRange& range) {
   return {std::move(lower), std::string(range.range_end == kFromKey ? "" : range.range_end)};
 }
 
-Span Common(const Span& a, const Span& b) {
+Span Intersect(const Span& a, const Span& b) {
   const bool a_ends_first = b.upper.empty() || (!a.upper.empty() && a.upper < b.upper);
   return {std::max(a.lower, b.lower), a_ends_first ? a.upper : b.upper};
 }

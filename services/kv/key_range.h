@@ -26,7 +26,7 @@ struct Span {
   bool empty() const { return !upper.empty() && upper <= lower; }
 };
 Span SpanOf(const KeyRange& range);
-Span Common(const Span& a, const Span& b);
+Span Intersect(const Span& a, const Span& b);
 
 }  // namespace synod::kv
 

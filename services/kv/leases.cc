@@ -20,7 +20,7 @@ absl::StatusOr<LeaseState> ReadLeaseState(const Versions& versions) {
   if (!found.ok()) return found.status();
   LeaseState state;
   if (*found && !DecodeLeaseState(bytes, &state)) {
-    return DamagedRecord("lease state", kLeaseStateKey);
+    return CorruptRecordError("lease state", kLeaseStateKey);
   }
   return state;
 }
@@ -46,8 +46,8 @@ Lease ToLease(const LeaseRecord& record, int64_t time_ms) {
 // Advances `span.lower` past buckets that have no live key. Returns false if none is left.
 bool SkipDeadBuckets(const Buckets& buckets, Span& span) {
   std::optional<std::string> lower;
-  buckets.Visit(span.lower, span.upper, /*only_live=*/true, [&](const Buckets::Stretch& stretch) {
-    lower.emplace(stretch.lower);
+  buckets.Visit(span.lower, span.upper, /*only_live=*/true, [&](const Buckets::Segment& segment) {
+    lower.emplace(segment.lower);
     return false;
   });
   if (lower.has_value()) span.lower = *std::move(lower);
@@ -63,7 +63,7 @@ absl::Status WalkIndex(const Versions& versions, const LeaseRecord& lease, Span 
   span.lower = std::max(span.lower, lease.first_key);
   while (!span.empty()) {
     size_t records = 0;
-    absl::Status damage;
+    absl::Status corruption;
     const auto visit_record = [&](absl::string_view index_key, absl::string_view bytes) {
       const absl::string_view key = KeyOfAttached(index_key);
       if (++records > kIndexPageRecords) {
@@ -72,7 +72,7 @@ absl::Status WalkIndex(const Versions& versions, const LeaseRecord& lease, Span 
       }
       Version version{.position = {}, .lease = lease.id};
       if (!DecodeAttached(bytes, &version.position)) {
-        damage = DamagedRecord("lease index record", index_key);
+        corruption = CorruptRecordError("lease index record", index_key);
         return false;
       }
       return DeletedAfter(buckets.DeletionsAt(key), version) != Position() || visit(key);
@@ -81,7 +81,7 @@ absl::Status WalkIndex(const Versions& versions, const LeaseRecord& lease, Span 
     if (absl::Status status = versions.WalkMeta(begin, end, visit_record); !status.ok()) {
       return status;
     }
-    if (records <= kIndexPageRecords || !SkipDeadBuckets(buckets, span)) return damage;
+    if (records <= kIndexPageRecords || !SkipDeadBuckets(buckets, span)) return corruption;
   }
   return absl::OkStatus();
 }
@@ -102,19 +102,19 @@ absl::StatusOr<std::vector<Lease>> ListLeases(const Versions& versions, int64_t 
   const absl::StatusOr<LeaseState> state = ReadLeaseState(versions);
   if (!state.ok()) return state.status();
   std::vector<Lease> leases;
-  absl::Status damage;
+  absl::Status corruption;
   const absl::Status status = versions.WalkMeta(
       LeaseKey(after) + '\0', LeaseKeysEnd(), [&](absl::string_view key, absl::string_view bytes) {
         LeaseRecord record;
         if (!DecodeLease(key, bytes, &record)) {
-          damage = DamagedRecord("lease", key);
+          corruption = CorruptRecordError("lease", key);
           return false;
         }
         leases.push_back(ToLease(record, state->time_ms));
         return leases.size() < limit;
       });
   if (!status.ok()) return status;
-  if (!damage.ok()) return damage;
+  if (!corruption.ok()) return corruption;
   return leases;
 }
 
@@ -193,7 +193,7 @@ absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes,
   return response;
 }
 
-absl::StatusOr<bool> HasLeases(const Versions& versions, const CommandHeader& header) {
+absl::StatusOr<bool> OwnsLeases(const Versions& versions, const CommandHeader& header) {
   if (header.ballot_round == 0) return true;
   const absl::StatusOr<LeaseState> state = ReadLeaseState(versions);
   if (!state.ok()) return state.status();

@@ -71,7 +71,7 @@ absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes,
 
 // Whether what a leader decided at the ballot in `header` still counts: it has taken over the
 // leases, and nobody has after it. Always for what a client asked for.
-absl::StatusOr<bool> HasLeases(const Versions& versions, const CommandHeader& header);
+absl::StatusOr<bool> OwnsLeases(const Versions& versions, const CommandHeader& header);
 
 // Applies a checkpoint and makes its leader the owner of the leases. Ignores entries for grants
 // that have ended. Returns nullopt, and changes nothing, if a later leader owns the leases.

@@ -10,11 +10,11 @@ namespace synod::kv {
 namespace {
 
 // A value of so many bytes costs as much as another key: as long as both take to read.
-constexpr size_t kBytesOfAKey = 128;
+constexpr size_t kValueBytesPerKeyCost = 128;
 
 // Of a version whose value was asked for.
 int64_t CostOf(const Version& version) {
-  return 1 + static_cast<int64_t>(version.value.size() / kBytesOfAKey);
+  return 1 + static_cast<int64_t>(version.value.size() / kValueBytesPerKeyCost);
 }
 
 bool HasRevisionFilters(const RangeRequest& request) {
@@ -66,46 +66,46 @@ void Sort(const RangeRequest& request, std::vector<KeyValue>& kvs) {
 
 // Gives the pairs of a response away while its range is walked. Where all of the range must be
 // sorted to know the first ones, it keeps about twice as many as the response will have.
-class Collector {
+class RangeCollector {
  public:
-  Collector(const Versions& versions, const RangeRequest& request, Allowance& allowance,
-            TakePair take)
+  RangeCollector(const Versions& versions, const RangeRequest& request, RequestBudget& budget,
+                 KeyValueSink sink)
       : versions_(versions),
         request_(request),
-        allowance_(allowance),
-        take_(take),
+        budget_(budget),
+        sink_(sink),
         // One more than the limit tells whether there are more.
-        most_(request.limit > 0 && request.limit < std::numeric_limits<int64_t>::max()
-                  ? static_cast<size_t>(request.limit) + 1
-                  : std::numeric_limits<size_t>::max()),
+        fetch_limit_(request.limit > 0 && request.limit < std::numeric_limits<int64_t>::max()
+                         ? static_cast<size_t>(request.limit) + 1
+                         : std::numeric_limits<size_t>::max()),
         in_order_(IsStoredOrder(request.sort_target, request.sort_order) &&
                   (request.sort_target == SortTarget::kKey || !HasRevisionFilters(request))),
-        gives_at_once_(request.sort_target == SortTarget::kKey &&
-                       request.sort_order != SortOrder::kDescend),
+        streaming_(request.sort_target == SortTarget::kKey &&
+                   request.sort_order != SortOrder::kDescend),
         drop_values_(request.keys_only && request.sort_target != SortTarget::kValue) {}
 
   // Whatever follows, the response is known.
-  bool full() const { return in_order_ && found_ >= most_; }
+  bool full() const { return in_order_ && found_ >= fetch_limit_; }
 
   // False when the range must be given up: there is no room for the pair, or see status().
   bool Add(absl::string_view key, Version version) {
-    if (!PassesFilters(request_, version)) return allowance_.Look(1);
+    if (!PassesFilters(request_, version)) return budget_.ChargeKeys(1);
     if (drop_values_) {
       version.value = {};
     } else {
       status_ = FetchValue(versions_, key, &version, &value_);
     }
-    if (!status_.ok() || !allowance_.Look(CostOf(version))) return false;
-    if (!gives_at_once_ &&
-        (kvs_.size() / 2 >= std::max(most_, kSortAtOnce) || !allowance_.Fits(key, version.value))) {
-      KeepMost();
+    if (!status_.ok() || !budget_.ChargeKeys(CostOf(version))) return false;
+    if (!streaming_ && (kvs_.size() / 2 >= std::max(fetch_limit_, kMinSortBatch) ||
+                        !budget_.Fits(key, version.value))) {
+      TrimToLimit();
     }
-    if (!allowance_.Take(key, version.value)) return false;
+    if (!budget_.ChargeResponse(key, version.value)) return false;
     ++found_;
-    if (!gives_at_once_) {
+    if (!streaming_) {
       kvs_.push_back(ToKeyValue(key, version));
-    } else if (found_ < most_) {
-      Give(ViewOf(key, version));
+    } else if (found_ < fetch_limit_) {
+      Emit(ViewOf(key, version));
     }
     return true;
   }
@@ -115,35 +115,35 @@ class Collector {
   // Gives away what is left. True when there are more than were asked for.
   bool Finish() {
     Sort(request_, kvs_);
-    if (kvs_.size() >= most_) kvs_.resize(most_ - 1);
+    if (kvs_.size() >= fetch_limit_) kvs_.resize(fetch_limit_ - 1);
     for (const KeyValue& kv : kvs_) {
-      Give({kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease});
+      Emit({kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease});
     }
-    return found_ >= most_;
+    return found_ >= fetch_limit_;
   }
 
  private:
-  static constexpr size_t kSortAtOnce = 1024;
+  static constexpr size_t kMinSortBatch = 1024;
 
-  void Give(PairView pair) {
-    if (request_.keys_only) pair.value = {};
-    take_(pair);
+  void Emit(KeyValueView view) {
+    if (request_.keys_only) view.value = {};
+    sink_(view);
   }
 
-  void KeepMost() {
-    if (kvs_.size() <= most_) return;
+  void TrimToLimit() {
+    if (kvs_.size() <= fetch_limit_) return;
     Sort(request_, kvs_);
-    for (size_t i = most_; i < kvs_.size(); ++i) allowance_.GiveBack(kvs_[i]);
-    kvs_.resize(most_);
+    for (size_t i = fetch_limit_; i < kvs_.size(); ++i) budget_.RefundResponse(kvs_[i]);
+    kvs_.resize(fetch_limit_);
   }
 
   const Versions& versions_;
   const RangeRequest& request_;
-  Allowance& allowance_;
-  const TakePair take_;
-  const size_t most_;
+  RequestBudget& budget_;
+  const KeyValueSink sink_;
+  const size_t fetch_limit_;
   const bool in_order_;
-  const bool gives_at_once_;
+  const bool streaming_;
   const bool drop_values_;
   size_t found_ = 0;           // that pass the filters
   std::vector<KeyValue> kvs_;  // when they are sorted last
@@ -152,16 +152,16 @@ class Collector {
 };
 
 template <class T>
-bool Holds(CompareResult result, const T& actual, const T& wanted) {
+bool Holds(CompareResult result, const T& actual, const T& expected) {
   switch (result) {
     case CompareResult::kEqual:
-      return actual == wanted;
+      return actual == expected;
     case CompareResult::kGreater:
-      return actual > wanted;
+      return actual > expected;
     case CompareResult::kLess:
-      return actual < wanted;
+      return actual < expected;
     case CompareResult::kNotEqual:
-      return actual != wanted;
+      return actual != expected;
   }
   return true;
 }
@@ -198,15 +198,16 @@ Error CheckRevisionInTxn(const RangeRequest& request, Bounds bounds) {
 }
 
 absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const RangeRequest& request,
-                                           Revision newest, Allowance& allowance, TakePair take) {
+                                           Revision newest, RequestBudget& budget,
+                                           KeyValueSink sink) {
   const KeyRange range{request.key, request.range_end};
-  const bool old = request.revision > 0 && request.revision < newest;
-  const Until until = old ? After(request.revision) : kNewest;
+  const bool historical = request.revision > 0 && request.revision < newest;
+  const ReadBound until = historical ? After(request.revision) : kNewest;
   RangeResponse response;
-  Collector collector(versions, request, allowance, take);
-  if (!IsPointRead(request) && !allowance.Look(kKeysOfARange)) return response;
+  RangeCollector collector(versions, request, budget, sink);
+  if (!IsPointRead(request) && !budget.ChargeKeys(kRangeBaseCost)) return response;
   bool walked_all = true;
-  absl::Status status = WalkLive(versions, range, {.until = until, .allowance = &allowance},
+  absl::Status status = WalkLive(versions, range, {.until = until, .budget = &budget},
                                  [&](absl::string_view key, const Version& version) {
                                    walked_all = !request.count_only && !collector.full();
                                    if (!walked_all) return false;
@@ -216,35 +217,35 @@ absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const Range
   if (status.ok()) status = collector.status();
   if (!status.ok()) return status;
   response.more = collector.Finish();
-  if (walked_all || request.uncounted) return response;
-  const absl::StatusOr<int64_t> count = CountLive(versions, range, until, allowance);
+  if (walked_all || request.skip_count) return response;
+  const absl::StatusOr<int64_t> count = CountLive(versions, range, until, budget);
   if (!count.ok()) return count.status();
   response.count = *count;
   return response;
 }
 
 absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const RangeRequest& request,
-                                           Revision newest, Allowance& allowance) {
+                                           Revision newest, RequestBudget& budget) {
   std::vector<KeyValue> kvs;
   absl::StatusOr<RangeResponse> response =
-      ExecuteRange(versions, request, newest, allowance,
-                   [&kvs](const PairView& pair) { kvs.push_back(ToKeyValue(pair)); });
+      ExecuteRange(versions, request, newest, budget,
+                   [&kvs](const KeyValueView& view) { kvs.push_back(ToKeyValue(view)); });
   if (response.ok()) response->kvs = std::move(kvs);
   return response;
 }
 
-absl::StatusOr<bool> HoldAll(const Versions& versions, const std::vector<Compare>& compares,
-                             Allowance& allowance) {
+absl::StatusOr<bool> EvaluateCompares(const Versions& versions,
+                                      const std::vector<Compare>& compares, RequestBudget& budget) {
   for (const Compare& compare : compares) {
-    if (!allowance.Look(compare.range_end.empty() ? 0 : kKeysOfARange)) return false;
+    if (!budget.ChargeKeys(compare.range_end.empty() ? 0 : kRangeBaseCost)) return false;
     bool holds = true;
     bool missing = true;
-    const Reading reading{.fetch_values = compare.target == CompareTarget::kValue};
+    const ReadOptions options{.fetch_values = compare.target == CompareTarget::kValue};
     const absl::Status status =
-        WalkLive(versions, {compare.key, compare.range_end}, reading,
+        WalkLive(versions, {compare.key, compare.range_end}, options,
                  [&](absl::string_view, const Version& version) {
                    missing = false;
-                   holds = allowance.Look(reading.fetch_values ? CostOf(version) : 1) &&
+                   holds = budget.ChargeKeys(options.fetch_values ? CostOf(version) : 1) &&
                            Holds(compare, version);
                    return holds;
                  });

@@ -18,7 +18,7 @@ struct Bounds {
 };
 
 // What the two buckets at the ends of a range cost, in keys.
-inline constexpr int64_t kKeysOfARange = 128;
+inline constexpr int64_t kRangeBaseCost = 128;
 
 // Whether a Range on its own may read at request.revision. Not above the newest; zero and negative
 // mean the newest; not below the floor. (etcd: mvcc/kvstore_txn.go, rangeKeys.)
@@ -31,16 +31,17 @@ Error CheckRevisionInTxn(const RangeRequest& request, Bounds bounds);
 // The pairs go to `take`; the response has all else. Precondition: one of the checks above passed.
 // When `allowance` is exceeded all of it is worth nothing. (etcd: txn/range.go, executeRange.)
 absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const RangeRequest& request,
-                                           Revision newest, Allowance& allowance, TakePair take);
+                                           Revision newest, RequestBudget& budget,
+                                           KeyValueSink sink);
 
 // The same with the pairs in the response.
 absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const RangeRequest& request,
-                                           Revision newest, Allowance& allowance);
+                                           Revision newest, RequestBudget& budget);
 
 // True when all of `compares` hold now. When `allowance` is exceeded the answer is worth nothing.
 // (etcd: txn/txn.go, applyCompares.)
-absl::StatusOr<bool> HoldAll(const Versions& versions, const std::vector<Compare>& compares,
-                             Allowance& allowance);
+absl::StatusOr<bool> EvaluateCompares(const Versions& versions,
+                                      const std::vector<Compare>& compares, RequestBudget& budget);
 
 }  // namespace synod::kv
 

@@ -15,18 +15,18 @@
 namespace synod::kv {
 
 // What is in memory of the state after some batch.
-struct InMemory {
+struct MemoryState {
   uint64_t batch = 0;  // State::batch
   std::shared_ptr<const Buckets> buckets;
-  std::shared_ptr<const Rights> rights;
+  std::shared_ptr<const AuthStore> auth;
   std::shared_ptr<const VersionCache> cache;  // of later batches, too
 };
 
 // Takes a snapshot; what it shows, the state record included, is one whole batch: `newest`, or
 // already `next`, which is being written. A snapshot that cannot be read gives a view whose every
 // answer is kCorrupt. `dropped`: see EngineVersions.
-std::shared_ptr<const ReadView> OpenView(storage::Engine& engine, const InMemory& newest,
-                                         const InMemory& next,
+std::shared_ptr<const ReadView> OpenView(storage::Engine& engine, const MemoryState& newest,
+                                         const MemoryState& next,
                                          std::shared_ptr<const std::atomic<Revision>> dropped);
 
 }  // namespace synod::kv

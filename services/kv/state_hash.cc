@@ -37,11 +37,10 @@ class Hasher {
   const std::unique_ptr<XXH3_state_t, Free> state_{XXH3_createState()};
 };
 
-constexpr absl::string_view kEverything("\0", 1);
+constexpr absl::string_view kAllKeys("\0", 1);
 
 absl::Status HashLive(const Versions& versions, Revision revision, Hasher& hasher) {
-  return WalkLive(versions, {kEverything, kEverything},
-                  {.until = After(revision), .fetch_values = true},
+  return WalkLive(versions, {kAllKeys, kAllKeys}, {.until = After(revision), .fetch_values = true},
                   [&hasher](absl::string_view key, const Version& version) {
                     hasher.Add(key);
                     hasher.Add(version);
@@ -58,17 +57,17 @@ class HistoryHasher {
   absl::Status Add(Position position, absl::string_view key, const HistoryRecord& record) {
     using Kind = HistoryRecord::Kind;
     if (record.kind == Kind::kPut || record.kind == Kind::kDelete) {
-      std::optional<Replaced> replaced = record.replaced;
+      std::optional<ReplacedVersion> replaced = record.replaced;
       absl::Status status;
-      if (replaced && replaced->gone() == Position()) {
+      if (replaced && replaced->dead_since() == Position()) {
         status = FetchValue(versions_, key, &replaced->version, &value_);
       }
       AddChange(position, key, record.kind, replaced);
       return status;
     }
-    const Reading before{.until = position, .fetch_values = true};
+    const ReadOptions before{.until = position, .fetch_values = true};
     const auto add_deleted = [&](absl::string_view deleted, const Version& version) {
-      AddChange(position, deleted, Kind::kDelete, Replaced{version, Position()});
+      AddChange(position, deleted, Kind::kDelete, ReplacedVersion{version, Position()});
       return true;
     };
     if (record.kind == Kind::kDeleteRange) {
@@ -85,13 +84,13 @@ class HistoryHasher {
 
  private:
   void AddChange(Position position, absl::string_view key, HistoryRecord::Kind kind,
-                 const std::optional<Replaced>& replaced) {
+                 const std::optional<ReplacedVersion>& replaced) {
     hasher_.Add(position.revision);
     hasher_.Add(position.sub);
     hasher_.Add(key);
     hasher_.Add(static_cast<int64_t>(kind));
     if (!replaced) return hasher_.Add(Version());
-    const Position gone = replaced->gone();
+    const Position gone = replaced->dead_since();
     if (gone == Position()) return hasher_.Add(replaced->version);
     // A tombstone, unless it is one that may be swept.
     hasher_.Add(gone.revision > floor_ ? Version{.position = gone} : Version());

@@ -30,33 +30,33 @@ constexpr size_t kBatchBytes = 8 << 20;
 class MvccStateMachine final : public StateMachine {
  public:
   // What stands beside the keys.
-  struct Others {
+  struct Metadata {
     Alarms alarms;
-    Rights rights;
+    AuthStore auth;
     std::string configurations;
   };
 
   MvccStateMachine(storage::Engine* engine, const Options& options, State state, Buckets buckets,
-                   Others others)
+                   Metadata metadata)
       : engine_(*engine),
         dropped_(std::make_shared<std::atomic<Revision>>(state.floor - 1)),
         options_(options),
         buckets_(std::move(buckets)),
         cache_(std::make_shared<VersionCache>(options.cache_bytes)),
         state_(state),
-        alarms_(std::move(others.alarms)),
-        raised_(alarms_.raised()),
-        rights_(std::make_shared<const Rights>(std::move(others.rights))),
-        authenticates_(rights_->enabled()),
-        configurations_(std::move(others.configurations)),
-        newest_{state.batch, frozen_, rights_, cache_},
+        alarms_(std::move(metadata.alarms)),
+        active_alarms_(alarms_.active()),
+        auth_(std::make_shared<const AuthStore>(std::move(metadata.auth))),
+        auth_enabled_(auth_->enabled()),
+        configurations_(std::move(metadata.configurations)),
+        newest_{state.batch, frozen_, auth_, cache_},
         next_(newest_) {}
 
   Slot applied() const override { return state_.applied; }
   const std::string& configurations() const override { return configurations_; }
 
   absl::StatusOr<std::vector<Result>> Apply(absl::Span<const SlotCommands> slots,
-                                            Keep keep) override {
+                                            KeepResponse keep) override {
     std::vector<Result> results;
     while (!slots.empty()) {
       if (absl::Status status = ApplyBatch(slots, keep, results); !status.ok()) return status;
@@ -70,10 +70,10 @@ class MvccStateMachine final : public StateMachine {
     return view_;
   }
 
-  Error Refuses(const Request& request, const CommandHeader& header) const override {
-    const Error error = Refusal(raised_.load(std::memory_order_relaxed), request);
-    if (error != Error::kNone || !authenticates_.load(std::memory_order_relaxed)) return error;
-    return header.internal() || !header.asker.user.empty() ? Error::kNone : Error::kUserEmpty;
+  Error Precheck(const Request& request, const CommandHeader& header) const override {
+    const Error error = CheckAlarms(active_alarms_.load(std::memory_order_relaxed), request);
+    if (error != Error::kNone || !auth_enabled_.load(std::memory_order_relaxed)) return error;
+    return header.internal() || !header.principal.user.empty() ? Error::kNone : Error::kUserEmpty;
   }
 
   absl::StatusOr<Slot> DurableApplied() override {
@@ -82,7 +82,7 @@ class MvccStateMachine final : public StateMachine {
     if (!found.ok()) return found.status();
     if (!*found) return Slot();
     State durable;
-    if (!DecodeState(bytes, &durable)) return DamagedRecord("durable state", kStateKey);
+    if (!DecodeState(bytes, &durable)) return CorruptRecordError("durable state", kStateKey);
     const absl::Status status = DropHistory(durable.floor);
     if (!status.ok()) return status;
     return durable.applied;
@@ -111,11 +111,11 @@ class MvccStateMachine final : public StateMachine {
  private:
   // Takes as many of `slots` as make one write of the engine: small commands may have large
   // effects.
-  absl::Status ApplyBatch(absl::Span<const SlotCommands>& slots, Keep keep,
+  absl::Status ApplyBatch(absl::Span<const SlotCommands>& slots, KeepResponse keep,
                           std::vector<Result>& results) {
     State state = state_;
     Alarms alarms = alarms_;
-    std::shared_ptr<const Rights> rights = rights_;
+    std::shared_ptr<const AuthStore> auth = auth_;
     WriteSet writes(engine_, stored_, buckets_, options_.large_value);
     absl::string_view configurations;
     for (; !slots.empty() && writes.bytes() < kBatchBytes; slots.remove_prefix(1)) {
@@ -123,14 +123,14 @@ class MvccStateMachine final : public StateMachine {
       if (slot.slot <= state.applied) continue;
       SYNOD_CHECK(slot.slot == state.applied.next())
           << "slot " << slot.slot.value() << " after " << state.applied.value();
-      CommandRunner runner({writes, state, alarms, rights, options_.dedup}, options_.clock);
+      CommandRunner runner({writes, state, alarms, auth, options_.dedup}, options_.clock);
       for (const absl::string_view command : slot.commands) {
         absl::StatusOr<Result> result = runner.Run(command);
         if (!result.ok()) return result.status();
-        if (result->error == Error::kNone && runner.answer_bytes() > 0 &&
-            !keep(results.size(), runner.answer_bytes())) {
+        if (result->error == Error::kNone && runner.response_bytes() > 0 &&
+            !keep(results.size(), runner.response_bytes())) {
           result->response = {};
-          result->error = Error::kAnswerDropped;
+          result->error = Error::kResponseDropped;
         }
         results.push_back(*std::move(result));
       }
@@ -140,11 +140,11 @@ class MvccStateMachine final : public StateMachine {
     if (state.applied == state_.applied) return absl::OkStatus();
 
     if (!configurations.empty()) writes.PutMeta(kConfigurationsKey, std::string(configurations));
-    rights_ = std::move(rights);
+    auth_ = std::move(auth);
     if (absl::Status status = Write(writes, state); !status.ok()) return status;
     alarms_ = std::move(alarms);
-    raised_.store(alarms_.raised(), std::memory_order_relaxed);
-    authenticates_.store(rights_->enabled(), std::memory_order_relaxed);
+    active_alarms_.store(alarms_.active(), std::memory_order_relaxed);
+    auth_enabled_.store(auth_->enabled(), std::memory_order_relaxed);
     if (!configurations.empty()) configurations_ = std::string(configurations);
     return absl::OkStatus();
   }
@@ -157,7 +157,7 @@ class MvccStateMachine final : public StateMachine {
     const auto batch = writes.MakeBatch(state, options_.bucket_keys);
     if (!batch.ok()) return batch.status();
     if (changed) frozen_ = buckets_.Freeze();
-    const InMemory next{state.batch, frozen_, rights_, cache_};
+    const MemoryState next{state.batch, frozen_, auth_, cache_};
     {
       absl::MutexLock lock(&mutex_);
       next_ = next;
@@ -196,14 +196,14 @@ class MvccStateMachine final : public StateMachine {
   Sweeper sweeper_;
   State state_;
   Alarms alarms_;
-  std::atomic<RaisedKinds> raised_;  // of alarms_
-  std::shared_ptr<const Rights> rights_;
-  std::atomic<bool> authenticates_;  // rights_ are enabled
+  std::atomic<ActiveAlarms> active_alarms_;  // of alarms_
+  std::shared_ptr<const AuthStore> auth_;
+  std::atomic<bool> auth_enabled_;  // rights_ are enabled
   std::string configurations_;
 
   mutable absl::Mutex mutex_;
-  InMemory newest_ ABSL_GUARDED_BY(mutex_);
-  InMemory next_ ABSL_GUARDED_BY(mutex_);  // while it is being written
+  MemoryState newest_ ABSL_GUARDED_BY(mutex_);
+  MemoryState next_ ABSL_GUARDED_BY(mutex_);  // while it is being written
   mutable std::shared_ptr<const ReadView> view_ ABSL_GUARDED_BY(mutex_);  // null: stale
 };
 
@@ -227,10 +227,11 @@ absl::StatusOr<State> LoadState(storage::Engine* engine) {
   }
   uint32_t format = 0;
   if (!*has_format || !DecodeFormat(format_bytes, &format)) {
-    return DamagedRecord("format number", kFormatKey);
+    return CorruptRecordError("format number", kFormatKey);
   }
   if (auto status = CheckFormat("state", format, kStateFormat); !status.ok()) return status;
-  if (!*has_state || !DecodeState(state_bytes, &state)) return DamagedRecord("state", kStateKey);
+  if (!*has_state || !DecodeState(state_bytes, &state))
+    return CorruptRecordError("state", kStateKey);
   return state;
 }
 
@@ -243,7 +244,7 @@ absl::Status CheckHistoryEnd(const storage::Engine& engine, const State& state) 
   Position last{.revision = State().revision};
   absl::string_view key;
   if (it->Valid() && !DecodeHistoryKey(it->key(), &last, &key)) {
-    return DamagedRecord("history key", it->key());
+    return CorruptRecordError("history key", it->key());
   }
   const bool may_be_missing =
       state.revision == state.floor || state.revision == state.last_empty_revision;
@@ -266,15 +267,15 @@ absl::StatusOr<std::unique_ptr<StateMachine>> StateMachine::Open(storage::Engine
   if (!buckets.ok()) return buckets.status();
   absl::StatusOr<Alarms> alarms = Alarms::Load(*engine);
   if (!alarms.ok()) return alarms.status();
-  absl::StatusOr<Rights> rights = Rights::Load(*engine);
-  if (!rights.ok()) return rights.status();
+  absl::StatusOr<AuthStore> auth = AuthStore::Load(*engine);
+  if (!auth.ok()) return auth.status();
   std::string configurations;
   const absl::StatusOr<bool> found =
       engine->Get(Column::kMeta, kConfigurationsKey, &configurations);
   if (!found.ok()) return found.status();
   return std::make_unique<MvccStateMachine>(
       engine, options, *state, *std::move(buckets),
-      MvccStateMachine::Others{*std::move(alarms), *std::move(rights), std::move(configurations)});
+      MvccStateMachine::Metadata{*std::move(alarms), *std::move(auth), std::move(configurations)});
 }
 
 }  // namespace synod::kv

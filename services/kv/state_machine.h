@@ -44,11 +44,12 @@ struct ReadResult {
 
 // Whether nobody waits for a read any more. Asked every few hundred keys that it looks at, on the
 // thread that reads; true ends it with kGivenUp.
-using GiveUp = absl::FunctionRef<bool()>;
+using IsCancelled = absl::FunctionRef<bool()>;
 
 struct ReadLimits {
-  GiveUp give_up;
-  size_t answer_bytes = std::numeric_limits<size_t>::max();  // more ends it with kAnswerTooLarge
+  IsCancelled cancelled;
+  size_t max_response_bytes =
+      std::numeric_limits<size_t>::max();  // more ends it with kAnswerTooLarge
 };
 
 // The store frozen after one Apply. Thread-safe; cheap to hold for the length of a request, not
@@ -63,7 +64,7 @@ class ReadView {
   // The pairs go to `take`, the rest into the response; when there is an error, all of it is worth
   // nothing. Precondition: Validate(request) is kNone.
   virtual ReadResult<RangeResponse> Range(const RangeRequest& request, ReadLimits limits,
-                                          TakePair take) const = 0;
+                                          KeyValueSink sink) const = 0;
   // The same with the pairs in the response.
   ReadResult<RangeResponse> Range(const RangeRequest& request, ReadLimits limits) const;
   ReadResult<RangeResponse> Range(const RangeRequest& request) const {
@@ -80,32 +81,34 @@ class ReadView {
   // from the compaction floor up to it. Equal on replicas that were asked for the same revision and
   // have the same floor, whatever they have applied since; not etcd's number. Reads everything, in
   // constant memory. kCompacted also when a compaction came while it read.
-  virtual ReadResult<HashResponse> Hash(Revision revision, GiveUp give_up) const = 0;
+  virtual ReadResult<HashResponse> Hash(Revision revision, IsCancelled cancelled) const = 0;
 
   // Visits all live keys, ascending, until `visit` returns false. `sub` tells the changes of one
   // revision apart. Reads the newest revision alone, in constant memory.
-  using VisitPair = absl::FunctionRef<bool(const KeyValue& pair, uint32_t sub)>;
-  virtual Error Walk(VisitPair visit, GiveUp give_up) const = 0;
+  using KeyValueVisitor = absl::FunctionRef<bool(const KeyValue& kv, uint32_t sub)>;
+  virtual Error Walk(KeyValueVisitor visit, IsCancelled cancelled) const = 0;
 
   // WalkChanges (changes.h) up to revision(). What lies below compact_revision() may still be there
   // for a while; kCompacted when it is not.
-  virtual ReadResult<ChangePlace> Changes(const ChangePlace& from, ChangeReader& reader) const = 0;
+  virtual ReadResult<ChangeCursor> Changes(const ChangeCursor& from,
+                                           ChangeReader& reader) const = 0;
 
   // The alarms of `type`, or all for kNone; by member.
   virtual ReadResult<AlarmResponse> Alarms(AlarmType type) const = 0;
 
   // Who may do what.
-  virtual const Rights& rights() const = 0;
+  virtual const AuthStore& auth() const = 0;
   // Whether `asker` may, while authentication is on: kNone, or why not. Only access to the keys of
   // leases reads the engine; `give_up` is called before each seek.
-  virtual Error Check(const Asker& asker, const Access& access, GiveUp give_up) const = 0;
+  virtual Error Authorize(const Principal& principal, const RequiredAccess& access,
+                          IsCancelled cancelled) const = 0;
 
   // The result that applying `command` to this state would return without executing it, or nullopt
   // if its write has not executed yet (dedup/lookup.h). Precondition: the header is deduplicated().
   virtual ReadResult<std::optional<Result>> FindRetryResult(const Command& command) const = 0;
 
   // The leases behind `after` by their ids as unsigned numbers (none is 0), at most so many.
-  virtual ReadResult<std::vector<Lease>> Leases(int64_t after, size_t most) const = 0;
+  virtual ReadResult<std::vector<Lease>> Leases(int64_t after, size_t limit) const = 0;
   virtual ReadResult<std::optional<Lease>> FindLease(int64_t id) const = 0;
   // Ascending.
   virtual ReadResult<std::vector<std::string>> KeysOfLease(int64_t id, ReadLimits limits) const = 0;
@@ -159,9 +162,9 @@ class StateMachine {
   // Responses may be large. `keep(i, bytes)` says whether there is a use and room for the i-th,
   // whose pairs take so much; without it that result is kAnswerDropped. It is not asked about those
   // without pairs.
-  using Keep = absl::FunctionRef<bool(size_t result, size_t bytes)>;
+  using KeepResponse = absl::FunctionRef<bool(size_t result, size_t bytes)>;
   virtual absl::StatusOr<std::vector<Result>> Apply(absl::Span<const SlotCommands> slots,
-                                                    Keep keep) = 0;
+                                                    KeepResponse keep) = 0;
   absl::StatusOr<std::vector<Result>> Apply(absl::Span<const SlotCommands> slots) {
     return Apply(slots, [](size_t, size_t) { return true; });
   }
@@ -171,7 +174,7 @@ class StateMachine {
   // What Apply would answer now because of an alarm, or because nobody says who asks (kUserEmpty);
   // kNone when neither stands against it. Cheap, so that a write that is bound to be refused need
   // not take room in the log first.
-  virtual Error Refuses(const Request& request, const CommandHeader& header) const = 0;
+  virtual Error Precheck(const Request& request, const CommandHeader& header) const = 0;
 
   // The applied slot that would survive a crash now. Also lets go of the history below a compaction
   // floor that would survive; call it now and then, from the thread that applies.

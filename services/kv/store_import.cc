@@ -11,28 +11,28 @@ namespace synod::kv {
 namespace {
 
 constexpr size_t kImportBatchBytes = 4 << 20;
-constexpr size_t kRecordBytes = 128;  // what a record takes beside its key and value
+constexpr size_t kRecordOverheadBytes = 128;  // what a record takes beside its key and value
 
 // Imported leases have distinct IDs, so they can share the first grant number.
 constexpr int64_t kImportedGrant = 1;
 
 }  // namespace
 
-absl::Status StoreImport::Put(const KeyValue& pair, uint32_t sub) {
-  if (absl::Status status = Forget(pair.key); !status.ok()) return status;
-  const Version version{.position = {pair.mod_revision, sub},
-                        .create_revision = pair.create_revision,
-                        .version = pair.version,
-                        .lease = pair.lease,
-                        .grant = pair.lease != 0 ? kImportedGrant : 0,
-                        .value = pair.value};
-  writes().PutNewest(pair.key, nullptr, {version, {}});
-  return Count(pair.key.size() + pair.value.size());
+absl::Status StoreImport::Put(const KeyValue& kv, uint32_t sub) {
+  if (absl::Status status = EraseIfPresent(kv.key); !status.ok()) return status;
+  const Version version{.position = {kv.mod_revision, sub},
+                        .create_revision = kv.create_revision,
+                        .version = kv.version,
+                        .lease = kv.lease,
+                        .grant = kv.lease != 0 ? kImportedGrant : 0,
+                        .value = kv.value};
+  writes().PutNewest(kv.key, nullptr, {version, {}});
+  return MaybeFlush(kv.key.size() + kv.value.size());
 }
 
 absl::Status StoreImport::Delete(absl::string_view key) {
-  if (absl::Status status = Forget(key); !status.ok()) return status;
-  return Count(key.size());
+  if (absl::Status status = EraseIfPresent(key); !status.ok()) return status;
+  return MaybeFlush(key.size());
 }
 
 absl::Status StoreImport::AddLease(const Lease& lease) {
@@ -42,16 +42,16 @@ absl::Status StoreImport::AddLease(const Lease& lease) {
       .ttl = lease.ttl,
       .deadline_ms = std::clamp<int64_t>(lease.remaining, 0, kMaxLeaseTtl) * 1000};
   writes().PutMeta(LeaseKey(lease.id), EncodeLease(record));
-  return Count(0);
+  return MaybeFlush(0);
 }
 
-absl::Status StoreImport::SetRights(const Rights& rights) {
-  std::string bytes = rights.Encode();
-  if (bytes.size() > Rights::kMostBytes) {
+absl::Status StoreImport::SetAuthStore(const AuthStore& auth) {
+  std::string bytes = auth.Encode();
+  if (bytes.size() > AuthStore::kMaxEncodedBytes) {
     return absl::InvalidArgumentError("its users and roles take more than 4 MiB");
   }
-  writes().PutMeta(kRightsKey, std::move(bytes));
-  return Count(0);
+  writes().PutMeta(kAuthKey, std::move(bytes));
+  return MaybeFlush(0);
 }
 
 WriteSet& StoreImport::writes() {
@@ -59,20 +59,20 @@ WriteSet& StoreImport::writes() {
   return *writes_;
 }
 
-absl::Status StoreImport::Forget(absl::string_view key) {
+absl::Status StoreImport::EraseIfPresent(absl::string_view key) {
   writes().Begin();
   std::string bytes;
   const absl::StatusOr<bool> found = writes().GetNewest(key, &bytes);
   if (!found.ok()) return found.status();
   if (!*found) return absl::OkStatus();
-  Newest before;
-  if (!DecodeNewest(bytes, &before)) return DamagedRecord("version", key);
+  NewestRecord before;
+  if (!DecodeNewest(bytes, &before)) return CorruptRecordError("version", key);
   writes().EraseNewest(key, before.version);
   return absl::OkStatus();
 }
 
-absl::Status StoreImport::Count(size_t bytes) {
-  pending_bytes_ += kRecordBytes + bytes;
+absl::Status StoreImport::MaybeFlush(size_t bytes) {
+  pending_bytes_ += kRecordOverheadBytes + bytes;
   return pending_bytes_ < kImportBatchBytes ? absl::OkStatus() : Write(State());
 }
 
@@ -86,13 +86,13 @@ absl::Status StoreImport::Write(const State& state) {
   return absl::OkStatus();
 }
 
-absl::Status StoreImport::Finish(const Beginning& beginning) {
+absl::Status StoreImport::Finish(const InitialState& initial) {
   writes().PutMeta(kFormatKey, EncodeFormat());
   writes().PutMeta(kLeaseStateKey, EncodeLeaseState({.grants = kImportedGrant}));
-  writes().PutMeta(kConfigurationsKey, beginning.configurations);
-  DedupTable::InitRestored(writes(), beginning.revision);
+  writes().PutMeta(kConfigurationsKey, initial.configurations);
+  DedupTable::InitRestored(writes(), initial.revision);
   const State state{
-      .applied = beginning.applied, .revision = beginning.revision, .floor = beginning.revision};
+      .applied = initial.applied, .revision = initial.revision, .floor = initial.revision};
   if (absl::Status status = Write(state); !status.ok()) return status;
   return engine_.Flush();
 }

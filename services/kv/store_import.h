@@ -33,27 +33,27 @@ class StoreImport {
 
   // Versions of a key come in the order in which they were written, and the last one counts. `sub`
   // is the number of the change within its revision. Precondition: a live version of a key.
-  absl::Status Put(const KeyValue& pair, uint32_t sub);
+  absl::Status Put(const KeyValue& kv, uint32_t sub);
   absl::Status Delete(absl::string_view key);
   absl::Status AddLease(const Lease& lease);
   // InvalidArgument when they take more than Rights::kMostBytes.
-  absl::Status SetRights(const Rights& rights);
+  absl::Status SetAuthStore(const AuthStore& auth);
 
   // What the store is then. Its revision is above those of all keys, so that whoever wants to know
   // what led to it is told that this was compacted.
-  struct Beginning {
+  struct InitialState {
     Revision revision = 0;
     Slot applied;
     std::string configurations;  // StateMachine::configurations
   };
   // Last of all; everything is durable when it returns.
-  absl::Status Finish(const Beginning& beginning);
+  absl::Status Finish(const InitialState& initial);
 
  private:
   WriteSet& writes();
   // The newest version so far is none any more.
-  absl::Status Forget(absl::string_view key);
-  absl::Status Count(size_t bytes);
+  absl::Status EraseIfPresent(absl::string_view key);
+  absl::Status MaybeFlush(size_t bytes);
   absl::Status Write(const State& state);
 
   storage::Engine& engine_;

@@ -9,9 +9,9 @@ namespace synod::kv {
 namespace {
 
 // Walks a transaction tree along its choices.
-class ChosenBranch {
+class BranchCursor {
  public:
-  explicit ChosenBranch(const Choices& choices) : next_(choices.begin()) {}
+  explicit BranchCursor(const TxnPath& path) : next_(path.begin()) {}
 
   bool succeeded() const { return succeeded_; }
   const std::vector<Operation>& Enter(const TxnRequest& request) {
@@ -20,18 +20,18 @@ class ChosenBranch {
   }
 
  private:
-  Choices::const_iterator next_;
+  TxnPath::const_iterator next_;
   bool succeeded_ = false;
 };
 
-absl::Status AppendChoices(const Versions& versions, const TxnRequest& request,
-                           Allowance& allowance, Choices* choices) {
-  const absl::StatusOr<bool> holds = HoldAll(versions, request.compare, allowance);
+absl::Status AppendBranches(const Versions& versions, const TxnRequest& request,
+                            RequestBudget& budget, TxnPath* path) {
+  const absl::StatusOr<bool> holds = EvaluateCompares(versions, request.compare, budget);
   if (!holds.ok()) return holds.status();
-  choices->push_back(*holds);
+  path->push_back(*holds);
   for (const Operation& operation : *holds ? request.success : request.failure) {
     if (const auto* nested = std::get_if<TxnRequest>(&operation)) {
-      const absl::Status status = AppendChoices(versions, *nested, allowance, choices);
+      const absl::Status status = AppendBranches(versions, *nested, budget, path);
       if (!status.ok()) return status;
     }
   }
@@ -39,10 +39,10 @@ absl::Status AppendChoices(const Versions& versions, const TxnRequest& request,
 }
 
 // The checks of one transaction tree, operation by operation in the order they would run.
-class Checker {
+class TxnChecker {
  public:
-  Checker(const Versions& versions, Bounds bounds, const Choices& choices)
-      : versions_(versions), bounds_(bounds), branch_(choices) {}
+  TxnChecker(const Versions& versions, Bounds bounds, const TxnPath& path)
+      : versions_(versions), bounds_(bounds), branch_(path) {}
 
   absl::StatusOr<Error> operator()(const TxnRequest& request) {
     for (const Operation& operation : branch_.Enter(request)) {
@@ -67,40 +67,41 @@ class Checker {
   absl::StatusOr<Error> operator()(const PutRequest& request) {
     absl::StatusOr<Error> error = CheckPut(versions_, request);
     if (!error.ok() || *error != Error::kNone) return error;
-    const bool keeps = request.ignore_value || request.ignore_lease;
-    const bool deleted =
-        keeps && std::any_of(deletes_.begin(), deletes_.end(),
-                             [&](const KeyRange& range) { return Contains(range, request.key); });
+    const bool reuses_previous = request.ignore_value || request.ignore_lease;
+    const bool deleted = reuses_previous &&
+                         std::any_of(deletes_.begin(), deletes_.end(), [&](const KeyRange& range) {
+                           return Contains(range, request.key);
+                         });
     return deleted ? Error::kKeyNotFound : Error::kNone;
   }
 
  private:
   const Versions& versions_;
   const Bounds bounds_;
-  ChosenBranch branch_;
+  BranchCursor branch_;
   std::vector<KeyRange> deletes_;
 };
 
 // Runs one transaction tree. `mutation` is null when it only reads.
-class Runner {
+class TxnRunner {
  public:
-  Runner(const Versions& versions, Revision revision, Mutation* mutation, const Choices& choices,
-         Allowance& allowance)
+  TxnRunner(const Versions& versions, Revision revision, Mutation* mutation, const TxnPath& path,
+            RequestBudget& budget)
       : versions_(versions),
         revision_(revision),
         mutation_(mutation),
-        branch_(choices),
-        allowance_(allowance) {}
+        branch_(path),
+        budget_(budget) {}
 
   absl::StatusOr<TxnResponse> Run(const TxnRequest& request) {
     const std::vector<Operation>& operations = branch_.Enter(request);
     TxnResponse response{.succeeded = branch_.succeeded(), .responses = {}};
     response.responses.reserve(operations.size());
     for (const Operation& operation : operations) {
-      if (allowance_.error() != Error::kNone) break;
-      absl::StatusOr<OperationResponse> one = std::visit(*this, operation);
-      if (!one.ok()) return one.status();
-      response.responses.push_back(*std::move(one));
+      if (budget_.error() != Error::kNone) break;
+      absl::StatusOr<OperationResponse> result = std::visit(*this, operation);
+      if (!result.ok()) return result.status();
+      response.responses.push_back(*std::move(result));
     }
     return response;
   }
@@ -109,25 +110,25 @@ class Runner {
 
   absl::StatusOr<OperationResponse> operator()(const RangeRequest& request) {
     return ExecuteRange(versions_, request,
-                        mutation_ != nullptr ? mutation_->revision() : revision_, allowance_);
+                        mutation_ != nullptr ? mutation_->revision() : revision_, budget_);
   }
 
   absl::StatusOr<OperationResponse> operator()(const PutRequest& request) {
     SYNOD_CHECK(mutation_ != nullptr) << "a put in a read-only transaction";
-    return mutation_->Put(request, allowance_);
+    return mutation_->Put(request, budget_);
   }
 
   absl::StatusOr<OperationResponse> operator()(const DeleteRangeRequest& request) {
     SYNOD_CHECK(mutation_ != nullptr) << "a delete in a read-only transaction";
-    return mutation_->DeleteRange(request, allowance_);
+    return mutation_->DeleteRange(request, budget_);
   }
 
  private:
   const Versions& versions_;
   const Revision revision_;
   Mutation* const mutation_;
-  ChosenBranch branch_;
-  Allowance& allowance_;
+  BranchCursor branch_;
+  RequestBudget& budget_;
 };
 
 }  // namespace
@@ -149,29 +150,28 @@ absl::StatusOr<Error> CheckPut(const Versions& versions, const PutRequest& reque
   return found ? Error::kNone : Error::kKeyNotFound;
 }
 
-absl::StatusOr<Choices> Choose(const Versions& versions, const TxnRequest& request,
-                               Allowance& allowance) {
-  Choices choices;
-  const absl::Status status = AppendChoices(versions, request, allowance, &choices);
+absl::StatusOr<TxnPath> ChooseBranches(const Versions& versions, const TxnRequest& request,
+                                       RequestBudget& budget) {
+  TxnPath path;
+  const absl::Status status = AppendBranches(versions, request, budget, &path);
   if (!status.ok()) return status;
-  return choices;
+  return path;
 }
 
 absl::StatusOr<Error> CheckTxn(const Versions& versions, const TxnRequest& request,
-                               const Choices& choices, Bounds bounds) {
-  return Checker(versions, bounds, choices)(request);
+                               const TxnPath& path, Bounds bounds) {
+  return TxnChecker(versions, bounds, path)(request);
 }
 
 absl::StatusOr<TxnResponse> RunTxn(Mutation& mutation, const TxnRequest& request,
-                                   const Choices& choices, Allowance& allowance) {
-  return Runner(mutation.versions(), mutation.revision(), &mutation, choices, allowance)
-      .Run(request);
+                                   const TxnPath& path, RequestBudget& budget) {
+  return TxnRunner(mutation.versions(), mutation.revision(), &mutation, path, budget).Run(request);
 }
 
 absl::StatusOr<TxnResponse> RunReadOnlyTxn(const Versions& versions, const TxnRequest& request,
-                                           const Choices& choices, Bounds bounds,
-                                           Allowance& allowance) {
-  return Runner(versions, bounds.revision, nullptr, choices, allowance).Run(request);
+                                           const TxnPath& path, Bounds bounds,
+                                           RequestBudget& budget) {
+  return TxnRunner(versions, bounds.revision, nullptr, path, budget).Run(request);
 }
 
 }  // namespace synod::kv

@@ -22,23 +22,23 @@ absl::StatusOr<Error> CheckPut(const Versions& versions, const PutRequest& reque
 // For each transaction of the tree, in preorder and along chosen branches only, whether its
 // compares held: every one of them looks at the state before the outermost transaction. Worth
 // nothing when `allowance` is exceeded.
-using Choices = std::vector<bool>;
-absl::StatusOr<Choices> Choose(const Versions& versions, const TxnRequest& request,
-                               Allowance& allowance);
+using TxnPath = std::vector<bool>;
+absl::StatusOr<TxnPath> ChooseBranches(const Versions& versions, const TxnRequest& request,
+                                       RequestBudget& budget);
 
 // Whether the chosen operations may run.
 absl::StatusOr<Error> CheckTxn(const Versions& versions, const TxnRequest& request,
-                               const Choices& choices, Bounds bounds);
+                               const TxnPath& path, Bounds bounds);
 
 // Runs the chosen operations. When `allowance` is exceeded it ends early, and the response is worth
 // nothing.
 absl::StatusOr<TxnResponse> RunTxn(Mutation& mutation, const TxnRequest& request,
-                                   const Choices& choices, Allowance& allowance);
+                                   const TxnPath& path, RequestBudget& budget);
 
 // The same for a transaction that IsReadOnly.
 absl::StatusOr<TxnResponse> RunReadOnlyTxn(const Versions& versions, const TxnRequest& request,
-                                           const Choices& choices, Bounds bounds,
-                                           Allowance& allowance);
+                                           const TxnPath& path, Bounds bounds,
+                                           RequestBudget& budget);
 
 }  // namespace synod::kv
 

@@ -35,7 +35,7 @@ struct KeyValue {
 };
 
 // A pair where it lies: good for as long as the one who gives it says.
-struct PairView {
+struct KeyValueView {
   absl::string_view key{};
   absl::string_view value{};
   Revision create_revision = 0;
@@ -45,7 +45,7 @@ struct PairView {
 };
 
 // Gets the pairs of a range one by one, in its order. They are gone when it returns.
-using TakePair = absl::FunctionRef<void(const PairView& pair)>;
+using KeyValueSink = absl::FunctionRef<void(const KeyValueView& view)>;
 
 enum class SortOrder : uint8_t { kNone, kAscend, kDescend };
 enum class SortTarget : uint8_t { kKey, kVersion, kCreate, kMod, kValue };
@@ -64,7 +64,8 @@ struct RangeRequest {
   Revision max_mod_revision = 0;
   Revision min_create_revision = 0;
   Revision max_create_revision = 0;
-  bool uncounted = false;  // of a read only: nobody wants to know how many there are beyond `limit`
+  bool skip_count =
+      false;  // of a read only: nobody wants to know how many there are beyond `limit`
 };
 
 struct RangeResponse {
@@ -216,11 +217,11 @@ struct LeaseCheckpointResponse {
   int64_t time_ms = 0;  // the lease time after the command
 };
 
-struct RightsRequest {
-  RightsChange change{};
+struct AuthRequest {
+  AuthChange change{};
 };
 
-struct RightsResponse {
+struct AuthResponse {
   // The hash in the request that executed, if it set a password. Hashes are salted, so only the API
   // layer can tell from it whether a repeated request has the same password.
   std::string password_hash{};
@@ -237,7 +238,7 @@ struct OpenSessionResponse {
 
 // What goes into a store's hash. Members that hash otherwise cannot be compared: it rises with
 // every change of state_hash.cc.
-inline constexpr uint32_t kHashForm = 2;
+inline constexpr uint32_t kHashVersion = 2;
 
 // One number for what can be read of the store from the compaction floor to a revision.
 struct HashResponse {
@@ -249,10 +250,10 @@ struct HashResponse {
 // What can travel through the log. (Read-only transactions and ranges never do.)
 using Request = std::variant<PutRequest, DeleteRangeRequest, TxnRequest, CompactRequest,
                              AlarmRequest, LeaseGrantRequest, LeaseRevokeRequest,
-                             LeaseCheckpointRequest, RightsRequest, OpenSessionRequest>;
+                             LeaseCheckpointRequest, AuthRequest, OpenSessionRequest>;
 using Response = std::variant<PutResponse, DeleteRangeResponse, TxnResponse, CompactResponse,
                               AlarmResponse, LeaseGrantResponse, LeaseRevokeResponse,
-                              LeaseCheckpointResponse, RightsResponse, OpenSessionResponse>;
+                              LeaseCheckpointResponse, AuthResponse, OpenSessionResponse>;
 
 // Why the state machine refuses a request; api/error_table gives etcd's code and text for each.
 // Sessions store these numbers, so renumbering them changes the state format.
@@ -273,11 +274,11 @@ enum class Error : uint8_t {
   kLeaderChanged,  // a leader's only: another one has taken over what it decided about
   kUndecodable,    // the command was not proposed because replicas could not decode it
   kNoSpace,        // an alarm is raised: alarms.h
-  kCorrupt,  // an alarm is raised; or the engine could not read its own data, and the node stops
-  kGivenUp,  // a read only: its caller gave up (GiveUp, state_machine.h)
-  kAnswerTooLarge,  // it would take more than kMaxResultBytes, or than the read was allowed
-  kTooManyKeys,     // a write only: it would look at more than kMaxKeys
-  kAnswerDropped,   // a write only: it is done, and what it returns was not kept
+  kCorrupt,    // an alarm is raised; or the engine could not read its own data, and the node stops
+  kCancelled,  // a read only: its caller gave up (GiveUp, state_machine.h)
+  kResponseTooLarge,  // it would take more than kMaxResultBytes, or than the read was allowed
+  kTooManyKeys,       // a write only: it would look at more than kMaxKeys
+  kResponseDropped,   // a write only: it is done, and what it returns was not kept
 
   // Deduplication; see dedup/lookup.h.
   kResponseNotStored,
@@ -299,8 +300,8 @@ enum class Error : uint8_t {
   kPermissionNotGranted,
   kInvalidAuthManagement,
   kPermissionDenied,
-  kAuthOldRevision,  // the user has a new password, or name, since it signed in
-  kTooManyRights,    // they would take more than Rights::kMostBytes
+  kAuthOldRevision,    // the user has a new password, or name, since it signed in
+  kAuthStoreTooLarge,  // they would take more than Rights::kMostBytes
 };
 
 // What the answer to one command may take, pairs counted with what they take beside their bytes

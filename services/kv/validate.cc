@@ -77,7 +77,7 @@ bool Overlaps(const std::vector<Operation>& branch) {
 Error CheckFields(const TxnRequest& request, int max_ops, int depth);
 
 // The fields of one operation of a transaction at `depth`, which leaves `max_ops` to nested ones.
-struct FieldsOfOperation {
+struct OperationChecker {
   int max_ops;
   int depth;
 
@@ -99,7 +99,7 @@ Error CheckFields(const TxnRequest& request, int max_ops, int depth) {
   for (const Compare& compare : request.compare) {
     if (compare.key.empty()) return Error::kEmptyKey;
   }
-  const FieldsOfOperation check{max_ops - static_cast<int>(longest), depth};
+  const OperationChecker check{max_ops - static_cast<int>(longest), depth};
   for (const auto* branch : {&request.success, &request.failure}) {
     for (const Operation& operation : *branch) {
       const Error error = std::visit(check, operation);
@@ -133,7 +133,8 @@ struct LongestKey {
   size_t operator()(const TxnRequest& txn) const {
     size_t longest = 0;
     for (const auto* branch : {&txn.success, &txn.failure}) {
-      for (const Operation& one : *branch) longest = std::max(longest, std::visit(*this, one));
+      for (const Operation& operation : *branch)
+        longest = std::max(longest, std::visit(*this, operation));
     }
     return longest;
   }
@@ -189,8 +190,9 @@ bool IsPointRead(const RangeRequest& request) {
 bool IsPointRead(const TxnRequest& request) {
   constexpr int kMaxLookups = 8;
   int lookups = 0;
-  return OnlyReads(
-      request, [&](const auto& one) { return one.range_end.empty() && ++lookups <= kMaxLookups; });
+  return OnlyReads(request, [&](const auto& read) {
+    return read.range_end.empty() && ++lookups <= kMaxLookups;
+  });
 }
 
 size_t LongestKeyPut(const Request& request) {

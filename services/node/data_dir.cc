@@ -25,37 +25,38 @@
 namespace synod::node {
 namespace {
 
-absl::Status Failed(absl::StatusCode code, const std::string& path, absl::string_view problem) {
+absl::Status DataDirError(absl::StatusCode code, const std::string& path,
+                          absl::string_view problem) {
   return absl::Status(code, absl::StrCat("--data-dir ", path, ": ", problem));
 }
 
 // In the directory of a state, so that it goes where that goes. It holds what was found.
-constexpr absl::string_view kDamagedMark = "DAMAGED";
+constexpr absl::string_view kCorruptMarkerFile = "DAMAGED";
 constexpr size_t kMaxReasonBytes = 1 << 10;
 
-absl::Status CheckNotMarked(const std::string& dir) {
-  const auto mark = storage::Env::Posix()->Open(absl::StrCat(dir, "/", kDamagedMark));
-  if (absl::IsNotFound(mark.status())) return absl::OkStatus();
-  if (!mark.ok()) return mark.status();
-  const auto why = (*mark)->ReadAt(0, kMaxReasonBytes);
-  return absl::DataLossError(why.ok() ? *why : "it is marked as damaged");
+absl::Status CheckNotMarkedCorrupt(const std::string& dir) {
+  const auto marker = storage::Env::Posix()->Open(absl::StrCat(dir, "/", kCorruptMarkerFile));
+  if (absl::IsNotFound(marker.status())) return absl::OkStatus();
+  if (!marker.ok()) return marker.status();
+  const auto reason = (*marker)->ReadAt(0, kMaxReasonBytes);
+  return absl::DataLossError(reason.ok() ? *reason : "it is marked as damaged");
 }
 
 // States that were found damaged, put aside as <data-dir>/state.damaged-<n> for an operator to
 // examine: a higher number is a newer one.
-constexpr absl::string_view kDamagedPrefix = "state.damaged-";
-constexpr size_t kDamagedKept = 2;
+constexpr absl::string_view kQuarantinePrefix = "state.damaged-";
+constexpr size_t kMaxQuarantinedStates = 2;
 
 // By number.
-absl::StatusOr<std::map<uint64_t, std::string>> DamagedStates(storage::Env* env,
-                                                              const std::string& data_dir) {
+absl::StatusOr<std::map<uint64_t, std::string>> ListQuarantinedStates(storage::Env* env,
+                                                                      const std::string& data_dir) {
   const auto names = env->List(data_dir);
   if (!names.ok()) return names.status();
   std::map<uint64_t, std::string> found;
   for (absl::string_view name : *names) {
     uint64_t number = 0;
     absl::string_view digits = name;
-    if (absl::ConsumePrefix(&digits, kDamagedPrefix) && absl::SimpleAtoi(digits, &number)) {
+    if (absl::ConsumePrefix(&digits, kQuarantinePrefix) && absl::SimpleAtoi(digits, &number)) {
       found[number] = absl::StrCat(data_dir, "/", name);
     }
   }
@@ -63,16 +64,16 @@ absl::StatusOr<std::map<uint64_t, std::string>> DamagedStates(storage::Env* env,
 }
 
 // Moves `state`, a directory in `data_dir`, aside, durably; says where to.
-absl::StatusOr<std::string> PutAside(storage::Env* env, const std::string& data_dir,
-                                     const std::string& state) {
-  const auto found = DamagedStates(env, data_dir);
+absl::StatusOr<std::string> Quarantine(storage::Env* env, const std::string& data_dir,
+                                       const std::string& state) {
+  const auto found = ListQuarantinedStates(env, data_dir);
   if (!found.ok()) return found.status();
   const uint64_t number = found->empty() ? 1 : found->rbegin()->first + 1;
-  const std::string aside = absl::StrCat(data_dir, "/", kDamagedPrefix, number);
-  auto status = env->Rename(state, aside);
+  const std::string quarantine_dir = absl::StrCat(data_dir, "/", kQuarantinePrefix, number);
+  auto status = env->Rename(state, quarantine_dir);
   if (status.ok()) status = env->SyncDir(data_dir);
   if (!status.ok()) return status;
-  return aside;
+  return quarantine_dir;
 }
 
 // The directory's own descriptor carries the lock: no file is made in a directory that may turn out
@@ -82,18 +83,18 @@ absl::StatusOr<int> Lock(const std::string& path) {
   if (descriptor < 0 || access(path.c_str(), R_OK | W_OK | X_OK) != 0) {
     const int error = errno;
     if (descriptor >= 0) close(descriptor);
-    return Failed(absl::StatusCode::kPermissionDenied, path, std::strerror(error));
+    return DataDirError(absl::StatusCode::kPermissionDenied, path, std::strerror(error));
   }
   if (flock(descriptor, LOCK_EX | LOCK_NB) != 0) {
     close(descriptor);
-    return Failed(absl::StatusCode::kFailedPrecondition, path, "another process uses it");
+    return DataDirError(absl::StatusCode::kFailedPrecondition, path, "another process uses it");
   }
   return descriptor;
 }
 
 absl::StatusOr<std::shared_ptr<group::State>> OpenWith(
     const storage::RocksdbEngineOptions& options) {
-  if (auto status = CheckNotMarked(options.dir); !status.ok()) return status;
+  if (auto status = CheckNotMarkedCorrupt(options.dir); !status.ok()) return status;
   auto state = std::make_shared<group::State>();
   state->dir = options.dir;
   // Durably, before the log is truncated on the strength of what is in it.
@@ -114,27 +115,27 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenState(const std::string& dir) 
   return OpenWith({dir});
 }
 
-absl::StatusOr<std::shared_ptr<group::State>> OpenWholeState(const std::string& dir,
-                                                             std::function<bool()> cancelled) {
+absl::StatusOr<std::shared_ptr<group::State>> OpenVerifiedState(const std::string& dir,
+                                                                std::function<bool()> cancelled) {
   storage::RocksdbEngineOptions options{dir};
   options.verify = true;
   options.cancelled = std::move(cancelled);
   return OpenWith(options);
 }
 
-absl::Status MarkDamaged(const group::State& state, absl::string_view why) {
-  return storage::WriteDurably(storage::Env::Posix(), state.dir, kDamagedMark, why);
+absl::Status MarkCorrupt(const group::State& state, absl::string_view reason) {
+  return storage::WriteDurably(storage::Env::Posix(), state.dir, kCorruptMarkerFile, reason);
 }
 
 // Promises are made before anything is applied: a state without a log had one.
 absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir) {
   const auto identity = storage::ReadIdentity(env, data_dir + "/log");
   if (!absl::IsNotFound(identity.status())) return absl::OkStatus();
-  for (const char* of_a_log : {"/state", "/state-2", "/state-control"}) {
-    if (access((data_dir + of_a_log).c_str(), F_OK) != 0) continue;
-    return Failed(
+  for (const char* state_entry : {"/state", "/state-2", "/state-control"}) {
+    if (access((data_dir + state_entry).c_str(), F_OK) != 0) continue;
+    return DataDirError(
         absl::StatusCode::kDataLoss, data_dir,
-        absl::StrCat("log/ is gone, or its identity, but ", of_a_log + 1,
+        absl::StrCat("log/ is gone, or its identity, but ", state_entry + 1,
                      " is there: what this member promised and acknowledged is forgotten. Put the "
                      "log back if it was moved; never one from a backup. Otherwise remove the "
                      "member (synodctl member remove), add it again (synodctl member add), and "
@@ -145,15 +146,15 @@ absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir) {
 
 absl::StatusOr<std::unique_ptr<DataDir>> DataDir::Open(Options options) {
   const std::string path = options.path;
-  if (auto made = options.env->CreateDirs(path); !made.ok()) {
-    return Failed(absl::StatusCode::kPermissionDenied, path, made.message());
+  if (auto created = options.env->CreateDirs(path); !created.ok()) {
+    return DataDirError(absl::StatusCode::kPermissionDenied, path, created.message());
   }
   const auto lock = Lock(path);
   if (!lock.ok()) return lock.status();
   std::unique_ptr<DataDir> opened(new DataDir(std::move(options), *lock));
   if (auto lost = CheckLogNotLost(opened->options_.env, path); !lost.ok()) return lost;
   if (auto status = opened->Load(); !status.ok()) {
-    return Failed(status.code(), path, status.message());
+    return DataDirError(status.code(), path, status.message());
   }
   return opened;
 }
@@ -172,7 +173,7 @@ absl::Status DataDir::Load() {
   const Slot applied = state_->Get()->machine->applied();
   // What the log has not, because it was truncated, is in the state: neither needs a damaged one.
   if (log_->damage().empty() && applied >= log_->State(kGroup).truncated_through) {
-    for (std::string& remark : ForgetOldDamage()) remarks_.push_back(std::move(remark));
+    for (std::string& warning : PruneCorruptStates()) warnings_.push_back(std::move(warning));
   }
   auto values = log_->ReadAbove(kGroup, applied);
   if (!values.ok()) return values.status();
@@ -193,7 +194,8 @@ absl::Status DataDir::LoadLog() {
   auto log = storage::AcceptorLog::Open(options_.env, log_options);
   if (!log.ok()) return log.status();
   log_ = *std::move(log);
-  for (const std::string& place : log_->damage()) remarks_.push_back("log damaged: " + place);
+  for (const std::string& location : log_->damage())
+    warnings_.push_back("log damaged: " + location);
   return absl::OkStatus();
 }
 
@@ -204,20 +206,21 @@ absl::Status DataDir::LoadState() {
   auto state = OpenOrReplaceState();
   if (!state.ok()) return state.status();
 
-  switch (
-      storage::WhatToDo(directories_->incoming(), options_.cluster, (*state)->machine->applied())) {
-    case storage::IncomingAction::kNothing:
+  switch (storage::ChooseIncomingAction(directories_->incoming(), options_.cluster,
+                                        (*state)->machine->applied())) {
+    case storage::IncomingAction::kNone:
     case storage::IncomingAction::kResume:
       break;
     case storage::IncomingAction::kDiscard:
       if (auto status = directories_->Discard(); !status.ok()) return status;
       break;
     case storage::IncomingAction::kInstall:
-      if (const auto whole = OpenWholeState(directories_->incoming_dir(), options_.told_to_stop);
-          !whole.ok()) {
-        if (!absl::IsDataLoss(whole.status())) return whole.status();
-        remarks_.push_back(
-            absl::StrCat("snapshot damaged: ", whole.status().message(), "; not installed"));
+      if (const auto verified =
+              OpenVerifiedState(directories_->incoming_dir(), options_.stop_requested);
+          !verified.ok()) {
+        if (!absl::IsDataLoss(verified.status())) return verified.status();
+        warnings_.push_back(
+            absl::StrCat("snapshot damaged: ", verified.status().message(), "; not installed"));
         if (auto status = directories_->Discard(); !status.ok()) return status;
         break;
       }
@@ -235,7 +238,7 @@ absl::Status DataDir::LoadClusterUuid(const paxos::ConfigurationHistory& configu
   if (recorded.ok()) {
     cluster_uuid_ = *recorded;
   } else if (absl::IsDataLoss(recorded.status())) {
-    remarks_.push_back(absl::StrCat(recorded.status().message(), "; it will be rewritten"));
+    warnings_.push_back(absl::StrCat(recorded.status().message(), "; it will be rewritten"));
   } else {
     return recorded.status();
   }
@@ -260,25 +263,25 @@ absl::StatusOr<std::shared_ptr<group::State>> DataDir::OpenOrReplaceState() {
   const std::string dir = directories_->current();
   auto state = OpenState(dir);
   if (state.ok() || !absl::IsDataLoss(state.status())) return state;
-  const auto aside = PutAside(options_.env, options_.path, dir);
-  if (!aside.ok()) return aside.status();
-  remarks_.push_back(absl::StrCat("state damaged: ", state.status().message(), "; moved to ",
-                                  *aside, ", it will be rebuilt"));
+  const auto quarantine_dir = Quarantine(options_.env, options_.path, dir);
+  if (!quarantine_dir.ok()) return quarantine_dir.status();
+  warnings_.push_back(absl::StrCat("state damaged: ", state.status().message(), "; moved to ",
+                                   *quarantine_dir, ", it will be rebuilt"));
   return OpenState(dir);
 }
 
 // A disk that fails again and again must not fill itself with copies of the database.
-std::vector<std::string> DataDir::ForgetOldDamage() const {
-  std::vector<std::string> remarks;
-  auto found = DamagedStates(options_.env, options_.path);
-  if (!found.ok()) return remarks;
-  for (; found->size() > kDamagedKept; found->erase(found->begin())) {
+std::vector<std::string> DataDir::PruneCorruptStates() const {
+  std::vector<std::string> warnings;
+  auto found = ListQuarantinedStates(options_.env, options_.path);
+  if (!found.ok()) return warnings;
+  for (; found->size() > kMaxQuarantinedStates; found->erase(found->begin())) {
     const std::string& oldest = found->begin()->second;
     if (!storage::RemoveDirectory(options_.env, oldest).ok()) continue;  // tried again next time
-    remarks.push_back(
+    warnings.push_back(
         absl::StrCat(oldest, " removed: the state is whole, and newer ones are kept"));
   }
-  return remarks;
+  return warnings;
 }
 
 absl::Status DataDir::FinishInstalling() {
@@ -286,8 +289,8 @@ absl::Status DataDir::FinishInstalling() {
   auto status = log_->TruncateThrough(kGroup, slot, storage::TruncationKind::kDurable);
   if (status.ok()) status = directories_->Install();
   if (status.ok()) {
-    remarks_.push_back(absl::StrCat("snapshot of slot ", slot.value(),
-                                    " installed: the last stop came in between"));
+    warnings_.push_back(absl::StrCat("snapshot of slot ", slot.value(),
+                                     " installed: the last stop came in between"));
   }
   return status;
 }
@@ -296,8 +299,9 @@ absl::StatusOr<paxos::ConfigurationHistory> DataDir::Configurations() const {
   const std::string& stored = state_->Get()->machine->configurations();
   if (!stored.empty()) return paxos::ConfigurationHistory::Parse(stored);
   // Whatever changed since the first slot is in the log, unless its beginning was cut off.
-  const bool from_the_start = !log_->State(kGroup).truncated_through;
-  if (from_the_start && options_.first) return paxos::ConfigurationHistory(*options_.first);
+  const bool untruncated = !log_->State(kGroup).truncated_through;
+  if (untruncated && options_.initial_configuration)
+    return paxos::ConfigurationHistory(*options_.initial_configuration);
   return paxos::ConfigurationHistory();
 }
 

@@ -39,12 +39,12 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenState(const std::string& dir);
 
 // The same, once every block of the database has been read; Cancelled soon after `cancelled` has
 // turned true.
-absl::StatusOr<std::shared_ptr<group::State>> OpenWholeState(const std::string& dir,
-                                                             std::function<bool()> cancelled);
+absl::StatusOr<std::shared_ptr<group::State>> OpenVerifiedState(const std::string& dir,
+                                                                std::function<bool()> cancelled);
 
 // Notes durably that this state is damaged, and why it is thought to be: found while it was in use,
 // in a block that an opening does not read. The next start puts it aside.
-absl::Status MarkDamaged(const group::State& state, absl::string_view why);
+absl::Status MarkCorrupt(const group::State& state, absl::string_view reason);
 
 // DataLoss, with what to do, when the directory has a state but no log.
 absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir);
@@ -58,11 +58,11 @@ class DataDir {
 
     // The configuration that the cluster was founded with, when that is known; only a log that
     // begins with the first slot can start from it.
-    std::optional<paxos::Configuration> first;
+    std::optional<paxos::Configuration> initial_configuration;
 
     uint64_t new_incarnation = 0;  // random; names the log if it is made now
 
-    std::function<bool()> told_to_stop = [] { return false; };
+    std::function<bool()> stop_requested = [] { return false; };
 
     // What the log and the directories of the states are kept with; an engine has its own ways.
     storage::Env* env = storage::Env::Posix();
@@ -99,11 +99,11 @@ class DataDir {
   paxos::RecoveredState TakeRecovered() { return std::move(recovered_); }
 
   // What was found amiss and dealt with, a line each, for the operator.
-  const std::vector<std::string>& remarks() const { return remarks_; }
+  const std::vector<std::string>& warnings() const { return warnings_; }
 
   // Removes all damaged states but the newest two; says so, a line each. To be called only when the
   // present state and log are whole: until then one of these may be the only copy there is.
-  std::vector<std::string> ForgetOldDamage() const;
+  std::vector<std::string> PruneCorruptStates() const;
 
  private:
   DataDir(Options options, int lock) : options_(std::move(options)), lock_(lock) {}
@@ -122,7 +122,7 @@ class DataDir {
   std::unique_ptr<group::AppliedState> state_;
   paxos::RecoveredState recovered_;
   ClusterUuid cluster_uuid_;
-  std::vector<std::string> remarks_;
+  std::vector<std::string> warnings_;
 };
 
 }  // namespace synod::node

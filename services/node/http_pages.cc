@@ -17,27 +17,28 @@ namespace {
 constexpr absl::Duration kReadTimeout = absl::Seconds(1);
 
 // Why a linearizable read is not possible; empty when it is.
-std::string WhyNotReadable(Node& node) {
+std::string ReadFailureReason(Node& node) {
   if (!node.Status().leader) return "NO LEADER";
   // Shared, because the answer may come after we have stopped waiting.
-  struct Answer {
-    Event come;
+  struct PendingRead {
+    Event done;
     group::Failure failure = group::Failure::kNone;
   };
-  const auto answer = std::make_shared<Answer>();
-  node.AwaitReadable(node.Now() + kReadTimeout, [answer](group::Failure failure) {
-    answer->failure = failure;
-    answer->come.Notify();
+  const auto pending = std::make_shared<PendingRead>();
+  node.AwaitReadable(node.Now() + kReadTimeout, [pending](group::Failure failure) {
+    pending->failure = failure;
+    pending->done.Notify();
   });
   // The node keeps the deadline itself; the margin is for its clock's tick.
-  if (!answer->come.WaitWithTimeout(2 * kReadTimeout)) return "NOT RESPONDING";
-  return answer->failure == group::Failure::kNone ? "" : "LINEARIZABLE READ FAILED";
+  if (!pending->done.WaitWithTimeout(2 * kReadTimeout)) return "NOT RESPONDING";
+  return pending->failure == group::Failure::kNone ? "" : "LINEARIZABLE READ FAILED";
 }
 
 HttpResponse Health(Node& node, const HttpQuery& query) {
-  const std::vector<std::string> alarms = api::RaisedAlarms(*node.View());
-  return HealthPage(query, alarms,
-                    [&](bool serializable) { return serializable ? "" : WhyNotReadable(node); });
+  const std::vector<std::string> alarms = api::ActiveAlarms(*node.View());
+  return MakeHealthResponse(query, alarms, [&](bool serializable) {
+    return serializable ? "" : ReadFailureReason(node);
+  });
 }
 
 HttpResponse Live(Node& node) {
@@ -46,20 +47,20 @@ HttpResponse Live(Node& node) {
 }
 
 HttpResponse Ready(Node& node) {
-  const std::string reason = WhyNotReadable(node);
+  const std::string reason = ReadFailureReason(node);
   if (reason.empty()) return {.body = "ok\n"};
   return {.status = 503, .body = absl::StrCat("[-]linearizable_read: ", reason, "\n")};
 }
 
 }  // namespace
 
-std::map<std::string, HttpHandler> NodePages(Node* node) {
+std::map<std::string, HttpHandler> NodeEndpoints(Node* node) {
   return {
-      {"/metrics", [node](const HttpQuery&) { return MetricsPage(node->metrics()); }},
+      {"/metrics", [node](const HttpQuery&) { return MakeMetricsResponse(node->metrics()); }},
       {"/health", [node](const HttpQuery& query) { return Health(*node, query); }},
       {"/livez", [node](const HttpQuery&) { return Live(*node); }},
       {"/readyz", [node](const HttpQuery&) { return Ready(*node); }},
-      {"/version", [](const HttpQuery&) { return VersionPage(); }},
+      {"/version", [](const HttpQuery&) { return MakeVersionResponse(); }},
   };
 }
 

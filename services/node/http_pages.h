@@ -17,7 +17,7 @@ namespace synod::node {
 // - /readyz: as /health; send no clients to what is not ready.
 //
 // The node outlives the handlers.
-std::map<std::string, HttpHandler> NodePages(Node* node);
+std::map<std::string, HttpHandler> NodeEndpoints(Node* node);
 
 }  // namespace synod::node
 

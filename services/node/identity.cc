@@ -40,7 +40,7 @@ Identity DeriveIdentity(absl::string_view name, const std::vector<ClusterMember>
                         absl::string_view token) {
   Identity identity;
   for (const ClusterMember& member : members) {
-    std::vector<std::string> urls = SortedTexts(member.peer_urls);
+    std::vector<std::string> urls = SortedUrlStrings(member.peer_urls);
     const NodeId id(Sha1Prefix(absl::StrCat(absl::StrJoin(urls, ""), token)));
     if (member.name == name) identity.self = id;
     identity.members.push_back({id, member.name, std::move(urls)});
@@ -52,19 +52,19 @@ Identity DeriveIdentity(absl::string_view name, const std::vector<ClusterMember>
   return identity;
 }
 
-std::string TokenOfRestored(absl::string_view token) {
+std::string RestoredClusterToken(absl::string_view token) {
   return absl::StrCat(token, " restored");
 }
 
-ClusterId ClusterOfRestored(ClusterId derived, absl::string_view contents) {
+ClusterId RestoredClusterId(ClusterId derived, absl::string_view contents) {
   return ClusterId(derived.value() ^ (Sha1Prefix(std::string(contents)) & kContentsBits));
 }
 
-bool IsRestoredAs(ClusterId found, ClusterId derived) {
+bool IsRestoredClusterId(ClusterId found, ClusterId derived) {
   return (found.value() | kContentsBits) == (derived.value() | kContentsBits);
 }
 
-std::vector<std::string> SortedTexts(const std::vector<Url>& urls) {
+std::vector<std::string> SortedUrlStrings(const std::vector<Url>& urls) {
   std::vector<std::string> texts;
   for (const Url& url : urls) texts.push_back(url.ToString());
   std::sort(texts.begin(), texts.end());

@@ -36,15 +36,15 @@ Identity DeriveIdentity(absl::string_view name, const std::vector<ClusterMember>
 // Of the cluster that members with this token make when they begin with a backup. One that begins
 // with nothing, or with the old data, is none of them, though its flags are the same: else those
 // without the backup could agree among themselves.
-std::string TokenOfRestored(absl::string_view token);
+std::string RestoredClusterToken(absl::string_view token);
 
 // The id of that cluster also depends on the state that it begins with, which `contents` stands
 // for: members that have restored different backups must refuse each other.
-ClusterId ClusterOfRestored(ClusterId derived, absl::string_view contents);
+ClusterId RestoredClusterId(ClusterId derived, absl::string_view contents);
 // Whether `found` is such an id, of any contents.
-bool IsRestoredAs(ClusterId found, ClusterId derived);
+bool IsRestoredClusterId(ClusterId found, ClusterId derived);
 
-std::vector<std::string> SortedTexts(const std::vector<Url>& urls);
+std::vector<std::string> SortedUrlStrings(const std::vector<Url>& urls);
 
 }  // namespace synod::node
 

@@ -37,21 +37,21 @@ struct RunningCluster {
 };
 
 // How members are asked.
-struct Asking {
+struct JoinCallbacks {
   // Asks the member at `url` who has these peer URLs; as peers::AskWhoIAm. Must be thread-safe.
-  std::function<absl::StatusOr<peers::JoinAnswer>(const Url& url,
+  std::function<absl::StatusOr<peers::JoinResult>(const Url& url,
                                                   const std::vector<std::string>& peer_urls)>
-      ask;
+      request_join;
   // Called when nobody answered: pauses. False when that was the last time.
-  std::function<bool()> pause;
+  std::function<bool()> wait_for_retry;
   // True once this node has been told to stop.
-  std::function<bool()> stopped;
+  std::function<bool()> stop_requested;
 };
 
 // Members that start at the same time need a moment before they answer: for 20 s from now on. The
 // clock outlives it. `tls` is used for https URLs and may be null.
-Asking AskOverNetwork(const Clock* clock, std::function<bool()> stopped,
-                      std::shared_ptr<TlsContext> tls);
+JoinCallbacks NetworkJoinCallbacks(const Clock* clock, std::function<bool()> stop_requested,
+                                   std::shared_ptr<TlsContext> tls);
 
 // Asks the members that --initial-cluster names for the member with this node's URLs; of several
 // answers the one that knows the newest configuration counts. Errors say what to do:
@@ -60,15 +60,16 @@ Asking AskOverNetwork(const Clock* clock, std::function<bool()> stopped,
 //
 // If `expected` is not nil, responses from other clusters are ignored. Otherwise responses from two
 // clusters are a FailedPrecondition error.
-absl::StatusOr<RunningCluster> AskRunningCluster(const NodeOptions& options, const Asking& asking,
-                                                 ClusterUuid expected = {});
+absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
+                                               const JoinCallbacks& callbacks,
+                                               ClusterUuid expected = {});
 
-struct WhoIAm {
+struct NodeIdentity {
   ClusterId cluster;
   NodeId self;
 
   // The configuration that the cluster was founded with, if the flags are those that founded it.
-  std::optional<paxos::Configuration> first;
+  std::optional<paxos::Configuration> initial_configuration;
 
   // When the cluster had to be asked.
   std::optional<RunningCluster> running;
@@ -77,12 +78,12 @@ struct WhoIAm {
   bool restored = false;
 
   // Of the configuration that a joining node was told it is a member by; 0 when it was not.
-  uint64_t told_version() const { return running ? running->configuration_version : 0; }
+  uint64_t join_version() const { return running ? running->configuration_version : 0; }
 };
 
 // By the table above. Errors are those of AskRunningCluster, and of a data directory that cannot be
 // read.
-absl::StatusOr<WhoIAm> FindOutWhoIAm(const NodeOptions& options, const Asking& asking);
+absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCallbacks& callbacks);
 
 }  // namespace synod::node
 

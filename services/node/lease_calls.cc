@@ -9,50 +9,50 @@ namespace {
 using group::Failure;
 
 // Between two tries: it doubles, because after a change of leader many wait.
-constexpr absl::Duration kFirstPause = absl::Milliseconds(10);
-constexpr absl::Duration kLongestPause = absl::Milliseconds(160);
+constexpr absl::Duration kMinLeaseBackoff = absl::Milliseconds(10);
+constexpr absl::Duration kMaxLeaseBackoff = absl::Milliseconds(160);
 
 }  // namespace
 
-struct LeaseCalls::Call {
-  group::LeaseQuestion question;
+struct LeaseRouter::Call {
+  group::LeaseQuery query;
   absl::Duration deadline;
   group::LeaseDone done;
-  absl::Duration pause = kFirstPause;
+  absl::Duration backoff = kMinLeaseBackoff;
 };
 
-void LeaseCalls::Ask(const group::LeaseQuestion& question, absl::Duration deadline,
-                     group::LeaseDone done) {
-  Try(std::make_shared<Call>(Call{question, deadline, std::move(done)}));
+void LeaseRouter::Query(const group::LeaseQuery& query, absl::Duration deadline,
+                        group::LeaseDone done) {
+  Attempt(std::make_shared<Call>(Call{query, deadline, std::move(done)}));
 }
 
-void LeaseCalls::Try(const CallPtr& call) {
-  const api::NodeStatus status = shared_.board->Read(shared_.clock->Monotonic());
+void LeaseRouter::Attempt(const CallPtr& call) {
+  const api::NodeStatus status = deps_.status_cache->Read(deps_.clock->Monotonic());
   if (status.leading) {
-    return shared_.keeper->Ask({call->question}, call->deadline,
-                               [this, call](const std::vector<group::LeaseAnswer>& answers) {
-                                 OnAnswer(call, answers.front());
+    return deps_.lessor->Query({call->query}, call->deadline,
+                               [this, call](const std::vector<group::LeaseResult>& results) {
+                                 OnResult(call, results.front());
                                });
   }
-  if (!status.leader || status.leader == status.self) return TryLater(call);
-  shared_.link->Ask(status.leader, call->question,
-                    [this, call](const group::LeaseAnswer& answer) { OnAnswer(call, answer); });
+  if (!status.leader || status.leader == status.self) return RetryLater(call);
+  deps_.link->Query(status.leader, call->query,
+                    [this, call](const group::LeaseResult& result) { OnResult(call, result); });
 }
 
-void LeaseCalls::OnAnswer(const CallPtr& call, const group::LeaseAnswer& answer) {
-  if (answer.kind == group::LeaseAnswer::Kind::kAskAgain) return TryLater(call);
-  call->done({Failure::kNone, answer});
+void LeaseRouter::OnResult(const CallPtr& call, const group::LeaseResult& result) {
+  if (result.kind == group::LeaseResult::Kind::kRetry) return RetryLater(call);
+  call->done({Failure::kNone, result});
 }
 
-void LeaseCalls::TryLater(const CallPtr& call) {
-  const absl::Duration now = shared_.clock->Monotonic();
+void LeaseRouter::RetryLater(const CallPtr& call) {
+  const absl::Duration now = deps_.clock->Monotonic();
   if (now >= call->deadline) {
-    const bool led = static_cast<bool>(shared_.board->Read(now).leader);
-    return call->done({led ? Failure::kTimeout : Failure::kNoLeader, {}});
+    const bool has_leader = static_cast<bool>(deps_.status_cache->Read(now).leader);
+    return call->done({has_leader ? Failure::kTimeout : Failure::kNoLeader, {}});
   }
-  const absl::Duration pause = std::min(call->pause, call->deadline - now);
-  call->pause = std::min(2 * call->pause, kLongestPause);
-  if (!shared_.duties->After(pause, [this, call] { Try(call); })) {
+  const absl::Duration backoff = std::min(call->backoff, call->deadline - now);
+  call->backoff = std::min(2 * call->backoff, kMaxLeaseBackoff);
+  if (!deps_.leader_tasks->RunAfter(backoff, [this, call] { Attempt(call); })) {
     call->done({Failure::kStopped, {}});
   }
 }

@@ -18,30 +18,30 @@
 
 namespace synod::node {
 
-class LeaseCalls {
+class LeaseRouter {
  public:
   // Outlive this.
-  struct Shared {
-    group::LeaderDuties* duties;
-    group::LeaseKeeper* keeper;
+  struct Deps {
+    group::LeaderTasks* leader_tasks;
+    group::Lessor* lessor;
     peers::LeaseLink* link;
-    const StatusBoard* board;
+    const StatusCache* status_cache;
     const Clock* clock;
   };
 
-  explicit LeaseCalls(const Shared& shared) : shared_(shared) {}
+  explicit LeaseRouter(const Deps& deps) : deps_(deps) {}
 
-  void Ask(const group::LeaseQuestion& question, absl::Duration deadline, group::LeaseDone done);
+  void Query(const group::LeaseQuery& query, absl::Duration deadline, group::LeaseDone done);
 
  private:
   struct Call;
   using CallPtr = std::shared_ptr<Call>;
 
-  void Try(const CallPtr& call);
-  void OnAnswer(const CallPtr& call, const group::LeaseAnswer& answer);
-  void TryLater(const CallPtr& call);
+  void Attempt(const CallPtr& call);
+  void OnResult(const CallPtr& call, const group::LeaseResult& result);
+  void RetryLater(const CallPtr& call);
 
-  const Shared shared_;
+  const Deps deps_;
 };
 
 }  // namespace synod::node

@@ -38,10 +38,10 @@ namespace {
 constexpr absl::Duration kShutdownGrace = absl::Seconds(3);
 
 // What it takes to tell them that they did not.
-constexpr absl::Duration kLastWordGrace = absl::Milliseconds(500);
+constexpr absl::Duration kFinalResponseGrace = absl::Milliseconds(500);
 
-int Fail(absl::string_view why) {
-  const std::string line = absl::StrCat("synod-node: ", why, "\n");
+int Fail(absl::string_view reason) {
+  const std::string line = absl::StrCat("synod-node: ", reason, "\n");
   std::fwrite(line.data(), 1, line.size(), stderr);
   return 1;
 }
@@ -81,16 +81,16 @@ int CheckConfig(const NodeOptions& options) {
 
 // Past the log and without clean-up: after a failed sync nothing that runs may be trusted to make
 // things better.
-void DieOf(absl::string_view doing, const absl::Status& why) {
-  Fail(absl::StrCat("stopped: ", doing, " failed: ", why.message()));
+void ExitOnFatalError(absl::string_view operation, const absl::Status& reason) {
+  Fail(absl::StrCat("stopped: ", operation, " failed: ", reason.message()));
   _exit(1);
 }
 
 // How the node tells this process that it is no member any more: one that stays blocked, so that it
 // cannot do harm when the process is stopping already. SIGTERM would.
-const int kRemoved = SIGRTMIN;
+const int kRemovedSignal = SIGRTMIN;
 
-sigset_t SetOf(std::initializer_list<int> numbers) {
+sigset_t MakeSignalSet(std::initializer_list<int> numbers) {
   sigset_t signals;
   sigemptyset(&signals);
   for (const int number : numbers) sigaddset(&signals, number);
@@ -98,7 +98,7 @@ sigset_t SetOf(std::initializer_list<int> numbers) {
 }
 
 // While they are blocked.
-bool ToldToStop() {
+bool StopRequested() {
   sigset_t pending;
   sigpending(&pending);
   return sigismember(&pending, SIGTERM) == 1 || sigismember(&pending, SIGINT) == 1;
@@ -106,15 +106,15 @@ bool ToldToStop() {
 
 // Waits for SIGTERM, SIGINT or the removal; from then on the next of the first two ends the process
 // at once. Polls the certificates meanwhile.
-int AwaitStop(Log& log, CertificateMonitor& certificates) {
-  const sigset_t signals = SetOf({SIGTERM, SIGINT, SIGHUP, kRemoved});
+int AwaitStop(Logger& log, CertificateMonitor& certificates) {
+  const sigset_t signals = MakeSignalSet({SIGTERM, SIGINT, SIGHUP, kRemovedSignal});
   int signal = 0;
   const timespec interval = absl::ToTimespec(CertificateMonitor::kPollInterval);
   while ((signal = sigtimedwait(&signals, nullptr, &interval)) < 0 || signal == SIGHUP) {
     certificates.Poll();
     if (signal == SIGHUP) log.Warn("SIGHUP changes nothing: flags are read at the start only");
   }
-  const sigset_t fatal = SetOf({SIGTERM, SIGINT});
+  const sigset_t fatal = MakeSignalSet({SIGTERM, SIGINT});
   std::signal(SIGTERM, SIG_DFL);
   std::signal(SIGINT, SIG_DFL);
   pthread_sigmask(SIG_UNBLOCK, &fatal, nullptr);
@@ -122,12 +122,12 @@ int AwaitStop(Log& log, CertificateMonitor& certificates) {
 }
 
 // Asked before the data directory is made, so that a port in use leaves nothing behind.
-absl::Status CheckAllFree(const NodeOptions& options) {
+absl::Status CheckPortsAvailable(const NodeOptions& options) {
   std::vector<Url> urls = options.listen_client_urls;
   urls.push_back(options.listen_peer_url);
   urls.insert(urls.end(), options.listen_metrics_urls.begin(), options.listen_metrics_urls.end());
   for (const Url& url : urls) {
-    if (auto status = CheckFree(url.address.ToString()); !status.ok()) return status;
+    if (auto status = CheckCanListen(url.address.ToString()); !status.ok()) return status;
   }
   return absl::OkStatus();
 }
@@ -137,18 +137,18 @@ absl::Status CheckAllFree(const NodeOptions& options) {
 void StopServing(api::ClientServer& clients, Node& node) {
   node.Resign();
   Event done;
-  std::thread last_word([&] {
-    if (!done.WaitWithTimeout(kShutdownGrace)) node.RefuseClients();
+  std::thread watchdog([&] {
+    if (!done.WaitWithTimeout(kShutdownGrace)) node.RejectClients();
   });
-  clients.Shutdown(kShutdownGrace + kLastWordGrace);
+  clients.Shutdown(kShutdownGrace + kFinalResponseGrace);
   done.Notify();
-  last_word.join();
+  watchdog.join();
 }
 
 // The options of the client server that follow from the flags alone.
 api::ClientServerOptions ServeOptions(const NodeOptions& options) {
   api::ClientServerOptions serve;
-  serve.certificates_name_users = options.client_cert_auth;
+  serve.cert_common_name_auth = options.client_cert_auth;
   serve.password_cost = options.bcrypt_cost;
   serve.password_threads = std::max(1, static_cast<int>(std::thread::hardware_concurrency()) / 2);
   serve.allowed_hosts = AllowedHosts(options.host_whitelist);
@@ -163,7 +163,7 @@ api::ClientServerOptions ServeOptions(const NodeOptions& options) {
   serve.min_lease_ttl =
       absl::ToInt64Seconds(absl::Ceil(1.5 * options.election_timeout, absl::Seconds(1)));
   serve.quorum_contact_limit = 3 * options.election_timeout;
-  serve.leader_gap = options.election_timeout;
+  serve.leaderless_limit = options.election_timeout;
   serve.stall_limit = serve.quorum_contact_limit;
   // Twice what the node itself stops at: a backup must not bring it near to that.
   serve.backups = {options.data_dir, 2 * static_cast<uint64_t>(options.disk_reserve_bytes)};
@@ -172,21 +172,22 @@ api::ClientServerOptions ServeOptions(const NodeOptions& options) {
 }
 
 int Run(const NodeOptions& options) {
-  if (auto status = CheckAllFree(options); !status.ok()) return Fail(status.message());
+  if (auto status = CheckPortsAvailable(options); !status.ok()) return Fail(status.message());
   // Before any thread starts, so that all inherit it and only AwaitStop sees the signals.
-  const sigset_t signals = SetOf({SIGTERM, SIGINT, SIGHUP, kRemoved});
+  const sigset_t signals = MakeSignalSet({SIGTERM, SIGINT, SIGHUP, kRemovedSignal});
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
   std::signal(SIGPIPE, SIG_IGN);
-  KeepMemoryOutOfCoreFiles();
-  KeepNewFilesPrivate();
+  ExcludeMemoryFromCoreDumps();
+  SetPrivateUmask();
 
   SystemClock clock;
-  Log log(options.log, &clock);
+  Logger log(options.log, &clock);
   log.Info("starting").With("name", options.name).With("data_dir", options.data_dir);
   for (const std::string& warning : PeerPortWarnings(options)) log.Warn(warning);
   CertificateMonitor certificates(TlsFilesOf(options), &clock, &log);
   auto node =
-      Node::Start(options, &log, &clock, {DieOf, [] { kill(getpid(), kRemoved); }, ToldToStop});
+      Node::Start(options, &log, &clock,
+                  {ExitOnFatalError, [] { kill(getpid(), kRemovedSignal); }, StopRequested});
   if (absl::IsCancelled(node.status())) {
     log.Info("stopped").With("why", node.status().message());
     return 0;
@@ -194,9 +195,9 @@ int Run(const NodeOptions& options) {
   if (!node.ok()) return Fail(node.status().message());
 
   // Each listener has its own threads for pages, so that clients cannot delay health checks.
-  const auto new_pages = [&] {
-    return std::make_shared<HttpPages>(
-        WithCertificatePages(NodePages(node->get()), &certificates),
+  const auto make_endpoints = [&] {
+    return std::make_shared<HttpEndpoints>(
+        WithCertificateEndpoints(NodeEndpoints(node->get()), &certificates),
         "A node's client port serves etcd's API by gRPC: call it with etcdctl.");
   };
   std::shared_ptr<TlsContext> tls;
@@ -206,11 +207,11 @@ int Run(const NodeOptions& options) {
     tls = *std::move(loaded);
   }
   auto tokens =
-      api::Tokens::Make(options.auth_token, absl::Seconds(options.auth_token_ttl), &clock);
+      api::TokenProvider::Create(options.auth_token, absl::Seconds(options.auth_token_ttl), &clock);
   if (!tokens.ok()) return Fail(tokens.status().message());
   api::ClientServerOptions serve = ServeOptions(options);
   serve.tokens = *std::move(tokens);
-  serve.pages = new_pages();
+  serve.pages = make_endpoints();
   serve.tls = tls;
   serve.observer = (*node)->call_observer();
   serve.log = &log;
@@ -219,9 +220,11 @@ int Run(const NodeOptions& options) {
 
   std::unique_ptr<HttpServer> metrics;
   if (!options.listen_metrics_urls.empty()) {
-    HttpServerOptions ask{.program = "synod-node", .tls = tls, .pages = new_pages(), .log = &log};
-    for (const Url& url : options.listen_metrics_urls) ask.listen.push_back(url.ToString());
-    auto server = HttpServer::Start(std::move(ask), &clock);
+    HttpServerOptions server_options{
+        .program = "synod-node", .tls = tls, .endpoints = make_endpoints(), .logger = &log};
+    for (const Url& url : options.listen_metrics_urls)
+      server_options.listen.push_back(url.ToString());
+    auto server = HttpServer::Start(std::move(server_options), &clock);
     if (!server.ok()) return Fail(server.status().message());
     metrics = *std::move(server);
   }
@@ -257,6 +260,6 @@ int Main(int argc, char** argv) {
 int main(int argc, char** argv) {
   // Debian's Abseil looks for deadlocks at each lock, which costs some 4 % of the node's time.
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
-  synod::QuietProtobuf();
+  synod::DisableProtobufLogging();
   return synod::node::Main(argc, argv);
 }

@@ -13,7 +13,7 @@ namespace {
 using group::Failure;
 
 // Each that waits looks again and again: more than this are refused.
-constexpr int kMaxOpen = 256;
+constexpr int kMaxChangesInFlight = 256;
 
 // Between two looks at something that will change soon.
 constexpr absl::Duration kChangeRetryDelay = absl::Milliseconds(10);
@@ -23,10 +23,10 @@ constexpr absl::Duration kChangeRetryDelay = absl::Milliseconds(10);
 constexpr int kSteadyTimeouts = 5;
 
 // How long a non-voting member's promotion may take before it is tried again.
-constexpr absl::Duration kPromotionPatience = absl::Seconds(5);
+constexpr absl::Duration kPromotionTimeout = absl::Seconds(5);
 
-group::MemberOutcome Failed(Failure failure) {
-  return {failure, group::MemberRefusal::kNone, {}, {}};
+group::MemberOutcome FailedOutcome(Failure failure) {
+  return {failure, group::MemberRejection::kNone, {}, {}};
 }
 
 }  // namespace
@@ -34,173 +34,174 @@ group::MemberOutcome Failed(Failure failure) {
 struct MemberChanges::Call {
   group::MemberChange change;
   absl::Duration deadline;
-  bool handed_on = false;
+  bool forwarded = false;
   group::MembersDone done;
-  bool handed_over = false;  // tried to, because the leader itself is to go
+  bool transfer_attempted = false;  // tried to, because the leader itself is to go
 };
 
-MemberChanges::MemberChanges(Options options, Shared shared, Outlets outlets)
-    : options_(options), shared_(shared), outlets_(std::move(outlets)) {
+MemberChanges::MemberChanges(Options options, Deps deps, Callbacks callbacks)
+    : options_(options), deps_(deps), callbacks_(std::move(callbacks)) {
   // Often enough that nobody waits for a vote longer than for an election.
-  shared_.duties->Every(options_.election_timeout / 4,
-                        [this](const paxos::ReplicaStatus&, std::function<void()> done) {
-                          PromoteWhoIsReady(std::move(done));
-                        });
+  deps_.leader_tasks->RunEvery(options_.election_timeout / 4,
+                               [this](const paxos::ReplicaStatus&, std::function<void()> done) {
+                                 PromoteReadyMember(std::move(done));
+                               });
 }
 
-void MemberChanges::Change(group::MemberChange change, absl::Duration deadline, bool handed_on,
+void MemberChanges::Change(group::MemberChange change, absl::Duration deadline, bool forwarded,
                            group::MembersDone done) {
-  if (open_.fetch_add(1) >= kMaxOpen) {
-    open_.fetch_sub(1);
-    return done(Failed(Failure::kOverloaded));
+  if (in_flight_.fetch_add(1) >= kMaxChangesInFlight) {
+    in_flight_.fetch_sub(1);
+    return done(FailedOutcome(Failure::kOverloaded));
   }
-  const auto ended = [this, done = std::move(done)](group::MemberOutcome outcome) {
-    open_.fetch_sub(1);
+  const auto on_done = [this, done = std::move(done)](group::MemberOutcome outcome) {
+    in_flight_.fetch_sub(1);
     done(std::move(outcome));
   };
-  Try(std::make_shared<Call>(Call{std::move(change), deadline, handed_on, ended}));
+  Attempt(std::make_shared<Call>(Call{std::move(change), deadline, forwarded, on_done}));
 }
 
-void MemberChanges::Try(const CallPtr& call) {
-  const api::NodeStatus status = shared_.board->Read(Now());
-  if (status.leading) return TryAsLeader(call);
-  if (!status.leader || status.leader == options_.self) return TryLater(call, Failure::kNoLeader);
-  if (call->handed_on) return call->done(Failed(Failure::kNoLeader));
-  TryThrough(status.leader, call);
+void MemberChanges::Attempt(const CallPtr& call) {
+  const api::NodeStatus status = deps_.status_cache->Read(Now());
+  if (status.leading) return AttemptAsLeader(call);
+  if (!status.leader || status.leader == options_.self) return RetryLater(call, Failure::kNoLeader);
+  if (call->forwarded) return call->done(FailedOutcome(Failure::kNoLeader));
+  ForwardToLeader(status.leader, call);
 }
 
-void MemberChanges::TryLater(const CallPtr& call, Failure failure) {
-  if (Now() >= call->deadline) return call->done(Failed(failure));
-  if (!shared_.duties->After(kChangeRetryDelay, [this, call] { Try(call); })) {
-    call->done(Failed(Failure::kStopped));
+void MemberChanges::RetryLater(const CallPtr& call, Failure failure) {
+  if (Now() >= call->deadline) return call->done(FailedOutcome(failure));
+  if (!deps_.leader_tasks->RunAfter(kChangeRetryDelay, [this, call] { Attempt(call); })) {
+    call->done(FailedOutcome(Failure::kStopped));
   }
 }
 
-void MemberChanges::TryAsLeader(const CallPtr& call) {
+void MemberChanges::AttemptAsLeader(const CallPtr& call) {
   // Refusals must not come from a state that others know to be old.
-  outlets_.await_readable(call->deadline, [this, call](Failure failure) {
-    if (failure == Failure::kNoLeader) return TryLater(call, failure);
-    if (failure != Failure::kNone) return call->done(Failed(failure));
-    Decide(call);
+  callbacks_.await_readable(call->deadline, [this, call](Failure failure) {
+    if (failure == Failure::kNoLeader) return RetryLater(call, failure);
+    if (failure != Failure::kNone) return call->done(FailedOutcome(failure));
+    ValidateAndPropose(call);
   });
 }
 
-void MemberChanges::Decide(const CallPtr& call) {
-  const paxos::ConfigurationHistory history = shared_.members->Get();
+void MemberChanges::ValidateAndPropose(const CallPtr& call) {
+  const paxos::ConfigurationHistory history = deps_.members->Get();
   // One change at a time: the one before must be in force.
-  if (history.empty() || shared_.board->Read(Now()).chosen.next() < history.latest().governs_from) {
-    return TryLater(call, Failure::kSuperseded);
+  if (history.empty() ||
+      deps_.status_cache->Read(Now()).chosen.next() < history.latest().effective_from) {
+    return RetryLater(call, Failure::kSuperseded);
   }
-  const paxos::Configuration& now = *history.latest().configuration;
-  const NextConfiguration next = ApplyChange(now, call->change, Observe(), RandomNumber());
-  if (!next.configuration) return call->done({Failure::kNone, next.refusal, {}, {}});
-  if (now.IsVoter(options_.self) && !next.configuration->Contains(options_.self) &&
-      !std::exchange(call->handed_over, true)) {
+  const paxos::Configuration& current = *history.latest().configuration;
+  const NextConfiguration next = ApplyChange(current, call->change, Observe(), RandomNumber());
+  if (!next.configuration) return call->done({Failure::kNone, next.rejection, {}, {}});
+  if (current.IsVoter(options_.self) && !next.configuration->Contains(options_.self) &&
+      !std::exchange(call->transfer_attempted, true)) {
     // What follows goes through the new leader.
     const NodeId successor = Successor(*next.configuration);
     if (successor)
-      return TransferLeadership(successor, call->deadline, [this, call] { Try(call); });
+      return TransferLeadership(successor, call->deadline, [this, call] { Attempt(call); });
   }
-  outlets_.propose(
+  callbacks_.propose(
       paxos::ConfigurationChange{history.latest().chosen_at, *next.configuration}.Encode(),
       call->deadline, [this, call, added = next.added](const group::ProposeOutcome& outcome) {
-        if (outcome.failure == Failure::kSuperseded) return TryLater(call, outcome.failure);
-        if (outcome.failure != Failure::kNone) return call->done(Failed(outcome.failure));
-        call->done({Failure::kNone, group::MemberRefusal::kNone, added,
-                    shared_.board->Read(Now()).members});
+        if (outcome.failure == Failure::kSuperseded) return RetryLater(call, outcome.failure);
+        if (outcome.failure != Failure::kNone) return call->done(FailedOutcome(outcome.failure));
+        call->done({Failure::kNone, group::MemberRejection::kNone, added,
+                    deps_.status_cache->Read(Now()).members});
       });
 }
 
-void MemberChanges::TryThrough(NodeId leader, const CallPtr& call) {
-  outlets_.ask_for_change(
-      leader, call->change, call->deadline,
-      [this, call](absl::StatusOr<group::MemberOutcome> answer) {
-        // Nothing was proposed: there may be another leader by now.
-        if (absl::IsFailedPrecondition(answer.status()) ||
-            (answer.ok() && answer->failure == Failure::kNoLeader)) {
-          return TryLater(call, Failure::kNoLeader);
-        }
-        if (answer.ok()) return call->done(*std::move(answer));
-        call->done(Failed(absl::IsCancelled(answer.status()) ? Failure::kStopped
-                                                             : Failure::kTimeoutLeaderFailed));
-      });
+void MemberChanges::ForwardToLeader(NodeId leader, const CallPtr& call) {
+  callbacks_.forward_change(leader, call->change, call->deadline,
+                            [this, call](absl::StatusOr<group::MemberOutcome> result) {
+                              // Nothing was proposed: there may be another leader by now.
+                              if (absl::IsFailedPrecondition(result.status()) ||
+                                  (result.ok() && result->failure == Failure::kNoLeader)) {
+                                return RetryLater(call, Failure::kNoLeader);
+                              }
+                              if (result.ok()) return call->done(*std::move(result));
+                              call->done(FailedOutcome(absl::IsCancelled(result.status())
+                                                           ? Failure::kStopped
+                                                           : Failure::kTimeoutLeaderFailed));
+                            });
 }
 
-void MemberChanges::PromoteWhoIsReady(std::function<void()> done) {
-  const paxos::ConfigurationHistory history = shared_.members->Get();
+void MemberChanges::PromoteReadyMember(std::function<void()> done) {
+  const paxos::ConfigurationHistory history = deps_.members->Get();
   const NodeId ready =
-      history.empty() ? NodeId() : ReadyForVote(*history.latest().configuration, Observe());
+      history.empty() ? NodeId() : FindPromotableMember(*history.latest().configuration, Observe());
   if (!ready) return done();
-  Change(
-      group::PromoteMember{ready}, Now() + kPromotionPatience, /*handed_on=*/true,
-      [this, ready, done = std::move(done)](const group::MemberOutcome& outcome) {
-        if (outcome.failure == Failure::kNone && outcome.refusal == group::MemberRefusal::kNone) {
-          shared_.log->Info("member has caught up and votes").With("member", HexId(ready));
-        }
-        done();
-      });
+  Change(group::PromoteMember{ready}, Now() + kPromotionTimeout, /*handed_on=*/true,
+         [this, ready, done = std::move(done)](const group::MemberOutcome& outcome) {
+           if (outcome.failure == Failure::kNone &&
+               outcome.rejection == group::MemberRejection::kNone) {
+             deps_.log->Info("member has caught up and votes").With("member", HexId(ready));
+           }
+           done();
+         });
 }
 
 void MemberChanges::MoveLeader(NodeId to, absl::Duration deadline,
                                api::Backend::TransferDone done) {
-  if (!shared_.board->Read(Now()).leading) return done(api::TransferOutcome::kNotLeader);
-  const paxos::ConfigurationHistory history = shared_.members->Get();
+  if (!deps_.status_cache->Read(Now()).leading) return done(api::TransferOutcome::kNotLeader);
+  const paxos::ConfigurationHistory history = deps_.members->Get();
   if (history.empty() || !history.latest().configuration->IsVoter(to)) {
     return done(api::TransferOutcome::kBadTransferee);
   }
   if (to == options_.self) return done(api::TransferOutcome::kDone);
   TransferLeadership(to, deadline, [this, to, done = std::move(done)] {
-    done(shared_.board->Read(Now()).leader == to ? api::TransferOutcome::kDone
-                                                 : api::TransferOutcome::kTimeout);
+    done(deps_.status_cache->Read(Now()).leader == to ? api::TransferOutcome::kDone
+                                                      : api::TransferOutcome::kTimeout);
   });
 }
 
 void MemberChanges::Resign(absl::Duration deadline, std::function<void()> done) {
-  const paxos::ConfigurationHistory history = shared_.members->Get();
-  const bool leads = shared_.board->Read(Now()).leading && !history.empty();
-  const NodeId successor = leads ? Successor(*history.latest().configuration) : NodeId();
+  const paxos::ConfigurationHistory history = deps_.members->Get();
+  const bool is_leader = deps_.status_cache->Read(Now()).leading && !history.empty();
+  const NodeId successor = is_leader ? Successor(*history.latest().configuration) : NodeId();
   if (!successor) return done();
   TransferLeadership(successor, deadline, std::move(done));
 }
 
 NodeId MemberChanges::Successor(const paxos::Configuration& configuration) const {
   paxos::MemberProgress best;
-  for (const paxos::MemberProgress& member : shared_.board->progress()) {
+  for (const paxos::MemberProgress& member : deps_.status_cache->progress()) {
     if (member.id == options_.self || !configuration.IsVoter(member.id)) continue;
-    if (member.silent_ticks > options_.silent_ticks) continue;
+    if (member.ticks_since_contact > options_.max_silent_ticks) continue;
     if (!best.id || member.chosen_through > best.chosen_through) best = member;
   }
   return best.id;
 }
 
 void MemberChanges::TransferLeadership(NodeId to, absl::Duration deadline,
-                                       std::function<void()> then) {
-  shared_.log->Info("transferring leadership").With("to", HexId(to));
-  outlets_.transfer(to);
-  AwaitSuccessor(std::min(deadline, Now() + options_.election_timeout), std::move(then));
+                                       std::function<void()> done) {
+  deps_.log->Info("transferring leadership").With("to", HexId(to));
+  callbacks_.transfer(to);
+  AwaitSuccessor(std::min(deadline, Now() + options_.election_timeout), std::move(done));
 }
 
-void MemberChanges::AwaitSuccessor(absl::Duration until, std::function<void()> then) {
-  const NodeId leader = shared_.board->Read(Now()).leader;
+void MemberChanges::AwaitSuccessor(absl::Duration deadline, std::function<void()> done) {
+  const NodeId leader = deps_.status_cache->Read(Now()).leader;
   const bool replaced = leader && leader != options_.self;
-  if (replaced || Now() >= until || !shared_.duties->After(kChangeRetryDelay, [this, until, then] {
-        AwaitSuccessor(until, then);
-      })) {
-    then();
+  if (replaced || Now() >= deadline ||
+      !deps_.leader_tasks->RunAfter(kChangeRetryDelay,
+                                    [this, deadline, done] { AwaitSuccessor(deadline, done); })) {
+    done();
   }
 }
 
 ObservedMembers MemberChanges::Observe() const {
   ObservedMembers observed;
   observed.self = options_.self;
-  observed.names = shared_.board->names();
-  observed.chosen_through = shared_.board->Read(Now()).chosen;
-  const std::map<NodeId, absl::Duration> links = shared_.board->links();
+  observed.names = deps_.status_cache->names();
+  observed.chosen_through = deps_.status_cache->Read(Now()).chosen;
+  const std::map<NodeId, absl::Duration> links = deps_.status_cache->links();
   const absl::Duration steady_since = Now() - kSteadyTimeouts * options_.election_timeout;
-  for (const paxos::MemberProgress& member : shared_.board->progress()) {
+  for (const paxos::MemberProgress& member : deps_.status_cache->progress()) {
     // Of one that it has never heard a leader knows only since when it leads: not that it is there.
     const auto link = links.find(member.id);
-    if (link != links.end() && member.silent_ticks <= options_.silent_ticks) {
+    if (link != links.end() && member.ticks_since_contact <= options_.max_silent_ticks) {
       observed.connected.insert(member.id);
       if (link->second <= steady_since) observed.steady.insert(member.id);
     }

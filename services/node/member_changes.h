@@ -37,20 +37,20 @@ class MemberChanges {
   struct Options {
     NodeId self;
     absl::Duration election_timeout;
-    int silent_ticks = 0;  // a member that has been silent for longer is not connected
+    int max_silent_ticks = 0;  // a member that has been silent for longer is not connected
   };
 
   // Outlive this.
-  struct Shared {
-    group::LeaderDuties* duties;
+  struct Deps {
+    group::LeaderTasks* leader_tasks;
     const group::AppliedMembers* members;
-    const StatusBoard* board;
-    Log* log;
+    const StatusCache* status_cache;
+    Logger* log;
     const Clock* clock;
   };
 
   // Must not block. What they are given to run they run once, before this is gone.
-  struct Outlets {
+  struct Callbacks {
     std::function<void(absl::Duration deadline, group::ReadableDone done)> await_readable;
     // `payload` is an encoded paxos::ConfigurationChange.
     std::function<void(std::string payload, absl::Duration deadline, group::ProposeDone done)>
@@ -60,13 +60,13 @@ class MemberChanges {
     // soon after the node has begun to stop.
     std::function<void(NodeId leader, group::MemberChange change, absl::Duration deadline,
                        std::function<void(absl::StatusOr<group::MemberOutcome>)> done)>
-        ask_for_change;
+        forward_change;
   };
 
-  MemberChanges(Options options, Shared shared, Outlets outlets);
+  MemberChanges(Options options, Deps deps, Callbacks callbacks);
 
   // See api::Backend. `handed_on`: by another node, which takes this one for the leader.
-  void Change(group::MemberChange change, absl::Duration deadline, bool handed_on,
+  void Change(group::MemberChange change, absl::Duration deadline, bool forwarded,
               group::MembersDone done);
   void MoveLeader(NodeId to, absl::Duration deadline, api::Backend::TransferDone done);
 
@@ -78,26 +78,26 @@ class MemberChanges {
   struct Call;
   using CallPtr = std::shared_ptr<Call>;
 
-  void Try(const CallPtr& call);
+  void Attempt(const CallPtr& call);
   // When there is no time left, it ends with `failure`.
-  void TryLater(const CallPtr& call, group::Failure failure);
-  void TryAsLeader(const CallPtr& call);
-  void Decide(const CallPtr& call);
-  void TryThrough(NodeId leader, const CallPtr& call);
-  void PromoteWhoIsReady(std::function<void()> done);
+  void RetryLater(const CallPtr& call, group::Failure failure);
+  void AttemptAsLeader(const CallPtr& call);
+  void ValidateAndPropose(const CallPtr& call);
+  void ForwardToLeader(NodeId leader, const CallPtr& call);
+  void PromoteReadyMember(std::function<void()> done);
 
   // Of the voters that are there, the one that has least to catch up; NodeId() when none is.
   NodeId Successor(const paxos::Configuration& configuration) const;
   // `then` runs when another one leads, or an election timeout later.
-  void TransferLeadership(NodeId to, absl::Duration deadline, std::function<void()> then);
-  void AwaitSuccessor(absl::Duration until, std::function<void()> then);
+  void TransferLeadership(NodeId to, absl::Duration deadline, std::function<void()> done);
+  void AwaitSuccessor(absl::Duration deadline, std::function<void()> done);
   ObservedMembers Observe() const;
-  absl::Duration Now() const { return shared_.clock->Monotonic(); }
+  absl::Duration Now() const { return deps_.clock->Monotonic(); }
 
   const Options options_;
-  const Shared shared_;
-  const Outlets outlets_;
-  std::atomic<int> open_{0};  // changes without an answer yet
+  const Deps deps_;
+  const Callbacks callbacks_;
+  std::atomic<int> in_flight_{0};  // changes without an answer yet
 };
 
 }  // namespace synod::node

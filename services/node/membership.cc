@@ -8,7 +8,7 @@
 namespace synod::node {
 namespace {
 
-using group::MemberRefusal;
+using group::MemberRejection;
 using paxos::ConfigMember;
 using paxos::Configuration;
 
@@ -31,8 +31,8 @@ MemberAttributes AttributesOf(const ConfigMember& member) {
 }
 
 // Has a vote, or is going to have one.
-bool IsVoterToBe(const ConfigMember& member) {
-  return member.voter || AttributesOf(member).votes_when_ready;
+bool IsOrWillBeVoter(const ConfigMember& member) {
+  return member.voter || AttributesOf(member).auto_promote;
 }
 
 bool HasStarted(const ConfigMember& member, const ObservedMembers& observed) {
@@ -48,15 +48,16 @@ bool IsSteady(NodeId member, const ObservedMembers& observed) {
 }
 
 // Of the members that vote, or are going to, without `except`.
-struct Count {
+struct VoterCount {
   size_t members = 0;
   size_t started = 0;
 };
 
-Count CountVoters(const Configuration& now, const ObservedMembers& observed, NodeId except) {
-  Count count;
-  for (const ConfigMember& member : now.members()) {
-    if (member.id == except || !IsVoterToBe(member)) continue;
+VoterCount CountVoters(const Configuration& current, const ObservedMembers& observed,
+                       NodeId except) {
+  VoterCount count;
+  for (const ConfigMember& member : current.members()) {
+    if (member.id == except || !IsOrWillBeVoter(member)) continue;
     ++count.members;
     if (HasStarted(member, observed)) ++count.started;
   }
@@ -67,12 +68,13 @@ size_t QuorumOf(size_t voters) {
   return voters / 2 + 1;
 }
 
-bool IsQuorum(size_t some, size_t of) {
-  return some >= QuorumOf(of);
+bool IsQuorum(size_t count, size_t total) {
+  return count >= QuorumOf(total);
 }
 
-bool HasUrlOf(const Configuration& now, const std::vector<std::string>& urls, NodeId except) {
-  for (const ConfigMember& member : now.members()) {
+bool IsPeerUrlInUse(const Configuration& current, const std::vector<std::string>& urls,
+                    NodeId except) {
+  for (const ConfigMember& member : current.members()) {
     if (member.id == except) continue;
     for (const std::string& taken : AttributesOf(member).peer_urls) {
       if (std::find(urls.begin(), urls.end(), taken) != urls.end()) return true;
@@ -81,130 +83,134 @@ bool HasUrlOf(const Configuration& now, const std::vector<std::string>& urls, No
   return false;
 }
 
-NextConfiguration Refuse(MemberRefusal refusal) {
-  return {refusal, std::nullopt, NodeId()};
+NextConfiguration RejectChange(MemberRejection rejection) {
+  return {rejection, std::nullopt, NodeId()};
 }
 
-NextConfiguration Allow(std::vector<ConfigMember> members, NodeId added = NodeId()) {
-  return {MemberRefusal::kNone, Configuration(std::move(members)), added};
+NextConfiguration AllowChange(std::vector<ConfigMember> members, NodeId added = NodeId()) {
+  return {MemberRejection::kNone, Configuration(std::move(members)), added};
 }
 
-std::vector<ConfigMember> Replace(const Configuration& now, ConfigMember changed) {
-  std::vector<ConfigMember> members = now.members();
+std::vector<ConfigMember> Replace(const Configuration& current, ConfigMember changed) {
+  std::vector<ConfigMember> members = current.members();
   for (ConfigMember& member : members) {
     if (member.id == changed.id) member = std::move(changed);
   }
   return members;
 }
 
-class Changer {
+class ChangeVisitor {
  public:
-  Changer(const Configuration& now, const ObservedMembers& observed, uint64_t random)
-      : now_(now), observed_(observed), random_(random) {}
+  ChangeVisitor(const Configuration& current, const ObservedMembers& observed, uint64_t random)
+      : current_(current), observed_(observed), random_(random) {}
 
   NextConfiguration operator()(const group::AddMember& change) const {
-    if (HasUrlOf(now_, change.peer_urls, NodeId())) return Refuse(MemberRefusal::kPeerUrlExists);
+    if (IsPeerUrlInUse(current_, change.peer_urls, NodeId()))
+      return RejectChange(MemberRejection::kPeerUrlExists);
     if (change.non_voting) {
-      const auto stays_non_voting = [](const ConfigMember& member) { return !IsVoterToBe(member); };
-      if (std::count_if(now_.members().begin(), now_.members().end(), stays_non_voting) >=
+      const auto stays_non_voting = [](const ConfigMember& member) {
+        return !IsOrWillBeVoter(member);
+      };
+      if (std::count_if(current_.members().begin(), current_.members().end(), stays_non_voting) >=
           kMaxNonVoting) {
-        return Refuse(MemberRefusal::kTooManyNonVoting);
+        return RejectChange(MemberRejection::kTooManyNonVoting);
       }
-    } else if (const Count count = CountVoters(now_, observed_, NodeId());
+    } else if (const VoterCount count = CountVoters(current_, observed_, NodeId());
                // A cluster of one may always grow: there is no other way to mend it.
                count.members > 1 && !IsQuorum(count.started, count.members + 1)) {
-      return Refuse(MemberRefusal::kNotEnoughStarted);
+      return RejectChange(MemberRejection::kNotEnoughStarted);
     }
-    if (SteadyVoters() != now_.voters().size()) return Refuse(MemberRefusal::kUnhealthy);
-    if (now_.members().size() >= Configuration::kMaxMembers ||
-        now_.voters().size() >= Configuration::kMaxVoters) {
-      return Refuse(MemberRefusal::kTooManyNonVoting);
+    if (SteadyVoters() != current_.voters().size())
+      return RejectChange(MemberRejection::kUnhealthy);
+    if (current_.members().size() >= Configuration::kMaxMembers ||
+        current_.voters().size() >= Configuration::kMaxVoters) {
+      return RejectChange(MemberRejection::kTooManyNonVoting);
     }
     ConfigMember added;
-    added.id = FreshId();
+    added.id = NewMemberId();
     added.voter = false;
     added.attributes = MemberAttributes{"", change.peer_urls, !change.non_voting}.Encode();
-    std::vector<ConfigMember> members = now_.members();
+    std::vector<ConfigMember> members = current_.members();
     const NodeId id = added.id;
     members.push_back(std::move(added));
-    return Allow(std::move(members), id);
+    return AllowChange(std::move(members), id);
   }
 
   NextConfiguration operator()(const group::RemoveMember& change) const {
-    const ConfigMember* member = now_.Find(change.id);
-    if (member == nullptr) return Refuse(MemberRefusal::kNotFound);
+    const ConfigMember* member = current_.Find(change.id);
+    if (member == nullptr) return RejectChange(MemberRejection::kNotFound);
     if (member->voter) {
-      const Count left = CountVoters(now_, observed_, change.id);
+      const VoterCount remaining = CountVoters(current_, observed_, change.id);
       // Nobody would be left to decide anything, or those who decide have never been seen.
-      if (now_.voters().size() == 1 || !IsQuorum(left.started, left.members)) {
-        return Refuse(MemberRefusal::kNotEnoughStarted);
+      if (current_.voters().size() == 1 || !IsQuorum(remaining.started, remaining.members)) {
+        return RejectChange(MemberRejection::kNotEnoughStarted);
       }
       // One that is down was no part of the working quorum.
       if (IsConnected(change.id, observed_) &&
-          SteadyVoters() < 1 + QuorumOf(now_.voters().size() - 1)) {
-        return Refuse(MemberRefusal::kUnhealthy);
+          SteadyVoters() < 1 + QuorumOf(current_.voters().size() - 1)) {
+        return RejectChange(MemberRejection::kUnhealthy);
       }
     }
-    std::vector<ConfigMember> members = now_.members();
-    members.erase(members.begin() + (member - now_.members().data()));
-    return Allow(std::move(members));
+    std::vector<ConfigMember> members = current_.members();
+    members.erase(members.begin() + (member - current_.members().data()));
+    return AllowChange(std::move(members));
   }
 
   NextConfiguration operator()(const group::UpdateMember& change) const {
-    const ConfigMember* member = now_.Find(change.id);
-    if (member == nullptr) return Refuse(MemberRefusal::kNotFound);
-    if (HasUrlOf(now_, change.peer_urls, change.id)) {
-      return Refuse(MemberRefusal::kPeerUrlExists);
+    const ConfigMember* member = current_.Find(change.id);
+    if (member == nullptr) return RejectChange(MemberRejection::kNotFound);
+    if (IsPeerUrlInUse(current_, change.peer_urls, change.id)) {
+      return RejectChange(MemberRejection::kPeerUrlExists);
     }
     ConfigMember updated = *member;
     MemberAttributes attributes = AttributesOf(*member);
     attributes.peer_urls = change.peer_urls;
     updated.attributes = attributes.Encode();
-    return Allow(Replace(now_, std::move(updated)));
+    return AllowChange(Replace(current_, std::move(updated)));
   }
 
   NextConfiguration operator()(const group::PromoteMember& change) const {
-    const ConfigMember* member = now_.Find(change.id);
-    if (member == nullptr) return Refuse(MemberRefusal::kNotFound);
-    if (member->voter) return Refuse(MemberRefusal::kIsVoter);
+    const ConfigMember* member = current_.Find(change.id);
+    if (member == nullptr) return RejectChange(MemberRejection::kNotFound);
+    if (member->voter) return RejectChange(MemberRejection::kIsVoter);
     const auto progress = observed_.non_voting.find(change.id);
     if (progress == observed_.non_voting.end() || progress->second.incarnation == 0 ||
         progress->second.chosen_through.value() * kReadyDenominator <
             observed_.chosen_through.value() * kReadyNumerator) {
-      return Refuse(MemberRefusal::kNotReady);
+      return RejectChange(MemberRejection::kNotReady);
     }
-    const Count others = CountVoters(now_, observed_, change.id);
+    const VoterCount others = CountVoters(current_, observed_, change.id);
     if (!IsQuorum(others.started + 1, others.members + 1)) {
-      return Refuse(MemberRefusal::kNotEnoughStarted);
+      return RejectChange(MemberRejection::kNotEnoughStarted);
     }
-    if (now_.voters().size() >= Configuration::kMaxVoters) {
-      return Refuse(MemberRefusal::kUnhealthy);
+    if (current_.voters().size() >= Configuration::kMaxVoters) {
+      return RejectChange(MemberRejection::kUnhealthy);
     }
     ConfigMember voter = *member;
     voter.voter = true;
     voter.incarnation = progress->second.incarnation;
     MemberAttributes attributes = AttributesOf(*member);
-    attributes.votes_when_ready = false;
+    attributes.auto_promote = false;
     const auto name = observed_.names.find(change.id);
     if (name != observed_.names.end()) attributes.name = name->second;
     voter.attributes = attributes.Encode();
-    return Allow(Replace(now_, std::move(voter)));
+    return AllowChange(Replace(current_, std::move(voter)));
   }
 
  private:
   size_t SteadyVoters() const {
     return static_cast<size_t>(
-        std::count_if(now_.voters().begin(), now_.voters().end(),
+        std::count_if(current_.voters().begin(), current_.voters().end(),
                       [this](NodeId voter) { return IsSteady(voter, observed_); }));
   }
 
-  NodeId FreshId() const {
+  NodeId NewMemberId() const {
     NodeId id(random_);
-    while (!id || now_.Contains(id)) id = NodeId(id.value() + 1);
+    while (!id || current_.Contains(id)) id = NodeId(id.value() + 1);
     return id;
   }
 
-  const Configuration& now_;
+  const Configuration& current_;
   const ObservedMembers& observed_;
   const uint64_t random_;
 };
@@ -217,7 +223,7 @@ std::string MemberAttributes::Encode() const {
   AppendBytes(out, name);
   AppendFixed(out, static_cast<uint32_t>(peer_urls.size()));
   for (const std::string& url : peer_urls) AppendBytes(out, url);
-  AppendFixed(out, static_cast<uint8_t>(votes_when_ready));
+  AppendFixed(out, static_cast<uint8_t>(auto_promote));
   return out;
 }
 
@@ -226,19 +232,19 @@ absl::StatusOr<MemberAttributes> MemberAttributes::Parse(absl::string_view bytes
   MemberAttributes attributes;
   const auto format = reader.Fixed<uint32_t>();
   attributes.name = std::string(reader.Bytes());
-  for (auto left = reader.Fixed<uint32_t>(); left > 0 && reader.ok(); --left) {
+  for (auto remaining = reader.Fixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
     attributes.peer_urls.emplace_back(reader.Bytes());
   }
-  const auto votes_when_ready = reader.Fixed<uint8_t>();
-  attributes.votes_when_ready = votes_when_ready != 0;
-  if (!reader.done() || format != kAttributesFormat || votes_when_ready > 1 ||
+  const auto auto_promote = reader.Fixed<uint8_t>();
+  attributes.auto_promote = auto_promote != 0;
+  if (!reader.done() || format != kAttributesFormat || auto_promote > 1 ||
       attributes.peer_urls.empty()) {
     return absl::DataLossError("a member's attributes cannot be read");
   }
   return attributes;
 }
 
-Configuration FirstConfiguration(const Identity& identity) {
+Configuration InitialConfiguration(const Identity& identity) {
   std::vector<ConfigMember> members;
   for (const IdentifiedMember& member : identity.members) {
     const MemberAttributes attributes{member.name, member.peer_urls, false};
@@ -270,8 +276,8 @@ std::vector<Url> ParsePeerUrls(const std::vector<std::string>& texts) {
 
 std::map<NodeId, std::vector<Url>> PeerUrlsOf(const paxos::ConfigurationHistory& history) {
   std::map<NodeId, std::vector<Url>> peers;
-  for (const paxos::ConfigurationHistory::Era& era : history) {
-    for (const ConfigMember& member : era.configuration->members()) {
+  for (const paxos::ConfigurationHistory::Epoch& epoch : history) {
+    for (const ConfigMember& member : epoch.configuration->members()) {
       std::vector<Url> urls = ParsePeerUrls(AttributesOf(member).peer_urls);
       if (!urls.empty()) peers[member.id] = std::move(urls);
     }
@@ -287,18 +293,18 @@ NodeId FindByPeerUrls(const Configuration& configuration, std::vector<std::strin
   return NodeId();
 }
 
-NextConfiguration ApplyChange(const Configuration& now, const group::MemberChange& change,
+NextConfiguration ApplyChange(const Configuration& current, const group::MemberChange& change,
                               const ObservedMembers& observed, uint64_t random) {
-  return std::visit(Changer(now, observed, random), change);
+  return std::visit(ChangeVisitor(current, observed, random), change);
 }
 
-NodeId ReadyForVote(const Configuration& now, const ObservedMembers& observed) {
-  for (const ConfigMember& member : now.members()) {
-    if (member.voter || !AttributesOf(member).votes_when_ready) continue;
+NodeId FindPromotableMember(const Configuration& current, const ObservedMembers& observed) {
+  for (const ConfigMember& member : current.members()) {
+    if (member.voter || !AttributesOf(member).auto_promote) continue;
     const auto progress = observed.non_voting.find(member.id);
     if (progress != observed.non_voting.end() && IsConnected(member.id, observed) &&
         progress->second.chosen_through + kReadySlots >= observed.chosen_through &&
-        ApplyChange(now, group::PromoteMember{member.id}, observed, 0).configuration) {
+        ApplyChange(current, group::PromoteMember{member.id}, observed, 0).configuration) {
       return member.id;
     }
   }

@@ -32,7 +32,7 @@ namespace synod::node {
 struct MemberAttributes {
   std::string name;                    // empty until it votes
   std::vector<std::string> peer_urls;  // ascending, at least one
-  bool votes_when_ready = false;       // a non-voting member that waits for its vote
+  bool auto_promote = false;           // a non-voting member that waits for its vote
 
   std::string Encode() const;
   // DataLoss when the bytes are not exactly such attributes.
@@ -40,7 +40,7 @@ struct MemberAttributes {
 };
 
 // The configuration that a cluster is born with: everybody votes.
-paxos::Configuration FirstConfiguration(const Identity& identity);
+paxos::Configuration InitialConfiguration(const Identity& identity);
 
 // Members as clients see them, without what hellos say. Members whose attributes cannot be read are
 // shown without.
@@ -74,18 +74,19 @@ struct ObservedMembers {
 
 // A change that is allowed becomes the next configuration.
 struct NextConfiguration {
-  group::MemberRefusal refusal = group::MemberRefusal::kNone;
+  group::MemberRejection rejection = group::MemberRejection::kNone;
   std::optional<paxos::Configuration> configuration;  // when not refused
   NodeId added;
 };
 
 // `random` makes the id of a new member: no member ever had it, so that nobody who was removed
 // comes back with an old disk.
-NextConfiguration ApplyChange(const paxos::Configuration& now, const group::MemberChange& change,
-                              const ObservedMembers& observed, uint64_t random);
+NextConfiguration ApplyChange(const paxos::Configuration& current,
+                              const group::MemberChange& change, const ObservedMembers& observed,
+                              uint64_t random);
 
 // A non-voting member that waits for its vote and is ready for it; NodeId() when there is none.
-NodeId ReadyForVote(const paxos::Configuration& now, const ObservedMembers& observed);
+NodeId FindPromotableMember(const paxos::Configuration& current, const ObservedMembers& observed);
 
 }  // namespace synod::node
 

@@ -39,10 +39,10 @@ void CallMetrics::Started(api::Method) {
 
 void CallMetrics::Finished(api::Method method, const absl::Status& status, absl::Duration latency) {
   finished_.fetch_add(1, std::memory_order_relaxed);
-  const OneMethod& one = methods_[static_cast<size_t>(method)];
-  one.seconds->Observe(absl::ToDoubleSeconds(latency));
+  const MethodMetrics& method_metrics = methods_[static_cast<size_t>(method)];
+  method_metrics.seconds->Observe(absl::ToDoubleSeconds(latency));
   if (status.ok()) {
-    one.succeeded->Increment();
+    method_metrics.succeeded->Increment();
     return;
   }
   // Balancers lower the weight of a node that reports errors, so clients must not cause any.

@@ -32,13 +32,13 @@ class CallMetrics final : public api::CallObserver {
   uint32_t in_flight() const;
 
  private:
-  struct OneMethod {
+  struct MethodMetrics {
     prometheus::Counter* succeeded = nullptr;
     prometheus::Histogram* seconds = nullptr;
   };
 
   prometheus::Family<prometheus::Counter>& calls_;
-  std::array<OneMethod, api::kMethodCount> methods_;
+  std::array<MethodMetrics, api::kMethodCount> methods_;
   std::atomic<uint64_t> started_{0};
   std::atomic<uint64_t> finished_{0};
   std::atomic<uint64_t> errors_{0};

@@ -49,20 +49,20 @@ namespace synod::node {
 class Node final : public api::Backend, private group::Host {
  public:
   // What ends a node.
-  struct Endings {
+  struct Callbacks {
     // These two from the inside, from any of its threads.
     group::FatalHandler fatal;
     // It has been removed from the cluster: stop it. Called once.
     std::function<void()> removed;
     // Asked while Start waits for a running cluster.
-    std::function<bool()> told_to_stop = [] { return false; };
+    std::function<bool()> stop_requested = [] { return false; };
   };
 
   // Finds out who it is (joining.h), opens the data directory, listens for peers and starts the
   // threads. Errors are those of these steps, fit to be shown; Cancelled: it was told to stop.
   // `log` and `clock` outlive the node.
-  static absl::StatusOr<std::unique_ptr<Node>> Start(const NodeOptions& options, Log* log,
-                                                     const Clock* clock, Endings endings);
+  static absl::StatusOr<std::unique_ptr<Node>> Start(const NodeOptions& options, Logger* log,
+                                                     const Clock* clock, Callbacks callbacks);
 
   // Fails what is pending with kStopped, stops the threads, and flushes the engine, so that the
   // next start has nothing to replay. No call may be under way.
@@ -73,23 +73,26 @@ class Node final : public api::Backend, private group::Host {
   void Resign();
 
   // Fails with kStopped what clients wait for and what they ask from now on.
-  void RefuseClients();
+  void RejectClients();
 
   void Propose(kv::Command command, absl::Duration deadline, group::ProposeDone done) override;
   void AwaitReadable(absl::Duration deadline, group::ReadableDone done) override;
-  void AskAboutLease(const group::LeaseQuestion& question, absl::Duration deadline,
-                     group::LeaseDone done) override;
+  void QueryLease(const group::LeaseQuery& query, absl::Duration deadline,
+                  group::LeaseDone done) override;
   void ChangeMembers(group::MemberChange change, absl::Duration deadline,
                      group::MembersDone done) override;
   void MoveLeader(NodeId to, absl::Duration deadline, TransferDone done) override;
   std::shared_ptr<const kv::ReadView> View() const override;
-  kv::Error Refuses(const kv::Request& request, const kv::CommandHeader& header) const override;
+  kv::Error CheckAdmission(const kv::Request& request,
+                           const kv::CommandHeader& header) const override;
   void Defragment(std::shared_ptr<std::atomic<bool>> cancel,
                   std::function<void(absl::Status)> done) override;
   api::NodeStatus Status() const override;
   api::DatabaseSize Size() const override;
-  uint64_t ballot_round() const override { return board_.ballot_round(); }
-  void OnChange(std::function<void()> changed) override { board_.OnChange(std::move(changed)); }
+  uint64_t ballot_round() const override { return status_cache_.ballot_round(); }
+  void OnChange(std::function<void()> changed) override {
+    status_cache_.OnChange(std::move(changed));
+  }
   void OnNewState(std::function<void()> applied) override { applied_.Set(std::move(applied)); }
   absl::Duration Now() const override { return clock_->Monotonic(); }
 
@@ -100,57 +103,59 @@ class Node final : public api::Backend, private group::Host {
   api::CallObserver* call_observer() { return &metrics_.calls; }
 
  private:
-  Node(const NodeOptions& options, WhoIAm self, std::unique_ptr<DataDir> data, Log* log,
-       const Clock* clock, Endings endings);
+  Node(const NodeOptions& options, NodeIdentity self, std::unique_ptr<DataDir> data, Logger* log,
+       const Clock* clock, Callbacks callbacks);
   absl::Status Listen(std::shared_ptr<TlsContext> client_tls);
   void StartGroup(paxos::RecoveredState recovered);
-  void StartDuties();
-  absl::Duration KeepHouse();
+  void StartLeaderTasks();
+  absl::Duration RunMaintenance();
   void RecordClusterUuid();
 
   // What the group tells and asks.
   void Send(std::vector<paxos::Message> messages) override;
-  void Fetch(const paxos::SnapshotFetch& wanted) override;
-  void OnStatus(const paxos::ReplicaStatus& status, absl::Duration contact) override;
+  void Fetch(const paxos::SnapshotFetch& fetch_request) override;
+  void OnStatus(const paxos::ReplicaStatus& status, absl::Duration last_contact) override;
   void OnProgress(std::vector<paxos::MemberProgress> progress) override;
   void OnResults(absl::Span<const kv::Result> results) override;
   void OnApplied() override { applied_.Call(); }
   void OnConfigured(const paxos::ConfigurationHistory& configurations) override;
   void OnWiped() override;
   void OnRemoved() override;
-  void OnStateFailure(const group::State& state, absl::string_view doing,
-                      const absl::Status& why) override;
+  void OnStateFailure(const group::State& state, absl::string_view operation,
+                      const absl::Status& error) override;
 
   // What the links tell and ask.
   void Receive(std::vector<paxos::Message> messages);
   bool AcceptIdentity(NodeId peer, const peers::PeerIdentity& identity);
   void OnLink(NodeId peer, const absl::Status& status);
-  absl::StatusOr<peers::JoinAnswer> AnswerJoining(const std::vector<std::string>& peer_urls) const;
-  absl::StatusOr<kv::HashResponse> HashStore(kv::Revision revision, kv::GiveUp give_up);
-  absl::StatusOr<kv::HashResponse> AskForHash(const group::Comparison::Question& question);
-  bool TakeChange(group::MemberChange change, absl::Duration timeout, group::MembersDone done);
+  absl::StatusOr<peers::JoinResult> HandleJoin(const std::vector<std::string>& peer_urls) const;
+  absl::StatusOr<kv::HashResponse> HashStore(kv::Revision revision, kv::IsCancelled is_cancelled);
+  absl::StatusOr<kv::HashResponse> FetchMemberHash(
+      const group::CorruptionChecker::HashQuery& query);
+  bool HandleForwardedChange(group::MemberChange change, absl::Duration timeout,
+                             group::MembersDone done);
 
   void StopDuplicateCluster(NodeId peer, ClusterUuid existing);
-  void Remove(absl::string_view why);
-  void ShowMembers(const paxos::ConfigurationHistory& configurations);
+  void StopAfterRemoval(absl::string_view reason);
+  void PublishMembers(const paxos::ConfigurationHistory& configurations);
   void ConnectToMembers();
-  group::FetchEnd FetchNow(const paxos::SnapshotFetch& wanted);
+  group::FetchResult FetchAndInstall(const paxos::SnapshotFetch& fetch_request);
   absl::Status TruncateLogDurably(Slot slot);
 
   // The group that holds the keys.
   group::Group& kv_group() const { return *groups_.at(kGroup); }
 
   const NodeOptions options_;
-  const WhoIAm self_;
-  Log* const log_;
+  const NodeIdentity self_;
+  Logger* const log_;
   const Clock* const clock_;
-  const Endings endings_;
+  const Callbacks callbacks_;
 
   // Built and destroyed in the order in which they need one another.
   const std::unique_ptr<DataDir> data_;
   ClusterIdentity identity_;
   NodeMetrics metrics_;
-  StatusBoard board_;
+  StatusCache status_cache_;
   Hook applied_;
   group::AppliedMembers members_;
   mutable LoadMeter load_;
@@ -164,20 +169,21 @@ class Node final : public api::Backend, private group::Host {
   std::optional<Threads> group_threads_;
   // One is started, kGroup. The map does not change after the start.
   std::map<GroupId, std::unique_ptr<group::Group>> groups_;
-  std::optional<SnapshotFetch> fetch_;
+  std::optional<SnapshotReceiver> fetch_;
   std::atomic<bool> started_{false};  // what comes over the links finds everybody there
   std::optional<WorkPool> defragmenter_;
   std::optional<WorkPool> connector_;  // to the members
   std::optional<WorkPool> fetcher_;
-  std::optional<WorkPool> asker_;  // of long questions to one member at a time, this one too
+  std::optional<WorkPool>
+      peer_call_pool_;  // of long questions to one member at a time, this one too
   std::optional<MemberChanges> changes_;
   std::optional<peers::LeaseLink> lease_link_;
-  std::optional<group::LeaseKeeper> leases_;
-  std::optional<LeaseCalls> lease_calls_;
-  std::optional<group::Comparison> comparison_;
+  std::optional<group::Lessor> lessor_;
+  std::optional<LeaseRouter> lease_router_;
+  std::optional<group::CorruptionChecker> corruption_checker_;
   std::optional<group::Compactor> compactor_;
-  std::optional<SpaceWatch> space_;
-  const std::unique_ptr<group::Worker> housekeeper_;
+  std::optional<DiskSpaceMonitor> disk_space_monitor_;
+  const std::unique_ptr<group::Worker> maintenance_worker_;
 };
 
 }  // namespace synod::node

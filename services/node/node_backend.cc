@@ -16,7 +16,7 @@ namespace synod::node {
 namespace {
 
 // Between two looks at whether the node stops.
-constexpr absl::Duration kStopCheck = absl::Milliseconds(20);
+constexpr absl::Duration kStopPollInterval = absl::Milliseconds(20);
 
 // The member that asks has reached a quorum a moment ago.
 constexpr absl::Duration kReadableTimeout = absl::Seconds(10);
@@ -34,10 +34,10 @@ void Node::Resign() {
   done->WaitWithTimeout(options_.election_timeout);
 }
 
-void Node::RefuseClients() {
+void Node::RejectClients() {
   stopping_.store(true);
   fetch_->Cancel();
-  for (const auto& [id, group] : groups_) group->Refuse();
+  for (const auto& [id, group] : groups_) group->RejectCalls();
 }
 
 void Node::Propose(kv::Command command, absl::Duration deadline, group::ProposeDone done) {
@@ -49,9 +49,9 @@ void Node::AwaitReadable(absl::Duration deadline, group::ReadableDone done) {
   kv_group().AwaitReadable(deadline, std::move(done));
 }
 
-void Node::AskAboutLease(const group::LeaseQuestion& question, absl::Duration deadline,
-                         group::LeaseDone done) {
-  lease_calls_->Ask(question, deadline, std::move(done));
+void Node::QueryLease(const group::LeaseQuery& query, absl::Duration deadline,
+                      group::LeaseDone done) {
+  lease_router_->Query(query, deadline, std::move(done));
 }
 
 void Node::ChangeMembers(group::MemberChange change, absl::Duration deadline,
@@ -67,8 +67,8 @@ std::shared_ptr<const kv::ReadView> Node::View() const {
   return data_->state()->View();
 }
 
-kv::Error Node::Refuses(const kv::Request& request, const kv::CommandHeader& header) const {
-  return data_->state()->Get()->machine->Refuses(request, header);
+kv::Error Node::CheckAdmission(const kv::Request& request, const kv::CommandHeader& header) const {
+  return data_->state()->Get()->machine->Precheck(request, header);
 }
 
 void Node::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
@@ -87,7 +87,7 @@ void Node::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
 }
 
 api::NodeStatus Node::Status() const {
-  api::NodeStatus status = board_.Read(clock_->Monotonic());
+  api::NodeStatus status = status_cache_.Read(clock_->Monotonic());
   status.cluster_uuid = identity_.uuid();
   status.applied = kv_group().applier().applied();
   status.stalled_for = std::max(log_writer_.stalled_for(), kv_group().applier().stalled_for());
@@ -123,42 +123,42 @@ void Node::Send(std::vector<paxos::Message> messages) {
   transport_->Send(std::move(messages));
 }
 
-void Node::OnStatus(const paxos::ReplicaStatus& status, absl::Duration contact) {
-  board_.Publish(status, contact);
+void Node::OnStatus(const paxos::ReplicaStatus& status, absl::Duration last_contact) {
+  status_cache_.Publish(status, last_contact);
 }
 
 void Node::OnProgress(std::vector<paxos::MemberProgress> progress) {
-  board_.PublishProgress(std::move(progress));
+  status_cache_.PublishProgress(std::move(progress));
 }
 
 void Node::OnResults(absl::Span<const kv::Result> results) {
-  leases_->OnApplied(results);
+  lessor_->OnApplied(results);
 }
 
 // The next start must not run into the same block: it builds the state again.
-void Node::OnStateFailure(const group::State& state, absl::string_view doing,
-                          const absl::Status& why) {
-  if (absl::IsDataLoss(why)) {
-    if (auto marked = MarkDamaged(state, why.message()); !marked.ok()) {
+void Node::OnStateFailure(const group::State& state, absl::string_view operation,
+                          const absl::Status& error) {
+  if (absl::IsDataLoss(error)) {
+    if (auto marked = MarkCorrupt(state, error.message()); !marked.ok()) {
       log_->Error("cannot mark the state as damaged").With("error", marked.message());
     }
   }
-  endings_.fatal(doing, why);
+  callbacks_.fatal(operation, error);
 }
 
 // --- members -----------------------------------------------------------------------------------
 
-void Node::ShowMembers(const paxos::ConfigurationHistory& configurations) {
+void Node::PublishMembers(const paxos::ConfigurationHistory& configurations) {
   if (auto status = identity_.Update(*configurations.latest().configuration); !status.ok()) {
-    return endings_.fatal("applying a configuration", status);
+    return callbacks_.fatal("applying a configuration", status);
   }
-  board_.SetMembers(group::VersionOf(configurations),
-                    MembersOf(*configurations.latest().configuration));
+  status_cache_.SetMembers(group::VersionOf(configurations),
+                           MembersOf(*configurations.latest().configuration));
 }
 
 void Node::OnConfigured(const paxos::ConfigurationHistory& configurations) {
   members_.Set(configurations);
-  ShowMembers(configurations);
+  PublishMembers(configurations);
   // When it is full, one that is queued will see these configurations too.
   connector_->Post([this] { ConnectToMembers(); });
 }
@@ -195,31 +195,32 @@ void Node::StopDuplicateCluster(NodeId peer, ClusterUuid existing) {
   const absl::Status marked =
       MarkDuplicateCluster(storage::Env::Posix(), options_.data_dir, message);
   if (!marked.ok()) log_->Error("cannot mark the data directory").With("error", marked.message());
-  endings_.fatal("founding a cluster", absl::FailedPreconditionError(message));
+  callbacks_.fatal("founding a cluster", absl::FailedPreconditionError(message));
 }
 
 void Node::OnLink(NodeId peer, const absl::Status& status) {
-  board_.SetLink(peer, status.ok(), clock_->Monotonic());
+  status_cache_.SetLink(peer, status.ok(), clock_->Monotonic());
   if (status.ok()) {
     log_->Info("peer reached").With("peer", HexId(peer));
     return;
   }
   log_->Warn("peer out of reach").With("peer", HexId(peer)).With("error", status.message());
-  if (absl::IsNotFound(status) && identity_.AcceptsRemoval()) Remove(status.message());
+  if (absl::IsNotFound(status) && identity_.AcceptsRemoval()) StopAfterRemoval(status.message());
 }
 
 void Node::OnRemoved() {
-  Remove("it has applied the change that removes it");
+  StopAfterRemoval("it has applied the change that removes it");
 }
 
-void Node::Remove(absl::string_view why) {
+void Node::StopAfterRemoval(absl::string_view reason) {
   if (stopping_.load() || removed_.exchange(true)) return;
-  log_->Warn("this node is no member of the cluster any more; it stops for good").With("why", why);
-  endings_.removed();
+  log_->Warn("this node is no member of the cluster any more; it stops for good")
+      .With("why", reason);
+  callbacks_.removed();
 }
 
 void Node::OnWiped() {
-  endings_.fatal(
+  callbacks_.fatal(
       "taking part in the cluster",
       absl::FailedPreconditionError(absl::StrCat(
           "the other members know this one by another disk: --data-dir ", options_.data_dir,
@@ -232,19 +233,20 @@ void Node::OnWiped() {
           "of all its members and start them again instead")));
 }
 
-absl::StatusOr<peers::JoinAnswer> Node::AnswerJoining(
+absl::StatusOr<peers::JoinResult> Node::HandleJoin(
     const std::vector<std::string>& peer_urls) const {
   const paxos::ConfigurationHistory configurations = members_.Get();
   if (configurations.empty()) return absl::UnavailableError("this node knows no members yet");
   const paxos::Configuration& latest = *configurations.latest().configuration;
   const NodeId member = FindByPeerUrls(latest, peer_urls);
   if (!member) return absl::NotFoundError("no member has these peer URLs");
-  return peers::JoinAnswer{self_.cluster, member, group::VersionOf(configurations),
+  return peers::JoinResult{self_.cluster, member, group::VersionOf(configurations),
                            MembersOf(latest), identity_.uuid()};
 }
 
-bool Node::TakeChange(group::MemberChange change, absl::Duration timeout, group::MembersDone done) {
-  if (!started_.load() || !board_.Read(clock_->Monotonic()).leading) return false;
+bool Node::HandleForwardedChange(group::MemberChange change, absl::Duration timeout,
+                                 group::MembersDone done) {
+  if (!started_.load() || !status_cache_.Read(clock_->Monotonic()).leading) return false;
   changes_->Change(std::move(change), clock_->Monotonic() + timeout, /*handed_on=*/true,
                    std::move(done));
   return true;
@@ -252,31 +254,33 @@ bool Node::TakeChange(group::MemberChange change, absl::Duration timeout, group:
 
 // --- snapshots ---------------------------------------------------------------------------------
 
-void Node::Fetch(const paxos::SnapshotFetch& wanted) {
-  if (!fetcher_->Post([this, wanted] { kv_group().FetchEnded(FetchNow(wanted)); })) {
-    kv_group().FetchEnded({});
+void Node::Fetch(const paxos::SnapshotFetch& fetch_request) {
+  if (!fetcher_->Post(
+          [this, fetch_request] { kv_group().OnFetchDone(FetchAndInstall(fetch_request)); })) {
+    kv_group().OnFetchDone({});
   }
 }
 
-group::FetchEnd Node::FetchNow(const paxos::SnapshotFetch& wanted) {
+group::FetchResult Node::FetchAndInstall(const paxos::SnapshotFetch& fetch_request) {
   // A snapshot from before this node was a member would tell it that it is none.
-  const uint64_t told = self_.told_version();
-  const Slot at_least = std::max(wanted.at_least, Slot(told == 0 ? 0 : told - 1));
-  const auto installed = fetch_->Fetch({transport_.get(), wanted.from}, at_least);
+  const uint64_t join_version = self_.join_version();
+  const Slot at_least =
+      std::max(fetch_request.at_least, Slot(join_version == 0 ? 0 : join_version - 1));
+  const auto installed = fetch_->Fetch({transport_.get(), fetch_request.from}, at_least);
   if (!installed.ok()) {
     log_->Warn("fetching a snapshot failed; it will be tried again")
-        .With("peer", HexId(wanted.from))
+        .With("peer", HexId(fetch_request.from))
         .With("error", installed.status().message());
     return {};
   }
-  for (const std::string& remark : data_->ForgetOldDamage()) log_->Warn(remark);
+  for (const std::string& warning : data_->PruneCorruptStates()) log_->Warn(warning);
   return {*installed, members_.Get()};
 }
 
 absl::Status Node::TruncateLogDurably(Slot slot) {
   const auto done = std::make_shared<Event>();
   log_writer_.TruncateDurably(kGroup, slot, [done] { done->Notify(); });
-  while (!done->WaitWithTimeout(kStopCheck)) {
+  while (!done->WaitWithTimeout(kStopPollInterval)) {
     if (stopping_.load()) return absl::CancelledError("the node stops");
   }
   return absl::OkStatus();
@@ -286,32 +290,34 @@ absl::Status Node::TruncateLogDurably(Slot slot) {
 
 // The revision is there when this member has applied what any member had before the question: that
 // is what a linearizable read waits for.
-absl::StatusOr<kv::HashResponse> Node::HashStore(kv::Revision revision, kv::GiveUp give_up) {
-  const auto newest = AwaitResult<group::Failure>(
+absl::StatusOr<kv::HashResponse> Node::HashStore(kv::Revision revision,
+                                                 kv::IsCancelled is_cancelled) {
+  const auto read_failure = AwaitResult<group::Failure>(
       [&](auto done) { AwaitReadable(Now() + kReadableTimeout, done); });
-  if (newest != group::Failure::kNone) {
+  if (read_failure != group::Failure::kNone) {
     return absl::UnavailableError("this member cannot catch up with the others");
   }
-  const auto given_up = [&] { return stopping_.load() || give_up(); };
-  const kv::ReadResult<kv::HashResponse> result = View()->Hash(revision, given_up);
+  const auto should_stop = [&] { return stopping_.load() || is_cancelled(); };
+  const kv::ReadResult<kv::HashResponse> result = View()->Hash(revision, should_stop);
   switch (result.error) {
     case kv::Error::kNone:
       return result.response;
     case kv::Error::kCompacted:
     case kv::Error::kFutureRevision:
       return absl::OutOfRangeError(absl::StrCat("revision ", revision, " cannot be read here"));
-    case kv::Error::kGivenUp:
+    case kv::Error::kCancelled:
       return absl::CancelledError("nobody waits for this hash");
     default:
       return absl::DataLossError("this member cannot read its own store");
   }
 }
 
-absl::StatusOr<kv::HashResponse> Node::AskForHash(const group::Comparison::Question& question) {
-  const auto& [member, revision, over] = question;
-  const auto give_up = [&] { return stopping_.load() || over(); };
-  if (member == self_.self) return HashStore(revision, give_up);
-  return peers::AskForHash({transport_.get(), member}, revision, kHashTimeout, give_up);
+absl::StatusOr<kv::HashResponse> Node::FetchMemberHash(
+    const group::CorruptionChecker::HashQuery& query) {
+  const auto& [member, revision, over] = query;
+  const auto is_cancelled = [&] { return stopping_.load() || over(); };
+  if (member == self_.self) return HashStore(revision, is_cancelled);
+  return peers::FetchHash({transport_.get(), member}, revision, kHashTimeout, is_cancelled);
 }
 
 }  // namespace synod::node

@@ -29,7 +29,7 @@ struct RawOptions {
   TlsPolicy tls_policy;
 };
 
-void Define(Flags& flags, NodeOptions& options, RawOptions& raw) {
+void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.Add("name", &options.name, "Human-readable name of this member");
   flags.Add("data-dir", &options.data_dir, "Directory of log and state (default: <name>.synod)");
   flags.Add("listen-client-urls", &raw.listen_client_urls, "URLs to serve clients on");
@@ -105,7 +105,7 @@ bool AnyTls(const std::vector<Url>& urls) {
                      [](const Url& url) { return url.scheme == "https"; });
 }
 
-std::string UrlsText(const std::vector<Url>& urls) {
+std::string JoinUrls(const std::vector<Url>& urls) {
   return absl::StrJoin(urls, ",", [](std::string* out, const Url& url) { *out += url.ToString(); });
 }
 
@@ -136,16 +136,17 @@ absl::Status ReadListeners(const RawOptions& raw, NodeOptions& options) {
   for (const Url& url : options.listen_metrics_urls) {
     listeners.push_back({"listen-metrics-urls", url.address});
   }
-  return CheckApart(listeners);
+  return CheckNoAddressConflicts(listeners);
 }
 
 absl::Status ReadCluster(const RawOptions& raw, NodeOptions& options) {
-  auto own = ReadUrls("initial-advertise-peer-urls", raw.initial_advertise_peer_urls.empty()
-                                                         ? raw.listen_peer_urls
-                                                         : raw.initial_advertise_peer_urls);
-  if (!own.ok()) return own.status();
+  auto advertised_urls =
+      ReadUrls("initial-advertise-peer-urls", raw.initial_advertise_peer_urls.empty()
+                                                  ? raw.listen_peer_urls
+                                                  : raw.initial_advertise_peer_urls);
+  if (!advertised_urls.ok()) return advertised_urls.status();
   if (raw.initial_cluster.empty()) {
-    options.initial_cluster = {{options.name, *std::move(own)}};
+    options.initial_cluster = {{options.name, *std::move(advertised_urls)}};
     return absl::OkStatus();
   }
   auto members = ParseCluster(raw.initial_cluster);
@@ -158,11 +159,12 @@ absl::Status ReadCluster(const RawOptions& raw, NodeOptions& options) {
                      absl::StrCat("does not name this member, --name=", options.name));
   }
   if (!raw.initial_advertise_peer_urls.empty() &&
-      !std::is_permutation(own->begin(), own->end(), self->peer_urls.begin(),
-                           self->peer_urls.end())) {
-    return FlagError("initial-cluster",
-                     absl::StrCat("gives ", options.name, " the URLs ", UrlsText(self->peer_urls),
-                                  ", but --initial-advertise-peer-urls is ", UrlsText(*own)));
+      !std::is_permutation(advertised_urls->begin(), advertised_urls->end(),
+                           self->peer_urls.begin(), self->peer_urls.end())) {
+    return FlagError(
+        "initial-cluster",
+        absl::StrCat("gives ", options.name, " the URLs ", JoinUrls(self->peer_urls),
+                     ", but --initial-advertise-peer-urls is ", JoinUrls(*advertised_urls)));
   }
   options.initial_cluster = *std::move(members);
   return absl::OkStatus();
@@ -179,8 +181,9 @@ absl::Status ReadTls(const RawOptions& raw, NodeOptions& options) {
   if (!clients_tls && !raw.client_tls.files.empty()) {
     return FlagError("listen-client-urls", "has no https URL that --cert-file would be for");
   }
-  const bool listens = options.listen_peer_url.scheme == "https";
-  if (auto status = raw.peer_tls.Check(listens ? "--listen-peer-urls is an https URL" : "");
+  const bool listens_with_tls = options.listen_peer_url.scheme == "https";
+  if (auto status =
+          raw.peer_tls.Check(listens_with_tls ? "--listen-peer-urls is an https URL" : "");
       !status.ok()) {
     return status;
   }
@@ -205,14 +208,14 @@ absl::Status ReadRetention(const RawOptions& raw, NodeOptions& options) {
   int64_t number = 0;
   if (absl::SimpleAtoi(text, &number) && number >= 0) {
     if (revisions) {
-      options.kept_revisions = number;
+      options.retention_revisions = number;
     } else {
-      options.kept_time = absl::Hours(number);
+      options.retention_period = absl::Hours(number);
     }
     return absl::OkStatus();
   }
-  const bool duration = !revisions && absl::ParseDuration(text, &options.kept_time) &&
-                        options.kept_time >= absl::ZeroDuration();
+  const bool duration = !revisions && absl::ParseDuration(text, &options.retention_period) &&
+                        options.retention_period >= absl::ZeroDuration();
   if (duration) return absl::OkStatus();
   return FlagError("auto-compaction-retention",
                    absl::StrCat("\"", text, "\" is not a number of ",
@@ -238,24 +241,23 @@ absl::Status CheckNumbers(NodeOptions& options) {
     return FlagError("disk-reserve-bytes", "must not be negative");
   }
   // Two segments of the log are the least that can be truncated.
-  constexpr int64_t kLeastLogBytes = 128 << 20;
-  if (options.max_log_bytes < kLeastLogBytes) {
-    return FlagError("max-log-bytes", absl::StrCat("must be at least ", kLeastLogBytes));
+  constexpr int64_t kMinLogBytes = 128 << 20;
+  if (options.max_log_bytes < kMinLogBytes) {
+    return FlagError("max-log-bytes", absl::StrCat("must be at least ", kMinLogBytes));
   }
   // etcd, too, takes less for this.
   options.watch_progress_notify_interval =
       std::max(options.watch_progress_notify_interval, absl::Milliseconds(100));
   if (options.auth_token_ttl < 1) return FlagError("auth-token-ttl", "must be at least 1");
-  if (options.bcrypt_cost < api::kLeastPasswordCost ||
-      options.bcrypt_cost > api::kMostPasswordCost) {
-    return FlagError("bcrypt-cost", absl::StrCat("must be from ", api::kLeastPasswordCost, " to ",
-                                                 api::kMostPasswordCost));
+  if (options.bcrypt_cost < api::kMinPasswordCost || options.bcrypt_cost > api::kMaxPasswordCost) {
+    return FlagError("bcrypt-cost", absl::StrCat("must be from ", api::kMinPasswordCost, " to ",
+                                                 api::kMaxPasswordCost));
   }
   if (options.max_txn_ops < 1) return FlagError("max-txn-ops", "must be at least 1");
   // A request travels in one slot, and the log and the peers bound what a slot may hold.
-  constexpr int64_t kMostRequestBytes = 10 << 20;
-  if (options.max_request_bytes < 1 || options.max_request_bytes > kMostRequestBytes) {
-    return FlagError("max-request-bytes", absl::StrCat("must be from 1 to ", kMostRequestBytes));
+  constexpr int64_t kRequestBytesLimit = 10 << 20;
+  if (options.max_request_bytes < 1 || options.max_request_bytes > kRequestBytesLimit) {
+    return FlagError("max-request-bytes", absl::StrCat("must be from 1 to ", kRequestBytesLimit));
   }
   return absl::OkStatus();
 }
@@ -269,7 +271,7 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
               "One replica of a Synod cluster: Multi-Paxos, storage, the etcd v3 API.");
   ParsedOptions parsed;
   NodeOptions& options = parsed.options;
-  Define(flags, options, raw);
+  DefineFlags(flags, options, raw);
   const auto outcome = flags.Parse(argc, argv, environment);
   if (!outcome.ok()) return outcome.status();
   parsed.outcome = *outcome;

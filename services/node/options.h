@@ -65,8 +65,8 @@ struct NodeOptions {
   absl::Duration corrupt_check_time = absl::Hours(12);
 
   // What of the history the node keeps by itself (group/leader/compactor.h); zero: all of it.
-  absl::Duration kept_time;
-  int64_t kept_revisions = 0;
+  absl::Duration retention_period;
+  int64_t retention_revisions = 0;
 
   // Between two notices to watchers that want to know how far they have heard.
   absl::Duration watch_progress_notify_interval = absl::Minutes(10);

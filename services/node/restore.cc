@@ -27,16 +27,16 @@ absl::StatusOr<NodeOptions> ParseFlags(const std::vector<std::string>& flags) {
   return std::move(parsed->options);
 }
 
-absl::Status OfTheBackup(const absl::Status& status) {
+absl::Status AnnotateBackupError(const absl::Status& status) {
   return {status.code(), absl::StrCat("the backup: ", status.message())};
 }
 
 absl::Status FillState(const backup::BoltFile& backup, const std::string& dir,
                        const backup::ImportOptions& options) {
-  if (auto made = storage::Env::Posix()->CreateDirs(dir); !made.ok()) return made;
+  if (auto created = storage::Env::Posix()->CreateDirs(dir); !created.ok()) return created;
   auto engine = storage::OpenRocksdbEngine({dir});
   if (!engine.ok()) return engine.status();
-  return OfTheBackup(backup::Import(backup, options, engine->get()));
+  return AnnotateBackupError(backup::Import(backup, options, engine->get()));
 }
 
 absl::Status MakeLog(const std::string& dir, const Identity& identity) {
@@ -56,21 +56,23 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
   const absl::StatusOr<NodeOptions> node = ParseFlags(options.flags);
   if (!node.ok()) return node.status();
   const std::string& dir = node->data_dir;
-  if (const auto there = env->List(dir); there.ok() && !there->empty()) {
+  if (const auto entries = env->List(dir); entries.ok() && !entries->empty()) {
     return absl::FailedPreconditionError(
         absl::StrCat("--data-dir ", dir, " is not empty: name a new directory"));
   }
   const absl::StatusOr<uint32_t> hash = backup::HashRecords(backup);
-  if (!hash.ok()) return OfTheBackup(hash.status());
+  if (!hash.ok()) return AnnotateBackupError(hash.status());
   Identity identity = DeriveIdentity(node->name, node->initial_cluster,
-                                     TokenOfRestored(node->initial_cluster_token));
-  identity.cluster = ClusterOfRestored(identity.cluster, absl::StrCat(*hash, " ", options.raise));
-  const paxos::ConfigurationHistory members(FirstConfiguration(identity));
+                                     RestoredClusterToken(node->initial_cluster_token));
+  identity.cluster =
+      RestoredClusterId(identity.cluster, absl::StrCat(*hash, " ", options.bump_revision));
+  const paxos::ConfigurationHistory members(InitialConfiguration(identity));
   // The log comes last: without it no node starts with what is there.
   const std::string state = dir + "/state";
-  absl::Status status = FillState(
-      backup, state,
-      {.raise = options.raise, .applied = kRestoredSlot, .configurations = members.Encode()});
+  absl::Status status = FillState(backup, state,
+                                  {.revision_bump = options.bump_revision,
+                                   .applied = kRestoredSlot,
+                                   .configurations = members.Encode()});
   if (!status.ok()) {
     storage::RemoveDirectory(env, state).IgnoreError();
     return status;

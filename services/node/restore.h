@@ -21,7 +21,7 @@ struct RestoreOptions {
   // synod-node's flags, "--name=n1": those that say who this member is and where its data lie.
   std::vector<std::string> flags;
   // How far the revision rises above the backup's; at least 1 (backup/backup_file.h).
-  int64_t raise = 1;
+  int64_t bump_revision = 1;
 };
 
 // Says where the directory is. Errors of the flags are those of the node. FailedPrecondition when

@@ -11,39 +11,39 @@ namespace {
 
 // Broken connections and files that arrived damaged are tried again so often before the replica
 // asks somebody else.
-constexpr int kTries = 5;
+constexpr int kMaxDownloadAttempts = 5;
 
 // Nothing has come for so long: the sender makes its copy for nobody. It may be fetched later: a
 // large one takes its time, and is kept.
-constexpr absl::Duration kPatience = absl::Seconds(30);
+constexpr absl::Duration kDownloadStallTimeout = absl::Seconds(30);
 
 // Reads of the old state end within this, or the node has other troubles.
-constexpr absl::Duration kReadersPatience = absl::Seconds(60);
-constexpr absl::Duration kReadersPause = absl::Milliseconds(5);
+constexpr absl::Duration kReaderDrainTimeout = absl::Seconds(60);
+constexpr absl::Duration kReaderPollInterval = absl::Milliseconds(5);
 
 }  // namespace
 
-absl::StatusOr<Slot> SnapshotFetch::Fetch(peers::Callee sender, Slot at_least) {
+absl::StatusOr<Slot> SnapshotReceiver::Fetch(peers::Callee sender, Slot at_least) {
   if (cancelled()) return absl::CancelledError("the node stops");
   if (auto status = Download(sender, at_least); !status.ok()) return status;
   return Install();
 }
 
-absl::Status SnapshotFetch::Download(peers::Callee sender, Slot at_least) {
-  const auto& incoming = around_.directories->incoming();
+absl::Status SnapshotReceiver::Download(peers::Callee sender, Slot at_least) {
+  const auto& incoming = deps_.directories->incoming();
   // What an earlier try left may not be far enough any more.
   if (incoming && incoming->descriptor.slot < at_least) {
-    if (auto status = around_.directories->Discard(); !status.ok()) return status;
+    if (auto status = deps_.directories->Discard(); !status.ok()) return status;
   }
   // Kept from try to try: it knows what it has without reading it again.
   std::unique_ptr<storage::SnapshotDownload> download;
   absl::Status status;
-  for (int i = 0; i < kTries; ++i) {
+  for (int i = 0; i < kMaxDownloadAttempts; ++i) {
     if (incoming && incoming->complete) return absl::OkStatus();
-    status = DownloadRest(sender, at_least, download);
+    status = DownloadRemaining(sender, at_least, download);
     if (absl::IsNotFound(status)) {
       download.reset();
-      if (auto discarded = around_.directories->Discard(); !discarded.ok()) return discarded;
+      if (auto discarded = deps_.directories->Discard(); !discarded.ok()) return discarded;
     } else if (!absl::IsUnavailable(status) && !absl::IsDataLoss(status) && !status.ok()) {
       return status;
     }
@@ -51,12 +51,12 @@ absl::Status SnapshotFetch::Download(peers::Callee sender, Slot at_least) {
   return status;
 }
 
-absl::Status SnapshotFetch::DownloadRest(peers::Callee sender, Slot at_least,
-                                         std::unique_ptr<storage::SnapshotDownload>& download) {
+absl::Status SnapshotReceiver::DownloadRemaining(
+    peers::Callee sender, Slot at_least, std::unique_ptr<storage::SnapshotDownload>& download) {
   peers::SnapshotRequest request{at_least, {}};
-  const auto& incoming = around_.directories->incoming();
+  const auto& incoming = deps_.directories->incoming();
   const auto start = [&](const storage::SnapshotDescriptor& descriptor) -> absl::Status {
-    auto started = storage::SnapshotDownload::Start(storage::Env::Posix(), around_.directories,
+    auto started = storage::SnapshotDownload::Start(storage::Env::Posix(), deps_.directories,
                                                     descriptor, [this] { return cancelled(); });
     if (!started.ok()) return started.status();
     download = *std::move(started);
@@ -83,17 +83,17 @@ absl::Status SnapshotFetch::DownloadRest(peers::Callee sender, Slot at_least,
       return absl::InvalidArgumentError("this is not the snapshot that was asked for");
     }
     id = descriptor->id();
-    around_.log->Info("fetching a snapshot")
+    deps_.log->Info("fetching a snapshot")
         .With("from", HexId(sender.member))
         .With("slot", descriptor->slot)
         .With("bytes", descriptor->TotalBytes());
     const absl::Status status = download == nullptr ? start(*descriptor) : absl::OkStatus();
-    NoteProgress();
+    RecordProgress();
     return status;
   };
-  sink.take = [&](uint32_t file, uint64_t offset, absl::string_view data) -> absl::Status {
+  sink.write = [&](uint32_t file, uint64_t offset, absl::string_view data) -> absl::Status {
     const absl::Status status = download->Write(id, {file, offset}, data);
-    NoteProgress();
+    RecordProgress();
     return status;
   };
   if (auto status = Call(sender, request, sink); !status.ok()) return status;
@@ -103,23 +103,23 @@ absl::Status SnapshotFetch::DownloadRest(peers::Callee sender, Slot at_least,
   return download->Finish();
 }
 
-absl::Status SnapshotFetch::Call(peers::Callee sender, const peers::SnapshotRequest& request,
-                                 const peers::SnapshotSink& sink) {
-  NoteProgress();
+absl::Status SnapshotReceiver::Call(peers::Callee sender, const peers::SnapshotRequest& request,
+                                    const peers::SnapshotSink& sink) {
+  RecordProgress();
   bool stalled = false;
   const absl::Status status = peers::FetchSnapshot(sender, request, sink, [&] {
-    stalled = around_.clock->Monotonic() - progress_at_ >= kPatience;
+    stalled = deps_.clock->Monotonic() - last_progress_ >= kDownloadStallTimeout;
     return stalled || cancelled();
   });
   if (!stalled) return status;
   return absl::DeadlineExceededError(
-      absl::StrCat("no snapshot data received for ", absl::FormatDuration(kPatience)));
+      absl::StrCat("no snapshot data received for ", absl::FormatDuration(kDownloadStallTimeout)));
 }
 
-absl::StatusOr<Slot> SnapshotFetch::Install() {
-  storage::StateDirectories& directories = *around_.directories;
+absl::StatusOr<Slot> SnapshotReceiver::Install() {
+  storage::StateDirectories& directories = *deps_.directories;
   const Slot slot = directories.incoming()->descriptor.slot;
-  const std::weak_ptr<group::State> old = around_.state->Get();
+  const std::weak_ptr<group::State> old = deps_.state->Get();
   absl::Status status = ReplaceState(slot);
   if (!status.ok()) {
     // When the node stops its next start goes on with what is there.
@@ -127,40 +127,40 @@ absl::StatusOr<Slot> SnapshotFetch::Install() {
     return status;
   }
   // From here on the node serves the new state: there is no way back.
-  const absl::Duration until = around_.clock->Monotonic() + kReadersPatience;
-  while (!old.expired() && around_.clock->Monotonic() < until) absl::SleepFor(kReadersPause);
+  const absl::Duration deadline = deps_.clock->Monotonic() + kReaderDrainTimeout;
+  while (!old.expired() && deps_.clock->Monotonic() < deadline) absl::SleepFor(kReaderPollInterval);
   if (status = directories.Install(); !status.ok()) {
     fatal_("installing a snapshot", status);
     return status;
   }
-  around_.log->Info("snapshot installed").With("slot", slot);
+  deps_.log->Info("snapshot installed").With("slot", slot);
   return slot;
 }
 
-absl::Status SnapshotFetch::ReplaceState(Slot slot) {
+absl::Status SnapshotReceiver::ReplaceState(Slot slot) {
   // What the giver's disk has spoilt has the checksum of the spoilt file.
-  auto state = OpenWholeState(around_.directories->incoming_dir(), [this] { return cancelled(); });
+  auto state = OpenVerifiedState(deps_.directories->incoming_dir(), [this] { return cancelled(); });
   if (!state.ok()) return state.status();
   if (const Slot applied = (*state)->machine->applied(); applied != slot) {
     return absl::DataLossError(absl::StrCat("the snapshot is said to be of slot ", slot.value(),
                                             " and is of slot ", applied.value()));
   }
-  const Slot applied = around_.applier->Hold();
+  const Slot applied = deps_.applier->Pause();
   absl::Status status =
       applied < slot
-          ? ReplaceHeld(*std::move(state))
+          ? ReplaceWhilePaused(*std::move(state))
           : absl::FailedPreconditionError("the state has caught up without the snapshot");
-  if (!status.ok()) around_.applier->Resume();
+  if (!status.ok()) deps_.applier->Resume();
   return status;
 }
 
 // Truncates the log once nothing else can fail: a log that was truncated above a state that stays
 // has forgotten what the state may yet lose.
-absl::Status SnapshotFetch::ReplaceHeld(std::shared_ptr<group::State> state) {
+absl::Status SnapshotReceiver::ReplaceWhilePaused(std::shared_ptr<group::State> state) {
   const auto members = paxos::ConfigurationHistory::Parse(state->machine->configurations());
   if (!members.ok()) return members.status();
   if (auto status = truncate_log_(state->machine->applied()); !status.ok()) return status;
-  return around_.applier->Replace(std::move(state));
+  return deps_.applier->Replace(std::move(state));
 }
 
 }  // namespace synod::node

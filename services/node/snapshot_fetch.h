@@ -34,24 +34,24 @@
 
 namespace synod::node {
 
-class SnapshotFetch {
+class SnapshotReceiver {
  public:
   // Outlive the fetch.
-  struct Surroundings {
+  struct Deps {
     storage::StateDirectories* directories;  // this object's alone from now on
     group::AppliedState* state;
     group::Applier* applier;
-    Log* log;
+    Logger* log;
     const Clock* clock;
   };
 
   // Truncates the log durably through the slot; OK when it is.
   using TruncateLog = std::function<absl::Status(Slot slot)>;
 
-  SnapshotFetch(ClusterId cluster, const Surroundings& around, TruncateLog truncate_log,
-                group::FatalHandler fatal)
+  SnapshotReceiver(ClusterId cluster, const Deps& deps, TruncateLog truncate_log,
+                   group::FatalHandler fatal)
       : cluster_(cluster),
-        around_(around),
+        deps_(deps),
         truncate_log_(std::move(truncate_log)),
         fatal_(std::move(fatal)) {}
 
@@ -66,22 +66,22 @@ class SnapshotFetch {
  private:
   absl::Status Download(peers::Callee sender, Slot at_least);
   // Goes on with `download`, or makes it.
-  absl::Status DownloadRest(peers::Callee sender, Slot at_least,
-                            std::unique_ptr<storage::SnapshotDownload>& download);
+  absl::Status DownloadRemaining(peers::Callee sender, Slot at_least,
+                                 std::unique_ptr<storage::SnapshotDownload>& download);
   absl::Status Call(peers::Callee sender, const peers::SnapshotRequest& request,
                     const peers::SnapshotSink& sink);
-  void NoteProgress() { progress_at_ = around_.clock->Monotonic(); }
+  void RecordProgress() { last_progress_ = deps_.clock->Monotonic(); }
   bool cancelled() const { return cancelled_.load(); }
   absl::StatusOr<Slot> Install();
   absl::Status ReplaceState(Slot slot);
-  absl::Status ReplaceHeld(std::shared_ptr<group::State> state);
+  absl::Status ReplaceWhilePaused(std::shared_ptr<group::State> state);
 
   const ClusterId cluster_;
-  const Surroundings around_;
+  const Deps deps_;
   const TruncateLog truncate_log_;
   const group::FatalHandler fatal_;
 
-  absl::Duration progress_at_;  // when the last chunk arrived
+  absl::Duration last_progress_;  // when the last chunk arrived
   std::atomic<bool> cancelled_{false};
 };
 

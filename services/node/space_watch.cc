@@ -13,7 +13,7 @@ namespace synod::node {
 namespace {
 
 // Of a read and of a proposal; what fails is done again.
-constexpr absl::Duration kAnswerTimeout = absl::Seconds(1);
+constexpr absl::Duration kAlarmCallTimeout = absl::Seconds(1);
 
 }  // namespace
 
@@ -25,40 +25,40 @@ absl::StatusOr<uint64_t> FreeBytes(const std::string& path) {
   return static_cast<uint64_t>(info.f_bavail) * info.f_frsize;
 }
 
-SpaceWatch::SpaceWatch(Limits limits, Probes probes, api::Backend* backend, Log* log)
+DiskSpaceMonitor::DiskSpaceMonitor(Limits limits, Probes probes, api::Backend* backend, Logger* log)
     : limits_(limits),
       probes_(std::move(probes)),
       backend_(backend),
       log_(log),
       self_(backend->Status().self) {}
 
-void SpaceWatch::Look() {
-  if (WhyShort().empty() || Raised()) return;
+void DiskSpaceMonitor::Poll() {
+  if (LowSpaceReason().empty() || IsAlarmActive()) return;
   // This member may be behind, and room may have been made and the alarm disarmed. So: is it not
   // raised, as far as anybody knows, and is space short even so?
-  const auto newest = AwaitResult<group::Failure>(
-      [&](auto done) { backend_->AwaitReadable(backend_->Now() + kAnswerTimeout, done); });
-  if (newest != group::Failure::kNone || Raised()) return;
-  const std::string why = WhyShort();
-  if (why.empty()) return;
+  const auto read_failure = AwaitResult<group::Failure>(
+      [&](auto done) { backend_->AwaitReadable(backend_->Now() + kAlarmCallTimeout, done); });
+  if (read_failure != group::Failure::kNone || IsAlarmActive()) return;
+  const std::string reason = LowSpaceReason();
+  if (reason.empty()) return;
   log_->Error("stopping writes for want of space: make room, then disarm the alarm")
-      .With("why", why);
+      .With("why", reason);
   AwaitResult<group::ProposeOutcome>([&](auto done) {
     backend_->Propose({kv::AlarmRequest{.action = kv::AlarmAction::kActivate,
                                         .alarm = {self_, kv::AlarmType::kNoSpace}},
                        {.member = self_}},
-                      backend_->Now() + kAnswerTimeout, done);
+                      backend_->Now() + kAlarmCallTimeout, done);
   });
 }
 
-std::string SpaceWatch::WhyShort() {
+std::string DiskSpaceMonitor::LowSpaceReason() {
   if (limits_.quota_bytes > 0) {
     const uint64_t size = backend_->Size().bytes;
     if (size >= limits_.quota_bytes) {
       return absl::StrCat("the database has ", size, " bytes of ", limits_.quota_bytes, " allowed");
     }
   }
-  if (probes_.log_is_short()) return "the log cannot make its next segment";
+  if (probes_.log_low_on_space()) return "the log cannot make its next segment";
   if (limits_.reserve_bytes == 0) return "";
   const auto free = probes_.free_bytes();
   if (!free.ok()) {
@@ -69,7 +69,7 @@ std::string SpaceWatch::WhyShort() {
   return absl::StrCat(*free, " bytes are free, the reserve is ", limits_.reserve_bytes);
 }
 
-bool SpaceWatch::Raised() const {
+bool DiskSpaceMonitor::IsAlarmActive() const {
   const auto alarms = backend_->View()->Alarms(kv::AlarmType::kNoSpace).response.alarms;
   return std::any_of(alarms.begin(), alarms.end(),
                      [this](const kv::Alarm& alarm) { return alarm.member == self_; });

@@ -23,7 +23,7 @@ namespace synod::node {
 // path.
 absl::StatusOr<uint64_t> FreeBytes(const std::string& path);
 
-class SpaceWatch {
+class DiskSpaceMonitor {
  public:
   // Zero: no limit. Whatever they are, the alarm is raised when the log uses up its own reserve.
   struct Limits {
@@ -32,25 +32,25 @@ class SpaceWatch {
   };
   struct Probes {
     std::function<absl::StatusOr<uint64_t>()> free_bytes;
-    std::function<bool()> log_is_short;  // storage::AcceptorLog::short_of_space
+    std::function<bool()> log_low_on_space;  // storage::AcceptorLog::short_of_space
   };
 
   // The pointers outlive this.
-  SpaceWatch(Limits limits, Probes probes, api::Backend* backend, Log* log);
+  DiskSpaceMonitor(Limits limits, Probes probes, api::Backend* backend, Logger* log);
 
   // Looks, and raises the alarm when space is short and the cluster has no such alarm. Waits for
   // the cluster's answers, some seconds at most; without them it is left to the next look. Call it
   // often: what is written between two looks comes out of the reserve.
-  void Look();
+  void Poll();
 
  private:
-  std::string WhyShort();  // empty when it is not
-  bool Raised() const;     // as far as this member knows
+  std::string LowSpaceReason();  // empty when it is not
+  bool IsAlarmActive() const;    // as far as this member knows
 
   const Limits limits_;
   const Probes probes_;
   api::Backend* const backend_;
-  Log* const log_;
+  Logger* const log_;
   const NodeId self_;
 };
 

@@ -4,20 +4,20 @@
 
 namespace synod::node {
 
-void StatusBoard::Publish(const paxos::ReplicaStatus& status, absl::Duration contact) {
+void StatusCache::Publish(const paxos::ReplicaStatus& status, absl::Duration last_contact) {
   bool changed = false;
   {
     absl::MutexLock lock(&mutex_);
     changed = status.leader_ballot != status_.leader_ballot ||
-              status.leader_serves != status_.leader_serves;
+              status.leader_serving != status_.leader_serving;
     status_ = status;
-    contact_ = contact;
+    last_contact_ = last_contact;
   }
   ballot_round_.store(status.promised.round, std::memory_order_relaxed);
   if (changed) changed_.Call();
 }
 
-void StatusBoard::SetMembers(uint64_t configuration_version, std::vector<group::Member> members) {
+void StatusCache::SetMembers(uint64_t configuration_version, std::vector<group::Member> members) {
   {
     absl::MutexLock lock(&mutex_);
     fixed_.configuration_version = configuration_version;
@@ -26,7 +26,7 @@ void StatusBoard::SetMembers(uint64_t configuration_version, std::vector<group::
   changed_.Call();
 }
 
-void StatusBoard::Introduce(NodeId node, peers::PeerIntroduction introduction) {
+void StatusCache::SetIntroduction(NodeId node, peers::PeerIntroduction introduction) {
   {
     absl::MutexLock lock(&mutex_);
     peers::PeerIntroduction& known = introductions_[node];
@@ -36,12 +36,12 @@ void StatusBoard::Introduce(NodeId node, peers::PeerIntroduction introduction) {
   changed_.Call();
 }
 
-void StatusBoard::PublishProgress(std::vector<paxos::MemberProgress> progress) {
+void StatusCache::PublishProgress(std::vector<paxos::MemberProgress> progress) {
   absl::MutexLock lock(&mutex_);
   progress_ = std::move(progress);
 }
 
-void StatusBoard::SetLink(NodeId peer, bool up, absl::Duration now) {
+void StatusCache::SetLink(NodeId peer, bool up, absl::Duration now) {
   absl::MutexLock lock(&mutex_);
   if (up) {
     links_.emplace(peer, now);
@@ -50,24 +50,24 @@ void StatusBoard::SetLink(NodeId peer, bool up, absl::Duration now) {
   }
 }
 
-std::map<NodeId, absl::Duration> StatusBoard::links() const {
+std::map<NodeId, absl::Duration> StatusCache::links() const {
   absl::MutexLock lock(&mutex_);
   return links_;
 }
 
-std::vector<paxos::MemberProgress> StatusBoard::progress() const {
+std::vector<paxos::MemberProgress> StatusCache::progress() const {
   absl::MutexLock lock(&mutex_);
   return progress_;
 }
 
-std::map<NodeId, std::string> StatusBoard::names() const {
+std::map<NodeId, std::string> StatusCache::names() const {
   absl::MutexLock lock(&mutex_);
   std::map<NodeId, std::string> names;
   for (const auto& [node, introduction] : introductions_) names[node] = introduction.name;
   return names;
 }
 
-api::NodeStatus StatusBoard::Read(absl::Duration now) const {
+api::NodeStatus StatusCache::Read(absl::Duration now) const {
   absl::MutexLock lock(&mutex_);
   api::NodeStatus status = fixed_;
   for (group::Member& member : status.members) {
@@ -80,9 +80,9 @@ api::NodeStatus StatusBoard::Read(absl::Duration now) const {
   const paxos::Ballot& ballot = status_.leader_ballot ? status_.leader_ballot : status_.promised;
   status.ballot_round = ballot.round;
   status.ballot_node = ballot.node;
-  status.leading = status_.leader_serves;
+  status.leading = status_.leader_serving;
   status.chosen = status_.chosen_through;
-  status.quorum_contact_age = std::max(absl::ZeroDuration(), now - contact_);
+  status.quorum_contact_age = std::max(absl::ZeroDuration(), now - last_contact_);
   return status;
 }
 

@@ -22,23 +22,23 @@
 
 namespace synod::node {
 
-class StatusBoard {
+class StatusCache {
  public:
   // `fixed`: cluster, self and name.
-  explicit StatusBoard(api::NodeStatus fixed) : fixed_(std::move(fixed)) {}
+  explicit StatusCache(api::NodeStatus fixed) : fixed_(std::move(fixed)) {}
 
   // The members of the newest configuration applied, as MembersOf gives them; tells of the change.
   void SetMembers(uint64_t configuration_version, std::vector<group::Member> members);
 
   // The replica's state after some inputs; tells of the change when leader or role changed.
   // `contact` is when a quorum (leader) or the leader (follower) was last heard, monotonic.
-  void Publish(const paxos::ReplicaStatus& status, absl::Duration contact);
+  void Publish(const paxos::ReplicaStatus& status, absl::Duration last_contact);
 
   // What the replica knows of the others; nothing when it does not lead.
   void PublishProgress(std::vector<paxos::MemberProgress> progress);
 
   // What a node, this one too, says of itself; tells of the change when that is news of a member.
-  void Introduce(NodeId node, peers::PeerIntroduction introduction);
+  void SetIntroduction(NodeId node, peers::PeerIntroduction introduction);
 
   // Whether this node has a connection to the peer, from now on.
   void SetLink(NodeId peer, bool up, absl::Duration now);
@@ -70,7 +70,7 @@ class StatusBoard {
   paxos::ReplicaStatus status_ ABSL_GUARDED_BY(mutex_);
   std::vector<paxos::MemberProgress> progress_ ABSL_GUARDED_BY(mutex_);
   std::map<NodeId, absl::Duration> links_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration contact_ ABSL_GUARDED_BY(mutex_);
+  absl::Duration last_contact_ ABSL_GUARDED_BY(mutex_);
 
   Hook changed_;
 };

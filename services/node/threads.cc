@@ -19,8 +19,8 @@ class Thread final : public group::Worker {
  public:
   ~Thread() override { Stop(); }
 
-  void Start(group::Turn turn) override {
-    thread_ = std::thread([this, turn = std::move(turn)] { Run(turn); });
+  void Start(group::RunOnceFn run_once) override {
+    thread_ = std::thread([this, turn = std::move(run_once)] { Run(turn); });
   }
 
   // While the thread is awake this costs one atomic exchange.
@@ -40,12 +40,12 @@ class Thread final : public group::Worker {
   }
 
  private:
-  void Run(const group::Turn& turn) {
+  void Run(const group::RunOnceFn& run_once) {
     while (!stopping_.load()) {
       // Before the turn looks at its work: a thread that posts after that finds this false and
       // wakes.
       woken_.store(false);
-      const absl::Duration wait = turn();
+      const absl::Duration wait = run_once();
       if (wait <= absl::ZeroDuration()) continue;
       std::unique_lock lock(mutex_);
       // The wake-up of Stop may have come just before it was cleared above.
@@ -72,9 +72,9 @@ class LoopWorker final : public group::Worker, private EventLoop::Handler {
   explicit LoopWorker(EventLoop* loop) : loop_(loop) {}
   ~LoopWorker() override { Stop(); }
 
-  void Start(group::Turn turn) override {
-    loop_->Post([this, turn = std::move(turn)] {
-      turn_ = turn;
+  void Start(group::RunOnceFn run_once) override {
+    loop_->Post([this, turn = std::move(run_once)] {
+      run_once_ = turn;
       loop_->ScheduleFlush(this);
     });
   }
@@ -84,7 +84,7 @@ class LoopWorker final : public group::Worker, private EventLoop::Handler {
     absl::MutexLock lock(&mutex_);
     if (stopped_) return;
     // By itself not again before the loop has looked at its sockets.
-    if (loop_->OnItsThread() && !in_turn_) return loop_->ScheduleFlush(this);
+    if (loop_->IsInLoopThread() && !running_) return loop_->ScheduleFlush(this);
     loop_->Post([this] { loop_->ScheduleFlush(this); });
   }
 
@@ -95,7 +95,7 @@ class LoopWorker final : public group::Worker, private EventLoop::Handler {
     }
     Event done;
     loop_->Post([&] {
-      turn_ = nullptr;
+      run_once_ = nullptr;
       if (timer_) loop_->CancelTimer(*timer_);
       // A flush may be due at the end of this turn of the loop.
       loop_->Post([&] { done.Notify(); });
@@ -105,17 +105,17 @@ class LoopWorker final : public group::Worker, private EventLoop::Handler {
 
  private:
   // The loop's timers are no finer.
-  static constexpr absl::Duration kTimerGrain = absl::Milliseconds(1);
+  static constexpr absl::Duration kTimerResolution = absl::Milliseconds(1);
 
   void OnFlush() override {
     // Before the turn looks at its work: who posts after that wakes it again.
     woken_.store(false);
-    if (!turn_) return;
-    in_turn_ = true;
-    const absl::Duration wait = std::max(turn_(), absl::ZeroDuration());
-    in_turn_ = false;
+    if (!run_once_) return;
+    running_ = true;
+    const absl::Duration wait = std::max(run_once_(), absl::ZeroDuration());
+    running_ = false;
     if (wait == absl::InfiniteDuration()) return;
-    if (timer_ && timer_->first <= loop_->now() + wait + kTimerGrain) return;
+    if (timer_ && timer_->first <= loop_->now() + wait + kTimerResolution) return;
     if (timer_) loop_->CancelTimer(*timer_);
     timer_ = loop_->AddTimer(wait, [this] {
       timer_.reset();
@@ -129,8 +129,8 @@ class LoopWorker final : public group::Worker, private EventLoop::Handler {
   bool stopped_ ABSL_GUARDED_BY(mutex_) = false;
 
   // The loop's.
-  group::Turn turn_;
-  bool in_turn_ = false;
+  group::RunOnceFn run_once_;
+  bool running_ = false;
   std::optional<EventLoop::TimerId> timer_;
 };
 

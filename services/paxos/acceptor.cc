@@ -11,7 +11,7 @@ namespace {
 // So many that a promise stays small beside the values that it tells.
 constexpr size_t kMaxRanges = 1024;
 
-std::vector<WithheldVotes> RangesOf(const std::map<Slot, Ballot>& slots) {
+std::vector<WithheldVotes> ToRanges(const std::map<Slot, Ballot>& slots) {
   std::vector<WithheldVotes> ranges;
   for (const auto& [slot, bound] : slots) {
     if (!ranges.empty() && slot == ranges.back().last.next() && bound == ranges.back().bound) {
@@ -40,12 +40,12 @@ Acceptor::Acceptor(Ballot promised, std::vector<AcceptedValue> accepted, uint64_
   }
 }
 
-void Acceptor::Forgot(std::vector<UnknownVote> unknown, Ballot lost_through) {
+void Acceptor::SetLostVotes(std::vector<UnknownVote> unknown, Ballot lost_through) {
   lost_through_ = lost_through;
   for (const UnknownVote& vote : unknown) unknown_[vote.slot] = vote.bound;
 }
 
-Acceptor::PrepareAnswer Acceptor::OnPrepare(const Prepare& prepare, Slot chosen_through,
+Acceptor::PrepareResult Acceptor::OnPrepare(const Prepare& prepare, Slot chosen_through,
                                             const std::map<Slot, Value>& known, size_t max_bytes) {
   if (prepare.ballot < promised_) return {Reject{prepare.ballot, promised_}, std::nullopt};
   std::optional<PromiseRecord> record;
@@ -53,26 +53,27 @@ Acceptor::PrepareAnswer Acceptor::OnPrepare(const Prepare& prepare, Slot chosen_
     promised_ = prepare.ballot;
     record = PromiseRecord{promised_};
   }
-  const Slot told_above = std::max(chosen_through, prepare.chosen_through);
-  Promise promise{promised_, chosen_through, {}, told_above, {}, lost_through_};
-  Tell(known, max_bytes, promise);
+  const Slot reported_above = std::max(chosen_through, prepare.chosen_through);
+  Promise promise{promised_, chosen_through, {}, reported_above, {}, lost_through_};
+  ReportVotes(known, max_bytes, promise);
   return {std::move(promise), record};
 }
 
 // Paxos Made Simple, section 2.2, phase 1b: the highest-numbered proposal accepted, for every slot
 // at once (section 3).
-void Acceptor::Tell(const std::map<Slot, Value>& known, size_t max_bytes, Promise& promise) const {
-  const Slot above = promise.told_above;
+void Acceptor::ReportVotes(const std::map<Slot, Value>& known, size_t max_bytes,
+                           Promise& promise) const {
+  const Slot above = promise.reported_above;
   std::map<Slot, Ballot> withheld;
-  for (auto at = unknown_.upper_bound(above); at != unknown_.end(); ++at) {
-    if (at->second) withheld.insert(*at);
+  for (auto it = unknown_.upper_bound(above); it != unknown_.end(); ++it) {
+    if (it->second) withheld.insert(*it);
   }
-  for (auto at = known.upper_bound(above); at != known.end(); ++at) {
-    if (!accepted_.contains(at->first)) withheld[at->first] = Ballot::Max();
+  for (auto it = known.upper_bound(above); it != known.end(); ++it) {
+    if (!accepted_.contains(it->first)) withheld[it->first] = Ballot::Max();
   }
   size_t bytes = 0;
-  for (auto at = accepted_.upper_bound(above); at != accepted_.end(); ++at) {
-    const auto& [slot, vote] = *at;
+  for (auto it = accepted_.upper_bound(above); it != accepted_.end(); ++it) {
+    const auto& [slot, vote] = *it;
     if (bytes < max_bytes || promise.accepted.empty()) {
       promise.accepted.push_back(vote);
       bytes += vote.value.bytes().size();
@@ -80,41 +81,41 @@ void Acceptor::Tell(const std::map<Slot, Value>& known, size_t max_bytes, Promis
       withheld[slot] = std::max(withheld[slot], vote.ballot);
     }
   }
-  promise.withheld = RangesOf(withheld);
+  promise.withheld = ToRanges(withheld);
 }
 
-std::optional<Acceptor::AcceptAnswer> Acceptor::OnAccept(const Accept& accept,
+std::optional<Acceptor::AcceptResult> Acceptor::OnAccept(const Accept& accept,
                                                          Slot chosen_through) {
   // P1a: accept unless a higher ballot was promised.
   if (accept.ballot < promised_) {
-    return AcceptAnswer{Reject{accept.ballot, promised_}, std::nullopt};
+    return AcceptResult{Reject{accept.ballot, promised_}, std::nullopt};
   }
   if (accept.slot <= chosen_through || accept.slot - chosen_through > horizon_) {
     return std::nullopt;
   }
   promised_ = accept.ballot;
   const Accepted reply{accept.ballot, accept.slot};
-  AcceptedValue& held = accepted_[accept.slot];
-  if (held.ballot == accept.ballot) return AcceptAnswer{reply, std::nullopt};  // a repetition
-  held = {accept.slot, accept.ballot, accept.value};
+  AcceptedValue& vote = accepted_[accept.slot];
+  if (vote.ballot == accept.ballot) return AcceptResult{reply, std::nullopt};  // a repetition
+  vote = {accept.slot, accept.ballot, accept.value};
   unknown_.erase(accept.slot);  // no vote of this node was of a higher ballot than this one
-  return AcceptAnswer{reply,
+  return AcceptResult{reply,
                       AcceptedRecord{accept.slot, accept.ballot, accept.value, chosen_through}};
 }
 
-void Acceptor::ForgetThrough(Slot chosen_through) {
+void Acceptor::DiscardThrough(Slot chosen_through) {
   accepted_.erase(accepted_.begin(), accepted_.upper_bound(chosen_through));
   unknown_.erase(unknown_.begin(), unknown_.upper_bound(chosen_through));
 }
 
-bool Acceptor::IsDoubtful(Slot slot) const {
+bool Acceptor::IsSuspect(Slot slot) const {
   const AcceptedValue* vote = Find(slot);
   return unknown_.contains(slot) || vote == nullptr || vote->ballot < lost_through_;
 }
 
 const AcceptedValue* Acceptor::Find(Slot slot) const {
-  const auto at = accepted_.find(slot);
-  return at == accepted_.end() ? nullptr : &at->second;
+  const auto it = accepted_.find(slot);
+  return it == accepted_.end() ? nullptr : &it->second;
 }
 
 }  // namespace synod::paxos

@@ -33,42 +33,42 @@ class Acceptor {
   Acceptor(Ballot promised, std::vector<AcceptedValue> accepted, uint64_t horizon);
 
   // What the log could not read when the process started.
-  void Forgot(std::vector<UnknownVote> unknown, Ballot lost_through);
+  void SetLostVotes(std::vector<UnknownVote> unknown, Ballot lost_through);
 
   // The answer, and the record that must be durable before it is sent (none for a repetition or a
   // refusal). A promise tells of `max_bytes` of values, and of one vote at least; in the slots of
   // `known`, chosen above a gap, it leaves out what it has no vote for.
-  struct PrepareAnswer {
+  struct PrepareResult {
     std::variant<Promise, Reject> reply;
     std::optional<PromiseRecord> record;
   };
-  PrepareAnswer OnPrepare(const Prepare& prepare, Slot chosen_through,
+  PrepareResult OnPrepare(const Prepare& prepare, Slot chosen_through,
                           const std::map<Slot, Value>& known, size_t max_bytes);
 
-  struct AcceptAnswer {
+  struct AcceptResult {
     std::variant<Accepted, Reject> reply;
     std::optional<AcceptedRecord> record;
   };
   // Nothing for a slot that is chosen already or beyond the horizon: silence is always safe.
-  std::optional<AcceptAnswer> OnAccept(const Accept& accept, Slot chosen_through);
+  std::optional<AcceptResult> OnAccept(const Accept& accept, Slot chosen_through);
 
   // Slots at or below are chosen and known.
-  void ForgetThrough(Slot chosen_through);
+  void DiscardThrough(Slot chosen_through);
 
   // Null when nothing is accepted there (any more).
   const AcceptedValue* Find(Slot slot) const;
 
   // True when a restart would not find in the log again what Find says of this slot.
-  bool IsDoubtful(Slot slot) const;
+  bool IsSuspect(Slot slot) const;
 
   // Votes at ballots up to this one may be missing; Ballot() when none are.
   Ballot lost_through() const { return lost_through_; }
-  void Repaired() { lost_through_ = Ballot(); }
+  void MarkRepaired() { lost_through_ = Ballot(); }
 
   Ballot promised() const { return promised_; }
 
  private:
-  void Tell(const std::map<Slot, Value>& known, size_t max_bytes, Promise& promise) const;
+  void ReportVotes(const std::map<Slot, Value>& known, size_t max_bytes, Promise& promise) const;
 
   Ballot promised_;
   std::map<Slot, AcceptedValue> accepted_;

@@ -24,21 +24,21 @@ class CatchUp {
   void SetPeers(std::vector<NodeId> peers) { peers_ = std::move(peers); }
 
   // `peer` knows every slot through `chosen_through`.
-  void Saw(NodeId peer, Slot chosen_through);
+  void ObservePeer(NodeId peer, Slot chosen_through);
 
   // The peer to ask for chosen_through+1 on, if that is due at `now` (ticks).
-  std::optional<NodeId> Due(Slot chosen_through, uint64_t now);
+  std::optional<NodeId> PeerToQuery(Slot chosen_through, uint64_t now);
 
   // An answer came: more may be asked for at once.
-  void Answered();
+  void OnResponse();
 
  private:
   std::vector<NodeId> peers_;
   int retry_ticks_;
   Slot target_;  // the highest slot anybody is known to have
   NodeId furthest_;
-  std::optional<uint64_t> asked_at_;
-  size_t unanswered_ = 0;  // in a row
+  std::optional<uint64_t> requested_at_;
+  size_t consecutive_timeouts_ = 0;  // in a row
 };
 
 }  // namespace synod::paxos

@@ -17,7 +17,7 @@ bool ById(const ConfigMember& a, const ConfigMember& b) {
 }
 
 // What is wrong with members that stand in order; null when nothing is.
-const char* Problem(const std::vector<ConfigMember>& members) {
+const char* ValidateMembers(const std::vector<ConfigMember>& members) {
   size_t voters = 0;
   for (size_t i = 0; i < members.size(); ++i) {
     if (!members[i].id) return "a member has no id";
@@ -34,17 +34,17 @@ const char* Problem(const std::vector<ConfigMember>& members) {
 Configuration::Configuration(std::vector<ConfigMember> members, ClusterUuid cluster_uuid)
     : members_(std::move(members)), cluster_uuid_(cluster_uuid) {
   std::sort(members_.begin(), members_.end(), ById);
-  const char* problem = Problem(members_);
-  SYNOD_CHECK(problem == nullptr) << problem;
+  const char* error = ValidateMembers(members_);
+  SYNOD_CHECK(error == nullptr) << error;
   for (const ConfigMember& member : members_) {
     if (member.voter) voters_.push_back(member.id);
   }
 }
 
 const ConfigMember* Configuration::Find(NodeId node) const {
-  const auto at = std::lower_bound(members_.begin(), members_.end(), node,
+  const auto it = std::lower_bound(members_.begin(), members_.end(), node,
                                    [](const ConfigMember& a, NodeId id) { return a.id < id; });
-  return at != members_.end() && at->id == node ? &*at : nullptr;
+  return it != members_.end() && it->id == node ? &*it : nullptr;
 }
 
 bool Configuration::IsVoter(NodeId node) const {
@@ -70,7 +70,7 @@ std::string Configuration::Encode() const {
 absl::StatusOr<Configuration> Configuration::Parse(absl::string_view bytes) {
   ByteReader reader(bytes);
   std::vector<ConfigMember> members;
-  for (auto left = reader.Fixed<uint32_t>(); left > 0 && reader.ok(); --left) {
+  for (auto remaining = reader.Fixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
     ConfigMember& member = members.emplace_back();
     member.id = NodeId(reader.Fixed<uint64_t>());
     member.voter = reader.Fixed<uint8_t>() != 0;
@@ -85,8 +85,8 @@ absl::StatusOr<Configuration> Configuration::Parse(absl::string_view bytes) {
     if (!cluster_uuid) return absl::InvalidArgumentError("configuration: nil cluster UUID");
   }
   if (!reader.done()) return absl::InvalidArgumentError("configuration: not its exact bytes");
-  if (const char* problem = Problem(members)) {
-    return absl::InvalidArgumentError(std::string("configuration: ") + problem);
+  if (const char* error = ValidateMembers(members)) {
+    return absl::InvalidArgumentError(std::string("configuration: ") + error);
   }
   return Configuration(std::move(members), cluster_uuid);
 }
@@ -100,14 +100,14 @@ std::string ConfigurationChange::Encode() const {
 absl::StatusOr<ConfigurationChange> ConfigurationChange::Parse(absl::string_view bytes) {
   ByteReader reader(bytes);
   const Slot based_on(reader.Fixed<uint64_t>());
-  absl::StatusOr<Configuration> next = Configuration::Parse(reader.rest());
+  absl::StatusOr<Configuration> next = Configuration::Parse(reader.remaining());
   if (!next.ok()) return next.status();
   return ConfigurationChange{based_on, *std::move(next)};
 }
 
 void Tally::Add(NodeId node) {
-  const auto at = std::lower_bound(nodes_.begin(), nodes_.end(), node);
-  if (at == nodes_.end() || *at != node) nodes_.insert(at, node);
+  const auto it = std::lower_bound(nodes_.begin(), nodes_.end(), node);
+  if (it == nodes_.end() || *it != node) nodes_.insert(it, node);
 }
 
 bool Tally::Has(NodeId node) const {
@@ -121,15 +121,16 @@ bool Tally::IsQuorum(const Configuration& configuration) const {
 }
 
 ConfigurationHistory::ConfigurationHistory(Configuration first)
-    : eras_{{Slot(), Slot(1), std::make_shared<const Configuration>(std::move(first))}} {}
+    : epochs_{{Slot(), Slot(1), std::make_shared<const Configuration>(std::move(first))}} {}
 
-std::vector<ConfigurationHistory::Era>::const_iterator ConfigurationHistory::BeginAbove(
+std::vector<ConfigurationHistory::Epoch>::const_iterator ConfigurationHistory::BeginAbove(
     Slot chosen_through) const {
   // The last era that begins at or below the next slot governs it.
   const auto later =
-      std::upper_bound(eras_.begin(), eras_.end(), chosen_through.next(),
-                       [](Slot slot, const Era& era) { return slot < era.governs_from; });
-  SYNOD_CHECK(later != eras_.begin()) << "no configuration governs slot " << chosen_through.next();
+      std::upper_bound(epochs_.begin(), epochs_.end(), chosen_through.next(),
+                       [](Slot slot, const Epoch& epoch) { return slot < epoch.effective_from; });
+  SYNOD_CHECK(later != epochs_.begin())
+      << "no configuration governs slot " << chosen_through.next();
   return std::prev(later);
 }
 
@@ -140,12 +141,12 @@ const Configuration& ConfigurationHistory::At(Slot slot) const {
 
 bool ConfigurationHistory::IsQuorumOfAll(const Tally& tally, Slot chosen_through) const {
   return std::all_of(BeginAbove(chosen_through), end(),
-                     [&](const Era& era) { return tally.IsQuorum(*era.configuration); });
+                     [&](const Epoch& epoch) { return tally.IsQuorum(*epoch.configuration); });
 }
 
 bool ConfigurationHistory::IsVoterAbove(NodeId node, Slot chosen_through) const {
   return std::any_of(BeginAbove(chosen_through), end(),
-                     [&](const Era& era) { return era.configuration->IsVoter(node); });
+                     [&](const Epoch& epoch) { return epoch.configuration->IsVoter(node); });
 }
 
 std::vector<NodeId> ConfigurationHistory::MembersAbove(Slot chosen_through) const {
@@ -153,14 +154,14 @@ std::vector<NodeId> ConfigurationHistory::MembersAbove(Slot chosen_through) cons
 }
 
 std::vector<NodeId> ConfigurationHistory::Members() const {
-  return MembersOf(eras_.begin(), end());
+  return MembersOf(epochs_.begin(), end());
 }
 
-std::vector<NodeId> ConfigurationHistory::MembersOf(std::vector<Era>::const_iterator begin,
-                                                    std::vector<Era>::const_iterator end) {
+std::vector<NodeId> ConfigurationHistory::MembersOf(std::vector<Epoch>::const_iterator begin,
+                                                    std::vector<Epoch>::const_iterator end) {
   std::vector<NodeId> nodes;
-  for (auto era = begin; era != end; ++era) {
-    for (const ConfigMember& member : era->configuration->members()) nodes.push_back(member.id);
+  for (auto epoch = begin; epoch != end; ++epoch) {
+    for (const ConfigMember& member : epoch->configuration->members()) nodes.push_back(member.id);
   }
   std::sort(nodes.begin(), nodes.end());
   nodes.erase(std::unique(nodes.begin(), nodes.end()), nodes.end());
@@ -169,28 +170,28 @@ std::vector<NodeId> ConfigurationHistory::MembersOf(std::vector<Era>::const_iter
 
 bool ConfigurationHistory::Choose(Slot slot, const Value& value, uint64_t window) {
   // What governed only slots chosen by now decides nothing any more; the last such one stays.
-  const auto governing = BeginAbove(slot);
-  if (governing != eras_.begin()) eras_.erase(eras_.begin(), std::prev(governing));
+  const auto active = BeginAbove(slot);
+  if (active != epochs_.begin()) epochs_.erase(epochs_.begin(), std::prev(active));
   if (value.kind() != Value::Kind::kConfiguration) return false;
   absl::StatusOr<ConfigurationChange> change =
       ConfigurationChange::Parse(value.configuration().payload);
-  if (!change.ok() || change->based_on != latest().chosen_at || slot < latest().governs_from) {
+  if (!change.ok() || change->based_on != latest().chosen_at || slot < latest().effective_from) {
     return false;
   }
   const ClusterUuid known = latest().configuration->cluster_uuid();
-  eras_.push_back({slot, slot + window,
-                   std::make_shared<const Configuration>(
-                       change->next.members(), known ? known : change->next.cluster_uuid())});
+  epochs_.push_back({slot, slot + window,
+                     std::make_shared<const Configuration>(
+                         change->next.members(), known ? known : change->next.cluster_uuid())});
   return true;
 }
 
 std::string ConfigurationHistory::Encode() const {
   std::string out;
-  AppendFixed(out, static_cast<uint32_t>(eras_.size()));
-  for (const Era& era : eras_) {
-    AppendFixed(out, era.chosen_at.value());
-    AppendFixed(out, era.governs_from.value());
-    AppendBytes(out, era.configuration->Encode());
+  AppendFixed(out, static_cast<uint32_t>(epochs_.size()));
+  for (const Epoch& epoch : epochs_) {
+    AppendFixed(out, epoch.chosen_at.value());
+    AppendFixed(out, epoch.effective_from.value());
+    AppendBytes(out, epoch.configuration->Encode());
   }
   return out;
 }
@@ -198,19 +199,19 @@ std::string ConfigurationHistory::Encode() const {
 absl::StatusOr<ConfigurationHistory> ConfigurationHistory::Parse(absl::string_view bytes) {
   ByteReader reader(bytes);
   ConfigurationHistory history;
-  for (auto left = reader.Fixed<uint32_t>(); left > 0 && reader.ok(); --left) {
+  for (auto remaining = reader.Fixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
     const Slot chosen_at(reader.Fixed<uint64_t>());
     const Slot governs_from(reader.Fixed<uint64_t>());
     absl::StatusOr<Configuration> configuration = Configuration::Parse(reader.Bytes());
     if (!configuration.ok()) return configuration.status();
-    history.eras_.push_back({chosen_at, governs_from,
-                             std::make_shared<const Configuration>(*std::move(configuration))});
+    history.epochs_.push_back({chosen_at, governs_from,
+                               std::make_shared<const Configuration>(*std::move(configuration))});
   }
-  const auto in_order = [](const Era& a, const Era& b) {
-    return a.chosen_at < b.chosen_at && a.governs_from < b.governs_from;
+  const auto in_order = [](const Epoch& a, const Epoch& b) {
+    return a.chosen_at < b.chosen_at && a.effective_from < b.effective_from;
   };
-  if (!reader.done() || std::adjacent_find(history.eras_.begin(), history.eras_.end(),
-                                           std::not_fn(in_order)) != history.eras_.end()) {
+  if (!reader.done() || std::adjacent_find(history.epochs_.begin(), history.epochs_.end(),
+                                           std::not_fn(in_order)) != history.epochs_.end()) {
     return absl::InvalidArgumentError("configuration history: not its exact bytes");
   }
   return history;

@@ -91,9 +91,9 @@ class Tally {
 // Thread-safety: none; copies are independent.
 class ConfigurationHistory {
  public:
-  struct Era {
+  struct Epoch {
     Slot chosen_at;  // Slot() for the first configuration of a cluster
-    Slot governs_from;
+    Slot effective_from;
     std::shared_ptr<const Configuration> configuration;
   };
 
@@ -102,11 +102,11 @@ class ConfigurationHistory {
   // Of a cluster that is born.
   explicit ConfigurationHistory(Configuration first);
 
-  bool empty() const { return eras_.empty(); }
-  size_t size() const { return eras_.size(); }
+  bool empty() const { return epochs_.empty(); }
+  size_t size() const { return epochs_.size(); }
 
   // All below: precondition not empty().
-  const Era& latest() const { return eras_.back(); }
+  const Epoch& latest() const { return epochs_.back(); }
 
   // The configuration that decides about `slot`. Preconditions: everything through slot - α is
   // chosen and has been handed to Choose; the slot itself was not when Choose was called last.
@@ -121,9 +121,9 @@ class ConfigurationHistory {
   std::vector<NodeId> Members() const;
 
   // The eras that may govern a slot above `chosen_through`.
-  std::vector<Era>::const_iterator BeginAbove(Slot chosen_through) const;
-  std::vector<Era>::const_iterator begin() const { return eras_.begin(); }
-  std::vector<Era>::const_iterator end() const { return eras_.end(); }
+  std::vector<Epoch>::const_iterator BeginAbove(Slot chosen_through) const;
+  std::vector<Epoch>::const_iterator begin() const { return epochs_.begin(); }
+  std::vector<Epoch>::const_iterator end() const { return epochs_.end(); }
 
   // The value is chosen at the slot; slots come in order. True when the value is a change that
   // takes effect: it governs from slot + window. One change at a time: the one before must be in
@@ -134,10 +134,10 @@ class ConfigurationHistory {
   static absl::StatusOr<ConfigurationHistory> Parse(absl::string_view bytes);
 
  private:
-  static std::vector<NodeId> MembersOf(std::vector<Era>::const_iterator begin,
-                                       std::vector<Era>::const_iterator end);
+  static std::vector<NodeId> MembersOf(std::vector<Epoch>::const_iterator begin,
+                                       std::vector<Epoch>::const_iterator end);
 
-  std::vector<Era> eras_;
+  std::vector<Epoch> epochs_;
 };
 
 }  // namespace synod::paxos

@@ -6,7 +6,7 @@
 namespace synod::paxos {
 namespace {
 
-int DrawPatience(int election_ticks, Random& random) {
+int RandomizedTimeout(int election_ticks, Random& random) {
   const auto ticks = static_cast<uint64_t>(election_ticks);
   return static_cast<int>(random.Between(ticks, ticks + (ticks + 1) / 2));
 }
@@ -19,45 +19,45 @@ Election::Election(const ConfigurationHistory* configurations, NodeId self, int 
       self_(self),
       election_ticks_(election_ticks),
       random_(std::move(random)),
-      patience_ticks_(DrawPatience(election_ticks, random_)),
+      timeout_ticks_(RandomizedTimeout(election_ticks, random_)),
       highest_round_(promised.round) {}
 
-bool Election::HearsLeader() const {
-  return leader_ballot_ && (role_ == Role::kLeader || silent_ticks_ < election_ticks_);
+bool Election::HasLiveLeader() const {
+  return leader_ballot_ && (role_ == Role::kLeader || ticks_since_contact_ < election_ticks_);
 }
 
 bool Election::Tick() {
   if (role_ == Role::kLeader) return false;
-  ++silent_ticks_;
-  ++waited_ticks_;
-  return waited_ticks_ >= patience_ticks_;
+  ++ticks_since_contact_;
+  ++elapsed_ticks_;
+  return elapsed_ticks_ >= timeout_ticks_;
 }
 
-void Election::Saw(const Ballot& ballot) {
+void Election::ObserveBallot(const Ballot& ballot) {
   highest_round_ = std::max(highest_round_, ballot.round);
 }
 
-Probe Election::StartProbe(Slot chosen_through) {
-  role_ = Role::kProbing;
+PreVote Election::StartPreVote(Slot chosen_through) {
+  role_ = Role::kPreVoting;
   leader_ballot_ = Ballot();
-  waited_ticks_ = 0;
-  patience_ticks_ = DrawPatience(election_ticks_, random_);
-  probe_ballot_ = {highest_round_ + 1, self_};
-  welcomed_by_ = Tally();
-  return {probe_ballot_, chosen_through};
+  elapsed_ticks_ = 0;
+  timeout_ticks_ = RandomizedTimeout(election_ticks_, random_);
+  pre_vote_ballot_ = {highest_round_ + 1, self_};
+  granted_by_ = Tally();
+  return {pre_vote_ballot_, chosen_through};
 }
 
-bool Election::OnProbeReply(NodeId from, const ProbeReply& reply, Slot chosen_through) {
-  Saw(reply.promised);
-  if (role_ != Role::kProbing || reply.ballot != probe_ballot_ || !reply.welcome) return false;
-  welcomed_by_.Add(from);
-  return configurations_->IsQuorumOfAll(welcomed_by_, chosen_through);
+bool Election::OnPreVoteReply(NodeId from, const PreVoteReply& reply, Slot chosen_through) {
+  ObserveBallot(reply.promised);
+  if (role_ != Role::kPreVoting || reply.ballot != pre_vote_ballot_ || !reply.granted) return false;
+  granted_by_.Add(from);
+  return configurations_->IsQuorumOfAll(granted_by_, chosen_through);
 }
 
 Ballot Election::StartPrepare() {
   role_ = Role::kPreparing;
   leader_ballot_ = Ballot();
-  waited_ticks_ = 0;
+  elapsed_ticks_ = 0;
   ++highest_round_;
   return {highest_round_, self_};
 }
@@ -65,32 +65,32 @@ Ballot Election::StartPrepare() {
 void Election::OnElected(const Ballot& ballot) {
   role_ = Role::kLeader;
   leader_ballot_ = ballot;
-  silent_ticks_ = 0;
+  ticks_since_contact_ = 0;
 }
 
 void Election::OnLeader(const Ballot& ballot) {
-  Saw(ballot);
-  silent_ticks_ = 0;
+  ObserveBallot(ballot);
+  ticks_since_contact_ = 0;
   BecomeFollower(ballot);
 }
 
 void Election::OnPromised(const Ballot& ballot) {
-  Saw(ballot);
+  ObserveBallot(ballot);
   if (ballot.node == self_) return;
-  silent_ticks_ = 0;
+  ticks_since_contact_ = 0;
   BecomeFollower(ballot == leader_ballot_ ? ballot : Ballot());
 }
 
-void Election::StepDown(int silent_ticks) {
-  silent_ticks_ = silent_ticks;
-  patience_ticks_ = DrawPatience(election_ticks_, random_);
+void Election::StepDown(int ticks_since_contact) {
+  ticks_since_contact_ = ticks_since_contact;
+  timeout_ticks_ = RandomizedTimeout(election_ticks_, random_);
   BecomeFollower(Ballot());
 }
 
 void Election::BecomeFollower(const Ballot& leader_ballot) {
   role_ = Role::kFollower;
   leader_ballot_ = leader_ballot;
-  waited_ticks_ = 0;
+  elapsed_ticks_ = 0;
 }
 
 }  // namespace synod::paxos

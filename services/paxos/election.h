@@ -20,7 +20,7 @@
 
 namespace synod::paxos {
 
-enum class Role { kFollower, kProbing, kPreparing, kLeader };
+enum class Role { kFollower, kPreVoting, kPreparing, kLeader };
 
 class Election {
  public:
@@ -32,21 +32,21 @@ class Election {
   // Ballot() when no leader is known; its node is the leader.
   Ballot leader_ballot() const { return leader_ballot_; }
   // Since the leader (or a candidate this node promised to) was last heard.
-  int silent_ticks() const { return silent_ticks_; }
+  int ticks_since_contact() const { return ticks_since_contact_; }
 
   // True while a leader that spoke recently is known: probes are then unwelcome.
-  bool HearsLeader() const;
+  bool HasLiveLeader() const;
 
   // One tick; true when patience is over and a probe should be sent.
   bool Tick();
 
   // A round anybody uses must be below the next one this node tries.
-  void Saw(const Ballot& ballot);
+  void ObserveBallot(const Ballot& ballot);
 
-  Probe StartProbe(Slot chosen_through);
+  PreVote StartPreVote(Slot chosen_through);
   // True when this reply completes a quorum of welcomes in every configuration that can govern a
   // slot above `chosen_through`, this node's watermark.
-  bool OnProbeReply(NodeId from, const ProbeReply& reply, Slot chosen_through);
+  bool OnPreVoteReply(NodeId from, const PreVoteReply& reply, Slot chosen_through);
   // The ballot to prepare: above everything seen.
   Ballot StartPrepare();
   void OnElected(const Ballot& ballot);
@@ -56,7 +56,7 @@ class Election {
   // This node promised a ballot: its candidate gets time, the old leader is gone.
   void OnPromised(const Ballot& ballot);
   // This node stops leading or trying. `silent_ticks`: since it last heard a quorum or a leader.
-  void StepDown(int silent_ticks);
+  void StepDown(int ticks_since_contact);
 
  private:
   void BecomeFollower(const Ballot& leader_ballot);
@@ -68,12 +68,12 @@ class Election {
 
   Role role_ = Role::kFollower;
   Ballot leader_ballot_;
-  int silent_ticks_ = 0;
-  int waited_ticks_ = 0;
-  int patience_ticks_;
+  int ticks_since_contact_ = 0;
+  int elapsed_ticks_ = 0;
+  int timeout_ticks_;
   uint64_t highest_round_;
-  Ballot probe_ballot_;
-  Tally welcomed_by_;
+  Ballot pre_vote_ballot_;
+  Tally granted_by_;
 };
 
 }  // namespace synod::paxos

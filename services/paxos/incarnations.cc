@@ -4,38 +4,40 @@
 
 namespace synod::paxos {
 
-std::vector<NodeId> Incarnations::ToGreet(const ConfigurationHistory& configurations) const {
+std::vector<NodeId> Incarnations::UnacknowledgedVoters(
+    const ConfigurationHistory& configurations) const {
   std::vector<NodeId> missing;
   // Once the first configuration is history, only a newer one can tell what this log is.
   if (may_vote_ || wiped_ || configurations.latest().chosen_at) return missing;
   const Configuration& first = *configurations.latest().configuration;
   if (!first.IsVoter(self_)) return missing;
   for (const NodeId voter : first.voters()) {
-    if (voter != self_ && !known_by_.contains(voter)) missing.push_back(voter);
+    if (voter != self_ && !acknowledged_by_.contains(voter)) missing.push_back(voter);
   }
   return missing;
 }
 
-Greeting Incarnations::Greet(NodeId peer, bool answer_wanted) const {
-  Greeting greeting{incarnation_, may_vote_, 0, answer_wanted};
+Greeting Incarnations::MakeGreeting(NodeId peer, bool response_wanted) const {
+  Greeting greeting{incarnation_, may_vote_, 0, response_wanted};
   const auto known = incarnations_.find(peer);
   if (known != incarnations_.end()) greeting.your_incarnation = known->second;
   return greeting;
 }
 
-std::optional<MetRecord> Incarnations::OnGreeting(NodeId from, const Greeting& greeting) {
+std::optional<PeerIncarnationsRecord> Incarnations::OnGreeting(NodeId from,
+                                                               const Greeting& greeting) {
   if (may_vote_) return std::nullopt;
   if (greeting.your_incarnation == incarnation_) {
-    known_by_.insert(from);
+    acknowledged_by_.insert(from);
   } else if (greeting.your_incarnation != 0) {
     wiped_ = true;
     return std::nullopt;
   }
   if (!incarnations_.try_emplace(from, greeting.incarnation).second) return std::nullopt;
-  return MetRecord{incarnations_};
+  return PeerIncarnationsRecord{incarnations_};
 }
 
-std::optional<Configuration> Incarnations::Naming(
+std::optional<Configuration> Incarnations::ConfigurationWithIncarnations(
     const ConfigurationHistory& configurations) const {
   if (!may_vote_ || configurations.latest().chosen_at) return std::nullopt;
   std::vector<ConfigMember> members = configurations.latest().configuration->members();
@@ -47,7 +49,8 @@ std::optional<Configuration> Incarnations::Naming(
   return Configuration(std::move(members));
 }
 
-std::optional<MayVoteRecord> Incarnations::GainVote(const ConfigurationHistory& configurations) {
+std::optional<MayVoteRecord> Incarnations::TryEnableVoting(
+    const ConfigurationHistory& configurations) {
   if (may_vote_ || wiped_) return std::nullopt;
   const Configuration& latest = *configurations.latest().configuration;
   const ConfigMember* self = latest.Find(self_);
@@ -56,9 +59,10 @@ std::optional<MayVoteRecord> Incarnations::GainVote(const ConfigurationHistory& 
     wiped_ = true;
     return std::nullopt;
   }
-  const bool named = self->incarnation == incarnation_;
-  const bool born = !configurations.latest().chosen_at && ToGreet(configurations).empty();
-  if (!named && !born) return std::nullopt;
+  const bool recorded = self->incarnation == incarnation_;
+  const bool bootstrapped =
+      !configurations.latest().chosen_at && UnacknowledgedVoters(configurations).empty();
+  if (!recorded && !bootstrapped) return std::nullopt;
   may_vote_ = true;
   for (const ConfigMember& member : latest.members()) {
     if (member.incarnation == 0 || member.id == self_) continue;

@@ -55,23 +55,24 @@ class Incarnations {
   // Somebody knows this node by another log: the disk was wiped or replaced. It never votes.
   bool wiped() const { return wiped_; }
 
-  uint64_t own() const { return incarnation_; }
+  uint64_t local_incarnation() const { return incarnation_; }
 
   // Voters that have not said that they know this log; empty when it may vote, and when there is
   // nobody to ask.
-  std::vector<NodeId> ToGreet(const ConfigurationHistory& configurations) const;
+  std::vector<NodeId> UnacknowledgedVoters(const ConfigurationHistory& configurations) const;
 
-  Greeting Greet(NodeId peer, bool answer_wanted) const;
+  Greeting MakeGreeting(NodeId peer, bool response_wanted) const;
   // The record to make durable before the answer, when the sender's log was not known.
-  std::optional<MetRecord> OnGreeting(NodeId from, const Greeting& greeting);
+  std::optional<PeerIncarnationsRecord> OnGreeting(NodeId from, const Greeting& greeting);
 
   // The first configuration with everybody's incarnation, to be proposed by a leader, so
   // that a node that has not met all others need not wait for them. Nothing when that was done, or
   // some are not known.
-  std::optional<Configuration> Naming(const ConfigurationHistory& configurations) const;
+  std::optional<Configuration> ConfigurationWithIncarnations(
+      const ConfigurationHistory& configurations) const;
 
   // The record to make durable before the first vote, when this log has just gained its vote.
-  std::optional<MayVoteRecord> GainVote(const ConfigurationHistory& configurations);
+  std::optional<MayVoteRecord> TryEnableVoting(const ConfigurationHistory& configurations);
 
  private:
   NodeId self_;
@@ -79,7 +80,7 @@ class Incarnations {
   bool may_vote_;
   bool wiped_ = false;
   std::map<NodeId, uint64_t> incarnations_;
-  std::set<NodeId> known_by_;  // who has said so since this process started
+  std::set<NodeId> acknowledged_by_;  // who has said so since this process started
 };
 
 }  // namespace synod::paxos

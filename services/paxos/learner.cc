@@ -20,7 +20,7 @@ void Learner::OnWatermark(Slot watermark, const Ballot& ballot, const Acceptor& 
     const AcceptedValue* accepted = acceptor.Find(chosen_through_.next());
     if (accepted == nullptr || accepted->ballot != ballot) return;
     // A restart would not know it again: what catch-up brings goes into the log.
-    if (acceptor.IsDoubtful(accepted->slot)) return;
+    if (acceptor.IsSuspect(accepted->slot)) return;
     Advance(accepted->slot, accepted->value);
     AdvanceOverWaiting();
   }

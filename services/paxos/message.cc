@@ -22,8 +22,8 @@ size_t SizeOf(const Message& message) {
     size += SizeOfValues(learned->values);
   } else if (const auto* forward = std::get_if<Forward>(&message.body)) {
     for (const Command& command : forward->commands) size += SizeOf(command);
-  } else if (const auto* refusal = std::get_if<Refusal>(&message.body)) {
-    size += sizeof(uint64_t) * refusal->sequences.size();
+  } else if (const auto* rejection = std::get_if<Rejection>(&message.body)) {
+    size += sizeof(uint64_t) * rejection->sequences.size();
   }
   return size;
 }

@@ -38,14 +38,14 @@ struct UnknownVote {
 
 // "Would a Prepare with this ballot be welcome?" Changes no state; sent before any Prepare so that
 // a node that cannot lead disturbs nobody.
-struct Probe {
+struct PreVote {
   Ballot ballot;
   Slot chosen_through;
 };
 
-struct ProbeReply {
+struct PreVoteReply {
   Ballot ballot;  // the probe's
-  bool welcome = false;
+  bool granted = false;
   Ballot promised;      // so that the candidate can choose a higher round
   Slot chosen_through;  // so that it can catch up first
 };
@@ -77,7 +77,7 @@ struct Promise {
   Ballot ballot;
   Slot chosen_through;
   std::vector<AcceptedValue> accepted;
-  Slot told_above = {};  // the higher watermark of the two; never below chosen_through
+  Slot reported_above = {};  // the higher watermark of the two; never below chosen_through
   std::vector<WithheldVotes> withheld = {};  // ascending, not overlapping
   Ballot lost_through = {};  // votes at ballots up to this one may be missing from any slot
 };
@@ -135,7 +135,7 @@ struct ReadRequest {
   Ballot ballot;  // of the leader the sender follows
   uint64_t read_id = 0;
   // The sender may vote, and has promised nothing above `ballot`.
-  bool vouches = false;
+  bool confirms_leader = false;
 };
 
 struct ReadReply {
@@ -148,15 +148,15 @@ struct ReadReply {
 // and a late one counts as lost.
 struct Forward {
   Ballot ballot;
-  uint64_t life = 0;    // random, of the sender's process
-  uint64_t number = 0;  // ascending within a life, from 1
+  uint64_t boot_id = 0;  // random, of the sender's process
+  uint64_t number = 0;   // ascending within a life, from 1
   std::vector<Command> commands;
 };
 
 // The leader is overloaded and has not taken these commands of a Forward: it never proposes them.
 // The Forward's number is used up all the same, so that no copy of it brings them back, and they
 // came in no other. So the receiver may tell its clients that nothing has happened.
-struct Refusal {
+struct Rejection {
   std::vector<uint64_t> sequences;  // of the receiver's command ids
 };
 
@@ -187,12 +187,13 @@ struct Greeting {
   uint64_t incarnation = 0;       // of the sender's log
   bool may_vote = false;          // the sender's log may vote
   uint64_t your_incarnation = 0;  // as the sender knows it, durably; 0 when it does not
-  bool answer_wanted = false;
+  bool response_wanted = false;
 };
 
-using MessageBody = std::variant<Probe, ProbeReply, Prepare, Promise, Reject, Accept, Accepted,
-                                 Heartbeat, HeartbeatReply, ReadRequest, ReadReply, Forward,
-                                 Refusal, LearnRequest, Learned, SnapshotOffer, TakeOver, Greeting>;
+using MessageBody =
+    std::variant<PreVote, PreVoteReply, Prepare, Promise, Reject, Accept, Accepted, Heartbeat,
+                 HeartbeatReply, ReadRequest, ReadReply, Forward, Rejection, LearnRequest, Learned,
+                 SnapshotOffer, TakeOver, Greeting>;
 
 struct Message {
   GroupId group;

@@ -41,8 +41,8 @@ class Outbox {
   std::optional<MessageBody> TakeDelivered();
 
   void AddRead(SafeRead read) { ready_.reads.push_back(read); }
-  void AddRefused(const std::vector<uint64_t>& sequences) {
-    ready_.refused.insert(ready_.refused.end(), sequences.begin(), sequences.end());
+  void AddRejected(const std::vector<uint64_t>& sequences) {
+    ready_.rejected.insert(ready_.rejected.end(), sequences.begin(), sequences.end());
   }
   void AddSnapshotFetch(SnapshotFetch fetch) { ready_.snapshot_fetch = fetch; }
   void AddLearnReply(LearnReply reply) { ready_.learn_replies.push_back(reply); }
@@ -55,11 +55,11 @@ class Outbox {
   // The token that covers every record so far; 0 when all of them are durable.
   PersistToken CoveringToken() const;
 
-  struct ToSelf {
+  struct SelfMessage {
     PersistToken token = 0;
     MessageBody body;
   };
-  struct Issued {
+  struct PendingSync {
     PersistToken token = 0;
     uint64_t at = 0;
   };
@@ -69,8 +69,8 @@ class Outbox {
   Ready ready_;
   PersistToken issued_ = 0;
   PersistToken persisted_ = 0;
-  std::deque<Issued> not_durable_;
-  std::deque<ToSelf> to_self_;
+  std::deque<PendingSync> pending_syncs_;
+  std::deque<SelfMessage> self_messages_;
 };
 
 }  // namespace synod::paxos

@@ -7,8 +7,8 @@ namespace synod::paxos {
 void Promises::Add(NodeId from, const Promise& promise) {
   promised_by_.Add(from);
   for (const AcceptedValue& vote : promise.accepted) {
-    auto [at, first] = bound_.try_emplace(vote.slot, vote);
-    if (!first && at->second.ballot < vote.ballot) at->second = vote;
+    auto [it, inserted] = highest_votes_.try_emplace(vote.slot, vote);
+    if (!inserted && it->second.ballot < vote.ballot) it->second = vote;
   }
   // All promises of a node at one ballot speak of the same votes, those below it, of which there
   // will be no more: each of them is complete by itself, whichever came first.
@@ -19,38 +19,38 @@ void Promises::Add(NodeId from, const Promise& promise) {
   // Each promise tells of all slots above its sender's watermark and the candidate's: above the
   // floor, and above what the candidate knew itself, the picture is complete.
   chosen_floor_ = std::max(chosen_floor_, promise.chosen_through);
-  ForgetThrough(chosen_floor_);
+  DiscardThrough(chosen_floor_);
 }
 
-Slot Promises::last_touched() const {
+Slot Promises::last_voted_slot() const {
   Slot last;
-  if (!bound_.empty()) last = bound_.rbegin()->first;
+  if (!highest_votes_.empty()) last = highest_votes_.rbegin()->first;
   for (const auto& [node, ranges] : withheld_) last = std::max(last, ranges.back().last);
   return last;
 }
 
-bool Promises::Know(const Configuration& configuration, Slot slot) const {
-  if (Intact()) return promised_by_.IsQuorum(configuration);
-  const auto bound = bound_.find(slot);
-  const Ballot highest = bound == bound_.end() ? Ballot() : bound->second.ballot;
-  Tally knowing;
+bool Promises::HasCompleteQuorum(const Configuration& configuration, Slot slot) const {
+  if (AllComplete()) return promised_by_.IsQuorum(configuration);
+  const auto vote = highest_votes_.find(slot);
+  const Ballot highest = vote == highest_votes_.end() ? Ballot() : vote->second.ballot;
+  Tally complete;
   for (const NodeId voter : configuration.voters()) {
     if (!promised_by_.Has(voter)) continue;
     const auto lost = lost_.find(voter);
     if (lost != lost_.end() && lost->second > highest) continue;
-    const std::optional<Ballot> withheld = BoundOfWithheld(voter, slot);
+    const std::optional<Ballot> withheld = WithheldBound(voter, slot);
     if (withheld && *withheld > highest) continue;
-    knowing.Add(voter);
+    complete.Add(voter);
   }
-  return knowing.IsQuorum(configuration);
+  return complete.IsQuorum(configuration);
 }
 
-const Value* Promises::Bound(Slot slot) const {
-  const auto at = bound_.find(slot);
-  return at == bound_.end() ? nullptr : &at->second.value;
+const Value* Promises::ValueToPropose(Slot slot) const {
+  const auto it = highest_votes_.find(slot);
+  return it == highest_votes_.end() ? nullptr : &it->second.value;
 }
 
-std::optional<Ballot> Promises::BoundOfWithheld(NodeId node, Slot slot) const {
+std::optional<Ballot> Promises::WithheldBound(NodeId node, Slot slot) const {
   const auto withheld = withheld_.find(node);
   if (withheld == withheld_.end()) return std::nullopt;
   const auto range =
@@ -60,14 +60,14 @@ std::optional<Ballot> Promises::BoundOfWithheld(NodeId node, Slot slot) const {
   return range->bound;
 }
 
-void Promises::ForgetThrough(Slot slot) {
-  bound_.erase(bound_.begin(), bound_.upper_bound(slot));
+void Promises::DiscardThrough(Slot slot) {
+  highest_votes_.erase(highest_votes_.begin(), highest_votes_.upper_bound(slot));
   for (auto& [node, ranges] : withheld_) {
     ranges.erase(ranges.begin(),
                  std::find_if(ranges.begin(), ranges.end(),
                               [slot](const WithheldVotes& votes) { return votes.last > slot; }));
   }
-  std::erase_if(withheld_, [](const auto& told_by) { return told_by.second.empty(); });
+  std::erase_if(withheld_, [](const auto& entry) { return entry.second.empty(); });
 }
 
 }  // namespace synod::paxos

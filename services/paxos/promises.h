@@ -33,33 +33,33 @@ class Promises {
   Slot chosen_floor() const { return chosen_floor_; }
 
   // True when the node's promise does not tell all of this slot.
-  bool Hides(NodeId node, Slot slot) const {
-    return lost_.contains(node) || BoundOfWithheld(node, slot).has_value();
+  bool HasUnreportedVotes(NodeId node, Slot slot) const {
+    return lost_.contains(node) || WithheldBound(node, slot).has_value();
   }
 
   // The highest slot above the floor in which somebody has voted, or says that it may have; Slot()
   // when none. Votes lost anywhere are not among them.
-  Slot last_touched() const;
+  Slot last_voted_slot() const;
 
   // True when a quorum of the configuration knows how it voted in this slot. Precondition: the slot
   // lies above chosen_floor().
-  bool Know(const Configuration& configuration, Slot slot) const;
+  bool HasCompleteQuorum(const Configuration& configuration, Slot slot) const;
 
   // True when no promise hides anything.
-  bool Intact() const { return withheld_.empty() && lost_.empty(); }
+  bool AllComplete() const { return withheld_.empty() && lost_.empty(); }
 
   // The value to propose in the slot; null when nobody voted there.
-  const Value* Bound(Slot slot) const;
+  const Value* ValueToPropose(Slot slot) const;
 
   // Nothing at or below this slot is asked for again.
-  void ForgetThrough(Slot slot);
+  void DiscardThrough(Slot slot);
 
  private:
-  std::optional<Ballot> BoundOfWithheld(NodeId node, Slot slot) const;
+  std::optional<Ballot> WithheldBound(NodeId node, Slot slot) const;
 
   Tally promised_by_;
   Slot chosen_floor_;
-  std::map<Slot, AcceptedValue> bound_;                    // per slot the vote of highest ballot
+  std::map<Slot, AcceptedValue> highest_votes_;            // per slot the vote of highest ballot
   std::map<NodeId, std::vector<WithheldVotes>> withheld_;  // none is empty
   std::map<NodeId, Ballot> lost_;  // who may have lost votes anywhere, the bound
 };

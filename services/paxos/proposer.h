@@ -37,11 +37,11 @@ class Proposer {
   // govern a slot above `chosen_through`, this node's own watermark. Later promises count where
   // earlier ones do not suffice: for a configuration chosen since, and where votes are unknown.
   bool OnPromise(NodeId from, const Promise& promise, Slot chosen_through);
-  bool leads() const { return leads_; }
+  bool is_leader() const { return is_leader_; }
   // Whose promise may still be missing, or does not tell of the next slot: to be asked again.
-  std::vector<NodeId> Unpromised(Slot chosen_through) const;
+  std::vector<NodeId> VotersToPrepare(Slot chosen_through) const;
   // False while promises are missing for the next slot.
-  bool Informed() const;
+  bool HasQuorumForNextSlot() const;
 
   // After phase 1: a slot of this ballot's own. Nothing chosen at a lower ballot lies at or above
   // it; once it is chosen and everything below it applied, this node knows all there is to know and
@@ -51,7 +51,7 @@ class Proposer {
 
   // True when nothing chosen at a lower ballot lies above `chosen_through`, in whatever
   // configuration: it is at or above the barrier, and every quorum knows how it voted.
-  bool Settled(Slot chosen_through) const;
+  bool RecoveryComplete(Slot chosen_through) const;
 
   Slot chosen_floor() const { return promises_.chosen_floor(); }
 
@@ -72,7 +72,7 @@ class Proposer {
   std::optional<ChosenValue> OnAccepted(NodeId from, Slot slot);
 
   // Everything through the slot is chosen, by this ballot or another.
-  void ForgetThrough(Slot chosen_through);
+  void DiscardThrough(Slot chosen_through);
 
   struct Resend {
     NodeId to;
@@ -80,7 +80,7 @@ class Proposer {
   };
   // For the lowest `limit` slots that were sent `patience` ticks ago or earlier: an Accept to each
   // voter that has not answered. They count as sent at `now`.
-  std::vector<Resend> TakeOverdue(uint64_t now, uint64_t patience, size_t limit,
+  std::vector<Resend> TakeOverdue(uint64_t now, uint64_t timeout_ticks, size_t limit,
                                   Slot chosen_through);
 
   Ballot ballot() const { return ballot_; }
@@ -94,7 +94,7 @@ class Proposer {
 
   void SkipTo(Slot next);
   Accept Send(Value value, Slot chosen_through, uint64_t now);
-  std::map<Slot, InFlight>::iterator Forget(std::map<Slot, InFlight>::iterator at);
+  std::map<Slot, InFlight>::iterator EraseInFlight(std::map<Slot, InFlight>::iterator it);
 
   const ConfigurationHistory* configurations_;
   Ballot ballot_;
@@ -102,7 +102,7 @@ class Proposer {
   size_t window_bytes_;
 
   Promises promises_;
-  bool leads_ = false;
+  bool is_leader_ = false;
   Slot barrier_;
 
   Slot next_slot_{1};

@@ -13,20 +13,20 @@ bool ReadRounds::Add(Reader reader) {
 }
 
 void ReadRounds::Start(Slot slot, std::shared_ptr<const Configuration> configuration) {
-  SYNOD_CHECK(Due());
-  under_way_ = true;
+  SYNOD_CHECK(ShouldStart());
+  in_progress_ = true;
   ++round_;
   slot_ = slot;
   configuration_ = std::move(configuration);
   readers_ = std::exchange(waiting_, {});
-  answered_ = Tally();
+  acks_ = Tally();
 }
 
-std::optional<ReadRounds::Confirmed> ReadRounds::OnAnswer(NodeId from, uint64_t round) {
-  if (!under_way_ || round != round_) return std::nullopt;
-  answered_.Add(from);
-  if (!answered_.IsQuorum(*configuration_)) return std::nullopt;
-  under_way_ = false;
+std::optional<ReadRounds::Confirmed> ReadRounds::OnAck(NodeId from, uint64_t round) {
+  if (!in_progress_ || round != round_) return std::nullopt;
+  acks_.Add(from);
+  if (!acks_.IsQuorum(*configuration_)) return std::nullopt;
+  in_progress_ = false;
   return Confirmed{slot_, std::exchange(readers_, {})};
 }
 
@@ -38,10 +38,10 @@ std::optional<uint64_t> ReadRequests::Open(uint64_t read_id) {
 }
 
 std::optional<uint64_t> ReadRequests::Close(uint64_t wire_id) {
-  const auto at = open_.find(wire_id);
-  if (at == open_.end()) return std::nullopt;
-  const uint64_t read_id = at->second;
-  open_.erase(at);
+  const auto it = open_.find(wire_id);
+  if (it == open_.end()) return std::nullopt;
+  const uint64_t read_id = it->second;
+  open_.erase(it);
   return read_id;
 }
 

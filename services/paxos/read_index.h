@@ -42,7 +42,7 @@ class ReadRounds {
   bool Add(Reader reader);
 
   // True when reads wait and no round is under way.
-  bool Due() const { return !under_way_ && !waiting_.empty(); }
+  bool ShouldStart() const { return !in_progress_ && !waiting_.empty(); }
 
   // Starts a round at `slot` for everyone waiting; its heartbeats must go out. `configuration`
   // governs the slot behind it: a leader of a higher ballot needed its quorum to choose that slot.
@@ -51,7 +51,7 @@ class ReadRounds {
 
   // A voter (the leader itself included) stands by the leader in this round. The readers when that
   // completes a quorum.
-  std::optional<Confirmed> OnAnswer(NodeId from, uint64_t round);
+  std::optional<Confirmed> OnAck(NodeId from, uint64_t round);
 
   // What heartbeats carry: the round under way, or the last one.
   uint64_t round() const { return round_; }
@@ -60,11 +60,11 @@ class ReadRounds {
   size_t max_waiting_;
   std::vector<Reader> waiting_;
   uint64_t round_ = 1;  // 0 on the wire means "no answer wanted"
-  bool under_way_ = false;
+  bool in_progress_ = false;
   Slot slot_;
   std::shared_ptr<const Configuration> configuration_;
   std::vector<Reader> readers_;
-  Tally answered_;
+  Tally acks_;
 };
 
 // The asking side, on every node: reads without an answer yet. Ids on the wire carry a nonce of

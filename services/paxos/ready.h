@@ -58,7 +58,7 @@ struct Ready {
   // become durable at any time, and must not get ahead of the log.
   std::vector<ChosenValue> chosen;
   std::vector<SafeRead> reads;
-  std::vector<uint64_t> refused;
+  std::vector<uint64_t> rejected;
   std::vector<LearnReply> learn_replies;
   std::optional<SnapshotFetch> snapshot_fetch;
 };

@@ -40,7 +40,7 @@ struct LearnedRecord {
 
 // "These are the other voters' logs that this one has met": remembered before it tells them so,
 // also by a log that may not vote yet (incarnations.h).
-struct MetRecord {
+struct PeerIncarnationsRecord {
   std::map<NodeId, uint64_t> incarnations;
 };
 
@@ -53,8 +53,8 @@ struct MayVoteRecord {
 // "Votes that damage may have hidden no longer matter": ends RecoveredState::lost_through.
 struct RepairedRecord {};
 
-using RecordBody = std::variant<PromiseRecord, AcceptedRecord, LearnedRecord, MetRecord,
-                                MayVoteRecord, RepairedRecord>;
+using RecordBody = std::variant<PromiseRecord, AcceptedRecord, LearnedRecord,
+                                PeerIncarnationsRecord, MayVoteRecord, RepairedRecord>;
 
 struct Record {
   GroupId group;

@@ -61,8 +61,8 @@ struct ReplicaStatus {
   Ballot promised;
   Ballot leader_ballot;  // of the leader this replica follows or is; Ballot() when there is none
   NodeId leader;         // NodeId() when there is none
-  bool leader_serves = false;   // leading, with a slot of its own ballot chosen
-  bool takes_commands = false;  // Propose would not say kNoLeader
+  bool leader_serving = false;    // leading, with a slot of its own ballot chosen
+  bool accepts_commands = false;  // Propose would not say kNoLeader
   Slot chosen_through;
   int ticks_since_quorum_contact = 0;  // leader: of a quorum; follower: of its leader
 
@@ -81,7 +81,7 @@ struct MemberProgress {
   NodeId id;
   uint64_t incarnation = 0;  // of its log; 0 until it has answered a heartbeat
   Slot chosen_through;
-  int silent_ticks = 0;
+  int ticks_since_contact = 0;
 };
 
 class Replica {
@@ -108,7 +108,7 @@ class Replica {
 
   // From now on commands are refused as kOverloaded, those that others forward to this node, too;
   // or no more.
-  virtual void RefuseCommands(bool refuse) = 0;
+  virtual void SetRejectCommands(bool reject) = 0;
 
   // Asks `to` to lead in this node's stead, and for an election timeout at most takes no commands,
   // nor do the others. `to` is asked when the commands that were there before are chosen, so that

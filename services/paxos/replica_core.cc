@@ -36,16 +36,16 @@ Replica::Core::Core(ReplicaOptions options, RecoveredState recovered)
       outbox_(options_.group, options_.self),
       queue_(options_.max_pending_bytes),
       open_reads_(Random(options_.seed + 1).Next(), options_.max_pending_reads),
-      life_(Random(options_.seed + 2).Next()),
+      boot_id_(Random(options_.seed + 2).Next()),
       durable_applied_(recovered.applied) {
-  acceptor_.Forgot(std::move(recovered.unknown), recovered.lost_through);
+  acceptor_.SetLostVotes(std::move(recovered.unknown), recovered.lost_through);
   for (ChosenValue& chosen : recovered.chosen) {
     learner_.Choose(chosen.slot, std::move(chosen.value));
   }
   if (history_.empty()) return;
   TakeChosen();
   OnConfiguration();
-  acceptor_.ForgetThrough(floor());
+  acceptor_.DiscardThrough(floor());
   durable_chosen_ = learner_.chosen_through();
 }
 
@@ -65,39 +65,39 @@ void Replica::Core::Step(Message message) {
 void Replica::Core::Tick() {
   ++now_;
   if (history_.empty()) {
-    AskToLearn();
+    MaybeRequestCatchUp();
     return;
   }
-  if (leads()) {
+  if (is_leader()) {
     TickLeader();
   } else if (election_.Tick()) {
     // A node that may not lead stops believing in a silent leader all the same.
     StepDown();
-    if (MayLead()) StartProbe();
+    if (MayLead()) StartPreVote();
   }
-  GreetIfDue();
-  if (now_ % static_cast<uint64_t>(2 * options_.heartbeat_ticks) == 0) AskLeader();
-  AskToLearn();
+  MaybeSendGreetings();
+  if (now_ % static_cast<uint64_t>(2 * options_.heartbeat_ticks) == 0) ResendReadRequests();
+  MaybeRequestCatchUp();
 }
 
 Admission Replica::Core::Propose(Command command) {
-  if (!TakesCommands()) return Admission::kNoLeader;
-  return !refuses_commands_ && queue_.Push(std::move(command)) ? Admission::kAdmitted
-                                                               : Admission::kOverloaded;
+  if (!AcceptsCommands()) return Admission::kNoLeader;
+  return !reject_commands_ && queue_.Push(std::move(command)) ? Admission::kAdmitted
+                                                              : Admission::kOverloaded;
 }
 
-bool Replica::Core::TakesCommands() const {
-  if (leads()) return now_ >= leadership_->transfer_until;
-  return election_.leader_ballot() && election_.leader_ballot() != leaving_;
+bool Replica::Core::AcceptsCommands() const {
+  if (is_leader()) return now_ >= leadership_->transfer_deadline;
+  return election_.leader_ballot() && election_.leader_ballot() != transferring_ballot_;
 }
 
 Admission Replica::Core::Read(uint64_t read_id) {
   const Ballot leader = election_.leader_ballot();
-  if (!leads() && !leader) return Admission::kNoLeader;
+  if (!is_leader() && !leader) return Admission::kNoLeader;
   const std::optional<uint64_t> wire_id = open_reads_.Open(read_id);
   if (!wire_id) return Admission::kOverloaded;
-  if (!leads()) {
-    AskForRead(*wire_id);
+  if (!is_leader()) {
+    SendReadRequest(*wire_id);
     return Admission::kAdmitted;
   }
   if (leadership_->reads.Add({options_.self, *wire_id})) return Admission::kAdmitted;
@@ -112,7 +112,7 @@ void Replica::Core::Persisted(PersistToken token) {
     hints_.pop_front();
   }
   while (std::optional<MessageBody> body = outbox_.TakeDelivered()) {
-    std::visit([&](auto& own) { On(options_.self, own); }, *body);
+    std::visit([&](auto& self_message) { On(options_.self, self_message); }, *body);
   }
 }
 
@@ -124,14 +124,14 @@ void Replica::Core::Applied(Slot durable) {
 
 bool Replica::Core::HasReady() const {
   if (!outbox_.empty() || HasApplicable()) return true;
-  if (!leads()) return TakesCommands() && !queue_.empty();
-  return MayProposeBatch() || MustAnnounce() || MustReadRound() || MustAskSuccessor();
+  if (!is_leader()) return AcceptsCommands() && !queue_.empty();
+  return MayProposeBatch() || MustAnnounce() || ShouldStartReadRound() || ShouldSendTakeOver();
 }
 
 Ready Replica::Core::TakeReady() {
-  if (leads()) {
+  if (is_leader()) {
     ProposeAll();
-    if (MustReadRound()) {
+    if (ShouldStartReadRound()) {
       leadership_->reads.Start(learner_.chosen_through(),
                                history_.BeginAbove(learner_.chosen_through())->configuration);
       BroadcastHeartbeat(leadership_->reads.round());
@@ -139,11 +139,11 @@ Ready Replica::Core::TakeReady() {
     } else if (MustAnnounce()) {
       BroadcastHeartbeat(0);
     }
-    if (MustAskSuccessor()) {
+    if (ShouldSendTakeOver()) {
       outbox_.Send(std::exchange(leadership_->successor, NodeId()),
                    TakeOver{leadership_->proposer.ballot()});
     }
-  } else if (TakesCommands()) {
+  } else if (AcceptsCommands()) {
     ForwardAll();
   }
   Ready ready = outbox_.Take(now_);
@@ -178,30 +178,31 @@ ReplicaStatus Replica::Core::status() const {
   status.promised = acceptor_.promised();
   status.leader_ballot = election_.leader_ballot();
   status.leader = status.leader_ballot.node;
-  status.leader_serves = serves();
-  status.takes_commands = TakesCommands();
+  status.leader_serving = is_serving();
+  status.accepts_commands = AcceptsCommands();
   status.chosen_through = learner_.chosen_through();
   status.ticks_since_quorum_contact =
-      leads() ? TicksSinceQuorumContact() : election_.silent_ticks();
+      is_leader() ? TicksSinceQuorumContact() : election_.ticks_since_contact();
   status.may_vote = incarnations_.may_vote();
   status.wiped = incarnations_.wiped();
   if (history_.empty()) return status;
   status.configuration_slot = history_.latest().chosen_at;
   status.configuration = history_.latest().configuration;
-  status.sealed = leads() && leadership_->sealed ? history_.latest().chosen_at : sealed_;
+  status.sealed = is_leader() && leadership_->sealed ? history_.latest().chosen_at : sealed_;
   // Of a later configuration this node does not know yet whether it is in there.
   status.removed = status.sealed && status.sealed == status.configuration_slot &&
                    !status.configuration->Contains(options_.self);
   return status;
 }
 
-bool Replica::Core::serves() const {
-  return leads() && learner_.chosen_through() >= leadership_->proposer.barrier();
+bool Replica::Core::is_serving() const {
+  return is_leader() && learner_.chosen_through() >= leadership_->proposer.barrier();
 }
 
 // A configuration that this ballot has just met may have acknowledged more than this node knows.
-bool Replica::Core::MustReadRound() const {
-  return leadership_->reads.Due() && leadership_->proposer.Settled(learner_.chosen_through());
+bool Replica::Core::ShouldStartReadRound() const {
+  return leadership_->reads.ShouldStart() &&
+         leadership_->proposer.RecoveryComplete(learner_.chosen_through());
 }
 
 void Replica::Core::TickLeader() {
@@ -209,23 +210,23 @@ void Replica::Core::TickLeader() {
   const std::optional<uint64_t> syncing_since = outbox_.SyncingSince();
   const bool stalled =
       syncing_since && now_ - *syncing_since > static_cast<uint64_t>(options_.log_stall_ticks);
-  if (lost_quorum || stalled || WaitsInVain()) {
+  if (lost_quorum || stalled || IsStuck()) {
     StepDown();
     return;
   }
-  TransferIfLeftOut();
+  TransferIfNotVoter();
   // A transfer's time stands still while commands are on their way through the logs.
   const bool working =
       leadership_->proposer.HasCommandsInFlight() || (!queue_.empty() && outbox_.Syncing());
-  if (leadership_->successor && working) ++leadership_->transfer_until;
+  if (leadership_->successor && working) ++leadership_->transfer_deadline;
   if (now_ % static_cast<uint64_t>(options_.heartbeat_ticks) == 0) {
-    SealIfDue();
+    MaybeSealConfiguration();
     BroadcastHeartbeat(leadership_->reads.round());
   }
-  const auto patience = static_cast<uint64_t>(std::max(2, options_.election_ticks / 2));
-  if (now_ % patience == 0) SendPrepare();
-  for (Proposer::Resend& resend :
-       leadership_->proposer.TakeOverdue(now_, patience, kResendLimit, learner_.chosen_through())) {
+  const auto resend_ticks = static_cast<uint64_t>(std::max(2, options_.election_ticks / 2));
+  if (now_ % resend_ticks == 0) SendPrepare();
+  for (Proposer::Resend& resend : leadership_->proposer.TakeOverdue(
+           now_, resend_ticks, kResendLimit, learner_.chosen_through())) {
     // Its own vote comes when its log is done; repeating the request would not hurry it.
     if (resend.to != options_.self) outbox_.Send(resend.to, std::move(resend.accept));
   }
@@ -235,7 +236,7 @@ void Replica::Core::TickLeader() {
 // called chosen are missing here and nobody has taught them (the node that knew them may be gone;
 // the next phase 1 finds their values among the votes of the others), or too many votes in the next
 // slot are unknown to the nodes that answer this one.
-bool Replica::Core::WaitsInVain() {
+bool Replica::Core::IsStuck() {
   const Slot watermark = learner_.chosen_through();
   if (watermark != leadership_->watermark) {
     leadership_->watermark = watermark;
@@ -246,22 +247,24 @@ bool Replica::Core::WaitsInVain() {
   }
   const Proposer& proposer = leadership_->proposer;
   return watermark < proposer.chosen_floor() ||
-         (proposer.next_slot() == watermark.next() && !proposer.Informed());
+         (proposer.next_slot() == watermark.next() && !proposer.HasQuorumForNextSlot());
 }
 
 int Replica::Core::TicksSinceQuorumContact() const {
   uint64_t longest = 0;
-  for (auto era = history_.BeginAbove(learner_.chosen_through()); era != history_.end(); ++era) {
-    absl::InlinedVector<uint64_t, 8> heard;
-    for (const NodeId voter : era->configuration->voters()) heard.push_back(HeardAt(voter));
-    std::sort(heard.rbegin(), heard.rend());
-    longest = std::max(longest, now_ - heard[era->configuration->quorum_size() - 1]);
+  for (auto epoch = history_.BeginAbove(learner_.chosen_through()); epoch != history_.end();
+       ++epoch) {
+    absl::InlinedVector<uint64_t, 8> contact_times;
+    for (const NodeId voter : epoch->configuration->voters())
+      contact_times.push_back(LastContact(voter));
+    std::sort(contact_times.rbegin(), contact_times.rend());
+    longest = std::max(longest, now_ - contact_times[epoch->configuration->quorum_size() - 1]);
   }
   return static_cast<int>(longest);
 }
 
 void Replica::Core::UpdateTruncation() {
-  if (!leads()) return;
+  if (!is_leader()) return;
   Slot lowest = durable_applied_;
   for (const NodeId member : history_.MembersAbove(learner_.chosen_through())) {
     if (member == options_.self) continue;
@@ -275,9 +278,10 @@ void Replica::Core::UpdateTruncation() {
 bool Replica::Core::MayProposeBatch() const {
   const Proposer& proposer = leadership_->proposer;
   if (!proposer.CanPropose(learner_.chosen_through())) return false;
-  if (proposer.MustRepropose() || leadership_->naming || MustFillWindow()) return true;
+  if (proposer.MustRepropose() || leadership_->incarnations_proposal || MustFillWindow())
+    return true;
   // A successor that has been asked would find too late what is proposed now.
-  if (queue_.empty() || (!TakesCommands() && !leadership_->successor)) return false;
+  if (queue_.empty() || (!AcceptsCommands() && !leadership_->successor)) return false;
   if (queue_.next_kind() == CommandKind::kConfiguration && !MayChangeConfiguration()) return false;
   // At once when the log is idle; while it syncs, gather, unless a full batch has come together.
   return !outbox_.Syncing() || queue_.bytes() >= options_.max_batch_bytes;
@@ -287,14 +291,15 @@ bool Replica::Core::MayProposeBatch() const {
 // propose: the next change waits for it (Paxos Made Simple, section 3, on filling with no-ops).
 bool Replica::Core::MustFillWindow() const {
   if (!queue_.empty() && queue_.next_kind() != CommandKind::kConfiguration) return false;
-  return leadership_->wants_seal ||
-         leadership_->proposer.next_slot() < history_.latest().governs_from;
+  return leadership_->needs_seal ||
+         leadership_->proposer.next_slot() < history_.latest().effective_from;
 }
 
 // After another change the logs could not be named any more, and a node that missed the first
 // greetings would never vote.
 bool Replica::Core::MayChangeConfiguration() const {
-  return history_.latest().chosen_at ? leadership_->sealed : !incarnations_.Naming(history_);
+  return history_.latest().chosen_at ? leadership_->sealed
+                                     : !incarnations_.ConfigurationWithIncarnations(history_);
 }
 
 bool Replica::Core::MustAnnounce() const {
@@ -308,12 +313,13 @@ void Replica::Core::ProposeAll() {
     const Slot watermark = learner_.chosen_through();
     if (proposer.MustRepropose()) {
       Broadcast(proposer.Repropose(watermark, now_));
-    } else if (leadership_->naming) {
-      Broadcast(proposer.Propose(*std::exchange(leadership_->naming, {}), watermark, now_));
+    } else if (leadership_->incarnations_proposal) {
+      Broadcast(proposer.Propose(*std::exchange(leadership_->incarnations_proposal, {}), watermark,
+                                 now_));
     } else {
       Value value =
           MustFillWindow() ? Value() : Value::OfCommands(queue_.Take(options_.max_batch_bytes));
-      leadership_->wants_seal = false;
+      leadership_->needs_seal = false;
       Broadcast(proposer.Propose(std::move(value), watermark, now_));
     }
     leadership_->announced = watermark;
@@ -323,8 +329,8 @@ void Replica::Core::ProposeAll() {
 void Replica::Core::ForwardAll() {
   const Ballot leader = election_.leader_ballot();
   while (!queue_.empty()) {
-    outbox_.Send(leader.node,
-                 Forward{leader, life_, ++forward_number_, queue_.Take(options_.max_batch_bytes)});
+    outbox_.Send(leader.node, Forward{leader, boot_id_, ++forward_number_,
+                                      queue_.Take(options_.max_batch_bytes)});
   }
 }
 
@@ -335,22 +341,22 @@ void Replica::Core::Broadcast(const Accept& accept) {
 
 void Replica::Core::BroadcastHeartbeat(uint64_t read_round) {
   leadership_->announced = learner_.chosen_through();
-  SendToOthers(
-      Heartbeat{leadership_->proposer.ballot(), learner_.chosen_through(), read_round,
-                truncated_through_, leadership_->proposer.Settled(learner_.chosen_through()),
-                leadership_->sealed ? history_.latest().chosen_at : Slot(), !TakesCommands()});
+  SendToOthers(Heartbeat{
+      leadership_->proposer.ballot(), learner_.chosen_through(), read_round, truncated_through_,
+      leadership_->proposer.RecoveryComplete(learner_.chosen_through()),
+      leadership_->sealed ? history_.latest().chosen_at : Slot(), !AcceptsCommands()});
 }
 
-void Replica::Core::AskForRead(uint64_t wire_id) {
+void Replica::Core::SendReadRequest(uint64_t wire_id) {
   const Ballot leader = election_.leader_ballot();
-  const bool vouches = votes() && acceptor_.promised() <= leader;
-  outbox_.Send(leader.node, ReadRequest{leader, wire_id, vouches});
+  const bool confirms_leader = may_vote() && acceptor_.promised() <= leader;
+  outbox_.Send(leader.node, ReadRequest{leader, wire_id, confirms_leader});
 }
 
-void Replica::Core::AskLeader() {
+void Replica::Core::ResendReadRequests() {
   const Ballot leader = election_.leader_ballot();
-  if (leads() || !leader) return;
-  for (const uint64_t wire_id : open_reads_.OpenIds()) AskForRead(wire_id);
+  if (is_leader() || !leader) return;
+  for (const uint64_t wire_id : open_reads_.OpenIds()) SendReadRequest(wire_id);
 }
 
 }  // namespace synod::paxos

@@ -33,7 +33,7 @@ class Replica::Core final : public Replica {
   void Step(Message message) override;
   void Tick() override;
   Admission Propose(Command command) override;
-  void RefuseCommands(bool refuse) override { refuses_commands_ = refuse; }
+  void SetRejectCommands(bool reject) override { reject_commands_ = reject; }
   Admission Read(uint64_t read_id) override;
   void CancelReads() override { open_reads_.Clear(); }
   void TransferLeadership(NodeId to) override;
@@ -57,12 +57,12 @@ class Replica::Core final : public Replica {
 
     // What another member has said of itself in this leadership.
     struct Peer {
-      uint64_t heard_at = 0;  // ticks
+      uint64_t last_contact = 0;  // ticks
       uint64_t incarnation = 0;
       Slot chosen_through;
       std::optional<Slot> durable_applied;
       Slot durable_chosen;
-      bool said_it_is_whole = false;  // its log has lost no votes
+      bool log_intact = false;  // its log has lost no votes
     };
 
     Proposer proposer;
@@ -70,22 +70,22 @@ class Replica::Core final : public Replica {
     uint64_t elected_at = 0;  // ticks
     std::map<NodeId, Peer> peers;
     std::map<std::pair<NodeId, uint64_t>, uint64_t> forwards;  // (node, life) -> last number
-    uint64_t transfer_until = 0;     // ticks; commands wait elsewhere before
-    NodeId successor;                // to be asked to take over
-    Tally holding;                   // who forwards nothing more before that
-    std::set<NodeId> asked_to_lead;  // who was to take over, and has not
-    bool named_logs = false;
-    std::optional<Value> naming;  // to be proposed, before anything else that is new
-    bool sealed = false;          // the newest configuration
-    bool wants_seal = false;      // one no-op, so that logs learn how far the slots are chosen
-    Slot announced;               // the watermark that went out to everybody
-    Slot prepared_at;             // the watermark that the last Prepare carried
-    Slot watermark;               // own, when it last moved, and when that was (ticks)
+    uint64_t transfer_deadline = 0;       // ticks; commands wait elsewhere before
+    NodeId successor;                     // to be asked to take over
+    Tally forwarding_paused;              // who forwards nothing more before that
+    std::set<NodeId> transfer_attempted;  // who was to take over, and has not
+    bool incarnations_proposed = false;
+    std::optional<Value> incarnations_proposal;  // to be proposed, before anything else that is new
+    bool sealed = false;                         // the newest configuration
+    bool needs_seal = false;  // one no-op, so that logs learn how far the slots are chosen
+    Slot announced;           // the watermark that went out to everybody
+    Slot prepared_at;         // the watermark that the last Prepare carried
+    Slot watermark;           // own, when it last moved, and when that was (ticks)
     uint64_t watermark_moved_at = 0;
   };
 
-  void On(NodeId from, const Probe& probe);
-  void On(NodeId from, const ProbeReply& reply);
+  void On(NodeId from, const PreVote& pre_vote);
+  void On(NodeId from, const PreVoteReply& reply);
   void On(NodeId from, const Prepare& prepare);
   void On(NodeId from, const Promise& promise);
   void On(NodeId from, const Reject& reject);
@@ -96,7 +96,7 @@ class Replica::Core final : public Replica {
   void On(NodeId from, const ReadRequest& request);
   void On(NodeId from, const ReadReply& reply);
   void On(NodeId from, Forward& forward);
-  void On(NodeId from, const Refusal& refusal);
+  void On(NodeId from, const Rejection& rejection);
   void On(NodeId from, const LearnRequest& request);
   void On(NodeId from, const Learned& learned);
   void On(NodeId from, const SnapshotOffer& offer);
@@ -105,50 +105,50 @@ class Replica::Core final : public Replica {
 
   // What a proposer says comes from the node that its ballot names.
   template <class Phase>
-  static bool IsForged(NodeId from, const Phase& phase) {
+  static bool HasWrongSender(NodeId from, const Phase& phase) {
     return phase.ballot.node != from;
   }
 
   // The leadership if it has this ballot and, with `leading`, has finished phase 1.
-  Leadership* At(const Ballot& ballot);
-  bool leads() const { return leadership_ && leadership_->proposer.leads(); }
-  bool serves() const;
-  bool MustReadRound() const;
-  bool TakesCommands() const;
+  Leadership* LeadershipFor(const Ballot& ballot);
+  bool is_leader() const { return leadership_ && leadership_->proposer.is_leader(); }
+  bool is_serving() const;
+  bool ShouldStartReadRound() const;
+  bool AcceptsCommands() const;
 
   // Whether this node's votes count anywhere, and may be given at all.
-  bool votes() const { return incarnations_.may_vote(); }
+  bool may_vote() const { return incarnations_.may_vote(); }
   bool MayLead() const;
   // At or below this slot nothing is voted on: chosen and known here, or forgotten by the log.
   Slot floor() const { return std::max(learner_.chosen_through(), vote_floor_); }
 
-  void StartProbe();
+  void StartPreVote();
   void StartPrepare();
   void SendPrepare();
-  void AskOnIfDue();
+  void MaybeRequestMoreVotes();
   void OnElected();
-  void RiseAbove();
+  void MaybeRaiseBallot();
   void StepDown();
   void FollowLeader(const Ballot& ballot, Slot watermark);
-  void AfterWatermark();
-  void AskToLearn();
-  Leadership::Peer& Heard(NodeId peer);
-  uint64_t HeardAt(NodeId member) const;
+  void OnWatermarkAdvanced();
+  void MaybeRequestCatchUp();
+  Leadership::Peer& RecordContact(NodeId peer);
+  uint64_t LastContact(NodeId member) const;
   void ConfirmRead(NodeId voter, uint64_t round);
 
   // Membership.
   void TakeChosen();
   void OnConfiguration();
-  void GainVoteIfDue();
-  void GreetIfDue();
-  void RepairIfDue();
-  void TransferIfLeftOut();
-  bool MustAskSuccessor() const;
-  void NameLogsIfDue();
-  void SealIfDue();
+  void MaybeEnableVoting();
+  void MaybeSendGreetings();
+  void MaybeMarkRepaired();
+  void TransferIfNotVoter();
+  bool ShouldSendTakeOver() const;
+  void MaybeProposeIncarnations();
+  void MaybeSealConfiguration();
 
   void TickLeader();
-  bool WaitsInVain();
+  bool IsStuck();
   int TicksSinceQuorumContact() const;
   void UpdateTruncation();
 
@@ -160,8 +160,8 @@ class Replica::Core final : public Replica {
   void ForwardAll();
   void Broadcast(const Accept& accept);
   void BroadcastHeartbeat(uint64_t read_round);
-  void AskLeader();
-  void AskForRead(uint64_t wire_id);
+  void ResendReadRequests();
+  void SendReadRequest(uint64_t wire_id);
 
   // Puts a slot's record in the log and remembers which sync covers it.
   // `hint`: through where the record says that slots are chosen.
@@ -184,7 +184,7 @@ class Replica::Core final : public Replica {
   ConfigurationHistory history_;  // knows every slot through the learner's watermark
   std::vector<NodeId> others_;    // members of any configuration still to decide; not this node
   std::vector<NodeId> contacts_;  // while the history is empty
-  size_t contacts_asked_ = 0;
+  size_t next_contact_ = 0;
   Incarnations incarnations_;
   Acceptor acceptor_;
   Slot vote_floor_;
@@ -194,8 +194,8 @@ class Replica::Core final : public Replica {
   Election election_;
   Outbox outbox_;
   CommandQueue queue_;
-  bool refuses_commands_ = false;
-  Ballot leaving_;  // of a leader that transfers leadership
+  bool reject_commands_ = false;
+  Ballot transferring_ballot_;  // of a leader that transfers leadership
   ReadRequests open_reads_;
   std::optional<Leadership> leadership_;
 
@@ -204,7 +204,7 @@ class Replica::Core final : public Replica {
   std::map<Slot, PersistToken> logged_by_;  // of slots not handed out yet
   std::deque<ChosenValue> chosen_;          // in slot order, not handed out yet
 
-  uint64_t life_;
+  uint64_t boot_id_;
   uint64_t forward_number_ = 0;
   bool fetching_ = false;  // a snapshot
   Slot durable_applied_;

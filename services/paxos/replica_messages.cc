@@ -11,11 +11,11 @@ namespace synod::paxos {
 namespace {
 
 // Lives of one peer process within one leadership; a peer does not restart this often in earnest.
-constexpr size_t kMaxForwardLives = 1024;
+constexpr size_t kMaxForwardBootIds = 1024;
 
 }  // namespace
 
-Replica::Core::Leadership* Replica::Core::At(const Ballot& ballot) {
+Replica::Core::Leadership* Replica::Core::LeadershipFor(const Ballot& ballot) {
   return leadership_ && leadership_->proposer.ballot() == ballot ? &*leadership_ : nullptr;
 }
 
@@ -23,26 +23,26 @@ Replica::Core::Leadership* Replica::Core::At(const Ballot& ballot) {
 
 bool Replica::Core::MayLead() const {
   // With its state lost it could not even say what is chosen; it waits for a snapshot.
-  return votes() && vote_floor_ <= learner_.chosen_through() &&
+  return may_vote() && vote_floor_ <= learner_.chosen_through() &&
          history_.IsVoterAbove(options_.self, learner_.chosen_through());
 }
 
-void Replica::Core::StartProbe() {
-  const Probe probe = election_.StartProbe(learner_.chosen_through());
-  SendToOthers(probe);
-  On(options_.self, ProbeReply{probe.ballot, true, acceptor_.promised(), Slot()});
+void Replica::Core::StartPreVote() {
+  const PreVote pre_vote = election_.StartPreVote(learner_.chosen_through());
+  SendToOthers(pre_vote);
+  On(options_.self, PreVoteReply{pre_vote.ballot, true, acceptor_.promised(), Slot()});
 }
 
-void Replica::Core::On(NodeId from, const Probe& probe) {
-  catch_up_.Saw(from, probe.chosen_through);
-  if (!votes()) return;
-  outbox_.Send(from, ProbeReply{probe.ballot, !election_.HearsLeader(), acceptor_.promised(),
-                                learner_.chosen_through()});
+void Replica::Core::On(NodeId from, const PreVote& pre_vote) {
+  catch_up_.ObservePeer(from, pre_vote.chosen_through);
+  if (!may_vote()) return;
+  outbox_.Send(from, PreVoteReply{pre_vote.ballot, !election_.HasLiveLeader(), acceptor_.promised(),
+                                  learner_.chosen_through()});
 }
 
-void Replica::Core::On(NodeId from, const ProbeReply& reply) {
-  if (from != options_.self) catch_up_.Saw(from, reply.chosen_through);
-  if (election_.OnProbeReply(from, reply, learner_.chosen_through())) StartPrepare();
+void Replica::Core::On(NodeId from, const PreVoteReply& reply) {
+  if (from != options_.self) catch_up_.ObservePeer(from, reply.chosen_through);
+  if (election_.OnPreVoteReply(from, reply, learner_.chosen_through())) StartPrepare();
 }
 
 void Replica::Core::StartPrepare() {
@@ -55,7 +55,7 @@ void Replica::Core::StartPrepare() {
 void Replica::Core::SendPrepare() {
   const Prepare prepare{leadership_->proposer.ballot(), learner_.chosen_through()};
   leadership_->prepared_at = prepare.chosen_through;
-  for (const NodeId voter : leadership_->proposer.Unpromised(learner_.chosen_through())) {
+  for (const NodeId voter : leadership_->proposer.VotersToPrepare(learner_.chosen_through())) {
     // Only after its own promise: a restart must not find this ballot unused and use it again.
     if (voter != options_.self) outbox_.SendAfterSync(voter, prepare);
   }
@@ -63,36 +63,37 @@ void Replica::Core::SendPrepare() {
 
 // A promise has room for the votes of some slots only. When all that was told is chosen, the voters
 // are asked for the rest at once: a leader serves nothing before it has re-proposed every vote.
-void Replica::Core::AskOnIfDue() {
+void Replica::Core::MaybeRequestMoreVotes() {
   const Slot watermark = learner_.chosen_through();
-  if (leads() && leadership_->prepared_at != watermark &&
-      leadership_->proposer.next_slot() == watermark.next() && !leadership_->proposer.Informed()) {
+  if (is_leader() && leadership_->prepared_at != watermark &&
+      leadership_->proposer.next_slot() == watermark.next() &&
+      !leadership_->proposer.HasQuorumForNextSlot()) {
     SendPrepare();
   }
 }
 
 void Replica::Core::On(NodeId from, const Prepare& prepare) {
-  if (IsForged(from, prepare) || !votes()) return;
+  if (HasWrongSender(from, prepare) || !may_vote()) return;
   // What it tells itself goes over no network.
   const size_t max_bytes =
       from == options_.self ? std::numeric_limits<size_t>::max() : options_.max_promise_bytes;
-  Acceptor::PrepareAnswer answer =
+  Acceptor::PrepareResult result =
       acceptor_.OnPrepare(prepare, floor(), learner_.waiting(), max_bytes);
-  if (answer.record) {
-    outbox_.Persist(*answer.record);
+  if (result.record) {
+    outbox_.Persist(*result.record);
     if (from != options_.self) StepDown();
     election_.OnPromised(prepare.ballot);
   }
-  if (auto* promise = std::get_if<Promise>(&answer.reply)) {
+  if (auto* promise = std::get_if<Promise>(&result.reply)) {
     outbox_.SendAfterSync(from, std::move(*promise));
   } else if (from != options_.self) {
-    outbox_.Send(from, std::get<Reject>(answer.reply));
+    outbox_.Send(from, std::get<Reject>(result.reply));
   }
 }
 
 void Replica::Core::On(NodeId from, const Promise& promise) {
-  if (from != options_.self) catch_up_.Saw(from, promise.chosen_through);
-  Leadership* leadership = At(promise.ballot);
+  if (from != options_.self) catch_up_.ObservePeer(from, promise.chosen_through);
+  Leadership* leadership = LeadershipFor(promise.ballot);
   if (leadership == nullptr) return;
   if (leadership->proposer.OnPromise(from, promise, learner_.chosen_through())) OnElected();
 }
@@ -108,12 +109,12 @@ void Replica::Core::OnElected() {
 }
 
 void Replica::Core::On(NodeId /*from*/, const Reject& reject) {
-  election_.Saw(reject.promised);
-  if (At(reject.ballot) != nullptr) StepDown();
+  election_.ObserveBallot(reject.promised);
+  if (LeadershipFor(reject.ballot) != nullptr) StepDown();
 }
 
 void Replica::Core::StepDown() {
-  election_.StepDown(leads() ? TicksSinceQuorumContact() : election_.silent_ticks());
+  election_.StepDown(is_leader() ? TicksSinceQuorumContact() : election_.ticks_since_contact());
   if (!leadership_) return;
   leadership_.reset();
   // What others forwarded was addressed to this leadership; they have learnt, or will, that it is
@@ -124,39 +125,39 @@ void Replica::Core::StepDown() {
 // Phase 2 and learning.
 
 void Replica::Core::On(NodeId from, const Accept& accept) {
-  if (IsForged(from, accept)) return;
+  if (HasWrongSender(from, accept)) return;
   // Chosen, and waiting above a gap: what the log holds there must stay that value. Silence is
   // safe; a vote for the same value may be needed to choose it again.
   const auto known = learner_.waiting().find(accept.slot);
   if (known != learner_.waiting().end() && !(known->second == accept.value)) return;
-  std::optional<Acceptor::AcceptAnswer> answer = acceptor_.OnAccept(accept, floor());
-  if (answer && answer->record) {
-    const Slot hint = answer->record->chosen_through;
-    Log(accept.slot, hint, std::move(*answer->record));
+  std::optional<Acceptor::AcceptResult> result = acceptor_.OnAccept(accept, floor());
+  if (result && result->record) {
+    const Slot hint = result->record->chosen_through;
+    Log(accept.slot, hint, std::move(*result->record));
   }
-  if (answer && std::holds_alternative<Reject>(answer->reply)) {
-    if (from != options_.self) outbox_.Send(from, std::get<Reject>(answer->reply));
+  if (result && std::holds_alternative<Reject>(result->reply)) {
+    if (from != options_.self) outbox_.Send(from, std::get<Reject>(result->reply));
     return;
   }
   // A non-voting member logs what it is sent; its vote would not be counted, nor may it be given.
-  if (answer && votes()) outbox_.SendAfterSync(from, std::get<Accepted>(answer->reply));
+  if (result && may_vote()) outbox_.SendAfterSync(from, std::get<Accepted>(result->reply));
   if (from != options_.self && accept.ballot >= acceptor_.promised()) {
     FollowLeader(accept.ballot, accept.chosen_through);
   }
 }
 
 void Replica::Core::On(NodeId from, const Accepted& accepted) {
-  Leadership* leadership = At(accepted.ballot);
-  if (leadership == nullptr || !leads()) return;
-  Heard(from);
+  Leadership* leadership = LeadershipFor(accepted.ballot);
+  if (leadership == nullptr || !is_leader()) return;
+  RecordContact(from);
   if (auto chosen = leadership->proposer.OnAccepted(from, accepted.slot)) {
     learner_.Choose(chosen->slot, std::move(chosen->value));
-    AfterWatermark();
+    OnWatermarkAdvanced();
   }
 }
 
 void Replica::Core::On(NodeId from, const Heartbeat& heartbeat) {
-  if (IsForged(from, heartbeat)) return;
+  if (HasWrongSender(from, heartbeat)) return;
   if (heartbeat.ballot < acceptor_.promised()) {
     outbox_.Send(from, Reject{heartbeat.ballot, acceptor_.promised()});
     return;
@@ -167,79 +168,80 @@ void Replica::Core::On(NodeId from, const Heartbeat& heartbeat) {
   if (heartbeat.serves && heartbeat.ballot > acceptor_.lost_through() && !repair_through_) {
     repair_through_ = heartbeat.chosen_through;
   }
-  RepairIfDue();
+  MaybeMarkRepaired();
   sealed_ = std::max(sealed_, heartbeat.sealed);
-  leaving_ = heartbeat.transferring ? heartbeat.ballot : Ballot();
+  transferring_ballot_ = heartbeat.transferring ? heartbeat.ballot : Ballot();
   if (heartbeat.read_round == 0) return;
   // Round 0 confirms nothing: a log that may not vote has perhaps forgotten a newer leader.
-  const uint64_t confirmed = votes() ? heartbeat.read_round : 0;
-  outbox_.Send(from, HeartbeatReply{heartbeat.ballot, confirmed, learner_.chosen_through(),
-                                    durable_applied_, incarnations_.own(), durable_chosen_,
-                                    acceptor_.lost_through(), heartbeat.transferring});
+  const uint64_t confirmed = may_vote() ? heartbeat.read_round : 0;
+  outbox_.Send(
+      from, HeartbeatReply{heartbeat.ballot, confirmed, learner_.chosen_through(), durable_applied_,
+                           incarnations_.local_incarnation(), durable_chosen_,
+                           acceptor_.lost_through(), heartbeat.transferring});
 }
 
 void Replica::Core::FollowLeader(const Ballot& ballot, Slot watermark) {
   const bool is_new = election_.leader_ballot() != ballot;
   if (is_new) StepDown();
   election_.OnLeader(ballot);
-  catch_up_.Saw(ballot.node, watermark);
+  catch_up_.ObservePeer(ballot.node, watermark);
   learner_.OnWatermark(watermark, ballot, acceptor_);
-  AfterWatermark();
-  if (is_new) AskLeader();
+  OnWatermarkAdvanced();
+  if (is_new) ResendReadRequests();
 }
 
-void Replica::Core::AfterWatermark() {
+void Replica::Core::OnWatermarkAdvanced() {
   TakeChosen();
-  acceptor_.ForgetThrough(learner_.chosen_through());
-  NameLogsIfDue();
-  RepairIfDue();
-  AskOnIfDue();
-  AskToLearn();
+  acceptor_.DiscardThrough(learner_.chosen_through());
+  MaybeProposeIncarnations();
+  MaybeMarkRepaired();
+  MaybeRequestMoreVotes();
+  MaybeRequestCatchUp();
 }
 
-Replica::Core::Leadership::Peer& Replica::Core::Heard(NodeId peer) {
-  Leadership::Peer& heard = leadership_->peers[peer];
-  heard.heard_at = now_;
-  return heard;
+Replica::Core::Leadership::Peer& Replica::Core::RecordContact(NodeId peer) {
+  Leadership::Peer& state = leadership_->peers[peer];
+  state.last_contact = now_;
+  return state;
 }
 
-uint64_t Replica::Core::HeardAt(NodeId member) const {
+uint64_t Replica::Core::LastContact(NodeId member) const {
   if (member == options_.self) return now_;
   const auto peer = leadership_->peers.find(member);
-  return peer == leadership_->peers.end() ? leadership_->elected_at : peer->second.heard_at;
+  return peer == leadership_->peers.end() ? leadership_->elected_at : peer->second.last_contact;
 }
 
 void Replica::Core::On(NodeId from, const HeartbeatReply& reply) {
-  catch_up_.Saw(from, reply.chosen_through);
-  Leadership* leadership = At(reply.ballot);
-  if (leadership == nullptr || !leads()) return;
-  Leadership::Peer& peer = Heard(from);
+  catch_up_.ObservePeer(from, reply.chosen_through);
+  Leadership* leadership = LeadershipFor(reply.ballot);
+  if (leadership == nullptr || !is_leader()) return;
+  Leadership::Peer& peer = RecordContact(from);
   peer.incarnation = reply.incarnation;
   peer.durable_chosen = std::max(peer.durable_chosen, reply.durable_chosen);
   peer.chosen_through = reply.chosen_through;
   peer.durable_applied = std::max(peer.durable_applied.value_or(Slot()), reply.durable_applied);
   UpdateTruncation();
   ConfirmRead(from, reply.read_round);
-  peer.said_it_is_whole = !reply.lost_through;
-  if (reply.holds_commands) leadership->holding.Add(from);
-  if (reply.lost_through >= reply.ballot) RiseAbove();
+  peer.log_intact = !reply.lost_through;
+  if (reply.holds_commands) leadership->forwarding_paused.Add(from);
+  if (reply.lost_through >= reply.ballot) MaybeRaiseBallot();
 }
 
 // A member has lost votes of this very ballot. They count as lost until a settled leader of a
 // higher ballot is heard; it could as well be this one, or else a cluster in which every member was
 // damaged once under one leader would be left without a promise that is whole. Not before a quorum
 // of whole promises is in reach: a ballot without one would serve nobody.
-void Replica::Core::RiseAbove() {
+void Replica::Core::MaybeRaiseBallot() {
   const Slot watermark = learner_.chosen_through();
-  if (!leadership_->proposer.Settled(watermark) || !MayLead()) return;
-  RepairIfDue();
-  Tally whole;
-  if (!acceptor_.lost_through()) whole.Add(options_.self);
+  if (!leadership_->proposer.RecoveryComplete(watermark) || !MayLead()) return;
+  MaybeMarkRepaired();
+  Tally intact;
+  if (!acceptor_.lost_through()) intact.Add(options_.self);
   for (const auto& [node, peer] : leadership_->peers) {
-    const bool heard = now_ - peer.heard_at <= static_cast<uint64_t>(options_.election_ticks);
-    if (heard && peer.said_it_is_whole) whole.Add(node);
+    const bool active = now_ - peer.last_contact <= static_cast<uint64_t>(options_.election_ticks);
+    if (active && peer.log_intact) intact.Add(node);
   }
-  if (!history_.IsQuorumOfAll(whole, watermark)) return;
+  if (!history_.IsQuorumOfAll(intact, watermark)) return;
   StepDown();
   StartPrepare();
 }
@@ -250,7 +252,7 @@ void Replica::Core::On(NodeId from, const LearnRequest& request) {
 }
 
 void Replica::Core::On(NodeId from, const Learned& learned) {
-  catch_up_.Saw(from, learned.chosen_through);
+  catch_up_.ObservePeer(from, learned.chosen_through);
   const Slot before = learner_.chosen_through();
   for (const ChosenValue& chosen : learned.values) {
     if (chosen.slot <= learner_.chosen_through()) continue;
@@ -258,29 +260,29 @@ void Replica::Core::On(NodeId from, const Learned& learned) {
     if (chosen.slot != learner_.chosen_through().next()) break;
     const AcceptedValue* accepted = acceptor_.Find(chosen.slot);
     if (accepted == nullptr || !(accepted->value == chosen.value) ||
-        acceptor_.IsDoubtful(chosen.slot)) {
+        acceptor_.IsSuspect(chosen.slot)) {
       Log(chosen.slot, chosen.slot, LearnedRecord{chosen.slot, chosen.value});
     }
     learner_.Choose(chosen.slot, chosen.value);
   }
   // An answer that helps nothing must not be followed by another question at once.
-  if (learner_.chosen_through() > before) catch_up_.Answered();
-  AfterWatermark();
+  if (learner_.chosen_through() > before) catch_up_.OnResponse();
+  OnWatermarkAdvanced();
 }
 
 // Reads and forwarded commands.
 
 void Replica::Core::On(NodeId from, const ReadRequest& request) {
-  if (!leads()) return;
+  if (!is_leader()) return;
   const Slot watermark = learner_.chosen_through();
   // Sent after the read began, the question says as much as the answer to a heartbeat would. It
   // says nothing for reads of others, which may have begun later.
-  if (request.vouches && At(request.ballot) != nullptr &&
-      leadership_->proposer.Settled(watermark)) {
-    Tally standing;
-    standing.Add(options_.self);
-    standing.Add(from);
-    if (standing.IsQuorum(*history_.BeginAbove(watermark)->configuration)) {
+  if (request.confirms_leader && LeadershipFor(request.ballot) != nullptr &&
+      leadership_->proposer.RecoveryComplete(watermark)) {
+    Tally acks;
+    acks.Add(options_.self);
+    acks.Add(from);
+    if (acks.IsQuorum(*history_.BeginAbove(watermark)->configuration)) {
       if (leadership_->announced < watermark) BroadcastHeartbeat(0);
       outbox_.Send(from, ReadReply{request.read_id, watermark});
       return;
@@ -295,13 +297,13 @@ void Replica::Core::On(NodeId from, const ReadReply& reply) {
   }
   // The leader's watermark came before, unless it was lost.
   if (from != options_.self && reply.slot > learner_.chosen_through()) {
-    catch_up_.Saw(from, reply.slot);
-    AskToLearn();
+    catch_up_.ObservePeer(from, reply.slot);
+    MaybeRequestCatchUp();
   }
 }
 
 void Replica::Core::ConfirmRead(NodeId voter, uint64_t round) {
-  const auto confirmed = leadership_->reads.OnAnswer(voter, round);
+  const auto confirmed = leadership_->reads.OnAck(voter, round);
   if (!confirmed) return;
   for (const ReadRounds::Reader& reader : confirmed->readers) {
     const ReadReply reply{reader.read_id, confirmed->slot};
@@ -314,28 +316,28 @@ void Replica::Core::ConfirmRead(NodeId voter, uint64_t round) {
 }
 
 void Replica::Core::On(NodeId from, Forward& forward) {
-  Leadership* leadership = At(forward.ballot);
-  if (leadership == nullptr || !leads()) return;
-  if (leadership->forwards.size() >= kMaxForwardLives) {
+  Leadership* leadership = LeadershipFor(forward.ballot);
+  if (leadership == nullptr || !is_leader()) return;
+  if (leadership->forwards.size() >= kMaxForwardBootIds) {
     // A new ballot voids every forward under way, and the table with them.
     StepDown();
     return;
   }
-  uint64_t& last_number = leadership->forwards[{from, forward.life}];
+  uint64_t& last_number = leadership->forwards[{from, forward.boot_id}];
   if (forward.number <= last_number) return;
   last_number = forward.number;
-  Refusal refusal;
+  Rejection rejection;
   for (Command& command : forward.commands) {
     const uint64_t sequence = command.id.sequence;
-    if (refuses_commands_ || !queue_.Push(std::move(command))) {
-      refusal.sequences.push_back(sequence);
+    if (reject_commands_ || !queue_.Push(std::move(command))) {
+      rejection.sequences.push_back(sequence);
     }
   }
-  if (!refusal.sequences.empty()) outbox_.Send(from, std::move(refusal));
+  if (!rejection.sequences.empty()) outbox_.Send(from, std::move(rejection));
 }
 
-void Replica::Core::On(NodeId /*from*/, const Refusal& refusal) {
-  outbox_.AddRefused(refusal.sequences);
+void Replica::Core::On(NodeId /*from*/, const Rejection& rejection) {
+  outbox_.AddRejected(rejection.sequences);
 }
 
 }  // namespace synod::paxos

@@ -64,8 +64,8 @@ absl::StatusOr<Value> Value::Parse(std::string bytes) {
     }
     case Kind::kCommands: {
       ByteReader reader(absl::string_view(bytes).substr(1));
-      if (reader.rest().empty()) return absl::InvalidArgumentError("value: empty batch");
-      while (reader.ok() && !reader.rest().empty()) ReadCommand(reader);
+      if (reader.remaining().empty()) return absl::InvalidArgumentError("value: empty batch");
+      while (reader.ok() && !reader.remaining().empty()) ReadCommand(reader);
       if (!reader.ok()) return absl::InvalidArgumentError("value: a command is cut short");
       return Value(std::move(bytes));
     }
@@ -77,7 +77,7 @@ std::vector<CommandView> Value::Commands() const {
   std::vector<CommandView> commands;
   if (kind() != Kind::kCommands) return commands;
   ByteReader reader(absl::string_view(*bytes_).substr(1));
-  while (reader.ok() && !reader.rest().empty()) commands.push_back(ReadCommand(reader));
+  while (reader.ok() && !reader.remaining().empty()) commands.push_back(ReadCommand(reader));
   return commands;
 }
 

@@ -41,7 +41,7 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
       if (owner_->in_handshake()) return owner_->OnHello(bytes);
       owner_->OnEnvelope(channel_, bytes);
     }
-    void OnRoom() override {
+    void OnWritable() override {
       if (unsent() == 0) owner_->OnDrained(channel_);
     }
     void OnDone(const absl::Status& status) override {
@@ -76,12 +76,12 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
 
   // Returns false if the connection has been closed instead.
   bool StartStream(Stream& stream, absl::string_view path) {
-    if (http_->HasRoom() && stream.Start(http_.get(), authority_, path)) return true;
+    if (http_->HasCapacity() && stream.Start(http_.get(), authority_, path)) return true;
     Close(absl::UnavailableError("the peer accepts no new streams"));
     return false;
   }
 
-  void OnGone(ClientConnection*, absl::string_view reason) override {
+  void OnConnectionClosed(ClientConnection*, absl::string_view reason) override {
     Close(absl::UnavailableError(reason));
   }
 

@@ -63,7 +63,7 @@ class JoinCall final : private GrpcClientCall, private ClientConnection::Observe
     CloseSend();
   }
 
-  void OnGone(ClientConnection*, absl::string_view reason) override {
+  void OnConnectionClosed(ClientConnection*, absl::string_view reason) override {
     loop_.DeleteLater(std::move(http_));
     OnConnectFailed(absl::UnavailableError(reason));
   }
@@ -94,15 +94,15 @@ class JoinCall final : private GrpcClientCall, private ClientConnection::Observe
 
 }  // namespace
 
-absl::StatusOr<JoinAnswer> AskWhoIAm(const Url& url, TlsContext* tls,
-                                     const std::vector<std::string>& peer_urls,
-                                     absl::Duration timeout) {
+absl::StatusOr<JoinResult> RequestJoin(const Url& url, TlsContext* tls,
+                                       const std::vector<std::string>& peer_urls,
+                                       absl::Duration timeout) {
   paxos::v1::JoinRequest request;
   request.set_protocol_version(kPeerProtocolVersion);
   request.mutable_peer_urls()->Assign(peer_urls.begin(), peer_urls.end());
   const auto response = JoinCall(url, tls, request).Run(timeout);
   if (!response.ok()) return response.status();
-  JoinAnswer joined{ClusterId(response->cluster_id()),
+  JoinResult joined{ClusterId(response->cluster_id()),
                     NodeId(response->member_id()),
                     response->configuration_version(),
                     {}};

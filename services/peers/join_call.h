@@ -21,9 +21,9 @@ namespace synod::peers {
 //   NotFound                       it knows no such member;
 //   FailedPrecondition             it runs another version of the peer protocol;
 //   Unavailable, DeadlineExceeded  it cannot be reached or does not respond.
-absl::StatusOr<JoinAnswer> AskWhoIAm(const Url& url, TlsContext* tls,
-                                     const std::vector<std::string>& peer_urls,
-                                     absl::Duration timeout);
+absl::StatusOr<JoinResult> RequestJoin(const Url& url, TlsContext* tls,
+                                       const std::vector<std::string>& peer_urls,
+                                       absl::Duration timeout);
 
 }  // namespace synod::peers
 

@@ -23,7 +23,7 @@ class LeaseLink {
  public:
   // Runs once and must not block. It runs on the link's own thread, so that responding to clients
   // does not delay Paxos messages, or within Ask when the queue is full.
-  using Done = std::function<void(group::LeaseAnswer)>;
+  using Done = std::function<void(group::LeaseResult)>;
 
   // `transport` must outlive the link. `timeout` applies to each call.
   LeaseLink(PeerTransport* transport, absl::Duration timeout)
@@ -32,11 +32,11 @@ class LeaseLink {
   ~LeaseLink() { stopping_.store(true); }
 
   // Sends the request to `leader`. The result is also kAskAgain if the call fails.
-  void Ask(NodeId leader, const group::LeaseQuestion& question, Done done);
+  void Query(NodeId leader, const group::LeaseQuery& query, Done done);
 
  private:
   struct Pending {
-    group::LeaseQuestion question;
+    group::LeaseQuery query;
     Done done;
   };
 

@@ -78,19 +78,19 @@ absl::StatusOr<group::MemberChange> DecodeMemberChange(const paxos::v1::ChangeMe
 void EncodeMemberOutcome(const group::MemberOutcome& outcome,
                          paxos::v1::ChangeMembersResponse& out) {
   out.set_failure(static_cast<uint32_t>(outcome.failure));
-  out.set_refusal(static_cast<uint32_t>(outcome.refusal));
+  out.set_rejection(static_cast<uint32_t>(outcome.rejection));
   out.set_member(outcome.added.value());
   for (const group::Member& member : outcome.members) EncodeMember(member, *out.add_members());
 }
 
 group::MemberOutcome DecodeMemberOutcome(const paxos::v1::ChangeMembersResponse& in) {
   if (in.failure() > static_cast<uint32_t>(group::Failure::kTimeoutNotApplied) ||
-      in.refusal() > static_cast<uint32_t>(group::MemberRefusal::kUnhealthy)) {
-    return {group::Failure::kTimeout, group::MemberRefusal::kNone, {}, {}};
+      in.rejection() > static_cast<uint32_t>(group::MemberRejection::kUnhealthy)) {
+    return {group::Failure::kTimeout, group::MemberRejection::kNone, {}, {}};
   }
   group::MemberOutcome outcome;
   outcome.failure = static_cast<group::Failure>(in.failure());
-  outcome.refusal = static_cast<group::MemberRefusal>(in.refusal());
+  outcome.rejection = static_cast<group::MemberRejection>(in.rejection());
   outcome.added = NodeId(in.member());
   for (const cluster::v1::Member& member : in.members()) {
     outcome.members.push_back(DecodeMember(member));

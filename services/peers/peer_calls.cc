@@ -37,7 +37,7 @@ class PendingCall {
 
   // Waits for the response, which must have a body of the `expected` kind. Call at most once.
   absl::StatusOr<paxos::v1::Response> Wait(paxos::v1::Response::BodyCase expected,
-                                           absl::Duration timeout, kv::GiveUp is_cancelled) {
+                                           absl::Duration timeout, kv::IsCancelled is_cancelled) {
     const SystemClock clock;
     const absl::Duration deadline = clock.Monotonic() + timeout;
     do {
@@ -72,7 +72,7 @@ paxos::v1::Request RequestWithTimeout(absl::Duration timeout) {
 }
 
 absl::Status ReceiveSnapshot(Callee sender, const SnapshotRequest& request,
-                             const SnapshotSink& sink, kv::GiveUp is_cancelled) {
+                             const SnapshotSink& sink, kv::IsCancelled is_cancelled) {
   paxos::v1::Request open;
   open.mutable_open_snapshot()->set_at_least(request.at_least.value());
   open.mutable_open_snapshot()->set_snapshot(request.from.snapshot);
@@ -93,7 +93,8 @@ absl::Status ReceiveSnapshot(Callee sender, const SnapshotRequest& request,
     if (!response.ok()) return response.status();
     const paxos::v1::SnapshotChunk& chunk = response->snapshot_chunk();
     if (chunk.data().empty()) return absl::OkStatus();
-    if (absl::Status status = sink.take(chunk.file(), chunk.offset(), chunk.data()); !status.ok()) {
+    if (absl::Status status = sink.write(chunk.file(), chunk.offset(), chunk.data());
+        !status.ok()) {
       return status;
     }
   }
@@ -101,8 +102,10 @@ absl::Status ReceiveSnapshot(Callee sender, const SnapshotRequest& request,
 
 }  // namespace
 
-absl::StatusOr<group::MemberOutcome> AskForChange(Callee leader, const group::MemberChange& change,
-                                                  absl::Duration timeout, kv::GiveUp is_cancelled) {
+absl::StatusOr<group::MemberOutcome> ForwardMemberChange(Callee leader,
+                                                         const group::MemberChange& change,
+                                                         absl::Duration timeout,
+                                                         kv::IsCancelled is_cancelled) {
   paxos::v1::Request request = RequestWithTimeout(timeout);
   EncodeMemberChange(change, *request.mutable_change_members());
   const auto response = PendingCall(leader, std::move(request))
@@ -111,36 +114,36 @@ absl::StatusOr<group::MemberOutcome> AskForChange(Callee leader, const group::Me
   return DecodeMemberOutcome(response->change_members());
 }
 
-absl::StatusOr<std::vector<group::LeaseAnswer>> AskAboutLeases(
-    Callee leader, const std::vector<group::LeaseQuestion>& questions, absl::Duration timeout,
-    kv::GiveUp is_cancelled) {
+absl::StatusOr<std::vector<group::LeaseResult>> QueryLeases(
+    Callee leader, const std::vector<group::LeaseQuery>& queries, absl::Duration timeout,
+    kv::IsCancelled is_cancelled) {
   paxos::v1::Request request = RequestWithTimeout(timeout);
-  for (const group::LeaseQuestion& question : questions) {
-    paxos::v1::LeaseQuestion& out = *request.mutable_leases()->add_questions();
-    out.set_id(static_cast<uint64_t>(question.id));
-    out.set_renew(question.renew);
-    out.set_grant(question.grant);
+  for (const group::LeaseQuery& query : queries) {
+    paxos::v1::LeaseQuery& out = *request.mutable_leases()->add_queries();
+    out.set_id(static_cast<uint64_t>(query.id));
+    out.set_renew(query.renew);
+    out.set_grant(query.grant);
   }
   const auto response = PendingCall(leader, std::move(request))
                             .Wait(paxos::v1::Response::kLeases, timeout, is_cancelled);
   if (!response.ok()) return response.status();
-  std::vector<group::LeaseAnswer> results;
-  for (const paxos::v1::LeaseAnswer& in : response->leases().answers()) {
-    if (in.kind() > static_cast<uint32_t>(group::LeaseAnswer::Kind::kSeconds)) break;
+  std::vector<group::LeaseResult> results;
+  for (const paxos::v1::LeaseResult& in : response->leases().results()) {
+    if (in.kind() > static_cast<uint32_t>(group::LeaseResult::Kind::kSeconds)) break;
     results.push_back(
-        {static_cast<group::LeaseAnswer::Kind>(in.kind()), static_cast<int64_t>(in.seconds())});
+        {static_cast<group::LeaseResult::Kind>(in.kind()), static_cast<int64_t>(in.seconds())});
   }
-  if (results.size() != questions.size()) {
+  if (results.size() != queries.size()) {
     return absl::InternalError("the response does not have a valid result for each lease");
   }
   return results;
 }
 
-absl::StatusOr<kv::HashResponse> AskForHash(Callee callee, kv::Revision revision,
-                                            absl::Duration timeout, kv::GiveUp is_cancelled) {
+absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
+                                           absl::Duration timeout, kv::IsCancelled is_cancelled) {
   paxos::v1::Request request = RequestWithTimeout(timeout);
   request.mutable_hash_store()->set_revision(revision);
-  request.mutable_hash_store()->set_form(kv::kHashForm);
+  request.mutable_hash_store()->set_form(kv::kHashVersion);
   const auto response = PendingCall(callee, std::move(request))
                             .Wait(paxos::v1::Response::kHashStore, timeout, is_cancelled);
   if (!response.ok()) return response.status();
@@ -149,7 +152,7 @@ absl::StatusOr<kv::HashResponse> AskForHash(Callee callee, kv::Revision revision
 }
 
 absl::Status FetchSnapshot(Callee sender, const SnapshotRequest& request, const SnapshotSink& sink,
-                           kv::GiveUp is_cancelled) {
+                           kv::IsCancelled is_cancelled) {
   const absl::Status status = ReceiveSnapshot(sender, request, sink, is_cancelled);
   // The sender executes this request even when it is cancelled, so there is no need to wait.
   paxos::v1::Request close;

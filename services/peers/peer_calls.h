@@ -32,35 +32,37 @@ struct Callee {
 
 // Forwards a membership change to the leader. After FailedPrecondition, which includes a callee
 // that is not the leader, nothing has changed. After any other error the outcome is unknown.
-absl::StatusOr<group::MemberOutcome> AskForChange(Callee leader, const group::MemberChange& change,
-                                                  absl::Duration timeout, kv::GiveUp is_cancelled);
+absl::StatusOr<group::MemberOutcome> ForwardMemberChange(Callee leader,
+                                                         const group::MemberChange& change,
+                                                         absl::Duration timeout,
+                                                         kv::IsCancelled is_cancelled);
 
 // Forwards at most kMaxLeaseQuestions to the leader and returns one result for each, in order.
-absl::StatusOr<std::vector<group::LeaseAnswer>> AskAboutLeases(
-    Callee leader, const std::vector<group::LeaseQuestion>& questions, absl::Duration timeout,
-    kv::GiveUp is_cancelled);
+absl::StatusOr<std::vector<group::LeaseResult>> QueryLeases(
+    Callee leader, const std::vector<group::LeaseQuery>& queries, absl::Duration timeout,
+    kv::IsCancelled is_cancelled);
 
 // Returns the hash of the callee's store at a revision that this node has applied. OutOfRange if
 // the callee has compacted the revision, DataLoss if it cannot read its store.
-absl::StatusOr<kv::HashResponse> AskForHash(Callee callee, kv::Revision revision,
-                                            absl::Duration timeout, kv::GiveUp is_cancelled);
+absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
+                                           absl::Duration timeout, kv::IsCancelled is_cancelled);
 
 struct SnapshotRequest {
   Slot at_least;
-  group::SnapshotPlace from;
+  group::SnapshotPosition from;
 };
 
 // Receives a snapshot on the calling thread. An error ends the transfer.
 struct SnapshotSink {
   std::function<absl::Status(absl::string_view descriptor)> begin;  // called once, first
-  std::function<absl::Status(uint32_t file, uint64_t offset, absl::string_view data)> take;
+  std::function<absl::Status(uint32_t file, uint64_t offset, absl::string_view data)> write;
 };
 
 // Passes the callee's snapshot, from the requested position to its end, to `sink`. The sender stays
 // at most a few chunks ahead of the sink. Returns the sink's error, or the sender's: NotFound if
 // the snapshot to resume is gone. There is no timeout.
 absl::Status FetchSnapshot(Callee sender, const SnapshotRequest& request, const SnapshotSink& sink,
-                           kv::GiveUp is_cancelled);
+                           kv::IsCancelled is_cancelled);
 
 }  // namespace synod::peers
 

@@ -21,25 +21,25 @@ class Decoder {
  public:
   absl::Status status;
 
-  Ballot NeededBallot(const wire::Ballot& in, const char* field) {
+  Ballot RequiredBallot(const wire::Ballot& in, const char* field) {
     const Ballot ballot{in.round(), NodeId(in.node())};
     if (!ballot || !ballot.node || in.round() >= kLimit) Fail(field, "is no ballot");
     return ballot;
   }
-  Ballot BallotOrNone(const wire::Ballot& in, const char* field) {
-    return in.round() == 0 && in.node() == 0 ? Ballot() : NeededBallot(in, field);
+  Ballot OptionalBallot(const wire::Ballot& in, const char* field) {
+    return in.round() == 0 && in.node() == 0 ? Ballot() : RequiredBallot(in, field);
   }
-  Slot NeededSlot(uint64_t in, const char* field) {
+  Slot RequiredSlot(uint64_t in, const char* field) {
     if (in == 0) Fail(field, "is zero");
-    return SlotOrNone(in, field);
+    return OptionalSlot(in, field);
   }
   // A slot above `last`, which becomes it.
   Slot NextSlot(uint64_t in, const char* field, Slot& last) {
-    const Slot slot = NeededSlot(in, field);
+    const Slot slot = RequiredSlot(in, field);
     Require(slot > last, field, "is out of order");
     return last = slot;
   }
-  Slot SlotOrNone(uint64_t in, const char* field) {
+  Slot OptionalSlot(uint64_t in, const char* field) {
     if (in >= kLimit) Fail(field, "is absurdly large");
     return Slot(in);
   }
@@ -69,27 +69,27 @@ class Decoder {
 };
 
 paxos::Promise Decoder::Promise(wire::Promise& in) {
-  paxos::Promise out{NeededBallot(in.ballot(), "promise.ballot"),
-                     SlotOrNone(in.chosen_through(), "promise.chosen_through"),
+  paxos::Promise out{RequiredBallot(in.ballot(), "promise.ballot"),
+                     OptionalSlot(in.chosen_through(), "promise.chosen_through"),
                      {},
-                     SlotOrNone(in.told_above(), "promise.told_above"),
+                     OptionalSlot(in.reported_above(), "promise.told_above"),
                      {},
-                     BallotOrNone(in.lost_through(), "promise.lost_through")};
-  Require(out.told_above >= out.chosen_through, "promise.told_above", "is below the watermark");
+                     OptionalBallot(in.lost_through(), "promise.lost_through")};
+  Require(out.reported_above >= out.chosen_through, "promise.told_above", "is below the watermark");
   out.accepted.reserve(static_cast<size_t>(in.accepted_size()));
-  Slot last_accepted = out.told_above;
+  Slot last_accepted = out.reported_above;
   for (wire::AcceptedValue& element : *in.mutable_accepted()) {
     const Slot slot = NextSlot(element.slot(), "promise.accepted.slot", last_accepted);
-    out.accepted.push_back({slot, NeededBallot(element.ballot(), "promise.accepted.ballot"),
+    out.accepted.push_back({slot, RequiredBallot(element.ballot(), "promise.accepted.ballot"),
                             TakeValue(element.mutable_value(), "promise.accepted.value")});
   }
-  Slot last_withheld = out.told_above;
+  Slot last_withheld = out.reported_above;
   for (const wire::WithheldVotes& element : in.withheld()) {
     const Slot first = NextSlot(element.first(), "promise.withheld.first", last_withheld);
     Require(element.last() >= element.first(), "promise.withheld.last", "is out of order");
-    last_withheld = SlotOrNone(element.last(), "promise.withheld.last");
+    last_withheld = OptionalSlot(element.last(), "promise.withheld.last");
     const Ballot bound = element.has_bound()
-                             ? NeededBallot(element.bound(), "promise.withheld.bound")
+                             ? RequiredBallot(element.bound(), "promise.withheld.bound")
                              : Ballot::Max();
     out.withheld.push_back({first, last_withheld, bound});
   }
@@ -97,7 +97,7 @@ paxos::Promise Decoder::Promise(wire::Promise& in) {
 }
 
 paxos::Forward Decoder::Forward(wire::Forward& in) {
-  paxos::Forward out{NeededBallot(in.ballot(), "forward.ballot"), in.life(), in.number(), {}};
+  paxos::Forward out{RequiredBallot(in.ballot(), "forward.ballot"), in.boot_id(), in.number(), {}};
   Require(in.number() != 0, "forward.number", "is zero");
   Require(in.commands_size() != 0, "forward.commands", "is empty");
   out.commands.reserve(static_cast<size_t>(in.commands_size()));
@@ -112,10 +112,10 @@ paxos::Forward Decoder::Forward(wire::Forward& in) {
 }
 
 paxos::Learned Decoder::Learned(wire::Learned& in) {
-  paxos::Learned out{{}, SlotOrNone(in.chosen_through(), "learned.chosen_through")};
+  paxos::Learned out{{}, OptionalSlot(in.chosen_through(), "learned.chosen_through")};
   out.values.reserve(static_cast<size_t>(in.values_size()));
   for (wire::ChosenValue& element : *in.mutable_values()) {
-    const Slot slot = NeededSlot(element.slot(), "learned.values.slot");
+    const Slot slot = RequiredSlot(element.slot(), "learned.values.slot");
     Require(out.values.empty() || slot == out.values.back().slot.next(), "learned.values.slot",
             "is not the one after its predecessor");
     out.values.push_back({slot, TakeValue(element.mutable_value(), "learned.values.value")});
@@ -124,89 +124,91 @@ paxos::Learned Decoder::Learned(wire::Learned& in) {
 }
 
 paxos::Heartbeat Decoder::Heartbeat(const wire::Heartbeat& in) {
-  return {NeededBallot(in.ballot(), "heartbeat.ballot"),
-          SlotOrNone(in.chosen_through(), "heartbeat.chosen_through"),
+  return {RequiredBallot(in.ballot(), "heartbeat.ballot"),
+          OptionalSlot(in.chosen_through(), "heartbeat.chosen_through"),
           in.read_round(),
-          SlotOrNone(in.truncated_through(), "heartbeat.truncated_through"),
+          OptionalSlot(in.truncated_through(), "heartbeat.truncated_through"),
           in.serves(),
-          SlotOrNone(in.sealed(), "heartbeat.sealed"),
+          OptionalSlot(in.sealed(), "heartbeat.sealed"),
           in.transferring()};
 }
 
 paxos::HeartbeatReply Decoder::HeartbeatReply(const wire::HeartbeatReply& in) {
-  return {NeededBallot(in.ballot(), "heartbeat_reply.ballot"),
+  return {RequiredBallot(in.ballot(), "heartbeat_reply.ballot"),
           in.read_round(),
-          SlotOrNone(in.chosen_through(), "heartbeat_reply.chosen_through"),
-          SlotOrNone(in.durable_applied(), "heartbeat_reply.durable_applied"),
+          OptionalSlot(in.chosen_through(), "heartbeat_reply.chosen_through"),
+          OptionalSlot(in.durable_applied(), "heartbeat_reply.durable_applied"),
           in.incarnation(),
-          SlotOrNone(in.durable_chosen(), "heartbeat_reply.durable_chosen"),
-          BallotOrNone(in.lost_through(), "heartbeat_reply.lost_through"),
+          OptionalSlot(in.durable_chosen(), "heartbeat_reply.durable_chosen"),
+          OptionalBallot(in.lost_through(), "heartbeat_reply.lost_through"),
           in.holds_commands()};
 }
 
 paxos::MessageBody Decoder::Body(wire::Message& in) {
   switch (in.body_case()) {
-    case wire::Message::kProbe:
-      return paxos::Probe{NeededBallot(in.probe().ballot(), "probe.ballot"),
-                          SlotOrNone(in.probe().chosen_through(), "probe.chosen_through")};
-    case wire::Message::kProbeReply: {
-      const auto& body = in.probe_reply();
-      return paxos::ProbeReply{NeededBallot(body.ballot(), "probe_reply.ballot"), body.welcome(),
-                               BallotOrNone(body.promised(), "probe_reply.promised"),
-                               SlotOrNone(body.chosen_through(), "probe_reply.chosen_through")};
+    case wire::Message::kPreVote:
+      return paxos::PreVote{RequiredBallot(in.pre_vote().ballot(), "probe.ballot"),
+                            OptionalSlot(in.pre_vote().chosen_through(), "probe.chosen_through")};
+    case wire::Message::kPreVoteReply: {
+      const auto& body = in.pre_vote_reply();
+      return paxos::PreVoteReply{RequiredBallot(body.ballot(), "probe_reply.ballot"),
+                                 body.granted(),
+                                 OptionalBallot(body.promised(), "probe_reply.promised"),
+                                 OptionalSlot(body.chosen_through(), "probe_reply.chosen_through")};
     }
     case wire::Message::kPrepare:
-      return paxos::Prepare{NeededBallot(in.prepare().ballot(), "prepare.ballot"),
-                            SlotOrNone(in.prepare().chosen_through(), "prepare.chosen_through")};
+      return paxos::Prepare{RequiredBallot(in.prepare().ballot(), "prepare.ballot"),
+                            OptionalSlot(in.prepare().chosen_through(), "prepare.chosen_through")};
     case wire::Message::kPromise:
       return Promise(*in.mutable_promise());
     case wire::Message::kReject:
-      return paxos::Reject{NeededBallot(in.reject().ballot(), "reject.ballot"),
-                           NeededBallot(in.reject().promised(), "reject.promised")};
+      return paxos::Reject{RequiredBallot(in.reject().ballot(), "reject.ballot"),
+                           RequiredBallot(in.reject().promised(), "reject.promised")};
     case wire::Message::kAccept: {
       auto& body = *in.mutable_accept();
-      return paxos::Accept{NeededBallot(body.ballot(), "accept.ballot"),
-                           NeededSlot(body.slot(), "accept.slot"),
+      return paxos::Accept{RequiredBallot(body.ballot(), "accept.ballot"),
+                           RequiredSlot(body.slot(), "accept.slot"),
                            TakeValue(body.mutable_value(), "accept.value"),
-                           SlotOrNone(body.chosen_through(), "accept.chosen_through")};
+                           OptionalSlot(body.chosen_through(), "accept.chosen_through")};
     }
     case wire::Message::kAccepted:
-      return paxos::Accepted{NeededBallot(in.accepted().ballot(), "accepted.ballot"),
-                             NeededSlot(in.accepted().slot(), "accepted.slot")};
+      return paxos::Accepted{RequiredBallot(in.accepted().ballot(), "accepted.ballot"),
+                             RequiredSlot(in.accepted().slot(), "accepted.slot")};
     case wire::Message::kHeartbeat:
       return Heartbeat(in.heartbeat());
     case wire::Message::kHeartbeatReply:
       return HeartbeatReply(in.heartbeat_reply());
     case wire::Message::kReadRequest:
-      return paxos::ReadRequest{NeededBallot(in.read_request().ballot(), "read_request.ballot"),
-                                in.read_request().read_id(), in.read_request().vouches()};
+      return paxos::ReadRequest{RequiredBallot(in.read_request().ballot(), "read_request.ballot"),
+                                in.read_request().read_id(), in.read_request().confirms_leader()};
     case wire::Message::kReadReply:
       return paxos::ReadReply{in.read_reply().read_id(),
-                              SlotOrNone(in.read_reply().slot(), "read_reply.slot")};
+                              OptionalSlot(in.read_reply().slot(), "read_reply.slot")};
     case wire::Message::kForward:
       return Forward(*in.mutable_forward());
-    case wire::Message::kRefusal:
-      return paxos::Refusal{{in.refusal().sequences().begin(), in.refusal().sequences().end()}};
+    case wire::Message::kRejection:
+      return paxos::Rejection{
+          {in.rejection().sequences().begin(), in.rejection().sequences().end()}};
     case wire::Message::kLearnRequest:
       return paxos::LearnRequest{
-          SlotOrNone(in.learn_request().first_slot(), "learn_request.first_slot")};
+          OptionalSlot(in.learn_request().first_slot(), "learn_request.first_slot")};
     case wire::Message::kLearned:
       return Learned(*in.mutable_learned());
     case wire::Message::kSnapshotOffer:
-      return paxos::SnapshotOffer{NeededSlot(in.snapshot_offer().slot(), "snapshot_offer.slot")};
+      return paxos::SnapshotOffer{RequiredSlot(in.snapshot_offer().slot(), "snapshot_offer.slot")};
     case wire::Message::kTakeOver:
-      return paxos::TakeOver{NeededBallot(in.take_over().ballot(), "take_over.ballot")};
+      return paxos::TakeOver{RequiredBallot(in.take_over().ballot(), "take_over.ballot")};
     case wire::Message::kGreeting: {
       const auto& body = in.greeting();
       Require(body.incarnation() != 0, "greeting.incarnation", "is zero");
       return paxos::Greeting{body.incarnation(), body.may_vote(), body.your_incarnation(),
-                             body.answer_wanted()};
+                             body.response_wanted()};
     }
     case wire::Message::BODY_NOT_SET:
       break;
   }
   Fail("body", "is missing or of an unknown kind");
-  return paxos::Probe();
+  return paxos::PreVote();
 }
 
 }  // namespace

@@ -23,15 +23,15 @@ class Encoder {
  public:
   explicit Encoder(wire::Message& out) : out_(out) {}
 
-  void operator()(const paxos::Probe& body) {
-    auto* out = out_.mutable_probe();
+  void operator()(const paxos::PreVote& body) {
+    auto* out = out_.mutable_pre_vote();
     Put(body.ballot, out->mutable_ballot());
     out->set_chosen_through(body.chosen_through.value());
   }
-  void operator()(const paxos::ProbeReply& body) {
-    auto* out = out_.mutable_probe_reply();
+  void operator()(const paxos::PreVoteReply& body) {
+    auto* out = out_.mutable_pre_vote_reply();
     Put(body.ballot, out->mutable_ballot());
-    out->set_welcome(body.welcome);
+    out->set_granted(body.granted);
     if (body.promised) Put(body.promised, out->mutable_promised());
     out->set_chosen_through(body.chosen_through.value());
   }
@@ -50,7 +50,7 @@ class Encoder {
       Put(accepted.ballot, element->mutable_ballot());
       Put(accepted.value, element->mutable_value());
     }
-    out->set_told_above(body.told_above.value());
+    out->set_reported_above(body.reported_above.value());
     for (const paxos::WithheldVotes& withheld : body.withheld) {
       auto* element = out->add_withheld();
       element->set_first(withheld.first.value());
@@ -101,7 +101,7 @@ class Encoder {
     auto* out = out_.mutable_read_request();
     Put(body.ballot, out->mutable_ballot());
     out->set_read_id(body.read_id);
-    out->set_vouches(body.vouches);
+    out->set_confirms_leader(body.confirms_leader);
   }
   void operator()(const paxos::ReadReply& body) {
     auto* out = out_.mutable_read_reply();
@@ -111,7 +111,7 @@ class Encoder {
   void operator()(const paxos::Forward& body) {
     auto* out = out_.mutable_forward();
     Put(body.ballot, out->mutable_ballot());
-    out->set_life(body.life);
+    out->set_boot_id(body.boot_id);
     out->set_number(body.number);
     for (const paxos::Command& command : body.commands) {
       auto* element = out->add_commands();
@@ -121,8 +121,9 @@ class Encoder {
       element->set_configuration(command.kind == paxos::CommandKind::kConfiguration);
     }
   }
-  void operator()(const paxos::Refusal& body) {
-    out_.mutable_refusal()->mutable_sequences()->Add(body.sequences.begin(), body.sequences.end());
+  void operator()(const paxos::Rejection& body) {
+    out_.mutable_rejection()->mutable_sequences()->Add(body.sequences.begin(),
+                                                       body.sequences.end());
   }
   void operator()(const paxos::LearnRequest& body) {
     out_.mutable_learn_request()->set_first_slot(body.first_slot.value());
@@ -147,7 +148,7 @@ class Encoder {
     out->set_incarnation(body.incarnation);
     out->set_may_vote(body.may_vote);
     out->set_your_incarnation(body.your_incarnation);
-    out->set_answer_wanted(body.answer_wanted);
+    out->set_response_wanted(body.response_wanted);
   }
 
  private:

@@ -122,7 +122,7 @@ void PeerLink::Flush() {
     if (queue_.empty()) return;
   }
   if (flush_wanted_.exchange(true)) return;
-  if (deps_.loop->OnItsThread()) return deps_.loop->ScheduleFlush(this);
+  if (deps_.loop->IsInLoopThread()) return deps_.loop->ScheduleFlush(this);
   scope_.poster().Post([this] { deps_.loop->ScheduleFlush(this); });
 }
 

@@ -62,7 +62,7 @@ class AcceptedConnection final : public PeerConnection {
 // from its step of the handshake until that connection closes.
 class AcceptedStream final : public GrpcCall {
  public:
-  AcceptedStream(const GrpcStart& start, ServerState* server, PeerConnection::Channel channel)
+  AcceptedStream(const GrpcCallArgs& start, ServerState* server, PeerConnection::Channel channel)
       : GrpcCall(start), server_(server), http_(start.connection), channel_(channel) {}
 
   using GrpcCall::unsent;
@@ -118,7 +118,7 @@ class AcceptedStream final : public GrpcCall {
     if (connection_ != nullptr) connection_->OnDrained(channel_);
   }
   // Pings detect a dead peer, and the link bounds what waits for a slow one.
-  bool MayBeReadSlowly() const override { return true; }
+  bool AllowsSlowReader() const override { return true; }
 
   void OnHalfClose() override { Fail("the peer ended the stream"); }
   void OnConnectionLost(absl::string_view reason) override {
@@ -168,7 +168,7 @@ void AcceptedConnection::EndStreams(const absl::Status& reason) {
 
 class ServedJoinCall final : public GrpcCall {
  public:
-  ServedJoinCall(const GrpcStart& start, const PeerTransportOptions& options)
+  ServedJoinCall(const GrpcCallArgs& start, const PeerTransportOptions& options)
       : GrpcCall(start), options_(options) {}
 
  private:
@@ -204,13 +204,13 @@ class PeerServer final : public HttpService {
   PeerServer(const LinkDeps& deps, FindLink find_link) : state_{deps, std::move(find_link)} {
     limits_.max_message_bytes = kMaxHelloBytes;
     limits_.shut_down = absl::UnavailableError("the peer has shut down");
-    methods_[kExchangePath] = [this](const GrpcStart& start) {
+    methods_[kExchangePath] = [this](const GrpcCallArgs& start) {
       return std::make_unique<AcceptedStream>(start, &state_, PeerConnection::kExchange);
     };
-    methods_[kSnapshotsPath] = [this](const GrpcStart& start) {
+    methods_[kSnapshotsPath] = [this](const GrpcCallArgs& start) {
       return std::make_unique<AcceptedStream>(start, &state_, PeerConnection::kSnapshots);
     };
-    methods_[kJoinPath] = [this](const GrpcStart& start) {
+    methods_[kJoinPath] = [this](const GrpcCallArgs& start) {
       return std::make_unique<ServedJoinCall>(start, state_.deps.options);
     };
   }
@@ -234,7 +234,7 @@ HttpServerOptions PeerServerOptions(const PeerTransportOptions& options) {
   server.program = "synod-node";
   server.listen = {absl::StrCat(options.server_tls ? "https://" : "", options.listen)};
   server.tls = options.server_tls;
-  server.log = options.log;
+  server.logger = options.log;
   server.max_connections = kMaxPeerConnections;
   server.max_streams_per_connection = kMaxStreamsPerConnection;
   server.stream_buffer_bytes = kStreamWindowBytes;

@@ -35,7 +35,7 @@ void PeerService::Serve(const std::shared_ptr<IncomingCall>& call) {
     case paxos::v1::Request::kChangeMembers:
       return ChangeMembers(*call);
     case paxos::v1::Request::kLeases:
-      return AskAboutLeases(*call);
+      return QueryLeases(*call);
     case paxos::v1::Request::kHashStore:
       return RunOn(hashes_, &PeerService::HashStore, call);
     case paxos::v1::Request::kOpenSnapshot:
@@ -63,26 +63,26 @@ void PeerService::ChangeMembers(const IncomingCall& call) const {
   }
 }
 
-void PeerService::AskAboutLeases(const IncomingCall& call) const {
-  const auto& encoded = call.request.leases().questions();
-  if (static_cast<size_t>(encoded.size()) > kMaxLeaseQuestions) {
+void PeerService::QueryLeases(const IncomingCall& call) const {
+  const auto& encoded = call.request.leases().queries();
+  if (static_cast<size_t>(encoded.size()) > kMaxLeaseQueries) {
     return call.respond(absl::InvalidArgumentError(absl::StrCat(
-        "the request names ", encoded.size(), " leases; the limit is ", kMaxLeaseQuestions)));
+        "the request names ", encoded.size(), " leases; the limit is ", kMaxLeaseQueries)));
   }
-  std::vector<group::LeaseQuestion> questions;
-  for (const paxos::v1::LeaseQuestion& question : encoded) {
-    questions.push_back({static_cast<int64_t>(question.id()), question.renew(), question.grant()});
+  std::vector<group::LeaseQuery> queries;
+  for (const paxos::v1::LeaseQuery& query : encoded) {
+    queries.push_back({static_cast<int64_t>(query.id()), query.renew(), query.grant()});
   }
-  const auto done = [respond = call.respond](const std::vector<group::LeaseAnswer>& results) {
+  const auto done = [respond = call.respond](const std::vector<group::LeaseResult>& results) {
     paxos::v1::Response response;
-    for (const group::LeaseAnswer& result : results) {
-      paxos::v1::LeaseAnswer& out = *response.mutable_leases()->add_answers();
+    for (const group::LeaseResult& result : results) {
+      paxos::v1::LeaseResult& out = *response.mutable_leases()->add_results();
       out.set_kind(static_cast<uint32_t>(result.kind));
       out.set_seconds(static_cast<uint64_t>(result.seconds));
     }
     respond(std::move(response));
   };
-  options_.ask_about_leases(std::move(questions), TimeoutOf(call.request), done);
+  options_.query_leases(std::move(queries), TimeoutOf(call.request), done);
 }
 
 void PeerService::RunOn(WorkPool& pool, BlockingMethod method,
@@ -94,9 +94,9 @@ void PeerService::RunOn(WorkPool& pool, BlockingMethod method,
 
 PeerService::Result PeerService::HashStore(const IncomingCall& call) const {
   const paxos::v1::HashStoreRequest& request = call.request.hash_store();
-  if (request.form() != kv::kHashForm) {
+  if (request.form() != kv::kHashVersion) {
     return absl::FailedPreconditionError(absl::StrCat("hash of form ", request.form(),
-                                                      ", this node makes form ", kv::kHashForm,
+                                                      ", this node makes form ", kv::kHashVersion,
                                                       "; run the same release on all nodes"));
   }
   const auto hash = options_.hash_store(request.revision(), [&] { return call.cancelled.load(); });

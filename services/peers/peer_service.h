@@ -19,7 +19,7 @@ namespace synod::peers {
 // The snapshot transfer of one connection. Only the service's snapshot thread accesses it.
 struct SnapshotCursor {
   std::shared_ptr<const group::SnapshotSource> source;  // null between transfers
-  group::SnapshotPlace next;
+  group::SnapshotPosition next;
 };
 
 // A peer's request while it is being executed.
@@ -44,7 +44,7 @@ class PeerService final {
   using BlockingMethod = Result (PeerService::*)(const IncomingCall&) const;
 
   void ChangeMembers(const IncomingCall& call) const;
-  void AskAboutLeases(const IncomingCall& call) const;
+  void QueryLeases(const IncomingCall& call) const;
 
   void RunOn(WorkPool& pool, BlockingMethod method, const std::shared_ptr<IncomingCall>& call);
   Result HashStore(const IncomingCall& call) const;

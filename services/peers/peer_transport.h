@@ -45,7 +45,7 @@ namespace synod::peers {
 using PeerUrls = std::map<NodeId, std::vector<Url>>;
 
 // Limit on the lease questions in one request.
-inline constexpr size_t kMaxLeaseQuestions = 16'384;
+inline constexpr size_t kMaxLeaseQueries = 16'384;
 
 // What a node says of itself when it connects.
 struct PeerIntroduction {
@@ -54,7 +54,7 @@ struct PeerIntroduction {
 };
 
 // Tells a joining node which member it is.
-struct JoinAnswer {
+struct JoinResult {
   ClusterId cluster;
   NodeId member;
   uint64_t configuration_version = 0;
@@ -73,7 +73,7 @@ struct PeerTransportOptions {
   // For dialing https URLs, which fails when this is null. http URLs are dialed in plaintext.
   std::shared_ptr<TlsContext> client_tls;
 
-  Log* log = nullptr;  // Receives the reasons for rejected connections. Outlives the transport.
+  Logger* log = nullptr;  // Receives the reasons for rejected connections. Outlives the transport.
 
   NameLookup::Resolver resolver = NameLookup::SystemResolver;
 
@@ -100,7 +100,7 @@ struct PeerTransportOptions {
   std::function<void(NodeId peer, const absl::Status&)> link_changed;
 
   // The member with these peer URLs. NotFound when there is none.
-  std::function<absl::StatusOr<JoinAnswer>(const std::vector<std::string>& peer_urls)> join;
+  std::function<absl::StatusOr<JoinResult>(const std::vector<std::string>& peer_urls)> join;
 
   // A snapshot of the state as of this slot or a later one; with an id, exactly that one, NotFound
   // when it is gone. May block: it is called on a thread for such work.
@@ -110,7 +110,8 @@ struct PeerTransportOptions {
 
   // The hash of the store as of a revision that another member has applied; as kv::ReadView::Hash.
   // OutOfRange when it has been compacted. May block: it is called on a thread for such work.
-  std::function<absl::StatusOr<kv::HashResponse>(kv::Revision revision, kv::GiveUp give_up)>
+  std::function<absl::StatusOr<kv::HashResponse>(kv::Revision revision,
+                                                 kv::IsCancelled is_cancelled)>
       hash_store;
 
   // Changes the members if this node leads; false, with `done` unused, when it does not.
@@ -118,9 +119,9 @@ struct PeerTransportOptions {
       change_members;
 
   // Answers each question if this node leads, and asks to ask again when it does not.
-  std::function<void(std::vector<group::LeaseQuestion> questions, absl::Duration timeout,
-                     group::LeaseAnswersDone done)>
-      ask_about_leases;
+  std::function<void(std::vector<group::LeaseQuery> queries, absl::Duration timeout,
+                     group::LeaseResultsDone done)>
+      query_leases;
 };
 
 class PeerTransport {

@@ -166,15 +166,16 @@ class PosixEnv final : public Env {
   // Each new directory's entry is synced in its parent, so that a crash cannot lose the whole tree.
   absl::Status CreateDirs(const std::string& dir) override {
     const std::filesystem::path path = std::filesystem::absolute(dir);
-    std::filesystem::path made;
+    std::filesystem::path prefix;
     for (const auto& part : path) {
-      const std::filesystem::path parent = made;
-      made /= part;
-      if (part.empty() || ::mkdir(made.c_str(), 0700) == 0) {
+      const std::filesystem::path parent = prefix;
+      prefix /= part;
+      if (part.empty() || ::mkdir(prefix.c_str(), 0700) == 0) {
         if (part.empty()) continue;
         if (absl::Status status = SyncDir(parent.string()); !status.ok()) return status;
-      } else if (const int error = errno; error != EEXIST || !std::filesystem::is_directory(made)) {
-        return ErrnoError("create directory", made.string(), error == EEXIST ? ENOTDIR : error);
+      } else if (const int error = errno;
+                 error != EEXIST || !std::filesystem::is_directory(prefix)) {
+        return ErrnoError("create directory", prefix.string(), error == EEXIST ? ENOTDIR : error);
       }
     }
     return absl::OkStatus();

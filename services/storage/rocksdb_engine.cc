@@ -22,7 +22,7 @@ namespace {
 
 using Handles = std::array<rocksdb::ColumnFamilyHandle*, kColumns>;
 
-constexpr size_t kMostReserved = 2 << 20;  // for a batch
+constexpr size_t kMaxBatchReserveBytes = 2 << 20;  // for a batch
 
 rocksdb::Slice ToSlice(absl::string_view bytes) {
   return {bytes.data(), bytes.size()};
@@ -38,10 +38,10 @@ class RocksdbBatch final : public EngineBatch {
       : handles_(handles), batch_(expected_bytes) {}
 
   void Put(Column column, absl::string_view key, absl::string_view value) override {
-    Keep(batch_.Put(HandleOf(column), ToSlice(key), ToSlice(value)));
+    UpdateStatus(batch_.Put(HandleOf(column), ToSlice(key), ToSlice(value)));
   }
   void Delete(Column column, absl::string_view key) override {
-    Keep(batch_.Delete(HandleOf(column), ToSlice(key)));
+    UpdateStatus(batch_.Delete(HandleOf(column), ToSlice(key)));
   }
 
   rocksdb::WriteBatch& batch() { return batch_; }
@@ -52,7 +52,7 @@ class RocksdbBatch final : public EngineBatch {
   rocksdb::ColumnFamilyHandle* HandleOf(Column column) const {
     return handles_[static_cast<size_t>(column)];
   }
-  void Keep(rocksdb::Status status) {
+  void UpdateStatus(rocksdb::Status status) {
     if (status_.ok()) status_ = std::move(status);
   }
 
@@ -160,7 +160,7 @@ class RocksdbEngine final : public Engine {
   absl::Status Write(EngineBatch& batch) override {
     auto& changes = static_cast<RocksdbBatch&>(batch);
     if (!changes.status().ok()) return FromRocksdb(changes.status(), "batch");
-    last_batch_bytes_ = std::min(changes.batch().GetDataSize(), kMostReserved);
+    last_batch_bytes_ = std::min(changes.batch().GetDataSize(), kMaxBatchReserveBytes);
     rocksdb::WriteOptions options;
     options.disableWAL = true;
     return FromRocksdb(db_->Write(options, &changes.batch()), "write");
@@ -214,9 +214,9 @@ class RocksdbEngine final : public Engine {
     if (std::error_code error; std::filesystem::exists(dir, error)) {
       return absl::AlreadyExistsError(absl::StrCat("engine: checkpoint: ", dir, " exists"));
     }
-    rocksdb::Checkpoint* made = nullptr;
-    rocksdb::Status status = rocksdb::Checkpoint::Create(db_.get(), &made);
-    const std::unique_ptr<rocksdb::Checkpoint> checkpoint(made);
+    rocksdb::Checkpoint* raw_checkpoint = nullptr;
+    rocksdb::Status status = rocksdb::Checkpoint::Create(db_.get(), &raw_checkpoint);
+    const std::unique_ptr<rocksdb::Checkpoint> checkpoint(raw_checkpoint);
     if (status.ok()) status = checkpoint->CreateCheckpoint(dir);
     return FromRocksdb(status, absl::StrCat("checkpoint ", dir));
   }

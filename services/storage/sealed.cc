@@ -12,10 +12,10 @@
 namespace synod::storage {
 namespace {
 
-constexpr size_t kLetters = 7;
+constexpr size_t kMagicPrefixBytes = 7;
 
 uint64_t FormatOf(absl::string_view magic) {
-  return static_cast<uint64_t>(magic[kLetters] - '0');
+  return static_cast<uint64_t>(magic[kMagicPrefixBytes] - '0');
 }
 
 }  // namespace
@@ -27,17 +27,17 @@ std::string Seal(absl::string_view magic, absl::string_view contents, uint64_t s
   return out;
 }
 
-absl::StatusOr<absl::string_view> Unseal(absl::string_view what, absl::string_view magic,
+absl::StatusOr<absl::string_view> Unseal(absl::string_view name, absl::string_view magic,
                                          absl::string_view bytes, uint64_t seed) {
   ByteReader reader(bytes.substr(std::min(bytes.size(), magic.size())));
   const absl::string_view contents = reader.Bytes();
-  const size_t sealed = bytes.size() - reader.rest().size();
+  const size_t checksum_offset = bytes.size() - reader.remaining().size();
   const auto checksum = reader.Fixed<uint64_t>();
-  if (!reader.ok() || !absl::StartsWith(bytes, magic.substr(0, kLetters)) ||
-      checksum != XXH3_64bits_withSeed(bytes.data(), sealed, seed)) {
-    return absl::DataLossError(absl::StrCat(what, ": damaged"));
+  if (!reader.ok() || !absl::StartsWith(bytes, magic.substr(0, kMagicPrefixBytes)) ||
+      checksum != XXH3_64bits_withSeed(bytes.data(), checksum_offset, seed)) {
+    return absl::DataLossError(absl::StrCat(name, ": damaged"));
   }
-  if (auto status = CheckFormat(what, FormatOf(bytes), FormatOf(magic)); !status.ok()) {
+  if (auto status = CheckFormat(name, FormatOf(bytes), FormatOf(magic)); !status.ok()) {
     return status;
   }
   return contents;

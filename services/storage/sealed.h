@@ -19,7 +19,7 @@ std::string Seal(absl::string_view magic, absl::string_view contents, uint64_t s
 // The contents that `bytes` begin with. DataLoss when they are damaged, or of another kind or
 // place; FailedPrecondition, as CheckFormat, when they are whole and of another format. `what` is
 // the file, for the message.
-absl::StatusOr<absl::string_view> Unseal(absl::string_view what, absl::string_view magic,
+absl::StatusOr<absl::string_view> Unseal(absl::string_view name, absl::string_view magic,
                                          absl::string_view bytes, uint64_t seed = 0);
 
 }  // namespace synod::storage

@@ -17,14 +17,14 @@ constexpr absl::string_view kSnapshotMagic = "SYNDSNP2";
 constexpr size_t kMaxNameBytes = 255;
 
 // Names come from another process and become paths here.
-bool NameAllowed(absl::string_view name) {
+bool IsValidFileName(absl::string_view name) {
   return !name.empty() && name.size() <= kMaxNameBytes && name[0] != '.' &&
          std::all_of(name.begin(), name.end(),
                      [](char c) { return c > ' ' && c <= '~' && c != '/' && c != '\\'; });
 }
 
-absl::Status Refuse(absl::string_view problem) {
-  return absl::InvalidArgumentError(absl::StrCat("snapshot descriptor: ", problem));
+absl::Status InvalidDescriptorError(absl::string_view reason) {
+  return absl::InvalidArgumentError(absl::StrCat("snapshot descriptor: ", reason));
 }
 
 }  // namespace
@@ -50,19 +50,19 @@ absl::StatusOr<SnapshotDescriptor> SnapshotDescriptor::Parse(absl::string_view b
   snapshot.cluster = ClusterId(reader.Fixed<uint64_t>());
   snapshot.slot = Slot(reader.Fixed<uint64_t>());
   const auto count = reader.Fixed<uint32_t>();
-  if (count > kMaxSnapshotFiles) return Refuse("it has too many files");
+  if (count > kMaxSnapshotFiles) return InvalidDescriptorError("it has too many files");
   for (uint32_t i = 0; i < count && reader.ok(); ++i) {
     SnapshotFile file;
     file.name = std::string(reader.Bytes());
     file.bytes = reader.Fixed<uint64_t>();
     file.checksum = reader.Fixed<uint64_t>();
-    if (!NameAllowed(file.name)) return Refuse("a file has an impossible name");
+    if (!IsValidFileName(file.name)) return InvalidDescriptorError("a file has an impossible name");
     if (!snapshot.files.empty() && file.name <= snapshot.files.back().name) {
-      return Refuse("its files are not in order");
+      return InvalidDescriptorError("its files are not in order");
     }
     snapshot.files.push_back(std::move(file));
   }
-  if (!reader.done()) return Refuse("it does not end where its files do");
+  if (!reader.done()) return InvalidDescriptorError("it does not end where its files do");
   return snapshot;
 }
 
@@ -109,10 +109,10 @@ absl::StatusOr<std::string> ReadSnapshotChunk(Env* env, const std::string& dir,
     return absl::OutOfRangeError(
         absl::StrCat("snapshot ", dir, ": there is no file ", file, " with an offset ", offset));
   }
-  const SnapshotFile& wanted = snapshot.files[file];
+  const SnapshotFile& entry = snapshot.files[file];
   const uint64_t size = std::min<uint64_t>(
-      {std::max<size_t>(1, max_bytes), kMaxSnapshotChunkBytes, wanted.bytes - offset});
-  const std::string path = absl::StrCat(dir, "/", wanted.name);
+      {std::max<size_t>(1, max_bytes), kMaxSnapshotChunkBytes, entry.bytes - offset});
+  const std::string path = absl::StrCat(dir, "/", entry.name);
   const auto opened = env->Open(path);
   if (!opened.ok()) return opened.status();
   auto chunk = (*opened)->ReadAt(offset, size);

@@ -13,7 +13,7 @@ absl::StatusOr<std::unique_ptr<SnapshotDownload>> SnapshotDownload::Start(
   std::unique_ptr<SnapshotDownload> download(
       new SnapshotDownload(env, directories, std::move(cancelled)));
   if (absl::Status status = directories->Begin(snapshot); !status.ok()) return status;
-  if (absl::Status status = download->SkipWholeFiles(); !status.ok()) return status;
+  if (absl::Status status = download->SkipCompleteFiles(); !status.ok()) return status;
   return download;
 }
 
@@ -52,13 +52,13 @@ absl::Status SnapshotDownload::Write(uint64_t snapshot_id, const SnapshotPositio
 
 absl::Status SnapshotDownload::CompleteFile() {
   const auto checksum = ChecksumOfFile(*open_, file().bytes);
-  const bool right = checksum.ok() && *checksum == file().checksum;
-  const absl::Status synced = right ? open_->Sync() : absl::OkStatus();
+  const bool checksum_matches = checksum.ok() && *checksum == file().checksum;
+  const absl::Status synced = checksum_matches ? open_->Sync() : absl::OkStatus();
   open_.reset();
   position_.offset = 0;
-  if (right && synced.ok()) {
+  if (checksum_matches && synced.ok()) {
     ++position_.file;
-    return SkipWholeFiles();
+    return SkipCompleteFiles();
   }
   if (absl::Status status = env_->Remove(Path(file())); !status.ok()) return status;
   if (!checksum.ok()) return checksum.status();
@@ -69,12 +69,12 @@ absl::Status SnapshotDownload::CompleteFile() {
 
 // Moves on to the first file that has to be fetched. Of a file that is not whole nothing is kept:
 // it cannot be told how much of it is right.
-absl::Status SnapshotDownload::SkipWholeFiles() {
+absl::Status SnapshotDownload::SkipCompleteFiles() {
   for (; position_.file < snapshot().files.size(); ++position_.file) {
     if (cancelled_()) return absl::CancelledError("snapshot: the download is cancelled");
-    const auto have = HaveFile(file());
-    if (!have.ok()) return have.status();
-    if (*have) continue;
+    const auto valid = HasValidFile(file());
+    if (!valid.ok()) return valid.status();
+    if (*valid) continue;
     absl::Status removed = env_->Remove(Path(file()));
     if (!removed.ok() && !absl::IsNotFound(removed)) return removed;
     if (file().bytes > 0) return absl::OkStatus();
@@ -83,23 +83,23 @@ absl::Status SnapshotDownload::SkipWholeFiles() {
   return absl::OkStatus();
 }
 
-absl::StatusOr<bool> SnapshotDownload::HaveFile(const SnapshotFile& wanted) const {
-  const auto found = env_->Open(Path(wanted));
+absl::StatusOr<bool> SnapshotDownload::HasValidFile(const SnapshotFile& expected) const {
+  const auto found = env_->Open(Path(expected));
   if (absl::IsNotFound(found.status())) return false;
   if (!found.ok()) return found.status();
   const auto bytes = (*found)->Size();
   if (!bytes.ok()) return bytes.status();
-  if (*bytes != wanted.bytes) return false;
+  if (*bytes != expected.bytes) return false;
   // What cannot be read is as good as wrong.
   const auto checksum = ChecksumOfFile(**found, *bytes);
-  return checksum.ok() && *checksum == wanted.checksum;
+  return checksum.ok() && *checksum == expected.checksum;
 }
 
 absl::Status SnapshotDownload::Finish() {
   SYNOD_CHECK(!next());
   // A file of an earlier life may have been read from the page cache only.
-  for (const SnapshotFile& whole : snapshot().files) {
-    auto found = env_->Open(Path(whole));
+  for (const SnapshotFile& entry : snapshot().files) {
+    auto found = env_->Open(Path(entry));
     if (!found.ok()) return found.status();
     if (absl::Status status = (*found)->Sync(); !status.ok()) return status;
   }
@@ -109,8 +109,8 @@ absl::Status SnapshotDownload::Finish() {
   return directories_->Complete();
 }
 
-std::string SnapshotDownload::Path(const SnapshotFile& wanted) const {
-  return absl::StrCat(directories_->incoming_dir(), "/", wanted.name);
+std::string SnapshotDownload::Path(const SnapshotFile& expected) const {
+  return absl::StrCat(directories_->incoming_dir(), "/", expected.name);
 }
 
 }  // namespace synod::storage

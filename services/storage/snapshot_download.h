@@ -61,8 +61,8 @@ class SnapshotDownload {
   const SnapshotDescriptor& snapshot() const { return directories_->incoming()->descriptor; }
   const SnapshotFile& file() const { return snapshot().files[position_.file]; }
   std::string Path(const SnapshotFile& file) const;
-  absl::StatusOr<bool> HaveFile(const SnapshotFile& file) const;
-  absl::Status SkipWholeFiles();
+  absl::StatusOr<bool> HasValidFile(const SnapshotFile& file) const;
+  absl::Status SkipCompleteFiles();
   absl::Status CompleteFile();
 
   Env* const env_;

@@ -56,7 +56,7 @@ absl::Status StateDirectories::Load() {
   if (absl::IsNotFound(file.status())) {
     // It is there before anything is put into the second directory.
     const auto second = env_->List(Path(1));
-    if (second.ok() && !second->empty()) return Undecided("missing");
+    if (second.ok() && !second->empty()) return ControlFileError("missing");
   } else if (!file.ok()) {
     return file.status();
   } else {
@@ -65,22 +65,23 @@ absl::Status StateDirectories::Load() {
     const std::string bytes = (*file)->ReadAt(0, *size).value_or("");
     const auto body = Unseal(path, kStateMagic, bytes);
     if (absl::IsFailedPrecondition(body.status())) return body.status();
-    if (!body.ok() || !Decode(*body, current_, incoming_)) return Undecided("damaged");
+    if (!body.ok() || !Decode(*body, current_, incoming_)) return ControlFileError("damaged");
   }
   // What an interrupted installation left. If it stays it costs space only, and Begin tries again.
   if (!incoming_) RemoveDirectory(env_, incoming_dir()).IgnoreError();
   return absl::OkStatus();
 }
 
-absl::Status StateDirectories::Undecided(absl::string_view what) const {
-  return absl::DataLossError(absl::StrCat(
-      root_, "/", kControl, " is ", what, ", so it is not known which state is the right one; if ",
-      "the other members are healthy, remove it together with ", Path(0), " and ", Path(1),
-      ": this member then fetches the state from them"));
+absl::Status StateDirectories::ControlFileError(absl::string_view condition) const {
+  return absl::DataLossError(absl::StrCat(root_, "/", kControl, " is ", condition,
+                                          ", so it is not known which state is the right one; if ",
+                                          "the other members are healthy, remove it together with ",
+                                          Path(0), " and ", Path(1),
+                                          ": this member then fetches the state from them"));
 }
 
-std::string StateDirectories::Path(size_t which) const {
-  return absl::StrCat(root_, "/", kDirectories[which]);
+std::string StateDirectories::Path(size_t index) const {
+  return absl::StrCat(root_, "/", kDirectories[index]);
 }
 
 std::string StateDirectories::current() const {
@@ -131,9 +132,9 @@ absl::Status StateDirectories::Store(size_t current, std::optional<IncomingSnaps
   return absl::OkStatus();
 }
 
-IncomingAction WhatToDo(const std::optional<IncomingSnapshot>& incoming, ClusterId cluster,
-                        Slot applied) {
-  if (!incoming) return IncomingAction::kNothing;
+IncomingAction ChooseIncomingAction(const std::optional<IncomingSnapshot>& incoming,
+                                    ClusterId cluster, Slot applied) {
+  if (!incoming) return IncomingAction::kNone;
   const SnapshotDescriptor& snapshot = incoming->descriptor;
   if (snapshot.cluster != cluster || snapshot.slot <= applied) return IncomingAction::kDiscard;
   return incoming->complete ? IncomingAction::kInstall : IncomingAction::kResume;

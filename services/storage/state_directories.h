@@ -58,9 +58,9 @@ class StateDirectories {
 
  private:
   StateDirectories(Env* env, std::string root) : env_(env), root_(std::move(root)) {}
-  std::string Path(size_t which) const;
+  std::string Path(size_t index) const;
   absl::Status Load();
-  absl::Status Undecided(absl::string_view what) const;
+  absl::Status ControlFileError(absl::string_view condition) const;
   absl::Status Store(size_t current, std::optional<IncomingSnapshot> incoming);
 
   Env* const env_;
@@ -71,13 +71,13 @@ class StateDirectories {
 
 // What a start does about a snapshot that it finds.
 enum class IncomingAction {
-  kNothing,  // there is none
+  kNone,     // there is none
   kDiscard,  // it is no use: of another cluster, or not ahead of the engine
   kResume,   // offer it to SnapshotDownload again, if a peer still has it
   kInstall,  // truncate the log durably through its slot, then Install
 };
-IncomingAction WhatToDo(const std::optional<IncomingSnapshot>& incoming, ClusterId cluster,
-                        Slot applied);
+IncomingAction ChooseIncomingAction(const std::optional<IncomingSnapshot>& incoming,
+                                    ClusterId cluster, Slot applied);
 
 }  // namespace synod::storage
 

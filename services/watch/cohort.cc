@@ -15,110 +15,110 @@ size_t SizeOf(const Event& event) {
 
 }  // namespace
 
-void Cohort::VisitAll(absl::FunctionRef<void(Watcher*)> visit) const {
+void WatcherGroup::VisitAll(absl::FunctionRef<void(Watcher*)> visit) const {
   index_.VisitAll([&](IndexedRange* range) { visit(static_cast<Watcher*>(range)); });
 }
 
-void Cohort::SkipTo(kv::Revision next) {
-  at_ = {{next, 0}, {}};
-  within_ = false;
-  reading_ = 0;
+void WatcherGroup::SkipTo(kv::Revision next) {
+  cursor_ = {{next, 0}, {}};
+  mid_revision_ = false;
+  current_revision_ = 0;
 }
 
-void Cohort::Remove(Watcher* watcher) {
+void WatcherGroup::Remove(Watcher* watcher) {
   index_.Remove(watcher);
-  if (watcher->heard > 0) heard_[watcher->heard - 1] = nullptr;
-  Forget(watcher);
+  if (watcher->pending_index > 0) pending_[watcher->pending_index - 1] = nullptr;
+  ResetPending(watcher);
 }
 
-void Cohort::Forget(Watcher* watcher) {
-  watcher->heard = 0;
-  watcher->leaving = Watcher::Leaving::kNo;
-  watcher->leaves_at = Watcher::kNever;
+void WatcherGroup::ResetPending(Watcher* watcher) {
+  watcher->pending_index = 0;
+  watcher->eviction = Watcher::Eviction::kNone;
+  watcher->evict_at = Watcher::kNever;
 }
 
-kv::Error Cohort::Read(const kv::ReadView& view) {
+kv::Error WatcherGroup::Read(const kv::ReadView& view) {
   if (next() > view.revision()) return kv::Error::kNone;
-  if (!within_) page_began_ = next();
+  if (!mid_revision_) page_start_ = next();
   floor_ = view.compact_revision();
   page_ = {};
-  kv::ReadResult<kv::ChangePlace> end = view.Changes(at_, *this);
+  kv::ReadResult<kv::ChangeCursor> end = view.Changes(cursor_, *this);
   if (end.error != kv::Error::kNone) {
-    Restart();
+    Rewind();
     return end.error;
   }
-  at_ = std::move(end.response);
-  within_ = at_.position.revision == reading_;
-  if (!within_) SkipTo(at_.position.revision);
+  cursor_ = std::move(end.response);
+  mid_revision_ = cursor_.position.revision == current_revision_;
+  if (!mid_revision_) SkipTo(cursor_.position.revision);
   return kv::Error::kNone;
 }
 
-void Cohort::Restart() {
-  for (Watcher* watcher : heard_) {
-    if (watcher != nullptr) Forget(watcher);
+void WatcherGroup::Rewind() {
+  for (Watcher* watcher : pending_) {
+    if (watcher != nullptr) ResetPending(watcher);
   }
-  heard_.clear();
+  pending_.clear();
   Clear();
-  SkipTo(page_began_);
+  SkipTo(page_start_);
 }
 
-std::vector<Watcher*> Cohort::TakeHeard() {
-  std::vector<Watcher*> heard;
-  heard.swap(heard_);
-  std::erase(heard, nullptr);
-  for (Watcher* watcher : heard) watcher->heard = 0;
-  return heard;
+std::vector<Watcher*> WatcherGroup::TakePending() {
+  std::vector<Watcher*> pending;
+  pending.swap(pending_);
+  std::erase(pending, nullptr);
+  for (Watcher* watcher : pending) watcher->pending_index = 0;
+  return pending;
 }
 
-void Cohort::FindEvents(const Watcher& watcher, bool first_only,
-                        std::vector<const Event*>& events) const {
+void WatcherGroup::FindEvents(const Watcher& watcher, bool first_only,
+                              std::vector<const Event*>& events) const {
   events.clear();
-  for (size_t i = watcher.first; i <= watcher.last && i < events_.size(); ++i) {
-    if (watcher.Wants(events_[i])) events.push_back(&events_[i]);
+  for (size_t i = watcher.first_event; i <= watcher.last_event && i < events_.size(); ++i) {
+    if (watcher.Matches(events_[i])) events.push_back(&events_[i]);
     if (first_only && !events.empty()) return;
   }
 }
 
-void Cohort::VisitKey(absl::string_view key, absl::FunctionRef<void(Watcher*)> visit) const {
+void WatcherGroup::VisitKey(absl::string_view key, absl::FunctionRef<void(Watcher*)> visit) const {
   index_.VisitOverlapping(key, absl::StrCat(key, absl::string_view("\0", 1)),
                           [&](IndexedRange* range) { visit(static_cast<Watcher*>(range)); });
 }
 
-std::vector<Watcher*> Cohort::TakeMostExpensive() {
+std::vector<Watcher*> WatcherGroup::TakeMostExpensive() {
   if (!std::exchange(page_.ended_by_visits, false)) return {};
   std::map<uint64_t, std::vector<Watcher*>> by_principal;
   VisitKey(page_.busiest_key, [&](Watcher* watcher) {
     by_principal[watcher->stream->share().principal].push_back(watcher);
   });
-  std::vector<Watcher*> most;
+  std::vector<Watcher*> largest;
   for (auto& [principal, watchers] : by_principal) {
-    if (watchers.size() > most.size()) most = std::move(watchers);
+    if (watchers.size() > largest.size()) largest = std::move(watchers);
   }
-  return most;
+  return largest;
 }
 
 // `revision` is that of the next change.
-bool Cohort::IsPageFull(kv::Revision revision) {
+bool WatcherGroup::IsPageFull(kv::Revision revision) {
   page_.ended_by_visits = page_.changes > 0 && page_.visits >= limits_.page_visits;
   if (page_.ended_by_visits) return true;
-  if (revision == reading_) {
-    return page_.changes >= limits_.most_page_changes && pace_ == Pace::kBehind;
+  if (revision == current_revision_) {
+    return page_.changes >= limits_.max_page_changes && kind_ == Kind::kUnsynced;
   }
   // A page that completes a revision ends there, so that the events that waited are delivered.
-  return within_ || page_.changes >= limits_.page_changes || bytes_ >= limits_.page_bytes;
+  return mid_revision_ || page_.changes >= limits_.page_changes || bytes_ >= limits_.page_bytes;
 }
 
-Cohort::Interest Cohort::Ask(kv::Revision revision, absl::string_view key) {
-  if (IsPageFull(revision)) return Interest::kEnd;
-  if (std::exchange(reading_, revision) != revision) revision_bytes_ = 0;
-  asked_.clear();
+WatcherGroup::Interest WatcherGroup::InterestIn(kv::Revision revision, absl::string_view key) {
+  if (IsPageFull(revision)) return Interest::kStop;
+  if (std::exchange(current_revision_, revision) != revision) revision_bytes_ = 0;
+  matching_.clear();
   bool previous = false;
   size_t visits = 0;
   VisitKey(key, [&](Watcher* watcher) {
     ++visits;
-    if (revision < watcher->next || revision >= watcher->leaves_at) return;
+    if (revision < watcher->next || revision >= watcher->evict_at) return;
     previous = previous || watcher->request.previous;
-    asked_.push_back(watcher);
+    matching_.push_back(watcher);
   });
   ++page_.changes;
   page_.visits += visits;
@@ -126,33 +126,34 @@ Cohort::Interest Cohort::Ask(kv::Revision revision, absl::string_view key) {
     page_.busiest_key.assign(key.data(), key.size());
     page_.busiest_key_visits = visits;
   }
-  if (asked_.empty()) return Interest::kNone;
+  if (matching_.empty()) return Interest::kNone;
   return previous ? Interest::kWithPrevious : Interest::kChange;
 }
 
-bool Cohort::AskMany(kv::Revision revision, absl::string_view lower, absl::string_view upper) {
+bool WatcherGroup::WantsBulkDelete(kv::Revision revision, absl::string_view lower,
+                                   absl::string_view upper) {
   bool wanted = false;
   index_.VisitOverlapping(lower, upper, [&](IndexedRange* range) {
     auto* watcher = static_cast<Watcher*>(range);
     ++page_.visits;
     if (!watcher->request.deletes) return;
-    if (revision < watcher->next || revision >= watcher->leaves_at) return;
-    if (pace_ == Pace::kLive) return Leave(watcher, Watcher::Leaving::kLater, revision);
+    if (revision < watcher->next || revision >= watcher->evict_at) return;
+    if (kind_ == Kind::kSynced) return Evict(watcher, Watcher::Eviction::kDeferred, revision);
     // The keys may have been swept.
-    if (revision <= floor_) return Leave(watcher, Watcher::Leaving::kCompacted, revision);
+    if (revision <= floor_) return Evict(watcher, Watcher::Eviction::kCompacted, revision);
     wanted = true;
   });
   return wanted;
 }
 
-void Cohort::Take(kv::Change change) {
+void WatcherGroup::OnChange(kv::Change change) {
   Event event{.revision = change.kv.mod_revision, .key = change.kv.key, .deleted = change.deleted};
-  for (Watcher* watcher : asked_) {
-    if (!watcher->Wants(event)) continue;
+  for (Watcher* watcher : matching_) {
+    if (!watcher->Matches(event)) continue;
     const bool previous = watcher->request.previous;
     std::string& bytes = previous ? event.with_previous : event.bytes;
     if (bytes.empty()) bytes = encode_(change, previous);
-    Hear(watcher);
+    MarkPending(watcher);
   }
   if (event.bytes.empty() && event.with_previous.empty()) return;
   const size_t bytes = SizeOf(event);
@@ -160,33 +161,35 @@ void Cohort::Take(kv::Change change) {
   bytes_ += bytes;
   revision_bytes_ += bytes;
   if (revision_bytes_ >
-      (pace_ == Pace::kLive ? limits_.live_revision_bytes : limits_.revision_bytes)) {
-    ShedRevision(reading_);
+      (kind_ == Kind::kSynced ? limits_.synced_revision_bytes : limits_.revision_bytes)) {
+    DropRevision(current_revision_);
   }
 }
 
 // Of the event that comes next.
-void Cohort::Hear(Watcher* watcher) {
-  watcher->last = events_.size();
-  if (watcher->heard > 0) return;
-  watcher->first = events_.size();
-  heard_.push_back(watcher);
-  watcher->heard = heard_.size();
+void WatcherGroup::MarkPending(Watcher* watcher) {
+  watcher->last_event = events_.size();
+  if (watcher->pending_index > 0) return;
+  watcher->first_event = events_.size();
+  pending_.push_back(watcher);
+  watcher->pending_index = pending_.size();
 }
 
-void Cohort::Leave(Watcher* watcher, Watcher::Leaving why, kv::Revision at) {
-  if (watcher->heard == 0) Hear(watcher);
-  watcher->leaving = why;
-  watcher->leaves_at = at;
+void WatcherGroup::Evict(Watcher* watcher, Watcher::Eviction reason, kv::Revision at) {
+  if (watcher->pending_index == 0) MarkPending(watcher);
+  watcher->eviction = reason;
+  watcher->evict_at = at;
 }
 
 // Whom it concerns reads it later: alone, if it was too large for many.
-void Cohort::ShedRevision(kv::Revision revision) {
-  using enum Watcher::Leaving;
-  const Watcher::Leaving why = pace_ == Pace::kLive ? kLater : size() > 1 ? kAlone : kTooLarge;
-  for (Watcher* watcher : heard_) {
-    if (watcher == nullptr || watcher->leaving != kNo) continue;
-    if (events_[watcher->last].revision == revision) Leave(watcher, why, revision);
+void WatcherGroup::DropRevision(kv::Revision revision) {
+  using enum Watcher::Eviction;
+  const Watcher::Eviction reason = kind_ == Kind::kSynced ? kDeferred
+                                   : size() > 1           ? kIsolated
+                                                          : kTooLarge;
+  for (Watcher* watcher : pending_) {
+    if (watcher == nullptr || watcher->eviction != kNone) continue;
+    if (events_[watcher->last_event].revision == revision) Evict(watcher, reason, revision);
   }
   while (!events_.empty() && events_.back().revision == revision) {
     bytes_ -= SizeOf(events_.back());

@@ -24,7 +24,7 @@
 namespace synod::watch {
 
 // A change as clients read it, with the previous pair or without it.
-using Encode = std::function<std::string(const kv::Change&, bool with_previous)>;
+using EventEncoder = std::function<std::string(const kv::Change&, bool with_previous)>;
 
 struct ReadLimits {
   // A page ends with the revision in which it has so many changes, or bytes of events: some
@@ -33,34 +33,34 @@ struct ReadLimits {
   size_t page_changes = 1024;
   size_t page_bytes = 512 << 10;
   // ... and within a revision when it has so many. Only large deletes change more.
-  size_t most_page_changes = 4096;
+  size_t max_page_changes = 4096;
   // A page also ends, even within a revision, after this many pairs of a change and a watcher of
   // its key. Filtered changes produce no events, so no other limit covers this work.
   size_t page_visits = 64 << 10;
   // The events of one revision, which are to leave together: for those who are live, and at all.
-  size_t live_revision_bytes = 8 << 20;
+  size_t synced_revision_bytes = 8 << 20;
   size_t revision_bytes = 64 << 20;
 };
 
-class Cohort final : private kv::ChangeReader {
+class WatcherGroup final : private kv::ChangeReader {
  public:
-  enum class Pace : uint8_t {
-    kLive,    // nobody waits for long: those whom a very large revision concerns leave before it
-    kBehind,  // takes the time
+  enum class Kind : uint8_t {
+    kSynced,    // nobody waits for long: those whom a very large revision concerns leave before it
+    kUnsynced,  // takes the time
   };
 
-  Cohort(Pace pace, Encode encode, const ReadLimits& limits)
-      : pace_(pace), encode_(std::move(encode)), limits_(limits) {}
+  WatcherGroup(Kind kind, EventEncoder encode, const ReadLimits& limits)
+      : kind_(kind), encode_(std::move(encode)), limits_(limits) {}
 
   size_t size() const { return index_.size(); }
   void VisitAll(absl::FunctionRef<void(Watcher*)> visit) const;
 
   // The first revision that has not been read to its end.
-  kv::Revision next() const { return at_.position.revision; }
+  kv::Revision next() const { return cursor_.position.revision; }
   // Whether it has been read in part.
-  bool within() const { return within_; }
+  bool mid_revision() const { return mid_revision_; }
   // Its watchers have been given everything below: what was read since waits for the rest.
-  kv::Revision given() const { return within_ ? page_began_ : next(); }
+  kv::Revision first_undelivered() const { return mid_revision_ ? page_start_ : next(); }
   // Goes on there. Precondition: no watcher wants anything of what lies between.
   void SkipTo(kv::Revision next);
 
@@ -78,15 +78,16 @@ class Cohort final : private kv::ChangeReader {
 
   // Those for whom there is something, or who leave; empties the page's list of them. Precondition:
   // not within a revision.
-  std::vector<Watcher*> TakeHeard();
+  std::vector<Watcher*> TakePending();
   // In order. Until Clear. Finds only the first one if `first_only` is set.
   void FindEvents(const Watcher& watcher, bool first_only, std::vector<const Event*>& events) const;
   void Clear() { events_.clear(), bytes_ = 0; }
 
  private:
-  Interest Ask(kv::Revision revision, absl::string_view key) override;
-  bool AskMany(kv::Revision revision, absl::string_view lower, absl::string_view upper) override;
-  void Take(kv::Change change) override;
+  Interest InterestIn(kv::Revision revision, absl::string_view key) override;
+  bool WantsBulkDelete(kv::Revision revision, absl::string_view lower,
+                       absl::string_view upper) override;
+  void OnChange(kv::Change change) override;
 
   // The work of one call of Read().
   struct PageWork {
@@ -100,28 +101,28 @@ class Cohort final : private kv::ChangeReader {
   // Visits the watchers whose range contains `key`.
   void VisitKey(absl::string_view key, absl::FunctionRef<void(Watcher*)> visit) const;
   bool IsPageFull(kv::Revision revision);
-  static void Forget(Watcher* watcher);
-  void Restart();
-  void Hear(Watcher* watcher);
-  void Leave(Watcher* watcher, Watcher::Leaving why, kv::Revision at);
-  void ShedRevision(kv::Revision revision);
+  static void ResetPending(Watcher* watcher);
+  void Rewind();
+  void MarkPending(Watcher* watcher);
+  void Evict(Watcher* watcher, Watcher::Eviction reason, kv::Revision at);
+  void DropRevision(kv::Revision revision);
 
-  const Pace pace_;
-  const Encode encode_;
+  const Kind kind_;
+  const EventEncoder encode_;
   const ReadLimits limits_;
   RangeIndex index_;
-  kv::ChangePlace at_;
-  bool within_ = false;
-  kv::Revision page_began_ = 0;
-  kv::Revision reading_ = 0;     // the last one that was asked about
-  kv::Revision floor_ = 0;       // of the view that is read
+  kv::ChangeCursor cursor_;
+  bool mid_revision_ = false;
+  kv::Revision page_start_ = 0;
+  kv::Revision current_revision_ = 0;  // the last one that was asked about
+  kv::Revision floor_ = 0;             // of the view that is read
   PageWork page_;
-  std::vector<Watcher*> asked_;  // whom the change that is read may concern
+  std::vector<Watcher*> matching_;  // whom the change that is read may concern
 
   std::vector<Event> events_;
-  size_t bytes_ = 0;             // of them
-  size_t revision_bytes_ = 0;    // of those of the revision that is read
-  std::vector<Watcher*> heard_;  // null: removed since
+  size_t bytes_ = 0;               // of them
+  size_t revision_bytes_ = 0;      // of those of the revision that is read
+  std::vector<Watcher*> pending_;  // null: removed since
 };
 
 }  // namespace synod::watch

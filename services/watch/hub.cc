@@ -24,7 +24,7 @@ const std::string& FromKey() {
 
 // --- what clients ask --------------------------------------------------------------------------
 
-Hub::Created Hub::Create(Stream* stream, WatchRequest request, kv::Revision now) {
+Hub::CreateResult Hub::Create(Stream* stream, WatchRequest request, kv::Revision now) {
   // etcd: v3rpc/watch.go, recvLoop; mvcc/watcher.go, Watch.
   std::string lower = request.key.empty() ? FromKey() : request.key;
   std::string upper = request.range_end;
@@ -33,12 +33,12 @@ Hub::Created Hub::Create(Stream* stream, WatchRequest request, kv::Revision now)
   } else if (upper == FromKey()) {
     upper.clear();
   } else if (lower >= upper) {
-    return {Refusal::kEmptyRange};
+    return {Rejection::kEmptyRange};
   }
   auto& watchers = stream->watchers_;
   int64_t id = request.id;
-  if (id != 0 && watchers.contains(id)) return {Refusal::kDuplicateId};
-  if (!memory_.Acquire(stream->share(), CostOf(request))) return {Refusal::kTooMany};
+  if (id != 0 && watchers.contains(id)) return {Rejection::kDuplicateId};
+  if (!memory_.Acquire(stream->share(), CostOf(request))) return {Rejection::kMemoryLimit};
   if (id == 0) {
     while (watchers.contains(stream->next_id_)) ++stream->next_id_;
     id = stream->next_id_++;
@@ -48,17 +48,17 @@ Hub::Created Hub::Create(Stream* stream, WatchRequest request, kv::Revision now)
   auto watcher =
       std::make_unique<Watcher>(stream, std::move(request), std::move(lower), std::move(upper));
   if (watcher->request.start == 0) watcher->next = now + 1;
-  ++stream->late_;
+  ++stream->unsynced_watchers_;
   ++size_;
-  Settle(watcher.get());
+  Enroll(watcher.get());
   watchers.emplace(id, std::move(watcher));
-  return {Refusal::kNone, id};
+  return {Rejection::kNone, id};
 }
 
 bool Hub::Cancel(Stream* stream, int64_t id) {
   const auto found = stream->watchers_.find(id);
   if (found == stream->watchers_.end()) return false;
-  End(found->second.get());
+  Destroy(found->second.get());
   return true;
 }
 
@@ -69,259 +69,264 @@ std::vector<const Watcher*> Hub::WatchersOf(const Stream& stream) const {
 }
 
 void Hub::Close(Stream* stream) {
-  while (!stream->watchers_.empty()) End(stream->watchers_.begin()->second.get());
+  while (!stream->watchers_.empty()) Destroy(stream->watchers_.begin()->second.get());
 }
 
 void Hub::Resume(Stream* stream) {
   if (!std::exchange(stream->full_, false)) return;
   // Those who have heard more wait for the others, who would find no room behind them.
-  bool late = false;
-  for (const auto& [id, watcher] : stream->watchers_) late = late || watcher->next <= newest_;
+  bool any_unsynced = false;
+  for (const auto& [id, watcher] : stream->watchers_)
+    any_unsynced = any_unsynced || watcher->next <= newest_;
   for (const auto& [id, watcher] : stream->watchers_) {
-    if (watcher->place == Place::kHeld)
-      late ? FallBehind(watcher.get()) : GoLive(watcher.get(), newest_ + 1);
+    if (watcher->state == State::kBlocked)
+      any_unsynced ? AddUnsynced(watcher.get()) : AddSynced(watcher.get(), newest_ + 1);
   }
 }
 
-void Hub::AskProgress(Stream* stream) {
+void Hub::RequestProgress(Stream* stream) {
   if (stream->watchers_.empty()) return;
-  if (!stream->asked_ && !stream->due_) to_tell_.push_back(stream);
-  stream->asked_ = true;
+  if (!stream->progress_requested_ && !stream->progress_due_) progress_queue_.push_back(stream);
+  stream->progress_requested_ = true;
 }
 
-void Hub::ProgressIsDue(Stream* stream) {
+void Hub::OnProgressTimer(Stream* stream) {
   if (stream->watchers_.empty()) return;
-  if (!stream->asked_ && !stream->due_) to_tell_.push_back(stream);
-  stream->due_ = true;
+  if (!stream->progress_requested_ && !stream->progress_due_) progress_queue_.push_back(stream);
+  stream->progress_due_ = true;
 }
 
 // --- where watchers are ------------------------------------------------------------------------
 
-void Hub::Settle(Watcher* watcher) {
-  if (watcher->stream->full_) return SetPlace(watcher, Place::kHeld);
-  watcher->next > newest_ ? GoLive(watcher, newest_ + 1) : FallBehind(watcher);
+void Hub::Enroll(Watcher* watcher) {
+  if (watcher->stream->full_) return SetState(watcher, State::kBlocked);
+  watcher->next > newest_ ? AddSynced(watcher, newest_ + 1) : AddUnsynced(watcher);
 }
 
-void Hub::FallBehind(Watcher* watcher) {
+void Hub::AddUnsynced(Watcher* watcher) {
   Lane& lane = LaneOf(*watcher);
-  const bool joins = lane.behind.size() > 0 && !lane.alone && !watcher->alone &&
-                     watcher->next >= lane.behind.next() + (lane.behind.within() ? 1 : 0);
+  const bool joins = lane.unsynced.size() > 0 && !lane.isolated && !watcher->isolated &&
+                     watcher->next >= lane.unsynced.next() + (lane.unsynced.mid_revision() ? 1 : 0);
   if (joins) {
-    lane.behind.Add(watcher);
-    SetPlace(watcher, Place::kBehind);
+    lane.unsynced.Add(watcher);
+    SetState(watcher, State::kUnsynced);
   } else {
     lane.waiting.Add(watcher);
-    SetPlace(watcher, Place::kWaiting);
+    SetState(watcher, State::kWaiting);
   }
 }
 
-void Hub::GoLive(Watcher* watcher, kv::Revision next) {
-  if (live_.size() == 0) live_.SkipTo(next);
-  watcher->alone = watcher->throttled = false;
-  live_.Add(watcher);
-  SetPlace(watcher, Place::kLive);
+void Hub::AddSynced(Watcher* watcher, kv::Revision next) {
+  if (synced_.size() == 0) synced_.SkipTo(next);
+  watcher->isolated = watcher->throttled = false;
+  synced_.Add(watcher);
+  SetState(watcher, State::kSynced);
 }
 
-void Hub::Unsettle(Watcher* watcher) {
+void Hub::Withdraw(Watcher* watcher) {
   Lane& lane = LaneOf(*watcher);
-  if (watcher->place == Place::kWaiting) return lane.waiting.Remove(watcher);
-  if (watcher->place == Place::kHeld) return;
-  Cohort& cohort = watcher->place == Place::kLive ? live_ : lane.behind;
-  watcher->next = std::min(watcher->leaves_at, std::max(watcher->next, cohort.given()));
-  cohort.Remove(watcher);
+  if (watcher->state == State::kWaiting) return lane.waiting.Remove(watcher);
+  if (watcher->state == State::kBlocked) return;
+  WatcherGroup& group = watcher->state == State::kSynced ? synced_ : lane.unsynced;
+  watcher->next = std::min(watcher->evict_at, std::max(watcher->next, group.first_undelivered()));
+  group.Remove(watcher);
 }
 
-void Hub::SetPlace(Watcher* watcher, Place place) {
-  size_t& late = watcher->stream->late_;
-  if (watcher->place != Place::kLive) --late;
-  if (place != Place::kLive) ++late;
-  watcher->place = place;
+void Hub::SetState(Watcher* watcher, State state) {
+  size_t& unsynced_count = watcher->stream->unsynced_watchers_;
+  if (watcher->state != State::kSynced) --unsynced_count;
+  if (state != State::kSynced) ++unsynced_count;
+  watcher->state = state;
 }
 
-void Hub::End(Watcher* watcher) {
-  Unsettle(watcher);
-  if (watcher->place != Place::kLive) --watcher->stream->late_;
+void Hub::Destroy(Watcher* watcher) {
+  Withdraw(watcher);
+  if (watcher->state != State::kSynced) --watcher->stream->unsynced_watchers_;
   --size_;
   memory_.Release(watcher->stream->share(), CostOf(watcher->request));
   Stream& stream = *watcher->stream;
   const int64_t id = watcher->request.id;
   stream.watchers_.erase(id);
-  if (stream.watchers_.empty() && (stream.asked_ || stream.due_)) {
-    stream.asked_ = stream.due_ = false;
-    std::erase(to_tell_, &stream);
+  if (stream.watchers_.empty() && (stream.progress_requested_ || stream.progress_due_)) {
+    stream.progress_requested_ = stream.progress_due_ = false;
+    std::erase(progress_queue_, &stream);
   }
 }
 
-void Hub::BoardWaiting(Lane& lane) {
-  if (lane.behind.size() > 0 || lane.waiting.size() == 0) return;
-  std::vector<Watcher*> boarding;
-  Watcher* lonely = nullptr;
+void Hub::AdmitWaiting(Lane& lane) {
+  if (lane.unsynced.size() > 0 || lane.waiting.size() == 0) return;
+  std::vector<Watcher*> admitted;
+  Watcher* first_isolated = nullptr;
   lane.waiting.VisitAll([&](IndexedRange* range) {
     auto* watcher = static_cast<Watcher*>(range);
-    if (!watcher->alone) {
-      boarding.push_back(watcher);
-    } else if (lonely == nullptr) {
-      lonely = watcher;
+    if (!watcher->isolated) {
+      admitted.push_back(watcher);
+    } else if (first_isolated == nullptr) {
+      first_isolated = watcher;
     }
   });
   // In turn with the others.
-  lane.alone = lonely != nullptr && (boarding.empty() || !lane.alone);
-  if (lane.alone) boarding = {lonely};
+  lane.isolated = first_isolated != nullptr && (admitted.empty() || !lane.isolated);
+  if (lane.isolated) admitted = {first_isolated};
   kv::Revision first = newest_ + 1;  // A throttled watcher may start in the future.
-  for (const Watcher* watcher : boarding) first = std::min(first, watcher->next);
-  lane.behind.SkipTo(first);
-  for (Watcher* watcher : boarding) {
+  for (const Watcher* watcher : admitted) first = std::min(first, watcher->next);
+  lane.unsynced.SkipTo(first);
+  for (Watcher* watcher : admitted) {
     lane.waiting.Remove(watcher);
-    lane.behind.Add(watcher);
-    SetPlace(watcher, Place::kBehind);
+    lane.unsynced.Add(watcher);
+    SetState(watcher, State::kUnsynced);
   }
 }
 
-void Hub::ArriveBehind(Lane& lane) {
-  Cohort& behind = lane.behind;
-  if (behind.within() || behind.next() < live_.next() + (live_.within() ? 1 : 0)) return;
+void Hub::PromoteCaughtUp(Lane& lane) {
+  WatcherGroup& unsynced = lane.unsynced;
+  if (unsynced.mid_revision() ||
+      unsynced.next() < synced_.next() + (synced_.mid_revision() ? 1 : 0))
+    return;
   // The live cohort visits watchers even for revisions that they have already read.
-  if (&lane == &throttled_ && behind.next() > live_.next()) return;
-  std::vector<Watcher*> arriving;
-  behind.VisitAll([&](Watcher* watcher) { arriving.push_back(watcher); });
-  for (Watcher* watcher : arriving) {
-    Unsettle(watcher);
-    GoLive(watcher, behind.next());
+  if (&lane == &throttled_ && unsynced.next() > synced_.next()) return;
+  std::vector<Watcher*> caught_up;
+  unsynced.VisitAll([&](Watcher* watcher) { caught_up.push_back(watcher); });
+  for (Watcher* watcher : caught_up) {
+    Withdraw(watcher);
+    AddSynced(watcher, unsynced.next());
   }
 }
 
 // --- what they hear ----------------------------------------------------------------------------
 
-Hub::Next Hub::Turn(const kv::ReadView& view) {
+Hub::RunResult Hub::RunOnce(const kv::ReadView& view) {
   newest_ = std::max(newest_, view.revision());
-  if (live_.size() == 0) live_.SkipTo(newest_ + 1);
-  bool readable = ReadPage(live_, view);
-  ThrottleMostExpensive(live_);
+  if (synced_.size() == 0) synced_.SkipTo(newest_ + 1);
+  bool readable = ReadPage(synced_, view);
+  ThrottleMostExpensive(synced_);
   for (Lane* lane : {&normal_, &throttled_}) {
-    BoardWaiting(*lane);
-    if (!readable || lane->behind.size() == 0) continue;
-    readable = ReadPage(lane->behind, view);
-    if (lane == &normal_) ThrottleMostExpensive(lane->behind);
-    ArriveBehind(*lane);
+    AdmitWaiting(*lane);
+    if (!readable || lane->unsynced.size() == 0) continue;
+    readable = ReadPage(lane->unsynced, view);
+    if (lane == &normal_) ThrottleMostExpensive(lane->unsynced);
+    PromoteCaughtUp(*lane);
   }
-  if (!readable) return Next::kUnreadable;
-  if (live_.next() > newest_) TellProgress();
-  const bool more = live_.next() <= newest_ || !normal_.empty() || !throttled_.empty();
-  return more ? Next::kMore : Next::kIdle;
+  if (!readable) return RunResult::kUnreadable;
+  if (synced_.next() > newest_) SendProgress();
+  const bool more = synced_.next() <= newest_ || !normal_.empty() || !throttled_.empty();
+  return more ? RunResult::kMore : RunResult::kIdle;
 }
 
-void Hub::ThrottleMostExpensive(Cohort& cohort) {
-  for (Watcher* watcher : cohort.TakeMostExpensive()) {
-    Unsettle(watcher);
+void Hub::ThrottleMostExpensive(WatcherGroup& group) {
+  for (Watcher* watcher : group.TakeMostExpensive()) {
+    Withdraw(watcher);
     watcher->throttled = true;
-    FallBehind(watcher);
+    AddUnsynced(watcher);
   }
 }
 
-bool Hub::ReadPage(Cohort& cohort, const kv::ReadView& view) {
+bool Hub::ReadPage(WatcherGroup& group, const kv::ReadView& view) {
   // Those who are live may read below the floor for the moment that it takes to get there.
   const kv::Revision floor = view.compact_revision();
-  if (&cohort != &live_ && !cohort.within() && cohort.next() < floor) {
-    EndCompacted(cohort, floor);
+  if (&group != &synced_ && !group.mid_revision() && group.next() < floor) {
+    CancelCompacted(group, floor);
   }
-  if (cohort.size() == 0) return true;
-  const kv::Error error = cohort.Read(view);
+  if (group.size() == 0) return true;
+  const kv::Error error = group.Read(view);
   if (error == kv::Error::kCompacted) {
     // Otherwise by a compaction since the view was taken: the next one knows of it.
-    if (cohort.next() < floor) EndCompacted(cohort, floor);
+    if (group.next() < floor) CancelCompacted(group, floor);
     return true;
   }
   if (error != kv::Error::kNone) return false;
-  if (!cohort.within()) Deliver(cohort);
+  if (!group.mid_revision()) Deliver(group);
   return true;
 }
 
-void Hub::Deliver(Cohort& cohort) {
-  const std::vector<Watcher*> heard = cohort.TakeHeard();
+void Hub::Deliver(WatcherGroup& group) {
+  const std::vector<Watcher*> pending = group.TakePending();
   std::vector<Stream*> full;
-  for (Watcher* watcher : heard) {
-    const bool had_room = !watcher->stream->full_;
-    DeliverTo(watcher, cohort);
-    if (had_room && watcher->stream->full_) full.push_back(watcher->stream);
+  for (Watcher* watcher : pending) {
+    const bool was_writable = !watcher->stream->full_;
+    DeliverTo(watcher, group);
+    if (was_writable && watcher->stream->full_) full.push_back(watcher->stream);
   }
-  cohort.Clear();
-  for (Watcher* watcher : heard) {
-    if (watcher->leaving != Watcher::Leaving::kNo) Leave(watcher);
+  group.Clear();
+  for (Watcher* watcher : pending) {
+    if (watcher->eviction != Watcher::Eviction::kNone) HandleEviction(watcher);
   }
   for (const Stream* stream : full) {
     for (const auto& [id, watcher] : stream->watchers_) {
-      if (watcher->place == Place::kHeld) continue;
-      Unsettle(watcher.get());
-      Settle(watcher.get());
+      if (watcher->state == State::kBlocked) continue;
+      Withdraw(watcher.get());
+      Enroll(watcher.get());
     }
   }
 }
 
-void Hub::DeliverTo(Watcher* watcher, const Cohort& cohort) {
+void Hub::DeliverTo(Watcher* watcher, const WatcherGroup& group) {
   Stream& stream = *watcher->stream;
-  cohort.FindEvents(*watcher, /*first_only=*/stream.full_, events_);
+  group.FindEvents(*watcher, /*first_only=*/stream.full_, events_);
   if (events_.empty()) return;
   if (!stream.full_ && stream.Deliver(*watcher, events_)) {
-    watcher->told = true;
+    watcher->sent_events = true;
     return;
   }
   stream.full_ = true;
-  watcher->leaving = Watcher::Leaving::kLater;
-  watcher->leaves_at = events_.front()->revision;
+  watcher->eviction = Watcher::Eviction::kDeferred;
+  watcher->evict_at = events_.front()->revision;
 }
 
-void Hub::Leave(Watcher* watcher) {
-  const Watcher::Leaving why = watcher->leaving;
-  const kv::Revision at = watcher->leaves_at;
-  if (why == Watcher::Leaving::kCompacted) {
-    watcher->stream->TellCompacted(*watcher, at + 1);
-    return End(watcher);
+void Hub::HandleEviction(Watcher* watcher) {
+  const Watcher::Eviction reason = watcher->eviction;
+  const kv::Revision at = watcher->evict_at;
+  if (reason == Watcher::Eviction::kCompacted) {
+    watcher->stream->OnCompacted(*watcher, at + 1);
+    return Destroy(watcher);
   }
-  if (why == Watcher::Leaving::kTooLarge) {
-    watcher->stream->TellTooLarge(*watcher, at);
-    return End(watcher);
+  if (reason == Watcher::Eviction::kTooLarge) {
+    watcher->stream->OnRevisionTooLarge(*watcher, at);
+    return Destroy(watcher);
   }
-  Unsettle(watcher);
-  watcher->alone = watcher->alone || why == Watcher::Leaving::kAlone;
-  Settle(watcher);
+  Withdraw(watcher);
+  watcher->isolated = watcher->isolated || reason == Watcher::Eviction::kIsolated;
+  Enroll(watcher);
 }
 
-void Hub::EndCompacted(Cohort& cohort, kv::Revision readable) {
-  std::vector<Watcher*> late;
-  cohort.VisitAll([&](Watcher* watcher) {
-    if (std::max(watcher->next, cohort.given()) < readable) late.push_back(watcher);
+void Hub::CancelCompacted(WatcherGroup& group, kv::Revision compact_revision) {
+  std::vector<Watcher*> compacted;
+  group.VisitAll([&](Watcher* watcher) {
+    if (std::max(watcher->next, group.first_undelivered()) < compact_revision)
+      compacted.push_back(watcher);
   });
-  for (Watcher* watcher : late) {
-    watcher->stream->TellCompacted(*watcher, readable);
-    End(watcher);
+  for (Watcher* watcher : compacted) {
+    watcher->stream->OnCompacted(*watcher, compact_revision);
+    Destroy(watcher);
   }
-  cohort.Clear();
-  cohort.SkipTo(readable);
+  group.Clear();
+  group.SkipTo(compact_revision);
 }
 
-void Hub::TellProgress() {
+void Hub::SendProgress() {
   std::vector<Stream*> streams;
-  streams.swap(to_tell_);
+  streams.swap(progress_queue_);
   for (Stream* stream : streams) {
-    if (!TellProgress(stream)) to_tell_.push_back(stream);
+    if (!SendProgress(stream)) progress_queue_.push_back(stream);
   }
 }
 
-bool Hub::TellProgress(Stream* stream) {
-  bool begun = true;  // all of them
+bool Hub::SendProgress(Stream* stream) {
+  bool all_started = true;  // all of them
   for (const auto& [id, watcher] : stream->watchers_) {
-    const bool has_begun = watcher->request.start <= newest_;
-    begun = begun && has_begun;
-    if (!stream->due_ || !watcher->request.progress) continue;
-    const bool told = std::exchange(watcher->told, false);
-    if (!told && has_begun && watcher->place == Place::kLive) {
-      stream->TellProgress(watcher.get(), newest_);
+    const bool started = watcher->request.start <= newest_;
+    all_started = all_started && started;
+    if (!stream->progress_due_ || !watcher->request.progress) continue;
+    const bool sent_events = std::exchange(watcher->sent_events, false);
+    if (!sent_events && started && watcher->state == State::kSynced) {
+      stream->OnProgress(watcher.get(), newest_);
     }
   }
-  stream->due_ = false;
-  if (stream->asked_ && begun && stream->late_ > 0) return false;
-  if (std::exchange(stream->asked_, false) && begun && !stream->watchers_.empty()) {
-    stream->TellProgress(nullptr, newest_);
+  stream->progress_due_ = false;
+  if (stream->progress_requested_ && all_started && stream->unsynced_watchers_ > 0) return false;
+  if (std::exchange(stream->progress_requested_, false) && all_started &&
+      !stream->watchers_.empty()) {
+    stream->OnProgress(nullptr, newest_);
   }
   return true;
 }

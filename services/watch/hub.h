@@ -34,8 +34,8 @@ namespace synod::watch {
 
 class Hub {
  public:
-  explicit Hub(const Encode& encode, const ReadLimits& limits = {})
-      : live_(Cohort::Pace::kLive, encode, limits),
+  explicit Hub(const EventEncoder& encode, const ReadLimits& limits = {})
+      : synced_(WatcherGroup::Kind::kSynced, encode, limits),
         normal_(encode, limits),
         throttled_(encode, limits) {}
 
@@ -43,14 +43,14 @@ class Hub {
   static constexpr size_t kMaxWatcherBytes = 256 << 20;
 
   // kTooMany: the client's share of the watcher memory is used up.
-  enum class Refusal : uint8_t { kNone, kEmptyRange, kDuplicateId, kTooMany };
-  struct Created {
-    Refusal refusal = Refusal::kNone;
+  enum class Rejection : uint8_t { kNone, kEmptyRange, kDuplicateId, kMemoryLimit };
+  struct CreateResult {
+    Rejection rejection = Rejection::kNone;
     int64_t id = -1;
   };
   // The stream hears of it from the next Turn on, and outlives it or calls Close. `now` is the
   // store's revision.
-  Created Create(Stream* stream, WatchRequest request, kv::Revision now);
+  CreateResult Create(Stream* stream, WatchRequest request, kv::Revision now);
 
   // False when there is none.
   bool Cancel(Stream* stream, int64_t id);
@@ -67,63 +67,63 @@ class Hub {
   // Tells the stream how far it has heard, at the end of a turn, if it has watchers: all of them
   // together as soon as they are live, unless one begins later; or each that wants to hear of it,
   // is live, and was told nothing since the last time.
-  void AskProgress(Stream* stream);
-  void ProgressIsDue(Stream* stream);
+  void RequestProgress(Stream* stream);
+  void OnProgressTimer(Stream* stream);
 
-  enum class Next : uint8_t { kIdle, kMore, kUnreadable };
+  enum class RunResult : uint8_t { kIdle, kMore, kUnreadable };
   // Reads a page for those who are live and one for each lane. `view` is never older
   // than the last one. kMore: there is more to read; kIdle: not until the store changes, or one of
   // the calls above; kUnreadable: the store cannot be read, and nobody will hear anything more.
-  Next Turn(const kv::ReadView& view);
+  RunResult RunOnce(const kv::ReadView& view);
 
   size_t size() const { return size_; }
 
  private:
-  using Place = Watcher::Place;
+  using State = Watcher::State;
 
   // Watchers that catch up with the live ones.
   struct Lane {
-    Lane(const Encode& encode, const ReadLimits& limits)
-        : behind(Cohort::Pace::kBehind, encode, limits) {}
-    bool empty() const { return behind.size() == 0 && waiting.size() == 0; }
+    Lane(const EventEncoder& encode, const ReadLimits& limits)
+        : unsynced(WatcherGroup::Kind::kUnsynced, encode, limits) {}
+    bool empty() const { return unsynced.size() == 0 && waiting.size() == 0; }
 
-    Cohort behind;
-    bool alone = false;  // `behind` has a single watcher, and no other may join it.
+    WatcherGroup unsynced;
+    bool isolated = false;  // `behind` has a single watcher, and no other may join it.
     RangeIndex waiting;
   };
 
   Lane& LaneOf(const Watcher& watcher) { return watcher.throttled ? throttled_ : normal_; }
 
   // Where the watcher waits for what it has not heard.
-  void Settle(Watcher* watcher);
-  void FallBehind(Watcher* watcher);
+  void Enroll(Watcher* watcher);
+  void AddUnsynced(Watcher* watcher);
   // `next`: where the live ones go on if there is none; the watcher has heard everything below.
-  void GoLive(Watcher* watcher, kv::Revision next);
-  void Unsettle(Watcher* watcher);
-  void SetPlace(Watcher* watcher, Place place);
-  void End(Watcher* watcher);
+  void AddSynced(Watcher* watcher, kv::Revision next);
+  void Withdraw(Watcher* watcher);
+  void SetState(Watcher* watcher, State state);
+  void Destroy(Watcher* watcher);
 
   // False when the store is unreadable.
-  bool ReadPage(Cohort& cohort, const kv::ReadView& view);
-  void Deliver(Cohort& cohort);
+  bool ReadPage(WatcherGroup& group, const kv::ReadView& view);
+  void Deliver(WatcherGroup& group);
   // Gives it what the page has for it, or has it leave before that.
-  void DeliverTo(Watcher* watcher, const Cohort& cohort);
-  void Leave(Watcher* watcher);
-  void EndCompacted(Cohort& cohort, kv::Revision readable);
+  void DeliverTo(Watcher* watcher, const WatcherGroup& group);
+  void HandleEviction(Watcher* watcher);
+  void CancelCompacted(WatcherGroup& group, kv::Revision compact_revision);
 
-  void ThrottleMostExpensive(Cohort& cohort);
-  void BoardWaiting(Lane& lane);
-  void ArriveBehind(Lane& lane);
-  void TellProgress();
+  void ThrottleMostExpensive(WatcherGroup& group);
+  void AdmitWaiting(Lane& lane);
+  void PromoteCaughtUp(Lane& lane);
+  void SendProgress();
   // False when it has to wait.
-  bool TellProgress(Stream* stream);
+  bool SendProgress(Stream* stream);
 
   kv::Revision newest_ = 0;  // of the store, as far as known
-  Cohort live_;
+  WatcherGroup synced_;
   Lane normal_;
   Lane throttled_;
-  std::vector<Stream*> to_tell_;      // of their progress
-  std::vector<const Event*> events_;  // of one watcher
+  std::vector<Stream*> progress_queue_;  // of their progress
+  std::vector<const Event*> events_;     // of one watcher
   size_t size_ = 0;
   FairShare memory_{kMaxWatcherBytes};
 };

@@ -8,7 +8,7 @@ namespace synod::watch {
 namespace {
 
 // Whether a range with this end has keys at or behind `key`.
-bool EndsBehind(absl::string_view upper, absl::string_view key) {
+bool EndsAfter(absl::string_view upper, absl::string_view key) {
   return upper.empty() || upper > key;
 }
 
@@ -34,44 +34,44 @@ void RangeIndex::VisitOverlapping(absl::string_view lower, absl::string_view upp
   Visit(root_, lower, upper, visit);
 }
 
-bool RangeIndex::Before(const IndexedRange& a, const IndexedRange& b) {
+bool RangeIndex::Less(const IndexedRange& a, const IndexedRange& b) {
   return std::tie(a.lower_, a.order_) < std::tie(b.lower_, b.order_);
 }
 
 void RangeIndex::Update(IndexedRange* range) {
-  range->highest_ = range;
+  range->max_upper_ = range;
   for (const IndexedRange* child : {range->left_, range->right_}) {
-    if (child == nullptr || range->highest_->upper_.empty()) continue;
-    const std::string& end = child->highest_->upper_;
-    if (EndsBehind(end, range->highest_->upper_)) range->highest_ = child->highest_;
+    if (child == nullptr || range->max_upper_->upper_.empty()) continue;
+    const std::string& end = child->max_upper_->upper_;
+    if (EndsAfter(end, range->max_upper_->upper_)) range->max_upper_ = child->max_upper_;
   }
 }
 
 RangeIndex::Halves RangeIndex::Split(IndexedRange* tree, const IndexedRange& at) {
   if (tree == nullptr) return {nullptr, nullptr};
-  if (Before(*tree, at)) {
-    const auto [before, behind] = Split(tree->right_, at);
+  if (Less(*tree, at)) {
+    const auto [before, after] = Split(tree->right_, at);
     tree->right_ = before;
     Update(tree);
-    return {tree, behind};
+    return {tree, after};
   }
-  const auto [before, behind] = Split(tree->left_, at);
-  tree->left_ = behind;
+  const auto [before, after] = Split(tree->left_, at);
+  tree->left_ = after;
   Update(tree);
   return {before, tree};
 }
 
-IndexedRange* RangeIndex::Join(IndexedRange* before, IndexedRange* behind) {
-  if (before == nullptr) return behind;
-  if (behind == nullptr) return before;
-  if (before->priority_ >= behind->priority_) {
-    before->right_ = Join(before->right_, behind);
+IndexedRange* RangeIndex::Join(IndexedRange* before, IndexedRange* after) {
+  if (before == nullptr) return after;
+  if (after == nullptr) return before;
+  if (before->priority_ >= after->priority_) {
+    before->right_ = Join(before->right_, after);
     Update(before);
     return before;
   }
-  behind->left_ = Join(before, behind->left_);
-  Update(behind);
-  return behind;
+  after->left_ = Join(before, after->left_);
+  Update(after);
+  return after;
 }
 
 IndexedRange* RangeIndex::Insert(IndexedRange* tree, IndexedRange* range) {
@@ -81,7 +81,7 @@ IndexedRange* RangeIndex::Insert(IndexedRange* tree, IndexedRange* range) {
     Update(range);
     return range;
   }
-  IndexedRange*& side = Before(*range, *tree) ? tree->left_ : tree->right_;
+  IndexedRange*& side = Less(*range, *tree) ? tree->left_ : tree->right_;
   side = Insert(side, range);
   Update(tree);
   return tree;
@@ -90,7 +90,7 @@ IndexedRange* RangeIndex::Insert(IndexedRange* tree, IndexedRange* range) {
 IndexedRange* RangeIndex::Erase(IndexedRange* tree, const IndexedRange* range) {
   SYNOD_CHECK(tree != nullptr) << "a range that is not in the index";
   if (tree == range) return Join(tree->left_, tree->right_);
-  IndexedRange*& side = Before(*range, *tree) ? tree->left_ : tree->right_;
+  IndexedRange*& side = Less(*range, *tree) ? tree->left_ : tree->right_;
   side = Erase(side, range);
   Update(tree);
   return tree;
@@ -98,10 +98,10 @@ IndexedRange* RangeIndex::Erase(IndexedRange* tree, const IndexedRange* range) {
 
 void RangeIndex::Visit(IndexedRange* tree, absl::string_view lower, absl::string_view upper,
                        VisitRange visit) {
-  if (tree == nullptr || !EndsBehind(tree->highest_->upper_, lower)) return;
+  if (tree == nullptr || !EndsAfter(tree->max_upper_->upper_, lower)) return;
   Visit(tree->left_, lower, upper, visit);
   if (!upper.empty() && tree->lower_ >= upper) return;  // and so are those to the right
-  if (EndsBehind(tree->upper_, lower)) visit(tree);
+  if (EndsAfter(tree->upper_, lower)) visit(tree);
   Visit(tree->right_, lower, upper, visit);
 }
 

@@ -28,7 +28,7 @@ class IndexedRange {
   IndexedRange(const IndexedRange&) = delete;
   IndexedRange& operator=(const IndexedRange&) = delete;
 
-  bool Holds(absl::string_view key) const {
+  bool Contains(absl::string_view key) const {
     return lower_ <= key && (upper_.empty() || key < upper_);
   }
 
@@ -41,7 +41,7 @@ class IndexedRange {
   uint64_t priority_ = 0;  // not below those of its children
   IndexedRange* left_ = nullptr;
   IndexedRange* right_ = nullptr;
-  const IndexedRange* highest_ = nullptr;  // of those below and itself, that with the highest end
+  const IndexedRange* max_upper_ = nullptr;  // of those below and itself, that with the highest end
 };
 
 class RangeIndex {
@@ -62,11 +62,11 @@ class RangeIndex {
  private:
   using Halves = std::pair<IndexedRange*, IndexedRange*>;
 
-  static bool Before(const IndexedRange& a, const IndexedRange& b);
+  static bool Less(const IndexedRange& a, const IndexedRange& b);
   static void Update(IndexedRange* range);
   // Those before `at`, and the others.
   static Halves Split(IndexedRange* tree, const IndexedRange& at);
-  static IndexedRange* Join(IndexedRange* before, IndexedRange* behind);
+  static IndexedRange* Join(IndexedRange* before, IndexedRange* after);
   static IndexedRange* Insert(IndexedRange* tree, IndexedRange* range);
   static IndexedRange* Erase(IndexedRange* tree, const IndexedRange* range);
   static void Visit(IndexedRange* tree, absl::string_view lower, absl::string_view upper,

@@ -46,15 +46,15 @@ struct Event {
 
 class Watcher final : public IndexedRange {
  public:
-  Watcher(Stream* of, WatchRequest wanted, std::string lower, std::string upper)
+  Watcher(Stream* owner, WatchRequest watch_request, std::string lower, std::string upper)
       : IndexedRange(std::move(lower), std::move(upper)),
-        stream(of),
-        request(std::move(wanted)),
+        stream(owner),
+        request(std::move(watch_request)),
         next(request.start) {}
 
-  bool Wants(const Event& event) const {
-    return event.revision >= next && event.revision < leaves_at &&
-           (event.deleted ? request.deletes : request.puts) && Holds(event.key);
+  bool Matches(const Event& event) const {
+    return event.revision >= next && event.revision < evict_at &&
+           (event.deleted ? request.deletes : request.puts) && Contains(event.key);
   }
 
   // Of `event`, which it wants.
@@ -71,18 +71,18 @@ class Watcher final : public IndexedRange {
   kv::Revision next;
 
   // The rest is its cohort's, or the hub's (hub.h).
-  enum class Place : uint8_t { kLive, kBehind, kWaiting, kHeld };
-  enum class Leaving : uint8_t { kNo, kLater, kAlone, kCompacted, kTooLarge };
+  enum class State : uint8_t { kSynced, kUnsynced, kWaiting, kBlocked };
+  enum class Eviction : uint8_t { kNone, kDeferred, kIsolated, kCompacted, kTooLarge };
 
-  Place place = Place::kWaiting;
-  bool alone = false;               // reads the history by itself
-  bool throttled = false;           // It catches up in the lane for expensive watchers.
-  Leaving leaving = Leaving::kNo;   // the cohort, and why
-  kv::Revision leaves_at = kNever;  // what it is not given any more
-  size_t heard = 0;                 // its number among those for which there are events, from 1
-  size_t first = 0;                 // of these events
-  size_t last = 0;
-  bool told = false;  // something since the last notice of progress
+  State state = State::kWaiting;
+  bool isolated = false;                // reads the history by itself
+  bool throttled = false;               // It catches up in the lane for expensive watchers.
+  Eviction eviction = Eviction::kNone;  // the cohort, and why
+  kv::Revision evict_at = kNever;       // what it is not given any more
+  size_t pending_index = 0;             // its number among those for which there are events, from 1
+  size_t first_event = 0;               // of these events
+  size_t last_event = 0;
+  bool sent_events = false;  // something since the last notice of progress
 };
 
 // One client's, with many watchers. What it is told goes out in that order.
@@ -98,23 +98,23 @@ class Stream {
   virtual bool Deliver(const Watcher& watcher, absl::Span<const Event* const> events) = 0;
 
   // It has heard everything up to `revision`; all the stream's watchers have when it is null.
-  virtual void TellProgress(const Watcher* watcher, kv::Revision revision) = 0;
+  virtual void OnProgress(const Watcher* watcher, kv::Revision revision) = 0;
 
   // The watcher has ended, since what it would hear next has been compacted; `readable` has not.
-  virtual void TellCompacted(const Watcher& watcher, kv::Revision readable) = 0;
+  virtual void OnCompacted(const Watcher& watcher, kv::Revision compact_revision) = 0;
 
   // The watcher has ended: this revision alone has more for it than fits into the memory.
-  virtual void TellTooLarge(const Watcher& watcher, kv::Revision revision) = 0;
+  virtual void OnRevisionTooLarge(const Watcher& watcher, kv::Revision revision) = 0;
 
  private:
   friend class Hub;
 
   std::map<int64_t, std::unique_ptr<Watcher>> watchers_;
   int64_t next_id_ = 0;
-  size_t late_ = 0;  // watchers that are not live
+  size_t unsynced_watchers_ = 0;  // watchers that are not live
   bool full_ = false;
-  bool asked_ = false;  // for the progress of all
-  bool due_ = false;    // is that of those who want to hear of it
+  bool progress_requested_ = false;  // for the progress of all
+  bool progress_due_ = false;        // is that of those who want to hear of it
 };
 
 }  // namespace synod::watch

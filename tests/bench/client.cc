@@ -10,7 +10,7 @@
 namespace synod::bench {
 namespace {
 
-constexpr absl::Duration kReconnectAfter = absl::Milliseconds(50);
+constexpr absl::Duration kReconnectDelay = absl::Milliseconds(50);
 
 // Large enough that no answer waits for the client's windows: what is measured is the server.
 constexpr uint32_t kStreamWindow = 16 << 20;
@@ -39,7 +39,7 @@ void ClientConnection::Connect() {
 }
 
 void ClientConnection::ConnectLater() {
-  loop_->AddTimer(kReconnectAfter, [this] { Connect(); });
+  loop_->AddTimer(kReconnectDelay, [this] { Connect(); });
 }
 
 void ClientConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
@@ -84,7 +84,7 @@ void UnaryCall::Start(const HeaderList& headers, std::string frame) {
   } else {
     connection_->ready_ = false;
     connection_->loop_->ScheduleFlush(connection_);
-    OnRefused();
+    OnUnprocessed();
   }
 }
 
@@ -113,8 +113,8 @@ void UnaryCall::ReadStatus(const HeaderList& trailers) {
 }
 
 void UnaryCall::OnClose(const StreamEnd& end) {
-  const bool leaving = !connection_->ready() && (end.unprocessed || !sent_);
-  if (leaving && !has_status_ && error_.empty()) return OnRefused();
+  const bool draining = !connection_->ready() && (end.unprocessed || !sent_);
+  if (draining && !has_status_ && error_.empty()) return OnUnprocessed();
   if (!has_status_ && error_.empty()) {
     error_ = end.connection_lost ? absl::StrCat("connection lost: ", end.reason)
                                  : absl::StrCat("stream closed without a status, code ", end.code);

@@ -85,7 +85,7 @@ class UnaryCall : private Http2Stream {
   virtual void OnDone(size_t bytes, const std::string& error) = 0;
   // Instead of OnDone: the connection was on its way out, and the server has not acted on the call,
   // which can be started again.
-  virtual void OnRefused() = 0;
+  virtual void OnUnprocessed() = 0;
 
  private:
   void OnHeaders(HeaderList&& headers, bool end_stream) override;

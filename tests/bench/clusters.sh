@@ -27,7 +27,7 @@ stop() { # stop PROCESS...: those that run started, once
   for process in "${stopped[@]}"; do wait "$process" 2> /dev/null || true; done
 }
 
-speak_tls() { # clusters and clients do from now on
+enable_tls() { # clusters and clients do from now on
   tls=$work/tls
   "$root/deploy/local/certificates.sh" "$tls" member
   client_flags=("--trusted-ca-file=$tls/ca.crt")

@@ -18,15 +18,15 @@ here=$root/tests/bench
 bin=$root/build/release/bin
 output=$root/docs
 rounds=5 seconds=3 growth_rounds=3 growth_seconds=1 warmup=0.5
-member_counts='1 5' value_sizes='16 256 4096 32768' most_keys=1000000
+member_counts='1 5' value_sizes='16 256 4096 32768' max_keys=1000000
 for argument in "$@"; do
   case $argument in
     --quick)
       rounds=3 seconds=0.5 growth_rounds=1 growth_seconds=0.3 warmup=0.1
-      member_counts=1 value_sizes='16 256 4096' most_keys=10000
+      member_counts=1 value_sizes='16 256 4096' max_keys=10000
       ;;
     --seconds=*) seconds=${argument#*=} ;;
-    --keys=*) most_keys=${argument#*=} ;;
+    --keys=*) max_keys=${argument#*=} ;;
     --output=*) output=${argument#*=} ;;
     *) echo "compare.sh: '$argument' is not --quick, --seconds=N, --keys=N or --output=FOLDER" >&2 && exit 1 ;;
   esac
@@ -52,7 +52,7 @@ results=$root/build/bench/results.jsonl
 source "$here/clusters.sh"
 trap 'stop "${!running[@]}"; rm -rf "$work"' EXIT
 
-words_to_json() { # words_to_json NUMBER...: an array
+numbers_to_json() { # numbers_to_json NUMBER...: an array
   jq -cn '[$ARGS.positional[] | tonumber]' --args "$@"
 }
 
@@ -67,8 +67,8 @@ measure() {
     echo "  $load, $side: $(jq -c .failures "$out" || tail -n 1 "$work/failures")" >&2
   # shellcheck disable=SC2086 # Process ids are words.
   jq -c --arg load "$load" --arg side "$side" --argjson x "$x" \
-    --argjson members "$(words_to_json ${members[$cluster]})" \
-    --argjson proxy "$(words_to_json ${proxies[$side]:-})" '
+    --argjson members "$(numbers_to_json ${members[$cluster]})" \
+    --argjson proxy "$(numbers_to_json ${proxies[$side]:-})" '
       .processor_us_per_call as $used
       | def used($processes): [$processes[] | $used[tostring] // 0] | add // 0;
       . + {$load, $side, $x, members_us: used($members), proxy_us: used($proxy)}
@@ -96,7 +96,7 @@ loads=(
   "txn|leader|--operation=txn --txn-puts=100 --value-bytes=256 --first-key=100000 --connections=4 --in-flight=4"
   "range|all|--operation=range --range-keys=10000 --connections=3 --in-flight=1"
 )
-door_loads=(get serializable-get put)
+proxy_loads=(get serializable-get put)
 tls_loads=(get put)
 
 one_round() { # one_round NUMBER
@@ -111,7 +111,7 @@ one_round() { # one_round NUMBER
       measure "$load" "$side" "$side" "$round" "$endpoints" "--duration=${seconds}s" --fill=false $flags
     done
   done
-  for load in "${door_loads[@]}"; do
+  for load in "${proxy_loads[@]}"; do
     for side in synod-balancer haproxy nginx; do
       [ $side = synod-balancer ] && cluster=synod || cluster=etcd
       # shellcheck disable=SC2086
@@ -167,7 +167,7 @@ memory() { # memory LOAD KEYS SIDE...: of the largest member, in bytes: all, and
 
 watchers() { # watchers SIDE ROUND: at a new cluster of one, whose process does all the work
   start_cluster "$1" 1
-  timeout 600 "$bin/watch-bench" "${addresses[$1]}" "${members[$1]}" "$most_keys" |
+  timeout 600 "$bin/watch-bench" "${addresses[$1]}" "${members[$1]}" "$max_keys" |
     jq -cR --arg side "$1" --argjson x "$2" \
       'split("\t") | {load: "watch \(.[0])", $side, $x, figure: (.[1] | tonumber)}' >> "$results"
 }
@@ -178,11 +178,11 @@ busy() { # the share of this machine's processors that others use, in percent, o
       NR == 1 { all1 = all; idle1 = idle } END { printf "%.0f", 100 - 100 * (idle - idle1) / (all - all1) }'
 }
 
-say() { echo "$(date +%T) $*" >&2; }
+log() { echo "$(date +%T) $*" >&2; }
 
 etcd_version=$("$etcd" --version | awk 'NR == 1 { print $3 }')
 busy_before=$(busy)
-say "starting three members of Synod and of etcd $etcd_version"
+log "starting three members of Synod and of etcd $etcd_version"
 start_cluster synod 3
 start_cluster etcd 3
 start_proxies
@@ -190,7 +190,7 @@ for side in synod etcd; do
   "$bin/synod-bench" "--endpoints=${addresses[$side]}" --duration=100ms --warmup=0s > /dev/null
 done
 for ((round = 1; round <= rounds; round++)); do
-  say "round $round of $rounds"
+  log "round $round of $rounds"
   one_round "$round"
 done
 # shellcheck disable=SC2086 # Process ids are words.
@@ -198,15 +198,15 @@ stop ${proxies[synod-balancer]} ${proxies[haproxy]} ${proxies[nginx]%% *} ${prox
 
 # shellcheck disable=SC2086 # The flags are words.
 {
-  say "growth with connections"
+  log "growth with connections"
   for count in 1 8 64 256; do
     growth connections $count "--connections=$count" "--in-flight=$((256 / count))"
   done
-  say "growth with the size of values"
+  log "growth with the size of values"
   for bytes in $value_sizes; do
     growth bytes $bytes "--value-bytes=$bytes" --keys=1000 --first-key=200000 $many
   done
-  say "growth with members"
+  log "growth with members"
   growth members 3 $many
   for count in $member_counts; do
     start_cluster synod $count
@@ -216,31 +216,31 @@ stop ${proxies[synod-balancer]} ${proxies[haproxy]} ${proxies[nginx]%% *} ${prox
 }
 start_cluster synod 3
 start_cluster etcd 3
-for ((keys = 1000; keys <= most_keys; keys *= 10)); do
-  say "growth with keys: $keys"
+for ((keys = 1000; keys <= max_keys; keys *= 10)); do
+  log "growth with keys: $keys"
   # shellcheck disable=SC2086
   growth keys $keys "--keys=$keys" --value-bytes=256 $many
 done
-memory memory "$most_keys" synod etcd
-say "ten times as many keys"
-timeout 1800 "$bin/synod-bench" "--endpoints=${addresses[synod]}" "--keys=$((10 * most_keys))" \
+memory memory "$max_keys" synod etcd
+log "ten times as many keys"
+timeout 1800 "$bin/synod-bench" "--endpoints=${addresses[synod]}" "--keys=$((10 * max_keys))" \
   --value-bytes=256 --operation=get "--duration=${seconds}s" > /dev/null
-memory more-memory $((10 * most_keys)) synod
+memory more-memory $((10 * max_keys)) synod
 
 for ((round = 1; round <= growth_rounds; round++)); do
-  say "watchers, round $round of $growth_rounds"
+  log "watchers, round $round of $growth_rounds"
   watchers synod "$round"
   watchers etcd "$round"
 done
 
-speak_tls
+enable_tls
 start_cluster synod 3
 start_cluster etcd 3
 for side in synod etcd; do
   "$bin/synod-bench" "--endpoints=${addresses[$side]}" "${client_flags[@]}" --duration=100ms --warmup=0s > /dev/null
 done
 for ((round = 1; round <= rounds; round++)); do
-  say "with TLS, round $round of $rounds"
+  log "with TLS, round $round of $rounds"
   tls_round "$round"
 done
 
@@ -253,4 +253,4 @@ jq -cn --arg etcd "$etcd_version" \
   --argjson seconds "$seconds" --argjson growth_rounds "$growth_rounds" --argjson growth_seconds "$growth_seconds" \
   '{load: "run"} + $ARGS.named' >> "$results"
 "$here/page.sh" "$results" "$output"
-say "wrote $output/benchmarks.md"
+log "wrote $output/benchmarks.md"

@@ -18,7 +18,7 @@ size_t BucketOf(uint64_t nanoseconds) {
   return static_cast<size_t>(power) * kSubBuckets + sub;
 }
 
-uint64_t EndOf(size_t bucket) {
+uint64_t BucketUpperBound(size_t bucket) {
   if (bucket < 2 * kSubBuckets) return bucket;
   const size_t power = bucket / kSubBuckets - 1;
   const uint64_t sub = bucket - power * kSubBuckets;
@@ -45,13 +45,13 @@ void Histogram::Merge(const Histogram& other) {
   max_ = std::max(max_, other.max_);
 }
 
-absl::Duration Histogram::Percentile(double share) const {
-  const auto wanted = static_cast<uint64_t>(std::ceil(share * static_cast<double>(count_)));
+absl::Duration Histogram::Percentile(double quantile) const {
+  const auto rank = static_cast<uint64_t>(std::ceil(quantile * static_cast<double>(count_)));
   uint64_t seen = 0;
   for (size_t i = 0; i < buckets_.size(); ++i) {
     seen += buckets_[i];
-    if (seen >= wanted && seen > 0) {
-      return std::min(absl::Nanoseconds(static_cast<int64_t>(EndOf(i))), max_);
+    if (seen >= rank && seen > 0) {
+      return std::min(absl::Nanoseconds(static_cast<int64_t>(BucketUpperBound(i))), max_);
     }
   }
   return max_;

@@ -23,7 +23,7 @@ class Histogram {
   uint64_t count() const { return count_; }
   // The smallest latency that at least `share` (0 to 1) of the samples do not exceed, rounded up to
   // its bucket's end; zero when empty.
-  absl::Duration Percentile(double share) const;
+  absl::Duration Percentile(double quantile) const;
   absl::Duration Max() const { return max_; }
   absl::Duration Mean() const;
 

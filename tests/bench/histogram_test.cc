@@ -10,7 +10,7 @@
 namespace synod::bench {
 namespace {
 
-TEST(HistogramTest, PercentilesAreWithinOnePercentOfASortedList) {
+TEST(HistogramTest, PercentilesAreWithinOnePercent) {
   Random random(1);
   Histogram histogram;
   std::vector<absl::Duration> all;
@@ -21,16 +21,16 @@ TEST(HistogramTest, PercentilesAreWithinOnePercentOfASortedList) {
     all.push_back(latency);
   }
   std::sort(all.begin(), all.end());
-  for (const double share : {0.01, 0.5, 0.9, 0.99, 0.999}) {
-    const auto rank = static_cast<size_t>(share * static_cast<double>(all.size())) - 1;
-    const double error = absl::FDivDuration(histogram.Percentile(share), all[rank]) - 1;
-    EXPECT_GE(error, 0) << share;
-    EXPECT_LE(error, 0.01) << share;
+  for (const double quantile : {0.01, 0.5, 0.9, 0.99, 0.999}) {
+    const auto rank = static_cast<size_t>(quantile * static_cast<double>(all.size())) - 1;
+    const double error = absl::FDivDuration(histogram.Percentile(quantile), all[rank]) - 1;
+    EXPECT_GE(error, 0) << quantile;
+    EXPECT_LE(error, 0.01) << quantile;
   }
   EXPECT_EQ(histogram.Max(), all.back());
 }
 
-TEST(HistogramTest, MergingIsAddingEverySample) {
+TEST(HistogramTest, MergeCombinesSamples) {
   Histogram a;
   Histogram b;
   a.Add(absl::Milliseconds(1));

@@ -30,7 +30,7 @@ constexpr size_t kValueBytes = 128;
 
 // Of this thread's processor time: what other programs, and RocksDB's background threads, take does
 // not count.
-double MicrosecondsOf(const std::function<void()>& work) {
+double CpuMicros(const std::function<void()>& work) {
   const auto now = [] {
     timespec time{};
     SYNOD_CHECK(clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time) == 0);
@@ -70,13 +70,13 @@ class Bench {
         commands.push_back(EncodeCommand(PutRequest{.key = KeyOf(next()), .value = value}));
       }
       const SlotCommands slot{machine_->applied().next(), {commands.begin(), commands.end()}};
-      total += MicrosecondsOf([&] { SYNOD_CHECK(machine_->Apply({&slot, 1}).ok()); });
+      total += CpuMicros([&] { SYNOD_CHECK(machine_->Apply({&slot, 1}).ok()); });
     }
     std::printf("%-44s %7.2f us/put\n", name, total / static_cast<double>(count));
   }
 
   void Reads(const char* name, int count, const std::function<RangeRequest()>& next) {
-    const double total = MicrosecondsOf([&] {
+    const double total = CpuMicros([&] {
       for (int i = 0; i < count; ++i) {
         SYNOD_CHECK(machine_->View()->Range(next()).error == Error::kNone);
       }
@@ -87,7 +87,7 @@ class Bench {
   void DeleteAll() {
     const std::string command = EncodeCommand(DeleteRangeRequest{.key = "/", .range_end = "0"});
     const SlotCommands slot{machine_->applied().next(), {command}};
-    const double total = MicrosecondsOf([&] { SYNOD_CHECK(machine_->Apply({&slot, 1}).ok()); });
+    const double total = CpuMicros([&] { SYNOD_CHECK(machine_->Apply({&slot, 1}).ok()); });
     std::printf("%-44s %7.2f us\n", "delete of all keys", total);
   }
 

@@ -32,18 +32,18 @@ absl::StatusOr<std::vector<Endpoint>> ResolveAll(const std::vector<std::string>&
 
 // Puts every key once, by transactions that no server finds too large.
 absl::Status PutAllKeys(const LoadOptions& options, const Endpoint& endpoint, TlsContext* tls) {
-  constexpr int64_t kMostBytes = 512 << 10;
+  constexpr int64_t kMaxTxnBytes = 512 << 10;
   Dataset dataset = options.dataset;
-  dataset.txn_puts =
-      std::min(std::clamp<int64_t>(kMostBytes / std::max<int64_t>(dataset.value_bytes, 1), 1, 100),
-               dataset.keys);
+  dataset.txn_puts = std::min(
+      std::clamp<int64_t>(kMaxTxnBytes / std::max<int64_t>(dataset.value_bytes, 1), 1, 100),
+      dataset.keys);
   const RequestTemplate request(Operation::kTxn, dataset);
   int64_t next = 0;
-  const auto source = [&]() -> std::optional<Draw> {
+  const auto source = [&]() -> std::optional<CallSpec> {
     if (next >= dataset.keys) return std::nullopt;
     const int64_t first = std::min(next, dataset.keys - dataset.txn_puts);
     next += dataset.txn_puts;
-    return Draw{&request, dataset.first_key + first};
+    return CallSpec{&request, dataset.first_key + first};
   };
   WorkerOptions worker_options{.connections = {endpoint},
                                .tls = tls,
@@ -89,7 +89,7 @@ Workers MakeWorkers(const LoadOptions& options, const std::vector<Endpoint>& end
 // What has been done and used by some moment.
 struct Sample {
   uint64_t calls = 0;
-  std::map<int, absl::Duration> processor_time;
+  std::map<int, absl::Duration> cpu_time;
 };
 
 Sample TakeSample(const LoadOptions& options, const Workers& workers) {
@@ -99,7 +99,7 @@ Sample TakeSample(const LoadOptions& options, const Workers& workers) {
   processes.push_back(getpid());
   for (const int pid : processes) {
     // One that has died used nothing since.
-    if (const auto time = ProcessorTime(pid); time.ok()) sample.processor_time[pid] = *time;
+    if (const auto time = ProcessCpuTime(pid); time.ok()) sample.cpu_time[pid] = *time;
   }
   return sample;
 }
@@ -130,7 +130,7 @@ absl::StatusOr<LoadResult> RunLoad(const LoadOptions& options,
   const auto endpoints = ResolveAll(options.endpoints);
   if (!endpoints.ok()) return endpoints.status();
   const SystemClock clock;
-  Log log({.level = LogLevel::kError}, &clock);
+  Logger log({.level = LogLevel::kError}, &clock);
   std::shared_ptr<TlsContext> tls;
   if (!options.trusted_ca.empty()) {
     const TlsFiles files{.certificate = {}, .key = {}, .trusted_ca = options.trusted_ca};
@@ -139,14 +139,15 @@ absl::StatusOr<LoadResult> RunLoad(const LoadOptions& options,
     tls = *std::move(loaded);
   }
   for (const int pid : options.processes) {
-    if (const auto time = ProcessorTime(pid); !time.ok()) return time.status();
+    if (const auto time = ProcessCpuTime(pid); !time.ok()) return time.status();
   }
   if (options.fill) {
     if (absl::Status put = PutAllKeys(options, endpoints->front(), tls.get()); !put.ok())
       return put;
   }
   std::vector<RequestTemplate> requests;
-  for (const Share& share : options.mix) requests.emplace_back(share.operation, options.dataset);
+  for (const WeightedOperation& share : options.mix)
+    requests.emplace_back(share.operation, options.dataset);
 
   const absl::Duration begin = SystemClock().Monotonic();
   const absl::Duration measure_from = begin + options.warmup;
@@ -170,10 +171,10 @@ absl::StatusOr<LoadResult> RunLoad(const LoadOptions& options,
     for (const auto& [text, count] : worker->failures()) total.failures[text] += count;
   }
   const auto calls = static_cast<int64_t>(std::max<uint64_t>(after.calls - before.calls, 1));
-  for (const auto& [pid, time] : after.processor_time) {
-    const auto earlier = before.processor_time.find(pid);
-    if (earlier == before.processor_time.end()) continue;
-    total.processor_time_per_call[pid] = (time - earlier->second) / calls;
+  for (const auto& [pid, time] : after.cpu_time) {
+    const auto earlier = before.cpu_time.find(pid);
+    if (earlier == before.cpu_time.end()) continue;
+    total.cpu_time_per_call[pid] = (time - earlier->second) / calls;
   }
   return total;
 }

@@ -20,7 +20,7 @@ namespace synod::bench {
 struct LoadOptions {
   std::vector<std::string> endpoints;  // host:port; connections go round them
   std::string trusted_ca;              // a file: who signs their certificates; empty: without TLS
-  std::vector<Share> mix = {{Operation::kPut, 1}};
+  std::vector<WeightedOperation> mix = {{Operation::kPut, 1}};
   Dataset dataset;
   bool fill = true;     // put every key first, outside the measurement; reads need them
   int connections = 8;  // in all
@@ -50,7 +50,7 @@ struct LoadResult {
   std::map<std::string, uint64_t> failures;  // by status text
   uint64_t not_started = 0;                  // due, but all places were taken to the end
   // By process, this one among them; to a hundredth of a second over all calls.
-  std::map<int, absl::Duration> processor_time_per_call;
+  std::map<int, absl::Duration> cpu_time_per_call;
 
   double CallsPerSecond() const {
     return static_cast<double>(latency.count()) / absl::ToDoubleSeconds(measured);

@@ -29,20 +29,20 @@ using ::testing::Pair;
 constexpr int64_t kValueBytes = 16;
 
 // What the server does with reads.
-struct Behaviour {
+struct Behavior {
   std::atomic<int> reads{0};
   int lose_connection_at = 0;  // this read closes its connection
-  int say_goodbye_at = 0;      // this one has its connection drained
-  int answer_late_at = 0;      // this one, and all after it on its loop, wait for `late`
-  absl::Duration late;
+  int send_goaway_at = 0;      // this one has its connection drained
+  int delay_response_at = 0;   // this one, and all after it on its loop, wait for `late`
+  absl::Duration delay;
   absl::Status status = absl::OkStatus();
   bool empty = false;  // finds no key
 };
 
 class Read final : public GrpcCall {
  public:
-  Read(const GrpcStart& start, Behaviour* behaviour)
-      : GrpcCall(start), connection_(start.connection), behaviour_(*behaviour) {}
+  Read(const GrpcCallArgs& start, Behavior* behavior)
+      : GrpcCall(start), connection_(start.connection), behavior_(*behavior) {}
 
  private:
   void OnMessage(absl::string_view bytes) override {
@@ -50,23 +50,23 @@ class Read final : public GrpcCall {
   }
   void OnCancel() override { Finish(absl::CancelledError()); }
   void OnHalfClose() override {
-    const int number = ++behaviour_.reads;
-    if (number == behaviour_.lose_connection_at) {
+    const int number = ++behavior_.reads;
+    if (number == behavior_.lose_connection_at) {
       connection_->loop().Post([this] { connection_->Close("lost"); });
       return;
     }
-    if (number == behaviour_.say_goodbye_at) connection_->Drain();
-    if (number == behaviour_.answer_late_at) {
-      connection_->loop().AddTimer(behaviour_.late, [this] { Answer(); });
+    if (number == behavior_.send_goaway_at) connection_->Drain();
+    if (number == behavior_.delay_response_at) {
+      connection_->loop().AddTimer(behavior_.delay, [this] { SendResponse(); });
     } else {
-      Answer();
+      SendResponse();
     }
   }
-  void Answer() {
-    if (!behaviour_.status.ok()) return Finish(behaviour_.status);
+  void SendResponse() {
+    if (!behavior_.status.ok()) return Finish(behavior_.status);
     etcdserverpb::RangeResponse response;
     response.mutable_header()->set_revision(1);
-    if (!behaviour_.empty) {
+    if (!behavior_.empty) {
       auto* kv = response.add_kvs();
       kv->set_key(request_.key());
       kv->set_value(std::string(kValueBytes, 'v'));
@@ -75,14 +75,14 @@ class Read final : public GrpcCall {
   }
 
   ServerConnection* const connection_;
-  Behaviour& behaviour_;
+  Behavior& behavior_;
   etcdserverpb::RangeRequest request_;
 };
 
 // Counts the keys that transactions put.
 class Txn final : public GrpcCall {
  public:
-  Txn(const GrpcStart& start, std::atomic<int>* puts) : GrpcCall(start), puts_(*puts) {}
+  Txn(const GrpcCallArgs& start, std::atomic<int>* puts) : GrpcCall(start), puts_(*puts) {}
 
  private:
   void OnMessage(absl::string_view bytes) override {
@@ -104,11 +104,11 @@ class LoadTest : public ::testing::Test {
  protected:
   LoadTest() {
     limits_.requests = &memory_;
-    limits_.answers = &memory_;
-    methods_["/etcdserverpb.KV/Range"] = [this](const GrpcStart& start) {
-      return std::make_unique<Read>(start, &behaviour_);
+    limits_.responses = &memory_;
+    methods_["/etcdserverpb.KV/Range"] = [this](const GrpcCallArgs& start) {
+      return std::make_unique<Read>(start, &behavior_);
     };
-    methods_["/etcdserverpb.KV/Txn"] = [this](const GrpcStart& start) {
+    methods_["/etcdserverpb.KV/Txn"] = [this](const GrpcCallArgs& start) {
       return std::make_unique<Txn>(start, &puts_);
     };
     auto server = HttpServer::Start(
@@ -141,7 +141,7 @@ class LoadTest : public ::testing::Test {
     const RequestTemplate get(Operation::kGet, options_.dataset);
     const Schedule any_time(absl::ZeroDuration(), absl::InfiniteDuration(), absl::ZeroDuration());
     auto worker = std::make_unique<Worker>(std::move(options), any_time, [&] {
-      return calls-- > 0 ? std::optional(Draw{&get, 7}) : std::nullopt;
+      return calls-- > 0 ? std::optional(CallSpec{&get, 7}) : std::nullopt;
     });
     worker->Run();
     return worker;
@@ -154,62 +154,62 @@ class LoadTest : public ::testing::Test {
   const SystemClock clock_;
   MemoryBudget memory_{1 << 20};
   GrpcServerLimits limits_;
-  Behaviour behaviour_;
+  Behavior behavior_;
   std::atomic<int> puts_{0};
   GrpcMethods methods_;
   std::unique_ptr<HttpServer> server_;
   LoadOptions options_;
 };
 
-TEST_F(LoadTest, PutsTheKeysAndCountsEveryRead) {
+TEST_F(LoadTest, PreloadsKeysAndCountsEveryRead) {
   options_.threads = 2;
   const LoadResult result = Run();
   EXPECT_GE(puts_, 250);
   EXPECT_GT(result.latency.count(), 0u);
-  EXPECT_EQ(result.latency.count(), static_cast<uint64_t>(behaviour_.reads));
+  EXPECT_EQ(result.latency.count(), static_cast<uint64_t>(behavior_.reads));
   EXPECT_TRUE(result.failures.empty());
 }
 
-TEST_F(LoadTest, OpenLoopMakesEachCallThatIsDueAndCountsFromThen) {
+TEST_F(LoadTest, OpenLoopMeasuresFromScheduledTime) {
   options_.rate = 500;
   options_.connections = 1;
   options_.in_flight = 1;
-  behaviour_.answer_late_at = 11;
-  behaviour_.late = absl::Milliseconds(100);
+  behavior_.delay_response_at = 11;
+  behavior_.delay = absl::Milliseconds(100);
   const LoadResult result = Run();
   EXPECT_EQ(result.latency.count() + result.not_started, 100u);
   // Of the calls that were due while the eleventh kept the only place, half waited 50 ms or more.
   EXPECT_GE(result.latency.Percentile(0.85), absl::Milliseconds(50));
 }
 
-TEST_F(LoadTest, FailuresAreToldByTheirStatus) {
-  behaviour_.status = absl::UnavailableError("no leader");
+TEST_F(LoadTest, GroupsFailuresByStatus) {
+  behavior_.status = absl::UnavailableError("no leader");
   const auto worker = RunGets(10);
   EXPECT_EQ(Succeeded(*worker), 0u);
   EXPECT_THAT(worker->failures(), ElementsAre(Pair("14 no leader", 10)));
 }
 
-TEST_F(LoadTest, AnAnswerWithoutTheKeyIsAFailure) {
-  behaviour_.empty = true;
+TEST_F(LoadTest, ResponseWithoutKeyIsFailure) {
+  behavior_.empty = true;
   EXPECT_THAT(RunGets(10)->failures(), ElementsAre(Pair("the answer lacks keys", 10)));
 }
 
-TEST_F(LoadTest, ALostConnectionIsMadeAgain) {
-  behaviour_.lose_connection_at = 20;
+TEST_F(LoadTest, ReconnectsAfterConnectionLoss) {
+  behavior_.lose_connection_at = 20;
   const auto worker = RunGets(100);
   EXPECT_EQ(worker->ended(), 100u);
   EXPECT_GE(worker->failed(), 1u);
   EXPECT_GE(Succeeded(*worker), 90u);
 }
 
-TEST_F(LoadTest, AConnectionThatIsDrainedLosesNoCall) {
-  behaviour_.say_goodbye_at = 20;
+TEST_F(LoadTest, DrainedConnectionLosesNoCall) {
+  behavior_.send_goaway_at = 20;
   const auto worker = RunGets(100);
   EXPECT_EQ(Succeeded(*worker), 100u);
-  EXPECT_EQ(behaviour_.reads, 100);
+  EXPECT_EQ(behavior_.reads, 100);
 }
 
-TEST_F(LoadTest, SaysWhyNothingAnswers) {
+TEST_F(LoadTest, ReportsConnectionError) {
   server_.reset();
   options_.call_timeout = absl::Milliseconds(100);
   const auto result = RunLoad(options_);

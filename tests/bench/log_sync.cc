@@ -23,12 +23,12 @@ namespace {
 constexpr size_t kWriteBytes = 4096;
 constexpr size_t kRecordOverhead = 32 + 64 + 1 + 20;  // batch head, descriptor, value's framing
 
-struct Figures {
+struct Latencies {
   double p50_us = 0;
   double p99_us = 0;
 };
 
-Figures Measure(int writes, const std::function<absl::Status(uint64_t)>& write) {
+Latencies Measure(int writes, const std::function<absl::Status(uint64_t)>& write) {
   std::vector<double> micros;
   for (int i = 0; i < writes; ++i) {
     const auto start = std::chrono::steady_clock::now();
@@ -42,7 +42,7 @@ Figures Measure(int writes, const std::function<absl::Status(uint64_t)>& write) 
   return {micros[micros.size() / 2], micros[micros.size() * 99 / 100]};
 }
 
-Figures GrowingFile(const std::string& dir, int writes) {
+Latencies GrowingFile(const std::string& dir, int writes) {
   const auto file = Env::Posix()->CreateZeroed(absl::StrCat(dir, "/growing"), 0).value();
   const std::string block(kWriteBytes, 'x');
   return Measure(writes, [&](uint64_t i) {
@@ -51,7 +51,7 @@ Figures GrowingFile(const std::string& dir, int writes) {
   });
 }
 
-Figures Log(const std::string& dir, int writes) {
+Latencies Log(const std::string& dir, int writes) {
   AcceptorLogOptions options;
   options.dir = absl::StrCat(dir, "/log");
   options.cluster = ClusterId(1);
@@ -67,16 +67,16 @@ Figures Log(const std::string& dir, int writes) {
   });
 }
 
-Figures MedianRound(std::vector<Figures> rounds) {
+Latencies MedianRound(std::vector<Latencies> rounds) {
   std::sort(rounds.begin(), rounds.end(),
-            [](const Figures& a, const Figures& b) { return a.p50_us < b.p50_us; });
+            [](const Latencies& a, const Latencies& b) { return a.p50_us < b.p50_us; });
   return rounds[rounds.size() / 2];
 }
 
 void Run(const std::string& parent, int writes, int rounds) {
   const std::string dir = absl::StrCat(parent, "/log-sync-bench.tmp");
-  std::vector<Figures> growing;
-  std::vector<Figures> log;
+  std::vector<Latencies> growing;
+  std::vector<Latencies> log;
   for (int i = 0; i < rounds; ++i) {
     std::filesystem::create_directories(dir);
     growing.push_back(GrowingFile(dir, writes));
@@ -84,9 +84,9 @@ void Run(const std::string& parent, int writes, int rounds) {
     std::filesystem::remove_all(dir);
   }
   std::printf("%-16s %8s %8s\n", "4 KiB, durable", "p50 us", "p99 us");
-  for (const auto& [name, figures] : {std::pair("growing file", MedianRound(growing)),
-                                      std::pair("acceptor log", MedianRound(log))}) {
-    std::printf("%-16s %8.0f %8.0f\n", name, figures.p50_us, figures.p99_us);
+  for (const auto& [name, latencies] : {std::pair("growing file", MedianRound(growing)),
+                                        std::pair("acceptor log", MedianRound(log))}) {
+    std::printf("%-16s %8.0f %8.0f\n", name, latencies.p50_us, latencies.p99_us);
   }
 }
 

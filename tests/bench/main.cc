@@ -36,7 +36,7 @@ absl::Status CheckNumbers(const LoadOptions& load) {
   const struct {
     const char* flag;
     int64_t value;
-    int64_t least;
+    int64_t minimum;
   } numbers[] = {
       {"connections", load.connections, 1},
       {"in-flight", load.in_flight, 1},
@@ -48,14 +48,14 @@ absl::Status CheckNumbers(const LoadOptions& load) {
       {"first-key", data.first_key, 0},
       {"rate", static_cast<int64_t>(load.rate), 0},
   };
-  for (const auto& [flag, value, least] : numbers) {
-    if (value >= least) continue;
+  for (const auto& [flag, value, minimum] : numbers) {
+    if (value >= minimum) continue;
     return absl::InvalidArgumentError(
-        absl::StrCat("--", flag, " is ", value, "; it must be at least ", least));
+        absl::StrCat("--", flag, " is ", value, "; it must be at least ", minimum));
   }
   if (load.duration <= absl::ZeroDuration())
     return absl::InvalidArgumentError("--duration must be more than 0s");
-  for (const Share& share : load.mix) {
+  for (const WeightedOperation& share : load.mix) {
     if ((share.operation == Operation::kRange && data.range_keys > data.keys) ||
         (share.operation == Operation::kTxn && data.txn_puts > data.keys)) {
       return absl::InvalidArgumentError("--range-keys and --txn-puts must not exceed --keys");

@@ -21,7 +21,7 @@ functions='
     . as $all | [of($load; $ours)[] as $a | ($all | of($load; $theirs))[] | select(.x == $a.x)
       | if $field == "calls_per_second" then $a[$field] / .[$field] else .[$field] / $a[$field] end];
   def verdict: if length == 0 then "–" elif min > 1 then "ahead" elif max < 1 then "**behind**" else "no clear difference" end;
-  def against($aim): if $aim == null or length == 0 then "" elif median >= $aim then "\($aim): met" else "\($aim): **missed**" end;
+  def against($target): if $target == null or length == 0 then "" elif median >= $target then "\($target): met" else "\($target): **missed**" end;
   def name($side; $what): {synod: "Synod", etcd: "etcd"}[$side] + ", " + $what;
 '
 table() { jq -s -r "$functions $1" "$results"; }
@@ -61,13 +61,13 @@ $(run '.busy[0]') % of them just before the run and $(run '.busy[1]') % just aft
 
 Synod and etcd $(run .etcd) have three members each, default settings and durable writes; HAProxy $(run .haproxy) and nginx $(run .nginx) speak HTTP/2 to clients. There are
 10,000 keys with values of 128 bytes, and 8 connections with 32 calls in flight on each, unless a row says otherwise. Latency counts from when a call was due.
-What stands in the way where an aim is missed: [ARCHITECTURE.md](ARCHITECTURE.md#what-limits-the-speed).
+What stands in the way where an target is missed: [ARCHITECTURE.md](ARCHITECTURE.md#what-limits-the-speed).
 
 ## Synod beside etcd
 
 $(table '
   . as $all
-  | "| load | Synod | etcd | Synod is better by | | aim |", "|---|---|---|---|---|---|",
+  | "| load | Synod | etcd | Synod is better by | | target |", "|---|---|---|---|---|---|",
   (["get-leader", "linearizable gets at the leader, calls/s", "calls_per_second", 4],
    ["get", "linearizable gets over all members, calls/s", "calls_per_second", 4],
    ["serializable-get", "serializable gets, calls/s", "calls_per_second", 5],
@@ -80,9 +80,9 @@ $(table '
    ["tls-get", "linearizable gets with TLS, calls/s", "calls_per_second", 3],
    ["tls-put", "puts with TLS, calls/s", "calls_per_second", 3],
    ["txn", "transactions of 100 puts of 256 bytes, calls/s", "calls_per_second", 2.5],
-   ["range", "ranges of 10,000 keys, calls/s", "calls_per_second", 2.5]) as [$load, $text, $field, $aim]
+   ["range", "ranges of 10,000 keys, calls/s", "calls_per_second", 2.5]) as [$load, $text, $field, $target]
   | ($all | ratios($load; "synod"; "etcd"; $field)) as $ratios
-  | "| \($text) | \($all | field($load; "synod"; $field) | spread) | \($all | field($load; "etcd"; $field) | spread) | \($ratios | spread) | \($ratios | verdict) | \($ratios | against($aim)) |"')
+  | "| \($text) | \($all | field($load; "synod"; $field) | spread) | \($all | field($load; "etcd"; $field) | spread) | \($ratios | spread) | \($ratios | verdict) | \($ratios | against($target)) |"')
 $(table '
   map(select(.load == "memory")) as $memory
   | ("rss", "own") as $field | ($memory | map(select(.side == "synod") | .[$field]) | max) as $synod
@@ -99,19 +99,19 @@ Synod behind its own balancer, etcd behind HAProxy and behind nginx; calls a sec
 
 $(table '
   . as $all
-  | "| load | Synod, synod-balancer | etcd, HAProxy | etcd, nginx | better than HAProxy by | | aim |", "|---|---|---|---|---|---|---|",
-  (["get", "linearizable gets", 6], ["serializable-get", "serializable gets", 8], ["put", "puts", 4]) as [$what, $text, $aim]
+  | "| load | Synod, synod-balancer | etcd, HAProxy | etcd, nginx | better than HAProxy by | | target |", "|---|---|---|---|---|---|---|",
+  (["get", "linearizable gets", 6], ["serializable-get", "serializable gets", 8], ["put", "puts", 4]) as [$what, $text, $target]
   | "door-\($what)" as $load | ($all | ratios($load; "synod-balancer"; "haproxy"; "calls_per_second")) as $ratios
-  | "| \($text) | \([("synod-balancer", "haproxy", "nginx") as $side | $all | field($load; $side; "calls_per_second") | spread] | join(" | ")) | \($ratios | spread) | \($ratios | verdict) | \($ratios | against($aim)) |"')
+  | "| \($text) | \([("synod-balancer", "haproxy", "nginx") as $side | $all | field($load; $side; "calls_per_second") | spread] | join(" | ")) | \($ratios | spread) | \($ratios | verdict) | \($ratios | against($target)) |"')
 
 The two proxies in front of one and the same service, Synod's members as any gRPC server, which a serializable get costs least:
 
 $(table '
   . as $all
-  | "| load | synod-balancer | HAProxy | better than HAProxy by | | aim |", "|---|---|---|---|---|---|",
-  (["any-call", "calls/s", "calls_per_second", 1.4], ["any-call-one", "one client in series: p50 in ms", "p50_ms", 1.43]) as [$load, $text, $field, $aim]
+  | "| load | synod-balancer | HAProxy | better than HAProxy by | | target |", "|---|---|---|---|---|---|",
+  (["any-call", "calls/s", "calls_per_second", 1.4], ["any-call-one", "one client in series: p50 in ms", "p50_ms", 1.43]) as [$load, $text, $field, $target]
   | ($all | ratios($load; "plain-balancer"; "plain-haproxy"; $field)) as $ratios
-  | "| \($text) | \([("plain-balancer", "plain-haproxy") as $side | $all | field($load; $side; $field) | spread] | join(" | ")) | \($ratios | spread) | \($ratios | verdict) | \($ratios | against($aim)) |"')
+  | "| \($text) | \([("plain-balancer", "plain-haproxy") as $side | $all | field($load; $side; $field) | spread] | join(" | ")) | \($ratios | spread) | \($ratios | verdict) | \($ratios | against($target)) |"')
 
 ## Watchers
 

@@ -18,7 +18,7 @@ constexpr double kLeft = 72;
 constexpr double kRight = kWidth - 24;
 constexpr double kTop = 78;  // below the title and the names of the series
 constexpr double kBottom = kHeight - 56;
-constexpr size_t kColours = 6;
+constexpr size_t kColors = 6;
 
 // Series differ by their dashes too, for those who see no difference in colour.
 constexpr const char* kStyle = R"(<style>
@@ -45,13 +45,13 @@ std::string Escape(const std::string& text) {
 }
 
 // A value where equal distances look equal.
-double Straighten(Scale scale, double value) {
+double Linearize(Scale scale, double value) {
   if (scale == Scale::kLogarithmic) return std::log10(value);
   if (scale == Scale::kPercentile) return -std::log10(1 - value);
   return value;
 }
 
-bool Fits(Scale scale, double value) {
+bool InDomain(Scale scale, double value) {
   if (scale == Scale::kLogarithmic) return value > 0;
   return scale == Scale::kLinear || value < 1;
 }
@@ -64,9 +64,9 @@ std::string Label(Scale scale, double value) {
 }
 
 // What an axis shows, and where on the paper.
-class Ruler {
+class AxisMapper {
  public:
-  Ruler(const Axis& axis, double from, double to)
+  AxisMapper(const Axis& axis, double from, double to)
       : scale_(axis.scale), ticks_(axis.ticks), from_(from), to_(to) {}
 
   void Include(double value) {
@@ -74,15 +74,15 @@ class Ruler {
     high_ = std::max(high_, value);
   }
   // After all values: where the lines of the grid go.
-  std::vector<double> Settle() {
+  std::vector<double> Finalize() {
     if (low_ > high_) low_ = high_ = scale_ == Scale::kPercentile ? 0 : 1;
     if (scale_ == Scale::kLinear) low_ = std::min(low_, 0.0);
     if (low_ == high_) high_ = scale_ == Scale::kPercentile ? 0.9 : low_ * 2 + 1;
     return ticks_.empty() ? Ticks(scale_, low_, high_) : ticks_;
   }
   double At(double value) const {
-    const double low = Straighten(scale_, low_);
-    const double part = (Straighten(scale_, value) - low) / (Straighten(scale_, high_) - low);
+    const double low = Linearize(scale_, low_);
+    const double part = (Linearize(scale_, value) - low) / (Linearize(scale_, high_) - low);
     return from_ + part * (to_ - from_);
   }
 
@@ -95,14 +95,14 @@ class Ruler {
   double high_ = std::numeric_limits<double>::lowest();
 };
 
-void DrawGrid(const Plot& plot, Ruler& x, Ruler& y, std::string* svg) {
-  for (const double tick : x.Settle()) {
+void DrawGrid(const Plot& plot, AxisMapper& x, AxisMapper& y, std::string* svg) {
+  for (const double tick : x.Finalize()) {
     const double at = x.At(tick);
     absl::StrAppendFormat(svg, "<path class='grid' d='M%.1f %.1fV%.1f'/>\n", at, kTop, kBottom);
     absl::StrAppendFormat(svg, "<text x='%.1f' y='%.1f' text-anchor='middle'>%s</text>\n", at,
                           kBottom + 18, Label(plot.x.scale, tick));
   }
-  for (const double tick : y.Settle()) {
+  for (const double tick : y.Finalize()) {
     const double at = y.At(tick);
     absl::StrAppendFormat(svg, "<path class='grid' d='M%.1f %.1fH%.1f'/>\n", kLeft, at, kRight);
     absl::StrAppendFormat(svg, "<text x='%.1f' y='%.1f' text-anchor='end'>%s</text>\n", kLeft - 8,
@@ -115,8 +115,8 @@ void DrawGrid(const Plot& plot, Ruler& x, Ruler& y, std::string* svg) {
 std::vector<double> Ticks(Scale scale, double low, double high) {
   std::vector<double> ticks;
   if (scale == Scale::kPercentile) {
-    for (const double share : {0.0, 0.5, 0.9, 0.99, 0.999, 0.9999, 0.99999, 0.999999}) {
-      if (share >= low && share <= high) ticks.push_back(share);
+    for (const double quantile : {0.0, 0.5, 0.9, 0.99, 0.999, 0.9999, 0.99999, 0.999999}) {
+      if (quantile >= low && quantile <= high) ticks.push_back(quantile);
     }
   } else if (scale == Scale::kLogarithmic) {
     const bool few = high / low < 1000;
@@ -137,12 +137,12 @@ std::vector<double> Ticks(Scale scale, double low, double high) {
 }
 
 std::string ToSvg(const Plot& plot) {
-  Ruler x(plot.x, kLeft, kRight);
-  Ruler y(plot.y, kBottom, kTop);
+  AxisMapper x(plot.x, kLeft, kRight);
+  AxisMapper y(plot.y, kBottom, kTop);
   std::vector<Series> series = plot.series;
   for (Series& line : series) {
     std::erase_if(line.points, [&plot](const std::pair<double, double>& point) {
-      return !Fits(plot.x.scale, point.first) || !Fits(plot.y.scale, point.second);
+      return !InDomain(plot.x.scale, point.first) || !InDomain(plot.y.scale, point.second);
     });
     for (const auto& [px, py] : line.points) {
       x.Include(px);
@@ -161,18 +161,18 @@ std::string ToSvg(const Plot& plot) {
   absl::StrAppendFormat(
       &svg, "<text transform='translate(18 %g) rotate(-90)' text-anchor='middle'>%s</text>\n",
       (kTop + kBottom) / 2, Escape(plot.y.title));
-  double name_at = kLeft;
+  double legend_x = kLeft;
   for (size_t i = 0; i < series.size(); ++i) {
     std::string path;
     for (const auto& [px, py] : series[i].points) {
       absl::StrAppendFormat(&path, "%c%.1f %.1f", path.empty() ? 'M' : 'L', x.At(px), y.At(py));
     }
-    const size_t colour = i % kColours;
-    absl::StrAppendFormat(&svg, "<path class='line s%d' d='%s'/>\n", colour, path);
-    absl::StrAppendFormat(&svg, "<path class='line s%d' d='M%.1f 50h26'/>\n", colour, name_at);
-    absl::StrAppendFormat(&svg, "<text x='%.1f' y='54'>%s</text>\n", name_at + 32,
+    const size_t color = i % kColors;
+    absl::StrAppendFormat(&svg, "<path class='line s%d' d='%s'/>\n", color, path);
+    absl::StrAppendFormat(&svg, "<path class='line s%d' d='M%.1f 50h26'/>\n", color, legend_x);
+    absl::StrAppendFormat(&svg, "<text x='%.1f' y='54'>%s</text>\n", legend_x + 32,
                           Escape(series[i].name));
-    name_at += 56 + 7.2 * static_cast<double>(series[i].name.size());
+    legend_x += 56 + 7.2 * static_cast<double>(series[i].name.size());
   }
   return svg + "</svg>\n";
 }

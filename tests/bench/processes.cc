@@ -13,8 +13,8 @@
 
 namespace synod::bench {
 
-absl::StatusOr<absl::Duration> ParseProcessorTime(absl::string_view stat,
-                                                  int64_t ticks_per_second) {
+absl::StatusOr<absl::Duration> ParseProcessCpuTime(absl::string_view stat,
+                                                   int64_t ticks_per_second) {
   // The second field is the program's name in parentheses, which may hold anything.
   const size_t name_end = stat.rfind(')');
   if (name_end == absl::string_view::npos) return absl::InvalidArgumentError("no program's name");
@@ -30,12 +30,12 @@ absl::StatusOr<absl::Duration> ParseProcessorTime(absl::string_view stat,
   return absl::Seconds(1) * (user + system) / ticks_per_second;
 }
 
-absl::StatusOr<absl::Duration> ProcessorTime(int pid) {
+absl::StatusOr<absl::Duration> ProcessCpuTime(int pid) {
   std::ifstream file(absl::StrCat("/proc/", pid, "/stat"));
   if (!file) return absl::NotFoundError(absl::StrCat("there is no process ", pid));
   std::stringstream text;
   text << file.rdbuf();
-  return ParseProcessorTime(text.str(), sysconf(_SC_CLK_TCK));
+  return ParseProcessCpuTime(text.str(), sysconf(_SC_CLK_TCK));
 }
 
 }  // namespace synod::bench

@@ -10,11 +10,12 @@ namespace synod::bench {
 
 // Processor time that a process has used, in user and kernel mode, all threads together, to a
 // hundredth of a second. NotFound when there is no such process.
-absl::StatusOr<absl::Duration> ProcessorTime(int pid);
+absl::StatusOr<absl::Duration> ProcessCpuTime(int pid);
 
 // The same out of the text of /proc/PID/stat, at `ticks_per_second`; InvalidArgument when it is
 // none.
-absl::StatusOr<absl::Duration> ParseProcessorTime(absl::string_view stat, int64_t ticks_per_second);
+absl::StatusOr<absl::Duration> ParseProcessCpuTime(absl::string_view stat,
+                                                   int64_t ticks_per_second);
 
 }  // namespace synod::bench
 

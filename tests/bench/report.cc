@@ -10,7 +10,7 @@ namespace synod::bench {
 namespace {
 
 struct Percentile {
-  double share;
+  double quantile;
   const char* text;  // for people
   const char* key;   // in JSON
 };
@@ -28,7 +28,7 @@ void AppendLatency(absl::string_view name, const Histogram& latency, std::string
   absl::StrAppendFormat(text, "%-9s mean %.3f", name, Milliseconds(latency.Mean()));
   for (const Percentile& percentile : kPercentiles) {
     absl::StrAppendFormat(text, "  %s %.3f", percentile.text,
-                          Milliseconds(latency.Percentile(percentile.share)));
+                          Milliseconds(latency.Percentile(percentile.quantile)));
   }
   absl::StrAppendFormat(text, "  max %.3f ms\n", Milliseconds(latency.Max()));
 }
@@ -38,19 +38,19 @@ nlohmann::json LatencyJson(const Histogram& latency) {
                       {"mean_ms", Milliseconds(latency.Mean())},
                       {"max_ms", Milliseconds(latency.Max())}};
   for (const Percentile& percentile : kPercentiles) {
-    json[percentile.key] = Milliseconds(latency.Percentile(percentile.share));
+    json[percentile.key] = Milliseconds(latency.Percentile(percentile.quantile));
   }
   return json;
 }
 
 // By name, those that were called.
-std::vector<std::pair<std::string, const Histogram*>> Called(const LoadResult& result) {
-  std::vector<std::pair<std::string, const Histogram*>> called;
+std::vector<std::pair<std::string, const Histogram*>> LatencyByOperation(const LoadResult& result) {
+  std::vector<std::pair<std::string, const Histogram*>> operations;
   for (size_t i = 0; i < kOperations; ++i) {
     if (result.by_operation[i].count() == 0) continue;
-    called.emplace_back(NameOf(static_cast<Operation>(i)), &result.by_operation[i]);
+    operations.emplace_back(NameOf(static_cast<Operation>(i)), &result.by_operation[i]);
   }
-  return called;
+  return operations;
 }
 
 }  // namespace
@@ -59,11 +59,11 @@ std::string ToText(const LoadResult& result) {
   std::string text = absl::StrFormat("calls/s   %.0f\ncalls     %d\n", result.CallsPerSecond(),
                                      result.latency.count());
   AppendLatency("latency", result.latency, &text);
-  const auto called = Called(result);
-  if (called.size() > 1) {
-    for (const auto& [name, latency] : called) AppendLatency(name, *latency, &text);
+  const auto operations = LatencyByOperation(result);
+  if (operations.size() > 1) {
+    for (const auto& [name, latency] : operations) AppendLatency(name, *latency, &text);
   }
-  for (const auto& [pid, time] : result.processor_time_per_call) {
+  for (const auto& [pid, time] : result.cpu_time_per_call) {
     absl::StrAppendFormat(&text, "processor %.1f us a call in process %d\n",
                           absl::ToDoubleMicroseconds(time), pid);
   }
@@ -85,9 +85,9 @@ std::string ToJson(const LoadResult& result) {
   json["not_started"] = result.not_started;
   json["failures"] = result.failures;
   json["curve"] = LatencyCurve(result.latency);
-  for (const auto& [name, latency] : Called(result))
+  for (const auto& [name, latency] : LatencyByOperation(result))
     json["operations"][name] = LatencyJson(*latency);
-  for (const auto& [pid, time] : result.processor_time_per_call) {
+  for (const auto& [pid, time] : result.cpu_time_per_call) {
     json["processor_us_per_call"][absl::StrCat(pid)] = absl::ToDoubleMicroseconds(time);
   }
   return absl::StrCat(json.dump(), "\n");
@@ -98,7 +98,7 @@ Plot LatencyPlot(const LoadResult& result) {
             .x = {"percentile", Scale::kPercentile},
             .y = {"milliseconds", Scale::kLogarithmic},
             .series = {}};
-  for (const auto& [name, latency] : Called(result)) {
+  for (const auto& [name, latency] : LatencyByOperation(result)) {
     plot.series.push_back({name, LatencyCurve(*latency)});
   }
   return plot;
@@ -107,9 +107,9 @@ Plot LatencyPlot(const LoadResult& result) {
 std::vector<std::pair<double, double>> LatencyCurve(const Histogram& latency) {
   std::vector<std::pair<double, double>> curve;
   for (int i = 0;; ++i) {
-    const double beyond = std::pow(10, -i / 8.0);  // share of the samples above the point
-    if (beyond * static_cast<double>(latency.count()) < 1) return curve;
-    curve.emplace_back(1 - beyond, Milliseconds(latency.Percentile(1 - beyond)));
+    const double tail = std::pow(10, -i / 8.0);  // share of the samples above the point
+    if (tail * static_cast<double>(latency.count()) < 1) return curve;
+    curve.emplace_back(1 - tail, Milliseconds(latency.Percentile(1 - tail)));
   }
 }
 

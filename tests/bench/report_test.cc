@@ -16,13 +16,13 @@ using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 using ::testing::Not;
 
-TEST(PlotTest, GridsHaveRoundValues) {
+TEST(PlotTest, TicksAreRoundValues) {
   EXPECT_THAT(Ticks(Scale::kLinear, 0, 47), ElementsAre(0, 10, 20, 30, 40));
   EXPECT_THAT(Ticks(Scale::kLogarithmic, 0.9, 30), ElementsAre(1, 2, 5, 10, 20));
   EXPECT_THAT(Ticks(Scale::kPercentile, 0, 0.9995), ElementsAre(0, 0.5, 0.9, 0.99, 0.999));
 }
 
-TEST(PlotTest, LeavesOutWhatAScaleCannotShow) {
+TEST(PlotTest, OmitsPointsOutsideScale) {
   const Plot plot{.title = "a < b",
                   .x = {"share", Scale::kPercentile},
                   .y = {"ms", Scale::kLogarithmic},
@@ -33,7 +33,7 @@ TEST(PlotTest, LeavesOutWhatAScaleCannotShow) {
   EXPECT_THAT(svg, Not(HasSubstr("inf")));
 }
 
-TEST(ReportTest, CurvesEndWhereOneSampleDecides) {
+TEST(ReportTest, CurveEndsAtSingleSampleResolution) {
   Histogram latency;
   for (int i = 1; i <= 1000; ++i) latency.Add(absl::Milliseconds(i));
   const auto curve = LatencyCurve(latency);
@@ -42,7 +42,7 @@ TEST(ReportTest, CurvesEndWhereOneSampleDecides) {
   EXPECT_TRUE(LatencyCurve(Histogram()).empty());
 }
 
-TEST(ReportTest, JsonTellsOperationsApart) {
+TEST(ReportTest, JsonSeparatesOperations) {
   LoadResult result;
   result.measured = absl::Seconds(2);
   for (const Operation operation : {Operation::kGet, Operation::kPut}) {
@@ -56,14 +56,14 @@ TEST(ReportTest, JsonTellsOperationsApart) {
   EXPECT_EQ(json["operations"]["put"]["max_ms"], 5.0);
 }
 
-TEST(ProcessesTest, ReadsTheKernelsLineWhateverTheProgramIsCalled) {
-  const auto time = ParseProcessorTime(
+TEST(CpuTimeTest, ParsesStatLineWithAnyCommandName) {
+  const auto time = ParseProcessCpuTime(
       "12 (a) b (c) S 1 12 12 0 -1 4194304 100 0 0 0 250 50 7 7 20 0 1 0 300 1000 10", 100);
   ASSERT_TRUE(time.ok()) << time.status();
   EXPECT_EQ(*time, absl::Seconds(3));
-  EXPECT_FALSE(ParseProcessorTime("12 (a) S 1", 100).ok());
-  EXPECT_FALSE(ParseProcessorTime("", 100).ok());
-  EXPECT_EQ(ProcessorTime(-1).status().code(), absl::StatusCode::kNotFound);
+  EXPECT_FALSE(ParseProcessCpuTime("12 (a) S 1", 100).ok());
+  EXPECT_FALSE(ParseProcessCpuTime("", 100).ok());
+  EXPECT_EQ(ProcessCpuTime(-1).status().code(), absl::StatusCode::kNotFound);
 }
 
 }  // namespace

@@ -23,11 +23,11 @@ class Schedule {
   Schedule(absl::Duration begin, absl::Duration end, absl::Duration interval)
       : end_(end), interval_(interval), next_(begin) {}
 
-  bool open() const { return interval_ > absl::ZeroDuration(); }
+  bool open_loop() const { return interval_ > absl::ZeroDuration(); }
 
   // Takes the next call if it is due by `now`: the time from which its latency counts.
   std::optional<absl::Duration> Take(absl::Duration now) {
-    if (!open()) return now < end_ ? std::optional(now) : std::nullopt;
+    if (!open_loop()) return now < end_ ? std::optional(now) : std::nullopt;
     if (next_ > now || next_ >= end_ || now >= end_) return std::nullopt;
     const absl::Duration due = next_;
     next_ += interval_;
@@ -36,14 +36,14 @@ class Schedule {
 
   // Open loop: when the next call is due; nullopt when none will be.
   std::optional<absl::Duration> next() const {
-    return open() && next_ < end_ ? std::optional(next_) : std::nullopt;
+    return open_loop() && next_ < end_ ? std::optional(next_) : std::nullopt;
   }
 
   // No call will be due any more.
-  bool over(absl::Duration now) const { return now >= end_ || (open() && next_ >= end_); }
+  bool finished(absl::Duration now) const { return now >= end_ || (open_loop() && next_ >= end_); }
 
   // Open loop: calls that were due before the end and that nobody took.
-  uint64_t left() const {
+  uint64_t remaining() const {
     if (!next()) return 0;
     return static_cast<uint64_t>(absl::Ceil(end_ - next_, interval_) / interval_);
   }

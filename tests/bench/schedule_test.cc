@@ -9,17 +9,17 @@ namespace {
 
 using absl::Milliseconds;
 
-TEST(ScheduleTest, ClosedLoopCountsFromNow) {
+TEST(ScheduleTest, ClosedLoopMeasuresFromNow) {
   Schedule schedule(Milliseconds(100), Milliseconds(200), absl::ZeroDuration());
   EXPECT_EQ(schedule.Take(Milliseconds(150)), Milliseconds(150));
   EXPECT_EQ(schedule.Take(Milliseconds(150)), Milliseconds(150));
-  EXPECT_FALSE(schedule.over(Milliseconds(199)));
+  EXPECT_FALSE(schedule.finished(Milliseconds(199)));
   EXPECT_EQ(schedule.Take(Milliseconds(200)), std::nullopt);
-  EXPECT_TRUE(schedule.over(Milliseconds(200)));
-  EXPECT_EQ(schedule.left(), 0u);
+  EXPECT_TRUE(schedule.finished(Milliseconds(200)));
+  EXPECT_EQ(schedule.remaining(), 0u);
 }
 
-TEST(ScheduleTest, OpenLoopCountsFromWhenTheCallWasDueHoweverLateItStarts) {
+TEST(ScheduleTest, OpenLoopMeasuresFromScheduledTime) {
   Schedule schedule(Milliseconds(100), Milliseconds(200), Milliseconds(10));
   EXPECT_EQ(schedule.Take(Milliseconds(99)), std::nullopt);
   EXPECT_EQ(schedule.Take(Milliseconds(100)), Milliseconds(100));
@@ -32,14 +32,14 @@ TEST(ScheduleTest, OpenLoopCountsFromWhenTheCallWasDueHoweverLateItStarts) {
                                                 Milliseconds(130), Milliseconds(140)}));
 }
 
-TEST(ScheduleTest, OpenLoopSaysHowManyCallsNeverStarted) {
+TEST(ScheduleTest, OpenLoopCountsUnstartedCalls) {
   Schedule schedule(Milliseconds(100), Milliseconds(200), Milliseconds(30));
-  EXPECT_EQ(schedule.left(), 4u);  // due at 100, 130, 160 and 190
+  EXPECT_EQ(schedule.remaining(), 4u);  // due at 100, 130, 160 and 190
   schedule.Take(Milliseconds(100));
-  EXPECT_EQ(schedule.left(), 3u);
+  EXPECT_EQ(schedule.remaining(), 3u);
   for (int i = 0; i < 3; ++i) EXPECT_TRUE(schedule.Take(Milliseconds(199)));
-  EXPECT_EQ(schedule.left(), 0u);
-  EXPECT_TRUE(schedule.over(Milliseconds(199)));
+  EXPECT_EQ(schedule.remaining(), 0u);
+  EXPECT_TRUE(schedule.finished(Milliseconds(199)));
 }
 
 }  // namespace

@@ -34,19 +34,19 @@ namespace pb = etcdserverpb;
 
 constexpr int kWatchers = 10'000;
 constexpr int kStreams = 1'000;
-constexpr int kKeysOfATxn = 100;
+constexpr int kKeysPerTxn = 100;
 constexpr int kStreamsPerConnection = 500;
 
 std::string KeyOf(uint64_t number) {
   return absl::StrCat("/watched/", absl::Dec(number, absl::kZeroPad8));
 }
 
-void Print(const std::string& what, double figure) {
-  std::printf("%s\t%f\n", what.c_str(), figure);
+void Print(const std::string& label, double value) {
+  std::printf("%s\t%f\n", label.c_str(), value);
 }
 
 // Events and other responses of all streams.
-class Tally {
+class ResponseCounter {
  public:
   void Add(int64_t count) {
     absl::MutexLock lock(&mutex_);
@@ -55,8 +55,8 @@ class Tally {
   void AwaitMore(int64_t more) {
     absl::MutexLock lock(&mutex_);
     awaited_ += more;
-    const auto there = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS { return count_ >= awaited_; };
-    SYNOD_CHECK(mutex_.AwaitWithTimeout(absl::Condition(&there), absl::Minutes(4)))
+    const auto reached = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS { return count_ >= awaited_; };
+    SYNOD_CHECK(mutex_.AwaitWithTimeout(absl::Condition(&reached), absl::Minutes(4)))
         << "heard " << count_ << " of " << awaited_;
   }
 
@@ -69,8 +69,8 @@ class Tally {
 // Creates its watchers one after the other, and counts what they hear.
 class Stream final : public grpc::ClientBidiReactor<pb::WatchRequest, pb::WatchResponse> {
  public:
-  Stream(pb::Watch::Stub* stub, std::vector<pb::WatchRequest> requests, Tally* tally)
-      : requests_(std::move(requests)), tally_(tally) {
+  Stream(pb::Watch::Stub* stub, std::vector<pb::WatchRequest> requests, ResponseCounter* counter)
+      : requests_(std::move(requests)), counter_(counter) {
     stub->async()->Watch(&context_, this);
     StartWrite(&requests_[0]);
     StartRead(&response_);
@@ -88,7 +88,7 @@ class Stream final : public grpc::ClientBidiReactor<pb::WatchRequest, pb::WatchR
   }
   void OnReadDone(bool ok) override {
     if (!ok) return;
-    tally_->Add(std::max(1, response_.events_size()));
+    counter_->Add(std::max(1, response_.events_size()));
     StartRead(&response_);
   }
   void OnDone(const grpc::Status&) override {
@@ -100,13 +100,13 @@ class Stream final : public grpc::ClientBidiReactor<pb::WatchRequest, pb::WatchR
   const std::vector<pb::WatchRequest> requests_;
   size_t written_ = 0;
   pb::WatchResponse response_;
-  Tally* const tally_;
+  ResponseCounter* const counter_;
   absl::Mutex mutex_;
   bool done_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
 // Resident, in MiB.
-double MemoryOf(int pid) {
+double ResidentMib(int pid) {
   std::ifstream file(absl::StrCat("/proc/", pid, "/statm"));
   int64_t pages = 0;
   file >> pages >> pages;
@@ -120,34 +120,34 @@ class Bench {
   }
 
   void Open() {
-    const double before = MemoryOf(pid_);
+    const double before = ResidentMib(pid_);
     for (int i = 0; i < kStreams; ++i) {
       if (i % kStreamsPerConnection == 0) stubs_.push_back(pb::Watch::NewStub(Connect()));
       std::vector<pb::WatchRequest> requests;
       for (int key = i; key < kWatchers; key += kStreams) {
         requests.emplace_back().mutable_create_request()->set_key(KeyOf(key));
       }
-      streams_.push_back(std::make_unique<Stream>(stubs_.back().get(), requests, &tally_));
+      streams_.push_back(std::make_unique<Stream>(stubs_.back().get(), requests, &counter_));
     }
-    tally_.AwaitMore(kWatchers);
-    Print("memory for 10,000 watchers on 1,000 streams, MiB", MemoryOf(pid_) - before);
+    counter_.AwaitMore(kWatchers);
+    Print("memory for 10,000 watchers on 1,000 streams, MiB", ResidentMib(pid_) - before);
   }
 
   // Writes so many watched keys at once, again and again, and waits until the last watcher has
   // heard.
-  void Hear(const std::string& what, int keys, int times) {
+  void MeasureDelivery(const std::string& label, int keys, int times) {
     Histogram delays;
-    const absl::Duration cpu = *ProcessorTime(pid_);
+    const absl::Duration cpu = *ProcessCpuTime(pid_);
     for (int i = 0; i < times; ++i) {
       const absl::Duration start = clock_.Monotonic();
       Put(random_.Below(kWatchers - keys), keys);
-      tally_.AwaitMore(keys);
+      counter_.AwaitMore(keys);
       delays.Add(clock_.Monotonic() - start);
     }
-    Print(what + ": until it is heard, p99 in ms",
+    Print(label + ": until it is heard, p99 in ms",
           absl::ToDoubleMilliseconds(delays.Percentile(0.99)));
-    Print(what + ": processor time in µs",
-          absl::ToDoubleMicroseconds(*ProcessorTime(pid_) - cpu) / times);
+    Print(label + ": processor time in µs",
+          absl::ToDoubleMicroseconds(*ProcessCpuTime(pid_) - cpu) / times);
   }
 
   void Replay(int events) {
@@ -157,10 +157,10 @@ class Bench {
     all.set_key(KeyOf(0));
     all.set_range_end(KeyOf(kWatchers));
     all.set_start_revision(Put(0, 1) + 1);
-    for (int i = 0; i < events; i += kKeysOfATxn) Put(i % kWatchers, kKeysOfATxn);
+    for (int i = 0; i < events; i += kKeysPerTxn) Put(i % kWatchers, kKeysPerTxn);
     const absl::Duration start = clock_.Monotonic();
-    const Stream stream(stubs_.back().get(), {request}, &tally_);
-    tally_.AwaitMore(1 + events);
+    const Stream stream(stubs_.back().get(), {request}, &counter_);
+    counter_.AwaitMore(1 + events);
     Print(absl::StrCat(events, " events replayed from the history, s"),
           absl::ToDoubleSeconds(clock_.Monotonic() - start));
   }
@@ -192,7 +192,7 @@ class Bench {
   const std::string address_;
   const SystemClock clock_;
   Random random_{1};
-  Tally tally_;
+  ResponseCounter counter_;
   std::unique_ptr<pb::KV::Stub> kv_;
   std::vector<std::unique_ptr<pb::Watch::Stub>> stubs_;
   std::vector<std::unique_ptr<Stream>> streams_;
@@ -209,8 +209,8 @@ int main(int argc, char** argv) {
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);  // Debian's is on, and slow
   synod::bench::Bench bench(argv[1], std::atoi(argv[2]));
   bench.Open();
-  bench.Hear("a put that one of them watches", 1, 2000);
-  bench.Hear("a transaction that 100 of them watch", synod::bench::kKeysOfATxn, 200);
+  bench.MeasureDelivery("a put that one of them watches", 1, 2000);
+  bench.MeasureDelivery("a transaction that 100 of them watch", synod::bench::kKeysPerTxn, 200);
   bench.Replay(argc > 3 ? std::atoi(argv[3]) : 1'000'000);
   return 0;
 }

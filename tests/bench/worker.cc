@@ -67,9 +67,9 @@ class Worker::Slot final : public UnaryCall {
     active = false;
     worker_->Finish(*this, bytes, error);
   }
-  void OnRefused() override {
+  void OnUnprocessed() override {
     active = false;
-    worker_->StartAgain(*this);
+    worker_->Requeue(*this);
   }
 
   Worker* const worker_;
@@ -103,7 +103,7 @@ Worker::Worker(WorkerOptions options, Schedule schedule, Source source)
 Worker::~Worker() = default;
 
 void Worker::Run() {
-  began_ = clock_.Monotonic();
+  start_time_ = clock_.Monotonic();
   for (const auto& connection : connections_) connection->Connect();
   loop_.AddTimer(absl::Seconds(1), [this] { Sweep(); });
   loop_.Run();
@@ -129,14 +129,14 @@ Worker::Slot* Worker::TakeIdle() {
 }
 
 std::optional<Worker::DueCall> Worker::TakeDue(absl::Duration now) {
-  if (!again_.empty()) {
-    const DueCall call = again_.back();
-    again_.pop_back();
+  if (!retry_queue_.empty()) {
+    const DueCall call = retry_queue_.back();
+    retry_queue_.pop_back();
     return call;
   }
   const std::optional<absl::Duration> due = schedule_.Take(now);
   if (!due) return std::nullopt;
-  const std::optional<Draw> draw = source_();
+  const std::optional<CallSpec> draw = source_();
   source_empty_ = !draw;
   return draw ? std::optional(DueCall{*draw, *due}) : std::nullopt;
 }
@@ -153,13 +153,13 @@ void Worker::StartDue() {
     ++active_;
     slot->Begin(*call);
   }
-  const bool over = source_empty_ || schedule_.over(now);
-  if (over && active_ == 0 && again_.empty()) loop_.Stop();
+  const bool finished = source_empty_ || schedule_.finished(now);
+  if (finished && active_ == 0 && retry_queue_.empty()) loop_.Stop();
 }
 
-void Worker::StartAgain(Slot& slot) {
+void Worker::Requeue(Slot& slot) {
   --active_;
-  again_.push_back(slot.call);
+  retry_queue_.push_back(slot.call);
   idle_.push_back(&slot);
   StartDue();
 }
@@ -167,12 +167,12 @@ void Worker::StartAgain(Slot& slot) {
 void Worker::Finish(Slot& slot, size_t bytes, const std::string& error) {
   const absl::Duration now = clock_.Monotonic();
   const RequestTemplate& request = *slot.call.draw.request;
-  const bool short_answer = error.empty() && bytes < request.least_answer_bytes();
-  const bool failed = short_answer || !error.empty();
+  const bool short_response = error.empty() && bytes < request.min_response_bytes();
+  const bool failed = short_response || !error.empty();
   // What was due in the measured time counts, however late it ended.
   if (slot.call.due >= options_.measure_from) {
     if (failed) {
-      ++failures_[short_answer ? "the answer lacks keys" : error];
+      ++failures_[short_response ? "the answer lacks keys" : error];
     } else {
       latency_[static_cast<size_t>(request.operation())].Add(now - slot.call.due);
     }
@@ -186,7 +186,7 @@ void Worker::Finish(Slot& slot, size_t bytes, const std::string& error) {
 
 void Worker::Sweep() {
   const absl::Duration now = clock_.Monotonic();
-  if (ended() == 0 && now - began_ > options_.call_timeout) {
+  if (ended() == 0 && now - start_time_ > options_.call_timeout) {
     ++failures_[absl::StrCat("no answer from ", connections_[0]->authority(), ": ",
                              connections_[0]->last_error())];
     return loop_.Stop();
@@ -198,7 +198,7 @@ void Worker::Sweep() {
     }
   }
   const size_t lost = std::erase_if(
-      again_, [&](const DueCall& call) { return now - call.due > options_.call_timeout; });
+      retry_queue_, [&](const DueCall& call) { return now - call.due > options_.call_timeout; });
   if (lost > 0) failures_["no connection in time"] += lost;
   StartDue();
   loop_.AddTimer(absl::Seconds(1), [this] { Sweep(); });

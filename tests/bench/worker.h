@@ -36,7 +36,7 @@ struct WorkerOptions {
 class Worker final : public ClientConnection::Observer {
  public:
   // What the next call asks for; nullopt when there is nothing left to ask.
-  using Source = std::function<std::optional<Draw>()>;
+  using Source = std::function<std::optional<CallSpec>()>;
 
   Worker(WorkerOptions options, Schedule schedule, Source source);
   ~Worker() override;
@@ -52,13 +52,13 @@ class Worker final : public ClientConnection::Observer {
   // After Run. Of the calls that succeeded, by operation.
   const std::array<Histogram, kOperations>& latency() const { return latency_; }
   const std::map<std::string, uint64_t>& failures() const { return failures_; }
-  uint64_t not_started() const { return schedule_.left(); }
+  uint64_t not_started() const { return schedule_.remaining(); }
 
  private:
   class Slot;
   class DueTimer;
   struct DueCall {
-    Draw draw = {};
+    CallSpec draw = {};
     absl::Duration due;
   };
 
@@ -69,7 +69,7 @@ class Worker final : public ClientConnection::Observer {
   Slot* TakeIdle();
   void Finish(Slot& slot, size_t bytes, const std::string& error);
   // For a call that the server has not acted on.
-  void StartAgain(Slot& slot);
+  void Requeue(Slot& slot);
   // Once a second: cancels what has outlived its timeout, and ends the run when it is time.
   void Sweep();
 
@@ -84,11 +84,11 @@ class Worker final : public ClientConnection::Observer {
   // Of each connection, for each operation.
   std::vector<std::unique_ptr<std::array<HeaderList, kOperations>>> headers_;
   std::vector<std::unique_ptr<Slot>> slots_;
-  std::deque<Slot*> idle_;      // on connections that were ready when they came here
-  std::vector<Slot*> parked_;   // on others
-  std::vector<DueCall> again_;  // that a connection did not take
+  std::deque<Slot*> idle_;            // on connections that were ready when they came here
+  std::vector<Slot*> parked_;         // on others
+  std::vector<DueCall> retry_queue_;  // that a connection did not take
   size_t active_ = 0;
-  absl::Duration began_;
+  absl::Duration start_time_;
   std::array<Histogram, kOperations> latency_;
   std::map<std::string, uint64_t> failures_;
   std::atomic<uint64_t> ended_{0};

@@ -46,8 +46,8 @@ absl::string_view PathOf(Operation operation) {
   return operation == Operation::kTxn ? "/etcdserverpb.KV/Txn" : "/etcdserverpb.KV/Range";
 }
 
-absl::StatusOr<std::vector<Share>> ParseMix(absl::string_view text) {
-  std::vector<Share> mix;
+absl::StatusOr<std::vector<WeightedOperation>> ParseMix(absl::string_view text) {
+  std::vector<WeightedOperation> mix;
   for (const absl::string_view part : absl::StrSplit(text, ',', absl::SkipEmpty())) {
     const std::vector<absl::string_view> words = absl::StrSplit(part, absl::MaxSplits('=', 1));
     const auto name = std::find(kNames.begin(), kNames.end(), words[0]);
@@ -88,46 +88,46 @@ RequestTemplate::RequestTemplate(Operation operation, const Dataset& dataset)
     }
     request.set_serializable(operation == Operation::kSerializableGet);
     frame_ = GrpcFrame(request);
-    least_answer_bytes_ =
+    min_response_bytes_ =
         static_cast<size_t>(keys_per_call_) * (kPrefix.size() + kDigits + value_bytes);
   }
   for (size_t at = frame_.find(kPrefix.data(), 0, kPrefix.size()); at != std::string::npos;
        at = frame_.find(kPrefix.data(), at + 1, kPrefix.size())) {
-    Place place{at + kPrefix.size(), 0};
+    KeyField field{at + kPrefix.size(), 0};
     for (size_t i = 0; i < kDigits; ++i)
-      place.plus = 10 * place.plus + frame_[place.offset + i] - '0';
-    places_.push_back(place);
+      field.delta = 10 * field.delta + frame_[field.offset + i] - '0';
+    key_fields_.push_back(field);
   }
 }
 
 std::string RequestTemplate::Frame(int64_t first) const {
   std::string frame = frame_;
-  for (const Place& place : places_) {
-    int64_t rest = first + place.plus;
-    for (size_t i = kDigits; i > 0; --i, rest /= 10) {
-      frame[place.offset + i - 1] = static_cast<char>('0' + rest % 10);
+  for (const KeyField& field : key_fields_) {
+    int64_t number = first + field.delta;
+    for (size_t i = kDigits; i > 0; --i, number /= 10) {
+      frame[field.offset + i - 1] = static_cast<char>('0' + number % 10);
     }
   }
   return frame;
 }
 
-Workload::Workload(const std::vector<RequestTemplate>* requests, const std::vector<Share>& mix,
-                   const Dataset& dataset, uint64_t seed)
+Workload::Workload(const std::vector<RequestTemplate>* requests,
+                   const std::vector<WeightedOperation>& mix, const Dataset& dataset, uint64_t seed)
     : requests_(requests), first_key_(dataset.first_key), keys_(dataset.keys), random_(seed) {
   double sum = 0;
-  for (const Share& share : mix) up_to_.push_back(sum += share.weight);
+  for (const WeightedOperation& share : mix) cumulative_weights_.push_back(sum += share.weight);
 }
 
-Draw Workload::Next() {
+CallSpec Workload::Next() {
   size_t i = 0;
-  if (up_to_.size() > 1) {
-    const double at = random_.Unit() * up_to_.back();
-    while (i + 1 < up_to_.size() && at >= up_to_[i]) ++i;
+  if (cumulative_weights_.size() > 1) {
+    const double at = random_.Unit() * cumulative_weights_.back();
+    while (i + 1 < cumulative_weights_.size() && at >= cumulative_weights_[i]) ++i;
   }
   const RequestTemplate& request = (*requests_)[i];
-  const int64_t firsts = keys_ - request.keys_per_call() + 1;
+  const int64_t start_count = keys_ - request.keys_per_call() + 1;
   return {&request,
-          first_key_ + static_cast<int64_t>(random_.Below(static_cast<uint64_t>(firsts)))};
+          first_key_ + static_cast<int64_t>(random_.Below(static_cast<uint64_t>(start_count)))};
 }
 
 }  // namespace synod::bench

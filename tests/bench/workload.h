@@ -22,14 +22,14 @@ absl::string_view NameOf(Operation operation);
 // Of its method: "/etcdserverpb.KV/Range".
 absl::string_view PathOf(Operation operation);
 
-struct Share {
+struct WeightedOperation {
   Operation operation;
   double weight;  // beside the others'
 };
 
 // One operation, or several with their weights: "get=9,put=1". InvalidArgument with what is allowed
 // for anything else.
-absl::StatusOr<std::vector<Share>> ParseMix(absl::string_view text);
+absl::StatusOr<std::vector<WeightedOperation>> ParseMix(absl::string_view text);
 
 // The keys are bench/0000000000 and up.
 struct Dataset {
@@ -50,26 +50,26 @@ class RequestTemplate {
   // Neighbours that one call reads or writes.
   int64_t keys_per_call() const { return keys_per_call_; }
   // An answer with fewer bytes lacks what was asked for.
-  size_t least_answer_bytes() const { return least_answer_bytes_; }
+  size_t min_response_bytes() const { return min_response_bytes_; }
 
   // The message for the keys from number `first` on, with gRPC's prefix.
   std::string Frame(int64_t first) const;
 
  private:
-  struct Place {
+  struct KeyField {
     size_t offset;  // of a key's digits in frame_
-    int64_t plus;   // to the number of the call's first key
+    int64_t delta;  // to the number of the call's first key
   };
 
   Operation operation_;
   int64_t keys_per_call_ = 1;
-  size_t least_answer_bytes_ = 1;
+  size_t min_response_bytes_ = 1;
   std::string frame_;
-  std::vector<Place> places_;
+  std::vector<KeyField> key_fields_;
 };
 
 // One call: whose request, and the number of its first key.
-struct Draw {
+struct CallSpec {
   const RequestTemplate* request = nullptr;
   int64_t first_key = 0;
 };
@@ -78,14 +78,15 @@ struct Draw {
 class Workload {
  public:
   // The templates, one for each share, outlive the workload.
-  Workload(const std::vector<RequestTemplate>* requests, const std::vector<Share>& mix,
+  Workload(const std::vector<RequestTemplate>* requests, const std::vector<WeightedOperation>& mix,
            const Dataset& dataset, uint64_t seed);
 
-  Draw Next();
+  CallSpec Next();
 
  private:
   const std::vector<RequestTemplate>* requests_;
-  std::vector<double> up_to_;  // of each request: the sum of the weights through its own
+  std::vector<double>
+      cumulative_weights_;  // of each request: the sum of the weights through its own
   int64_t first_key_;
   int64_t keys_;
   Random random_;

@@ -35,7 +35,7 @@ TEST(WorkloadTest, ParsesMixes) {
   EXPECT_THAT(ParseMix("get,delete").status().message(), HasSubstr("'delete'"));
 }
 
-TEST(WorkloadTest, RequestsNameTheKeysOfTheirCall) {
+TEST(WorkloadTest, FramesContainRequestedKeys) {
   const Dataset dataset{.keys = 1000, .value_bytes = 40, .range_keys = 25, .txn_puts = 3};
   const auto get = Decode<etcdserverpb::RangeRequest>(
       RequestTemplate(Operation::kGet, dataset).Frame(1'234'567'890));
@@ -60,16 +60,16 @@ TEST(WorkloadTest, RequestsNameTheKeysOfTheirCall) {
   EXPECT_EQ(txn.success(2).request_put().key(), "bench/0000000101");
 }
 
-TEST(WorkloadTest, DrawsByWeightAndOnlyKeysThatExist) {
+TEST(WorkloadTest, SamplesByWeightWithinKeyRange) {
   const Dataset dataset{.first_key = 70, .keys = 10, .value_bytes = 1, .range_keys = 8};
   const auto mix = *ParseMix("get=3,range=1");
   std::vector<RequestTemplate> requests;
-  for (const Share& share : mix) requests.emplace_back(share.operation, dataset);
+  for (const WeightedOperation& share : mix) requests.emplace_back(share.operation, dataset);
   Workload workload(&requests, mix, dataset, /*seed=*/1);
   int ranges = 0;
   std::array<int, 10> gets{};
   for (int i = 0; i < 10'000; ++i) {
-    const Draw draw = workload.Next();
+    const CallSpec draw = workload.Next();
     ASSERT_GE(draw.first_key, 70);
     ASSERT_LE(draw.first_key + draw.request->keys_per_call(), 80);
     if (draw.request->operation() == Operation::kRange) {

@@ -29,16 +29,16 @@ using e2e::Cluster;
 using e2e::Etcd;
 using ::testing::HasSubstr;
 
-constexpr absl::Duration kLimit = absl::Seconds(20);
+constexpr absl::Duration kTimeout = absl::Seconds(20);
 constexpr int kLeases = 5;
 
-testing::Finished RunClient(const Argv& argv) {
-  return testing::RunToEnd({.argv = argv, .environment = {{"ETCDCTL_API", "3"}}}, kLimit);
+testing::ProcessResult RunClient(const Argv& argv) {
+  return testing::RunToCompletion({.argv = argv, .environment = {{"ETCDCTL_API", "3"}}}, kTimeout);
 }
 
 // What it prints, if it succeeds.
 std::string OutputOf(const Argv& argv) {
-  const testing::Finished finished = RunClient(argv);
+  const testing::ProcessResult finished = RunClient(argv);
   EXPECT_EQ(finished.exit_code, 0) << absl::StrJoin(argv, " ") << "\n"
                                    << finished.output << finished.error;
   return finished.output;
@@ -51,7 +51,7 @@ Argv Synodctl(const Argv& arguments) {
 // Every key with its value, revisions, version and lease.
 std::string KeysOf(const std::string& address) {
   pb::RangeResponse all;
-  const grpc::Status status = Client(address).List("k/", e2e::Read::kLinearizable, kLimit, &all);
+  const grpc::Status status = Client(address).List("k/", e2e::Read::kLinearizable, kTimeout, &all);
   EXPECT_TRUE(status.ok()) << status.error_message();
   std::vector<std::string> keys;
   for (const auto& pair : all.kvs()) keys.push_back(pair.ShortDebugString());
@@ -63,7 +63,7 @@ void Fill(const std::string& address) {
   Client client(address);
   Random random(11);
   for (int lease = 1; lease <= kLeases; ++lease) {
-    ASSERT_TRUE(client.LeaseGrant(lease, 10'000, kLimit).ok());
+    ASSERT_TRUE(client.LeaseGrant(lease, 10'000, kTimeout).ok());
   }
   pb::TxnResponse response;
   for (int i = 0; i < 200; ++i) {
@@ -79,10 +79,10 @@ void Fill(const std::string& address) {
       put.set_value(std::string(random.Below(random.Below(50) == 0 ? 20'000 : 100), 'v'));
       if (random.Below(4) == 0) put.set_lease(static_cast<int64_t>(1 + random.Below(kLeases)));
     }
-    const grpc::Status status = client.Txn(txn, kLimit, &response);
+    const grpc::Status status = client.Txn(txn, kTimeout, &response);
     ASSERT_TRUE(status.ok()) << status.error_message();
     if (i != 100) continue;
-    ASSERT_TRUE(client.Compact(response.header().revision(), kLimit).ok());
+    ASSERT_TRUE(client.Compact(response.header().revision(), kTimeout).ok());
   }
 }
 
@@ -103,7 +103,7 @@ class BackupClientsTest : public ::testing::TestWithParam<const char*> {
       ASSERT_NE(etcdctl, "") << "etcdctl is missing: deploy/packages.sh test brings it";
       return;
     }
-    const std::string go = InstalledFor("go");
+    const std::string go = InstallDir("go");
     if (go.empty()) GTEST_SKIP() << "Go is missing, or too old for go/go.mod";
     release_ = {go + "/etcd", go + "/etcdctl", go + "/etcdutl", true};
   }
@@ -123,9 +123,9 @@ class BackupClientsTest : public ::testing::TestWithParam<const char*> {
   const testing::TempDir dir_;
 };
 
-TEST_P(BackupClientsTest, AStoreMovesFromEtcdAndBack) {
-  const std::string came = dir_ / "from-etcd";
-  const std::string left = dir_ / "from-synod";
+TEST_P(BackupClientsTest, MigratesFromEtcdAndBack) {
+  const std::string etcd_snapshot = dir_ / "from-etcd";
+  const std::string synod_snapshot = dir_ / "from-synod";
   std::string keys;
   std::string leases;
   {
@@ -134,30 +134,30 @@ TEST_P(BackupClientsTest, AStoreMovesFromEtcdAndBack) {
     ASSERT_NO_FATAL_FAILURE(Fill(etcd.address()));
     keys = KeysOf(etcd.address());
     leases = LeasesOf(etcd.address());
-    Save(etcd.address(), came);
+    Save(etcd.address(), etcd_snapshot);
   }
   EXPECT_THAT(keys, HasSubstr("lease: 3"));
   if (release_.newest) {
-    EXPECT_EQ(OutputOf(Synodctl({"snapshot", "status", came})),
-              OutputOf({release_.etcdutl, "snapshot", "status", came}));
+    EXPECT_EQ(OutputOf(Synodctl({"snapshot", "status", etcd_snapshot})),
+              OutputOf({release_.etcdutl, "snapshot", "status", etcd_snapshot}));
   }
   {
-    const Cluster cluster({.backup = came});
+    const Cluster cluster({.backup = etcd_snapshot});
     for (int node = 1; node <= cluster.size(); ++node) {
       EXPECT_EQ(KeysOf(cluster.node_address(node)), keys);
     }
-    EXPECT_EQ(LeasesOf(cluster.front_door()), leases);
-    EXPECT_TRUE(Client(cluster.front_door()).Put("k/new", "1", kLimit).ok());
-    keys = KeysOf(cluster.front_door());
-    Save(cluster.front_door(), left);
+    EXPECT_EQ(LeasesOf(cluster.balancer_address()), leases);
+    EXPECT_TRUE(Client(cluster.balancer_address()).Put("k/new", "1", kTimeout).ok());
+    keys = KeysOf(cluster.balancer_address());
+    Save(cluster.balancer_address(), synod_snapshot);
   }
-  EXPECT_THAT(OutputOf({release_.etcdutl, "snapshot", "status", left}), HasSubstr(", "));
-  const Etcd etcd(
-      {.program = release_.etcd, .restore = {release_.etcdutl, "snapshot", "restore", left}});
+  EXPECT_THAT(OutputOf({release_.etcdutl, "snapshot", "status", synod_snapshot}), HasSubstr(", "));
+  const Etcd etcd({.program = release_.etcd,
+                   .restore = {release_.etcdutl, "snapshot", "restore", synod_snapshot}});
   ASSERT_TRUE(etcd.AwaitServing());
   EXPECT_EQ(KeysOf(etcd.address()), keys);
   EXPECT_EQ(LeasesOf(etcd.address()), leases);
-  EXPECT_TRUE(Client(etcd.address()).Put("k/new", "2", kLimit).ok());
+  EXPECT_TRUE(Client(etcd.address()).Put("k/new", "2", kTimeout).ok());
 }
 
 INSTANTIATE_TEST_SUITE_P(Releases, BackupClientsTest, ::testing::Values("debian", "newest"),
@@ -165,10 +165,10 @@ INSTANTIATE_TEST_SUITE_P(Releases, BackupClientsTest, ::testing::Values("debian"
 
 // A writer counts, and puts each number under one of ten keys in turn and, in the same transaction,
 // under "k/last". So a copy of one moment holds exactly the last ten numbers.
-class Counting {
+class CounterWriter {
  public:
-  explicit Counting(const std::string& address) : thread_([this, address] { Run(address); }) {}
-  ~Counting() {
+  explicit CounterWriter(const std::string& address) : thread_([this, address] { Run(address); }) {}
+  ~CounterWriter() {
     stop_.store(true);
     thread_.join();
   }
@@ -186,7 +186,7 @@ class Counting {
         put.set_value(absl::StrCat(next));
       }
       pb::TxnResponse response;
-      if (client.Txn(txn, kLimit, &response).ok()) done_.store(next);
+      if (client.Txn(txn, kTimeout, &response).ok()) done_.store(next);
     }
   }
 
@@ -195,27 +195,28 @@ class Counting {
   std::thread thread_;
 };
 
-TEST(SynodctlSnapshotTest, SavesOneMomentWhileWritesGoOn) {
+TEST(SynodctlSnapshotTest, SavesConsistentSnapshotDuringWrites) {
   const testing::TempDir dir;
   const std::string file = dir / "backup";
   int before = 0;
   int after = 0;
   {
     const Cluster cluster({});
-    Client client(cluster.front_door());
+    Client client(cluster.balancer_address());
     for (int i = 0; i < 30; ++i) {
-      ASSERT_TRUE(client.Put(absl::StrCat("large/", i), std::string(300'000, 'x'), kLimit).ok());
+      ASSERT_TRUE(client.Put(absl::StrCat("large/", i), std::string(300'000, 'x'), kTimeout).ok());
     }
-    const Counting counting(cluster.front_door());
-    while (counting.done() < 20) std::this_thread::yield();
-    before = counting.done();
-    OutputOf(Synodctl({"--endpoints=" + cluster.front_door(), "snapshot", "save", file}));
-    after = counting.done();
+    const CounterWriter writer(cluster.balancer_address());
+    while (writer.done() < 20) std::this_thread::yield();
+    before = writer.done();
+    OutputOf(Synodctl({"--endpoints=" + cluster.balancer_address(), "snapshot", "save", file}));
+    after = writer.done();
   }
   const Cluster restored({.nodes = 1, .backup = file});
   pb::RangeResponse all;
-  ASSERT_TRUE(
-      Client(restored.front_door()).List("k/", e2e::Read::kLinearizable, kLimit, &all).ok());
+  ASSERT_TRUE(Client(restored.balancer_address())
+                  .List("k/", e2e::Read::kLinearizable, kTimeout, &all)
+                  .ok());
   std::map<std::string, int> numbers;
   for (const auto& pair : all.kvs()) numbers[pair.key()] = std::stoi(pair.value());
   const int last = numbers["k/last"];
@@ -226,29 +227,29 @@ TEST(SynodctlSnapshotTest, SavesOneMomentWhileWritesGoOn) {
   }
 }
 
-TEST(SynodctlSnapshotTest, RefusesWhatIsBroken) {
+TEST(SynodctlSnapshotTest, RejectsCorruptSnapshotAndNonEmptyDataDir) {
   const testing::TempDir dir;
-  const std::string whole = dir / "whole";
-  const std::string broken = dir / "broken";
+  const std::string intact = dir / "whole";
+  const std::string corrupt_path = dir / "broken";
   {
     const Cluster cluster({.nodes = 1});
-    ASSERT_TRUE(Client(cluster.front_door()).Put("k/1", "1", kLimit).ok());
-    OutputOf(Synodctl({"--endpoints=" + cluster.front_door(), "snapshot", "save", whole}));
+    ASSERT_TRUE(Client(cluster.balancer_address()).Put("k/1", "1", kTimeout).ok());
+    OutputOf(Synodctl({"--endpoints=" + cluster.balancer_address(), "snapshot", "save", intact}));
   }
-  const std::string bytes = testing::ReadFile(whole);
+  const std::string bytes = testing::ReadFile(intact);
   std::string flipped = bytes;
   flipped[flipped.size() / 2] ^= 1;
   for (const std::string& damaged :
        {bytes.substr(0, bytes.size() / 2), bytes.substr(0, bytes.size() - 32), flipped}) {
-    testing::WriteFile(broken, damaged);
-    const testing::Finished refused =
-        RunClient(Synodctl({"snapshot", "restore", broken, "--data-dir=" + (dir / "data")}));
-    EXPECT_NE(refused.exit_code, 0);
-    EXPECT_THAT(refused.error, HasSubstr("Error: " + broken + ": "));
+    testing::WriteFile(corrupt_path, damaged);
+    const testing::ProcessResult rejected =
+        RunClient(Synodctl({"snapshot", "restore", corrupt_path, "--data-dir=" + (dir / "data")}));
+    EXPECT_NE(rejected.exit_code, 0);
+    EXPECT_THAT(rejected.error, HasSubstr("Error: " + corrupt_path + ": "));
   }
   const std::string data = "--data-dir=" + (dir / "data");
-  OutputOf(Synodctl({"snapshot", "restore", whole, data}));
-  EXPECT_THAT(RunClient(Synodctl({"snapshot", "restore", whole, data})).error,
+  OutputOf(Synodctl({"snapshot", "restore", intact, data}));
+  EXPECT_THAT(RunClient(Synodctl({"snapshot", "restore", intact, data})).error,
               HasSubstr("not empty"));
 }
 

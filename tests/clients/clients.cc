@@ -10,8 +10,8 @@
 namespace synod::clients {
 namespace {
 
-constexpr char kInstalled[] = SYNOD_SOURCE_DIR "/build/clients/";
-constexpr absl::Duration kLimit = absl::Minutes(4);
+constexpr char kInstallRoot[] = SYNOD_SOURCE_DIR "/build/clients/";
+constexpr absl::Duration kClientTimeout = absl::Minutes(4);
 
 }  // namespace
 
@@ -20,9 +20,9 @@ Argv operator+(Argv argv, const Argv& more) {
   return argv;
 }
 
-std::string InstalledFor(const std::string& toolchain) {
-  const std::string folder = kInstalled + toolchain;
-  return std::filesystem::exists(folder) ? folder : "";
+std::string InstallDir(const std::string& toolchain) {
+  const std::string directory = kInstallRoot + toolchain;
+  return std::filesystem::exists(directory) ? directory : "";
 }
 
 std::string Script(const std::string& name) {
@@ -30,21 +30,22 @@ std::string Script(const std::string& name) {
 }
 
 Argv JavaProgram(const std::string& name) {
-  const std::string folder = InstalledFor("java");
-  return {"java", "-XX:TieredStopAtLevel=1", "-cp", absl::StrCat(folder, ":", folder, "/*"), name};
+  const std::string directory = InstallDir("java");
+  return {"java", "-XX:TieredStopAtLevel=1", "-cp", absl::StrCat(directory, ":", directory, "/*"),
+          name};
 }
 
 Argv NodeProgram(const std::string& name) {
-  return {"node", absl::StrCat(InstalledFor("node"), "/", name)};
+  return {"node", absl::StrCat(InstallDir("node"), "/", name)};
 }
 
 Argv PythonProgram(const std::string& name) {
-  return {"/usr/bin/env", "PYTHONPATH=" + InstalledFor("python"), "python3", "-B",
+  return {"/usr/bin/env", "PYTHONPATH=" + InstallDir("python"), "python3", "-B",
           Script("python/" + name)};
 }
 
 std::string ExpectSuccess(const Argv& argv) {
-  const testing::Finished finished = testing::RunToEnd({.argv = argv}, kLimit);
+  const testing::ProcessResult finished = testing::RunToCompletion({.argv = argv}, kClientTimeout);
   EXPECT_EQ(finished.exit_code, 0) << absl::StrJoin(argv, " ") << "\n"
                                    << finished.output << finished.error;
   return finished.output;

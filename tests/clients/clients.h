@@ -18,7 +18,7 @@ Argv operator+(Argv argv, const Argv& more);
 
 // What install.sh has brought for a toolchain ("go", "java", ...); empty when that is missing
 // on this machine.
-std::string InstalledFor(const std::string& toolchain);
+std::string InstallDir(const std::string& toolchain);
 
 // How programs of this folder are started.
 std::string Script(const std::string& name);

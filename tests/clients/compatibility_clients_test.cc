@@ -24,21 +24,21 @@ namespace {
 
 constexpr int kCalls = 10'000;
 constexpr int kCommands = 1'000;
-constexpr absl::Duration kLimit = absl::Seconds(20);
+constexpr absl::Duration kTimeout = absl::Seconds(20);
 
 // The page is written by hand up to here.
-constexpr char kPrinted[] = "## What the tests found\n";
+constexpr char kGeneratedSectionHeading[] = "## What the tests found\n";
 
 uint64_t Seed() {
-  const char* given = std::getenv("SYNOD_SEED");
-  return given == nullptr ? 1 : std::strtoull(given, nullptr, 10);
+  const char* value = std::getenv("SYNOD_SEED");
+  return value == nullptr ? 1 : std::strtoull(value, nullptr, 10);
 }
 
 // A new etcd and a new Synod.
-class BothSides {
+class DifferentialTester {
  public:
-  explicit BothSides(const e2e::EtcdRelease& release)
-      : release_(release), etcd_({.program = release.etcd, .flags = quick_}) {
+  explicit DifferentialTester(const e2e::EtcdRelease& release)
+      : release_(release), etcd_({.program = release.etcd, .flags = fast_bcrypt_}) {
     EXPECT_TRUE(etcd_.AwaitServing());
     for (const std::string& address : addresses()) clients_.emplace_back(address);
   }
@@ -49,32 +49,32 @@ class BothSides {
   // `ours` asks Synod what the release's etcdctl asks its etcd. Returns cells of the page.
   std::string CompareCommands(const std::string& ours) {
     Random random(Seed());
-    int refused = 0;
+    int rejected = 0;
     int differences = 0;
     for (int i = 0; i < kCommands && differences < 5; ++i) {
       if (i % 50 == 0) GrantLeases();
       const e2e::Step step = RandomCommand(random, CatchUp(), !release_.before_36);
-      auto asked =
+      auto etcd_output =
           std::async(std::launch::async, e2e::RunToText, release_.etcdctl, etcd_.address(), step);
       const std::string output = e2e::RunToText(ours, synod_.endpoints()[i % 4], step);
-      std::string theirs = asked.get();
+      std::string theirs = etcd_output.get();
       // What etcdctl says before an error that it has no name for.
-      static const std::regex unnamed("rpc error: code = \\w+ desc = ");
-      if (ours != release_.etcdctl) theirs = std::regex_replace(theirs, unnamed, "");
+      static const std::regex rpc_error_prefix("rpc error: code = \\w+ desc = ");
+      if (ours != release_.etcdctl) theirs = std::regex_replace(theirs, rpc_error_prefix, "");
       if (output != theirs) ++differences;
       EXPECT_EQ(output, theirs) << ours << " " << absl::StrJoin(step.arguments, " ") << "\n"
                                 << step.input;
-      if (!absl::StartsWith(output, "exit 0")) ++refused;
+      if (!absl::StartsWith(output, "exit 0")) ++rejected;
     }
-    return absl::StrCat(kCommands - refused, " | ", refused);
+    return absl::StrCat(kCommands - rejected, " | ", rejected);
   }
 
  private:
   // etcdctl cannot choose their ids. Those that are still there are refused.
   void GrantLeases() {
-    for (int64_t id = 1; id <= kLeasesOfCommands; ++id) {
-      EXPECT_EQ(clients_[0].LeaseGrant(id, 100'000, kLimit).ok(),
-                clients_[1].LeaseGrant(id, 100'000, kLimit).ok());
+    for (int64_t id = 1; id <= kMaxCommandLeaseId; ++id) {
+      EXPECT_EQ(clients_[0].LeaseGrant(id, 100'000, kTimeout).ok(),
+                clients_[1].LeaseGrant(id, 100'000, kTimeout).ok());
     }
   }
 
@@ -82,25 +82,27 @@ class BothSides {
   int64_t CatchUp() {
     etcdserverpb::RangeResponse response;
     for (e2e::Client& client : clients_) {
-      EXPECT_TRUE(client.Get("a", e2e::Read::kLinearizable, kLimit, &response).ok());
+      EXPECT_TRUE(client.Get("a", e2e::Read::kLinearizable, kTimeout, &response).ok());
     }
     return response.header().revision();
   }
 
-  const Argv quick_ = {"--bcrypt-cost=4"};
+  const Argv fast_bcrypt_ = {"--bcrypt-cost=4"};
   const e2e::EtcdRelease release_;
   const e2e::Etcd etcd_;
-  const e2e::Cluster synod_{{.node_flags = quick_}};
+  const e2e::Cluster synod_{{.node_flags = fast_bcrypt_}};
   std::deque<e2e::Client> clients_;
 };
 
-std::string TableOfCommands() {
-  const e2e::EtcdRelease old = e2e::DebiansEtcd();
+std::string CommandTable() {
+  const e2e::EtcdRelease old = e2e::DebianEtcd();
   const e2e::EtcdRelease newest = e2e::NewestEtcd();
   std::string table =
       "| asks Synod | beside | answered alike | refused alike |\n|---|---|--:|--:|\n";
-  const auto add = [&](const char* who, const e2e::EtcdRelease& release, const std::string& ours) {
-    absl::StrAppend(&table, "| ", who, " | ", BothSides(release).CompareCommands(ours), " |\n");
+  const auto add = [&](const char* label, const e2e::EtcdRelease& release,
+                       const std::string& ours) {
+    absl::StrAppend(&table, "| ", label, " | ", DifferentialTester(release).CompareCommands(ours),
+                    " |\n");
   };
   add("etcdctl 3.4 | etcdctl and etcd 3.4", old, old.etcdctl);
   add("etcdctl 3.7 | etcdctl and etcd 3.7", newest, newest.etcdctl);
@@ -108,8 +110,8 @@ std::string TableOfCommands() {
   return table;
 }
 
-std::string TableOfMethods() {
-  const std::string go = InstalledFor("go");
+std::string MethodTable() {
+  const std::string go = InstallDir("go");
   const testing::TempDir tallies;
   Argv table = {go + "/compatibility", "table"};
   const auto count = [&](const std::string& name, const Argv& arguments) {
@@ -117,30 +119,30 @@ std::string TableOfMethods() {
     testing::WriteFile(table.back(), ExpectSuccess(Argv{table.front()} + arguments));
   };
   count("compared", Argv{"compare", absl::StrCat(Seed()), absl::StrCat(kCalls)} +
-                        BothSides(e2e::NewestEtcd()).addresses());
+                        DifferentialTester(e2e::NewestEtcd()).addresses());
   const e2e::Cluster cluster({});
-  const Argv record = {"record", cluster.front_door()};
-  count("etcdctl 3.4", record + Argv{Script("etcdctl.sh"), e2e::DebiansEtcd().etcdctl});
+  const Argv record = {"record", cluster.balancer_address()};
+  count("etcdctl 3.4", record + Argv{Script("etcdctl.sh"), e2e::DebianEtcd().etcdctl});
   count("etcdctl 3.7", record + Argv{Script("etcdctl.sh"), e2e::NewestEtcd().etcdctl});
   count("Go", record + Argv{go + "/etcd_client"});
   count("Java", record + JavaProgram("EtcdClient"));
   count("Node", record + NodeProgram("etcd_client.js"));
   count("Python", record + PythonProgram("etcd_client.py"));
-  count("Rust", record + Argv{InstalledFor("rust") + "/etcd_client"});
+  count("Rust", record + Argv{InstallDir("rust") + "/etcd_client"});
   count("Kubernetes", record + Argv{go + "/kubernetes"});
   return ExpectSuccess(table);
 }
 
-TEST(CompatibilityTest, RandomCallsAndCommandsAreAnsweredAsByEtcd) {
+TEST(CompatibilityTest, RandomRequestsAndCommandsMatchEtcd) {
   for (const char* toolchain : {"go", "java", "node", "python", "rust"}) {
-    if (InstalledFor(toolchain).empty()) GTEST_SKIP() << toolchain << " is missing";
+    if (InstallDir(toolchain).empty()) GTEST_SKIP() << toolchain << " is missing";
   }
-  std::string page = testing::ReadFile(Script("../../docs/compatibility.md"));
-  ASSERT_TRUE(absl::StrContains(page, kPrinted));
-  page.resize(page.find(kPrinted));
-  absl::StrAppend(&page, kPrinted, "\n", TableOfCommands());
-  absl::StrAppend(&page, TableOfMethods());
-  if (!HasFailure()) testing::WriteFile(InstalledFor("go") + "/../compatibility.md", page);
+  std::string document = testing::ReadFile(Script("../../docs/compatibility.md"));
+  ASSERT_TRUE(absl::StrContains(document, kGeneratedSectionHeading));
+  document.resize(document.find(kGeneratedSectionHeading));
+  absl::StrAppend(&document, kGeneratedSectionHeading, "\n", CommandTable());
+  absl::StrAppend(&document, MethodTable());
+  if (!HasFailure()) testing::WriteFile(InstallDir("go") + "/../compatibility.md", document);
 }
 
 }  // namespace

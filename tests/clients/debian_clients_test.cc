@@ -7,10 +7,10 @@
 namespace synod::clients {
 namespace {
 
-TEST(DebianClientsTest, EtcdctlAndCurlAreServed) {
+TEST(DebianClientsTest, SupportsEtcdctlAndCurl) {
   const EtcdClusters clusters;
-  clusters.ExpectServed({Script("etcdctl.sh"), testing::FindProgram("etcdctl")});
-  clusters.ExpectServed({Script("curl.sh"), "curl"});
+  clusters.ExpectClientPasses({Script("etcdctl.sh"), testing::FindProgram("etcdctl")});
+  clusters.ExpectClientPasses({Script("curl.sh"), "curl"});
 }
 
 }  // namespace

@@ -12,7 +12,7 @@
 namespace synod::clients {
 namespace {
 
-constexpr absl::Duration kRunLimit = absl::Minutes(3);
+constexpr absl::Duration kRunTimeout = absl::Minutes(3);
 
 class RunningClient {
  public:
@@ -24,16 +24,16 @@ class RunningClient {
   void Mark() { mark_ = Log().size(); }
   void AwaitRound() {
     const auto done = [this] { return Log().find("round done", mark_) != std::string::npos; };
-    testing::Await(kRunLimit, [&] { return done() || !process_.Running(); });
-    ASSERT_TRUE(done()) << EndOfLog();
+    testing::Await(kRunTimeout, [&] { return done() || !process_.Running(); });
+    ASSERT_TRUE(done()) << LogTail();
   }
 
-  void AskToEnd() { testing::WriteFile(directory_ / "enough", ""); }
-  void ExpectSuccess() { EXPECT_EQ(process_.WaitForEnd(kRunLimit), 0) << EndOfLog(); }
+  void RequestStop() { testing::WriteFile(directory_ / "enough", ""); }
+  void ExpectSuccess() { EXPECT_EQ(process_.WaitForExit(kRunTimeout), 0) << LogTail(); }
 
  private:
   std::string Log() const { return testing::ReadFile(directory_ / "log"); }
-  std::string EndOfLog() const {
+  std::string LogTail() const {
     const std::string log = Log();
     return log.substr(log.size() - std::min<size_t>(log.size(), 8000));
   }
@@ -46,40 +46,40 @@ class RunningClient {
 enum class Fault { kKillLeader, kPauseLeader, kPauseFollower };
 
 // It lasts until the balancer has given the node up and the others serve.
-void Inflict(Fault fault, e2e::Cluster& cluster) {
+void InjectFault(Fault fault, e2e::Cluster& cluster) {
   int node = 0;
-  ASSERT_TRUE(testing::Await(kRunLimit, [&] { return (node = cluster.Leader()) != 0; }));
+  ASSERT_TRUE(testing::Await(kRunTimeout, [&] { return (node = cluster.Leader()) != 0; }));
   if (fault == Fault::kPauseFollower) node = node % cluster.size() + 1;
   const bool kill = fault == Fault::kKillLeader;
   kill ? cluster.KillNode(node) : cluster.process(node).Signal(SIGSTOP);
   EXPECT_TRUE(
-      testing::Await(kRunLimit, [&] { return !cluster.AwaitAllReady(absl::ZeroDuration()); }));
-  EXPECT_TRUE(cluster.AwaitServing(kRunLimit));
+      testing::Await(kRunTimeout, [&] { return !cluster.AwaitAllReady(absl::ZeroDuration()); }));
+  EXPECT_TRUE(cluster.AwaitServing(kRunTimeout));
   kill ? cluster.StartNode(node) : cluster.process(node).Signal(SIGCONT);
-  ASSERT_TRUE(cluster.AwaitAllReady(kRunLimit));
+  ASSERT_TRUE(cluster.AwaitAllReady(kRunTimeout));
 }
 
 }  // namespace
 
-void EtcdClusters::ExpectServed(const Argv& client) const {
+void EtcdClusters::ExpectClientPasses(const Argv& client) const {
   for (const e2e::LocalCluster* cluster : {&plain_, &secure_}) {
     for (int node = 0; node <= 3; ++node) {
-      ExpectSuccess(client + Argv{cluster->endpoint(node), cluster->authority()});
+      ExpectSuccess(client + Argv{cluster->endpoint(node), cluster->ca_file()});
     }
   }
 }
 
 void ExpectToSurviveFaults(const Argv& client) {
   e2e::Cluster cluster({});
-  std::list<RunningClient> all;
-  for (const std::string& address : cluster.endpoints()) all.emplace_back(client, address);
+  std::list<RunningClient> runners;
+  for (const std::string& address : cluster.endpoints()) runners.emplace_back(client, address);
   for (const Fault fault : {Fault::kKillLeader, Fault::kPauseLeader, Fault::kPauseFollower}) {
-    for (RunningClient& one : all) ASSERT_NO_FATAL_FAILURE(one.AwaitRound());
-    ASSERT_NO_FATAL_FAILURE(Inflict(fault, cluster));
-    for (RunningClient& one : all) one.Mark();
+    for (RunningClient& runner : runners) ASSERT_NO_FATAL_FAILURE(runner.AwaitRound());
+    ASSERT_NO_FATAL_FAILURE(InjectFault(fault, cluster));
+    for (RunningClient& runner : runners) runner.Mark();
   }
-  for (RunningClient& one : all) one.AskToEnd();
-  for (RunningClient& one : all) one.ExpectSuccess();
+  for (RunningClient& runner : runners) runner.RequestStop();
+  for (RunningClient& runner : runners) runner.ExpectSuccess();
 }
 
 }  // namespace synod::clients

@@ -10,7 +10,7 @@ namespace synod::clients {
 class EtcdClusters {
  public:
   // Runs the client at each node and through the front door of both clusters.
-  void ExpectServed(const Argv& client) const;
+  void ExpectClientPasses(const Argv& client) const;
 
  private:
   const e2e::LocalCluster plain_{/*tls=*/false};

@@ -24,7 +24,7 @@ namespace {
 
 using nlohmann::json;
 
-const char kBringer[] = " is missing: deploy/packages.sh test brings Debian's";
+const char kInstallHint[] = " is missing: deploy/packages.sh test brings Debian's";
 
 // Revisions are compared too, so the order matters: each step sees what those before it left.
 std::vector<Step> Steps() {
@@ -165,7 +165,7 @@ std::string StatusErrors(const std::string& endpoint) {
                                                   : "";
 }
 
-class EtcdctlComparedTest : public ::testing::TestWithParam<EtcdRelease> {
+class EtcdctlComparisonTest : public ::testing::TestWithParam<EtcdRelease> {
  protected:
   void SetUp() override {
     if (GetParam().etcd.empty()) GTEST_SKIP() << GetParam().name << " etcd is missing";
@@ -181,7 +181,7 @@ class EtcdctlComparedTest : public ::testing::TestWithParam<EtcdRelease> {
   void Compare(const std::vector<Step>& steps) {
     for (const Step& step : steps) {
       const std::string theirs = RunEtcdctl(etcd_->address(), step);
-      EXPECT_EQ(RunEtcdctl(cluster_->front_door(), step), theirs)
+      EXPECT_EQ(RunEtcdctl(cluster_->balancer_address(), step), theirs)
           << "etcdctl " << absl::StrJoin(step.arguments, " ") << "\n"
           << step.input;
     }
@@ -191,17 +191,18 @@ class EtcdctlComparedTest : public ::testing::TestWithParam<EtcdRelease> {
   std::optional<Cluster> cluster_;
 };
 
-TEST_P(EtcdctlComparedTest, AnswersAreThoseOfEtcd) {
+TEST_P(EtcdctlComparisonTest, KvCommandsMatchEtcd) {
   Compare(Steps());
 }
 
-TEST_P(EtcdctlComparedTest, SynodctlPrintsWhatEtcdctlDoes) {
+TEST_P(EtcdctlComparisonTest, SynodctlOutputMatchesEtcdctl) {
   for (const Step& step : Steps()) {
     if (!step.arguments.empty() && step.arguments.back() == "fields") continue;  // etcdctl's alone
     // synodctl names the responses as 3.7 does.
     if (GetParam().before_36 && step.arguments.size() > 1 && step.arguments[0] == "txn") continue;
-    const testing::Finished theirs = RunStep(GetParam().etcdctl, etcd_->address(), step);
-    const testing::Finished ours = RunStep(Program("synodctl"), cluster_->front_door(), step);
+    const testing::ProcessResult theirs = RunStep(GetParam().etcdctl, etcd_->address(), step);
+    const testing::ProcessResult ours =
+        RunStep(Program("synodctl"), cluster_->balancer_address(), step);
     SCOPED_TRACE(absl::StrCat("synodctl ", absl::StrJoin(step.arguments, " "), "\n", step.input));
     EXPECT_EQ(ours.exit_code, theirs.exit_code);
     EXPECT_EQ(ours.output, theirs.output);
@@ -209,7 +210,7 @@ TEST_P(EtcdctlComparedTest, SynodctlPrintsWhatEtcdctlDoes) {
   }
 }
 
-TEST_P(EtcdctlComparedTest, LeasesAreThoseOfEtcd) {
+TEST_P(EtcdctlComparisonTest, LeaseCommandsMatchEtcd) {
   constexpr int64_t kTtl = 100'000;
   const auto grant = [&](const std::string& endpoint) {
     for (const int64_t id : {0x1234, 0x5678}) {
@@ -218,91 +219,94 @@ TEST_P(EtcdctlComparedTest, LeasesAreThoseOfEtcd) {
     }
   };
   grant(etcd_->address());
-  grant(cluster_->front_door());
+  grant(cluster_->balancer_address());
   // Seconds pass meanwhile.
-  const auto without_rest = [](const std::string& output) {
+  const auto mask_remaining_ttl = [](const std::string& output) {
     return std::regex_replace(output, std::regex(R"re(remaining\((99\d+|100000)s\))re"),
                               "remaining");
   };
   for (const Step& step : StepsWithLeases()) {
-    const std::string theirs = without_rest(RunEtcdctl(etcd_->address(), step));
+    const std::string theirs = mask_remaining_ttl(RunEtcdctl(etcd_->address(), step));
     SCOPED_TRACE(absl::StrJoin(step.arguments, " "));
-    EXPECT_EQ(without_rest(RunEtcdctl(cluster_->front_door(), step)), theirs);
+    EXPECT_EQ(mask_remaining_ttl(RunEtcdctl(cluster_->balancer_address(), step)), theirs);
     if (step.arguments.front() != "lease" || step.arguments.back() == "no number") continue;
     if (step.arguments[1] == "revoke") continue;  // it is gone by now
-    EXPECT_EQ(without_rest(RunSynodctl(cluster_->front_door(), step.arguments)), theirs);
+    EXPECT_EQ(mask_remaining_ttl(RunSynodctl(cluster_->balancer_address(), step.arguments)),
+              theirs);
   }
 }
 
-TEST_P(EtcdctlComparedTest, HealthIsPrintedAsEtcdctlPrintsIt) {
+TEST_P(EtcdctlComparisonTest, EndpointHealthOutputMatchesEtcdctl) {
   // How long it took differs, and with it the width of a column; 3.7 draws other lines.
-  const auto without_times = [](const std::string& output) {
+  const auto mask_durations = [](const std::string& output) {
     const std::string no_times = std::regex_replace(output, std::regex("[0-9.]+(m|µ)?s"), "TIME");
     return std::regex_replace(no_times, std::regex("[-+| ─│┌┬┐├┼┤└┴┘]+"), " ");
   };
   for (const char* format : {"table", "json"}) {
     const Step step{{"endpoint", "health", "-w", format}, ""};
-    const std::string endpoint = cluster_->front_door();
-    const testing::Finished theirs = RunStep(GetParam().etcdctl, endpoint, step);
-    const testing::Finished ours = RunStep(Program("synodctl"), endpoint, step);
+    const std::string endpoint = cluster_->balancer_address();
+    const testing::ProcessResult theirs = RunStep(GetParam().etcdctl, endpoint, step);
+    const testing::ProcessResult ours = RunStep(Program("synodctl"), endpoint, step);
     EXPECT_EQ(ours.exit_code, theirs.exit_code);
-    EXPECT_EQ(without_times(ours.output), without_times(theirs.output));
+    EXPECT_EQ(mask_durations(ours.output), mask_durations(theirs.output));
   }
 }
 
-TEST_P(EtcdctlComparedTest, AlarmsAreThoseOfEtcd) {
+TEST_P(EtcdctlComparisonTest, AlarmsMatchEtcd) {
   Compare({{{"put", "a", "1"}, ""}, {{"put", "b", "1"}, ""}, {{"put", "c", "1"}, ""}});
   constexpr uint64_t kMember = 4711;
   for (const auto alarm : {etcdserverpb::NOSPACE, etcdserverpb::CORRUPT}) {
-    for (const std::string& endpoint : {etcd_->address(), cluster_->front_door()}) {
+    for (const std::string& endpoint : {etcd_->address(), cluster_->balancer_address()}) {
       etcdserverpb::AlarmResponse response;
       const grpc::Status raised = Client(endpoint).Alarm(
           etcdserverpb::AlarmRequest::ACTIVATE, kMember, alarm, absl::Seconds(10), &response);
       ASSERT_TRUE(raised.ok()) << raised.error_message();
     }
-    EXPECT_EQ(StatusErrors(cluster_->front_door()), StatusErrors(etcd_->address()));
+    EXPECT_EQ(StatusErrors(cluster_->balancer_address()), StatusErrors(etcd_->address()));
     EXPECT_NE(StatusErrors(etcd_->address()), "");
     Compare(StepsUnderAlarm());
   }
 }
 
 // With ids, addresses, sizes and times in them: each number counts as any other.
-TEST_P(EtcdctlComparedTest, AdministrationIsThatOfEtcd) {
+TEST_P(EtcdctlComparisonTest, AdminCommandsMatchEtcd) {
   cluster_.emplace(ClusterOptions{.nodes = 1});
   const testing::TempDir directory;
   const auto script = [&](const std::string& endpoint) {
-    const std::string said = RunToText(clients::Script("administration.sh"), endpoint,
-                                       {{GetParam().etcdctl, directory.path()}, ""});
+    const std::string output = RunToText(clients::Script("administration.sh"), endpoint,
+                                         {{GetParam().etcdctl, directory.path()}, ""});
     static const std::regex number(R"re( *\b(n1|[0-9a-f.]+)( ?[kMG]?B|(m|µ)?s)?\b)re");
-    return std::regex_replace(said, number, "#");
+    return std::regex_replace(output, number, "#");
   };
   const std::string theirs = script(etcd_->address());
   EXPECT_EQ(script(cluster_->node_address(1)), theirs);
   EXPECT_NE(theirs.find("removed from cluster"), std::string::npos) << theirs;
 }
 
-INSTANTIATE_TEST_SUITE_P(With, EtcdctlComparedTest, ::testing::Values(DebiansEtcd(), NewestEtcd()),
+INSTANTIATE_TEST_SUITE_P(With, EtcdctlComparisonTest, ::testing::Values(DebianEtcd(), NewestEtcd()),
                          ::testing::PrintToStringParamName());
 
-TEST(SynodctlTest, AsksAllMembersAndRunsAProgramForEachChange) {
+TEST(SynodctlTest, SupportsClusterFlagWatchExecAndDowngrade) {
   Cluster cluster({});
-  const std::string health = RunSynodctl(cluster.front_door(), {"endpoint", "health", "--cluster"});
+  const std::string health =
+      RunSynodctl(cluster.balancer_address(), {"endpoint", "health", "--cluster"});
   for (int node = 1; node <= cluster.size(); ++node) {
     EXPECT_NE(health.find(cluster.node_address(node) + " is healthy"), std::string::npos) << health;
   }
-  ASSERT_TRUE(Client(cluster.front_door()).Put("k", "it's \"é\"\001abc\a", absl::Seconds(10)).ok());
+  ASSERT_TRUE(
+      Client(cluster.balancer_address()).Put("k", "it's \"é\"\001abc\a", absl::Seconds(10)).ok());
   const Step watch{{"watch", "k", "--rev=1", "--", "sh", "-c",
                     "[ -d / ] && env | grep ETCD_WATCH | sort; [ -f / ]"},
                    ""};
-  EXPECT_EQ(RunStep(Program("synodctl"), cluster.front_door(), watch).output,
-            RunStep(DebiansEtcd().etcdctl, cluster.front_door(), watch).output);
-  EXPECT_EQ(RunSynodctl(cluster.front_door(), {"downgrade", "validate", "3.6"}),
+  EXPECT_EQ(RunStep(Program("synodctl"), cluster.balancer_address(), watch).output,
+            RunStep(DebianEtcd().etcdctl, cluster.balancer_address(), watch).output);
+  EXPECT_EQ(RunSynodctl(cluster.balancer_address(), {"downgrade", "validate", "3.6"}),
             "exit 0\nDowngrade validate success, cluster version 3.7\n");
 }
 
-TEST(SynodctlTest, SeesAndEndsAlarms) {
+TEST(SynodctlTest, ListsAndDisarmsAlarms) {
   Cluster cluster({});
-  const std::string endpoint = cluster.front_door();
+  const std::string endpoint = cluster.balancer_address();
   EXPECT_EQ(RunSynodctl(endpoint, {"alarm", "list"}), "exit 0\n");
   etcdserverpb::AlarmResponse response;
   ASSERT_TRUE(Client(endpoint)
@@ -321,10 +325,10 @@ TEST(SynodctlTest, SeesAndEndsAlarms) {
   EXPECT_EQ(RunSynodctl(endpoint, {"put", "a", "1"}), "exit 0\nOK\n");
 }
 
-TEST(EtcdctlTest, MembersAndEndpointsAnswerSensibly) {
-  ASSERT_NE(testing::FindProgram("etcdctl"), "") << "etcdctl" << kBringer;
+TEST(EtcdctlTest, MemberListAndEndpointStatusAreConsistent) {
+  ASSERT_NE(testing::FindProgram("etcdctl"), "") << "etcdctl" << kInstallHint;
   Cluster cluster({});
-  const std::string members = RunEtcdctl(cluster.front_door(), {{"member", "list"}, ""});
+  const std::string members = RunEtcdctl(cluster.balancer_address(), {{"member", "list"}, ""});
   std::vector<std::string> addresses;
   for (int node = 1; node <= cluster.size(); ++node) {
     addresses.push_back(cluster.node_address(node));
@@ -332,32 +336,33 @@ TEST(EtcdctlTest, MembersAndEndpointsAnswerSensibly) {
         << members;
     EXPECT_NE(members.find(cluster.node_address(node)), std::string::npos) << members;
   }
-  const std::string every = absl::StrJoin(addresses, ",");
-  const std::string status =
-      testing::RunToEnd({.argv = {testing::FindProgram("etcdctl"), "--endpoints=" + every,
-                                  "endpoint", "status", "-w", "json"},
-                         .environment = {{"ETCDCTL_API", "3"}}},
-                        absl::Seconds(20))
-          .output;
-  ASSERT_TRUE(Client(cluster.front_door()).Put("k", "v", absl::Seconds(10)).ok());
+  const std::string all_endpoints = absl::StrJoin(addresses, ",");
+  const std::string status = testing::RunToCompletion({.argv = {testing::FindProgram("etcdctl"),
+                                                                "--endpoints=" + all_endpoints,
+                                                                "endpoint", "status", "-w", "json"},
+                                                       .environment = {{"ETCDCTL_API", "3"}}},
+                                                      absl::Seconds(20))
+                                 .output;
+  ASSERT_TRUE(Client(cluster.balancer_address()).Put("k", "v", absl::Seconds(10)).ok());
   ASSERT_TRUE(cluster.AwaitEqualRevisions(absl::Seconds(20)));
-  const std::string hashes = RunEtcdctl(every, {{"endpoint", "hashkv"}, ""});
-  const std::string health = RunEtcdctl(every, {{"endpoint", "health"}, ""});
+  const std::string hashes = RunEtcdctl(all_endpoints, {{"endpoint", "hashkv"}, ""});
+  const std::string health = RunEtcdctl(all_endpoints, {{"endpoint", "health"}, ""});
   // Every member under an id of its own, and one of them the leader in the eyes of all.
   const json endpoints = json::parse(status, nullptr, false);
   ASSERT_TRUE(endpoints.is_array()) << status;
-  std::set<std::string> asked;
-  std::set<uint64_t> members_told;
+  std::set<std::string> reported_endpoints;
+  std::set<uint64_t> member_ids;
   std::set<uint64_t> leaders;
   for (const json& endpoint : endpoints) {
-    asked.insert(endpoint["Endpoint"].get<std::string>());
-    members_told.insert(endpoint["Status"]["header"]["member_id"].get<uint64_t>());
+    reported_endpoints.insert(endpoint["Endpoint"].get<std::string>());
+    member_ids.insert(endpoint["Status"]["header"]["member_id"].get<uint64_t>());
     leaders.insert(endpoint["Status"]["leader"].get<uint64_t>());
   }
-  EXPECT_EQ(asked, std::set<std::string>(addresses.begin(), addresses.end())) << status;
-  EXPECT_EQ(members_told.size(), addresses.size()) << status;
+  EXPECT_EQ(reported_endpoints, std::set<std::string>(addresses.begin(), addresses.end()))
+      << status;
+  EXPECT_EQ(member_ids.size(), addresses.size()) << status;
   EXPECT_EQ(leaders.size(), 1) << status;
-  EXPECT_EQ(members_told.count(*leaders.begin()), 1) << status;
+  EXPECT_EQ(member_ids.count(*leaders.begin()), 1) << status;
   for (const std::string& address : addresses) {
     EXPECT_NE(hashes.find(address + ", " + FirstHash(hashes) + "\n"), std::string::npos) << hashes;
     EXPECT_NE(health.find(address + " is healthy"), std::string::npos) << health;

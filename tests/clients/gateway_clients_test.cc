@@ -19,13 +19,13 @@ namespace {
 
 using nlohmann::json;
 
-enum Release { kEvery, kNewest };  // Debian's etcd 3.4 answers some otherwise
+enum Release { kAllReleases, kNewest };  // Debian's etcd 3.4 answers some otherwise
 
 struct Step {
   const char* path;
   const char* body;
   int lines = 0;  // of an answer that has no end
-  Release release = kEvery;
+  Release release = kAllReleases;
   const char* user = nullptr;  // who asks; the password is the name
 };
 
@@ -154,15 +154,16 @@ void Normalize(json& value) {
 
 // "none" for a stranger.
 std::string TokenOf(const std::string& address, const std::string& user) {
-  const std::string names = absl::StrCat(R"({"name":")", user, R"(","password":")", user, "\"}");
-  const testing::Finished finished =
-      testing::RunToEnd({.argv = {"curl", "-s", "--noproxy", "*", "-d", names,
-                                  absl::StrCat("http://", address, "/v3/auth/authenticate")}},
-                        absl::Seconds(30));
+  const std::string credentials =
+      absl::StrCat(R"({"name":")", user, R"(","password":")", user, "\"}");
+  const testing::ProcessResult finished = testing::RunToCompletion(
+      {.argv = {"curl", "-s", "--noproxy", "*", "-d", credentials,
+                absl::StrCat("http://", address, "/v3/auth/authenticate")}},
+      absl::Seconds(30));
   return json::parse(finished.output, nullptr, /*allow_exceptions=*/false).value("token", "none");
 }
 
-std::string Ask(const std::string& address, const Step& step) {
+std::string SendRequest(const std::string& address, const Step& step) {
   const std::string token =
       step.user == nullptr ? ""
                            : absl::StrCat("-H 'Authorization: ", TokenOf(address, step.user), "' ");
@@ -172,15 +173,15 @@ std::string Ask(const std::string& address, const Step& step) {
                    token, "-d '", step.body, "' http://", address, "/v3/", step.path, ")\n",
                    step.lines == 0 ? "cat <&3; wait $! || echo \"curl: $?\""
                                    : absl::StrCat("head -n ", step.lines, " <&3; kill $!"));
-  const testing::Finished finished =
-      testing::RunToEnd({.argv = {"bash", "-c", curl}}, absl::Seconds(30));
-  std::string answer;
+  const testing::ProcessResult finished =
+      testing::RunToCompletion({.argv = {"bash", "-c", curl}}, absl::Seconds(30));
+  std::string response;
   for (absl::string_view line : absl::StrSplit(finished.output, '\n', absl::SkipEmpty())) {
     json value = json::parse(line.begin(), line.end(), nullptr, /*allow_exceptions=*/false);
     Normalize(value);
-    absl::StrAppend(&answer, value.dump(), "\n");
+    absl::StrAppend(&response, value.dump(), "\n");
   }
-  return answer;
+  return response;
 }
 
 // The cluster is asked at a node, or at the front door (0).
@@ -188,21 +189,21 @@ void Compare(const std::string& program, Release release, int node) {
   const e2e::Etcd etcd({.program = program});
   const e2e::Cluster cluster({});
   ASSERT_TRUE(etcd.AwaitServing());
-  const std::string address = node == 0 ? cluster.front_door() : cluster.node_address(node);
+  const std::string address = node == 0 ? cluster.balancer_address() : cluster.node_address(node);
   for (const Step& step : kSteps) {
-    if (release == kEvery && step.release == kNewest) continue;
-    const std::string expected = Ask(etcd.address(), step);
+    if (release == kAllReleases && step.release == kNewest) continue;
+    const std::string expected = SendRequest(etcd.address(), step);
     EXPECT_NE(expected, "");
-    EXPECT_EQ(Ask(address, step), expected) << "/v3/" << step.path << " " << step.body;
+    EXPECT_EQ(SendRequest(address, step), expected) << "/v3/" << step.path << " " << step.body;
   }
 }
 
-TEST(GatewayTest, ANodeAnswersAsDebiansEtcd) {
-  Compare(testing::FindProgram("etcd"), kEvery, 2);
+TEST(GatewayTest, NodeMatchesDebianEtcd) {
+  Compare(testing::FindProgram("etcd"), kAllReleases, 2);
 }
 
-TEST(GatewayTest, TheFrontDoorAnswersAsTheNewestEtcd) {
-  const std::string go = InstalledFor("go");
+TEST(GatewayTest, BalancerMatchesNewestEtcd) {
+  const std::string go = InstallDir("go");
   if (go.empty()) GTEST_SKIP() << "Go is missing, or too old for go/go.mod";
   Compare(go + "/etcd", kNewest, 0);
 }

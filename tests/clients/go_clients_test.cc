@@ -16,18 +16,18 @@ class GoClientsTest : public ::testing::Test {
     if (go_.empty()) GTEST_SKIP() << "Go is missing, or too old for go/go.mod";
   }
 
-  const std::string go_ = InstalledFor("go");
+  const std::string go_ = InstallDir("go");
 };
 
-TEST_F(GoClientsTest, EtcdctlGrpcurlAndEtcdsClientAreServed) {
+TEST_F(GoClientsTest, SupportsClientv3EtcdctlAndGrpcurl) {
   const EtcdClusters clusters;
-  clusters.ExpectServed({go_ + "/etcd_client"});
-  clusters.ExpectServed({go_ + "/etcd_client-3.5.0"});
-  clusters.ExpectServed({Script("etcdctl.sh"), go_ + "/etcdctl"});
-  clusters.ExpectServed({Script("grpcurl.sh"), go_ + "/grpcurl"});
+  clusters.ExpectClientPasses({go_ + "/etcd_client"});
+  clusters.ExpectClientPasses({go_ + "/etcd_client-3.5.0"});
+  clusters.ExpectClientPasses({Script("etcdctl.sh"), go_ + "/etcdctl"});
+  clusters.ExpectClientPasses({Script("grpcurl.sh"), go_ + "/grpcurl"});
 }
 
-TEST_F(GoClientsTest, EtcdsClientSurvivesFaults) {
+TEST_F(GoClientsTest, Clientv3SurvivesFaults) {
   ExpectToSurviveFaults({go_ + "/etcd_client"});
   ExpectToSurviveFaults({go_ + "/etcd_client-3.5.0"});
 }
@@ -37,14 +37,14 @@ TEST_F(GoClientsTest, KubernetesSurvivesFaults) {
 }
 
 // By the client that grpc-go publishes.
-TEST_F(GoClientsTest, GrpcsInteropCasesPass) {
+TEST_F(GoClientsTest, PassesGrpcInteropCases) {
   const InteropServers servers;
-  for (const InteropServers::Place& place : servers.places()) {
+  for (const InteropServers::Target& target : servers.targets()) {
     for (const std::string& name : InteropCases()) {
       const Argv argv = {go_ + "/interop_client", "-server_host=127.0.0.1",
-                         absl::StrCat("-server_port=", place.port), "-test_case=" + name};
-      const Argv tls_flags = {"-use_tls", "-use_test_ca", "-ca_file=" + servers.authority()};
-      ExpectSuccess(place.tls ? argv + tls_flags : argv);
+                         absl::StrCat("-server_port=", target.port), "-test_case=" + name};
+      const Argv tls_flags = {"-use_tls", "-use_test_ca", "-ca_file=" + servers.ca_file()};
+      ExpectSuccess(target.tls ? argv + tls_flags : argv);
     }
   }
 }

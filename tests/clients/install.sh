@@ -56,7 +56,7 @@ install_python() {
   protoc --python_out="$1" interop.proto
 }
 
-say_why() {
+report_failure() {
   [ $? = 0 ] && return
   tail -n 20 "$log" >&2
   echo "install.sh: no clients for $toolchain; the whole story is in $log" >&2
@@ -69,7 +69,7 @@ if ! "has_$toolchain" > "$log" 2>&1; then
 elif ! is_up_to_date; then
   rm -rf "$target" "$target.new"
   mkdir "$target.new"
-  trap say_why EXIT
+  trap report_failure EXIT
   ("install_$toolchain" "$target.new") >> "$log" 2>&1
   mv "$target.new" "$target"
   touch "$target"

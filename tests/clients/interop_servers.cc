@@ -15,7 +15,7 @@
 namespace synod::clients {
 namespace {
 
-constexpr absl::Duration kStartLimit = absl::Seconds(20);
+constexpr absl::Duration kStartTimeout = absl::Seconds(20);
 
 }  // namespace
 
@@ -44,7 +44,7 @@ InteropServers::InteropServers()
   std::signal(SIGPIPE, SIG_IGN);  // as the programs do: OpenSSL writes to clients that have gone
   ExpectSuccess({SYNOD_SOURCE_DIR "/deploy/local/certificates.sh", directory_.path(), "server"});
   StartServer();
-  for (const Place& server : std::vector<Place>(places_)) StartBalancer(server);
+  for (const Target& server : std::vector<Target>(targets_)) StartBalancer(server);
 }
 
 void InteropServers::StartServer() {
@@ -58,13 +58,13 @@ void InteropServers::StartServer() {
       &clock_, [this](EventLoop*) { return std::make_unique<GrpcService>(&methods_, &limits_); });
   ASSERT_TRUE(server.ok()) << server.status();
   server_ = *std::move(server);
-  places_ = {{server_->ports()[0], false}, {server_->ports()[1], true}};
+  targets_ = {{server_->ports()[0], false}, {server_->ports()[1], true}};
 }
 
-void InteropServers::StartBalancer(Place backend) {
+void InteropServers::StartBalancer(Target backend) {
   const std::vector<int> ports = testing::FreePorts(3);
   const Argv tls_flags = {"--cert-file=" + certificate(), "--key-file=" + key(),
-                          "--backend-trusted-ca-file=" + authority()};
+                          "--backend-trusted-ca-file=" + ca_file()};
   const Argv argv = {e2e::Program("synod-balancer"),
                      "--generic",
                      "--backends=" + testing::Loopback(backend.port),
@@ -74,10 +74,10 @@ void InteropServers::StartBalancer(Place backend) {
   const std::string log = directory_ / absl::StrCat(ports[0], ".log");
   balancers_.push_back(std::make_unique<testing::Process>(
       testing::Command{.argv = backend.tls ? argv + tls_flags : argv}, log));
-  EXPECT_TRUE(testing::Await(kStartLimit, [&] {
+  EXPECT_TRUE(testing::Await(kStartTimeout, [&] {
     return testing::HttpGet(testing::Loopback(ports[1]), "/readyz").status == 200;
   })) << testing::ReadFile(log);
-  places_.push_back({ports[0], backend.tls});
+  targets_.push_back({ports[0], backend.tls});
 }
 
 }  // namespace synod::clients

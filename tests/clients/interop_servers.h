@@ -22,7 +22,7 @@ const Argv& InteropCases();
 
 class InteropServers {
  public:
-  struct Place {
+  struct Target {
     int port;  // on loopback
     bool tls;
   };
@@ -30,24 +30,24 @@ class InteropServers {
   // The test fails unless all of them start.
   InteropServers();
 
-  const std::vector<Place>& places() const { return places_; }
+  const std::vector<Target>& targets() const { return targets_; }
   // The file of the authority that has signed for them.
-  std::string authority() const { return directory_ / "ca.crt"; }
+  std::string ca_file() const { return directory_ / "ca.crt"; }
 
  private:
   void StartServer();
-  void StartBalancer(Place backend);
+  void StartBalancer(Target backend);
   std::string certificate() const { return directory_ / "server.crt"; }
   std::string key() const { return directory_ / "server.key"; }
 
   const testing::TempDir directory_;
   const SystemClock clock_;
-  Log log_;
+  Logger log_;
   const GrpcMethods methods_;
   const GrpcServerLimits limits_;
   std::unique_ptr<HttpServer> server_;
   std::vector<std::unique_ptr<testing::Process>> balancers_;
-  std::vector<Place> places_;
+  std::vector<Target> targets_;
 };
 
 }  // namespace synod::clients

@@ -22,8 +22,8 @@ using ::grpc::testing::StreamingInputCallResponse;
 using ::grpc::testing::StreamingOutputCallRequest;
 using ::grpc::testing::StreamingOutputCallResponse;
 
-constexpr char kEchoedAhead[] = "x-grpc-test-echo-initial";
-constexpr char kEchoedBehind[] = "x-grpc-test-echo-trailing-bin";
+constexpr char kEchoInitialKey[] = "x-grpc-test-echo-initial";
+constexpr char kEchoTrailingKey[] = "x-grpc-test-echo-trailing-bin";
 
 // What all methods do with the client's metadata.
 template <class Request>
@@ -38,8 +38,8 @@ class TestCall : public GrpcCall {
   bool ended() const { return ended_; }
   void End(const absl::Status& status, std::string message = {}) {
     HeaderList trailers;
-    const absl::string_view echoed = Metadata(kEchoedBehind);
-    if (echoed.data() != nullptr) trailers.Add(kEchoedBehind, echoed);
+    const absl::string_view echoed = Metadata(kEchoTrailingKey);
+    if (echoed.data() != nullptr) trailers.Add(kEchoTrailingKey, echoed);
     ended_ = true;
     Finish(status, std::move(trailers), std::move(message));
   }
@@ -49,10 +49,10 @@ class TestCall : public GrpcCall {
 
  private:
   void OnStart() final {
-    const absl::string_view echoed = Metadata(kEchoedAhead);
+    const absl::string_view echoed = Metadata(kEchoInitialKey);
     if (echoed.data() == nullptr) return;
     HeaderList headers;
-    headers.Add(kEchoedAhead, echoed);
+    headers.Add(kEchoInitialKey, echoed);
     SendHeaders(headers);
   }
   void OnMessage(absl::string_view bytes) final {
@@ -116,7 +116,8 @@ class InputCall final : public TestCall<StreamingInputCallRequest> {
 // Both StreamingOutputCall and FullDuplexCall.
 class OutputCall final : public TestCall<StreamingOutputCallRequest> {
  public:
-  explicit OutputCall(const GrpcStart& start) : TestCall(start), loop_(start.connection->loop()) {}
+  explicit OutputCall(const GrpcCallArgs& start)
+      : TestCall(start), loop_(start.connection->loop()) {}
   ~OutputCall() override {
     if (timer_) loop_.CancelTimer(*timer_);
   }
@@ -127,14 +128,14 @@ class OutputCall final : public TestCall<StreamingOutputCallRequest> {
     for (const ResponseParameters& response : request.response_parameters()) {
       responses_.push_back(response);
     }
-    if (!timer_) AnswerNext();
+    if (!timer_) SendNextResponse();
   }
   void OnLastRequest() override {
     last_request_ = true;
-    if (!timer_) AnswerNext();
+    if (!timer_) SendNextResponse();
   }
 
-  void AnswerNext() {
+  void SendNextResponse() {
     if (!responses_.empty()) {
       const absl::Duration interval = absl::Microseconds(responses_.front().interval_us());
       timer_ = loop_.AddTimer(interval, [this] {
@@ -144,7 +145,7 @@ class OutputCall final : public TestCall<StreamingOutputCallRequest> {
         response.mutable_payload()->set_body(std::string(responses_.front().size(), '\0'));
         responses_.pop_front();
         Send(GrpcFrame(response));
-        AnswerNext();
+        SendNextResponse();
       });
     } else if (last_request_) {
       End(absl::OkStatus());
@@ -159,7 +160,7 @@ class OutputCall final : public TestCall<StreamingOutputCallRequest> {
 
 template <class Call>
 void Serve(const std::string& method, GrpcMethods& methods) {
-  methods["/grpc.testing.TestService/" + method] = [](const GrpcStart& start) {
+  methods["/grpc.testing.TestService/" + method] = [](const GrpcCallArgs& start) {
     return std::make_unique<Call>(start);
   };
 }

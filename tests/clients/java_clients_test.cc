@@ -11,13 +11,13 @@ namespace {
 class JavaClientsTest : public ::testing::Test {
  protected:
   void SetUp() override {
-    if (InstalledFor("java").empty()) GTEST_SKIP() << "Java's compiler or Maven is missing";
+    if (InstallDir("java").empty()) GTEST_SKIP() << "Java's compiler or Maven is missing";
   }
 };
 
-TEST_F(JavaClientsTest, JetcdIsServed) {
+TEST_F(JavaClientsTest, SupportsJetcd) {
   const EtcdClusters clusters;
-  clusters.ExpectServed(JavaProgram("EtcdClient"));
+  clusters.ExpectClientPasses(JavaProgram("EtcdClient"));
 }
 
 TEST_F(JavaClientsTest, JetcdSurvivesFaults) {
@@ -25,13 +25,13 @@ TEST_F(JavaClientsTest, JetcdSurvivesFaults) {
 }
 
 // By the client that grpc-java publishes. It can be told of no authority to trust.
-TEST_F(JavaClientsTest, GrpcsInteropCasesPass) {
+TEST_F(JavaClientsTest, PassesGrpcInteropCases) {
   const Argv compressed = {"client_compressed_unary_noprobe",
                            "client_compressed_streaming_noprobe"};
   const InteropServers servers;
-  for (const InteropServers::Place& place : servers.places()) {
-    if (place.tls) continue;
-    ExpectSuccess(JavaProgram("InteropClient") + Argv{absl::StrCat(place.port)} + InteropCases() +
+  for (const InteropServers::Target& target : servers.targets()) {
+    if (target.tls) continue;
+    ExpectSuccess(JavaProgram("InteropClient") + Argv{absl::StrCat(target.port)} + InteropCases() +
                   compressed);
   }
 }

@@ -6,10 +6,10 @@
 namespace synod::clients {
 namespace {
 
-TEST(NodeClientsTest, Etcd3IsServedAndSurvivesFaults) {
-  if (InstalledFor("node").empty()) GTEST_SKIP() << "npm is missing";
+TEST(NodeClientsTest, Etcd3WorksAndSurvivesFaults) {
+  if (InstallDir("node").empty()) GTEST_SKIP() << "npm is missing";
   const Argv client = NodeProgram("etcd_client.js");
-  EtcdClusters().ExpectServed(client);
+  EtcdClusters().ExpectClientPasses(client);
   ExpectToSurviveFaults(client);
 }
 

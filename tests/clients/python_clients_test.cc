@@ -11,14 +11,14 @@ namespace {
 class PythonClientsTest : public ::testing::Test {
  protected:
   void SetUp() override {
-    if (InstalledFor("python").empty()) GTEST_SKIP() << "Python's pip is missing";
+    if (InstallDir("python").empty()) GTEST_SKIP() << "Python's pip is missing";
   }
 };
 
-TEST_F(PythonClientsTest, Etcd3AndPatroniAreServed) {
+TEST_F(PythonClientsTest, SupportsEtcd3AndPatroni) {
   const EtcdClusters clusters;
-  clusters.ExpectServed(PythonProgram("etcd_client.py"));
-  clusters.ExpectServed(PythonProgram("patroni_client.py"));
+  clusters.ExpectClientPasses(PythonProgram("etcd_client.py"));
+  clusters.ExpectClientPasses(PythonProgram("patroni_client.py"));
 }
 
 TEST_F(PythonClientsTest, Etcd3AndPatroniSurviveFaults) {
@@ -27,12 +27,12 @@ TEST_F(PythonClientsTest, Etcd3AndPatroniSurviveFaults) {
 }
 
 // gRPC's C core publishes no client in Python, so the cases are ours.
-TEST_F(PythonClientsTest, GrpcsInteropCasesPass) {
+TEST_F(PythonClientsTest, PassesGrpcInteropCases) {
   const InteropServers servers;
-  for (const InteropServers::Place& place : servers.places()) {
-    const std::string authority = place.tls ? servers.authority() : "";
+  for (const InteropServers::Target& target : servers.targets()) {
+    const std::string ca_file = target.tls ? servers.ca_file() : "";
     ExpectSuccess(PythonProgram("interop_client.py") +
-                  Argv{testing::Loopback(place.port), authority} + InteropCases());
+                  Argv{testing::Loopback(target.port), ca_file} + InteropCases());
   }
 }
 

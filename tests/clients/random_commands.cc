@@ -10,9 +10,9 @@
 namespace synod::clients {
 namespace {
 
-class Drawing {
+class CommandGenerator {
  public:
-  Drawing(Random& random, int64_t revision, bool newest)
+  CommandGenerator(Random& random, int64_t revision, bool newest)
       : random_(random), revision_(revision), newest_(newest) {}
 
   e2e::Step Command() {
@@ -23,7 +23,7 @@ class Drawing {
     if (kind < 12)
       return StepOf((newest_ ? "del --range " : "del ") + Range() + Maybe(" --prev-kv") + format);
     if (kind < 16) return StepOf("txn" + format, Compares() + Operations() + Operations());
-    if (kind < 19) return StepOf(Rights());
+    if (kind < 19) return StepOf(AuthCommand());
     return StepOf(OneOf({"compaction " + Revision(), "lease revoke " + Lease(),
                          "lease keep-alive --once " + Lease()}));
   }
@@ -38,7 +38,7 @@ class Drawing {
   std::string Key() { return OneOf({"a", "a/1", "a/2", "a0", "b", "c", "é"}); }
   std::string Range() { return Key() + OneOf({"", " " + Key(), " --prefix", " --from-key"}); }
   std::string Number() { return absl::StrCat(random_.Below(4)); }
-  std::string Lease() { return absl::StrCat(random_.Between(1, kLeasesOfCommands)); }
+  std::string Lease() { return absl::StrCat(random_.Between(1, kMaxCommandLeaseId)); }
   std::string Revision() {
     return absl::StrCat(
         std::max<int64_t>(1, revision_ + 1 - static_cast<int64_t>(random_.Below(20))));
@@ -64,7 +64,7 @@ class Drawing {
 
   std::string Compares() {
     std::string lines;
-    for (uint64_t left = random_.Below(3); left > 0; --left) {
+    for (uint64_t remaining = random_.Below(3); remaining > 0; --remaining) {
       absl::StrAppend(&lines, OneOf({"mod", "create", "version", "value"}), "(\"", Key(), "\") ",
                       OneOf({"=", "!=", "<", ">"}), " \"", OneOf({Number(), Revision()}), "\"\n");
     }
@@ -73,7 +73,7 @@ class Drawing {
 
   std::string Operations() {
     std::string lines;
-    for (uint64_t left = random_.Below(4); left > 0; --left) {
+    for (uint64_t remaining = random_.Below(4); remaining > 0; --remaining) {
       absl::StrAppend(&lines,
                       OneOf({absl::StrCat("put ", Key(), " ", Number()),
                              "get " + Key() + Maybe(" d"), "del " + Key()}),
@@ -82,7 +82,7 @@ class Drawing {
     return lines + "\n";
   }
 
-  std::string Rights() {
+  std::string AuthCommand() {
     const std::string user = OneOf({" ann", " bob"});
     const std::string role = OneOf({" cook", " guard"});
     const std::string keys = OneOf({"a", "b --prefix", "c d"});  // one range for each key
@@ -102,7 +102,7 @@ class Drawing {
 }  // namespace
 
 e2e::Step RandomCommand(Random& random, int64_t revision, bool newest) {
-  return Drawing(random, revision, newest).Command();
+  return CommandGenerator(random, revision, newest).Command();
 }
 
 }  // namespace synod::clients

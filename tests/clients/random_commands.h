@@ -10,7 +10,7 @@
 namespace synod::clients {
 
 // Commands name the leases with the ids from 1 to this.
-inline constexpr int64_t kLeasesOfCommands = 3;
+inline constexpr int64_t kMaxCommandLeaseId = 3;
 
 // `revision`: the store's. `newest`: with flags that etcdctl 3.4 does not have.
 e2e::Step RandomCommand(Random& random, int64_t revision, bool newest);

@@ -6,10 +6,10 @@
 namespace synod::clients {
 namespace {
 
-TEST(RustClientsTest, EtcdClientIsServedAndSurvivesFaults) {
-  if (InstalledFor("rust").empty()) GTEST_SKIP() << "Cargo is missing";
-  const Argv client = {InstalledFor("rust") + "/etcd_client"};
-  EtcdClusters().ExpectServed(client);
+TEST(RustClientsTest, EtcdClientWorksAndSurvivesFaults) {
+  if (InstallDir("rust").empty()) GTEST_SKIP() << "Cargo is missing";
+  const Argv client = {InstallDir("rust") + "/etcd_client"};
+  EtcdClusters().ExpectClientPasses(client);
   ExpectToSurviveFaults(client);
 }
 

@@ -32,7 +32,7 @@ struct AuthStep {
   bool since_36 = false;
 };
 
-std::vector<AuthStep> StepsBefore() {
+std::vector<AuthStep> StepsWithAuthDisabled() {
   return {
       {{"auth", "enable"}},
       {{"user", "add", "root:rootpw"}},
@@ -72,7 +72,7 @@ std::vector<AuthStep> StepsBefore() {
 }
 
 // While users must sign in.
-std::vector<AuthStep> StepsWithUsers() {
+std::vector<AuthStep> StepsWithAuthEnabled() {
   return {
       {{"put", "a", "1"}},
       {{"get", "a"}},
@@ -153,23 +153,24 @@ class AuthTest : public ::testing::TestWithParam<EtcdRelease> {
  protected:
   void SetUp() override {
     if (GetParam().etcd.empty()) GTEST_SKIP() << GetParam().name << " etcd is missing";
-    const std::vector<std::string> quick = {"--bcrypt-cost=4"};
-    etcd_.emplace(EtcdOptions{.program = GetParam().etcd, .flags = quick});
-    cluster_.emplace(ClusterOptions{.node_flags = quick});
+    const std::vector<std::string> fast_bcrypt = {"--bcrypt-cost=4"};
+    etcd_.emplace(EtcdOptions{.program = GetParam().etcd, .flags = fast_bcrypt});
+    cluster_.emplace(ClusterOptions{.node_flags = fast_bcrypt});
     ASSERT_TRUE(etcd_->AwaitServing());
   }
 
   // `ours` runs a step with Synod. What it prints is the same but for `extra`.
-  template <class Ours>
-  void Compare(Ours ours, const std::string& extra = "$^") {
-    for (const auto& steps : {StepsBefore(), StepsWithUsers()}) {
+  template <class RunSynod>
+  void Compare(RunSynod run_synod, const std::string& ignored_pattern = "$^") {
+    for (const auto& steps : {StepsWithAuthDisabled(), StepsWithAuthEnabled()}) {
       for (const auto& [arguments, input, since_36] : steps) {
         if (since_36 && GetParam().before_36) continue;
         const Step step{arguments, input};
-        auto theirs = std::async(std::launch::async, [this, &step] {
+        auto expected = std::async(std::launch::async, [this, &step] {
           return RunToText(GetParam().etcdctl, etcd_->address(), step);
         });
-        EXPECT_EQ(ours(step), std::regex_replace(theirs.get(), std::regex(extra), ""))
+        EXPECT_EQ(run_synod(step),
+                  std::regex_replace(expected.get(), std::regex(ignored_pattern), ""))
             << absl::StrJoin(step.arguments, " ") << "\n"
             << step.input;
       }
@@ -180,73 +181,73 @@ class AuthTest : public ::testing::TestWithParam<EtcdRelease> {
   std::optional<Cluster> cluster_;
 };
 
-TEST_P(AuthTest, IsThatOfEtcdAtEveryNodeAndThroughTheDoor) {
-  size_t turn = 0;
+TEST_P(AuthTest, MatchesEtcdOnEveryNodeAndThroughBalancer) {
+  size_t calls = 0;
   Compare([&](const Step& step) {
-    const int node = static_cast<int>(turn++ % 4);
+    const int node = static_cast<int>(calls++ % 4);
     return RunToText(GetParam().etcdctl,
-                     node == 0 ? cluster_->front_door() : cluster_->node_address(node), step);
+                     node == 0 ? cluster_->balancer_address() : cluster_->node_address(node), step);
   });
 }
 
-INSTANTIATE_TEST_SUITE_P(With, AuthTest, ::testing::Values(DebiansEtcd(), NewestEtcd()),
+INSTANTIATE_TEST_SUITE_P(With, AuthTest, ::testing::Values(DebianEtcd(), NewestEtcd()),
                          ::testing::PrintToStringParamName());
 
 // By the newest etcdctl's words.
 class SynodctlAuthTest : public AuthTest {};
 
-TEST_P(SynodctlAuthTest, PrintsWhatEtcdctlDoes) {
+TEST_P(SynodctlAuthTest, OutputMatchesEtcdctl) {
   // Before errors that etcd's clients have no name for.
-  const std::string extra = "rpc error: code = \\w+ desc = ";
+  const std::string ignored_pattern = "rpc error: code = \\w+ desc = ";
   Compare(
       [&](const Step& step) {
-        return RunToText(Program("synodctl"), cluster_->front_door(), step);
+        return RunToText(Program("synodctl"), cluster_->balancer_address(), step);
       },
-      extra);
+      ignored_pattern);
 }
 
 INSTANTIATE_TEST_SUITE_P(With, SynodctlAuthTest, ::testing::Values(NewestEtcd()),
                          ::testing::PrintToStringParamName());
 
 // R33.
-TEST(TokenTest, HoldsAfterARestartAndAtAMemberThatHasLostItsState) {
+TEST(TokenTest, SurvivesRestartAndStateLoss) {
   Cluster cluster({.node_flags = {"--bcrypt-cost=4"}});
   for (const Step& step : {Step{{"user", "add", "root:pw"}, ""}, Step{{"auth", "enable"}, ""}}) {
-    ASSERT_EQ(RunStep(Program("synodctl"), cluster.front_door(), step).exit_code, 0);
+    ASSERT_EQ(RunStep(Program("synodctl"), cluster.balancer_address(), step).exit_code, 0);
   }
   const auto post = [](const std::string& url, const char* body, const std::string& token) {
-    return testing::RunToEnd({.argv = {"curl", "-sf", "--noproxy", "*", url, "-d", body, "-H",
-                                       "Authorization: " + token}},
-                             absl::Seconds(20));
+    return testing::RunToCompletion({.argv = {"curl", "-sf", "--noproxy", "*", url, "-d", body,
+                                              "-H", "Authorization: " + token}},
+                                    absl::Seconds(20));
   };
-  const auto signed_in = post(cluster.front_door() + "/v3/auth/authenticate",
-                              R"({"name":"root","password":"pw"})", "");
-  const std::string token = nlohmann::json::parse(signed_in.output).at("token");
+  const auto authenticated = post(cluster.balancer_address() + "/v3/auth/authenticate",
+                                  R"({"name":"root","password":"pw"})", "");
+  const std::string token = nlohmann::json::parse(authenticated.output).at("token");
   for (int node = 1; node <= cluster.size(); ++node) cluster.KillNode(node);
   ASSERT_GT(std::filesystem::remove_all(cluster.data_dir(2) + "/state"), 0u);
   for (int node = 1; node <= cluster.size(); ++node) cluster.StartNode(node);
   for (const std::string& address : cluster.endpoints()) {
-    const auto reads_with = [&](const std::string& shown) {
-      return post(address + "/v3/kv/range", R"({"key":"YQ=="})", shown).exit_code == 0;
+    const auto reads_with = [&](const std::string& credential) {
+      return post(address + "/v3/kv/range", R"({"key":"YQ=="})", credential).exit_code == 0;
     };
     EXPECT_TRUE(testing::Await(absl::Seconds(30), [&] { return reads_with(token); })) << address;
     EXPECT_FALSE(reads_with("x" + token));
   }
 }
 
-TEST(SecretsTest, NoLogRecordOrCoreFileHoldsAPassword) {
+TEST(SecretsTest, PasswordNeverReachesLogsDataOrCoreDumps) {
   const std::string password = "a-canary-of-a-password";
   Cluster cluster({.node_flags = {"--bcrypt-cost=4", "--log-level=debug"}});
   const auto run = [&](std::vector<std::string> arguments) {
-    return RunStep(Program("synodctl"), cluster.front_door(), {arguments, ""}).exit_code;
+    return RunStep(Program("synodctl"), cluster.balancer_address(), {arguments, ""}).exit_code;
   };
   ASSERT_EQ(run({"user", "add", "root:" + password}), 0);
   ASSERT_EQ(run({"auth", "enable"}), 0);
   ASSERT_EQ(run({"--user=root:" + password, "put", "a", "a-harmless-value"}), 0);
   ASSERT_NE(run({"--user=root:wrong-" + password, "get", "a"}), 0);
   const auto files_with = [&](const std::string& text) {
-    return testing::RunToEnd({.argv = {"grep", "-rlaF", text, cluster.data_dir(1) + "/.."}},
-                             absl::Minutes(1))
+    return testing::RunToCompletion({.argv = {"grep", "-rlaF", text, cluster.data_dir(1) + "/.."}},
+                                    absl::Minutes(1))
         .output;
   };
   EXPECT_NE(files_with("a-harmless-value"), "");

@@ -22,12 +22,12 @@ using ::testing::IsEmpty;
 using ::testing::SizeIs;
 using ::testing::StartsWith;
 
-constexpr absl::Duration kLimit = absl::Seconds(15);
+constexpr absl::Duration kTimeout = absl::Seconds(15);
 
 struct BadInput {
   std::string program;
   std::vector<std::string> flags;
-  std::string named;  // what the error must contain
+  std::string expected_error;  // what the error must contain
   std::map<std::string, std::string> environment = {};
 };
 
@@ -36,7 +36,7 @@ std::vector<std::string> Lines(const std::string& text) {
 }
 
 // The line with which `program` says why it ends; the log before it is written by another thread.
-std::string LastWord(const std::string& program, const testing::Finished& finished) {
+std::string FatalErrorLine(const std::string& program, const testing::ProcessResult& finished) {
   for (const std::string& line : Lines(finished.error)) {
     if (absl::StartsWith(line, program + ": ")) return line;
   }
@@ -44,15 +44,15 @@ std::string LastWord(const std::string& program, const testing::Finished& finish
 }
 
 // Runs the program, which must fail with one line, and returns that line.
-std::string OneLineFailure(const testing::Command& command) {
-  const testing::Finished finished = testing::RunToEnd(command, kLimit);
-  const std::string shown = absl::StrJoin(command.argv, " ");
-  EXPECT_FALSE(finished.timed_out) << shown << " does not end\n" << finished.error;
-  EXPECT_NE(finished.exit_code, 0) << shown;
-  EXPECT_LT(finished.exit_code, 128) << shown << " was ended by a signal";
-  EXPECT_THAT(finished.output, IsEmpty()) << shown;
+std::string ExpectOneLineFailure(const testing::Command& command) {
+  const testing::ProcessResult finished = testing::RunToCompletion(command, kTimeout);
+  const std::string command_line = absl::StrJoin(command.argv, " ");
+  EXPECT_FALSE(finished.timed_out) << command_line << " does not end\n" << finished.error;
+  EXPECT_NE(finished.exit_code, 0) << command_line;
+  EXPECT_LT(finished.exit_code, 128) << command_line << " was ended by a signal";
+  EXPECT_THAT(finished.output, IsEmpty()) << command_line;
   const std::vector<std::string> lines = Lines(finished.error);
-  EXPECT_THAT(lines, SizeIs(1)) << shown << "\n" << finished.error;
+  EXPECT_THAT(lines, SizeIs(1)) << command_line << "\n" << finished.error;
   return lines.empty() ? "" : lines.back();
 }
 
@@ -96,7 +96,7 @@ std::vector<BadInput> BadInputs() {
   };
 }
 
-TEST(BadInputTest, EachBadFlagIsNamedInOneLineAndNothingIsTouched) {
+TEST(BadInputTest, BadFlagFailsWithOneLineAndNoSideEffects) {
   for (const BadInput& bad : BadInputs()) {
     const testing::TempDir directory;
     const std::string data = directory.path() + "/data";
@@ -104,35 +104,35 @@ TEST(BadInputTest, EachBadFlagIsNamedInOneLineAndNothingIsTouched) {
     if (bad.program == "synod-node") command.argv.push_back("--data-dir=" + data);
     command.argv.insert(command.argv.end(), bad.flags.begin(), bad.flags.end());
     SCOPED_TRACE(absl::StrJoin(command.argv, " "));
-    const std::string error = OneLineFailure(command);
+    const std::string error = ExpectOneLineFailure(command);
     EXPECT_THAT(error, StartsWith(bad.program + ": "));
-    EXPECT_THAT(error, HasSubstr(bad.named));
+    EXPECT_THAT(error, HasSubstr(bad.expected_error));
     EXPECT_FALSE(std::filesystem::exists(data));
   }
 }
 
-TEST(BadInputTest, UnknownKeyOfTheFileIsNamed) {
+TEST(BadInputTest, ReportsUnknownConfigFileKey) {
   const testing::TempDir directory;
   const std::string path = directory.path() + "/node.json";
   testing::WriteFile(path, "{\n  // comments are fine\n  \"nmae\": \"n1\"\n}\n");
   const std::string data = directory.path() + "/data";
-  const std::string error = OneLineFailure(
+  const std::string error = ExpectOneLineFailure(
       {.argv = {Program("synod-node"), "--config-file=" + path, "--data-dir=" + data}});
   EXPECT_THAT(error, HasSubstr("nmae"));
   EXPECT_FALSE(std::filesystem::exists(data));
 }
 
 // The nodes say their names; only then is a wrong one known.
-TEST(BadInputTest, WeightForAnUnknownNodeEndsTheBalancer) {
+TEST(BadInputTest, BalancerExitsOnWeightForUnknownNode) {
   Cluster cluster({});
-  const testing::Finished finished = testing::RunToEnd(
+  const testing::ProcessResult finished = testing::RunToCompletion(
       {.argv = {Program("synod-balancer"), "--listen=127.0.0.1:0", "--admin-listen=127.0.0.1:0",
                 "--admin-grpc-listen=127.0.0.1:0", "--backends=" + cluster.node_address(1),
                 "--policy=weighted", "--weights=n1=5,nobody=3"}},
-      kLimit);
+      kTimeout);
   EXPECT_FALSE(finished.timed_out);
   EXPECT_NE(finished.exit_code, 0);
-  EXPECT_THAT(LastWord("synod-balancer", finished), HasSubstr("nobody"));
+  EXPECT_THAT(FatalErrorLine("synod-balancer", finished), HasSubstr("nobody"));
 }
 
 // A running single node and its flags, to set others beside.
@@ -141,14 +141,14 @@ class OneNodeTest : public ::testing::Test {
   OneNodeTest() : cluster_({.nodes = 1}), ports_(testing::FreePorts(2)) {}
 
   // A second node on free ports, but for what `changed` says.
-  testing::Command Second(const std::map<std::string, std::string>& changed) const {
+  testing::Command SecondNodeCommand(const std::map<std::string, std::string>& overrides) const {
     std::map<std::string, std::string> flags = {
         {"--name", "n1"},
         {"--data-dir", directory_.path() + "/data"},
         {"--listen-client-urls", "http://" + testing::Loopback(ports_[0])},
         {"--listen-peer-urls", "http://" + testing::Loopback(ports_[1])},
     };
-    for (const auto& [name, value] : changed) flags[name] = value;
+    for (const auto& [name, value] : overrides) flags[name] = value;
     testing::Command command{.argv = {Program("synod-node")}};
     for (const auto& [name, value] : flags) command.argv.push_back(name + "=" + value);
     return command;
@@ -159,53 +159,53 @@ class OneNodeTest : public ::testing::Test {
   const testing::TempDir directory_;
 };
 
-TEST_F(OneNodeTest, PortInUseIsNamedAndNoDataDirectoryIsMade) {
+TEST_F(OneNodeTest, ReportsPortInUseWithoutCreatingDataDir) {
   const std::string taken = cluster_.node_address(1);
   for (const char* flag : {"--listen-client-urls", "--listen-peer-urls", "--listen-metrics-urls"}) {
     SCOPED_TRACE(flag);
-    const testing::Finished finished =
-        testing::RunToEnd(Second({{flag, "http://" + taken}}), kLimit);
+    const testing::ProcessResult finished =
+        testing::RunToCompletion(SecondNodeCommand({{flag, "http://" + taken}}), kTimeout);
     EXPECT_FALSE(finished.timed_out);
     EXPECT_NE(finished.exit_code, 0);
-    EXPECT_THAT(LastWord("synod-node", finished), HasSubstr(taken));
+    EXPECT_THAT(FatalErrorLine("synod-node", finished), HasSubstr(taken));
     EXPECT_FALSE(std::filesystem::exists(directory_.path() + "/data"));
   }
 }
 
-TEST_F(OneNodeTest, BalancerPortInUseIsNamed) {
+TEST_F(OneNodeTest, BalancerReportsPortInUse) {
   for (const char* flag : {"--listen", "--admin-listen", "--admin-grpc-listen"}) {
     SCOPED_TRACE(flag);
     std::map<std::string, std::string> flags = {{"--listen", "127.0.0.1:0"},
                                                 {"--admin-listen", "127.0.0.1:0"},
                                                 {"--admin-grpc-listen", "127.0.0.1:0"},
                                                 {"--backends", cluster_.node_address(1)}};
-    flags[flag] = cluster_.front_door();
+    flags[flag] = cluster_.balancer_address();
     testing::Command command{.argv = {Program("synod-balancer")}};
     for (const auto& [name, value] : flags) command.argv.push_back(name + "=" + value);
-    const testing::Finished finished = testing::RunToEnd(command, kLimit);
+    const testing::ProcessResult finished = testing::RunToCompletion(command, kTimeout);
     EXPECT_FALSE(finished.timed_out);
     EXPECT_NE(finished.exit_code, 0);
-    EXPECT_THAT(LastWord("synod-balancer", finished), HasSubstr(cluster_.front_door()));
+    EXPECT_THAT(FatalErrorLine("synod-balancer", finished), HasSubstr(cluster_.balancer_address()));
   }
 }
 
-TEST_F(OneNodeTest, DataDirectoryInUseOrOfAnotherClusterIsRefused) {
+TEST_F(OneNodeTest, RejectsLockedOrForeignDataDir) {
   const std::string data = cluster_.data_dir(1);
-  const auto in_use = testing::RunToEnd(Second({{"--data-dir", data}}), kLimit);
+  const auto in_use = testing::RunToCompletion(SecondNodeCommand({{"--data-dir", data}}), kTimeout);
   EXPECT_NE(in_use.exit_code, 0);
-  EXPECT_THAT(LastWord("synod-node", in_use), HasSubstr(data));
+  EXPECT_THAT(FatalErrorLine("synod-node", in_use), HasSubstr(data));
 
   cluster_.KillNode(1);
   const auto before = std::filesystem::last_write_time(data);
-  const auto other = testing::RunToEnd(
-      Second({{"--data-dir", data}, {"--initial-cluster-token", "another"}}), kLimit);
+  const auto other = testing::RunToCompletion(
+      SecondNodeCommand({{"--data-dir", data}, {"--initial-cluster-token", "another"}}), kTimeout);
   EXPECT_FALSE(other.timed_out);
   EXPECT_NE(other.exit_code, 0);
-  EXPECT_THAT(LastWord("synod-node", other), HasSubstr("cluster"));
+  EXPECT_THAT(FatalErrorLine("synod-node", other), HasSubstr("cluster"));
   EXPECT_EQ(std::filesystem::last_write_time(data), before);
 
   cluster_.StartNode(1);
-  EXPECT_TRUE(cluster_.AwaitServing(kLimit)) << "the refusal harmed the directory";
+  EXPECT_TRUE(cluster_.AwaitServing(kTimeout)) << "the refusal harmed the directory";
 }
 
 }  // namespace

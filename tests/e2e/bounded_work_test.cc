@@ -35,18 +35,18 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-constexpr absl::Duration kLimit = absl::Seconds(60);
+constexpr absl::Duration kTimeout = absl::Seconds(60);
 constexpr uint64_t kMiB = 1 << 20;
 // What a node may take; the measure is the peak of its resident memory.
-constexpr uint64_t kNodeBytes = 1024 * kMiB;
+constexpr uint64_t kMaxNodeRssBytes = 1024 * kMiB;
 
-uint64_t Keys() {
+uint64_t KeyCount() {
   const char* text = getenv("SYNOD_E2E_KEYS");
   uint64_t keys = 0;
   return text != nullptr && absl::SimpleAtoi(text, &keys) ? keys : 50'000;
 }
 
-std::string Text(const grpc::Status& status) {
+std::string StatusText(const grpc::Status& status) {
   return absl::StrCat(status.error_code(), " ", status.error_message());
 }
 
@@ -65,7 +65,7 @@ uint64_t MemoryOf(pid_t pid, absl::string_view name) {
   return 0;
 }
 
-void ExpectAllLiveWithin(Cluster& cluster, uint64_t bytes) {
+void ExpectNodesRunningWithPeakRssBelow(Cluster& cluster, uint64_t bytes) {
   for (int node = 1; node <= cluster.size(); ++node) {
     ASSERT_TRUE(cluster.process(node).Running()) << "node " << node;
     const pid_t pid = cluster.process(node).pid();
@@ -119,7 +119,7 @@ class SteadyPuts {
       ++puts_;
       longest_ = std::max(longest_, took);
       if (!put.ok() && failure_.empty()) {
-        failure_ = absl::StrCat(Text(put), " after ", absl::FormatDuration(took));
+        failure_ = absl::StrCat(StatusText(put), " after ", absl::FormatDuration(took));
       }
     }
   }
@@ -132,7 +132,7 @@ class SteadyPuts {
   std::vector<std::thread> threads_;
 };
 
-pb::RequestOp ListOf(const std::string& prefix, const std::string& end) {
+pb::RequestOp RangeOp(const std::string& prefix, const std::string& end) {
   pb::RequestOp list;
   list.mutable_request_range()->set_key(prefix);
   list.mutable_request_range()->set_range_end(end);
@@ -142,51 +142,53 @@ pb::RequestOp ListOf(const std::string& prefix, const std::string& end) {
 // 18 MB under big/.
 void PutBigValues(Client& client) {
   for (int i = 0; i < 13; ++i) {
-    ASSERT_EQ(Text(client.Put(absl::StrCat("big/", i), std::string(1'400'000, 'x'), kLimit)), "0 ");
+    ASSERT_EQ(
+        StatusText(client.Put(absl::StrCat("big/", i), std::string(1'400'000, 'x'), kTimeout)),
+        "0 ");
   }
 }
 
 // R1: a request of 2 KB whose answer would have 2.3 GB.
-TEST(BoundedWorkTest, AnswersOfGigabytesAreRefusedAndManyLargeOnesTakeTurns) {
+TEST(BoundedWorkTest, RejectsHugeResponsesAndThrottlesLargeOnes) {
   Cluster cluster({});
-  Client client(cluster.front_door());
+  Client client(cluster.balancer_address());
   PutBigValues(client);
-  SteadyPuts puts(cluster.front_door());
+  SteadyPuts puts(cluster.balancer_address());
   pb::TxnRequest txn;
-  for (int i = 0; i < 128; ++i) *txn.add_success() = ListOf("big/", "big0");
+  for (int i = 0; i < 128; ++i) *txn.add_success() = RangeOp("big/", "big0");
   for (int i = 0; i < 2; ++i) {
     pb::TxnResponse response;
-    const grpc::Status refused = client.Txn(txn, kLimit, &response);
-    EXPECT_EQ(refused.error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED) << Text(refused);
-    EXPECT_TRUE(absl::StrContains(refused.error_message(), "limit")) << Text(refused);
+    const grpc::Status rejected = client.Txn(txn, kTimeout, &response);
+    EXPECT_EQ(rejected.error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED) << StatusText(rejected);
+    EXPECT_TRUE(absl::StrContains(rejected.error_message(), "limit")) << StatusText(rejected);
   }
   std::vector<std::thread> readers;
   for (int i = 0; i < 40; ++i) {
     readers.emplace_back([&cluster] {
       pb::RangeResponse response;
       const grpc::Status read =
-          Client(cluster.front_door()).List("big/", Read::kLinearizable, kLimit, &response);
-      EXPECT_EQ(Text(read), "0 ");
+          Client(cluster.balancer_address()).List("big/", Read::kLinearizable, kTimeout, &response);
+      EXPECT_EQ(StatusText(read), "0 ");
       EXPECT_EQ(response.kvs_size(), 13);
     });
   }
   for (std::thread& reader : readers) reader.join();
   EXPECT_EQ(puts.Stop(), "");
-  ExpectAllLiveWithin(cluster, kNodeBytes);
+  ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes);
   for (int node = 1; node <= cluster.size(); ++node) {
     const pid_t pid = cluster.process(node).pid();
-    EXPECT_TRUE(testing::Await(kLimit, [&] { return MemoryOf(pid, "RssAnon") < 100 * kMiB; }))
+    EXPECT_TRUE(testing::Await(kTimeout, [&] { return MemoryOf(pid, "RssAnon") < 100 * kMiB; }))
         << "node " << node << " keeps the memory of its answers";
   }
 }
 
 // A client that takes no more of its answers than the first window.
-std::unique_ptr<test::RawPeer> ConnectHoarder(const std::string& address) {
+std::unique_ptr<test::RawPeer> ConnectStalledClient(const std::string& address) {
   return test::RawPeer::Connect(std::stoi(address.substr(address.rfind(':') + 1)),
                                 {.auto_window = false});
 }
 
-test::Headers CallOf(const std::string& method) {
+test::Headers KvCallHeaders(const std::string& method) {
   return {{":method", "POST"},
           {":scheme", "http"},
           {":authority", "localhost"},
@@ -194,66 +196,67 @@ test::Headers CallOf(const std::string& method) {
           {"content-type", "application/grpc"}};
 }
 
-TEST(BoundedWorkTest, AClientThatLeavesLargeAnswersUnreadWaitsAlone) {
+TEST(BoundedWorkTest, UnreadResponsesBlockOnlyTheirClient) {
   Cluster cluster({.balancer_flags = {"--threads=1"}});  // all clients share its connections
-  Client client(cluster.front_door());
+  Client client(cluster.balancer_address());
   PutBigValues(client);
-  const auto hoarder = ConnectHoarder(cluster.front_door());
+  const auto stalled = ConnectStalledClient(cluster.balancer_address());
   std::vector<int32_t> calls;
   for (int i = 0; i < 200; ++i) {
-    calls.push_back(
-        hoarder->Request(CallOf("Range"), GrpcFrame(ListOf("big/", "big0").request_range())));
+    calls.push_back(stalled->Request(KvCallHeaders("Range"),
+                                     GrpcFrame(RangeOp("big/", "big0").request_range())));
   }
-  ASSERT_TRUE(test::RunUntil({hoarder.get()}, [&] {
+  ASSERT_TRUE(test::RunUntil({stalled.get()}, [&] {
     return std::ranges::any_of(
-        calls, [&](int32_t id) { return hoarder->stream(id).Header(":status") == "200"; });
+        calls, [&](int32_t id) { return stalled->stream(id).Header(":status") == "200"; });
   }));
   // At each node in turn.
   for (int i = 0; i < cluster.size(); ++i) {
     pb::RangeResponse response;
-    ASSERT_EQ(Text(client.List("big/", Read::kLinearizable, absl::Seconds(15), &response)), "0 ");
+    ASSERT_EQ(StatusText(client.List("big/", Read::kLinearizable, absl::Seconds(15), &response)),
+              "0 ");
   }
 }
 
-TEST(BoundedWorkTest, UnreadAnswersToWritesLeaveRoomForThoseOfOthers) {
+TEST(BoundedWorkTest, UnreadWriteResponsesDoNotBlockOtherClients) {
   Cluster cluster({.balancer_flags = {"--threads=1"}});
-  Client client(cluster.front_door());
+  Client client(cluster.balancer_address());
   PutBigValues(client);
   pb::TxnRequest txn;
   txn.add_success()->mutable_request_put()->set_key("k");
-  *txn.add_success() = ListOf("big/", "big/8");  // 15 MB
-  const auto hoarder = ConnectHoarder(cluster.front_door());
+  *txn.add_success() = RangeOp("big/", "big/8");  // 15 MB
+  const auto stalled = ConnectStalledClient(cluster.balancer_address());
   for (int i = 0; i < 14; ++i) {
-    const int32_t id = hoarder->Request(CallOf("Txn"), GrpcFrame(txn));
-    ASSERT_TRUE(test::RunUntil({hoarder.get()}, [&] { return hoarder->stream(id).have_headers; }));
+    const int32_t id = stalled->Request(KvCallHeaders("Txn"), GrpcFrame(txn));
+    ASSERT_TRUE(test::RunUntil({stalled.get()}, [&] { return stalled->stream(id).have_headers; }));
   }
   pb::TxnResponse response;
-  EXPECT_EQ(Text(client.Txn(txn, kLimit, &response)), "0 ");
+  EXPECT_EQ(StatusText(client.Txn(txn, kTimeout, &response)), "0 ");
 }
 
-TEST(BoundedWorkTest, UnfinishedRequestsLeaveRoomForThoseOfOthers) {
+TEST(BoundedWorkTest, IncompleteRequestsDoNotBlockOtherClients) {
   Cluster cluster({.balancer_flags = {"--threads=1"}});
-  Client client(cluster.front_door());
+  Client client(cluster.balancer_address());
   pb::PutRequest put;
   put.set_value(std::string(1'400'000, 'x'));
-  ASSERT_EQ(Text(client.Put("k", put.value(), kLimit)), "0 ");
-  const auto hoarder = ConnectHoarder(cluster.front_door());
+  ASSERT_EQ(StatusText(client.Put("k", put.value(), kTimeout)), "0 ");
+  const auto stalled = ConnectStalledClient(cluster.balancer_address());
   const std::string part = GrpcFrame(put).substr(0, 1'000'000);
   for (int i = 0; i < 150; ++i) {
-    const int32_t id = hoarder->Request(CallOf("Put"), part, /*end=*/false);
-    ASSERT_TRUE(test::RunUntil({hoarder.get()}, [&] {
-      return hoarder->bytes_unsent(id) == 0 || hoarder->stream(id).closed;
+    const int32_t id = stalled->Request(KvCallHeaders("Put"), part, /*end=*/false);
+    ASSERT_TRUE(test::RunUntil({stalled.get()}, [&] {
+      return stalled->bytes_unsent(id) == 0 || stalled->stream(id).closed;
     }));
   }
-  EXPECT_EQ(Text(client.Put("k", put.value(), kLimit)), "0 ");
+  EXPECT_EQ(StatusText(client.Put("k", put.value(), kTimeout)), "0 ");
 }
 
 // A request of 1 KB that would read 2.3 GB of values while all writes wait.
-TEST(BoundedWorkTest, ComparesWithManyBigValuesAreRefusedEarly) {
+TEST(BoundedWorkTest, RejectsExpensiveComparesEarly) {
   Cluster cluster({});
-  Client client(cluster.front_door());
+  Client client(cluster.balancer_address());
   PutBigValues(client);
-  SteadyPuts puts(cluster.front_door());
+  SteadyPuts puts(cluster.balancer_address());
   pb::TxnRequest txn;
   for (int i = 0; i < 128; ++i) {
     pb::Compare& compare = *txn.add_compare();
@@ -266,14 +269,14 @@ TEST(BoundedWorkTest, ComparesWithManyBigValuesAreRefusedEarly) {
   txn.add_success()->mutable_request_put()->set_key("compared");
   for (int i = 0; i < 5; ++i) {
     pb::TxnResponse response;
-    const grpc::Status refused = client.Txn(txn, kLimit, &response);
-    EXPECT_EQ(refused.error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED) << Text(refused);
+    const grpc::Status rejected = client.Txn(txn, kTimeout, &response);
+    EXPECT_EQ(rejected.error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED) << StatusText(rejected);
   }
   EXPECT_EQ(puts.Stop(), "");
 }
 
 // As many clients at once; `call` gets the number of each.
-void AtOnce(int clients, const std::function<void(int)>& call) {
+void RunConcurrently(int clients, const std::function<void(int)>& call) {
   std::vector<std::thread> threads;
   for (int i = 0; i < clients; ++i) threads.emplace_back(call, i);
   for (std::thread& thread : threads) thread.join();
@@ -282,101 +285,101 @@ void AtOnce(int clients, const std::function<void(int)>& call) {
 // Writes a key under written/ and reads `read` with it, at once for all `clients`. A node may have
 // no memory for an answer, which does not undo the write, or no time for one of many large ones.
 void WriteAndRead(Client& client, int clients, const pb::RequestOp& read) {
-  std::atomic<int> answered{0};
+  std::atomic<int> succeeded{0};
   std::atomic<int> lost{0};
-  AtOnce(clients, [&](int i) {
+  RunConcurrently(clients, [&](int i) {
     pb::TxnRequest txn;
     txn.add_success()->mutable_request_put()->set_key(absl::StrCat("written/", i));
     *txn.add_success() = read;
     pb::TxnResponse response;
-    const grpc::Status written = client.Txn(txn, kLimit, &response);
+    const grpc::Status written = client.Txn(txn, kTimeout, &response);
     if (written.ok()) {
-      ++answered;
+      ++succeeded;
     } else if (absl::StrContains(written.error_message(), "applied, but its answer is lost")) {
       ++lost;
     } else if (!absl::StrContains(written.error_message(), "too many requests")) {
-      EXPECT_EQ(Text(written), "14 etcdserver: request timed out");
+      EXPECT_EQ(StatusText(written), "14 etcdserver: request timed out");
     }
   });
-  std::cout << answered << " of " << clients << " writes were answered, the answers of " << lost
+  std::cout << succeeded << " of " << clients << " writes were answered, the answers of " << lost
             << " were lost" << std::endl;
-  EXPECT_GT(answered, 0);
+  EXPECT_GT(succeeded, 0);
   pb::RangeResponse written;
-  ASSERT_EQ(Text(client.List("written/", Read::kLinearizable, kLimit, &written)), "0 ");
-  EXPECT_GE(written.count(), answered + lost);
+  ASSERT_EQ(StatusText(client.List("written/", Read::kLinearizable, kTimeout, &written)), "0 ");
+  EXPECT_GE(written.count(), succeeded + lost);
 }
 
 // Each may have 16 MiB; all of them together would take more than a node has.
-TEST(BoundedWorkTest, LargeAnswersToManyWritesAreBoundedTogether) {
+TEST(BoundedWorkTest, BoundsTotalMemoryOfLargeWriteResponses) {
   Cluster cluster({});
   Client client(cluster.node_address(1));
   PutBigValues(client);
-  pb::RequestOp ten = ListOf("big/", "big0");
+  pb::RequestOp ten = RangeOp("big/", "big0");
   ten.mutable_request_range()->set_limit(10);
   WriteAndRead(client, 100, ten);
-  ExpectAllLiveWithin(cluster, kNodeBytes / 2);
+  ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes / 2);
 
   // All that the node had not flushed is applied again, and nobody waits for an answer.
   cluster.KillNode(1);
   cluster.StartNode(1);
-  ASSERT_TRUE(cluster.AwaitEqualRevisions(kLimit));
-  ExpectAllLiveWithin(cluster, kNodeBytes / 2);
+  ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
+  ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes / 2);
 }
 
 // None is large, and there are many.
-TEST(BoundedWorkTest, AnswersWithOneBigValueAreBoundedTogether) {
+TEST(BoundedWorkTest, BoundsTotalMemoryOfSingleValueResponses) {
   Cluster cluster({});
   Client client(cluster.node_address(1));
-  ASSERT_EQ(Text(client.Put("big", std::string(1'400'000, 'x'), kLimit)), "0 ");
-  AtOnce(400, [&](int) {
+  ASSERT_EQ(StatusText(client.Put("big", std::string(1'400'000, 'x'), kTimeout)), "0 ");
+  RunConcurrently(400, [&](int) {
     pb::RangeResponse read;
-    EXPECT_EQ(Text(client.Get("big", Read::kLinearizable, kLimit, &read)), "0 ");
+    EXPECT_EQ(StatusText(client.Get("big", Read::kLinearizable, kTimeout, &read)), "0 ");
   });
   pb::RequestOp big;
   big.mutable_request_range()->set_key("big");
   WriteAndRead(client, 400, big);
-  ExpectAllLiveWithin(cluster, kNodeBytes / 2);
+  ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes / 2);
 }
 
 // R2 in bytes: what twenty bytes do to a large value must not take the memory of many such values.
-TEST(BoundedWorkTest, SmallWritesOverABigValueCostLittle) {
+TEST(BoundedWorkTest, IgnoreValuePutsOnLargeValueUseLittleMemory) {
   Cluster cluster({});
   Client client(cluster.node_address(1));
-  ASSERT_EQ(Text(client.Put("big", std::string(1'400'000, 'x'), kLimit)), "0 ");
-  AtOnce(1000, [&](int) {
+  ASSERT_EQ(StatusText(client.Put("big", std::string(1'400'000, 'x'), kTimeout)), "0 ");
+  RunConcurrently(1000, [&](int) {
     pb::TxnRequest touch;
     touch.add_success()->mutable_request_put()->set_key("big");
     touch.mutable_success(0)->mutable_request_put()->set_ignore_value(true);
     pb::TxnResponse response;
-    EXPECT_EQ(Text(client.Txn(touch, kLimit, &response)), "0 ");
+    EXPECT_EQ(StatusText(client.Txn(touch, kTimeout, &response)), "0 ");
   });
   pb::RangeResponse read;
-  ASSERT_EQ(Text(client.Get("big", Read::kLinearizable, kLimit, &read)), "0 ");
+  ASSERT_EQ(StatusText(client.Get("big", Read::kLinearizable, kTimeout, &read)), "0 ");
   EXPECT_EQ(read.kvs(0).version(), 1001);
   EXPECT_EQ(read.kvs(0).value().size(), 1'400'000u);
-  ExpectAllLiveWithin(cluster, kNodeBytes / 4);
+  ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes / 4);
 }
 
 // Keys number/0000000 and so on, with 256 bytes each.
 void Fill(const std::string& address, uint64_t keys,
           const std::function<int64_t(uint64_t key)>& lease_of = nullptr) {
   constexpr uint64_t kClients = 4;
-  constexpr int kPutsOfATxn = 128;
+  constexpr int kPutsPerTxn = 128;
   std::vector<std::thread> threads;
   for (uint64_t i = 0; i < kClients; ++i) {
     threads.emplace_back([&, i] {
       Client client(address);
       for (uint64_t key = i * keys / kClients; key < (i + 1) * keys / kClients;) {
         pb::TxnRequest txn;
-        for (; key < (i + 1) * keys / kClients && txn.success_size() < kPutsOfATxn; ++key) {
+        for (; key < (i + 1) * keys / kClients && txn.success_size() < kPutsPerTxn; ++key) {
           pb::PutRequest& put = *txn.add_success()->mutable_request_put();
           put.set_key(absl::StrFormat("k/%08d", key));
           put.set_value(std::string(256, static_cast<char>('a' + key % 26)));
           if (lease_of) put.set_lease(lease_of(key));
         }
         pb::TxnResponse response;
-        const grpc::Status filled = client.Txn(txn, kLimit, &response);
-        ASSERT_TRUE(filled.ok()) << Text(filled);
+        const grpc::Status filled = client.Txn(txn, kTimeout, &response);
+        ASSERT_TRUE(filled.ok()) << StatusText(filled);
       }
     });
   }
@@ -384,21 +387,21 @@ void Fill(const std::string& address, uint64_t keys,
 }
 
 // R2: others go on, no node leaves, and a restart gets past it.
-TEST(BoundedWorkTest, ADeleteOfAllKeysHoldsNobodyUp) {
-  const uint64_t keys = Keys();
+TEST(BoundedWorkTest, DeletingAllKeysDoesNotBlockWrites) {
+  const uint64_t keys = KeyCount();
   Cluster cluster({});
-  Client client(cluster.front_door());
-  Fill(cluster.front_door(), keys);
-  SteadyPuts puts(cluster.front_door());
+  Client client(cluster.balancer_address());
+  Fill(cluster.balancer_address(), keys);
+  SteadyPuts puts(cluster.balancer_address());
 
   pb::TxnRequest page;
-  *page.add_success() = ListOf("k/", "k0");
+  *page.add_success() = RangeOp("k/", "k0");
   page.mutable_success(0)->mutable_request_range()->set_limit(500);
   pb::TxnResponse listed;
   absl::Duration shortest = absl::InfiniteDuration();
   for (int i = 0; i < 20; ++i) {
     const absl::Time begin = absl::Now();
-    ASSERT_EQ(Text(client.Txn(page, kLimit, &listed)), "0 ");
+    ASSERT_EQ(StatusText(client.Txn(page, kTimeout, &listed)), "0 ");
     shortest = std::min(shortest, absl::Now() - begin);
   }
   std::cout << "a page of 500 took " << shortest << ", the shortest of 20" << std::endl;
@@ -409,75 +412,76 @@ TEST(BoundedWorkTest, ADeleteOfAllKeysHoldsNobodyUp) {
   erase.mutable_success(0)->mutable_request_delete_range()->set_range_end("k0");
   pb::TxnResponse erased;
   const absl::Time begin = absl::Now();
-  ASSERT_EQ(Text(client.Txn(erase, kLimit, &erased)), "0 ");
+  ASSERT_EQ(StatusText(client.Txn(erase, kTimeout, &erased)), "0 ");
   std::cout << "deleting " << keys << " keys took " << absl::Now() - begin << std::endl;
   EXPECT_EQ(erased.responses(0).response_delete_range().deleted(), keys);
-  ASSERT_EQ(Text(client.Compact(erased.header().revision(), kLimit)), "0 ");
+  ASSERT_EQ(StatusText(client.Compact(erased.header().revision(), kTimeout)), "0 ");
   absl::SleepFor(absl::Seconds(2));  // the keys go while others write
   EXPECT_EQ(puts.Stop(), "");
-  ExpectAllLiveWithin(cluster, kNodeBytes);
+  ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes);
 
   for (int node = 1; node <= cluster.size(); ++node) cluster.KillNode(node);
   for (int node = 1; node <= cluster.size(); ++node) cluster.StartNode(node);
-  ASSERT_TRUE(testing::Await(kLimit, [&] { return client.Txn(page, kLimit, &listed).ok(); }));
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return client.Txn(page, kTimeout, &listed).ok(); }));
   EXPECT_EQ(listed.responses(0).response_range().count(), 0);
-  ASSERT_TRUE(cluster.AwaitEqualRevisions(kLimit));
-  ExpectAllLiveWithin(cluster, kNodeBytes);
+  ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
+  ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes);
 }
 
-uint64_t KeysLeft(Client& client) {
+uint64_t CountKeys(Client& client) {
   pb::TxnRequest count;
-  *count.add_success() = ListOf("k/", "k0");
+  *count.add_success() = RangeOp("k/", "k0");
   count.mutable_success(0)->mutable_request_range()->set_count_only(true);
   pb::TxnResponse counted;
-  EXPECT_EQ(Text(client.Txn(count, kLimit, &counted)), "0 ");
+  EXPECT_EQ(StatusText(client.Txn(count, kTimeout, &counted)), "0 ");
   return counted.responses().empty() ? 0 : counted.responses(0).response_range().count();
 }
 
 // R37. All are due in the same second, and the leader is killed shortly before.
-TEST(BoundedWorkTest, LeasesThatEndTogetherHoldNobodyUp) {
-  const uint64_t leases = Keys() / 10;
+TEST(BoundedWorkTest, MassLeaseExpiryDoesNotBlockWrites) {
+  const uint64_t leases = KeyCount() / 10;
   Cluster cluster({});
-  Client client(cluster.front_door());
-  const absl::Time due = absl::Now() + absl::Seconds(15) + absl::Milliseconds(leases);
+  Client client(cluster.balancer_address());
+  const absl::Time expiry = absl::Now() + absl::Seconds(15) + absl::Milliseconds(leases);
   constexpr int kGranters = 100;  // Concurrent grants share their disk syncs.
-  AtOnce(kGranters, [&](int first) {
+  RunConcurrently(kGranters, [&](int first) {
     for (int64_t id = first + 1; id <= static_cast<int64_t>(leases); id += kGranters) {
-      const int64_t ttl = absl::ToInt64Seconds(due - absl::Now()) + 1;
-      EXPECT_EQ(Text(client.LeaseGrant(id, ttl, kLimit)), "0 ");
+      const int64_t ttl = absl::ToInt64Seconds(expiry - absl::Now()) + 1;
+      EXPECT_EQ(StatusText(client.LeaseGrant(id, ttl, kTimeout)), "0 ");
     }
   });
-  Fill(cluster.front_door(), leases, [](uint64_t key) { return static_cast<int64_t>(key + 1); });
-  absl::SleepFor(due - absl::Seconds(5) - absl::Now());
+  Fill(cluster.balancer_address(), leases,
+       [](uint64_t key) { return static_cast<int64_t>(key + 1); });
+  absl::SleepFor(expiry - absl::Seconds(5) - absl::Now());
   cluster.KillNode(cluster.Leader());
-  ASSERT_TRUE(testing::Await(kLimit, [&] { return client.Put("a", "1", kLimit).ok(); }));
-  SteadyPuts puts(cluster.front_door());
-  ASSERT_TRUE(testing::Await(kLimit, [&] { return KeysLeft(client) < leases; }));
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return client.Put("a", "1", kTimeout).ok(); }));
+  SteadyPuts puts(cluster.balancer_address());
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return CountKeys(client) < leases; }));
   const absl::Time first = absl::Now();
-  EXPECT_GE(first, due);
-  EXPECT_LE(first, due + absl::Seconds(12)) << "the new leader has given them their time again";
-  ASSERT_TRUE(testing::Await(kLimit, [&] { return KeysLeft(client) == 0; }));
-  std::cout << leases << " leases ended from " << first - due << " to " << absl::Now() - due
+  EXPECT_GE(first, expiry);
+  EXPECT_LE(first, expiry + absl::Seconds(12)) << "the new leader has given them their time again";
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return CountKeys(client) == 0; }));
+  std::cout << leases << " leases ended from " << first - expiry << " to " << absl::Now() - expiry
             << " after their time" << std::endl;
   EXPECT_EQ(puts.Stop(), "");
 }
 
 // R38.
-TEST(BoundedWorkTest, ALeaseWithManyKeysEndsAtOneRevision) {
-  const uint64_t keys = Keys() / 10;
+TEST(BoundedWorkTest, RevokesLargeLeaseAtomically) {
+  const uint64_t keys = KeyCount() / 10;
   Cluster cluster({});
-  Client client(cluster.front_door());
-  ASSERT_EQ(Text(client.LeaseGrant(1, 1000, kLimit)), "0 ");
-  Fill(cluster.front_door(), keys, [](uint64_t) { return 1; });
-  SteadyPuts puts(cluster.front_door());
+  Client client(cluster.balancer_address());
+  ASSERT_EQ(StatusText(client.LeaseGrant(1, 1000, kTimeout)), "0 ");
+  Fill(cluster.balancer_address(), keys, [](uint64_t) { return 1; });
+  SteadyPuts puts(cluster.balancer_address());
   const absl::Time begin = absl::Now();
-  std::jthread revoke([&] { EXPECT_EQ(Text(client.LeaseRevoke(1, kLimit)), "0 "); });
-  uint64_t left = 0;
-  ASSERT_TRUE(testing::Await(kLimit, [&] { return (left = KeysLeft(client)) < keys; }));
+  std::jthread revoke([&] { EXPECT_EQ(StatusText(client.LeaseRevoke(1, kTimeout)), "0 "); });
+  uint64_t remaining = 0;
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return (remaining = CountKeys(client)) < keys; }));
   std::cout << "a lease with " << keys << " keys ended in " << absl::Now() - begin << std::endl;
-  EXPECT_EQ(left, 0u);
+  EXPECT_EQ(remaining, 0u);
   EXPECT_EQ(puts.Stop(), "");
-  ExpectAllLiveWithin(cluster, kNodeBytes);
+  ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes);
 }
 
 }  // namespace

@@ -16,7 +16,7 @@ namespace {
 
 using ::testing::HasSubstr;
 
-constexpr absl::Duration kLimit = absl::Seconds(30);
+constexpr absl::Duration kTimeout = absl::Seconds(30);
 
 // Shell functions. `issue CA NAME EXTENSION [FLAGS]` makes NAME.crt and NAME.key.
 constexpr char kPki[] = R"sh(
@@ -48,11 +48,11 @@ commonName = supplied
 
 class CertificatesTest : public ::testing::Test {
  protected:
-  enum Port { kClient, kPeer, kFront, kAdmin, kAdminGrpc, kPortCount };
+  enum Port { kClient, kPeer, kBalancer, kAdmin, kAdminGrpc, kPortCount };
 
   CertificatesTest() {
     testing::WriteFile(directory_ / "ca.cnf", kCaConfig);
-    Must(R"(touch index && new_key root &&
+    MustRun(R"(touch index && new_key root &&
         openssl req -x509 -new -key root.key -days 365 -subj /CN=root -out root.crt &&
         issue root node $local_names && issue root alice subjectAltName=DNS:alice.example)");
   }
@@ -62,28 +62,28 @@ class CertificatesTest : public ::testing::Test {
              absl::StrCat(kPki, "cd ", directory_.path(), " && PATH=$(dirname ",
                           Program("synod-node"), "):$PATH && ", line)}};
   }
-  testing::Finished Run(const std::string& line) const {
-    return testing::RunToEnd(Shell(line), kLimit);
+  testing::ProcessResult Run(const std::string& line) const {
+    return testing::RunToCompletion(Shell(line), kTimeout);
   }
-  void Must(const std::string& line) const {
-    const testing::Finished finished = Run(line);
+  void MustRun(const std::string& line) const {
+    const testing::ProcessResult finished = Run(line);
     ASSERT_EQ(finished.exit_code, 0) << line << "\n" << finished.error;
   }
 
   std::string Address(Port port) const { return testing::Loopback(ports_[port]); }
-  static std::string Identity(const std::string& prefix, const std::string& name) {
+  static std::string CertFlags(const std::string& prefix, const std::string& name) {
     return absl::StrCat(" --", prefix, "cert-file=", name, ".crt --", prefix, "key-file=", name,
                         ".key ");
   }
 
-  std::string NodeLine(const std::string& flags, const std::string& name = "node",
-                       const std::string& peer_name = "node") const {
+  std::string NodeCommand(const std::string& flags, const std::string& name = "node",
+                          const std::string& peer_name = "node") const {
     return absl::StrCat("synod-node --listen-client-urls=https://", Address(kClient),
-                        " --listen-peer-urls=https://", Address(kPeer), Identity("", name),
-                        Identity("peer-", peer_name), "--peer-trusted-ca-file=root.crt ", flags);
+                        " --listen-peer-urls=https://", Address(kPeer), CertFlags("", name),
+                        CertFlags("peer-", peer_name), "--peer-trusted-ca-file=root.crt ", flags);
   }
-  std::string BalancerLine(const std::string& flags) const {
-    return absl::StrCat("synod-balancer --listen=", Address(kFront),
+  std::string BalancerCommand(const std::string& flags) const {
+    return absl::StrCat("synod-balancer --listen=", Address(kBalancer),
                         " --admin-listen=", Address(kAdmin),
                         " --admin-grpc-listen=", Address(kAdminGrpc), " ", flags);
   }
@@ -92,11 +92,11 @@ class CertificatesTest : public ::testing::Test {
   void Start(const std::string& log, const std::string& line) {
     processes_.push_back(
         std::make_unique<testing::Process>(Shell("exec " + line), directory_ / log));
-    ASSERT_TRUE(Logs(log, "serving")) << testing::ReadFile(directory_ / log);
+    ASSERT_TRUE(AwaitLog(log, "serving")) << testing::ReadFile(directory_ / log);
   }
-  bool Logs(const std::string& log, const std::string& text) const {
+  bool AwaitLog(const std::string& log, const std::string& text) const {
     return testing::Await(
-        kLimit, [&] { return absl::StrContains(testing::ReadFile(directory_ / log), text); });
+        kTimeout, [&] { return absl::StrContains(testing::ReadFile(directory_ / log), text); });
   }
 
   // Uses TLS 1.2, whose handshake does not end before the server has verified the client.
@@ -111,86 +111,89 @@ class CertificatesTest : public ::testing::Test {
   std::vector<std::unique_ptr<testing::Process>> processes_;
 };
 
-TEST_F(CertificatesTest, AllowedNamesKeepClientsOffThePeerPort) {
+TEST_F(CertificatesTest, AllowedNamesRejectClientsOnPeerPort) {
   const std::string one_ca = "--trusted-ca-file=root.crt ";
-  EXPECT_THAT(Run(NodeLine(one_ca + "--check-config")).error,
+  EXPECT_THAT(Run(NodeCommand(one_ca + "--check-config")).error,
               HasSubstr("warning: client certificates are also accepted on the peer port"));
   const std::string flags =
       one_ca + "--peer-cert-allowed-cn=other,node --client-cert-allowed-hostname=a,alice.example ";
-  EXPECT_EQ(Run(NodeLine(flags + "--check-config")).error, "");
-  EXPECT_THAT(Run(NodeLine(flags + "--peer-cert-allowed-hostname=a --check-config")).error,
+  EXPECT_EQ(Run(NodeCommand(flags + "--check-config")).error, "");
+  EXPECT_THAT(Run(NodeCommand(flags + "--peer-cert-allowed-hostname=a --check-config")).error,
               HasSubstr("mutually exclusive"));
-  EXPECT_THAT(Run(NodeLine("--client-cert-allowed-hostname=a --check-config")).error,
+  EXPECT_THAT(Run(NodeCommand("--client-cert-allowed-hostname=a --check-config")).error,
               HasSubstr("needs --trusted-ca-file"));
-  ASSERT_NO_FATAL_FAILURE(Start("node.log", NodeLine(flags)));
+  ASSERT_NO_FATAL_FAILURE(Start("node.log", NodeCommand(flags)));
   EXPECT_TRUE(Accepts(kPeer, "node"));
   EXPECT_FALSE(Accepts(kPeer, "alice"));
-  EXPECT_TRUE(Logs("node.log", "none of the allowed names"));
+  EXPECT_TRUE(AwaitLog("node.log", "none of the allowed names"));
   EXPECT_TRUE(Accepts(kClient, "alice"));
   EXPECT_FALSE(Accepts(kClient, "node"));
 }
 
-TEST_F(CertificatesTest, ARevokedCertificateIsRejectedOnEveryPortWithoutARestart) {
-  Must("ca root -gencrl -out crl");
+TEST_F(CertificatesTest, RejectsRevokedCertificateWithoutRestart) {
+  MustRun("ca root -gencrl -out crl");
+  ASSERT_NO_FATAL_FAILURE(
+      Start("node.log",
+            NodeCommand("--trusted-ca-file=root.crt --client-crl-file=crl --peer-crl-file=crl "
+                        "--peer-cert-allowed-hostname=127.0.0.1,alice.example")));
   ASSERT_NO_FATAL_FAILURE(Start(
-      "node.log", NodeLine("--trusted-ca-file=root.crt --client-crl-file=crl --peer-crl-file=crl "
-                           "--peer-cert-allowed-hostname=127.0.0.1,alice.example")));
-  ASSERT_NO_FATAL_FAILURE(Start(
-      "balancer.log", BalancerLine(absl::StrCat(
-                          Identity("", "node"), Identity("admin-", "node"), "--backends=",
+      "balancer.log", BalancerCommand(absl::StrCat(
+                          CertFlags("", "node"), CertFlags("admin-", "node"), "--backends=",
                           Address(kClient), " --trusted-ca-file=root.crt --client-crl-file=crl",
                           " --admin-trusted-ca-file=root.crt --admin-crl-file=crl"))));
-  const Port ports[] = {kClient, kPeer, kFront, kAdmin, kAdminGrpc};
+  const Port ports[] = {kClient, kPeer, kBalancer, kAdmin, kAdminGrpc};
   for (const Port port : ports) EXPECT_TRUE(Accepts(port, "alice", "-sess_out session")) << port;
   EXPECT_NE(Run("test -s session").exit_code, 0) << "a session could be resumed";
-  Must(R"(ca root -revoke alice.crt && ca root -gencrl | openssl crl -outform DER -out new &&
+  MustRun(R"(ca root -revoke alice.crt && ca root -gencrl | openssl crl -outform DER -out new &&
       mv new crl)");
   for (const Port port : ports) {
-    EXPECT_TRUE(testing::Await(kLimit, [&] { return !Accepts(port, "alice"); })) << port;
+    EXPECT_TRUE(testing::Await(kTimeout, [&] { return !Accepts(port, "alice"); })) << port;
     EXPECT_TRUE(Accepts(port, "node")) << port;
   }
-  EXPECT_TRUE(Logs("node.log", "certificate revoked"));
+  EXPECT_TRUE(AwaitLog("node.log", "certificate revoked"));
 }
 
-TEST_F(CertificatesTest, AnIntermediateCaIsTrustedWithoutItsRoot) {
-  Must("issue root middle basicConstraints=critical,CA:TRUE && issue middle leaf $local_names");
-  ASSERT_NO_FATAL_FAILURE(Start("node.log", NodeLine("--trusted-ca-file=middle.crt", "leaf")));
+TEST_F(CertificatesTest, TrustsIntermediateCaWithoutRoot) {
+  MustRun("issue root middle basicConstraints=critical,CA:TRUE && issue middle leaf $local_names");
+  ASSERT_NO_FATAL_FAILURE(Start("node.log", NodeCommand("--trusted-ca-file=middle.crt", "leaf")));
   EXPECT_FALSE(Accepts(kClient, "alice"));
-  ASSERT_NO_FATAL_FAILURE(
-      Start("balancer.log",
-            BalancerLine(absl::StrCat("--backends=", Address(kClient), Identity("backend-", "leaf"),
-                                      "--backend-trusted-ca-file=middle.crt"))));
-  Must("synodctl --cacert=middle.crt --cert=leaf.crt --key=leaf.key put a b --endpoints=" +
-       Address(kClient));
-  Must("synodctl put a c --endpoints=" + Address(kFront));
-}
-
-TEST_F(CertificatesTest, TheBalancerLogsTheCurrentReasonForAnUnreachableBackend) {
-  ASSERT_NO_FATAL_FAILURE(
-      Start("balancer.log",
-            BalancerLine("--backend-trusted-ca-file=alice.crt --backends=" + Address(kClient))));
-  ASSERT_TRUE(Logs("balancer.log", "Connection refused"));
-  ASSERT_NO_FATAL_FAILURE(Start("node.log", NodeLine("")));
-  EXPECT_TRUE(Logs("balancer.log", "certificate verify failed"));
-}
-
-TEST_F(CertificatesTest, BackendsFromDnsAreVerifiedByName) {
-  Must("issue root named subjectAltName=DNS:localhost");
-  ASSERT_NO_FATAL_FAILURE(Start("node.log", NodeLine("", "named")));
   ASSERT_NO_FATAL_FAILURE(Start(
-      "balancer.log", BalancerLine(absl::StrCat("--backend-trusted-ca-file=root.crt ",
-                                                "--backends=dns:///localhost:", ports_[kClient]))));
-  EXPECT_TRUE(testing::Await(kLimit, [&] {
-    return Run("synodctl put a b --endpoints=" + Address(kFront)).exit_code == 0;
+      "balancer.log",
+      BalancerCommand(absl::StrCat("--backends=", Address(kClient), CertFlags("backend-", "leaf"),
+                                   "--backend-trusted-ca-file=middle.crt"))));
+  MustRun("synodctl --cacert=middle.crt --cert=leaf.crt --key=leaf.key put a b --endpoints=" +
+          Address(kClient));
+  MustRun("synodctl put a c --endpoints=" + Address(kBalancer));
+}
+
+TEST_F(CertificatesTest, BalancerLogsLatestBackendConnectError) {
+  ASSERT_NO_FATAL_FAILURE(
+      Start("balancer.log",
+            BalancerCommand("--backend-trusted-ca-file=alice.crt --backends=" + Address(kClient))));
+  ASSERT_TRUE(AwaitLog("balancer.log", "Connection refused"));
+  ASSERT_NO_FATAL_FAILURE(Start("node.log", NodeCommand("")));
+  EXPECT_TRUE(AwaitLog("balancer.log", "certificate verify failed"));
+}
+
+TEST_F(CertificatesTest, VerifiesDnsBackendsByHostname) {
+  MustRun("issue root named subjectAltName=DNS:localhost");
+  ASSERT_NO_FATAL_FAILURE(Start("node.log", NodeCommand("", "named")));
+  ASSERT_NO_FATAL_FAILURE(
+      Start("balancer.log",
+            BalancerCommand(absl::StrCat("--backend-trusted-ca-file=root.crt ",
+                                         "--backends=dns:///localhost:", ports_[kClient]))));
+  EXPECT_TRUE(testing::Await(kTimeout, [&] {
+    return Run("synodctl put a b --endpoints=" + Address(kBalancer)).exit_code == 0;
   }));
 }
 
-TEST_F(CertificatesTest, ExpiredAndExpiringCertificatesAreReported) {
-  Must(R"sh(issue root old $local_names -startdate $(at '-1 year') -enddate $(at '-1 day') &&
+TEST_F(CertificatesTest, ReportsExpiredAndExpiringCertificates) {
+  MustRun(R"sh(issue root old $local_names -startdate $(at '-1 year') -enddate $(at '-1 day') &&
       issue root soon $local_names -startdate $(at '-1 year') -enddate $(at '+1 day'))sh");
-  const std::string node = NodeLine("", "soon", "old");
-  const std::string balancer = BalancerLine(Identity("", "old") + "--backends=" + Address(kClient));
-  const testing::Finished check = Run(node + " --check-config");
+  const std::string node = NodeCommand("", "soon", "old");
+  const std::string balancer =
+      BalancerCommand(CertFlags("", "old") + "--backends=" + Address(kClient));
+  const testing::ProcessResult check = Run(node + " --check-config");
   EXPECT_EQ(check.exit_code, 1);
   EXPECT_THAT(check.error, HasSubstr("warning: the certificate in --cert-file expires at"));
   EXPECT_THAT(check.error, HasSubstr("the certificate in --peer-cert-file expired at"));
@@ -198,22 +201,22 @@ TEST_F(CertificatesTest, ExpiredAndExpiringCertificatesAreReported) {
 
   ASSERT_NO_FATAL_FAILURE(Start("node.log", node));
   ASSERT_NO_FATAL_FAILURE(Start("balancer.log", balancer));
-  EXPECT_TRUE(Logs("node.log", "certificate expires soon flag=cert-file"));
-  EXPECT_TRUE(Logs("balancer.log", "certificate expired flag=cert-file"));
-  for (const Port port : {kClient, kFront}) {
+  EXPECT_TRUE(AwaitLog("node.log", "certificate expires soon flag=cert-file"));
+  EXPECT_TRUE(AwaitLog("balancer.log", "certificate expired flag=cert-file"));
+  for (const Port port : {kClient, kBalancer}) {
     EXPECT_THAT(Run("curl -sk https://" + Address(port) + "/metrics").output,
                 HasSubstr("synod_certificate_expiry_timestamp_seconds{flag=\"cert-file\"} "));
   }
   const std::string doctor =
       absl::StrCat("synodctl --cacert=root.crt doctor --endpoints=", Address(kClient));
-  const testing::Finished report = Run(doctor + "," + Address(kFront));
+  const testing::ProcessResult report = Run(doctor + "," + Address(kBalancer));
   EXPECT_EQ(report.exit_code, 5);
   EXPECT_THAT(report.output, HasSubstr("--cert-file expires at"));
   EXPECT_THAT(report.output, HasSubstr("--peer-cert-file expired at"));
   EXPECT_THAT(report.output, HasSubstr("certificate has expired"));
 
-  Must("issue root old $local_names");
-  EXPECT_TRUE(testing::Await(kLimit, [&] { return Run(doctor).exit_code == 0; }));
+  MustRun("issue root old $local_names");
+  EXPECT_TRUE(testing::Await(kTimeout, [&] { return Run(doctor).exit_code == 0; }));
 }
 
 }  // namespace

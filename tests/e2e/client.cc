@@ -62,7 +62,7 @@ grpc::Status Client::GetToken(absl::Time deadline, std::string* token) {
   return grpc::Status::OK;
 }
 
-void Client::ForgetToken() {
+void Client::ClearToken() {
   absl::MutexLock lock(&mutex_);
   token_.clear();
 }
@@ -85,65 +85,65 @@ grpc::Status Client::Run(const CallOptions& options,
     if (found != trailers.end())
       options.outcome->assign(found->second.data(), found->second.size());
   }
-  if (status.error_code() == grpc::StatusCode::UNAUTHENTICATED) ForgetToken();
+  if (status.error_code() == grpc::StatusCode::UNAUTHENTICATED) ClearToken();
   return status;
 }
 
-grpc::Status Client::Put(const std::string& key, const std::string& value, absl::Duration limit,
+grpc::Status Client::Put(const std::string& key, const std::string& value, absl::Duration timeout,
                          const std::string& request_id) {
   etcdserverpb::PutRequest request;
   request.set_key(key);
   request.set_value(value);
-  return Call(&etcdserverpb::KV::Stub::Put, request, {limit, request_id});
+  return Call(&etcdserverpb::KV::Stub::Put, request, {timeout, request_id});
 }
 
-grpc::Status Client::Get(const std::string& key, Read read, absl::Duration limit,
+grpc::Status Client::Get(const std::string& key, Read read, absl::Duration timeout,
                          etcdserverpb::RangeResponse* response) {
   etcdserverpb::RangeRequest request;
   request.set_key(key);
   request.set_serializable(read == Read::kSerializable);
-  return Call(&etcdserverpb::KV::Stub::Range, request, {limit}, response);
+  return Call(&etcdserverpb::KV::Stub::Range, request, {timeout}, response);
 }
 
-grpc::Status Client::List(const std::string& prefix, Read read, absl::Duration limit,
+grpc::Status Client::List(const std::string& prefix, Read read, absl::Duration timeout,
                           etcdserverpb::RangeResponse* response) {
   etcdserverpb::RangeRequest request;
   request.set_key(prefix);
   request.set_range_end(EndOfPrefix(prefix));
   request.set_serializable(read == Read::kSerializable);
-  return Call(&etcdserverpb::KV::Stub::Range, request, {limit}, response);
+  return Call(&etcdserverpb::KV::Stub::Range, request, {timeout}, response);
 }
 
-grpc::Status Client::Txn(const etcdserverpb::TxnRequest& request, absl::Duration limit,
+grpc::Status Client::Txn(const etcdserverpb::TxnRequest& request, absl::Duration timeout,
                          etcdserverpb::TxnResponse* response) {
-  return Call(&etcdserverpb::KV::Stub::Txn, request, {limit}, response);
+  return Call(&etcdserverpb::KV::Stub::Txn, request, {timeout}, response);
 }
 
 grpc::Status Client::Watch(
-    const std::string& prefix, int64_t revision, absl::Duration limit,
+    const std::string& prefix, int64_t revision, absl::Duration timeout,
     absl::FunctionRef<bool(const etcdserverpb::WatchResponse&)> on_response) {
   etcdserverpb::WatchRequest request;
   request.mutable_create_request()->set_key(prefix);
   request.mutable_create_request()->set_range_end(EndOfPrefix(prefix));
   request.mutable_create_request()->set_start_revision(revision);
-  return Run({limit}, [&](grpc::ClientContext& context) {
+  return Run({timeout}, [&](grpc::ClientContext& context) {
     const auto stream = std::get<etcdserverpb::Watch::Stub>(stubs_).Watch(&context);
     stream->Write(request);
-    bool wanted = true;
+    bool keep_watching = true;
     for (etcdserverpb::WatchResponse response; stream->Read(&response);) {
       // A watch reports a rejected token in a response, not in the status of the stream.
-      if (response.canceled()) ForgetToken();
-      wanted = wanted && on_response(response);
-      if (!wanted) context.TryCancel();
+      if (response.canceled()) ClearToken();
+      keep_watching = keep_watching && on_response(response);
+      if (!keep_watching) context.TryCancel();
     }
     return stream->Finish();
   });
 }
 
-grpc::Status Client::LeaseKeepAlive(int64_t id, absl::Duration limit, int64_t* ttl) {
+grpc::Status Client::LeaseKeepAlive(int64_t id, absl::Duration timeout, int64_t* ttl) {
   etcdserverpb::LeaseKeepAliveRequest request;
   request.set_id(id);
-  return Run({limit}, [&](grpc::ClientContext& context) {
+  return Run({timeout}, [&](grpc::ClientContext& context) {
     const auto stream = std::get<etcdserverpb::Lease::Stub>(stubs_).LeaseKeepAlive(&context);
     stream->Write(request);
     etcdserverpb::LeaseKeepAliveResponse response;
@@ -158,62 +158,63 @@ grpc::Status Client::LeaseKeepAlive(int64_t id, absl::Duration limit, int64_t* t
   });
 }
 
-grpc::Status Client::LeaseGrant(int64_t id, int64_t ttl, absl::Duration limit) {
+grpc::Status Client::LeaseGrant(int64_t id, int64_t ttl, absl::Duration timeout) {
   etcdserverpb::LeaseGrantRequest request;
   request.set_id(id);
   request.set_ttl(ttl);
-  return Call(&etcdserverpb::Lease::Stub::LeaseGrant, request, {limit});
+  return Call(&etcdserverpb::Lease::Stub::LeaseGrant, request, {timeout});
 }
 
-grpc::Status Client::LeaseRevoke(int64_t id, absl::Duration limit) {
+grpc::Status Client::LeaseRevoke(int64_t id, absl::Duration timeout) {
   etcdserverpb::LeaseRevokeRequest request;
   request.set_id(id);
-  return Call(&etcdserverpb::Lease::Stub::LeaseRevoke, request, {limit});
+  return Call(&etcdserverpb::Lease::Stub::LeaseRevoke, request, {timeout});
 }
 
-grpc::Status Client::MemberAdd(const std::string& peer_url, absl::Duration limit,
+grpc::Status Client::MemberAdd(const std::string& peer_url, absl::Duration timeout,
                                etcdserverpb::MemberAddResponse* response) {
   etcdserverpb::MemberAddRequest request;
   request.add_peerurls(peer_url);
-  return Call(&etcdserverpb::Cluster::Stub::MemberAdd, request, {limit}, response);
+  return Call(&etcdserverpb::Cluster::Stub::MemberAdd, request, {timeout}, response);
 }
 
-grpc::Status Client::MemberRemove(uint64_t id, absl::Duration limit) {
+grpc::Status Client::MemberRemove(uint64_t id, absl::Duration timeout) {
   etcdserverpb::MemberRemoveRequest request;
   request.set_id(id);
-  return Call(&etcdserverpb::Cluster::Stub::MemberRemove, request, {limit});
+  return Call(&etcdserverpb::Cluster::Stub::MemberRemove, request, {timeout});
 }
 
-grpc::Status Client::MemberList(absl::Duration limit, etcdserverpb::MemberListResponse* response) {
+grpc::Status Client::MemberList(absl::Duration timeout,
+                                etcdserverpb::MemberListResponse* response) {
   etcdserverpb::MemberListRequest request;
   request.set_linearizable(true);
-  return Call(&etcdserverpb::Cluster::Stub::MemberList, request, {limit}, response);
+  return Call(&etcdserverpb::Cluster::Stub::MemberList, request, {timeout}, response);
 }
 
-grpc::Status Client::MemberStatus(absl::Duration limit, etcdserverpb::StatusResponse* response) {
-  return Call(&etcdserverpb::Maintenance::Stub::Status, etcdserverpb::StatusRequest(), {limit},
+grpc::Status Client::MemberStatus(absl::Duration timeout, etcdserverpb::StatusResponse* response) {
+  return Call(&etcdserverpb::Maintenance::Stub::Status, etcdserverpb::StatusRequest(), {timeout},
               response);
 }
 
-grpc::Status Client::Compact(int64_t revision, absl::Duration limit) {
+grpc::Status Client::Compact(int64_t revision, absl::Duration timeout) {
   etcdserverpb::CompactionRequest request;
   request.set_revision(revision);
-  return Call(&etcdserverpb::KV::Stub::Compact, request, {limit});
+  return Call(&etcdserverpb::KV::Stub::Compact, request, {timeout});
 }
 
-grpc::Status Client::Defragment(absl::Duration limit) {
+grpc::Status Client::Defragment(absl::Duration timeout) {
   return Call(&etcdserverpb::Maintenance::Stub::Defragment, etcdserverpb::DefragmentRequest(),
-              {limit});
+              {timeout});
 }
 
 grpc::Status Client::Alarm(etcdserverpb::AlarmRequest::AlarmAction action, uint64_t member,
-                           etcdserverpb::AlarmType type, absl::Duration limit,
+                           etcdserverpb::AlarmType type, absl::Duration timeout,
                            etcdserverpb::AlarmResponse* response) {
   etcdserverpb::AlarmRequest request;
   request.set_action(action);
   request.set_memberid(member);
   request.set_alarm(type);
-  return Call(&etcdserverpb::Maintenance::Stub::Alarm, request, {limit}, response);
+  return Call(&etcdserverpb::Maintenance::Stub::Alarm, request, {timeout}, response);
 }
 
 }  // namespace synod::e2e

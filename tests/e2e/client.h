@@ -40,8 +40,8 @@ struct Credentials {
 
 struct Endpoint {
   // Implicit, so that an address can stand for an endpoint without TLS or authentication.
-  Endpoint(std::string host_port, Credentials with = {})  // NOLINT(google-explicit-constructor)
-      : address(std::move(host_port)), credentials(std::move(with)) {}
+  Endpoint(std::string host_port, Credentials creds = {})  // NOLINT(google-explicit-constructor)
+      : address(std::move(host_port)), credentials(std::move(creds)) {}
 
   std::string address;
   Credentials credentials;
@@ -71,34 +71,34 @@ class Client {
   }
 
   // `request_id` is sent as synod-request-id unless it is empty.
-  grpc::Status Put(const std::string& key, const std::string& value, absl::Duration limit,
+  grpc::Status Put(const std::string& key, const std::string& value, absl::Duration timeout,
                    const std::string& request_id = "");
   // The key's value and versions in `response`.
-  grpc::Status Get(const std::string& key, Read read, absl::Duration limit,
+  grpc::Status Get(const std::string& key, Read read, absl::Duration timeout,
                    etcdserverpb::RangeResponse* response);
   // Every key that starts with `prefix`.
-  grpc::Status List(const std::string& prefix, Read read, absl::Duration limit,
+  grpc::Status List(const std::string& prefix, Read read, absl::Duration timeout,
                     etcdserverpb::RangeResponse* response);
-  grpc::Status Txn(const etcdserverpb::TxnRequest& request, absl::Duration limit,
+  grpc::Status Txn(const etcdserverpb::TxnRequest& request, absl::Duration timeout,
                    etcdserverpb::TxnResponse* response);
   // Watches `prefix` from `revision` and passes each response to `on_response`, until that returns
   // false (CANCELLED), the stream fails or `limit` has passed.
-  grpc::Status Watch(const std::string& prefix, int64_t revision, absl::Duration limit,
+  grpc::Status Watch(const std::string& prefix, int64_t revision, absl::Duration timeout,
                      absl::FunctionRef<bool(const etcdserverpb::WatchResponse&)> on_response);
-  grpc::Status LeaseGrant(int64_t id, int64_t ttl, absl::Duration limit);
+  grpc::Status LeaseGrant(int64_t id, int64_t ttl, absl::Duration timeout);
   // Renews the lease once. Sets `ttl` to zero if the lease does not exist.
-  grpc::Status LeaseKeepAlive(int64_t id, absl::Duration limit, int64_t* ttl);
-  grpc::Status LeaseRevoke(int64_t id, absl::Duration limit);
-  grpc::Status MemberAdd(const std::string& peer_url, absl::Duration limit,
+  grpc::Status LeaseKeepAlive(int64_t id, absl::Duration timeout, int64_t* ttl);
+  grpc::Status LeaseRevoke(int64_t id, absl::Duration timeout);
+  grpc::Status MemberAdd(const std::string& peer_url, absl::Duration timeout,
                          etcdserverpb::MemberAddResponse* response);
-  grpc::Status MemberRemove(uint64_t id, absl::Duration limit);
-  grpc::Status MemberList(absl::Duration limit, etcdserverpb::MemberListResponse* response);
-  grpc::Status MemberStatus(absl::Duration limit, etcdserverpb::StatusResponse* response);
-  grpc::Status Compact(int64_t revision, absl::Duration limit);
-  grpc::Status Defragment(absl::Duration limit);
+  grpc::Status MemberRemove(uint64_t id, absl::Duration timeout);
+  grpc::Status MemberList(absl::Duration timeout, etcdserverpb::MemberListResponse* response);
+  grpc::Status MemberStatus(absl::Duration timeout, etcdserverpb::StatusResponse* response);
+  grpc::Status Compact(int64_t revision, absl::Duration timeout);
+  grpc::Status Defragment(absl::Duration timeout);
   // Raising and disarming are in the name of `member`, which the server does not check.
   grpc::Status Alarm(etcdserverpb::AlarmRequest::AlarmAction action, uint64_t member,
-                     etcdserverpb::AlarmType type, absl::Duration limit,
+                     etcdserverpb::AlarmType type, absl::Duration timeout,
                      etcdserverpb::AlarmResponse* response);
 
  private:
@@ -106,7 +106,7 @@ class Client {
   grpc::Status Run(const CallOptions& options,
                    absl::FunctionRef<grpc::Status(grpc::ClientContext&)> call);
   grpc::Status GetToken(absl::Time deadline, std::string* token);
-  void ForgetToken();
+  void ClearToken();
 
   const Credentials credentials_;
   const std::shared_ptr<grpc::Channel> channel_;

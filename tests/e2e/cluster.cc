@@ -20,9 +20,9 @@
 namespace synod::e2e {
 namespace {
 
-constexpr absl::Duration kStartLimit = absl::Seconds(30);
-constexpr absl::Duration kStopLimit = absl::Seconds(30);
-constexpr absl::Duration kProbeLimit = absl::Seconds(1);
+constexpr absl::Duration kStartTimeout = absl::Seconds(30);
+constexpr absl::Duration kStopTimeout = absl::Seconds(30);
+constexpr absl::Duration kProbeTimeout = absl::Seconds(1);
 
 std::string NameOf(int node) {
   return absl::StrCat("n", node);
@@ -68,7 +68,7 @@ Cluster::Cluster(ClusterOptions options)
     if (relayed) relay_ = std::make_unique<testing::DelayProxy>(ports[3], ports[0]);
   }
   const std::vector<int> ports = testing::FreePorts(3);
-  front_port_ = ports[0];
+  balancer_port_ = ports[0];
   admin_port_ = ports[1];
   admin_grpc_port_ = ports[2];
   testing::WriteFile(balancer_config_path(), "{}\n");
@@ -78,8 +78,8 @@ Cluster::Cluster(ClusterOptions options)
   }
   for (int node = 1; node <= options_.nodes; ++node) StartNode(node);
   StartBalancer();
-  EXPECT_TRUE(AwaitServing(kStartLimit)) << "the cluster does not serve";
-  EXPECT_TRUE(AwaitAllReady(kStartLimit)) << "the balancer does not find every node";
+  EXPECT_TRUE(AwaitServing(kStartTimeout)) << "the cluster does not serve";
+  EXPECT_TRUE(AwaitAllReady(kStartTimeout)) << "the balancer does not find every node";
   if (options_.security.auth) EnableAuth();
 }
 
@@ -88,7 +88,8 @@ void Cluster::EnableAuth() {
        {std::vector<std::string>{"user", "add", "root:secret"},
         {"user", "grant-role", "root", "root"},
         {"auth", "enable"}}) {
-    const auto finished = testing::RunToEnd(Ctl(Program("synodctl"), 0, arguments), kStartLimit);
+    const auto finished =
+        testing::RunToCompletion(Ctl(Program("synodctl"), 0, arguments), kStartTimeout);
     EXPECT_EQ(finished.exit_code, 0) << finished.error;
   }
   root_.user = "root";
@@ -97,7 +98,7 @@ void Cluster::EnableAuth() {
   for (const int node : members()) {
     etcdserverpb::RangeResponse response;
     EXPECT_TRUE(
-        Client(endpoint(node)).Get("a key", Read::kLinearizable, kStartLimit, &response).ok());
+        Client(endpoint(node)).Get("a key", Read::kLinearizable, kStartTimeout, &response).ok());
   }
 }
 
@@ -111,8 +112,8 @@ std::string Cluster::PathOf(const std::string& name) const {
   return absl::StrCat(directory_.path(), "/", name);
 }
 
-std::string Cluster::front_door() const {
-  return testing::Loopback(front_port_);
+std::string Cluster::balancer_address() const {
+  return testing::Loopback(balancer_port_);
 }
 std::string Cluster::admin() const {
   return testing::Loopback(admin_port_);
@@ -133,13 +134,13 @@ std::string Cluster::node_address(int node) const {
 }
 
 std::vector<std::string> Cluster::endpoints() const {
-  std::vector<std::string> all = {front_door()};
+  std::vector<std::string> all = {balancer_address()};
   for (int node = 1; node <= size(); ++node) all.push_back(node_address(node));
   return all;
 }
 
 Endpoint Cluster::endpoint(int node) const {
-  return {node == 0 ? front_door() : node_address(node), root_};
+  return {node == 0 ? balancer_address() : node_address(node), root_};
 }
 
 std::vector<int> Cluster::members() const {
@@ -153,7 +154,7 @@ std::vector<int> Cluster::members() const {
 testing::Command Cluster::Ctl(const std::string& program, int node,
                               std::vector<std::string> arguments) const {
   std::vector<std::string> argv = {
-      program, "--endpoints=" + Url(node == 0 ? front_port_ : nodes_.at(node - 1).client_port)};
+      program, "--endpoints=" + Url(node == 0 ? balancer_port_ : nodes_.at(node - 1).client_port)};
   Append(argv, CtlFlags(root_));
   Append(argv, arguments);
   return {.argv = std::move(argv), .environment = {{"ETCDCTL_API", "3"}}};
@@ -201,14 +202,14 @@ std::vector<std::string> Cluster::IdentityFlags(int number) const {
 void Cluster::Restore(int number, const std::string& backup) const {
   std::vector<std::string> argv = {Program("synodctl"), "snapshot", "restore", backup};
   Append(argv, IdentityFlags(number));
-  const testing::Finished restored = testing::RunToEnd({.argv = argv}, kStartLimit);
+  const testing::ProcessResult restored = testing::RunToCompletion({.argv = argv}, kStartTimeout);
   EXPECT_EQ(restored.exit_code, 0) << restored.error;
 }
 
 std::string Cluster::SaveBackup() {
   const std::string path = PathOf(absl::StrCat("backup-", ++backups_));
-  const auto saved =
-      testing::RunToEnd(Ctl(Program("synodctl"), 0, {"snapshot", "save", path}), kStartLimit);
+  const auto saved = testing::RunToCompletion(
+      Ctl(Program("synodctl"), 0, {"snapshot", "save", path}), kStartTimeout);
   EXPECT_EQ(saved.exit_code, 0) << saved.error;
   return path;
 }
@@ -217,7 +218,7 @@ void Cluster::RestoreFrom(const std::string& backup) {
   for (const int node : members()) KillNode(node);
   for (const int node : members()) {
     std::filesystem::remove_all(data_dir(node));
-    nodes_[node - 1].joins = false;
+    nodes_[node - 1].join_existing = false;
     nodes_[node - 1].initial_cluster = InitialCluster();
     Restore(node, backup);
   }
@@ -238,7 +239,7 @@ void Cluster::UpdateStaleFlags(int number) {
     if (other != number && absl::StrContains(node.initial_cluster, peer_url(other))) return;
   }
   node.initial_cluster = InitialCluster();
-  node.joins = true;
+  node.join_existing = true;
 }
 
 void Cluster::StartNode(int number) {
@@ -250,7 +251,7 @@ void Cluster::StartNode(int number) {
           "--advertise-client-urls=" + Url(node.advertised_port),
           "--listen-peer-urls=" + Url(node.peer_port),
           "--listen-metrics-urls=http://" + metrics_address(number),
-          node.joins ? "--initial-cluster-state=existing" : "--initial-cluster-state=new",
+          node.join_existing ? "--initial-cluster-state=existing" : "--initial-cluster-state=new",
       }};
   Append(command.argv, IdentityFlags(number));
   Append(command.argv, certificates_.NodeFlags());
@@ -265,63 +266,64 @@ void Cluster::StartNode(int number) {
 
 std::optional<etcdserverpb::Member> Cluster::FindMember(int node) const {
   etcdserverpb::MemberListResponse list;
-  if (!Client(endpoint()).MemberList(kProbeLimit, &list).ok()) return std::nullopt;
+  if (!Client(endpoint()).MemberList(kProbeTimeout, &list).ok()) return std::nullopt;
   for (const etcdserverpb::Member& member : list.members()) {
     if (member.peerurls(0) == peer_url(node)) return member;
   }
   return std::nullopt;
 }
 
-int Cluster::Add(absl::Duration limit) {
+int Cluster::Add(absl::Duration timeout) {
   const std::vector<int> ports = testing::FreePorts(3);
   nodes_.push_back({ports[0], ports[1], ports[2], ports[0], /*joins=*/true});
   nodes_.back().initial_cluster = InitialCluster();
   Client client(endpoint());
   // The cluster rejects changes for a while after an election, and a call that fails may succeed.
-  const bool added = testing::Await(limit, [&] {
-    return client.MemberAdd(peer_url(size()), kProbeLimit, nullptr).ok() || FindMember(size());
+  const bool added = testing::Await(timeout, [&] {
+    return client.MemberAdd(peer_url(size()), kProbeTimeout, nullptr).ok() || FindMember(size());
   });
   if (added) return size();
   nodes_.pop_back();
   return 0;
 }
 
-bool Cluster::AwaitVoter(int node, absl::Duration limit) const {
-  return testing::Await(limit, [&] {
+bool Cluster::AwaitVoter(int node, absl::Duration timeout) const {
+  return testing::Await(timeout, [&] {
     const std::optional<etcdserverpb::Member> member = FindMember(node);
     return member.has_value() && !member->islearner();
   });
 }
 
-int Cluster::Grow(absl::Duration limit) {
-  const int node = Add(limit);
+int Cluster::Grow(absl::Duration timeout) {
+  const int node = Add(timeout);
   if (node == 0) return 0;
   StartNode(node);
-  return AwaitVoter(node, limit) ? node : 0;
+  return AwaitVoter(node, timeout) ? node : 0;
 }
 
-bool Cluster::Remove(int node, absl::Duration limit) {
+bool Cluster::Remove(int node, absl::Duration timeout) {
   std::optional<etcdserverpb::Member> member;
-  if (!testing::Await(limit, [&] { return (member = FindMember(node)).has_value(); })) return false;
+  if (!testing::Await(timeout, [&] { return (member = FindMember(node)).has_value(); }))
+    return false;
   nodes_.at(node - 1).removed = true;
   const bool running = process(node).Running();
   Client client(endpoint());
-  const bool removed = testing::Await(limit, [&] {
-    const grpc::Status status = client.MemberRemove(member->id(), limit);
+  const bool removed = testing::Await(timeout, [&] {
+    const grpc::Status status = client.MemberRemove(member->id(), timeout);
     return status.ok() || status.error_code() == grpc::StatusCode::NOT_FOUND;
   });
-  return removed && (!running || process(node).WaitForEnd(limit) == 0);
+  return removed && (!running || process(node).WaitForExit(timeout) == 0);
 }
 
-bool Cluster::MoveLeader(int node, absl::Duration limit) const {
-  return testing::Await(limit, [&] {
+bool Cluster::MoveLeader(int node, absl::Duration timeout) const {
+  return testing::Await(timeout, [&] {
     const int leader = Leader();
     const std::optional<etcdserverpb::Member> member = FindMember(node);
     if (leader == 0 || leader == node || !member.has_value()) return leader == node;
     etcdserverpb::MoveLeaderRequest request;
     request.set_targetid(member->id());
     return Client(endpoint(leader))
-        .Call(&etcdserverpb::Maintenance::Stub::MoveLeader, request, {limit})
+        .Call(&etcdserverpb::Maintenance::Stub::MoveLeader, request, {timeout})
         .ok();
   });
 }
@@ -341,14 +343,14 @@ void Cluster::StopNodes() {
   }
   for (const int node : running) process(node).Signal(SIGTERM);
   for (const int node : running) {
-    EXPECT_EQ(process(node).WaitForEnd(kStopLimit), 0) << NameOf(node) << " told to stop";
+    EXPECT_EQ(process(node).WaitForExit(kStopTimeout), 0) << NameOf(node) << " told to stop";
   }
 }
 
 void Cluster::StartBalancer() {
   testing::Command command{.argv = {
                                Program("synod-balancer"),
-                               "--listen=" + front_door(),
+                               "--listen=" + balancer_address(),
                                "--backends=" + Backends(),
                                "--admin-listen=" + admin(),
                                "--admin-grpc-listen=" + admin_grpc(),
@@ -369,23 +371,23 @@ void Cluster::KillBalancer() {
 int Cluster::Leader() const {
   for (const int node : members()) {
     etcdserverpb::StatusResponse status;
-    if (!Client(endpoint(node)).MemberStatus(kProbeLimit, &status).ok()) continue;
+    if (!Client(endpoint(node)).MemberStatus(kProbeTimeout, &status).ok()) continue;
     if (status.leader() != 0 && status.leader() == status.header().member_id()) return node;
   }
   return 0;
 }
 
-bool Cluster::AwaitServing(absl::Duration limit) const {
+bool Cluster::AwaitServing(absl::Duration timeout) const {
   Client client(endpoint());
   // The balancer routes a transaction like a write, so it needs a node that has reported itself
   // healthy. A get would pass a few milliseconds earlier.
   etcdserverpb::TxnRequest read;
   read.add_success()->mutable_request_range()->set_key("a key");
-  return testing::Await(limit, [&] { return client.Txn(read, kProbeLimit, nullptr).ok(); });
+  return testing::Await(timeout, [&] { return client.Txn(read, kProbeTimeout, nullptr).ok(); });
 }
 
-bool Cluster::AwaitAllReady(absl::Duration limit) const {
-  return testing::Await(limit, [this] {
+bool Cluster::AwaitAllReady(absl::Duration timeout) const {
+  return testing::Await(timeout, [this] {
     const std::string state = testing::HttpGet(admin(), "/state").body;
     int ready = 0;
     for (size_t at = 0; (at = state.find("\"ready\"", at)) != std::string::npos; ++at) ++ready;
@@ -393,20 +395,20 @@ bool Cluster::AwaitAllReady(absl::Duration limit) const {
   });
 }
 
-bool Cluster::AwaitEqualRevisions(absl::Duration limit) const {
-  return testing::Await(limit, [this] {
-    etcdserverpb::RangeResponse newest;
-    if (!Client(endpoint()).Get("a key", Read::kLinearizable, kProbeLimit, &newest).ok()) {
+bool Cluster::AwaitEqualRevisions(absl::Duration timeout) const {
+  return testing::Await(timeout, [this] {
+    etcdserverpb::RangeResponse latest;
+    if (!Client(endpoint()).Get("a key", Read::kLinearizable, kProbeTimeout, &latest).ok()) {
       return false;
     }
     std::set<int64_t> revisions;
     for (const int node : members()) {
-      etcdserverpb::RangeResponse own;
+      etcdserverpb::RangeResponse local;
       Client client(endpoint(node));
-      if (!client.Get("a key", Read::kSerializable, kProbeLimit, &own).ok()) return false;
-      revisions.insert(own.header().revision());
+      if (!client.Get("a key", Read::kSerializable, kProbeTimeout, &local).ok()) return false;
+      revisions.insert(local.header().revision());
     }
-    return revisions.size() == 1 && *revisions.begin() >= newest.header().revision();
+    return revisions.size() == 1 && *revisions.begin() >= latest.header().revision();
   });
 }
 

@@ -43,7 +43,7 @@ class Cluster {
 
   // Nodes are numbered from 1.
   int size() const { return static_cast<int>(nodes_.size()); }
-  std::string front_door() const;
+  std::string balancer_address() const;
   std::string admin() const;
   std::string admin_grpc() const;
   std::string node_address(int node) const;
@@ -64,14 +64,14 @@ class Cluster {
 
   // Adds a member, starts it, and returns its number when it has its vote; 0 when it gets none
   // within `limit`.
-  int Grow(absl::Duration limit);
+  int Grow(absl::Duration timeout);
   // The two halves of Grow(). Add() returns the new node's number, or 0, and does not start it.
-  int Add(absl::Duration limit);
-  bool AwaitVoter(int node, absl::Duration limit) const;
+  int Add(absl::Duration timeout);
+  bool AwaitVoter(int node, absl::Duration timeout) const;
   // Removes a member. If its process runs, it must then exit with success by itself.
-  bool Remove(int node, absl::Duration limit);
+  bool Remove(int node, absl::Duration timeout);
   // Transfers leadership to `node`.
-  bool MoveLeader(int node, absl::Duration limit) const;
+  bool MoveLeader(int node, absl::Duration timeout) const;
   // Writes a backup to a new file and returns the path.
   std::string SaveBackup();
   // Kills all members and starts them, at the same addresses, as a new cluster from `backup`. The
@@ -100,12 +100,12 @@ class Cluster {
   // The node that says of itself that it leads, 0 when none does.
   int Leader() const;
   // False after `limit` without success.
-  bool AwaitServing(absl::Duration limit) const;
+  bool AwaitServing(absl::Duration timeout) const;
   // ... and the balancer sends calls to every node. One that started after the balancer had looked
   // for it is found again a second later.
-  bool AwaitAllReady(absl::Duration limit) const;
+  bool AwaitAllReady(absl::Duration timeout) const;
   // Until every node shows the same revision, which is no less than what the front door shows.
-  bool AwaitEqualRevisions(absl::Duration limit) const;
+  bool AwaitEqualRevisions(absl::Duration timeout) const;
 
  private:
   struct Node {
@@ -114,7 +114,7 @@ class Cluster {
     int metrics_port = 0;
     // What others are told: the relay's port for the relayed node.
     int advertised_port = 0;
-    bool joins = false;  // a running cluster
+    bool join_existing = false;  // a running cluster
     bool removed = false;
     std::string initial_cluster = {};
     std::unique_ptr<testing::Process> process = nullptr;
@@ -138,7 +138,7 @@ class Cluster {
   Credentials root_;
   int backups_ = 0;
   std::vector<Node> nodes_;
-  int front_port_ = 0;
+  int balancer_port_ = 0;
   int admin_port_ = 0;
   int admin_grpc_port_ = 0;
   std::unique_ptr<testing::DelayProxy> relay_;

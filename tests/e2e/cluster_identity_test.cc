@@ -21,7 +21,7 @@ namespace {
 
 using ::testing::HasSubstr;
 
-constexpr absl::Duration kLimit = absl::Seconds(30);
+constexpr absl::Duration kTimeout = absl::Seconds(30);
 
 // Returns the number of keys with the prefix, or -1 if the linearizable read fails.
 int64_t CountKeys(Client& client, const std::string& prefix) {
@@ -34,10 +34,10 @@ int64_t CountKeys(Client& client, const std::string& prefix) {
 class WipedFounderTest : public ::testing::Test {
  protected:
   void SetUp() override {
-    ASSERT_EQ(cluster_.Grow(kLimit), 2);
-    ASSERT_EQ(cluster_.Grow(kLimit), 3);
-    ASSERT_TRUE(cluster_.AwaitAllReady(kLimit));
-    ASSERT_TRUE(balancer_.Put("original", "value", kLimit).ok());
+    ASSERT_EQ(cluster_.Grow(kTimeout), 2);
+    ASSERT_EQ(cluster_.Grow(kTimeout), 3);
+    ASSERT_TRUE(cluster_.AwaitAllReady(kTimeout));
+    ASSERT_TRUE(balancer_.Put("original", "value", kTimeout).ok());
     cluster_.KillNode(1);
     std::filesystem::remove_all(cluster_.data_dir(1));
   }
@@ -45,53 +45,53 @@ class WipedFounderTest : public ::testing::Test {
   // Every read through the balancer sees the original cluster, and every write goes there.
   void ExpectOnlyTheOriginalCluster() {
     constexpr int kRounds = 30;
-    ASSERT_TRUE(cluster_.AwaitServing(kLimit));
+    ASSERT_TRUE(cluster_.AwaitServing(kTimeout));
     for (int i = 0; i < kRounds; ++i) {
       ASSERT_NE(CountKeys(balancer_, "original"), 0) << "read " << i;
       ASSERT_TRUE(testing::Await(
-          kLimit, [&] { return balancer_.Put("new" + std::to_string(i), "", kLimit).ok(); }));
+          kTimeout, [&] { return balancer_.Put("new" + std::to_string(i), "", kTimeout).ok(); }));
     }
     Client n2(cluster_.node_address(2));
     EXPECT_EQ(CountKeys(n2, "new"), kRounds);
   }
 
-  static testing::Finished Synodctl(std::vector<std::string> arguments) {
+  static testing::ProcessResult Synodctl(std::vector<std::string> arguments) {
     arguments.insert(arguments.begin(), Program("synodctl"));
-    return testing::RunToEnd({.argv = arguments}, kLimit);
+    return testing::RunToCompletion({.argv = arguments}, kTimeout);
   }
 
   Cluster cluster_{{.nodes = 1}};
-  Client balancer_{cluster_.front_door()};
+  Client balancer_{cluster_.balancer_address()};
 };
 
-TEST_F(WipedFounderTest, StopsAtEveryStartAndServesNoRequest) {
+TEST_F(WipedFounderTest, ExitsOnEveryStartWithoutServing) {
   for (int start = 1; start <= 3; ++start) {
     cluster_.StartNode(1);
-    ASSERT_TRUE(testing::Await(kLimit, [&] {
+    ASSERT_TRUE(testing::Await(kTimeout, [&] {
       return CountKeys(balancer_, "original") == 0 || !cluster_.process(1).Running();
     }));
-    ASSERT_EQ(cluster_.process(1).WaitForEnd(absl::ZeroDuration()), 1) << "split brain";
+    ASSERT_EQ(cluster_.process(1).WaitForExit(absl::ZeroDuration()), 1) << "split brain";
   }
   EXPECT_THAT(cluster_.LogOf(1), HasSubstr("still lists it as a member"));
   ExpectOnlyTheOriginalCluster();
 }
 
-TEST_F(WipedFounderTest, StopsWhenTheOriginalMembersReturn) {
+TEST_F(WipedFounderTest, ExitsWhenOriginalMembersReturn) {
   cluster_.KillNode(2);
   cluster_.KillNode(3);
   cluster_.StartNode(1);
   Client n1(cluster_.node_address(1));
-  ASSERT_TRUE(testing::Await(kLimit, [&] { return n1.Put("duplicate", "", kLimit).ok(); }));
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return n1.Put("duplicate", "", kTimeout).ok(); }));
   EXPECT_FALSE(balancer_.Put("lost", "", absl::Seconds(1)).ok());
 
   cluster_.StartNode(2);
   cluster_.StartNode(3);
-  EXPECT_EQ(cluster_.process(1).WaitForEnd(kLimit), 1);
+  EXPECT_EQ(cluster_.process(1).WaitForExit(kTimeout), 1);
   ExpectOnlyTheOriginalCluster();
 }
 
 // The second cluster listens for peers on another port, so it never learns of the first one.
-TEST_F(WipedFounderTest, TheBalancerAndDoctorTellTheClustersApart) {
+TEST_F(WipedFounderTest, BalancerAndDoctorDetectDuplicateCluster) {
   const testing::TempDir directory;
   const std::string client_url = "http://" + cluster_.node_address(1);
   const std::string peer_url = "http://" + cluster_.peer_address(1);
@@ -103,44 +103,45 @@ TEST_F(WipedFounderTest, TheBalancerAndDoctorTellTheClustersApart) {
                 "--initial-cluster-token=e2e"}},
       directory / "n1.log");
   Client n1(cluster_.node_address(1));
-  ASSERT_TRUE(testing::Await(kLimit, [&] {
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
     EXPECT_NE(CountKeys(balancer_, "original"), 0);
     return n1.Put("duplicate", "", absl::Milliseconds(100)).ok();
   }));
   ExpectOnlyTheOriginalCluster();
   EXPECT_EQ(CountKeys(n1, "new"), 0);
 
-  const testing::Finished doctor = Synodctl({"--endpoints=" + cluster_.front_door(), "doctor"});
+  const testing::ProcessResult doctor =
+      Synodctl({"--endpoints=" + cluster_.balancer_address(), "doctor"});
   EXPECT_EQ(doctor.exit_code, 5);
   EXPECT_THAT(doctor.output, HasSubstr("different clusters"));
 
   std::string uuid;
-  ASSERT_TRUE(testing::Await(kLimit, [&] {
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
     const auto state = nlohmann::json::parse(testing::HttpGet(cluster_.admin(), "/state").body);
     for (const auto& backend : state["backends"]) {
       if (backend["name"] == "n1") uuid = backend.value("cluster_uuid", "");
     }
     return !uuid.empty() && uuid != state.value("cluster_uuid", "");
   }));
-  const testing::Finished adopt =
+  const testing::ProcessResult adopt =
       Synodctl({"lb", "adopt", uuid, "--admin=" + cluster_.admin_grpc()});
   ASSERT_EQ(adopt.exit_code, 0) << adopt.error;
-  EXPECT_TRUE(testing::Await(kLimit, [&] { return CountKeys(balancer_, "duplicate") == 1; }));
+  EXPECT_TRUE(testing::Await(kTimeout, [&] { return CountKeys(balancer_, "duplicate") == 1; }));
 }
 
 // Two restores of one backup with the same flags have the same cluster and member IDs.
-TEST(ClusterAdoptionTest, ARestoredClusterRejectsAMemberOfThePreviousRestore) {
+TEST(ClusterAdoptionTest, RestoredClusterRejectsMemberOfPreviousRestore) {
   namespace fs = std::filesystem;
   Cluster cluster({});
   const std::string backup = cluster.SaveBackup();
   cluster.RestoreFrom(backup);
-  ASSERT_TRUE(cluster.AwaitServing(kLimit));
-  ASSERT_TRUE(Client(cluster.node_address(3)).Put("previous", "", kLimit).ok());
+  ASSERT_TRUE(cluster.AwaitServing(kTimeout));
+  ASSERT_TRUE(Client(cluster.node_address(3)).Put("previous", "", kTimeout).ok());
   cluster.StopNodes();
   const std::string previous_disk = cluster.data_dir(3) + ".previous";
   fs::copy(cluster.data_dir(3), previous_disk, fs::copy_options::recursive);
   cluster.RestoreFrom(backup);
-  ASSERT_TRUE(cluster.AwaitServing(kLimit));
+  ASSERT_TRUE(cluster.AwaitServing(kTimeout));
 
   cluster.KillNode(3);
   fs::remove_all(cluster.data_dir(3));
@@ -148,25 +149,25 @@ TEST(ClusterAdoptionTest, ARestoredClusterRejectsAMemberOfThePreviousRestore) {
   cluster.StartNode(3);
   for (const int node : {1, 2, 3}) {
     EXPECT_TRUE(testing::Await(
-        kLimit, [&] { return absl::StrContains(cluster.LogOf(node), "different clusters"); }));
+        kTimeout, [&] { return absl::StrContains(cluster.LogOf(node), "different clusters"); }));
   }
-  Client balancer(cluster.front_door());
-  ASSERT_TRUE(testing::Await(kLimit, [&] { return balancer.Put("new", "", kLimit).ok(); }));
+  Client balancer(cluster.balancer_address());
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return balancer.Put("new", "", kTimeout).ok(); }));
   for (int i = 0; i < 30; ++i) EXPECT_NE(CountKeys(balancer, "previous"), 1);
   for (const int node : {1, 2, 3}) EXPECT_TRUE(cluster.process(node).Running()) << node;
 }
 
-TEST(ClusterAdoptionTest, TheBalancerFollowsAClusterThatReplacesAllMembers) {
+TEST(ClusterAdoptionTest, BalancerAdoptsFullyReplacedCluster) {
   Cluster cluster({});
-  Client balancer(cluster.front_door());
-  ASSERT_TRUE(balancer.Put("original", "value", kLimit).ok());
+  Client balancer(cluster.balancer_address());
+  ASSERT_TRUE(balancer.Put("original", "value", kTimeout).ok());
   for (int node = 1; node <= cluster.size(); ++node) {
     cluster.KillNode(node);
     std::filesystem::remove_all(cluster.data_dir(node));
   }
   for (int node = 1; node <= cluster.size(); ++node) cluster.StartNode(node);
-  EXPECT_TRUE(testing::Await(kLimit, [&] { return CountKeys(balancer, "original") == 0; }));
-  EXPECT_TRUE(cluster.AwaitAllReady(kLimit));
+  EXPECT_TRUE(testing::Await(kTimeout, [&] { return CountKeys(balancer, "original") == 0; }));
+  EXPECT_TRUE(cluster.AwaitAllReady(kTimeout));
 }
 
 }  // namespace

@@ -18,35 +18,35 @@ namespace {
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
-constexpr absl::Duration kLimit = absl::Seconds(30);
+constexpr absl::Duration kTimeout = absl::Seconds(30);
 
 class CorruptionTest : public ::testing::Test {
  protected:
-  static constexpr int kWrong = 3;
+  static constexpr int kCorruptNode = 3;
 
   void Stop(int node) {
     cluster.process(node).Signal(SIGTERM);
-    ASSERT_EQ(cluster.process(node).WaitForEnd(kLimit), 0);
+    ASSERT_EQ(cluster.process(node).WaitForExit(kTimeout), 0);
   }
 
   uint64_t IdOf(int node) {
     etcdserverpb::StatusResponse status;
-    EXPECT_TRUE(Client(cluster.node_address(node)).MemberStatus(kLimit, &status).ok());
+    EXPECT_TRUE(Client(cluster.node_address(node)).MemberStatus(kTimeout, &status).ok());
     return status.header().member_id();
   }
 
   std::string ValueAt(int node) {
     etcdserverpb::RangeResponse response;
     const grpc::Status status =
-        Client(cluster.node_address(node)).Get("k", Read::kSerializable, kLimit, &response);
+        Client(cluster.node_address(node)).Get("k", Read::kSerializable, kTimeout, &response);
     return status.ok() && response.kvs_size() == 1 ? response.kvs(0).value() : "";
   }
 
   // The members that the alarm CORRUPT names.
-  std::vector<uint64_t> Named() {
+  std::vector<uint64_t> AlarmedMembers() {
     etcdserverpb::AlarmResponse response;
     EXPECT_TRUE(
-        client.Alarm(etcdserverpb::AlarmRequest::GET, 0, etcdserverpb::CORRUPT, kLimit, &response)
+        client.Alarm(etcdserverpb::AlarmRequest::GET, 0, etcdserverpb::CORRUPT, kTimeout, &response)
             .ok());
     std::vector<uint64_t> members;
     for (const auto& alarm : response.alarms()) members.push_back(alarm.memberid());
@@ -54,7 +54,7 @@ class CorruptionTest : public ::testing::Test {
   }
 
   // How often all members were compared and found equal.
-  size_t Comparisons() {
+  size_t PassedCheckCount() {
     size_t count = 0;
     for (int node = 1; node <= cluster.size(); ++node) {
       const std::string log = cluster.LogOf(node);
@@ -66,40 +66,41 @@ class CorruptionTest : public ::testing::Test {
   }
 
   Cluster cluster{{.node_flags = {"--corrupt-check-time=200ms"}}};
-  Client client{cluster.front_door()};
+  Client client{cluster.balancer_address()};
 };
 
-TEST_F(CorruptionTest, AMemberWithAWrongValueIsNamedAndMended) {
-  ASSERT_TRUE(client.Put("k", "right", kLimit).ok());
-  ASSERT_TRUE(cluster.AwaitEqualRevisions(kLimit));
-  ASSERT_TRUE(testing::Await(kLimit, [&] { return Comparisons() > 0; }));
-  const uint64_t wrong = IdOf(kWrong);
-  ASSERT_NO_FATAL_FAILURE(Stop(kWrong));
-  ASSERT_NO_FATAL_FAILURE(testing::WriteWrongValue(cluster.data_dir(kWrong) + "/state", "k"));
-  cluster.StartNode(kWrong);
+TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
+  ASSERT_TRUE(client.Put("k", "right", kTimeout).ok());
+  ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return PassedCheckCount() > 0; }));
+  const uint64_t corrupt_id = IdOf(kCorruptNode);
+  ASSERT_NO_FATAL_FAILURE(Stop(kCorruptNode));
+  ASSERT_NO_FATAL_FAILURE(
+      testing::CorruptStoredValue(cluster.data_dir(kCorruptNode) + "/state", "k"));
+  cluster.StartNode(kCorruptNode);
 
-  ASSERT_TRUE(testing::Await(kLimit, [&] { return !Named().empty(); }));
-  EXPECT_THAT(Named(), ElementsAre(wrong));
-  EXPECT_EQ(ValueAt(kWrong), "wrong");
-  const grpc::Status refused = client.Put("k", "new", kLimit);
-  EXPECT_EQ(refused.error_code(), grpc::StatusCode::DATA_LOSS);
-  EXPECT_EQ(refused.error_message(), "etcdserver: corrupt cluster");
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return !AlarmedMembers().empty(); }));
+  EXPECT_THAT(AlarmedMembers(), ElementsAre(corrupt_id));
+  EXPECT_EQ(ValueAt(kCorruptNode), "wrong");
+  const grpc::Status rejected = client.Put("k", "new", kTimeout);
+  EXPECT_EQ(rejected.error_code(), grpc::StatusCode::DATA_LOSS);
+  EXPECT_EQ(rejected.error_message(), "etcdserver: corrupt cluster");
 
-  ASSERT_NO_FATAL_FAILURE(Stop(kWrong));
+  ASSERT_NO_FATAL_FAILURE(Stop(kCorruptNode));
   for (const char* state : {"/state", "/state-2"}) {
-    std::filesystem::remove_all(cluster.data_dir(kWrong) + state);
+    std::filesystem::remove_all(cluster.data_dir(kCorruptNode) + state);
   }
-  cluster.StartNode(kWrong);
-  ASSERT_TRUE(testing::Await(kLimit, [&] { return ValueAt(kWrong) == "right"; }));
+  cluster.StartNode(kCorruptNode);
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return ValueAt(kCorruptNode) == "right"; }));
   etcdserverpb::AlarmResponse disarmed;
   ASSERT_TRUE(client
-                  .Alarm(etcdserverpb::AlarmRequest::DEACTIVATE, wrong, etcdserverpb::CORRUPT,
-                         kLimit, &disarmed)
+                  .Alarm(etcdserverpb::AlarmRequest::DEACTIVATE, corrupt_id, etcdserverpb::CORRUPT,
+                         kTimeout, &disarmed)
                   .ok());
-  EXPECT_TRUE(client.Put("k", "new", kLimit).ok());
-  const size_t before = Comparisons();
-  EXPECT_TRUE(testing::Await(kLimit, [&] { return Comparisons() > before; }));
-  EXPECT_THAT(Named(), IsEmpty());
+  EXPECT_TRUE(client.Put("k", "new", kTimeout).ok());
+  const size_t before = PassedCheckCount();
+  EXPECT_TRUE(testing::Await(kTimeout, [&] { return PassedCheckCount() > before; }));
+  EXPECT_THAT(AlarmedMembers(), IsEmpty());
 }
 
 }  // namespace

@@ -21,13 +21,13 @@ namespace {
 
 using testing::Loopback;
 
-constexpr absl::Duration kLimit = absl::Seconds(30);
+constexpr absl::Duration kTimeout = absl::Seconds(30);
 constexpr int kDescriptorLimit = 512;
 constexpr int kFloodSize = kDescriptorLimit + 50;
 
 class DescriptorsTest : public ::testing::Test {
  protected:
-  enum Port { kClient, kPeer, kMetrics, kFront, kAdmin, kAdminGrpc, kPortCount };
+  enum Port { kClient, kPeer, kMetrics, kBalancer, kAdmin, kAdminGrpc, kPortCount };
 
   void SetUp() override {
     if (DescriptorBudget::ForProcess().reserved < kPortCount * kFloodSize / 2 + 100) {
@@ -39,9 +39,9 @@ class DescriptorsTest : public ::testing::Test {
                                         "--listen-metrics-urls=http://" + Address(kMetrics)});
     balancer_ = StartLimited(
         "synod-balancer",
-        {"--backends=" + Address(kClient), "--listen=" + Address(kFront), "--threads=2",
+        {"--backends=" + Address(kClient), "--listen=" + Address(kBalancer), "--threads=2",
          "--admin-listen=" + Address(kAdmin), "--admin-grpc-listen=" + Address(kAdminGrpc)});
-    ASSERT_TRUE(testing::Await(kLimit, [&] { return Status(kAdmin, "/health") == 200; }));
+    ASSERT_TRUE(testing::Await(kTimeout, [&] { return Status(kAdmin, "/health") == 200; }));
   }
 
   void TearDown() override {
@@ -72,10 +72,11 @@ class DescriptorsTest : public ::testing::Test {
   int Status(Port port, const std::string& path) const {
     return testing::HttpGet(Address(port), path).status;
   }
-  testing::Finished Ctl(std::vector<std::string> arguments, const std::string& input = "") const {
-    arguments.insert(arguments.begin(), {Program("synodctl"), "--endpoints=" + Address(kFront),
+  testing::ProcessResult Ctl(std::vector<std::string> arguments,
+                             const std::string& input = "") const {
+    arguments.insert(arguments.begin(), {Program("synodctl"), "--endpoints=" + Address(kBalancer),
                                          "--admin=" + Address(kAdminGrpc)});
-    return testing::RunToEnd({.argv = arguments, .input = input}, kLimit);
+    return testing::RunToCompletion({.argv = arguments, .input = input}, kTimeout);
   }
 
   const std::vector<int> ports_ = testing::FreePorts(kPortCount);
@@ -85,16 +86,17 @@ class DescriptorsTest : public ::testing::Test {
   std::vector<int> sockets_;
 };
 
-TEST_F(DescriptorsTest, IdleConnectionsOnAllListenersLockNobodyOut) {
-  for (const Port port : {kMetrics, kPeer, kClient, kAdminGrpc, kAdmin, kFront}) Flood(port);
-  for (const Port port : {kMetrics, kClient, kAdmin, kFront}) {
+TEST_F(DescriptorsTest, IdleConnectionFloodDoesNotBlockClients) {
+  for (const Port port : {kMetrics, kPeer, kClient, kAdminGrpc, kAdmin, kBalancer}) Flood(port);
+  for (const Port port : {kMetrics, kClient, kAdmin, kBalancer}) {
     EXPECT_EQ(Status(port, "/health"), 200) << port;
   }
   EXPECT_EQ(Status(kPeer, "/"), 404);
   EXPECT_EQ(Ctl({"lb", "status"}).exit_code, 0);
   // Enough data to make the storage open new files.
   for (int i = 0; i < 18; ++i) {
-    const testing::Finished put = Ctl({"put", absl::StrCat("key", i)}, std::string(1 << 20, 'v'));
+    const testing::ProcessResult put =
+        Ctl({"put", absl::StrCat("key", i)}, std::string(1 << 20, 'v'));
     ASSERT_EQ(put.exit_code, 0) << put.error;
   }
   EXPECT_TRUE(node_->Running());

@@ -10,7 +10,7 @@
 
 namespace synod::e2e {
 
-EtcdRelease DebiansEtcd() {
+EtcdRelease DebianEtcd() {
   return {"Debians", testing::FindProgram("etcd"), testing::FindProgram("etcdctl"), true};
 }
 
@@ -33,7 +33,8 @@ Etcd::Etcd(const EtcdOptions& options) {
     return testing::Command{.argv = std::move(argv), .environment = {{"ETCDCTL_API", "3"}}};
   };
   if (!options.restore.empty()) {
-    const auto restored = testing::RunToEnd(with_identity(options.restore), absl::Seconds(30));
+    const auto restored =
+        testing::RunToCompletion(with_identity(options.restore), absl::Seconds(30));
     EXPECT_EQ(restored.exit_code, 0) << restored.output << restored.error;
   }
   const std::string program =

@@ -21,7 +21,7 @@ struct EtcdRelease {
   std::string etcdctl;
   bool before_36 = false;
 };
-EtcdRelease DebiansEtcd();
+EtcdRelease DebianEtcd();
 EtcdRelease NewestEtcd();  // which tests/clients/install.sh builds where Go is
 
 inline void PrintTo(const EtcdRelease& release, std::ostream* out) {

@@ -16,8 +16,8 @@ struct Step {
 };
 
 // Without what may differ: who the clusters are, and in etcdctl's error log the connection.
-testing::Finished RunStep(const std::string& program, const std::string& endpoint,
-                          const Step& step);
+testing::ProcessResult RunStep(const std::string& program, const std::string& endpoint,
+                               const Step& step);
 
 // The same in one text: "exit CODE", output, errors.
 std::string RunToText(const std::string& program, const std::string& endpoint, const Step& step);

@@ -24,13 +24,13 @@ using ::testing::EndsWith;
 using ::testing::HasSubstr;
 using ::testing::Not;
 
-constexpr absl::Duration kLimit = absl::Seconds(30);
+constexpr absl::Duration kTimeout = absl::Seconds(30);
 constexpr char kRoot[] = "--user=root:pw";
 constexpr char kKeyK[] = R"({"key":"aw==","serializable":true})";
 
-testing::Finished Ctl(const std::string& endpoint, std::vector<std::string> arguments) {
+testing::ProcessResult Ctl(const std::string& endpoint, std::vector<std::string> arguments) {
   arguments.insert(arguments.begin(), {Program("synodctl"), "--endpoints=" + endpoint});
-  return testing::RunToEnd({.argv = arguments}, kLimit);
+  return testing::RunToCompletion({.argv = arguments}, kTimeout);
 }
 
 // Returns the response's headers and body, followed by its status code.
@@ -38,7 +38,7 @@ std::string Curl(const std::string& address, const std::string& path,
                  std::vector<std::string> arguments) {
   arguments.insert(arguments.begin(), {"curl", "-si", "--noproxy", "*", "-w", "%{http_code}",
                                        absl::StrCat("http://", address, path)});
-  return testing::RunToEnd({.argv = arguments}, kLimit).output;
+  return testing::RunToCompletion({.argv = arguments}, kTimeout).output;
 }
 
 void EnableAuth(const std::string& endpoint) {
@@ -47,20 +47,20 @@ void EnableAuth(const std::string& endpoint) {
   ASSERT_EQ(Ctl(endpoint, {"auth", "enable"}).exit_code, 0);
 }
 
-TEST(ExposureTest, AMemberThatMissedAuthEnableServesNothingAfterARestart) {
+TEST(ExposureTest, MemberThatMissedAuthEnableRejectsRequestsAfterRestart) {
   Cluster cluster({});
   const std::string member = cluster.node_address(3);
   ASSERT_EQ(Ctl(member, {"put", "k", "secret"}).exit_code, 0);
   cluster.process(3).Signal(SIGTERM);
-  ASSERT_EQ(cluster.process(3).WaitForEnd(kLimit), 0);
-  ASSERT_TRUE(cluster.AwaitServing(kLimit));
+  ASSERT_EQ(cluster.process(3).WaitForExit(kTimeout), 0);
+  ASSERT_TRUE(cluster.AwaitServing(kTimeout));
   ASSERT_NO_FATAL_FAILURE(EnableAuth(cluster.node_address(1)));
   cluster.KillNode(1);
   cluster.KillNode(2);
 
   cluster.StartNode(3);
   ASSERT_TRUE(
-      testing::Await(kLimit, [&] { return testing::HttpGet(member, "/livez").status == 200; }));
+      testing::Await(kTimeout, [&] { return testing::HttpGet(member, "/livez").status == 200; }));
   EXPECT_THAT(Curl(member, "/v3/kv/range", {"-d", kKeyK}), EndsWith("503"));
   EXPECT_THAT(Curl(member, "/v3/cluster/member/list", {"-d", "{}"}), EndsWith("503"));
   EXPECT_THAT(Curl(member, "/v3/maintenance/status", {"-d", "{}"}), HasSubstr("has not caught up"));
@@ -68,13 +68,13 @@ TEST(ExposureTest, AMemberThatMissedAuthEnableServesNothingAfterARestart) {
   EXPECT_THAT(Ctl(member, {"doctor"}).output, HasSubstr("has not caught up"));
 
   cluster.StartNode(1);
-  EXPECT_TRUE(testing::Await(kLimit, [&] {
+  EXPECT_TRUE(testing::Await(kTimeout, [&] {
     return Ctl(member, {kRoot, "get", "k"}).exit_code == 0;
   }));
   EXPECT_THAT(Curl(member, "/v3/kv/range", {"-d", kKeyK}), HasSubstr("user name is empty"));
 }
 
-TEST(ExposureTest, TheBalancerWorksWhileAnonymousViewsHideTheMembers) {
+TEST(ExposureTest, BalancerWorksWhenAnonymousViewHidesMembers) {
   Cluster cluster({});
   ASSERT_NO_FATAL_FAILURE(EnableAuth(cluster.node_address(1)));
   const std::vector<std::string> view = {"paxos", "status", "-w", "json"};
@@ -84,9 +84,9 @@ TEST(ExposureTest, TheBalancerWorksWhileAnonymousViewsHideTheMembers) {
 
   cluster.KillBalancer();
   cluster.StartBalancer();
-  EXPECT_TRUE(cluster.AwaitAllReady(kLimit));
-  EXPECT_EQ(Ctl(cluster.front_door(), {kRoot, "put", "k", "v"}).exit_code, 0);
-  EXPECT_THAT(Ctl(cluster.front_door(), view).output, Not(HasSubstr("127.0.0.1")));
+  EXPECT_TRUE(cluster.AwaitAllReady(kTimeout));
+  EXPECT_EQ(Ctl(cluster.balancer_address(), {kRoot, "put", "k", "v"}).exit_code, 0);
+  EXPECT_THAT(Ctl(cluster.balancer_address(), view).output, Not(HasSubstr("127.0.0.1")));
 
   // With credentials, a single seed is enough to discover the other members.
   const std::vector<int> ports = testing::FreePorts(3);
@@ -97,13 +97,13 @@ TEST(ExposureTest, TheBalancerWorksWhileAnonymousViewsHideTheMembers) {
                 "--admin-listen=" + testing::Loopback(ports[1]),
                 "--admin-grpc-listen=" + testing::Loopback(ports[2])}},
       directory / "balancer.log");
-  EXPECT_TRUE(testing::Await(kLimit, [&] {
+  EXPECT_TRUE(testing::Await(kTimeout, [&] {
     const std::string state = testing::HttpGet(testing::Loopback(ports[1]), "/state").body;
     return absl::StrContains(state, cluster.node_address(3));
   }));
 }
 
-TEST(ExposureTest, TheGatewayRejectsCrossOriginRequests) {
+TEST(ExposureTest, GatewayRejectsCrossOriginRequests) {
   const Cluster cluster({.nodes = 1});
   for (const std::string& address : cluster.endpoints()) {
     EXPECT_THAT(
@@ -116,7 +116,7 @@ TEST(ExposureTest, TheGatewayRejectsCrossOriginRequests) {
   }
 }
 
-TEST(ExposureTest, ANodesHostAndOriginListsAlsoApplyThroughTheBalancer) {
+TEST(ExposureTest, HostAndOriginAllowlistsApplyThroughBalancer) {
   const Cluster cluster(
       {.nodes = 1, .node_flags = {"--host-whitelist=good.test", "--cors=http://ui.test"}});
   for (const std::string& address : cluster.endpoints()) {
@@ -143,7 +143,7 @@ void ExpectPrivate(const fs::path& path) {
   for (const auto& entry : fs::directory_iterator(path, deleted)) ExpectPrivate(entry.path());
 }
 
-TEST(ExposureTest, DataAndBackupsAreAccessibleToTheirOwnerOnly) {
+TEST(ExposureTest, DataAndBackupsAreOwnerOnly) {
   const Cluster cluster({.nodes = 1});
   const testing::TempDir directory;
   testing::WriteFile(directory / "backup.part", "left by an earlier attempt");

@@ -26,87 +26,87 @@ using ::testing::HasSubstr;
 using ::testing::IsEmpty;
 
 constexpr int kWriters = 8;
-constexpr absl::Duration kRecoveryLimit = absl::Seconds(20);
+constexpr absl::Duration kRecoveryTimeout = absl::Seconds(20);
 
 // Writes acknowledged before and after a fault, enough to have some in flight at any moment.
-size_t WritesAround() {
+size_t WritesPerPhase() {
   const char* text = getenv("SYNOD_E2E_SECONDS");
   int seconds = 2;
   SYNOD_CHECK(text == nullptr || absl::SimpleAtoi(text, &seconds));
   return 200 * static_cast<size_t>(seconds);
 }
 
-TEST(FailoverTest, LeaderKilledUnderLoadWritesResumeAndNothingIsLost) {
+TEST(FailoverTest, LeaderCrashUnderLoadLosesNoWrites) {
   Cluster cluster({});
-  WriteLoad load(cluster.front_door(), kWriters);
-  ASSERT_TRUE(load.AwaitMore(WritesAround(), kRecoveryLimit));
+  WriteLoad load(cluster.balancer_address(), kWriters);
+  ASSERT_TRUE(load.AwaitMore(WritesPerPhase(), kRecoveryTimeout));
   const int leader = cluster.Leader();
   ASSERT_NE(leader, 0);
 
   const absl::Time killed = absl::Now();
   cluster.KillNode(leader);
-  ASSERT_TRUE(load.AwaitMore(WritesAround(), kRecoveryLimit));
+  ASSERT_TRUE(load.AwaitMore(WritesPerPhase(), kRecoveryTimeout));
   cluster.StartNode(leader);
-  ASSERT_TRUE(load.AwaitMore(WritesAround(), kRecoveryLimit));
+  ASSERT_TRUE(load.AwaitMore(WritesPerPhase(), kRecoveryTimeout));
   load.Stop();
 
   RecordProperty("longest_pause_ms", absl::ToInt64Milliseconds(load.LongestPause(killed)));
   EXPECT_LT(load.LongestPause(killed), absl::Seconds(2));
-  EXPECT_THAT(load.Faults(cluster.front_door()), IsEmpty());
-  EXPECT_TRUE(cluster.AwaitEqualRevisions(kRecoveryLimit)) << "the killed node does not catch up";
+  EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
+  EXPECT_TRUE(cluster.AwaitEqualRevisions(kRecoveryTimeout)) << "the killed node does not catch up";
 }
 
 // It transfers leadership first, so nobody waits for an election: two thirds of a second at least.
-TEST(FailoverTest, LeaderToldToStopUnderLoadEndsInOrderAndLeavesNoGap) {
+TEST(FailoverTest, GracefulLeaderShutdownAvoidsElectionPause) {
   Cluster cluster({});
-  WriteLoad load(cluster.front_door(), kWriters);
-  ASSERT_TRUE(load.AwaitMore(WritesAround(), kRecoveryLimit));
+  WriteLoad load(cluster.balancer_address(), kWriters);
+  ASSERT_TRUE(load.AwaitMore(WritesPerPhase(), kRecoveryTimeout));
   const int leader = cluster.Leader();
   ASSERT_NE(leader, 0);
 
-  const absl::Time told = absl::Now();
+  const absl::Time signaled = absl::Now();
   cluster.process(leader).Signal(SIGTERM);
-  ASSERT_TRUE(load.AwaitMore(WritesAround(), kRecoveryLimit));
-  EXPECT_EQ(cluster.process(leader).WaitForEnd(kRecoveryLimit), 0);
+  ASSERT_TRUE(load.AwaitMore(WritesPerPhase(), kRecoveryTimeout));
+  EXPECT_EQ(cluster.process(leader).WaitForExit(kRecoveryTimeout), 0);
   load.Stop();
 
-  RecordProperty("longest_pause_ms", absl::ToInt64Milliseconds(load.LongestPause(told)));
-  EXPECT_LT(load.LongestPause(told), absl::Milliseconds(500));
-  EXPECT_THAT(load.Faults(cluster.front_door()), IsEmpty());
+  RecordProperty("longest_pause_ms", absl::ToInt64Milliseconds(load.LongestPause(signaled)));
+  EXPECT_LT(load.LongestPause(signaled), absl::Milliseconds(500));
+  EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
   EXPECT_THAT(load.Errors(), IsEmpty()) << "none is cancelled, or lost in the transfer";
   EXPECT_THAT(cluster.LogOf(leader), HasSubstr("transferring leadership"));
 }
 
-TEST(FailoverTest, AllNodesKilledAtOnceComeBackWithEverything) {
+TEST(FailoverTest, FullClusterCrashLosesNoWrites) {
   Cluster cluster({});
-  WriteLoad load(cluster.front_door(), kWriters);
-  ASSERT_TRUE(load.AwaitMore(WritesAround(), kRecoveryLimit));
+  WriteLoad load(cluster.balancer_address(), kWriters);
+  ASSERT_TRUE(load.AwaitMore(WritesPerPhase(), kRecoveryTimeout));
 
   for (int node = 1; node <= cluster.size(); ++node) cluster.KillNode(node);
   for (int node = 1; node <= cluster.size(); ++node) cluster.StartNode(node);
-  ASSERT_TRUE(load.AwaitMore(WritesAround(), kRecoveryLimit));
+  ASSERT_TRUE(load.AwaitMore(WritesPerPhase(), kRecoveryTimeout));
   load.Stop();
 
-  EXPECT_THAT(load.Faults(cluster.front_door()), IsEmpty());
-  EXPECT_TRUE(cluster.AwaitEqualRevisions(kRecoveryLimit));
+  EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
+  EXPECT_TRUE(cluster.AwaitEqualRevisions(kRecoveryTimeout));
 }
 
-TEST(FailoverTest, BalancerKilledAndRestartedClientsGoOn) {
+TEST(FailoverTest, ClientsRecoverAfterBalancerRestart) {
   Cluster cluster({});
-  WriteLoad load(cluster.front_door(), kWriters);
-  ASSERT_TRUE(load.AwaitMore(WritesAround(), kRecoveryLimit));
+  WriteLoad load(cluster.balancer_address(), kWriters);
+  ASSERT_TRUE(load.AwaitMore(WritesPerPhase(), kRecoveryTimeout));
 
   cluster.KillBalancer();
   cluster.StartBalancer();
-  ASSERT_TRUE(load.AwaitMore(WritesAround(), kRecoveryLimit));
+  ASSERT_TRUE(load.AwaitMore(WritesPerPhase(), kRecoveryTimeout));
   load.Stop();
 
-  EXPECT_THAT(load.Faults(cluster.front_door()), IsEmpty());
+  EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
 }
 
 // Each client repeats a write until it is answered, whatever went wrong before; a write counts
 // once.
-TEST(FailoverTest, RepeatedWritesWithRequestIdsRunOnceWhileNodesAreKilled) {
+TEST(FailoverTest, RetriesWithRequestIdApplyOnceAcrossLeaderCrashes) {
   Cluster cluster({});
   std::atomic<int> written{0};
   std::atomic<bool> stop{false};
@@ -114,7 +114,7 @@ TEST(FailoverTest, RepeatedWritesWithRequestIdsRunOnceWhileNodesAreKilled) {
   std::vector<std::thread> writers;
   for (int writer = 0; writer < kWriters; ++writer) {
     writers.emplace_back([&, writer] {
-      Client client(cluster.front_door());
+      Client client(cluster.balancer_address());
       int& count = counts[static_cast<size_t>(writer)];
       for (; !stop; ++count, ++written) {
         const std::string id = absl::StrCat("1/", writer, "-", count);
@@ -124,7 +124,7 @@ TEST(FailoverTest, RepeatedWritesWithRequestIdsRunOnceWhileNodesAreKilled) {
     });
   }
   const auto await_more = [&](int more) {
-    const absl::Time end = absl::Now() + kRecoveryLimit;
+    const absl::Time end = absl::Now() + kRecoveryTimeout;
     const int goal = written + more;
     while (written < goal && absl::Now() < end) absl::SleepFor(absl::Milliseconds(5));
     return written >= goal;
@@ -140,7 +140,7 @@ TEST(FailoverTest, RepeatedWritesWithRequestIdsRunOnceWhileNodesAreKilled) {
   stop = true;
   for (std::thread& writer : writers) writer.join();
 
-  Client client(cluster.front_door());
+  Client client(cluster.balancer_address());
   for (int writer = 0; writer < kWriters; ++writer) {
     etcdserverpb::RangeResponse response;
     ASSERT_TRUE(
@@ -152,31 +152,31 @@ TEST(FailoverTest, RepeatedWritesWithRequestIdsRunOnceWhileNodesAreKilled) {
 }
 
 // What may be the reason that nothing can be agreed on.
-const auto kSaysWhy =
+const auto kIsNoQuorumError =
     AnyOf(HasSubstr("no leader"), HasSubstr("request timed out"), HasSubstr("no backend can take"));
 
 class NoQuorumTest : public ::testing::TestWithParam<bool> {};
 
 // Through the front door, and at the surviving node itself.
-TEST_P(NoQuorumTest, WritesAndLinearizableReadsSayWhySerializableReadsAnswer) {
+TEST_P(NoQuorumTest, OnlySerializableReadsSucceed) {
   Cluster cluster({});
-  const bool through_front_door = GetParam();
-  ASSERT_TRUE(Client(cluster.front_door()).Put("k", "v", absl::Seconds(5)).ok());
-  ASSERT_TRUE(cluster.AwaitEqualRevisions(kRecoveryLimit));
+  const bool through_balancer = GetParam();
+  ASSERT_TRUE(Client(cluster.balancer_address()).Put("k", "v", absl::Seconds(5)).ok());
+  ASSERT_TRUE(cluster.AwaitEqualRevisions(kRecoveryTimeout));
   const int survivor = cluster.Leader() % cluster.size() + 1;
   for (int node = 1; node <= cluster.size(); ++node) {
     if (node != survivor) cluster.KillNode(node);
   }
-  Client client(through_front_door ? cluster.front_door() : cluster.node_address(survivor));
+  Client client(through_balancer ? cluster.balancer_address() : cluster.node_address(survivor));
 
   constexpr absl::Duration kDeadline = absl::Seconds(4);
   etcdserverpb::RangeResponse response;
   const grpc::Status write = client.Put("k", "w", kDeadline);
   EXPECT_EQ(write.error_code(), grpc::StatusCode::UNAVAILABLE) << write.error_message();
-  EXPECT_THAT(write.error_message(), kSaysWhy);
+  EXPECT_THAT(write.error_message(), kIsNoQuorumError);
   const grpc::Status read = client.Get("k", Read::kLinearizable, kDeadline, &response);
   EXPECT_EQ(read.error_code(), grpc::StatusCode::UNAVAILABLE) << read.error_message();
-  EXPECT_THAT(read.error_message(), kSaysWhy);
+  EXPECT_THAT(read.error_message(), kIsNoQuorumError);
 
   response.Clear();
   const grpc::Status stale = client.Get("k", Read::kSerializable, kDeadline, &response);
@@ -190,22 +190,22 @@ INSTANTIATE_TEST_SUITE_P(Ways, NoQuorumTest, ::testing::Bool(), [](const auto& p
 });
 
 // Of a member that nobody has heard since the others started, only its place is known.
-TEST(DoctorTest, MissesADeadMemberAfterTheOthersRestarted) {
+TEST(DoctorTest, ReportsDeadMemberAfterOthersRestart) {
   Cluster cluster({});
   const auto doctor = [&] {
-    return testing::RunToEnd(
+    return testing::RunToCompletion(
         {.argv = {Program("synodctl"), "--endpoints", cluster.node_address(1), "doctor"}},
         absl::Seconds(30));
   };
-  ASSERT_TRUE(cluster.AwaitEqualRevisions(kRecoveryLimit));
-  const testing::Finished well = doctor();
-  EXPECT_EQ(well.exit_code, 0) << well.output;
+  ASSERT_TRUE(cluster.AwaitEqualRevisions(kRecoveryTimeout));
+  const testing::ProcessResult healthy = doctor();
+  EXPECT_EQ(healthy.exit_code, 0) << healthy.output;
   for (int node = 1; node <= cluster.size(); ++node) cluster.KillNode(node);
   for (const int node : {1, 2}) cluster.StartNode(node);
-  ASSERT_TRUE(cluster.AwaitServing(kRecoveryLimit));
-  const testing::Finished ill = doctor();
-  EXPECT_EQ(ill.exit_code, 5) << ill.output;
-  EXPECT_THAT(ill.output, ::testing::HasSubstr("problem: "));
+  ASSERT_TRUE(cluster.AwaitServing(kRecoveryTimeout));
+  const testing::ProcessResult unhealthy = doctor();
+  EXPECT_EQ(unhealthy.exit_code, 5) << unhealthy.output;
+  EXPECT_THAT(unhealthy.output, ::testing::HasSubstr("problem: "));
 }
 
 }  // namespace

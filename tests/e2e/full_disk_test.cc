@@ -30,13 +30,13 @@ constexpr uint64_t kMiB = 1 << 20;
 // A segment of the log, a flush of the engine and a compaction must fit into the reserve.
 constexpr uint64_t kReserveBytes = 256 * kMiB;
 constexpr uint64_t kDiskBytes = 768 * kMiB;
-constexpr uint64_t kRoomForWritesBytes = 64 * kMiB;
-constexpr absl::Duration kLimit = absl::Seconds(20);
+constexpr uint64_t kWritableBytes = 64 * kMiB;
+constexpr absl::Duration kTimeout = absl::Seconds(20);
 constexpr char kSpaceExceeded[] = "etcdserver: mvcc: database space exceeded";
 
 // False when this user may not mount. Only this thread, and the processes it starts, see what it
 // mounts from now on.
-bool OwnMounts() {
+bool EnterMountNamespace() {
   return unshare(CLONE_NEWNS) == 0 &&
          mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) == 0;
 }
@@ -64,7 +64,7 @@ class SmallDisk {
     SYNOD_CHECK(file >= 0 && posix_fallocate(file, 0, size) == 0) << path_;
     close(file);
   }
-  void GiveBack() { fs::remove(ballast()); }
+  void RemoveBallast() { fs::remove(ballast()); }
 
  private:
   std::string ballast() const { return path_ + "/ballast"; }
@@ -73,22 +73,22 @@ class SmallDisk {
 };
 
 // Writes values of 256 KiB and remembers those that were acknowledged.
-class Writes {
+class RecordingWriter {
  public:
-  explicit Writes(const std::string& address) : client_(address) {}
+  explicit RecordingWriter(const std::string& address) : client_(address) {}
 
   grpc::Status PutNext() {
     const std::string key = absl::StrCat("key", next_++);
-    const grpc::Status status = client_.Put(key, ValueOf(key), kLimit);
+    const grpc::Status status = client_.Put(key, ValueOf(key), kTimeout);
     if (status.ok()) acknowledged_.push_back(key);
     return status;
   }
 
   // Everything acknowledged, and nothing that was refused.
-  void ExpectAll() {
+  void ExpectAllReadable() {
     pb::RangeResponse all;
     for (const std::string& key : acknowledged_) {
-      const grpc::Status status = client_.Get(key, Read::kLinearizable, kLimit, &all);
+      const grpc::Status status = client_.Get(key, Read::kLinearizable, kTimeout, &all);
       ASSERT_TRUE(status.ok()) << status.error_message();
       ASSERT_EQ(all.kvs_size(), 1) << key;
       ASSERT_TRUE(all.kvs(0).value() == ValueOf(key)) << key;
@@ -110,82 +110,84 @@ class Writes {
   std::vector<std::string> acknowledged_;
 };
 
-std::string Text(const grpc::Status& status) {
+std::string StatusText(const grpc::Status& status) {
   return absl::StrCat(status.error_code(), " ", status.error_message());
 }
 
 std::vector<std::string> Errors(const std::string& address) {
   pb::StatusResponse status;
-  const grpc::Status result = Client(address).MemberStatus(kLimit, &status);
+  const grpc::Status result = Client(address).MemberStatus(kTimeout, &status);
   EXPECT_TRUE(result.ok()) << result.error_message();
   return {status.errors().begin(), status.errors().end()};
 }
 
-TEST(FullDiskTest, WritesStopReadsGoOnAndNothingIsLost) {
-  if (!OwnMounts()) GTEST_SKIP() << "no disk filled: only root may mount one";
+TEST(FullDiskTest, RejectsWritesServesReadsAndLosesNoData) {
+  if (!EnterMountNamespace()) GTEST_SKIP() << "no disk filled: only root may mount one";
   Cluster cluster({.node_flags = {absl::StrCat("--disk-reserve-bytes=", kReserveBytes)}});
   const std::string small = cluster.node_address(1);
   cluster.KillNode(1);
   SmallDisk disk(cluster.data_dir(1));
   cluster.StartNode(1);
-  ASSERT_TRUE(cluster.AwaitEqualRevisions(kLimit));
-  disk.LeaveFree(kReserveBytes + kRoomForWritesBytes);
+  ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
+  disk.LeaveFree(kReserveBytes + kWritableBytes);
 
-  Writes writes(cluster.front_door());
-  grpc::Status refused;
-  while (refused.ok() && writes.count() < 2000) refused = writes.PutNext();
-  ASSERT_EQ(Text(refused), absl::StrCat("8 ", kSpaceExceeded)) << writes.count();
+  RecordingWriter writes(cluster.balancer_address());
+  grpc::Status rejected;
+  while (rejected.ok() && writes.count() < 2000) rejected = writes.PutNext();
+  ASSERT_EQ(StatusText(rejected), absl::StrCat("8 ", kSpaceExceeded)) << writes.count();
   EXPECT_GT(writes.count(), 10u);
 
   // Reads everywhere, deletes, and the node itself, even anew.
   pb::StatusResponse status;
-  ASSERT_TRUE(Client(small).MemberStatus(kLimit, &status).ok()) << "the node has gone";
+  ASSERT_TRUE(Client(small).MemberStatus(kTimeout, &status).ok()) << "the node has gone";
   const uint64_t member = status.header().member_id();
   const std::vector<std::string> alarm = {absl::StrCat("memberID:", member, " alarm:NOSPACE ")};
-  EXPECT_TRUE(testing::Await(kLimit, [&] { return Errors(small) == alarm; }));
-  const testing::HttpAnswer health = testing::HttpGet(cluster.metrics_address(1), "/health");
+  EXPECT_TRUE(testing::Await(kTimeout, [&] { return Errors(small) == alarm; }));
+  const testing::HttpGetResult health = testing::HttpGet(cluster.metrics_address(1), "/health");
   EXPECT_EQ(health.status, 503);
   EXPECT_EQ(health.body, R"({"health":"false","reason":"ALARM NOSPACE"})");
   EXPECT_EQ(testing::HttpGet(cluster.metrics_address(1), "/health?exclude=NOSPACE").status, 200);
-  const auto at_door = [&](const char* path) {
-    return testing::HttpGet(cluster.front_door(), path);
+  const auto get_from_balancer = [&](const char* path) {
+    return testing::HttpGet(cluster.balancer_address(), path);
   };
-  EXPECT_TRUE(testing::Await(kLimit, [&] { return at_door("/health").body == health.body; }));
-  EXPECT_EQ(at_door("/health?exclude=NOSPACE").status, 200);
+  EXPECT_TRUE(
+      testing::Await(kTimeout, [&] { return get_from_balancer("/health").body == health.body; }));
+  EXPECT_EQ(get_from_balancer("/health?exclude=NOSPACE").status, 200);
   cluster.KillNode(1);
   cluster.StartNode(1);
-  writes.ExpectAll();
+  writes.ExpectAllReadable();
   pb::TxnRequest erase;
   erase.add_success()->mutable_request_delete_range()->set_key("nothing");
   pb::TxnResponse erased;
-  EXPECT_EQ(Text(Client(cluster.front_door()).Txn(erase, kLimit, &erased)), "0 ");
-  ASSERT_TRUE(cluster.AwaitEqualRevisions(kLimit));
-  EXPECT_TRUE(testing::Await(kLimit, [&] { return Errors(small) == alarm; }));
-  EXPECT_EQ(Text(writes.PutNext()), absl::StrCat("8 ", kSpaceExceeded));
+  EXPECT_EQ(StatusText(Client(cluster.balancer_address()).Txn(erase, kTimeout, &erased)), "0 ");
+  ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
+  EXPECT_TRUE(testing::Await(kTimeout, [&] { return Errors(small) == alarm; }));
+  EXPECT_EQ(StatusText(writes.PutNext()), absl::StrCat("8 ", kSpaceExceeded));
 
   // The operator's part.
-  disk.GiveBack();
+  disk.RemoveBallast();
   ASSERT_GT(disk.free_bytes(), kReserveBytes);
   pb::AlarmResponse disarmed;
-  ASSERT_EQ(Text(Client(cluster.front_door())
-                     .Alarm(pb::AlarmRequest::DEACTIVATE, member, pb::NOSPACE, kLimit, &disarmed)),
+  ASSERT_EQ(StatusText(
+                Client(cluster.balancer_address())
+                    .Alarm(pb::AlarmRequest::DEACTIVATE, member, pb::NOSPACE, kTimeout, &disarmed)),
             "0 ");
   EXPECT_EQ(disarmed.alarms_size(), 1);
-  for (int i = 0; i < 10; ++i) ASSERT_EQ(Text(writes.PutNext()), "0 ");
-  writes.ExpectAll();
-  ASSERT_TRUE(cluster.AwaitEqualRevisions(kLimit));
-  EXPECT_TRUE(testing::Await(kLimit, [&] { return Errors(small).empty(); }));
+  for (int i = 0; i < 10; ++i) ASSERT_EQ(StatusText(writes.PutNext()), "0 ");
+  writes.ExpectAllReadable();
+  ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
+  EXPECT_TRUE(testing::Await(kTimeout, [&] { return Errors(small).empty(); }));
 }
 
 // The same without a disk that is full: etcd's way back from a database over its quota.
-TEST(QuotaTest, DeletingCompactingAndDefragmentingMakeRoom) {
+TEST(QuotaTest, DeleteCompactAndDefragmentReclaimSpace) {
   constexpr int64_t kQuotaBytes = 32 * kMiB;
   Cluster cluster({.node_flags = {absl::StrCat("--quota-backend-bytes=", kQuotaBytes)}});
-  Client client(cluster.front_door());
-  Writes writes(cluster.front_door());
-  grpc::Status refused;
-  while (refused.ok() && writes.count() < 1000) refused = writes.PutNext();
-  ASSERT_EQ(Text(refused), absl::StrCat("8 ", kSpaceExceeded));
+  Client client(cluster.balancer_address());
+  RecordingWriter writes(cluster.balancer_address());
+  grpc::Status rejected;
+  while (rejected.ok() && writes.count() < 1000) rejected = writes.PutNext();
+  ASSERT_EQ(StatusText(rejected), absl::StrCat("8 ", kSpaceExceeded));
   EXPECT_GE(writes.bytes(), 0.8 * kQuotaBytes) << "each value counts once";
 
   pb::TxnRequest erase;
@@ -193,28 +195,28 @@ TEST(QuotaTest, DeletingCompactingAndDefragmentingMakeRoom) {
   all->set_key("key");
   all->set_range_end("kez");
   pb::TxnResponse erased;
-  ASSERT_EQ(Text(client.Txn(erase, kLimit, &erased)), "0 ");
-  ASSERT_EQ(Text(client.Compact(erased.header().revision(), kLimit)), "0 ");
-  ASSERT_TRUE(cluster.AwaitEqualRevisions(kLimit));
+  ASSERT_EQ(StatusText(client.Txn(erase, kTimeout, &erased)), "0 ");
+  ASSERT_EQ(StatusText(client.Compact(erased.header().revision(), kTimeout)), "0 ");
+  ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   for (int node = 1; node <= cluster.size(); ++node) {
     Client member(cluster.node_address(node));
-    ASSERT_EQ(Text(member.Defragment(kLimit)), "0 ");
-    EXPECT_TRUE(testing::Await(kLimit, [&] {
+    ASSERT_EQ(StatusText(member.Defragment(kTimeout)), "0 ");
+    EXPECT_TRUE(testing::Await(kTimeout, [&] {
       pb::StatusResponse status;
-      return member.MemberStatus(kLimit, &status).ok() && status.dbsize() < kQuotaBytes / 2;
+      return member.MemberStatus(kTimeout, &status).ok() && status.dbsize() < kQuotaBytes / 2;
     }));
   }
 
   pb::AlarmResponse alarms;
-  ASSERT_EQ(Text(client.Alarm(pb::AlarmRequest::GET, 0, pb::NONE, kLimit, &alarms)), "0 ");
+  ASSERT_EQ(StatusText(client.Alarm(pb::AlarmRequest::GET, 0, pb::NONE, kTimeout, &alarms)), "0 ");
   EXPECT_GE(alarms.alarms_size(), 1);
   for (const pb::AlarmMember& alarm : alarms.alarms()) {
     pb::AlarmResponse disarmed;
-    ASSERT_EQ(Text(client.Alarm(pb::AlarmRequest::DEACTIVATE, alarm.memberid(), alarm.alarm(),
-                                kLimit, &disarmed)),
+    ASSERT_EQ(StatusText(client.Alarm(pb::AlarmRequest::DEACTIVATE, alarm.memberid(), alarm.alarm(),
+                                      kTimeout, &disarmed)),
               "0 ");
   }
-  for (int i = 0; i < 10; ++i) ASSERT_EQ(Text(writes.PutNext()), "0 ");
+  for (int i = 0; i < 10; ++i) ASSERT_EQ(StatusText(writes.PutNext()), "0 ");
 }
 
 }  // namespace

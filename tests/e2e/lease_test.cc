@@ -18,7 +18,7 @@
 namespace synod::e2e {
 namespace {
 
-constexpr absl::Duration kLimit = absl::Seconds(30);
+constexpr absl::Duration kTimeout = absl::Seconds(30);
 
 class LeaseTest : public ::testing::TestWithParam<std::tuple<bool, Security>> {
  protected:
@@ -31,7 +31,7 @@ class LeaseTest : public ::testing::TestWithParam<std::tuple<bool, Security>> {
     return cluster_.Ctl(testing::FindProgram("etcdctl"), node_, std::move(arguments));
   }
   std::string Run(std::vector<std::string> arguments) const {
-    return testing::RunToEnd(Etcdctl(std::move(arguments)), kLimit).output;
+    return testing::RunToCompletion(Etcdctl(std::move(arguments)), kTimeout).output;
   }
 
   // How often a lease was kept alive, as etcdctl wrote to `path`.
@@ -49,46 +49,46 @@ class LeaseTest : public ::testing::TestWithParam<std::tuple<bool, Security>> {
   testing::TempDir directory_;
 };
 
-TEST_P(LeaseTest, KeptAliveItOutlivesTheLeaderAndLeftAloneItEnds) {
+TEST_P(LeaseTest, SurvivesLeaderCrashAndExpiresWithoutKeepAlive) {
   const int leader = cluster_.Leader();
   ASSERT_NE(leader, 0);
   if (!std::get<bool>(GetParam())) node_ = leader % cluster_.size() + 1;
   Client client(cluster_.endpoint(node_));
-  ASSERT_TRUE(client.LeaseGrant(0x77, 3, kLimit).ok());
+  ASSERT_TRUE(client.LeaseGrant(0x77, 3, kTimeout).ok());
   ASSERT_EQ(Run({"put", "session", "mine", "--lease=77"}), "OK\n");
   const std::string path = directory_.path() + "/keep-alive";
   auto keep_alive =
       std::make_unique<testing::Process>(Etcdctl({"lease", "keep-alive", "77"}), path);
-  ASSERT_TRUE(testing::Await(kLimit, [&] { return Renewals(path) >= 2; }));
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return Renewals(path) >= 2; }));
 
   cluster_.KillNode(leader);
   const int before = Renewals(path);
   // Longer than its TTL.
-  ASSERT_TRUE(testing::Await(kLimit, [&] { return Renewals(path) >= before + 5; }));
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return Renewals(path) >= before + 5; }));
   EXPECT_EQ(Run({"get", "session", "--print-value-only"}), "mine\n");
 
   keep_alive.reset();
-  EXPECT_TRUE(testing::Await(kLimit, [&] { return Run({"get", "session"}).empty(); }));
+  EXPECT_TRUE(testing::Await(kTimeout, [&] { return Run({"get", "session"}).empty(); }));
   EXPECT_EQ(Run({"lease", "timetolive", "77"}), "lease 0000000000000077 already expired\n");
 }
 
-TEST(LeaseCheckpointTest, LeaseExpiresAlthoughNoLeaderLastsHalfItsTtl) {
+TEST(LeaseCheckpointTest, LeaseExpiresDespiteFrequentLeaderChanges) {
   constexpr absl::Duration kTtl = absl::Seconds(8);
   constexpr absl::Duration kTerm = absl::Milliseconds(3500);
   Cluster cluster({});
   Client client(cluster.endpoint(1));
   const absl::Time granted = absl::Now();
-  ASSERT_TRUE(client.LeaseGrant(1, absl::ToInt64Seconds(kTtl), kLimit).ok());
+  ASSERT_TRUE(client.LeaseGrant(1, absl::ToInt64Seconds(kTtl), kTimeout).ok());
   const auto expired = [&] {
     etcdserverpb::LeaseTimeToLiveRequest request;
     request.set_id(1);
     etcdserverpb::LeaseTimeToLiveResponse response;
-    client.Call(&etcdserverpb::Lease::Stub::LeaseTimeToLive, request, {kLimit}, &response);
+    client.Call(&etcdserverpb::Lease::Stub::LeaseTimeToLive, request, {kTimeout}, &response);
     return response.ttl() == -1;
   };
   while (!testing::Await(kTerm, expired)) {
     ASSERT_LT(absl::Now() - granted, 4 * kTtl);
-    ASSERT_TRUE(cluster.MoveLeader(cluster.Leader() % cluster.size() + 1, kLimit));
+    ASSERT_TRUE(cluster.MoveLeader(cluster.Leader() % cluster.size() + 1, kTimeout));
   }
   EXPECT_GE(absl::Now() - granted, kTtl);
 }

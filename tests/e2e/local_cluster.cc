@@ -11,30 +11,30 @@
 namespace synod::e2e {
 namespace {
 
-constexpr absl::Duration kLimit = absl::Seconds(60);
+constexpr absl::Duration kCommandTimeout = absl::Seconds(60);
 
 constexpr int kNodes = 3;
-constexpr int kPortsEach = 4;
+constexpr int kPortsPerProcess = 4;
 
-bool ClaimPorts(int front_door) {
+bool ClaimPorts(int base_port) {
   for (int node = 0; node <= kNodes; ++node) {
-    for (int i = 0; i < kPortsEach; ++i) {
-      if (!testing::ClaimPort(node * 10'000 + front_door + i)) return false;
+    for (int i = 0; i < kPortsPerProcess; ++i) {
+      if (!testing::ClaimPort(node * 10'000 + base_port + i)) return false;
     }
   }
   return true;
 }
 
 // The third node's ports stay below 32768, where those of outgoing connections begin.
-int FreeFrontDoor() {
+int FindFreeBasePort() {
   int port = 2400;
-  for (; !ClaimPorts(port); port += kPortsEach) SYNOD_CHECK(port < 2760) << "no free ports";
+  for (; !ClaimPorts(port); port += kPortsPerProcess) SYNOD_CHECK(port < 2760) << "no free ports";
   return port;
 }
 
 }  // namespace
 
-LocalCluster::LocalCluster(bool tls) : tls_(tls), port_(FreeFrontDoor()) {
+LocalCluster::LocalCluster(bool tls) : tls_(tls), port_(FindFreeBasePort()) {
   std::filesystem::copy(SYNOD_SOURCE_DIR "/deploy", directory_ / "deploy",
                         std::filesystem::copy_options::recursive);
   for (const char* step : {"deploy/packages.sh", "deploy/build.sh"}) {
@@ -56,13 +56,14 @@ std::string LocalCluster::endpoint(int node) const {
   return absl::StrCat(tls_ ? "https" : "http", "://127.0.0.1:", port(node));
 }
 
-std::string LocalCluster::authority() const {
+std::string LocalCluster::ca_file() const {
   return tls_ ? directory_ / "build/local/tls/ca.crt" : "";
 }
 
-testing::Finished LocalCluster::Run(const std::string& line) const {
-  return testing::RunToEnd(
-      {.argv = {"/bin/bash", "-c", absl::StrCat("cd ", directory_.path(), " && ", line)}}, kLimit);
+testing::ProcessResult LocalCluster::Run(const std::string& line) const {
+  return testing::RunToCompletion(
+      {.argv = {"/bin/bash", "-c", absl::StrCat("cd ", directory_.path(), " && ", line)}},
+      kCommandTimeout);
 }
 
 }  // namespace synod::e2e

@@ -23,10 +23,10 @@ class LocalCluster {
   int port(int node = 0) const { return node * 10'000 + port_; }
   std::string endpoint(int node = 0) const;
   // The file of the throw-away authority; empty without TLS.
-  std::string authority() const;
+  std::string ca_file() const;
 
   // A command line of bash, in the cluster's directory: deploy/local and build/local are there.
-  testing::Finished Run(const std::string& line) const;
+  testing::ProcessResult Run(const std::string& line) const;
 
  private:
   const bool tls_;

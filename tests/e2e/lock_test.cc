@@ -22,7 +22,7 @@
 namespace synod::e2e {
 namespace {
 
-constexpr absl::Duration kLimit = absl::Seconds(20);
+constexpr absl::Duration kTimeout = absl::Seconds(20);
 
 testing::Command CommandOf(const std::string& program, const std::string& endpoint,
                            const std::vector<std::string>& arguments) {
@@ -45,12 +45,12 @@ class Candidate {
     return {std::istreambuf_iterator<char>(file), {}};
   }
   bool AwaitHolding() const {
-    return testing::Await(kLimit, [this] { return !output().empty(); });
+    return testing::Await(kTimeout, [this] { return !output().empty(); });
   }
   // Its exit code.
   std::optional<int> Interrupt() {
     process_.Signal(SIGINT);
-    return process_.WaitForEnd(kLimit);
+    return process_.WaitForExit(kTimeout);
   }
 
  private:
@@ -60,12 +60,12 @@ class Candidate {
 };
 
 // Leases have random ids.
-std::string Comparable(const std::string& text) {
+std::string MaskLeaseIds(const std::string& text) {
   static const std::regex lease("/[0-9a-f]+");
   return std::regex_replace(text, lease, "/LEASE");
 }
 
-TEST(LockTest, SynodctlDoesWhatEtcdctlDoes) {
+TEST(LockTest, SynodctlMatchesEtcdctl) {
   const std::string etcdctl = testing::FindProgram("etcdctl");
   const Cluster cluster({});
   const std::vector<std::vector<std::string>> commands = {
@@ -79,33 +79,34 @@ TEST(LockTest, SynodctlDoesWhatEtcdctlDoes) {
   for (const std::vector<std::string>& command : commands) {
     SCOPED_TRACE(absl::StrJoin(command, " "));
     const auto run = [&](const std::string& program) {
-      return testing::RunToEnd(CommandOf(program, cluster.front_door(), command), kLimit);
+      return testing::RunToCompletion(CommandOf(program, cluster.balancer_address(), command),
+                                      kTimeout);
     };
-    const testing::Finished theirs = run(etcdctl);
-    const testing::Finished ours = run(Program("synodctl"));
+    const testing::ProcessResult theirs = run(etcdctl);
+    const testing::ProcessResult ours = run(Program("synodctl"));
     EXPECT_EQ(ours.exit_code, theirs.exit_code);
-    EXPECT_EQ(Comparable(ours.output), Comparable(theirs.output));
+    EXPECT_EQ(MaskLeaseIds(ours.output), MaskLeaseIds(theirs.output));
     EXPECT_EQ(ours.error, theirs.error);
   }
   // Debian's etcdctl returns 1; newer ones return the program's own.
-  const testing::Finished failed =
-      testing::RunToEnd(CommandOf(Program("synodctl"), cluster.front_door(),
-                                  {"lock", "l", "--", "sh", "-c", "exit 3"}),
-                        kLimit);
+  const testing::ProcessResult failed =
+      testing::RunToCompletion(CommandOf(Program("synodctl"), cluster.balancer_address(),
+                                         {"lock", "l", "--", "sh", "-c", "exit 3"}),
+                               kTimeout);
   EXPECT_EQ(failed.exit_code, 3);
   EXPECT_EQ(failed.error, "Error: exit status 3\n");
 }
 
-TEST(LockTest, ALockOfOneKindIsRespectedByTheOtherWhileTheLeaderDies) {
+TEST(LockTest, EtcdctlAndSynodctlExcludeEachOtherAcrossFailover) {
   const std::string etcdctl = testing::FindProgram("etcdctl");
   const std::string synodctl = Program("synodctl");
   Cluster cluster({});
-  const std::string door = cluster.front_door();
-  Client client(door);
+  const std::string endpoint = cluster.balancer_address();
+  Client client(endpoint);
   const auto await_candidates = [&](const std::string& name, int count) {
-    return testing::Await(kLimit, [&] {
+    return testing::Await(kTimeout, [&] {
       etcdserverpb::RangeResponse keys;
-      return client.List(name + "/", Read::kLinearizable, kLimit, &keys).ok() &&
+      return client.List(name + "/", Read::kLinearizable, kTimeout, &keys).ok() &&
              keys.kvs_size() == count;
     });
   };
@@ -113,40 +114,40 @@ TEST(LockTest, ALockOfOneKindIsRespectedByTheOtherWhileTheLeaderDies) {
     for (const std::vector<std::string>& command :
          {std::vector<std::string>{"lock", "l"}, std::vector<std::string>{"elect", "e", "value"}}) {
       SCOPED_TRACE(absl::StrCat(first, " ", absl::StrJoin(command, " ")));
-      Candidate holds(first, door, command);
-      ASSERT_TRUE(holds.AwaitHolding());
-      Candidate waits(second, door, command);
+      Candidate holder(first, endpoint, command);
+      ASSERT_TRUE(holder.AwaitHolding());
+      Candidate waiter(second, endpoint, command);
       ASSERT_TRUE(await_candidates(command[1], 2));
       const int leader = cluster.Leader();
       cluster.KillNode(leader);
-      ASSERT_TRUE(cluster.AwaitServing(kLimit));
+      ASSERT_TRUE(cluster.AwaitServing(kTimeout));
       ASSERT_TRUE(await_candidates(command[1], 2));
-      EXPECT_EQ(waits.output(), "");
-      EXPECT_EQ(holds.Interrupt(), 0) << holds.output();
-      EXPECT_TRUE(waits.AwaitHolding());
-      EXPECT_EQ(Comparable(waits.output()), Comparable(holds.output()));
-      EXPECT_EQ(waits.Interrupt(), 0) << waits.output();
+      EXPECT_EQ(waiter.output(), "");
+      EXPECT_EQ(holder.Interrupt(), 0) << holder.output();
+      EXPECT_TRUE(waiter.AwaitHolding());
+      EXPECT_EQ(MaskLeaseIds(waiter.output()), MaskLeaseIds(holder.output()));
+      EXPECT_EQ(waiter.Interrupt(), 0) << waiter.output();
       ASSERT_TRUE(await_candidates(command[1], 0));
       cluster.StartNode(leader);
-      ASSERT_TRUE(cluster.AwaitAllReady(kLimit));
+      ASSERT_TRUE(cluster.AwaitAllReady(kTimeout));
     }
   }
 }
 
 // Those who follow an election hear of each leader.
-TEST(LockTest, ElectionsAreFollowed) {
+TEST(LockTest, ObserversSeeEachLeader) {
   const Cluster cluster({});
-  const Candidate theirs(testing::FindProgram("etcdctl"), cluster.front_door(),
+  const Candidate theirs(testing::FindProgram("etcdctl"), cluster.balancer_address(),
                          {"elect", "-l", "e"});
-  const Candidate ours(Program("synodctl"), cluster.front_door(), {"elect", "-l", "e"});
+  const Candidate ours(Program("synodctl"), cluster.balancer_address(), {"elect", "-l", "e"});
   std::string expected;
   for (const char* value : {"one", "two"}) {
-    Candidate leader(Program("synodctl"), cluster.front_door(), {"elect", "e", value});
+    Candidate leader(Program("synodctl"), cluster.balancer_address(), {"elect", "e", value});
     ASSERT_TRUE(leader.AwaitHolding());
     expected += leader.output();
-    for (const Candidate* follower : {&theirs, &ours}) {
-      EXPECT_TRUE(testing::Await(kLimit, [&] { return follower->output() == expected; }))
-          << follower->output();
+    for (const Candidate* observer : {&theirs, &ours}) {
+      EXPECT_TRUE(testing::Await(kTimeout, [&] { return observer->output() == expected; }))
+          << observer->output();
     }
     EXPECT_EQ(leader.Interrupt(), 0);
   }

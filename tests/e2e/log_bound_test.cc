@@ -36,16 +36,16 @@ using ::testing::IsEmpty;
 constexpr uint64_t kMiB = 1 << 20;
 constexpr uint64_t kMaxLogBytes = 128 * kMiB;  // the least that a node takes
 // What docs/operations.md allows beyond --max-log-bytes.
-constexpr uint64_t kBeyondBytes = 288 * kMiB;
+constexpr uint64_t kSlackBytes = 288 * kMiB;
 constexpr size_t kValueBytes = 256 << 10;
 constexpr int kWriters = 4;
 constexpr size_t kWrites = 200;
-constexpr absl::Duration kLimit = absl::Seconds(60);
+constexpr absl::Duration kTimeout = absl::Seconds(60);
 // Nobody needs to be elected anew, so nobody should have to wait for long.
-constexpr absl::Duration kLongestPause = absl::Seconds(1);
+constexpr absl::Duration kMaxPause = absl::Seconds(1);
 // A member that catches up has no vote on what is new, so when one of the two others dies it takes
 // an election and its restart.
-constexpr absl::Duration kElectionAndRestart = absl::Seconds(5);
+constexpr absl::Duration kMaxFailoverPause = absl::Seconds(5);
 
 uint64_t Rounds() {
   const char* text = getenv("SYNOD_E2E_LOG_ROUNDS");
@@ -72,37 +72,37 @@ uint64_t BytesIn(const std::string& dir) {
 }
 
 // Looks at the nodes' logs all the time.
-class LogWatch {
+class LogSizeMonitor {
  public:
-  explicit LogWatch(const Cluster& cluster)
-      : largest_(cluster.size()), thread_([this, &cluster] {
+  explicit LogSizeMonitor(const Cluster& cluster)
+      : peaks_(cluster.size()), thread_([this, &cluster] {
           while (!stop_) {
             for (int node = 1; node <= cluster.size(); ++node) {
-              uint64_t& largest = largest_[node - 1];
-              largest = std::max(largest, BytesIn(cluster.data_dir(node) + "/log"));
+              uint64_t& peak = peaks_[node - 1];
+              peak = std::max(peak, BytesIn(cluster.data_dir(node) + "/log"));
             }
-            ++looks_;
+            ++samples_;
             absl::SleepFor(absl::Milliseconds(5));
           }
         }) {}
 
   // The most that each log took; the end of watching.
-  const std::vector<uint64_t>& Largest() {
+  const std::vector<uint64_t>& StopAndGetPeaks() {
     stop_ = true;
     if (thread_.joinable()) thread_.join();
-    std::cout << "logs took at most (MiB, of " << looks_ << " looks):";
-    for (const uint64_t bytes : largest_) std::cout << " " << bytes / kMiB;
+    std::cout << "logs took at most (MiB, of " << samples_ << " looks):";
+    for (const uint64_t bytes : peaks_) std::cout << " " << bytes / kMiB;
     std::cout << std::endl;
-    return largest_;
+    return peaks_;
   }
-  ~LogWatch() {
+  ~LogSizeMonitor() {
     stop_ = true;
     if (thread_.joinable()) thread_.join();
   }
 
  private:
-  std::vector<uint64_t> largest_;
-  int looks_ = 0;
+  std::vector<uint64_t> peaks_;
+  int samples_ = 0;
   std::atomic<bool> stop_{false};
   std::thread thread_;
 };
@@ -118,7 +118,7 @@ void WriteBytes(const Endpoint& endpoint, uint64_t bytes) {
       while (value.size() < kValueBytes) value.push_back(static_cast<char>(random.Next()));
       for (uint64_t written = 0; written < bytes / kWriters; written += kValueBytes) {
         value[written / kValueBytes % kValueBytes] ^= 1;
-        const grpc::Status put = client.Put(absl::StrCat("bulk/", writer), value, kLimit);
+        const grpc::Status put = client.Put(absl::StrCat("bulk/", writer), value, kTimeout);
         ASSERT_TRUE(put.ok()) << put.error_message();
       }
     });
@@ -126,24 +126,25 @@ void WriteBytes(const Endpoint& endpoint, uint64_t bytes) {
   for (std::thread& thread : threads) thread.join();
 }
 
-void Print(const char* what, absl::Duration longest) {
-  std::cout << "longest that a writer had to wait " << what << ": "
+void PrintMaxPause(const char* phase, absl::Duration longest) {
+  std::cout << "longest that a writer had to wait " << phase << ": "
             << absl::FormatDuration(absl::Trunc(longest, absl::Milliseconds(1))) << std::endl;
 }
 
-TEST(LogBoundTest, WritesWithoutEndFillNoDisk) {
+TEST(LogBoundTest, LogSizeStaysBoundedUnderSustainedWrites) {
   Cluster cluster(SmallLogs(kPlain));
   WriteLoad load(cluster.endpoint(), kWriters);
-  ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
+  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
   const absl::Time begin = absl::Now();
-  LogWatch watch(cluster);
+  LogSizeMonitor monitor(cluster);
   WriteBytes(cluster.endpoint(), Rounds() * kMaxLogBytes);
-  ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
-  for (const uint64_t bytes : watch.Largest()) EXPECT_LE(bytes, kMaxLogBytes + kBeyondBytes);
+  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
+  for (const uint64_t bytes : monitor.StopAndGetPeaks())
+    EXPECT_LE(bytes, kMaxLogBytes + kSlackBytes);
   load.Stop();
-  Print("under load", load.LongestPause(begin));
-  EXPECT_THAT(load.Faults(cluster.endpoint()), IsEmpty());
-  EXPECT_TRUE(cluster.AwaitEqualRevisions(kLimit));
+  PrintMaxPause("under load", load.LongestPause(begin));
+  EXPECT_THAT(load.Verify(cluster.endpoint()), IsEmpty());
+  EXPECT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
 }
 
 // --- a member that is away -----------------------------------------------------------------------
@@ -153,24 +154,24 @@ constexpr char kInstalled[] = "snapshot installed";
 
 // Waits until so much of a snapshot has come in at `node`; false when it is all there before.
 bool AwaitIncoming(const Cluster& cluster, int node, uint64_t bytes) {
-  return testing::Await(kLimit,
+  return testing::Await(kTimeout,
                         [&] { return BytesIn(cluster.data_dir(node) + "/state-2") >= bytes; }) &&
          !absl::StrContains(cluster.LogOf(node), kInstalled);
 }
 
 // The node from which `node` said last that it fetches.
-int GiverOf(const Cluster& cluster, int node) {
+int SnapshotSenderOf(const Cluster& cluster, int node) {
   const std::string log = cluster.LogOf(node);
   const size_t begin = log.rfind(kFetching);
   if (begin == std::string::npos) return 0;
   const std::string line = log.substr(begin, log.find('\n', begin) - begin);
-  for (int giver = 1; giver <= cluster.size(); ++giver) {
+  for (int sender = 1; sender <= cluster.size(); ++sender) {
     etcdserverpb::StatusResponse status;
-    if (giver == node || !Client(cluster.endpoint(giver)).MemberStatus(kLimit, &status).ok()) {
+    if (sender == node || !Client(cluster.endpoint(sender)).MemberStatus(kTimeout, &status).ok()) {
       continue;
     }
     const std::string field = absl::StrCat("from=", absl::Hex(status.header().member_id()), " ");
-    if (absl::StrContains(line, field)) return giver;
+    if (absl::StrContains(line, field)) return sender;
   }
   return 0;
 }
@@ -181,7 +182,7 @@ std::string ContentsOf(const Cluster& cluster, int node) {
   std::string contents;
   for (const char* prefix : {"bulk/", "counter/", "written/"}) {
     etcdserverpb::RangeResponse found;
-    const grpc::Status read = client.List(prefix, Read::kSerializable, kLimit, &found);
+    const grpc::Status read = client.List(prefix, Read::kSerializable, kTimeout, &found);
     EXPECT_TRUE(read.ok()) << read.error_message();
     EXPECT_GT(found.kvs_size(), 0) << prefix;
     found.clear_header();
@@ -195,47 +196,48 @@ class SnapshotTest : public ::testing::TestWithParam<Security> {};
 INSTANTIATE_TEST_SUITE_P(With, SnapshotTest, ::testing::Values(kPlain, kTlsAndAuth),
                          ::testing::PrintToStringParamName());
 
-TEST_P(SnapshotTest, AMemberThatWasAwayCatchesUpWithoutStoppingTheOthers) {
+TEST_P(SnapshotTest, LaggingMemberCatchesUpWithoutBlockingWrites) {
   Cluster cluster(SmallLogs(GetParam()));
   WriteLoad load(cluster.endpoint(), kWriters);
-  ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
-  const int away = cluster.Leader() % cluster.size() + 1;
-  cluster.KillNode(away);
+  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
+  const int lagging = cluster.Leader() % cluster.size() + 1;
+  cluster.KillNode(lagging);
   const absl::Time begin = absl::Now();
-  LogWatch watch(cluster);
+  LogSizeMonitor monitor(cluster);
   WriteBytes(cluster.endpoint(), Rounds() * kMaxLogBytes);
-  for (const uint64_t bytes : watch.Largest()) EXPECT_LE(bytes, kMaxLogBytes + kBeyondBytes);
+  for (const uint64_t bytes : monitor.StopAndGetPeaks())
+    EXPECT_LE(bytes, kMaxLogBytes + kSlackBytes);
 
   // It comes back, and dies again and again of what it fetches.
-  constexpr int kDeaths = 3;
-  for (int death = 1; death <= kDeaths; ++death) {
-    cluster.StartNode(away);
-    ASSERT_TRUE(AwaitIncoming(cluster, away, death * Rounds() * kMaxLogBytes / (kDeaths + 3)));
-    cluster.KillNode(away);
+  constexpr int kCrashes = 3;
+  for (int crash = 1; crash <= kCrashes; ++crash) {
+    cluster.StartNode(lagging);
+    ASSERT_TRUE(AwaitIncoming(cluster, lagging, crash * Rounds() * kMaxLogBytes / (kCrashes + 3)));
+    cluster.KillNode(lagging);
   }
-  cluster.StartNode(away);
+  cluster.StartNode(lagging);
   ASSERT_TRUE(
-      AwaitIncoming(cluster, away, (kDeaths + 1) * Rounds() * kMaxLogBytes / (kDeaths + 3)));
+      AwaitIncoming(cluster, lagging, (kCrashes + 1) * Rounds() * kMaxLogBytes / (kCrashes + 3)));
   // Then the one that gives dies, and another one has to.
-  const int giver = GiverOf(cluster, away);
-  ASSERT_NE(giver, 0) << cluster.LogOf(away);
+  const int sender = SnapshotSenderOf(cluster, lagging);
+  ASSERT_NE(sender, 0) << cluster.LogOf(lagging);
   const absl::Time killed = absl::Now();
-  cluster.KillNode(giver);
-  cluster.StartNode(giver);
-  ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
-  ASSERT_TRUE(
-      testing::Await(kLimit, [&] { return absl::StrContains(cluster.LogOf(away), kInstalled); }));
-  ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
+  cluster.KillNode(sender);
+  cluster.StartNode(sender);
+  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
+  ASSERT_TRUE(testing::Await(
+      kTimeout, [&] { return absl::StrContains(cluster.LogOf(lagging), kInstalled); }));
+  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
   load.Stop();
 
   const absl::Duration before = load.LongestPause(begin, killed);
-  Print("while a member was away or fetched", before);
-  EXPECT_LT(before, kLongestPause);
+  PrintMaxPause("while a member was away or fetched", before);
+  EXPECT_LT(before, kMaxPause);
   const absl::Duration after = load.LongestPause(killed);
-  Print("after the giver was killed and started again", after);
-  EXPECT_LT(after, kElectionAndRestart);
-  EXPECT_THAT(load.Faults(cluster.endpoint()), IsEmpty());
-  ASSERT_TRUE(cluster.AwaitEqualRevisions(kLimit));
+  PrintMaxPause("after the giver was killed and started again", after);
+  EXPECT_LT(after, kMaxFailoverPause);
+  EXPECT_THAT(load.Verify(cluster.endpoint()), IsEmpty());
+  ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   const std::string contents = ContentsOf(cluster, 1);
   for (int node = 2; node <= cluster.size(); ++node) {
     EXPECT_TRUE(ContentsOf(cluster, node) == contents) << "node " << node;

@@ -16,15 +16,16 @@ class MalformedRequestsTest : public ::testing::Test {
   // Returns the HTTP status of a put.
   std::string Put(const std::vector<std::string>& curl_flags) const {
     testing::Command curl{{"curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", "-d",
-                           R"({"key":"YQ=="})", "http://" + cluster_.front_door() + "/v3/kv/put"}};
+                           R"({"key":"YQ=="})",
+                           "http://" + cluster_.balancer_address() + "/v3/kv/put"}};
     curl.argv.insert(curl.argv.end(), curl_flags.begin(), curl_flags.end());
-    return testing::RunToEnd(curl, absl::Seconds(20)).output;
+    return testing::RunToCompletion(curl, absl::Seconds(20)).output;
   }
 
   const Cluster cluster_{{.nodes = 1}};
 };
 
-TEST_F(MalformedRequestsTest, OversizedHeadersGet431FromWhicheverHopRejectsThem) {
+TEST_F(MalformedRequestsTest, OversizedHeadersReturn431FromEitherHop) {
   // The balancer adds a header, so there are sizes that only the node rejects.
   int puts = 0;
   for (size_t size = 15'600; size <= 16'100; size += 25) {
@@ -33,14 +34,14 @@ TEST_F(MalformedRequestsTest, OversizedHeadersGet431FromWhicheverHopRejectsThem)
     puts += status == "200";
   }
   EXPECT_GT(puts, 0);
-  const testing::Finished range =
-      testing::RunToEnd({{"curl", "-s", "-d", R"({"key":"YQ=="})",
-                          "http://" + cluster_.front_door() + "/v3/kv/range"}},
-                        absl::Seconds(20));
+  const testing::ProcessResult range =
+      testing::RunToCompletion({{"curl", "-s", "-d", R"({"key":"YQ=="})",
+                                 "http://" + cluster_.balancer_address() + "/v3/kv/range"}},
+                               absl::Seconds(20));
   EXPECT_THAT(range.output, ::testing::HasSubstr("\"version\":\"" + std::to_string(puts) + "\""));
 }
 
-TEST_F(MalformedRequestsTest, TheyGetA4xxAndDoNotCountAgainstTheNode) {
+TEST_F(MalformedRequestsTest, Return4xxWithoutCountingAsBackendFailures) {
   EXPECT_EQ(Put({"-X", "PUT"}), "405");
   EXPECT_EQ(Put({"-H", "synod-min-revision: x"}), "400");
   EXPECT_EQ(Put({"-H", "cookie: " + std::string(20'000, 'c')}), "431");

@@ -23,7 +23,7 @@ namespace {
 using ::testing::HasSubstr;
 using ::testing::Not;
 
-constexpr absl::Duration kLimit = absl::Seconds(30);
+constexpr absl::Duration kTimeout = absl::Seconds(30);
 constexpr int kMembers = 3;
 
 // Three members whose peer flags can change from one start to the next. Clients use plaintext.
@@ -55,9 +55,10 @@ class PeerLinksTest : public ::testing::Test {
 
   // Creates a CA and a certificate in a directory of that name.
   void IssueCertificates(const std::string& name) {
-    const auto made = testing::RunToEnd(
-        {.argv = {SYNOD_SOURCE_DIR "/deploy/local/certificates.sh", dir_ / name, "peer"}}, kLimit);
-    ASSERT_EQ(made.exit_code, 0) << made.error;
+    const auto issued = testing::RunToCompletion(
+        {.argv = {SYNOD_SOURCE_DIR "/deploy/local/certificates.sh", dir_ / name, "peer"}},
+        kTimeout);
+    ASSERT_EQ(issued.exit_code, 0) << issued.error;
   }
 
   std::string PeerUrl(int i) const {
@@ -84,18 +85,18 @@ class PeerLinksTest : public ::testing::Test {
 
   void Stop(int i) {
     members_[i].process->Signal(SIGTERM);
-    EXPECT_EQ(members_[i].process->WaitForEnd(kLimit), 0);
+    EXPECT_EQ(members_[i].process->WaitForExit(kTimeout), 0);
   }
 
-  testing::Finished Etcdctl(int i, std::vector<std::string> arguments) const {
+  testing::ProcessResult Etcdctl(int i, std::vector<std::string> arguments) const {
     arguments.insert(arguments.begin(),
                      {testing::FindProgram("etcdctl"),
                       "--endpoints=" + testing::Loopback(members_[i].client_port)});
-    return testing::RunToEnd({.argv = arguments, .environment = {{"ETCDCTL_API", "3"}}},
-                             absl::Seconds(10));
+    return testing::RunToCompletion({.argv = arguments, .environment = {{"ETCDCTL_API", "3"}}},
+                                    absl::Seconds(10));
   }
   bool AwaitSuccess(int i, const std::vector<std::string>& arguments) const {
-    return testing::Await(kLimit, [&] { return Etcdctl(i, arguments).exit_code == 0; });
+    return testing::Await(kTimeout, [&] { return Etcdctl(i, arguments).exit_code == 0; });
   }
 
   nlohmann::json StatusOf(int i) const {
@@ -107,7 +108,7 @@ class PeerLinksTest : public ::testing::Test {
   }
   int Leader() const {
     int leader = 0;
-    EXPECT_TRUE(testing::Await(kLimit, [&] {
+    EXPECT_TRUE(testing::Await(kTimeout, [&] {
       leader = (leader + 1) % kMembers;
       const nlohmann::json status = StatusOf(leader);
       return status.value("leader", uint64_t{0}) == status["header"]["member_id"].get<uint64_t>();
@@ -132,9 +133,9 @@ class PeerLinksTest : public ::testing::Test {
 };
 
 // An untrusted certificate prevents new connections, as an expired one or a DNS outage does.
-TEST_F(PeerLinksTest, KeepAlivesAndMembershipChangesNeedNoNewConnection) {
+TEST_F(PeerLinksTest, KeepAlivesAndMemberChangesReuseExistingConnections) {
   ASSERT_NO_FATAL_FAILURE(StartCluster(/*tls=*/true));
-  ASSERT_TRUE(testing::Await(kLimit, [&] {
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
     for (int i = 0; i < kMembers; ++i) {
       const std::string log = LogOf(i);
       if (log.find("peer reached") == log.rfind("peer reached")) return false;
@@ -146,8 +147,8 @@ TEST_F(PeerLinksTest, KeepAlivesAndMembershipChangesNeedNoNewConnection) {
     std::filesystem::rename(dir_ / ("untrusted/" + file), dir_ / ("tls/" + file));
   }
   for (int i = 0; i < kMembers; ++i) {
-    ASSERT_TRUE(testing::Await(kLimit, [&] {
-      testing::Accepts(testing::Loopback(members_[i].peer_port));  // makes it check the files
+    ASSERT_TRUE(testing::Await(kTimeout, [&] {
+      testing::IsListening(testing::Loopback(members_[i].peer_port));  // makes it check the files
       return absl::StrContains(LogOf(i), "certificates read again");
     }));
   }
@@ -162,11 +163,12 @@ TEST_F(PeerLinksTest, KeepAlivesAndMembershipChangesNeedNoNewConnection) {
   // The log names the reason why a new connection fails, not just the first failure.
   Stop(follower);
   Start(follower);
-  EXPECT_TRUE(testing::Await(kLimit, [&] { return absl::StrContains(LogOf(follower), "TLS: "); }));
+  EXPECT_TRUE(
+      testing::Await(kTimeout, [&] { return absl::StrContains(LogOf(follower), "TLS: "); }));
 }
 
 // The others keep dialing the old address, as they would behind a caching DNS server.
-TEST_F(PeerLinksTest, AMemberWithANewAddressRejoinsByDialingOut) {
+TEST_F(PeerLinksTest, MemberWithNewAddressRejoinsByDialingOut) {
   ASSERT_NO_FATAL_FAILURE(StartCluster(/*tls=*/false));
   Stop(2);
   members_[2].peer_port = testing::FreePorts(1)[0];
@@ -178,7 +180,7 @@ TEST_F(PeerLinksTest, AMemberWithANewAddressRejoinsByDialingOut) {
 }
 
 // The procedure of docs/operations.md.
-TEST_F(PeerLinksTest, ARunningClusterMovesToHttpsOneMemberAtATime) {
+TEST_F(PeerLinksTest, SupportsRollingMigrationToHttps) {
   ASSERT_NO_FATAL_FAILURE(StartCluster(/*tls=*/false));
   for (int moved = 0; moved < kMembers; ++moved) {
     SCOPED_TRACE(absl::StrCat("moving n", moved));
@@ -197,8 +199,9 @@ TEST_F(PeerLinksTest, ARunningClusterMovesToHttpsOneMemberAtATime) {
   EXPECT_THAT(Etcdctl(0, {"member", "list"}).output, HasSubstr(PeerUrl(2)));
 }
 
-TEST(NodeProgramTest, DoesNotLinkTheGrpcLibrary) {
-  const auto libraries = testing::RunToEnd({.argv = {"ldd", Program("synod-node")}}, kLimit);
+TEST(NodeProgramTest, DoesNotLinkGrpcLibrary) {
+  const auto libraries =
+      testing::RunToCompletion({.argv = {"ldd", Program("synod-node")}}, kTimeout);
   EXPECT_THAT(libraries.output, HasSubstr("libc."));
   EXPECT_THAT(libraries.output, Not(HasSubstr("libgrpc")));
 }

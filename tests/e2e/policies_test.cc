@@ -63,8 +63,8 @@ class AdminClient {
 std::vector<double> SharesOver30000Reads(const std::vector<std::string>& balancer_flags) {
   Cluster cluster({.balancer_flags = balancer_flags});
   const std::vector<int64_t> before = ReadsServed(cluster);
-  ReadLoad load(cluster.front_door(), kReaders, kReads);
-  load.AwaitEnd();
+  ReadLoad load(cluster.balancer_address(), kReaders, kReads);
+  load.Join();
   EXPECT_EQ(load.failures(), 0);
   const std::vector<int64_t> after = ReadsServed(cluster);
   // Nobody but the load reads: the counters count it and nothing else.
@@ -82,7 +82,7 @@ TEST(PoliciesTest, RoundRobinIsEqualWithinOnePercent) {
                           DoubleNear(third, tolerance)));
 }
 
-TEST(PoliciesTest, RandomStaysWithinItsStatisticalBound) {
+TEST(PoliciesTest, RandomIsUniformWithinFourSigma) {
   const double third = 1.0 / 3;
   const double four_sigma = 4 * std::sqrt(third * (1 - third) / kReads);
   EXPECT_THAT(SharesOver30000Reads({"--policy=random"}),
@@ -90,20 +90,20 @@ TEST(PoliciesTest, RandomStaysWithinItsStatisticalBound) {
                           DoubleNear(third, four_sigma)));
 }
 
-TEST(PoliciesTest, WeightedFiveThreeOneWithinTwoPercent) {
+TEST(PoliciesTest, WeightedMatchesWeightsWithinTwoPercent) {
   EXPECT_THAT(SharesOver30000Reads({"--policy=weighted", "--weights=n1=5,n2=3,n3=1"}),
               ElementsAre(DoubleNear(5.0 / 9, 0.02 * 5 / 9), DoubleNear(3.0 / 9, 0.02 * 3 / 9),
                           DoubleNear(1.0 / 9, 0.02 * 1 / 9)));
 }
 
-TEST(PoliciesTest, PerformanceLeavesASlowReplicaWithinTwoSecondsAndReturns) {
+TEST(PoliciesTest, PerformanceAvoidsSlowReplicaUntilItRecovers) {
   constexpr int kSlow = 3;
   constexpr int64_t kWindow = 300;
-  constexpr absl::Duration kReturnLimit = absl::Seconds(30);
+  constexpr absl::Duration kRecoveryTimeout = absl::Seconds(30);
   Cluster cluster({.balancer_flags = {"--policy=performance"}, .relayed_node = kSlow});
-  ReadLoad load(cluster.front_door(), kReaders);
+  ReadLoad load(cluster.balancer_address(), kReaders);
   const auto share = [&] { return SharesOfNextReads(cluster, kWindow)[kSlow - 1]; };
-  ASSERT_TRUE(testing::Await(kReturnLimit, [&] { return share() > 0.15; }));
+  ASSERT_TRUE(testing::Await(kRecoveryTimeout, [&] { return share() > 0.15; }));
 
   cluster.relay().SetDelay(absl::Milliseconds(20));
   const absl::Time slowed = absl::Now();
@@ -112,7 +112,7 @@ TEST(PoliciesTest, PerformanceLeavesASlowReplicaWithinTwoSecondsAndReturns) {
 
   cluster.relay().SetDelay(absl::ZeroDuration());
   const absl::Time recovered = absl::Now();
-  EXPECT_TRUE(testing::Await(kReturnLimit, [&] { return share() > 0.15; }));
+  EXPECT_TRUE(testing::Await(kRecoveryTimeout, [&] { return share() > 0.15; }));
   RecordProperty("returned_after_ms", absl::ToInt64Milliseconds(absl::Now() - recovered));
   load.Stop();
   EXPECT_EQ(load.failures(), 0);
@@ -121,7 +121,7 @@ TEST(PoliciesTest, PerformanceLeavesASlowReplicaWithinTwoSecondsAndReturns) {
 TEST(PoliciesTest, SwitchingPoliciesUnderLoadLosesNoRequest) {
   Cluster cluster({});
   AdminClient admin(cluster);
-  ReadLoad load(cluster.front_door(), kReaders);
+  ReadLoad load(cluster.balancer_address(), kReaders);
   for (const char* policy : {"random", "performance", "weighted", "least_request", "round_robin"}) {
     const grpc::Status set = admin.SetPolicy(policy);
     ASSERT_TRUE(set.ok()) << policy << ": " << set.error_message();
@@ -136,7 +136,7 @@ TEST(PoliciesTest, SwitchingPoliciesUnderLoadLosesNoRequest) {
   EXPECT_EQ(load.failures(), 0);
 }
 
-TEST(PoliciesTest, AdminRefusesWhatDoesNotExistAndChangesNothing) {
+TEST(PoliciesTest, AdminRejectsUnknownPolicyAndBackend) {
   Cluster cluster({});
   AdminClient admin(cluster);
   const grpc::Status policy = admin.SetPolicy("fastest");

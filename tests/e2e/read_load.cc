@@ -14,12 +14,12 @@
 namespace synod::e2e {
 namespace {
 
-constexpr absl::Duration kReadLimit = absl::Seconds(5);
-constexpr absl::Duration kWindowLimit = absl::Seconds(20);
+constexpr absl::Duration kReadTimeout = absl::Seconds(5);
+constexpr absl::Duration kWindowTimeout = absl::Seconds(20);
 
 // The calls of Range that succeeded, as the page's line for them says; without one there were none.
-int64_t RangesServed(const std::string& page) {
-  for (const absl::string_view line : absl::StrSplit(page, '\n')) {
+int64_t RangesServed(const std::string& metrics) {
+  for (const absl::string_view line : absl::StrSplit(metrics, '\n')) {
     double value = 0;
     if (absl::StartsWith(line, "synod_calls_total{") && absl::StrContains(line, "Range\"") &&
         absl::StrContains(line, "code=\"OK\"") && !absl::StrContains(line, "DeleteRange") &&
@@ -37,7 +37,7 @@ int64_t Sum(const std::vector<int64_t>& values) {
 }  // namespace
 
 ReadLoad::ReadLoad(std::string address, int readers, int64_t limit)
-    : address_(std::move(address)), left_(limit) {
+    : address_(std::move(address)), remaining_(limit) {
   for (int reader = 0; reader < readers; ++reader) {
     threads_.emplace_back([this] { Read(); });
   }
@@ -49,28 +49,30 @@ ReadLoad::~ReadLoad() {
 
 void ReadLoad::Read() {
   Client client(address_);
-  while (left_.fetch_sub(1) > 0) {
+  while (remaining_.fetch_sub(1) > 0) {
     etcdserverpb::RangeResponse response;
-    if (!client.Get("a key", e2e::Read::kSerializable, kReadLimit, &response).ok()) ++failures_;
+    if (!client.Get("a key", e2e::Read::kSerializable, kReadTimeout, &response).ok()) ++failures_;
   }
 }
 
-void ReadLoad::AwaitEnd() {
+void ReadLoad::Join() {
   for (std::thread& thread : threads_) thread.join();
   threads_.clear();
 }
 
 void ReadLoad::Stop() {
-  left_ = 0;
-  AwaitEnd();
+  remaining_ = 0;
+  Join();
 }
 
 std::vector<int64_t> ReadsServed(const Cluster& cluster) {
   std::vector<int64_t> served;
   for (int node = 1; node <= cluster.size(); ++node) {
-    const testing::HttpAnswer page = testing::HttpGet(cluster.metrics_address(node), "/metrics");
-    SYNOD_CHECK(page.status == 200) << "node " << node << " shows no metrics: " << page.status;
-    served.push_back(RangesServed(page.body));
+    const testing::HttpGetResult metrics =
+        testing::HttpGet(cluster.metrics_address(node), "/metrics");
+    SYNOD_CHECK(metrics.status == 200)
+        << "node " << node << " shows no metrics: " << metrics.status;
+    served.push_back(RangesServed(metrics.body));
   }
   return served;
 }
@@ -87,12 +89,12 @@ std::vector<double> Shares(const std::vector<int64_t>& before, const std::vector
 std::vector<double> SharesOfNextReads(const Cluster& cluster, int64_t count) {
   const std::vector<int64_t> before = ReadsServed(cluster);
   std::vector<int64_t> after = before;
-  EXPECT_TRUE(testing::Await(kWindowLimit,
+  EXPECT_TRUE(testing::Await(kWindowTimeout,
                              [&] {
                                after = ReadsServed(cluster);
                                return Sum(after) - Sum(before) >= count;
                              }))
-      << "only " << Sum(after) - Sum(before) << " reads in " << kWindowLimit;
+      << "only " << Sum(after) - Sum(before) << " reads in " << kWindowTimeout;
   return Shares(before, after);
 }
 

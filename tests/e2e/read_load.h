@@ -21,7 +21,7 @@ class ReadLoad {
   ~ReadLoad();
 
   // Waits for the limit; not for an unlimited load.
-  void AwaitEnd();
+  void Join();
   void Stop();
   int64_t failures() const { return failures_; }
 
@@ -29,7 +29,7 @@ class ReadLoad {
   void Read();
 
   const std::string address_;
-  std::atomic<int64_t> left_;
+  std::atomic<int64_t> remaining_;
   std::atomic<int64_t> failures_{0};
   std::vector<std::thread> threads_;
 };

@@ -29,10 +29,10 @@ using ::testing::IsEmpty;
 
 constexpr int kWriters = 4;
 constexpr size_t kWrites = 200;
-constexpr absl::Duration kLimit = absl::Seconds(30);
+constexpr absl::Duration kTimeout = absl::Seconds(30);
 
 // What an election may cost: README.md promises two seconds.
-constexpr absl::Duration kElection = absl::Seconds(2);
+constexpr absl::Duration kMaxElectionPause = absl::Seconds(2);
 
 class MembershipTest : public ::testing::TestWithParam<Security> {};
 
@@ -42,65 +42,65 @@ INSTANTIATE_TEST_SUITE_P(With, MembershipTest, ::testing::Values(kPlain, kTlsAnd
 TEST_P(MembershipTest, GrowsFromOneToFiveAndBackToThreeUnderLoad) {
   Cluster cluster({.nodes = 1, .security = GetParam()});
   WriteLoad load(cluster.endpoint(), kWriters);
-  ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
+  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
   const absl::Time begin = absl::Now();
   for (int size = 2; size <= 5; ++size) {
-    ASSERT_EQ(cluster.Grow(kLimit), size);
-    ASSERT_TRUE(load.AwaitMore(kWrites, kLimit)) << "with " << size << " members";
+    ASSERT_EQ(cluster.Grow(kTimeout), size);
+    ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout)) << "with " << size << " members";
   }
   // The first member goes, then the leader of the rest.
-  ASSERT_TRUE(cluster.Remove(1, kLimit));
-  ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
+  ASSERT_TRUE(cluster.Remove(1, kTimeout));
+  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
   const int leader = cluster.Leader();
   ASSERT_NE(leader, 0);
-  ASSERT_TRUE(cluster.Remove(leader, kLimit));
-  ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
+  ASSERT_TRUE(cluster.Remove(leader, kTimeout));
+  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
   load.Stop();
 
   const absl::Duration longest = load.LongestPause(begin);
   std::cout << "longest that a writer had to wait: "
             << absl::FormatDuration(absl::Trunc(longest, absl::Milliseconds(1))) << std::endl;
-  EXPECT_LT(longest, kElection);
-  EXPECT_THAT(load.Faults(cluster.endpoint()), IsEmpty());
-  EXPECT_TRUE(cluster.AwaitEqualRevisions(kLimit));
+  EXPECT_LT(longest, kMaxElectionPause);
+  EXPECT_THAT(load.Verify(cluster.endpoint()), IsEmpty());
+  EXPECT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
 }
 
 // A signal that changes nothing, then the removal while calls under way may still finish.
-TEST(ReconfigurationTest, ANodeThatIsRemovedWhileItStopsEndsInOrder) {
+TEST(ReconfigurationTest, NodeRemovedDuringShutdownExitsCleanly) {
   Cluster cluster({});
   Client client(cluster.endpoint());
   const int node = cluster.Leader() == 3 ? 2 : 3;
   etcdserverpb::StatusResponse status;
-  ASSERT_TRUE(Client(cluster.endpoint(node)).MemberStatus(kLimit, &status).ok());
+  ASSERT_TRUE(Client(cluster.endpoint(node)).MemberStatus(kTimeout, &status).ok());
   const uint64_t id = status.header().member_id();
   // Once this is allowed, all connections have held for long enough, and so is a removal.
   etcdserverpb::MemberAddResponse added;
   ASSERT_TRUE(testing::Await(
-      kLimit, [&] { return client.MemberAdd("http://127.0.0.1:1", kLimit, &added).ok(); }));
+      kTimeout, [&] { return client.MemberAdd("http://127.0.0.1:1", kTimeout, &added).ok(); }));
 
   grpc::ClientContext context;
   const auto reflection = grpc::reflection::v1::ServerReflection::NewStub(
       grpc::CreateChannel(cluster.node_address(node), grpc::InsecureChannelCredentials()));
-  const auto under_way = reflection->ServerReflectionInfo(&context);
+  const auto open_stream = reflection->ServerReflectionInfo(&context);
   grpc::reflection::v1::ServerReflectionRequest request;
   request.set_list_services("*");
   grpc::reflection::v1::ServerReflectionResponse response;
-  ASSERT_TRUE(under_way->Write(request) && under_way->Read(&response));
+  ASSERT_TRUE(open_stream->Write(request) && open_stream->Read(&response));
 
   const auto has_logged = [&](const char* text) {
-    return testing::Await(kLimit,
+    return testing::Await(kTimeout,
                           [&] { return cluster.LogOf(node).find(text) != std::string::npos; });
   };
   cluster.process(node).Signal(SIGHUP);
   ASSERT_TRUE(has_logged("SIGHUP changes nothing"));
   cluster.process(node).Signal(SIGTERM);
   ASSERT_TRUE(has_logged("stopping"));
-  EXPECT_TRUE(client.MemberRemove(id, kLimit).ok());
-  EXPECT_EQ(cluster.process(node).WaitForEnd(kLimit), 0);
+  EXPECT_TRUE(client.MemberRemove(id, kTimeout).ok());
+  EXPECT_EQ(cluster.process(node).WaitForExit(kTimeout), 0);
   EXPECT_THAT(cluster.LogOf(node), HasSubstr("stopped"));
 }
 
-TEST(ReconfigurationTest, ANodeThatFindsNobodyToJoinStopsWhenTold) {
+TEST(ReconfigurationTest, JoiningNodeWithoutPeersExitsOnSigterm) {
   const testing::TempDir directory;
   const std::vector<int> ports = testing::FreePorts(3);
   const auto url = [&](int i) { return "http://" + testing::Loopback(ports[i]); };
@@ -112,29 +112,29 @@ TEST(ReconfigurationTest, ANodeThatFindsNobodyToJoinStopsWhenTold) {
                 "--initial-cluster-state=existing"}},
       log);
   ASSERT_TRUE(testing::Await(
-      kLimit, [&] { return absl::StrContains(testing::ReadFile(log), "starting"); }));
+      kTimeout, [&] { return absl::StrContains(testing::ReadFile(log), "starting"); }));
   node.Signal(SIGTERM);
-  EXPECT_EQ(node.WaitForEnd(absl::Seconds(5)), 0);  // it would ask for 20 s
+  EXPECT_EQ(node.WaitForExit(absl::Seconds(5)), 0);  // it would ask for 20 s
   EXPECT_FALSE(fs::exists(directory.path() + "/n2"));
 }
 
-TEST_P(MembershipTest, AWipedDiskRefusesToVoteAndTheMemberIsReplaced) {
+TEST_P(MembershipTest, WipedMemberExitsAndCanBeReplaced) {
   Cluster cluster({.security = GetParam()});
   WriteLoad load(cluster.endpoint(), kWriters);
-  ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
+  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
   cluster.KillNode(2);
   fs::remove_all(cluster.data_dir(2));
   cluster.StartNode(2);
-  const auto code = cluster.process(2).WaitForEnd(kLimit);
+  const auto code = cluster.process(2).WaitForExit(kTimeout);
   ASSERT_TRUE(code.has_value());
   EXPECT_NE(*code, 0);
   EXPECT_THAT(cluster.LogOf(2), HasSubstr("member remove"));
 
-  ASSERT_TRUE(cluster.Remove(2, kLimit));
-  EXPECT_EQ(cluster.Grow(kLimit), 4);
-  ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
+  ASSERT_TRUE(cluster.Remove(2, kTimeout));
+  EXPECT_EQ(cluster.Grow(kTimeout), 4);
+  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
   load.Stop();
-  EXPECT_THAT(load.Faults(cluster.endpoint()), IsEmpty());
+  EXPECT_THAT(load.Verify(cluster.endpoint()), IsEmpty());
 }
 
 // --- damage done by hand while the node is down --------------------------------------------------
@@ -157,42 +157,42 @@ void FlipBit(const fs::path& file, std::streamoff offset) {
 }
 
 // Where the file holds this text first.
-std::streamoff PlaceOf(const std::string& text, const fs::path& file) {
-  const size_t place = testing::ReadFile(file).find(text);
-  EXPECT_NE(place, std::string::npos) << file;
-  return static_cast<std::streamoff>(place);
+std::streamoff OffsetOf(const std::string& text, const fs::path& file) {
+  const size_t offset = testing::ReadFile(file).find(text);
+  EXPECT_NE(offset, std::string::npos) << file;
+  return static_cast<std::streamoff>(offset);
 }
 
 struct DamageCase {
   const char* name;
   void (*damage)(const std::string& data_dir);
-  const char* says;      // the node about what it found
-  bool refuses = false;  // and stops; otherwise it repairs itself
+  const char* expected_log;  // the node about what it found
+  bool fatal = false;        // and stops; otherwise it repairs itself
 };
 
 class DamageTest : public ::testing::TestWithParam<DamageCase> {};
 
-TEST_P(DamageTest, RepairsItselfOrRefusesAndTheClusterIsWhole) {
+TEST_P(DamageTest, MemberRecoversOrExitsWithoutDataLoss) {
   Cluster cluster({});
   WriteLoad load(cluster.endpoint(), kWriters);
-  ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
+  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
   cluster.KillNode(2);
   GetParam().damage(cluster.data_dir(2));
-  ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
+  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
   cluster.StartNode(2);
-  if (GetParam().refuses) {
-    const auto code = cluster.process(2).WaitForEnd(kLimit);
+  if (GetParam().fatal) {
+    const auto code = cluster.process(2).WaitForExit(kTimeout);
     ASSERT_TRUE(code.has_value()) << cluster.LogOf(2);
     EXPECT_NE(*code, 0);
     EXPECT_THAT(cluster.LogOf(2), HasSubstr("synod-node: "));
   }
-  ASSERT_TRUE(load.AwaitMore(kWrites, kLimit));
+  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
   load.Stop();
-  EXPECT_THAT(load.Faults(cluster.endpoint()), IsEmpty());
-  if (!GetParam().refuses) {
-    EXPECT_TRUE(cluster.AwaitEqualRevisions(kLimit)) << cluster.LogOf(2);
+  EXPECT_THAT(load.Verify(cluster.endpoint()), IsEmpty());
+  if (!GetParam().fatal) {
+    EXPECT_TRUE(cluster.AwaitEqualRevisions(kTimeout)) << cluster.LogOf(2);
   }
-  EXPECT_THAT(cluster.LogOf(2), HasSubstr(GetParam().says));
+  EXPECT_THAT(cluster.LogOf(2), HasSubstr(GetParam().expected_log));
 }
 
 INSTANTIATE_TEST_SUITE_P(
@@ -201,7 +201,7 @@ INSTANTIATE_TEST_SUITE_P(
         DamageCase{"OneBitInAnEntry",
                    [](const std::string& dir) {
                      const fs::path file = Files(dir + "/log", ".log").front();
-                     FlipBit(file, PlaceOf("value of written/", file));
+                     FlipBit(file, OffsetOf("value of written/", file));
                    },
                    "the value does not match its checksum"},
         DamageCase{"OneBitInOneCopyOfThePromises",

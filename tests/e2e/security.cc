@@ -9,7 +9,7 @@ namespace synod::e2e {
 namespace {
 
 void Issue(const std::string& directory, const std::string& name) {
-  const testing::Finished issued = testing::RunToEnd(
+  const testing::ProcessResult issued = testing::RunToCompletion(
       {.argv = {SYNOD_SOURCE_DIR "/deploy/local/certificates.sh", directory, name}},
       absl::Seconds(30));
   EXPECT_EQ(issued.exit_code, 0) << issued.error;

@@ -15,11 +15,11 @@ namespace {
 using ::testing::HasSubstr;
 using ::testing::IsEmpty;
 
-constexpr absl::Duration kLimit = absl::Seconds(60);
+constexpr absl::Duration kTimeout = absl::Seconds(60);
 
 class TlsTest : public ::testing::Test {
  protected:
-  testing::Finished Ctl(const std::string& arguments) const {
+  testing::ProcessResult Ctl(const std::string& arguments) const {
     return Run(absl::StrCat("build/release/bin/synodctl --endpoints=", cluster_.endpoint(), " ",
                             arguments));
   }
@@ -30,25 +30,25 @@ class TlsTest : public ::testing::Test {
         .output;
   }
 
-  testing::Finished Run(const std::string& line) const { return cluster_.Run(line); }
+  testing::ProcessResult Run(const std::string& line) const { return cluster_.Run(line); }
 
   const LocalCluster cluster_{/*tls=*/true};
 };
 
-TEST_F(TlsTest, EveryPortSpeaksItAndCertificatesChangeWithoutAFailedCall) {
+TEST_F(TlsTest, ServesTlsAndRotatesCertificatesWithoutErrors) {
   const std::string trust = "--cacert=build/local/tls/ca.crt ";
   EXPECT_EQ(Ctl(trust + "put a b").output, "OK\n");
   // One that does not know the authority is told more than that it cannot connect.
-  const auto stranger = Ctl("get a");
-  EXPECT_EQ(stranger.exit_code, 2);
-  EXPECT_THAT(stranger.error, HasSubstr("--cacert"));
+  const auto untrusting = Ctl("get a");
+  EXPECT_EQ(untrusting.exit_code, 2);
+  EXPECT_THAT(untrusting.error, HasSubstr("--cacert"));
   const auto plain = Run(absl::StrCat("curl -s http://127.0.0.1:", cluster_.port(), "/health"));
   EXPECT_EQ(plain.output, "This port speaks TLS: use https://\n");
   // By HTTP/2, which curl chooses, and by HTTP/1.1.
   for (const char* version : {"", "--http1.1 "}) {
-    const auto page = Run(absl::StrCat("curl -s --cacert build/local/tls/ca.crt ", version,
-                                       "https://localhost:", cluster_.port(1), "/version"));
-    EXPECT_THAT(page.output, HasSubstr("etcdserver"));
+    const auto response = Run(absl::StrCat("curl -s --cacert build/local/tls/ca.crt ", version,
+                                           "https://localhost:", cluster_.port(1), "/version"));
+    EXPECT_THAT(response.output, HasSubstr("etcdserver"));
   }
 
   std::string before[2];
@@ -68,16 +68,16 @@ TEST_F(TlsTest, EveryPortSpeaksItAndCertificatesChangeWithoutAFailedCall) {
   EXPECT_THAT(puts.error, IsEmpty());
   for (int node = 0; node < 2; ++node) {
     EXPECT_TRUE(
-        testing::Await(kLimit, [&] { return SerialAt(cluster_.port(node)) != before[node]; }));
+        testing::Await(kTimeout, [&] { return SerialAt(cluster_.port(node)) != before[node]; }));
   }
   EXPECT_EQ(Ctl(trust + "put a c").output, "OK\n");
 }
 
-TEST_F(TlsTest, TheOldCertificateStaysWhileTheFilesDoNotFit) {
+TEST_F(TlsTest, KeepsOldCertificateOnKeyMismatch) {
   const std::vector<int> ports = {cluster_.port(), cluster_.port() + 2, cluster_.port() + 3};
   const std::string old = SerialAt(ports[0]);
   Run("cp build/local/tls/node.key build/local/tls/balancer.key");
-  ASSERT_TRUE(testing::Await(kLimit, [&] {
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
     return SerialAt(ports[0]) == old &&
            Run("grep 'the old ones stay' build/local/balancer.log").exit_code == 0;
   }));
@@ -88,25 +88,29 @@ TEST_F(TlsTest, TheOldCertificateStaysWhileTheFilesDoNotFit) {
       Run("openssl x509 -noout -serial -in build/local/tls/balancer.crt").output;
   ASSERT_NE(renewed, old);
   for (const int port : ports) {
-    EXPECT_TRUE(testing::Await(kLimit, [&] { return SerialAt(port) == renewed; })) << port;
+    EXPECT_TRUE(testing::Await(kTimeout, [&] { return SerialAt(port) == renewed; })) << port;
   }
 }
 
-TEST_F(TlsTest, ThePeerPortWantsACertificateOfItsAuthority) {
-  const auto knock = [&](const std::string& identity) {
+TEST_F(TlsTest, PeerPortRequiresCertificateFromPeerCa) {
+  const auto connect_to_peer_port = [&](const std::string& identity) {
     return Run(absl::StrCat("curl -s --cacert build/local/tls/peer/ca.crt ", identity,
                             " https://localhost:", cluster_.port(1) + 1))
         .exit_code;
   };
   ASSERT_EQ(Run("deploy/local/certificates.sh foreign node").exit_code, 0);
-  EXPECT_EQ(knock("--cert build/local/tls/peer/node.crt --key build/local/tls/peer/node.key"), 0);
-  EXPECT_NE(knock("--cert build/local/tls/balancer.crt --key build/local/tls/balancer.key"), 0);
-  EXPECT_NE(knock("--cert foreign/node.crt --key foreign/node.key"), 0);
-  EXPECT_NE(knock(""), 0);
+  EXPECT_EQ(connect_to_peer_port(
+                "--cert build/local/tls/peer/node.crt --key build/local/tls/peer/node.key"),
+            0);
+  EXPECT_NE(connect_to_peer_port(
+                "--cert build/local/tls/balancer.crt --key build/local/tls/balancer.key"),
+            0);
+  EXPECT_NE(connect_to_peer_port("--cert foreign/node.crt --key foreign/node.key"), 0);
+  EXPECT_NE(connect_to_peer_port(""), 0);
 }
 
 // up.sh has written a key through the front door, so the balancer shows the nodes its certificate.
-TEST_F(TlsTest, EveryPortCanAskForTheClientsCertificate) {
+TEST_F(TlsTest, EveryPortSupportsClientCertAuth) {
   const auto restart = Run(absl::StrCat("export SYNOD_PORT=", cluster_.port(), R"(
       tls=$PWD/build/local/tls
       deploy/local/certificates.sh $tls client && deploy/local/certificates.sh foreign client
@@ -122,9 +126,9 @@ TEST_F(TlsTest, EveryPortCanAskForTheClientsCertificate) {
                             " -connect 127.0.0.1:", port, " < /dev/null"))
                .exit_code == 0;
   };
-  const int door = cluster_.port();
+  const int balancer_port = cluster_.port();
   const int node = cluster_.port(1);
-  for (const int port : {door, door + 2, door + 3, node, node + 2}) {
+  for (const int port : {balancer_port, balancer_port + 2, balancer_port + 3, node, node + 2}) {
     EXPECT_TRUE(connects(port, "-cert build/local/tls/client.crt -key build/local/tls/client.key"))
         << port;
     EXPECT_FALSE(connects(port, "-cert foreign/client.crt -key foreign/client.key")) << port;
@@ -132,16 +136,16 @@ TEST_F(TlsTest, EveryPortCanAskForTheClientsCertificate) {
   }
 }
 
-TEST_F(TlsTest, VersionAndCipherSuitesFollowTheFlags) {
+TEST_F(TlsTest, HonorsMinVersionAndCipherSuiteFlags) {
   const auto restart = Run(absl::StrCat(
       "export SYNOD_PORT=", cluster_.port(),
       " SYNOD_NODE_CIPHER_SUITES=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305",
       " SYNOD_BALANCER_TLS_MIN_VERSION=TLS1.3; deploy/local/down.sh && deploy/local/up.sh --tls"));
   ASSERT_EQ(restart.exit_code, 0) << restart.error;
-  const auto connects = [&](int port, const std::string& how) {
+  const auto connects = [&](int port, const std::string& tls_flags) {
     return Run(absl::StrCat(
-                   "cd build/local/tls/peer; openssl s_client -cert node.crt -key node.key ", how,
-                   " -connect 127.0.0.1:", port, " < /dev/null"))
+                   "cd build/local/tls/peer; openssl s_client -cert node.crt -key node.key ",
+                   tls_flags, " -connect 127.0.0.1:", port, " < /dev/null"))
                .exit_code == 0;
   };
   EXPECT_TRUE(connects(cluster_.port(), "-tls1_3"));
@@ -152,7 +156,7 @@ TEST_F(TlsTest, VersionAndCipherSuitesFollowTheFlags) {
   }
 }
 
-TEST_F(TlsTest, CheckConfigSaysWhatIsWrongWithFilesAndCipherSuites) {
+TEST_F(TlsTest, CheckConfigReportsBadFilesAndCipherSuites) {
   for (const char* program :
        {"synod-node --listen-client-urls=https://a:1", "synod-balancer --backends=a:1"}) {
     const auto check = [&](const std::string& flags) {
@@ -173,7 +177,7 @@ TEST_F(TlsTest, CheckConfigSaysWhatIsWrongWithFilesAndCipherSuites) {
 }
 
 // Both addresses lead to this machine; the certificate names the first.
-TEST_F(TlsTest, AServerMustHaveTheNameThatItIsCalledBy) {
+TEST_F(TlsTest, RejectsServerHostnameMismatch) {
   const auto call = [&](const std::string& host) {
     return Run(absl::StrCat(
         "build/release/bin/synod-bench --trusted-ca-file=build/local/tls/ca.crt ",

@@ -22,7 +22,7 @@
 namespace synod::e2e {
 namespace {
 
-constexpr absl::Duration kLimit = absl::Seconds(20);
+constexpr absl::Duration kTimeout = absl::Seconds(20);
 
 // A watch that runs until the object goes.
 class Watch {
@@ -41,7 +41,7 @@ class Watch {
   }
   // All that it printed, once that ends with `last`.
   std::string OutputUntil(const std::string& last) const {
-    testing::Await(kLimit, [&] { return absl::EndsWith(output(), last); });
+    testing::Await(kTimeout, [&] { return absl::EndsWith(output(), last); });
     return output();
   }
 
@@ -52,7 +52,7 @@ class Watch {
 };
 
 // Who the members are may differ between two clusters.
-std::string Comparable(const std::string& text) {
+std::string MaskClusterIds(const std::string& text) {
   static const std::regex identity(R"re("(cluster_id|member_id|raft_term)":\d+)re");
   return std::regex_replace(text, identity, "$1");
 }
@@ -60,7 +60,7 @@ std::string Comparable(const std::string& text) {
 void Write(const std::string& endpoint) {
   Client client(endpoint);
   const auto put = [&](const std::string& key, const std::string& value) {
-    ASSERT_TRUE(client.Put(key, value, kLimit).ok());
+    ASSERT_TRUE(client.Put(key, value, kTimeout).ok());
   };
   put("dir/a", "1");
   put("dir/b", "2");
@@ -68,22 +68,22 @@ void Write(const std::string& endpoint) {
   put("dir/a", "4");
   etcdserverpb::TxnRequest txn;
   for (const char* key : {"dir/d", "dir/c"}) {
-    auto& one = *txn.add_success()->mutable_request_put();
-    one.set_key(key);
-    one.set_value("5");
+    auto& put_request = *txn.add_success()->mutable_request_put();
+    put_request.set_key(key);
+    put_request.set_value("5");
   }
   etcdserverpb::TxnResponse response;
-  ASSERT_TRUE(client.Txn(txn, kLimit, &response).ok());
+  ASSERT_TRUE(client.Txn(txn, kTimeout, &response).ok());
   txn.clear_success();
   auto& erased = *txn.add_success()->mutable_request_delete_range();
   erased.set_key("dir/");
   erased.set_range_end("dir/c");
-  ASSERT_TRUE(client.Txn(txn, kLimit, &response).ok());
+  ASSERT_TRUE(client.Txn(txn, kTimeout, &response).ok());
   put("dir/a", "6");
   put("dir/z", "the end");
 }
 
-TEST(WatchTest, EtcdctlPrintsWhatItDoesOfEtcd) {
+TEST(WatchTest, OutputMatchesEtcd) {
   for (const char* program : {"etcd", "etcdctl"}) {
     ASSERT_NE(testing::FindProgram(program), "")
         << program << " is missing: deploy/packages.sh test brings Debian's";
@@ -93,8 +93,8 @@ TEST(WatchTest, EtcdctlPrintsWhatItDoesOfEtcd) {
   const Cluster cluster({});
   ASSERT_TRUE(etcd.AwaitServing());
   ASSERT_NO_FATAL_FAILURE(Write(etcd.address()));
-  ASSERT_NO_FATAL_FAILURE(Write(cluster.front_door()));
-  ASSERT_TRUE(cluster.AwaitEqualRevisions(kLimit));
+  ASSERT_NO_FATAL_FAILURE(Write(cluster.balancer_address()));
+  ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   const std::vector<std::vector<std::string>> watches = {
       {"dir/", "--prefix", "--rev=2"},
       {"dir/", "--prefix", "--rev=2", "--prev-kv"},
@@ -107,20 +107,21 @@ TEST(WatchTest, EtcdctlPrintsWhatItDoesOfEtcd) {
     const bool json = arguments.back() == "json";
     const std::string last = json ? "\"Created\":false}\n" : "the end\n";
     const Watch theirs(etcdctl, etcd.address(), arguments);
-    const std::string expected = Comparable(theirs.OutputUntil(last));
-    for (const std::string& endpoint : {cluster.front_door(), cluster.node_address(2)}) {
+    const std::string expected = MaskClusterIds(theirs.OutputUntil(last));
+    for (const std::string& endpoint : {cluster.balancer_address(), cluster.node_address(2)}) {
       const Watch ours(etcdctl, endpoint, arguments);
-      EXPECT_EQ(Comparable(ours.OutputUntil(last)), expected);
+      EXPECT_EQ(MaskClusterIds(ours.OutputUntil(last)), expected);
       const Watch synodctl(Program("synodctl"), endpoint, arguments);
-      EXPECT_EQ(Comparable(synodctl.OutputUntil(last)), expected);
+      EXPECT_EQ(MaskClusterIds(synodctl.OutputUntil(last)), expected);
     }
   }
 }
 
-TEST(WatchTest, ProgressIsNotified) {
+TEST(WatchTest, SendsProgressNotifications) {
   const Cluster cluster({.node_flags = {"--watch-progress-notify-interval=200ms"}});
-  const Watch watch(Program("synodctl"), cluster.front_door(), {"quiet", "--progress-notify"});
-  ASSERT_TRUE(Client(cluster.front_door()).Put("other", "1", kLimit).ok());
+  const Watch watch(Program("synodctl"), cluster.balancer_address(),
+                    {"quiet", "--progress-notify"});
+  ASSERT_TRUE(Client(cluster.balancer_address()).Put("other", "1", kTimeout).ok());
   EXPECT_EQ(watch.OutputUntil("progress notify: 2\n").find("progress notify: 0"),
             std::string::npos);
   EXPECT_TRUE(absl::EndsWith(watch.output(), "progress notify: 2\n")) << watch.output();
@@ -130,7 +131,7 @@ TEST(WatchTest, ProgressIsNotified) {
 std::string PutsOf(const std::string& key, const std::string& endpoint) {
   Client client(endpoint);
   etcdserverpb::RangeResponse now;
-  EXPECT_TRUE(client.Get(key, Read::kLinearizable, kLimit, &now).ok());
+  EXPECT_TRUE(client.Get(key, Read::kLinearizable, kTimeout, &now).ok());
   std::string puts;
   for (int64_t revision = 2; revision <= now.header().revision(); ++revision) {
     etcdserverpb::TxnRequest txn;
@@ -138,7 +139,7 @@ std::string PutsOf(const std::string& key, const std::string& endpoint) {
     range.set_key(key);
     range.set_revision(revision);
     etcdserverpb::TxnResponse response;
-    EXPECT_TRUE(client.Txn(txn, kLimit, &response).ok());
+    EXPECT_TRUE(client.Txn(txn, kTimeout, &response).ok());
     const auto& found = response.responses(0).response_range();
     if (found.kvs_size() == 1 && found.kvs(0).mod_revision() == revision) {
       absl::StrAppend(&puts, "PUT\n", key, "\n", found.kvs(0).value(), "\n");
@@ -149,17 +150,17 @@ std::string PutsOf(const std::string& key, const std::string& endpoint) {
 
 // A client that goes on elsewhere asks for what comes next: no gap, nothing twice. One node hangs
 // instead of dying (R36).
-TEST(WatchTest, MissesNothingWhileNodesDie) {
+TEST(WatchTest, MissesNoEventsAcrossNodeFailures) {
   Cluster cluster({});
-  const std::string front = cluster.front_door();
-  const Watch watch(testing::FindProgram("etcdctl"), front, {"k", "--rev=2"});
-  Client client(front);
+  const std::string endpoint = cluster.balancer_address();
+  const Watch watch(testing::FindProgram("etcdctl"), endpoint, {"k", "--rev=2"});
+  Client client(endpoint);
   int next = 0;
   const auto write = [&] {
     for (int i = 0; i < 10; ++i) {
       const std::string value = absl::StrCat(next++);
       ASSERT_TRUE(
-          testing::Await(kLimit, [&] { return client.Put("k", value, absl::Seconds(5)).ok(); }));
+          testing::Await(kTimeout, [&] { return client.Put("k", value, absl::Seconds(5)).ok(); }));
     }
   };
   for (int node = 1; node <= cluster.size(); ++node) {
@@ -167,10 +168,10 @@ TEST(WatchTest, MissesNothingWhileNodesDie) {
     const bool hangs = node == 2;
     hangs ? cluster.process(node).Signal(SIGSTOP) : cluster.KillNode(node);
     ASSERT_NO_FATAL_FAILURE(write());
-    const std::string expected = PutsOf("k", front);
+    const std::string expected = PutsOf("k", endpoint);
     EXPECT_EQ(watch.OutputUntil(expected), expected) << "without node " << node;
     hangs ? cluster.process(node).Signal(SIGCONT) : cluster.StartNode(node);
-    ASSERT_TRUE(cluster.AwaitAllReady(kLimit));
+    ASSERT_TRUE(cluster.AwaitAllReady(kTimeout));
   }
 }
 

@@ -19,7 +19,7 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-constexpr absl::Duration kLimit = absl::Seconds(60);
+constexpr absl::Duration kTimeout = absl::Seconds(60);
 constexpr int kKeysPerLease = 50'000;
 
 absl::Duration Measure(const std::function<void()>& work) {
@@ -39,13 +39,13 @@ void Put(Client& client, const std::string& key, int64_t lease = 0) {
   pb::PutRequest put;
   put.set_key(key);
   put.set_lease(lease);
-  const grpc::Status status = client.Call(&pb::KV::Stub::Put, put, {kLimit});
+  const grpc::Status status = client.Call(&pb::KV::Stub::Put, put, {kTimeout});
   EXPECT_TRUE(status.ok()) << status.error_message();
 }
 
 // Grants the leases 1 to `leases` and interleaves their keys under "k/".
 void FillLeases(Client& client, int leases) {
-  for (int id = 1; id <= leases; ++id) ASSERT_TRUE(client.LeaseGrant(id, 3600, kLimit).ok());
+  for (int id = 1; id <= leases; ++id) ASSERT_TRUE(client.LeaseGrant(id, 3600, kTimeout).ok());
   for (int key = 0; key < leases * kKeysPerLease;) {
     pb::TxnRequest txn;
     for (; txn.success_size() < 125; ++key) {
@@ -53,7 +53,7 @@ void FillLeases(Client& client, int leases) {
       put.set_key(absl::StrFormat("k/%08d", key));
       put.set_lease(1 + key % leases);
     }
-    ASSERT_TRUE(client.Call(&pb::KV::Stub::Txn, txn, {kLimit}).ok());
+    ASSERT_TRUE(client.Call(&pb::KV::Stub::Txn, txn, {kTimeout}).ok());
   }
 }
 
@@ -63,23 +63,23 @@ void AddUser(Client& root) {
   pb::AuthUserAddRequest user;
   user.set_name("u");
   user.set_password("secret");
-  ASSERT_TRUE(root.Call(&Auth::UserAdd, user, {kLimit}).ok());
+  ASSERT_TRUE(root.Call(&Auth::UserAdd, user, {kTimeout}).ok());
   pb::AuthRoleAddRequest role;
   role.set_name("r");
-  ASSERT_TRUE(root.Call(&Auth::RoleAdd, role, {kLimit}).ok());
+  ASSERT_TRUE(root.Call(&Auth::RoleAdd, role, {kTimeout}).ok());
   pb::AuthRoleGrantPermissionRequest permission;
   permission.set_name("r");
   permission.mutable_perm()->set_permtype(authpb::Permission::READWRITE);
   permission.mutable_perm()->set_key("k/");
   permission.mutable_perm()->set_range_end("k0");
-  ASSERT_TRUE(root.Call(&Auth::RoleGrantPermission, permission, {kLimit}).ok());
+  ASSERT_TRUE(root.Call(&Auth::RoleGrantPermission, permission, {kTimeout}).ok());
   pb::AuthUserGrantRoleRequest grant;
   grant.set_user("u");
   grant.set_role("r");
-  ASSERT_TRUE(root.Call(&Auth::UserGrantRole, grant, {kLimit}).ok());
+  ASSERT_TRUE(root.Call(&Auth::UserGrantRole, grant, {kTimeout}).ok());
 }
 
-TEST(WriteFairnessTest, PutsAndKeepAlivesOnALargeLeaseCostNoMoreThanOnASmallOne) {
+TEST(WriteFairnessTest, PutAndKeepAliveCostIsIndependentOfLeaseSize) {
   Cluster cluster({.nodes = 1, .security = kTlsAndAuth});
   Client root(cluster.endpoint(1));
   ASSERT_NO_FATAL_FAILURE(AddUser(root));
@@ -88,12 +88,12 @@ TEST(WriteFairnessTest, PutsAndKeepAlivesOnALargeLeaseCostNoMoreThanOnASmallOne)
   endpoint.credentials.user = "u";
   endpoint.credentials.password = "secret";
   Client user(endpoint);
-  ASSERT_TRUE(user.LeaseGrant(2, 3600, kLimit).ok());
+  ASSERT_TRUE(user.LeaseGrant(2, 3600, kTimeout).ok());
   const auto use = [&](int64_t lease) {
     return MeasureMedian([&] {
       Put(user, "k/mine", lease);
       int64_t ttl = 0;
-      EXPECT_TRUE(user.LeaseKeepAlive(lease, kLimit, &ttl).ok());
+      EXPECT_TRUE(user.LeaseKeepAlive(lease, kTimeout, &ttl).ok());
     });
   };
   const absl::Duration small = use(2);
@@ -112,7 +112,7 @@ TEST(WriteFairnessTest, RevokingScatteredLeasesBarelyDelaysPuts) {
   std::vector<std::jthread> threads;
   for (int id = 1; id <= kLeases; ++id) {
     threads.emplace_back([&, id] {
-      EXPECT_TRUE(owner.LeaseRevoke(id, kLimit).ok());
+      EXPECT_TRUE(owner.LeaseRevoke(id, kTimeout).ok());
       ++revoked;
     });
   }
@@ -120,12 +120,12 @@ TEST(WriteFairnessTest, RevokingScatteredLeasesBarelyDelaysPuts) {
   while (revoked < kLeases) longest = std::max(longest, Measure([&] { Put(other, "other"); }));
   std::cout << "writing the keys: " << fill << ", longest put: " << longest << std::endl;
   EXPECT_LT(longest, fill / 10);
-  pb::RangeResponse left;
-  ASSERT_TRUE(other.List("k/", Read::kLinearizable, kLimit, &left).ok());
-  EXPECT_EQ(left.count(), 0);
+  pb::RangeResponse remaining;
+  ASSERT_TRUE(other.List("k/", Read::kLinearizable, kTimeout, &remaining).ok());
+  EXPECT_EQ(remaining.count(), 0);
 }
 
-TEST(WriteFairnessTest, ManyExpensiveTransactionsDoNotStarveAnotherClient) {
+TEST(WriteFairnessTest, ExpensiveTransactionsDoNotStarveOtherClients) {
   Cluster cluster({.nodes = 1});
   Client greedy(cluster.endpoint(1));
   Client other(cluster.endpoint(1));
@@ -137,7 +137,7 @@ TEST(WriteFairnessTest, ManyExpensiveTransactionsDoNotStarveAnotherClient) {
   compare.set_target(pb::Compare::VERSION);
   compare.set_version(1);
   scan.add_success()->mutable_request_put()->set_key("scanned");
-  const auto run_scan = [&] { return greedy.Call(&pb::KV::Stub::Txn, scan, {kLimit}); };
+  const auto run_scan = [&] { return greedy.Call(&pb::KV::Stub::Txn, scan, {kTimeout}); };
   const absl::Duration one_scan = Measure([&] { EXPECT_TRUE(run_scan().ok()); });
 
   std::atomic<bool> measured{false};

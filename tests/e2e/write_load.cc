@@ -13,9 +13,9 @@ namespace synod::e2e {
 namespace {
 
 // A write that takes longer is given up; it may happen all the same.
-constexpr absl::Duration kWriteLimit = absl::Milliseconds(500);
-constexpr absl::Duration kReadBackLimit = absl::Seconds(20);
-constexpr size_t kFaultsShown = 10;
+constexpr absl::Duration kWriteTimeout = absl::Milliseconds(500);
+constexpr absl::Duration kReadBackTimeout = absl::Seconds(20);
+constexpr size_t kMaxReportedViolations = 10;
 
 std::string CounterKey(int writer) {
   return absl::StrCat("counter/", writer);
@@ -45,12 +45,12 @@ void WriteLoad::Write(int writer) {
   Client client(endpoint_);
   for (int sequence = 0; !stop_; ++sequence) {
     PutNewKey(client, writer, absl::StrFormat("written/%d/%08d", writer, sequence));
-    if (sequence % 8 == 0) StepCounter(client, CounterKey(writer), counters_[writer]);
+    if (sequence % 8 == 0) IncrementCounter(client, CounterKey(writer), counters_[writer]);
   }
 }
 
 void WriteLoad::PutNewKey(Client& client, int writer, const std::string& key) {
-  const grpc::Status put = client.Put(key, "value of " + key, kWriteLimit);
+  const grpc::Status put = client.Put(key, "value of " + key, kWriteTimeout);
   // Do not turn while the other side is down.
   if (!put.ok()) absl::SleepFor(absl::Milliseconds(10));
   absl::MutexLock lock(&mutex_);
@@ -68,7 +68,7 @@ std::set<std::string> WriteLoad::Errors() const {
 
 // value == sent - 1 in the compare makes a second application of the same step fail, so a step that
 // counts twice can only come from a store that executed one transaction twice.
-void WriteLoad::StepCounter(Client& client, const std::string& key, Counter& counter) {
+void WriteLoad::IncrementCounter(Client& client, const std::string& key, Counter& counter) {
   etcdserverpb::TxnRequest request;
   etcdserverpb::Compare* compare = request.add_compare();
   compare->set_key(key);
@@ -79,7 +79,7 @@ void WriteLoad::StepCounter(Client& client, const std::string& key, Counter& cou
   put->set_value(absl::StrCat(counter.sent + 1));
   request.add_failure()->mutable_request_range()->set_key(key);
   etcdserverpb::TxnResponse response;
-  if (!client.Txn(request, kWriteLimit, &response).ok()) return;
+  if (!client.Txn(request, kWriteTimeout, &response).ok()) return;
   if (response.succeeded()) {
     counter.acknowledged = ++counter.sent;
     return;
@@ -94,9 +94,9 @@ size_t WriteLoad::Acknowledged() const {
   return acknowledged_.size();
 }
 
-bool WriteLoad::AwaitMore(size_t count, absl::Duration limit) const {
+bool WriteLoad::AwaitMore(size_t count, absl::Duration timeout) const {
   const size_t target = Acknowledged() + count;
-  return testing::Await(limit, [&] { return Acknowledged() >= target; });
+  return testing::Await(timeout, [&] { return Acknowledged() >= target; });
 }
 
 absl::Duration WriteLoad::LongestPause(absl::Time since, absl::Time until) const {
@@ -105,7 +105,7 @@ absl::Duration WriteLoad::LongestPause(absl::Time since, absl::Time until) const
   until = std::min(until, acknowledged_.back().at);
   std::vector<absl::Time> last(counters_.size(), since);
   absl::Duration longest;
-  for (const Acknowledgement& write : acknowledged_) {
+  for (const AckedWrite& write : acknowledged_) {
     if (write.at <= since || write.at > until) continue;
     absl::Time& before = last[static_cast<size_t>(write.writer)];
     longest = std::max(longest, write.at - before);
@@ -114,34 +114,35 @@ absl::Duration WriteLoad::LongestPause(absl::Time since, absl::Time until) const
   return std::max(longest, until - *std::min_element(last.begin(), last.end()));
 }
 
-std::vector<std::string> WriteLoad::Faults(const Endpoint& endpoint) const {
+std::vector<std::string> WriteLoad::Verify(const Endpoint& endpoint) const {
   Client client(endpoint);
-  std::vector<std::string> faults;
+  std::vector<std::string> violations;
   etcdserverpb::RangeResponse found;
   etcdserverpb::RangeResponse counters;
-  grpc::Status read = client.List("written/", Read::kLinearizable, kReadBackLimit, &found);
-  if (read.ok()) read = client.List("counter/", Read::kLinearizable, kReadBackLimit, &counters);
+  grpc::Status read = client.List("written/", Read::kLinearizable, kReadBackTimeout, &found);
+  if (read.ok()) read = client.List("counter/", Read::kLinearizable, kReadBackTimeout, &counters);
   if (!read.ok()) return {absl::StrCat("cannot read back: ", read.error_message())};
 
   std::map<std::string, const mvccpb::KeyValue*> by_key;
   for (const auto& kv : found.kvs()) {
     by_key[kv.key()] = &kv;
-    if (kv.version() != 1) faults.push_back(absl::StrCat(kv.key(), " was written twice"));
+    if (kv.version() != 1) violations.push_back(absl::StrCat(kv.key(), " was written twice"));
   }
   for (const auto& kv : counters.kvs()) {
     by_key[kv.key()] = &kv;
     if (kv.value() != absl::StrCat(kv.version())) {
-      faults.push_back(absl::StrCat(kv.key(), " is ", kv.value(), " at version ", kv.version()));
+      violations.push_back(
+          absl::StrCat(kv.key(), " is ", kv.value(), " at version ", kv.version()));
     }
   }
   {
     absl::MutexLock lock(&mutex_);
-    for (const Acknowledgement& write : acknowledged_) {
+    for (const AckedWrite& write : acknowledged_) {
       const auto kv = by_key.find(write.key);
       if (kv == by_key.end()) {
-        faults.push_back(absl::StrCat(write.key, " was acknowledged and is missing"));
+        violations.push_back(absl::StrCat(write.key, " was acknowledged and is missing"));
       } else if (kv->second->value() != "value of " + write.key) {
-        faults.push_back(absl::StrCat(write.key, " holds ", kv->second->value()));
+        violations.push_back(absl::StrCat(write.key, " holds ", kv->second->value()));
       }
     }
   }
@@ -150,12 +151,12 @@ std::vector<std::string> WriteLoad::Faults(const Endpoint& endpoint) const {
     const auto kv = by_key.find(key);
     const int64_t version = kv == by_key.end() ? 0 : kv->second->version();
     if (version < counters_[writer].acknowledged) {
-      faults.push_back(absl::StrCat(key, " lost acknowledged steps: ", version, " of ",
-                                    counters_[writer].acknowledged));
+      violations.push_back(absl::StrCat(key, " lost acknowledged steps: ", version, " of ",
+                                        counters_[writer].acknowledged));
     }
   }
-  if (faults.size() > kFaultsShown) faults.resize(kFaultsShown);
-  return faults;
+  if (violations.size() > kMaxReportedViolations) violations.resize(kMaxReportedViolations);
+  return violations;
 }
 
 }  // namespace synod::e2e

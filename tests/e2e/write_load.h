@@ -33,17 +33,17 @@ class WriteLoad {
   // The errors that puts have ended with, each once.
   std::set<std::string> Errors() const;
   // Until `count` more writes were acknowledged; false after `limit`.
-  bool AwaitMore(size_t count, absl::Duration limit) const;
+  bool AwaitMore(size_t count, absl::Duration timeout) const;
   // The longest that one of the writers went without an acknowledgement, from `since` to `until` or
   // to the last acknowledgement of all: no other writer makes up for one that stands.
   absl::Duration LongestPause(absl::Time since, absl::Time until = absl::InfiniteFuture()) const;
 
   // Reads everything back through `endpoint` and returns one line for each acknowledged write that
   // is missing or wrong and each that was applied twice; at most ten. Call after Stop.
-  std::vector<std::string> Faults(const Endpoint& endpoint) const;
+  std::vector<std::string> Verify(const Endpoint& endpoint) const;
 
  private:
-  struct Acknowledgement {  // in the order of `at`
+  struct AckedWrite {  // in the order of `at`
     absl::Time at;
     int writer = 0;
     std::string key;
@@ -56,13 +56,13 @@ class WriteLoad {
 
   void Write(int writer);
   void PutNewKey(Client& client, int writer, const std::string& key);
-  void StepCounter(Client& client, const std::string& key, Counter& counter);
+  void IncrementCounter(Client& client, const std::string& key, Counter& counter);
 
   const Endpoint endpoint_;
   std::atomic<bool> stop_{false};
   std::vector<Counter> counters_;  // one per writer, read after Stop
   mutable absl::Mutex mutex_;
-  std::vector<Acknowledgement> acknowledged_ ABSL_GUARDED_BY(mutex_);
+  std::vector<AckedWrite> acknowledged_ ABSL_GUARDED_BY(mutex_);
   std::set<std::string> errors_ ABSL_GUARDED_BY(mutex_);
   std::vector<std::thread> threads_;
 };

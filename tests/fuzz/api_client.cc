@@ -109,7 +109,7 @@ const ApiMethod& FindApiMethod(absl::string_view name) {
 ApiClient::ApiClient() {
   api::ClientServerOptions options;
   options.listen = {"127.0.0.1:0"};
-  options.password_cost = api::kLeastPasswordCost;
+  options.password_cost = api::kMinPasswordCost;
   options.backups.dir = std::filesystem::temp_directory_path();
   auto server = api::ClientServer::Start(std::move(options), &node_);
   SYNOD_CHECK(server.ok()) << server.status();

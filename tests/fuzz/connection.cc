@@ -15,43 +15,44 @@ namespace synod::fuzz {
 namespace {
 
 // Longer than any timeout of the product when a turn takes a second.
-constexpr int kPatience = 60;
+constexpr int kLingerSteps = 60;
 
 // The longest inputs take a turn for each byte.
-constexpr int kMostTurns = 1 << 20;
+constexpr int kMaxSteps = 1 << 20;
 
 }  // namespace
 
-Manners::Manners(absl::string_view input) {
+RemoteBehavior::RemoteBehavior(absl::string_view input) {
   constexpr std::array<size_t, 4> kBytes = {64 << 10, 1, 9, 100};
   const auto byte = static_cast<unsigned char>(input.empty() ? 0 : input.front());
-  bytes_per_turn = kBytes[byte & 3];
+  bytes_per_step = kBytes[byte & 3];
   reads = (byte & 4) == 0;
-  stays = (byte & 8) != 0;
-  turn = (byte & 16) == 0 ? absl::Milliseconds(1) : absl::Seconds(1);
+  lingers = (byte & 8) != 0;
+  step = (byte & 16) == 0 ? absl::Milliseconds(1) : absl::Seconds(1);
 }
 
-void TurningLoop::RunUntil(std::function<bool()> done) {
+void SteppedLoop::RunUntil(std::function<bool()> done) {
   done_ = std::move(done);
-  loop_.Post([this] { Turn(); });
+  loop_.Post([this] { RunOnce(); });
   loop_.Run();
 }
 
 // Posted anew by each turn, so that no wait for events is a real one.
-void TurningLoop::Turn() {
+void SteppedLoop::RunOnce() {
   if (done_()) return loop_.Stop();
-  SYNOD_CHECK(++turns_ < kMostTurns) << "the connection never ends";
-  clock_.Advance(turn_);
-  loop_.Post([this] { Turn(); });
+  SYNOD_CHECK(++steps_ < kMaxSteps) << "the connection never ends";
+  clock_.Advance(step_);
+  loop_.Post([this] { RunOnce(); });
 }
 
-RemoteEnd::RemoteEnd(EventLoop* loop, int fd, const Manners& manners, absl::string_view said)
+RemoteEnd::RemoteEnd(EventLoop* loop, int fd, const RemoteBehavior& behavior,
+                     absl::string_view data)
     : loop_(loop),
       fd_(fd),
-      manners_(manners),
-      unsaid_(said),
-      patience_(manners.stays ? kPatience : 0) {
-  loop_->Add(fd_, manners.reads ? EPOLLIN | EPOLLOUT : EPOLLOUT, this);
+      behavior_(behavior),
+      unsent_(data),
+      linger_steps_(behavior.lingers ? kLingerSteps : 0) {
+  loop_->Add(fd_, behavior.reads ? EPOLLIN | EPOLLOUT : EPOLLOUT, this);
 }
 
 RemoteEnd::~RemoteEnd() {
@@ -70,15 +71,15 @@ void RemoteEnd::OnEvents(uint32_t epoll_events) {
     std::array<char, 64 << 10> buffer;
     const ssize_t n = recv(fd_, buffer.data(), buffer.size(), 0);
     if (n == 0 || (n < 0 && errno != EAGAIN)) return Close();
-    if (n > 0) heard_.append(buffer.data(), static_cast<size_t>(n));
+    if (n > 0) received_.append(buffer.data(), static_cast<size_t>(n));
   }
   if ((epoll_events & (EPOLLHUP | EPOLLERR)) != 0) return Close();
   if ((epoll_events & EPOLLOUT) == 0) return;
-  if (!unsaid_.empty()) {
-    const size_t size = std::min(unsaid_.size(), manners_.bytes_per_turn);
-    const ssize_t n = send(fd_, unsaid_.data(), size, MSG_NOSIGNAL);
-    if (n > 0) unsaid_.remove_prefix(static_cast<size_t>(n));
-  } else if (patience_-- == 0) {
+  if (!unsent_.empty()) {
+    const size_t size = std::min(unsent_.size(), behavior_.bytes_per_step);
+    const ssize_t n = send(fd_, unsent_.data(), size, MSG_NOSIGNAL);
+    if (n > 0) unsent_.remove_prefix(static_cast<size_t>(n));
+  } else if (linger_steps_-- == 0) {
     shutdown(fd_, SHUT_WR);
     loop_->Modify(fd_, EPOLLIN, this);
   }
@@ -88,7 +89,7 @@ SocketPair::SocketPair() {
   int fds[2];
   SYNOD_CHECK(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, fds) == 0)
       << "errno=" << errno;
-  product = fds[0];
+  local = fds[0];
   remote = fds[1];
 }
 

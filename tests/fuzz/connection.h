@@ -18,18 +18,18 @@
 namespace synod::fuzz {
 
 // How a remote end behaves: the first byte of an input.
-struct Manners {
-  explicit Manners(absl::string_view input);
+struct RemoteBehavior {
+  explicit RemoteBehavior(absl::string_view input);
 
-  size_t bytes_per_turn = 0;
+  size_t bytes_per_step = 0;
   bool reads = true;
-  bool stays = false;  // for a while, when it has said all
-  absl::Duration turn;
+  bool lingers = false;  // for a while, when it has said all
+  absl::Duration step;
 };
 
-class TurningLoop {
+class SteppedLoop {
  public:
-  explicit TurningLoop(absl::Duration turn) : turn_(turn) {}
+  explicit SteppedLoop(absl::Duration step) : step_(step) {}
 
   EventLoop& loop() { return loop_; }
 
@@ -37,23 +37,23 @@ class TurningLoop {
   void RunUntil(std::function<bool()> done);
 
  private:
-  void Turn();
+  void RunOnce();
 
-  const absl::Duration turn_;
+  const absl::Duration step_;
   testing::ManualClock clock_;
   EventLoop loop_{&clock_};
   std::function<bool()> done_;
-  int turns_ = 0;
+  int steps_ = 0;
 };
 
 class RemoteEnd final : public EventLoop::Handler {
  public:
   // Takes over the socket. `said` outlives it.
-  RemoteEnd(EventLoop* loop, int fd, const Manners& manners, absl::string_view said);
+  RemoteEnd(EventLoop* loop, int fd, const RemoteBehavior& behavior, absl::string_view data);
   ~RemoteEnd() override;
 
   // Everything that came from the product.
-  const std::string& heard() const { return heard_; }
+  const std::string& received() const { return received_; }
 
   void OnEvents(uint32_t epoll_events) override;
 
@@ -62,16 +62,16 @@ class RemoteEnd final : public EventLoop::Handler {
 
   EventLoop* const loop_;
   int fd_;  // -1 once closed
-  const Manners manners_;
-  absl::string_view unsaid_;
-  int patience_;  // turns that it stays
-  std::string heard_;
+  const RemoteBehavior behavior_;
+  absl::string_view unsent_;
+  int linger_steps_;  // turns that it stays
+  std::string received_;
 };
 
 // The ends of a new connection.
 struct SocketPair {
   SocketPair();
-  int product;
+  int local;
   int remote;
 };
 

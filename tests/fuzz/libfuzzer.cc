@@ -49,7 +49,7 @@ extern "C" int LLVMFuzzerInitialize(int* argc, char*** argv) {
     std::exit(2);
   }
   if (!seeds.empty()) synod::fuzz::WriteSeeds(seeds);
-  synod::QuietProtobuf();
+  synod::DisableProtobufLogging();
   return 0;
 }
 

@@ -7,43 +7,47 @@
 namespace synod::fuzz {
 namespace {
 
-constexpr std::array<unsigned char, 8> kEdges = {0x00, 0x01, 0x7f, 0x80, 0xff, '\n', '"', '0'};
-constexpr size_t kLongestPiece = 32;
+constexpr std::array<unsigned char, 8> kBoundaryBytes = {0x00, 0x01, 0x7f, 0x80,
+                                                         0xff, '\n', '"',  '0'};
+constexpr size_t kMaxSliceBytes = 32;
 
 // Where a piece begins, and how long it is.
-struct Piece {
-  size_t at = 0;
+struct Slice {
+  size_t offset = 0;
   size_t size = 0;
 };
 
-Piece AnyPiece(const std::string& text, Random& random) {
-  const size_t at = random.Below(text.size() + 1);
-  return {at, random.Below(std::min(kLongestPiece, text.size() - at) + 1)};
+Slice RandomSlice(const std::string& text, Random& random) {
+  const size_t offset = random.Below(text.size() + 1);
+  return {offset, random.Below(std::min(kMaxSliceBytes, text.size() - offset) + 1)};
 }
 
 }  // namespace
 
 std::string Mutate(std::string input, const std::vector<std::string>& others, Random& random) {
   for (uint64_t changes = 1 + random.Below(4); changes > 0; --changes) {
-    const Piece piece = AnyPiece(input, random);
-    const bool has_byte = piece.at < input.size();
+    const Slice slice = RandomSlice(input, random);
+    const bool has_byte = slice.offset < input.size();
     switch (random.Below(5)) {
       case 0:
-        if (has_byte) input[piece.at] = static_cast<char>(input[piece.at] ^ 1 << random.Below(8));
+        if (has_byte)
+          input[slice.offset] = static_cast<char>(input[slice.offset] ^ 1 << random.Below(8));
         break;
       case 1:
-        if (has_byte) input[piece.at] = static_cast<char>(kEdges[random.Below(kEdges.size())]);
+        if (has_byte)
+          input[slice.offset] =
+              static_cast<char>(kBoundaryBytes[random.Below(kBoundaryBytes.size())]);
         break;
       case 2:
-        input.erase(piece.at, piece.size);
+        input.erase(slice.offset, slice.size);
         break;
       case 3:
-        input.insert(piece.at, input.substr(piece.at, piece.size));
+        input.insert(slice.offset, input.substr(slice.offset, slice.size));
         break;
       default: {
         const std::string& other = others[random.Below(others.size())];
-        const Piece taken = AnyPiece(other, random);
-        input.replace(piece.at, piece.size, other.substr(taken.at, taken.size));
+        const Slice source = RandomSlice(other, random);
+        input.replace(slice.offset, slice.size, other.substr(source.offset, source.size));
       }
     }
   }

@@ -31,7 +31,7 @@ std::vector<std::string> Regressions(const std::string& target) {
 
 class ReplayTest : public ::testing::TestWithParam<Target> {
  protected:
-  static void SetUpTestSuite() { QuietProtobuf(); }
+  static void SetUpTestSuite() { DisableProtobufLogging(); }
 };
 
 TEST_P(ReplayTest, SurvivesHostileInputs) {
@@ -50,7 +50,7 @@ TEST_P(ReplayTest, SurvivesHostileInputs) {
 INSTANTIATE_TEST_SUITE_P(Targets, ReplayTest, ::testing::ValuesIn(Targets()),
                          [](const auto& tested) { return std::string(tested.param.name); });
 
-TEST(RegressionsTest, BelongToTargets) {
+TEST(RegressionsTest, EveryFileMatchesTarget) {
   for (const auto& entry : fs::directory_iterator(SYNOD_FUZZ_REGRESSIONS)) {
     const std::string name = entry.path().filename().string();
     if (name == "README.md") continue;

@@ -32,7 +32,7 @@ class Echo final : public GrpcCall {
   void OnCancel() override { Finish(absl::CancelledError()); }
 };
 
-std::unique_ptr<GrpcCall> MakeEcho(const GrpcStart& start) {
+std::unique_ptr<GrpcCall> MakeEcho(const GrpcCallArgs& start) {
   return std::make_unique<Echo>(start);
 }
 
@@ -57,41 +57,41 @@ class Service final : public HttpService {
   JsonGateway gateway_{&limits_};
 };
 
-struct Gone final : public ServerConnection::Owner {
-  void OnPunished() override {}
-  void OnGone(ServerConnection*) override { gone = true; }
-  bool gone = false;
+struct CloseObserver final : public ServerConnection::Owner {
+  void OnClosedForAbuse() override {}
+  void OnConnectionClosed(ServerConnection*) override { closed = true; }
+  bool closed = false;
 };
 
 // Both have threads, so all inputs share them.
-Service& TheService() {
+Service& SharedService() {
   static auto& service = *new Service;
   return service;
 }
-std::shared_ptr<HttpPages> Pages() {
-  static const auto& pages = *new std::shared_ptr<HttpPages>(
-      std::make_shared<HttpPages>(std::map<std::string, HttpHandler>(), "about"));
+std::shared_ptr<HttpEndpoints> SharedEndpoints() {
+  static const auto& pages = *new std::shared_ptr<HttpEndpoints>(
+      std::make_shared<HttpEndpoints>(std::map<std::string, HttpHandler>(), "about"));
   return pages;
 }
 
 }  // namespace
 
 std::string Serve(absl::string_view input) {
-  const Manners manners(input);
+  const RemoteBehavior behavior(input);
   const HttpServerOptions options{
-      .program = "fuzz", .pages = Pages(), .max_streams_per_connection = 8};
+      .program = "fuzz", .endpoints = SharedEndpoints(), .max_streams_per_connection = 8};
   const SocketPair sockets;
-  TurningLoop turning(manners.turn);
-  Gone owner;
-  ServerConnection connection(&turning.loop(), std::make_unique<Transport>(sockets.product), "host",
-                              options, &TheService(), &owner);
+  SteppedLoop stepper(behavior.step);
+  CloseObserver owner;
+  ServerConnection connection(&stepper.loop(), std::make_unique<Transport>(sockets.local), "host",
+                              options, &SharedService(), &owner);
   connection.Start();
-  RemoteEnd client(&turning.loop(), sockets.remote, manners, input.substr(input.empty() ? 0 : 1));
-  turning.RunUntil([&owner] { return owner.gone; });
-  MemoryBudget& requests = TheService().requests();
+  RemoteEnd client(&stepper.loop(), sockets.remote, behavior, input.substr(input.empty() ? 0 : 1));
+  stepper.RunUntil([&owner] { return owner.closed; });
+  MemoryBudget& requests = SharedService().requests();
   SYNOD_CHECK(MemoryShare(&requests, ClientId{}).Resize(kRequestMemory))
       << "a call that is gone holds memory";
-  return client.heard();
+  return client.received();
 }
 
 }  // namespace synod::fuzz

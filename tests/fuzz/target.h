@@ -27,7 +27,7 @@ struct Target {
 
 extern const Target kAddresses;
 extern const Target kApiSequences;
-extern const Target kBackendAnswers;
+extern const Target kBackendResponses;
 extern const Target kBackups;
 extern const Target kClusterViews;
 extern const Target kCommands;

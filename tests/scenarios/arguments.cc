@@ -22,20 +22,20 @@ NodeId Arguments::AnyNode() {
   return ParseNode(Take("a node"));
 }
 
-NodeId Arguments::Existing() {
+NodeId Arguments::ExistingNode() {
   const NodeId node = AnyNode();
   if (node && !cluster_.Has(node)) Fail(absl::StrCat(NodeName(node), " does not exist"));
   return error_.empty() ? node : NodeId();
 }
 
-NodeId Arguments::Running() {
-  const NodeId node = Existing();
+NodeId Arguments::RunningNode() {
+  const NodeId node = ExistingNode();
   if (node && cluster_.at(node).down()) Fail(absl::StrCat(NodeName(node), " is down"));
   return error_.empty() ? node : NodeId();
 }
 
-NodeId Arguments::Down() {
-  const NodeId node = Existing();
+NodeId Arguments::DownNode() {
+  const NodeId node = ExistingNode();
   if (node && !cluster_.at(node).down()) Fail(absl::StrCat(NodeName(node), " is not down"));
   return error_.empty() ? node : NodeId();
 }
@@ -102,19 +102,19 @@ bool Arguments::done() {
   return error_.empty();
 }
 
-void Arguments::Fail(std::string why) {
-  if (error_.empty()) error_ = std::move(why);
+void Arguments::Fail(std::string message) {
+  if (error_.empty()) error_ = std::move(message);
 }
 
-std::string Arguments::Take(absl::string_view wanted) {
-  if (empty()) Fail(absl::StrCat(wanted, " is missing"));
+std::string Arguments::Take(absl::string_view expected) {
+  if (empty()) Fail(absl::StrCat(expected, " is missing"));
   return error_.empty() ? words_[next_++] : "";
 }
 
 NodeId Arguments::ParseNode(absl::string_view word) {
   uint64_t id = 0;
-  const bool named = absl::ConsumePrefix(&word, "n") && absl::SimpleAtoi(word, &id) && id != 0;
-  if (!named) Fail(absl::StrCat("a node is wanted (n1, n2, ...), not '", word, "'"));
+  const bool valid = absl::ConsumePrefix(&word, "n") && absl::SimpleAtoi(word, &id) && id != 0;
+  if (!valid) Fail(absl::StrCat("a node is wanted (n1, n2, ...), not '", word, "'"));
   return NodeId(id);
 }
 

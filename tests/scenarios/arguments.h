@@ -24,12 +24,12 @@ class Arguments {
       : words_(std::move(words)), cluster_(cluster) {}
 
   // Each fails when the next word is not what it is named for. Nodes are written n1, n2, ...
-  NodeId Running();    // a node that is up
-  NodeId Down();       // one that is not
-  NodeId Existing();   // either
-  NodeId AnyNode();    // even one that does not exist yet
-  uint64_t Number();   // at least 1
-  std::string Text();  // one word, whatever it is
+  NodeId RunningNode();   // a node that is up
+  NodeId DownNode();      // one that is not
+  NodeId ExistingNode();  // either
+  NodeId AnyNode();       // even one that does not exist yet
+  uint64_t Number();      // at least 1
+  std::string Text();     // one word, whatever it is
   void Literal(absl::string_view word);
 
   // True, and taken, when the next word is this one.
@@ -43,11 +43,11 @@ class Arguments {
 
   // No word is left, and none was wrong.
   bool done();
-  void Fail(std::string why);
+  void Fail(std::string message);
   const std::string& error() const { return error_; }  // empty when nothing is wrong
 
  private:
-  std::string Take(absl::string_view wanted);
+  std::string Take(absl::string_view expected);
   NodeId ParseNode(absl::string_view word);
 
   const std::vector<std::string> words_;

@@ -16,12 +16,12 @@ constexpr int kMaxMessages = 10'000;  // before a cluster counts as restless
 
 std::string Line(const paxos::Message& message, absl::string_view arrow) {
   return absl::StrCat(NodeName(message.from), " ", arrow, " ", NodeName(message.to), "  ",
-                      MessageWords(message.body));
+                      FormatMessage(message.body));
 }
 
 }  // namespace
 
-void Cluster::Found(const Options& options) {
+void Cluster::Bootstrap(const Options& options) {
   window_ = options.window;
   std::vector<NodeId> voters;
   for (int i = 1; i <= options.voters; ++i) voters.push_back(NodeId(static_cast<uint64_t>(i)));
@@ -39,8 +39,8 @@ void Cluster::Join(NodeId node, NodeId contact) {
 
 Node& Cluster::Add(Node::Options options) {
   const NodeId id = options.id;
-  const Node::Surroundings around{transcript_, network_, nodes_};
-  return *nodes_.emplace(id, std::make_unique<Node>(std::move(options), around)).first->second;
+  const Node::Deps deps{transcript_, network_, nodes_};
+  return *nodes_.emplace(id, std::make_unique<Node>(std::move(options), deps)).first->second;
 }
 
 std::vector<NodeId> Cluster::nodes() const {
@@ -61,9 +61,9 @@ bool Cluster::Campaign(NodeId id) {
 }
 
 void Cluster::Deliver(const MessageFilter& filter) {
-  for (size_t left = CountMatching(filter); left > 0; --left) {
+  for (size_t remaining = CountMatching(filter); remaining > 0; --remaining) {
     auto message = network_.TakeFirst([&](const paxos::Message& candidate) {
-      return filter.Matches(candidate) && !MustWait(candidate);
+      return filter.Matches(candidate) && !IsReceiverPaused(candidate);
     });
     if (!message) return;
     Deliver(*std::move(message));
@@ -80,7 +80,7 @@ void Cluster::Drop(const MessageFilter& filter) {
 bool Cluster::Stabilize() {
   for (int i = 0; i < kMaxMessages; ++i) {
     auto message = network_.TakeFirst(
-        [this](const paxos::Message& candidate) { return !MustWait(candidate); });
+        [this](const paxos::Message& candidate) { return !IsReceiverPaused(candidate); });
     if (!message) return true;
     Deliver(*std::move(message));
   }
@@ -88,30 +88,30 @@ bool Cluster::Stabilize() {
 }
 
 void Cluster::Deliver(paxos::Message message) {
-  const bool reaches = Reaches(message);
-  if (transcript_.Shows(Level::kMessage)) {
-    transcript_.Add(Level::kMessage, Line(message, reaches ? "->" : "-x"));
+  const bool deliverable = IsDeliverable(message);
+  if (transcript_.IsEnabled(Level::kMessage)) {
+    transcript_.Add(Level::kMessage, Line(message, deliverable ? "->" : "-x"));
   }
-  if (!reaches) return;
-  transcript_.Cause();
+  if (!deliverable) return;
+  transcript_.BeginIndent();
   at(message.to).Step(std::move(message));
-  transcript_.Settled();
+  transcript_.EndIndent();
 }
 
-bool Cluster::Reaches(const paxos::Message& message) const {
+bool Cluster::IsDeliverable(const paxos::Message& message) const {
   const auto node = nodes_.find(message.to);
   return node != nodes_.end() && !node->second->down() && !network_.IsCut(message.from, message.to);
 }
 
-bool Cluster::MustWait(const paxos::Message& message) const {
+bool Cluster::IsReceiverPaused(const paxos::Message& message) const {
   const auto node = nodes_.find(message.to);
   return node != nodes_.end() && node->second->paused();
 }
 
 size_t Cluster::CountMatching(const MessageFilter& filter) const {
-  const auto& under_way = network_.under_way();
+  const auto& in_flight = network_.in_flight();
   return static_cast<size_t>(
-      std::count_if(under_way.begin(), under_way.end(),
+      std::count_if(in_flight.begin(), in_flight.end(),
                     [&](const paxos::Message& message) { return filter.Matches(message); }));
 }
 

@@ -25,7 +25,7 @@ class Cluster {
   };
 
   // Starts the voters. Precondition: there are no nodes yet.
-  void Found(const Options& options);
+  void Bootstrap(const Options& options);
   // A node that has not been started. Precondition: it is new.
   Node& Add(Node::Options options);
   // Starts a node with an empty log that knows nobody but `contact`. Precondition: it is new.
@@ -54,8 +54,8 @@ class Cluster {
 
  private:
   void Deliver(paxos::Message message);
-  bool Reaches(const paxos::Message& message) const;
-  bool MustWait(const paxos::Message& message) const;
+  bool IsDeliverable(const paxos::Message& message) const;
+  bool IsReceiverPaused(const paxos::Message& message) const;
   size_t CountMatching(const MessageFilter& filter) const;
 
   Transcript transcript_;

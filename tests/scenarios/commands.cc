@@ -11,14 +11,14 @@ namespace {
 // Small, so that a configuration is soon in force.
 constexpr size_t kWindow = 4;
 
-void Found(Cluster& cluster, Arguments& arguments) {
+void Bootstrap(Cluster& cluster, Arguments& arguments) {
   Cluster::Options options;
   options.voters = static_cast<int>(arguments.Number());
   options.window = arguments.Skip("window") ? arguments.Number() : kWindow;
   options.may_vote = !arguments.Skip("unborn");
   if (!cluster.nodes().empty()) arguments.Fail("there are nodes already");
   if (options.voters > 9) arguments.Fail("more than 9 nodes cannot be followed by a reader");
-  if (arguments.done()) cluster.Found(options);
+  if (arguments.done()) cluster.Bootstrap(options);
 }
 
 void TickOnce(Cluster& cluster, const std::vector<NodeId>& nodes) {
@@ -32,7 +32,7 @@ void Tick(Cluster& cluster, Arguments& arguments) {
   if (arguments.Skip("all")) {
     nodes = cluster.nodes();
   } else {
-    nodes.push_back(arguments.Running());
+    nodes.push_back(arguments.RunningNode());
   }
   const uint64_t times = arguments.empty() ? 1 : arguments.Number();
   if (!arguments.done()) return;
@@ -40,27 +40,27 @@ void Tick(Cluster& cluster, Arguments& arguments) {
 }
 
 void Campaign(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Running();
+  const NodeId node = arguments.RunningNode();
   if (!arguments.done()) return;
   if (!cluster.Campaign(node)) {
-    cluster.transcript().Add(Level::kAnswer, absl::StrCat(NodeName(node), " does not try to lead"));
+    cluster.transcript().Add(Level::kResult, absl::StrCat(NodeName(node), " does not try to lead"));
   }
 }
 
 void Elect(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Running();
+  const NodeId node = arguments.RunningNode();
   if (!arguments.done()) return;
   Transcript& transcript = cluster.transcript();
-  const Level shown = transcript.Show(Level::kAnswer);
-  const bool rests = cluster.Campaign(node) && cluster.Stabilize();
-  transcript.Show(shown);
+  const Level previous_level = transcript.SetLevel(Level::kResult);
+  const bool stabilized = cluster.Campaign(node) && cluster.Stabilize();
+  transcript.SetLevel(previous_level);
   const paxos::ReplicaStatus status = cluster.at(node).status();
-  if (!rests || !status.leader_serves) {
+  if (!stabilized || !status.leader_serving) {
     arguments.Fail(absl::StrCat(NodeName(node), " does not come to lead"));
     return;
   }
-  transcript.Add(Level::kAnswer, absl::StrCat(NodeName(node), " serves at ballot ",
-                                              BallotWord(status.leader_ballot)));
+  transcript.Add(Level::kResult, absl::StrCat(NodeName(node), " serves at ballot ",
+                                              FormatBallot(status.leader_ballot)));
 }
 
 void Stabilize(Cluster& cluster, Arguments& arguments) {
@@ -89,27 +89,27 @@ void Drop(Cluster& cluster, Arguments& arguments) {
 
 void Repeat(Cluster& cluster, Arguments& arguments) {
   const MessageFilter filter = arguments.Filter();
-  if (arguments.done()) cluster.network().Repeat(filter);
+  if (arguments.done()) cluster.network().Duplicate(filter);
 }
 
 void Propose(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Running();
+  const NodeId node = arguments.RunningNode();
   const std::string payload = arguments.Text();
   if (arguments.done()) cluster.at(node).Propose(payload);
 }
 
 void Read(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Running();
+  const NodeId node = arguments.RunningNode();
   const uint64_t read_id = arguments.Number();
   if (arguments.done()) cluster.at(node).Read(read_id);
 }
 
 }  // namespace
 
-std::vector<Command> DrivingCommands() {
+std::vector<Command> BasicCommands() {
   return {
       {"nodes COUNT [window SLOTS] [unborn]",
-       "n1, n2, ... vote, and α is SLOTS (4); unborn: their logs have never met", Found},
+       "n1, n2, ... vote, and α is SLOTS (4); unborn: their logs have never met", Bootstrap},
       {"tick NODE|all [TIMES]", "time passes; nothing is delivered", Tick},
       {"run TICKS", "time passes for all, and everything is delivered after each tick", Run},
       {"campaign NODE", "time passes for this node until it probes", Campaign},
@@ -126,8 +126,8 @@ std::vector<Command> DrivingCommands() {
 
 const std::vector<Command>& Commands() {
   static const auto& all = *new std::vector<Command>([] {
-    std::vector<Command> commands = DrivingCommands();
-    for (const auto& more : {MembershipCommands(), FaultCommands(), ShowingCommands()}) {
+    std::vector<Command> commands = BasicCommands();
+    for (const auto& more : {MembershipCommands(), FaultCommands(), InspectionCommands()}) {
       commands.insert(commands.end(), more.begin(), more.end());
     }
     return commands;

@@ -12,7 +12,7 @@ namespace synod::scenarios {
 
 struct Command {
   absl::string_view usage;  // its name is the first word
-  absl::string_view what;
+  absl::string_view description;
   // Does what its words say, or nothing when arguments.done() is false.
   void (*run)(Cluster& cluster, Arguments& arguments);
 
@@ -20,13 +20,13 @@ struct Command {
 };
 
 // Time, messages and clients.
-std::vector<Command> DrivingCommands();
+std::vector<Command> BasicCommands();
 // Members.
 std::vector<Command> MembershipCommands();
 // What goes wrong.
 std::vector<Command> FaultCommands();
 // What is shown.
-std::vector<Command> ShowingCommands();
+std::vector<Command> InspectionCommands();
 
 // All of them.
 const std::vector<Command>& Commands();

@@ -31,7 +31,7 @@ std::optional<RecordLocation> FindIn(absl::string_view bytes,
   return found;
 }
 
-std::optional<RecordLocation> Find(const LogPlace& log, Slot slot) {
+std::optional<RecordLocation> Find(const LogLocation& log, Slot slot) {
   std::optional<RecordLocation> newest;
   for (const std::string& path : log.disk.Paths()) {
     const auto id = storage::SegmentOfFile(path.substr(log.dir.size() + 1));
@@ -48,33 +48,34 @@ void Zero(std::string& bytes, uint64_t offset, uint64_t size) {
 
 }  // namespace
 
-bool FlipValue(const LogPlace& log, Slot slot) {
+bool CorruptValue(const LogLocation& log, Slot slot) {
   const auto found = Find(log, slot);
   if (!found) return false;
   log.disk.Contents(storage::RecordsPath(log.dir, found->segment.id))[found->record.offset] ^= 1;
   return true;
 }
 
-bool EraseRecord(const LogPlace& log, Slot slot, bool keep_identifiers) {
+bool EraseRecord(const LogLocation& log, Slot slot, bool keep_identifiers) {
   const auto found = Find(log, slot);
   if (!found) return false;
   Zero(log.disk.Contents(storage::RecordsPath(log.dir, found->segment.id)), found->batch_offset,
        found->batch.bytes);
   if (keep_identifiers) return true;
-  std::string& names = log.disk.Contents(storage::IdentifiersPath(log.dir, found->segment.id));
-  for (uint64_t at = 0; at + storage::kIdentifierBytes <= names.size();
+  std::string& identifiers =
+      log.disk.Contents(storage::IdentifiersPath(log.dir, found->segment.id));
+  for (uint64_t at = 0; at + storage::kIdentifierBytes <= identifiers.size();
        at += storage::kIdentifierBytes) {
-    const auto identifier =
-        storage::DecodeIdentifier(found->segment, at / storage::kIdentifierBytes,
-                                  absl::string_view(names).substr(at, storage::kIdentifierBytes));
+    const auto identifier = storage::DecodeIdentifier(
+        found->segment, at / storage::kIdentifierBytes,
+        absl::string_view(identifiers).substr(at, storage::kIdentifierBytes));
     if (identifier && identifier->sequence == found->batch.sequence) {
-      Zero(names, at, storage::kIdentifierBytes);
+      Zero(identifiers, at, storage::kIdentifierBytes);
     }
   }
   return true;
 }
 
-void FlipPromises(const LogPlace& log) {
+void CorruptPromises(const LogLocation& log) {
   for (const char copy : {'a', 'b'}) {
     std::string& bytes = log.disk.Contents(storage::ManifestPath(log.dir, copy));
     bytes[bytes.find_first_not_of('\0')] ^= 1;

@@ -11,7 +11,7 @@
 namespace synod::scenarios {
 
 // Whose log it is, and in which directory of the disk.
-struct LogPlace {
+struct LogLocation {
   storage::FaultEnv& disk;
   std::string dir;
   ClusterId cluster;
@@ -20,14 +20,14 @@ struct LogPlace {
 
 // Flips a bit in the value of the newest record of the slot: the record is named, and unreadable.
 // False when the log has none.
-bool FlipValue(const LogPlace& log, Slot slot);
+bool CorruptValue(const LogLocation& log, Slot slot);
 
 // Zeroes the batch that holds it and, unless they are kept, all identifiers of the batch: then
 // nothing tells any more which slots it was about. False when the log has none.
-bool EraseRecord(const LogPlace& log, Slot slot, bool keep_identifiers = false);
+bool EraseRecord(const LogLocation& log, Slot slot, bool keep_identifiers = false);
 
 // Flips a bit in each copy of the promises.
-void FlipPromises(const LogPlace& log);
+void CorruptPromises(const LogLocation& log);
 
 }  // namespace synod::scenarios
 

@@ -14,7 +14,7 @@ void Cut(Cluster& cluster, Arguments& arguments) {
     if (arguments.done()) cluster.network().Cut(link.from, link.to);
     return;
   }
-  const NodeId node = arguments.Existing();
+  const NodeId node = arguments.ExistingNode();
   if (arguments.done()) cluster.Isolate(node);
 }
 
@@ -24,71 +24,71 @@ void Heal(Cluster& cluster, Arguments& arguments) {
 }
 
 void Crash(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Running();
+  const NodeId node = arguments.RunningNode();
   if (arguments.done()) cluster.at(node).Crash();
 }
 
 void Restart(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Down();
+  const NodeId node = arguments.DownNode();
   if (arguments.done()) cluster.at(node).Start().IgnoreError();
 }
 
 void Pause(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Running();
+  const NodeId node = arguments.RunningNode();
   if (arguments.done()) cluster.at(node).Pause(true);
 }
 
 void Resume(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Running();
+  const NodeId node = arguments.RunningNode();
   if (arguments.done()) cluster.at(node).Pause(false);
 }
 
 void HoldLog(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Running();
+  const NodeId node = arguments.RunningNode();
   if (arguments.done()) cluster.at(node).HoldLog(true);
 }
 
 void ReleaseLog(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Running();
+  const NodeId node = arguments.RunningNode();
   if (arguments.done()) cluster.at(node).HoldLog(false);
 }
 
-LogPlace PlaceOf(Cluster& cluster, NodeId node) {
+LogLocation LogLocationOf(Cluster& cluster, NodeId node) {
   return {cluster.at(node).disk(), kLogDir, kCluster, node};
 }
 
-using Harm = bool (*)(const LogPlace& log, Slot slot);
+using CorruptFunction = bool (*)(const LogLocation& log, Slot slot);
 
-void HarmSlot(Cluster& cluster, Arguments& arguments, NodeId node, Harm harm) {
+void CorruptSlot(Cluster& cluster, Arguments& arguments, NodeId node, CorruptFunction corrupt) {
   arguments.Literal("slot");
   const Slot slot(arguments.Number());
-  if (arguments.done() && !harm(PlaceOf(cluster, node), slot)) {
+  if (arguments.done() && !corrupt(LogLocationOf(cluster, node), slot)) {
     arguments.Fail(absl::StrCat(NodeName(node), " has no record of slot ", slot.value()));
   }
 }
 
 void Damage(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Down();
+  const NodeId node = arguments.DownNode();
   if (!arguments.Skip("promises")) {
-    HarmSlot(cluster, arguments, node, FlipValue);
+    CorruptSlot(cluster, arguments, node, CorruptValue);
   } else if (arguments.done()) {
-    FlipPromises(PlaceOf(cluster, node));
+    CorruptPromises(LogLocationOf(cluster, node));
   }
 }
 
 void Erase(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Down();
-  HarmSlot(cluster, arguments, node,
-           [](const LogPlace& log, Slot slot) { return EraseRecord(log, slot); });
+  const NodeId node = arguments.DownNode();
+  CorruptSlot(cluster, arguments, node,
+              [](const LogLocation& log, Slot slot) { return EraseRecord(log, slot); });
 }
 
 void LoseState(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Down();
+  const NodeId node = arguments.DownNode();
   if (arguments.done()) cluster.at(node).LoseState();
 }
 
 void Wipe(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Down();
+  const NodeId node = arguments.DownNode();
   if (arguments.done()) cluster.at(node).Wipe();
 }
 

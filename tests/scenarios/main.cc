@@ -9,9 +9,9 @@
 
 namespace {
 
-constexpr int kAsRecorded = 0;
-constexpr int kDiffers = 1;
-constexpr int kBadArguments = 2;
+constexpr int kExitSuccess = 0;
+constexpr int kExitMismatch = 1;
+constexpr int kExitUsage = 2;
 
 int PrintUsage() {
   std::cout
@@ -20,9 +20,9 @@ int PrintUsage() {
          "differ from what\nthey have recorded; with --rewrite, records what happens now. "
          "The commands in them:\n\n";
   for (const synod::scenarios::Command& command : synod::scenarios::Commands()) {
-    std::cout << "  " << command.usage << "\n      " << command.what << "\n";
+    std::cout << "  " << command.usage << "\n      " << command.description << "\n";
   }
-  return kAsRecorded;
+  return kExitSuccess;
 }
 
 bool RunOne(const std::string& path) {
@@ -48,21 +48,21 @@ int main(int argc, char** argv) {
   bool rewrite = false;
   std::vector<std::string> paths;
   for (int i = 1; i < argc; ++i) {
-    const std::string word = argv[i];
-    if (word == "--help") return PrintUsage();
-    if (word == "--rewrite") {
+    const std::string argument = argv[i];
+    if (argument == "--help") return PrintUsage();
+    if (argument == "--rewrite") {
       rewrite = true;
-    } else if (absl::StartsWith(word, "-")) {
-      std::cerr << "scenarios: unknown flag " << word << "; there are --rewrite and --help\n";
-      return kBadArguments;
+    } else if (absl::StartsWith(argument, "-")) {
+      std::cerr << "scenarios: unknown flag " << argument << "; there are --rewrite and --help\n";
+      return kExitUsage;
     } else {
-      paths.push_back(word);
+      paths.push_back(argument);
     }
   }
   if (paths.empty()) paths = synod::scenarios::ScenariosIn(SYNOD_SCENARIOS_DIR);
-  bool good = true;
+  bool ok = true;
   for (const std::string& path : paths) {
-    good = (rewrite ? RewriteOne(path) : RunOne(path)) && good;
+    ok = (rewrite ? RewriteOne(path) : RunOne(path)) && ok;
   }
-  return good ? kAsRecorded : kDiffers;
+  return ok ? kExitSuccess : kExitMismatch;
 }

@@ -32,7 +32,8 @@ uint64_t KnownIncarnation(const Node& node, NodeId id) {
 }
 
 // True when the node knows a configuration, and it contains `member` or not, as wanted.
-bool Allows(Cluster& cluster, Arguments& arguments, NodeId node, NodeId member, bool contained) {
+bool CheckMembership(Cluster& cluster, Arguments& arguments, NodeId node, NodeId member,
+                     bool contained) {
   if (!node || !member) return arguments.done();
   const auto configuration = cluster.at(node).status().configuration;
   if (configuration == nullptr) {
@@ -46,27 +47,27 @@ bool Allows(Cluster& cluster, Arguments& arguments, NodeId node, NodeId member, 
 void Join(Cluster& cluster, Arguments& arguments) {
   const NodeId node = arguments.AnyNode();
   arguments.Literal("via");
-  const NodeId contact = arguments.Existing();
+  const NodeId contact = arguments.ExistingNode();
   if (node && cluster.Has(node)) arguments.Fail(absl::StrCat(NodeName(node), " exists already"));
   if (arguments.done()) cluster.Join(node, contact);
 }
 
 void AddNonVoting(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Running();
+  const NodeId node = arguments.RunningNode();
   const NodeId added = arguments.AnyNode();
-  if (!Allows(cluster, arguments, node, added, /*contained=*/false)) return;
+  if (!CheckMembership(cluster, arguments, node, added, /*contained=*/false)) return;
   ProposeChange(cluster.at(node), [&](Members& members) {
     members.push_back({added, false, 0, ""});
   });
 }
 
 void Promote(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Running();
+  const NodeId node = arguments.RunningNode();
   const NodeId added = arguments.AnyNode();
-  if (!Allows(cluster, arguments, node, added, /*contained=*/true)) return;
+  if (!CheckMembership(cluster, arguments, node, added, /*contained=*/true)) return;
   const uint64_t incarnation = KnownIncarnation(cluster.at(node), added);
   if (incarnation == 0) {
-    cluster.transcript().Add(Level::kAnswer, absl::StrCat(NodeName(node), " has not heard ",
+    cluster.transcript().Add(Level::kResult, absl::StrCat(NodeName(node), " has not heard ",
                                                           NodeName(added), ", or does not lead"));
     return;
   }
@@ -78,22 +79,22 @@ void Promote(Cluster& cluster, Arguments& arguments) {
 }
 
 void Remove(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Running();
+  const NodeId node = arguments.RunningNode();
   const NodeId member = arguments.AnyNode();
-  if (!Allows(cluster, arguments, node, member, /*contained=*/true)) return;
+  if (!CheckMembership(cluster, arguments, node, member, /*contained=*/true)) return;
   ProposeChange(cluster.at(node), [&](Members& members) {
-    std::erase_if(members, [&](const paxos::ConfigMember& one) { return one.id == member; });
+    std::erase_if(members, [&](const paxos::ConfigMember& entry) { return entry.id == member; });
   });
 }
 
 void Voters(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Running();
+  const NodeId node = arguments.RunningNode();
   std::set<NodeId> voters;
   while (!arguments.empty() && arguments.error().empty()) voters.insert(arguments.AnyNode());
   if (!arguments.done()) return;
   ProposeChange(cluster.at(node), [&](Members& members) {
     std::erase_if(members,
-                  [&](const paxos::ConfigMember& one) { return !voters.contains(one.id); });
+                  [&](const paxos::ConfigMember& entry) { return !voters.contains(entry.id); });
     for (paxos::ConfigMember& member : members) {
       if (!member.voter)
         member = {member.id, true, KnownIncarnation(cluster.at(node), member.id), ""};
@@ -102,8 +103,8 @@ void Voters(Cluster& cluster, Arguments& arguments) {
 }
 
 void TransferLeadership(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Running();
-  const NodeId to = arguments.Existing();
+  const NodeId node = arguments.RunningNode();
+  const NodeId to = arguments.ExistingNode();
   if (arguments.done()) cluster.at(node).TransferLeadership(to);
 }
 

@@ -12,18 +12,18 @@ bool MessageFilter::Matches(const paxos::Message& message) const {
          (kind.empty() || KindOf(message.body) == kind) && (!slot || SlotOf(message.body) == slot);
 }
 
-void Network::Repeat(const MessageFilter& filter) {
-  const std::deque<paxos::Message> before = under_way_;
-  std::copy_if(before.begin(), before.end(), std::back_inserter(under_way_),
+void Network::Duplicate(const MessageFilter& filter) {
+  const std::deque<paxos::Message> before = in_flight_;
+  std::copy_if(before.begin(), before.end(), std::back_inserter(in_flight_),
                [&](const paxos::Message& message) { return filter.Matches(message); });
 }
 
 std::optional<paxos::Message> Network::TakeFirst(
-    const std::function<bool(const paxos::Message&)>& wanted) {
-  const auto at = std::find_if(under_way_.begin(), under_way_.end(), wanted);
-  if (at == under_way_.end()) return std::nullopt;
+    const std::function<bool(const paxos::Message&)>& predicate) {
+  const auto at = std::find_if(in_flight_.begin(), in_flight_.end(), predicate);
+  if (at == in_flight_.end()) return std::nullopt;
   paxos::Message message = std::move(*at);
-  under_way_.erase(at);
+  in_flight_.erase(at);
   return message;
 }
 

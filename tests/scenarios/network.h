@@ -30,7 +30,7 @@ struct MessageFilter {
 
 class Network {
  public:
-  void Send(paxos::Message message) { under_way_.push_back(std::move(message)); }
+  void Send(paxos::Message message) { in_flight_.push_back(std::move(message)); }
 
   // Messages are lost from `from` to `to`, those under way included, until Heal.
   void Cut(NodeId from, NodeId to) { cut_.insert({from, to}); }
@@ -41,16 +41,17 @@ class Network {
   }
   bool IsCut(NodeId from, NodeId to) const { return cut_.contains({from, to}); }
 
-  const std::deque<paxos::Message>& under_way() const { return under_way_; }
+  const std::deque<paxos::Message>& in_flight() const { return in_flight_; }
 
   // A copy of each message that matches, behind all others.
-  void Repeat(const MessageFilter& filter);
+  void Duplicate(const MessageFilter& filter);
 
   // The oldest message of which `wanted` is true, taken out; nothing when there is none.
-  std::optional<paxos::Message> TakeFirst(const std::function<bool(const paxos::Message&)>& wanted);
+  std::optional<paxos::Message> TakeFirst(
+      const std::function<bool(const paxos::Message&)>& predicate);
 
  private:
-  std::deque<paxos::Message> under_way_;  // in the order they were sent
+  std::deque<paxos::Message> in_flight_;  // in the order they were sent
   std::set<std::pair<NodeId, NodeId>> cut_;
 };
 

@@ -11,7 +11,7 @@ namespace {
 // A message brings so few, so that catching up takes several.
 constexpr size_t kLearnedValues = 2;
 
-std::string FailureWords(group::Failure failure) {
+std::string FormatFailure(group::Failure failure) {
   switch (failure) {
     case group::Failure::kNoLeader:
       return "no leader";
@@ -37,7 +37,7 @@ storage::AcceptorLogOptions LogOptionsOf(NodeId node, uint64_t disk) {
   return options;
 }
 
-Node::Node(Options options, Surroundings around) : options_(std::move(options)), around_(around) {
+Node::Node(Options options, Deps deps) : options_(std::move(options)), deps_(deps) {
   LoseState();
 }
 
@@ -46,11 +46,11 @@ Node::~Node() = default;
 absl::Status Node::Start() {
   auto log = storage::AcceptorLog::Open(disk_.get(), LogOptionsOf(id(), disks_));
   if (!log.ok()) {
-    Say(Level::kChange, absl::StrCat("refuses to start: ", log.status().message()));
+    Report(Level::kChange, absl::StrCat("refuses to start: ", log.status().message()));
     return log.status();
   }
   log_ = *std::move(log);
-  if (options_.may_vote && disks_ == 1 && lives_ == 0) {
+  if (options_.may_vote && disks_ == 1 && boot_count_ == 0) {
     SYNOD_CHECK(log_->Append({{paxos::Record{kGroup, paxos::MayVoteRecord{}}}}).ok());
     SYNOD_CHECK(log_->Sync().ok());
   }
@@ -61,11 +61,11 @@ absl::Status Node::Start() {
       group::Recover(log_->State(kGroup), log_->incarnation(), state_.slot, state_.configurations,
                      *std::move(values));
   recovered.contacts = options_.contacts;
-  if (options_.forgets) {
+  if (options_.ignore_lost_votes) {
     recovered.unknown.clear();
     recovered.lost_through = paxos::Ballot();
   }
-  if (lives_++ > 0) Say(Level::kChange, RecoveredWords(recovered));
+  if (boot_count_++ > 0) Report(Level::kChange, FormatRecoveredState(recovered));
   MakeGroup(std::move(recovered));
   workers_.Run();
   return absl::OkStatus();
@@ -76,7 +76,7 @@ void Node::Crash() {
   writer_.reset();
   log_.reset();
   chosen_.clear();
-  workers_.LetGo(group::Task::kLog);
+  workers_.Release(group::Task::kLog);
   paused_ = false;
   disk_->KillProcess();
 }
@@ -96,7 +96,7 @@ void Node::HoldLog(bool held) {
   if (held) {
     workers_.Hold(group::Task::kLog);
   } else {
-    workers_.LetGo(group::Task::kLog);
+    workers_.Release(group::Task::kLog);
     workers_.Run();
   }
 }
@@ -107,22 +107,23 @@ void Node::Step(paxos::Message message) {
 }
 
 void Node::Propose(const std::string& payload, paxos::CommandKind kind) {
-  const std::string what = kind == paxos::CommandKind::kRequest ? payload : "the change";
-  const auto id = group_->Propose(
-      kind, payload, absl::InfiniteDuration(), [this, what](const group::ProposeOutcome& outcome) {
-        if (outcome.failure == group::Failure::kNone) return;
-        Say(Level::kChange,
-            absl::StrCat("tells its client of ", what, ": ", FailureWords(outcome.failure)));
-      });
+  const std::string description = kind == paxos::CommandKind::kRequest ? payload : "the change";
+  const auto id =
+      group_->Propose(kind, payload, absl::InfiniteDuration(),
+                      [this, description](const group::ProposeOutcome& outcome) {
+                        if (outcome.failure == group::Failure::kNone) return;
+                        Report(Level::kChange, absl::StrCat("tells its client of ", description,
+                                                            ": ", FormatFailure(outcome.failure)));
+                      });
   if (id) sequence_ = id->sequence;
   workers_.Run();
 }
 
 void Node::Read(uint64_t read_id) {
   group_->AwaitReadable(absl::InfiniteDuration(), [this, read_id](group::Failure failure) {
-    Say(Level::kChange,
-        absl::StrCat("answers read ", read_id, ": ",
-                     failure == group::Failure::kNone ? StateWords() : FailureWords(failure)));
+    Report(Level::kChange,
+           absl::StrCat("answers read ", read_id, ": ",
+                        failure == group::Failure::kNone ? FormatState() : FormatFailure(failure)));
   });
   workers_.Run();
 }
@@ -138,13 +139,13 @@ void Node::TruncateLog() {
   workers_.Run();
 }
 
-std::string Node::StateWords() const {
-  std::string words;
+std::string Node::FormatState() const {
+  std::string text;
   for (const auto& [slot, value] : state_.values) {
     if (value.kind() != paxos::Value::Kind::kCommands) continue;
-    absl::StrAppend(&words, words.empty() ? "" : ", ", ValueWords(value));
+    absl::StrAppend(&text, text.empty() ? "" : ", ", FormatValue(value));
   }
-  return words.empty() ? "nothing" : words;
+  return text.empty() ? "nothing" : text;
 }
 
 void Node::Send(std::vector<paxos::Message> messages) {
@@ -152,44 +153,45 @@ void Node::Send(std::vector<paxos::Message> messages) {
     if (auto* learned = std::get_if<paxos::Learned>(&message.body)) {
       if (learned->values.size() > kLearnedValues) learned->values.resize(kLearnedValues);
     }
-    around_.network.Send(std::move(message));
+    deps_.network.Send(std::move(message));
   }
 }
 
 // All that it takes at once: the source makes its state durable, the log forgets, the state
 // changes, the group is told.
-void Node::Fetch(const paxos::SnapshotFetch& wanted) {
-  const auto source = around_.nodes.find(wanted.from);
+void Node::Fetch(const paxos::SnapshotFetch& fetch) {
+  const auto source = deps_.nodes.find(fetch.from);
   group::Applier& applier = group_->applier();
-  const bool reachable = source != around_.nodes.end() && !source->second->down() &&
-                         !around_.network.IsCut(wanted.from, id()) &&
-                         !around_.network.IsCut(id(), wanted.from);
-  if (!reachable || source->second->state_.slot < wanted.at_least ||
-      source->second->state_.slot <= applier.Hold()) {
+  const bool reachable = source != deps_.nodes.end() && !source->second->down() &&
+                         !deps_.network.IsCut(fetch.from, id()) &&
+                         !deps_.network.IsCut(id(), fetch.from);
+  if (!reachable || source->second->state_.slot < fetch.at_least ||
+      source->second->state_.slot <= applier.Pause()) {
     applier.Resume();
-    Say(Level::kChange, absl::StrCat("cannot fetch a snapshot of ", NodeName(wanted.from)));
-    return group_->FetchEnded({});
+    Report(Level::kChange, absl::StrCat("cannot fetch a snapshot of ", NodeName(fetch.from)));
+    return group_->OnFetchDone({});
   }
   source->second->Flush();
   writer_->TruncateDurably(
       kGroup, source->second->state_.slot,
-      [this, from = wanted.from, state = source->second->state_] { Install(from, state); });
+      [this, from = fetch.from, state = source->second->state_] { Install(from, state); });
 }
 
 void Node::Install(NodeId from, State snapshot) {
   durable_ = state_ = std::move(snapshot);
   SYNOD_CHECK(group_->applier().Replace(NewState()).ok());
-  Say(Level::kChange, absl::StrCat("installs a snapshot of ", NodeName(from), " through slot ",
-                                   state_.slot.value(), ": ", StateWords()));
-  group_->FetchEnded({state_.slot, state_.configurations});
+  Report(Level::kChange, absl::StrCat("installs a snapshot of ", NodeName(from), " through slot ",
+                                      state_.slot.value(), ": ", FormatState()));
+  group_->OnFetchDone({state_.slot, state_.configurations});
 }
 
-void Node::OnStateFailure(const group::State&, absl::string_view doing, const absl::Status& why) {
-  SYNOD_CHECK(false) << NodeName(id()) << " fails at " << doing << ": " << why;
+void Node::OnStateFailure(const group::State&, absl::string_view operation,
+                          const absl::Status& error) {
+  SYNOD_CHECK(false) << NodeName(id()) << " fails at " << operation << ": " << error;
 }
 
-void Node::Say(Level level, const std::string& what) {
-  around_.transcript.Add(level, absl::StrCat(NodeName(id()), " ", what));
+void Node::Report(Level level, const std::string& text) {
+  deps_.transcript.Add(level, absl::StrCat(NodeName(id()), " ", text));
 }
 
 }  // namespace synod::scenarios

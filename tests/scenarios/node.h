@@ -43,20 +43,20 @@ class Node final : private group::Host {
  public:
   struct Options {
     NodeId id;
-    paxos::ConfigurationHistory first{};  // empty for a node that joins
-    std::vector<NodeId> contacts{};       // that it asks
-    bool may_vote = false;                // its log is one of a cluster that was born before
+    paxos::ConfigurationHistory initial_configuration{};  // empty for a node that joins
+    std::vector<NodeId> contacts{};                       // that it asks
+    bool may_vote = false;  // its log is one of a cluster that was born before
     size_t window = 0;
     // An injected bug: recovery takes what the log cannot read for never written.
-    bool forgets = false;
+    bool ignore_lost_votes = false;
     // Of group::Driver::Options.
-    size_t refuse_commands_above = 32 << 20;
+    size_t reject_commands_above = 32 << 20;
     size_t drop_messages_above = 128 << 20;
     // In place of the one that remembers the values. It outlives the node.
     group::AppliedState* state = nullptr;
   };
   // All outlive it.
-  struct Surroundings {
+  struct Deps {
     Transcript& transcript;
     Network& network;
     const std::map<NodeId, std::unique_ptr<Node>>& nodes;
@@ -68,7 +68,7 @@ class Node final : private group::Host {
     std::map<Slot, paxos::Value> values;
   };
 
-  Node(Options options, Surroundings around);
+  Node(Options options, Deps deps);
   ~Node() override;
 
   // Recovers from what the disk holds. On an error it stays down.
@@ -77,7 +77,7 @@ class Node final : private group::Host {
   void Crash();
   // A crashed node gets an empty disk, or loses its durable state alone.
   void Wipe();
-  void LoseState() { durable_ = {Slot(), options_.first, {}}; }
+  void LoseState() { durable_ = {Slot(), options_.initial_configuration, {}}; }
   // One that was never started gets this disk and state.
   void Restore(std::unique_ptr<storage::FaultEnv> disk, State state);
   // It was never started, crashed, or refused to start.
@@ -103,8 +103,8 @@ class Node final : private group::Host {
   void TruncateLog();
 
   // As Host::OnResults.
-  void HearResults(std::function<void(absl::Span<const kv::Result>)> hear) {
-    hear_results_ = std::move(hear);
+  void SetResultsCallback(std::function<void(absl::Span<const kv::Result>)> callback) {
+    results_callback_ = std::move(callback);
   }
 
   group::Group& group() { return *group_; }
@@ -113,7 +113,7 @@ class Node final : private group::Host {
   const storage::AcceptorLog& log() const { return *log_; }
   const State& state() const { return state_; }
   // What was applied, in words, no-ops left out.
-  std::string StateWords() const;
+  std::string FormatState() const;
 
   storage::FaultEnv& disk() { return *disk_; }
   // For tests that let only some of them take turns.
@@ -131,11 +131,11 @@ class Node final : private group::Host {
   // What the group does and wants.
   void Apply(Slot slot);
   void Send(std::vector<paxos::Message> messages) override;
-  void Fetch(const paxos::SnapshotFetch& wanted) override;
+  void Fetch(const paxos::SnapshotFetch& fetch) override;
   void OnStatus(const paxos::ReplicaStatus&, absl::Duration) override {}
   void OnProgress(std::vector<paxos::MemberProgress>) override {}
   void OnResults(absl::Span<const kv::Result> results) override {
-    if (hear_results_) hear_results_(results);
+    if (results_callback_) results_callback_(results);
   }
   void OnApplied() override {}
   void OnConfigured(const paxos::ConfigurationHistory&) override {}
@@ -144,15 +144,15 @@ class Node final : private group::Host {
   void OnStateFailure(const group::State&, absl::string_view, const absl::Status&) override;
 
   void Install(NodeId from, State snapshot);
-  void SayChanges();
-  void Say(Level level, const std::string& what);
+  void ReportChanges();
+  void Report(Level level, const std::string& text);
 
   const Options options_;
-  const Surroundings around_;
-  std::function<void(absl::Span<const kv::Result>)> hear_results_;
+  const Deps deps_;
+  std::function<void(absl::Span<const kv::Result>)> results_callback_;
   std::unique_ptr<storage::FaultEnv> disk_ = std::make_unique<storage::FaultEnv>();
   State durable_;
-  uint64_t lives_ = 0;
+  uint64_t boot_count_ = 0;
   uint64_t disks_ = 1;
   uint64_t sequence_ = 0;
   bool paused_ = false;
@@ -161,8 +161,8 @@ class Node final : private group::Host {
 
   // Of one life.
   State state_;
-  std::map<Slot, paxos::Value> chosen_;  // and not applied yet
-  paxos::ReplicaStatus said_;            // as far as the transcript tells
+  std::map<Slot, paxos::Value> chosen_;   // and not applied yet
+  paxos::ReplicaStatus reported_status_;  // as far as the transcript tells
   group::AppliedState applied_{nullptr};
   std::unique_ptr<storage::AcceptorLog> log_;
   std::unique_ptr<group::LogWriter> writer_;

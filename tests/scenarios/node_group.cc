@@ -11,20 +11,20 @@ namespace {
 
 const group::Ticks kTicks(absl::Milliseconds(100), paxos::ReplicaOptions().election_ticks);
 
-std::string RoleWords(const paxos::ReplicaStatus& status) {
+std::string FormatRole(const paxos::ReplicaStatus& status) {
   switch (status.role) {
-    case paxos::Role::kProbing:
+    case paxos::Role::kPreVoting:
       return "probes";
     case paxos::Role::kPreparing:
-      return absl::StrCat("prepares ballot ", BallotWord(status.promised));
+      return absl::StrCat("prepares ballot ", FormatBallot(status.promised));
     case paxos::Role::kLeader:
-      return absl::StrCat("leads at ballot ", BallotWord(status.leader_ballot));
+      return absl::StrCat("leads at ballot ", FormatBallot(status.leader_ballot));
     case paxos::Role::kFollower:
       break;
   }
   if (!status.leader) return "follows nobody";
   return absl::StrCat("follows ", NodeName(status.leader), " at ballot ",
-                      BallotWord(status.leader_ballot));
+                      FormatBallot(status.leader_ballot));
 }
 
 }  // namespace
@@ -36,24 +36,25 @@ class Node::Core final : public testing::ForwardingReplica {
 
   void Step(paxos::Message message) override {
     core_->Step(std::move(message));
-    node_.SayChanges();
+    node_.ReportChanges();
   }
   void Tick() override {
     core_->Tick();
-    node_.SayChanges();
+    node_.ReportChanges();
   }
   void TransferLeadership(NodeId to) override {
     core_->TransferLeadership(to);
     if (core_->HasReady()) return;  // with the heartbeat that tells the others
-    node_.Say(Level::kAnswer, absl::StrCat("cannot transfer leadership to ", NodeName(to)));
+    node_.Report(Level::kResult, absl::StrCat("cannot transfer leadership to ", NodeName(to)));
   }
   void Persisted(paxos::PersistToken token) override {
     for (; !unlogged_.empty() && unlogged_.front().first <= token; unlogged_.pop_front()) {
-      if (!node_.around_.transcript.Shows(Level::kRecord)) continue;
-      node_.Say(Level::kRecord, absl::StrCat("logs ", RecordWords(unlogged_.front().second.body)));
+      if (!node_.deps_.transcript.IsEnabled(Level::kRecord)) continue;
+      node_.Report(Level::kRecord,
+                   absl::StrCat("logs ", FormatRecord(unlogged_.front().second.body)));
     }
     core_->Persisted(token);
-    node_.SayChanges();
+    node_.ReportChanges();
   }
   paxos::Ready TakeReady() override {
     paxos::Ready ready = core_->TakeReady();
@@ -61,7 +62,7 @@ class Node::Core final : public testing::ForwardingReplica {
       node_.chosen_.insert_or_assign(chosen.slot, chosen.value);
     }
     for (const paxos::Record& record : ready.records) unlogged_.emplace_back(ready.token, record);
-    node_.SayChanges();
+    node_.ReportChanges();
     return ready;
   }
 
@@ -79,7 +80,7 @@ class Node::Machine final : public kv::StateMachine {
   Slot applied() const override { return node_.state_.slot; }
   const std::string& configurations() const override { return configurations_; }
   absl::StatusOr<std::vector<kv::Result>> Apply(absl::Span<const kv::SlotCommands> slots,
-                                                Keep) override {
+                                                KeepResponse) override {
     std::vector<kv::Result> results;
     for (const kv::SlotCommands& slot : slots) {
       if (!slot.configurations.empty()) configurations_ = std::string(slot.configurations);
@@ -90,7 +91,7 @@ class Node::Machine final : public kv::StateMachine {
     return results;
   }
   std::shared_ptr<const kv::ReadView> View() const override { return nullptr; }
-  kv::Error Refuses(const kv::Request&, const kv::CommandHeader&) const override {
+  kv::Error Precheck(const kv::Request&, const kv::CommandHeader&) const override {
     return kv::Error::kNone;
   }
   absl::StatusOr<bool> Sweep() override { return false; }
@@ -109,11 +110,11 @@ std::shared_ptr<group::State> Node::NewState() {
 }
 
 void Node::MakeGroup(paxos::RecoveredState recovered) {
-  testing::Unread& unread = testing::Unread::OfThisThread();
+  testing::NullTelemetry& sinks = testing::NullTelemetry::ForThisThread();
   writer_ = std::make_unique<group::LogWriter>(
-      group::LogWriter::Surroundings{log_.get(), &unread.metrics, &unread.lines, &clock_},
-      workers_.New(group::Task::kLog), [](absl::string_view doing, const absl::Status& why) {
-        SYNOD_CHECK(false) << doing << ": " << why;
+      group::LogWriter::Deps{log_.get(), &sinks.metrics, &sinks.logger, &clock_},
+      workers_.New(group::Task::kLog), [](absl::string_view operation, const absl::Status& error) {
+        SYNOD_CHECK(false) << operation << ": " << error;
       });
   applied_.Replace(NewState());
 
@@ -121,13 +122,13 @@ void Node::MakeGroup(paxos::RecoveredState recovered) {
       .self = id(),
       .driver = {.group = kGroup,
                  .ticks = kTicks,
-                 .leader_patience = 3 * kTicks.election_ticks() * kTicks.tick(),
-                 .refuse_commands_above = options_.refuse_commands_above,
+                 .no_leader_timeout = 3 * kTicks.election_ticks() * kTicks.tick(),
+                 .reject_commands_above = options_.reject_commands_above,
                  .drop_messages_above = options_.drop_messages_above},
       .applier = {.self = id(),
                   .window = options_.window,
                   .batch_slots = 1,
-                  .durable_check = kTicks.tick()},
+                  .durable_check_interval = kTicks.tick()},
       .first_sequence = sequence_ + 1};
   // The state machine of a scenario takes any text as a command.
   if (options_.state == nullptr) options.is_decodable = [](absl::string_view) { return true; };
@@ -137,16 +138,16 @@ void Node::MakeGroup(paxos::RecoveredState recovered) {
   replica.group = kGroup;
   replica.self = id();
   replica.window = options_.window;
-  replica.seed = 1000 * lives_ + id().value();
+  replica.seed = 1000 * boot_count_ + id().value();
   auto core =
       std::make_unique<Core>(*this, paxos::Replica::New(std::move(replica), std::move(recovered)));
   core_ = core.get();
-  said_ = status();
+  reported_status_ = status();
   group_ = std::make_unique<group::Group>(
       options,
-      group::Group::Surroundings{&workers_, log_.get(), writer_.get(),
-                                 options_.state == nullptr ? &applied_ : options_.state, this,
-                                 &unread.metrics, &unread.lines, &clock_},
+      group::Group::Deps{&workers_, log_.get(), writer_.get(),
+                         options_.state == nullptr ? &applied_ : options_.state, this,
+                         &sinks.metrics, &sinks.logger, &clock_},
       std::move(core), known);
   writer_->Start();
   group_->Start();
@@ -162,32 +163,32 @@ void Node::Apply(Slot slot) {
   state_.slot = slot;
   state_.values.emplace(slot, value);
   const bool takes_effect = state_.configurations.Choose(slot, value, options_.window);
-  if (!around_.transcript.Shows(Level::kChange)) return;
-  std::string words = ValueWords(value);
+  if (!deps_.transcript.IsEnabled(Level::kChange)) return;
+  std::string text = FormatValue(value);
   if (takes_effect) {
-    absl::StrAppend(&words, ", in force from slot ",
-                    state_.configurations.latest().governs_from.value());
+    absl::StrAppend(&text, ", in force from slot ",
+                    state_.configurations.latest().effective_from.value());
   } else if (value.kind() == paxos::Value::Kind::kConfiguration) {
-    absl::StrAppend(&words, ", void");
+    absl::StrAppend(&text, ", void");
   }
-  Say(Level::kChange, absl::StrCat("applies slot ", slot.value(), ": ", words));
+  Report(Level::kChange, absl::StrCat("applies slot ", slot.value(), ": ", text));
 }
 
-void Node::SayChanges() {
-  const paxos::ReplicaStatus before = std::exchange(said_, status());
-  if (!around_.transcript.Shows(Level::kChange)) return;
-  const paxos::ReplicaStatus& now = said_;
-  if (RoleWords(before) != RoleWords(now)) Say(Level::kChange, RoleWords(now));
-  if (now.leader_serves && !before.leader_serves) Say(Level::kChange, "serves");
-  if (now.may_vote && !before.may_vote) Say(Level::kChange, "may vote");
+void Node::ReportChanges() {
+  const paxos::ReplicaStatus before = std::exchange(reported_status_, status());
+  if (!deps_.transcript.IsEnabled(Level::kChange)) return;
+  const paxos::ReplicaStatus& now = reported_status_;
+  if (FormatRole(before) != FormatRole(now)) Report(Level::kChange, FormatRole(now));
+  if (now.leader_serving && !before.leader_serving) Report(Level::kChange, "serves");
+  if (now.may_vote && !before.may_vote) Report(Level::kChange, "may vote");
   if (now.wiped && !before.wiped) {
-    Say(Level::kChange, "is a wiped replica: others know it by another log");
+    Report(Level::kChange, "is a wiped replica: others know it by another log");
   }
   if (now.sealed > before.sealed) {
-    Say(Level::kChange,
-        absl::StrCat("knows the configuration of slot ", now.sealed.value(), " to be sealed"));
+    Report(Level::kChange,
+           absl::StrCat("knows the configuration of slot ", now.sealed.value(), " to be sealed"));
   }
-  if (now.removed && !before.removed) Say(Level::kChange, "is removed and may go");
+  if (now.removed && !before.removed) Report(Level::kChange, "is removed and may go");
 }
 
 }  // namespace synod::scenarios

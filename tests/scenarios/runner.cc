@@ -17,9 +17,9 @@ namespace synod::scenarios {
 namespace {
 
 // A broken rule changes everything behind it; the first places tell which.
-constexpr int kMaxPlaces = 3;
+constexpr int kMaxReportedDifferences = 3;
 
-std::string Names() {
+std::string CommandNames() {
   return absl::StrJoin(Commands(), ", ", [](std::string* out, const Command& command) {
     absl::StrAppend(out, command.name());
   });
@@ -29,8 +29,8 @@ absl::Status RunCommand(const Step& step, Cluster& cluster) {
   std::vector<std::string> words = absl::StrSplit(step.command, ' ', absl::SkipEmpty());
   const Command* command = words.empty() ? nullptr : FindCommand(words.front());
   if (command == nullptr) {
-    return absl::InvalidArgumentError(
-        absl::StrCat(step.line, ": no such command: '", step.command, "'; there are ", Names()));
+    return absl::InvalidArgumentError(absl::StrCat(step.line, ": no such command: '", step.command,
+                                                   "'; there are ", CommandNames()));
   }
   words.erase(words.begin());
   Arguments arguments(std::move(words), cluster);
@@ -48,7 +48,7 @@ absl::StatusOr<Script> Read(const std::string& path) {
   return ParseScript(text.str());
 }
 
-absl::Status In(const std::string& path, const absl::Status& status) {
+absl::Status WithPath(const std::string& path, const absl::Status& status) {
   if (absl::IsNotFound(status)) return status;
   return absl::Status(status.code(), absl::StrCat(path, ":", status.message()));
 }
@@ -67,33 +67,34 @@ absl::StatusOr<Script> Run(const Script& script) {
 
 std::string Differences(const std::string& path, const Script& recorded, const Script& got) {
   std::string text;
-  int places = 0;
+  int mismatches = 0;
   for (size_t i = 0; i < recorded.steps.size(); ++i) {
     const Step& step = recorded.steps[i];
-    if (step.output == got.steps[i].output || ++places > kMaxPlaces) continue;
+    if (step.output == got.steps[i].output || ++mismatches > kMaxReportedDifferences) continue;
     absl::StrAppend(&text, path, ":", step.line, ": > ", step.command, "  (- expected, + got)\n",
                     absl::StrJoin(Diff(step.output, got.steps[i].output), "\n"), "\n");
   }
-  if (places > kMaxPlaces) {
-    absl::StrAppend(&text, "and ", places - kMaxPlaces, " more commands say something else\n");
+  if (mismatches > kMaxReportedDifferences) {
+    absl::StrAppend(&text, "and ", mismatches - kMaxReportedDifferences,
+                    " more commands say something else\n");
   }
   return text;
 }
 
 absl::Status Check(const std::string& path) {
   const auto recorded = Read(path);
-  if (!recorded.ok()) return In(path, recorded.status());
+  if (!recorded.ok()) return WithPath(path, recorded.status());
   const auto got = Run(*recorded);
-  if (!got.ok()) return In(path, got.status());
+  if (!got.ok()) return WithPath(path, got.status());
   const std::string differences = Differences(path, *recorded, *got);
   return differences.empty() ? absl::OkStatus() : absl::AbortedError(differences);
 }
 
 absl::StatusOr<bool> Rewrite(const std::string& path) {
   const auto recorded = Read(path);
-  if (!recorded.ok()) return In(path, recorded.status());
+  if (!recorded.ok()) return WithPath(path, recorded.status());
   const auto got = Run(*recorded);
-  if (!got.ok()) return In(path, got.status());
+  if (!got.ok()) return WithPath(path, got.status());
   const std::string text = FormatScript(*got);
   if (text == FormatScript(*recorded)) return false;
   std::ofstream file(path, std::ios::trunc);

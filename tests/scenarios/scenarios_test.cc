@@ -11,7 +11,7 @@ namespace {
 
 class ScenarioTest : public testing::TestWithParam<std::string> {};
 
-TEST_P(ScenarioTest, SaysWhatItHasRecorded) {
+TEST_P(ScenarioTest, MatchesRecordedOutput) {
   const absl::Status status = Check(GetParam());
   EXPECT_TRUE(status.ok()) << status.message()
                            << "\nWhen this is meant: build/<preset>/bin/scenarios --rewrite "

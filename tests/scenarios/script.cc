@@ -13,7 +13,7 @@ namespace {
 
 constexpr absl::string_view kPrompt = "> ";
 
-bool IsProse(absl::string_view line) {
+bool IsCommentOrBlank(absl::string_view line) {
   return line.empty() || absl::StartsWith(line, "#");
 }
 
@@ -30,7 +30,7 @@ absl::StatusOr<Script> ParseScript(absl::string_view text) {
       script.steps.push_back(
           {std::exchange(script.after, {}), number, line.substr(kPrompt.size()), {}});
       in_output = true;
-    } else if (IsProse(line)) {
+    } else if (IsCommentOrBlank(line)) {
       script.after.push_back(std::move(line));
       in_output = false;
     } else if (in_output) {

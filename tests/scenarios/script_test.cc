@@ -31,7 +31,7 @@ std::string ReadFile(const std::string& path) {
   return {std::istreambuf_iterator<char>(file), {}};
 }
 
-TEST(ScriptTest, ReadsProseCommandsAndOutput) {
+TEST(ScriptTest, ParsesCommentsCommandsAndOutput) {
   const std::string text =
       "# Title\n\n> nodes 3\n> transfer n1 n1\nn1 cannot transfer leadership to n1\n\n# The end\n";
   const auto script = ParseScript(text);
@@ -45,19 +45,19 @@ TEST(ScriptTest, ReadsProseCommandsAndOutput) {
   EXPECT_EQ(FormatScript(*script), text);
 }
 
-TEST(ScriptTest, RefusesOutputOfNoCommand) {
+TEST(ScriptTest, RejectsOutputWithoutCommand) {
   EXPECT_THAT(std::string(ParseScript("# Title\nstray\n").status().message()),
               HasSubstr("2: 'stray' follows no command"));
 }
 
-TEST(ScriptTest, DiffKeepsWhatIsCommon) {
+TEST(ScriptTest, DiffKeepsCommonLines) {
   EXPECT_THAT(Diff({"a", "b", "c"}, {"a", "x", "c", "d"}),
               ElementsAre("  a", "- b", "+ x", "  c", "+ d"));
   EXPECT_THAT(Diff({}, {"a"}), ElementsAre("+ a"));
   EXPECT_THAT(Diff({"a"}, {}), ElementsAre("- a"));
 }
 
-TEST(RunnerTest, NamesFileLineAndDifference) {
+TEST(RunnerTest, ReportsFileLineAndDiff) {
   const std::string path = WriteFile("differs.txt", "# Title\n> nodes 1\n> status\nn1 is down\n");
   const absl::Status status = Check(path);
   EXPECT_TRUE(absl::IsAborted(status));
@@ -68,7 +68,7 @@ TEST(RunnerTest, NamesFileLineAndDifference) {
                 "+ n1 follows nobody, promised none, chosen through 0, applied nothing\n");
 }
 
-TEST(RunnerTest, RewritesTheOutputsAndNothingElse) {
+TEST(RunnerTest, RewritesOnlyOutput) {
   const std::string path =
       WriteFile("rewritten.txt", "# Title\n\n> nodes 1\nstale\n> transfer n1 n1\n\n# The end\n");
   EXPECT_TRUE(Rewrite(path).value());
@@ -79,7 +79,7 @@ TEST(RunnerTest, RewritesTheOutputsAndNothingElse) {
   EXPECT_TRUE(Check(path).ok());
 }
 
-TEST(RunnerTest, SaysWhatIsWrongWithACommand) {
+TEST(RunnerTest, ReportsInvalidCommands) {
   const std::vector<std::pair<std::string, std::string>> table = {
       {"fly n1", "no such command: 'fly n1'; there are nodes, tick"},
       {"tick", "a node is missing; usage: tick NODE|all [TIMES]"},
@@ -99,18 +99,18 @@ TEST(RunnerTest, SaysWhatIsWrongWithACommand) {
       {"damage n3 slot 7", "n3 has no record of slot 7"},
       {"show everything", "'everything' cannot be shown"},
   };
-  for (const auto& [command, why] : table) {
+  for (const auto& [command, expected] : table) {
     const std::string path =
         WriteFile("wrong.txt", "> nodes 3\n> crash n3\n\n> " + command + "\nsomething\n");
     const absl::Status status = Check(path);
     EXPECT_TRUE(absl::IsInvalidArgument(status)) << command;
     EXPECT_THAT(std::string(status.message()), HasSubstr(path + ":4: ")) << command;
-    EXPECT_THAT(std::string(status.message()), HasSubstr(why)) << command;
+    EXPECT_THAT(std::string(status.message()), HasSubstr(expected)) << command;
   }
   EXPECT_TRUE(absl::IsNotFound(Check(TempDir() + "/none.txt")));
 }
 
-TEST(CommandsTest, EachHasANameOfItsOwn) {
+TEST(CommandsTest, NamesAreUnique) {
   std::set<absl::string_view> names;
   for (const Command& command : Commands()) {
     EXPECT_TRUE(names.insert(command.name()).second) << command.usage;
@@ -119,7 +119,7 @@ TEST(CommandsTest, EachHasANameOfItsOwn) {
 }
 
 // An empty directory would pass for one in which all is well.
-TEST(ScenariosTest, AreThere) {
+TEST(ScenariosTest, DirectoryIsNotEmpty) {
   EXPECT_FALSE(ScenariosIn(SYNOD_SCENARIOS_DIR).empty());
 }
 

@@ -10,35 +10,35 @@
 namespace synod::scenarios {
 namespace {
 
-std::string StatusWords(Node& node) {
+std::string FormatStatus(Node& node) {
   if (node.down()) return absl::StrCat(NodeName(node.id()), " is down");
   const paxos::ReplicaStatus status = node.status();
-  std::string words = NodeName(node.id());
+  std::string text = NodeName(node.id());
   if (status.role == paxos::Role::kLeader) {
-    absl::StrAppend(&words, status.leader_serves ? " serves" : " leads");
+    absl::StrAppend(&text, status.leader_serving ? " serves" : " leads");
   } else if (status.leader) {
-    absl::StrAppend(&words, " follows ", NodeName(status.leader));
+    absl::StrAppend(&text, " follows ", NodeName(status.leader));
   } else {
-    absl::StrAppend(&words, " follows nobody");
+    absl::StrAppend(&text, " follows nobody");
   }
-  absl::StrAppend(&words, ", promised ", BallotWord(status.promised), ", chosen through ",
-                  status.chosen_through.value(), ", applied ", node.StateWords());
-  if (!status.may_vote) absl::StrAppend(&words, ", may not vote");
-  if (status.removed) absl::StrAppend(&words, ", removed");
-  return words;
+  absl::StrAppend(&text, ", promised ", FormatBallot(status.promised), ", chosen through ",
+                  status.chosen_through.value(), ", applied ", node.FormatState());
+  if (!status.may_vote) absl::StrAppend(&text, ", may not vote");
+  if (status.removed) absl::StrAppend(&text, ", removed");
+  return text;
 }
 
 void Status(Cluster& cluster, Arguments& arguments) {
   std::vector<NodeId> nodes = cluster.nodes();
-  if (!arguments.empty()) nodes = {arguments.Existing()};
+  if (!arguments.empty()) nodes = {arguments.ExistingNode()};
   if (!arguments.done()) return;
   for (const NodeId node : nodes) {
-    cluster.transcript().Add(Level::kAnswer, StatusWords(cluster.at(node)));
+    cluster.transcript().Add(Level::kResult, FormatStatus(cluster.at(node)));
   }
 }
 
 void Log(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Running();
+  const NodeId node = arguments.RunningNode();
   if (!arguments.done()) return;
   const storage::AcceptorLog& log = cluster.at(node).log();
   const storage::GroupLogState state = log.State(kGroup);
@@ -46,65 +46,65 @@ void Log(Cluster& cluster, Arguments& arguments) {
   SYNOD_CHECK(values.ok()) << values.status();
   std::map<Slot, std::string> lines;
   for (const paxos::AcceptedValue& value : *values) {
-    const std::string how =
-        value.ballot ? absl::StrCat("accepted at ", BallotWord(value.ballot)) : "learned";
+    const std::string origin =
+        value.ballot ? absl::StrCat("accepted at ", FormatBallot(value.ballot)) : "learned";
     lines[value.slot] =
-        absl::StrCat("slot ", value.slot.value(), " ", how, ": ", ValueWords(value.value));
+        absl::StrCat("slot ", value.slot.value(), " ", origin, ": ", FormatValue(value.value));
   }
   for (const paxos::UnknownVote& vote : state.unknown) {
-    lines[vote.slot] = UnknownWords(vote);
+    lines[vote.slot] = FormatUnknownVote(vote);
   }
   Transcript& transcript = cluster.transcript();
-  transcript.Add(Level::kAnswer,
-                 absl::StrCat("promised ", BallotWord(state.promised), ", chosen through ",
+  transcript.Add(Level::kResult,
+                 absl::StrCat("promised ", FormatBallot(state.promised), ", chosen through ",
                               state.chosen_hint.value(), ", truncated through ",
                               state.truncated_through.value()));
-  for (const auto& [slot, line] : lines) transcript.Add(Level::kAnswer, line);
+  for (const auto& [slot, line] : lines) transcript.Add(Level::kResult, line);
 }
 
-void UnderWay(Cluster& cluster, Arguments& arguments) {
+void ShowInFlight(Cluster& cluster, Arguments& arguments) {
   if (!arguments.done()) return;
-  for (const paxos::Message& message : cluster.network().under_way()) {
+  for (const paxos::Message& message : cluster.network().in_flight()) {
     cluster.transcript().Add(
-        Level::kAnswer, absl::StrCat(NodeName(message.from), " .. ", NodeName(message.to), "  ",
-                                     MessageWords(message.body)));
+        Level::kResult, absl::StrCat(NodeName(message.from), " .. ", NodeName(message.to), "  ",
+                                     FormatMessage(message.body)));
   }
 }
 
 void Flush(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Running();
+  const NodeId node = arguments.RunningNode();
   if (arguments.done()) cluster.at(node).Flush();
 }
 
 void TruncateLog(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.Running();
+  const NodeId node = arguments.RunningNode();
   if (!arguments.done()) return;
   cluster.at(node).TruncateLog();
-  cluster.transcript().Add(Level::kAnswer,
+  cluster.transcript().Add(Level::kResult,
                            absl::StrCat(NodeName(node), " truncates its log through slot ",
                                         cluster.at(node).state().slot.value()));
 }
 
 void Show(Cluster& cluster, Arguments& arguments) {
-  const std::string what = arguments.Text();
+  const std::string level_name = arguments.Text();
   const std::map<std::string, Level> levels = {{"messages", Level::kMessage},
                                                {"records", Level::kRecord},
                                                {"changes", Level::kChange},
-                                               {"nothing", Level::kAnswer}};
-  const auto level = levels.find(what);
-  if (level == levels.end()) arguments.Fail(absl::StrCat("'", what, "' cannot be shown"));
-  if (arguments.done()) cluster.transcript().Show(level->second);
+                                               {"nothing", Level::kResult}};
+  const auto level = levels.find(level_name);
+  if (level == levels.end()) arguments.Fail(absl::StrCat("'", level_name, "' cannot be shown"));
+  if (arguments.done()) cluster.transcript().SetLevel(level->second);
 }
 
 }  // namespace
 
-std::vector<Command> ShowingCommands() {
+std::vector<Command> InspectionCommands() {
   return {
       {"show messages|records|changes|nothing",
        "from now on this and what stands behind it is shown of what happens", Show},
       {"status [NODE]", "shows what nodes know", Status},
       {"log NODE", "shows what a node's log holds", Log},
-      {"under-way", "shows the messages under way", UnderWay},
+      {"under-way", "shows the messages under way", ShowInFlight},
       {"flush NODE", "the state becomes durable", Flush},
       {"truncate-log NODE", "the state becomes durable, and the log forgets what it covers",
        TruncateLog},

@@ -11,7 +11,7 @@
 namespace synod::scenarios {
 
 enum class Level {
-  kAnswer,   // what a command was asked to show
+  kResult,   // what a command was asked to show
   kChange,   // who leads, what is applied, which reads are answered
   kRecord,   // what a log makes durable
   kMessage,  // what is delivered or lost
@@ -20,24 +20,24 @@ enum class Level {
 class Transcript {
  public:
   // Lines above this level are left out. Returns the level before.
-  Level Show(Level level) { return std::exchange(shown_, level); }
-  bool Shows(Level level) const { return level <= shown_; }
+  Level SetLevel(Level level) { return std::exchange(level_, level); }
+  bool IsEnabled(Level level) const { return level <= level_; }
 
   void Add(Level level, std::string line) {
-    if (!Shows(level)) return;
+    if (!IsEnabled(level)) return;
     const bool consequence = level == Level::kChange || level == Level::kRecord;
-    lines_.push_back((consequence && caused_ ? "  " : "") + std::move(line));
+    lines_.push_back((consequence && indent_ ? "  " : "") + std::move(line));
   }
 
   // What is added until Settled() follows from the message added last, and is indented under it.
-  void Cause() { caused_ = shown_ == Level::kMessage; }
-  void Settled() { caused_ = false; }
+  void BeginIndent() { indent_ = level_ == Level::kMessage; }
+  void EndIndent() { indent_ = false; }
 
   std::vector<std::string> TakeLines() { return std::exchange(lines_, {}); }
 
  private:
-  Level shown_ = Level::kMessage;
-  bool caused_ = false;
+  Level level_ = Level::kMessage;
+  bool indent_ = false;
   std::vector<std::string> lines_;
 };
 

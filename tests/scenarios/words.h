@@ -20,17 +20,17 @@ namespace synod::scenarios {
 std::string NodeName(NodeId node);  // "n2"
 
 // "2.1", round and node; "none" for Ballot().
-std::string BallotWord(const paxos::Ballot& ballot);
+std::string FormatBallot(const paxos::Ballot& ballot);
 
 // "x, y" for commands, "no-op", or a configuration. Commands that are no text go by their ids.
-std::string ValueWords(const paxos::Value& value);
+std::string FormatValue(const paxos::Value& value);
 
 // "unknown vote in slot 3, at most at 1.1", or "unknown value in slot 3, chosen"
-std::string UnknownWords(const paxos::UnknownVote& vote);
-std::string WithheldWords(const paxos::WithheldVotes& votes);
+std::string FormatUnknownVote(const paxos::UnknownVote& vote);
+std::string FormatWithheldVotes(const paxos::WithheldVotes& votes);
 
 // "voters n1 n2, non-voting n3"
-std::string ConfigurationWords(const paxos::Configuration& configuration);
+std::string FormatConfiguration(const paxos::Configuration& configuration);
 
 // "Accept", as in message.h.
 const char* KindOf(const paxos::MessageBody& body);
@@ -40,13 +40,13 @@ std::vector<absl::string_view> MessageKinds();
 Slot SlotOf(const paxos::MessageBody& body);
 
 // "Accept ballot 1.1, slot 2: x, chosen through 1"
-std::string MessageWords(const paxos::MessageBody& body);
+std::string FormatMessage(const paxos::MessageBody& body);
 
 // "accepted slot 2 at ballot 1.1: x"
-std::string RecordWords(const paxos::RecordBody& body);
+std::string FormatRecord(const paxos::RecordBody& body);
 
 // "recovers: promised 1.1, chosen through 2; accepted slot 3 at 1.1: x"
-std::string RecoveredWords(const paxos::RecoveredState& recovered);
+std::string FormatRecoveredState(const paxos::RecoveredState& recovered);
 
 }  // namespace synod::scenarios
 

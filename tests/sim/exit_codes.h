@@ -4,9 +4,9 @@
 
 namespace synod::sim {
 
-inline constexpr int kClean = 0;
-inline constexpr int kRuleBroken = 1;
-inline constexpr int kBadArguments = 2;
+inline constexpr int kExitSuccess = 0;
+inline constexpr int kExitViolation = 1;
+inline constexpr int kExitUsage = 2;
 
 }  // namespace synod::sim
 

@@ -24,21 +24,21 @@
 namespace {
 
 using synod::sim::Bug;
-using synod::sim::kBadArguments;
-using synod::sim::kClean;
-using synod::sim::kRuleBroken;
+using synod::sim::Concat;
+using synod::sim::kExitSuccess;
+using synod::sim::kExitUsage;
+using synod::sim::kExitViolation;
 using synod::sim::RunResult;
 using synod::sim::RunSpec;
-using synod::sim::Say;
 using synod::sim::Schedule;
 
 constexpr int kMaxShrinkRuns = 2000;
 constexpr uint64_t kMaxBugSeeds = 5000;
 constexpr uint64_t kRandomStarts = 1'000'000'000'000;
 
-int Complain(absl::string_view what) {
-  std::cerr << "synod-sim: " << what << "\n";
-  return kBadArguments;
+int UsageError(absl::string_view message) {
+  std::cerr << "synod-sim: " << message << "\n";
+  return kExitUsage;
 }
 
 void PrintFailure(const RunResult& result, Bug bug) {
@@ -49,7 +49,7 @@ void PrintFailure(const RunResult& result, Bug bug) {
 }
 
 int RunOne(const RunSpec& spec, bool trace) {
-  synod::sim::NameRun(spec.seed, spec.bug);
+  synod::sim::SetCurrentRun(spec.seed, spec.bug);
   const RunResult result = synod::sim::Run(spec, trace ? &std::cout : nullptr);
   std::cout << "seed " << spec.seed << ": trace_hash=" << std::hex << result.trace_hash << std::dec
             << " events=" << result.events
@@ -59,35 +59,36 @@ int RunOne(const RunSpec& spec, bool trace) {
             << " operations=" << result.operations << " succeeded=" << result.succeeded
             << " leader=" << result.leader_timeouts << " recovery=" << result.recovery_timeouts
             << "\n";
-  if (result.failure.empty()) return kClean;
+  if (result.failure.empty()) return kExitSuccess;
   PrintFailure(result, spec.bug);
-  return kRuleBroken;
+  return kExitViolation;
 }
 
 // Prints the shortest schedule found; save it and give it to --schedule.
 int ShrinkOne(const RunSpec& spec) {
-  const std::string rule = synod::sim::RunApart(spec);
-  if (rule.empty()) return Complain(Say("seed ", spec.seed, " does not fail"));
-  const Schedule whole = spec.schedule ? *spec.schedule : synod::sim::ScheduleOf(spec.seed);
-  const Schedule least = synod::sim::Shrink(whole, kMaxShrinkRuns, [&](const Schedule& schedule) {
-    return synod::sim::RunApart({spec.seed, spec.bug, schedule}) == rule;
-  });
-  std::cout << "# " << least.size() << " of " << whole.size() << " faults still break " << rule
+  const std::string rule = synod::sim::RunInSubprocess(spec);
+  if (rule.empty()) return UsageError(Concat("seed ", spec.seed, " does not fail"));
+  const Schedule original = spec.schedule ? *spec.schedule : synod::sim::ScheduleOf(spec.seed);
+  const Schedule minimal =
+      synod::sim::Shrink(original, kMaxShrinkRuns, [&](const Schedule& schedule) {
+        return synod::sim::RunInSubprocess({spec.seed, spec.bug, schedule}) == rule;
+      });
+  std::cout << "# " << minimal.size() << " of " << original.size() << " faults still break " << rule
             << "; replay: " << synod::sim::ReplayCommand(spec.seed, spec.bug)
             << " --schedule FILE\n"
-            << synod::sim::FormatSchedule(least);
-  return kRuleBroken;
+            << synod::sim::FormatSchedule(minimal);
+  return kExitViolation;
 }
 
 absl::StatusOr<Schedule> ReadSchedule(const std::string& path) {
   std::ifstream file(path);
-  if (!file) return absl::NotFoundError(Say("cannot read ", path));
+  if (!file) return absl::NotFoundError(Concat("cannot read ", path));
   std::ostringstream text;
   text << file.rdbuf();
   return synod::sim::ParseSchedule(text.str());
 }
 
-void PrintTotals(const synod::sim::SweepTotals& totals, double real, int jobs) {
+void PrintTotals(const synod::sim::SweepTotals& totals, double wall_time, int jobs) {
   const double simulated = absl::ToDoubleSeconds(totals.simulated);
   const double cpu = absl::ToDoubleSeconds(totals.cpu);
   std::cout << absl::StrFormat(
@@ -101,35 +102,35 @@ void PrintTotals(const synod::sim::SweepTotals& totals, double real, int jobs) {
       "a healed majority had a leader within %.1f election timeouts (seed %d), and writes through "
       "every node within %.1f (seed %d); not counted what %d of them waited for snapshots or for "
       "the rest of full promises\n",
-      totals.runs, totals.failures, totals.repeated, simulated, real, simulated / real, jobs,
-      simulated / 60 / cpu, totals.faults,
+      totals.runs, totals.failures, totals.repeated, simulated, wall_time, simulated / wall_time,
+      jobs, simulated / 60 / cpu, totals.faults,
       static_cast<double>(totals.faults) / static_cast<double>(totals.runs), totals.disturbed,
       totals.elections, totals.chosen_slots, totals.events, totals.traces, totals.operations,
-      totals.succeeded, totals.searched, totals.gave_up, totals.stillborn, totals.slowest_leader,
-      totals.slowest_leader_seed, totals.slowest_recovery, totals.slowest_recovery_seed,
-      totals.leaders_excused);
+      totals.succeeded, totals.searched, totals.step_limit_reached, totals.bootstrap_failures,
+      totals.slowest_leader, totals.slowest_leader_seed, totals.slowest_recovery,
+      totals.slowest_recovery_seed, totals.elections_discounted);
 }
 
 int RunMany(const synod::sim::SweepOptions& options, bool coverage) {
   const auto start = std::chrono::steady_clock::now();
   const synod::sim::SweepTotals totals = synod::sim::Sweep(
       options, [&options](const RunResult& result) { PrintFailure(result, options.bug); });
-  const std::chrono::duration<double> real = std::chrono::steady_clock::now() - start;
-  PrintTotals(totals, real.count(), options.jobs);
-  if (totals.failures > 0) return kRuleBroken;
-  if (!coverage) return kClean;
+  const std::chrono::duration<double> wall_time = std::chrono::steady_clock::now() - start;
+  PrintTotals(totals, wall_time.count(), options.jobs);
+  if (totals.failures > 0) return kExitViolation;
+  if (!coverage) return kExitSuccess;
   std::cout << totals.coverage.Table();
   const std::string missing = totals.coverage.Missing();
-  if (missing.empty()) return kClean;
+  if (missing.empty()) return kExitSuccess;
   std::cout << "NEVER SEEN: " << missing << "\n";
-  return kRuleBroken;
+  return kExitViolation;
 }
 
 // "1-1000".
 bool ParseRange(const std::string& range, synod::sim::SweepOptions& options) {
-  const std::pair<std::string, std::string> ends = absl::StrSplit(range, absl::MaxSplits('-', 1));
-  return absl::SimpleAtoi(ends.first, &options.first) &&
-         absl::SimpleAtoi(ends.second, &options.last) && options.first > 0 &&
+  const std::pair<std::string, std::string> bounds = absl::StrSplit(range, absl::MaxSplits('-', 1));
+  return absl::SimpleAtoi(bounds.first, &options.first) &&
+         absl::SimpleAtoi(bounds.second, &options.last) && options.first > 0 &&
          options.first <= options.last;
 }
 
@@ -145,9 +146,9 @@ void DrawRange(int64_t runs, synod::sim::SweepOptions& options) {
 
 int ListBugs() {
   for (const synod::sim::BugInfo& info : synod::sim::Bugs()) {
-    std::cout << info.name << ": " << info.what << "\n";
+    std::cout << info.name << ": " << info.description << "\n";
   }
-  return kClean;
+  return kExitSuccess;
 }
 
 }  // namespace
@@ -183,27 +184,28 @@ int main(int argc, char** argv) {
   flags.Add("bugs", &bugs,
             "Print the first seed that catches each injected bug; takes several minutes");
   const auto outcome = flags.Parse(argc, argv, synod::ProcessEnvironment());
-  if (!outcome.ok()) return Complain(Say(outcome.status().message()));
-  if (*outcome != synod::FlagsOutcome::kRun) return kClean;
+  if (!outcome.ok()) return UsageError(Concat(outcome.status().message()));
+  if (*outcome != synod::FlagsOutcome::kRun) return kExitSuccess;
   if (list_bugs) return ListBugs();
-  if (bugs) return synod::sim::PrintBugTable(kMaxBugSeeds, std::cout) ? kClean : kRuleBroken;
+  if (bugs)
+    return synod::sim::PrintBugTable(kMaxBugSeeds, std::cout) ? kExitSuccess : kExitViolation;
 
   options.jobs = jobs;
   if (!bug_name.empty()) {
     const auto bug = synod::sim::FindBug(bug_name);
-    if (!bug) return Complain(Say("no bug '", bug_name, "'; see synod-sim --list-bugs"));
+    if (!bug) return UsageError(Concat("no bug '", bug_name, "'; see synod-sim --list-bugs"));
     options.bug = *bug;
   }
   if ((seed > 0) + (random > 0) + !seeds.empty() != 1 || jobs < 1) {
-    return Complain(
+    return UsageError(
         "give one of --seed N, --seeds A-B and --random N, N from 1, and 1 job or more");
   }
-  synod::sim::NameSeedOnAbort();
+  synod::sim::InstallCrashHandler();
   if (seed > 0) {
     RunSpec spec{static_cast<uint64_t>(seed), options.bug, std::nullopt};
     if (!schedule_file.empty()) {
       auto schedule = ReadSchedule(schedule_file);
-      if (!schedule.ok()) return Complain(Say("--schedule: ", schedule.status().message()));
+      if (!schedule.ok()) return UsageError(Concat("--schedule: ", schedule.status().message()));
       spec.schedule = *std::move(schedule);
     }
     return shrink ? ShrinkOne(spec) : RunOne(spec, trace);
@@ -211,7 +213,7 @@ int main(int argc, char** argv) {
   if (random > 0) {
     DrawRange(random, options);
   } else if (!ParseRange(seeds, options)) {
-    return Complain(Say("--seeds '", seeds, "' is not a range like 1-1000"));
+    return UsageError(Concat("--seeds '", seeds, "' is not a range like 1-1000"));
   }
   return RunMany(options, coverage);
 }

@@ -33,7 +33,7 @@ constexpr double kLeaderTimeouts = 5;
 
 // Progress is promised while messages arrive within this share of an election timeout: a follower
 // then hears its leader, and the leader a quorum, before either gives up.
-constexpr double kSlowestMessage = 0.25;
+constexpr double kMaxMessageDelayRatio = 0.25;
 
 // What random numbers are drawn from for balancers and watchers, apart from the others.
 constexpr uint64_t kBalancerStream = 0xd0045;
@@ -41,7 +41,7 @@ constexpr uint64_t kLeaseStream = 0x1ea5ed;
 constexpr int kLeaseHolders = 4;
 
 // A leader cannot know better than its clock, which must be right about a second.
-void KeepClocks(RunOptions& options) {
+void RemoveClockJumps(RunOptions& options) {
   std::erase_if(options.schedule,
                 [](const PlannedFault& fault) { return fault.fault == Fault::kClockJump; });
 }
@@ -63,55 +63,54 @@ class Cluster {
         network_(world_, options_.network, random_.Fork(), options_.nodes + options_.spares),
         observer_(world_, options_.nodes + options_.spares, options_.nodes,
                   options_.node.replica.window),
-        spotter_(world_, options_.node.replica.max_promise_bytes),
+        coverage_tracker_(world_, options_.node.replica.max_promise_bytes),
         barriers_(world_, history_),
-        operator_(world_, observer_, nodes_, options_.nodes, options_.frail),
+        operator_(world_, observer_, nodes_, options_.nodes, options_.faulty_disks),
         nemesis_(world_, network_, operator_, nodes_, balancers_),
         watcher_(world_, nodes_, Random(spec.seed ^ kWatcherStream)) {
     options_.node.bug = spec.bug;
     if (trace != nullptr) *trace << "seed=" << spec.seed << " " << DescribeRun(options_) << "\n";
-    const bool leases = DrawLeases(spec.seed) || IsAboutLeases(spec.bug);
-    if (leases) book_.emplace(world_);
-    options_.client.repeats = DrawRequestIds(spec.seed) || IsAboutRequestIds(spec.bug);
-    if (options_.client.repeats) small_dedup_ = DrawSmallDedupLimits(spec.seed);
+    const bool leases = DrawLeases(spec.seed) || RequiresLeases(spec.bug);
+    if (leases) lease_checker_.emplace(world_);
+    options_.client.retry_writes = DrawRequestIds(spec.seed) || RequiresRequestIds(spec.bug);
+    if (options_.client.retry_writes) small_dedup_ = DrawSmallDedupLimits(spec.seed);
     if (small_dedup_) options_.node.dedup = *small_dedup_;
     MakeNodes();
     MakeBalancers(Random(spec.seed ^ kBalancerStream));
     if (spec.schedule) options_.schedule = *spec.schedule;
     for (int i = 0; i < options_.clients; ++i) {
-      clients_.push_back(
-          std::make_unique<Client>(world_, Client::Surroundings{nodes_, balancers_, history_}, i,
-                                   options_.client, random_.Fork()));
+      clients_.push_back(std::make_unique<Client>(
+          world_, Client::Deps{nodes_, balancers_, history_}, i, options_.client, random_.Fork()));
     }
     if (!leases) return;
-    KeepClocks(options_);
+    RemoveClockJumps(options_);
     Random random(spec.seed ^ kLeaseStream);
     for (int i = 0; i < kLeaseHolders; ++i) {
-      holders_.push_back(
-          std::make_unique<LeaseHolder>(world_, LeaseHolder::Surroundings{nodes_, history_, *book_},
-                                        options_.clients + i, random.Fork()));
+      holders_.push_back(std::make_unique<LeaseHolder>(
+          world_, LeaseHolder::Deps{nodes_, history_, *lease_checker_}, options_.clients + i,
+          random.Fork()));
     }
   }
 
   // What is still under way holds parts of the nodes, snapshots on their disks for example.
   ~Cluster() { world_.loop.Clear(); }
 
-  void Live() {
+  void Simulate() {
     for (int i = 0; i < options_.nodes; ++i) nodes_[static_cast<size_t>(i)]->Start();
     for (const auto& balancer : balancers_) balancer->Start();
     for (const auto& client : clients_) client->Start();
     for (const auto& holder : holders_) holder->Start();
     watcher_.Start();
     nemesis_.Start(options_.schedule);
-    RunFor(options_.faulty_time);
-    const NodeSet core = census_.DrawCore(random_);
+    RunFor(options_.fault_phase_duration);
+    const NodeSet core = oracle_.DrawCore(random_);
     HealCore(core);
     if (ExpectProgress(core)) {
       HealAll();
       ExpectConvergence();
       CompareStates();
     }
-    JudgeHistory();
+    VerifyHistory();
   }
 
   RunResult Result(uint64_t seed) const {
@@ -142,11 +141,11 @@ class Cluster {
       node.replica.self = NodeId(static_cast<uint64_t>(i));
       if (i <= options_.nodes) node.voters = voters;
       node.tick *= 1 + options_.clock_drift * (2 * random_.Unit() - 1);
-      nodes_.push_back(
-          std::make_unique<Node>(world_,
-                                 Node::Surroundings{network_, observer_, spotter_, nodes_,
-                                                    book_.has_value() ? &*book_ : nullptr},
-                                 std::move(node), random_.Fork()));
+      nodes_.push_back(std::make_unique<Node>(
+          world_,
+          Node::Deps{network_, observer_, coverage_tracker_, nodes_,
+                     lease_checker_.has_value() ? &*lease_checker_ : nullptr},
+          std::move(node), random_.Fork()));
       // A node that has lost its state and the log's beginning asks those that its flags name.
       std::vector<NodeId> others = voters;
       std::erase(others, NodeId(static_cast<uint64_t>(i)));
@@ -157,9 +156,8 @@ class Cluster {
   void MakeBalancers(Random random) {
     options_.balancer.bug = options_.node.bug;
     for (int i = 0; i < options_.balancers; ++i) {
-      balancers_.push_back(
-          std::make_unique<Balancer>(world_, Balancer::Surroundings{nodes_, balancers_, history_},
-                                     options_.balancer, random.Fork()));
+      balancers_.push_back(std::make_unique<Balancer>(
+          world_, Balancer::Deps{nodes_, balancers_, history_}, options_.balancer, random.Fork()));
     }
   }
 
@@ -183,17 +181,19 @@ class Cluster {
            options_.node.tick;
   }
 
-  absl::Duration SlowestMessage() const {
-    return kSlowestMessage * (1 - options_.clock_drift) * options_.node.replica.election_ticks *
-           options_.node.tick;
+  absl::Duration MaxMessageDelay() const {
+    return kMaxMessageDelayRatio * (1 - options_.clock_drift) *
+           options_.node.replica.election_ticks * options_.node.tick;
   }
 
   // For each further part of a full promise (docs/protocol.md, "How long a new leader takes").
-  absl::Duration TimeForAPart() const { return 4 * SlowestMessage() + options_.node.sync_latency; }
+  absl::Duration PromisePartTime() const {
+    return 4 * MaxMessageDelay() + options_.node.sync_latency;
+  }
 
   // Time enough for old messages to arrive, for a slow sync to end, for a few elections, and for
   // a node that flushed nothing to apply everything again.
-  absl::Duration Patience() const {
+  absl::Duration ProgressTimeout() const {
     return 40 * ElectionTimeout() + 4 * options_.network.clog_time +
            5000 * options_.node.sync_latency +
            2 * static_cast<double>(observer_.chosen_slots()) * options_.node.apply_latency +
@@ -201,18 +201,18 @@ class Cluster {
   }
 
   // Stops members that have been removed and did not hear of it, as an operator would.
-  void RetireOutsiders() {
+  void RetireRemovedMembers() {
     if (!observer_.Settled()) return;
     for (const auto& node : nodes_) {
-      if (node->started() && !census_.IsMember(*node)) node->Retire();
+      if (node->started() && !oracle_.IsMember(*node)) node->Retire();
     }
   }
 
   void HealCore(NodeSet core) {
-    world_.Note(NodeId(), "heal-core", {{"core", core}});
+    world_.Record(NodeId(), "heal-core", {{"core", core}});
     nemesis_.Stop();
     nemesis_.Heal(core);
-    network_.Calm(SlowestMessage());
+    network_.StopFaults(MaxMessageDelay());
     for (const auto& a : nodes_) {
       for (const auto& b : nodes_) {
         if (a != b && In(core, a->id()) != In(core, b->id())) {
@@ -231,28 +231,29 @@ class Cluster {
   void ReseedBalancers(NodeSet core) {
     const std::vector<NodeId>& voters = observer_.latest().voters;
     for (const auto& balancer : balancers_) {
-      if (std::none_of(voters.begin(), voters.end(),
-                       [&](NodeId voter) { return In(core, voter) && balancer->Follows(voter); })) {
+      if (std::none_of(voters.begin(), voters.end(), [&](NodeId voter) {
+            return In(core, voter) && balancer->IsMonitoring(voter);
+          })) {
         balancer->AddSeeds(voters);
       }
     }
   }
 
   // Every one of `asked` that is still a sound voter.
-  bool AllAnswered(NodeSet asked) const {
+  bool AllNodeBarriersPassed(NodeSet expected) const {
     return std::none_of(nodes_.begin(), nodes_.end(), [&](const auto& node) {
-      return In(asked, node->id()) && !barriers_.Passed(*node) && !node->retired() &&
-             census_.IsSoundVoter(node->id());
+      return In(expected, node->id()) && !barriers_.Passed(*node) && !node->retired() &&
+             oracle_.IsHealthyVoter(node->id());
     });
   }
-  bool AllBalanced() const {
+  bool AllBalancerBarriersPassed() const {
     return std::all_of(balancers_.begin(), balancers_.end(),
                        [this](const auto& balancer) { return barriers_.Passed(*balancer); });
   }
 
   // When nothing that began among the faults keeps anybody waiting: what the network had held up
   // has arrived, and slow disks are done.
-  absl::Duration ClearAt(NodeSet core) const {
+  absl::Duration QuiescentAt(NodeSet core) const {
     absl::Duration clear = std::max(world_.loop.now(), network_.busy_until());
     for (const auto& node : nodes_) {
       if (In(core, node->id())) clear = std::max(clear, node->disk_busy_until());
@@ -262,30 +263,31 @@ class Cluster {
 
   // False when none can be expected.
   bool ExpectLeader(NodeSet core) {
-    const absl::Duration quiet = ClearAt(core);
+    const absl::Duration quiet = QuiescentAt(core);
     absl::Duration clear = quiet;  // moves on by the time that is excused
-    uint64_t parts = world_.coverage.Count(Situation::kRestOfPromiseAsked);
-    absl::Duration part_began = quiet;
+    uint64_t parts = world_.coverage.Count(CoveragePoint::kPromiseRemainderRequested);
+    absl::Duration part_start = quiet;
     const auto serves = [&] {
       const absl::Duration now = world_.loop.now();
-      if (census_.WaitsForSnapshots(core)) clear = part_began = std::max(clear, now);
-      const uint64_t asked = world_.coverage.Count(Situation::kRestOfPromiseAsked);
-      if (std::exchange(parts, asked) != asked && now > part_began) {
-        clear += std::min(now - part_began, TimeForAPart());
-        part_began = now;
+      if (oracle_.WaitsForSnapshots(core)) clear = part_start = std::max(clear, now);
+      const uint64_t requested_parts =
+          world_.coverage.Count(CoveragePoint::kPromiseRemainderRequested);
+      if (std::exchange(parts, requested_parts) != requested_parts && now > part_start) {
+        clear += std::min(now - part_start, PromisePartTime());
+        part_start = now;
       }
-      return census_.SomebodyServes(core);
+      return oracle_.HasServingLeader(core);
     };
-    if (!RunUntil(Patience(), serves) && census_.Stillborn()) {
-      result_.stillborn = true;
+    if (!RunUntil(ProgressTimeout(), serves) && oracle_.BootstrapFailed()) {
+      result_.bootstrap_failed = true;
       return false;
     }
     const absl::Duration now = world_.loop.now();
     result_.leader_timeouts = std::max(0.0, absl::FDivDuration(now - clear, ElectionTimeout()));
-    result_.leader_excused = now - quiet > kLeaderTimeouts * ElectionTimeout();
+    result_.election_time_discounted = now - quiet > kLeaderTimeouts * ElectionTimeout();
     if (result_.leader_timeouts > kLeaderTimeouts) {
-      world_.verdict.Fail(Say("L3: a healed majority has no leader after ", result_.leader_timeouts,
-                              " election timeouts"));
+      world_.verdict.Fail(Concat("L3: a healed majority has no leader after ",
+                                 result_.leader_timeouts, " election timeouts"));
     }
     return true;
   }
@@ -294,11 +296,11 @@ class Cluster {
   bool ExpectProgress(NodeSet core) {
     const absl::Duration start = world_.loop.now();
     // A write may take longer over slow links than the clients had patience.
-    for (const auto& node : nodes_) node->SetRequestTimeout(Patience());
-    NodeSet asked = 0;  // who becomes a voter later has no barrier
-    for (const uint64_t id : census_.SoundVoters()) {
+    for (const auto& node : nodes_) node->SetRequestTimeout(ProgressTimeout());
+    NodeSet expected = 0;  // who becomes a voter later has no barrier
+    for (const uint64_t id : oracle_.HealthyVoters()) {
       if (!In(core, NodeId(id))) continue;
-      asked |= NodeSet{1} << id;
+      expected |= NodeSet{1} << id;
       barriers_.Begin(*nodes_[id - 1], ElectionTimeout());
     }
     // A balancer need not find a good node at once.
@@ -306,22 +308,22 @@ class Cluster {
       barriers_.Begin(*balancer, ElectionTimeout() + absl::Milliseconds(100));
     }
     if (!ExpectLeader(core)) return false;
-    if (!RunUntil(Patience(), [&] { return AllAnswered(asked); })) {
-      world_.verdict.Fail(
-          Say("L1: a healed majority makes no progress within ", absl::FormatDuration(Patience())));
+    if (!RunUntil(ProgressTimeout(), [&] { return AllNodeBarriersPassed(expected); })) {
+      world_.verdict.Fail(Concat("L1: a healed majority makes no progress within ",
+                                 absl::FormatDuration(ProgressTimeout())));
     }
-    if (!RunUntil(Patience(), [this] { return AllBalanced(); })) {
-      world_.verdict.Fail(Say("L4: a healed majority serves no write through a balancer within ",
-                              absl::FormatDuration(Patience())));
+    if (!RunUntil(ProgressTimeout(), [this] { return AllBalancerBarriersPassed(); })) {
+      world_.verdict.Fail(Concat("L4: a healed majority serves no write through a balancer within ",
+                                 absl::FormatDuration(ProgressTimeout())));
     }
     result_.recovery_timeouts = absl::FDivDuration(world_.loop.now() - start, ElectionTimeout());
     return true;
   }
 
   void HealAll() {
-    world_.Note(NodeId(), "heal-all", {});
+    world_.Record(NodeId(), "heal-all", {});
     nemesis_.Heal(kAllNodes);
-    RetireOutsiders();
+    RetireRemovedMembers();
   }
 
   bool Converged() const {
@@ -331,23 +333,25 @@ class Cluster {
     // A late change of configuration may still come to be; then others must converge.
     for (const auto& node : nodes_) {
       const bool behind = node->applied().value() != observer_.chosen_slots();
-      if (behind && census_.MustConverge(*node)) return false;
+      if (behind && oracle_.MustConverge(*node)) return false;
     }
     return true;
   }
 
   void ExpectConvergence() {
-    if (book_.has_value() && !RunUntil(Patience(), [this] { return book_->AllEnded(); })) {
+    if (lease_checker_.has_value() &&
+        !RunUntil(ProgressTimeout(), [this] { return lease_checker_->AllEnded(); })) {
       world_.verdict.Fail("T3: a lease that nobody renews does not end");
     }
-    if (!RunUntil(Patience(), [this] { return Converged(); })) {
-      std::string where;
+    if (!RunUntil(ProgressTimeout(), [this] { return Converged(); })) {
+      std::string applied_slots;
       for (const auto& node : nodes_) {
-        if (census_.MustConverge(*node)) where += Say(" node ", node->id(), " ", node->applied());
+        if (oracle_.MustConverge(*node))
+          applied_slots += Concat(" node ", node->id(), " ", node->applied());
       }
-      world_.verdict.Fail(Say("L2: healed nodes do not converge within ",
-                              absl::FormatDuration(Patience()), "; chosen ",
-                              observer_.chosen_slots(), ", applied", where));
+      world_.verdict.Fail(Concat("L2: healed nodes do not converge within ",
+                                 absl::FormatDuration(ProgressTimeout()), "; chosen ",
+                                 observer_.chosen_slots(), ", applied", applied_slots));
     }
   }
 
@@ -355,35 +359,35 @@ class Cluster {
     if (world_.verdict.failed()) return;
     const Node* first = nullptr;
     for (const auto& node : nodes_) {
-      if (!census_.MustConverge(*node)) continue;
+      if (!oracle_.MustConverge(*node)) continue;
       if (first == nullptr) first = node.get();
       const auto hash = first->StateHash();
       const auto other = node->StateHash();
       if (!hash.ok() || !other.ok() || *hash != *other) {
         world_.verdict.Fail(
-            Say("E1: nodes ", first->id(), " and ", node->id(), " hold different states"));
+            Concat("E1: nodes ", first->id(), " and ", node->id(), " hold different states"));
       }
     }
   }
 
-  void JudgeHistory() {
+  void VerifyHistory() {
     if (world_.verdict.failed()) return;
     for (const Operation& operation : history_) {
       const auto* write = std::get_if<WriteOperation>(&operation.body);
       if (write != nullptr && write->reply.outcome == Outcome::kAmbiguous &&
-          observer_.Chose(write->command)) {
-        world_.coverage.Saw(Situation::kAmbiguousWriteDone);
+          observer_.IsChosen(write->command)) {
+        world_.coverage.Hit(CoveragePoint::kAmbiguousWriteApplied);
       }
     }
     const kv::DedupLimits& dedup = options_.node.dedup;
-    if (std::string wrong = CheckHistory(observer_.ChosenLog(), history_, dedup); !wrong.empty()) {
-      world_.verdict.Fail(std::move(wrong));
+    if (std::string error = CheckHistory(observer_.ChosenLog(), history_, dedup); !error.empty()) {
+      world_.verdict.Fail(std::move(error));
     }
-    if (std::string wrong = watcher_.Check(observer_.ChosenLog(), dedup); !wrong.empty()) {
-      world_.verdict.Fail(std::move(wrong));
+    if (std::string error = watcher_.Check(observer_.ChosenLog(), dedup); !error.empty()) {
+      world_.verdict.Fail(std::move(error));
     }
-    if (book_.has_value()) return;  // the search cannot know when leases ended
-    if (small_dedup_) return;       // nor when the store advanced by an empty revision
+    if (lease_checker_.has_value()) return;  // the search cannot know when leases ended
+    if (small_dedup_) return;                // nor when the store advanced by an empty revision
     result_.search = SearchLinearization(history_, SearchLimits());
     if (result_.search == SearchOutcome::kNotLinearizable) {
       world_.verdict.Fail("W5: no order of the operations explains the answers");
@@ -395,13 +399,13 @@ class Cluster {
   World world_;
   Network network_;
   Observer observer_;
-  Spotter spotter_;
+  CoverageTracker coverage_tracker_;
   History history_;
-  std::optional<LeaseBook> book_;  // when clients have leases
+  std::optional<LeaseChecker> lease_checker_;   // when clients have leases
   std::optional<kv::DedupLimits> small_dedup_;  // when request IDs are evicted
   std::vector<std::unique_ptr<Node>> nodes_;
   std::vector<std::unique_ptr<Balancer>> balancers_;
-  const Census census_{observer_, nodes_, options_.frail};
+  const LivenessOracle oracle_{observer_, nodes_, options_.faulty_disks};
   Barriers barriers_;
   Operator operator_;
   Nemesis nemesis_;
@@ -420,7 +424,7 @@ Schedule ScheduleOf(uint64_t seed) {
 
 RunResult Run(const RunSpec& spec, std::ostream* trace) {
   Cluster cluster(spec, trace);
-  cluster.Live();
+  cluster.Simulate();
   return cluster.Result(spec.seed);
 }
 

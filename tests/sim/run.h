@@ -42,8 +42,10 @@ struct RunResult {
   uint64_t chosen_slots = 0;
   uint64_t operations = 0;
   uint64_t succeeded = 0;
-  bool stillborn = false;  // too few of its founders could ever vote: no progress was asked of it
-  bool leader_excused = false;  // L3 holds only without the time for snapshots and full promises
+  bool bootstrap_failed =
+      false;  // too few of its founders could ever vote: no progress was asked of it
+  bool election_time_discounted =
+      false;  // L3 holds only without the time for snapshots and full promises
   SearchOutcome search = SearchOutcome::kTooLong;  // of the history; a finding is in `failure`
   // From healing a majority until one of its nodes leads and serves, and until each has had a write
   // through; in election timeouts.

@@ -13,7 +13,7 @@
 namespace synod::sim {
 namespace {
 
-TEST(SimTest, ASweepIsCleanAndEventful) {
+TEST(SimTest, SweepPassesAndExercisesCluster) {
   SweepOptions options;
   options.last = 30;
   options.jobs = 2;
@@ -29,7 +29,7 @@ TEST(SimTest, ASweepIsCleanAndEventful) {
   EXPECT_GT(totals.succeeded, 3000);
 }
 
-TEST(SimTest, ASeedReplaysExactlyAndTracingDoesNotDisturbIt) {
+TEST(SimTest, SeedIsDeterministicWithAndWithoutTracing) {
   const RunResult first = sim::Run({7}, nullptr);
   std::ostringstream trace;
   const RunResult second = sim::Run({7}, &trace);

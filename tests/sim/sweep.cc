@@ -50,9 +50,9 @@ void Add(SweepTotals& totals, const RunResult& result) {
   totals.operations += result.operations;
   totals.succeeded += result.succeeded;
   totals.searched += result.search == SearchOutcome::kLinearizable ? 1 : 0;
-  totals.gave_up += result.search == SearchOutcome::kGaveUp ? 1 : 0;
-  totals.stillborn += result.stillborn ? 1 : 0;
-  totals.leaders_excused += result.leader_excused ? 1 : 0;
+  totals.step_limit_reached += result.search == SearchOutcome::kStepLimitReached ? 1 : 0;
+  totals.bootstrap_failures += result.bootstrap_failed ? 1 : 0;
+  totals.elections_discounted += result.election_time_discounted ? 1 : 0;
   totals.simulated += result.simulated;
   totals.coverage.Add(result.coverage);
   if (result.leader_timeouts > totals.slowest_leader) {
@@ -79,7 +79,7 @@ class Progress {
 
   void Work() {
     for (uint64_t seed = Next(); seed != 0; seed = Next()) {
-      NameRun(seed, options_.bug);
+      SetCurrentRun(seed, options_.bug);
       const RunSpec spec{seed, options_.bug, std::nullopt};
       const absl::Duration start = ThreadCpuTime();
       RunResult result = Run(spec, nullptr);
@@ -123,17 +123,17 @@ class Progress {
 }  // namespace
 
 std::string ReplayCommand(uint64_t seed, Bug bug) {
-  std::string command = Say("synod-sim --seed ", seed);
-  if (bug != Bug::kNone) command += Say(" --bug ", NameOf(bug));
+  std::string command = Concat("synod-sim --seed ", seed);
+  if (bug != Bug::kNone) command += Concat(" --bug ", NameOf(bug));
   return command;
 }
 
-void NameRun(uint64_t seed, Bug bug) {
+void SetCurrentRun(uint64_t seed, Bug bug) {
   std::snprintf(current_replay, sizeof current_replay, "crashed; replay: %s\n",
                 ReplayCommand(seed, bug).c_str());
 }
 
-void NameSeedOnAbort() {
+void InstallCrashHandler() {
   std::signal(SIGABRT, PrintReplay);
   std::signal(SIGSEGV, PrintReplay);
 }

@@ -37,9 +37,9 @@ struct SweepTotals {
   uint64_t operations = 0;
   uint64_t succeeded = 0;
   uint64_t searched = 0;  // histories found linearizable by search
-  uint64_t gave_up = 0;
-  uint64_t stillborn = 0;
-  uint64_t leaders_excused = 0;
+  uint64_t step_limit_reached = 0;
+  uint64_t bootstrap_failures = 0;
+  uint64_t elections_discounted = 0;
   absl::Duration simulated;
   absl::Duration cpu;  // of the runs, over all threads, repetitions left out
   Coverage coverage;
@@ -57,9 +57,9 @@ SweepTotals Sweep(const SweepOptions& options,
 std::string ReplayCommand(uint64_t seed, Bug bug);
 
 // From now on a process that aborts (a failed CHECK) or crashes says on stderr which run it was in.
-void NameSeedOnAbort();
+void InstallCrashHandler();
 // What the calling thread runs.
-void NameRun(uint64_t seed, Bug bug);
+void SetCurrentRun(uint64_t seed, Bug bug);
 
 }  // namespace synod::sim
 

@@ -22,7 +22,7 @@ namespace {
 
 constexpr size_t kReadBytes = 64 * 1024;
 // A direction that holds this much reads no more: the sender waits, as behind a full socket.
-constexpr size_t kHeldBytes = 8 * 1024 * 1024;
+constexpr size_t kMaxHeldBytes = 8 * 1024 * 1024;
 
 struct Chunk {
   absl::Time due;
@@ -34,7 +34,7 @@ struct Direction {
   std::deque<Chunk> held;
   size_t held_bytes = 0;
 
-  bool HasRoom() const { return held_bytes < kHeldBytes; }
+  bool HasCapacity() const { return held_bytes < kMaxHeldBytes; }
   bool IsDue(absl::Time now) const { return !held.empty() && held.front().due <= now; }
 };
 
@@ -72,7 +72,7 @@ bool SendDue(int to, absl::Time now, Direction& direction) {
 }
 
 short EventsOf(const Direction& in, const Direction& out, absl::Time now) {
-  return static_cast<short>((in.HasRoom() ? POLLIN : 0) | (out.IsDue(now) ? POLLOUT : 0));
+  return static_cast<short>((in.HasCapacity() ? POLLIN : 0) | (out.IsDue(now) ? POLLOUT : 0));
 }
 
 int Connect(int port) {

@@ -19,7 +19,7 @@ class ForwardingReplica : public paxos::Replica {
   paxos::Admission Propose(paxos::Command command) override {
     return core_->Propose(std::move(command));
   }
-  void RefuseCommands(bool refuse) override { core_->RefuseCommands(refuse); }
+  void SetRejectCommands(bool reject) override { core_->SetRejectCommands(reject); }
   void TransferLeadership(NodeId to) override { core_->TransferLeadership(to); }
   paxos::Admission Read(uint64_t read_id) override { return core_->Read(read_id); }
   void CancelReads() override { core_->CancelReads(); }

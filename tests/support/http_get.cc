@@ -8,7 +8,7 @@
 
 namespace synod::testing {
 
-HttpAnswer HttpGet(const std::string& address, const std::string& path) {
+HttpGetResult HttpGet(const std::string& address, const std::string& path) {
   // The status comes behind the body, in three digits.
   const std::string command =
       absl::StrCat("curl -s -m 2 -w '%{http_code}' 'http://", address, path, "'");

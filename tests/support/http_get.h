@@ -6,14 +6,14 @@
 
 namespace synod::testing {
 
-struct HttpAnswer {
+struct HttpGetResult {
   // 0 when nobody answered within two seconds.
   int status = 0;
   std::string body;
 };
 
 // HttpGet("127.0.0.1:2381", "/readyz")
-HttpAnswer HttpGet(const std::string& address, const std::string& path);
+HttpGetResult HttpGet(const std::string& address, const std::string& path);
 
 }  // namespace synod::testing
 

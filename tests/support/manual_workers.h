@@ -29,41 +29,41 @@ class ManualWorkers final : public group::Workers {
   // Takes turns until nobody has anything to do at this time.
   void Run() {
     while (std::any_of(workers_.begin(), workers_.end(),
-                       [this](Worker* worker) { return worker->TakeTurn(held_); })) {
+                       [this](Worker* worker) { return worker->RunIfDue(held_); })) {
     }
   }
 
   // Workers of this kind take no turns until let go.
   void Hold(group::Task task) { held_.insert(task); }
-  void LetGo(group::Task task) { held_.erase(task); }
+  void Release(group::Task task) { held_.erase(task); }
 
  private:
   class Worker final : public group::Worker {
    public:
-    Worker(group::Task task, ManualWorkers& all) : task_(task), all_(all) {}
-    ~Worker() override { std::erase(all_.workers_, this); }
+    Worker(group::Task task, ManualWorkers& owner) : task_(task), owner_(owner) {}
+    ~Worker() override { std::erase(owner_.workers_, this); }
 
-    void Start(group::Turn turn) override {
-      turn_ = std::move(turn);
+    void Start(group::RunOnceFn run_once) override {
+      run_once_ = std::move(run_once);
       Wake();
     }
     void Wake() override { due_ = absl::ZeroDuration(); }
-    void Stop() override { turn_ = nullptr; }
+    void Stop() override { run_once_ = nullptr; }
 
     // False when there was none to take.
-    bool TakeTurn(const std::set<group::Task>& held) {
-      const absl::Duration now = all_.Now();
-      if (turn_ == nullptr || due_ > now || held.contains(task_)) return false;
+    bool RunIfDue(const std::set<group::Task>& held) {
+      const absl::Duration now = owner_.Now();
+      if (run_once_ == nullptr || due_ > now || held.contains(task_)) return false;
       due_ = absl::InfiniteDuration();
-      const absl::Duration wait = turn_();
+      const absl::Duration wait = run_once_();
       due_ = std::min(due_, now + wait);
       return true;
     }
 
    private:
     const group::Task task_;
-    ManualWorkers& all_;
-    group::Turn turn_;
+    ManualWorkers& owner_;
+    group::RunOnceFn run_once_;
     absl::Duration due_ = absl::InfiniteDuration();
   };
 

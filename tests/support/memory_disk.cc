@@ -28,7 +28,7 @@ std::string Seal(const std::string& entries, size_t number, size_t parts) {
   return out;
 }
 
-bool ChecksumFits(absl::string_view part) {
+bool ChecksumMatches(absl::string_view part) {
   if (part.size() < kChecksumBytes) return false;
   ByteReader trailer(part.substr(part.size() - kChecksumBytes));
   return trailer.Fixed<uint64_t>() == XXH3_64bits(part.data(), part.size() - kChecksumBytes);
@@ -40,7 +40,7 @@ struct PartNumber {
 };
 
 bool DecodePart(absl::string_view part, PartNumber& number, MemoryImage& image) {
-  if (!ChecksumFits(part)) return false;
+  if (!ChecksumMatches(part)) return false;
   ByteReader reader(part);
   if (reader.Fixed<uint64_t>() != kMagic) return false;
   number.number = reader.Fixed<uint32_t>();
@@ -88,7 +88,7 @@ absl::StatusOr<MemoryImage> DecodeImage(const std::vector<std::string>& parts) {
 absl::StatusOr<MemoryImage> MemoryDisk::Open(const std::string& dir) {
   absl::MutexLock lock(&mutex_);
   if (env_ != nullptr) {
-    if (absl::Status status = TakeFiles(dir); !status.ok()) {
+    if (absl::Status status = ImportFiles(dir); !status.ok()) {
       images_.erase(dir);
       return absl::DataLossError(absl::StrCat("engine ", dir, ": ", status.message()));
     }
@@ -120,19 +120,19 @@ absl::StatusOr<std::vector<std::string>> MemoryDisk::ReadFiles(const std::string
 }
 
 // Files that were taken before are older than what the engine has stored since.
-absl::Status MemoryDisk::TakeFiles(const std::string& dir) {
+absl::Status MemoryDisk::ImportFiles(const std::string& dir) {
   const auto files = ReadFiles(dir);
   if (!files.ok()) return files.status();
   uint64_t checksum = 0;
   for (const std::string& file : *files) {
     checksum = XXH3_64bits_withSeed(file.data(), file.size(), checksum);
   }
-  Held& held = images_[dir];
-  if (held.files == checksum) return absl::OkStatus();
+  StoredImage& stored = images_[dir];
+  if (stored.files_checksum == checksum) return absl::OkStatus();
   if (files->empty()) return absl::DataLossError("its files are gone");
   auto image = DecodeImage(*files);
   if (!image.ok()) return image.status();
-  held = {*std::move(image), checksum};
+  stored = {*std::move(image), checksum};
   return absl::OkStatus();
 }
 
@@ -149,7 +149,7 @@ void MemoryDisk::Remove(const std::string& dir) {
 absl::Status MemoryDisk::Checkpoint(const std::string& dir, MemoryImage image) {
   if (env_ == nullptr) {
     absl::MutexLock lock(&mutex_);
-    if (images_.try_emplace(dir, Held{std::move(image), 0}).second) return absl::OkStatus();
+    if (images_.try_emplace(dir, StoredImage{std::move(image), 0}).second) return absl::OkStatus();
     return absl::AlreadyExistsError(absl::StrCat("checkpoint ", dir, " exists"));
   }
   if (absl::Status status = env_->CreateDirs(dir); !status.ok()) return status;

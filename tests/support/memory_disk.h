@@ -54,17 +54,17 @@ class MemoryDisk {
   absl::Status Checkpoint(const std::string& dir, MemoryImage image);
 
  private:
-  struct Held {
+  struct StoredImage {
     MemoryImage image;
-    uint64_t files = 0;  // checksum of those that it was loaded from; 0 without any
+    uint64_t files_checksum = 0;  // checksum of those that it was loaded from; 0 without any
   };
 
   absl::StatusOr<std::vector<std::string>> ReadFiles(const std::string& dir) const;
-  absl::Status TakeFiles(const std::string& dir) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  absl::Status ImportFiles(const std::string& dir) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   Env* const env_;
   mutable absl::Mutex mutex_;
-  std::map<std::string, Held> images_ ABSL_GUARDED_BY(mutex_);
+  std::map<std::string, StoredImage> images_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod::storage

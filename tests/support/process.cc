@@ -87,35 +87,35 @@ void Process::Kill() {
   Reap(true);
 }
 
-std::optional<int> Process::WaitForEnd(absl::Duration limit) {
+std::optional<int> Process::WaitForExit(absl::Duration limit) {
   Await(limit, [this] { return !Running(); });
   return exit_code_;
 }
 
-Finished RunToEnd(const Command& command, absl::Duration limit) {
+ProcessResult RunToCompletion(const Command& command, absl::Duration limit) {
   const TempDir directory;
   const Files files{directory.path() + "/in", directory.path() + "/out", directory.path() + "/err"};
   WriteFile(files.input, command.input);
-  Finished finished;
+  ProcessResult result;
   const pid_t pid = Start(command, files);
   int status = 0;
   if (!Await(limit, [&] { return waitpid(pid, &status, WNOHANG) == pid; })) {
-    finished.timed_out = true;
+    result.timed_out = true;
     kill(pid, SIGKILL);
     waitpid(pid, &status, 0);
   }
-  finished.exit_code = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
-  finished.output = ReadFile(files.output);
-  finished.error = ReadFile(files.error);
-  return finished;
+  result.exit_code = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+  result.output = ReadFile(files.output);
+  result.error = ReadFile(files.error);
+  return result;
 }
 
 std::string FindProgram(const std::string& name) {
   const char* path = getenv("PATH");
-  std::vector<std::string> folders = absl::StrSplit(path == nullptr ? "" : path, ':');
-  folders.push_back(SYNOD_SOURCE_DIR "/build/peers/usr/bin");
-  for (const std::string& folder : folders) {
-    const std::string candidate = absl::StrCat(folder, "/", name);
+  std::vector<std::string> search_path = absl::StrSplit(path == nullptr ? "" : path, ':');
+  search_path.push_back(SYNOD_SOURCE_DIR "/build/peers/usr/bin");
+  for (const std::string& directory : search_path) {
+    const std::string candidate = absl::StrCat(directory, "/", name);
     if (access(candidate.c_str(), X_OK) == 0) return candidate;
   }
   return "";

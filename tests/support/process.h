@@ -41,7 +41,7 @@ class Process {
   // SIGKILL, and waits for the end.
   void Kill();
   // The exit code (128 + signal when a signal ended it), or nothing if it still runs after `limit`.
-  std::optional<int> WaitForEnd(absl::Duration limit);
+  std::optional<int> WaitForExit(absl::Duration limit);
 
  private:
   bool Reap(bool block);
@@ -50,7 +50,7 @@ class Process {
   std::optional<int> exit_code_;
 };
 
-struct Finished {
+struct ProcessResult {
   int exit_code = 0;
   // Killed because it outlived the limit; the exit code is then 137.
   bool timed_out = false;
@@ -59,7 +59,7 @@ struct Finished {
 };
 
 // Runs a program to its end, for at most `limit`.
-Finished RunToEnd(const Command& command, absl::Duration limit);
+ProcessResult RunToCompletion(const Command& command, absl::Duration limit);
 
 // The program's full path, from PATH or from where deploy/packages.sh unpacks Debian's packages;
 // empty when it is in neither.

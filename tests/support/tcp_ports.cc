@@ -63,7 +63,7 @@ std::string Loopback(int port) {
   return absl::StrCat("127.0.0.1:", port);
 }
 
-bool Accepts(const std::string& address) {
+bool IsListening(const std::string& address) {
   int port = 0;
   SYNOD_CHECK(absl::SimpleAtoi(address.substr(address.rfind(':') + 1), &port));
   const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);

@@ -22,7 +22,7 @@ std::string Loopback(int port);
 sockaddr_in LoopbackAddress(int port);
 
 // Whether somebody accepts connections at "host:port" (host as an IPv4 address).
-bool Accepts(const std::string& address);
+bool IsListening(const std::string& address);
 
 }  // namespace synod::testing
 

@@ -1,5 +1,5 @@
-// The main function of every test program. Skipped tests show in the exit code, so that CTest counts
-// the program as skipped: a summary of "passed" must not hide what was not looked at.
+// The main function of every test program. Skipped tests show in the exit code, so that CTest
+// counts the program as skipped: a summary of "passed" must not hide what was not looked at.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

@@ -8,15 +8,15 @@
 
 namespace synod::testing {
 
-struct Unread {
+struct NullTelemetry {
   // One for all groups of this thread: it takes long to make.
-  static Unread& OfThisThread() {
-    thread_local Unread unread;
-    return unread;
+  static NullTelemetry& ForThisThread() {
+    thread_local NullTelemetry instance;
+    return instance;
   }
 
   SystemClock clock;
-  Log lines{{.level = LogLevel::kError}, &clock, [](absl::string_view) {}};
+  Logger logger{{.level = LogLevel::kError}, &clock, [](absl::string_view) {}};
   prometheus::Registry registry;
   group::GroupMetrics metrics{registry};
 };

@@ -14,11 +14,11 @@ namespace synod::testing {
 
 // Gives `key` the value "wrong" under the versions that it has. Call it with
 // ASSERT_NO_FATAL_FAILURE. Its user links synod::kv and synod::rocksdb_engine.
-inline void WriteWrongValue(const std::string& state_dir, const std::string& key) {
+inline void CorruptStoredValue(const std::string& state_dir, const std::string& key) {
   const auto engine = storage::OpenRocksdbEngine({.dir = state_dir});
   ASSERT_TRUE(engine.ok()) << engine.status();
   std::string bytes;
-  kv::Newest newest;
+  kv::NewestRecord newest;
   ASSERT_TRUE(*(*engine)->Get(storage::Column::kCurrent, key, &bytes));
   ASSERT_TRUE(kv::DecodeNewest(bytes, &newest));
   newest.version.value = "wrong";

@@ -22,19 +22,19 @@ class AuthenticateCall final : public UnaryCall<pb::AuthenticateRequest, pb::Aut
   using UnaryCall::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = Admit(); !status.ok()) return Fail(status);
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     BeginRead(/*linearizable=*/true);
   }
 
  private:
   void Read(const kv::ReadView& view) override {
-    const kv::Rights& rights = view.rights();
-    if (!rights.enabled()) return Fail(ToStatus(errors::kAuthNotEnabled));
+    const kv::AuthStore& auth_store = view.auth();
+    if (!auth_store.enabled()) return Fail(ToStatus(errors::kAuthNotEnabled));
     if (!tokens().can_sign()) {
       return Fail(absl::UnknownError("auth: token signing attempted with verify-only key"));
     }
-    if (!tokens().HasKey(rights)) return ChooseTokenKey();
-    const kv::User* const user = rights.FindUser(request_.name());
+    if (!tokens().HasKey(auth_store)) return ChooseTokenKey();
+    const kv::User* const user = auth_store.FindUser(request_.name());
     if (user != nullptr && user->no_password) {
       return Fail(absl::UnknownError(
           "auth: authentication failed, password was given for no password user"));
@@ -43,9 +43,9 @@ class AuthenticateCall final : public UnaryCall<pb::AuthenticateRequest, pb::Aut
     // all unknown names, so that failed logins as one user do not delay another user.
     ClientId share = client();
     share.principal = absl::HashOf(share.principal, user == nullptr ? "" : request_.name());
-    HashInTurn(share, [this, hash = user == nullptr ? "" : user->password_hash] {
-      const bool correct = IsPassword(request_.password(), hash);
-      Forget(request_.mutable_password());
+    SchedulePasswordHash(share, [this, hash = user == nullptr ? "" : user->password_hash] {
+      const bool correct = VerifyPassword(request_.password(), hash);
+      WipePassword(request_.mutable_password());
       correct ? IssueToken(hash) : Fail(ToStatus(errors::kAuthFailed));
     });
   }
@@ -53,24 +53,26 @@ class AuthenticateCall final : public UnaryCall<pb::AuthenticateRequest, pb::Aut
   // Signing may take milliseconds, so it follows the password check, on the same thread.
   void IssueToken(const std::string& checked_hash) {
     const std::shared_ptr<const kv::ReadView> view = backend().View();
-    const kv::Rights& rights = view->rights();
-    if (!rights.enabled()) return Fail(ToStatus(errors::kAuthNotEnabled));
-    const kv::User* const user = rights.FindUser(request_.name());
+    const kv::AuthStore& auth_store = view->auth();
+    if (!auth_store.enabled()) return Fail(ToStatus(errors::kAuthNotEnabled));
+    const kv::User* const user = auth_store.FindUser(request_.name());
     if (user == nullptr || user->password_hash != checked_hash) {
       return Fail(ToStatus(errors::kAuthFailed));
     }
-    response_.set_token(tokens().Sign(request_.name(), rights));
+    response_.set_token(tokens().Sign(request_.name(), auth_store));
     Reply(view->revision());
   }
 
-  kv::Access Needs() const override { return kv::AccessOf(kv::ShowAuth()); }
+  kv::RequiredAccess RequiredAccess() const override {
+    return kv::RequiredAccessFor(kv::ShowAuthStatus());
+  }
 
   // The first login after a restore chooses the key through the log, and then starts over.
   void ChooseTokenKey() {
-    kv::Command command{kv::RightsRequest{kv::InitTokenKey{NewTokenKey()}},
+    kv::Command command{kv::AuthRequest{kv::InitTokenKey{NewTokenKey()}},
                         {.member = backend().Status().self}};
     backend().Propose(std::move(command), Deadline(), [this](const group::ProposeOutcome& outcome) {
-      if (outcome.failure != group::Failure::kNone) return Fail(Explain(outcome.failure));
+      if (outcome.failure != group::Failure::kNone) return Fail(FailureToStatus(outcome.failure));
       if (outcome.result.error != kv::Error::kNone) return Fail(ToStatus(outcome.result.error));
       PostToLoop([this] { BeginRead(/*linearizable=*/true); });
     });
@@ -79,34 +81,34 @@ class AuthenticateCall final : public UnaryCall<pb::AuthenticateRequest, pb::Aut
 
 // --- changes -----------------------------------------------------------------------------------
 
-kv::RightsChange ChangeOf(const pb::AuthEnableRequest&) {
+kv::AuthChange ToAuthChange(const pb::AuthEnableRequest&) {
   return kv::EnableAuth{NewTokenKey()};
 }
-kv::RightsChange ChangeOf(const pb::AuthDisableRequest&) {
+kv::AuthChange ToAuthChange(const pb::AuthDisableRequest&) {
   return kv::DisableAuth();
 }
-kv::RightsChange ChangeOf(const pb::AuthUserDeleteRequest& request) {
+kv::AuthChange ToAuthChange(const pb::AuthUserDeleteRequest& request) {
   return kv::DeleteUser{request.name()};
 }
-kv::RightsChange ChangeOf(const pb::AuthUserGrantRoleRequest& request) {
+kv::AuthChange ToAuthChange(const pb::AuthUserGrantRoleRequest& request) {
   return kv::GrantRole{request.user(), request.role()};
 }
-kv::RightsChange ChangeOf(const pb::AuthUserRevokeRoleRequest& request) {
+kv::AuthChange ToAuthChange(const pb::AuthUserRevokeRoleRequest& request) {
   return kv::RevokeRole{request.name(), request.role()};
 }
-kv::RightsChange ChangeOf(const pb::AuthRoleAddRequest& request) {
+kv::AuthChange ToAuthChange(const pb::AuthRoleAddRequest& request) {
   return kv::AddRole{request.name()};
 }
-kv::RightsChange ChangeOf(const pb::AuthRoleDeleteRequest& request) {
+kv::AuthChange ToAuthChange(const pb::AuthRoleDeleteRequest& request) {
   return kv::DeleteRole{request.role()};
 }
-kv::RightsChange ChangeOf(const pb::AuthRoleGrantPermissionRequest& request) {
+kv::AuthChange ToAuthChange(const pb::AuthRoleGrantPermissionRequest& request) {
   const authpb::Permission& permission = request.perm();
-  return kv::GrantPermission{
-      request.name(),
-      {static_cast<kv::Right>(permission.permtype()), permission.key(), permission.range_end()}};
+  return kv::GrantPermission{request.name(),
+                             {static_cast<kv::PermissionType>(permission.permtype()),
+                              permission.key(), permission.range_end()}};
 }
-kv::RightsChange ChangeOf(const pb::AuthRoleRevokePermissionRequest& request) {
+kv::AuthChange ToAuthChange(const pb::AuthRoleRevokePermissionRequest& request) {
   return kv::RevokePermission{request.role(), request.key(), request.range_end()};
 }
 
@@ -121,18 +123,18 @@ absl::Status Check(const pb::AuthRoleGrantPermissionRequest& request) {
 
 // One that needs no time before it is proposed.
 template <class Request, class Response>
-class ChangeCall final : public UnaryCall<Request, Response> {
+class AuthChangeCall final : public UnaryCall<Request, Response> {
  public:
   using UnaryCall<Request, Response>::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = this->Admit(); !status.ok()) return this->Fail(status);
+    if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
     if (const absl::Status status = Check(this->request_); !status.ok()) return this->Fail(status);
-    this->Propose(kv::RightsRequest{ChangeOf(this->request_)});
+    this->Propose(kv::AuthRequest{ToAuthChange(this->request_)});
   }
 
  private:
-  void Written(kv::Result result) override { this->Reply(result.revision); }
+  void OnApplied(kv::Result result) override { this->Reply(result.revision); }
 };
 
 // Whether the request has a password that must be hashed here. As etcd's servers do: who adds a
@@ -144,20 +146,20 @@ bool NeedsHash(const pb::AuthUserChangePasswordRequest& request) {
   return !request.password().empty();
 }
 
-absl::StatusOr<std::string> GivenHash(const pb::AuthUserAddRequest&) {
+absl::StatusOr<std::string> ProvidedHash(const pb::AuthUserAddRequest&) {
   return "";
 }
-absl::StatusOr<std::string> GivenHash(const pb::AuthUserChangePasswordRequest& request) {
+absl::StatusOr<std::string> ProvidedHash(const pb::AuthUserChangePasswordRequest& request) {
   std::string hash;
   if (absl::Base64Unescape(request.hashedpassword(), &hash)) return hash;
   return absl::InvalidArgumentError("synod: hashedPassword must be in base64");
 }
 
-kv::RightsChange ChangeOf(const pb::AuthUserAddRequest& request, const std::string& hash) {
+kv::AuthChange ToAuthChange(const pb::AuthUserAddRequest& request, const std::string& hash) {
   return kv::AddUser{request.name(), hash, request.options().no_password()};
 }
-kv::RightsChange ChangeOf(const pb::AuthUserChangePasswordRequest& request,
-                          const std::string& hash) {
+kv::AuthChange ToAuthChange(const pb::AuthUserChangePasswordRequest& request,
+                            const std::string& hash) {
   return kv::ChangePassword{request.name(), hash};
 }
 
@@ -166,162 +168,165 @@ template <class Request, class Response>
 class PasswordCall final : public UnaryCall<Request, Response> {
  public:
   using UnaryCall<Request, Response>::UnaryCall;
-  ~PasswordCall() override { Forget(this->request_.mutable_password()); }
+  ~PasswordCall() override { WipePassword(this->request_.mutable_password()); }
 
   void Begin() override {
-    if (const absl::Status status = this->Admit(); !status.ok()) return this->Fail(status);
+    if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
     this->BeginRead(/*linearizable=*/false);
   }
 
  private:
   void Read(const kv::ReadView&) override {
-    if (!NeedsHash(this->request_)) return ProposeWith(GivenHash(this->request_));
-    this->HashInTurn(this->client(), [this] {
+    if (!NeedsHash(this->request_)) return ProposeWithHash(ProvidedHash(this->request_));
+    this->SchedulePasswordHash(this->client(), [this] {
       const absl::StatusOr<std::string> hash =
           HashPassword(this->request_.password(), this->options().password_cost);
-      this->PostToLoop([this, hash] { ProposeWith(hash); });
+      this->PostToLoop([this, hash] { ProposeWithHash(hash); });
     });
   }
 
-  void ProposeWith(const absl::StatusOr<std::string>& hash) {
+  void ProposeWithHash(const absl::StatusOr<std::string>& hash) {
     if (!hash.ok()) return this->Fail(hash.status());
-    this->Propose(kv::RightsRequest{ChangeOf(this->request_, *hash)});
+    this->Propose(kv::AuthRequest{ToAuthChange(this->request_, *hash)});
   }
 
   // The state machine cannot compare the passwords of two attempts: their hashes have different
   // salts, and a fast unsalted hash in the log would expose the password to guessing.
-  void Written(kv::Result result) override {
-    auto* const first = std::get_if<kv::RightsResponse>(&result.response);
+  void OnApplied(kv::Result result) override {
+    auto* const first = std::get_if<kv::AuthResponse>(&result.response);
     if (!result.repeated || first == nullptr) return this->Reply(result.revision);
     const auto finish = [this, revision = result.revision](bool same_password) {
       same_password ? this->Reply(revision) : this->Fail(ToStatus(kv::Error::kRequestIdInUse));
     };
     if (!NeedsHash(this->request_)) {
-      return finish(GivenHash(this->request_).value_or("") == first->password_hash);
+      return finish(ProvidedHash(this->request_).value_or("") == first->password_hash);
     }
-    this->HashInTurn(this->client(), [this, finish, hash = std::move(first->password_hash)] {
-      finish(IsPassword(this->request_.password(), hash));
-    });
+    this->SchedulePasswordHash(this->client(),
+                               [this, finish, hash = std::move(first->password_hash)] {
+                                 finish(VerifyPassword(this->request_.password(), hash));
+                               });
   }
 };
 
 // --- questions ---------------------------------------------------------------------------------
 
-kv::Question QuestionOf(const pb::AuthStatusRequest&) {
-  return kv::ShowAuth();
+kv::ApiAction ToAuthQuery(const pb::AuthStatusRequest&) {
+  return kv::ShowAuthStatus();
 }
-kv::Question QuestionOf(const pb::AuthUserGetRequest& request) {
+kv::ApiAction ToAuthQuery(const pb::AuthUserGetRequest& request) {
   return kv::ShowUser{request.name()};
 }
-kv::Question QuestionOf(const pb::AuthRoleGetRequest& request) {
+kv::ApiAction ToAuthQuery(const pb::AuthRoleGetRequest& request) {
   return kv::ShowRole{request.role()};
 }
-kv::Question QuestionOf(const pb::AuthUserListRequest&) {
-  return kv::Administer();
+kv::ApiAction ToAuthQuery(const pb::AuthUserListRequest&) {
+  return kv::AdminAction();
 }
-kv::Question QuestionOf(const pb::AuthRoleListRequest&) {
-  return kv::Administer();
+kv::ApiAction ToAuthQuery(const pb::AuthRoleListRequest&) {
+  return kv::AdminAction();
 }
 
-kv::Error Answer(const pb::AuthStatusRequest&, const kv::Rights& rights,
-                 pb::AuthStatusResponse& response) {
-  response.set_enabled(rights.enabled());
-  response.set_authrevision(rights.revision());
+kv::Error FillAuthResponse(const pb::AuthStatusRequest&, const kv::AuthStore& auth_store,
+                           pb::AuthStatusResponse& response) {
+  response.set_enabled(auth_store.enabled());
+  response.set_authrevision(auth_store.revision());
   return kv::Error::kNone;
 }
 
-kv::Error Answer(const pb::AuthUserGetRequest& request, const kv::Rights& rights,
-                 pb::AuthUserGetResponse& response) {
-  const kv::User* const user = rights.FindUser(request.name());
+kv::Error FillAuthResponse(const pb::AuthUserGetRequest& request, const kv::AuthStore& auth_store,
+                           pb::AuthUserGetResponse& response) {
+  const kv::User* const user = auth_store.FindUser(request.name());
   if (user == nullptr) return kv::Error::kUserNotFound;
   for (const std::string& role : user->roles) response.add_roles(role);
   return kv::Error::kNone;
 }
 
 void Fill(const kv::Permission& permission, authpb::Permission& out) {
-  out.set_permtype(static_cast<authpb::Permission::Type>(permission.right));
+  out.set_permtype(static_cast<authpb::Permission::Type>(permission.type));
   out.set_key(permission.key);
   out.set_range_end(permission.range_end);
 }
 
-kv::Error Answer(const pb::AuthRoleGetRequest& request, const kv::Rights& rights,
-                 pb::AuthRoleGetResponse& response) {
-  const auto role = rights.roles().find(request.role());
-  if (role == rights.roles().end()) return kv::Error::kRoleNotFound;
-  if (request.role() == kv::Rights::kRoot) {
-    Fill({kv::Right::kReadWrite, "", std::string(1, '\0')}, *response.add_perm());
+kv::Error FillAuthResponse(const pb::AuthRoleGetRequest& request, const kv::AuthStore& auth_store,
+                           pb::AuthRoleGetResponse& response) {
+  const auto role = auth_store.roles().find(request.role());
+  if (role == auth_store.roles().end()) return kv::Error::kRoleNotFound;
+  if (request.role() == kv::AuthStore::kRoot) {
+    Fill({kv::PermissionType::kReadWrite, "", std::string(1, '\0')}, *response.add_perm());
     return kv::Error::kNone;
   }
   for (const kv::Permission& permission : role->second) Fill(permission, *response.add_perm());
   return kv::Error::kNone;
 }
 
-kv::Error Answer(const pb::AuthUserListRequest&, const kv::Rights& rights,
-                 pb::AuthUserListResponse& response) {
-  for (const auto& [name, user] : rights.users()) response.add_users(name);
+kv::Error FillAuthResponse(const pb::AuthUserListRequest&, const kv::AuthStore& auth_store,
+                           pb::AuthUserListResponse& response) {
+  for (const auto& [name, user] : auth_store.users()) response.add_users(name);
   return kv::Error::kNone;
 }
 
-kv::Error Answer(const pb::AuthRoleListRequest&, const kv::Rights& rights,
-                 pb::AuthRoleListResponse& response) {
-  for (const auto& [name, role] : rights.roles()) response.add_roles(name);
+kv::Error FillAuthResponse(const pb::AuthRoleListRequest&, const kv::AuthStore& auth_store,
+                           pb::AuthRoleListResponse& response) {
+  for (const auto& [name, role] : auth_store.roles()) response.add_roles(name);
   return kv::Error::kNone;
 }
 
 template <class Request, class Response>
-class QuestionCall final : public UnaryCall<Request, Response> {
+class AuthQueryCall final : public UnaryCall<Request, Response> {
  public:
   using UnaryCall<Request, Response>::UnaryCall;
 
   void Begin() override {
-    if (const absl::Status status = this->Admit(); !status.ok()) return this->Fail(status);
+    if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
     this->BeginRead(/*linearizable=*/true);
   }
 
  private:
   void Read(const kv::ReadView& view) override {
-    const kv::Error error = Answer(this->request_, view.rights(), this->response_);
+    const kv::Error error = FillAuthResponse(this->request_, view.auth(), this->response_);
     if (error != kv::Error::kNone) return this->Fail(ToStatus(error));
     this->Reply(view.revision());
   }
-  kv::Access Needs() const override { return kv::AccessOf(QuestionOf(this->request_)); }
+  kv::RequiredAccess RequiredAccess() const override {
+    return kv::RequiredAccessFor(ToAuthQuery(this->request_));
+  }
 };
 
 }  // namespace
 
 void ServeAuth(const LoopEnvironment& environment, GrpcMethods& methods) {
   Serve<AuthenticateCall>(environment, Method::kAuthenticate, methods);
-  Serve<ChangeCall<pb::AuthEnableRequest, pb::AuthEnableResponse>>(environment, Method::kAuthEnable,
-                                                                   methods);
-  Serve<ChangeCall<pb::AuthDisableRequest, pb::AuthDisableResponse>>(environment,
-                                                                     Method::kAuthDisable, methods);
-  Serve<QuestionCall<pb::AuthStatusRequest, pb::AuthStatusResponse>>(environment,
-                                                                     Method::kAuthStatus, methods);
+  Serve<AuthChangeCall<pb::AuthEnableRequest, pb::AuthEnableResponse>>(
+      environment, Method::kAuthEnable, methods);
+  Serve<AuthChangeCall<pb::AuthDisableRequest, pb::AuthDisableResponse>>(
+      environment, Method::kAuthDisable, methods);
+  Serve<AuthQueryCall<pb::AuthStatusRequest, pb::AuthStatusResponse>>(environment,
+                                                                      Method::kAuthStatus, methods);
   Serve<PasswordCall<pb::AuthUserAddRequest, pb::AuthUserAddResponse>>(environment,
                                                                        Method::kUserAdd, methods);
-  Serve<QuestionCall<pb::AuthUserGetRequest, pb::AuthUserGetResponse>>(environment,
-                                                                       Method::kUserGet, methods);
-  Serve<QuestionCall<pb::AuthUserListRequest, pb::AuthUserListResponse>>(
+  Serve<AuthQueryCall<pb::AuthUserGetRequest, pb::AuthUserGetResponse>>(environment,
+                                                                        Method::kUserGet, methods);
+  Serve<AuthQueryCall<pb::AuthUserListRequest, pb::AuthUserListResponse>>(
       environment, Method::kUserList, methods);
-  Serve<ChangeCall<pb::AuthUserDeleteRequest, pb::AuthUserDeleteResponse>>(
+  Serve<AuthChangeCall<pb::AuthUserDeleteRequest, pb::AuthUserDeleteResponse>>(
       environment, Method::kUserDelete, methods);
   Serve<PasswordCall<pb::AuthUserChangePasswordRequest, pb::AuthUserChangePasswordResponse>>(
       environment, Method::kUserChangePassword, methods);
-  Serve<ChangeCall<pb::AuthUserGrantRoleRequest, pb::AuthUserGrantRoleResponse>>(
+  Serve<AuthChangeCall<pb::AuthUserGrantRoleRequest, pb::AuthUserGrantRoleResponse>>(
       environment, Method::kUserGrantRole, methods);
-  Serve<ChangeCall<pb::AuthUserRevokeRoleRequest, pb::AuthUserRevokeRoleResponse>>(
+  Serve<AuthChangeCall<pb::AuthUserRevokeRoleRequest, pb::AuthUserRevokeRoleResponse>>(
       environment, Method::kUserRevokeRole, methods);
-  Serve<ChangeCall<pb::AuthRoleAddRequest, pb::AuthRoleAddResponse>>(environment, Method::kRoleAdd,
-                                                                     methods);
-  Serve<QuestionCall<pb::AuthRoleGetRequest, pb::AuthRoleGetResponse>>(environment,
-                                                                       Method::kRoleGet, methods);
-  Serve<QuestionCall<pb::AuthRoleListRequest, pb::AuthRoleListResponse>>(
+  Serve<AuthChangeCall<pb::AuthRoleAddRequest, pb::AuthRoleAddResponse>>(environment,
+                                                                         Method::kRoleAdd, methods);
+  Serve<AuthQueryCall<pb::AuthRoleGetRequest, pb::AuthRoleGetResponse>>(environment,
+                                                                        Method::kRoleGet, methods);
+  Serve<AuthQueryCall<pb::AuthRoleListRequest, pb::AuthRoleListResponse>>(
       environment, Method::kRoleList, methods);
-  Serve<ChangeCall<pb::AuthRoleDeleteRequest, pb::AuthRoleDeleteResponse>>(
+  Serve<AuthChangeCall<pb::AuthRoleDeleteRequest, pb::AuthRoleDeleteResponse>>(
       environment, Method::kRoleDelete, methods);
-  Serve<ChangeCall<pb::AuthRoleGrantPermissionRequest, pb::AuthRoleGrantPermissionResponse>>(
+  Serve<AuthChangeCall<pb::AuthRoleGrantPermissionRequest, pb::AuthRoleGrantPermissionResponse>>(
       environment, Method::kRoleGrantPermission, methods);
-  Serve<ChangeCall<pb::AuthRoleRevokePermissionRequest, pb::AuthRoleRevokePermissionResponse>>(
+  Serve<AuthChangeCall<pb::AuthRoleRevokePermissionRequest, pb::AuthRoleRevokePermissionResponse>>(
       environment, Method::kRoleRevokePermission, methods);
 }
 

@@ -7,23 +7,24 @@
 
 namespace synod::api {
 
-absl::StatusOr<kv::Asker> FindAsker(const Credentials& credentials, const Tokens& tokens,
-                                    const kv::Rights& rights) {
-  if (!rights.enabled()) return kv::Asker();
+absl::StatusOr<kv::Principal> ResolvePrincipal(const Credentials& credentials,
+                                               const TokenProvider& tokens,
+                                               const kv::AuthStore& auth_store) {
+  if (!auth_store.enabled()) return kv::Principal();
   absl::string_view token = credentials.token;
   if (token.data() == nullptr) token = credentials.authorization;
   if (token.data() == nullptr) {
-    return kv::Asker{std::string(credentials.certificate_name), rights.revision()};
+    return kv::Principal{std::string(credentials.certificate_name), auth_store.revision()};
   }
   absl::ConsumePrefix(&token, "Bearer ");
-  std::optional<kv::Asker> asker = tokens.Read(token, rights);
-  if (!asker) return ToStatus(errors::kInvalidAuthToken);
-  return *std::move(asker);
+  std::optional<kv::Principal> principal = tokens.Authenticate(token, auth_store);
+  if (!principal) return ToStatus(errors::kInvalidAuthToken);
+  return *std::move(principal);
 }
 
-bool IsCurrent(const kv::Asker& principal, const kv::Rights& rights) {
-  const kv::User* const user = rights.FindUser(principal.user);
-  return user != nullptr && principal.revision >= user->since;
+bool IsCurrent(const kv::Principal& principal, const kv::AuthStore& auth_store) {
+  const kv::User* const user = auth_store.FindUser(principal.user);
+  return user != nullptr && principal.revision >= user->credential_revision;
 }
 
 }  // namespace synod::api

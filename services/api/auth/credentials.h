@@ -27,11 +27,12 @@ struct Credentials {
 
 // Nobody without credentials, and while authentication is off. A token counts before a certificate;
 // one that does not hold is an error.
-absl::StatusOr<kv::Asker> FindAsker(const Credentials& credentials, const Tokens& tokens,
-                                    const kv::Rights& rights);
+absl::StatusOr<kv::Principal> ResolvePrincipal(const Credentials& credentials,
+                                               const TokenProvider& tokens,
+                                               const kv::AuthStore& auth_store);
 
 // Returns whether the user exists and has not changed its password since it authenticated.
-bool IsCurrent(const kv::Asker& principal, const kv::Rights& rights);
+bool IsCurrent(const kv::Principal& principal, const kv::AuthStore& auth_store);
 
 // Differs between two states if authentication or authorization may differ between them.
 struct AuthVersion {
@@ -40,8 +41,8 @@ struct AuthVersion {
 
   bool operator==(const AuthVersion&) const = default;
 };
-inline AuthVersion VersionOf(const kv::Rights& rights) {
-  return {rights.enabled(), rights.revision()};
+inline AuthVersion VersionOf(const kv::AuthStore& auth_store) {
+  return {auth_store.enabled(), auth_store.revision()};
 }
 
 }  // namespace synod::api

@@ -12,17 +12,17 @@
 namespace synod::api {
 namespace {
 
-constexpr size_t kMostBytes = 72;
+constexpr size_t kMaxPasswordBytes = 72;
 
 // What to hash with when there is nothing to compare with.
-constexpr char kNobodys[] = "$2b$10$abcdefghijklmnopqrstuu";
+constexpr char kDummyBcryptSetting[] = "$2b$10$abcdefghijklmnopqrstuu";
 
 // Empty when `setting` is none.
 std::string Crypt(const std::string& password, const std::string& setting) {
-  const auto room = std::make_unique<crypt_data>();
-  const char* const hash = crypt_r(password.c_str(), setting.c_str(), room.get());
+  const auto scratch = std::make_unique<crypt_data>();
+  const char* const hash = crypt_r(password.c_str(), setting.c_str(), scratch.get());
   std::string out = hash == nullptr || hash[0] != '$' ? "" : hash;
-  OPENSSL_cleanse(room.get(), sizeof *room);
+  OPENSSL_cleanse(scratch.get(), sizeof *scratch);
   return out;
 }
 
@@ -30,7 +30,7 @@ std::string Crypt(const std::string& password, const std::string& setting) {
 
 absl::StatusOr<std::string> HashPassword(const std::string& password, int cost) {
   // As etcd's library says it, and without a code of its own.
-  if (password.size() > kMostBytes) {
+  if (password.size() > kMaxPasswordBytes) {
     return absl::UnknownError("bcrypt: password length exceeds 72 bytes");
   }
   if (password.find('\0') != std::string::npos) {
@@ -44,18 +44,18 @@ absl::StatusOr<std::string> HashPassword(const std::string& password, int cost) 
   return hash;
 }
 
-bool IsPassword(const std::string& password, const std::string& hash) {
+bool VerifyPassword(const std::string& password, const std::string& hash) {
   // A client may set the hash directly, and libcrypt has other methods with unbounded memory use.
-  const bool may_be = absl::StartsWith(hash, "$2") && password.find('\0') == std::string::npos;
+  const bool is_valid = absl::StartsWith(hash, "$2") && password.find('\0') == std::string::npos;
   // Go's "2a" is what libcrypt calls "2b".
-  std::string known = may_be ? hash : kNobodys;
-  if (absl::string_view(known).substr(0, 4) == "$2a$") known[2] = 'b';
-  const std::string shown = Crypt(password, known);
-  return may_be && shown.size() == known.size() &&
-         CRYPTO_memcmp(shown.data(), known.data(), known.size()) == 0;
+  std::string expected = is_valid ? hash : kDummyBcryptSetting;
+  if (absl::string_view(expected).substr(0, 4) == "$2a$") expected[2] = 'b';
+  const std::string actual = Crypt(password, expected);
+  return is_valid && actual.size() == expected.size() &&
+         CRYPTO_memcmp(actual.data(), expected.data(), expected.size()) == 0;
 }
 
-void Forget(std::string* password) {
+void WipePassword(std::string* password) {
   OPENSSL_cleanse(password->data(), password->size());
   password->clear();
 }

@@ -13,18 +13,18 @@
 
 namespace synod::api {
 
-inline constexpr int kLeastPasswordCost = 4;
+inline constexpr int kMinPasswordCost = 4;
 inline constexpr int kDefaultPasswordCost = 10;
-inline constexpr int kMostPasswordCost = 31;
+inline constexpr int kMaxPasswordCost = 31;
 
 // Refuses a password that bcrypt would cut short.
 absl::StatusOr<std::string> HashPassword(const std::string& password, int cost);
 
 // Takes as long for a user that there is not, whose hash is empty.
-bool IsPassword(const std::string& password, const std::string& hash);
+bool VerifyPassword(const std::string& password, const std::string& hash);
 
 // Overwrites a password that is not needed any more.
-void Forget(std::string* password);
+void WipePassword(std::string* password);
 
 }  // namespace synod::api
 

@@ -28,11 +28,11 @@ void RevocationMonitor::SchedulePoll() {
 void RevocationMonitor::Poll() {
   SchedulePoll();
   const std::shared_ptr<const kv::ReadView> view = backend_.View();
-  const AuthVersion version = VersionOf(view->rights());
+  const AuthVersion version = VersionOf(view->auth());
   if (std::exchange(checked_, version) == version || !version.enabled) return;
   // Ending a call may remove calls.
   for (Call* call : std::vector<Call*>(calls_.begin(), calls_.end())) {
-    if (calls_.contains(call)) call->CheckCredentials(view->rights());
+    if (calls_.contains(call)) call->CheckCredentials(view->auth());
   }
 }
 

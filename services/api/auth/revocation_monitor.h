@@ -23,7 +23,7 @@ class RevocationMonitor {
    public:
     virtual ~Call() = default;
     // Ends the call if `rights`, in which authentication is enabled, do not accept its caller.
-    virtual void CheckCredentials(const kv::Rights& rights) = 0;
+    virtual void CheckCredentials(const kv::AuthStore& auth_store) = 0;
   };
 
   // Both outlive the monitor, which outlives its calls.

@@ -35,14 +35,14 @@ constexpr Algorithm kAlgorithms[] = {
     {"EdDSA", EVP_PKEY_ED25519, nullptr},
 };
 
-struct Free {
+struct OpenSslDeleter {
   void operator()(EVP_PKEY* key) const { EVP_PKEY_free(key); }
   void operator()(EVP_MD_CTX* context) const { EVP_MD_CTX_free(context); }
   void operator()(BIO* bytes) const { BIO_free(bytes); }
   void operator()(ECDSA_SIG* signature) const { ECDSA_SIG_free(signature); }
 };
-using Key = std::unique_ptr<EVP_PKEY, Free>;
-using Signature = std::unique_ptr<ECDSA_SIG, Free>;
+using Key = std::unique_ptr<EVP_PKEY, OpenSslDeleter>;
+using Signature = std::unique_ptr<ECDSA_SIG, OpenSslDeleter>;
 
 const unsigned char* Bytes(absl::string_view text) {
   return reinterpret_cast<const unsigned char*>(text.data());
@@ -53,7 +53,7 @@ unsigned char* Bytes(std::string& text) {
 
 // OpenSSL has the two numbers of an elliptic curve's signature in ASN.1, tokens have them side by
 // side.
-std::string SideBySide(absl::string_view asn1, int curve_bytes) {
+std::string DerToRawSignature(absl::string_view asn1, int curve_bytes) {
   const unsigned char* from = Bytes(asn1);
   const Signature signature(d2i_ECDSA_SIG(nullptr, &from, static_cast<int64_t>(asn1.size())));
   SYNOD_CHECK(signature != nullptr);
@@ -64,11 +64,11 @@ std::string SideBySide(absl::string_view asn1, int curve_bytes) {
 }
 
 // Empty when it is none.
-std::string InAsn1(absl::string_view side_by_side, int curve_bytes) {
-  if (side_by_side.size() != 2 * static_cast<size_t>(curve_bytes)) return "";
+std::string RawToDerSignature(absl::string_view raw, int curve_bytes) {
+  if (raw.size() != 2 * static_cast<size_t>(curve_bytes)) return "";
   const Signature signature(ECDSA_SIG_new());
-  ECDSA_SIG_set0(signature.get(), BN_bin2bn(Bytes(side_by_side), curve_bytes, nullptr),
-                 BN_bin2bn(Bytes(side_by_side) + curve_bytes, curve_bytes, nullptr));
+  ECDSA_SIG_set0(signature.get(), BN_bin2bn(Bytes(raw), curve_bytes, nullptr),
+                 BN_bin2bn(Bytes(raw) + curve_bytes, curve_bytes, nullptr));
   std::string out(static_cast<size_t>(i2d_ECDSA_SIG(signature.get(), nullptr)), '\0');
   unsigned char* to = Bytes(out);
   i2d_ECDSA_SIG(signature.get(), &to);
@@ -84,36 +84,37 @@ class OpenSslKey final : public SigningKey {
   bool can_sign() const override { return can_sign_; }
 
   std::string Sign(absl::string_view text) const override {
-    const auto context = Begin(EVP_DigestSignInit);
+    const auto context = NewContext(EVP_DigestSignInit);
     size_t size = 0;
     SYNOD_CHECK(EVP_DigestSign(context.get(), nullptr, &size, Bytes(text), text.size()) == 1);
     std::string signature(size, '\0');
     SYNOD_CHECK(EVP_DigestSign(context.get(), Bytes(signature), &size, Bytes(text), text.size()) ==
                 1);
     signature.resize(size);
-    return algorithm_.curve_bytes == 0 ? signature : SideBySide(signature, algorithm_.curve_bytes);
+    return algorithm_.curve_bytes == 0 ? signature
+                                       : DerToRawSignature(signature, algorithm_.curve_bytes);
   }
 
   bool Verify(absl::string_view text, absl::string_view signature) const override {
     if (algorithm_.key_type == EVP_PKEY_HMAC) {
-      const std::string right = Sign(text);
-      return signature.size() == right.size() &&
-             CRYPTO_memcmp(signature.data(), right.data(), right.size()) == 0;
+      const std::string expected = Sign(text);
+      return signature.size() == expected.size() &&
+             CRYPTO_memcmp(signature.data(), expected.data(), expected.size()) == 0;
     }
     std::string asn1;
     if (algorithm_.curve_bytes != 0) {
-      asn1 = InAsn1(signature, algorithm_.curve_bytes);
+      asn1 = RawToDerSignature(signature, algorithm_.curve_bytes);
       signature = asn1;
     }
-    const auto context = Begin(EVP_DigestVerifyInit);
+    const auto context = NewContext(EVP_DigestVerifyInit);
     return EVP_DigestVerify(context.get(), Bytes(signature), signature.size(), Bytes(text),
                             text.size()) == 1;
   }
 
  private:
   template <class Init>
-  std::unique_ptr<EVP_MD_CTX, Free> Begin(Init init) const {
-    std::unique_ptr<EVP_MD_CTX, Free> context(EVP_MD_CTX_new());
+  std::unique_ptr<EVP_MD_CTX, OpenSslDeleter> NewContext(Init init) const {
+    std::unique_ptr<EVP_MD_CTX, OpenSslDeleter> context(EVP_MD_CTX_new());
     EVP_PKEY_CTX* options = nullptr;
     const EVP_MD* const digest = algorithm_.digest == nullptr ? nullptr : algorithm_.digest();
     SYNOD_CHECK(init(context.get(), &options, digest, nullptr, key_.get()) == 1) << name_;
@@ -130,8 +131,8 @@ class OpenSslKey final : public SigningKey {
   const bool can_sign_;
 };
 
-absl::Status FileError(const std::string& path, absl::string_view problem) {
-  return absl::InvalidArgumentError(absl::StrCat(path, ": ", problem));
+absl::Status FileError(const std::string& path, absl::string_view reason) {
+  return absl::InvalidArgumentError(absl::StrCat(path, ": ", reason));
 }
 
 absl::StatusOr<std::string> ReadFile(const std::string& path) {
@@ -145,7 +146,7 @@ absl::StatusOr<std::string> ReadFile(const std::string& path) {
 absl::StatusOr<Key> ReadKey(const std::string& path, bool is_private, const Algorithm& algorithm) {
   const auto bytes = ReadFile(path);
   if (!bytes.ok()) return bytes.status();
-  const std::unique_ptr<BIO, Free> pem(
+  const std::unique_ptr<BIO, OpenSslDeleter> pem(
       BIO_new_mem_buf(bytes->data(), static_cast<int>(bytes->size())));
   Key key(is_private ? PEM_read_bio_PrivateKey(pem.get(), nullptr, nullptr, nullptr)
                      : PEM_read_bio_PUBKEY(pem.get(), nullptr, nullptr, nullptr));
@@ -165,7 +166,7 @@ std::shared_ptr<const SigningKey> SecretKey(const Algorithm& algorithm, absl::st
 
 }  // namespace
 
-std::shared_ptr<const SigningKey> SigningKey::OfSecret(absl::string_view secret) {
+std::shared_ptr<const SigningKey> SigningKey::FromSecret(absl::string_view secret) {
   return SecretKey(kAlgorithms[0], secret);
 }
 
@@ -173,10 +174,10 @@ absl::StatusOr<std::shared_ptr<const SigningKey>> SigningKey::Load(const std::st
                                                                    const Files& files) {
   const auto* const found =
       std::find_if(std::begin(kAlgorithms), std::end(kAlgorithms),
-                   [&](const Algorithm& one) { return one.name == algorithm; });
+                   [&](const Algorithm& candidate) { return candidate.name == algorithm; });
   if (found == std::end(kAlgorithms)) {
     std::string allowed;
-    for (const Algorithm& one : kAlgorithms) absl::StrAppend(&allowed, " ", one.name);
+    for (const Algorithm& candidate : kAlgorithms) absl::StrAppend(&allowed, " ", candidate.name);
     return absl::InvalidArgumentError(
         absl::StrCat("sign-method is '", algorithm, "'; it must be one of", allowed));
   }

@@ -27,7 +27,7 @@ class SigningKey {
                                                                 const Files& files);
 
   // HS256 with this secret.
-  static std::shared_ptr<const SigningKey> OfSecret(absl::string_view secret);
+  static std::shared_ptr<const SigningKey> FromSecret(absl::string_view secret);
 
   virtual ~SigningKey() = default;
 

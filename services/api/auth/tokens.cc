@@ -18,17 +18,17 @@ namespace {
 using nlohmann::json;
 
 // etcd's, of tokens with keys of the operator's.
-constexpr absl::Duration kDefaultTtl = absl::Minutes(5);
+constexpr absl::Duration kDefaultJwtTtl = absl::Minutes(5);
 
-constexpr size_t kMostKnown = 4096;
+constexpr size_t kMaxCachedTokens = 4096;
 
-std::string Part(const json& claims) {
+std::string EncodeJwtSegment(const json& claims) {
   // Names that are no text belong to nobody who could sign in.
   return absl::WebSafeBase64Escape(claims.dump(-1, ' ', false, json::error_handler_t::replace));
 }
 
 // Empty when it is no object.
-json ReadPart(absl::string_view part) {
+json DecodeJwtSegment(absl::string_view part) {
   std::string text;
   if (!absl::WebSafeBase64Unescape(part, &text)) return json::object();
   json claims = json::parse(text, nullptr, /*allow_exceptions=*/false);
@@ -40,8 +40,8 @@ bool IsInRange(const json& claim) {
   return claim.is_number() && claim.get<double>() >= 0 && claim.get<double>() < 0x1p63;
 }
 
-absl::Status OptionError(absl::string_view problem) {
-  return absl::InvalidArgumentError(absl::StrCat("--auth-token: ", problem));
+absl::Status OptionError(absl::string_view reason) {
+  return absl::InvalidArgumentError(absl::StrCat("--auth-token: ", reason));
 }
 
 }  // namespace
@@ -52,9 +52,10 @@ std::string NewTokenKey() {
   return std::string(key, key + sizeof key);
 }
 
-absl::StatusOr<std::shared_ptr<const Tokens>> Tokens::Make(absl::string_view option,
-                                                           absl::Duration ttl, const Clock* clock) {
-  if (option == "simple") return std::make_shared<const Tokens>(nullptr, ttl, clock);
+absl::StatusOr<std::shared_ptr<const TokenProvider>> TokenProvider::Create(absl::string_view option,
+                                                                           absl::Duration ttl,
+                                                                           const Clock* clock) {
+  if (option == "simple") return std::make_shared<const TokenProvider>(nullptr, ttl, clock);
   const std::vector<std::string> parts = absl::StrSplit(option, ',');
   if (parts.front() != "jwt") {
     return OptionError(absl::StrCat("'", parts.front(), "' is neither simple nor jwt"));
@@ -71,44 +72,44 @@ absl::StatusOr<std::shared_ptr<const Tokens>> Tokens::Make(absl::string_view opt
     }
     value->second = pair.second;
   }
-  absl::Duration lifetime = kDefaultTtl;
+  absl::Duration lifetime = kDefaultJwtTtl;
   if (!values["ttl"].empty() &&
       (!absl::ParseDuration(values["ttl"], &lifetime) || lifetime <= absl::ZeroDuration())) {
     return OptionError(absl::StrCat("ttl is '", values["ttl"], "'; write it as 5m or 30s"));
   }
   auto key = SigningKey::Load(values["sign-method"], {values["pub-key"], values["priv-key"]});
   if (!key.ok()) return OptionError(key.status().message());
-  return std::make_shared<const Tokens>(*std::move(key), lifetime, clock);
+  return std::make_shared<const TokenProvider>(*std::move(key), lifetime, clock);
 }
 
-std::shared_ptr<const SigningKey> Tokens::KeyFor(const kv::Rights& rights) const {
+std::shared_ptr<const SigningKey> TokenProvider::KeyFor(const kv::AuthStore& auth_store) const {
   if (key_ != nullptr) return key_;
   absl::MutexLock lock(&mutex_);
-  if (key_of_secret_ == nullptr || secret_ != rights.token_key()) {
-    known_.clear();
-    secret_ = rights.token_key();
-    key_of_secret_ = SigningKey::OfSecret(secret_);
+  if (secret_key_ == nullptr || secret_ != auth_store.token_key()) {
+    cache_.clear();
+    secret_ = auth_store.token_key();
+    secret_key_ = SigningKey::FromSecret(secret_);
   }
-  return key_of_secret_;
+  return secret_key_;
 }
 
-std::string Tokens::Sign(const std::string& user, const kv::Rights& rights) const {
-  const auto key = KeyFor(rights);
+std::string TokenProvider::Sign(const std::string& user, const kv::AuthStore& auth_store) const {
+  const auto key = KeyFor(auth_store);
   const std::string text =
-      absl::StrCat(Part({{"alg", key->algorithm()}, {"typ", "JWT"}}), ".",
-                   Part({{"username", user},
-                         {"revision", rights.revision()},
-                         {"exp", absl::ToUnixSeconds(clock_->Wall() + ttl_)}}));
+      absl::StrCat(EncodeJwtSegment({{"alg", key->algorithm()}, {"typ", "JWT"}}), ".",
+                   EncodeJwtSegment({{"username", user},
+                                     {"revision", auth_store.revision()},
+                                     {"exp", absl::ToUnixSeconds(clock_->Wall() + ttl_)}}));
   return absl::StrCat(text, ".", absl::WebSafeBase64Escape(key->Sign(text)));
 }
 
-std::optional<Tokens::Claims> Tokens::Verify(const std::string& token,
-                                             const kv::Rights& rights) const {
-  const auto key = KeyFor(rights);
+std::optional<TokenProvider::Claims> TokenProvider::Verify(const std::string& token,
+                                                           const kv::AuthStore& auth_store) const {
+  const auto key = KeyFor(auth_store);
   {
     absl::MutexLock lock(&mutex_);
-    const auto known = known_.find(token);
-    if (known != known_.end() && known->second.key == key) return known->second;
+    const auto cached = cache_.find(token);
+    if (cached != cache_.end() && cached->second.key == key) return cached->second;
   }
   const std::vector<absl::string_view> parts = absl::StrSplit(token, '.');
   std::string signature;
@@ -118,30 +119,32 @@ std::optional<Tokens::Claims> Tokens::Verify(const std::string& token,
   const absl::string_view text = absl::string_view(token).substr(0, token.rfind('.'));
   if (!key->Verify(text, signature)) return std::nullopt;
   // Only signed text reaches the JSON library, which copies nested values recursively.
-  if (ReadPart(parts[0]).value("alg", json()) != key->algorithm()) return std::nullopt;
-  const json claims = ReadPart(parts[1]);
+  if (DecodeJwtSegment(parts[0]).value("alg", json()) != key->algorithm()) return std::nullopt;
+  const json claims = DecodeJwtSegment(parts[1]);
   const json name = claims.value("username", json());
   const json revision = claims.value("revision", json());
-  const json end = claims.value("exp", json());
+  const json expiry = claims.value("exp", json());
   if (!name.is_string() || !IsInRange(revision)) return std::nullopt;
-  if (end.is_number() && !IsInRange(end)) return std::nullopt;
+  if (expiry.is_number() && !IsInRange(expiry)) return std::nullopt;
   const Claims signed_claims{
       {name.get<std::string>(), revision.get<uint64_t>()},
-      end.is_number() ? absl::FromUnixSeconds(end.get<int64_t>()) : absl::InfiniteFuture(),
+      expiry.is_number() ? absl::FromUnixSeconds(expiry.get<int64_t>()) : absl::InfiniteFuture(),
       key};
   absl::MutexLock lock(&mutex_);
-  if (known_.size() >= kMostKnown) known_.clear();
-  known_.insert_or_assign(token, signed_claims);
+  if (cache_.size() >= kMaxCachedTokens) cache_.clear();
+  cache_.insert_or_assign(token, signed_claims);
   return signed_claims;
 }
 
-std::optional<kv::Asker> Tokens::Read(absl::string_view token, const kv::Rights& rights) const {
-  if (!HasKey(rights)) return std::nullopt;
-  const std::optional<Claims> claims = Verify(std::string(token), rights);
-  if (!claims || clock_->Wall() >= claims->end) return std::nullopt;
-  const kv::User* const user = rights.FindUser(claims->asker.user);
-  if (user == nullptr || claims->asker.revision < user->since) return std::nullopt;
-  return claims->asker;
+std::optional<kv::Principal> TokenProvider::Authenticate(absl::string_view token,
+                                                         const kv::AuthStore& auth_store) const {
+  if (!HasKey(auth_store)) return std::nullopt;
+  const std::optional<Claims> claims = Verify(std::string(token), auth_store);
+  if (!claims || clock_->Wall() >= claims->expiry) return std::nullopt;
+  const kv::User* const user = auth_store.FindUser(claims->principal.user);
+  if (user == nullptr || claims->principal.revision < user->credential_revision)
+    return std::nullopt;
+  return claims->principal;
 }
 
 }  // namespace synod::api

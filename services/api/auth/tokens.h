@@ -33,44 +33,46 @@ inline constexpr absl::Duration kDefaultTokenTtl = absl::Hours(24);
 // Returns 256 bits from OpenSSL's cryptographic generator, to sign simple tokens with.
 std::string NewTokenKey();
 
-class Tokens {
+class TokenProvider {
  public:
   // What etcd's --auth-token may say: "simple", or
   // "jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m". `ttl` is that of simple ones.
   // InvalidArgument for anything else. The clock, whose wall time counts, outlives the tokens.
-  static absl::StatusOr<std::shared_ptr<const Tokens>> Make(absl::string_view option,
-                                                            absl::Duration ttl, const Clock* clock);
+  static absl::StatusOr<std::shared_ptr<const TokenProvider>> Create(absl::string_view option,
+                                                                     absl::Duration ttl,
+                                                                     const Clock* clock);
 
-  Tokens(std::shared_ptr<const SigningKey> key, absl::Duration ttl, const Clock* clock)
+  TokenProvider(std::shared_ptr<const SigningKey> key, absl::Duration ttl, const Clock* clock)
       : key_(std::move(key)), ttl_(ttl), clock_(clock) {}
 
   // False when there is only a public key: others sign.
   bool can_sign() const { return key_ == nullptr || key_->can_sign(); }
 
   // False while a restored cluster has not chosen its key yet. No token is valid until then.
-  bool HasKey(const kv::Rights& rights) const {
-    return key_ != nullptr || !rights.token_key().empty();
+  bool HasKey(const kv::AuthStore& auth_store) const {
+    return key_ != nullptr || !auth_store.token_key().empty();
   }
 
   // For a user who has shown the password that these rights know. Preconditions: can_sign() and
   // HasKey(rights).
-  std::string Sign(const std::string& user, const kv::Rights& rights) const;
+  std::string Sign(const std::string& user, const kv::AuthStore& auth_store) const;
 
   // Whose token it is; nothing when it is none, or does not hold any more, or not yet as far as
   // these rights know.
-  std::optional<kv::Asker> Read(absl::string_view token, const kv::Rights& rights) const;
+  std::optional<kv::Principal> Authenticate(absl::string_view token,
+                                            const kv::AuthStore& auth_store) const;
 
  private:
   struct Claims {
-    kv::Asker asker;
-    absl::Time end;
+    kv::Principal principal;
+    absl::Time expiry;
     // The key that verified the token. Another thread may replace the current key at any time.
     std::shared_ptr<const SigningKey> key;
   };
 
-  std::shared_ptr<const SigningKey> KeyFor(const kv::Rights& rights) const;
+  std::shared_ptr<const SigningKey> KeyFor(const kv::AuthStore& auth_store) const;
   // What the token says, if it is signed.
-  std::optional<Claims> Verify(const std::string& token, const kv::Rights& rights) const;
+  std::optional<Claims> Verify(const std::string& token, const kv::AuthStore& auth_store) const;
 
   const std::shared_ptr<const SigningKey> key_;  // null: the rights have it
   const absl::Duration ttl_;
@@ -80,8 +82,8 @@ class Tokens {
   // because a client shows the same one with each call.
   mutable absl::Mutex mutex_;
   mutable std::string secret_ ABSL_GUARDED_BY(mutex_);
-  mutable std::shared_ptr<const SigningKey> key_of_secret_ ABSL_GUARDED_BY(mutex_);
-  mutable absl::flat_hash_map<std::string, Claims> known_ ABSL_GUARDED_BY(mutex_);
+  mutable std::shared_ptr<const SigningKey> secret_key_ ABSL_GUARDED_BY(mutex_);
+  mutable absl::flat_hash_map<std::string, Claims> cache_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod::api

@@ -13,25 +13,25 @@ namespace synod::api {
 namespace {
 
 // Of a lease that the client did not bring (etcd: client/v3/concurrency/session.go).
-constexpr int64_t kOwnTtl = 60;
+constexpr int64_t kDefaultSessionTtl = 60;
 
 // How often the entry repeats the name and the value, and what comes to the name: a slash and the
 // lease.
-constexpr size_t kCopiesOfName = 5;
-constexpr size_t kCopiesOfValue = 3;
+constexpr size_t kNameCopies = 5;
+constexpr size_t kValueCopies = 3;
 constexpr size_t kLeaseBytes = 18;
 
 // While the cluster has no leader, say. Most leases have ended after as many attempts.
-constexpr int kMostLeaveAttempts = 60;
-constexpr absl::Duration kLeaveInterval = absl::Seconds(1);
+constexpr int kMaxWithdrawAttempts = 60;
+constexpr absl::Duration kWithdrawRetryInterval = absl::Seconds(1);
 
-watch::WatchRequest DeletionOf(std::string key, kv::Revision start) {
+watch::WatchRequest WatchForDeletion(std::string key, kv::Revision start) {
   return {.key = std::move(key), .start = start, .puts = false};
 }
 
 }  // namespace
 
-void Candidacy::Enter(const std::string& name, int64_t lease, std::optional<std::string> value) {
+void Candidacy::Enqueue(const std::string& name, int64_t lease, std::optional<std::string> value) {
   candidates_.emplace(name);
   if (Metadata(etcd::kRequestIdKey).data() != nullptr) {
     return Fail(absl::InvalidArgumentError(
@@ -40,87 +40,90 @@ void Candidacy::Enter(const std::string& name, int64_t lease, std::optional<std:
   value_ = std::move(value);
   lease_ = lease;
   const size_t value_bytes = value_.has_value() ? value_->size() : 0;
-  if (kCopiesOfName * (name.size() + kLeaseBytes) + kCopiesOfValue * value_bytes >
+  if (kNameCopies * (name.size() + kLeaseBytes) + kValueCopies * value_bytes >
       options().max_request_bytes) {
     return Fail(ToStatus(errors::kRequestTooLarge));
   }
-  if (lease_ != 0) return Propose(Entry());
+  if (lease_ != 0) return Propose(BuildEnqueueTxn());
   lease_ = static_cast<int64_t>(RandomNumber() >> 1 | 1);
-  Propose(kv::LeaseGrantRequest{lease_, std::max(kOwnTtl, options().min_lease_ttl)});
+  Propose(kv::LeaseGrantRequest{lease_, std::max(kDefaultSessionTtl, options().min_lease_ttl)});
 }
 
-kv::TxnRequest Candidacy::Entry() {
+kv::TxnRequest Candidacy::BuildEnqueueTxn() {
   key_ = candidates_->KeyOf(lease_);
   const kv::PutRequest put{.key = key_, .value = value_.value_or(""), .lease = lease_};
-  kv::TxnRequest entry = IfCreatedAt(0, key_, put);
-  entry.failure.emplace_back(kv::RangeRequest{.key = key_, .keys_only = true});
+  kv::TxnRequest txn = IfCreatedAt(0, key_, put);
+  txn.failure.emplace_back(kv::RangeRequest{.key = key_, .keys_only = true});
   // The key is this call's from now on, not that of an earlier one that may still want to delete
   // it.
-  kv::PutRequest again = put;
-  again.ignore_value = !value_.has_value();
-  entry.failure.emplace_back(std::move(again));
-  return entry;
+  kv::PutRequest overwrite = put;
+  overwrite.ignore_value = !value_.has_value();
+  txn.failure.emplace_back(std::move(overwrite));
+  return txn;
 }
 
-void Candidacy::Written(kv::Result result) {
-  if (failed_.has_value()) return WaitingCall::Fail(*failed_);
+void Candidacy::OnApplied(kv::Result result) {
+  if (failure_.has_value()) return WaitingCall::Fail(*failure_);
   if (std::holds_alternative<kv::LeaseGrantResponse>(result.response)) {
-    return ProposeInTurn(Entry());
+    return ScheduleProposal(BuildEnqueueTxn());
   }
   const auto& txn = std::get<kv::TxnResponse>(result.response);
-  entered_ = result.revision;
-  created_ = txn.succeeded
-                 ? entered_
-                 : std::get<kv::RangeResponse>(txn.responses[0]).kvs.at(0).create_revision;
+  enqueue_revision_ = result.revision;
+  create_revision_ = txn.succeeded
+                         ? enqueue_revision_
+                         : std::get<kv::RangeResponse>(txn.responses[0]).kvs.at(0).create_revision;
   // This node has applied the entry, so its newest view will do.
   PostToLoop([this] { BeginRead(/*linearizable=*/false, ReadKind::kRange); });
 }
 
-void Candidacy::Changed(const std::string&) {
+void Candidacy::OnChanged(const std::string&) {
   BeginRead(/*linearizable=*/true, ReadKind::kRange);
 }
 
 void Candidacy::Read(const kv::ReadView& view) {
-  const auto given_up = [this] { return GivenUp(); };
-  auto standing = FindStanding(view, *candidates_, {.key = key_, .create_revision = created_},
-                               {given_up, answer_bytes()});
-  if (standing.error != kv::Error::kNone) return FailRead(standing.error);
-  if (!standing.response.there) {
-    created_ = 0;
-    return Fail(Lost());
+  const auto is_cancelled = [this] { return IsReadCancelled(); };
+  auto position =
+      FindQueuePosition(view, *candidates_, {.key = key_, .create_revision = create_revision_},
+                        {is_cancelled, max_response_bytes()});
+  if (position.error != kv::Error::kNone) return FailRead(position.error);
+  if (!position.response.exists) {
+    create_revision_ = 0;
+    return Fail(SessionExpiredError());
   }
-  before_ = std::move(standing.response.before);
-  if (cancelled()) return Fail(ToStatus(kv::Error::kGivenUp));
-  if (!before_.has_value()) return Granted(view.revision());
+  predecessor_ = std::move(position.response.predecessor);
+  if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
+  if (!predecessor_.has_value()) return OnGranted(view.revision());
   const kv::Revision next = view.revision() + 1;
-  Await({DeletionOf(key_, next), DeletionOf(before_->key, next)});
+  Await({WatchForDeletion(key_, next), WatchForDeletion(predecessor_->key, next)});
 }
 
 void Candidacy::Fail(const absl::Status& status) {
-  if (created_ == 0 || (shares_key() && !before_.has_value())) return WaitingCall::Fail(status);
-  if (!failed_.has_value()) {
-    failed_ = status;
-    return Leave();
+  if (create_revision_ == 0 || (shares_key() && !predecessor_.has_value()))
+    return WaitingCall::Fail(status);
+  if (!failure_.has_value()) {
+    failure_ = status;
+    return Withdraw();
   }
   // It could not leave. A client that waits has waited long enough.
   const bool stopped = etcd::OutcomeOf(status).reason == etcd::Reason::kStopping;
-  if (stopped || !cancelled() || ++leave_attempts_ >= kMostLeaveAttempts) {
-    return WaitingCall::Fail(*failed_);
+  if (stopped || !cancelled() || ++withdraw_attempts_ >= kMaxWithdrawAttempts) {
+    return WaitingCall::Fail(*failure_);
   }
-  PostToLoop([this] { loop().AddTimer(kLeaveInterval, [this] { Leave(); }); });
+  PostToLoop([this] { loop().AddTimer(kWithdrawRetryInterval, [this] { Withdraw(); }); });
 }
 
-void Candidacy::Leave() {
-  OutliveClient();
-  kv::TxnRequest leave;
-  leave.compare.push_back({.target = kv::CompareTarget::kMod, .key = key_, .number = entered_});
+void Candidacy::Withdraw() {
+  DetachFromClient();
+  kv::TxnRequest txn;
+  txn.compare.push_back(
+      {.target = kv::CompareTarget::kMod, .key = key_, .number = enqueue_revision_});
   if (shares_key()) {
-    leave.compare.push_back({.target = kv::CompareTarget::kCreate,
-                             .key = before_->key,
-                             .number = before_->create_revision});
+    txn.compare.push_back({.target = kv::CompareTarget::kCreate,
+                           .key = predecessor_->key,
+                           .number = predecessor_->create_revision});
   }
-  leave.success.emplace_back(kv::DeleteRangeRequest{.key = key_});
-  ProposeInTurn(std::move(leave));
+  txn.success.emplace_back(kv::DeleteRangeRequest{.key = key_});
+  ScheduleProposal(std::move(txn));
 }
 
 }  // namespace synod::api

@@ -33,38 +33,38 @@ class Candidacy : public WaitingCall {
   // Candidates with the same name and lease are one, as in etcd. Without a lease (0) it gets one of
   // a minute. `value` is what the key says, also when it is there; without one it is empty, and
   // stays what it is. Ends in Granted or Fail.
-  void Enter(const std::string& name, int64_t lease, std::optional<std::string> value);
+  void Enqueue(const std::string& name, int64_t lease, std::optional<std::string> value);
 
   // `revision`: of the store, when that was found.
-  virtual void Granted(kv::Revision revision) = 0;
+  virtual void OnGranted(kv::Revision revision) = 0;
   // What the client hears when its key is deleted while it waits: its lease has ended.
-  virtual absl::Status Lost() const = 0;
+  virtual absl::Status SessionExpiredError() const = 0;
 
   const std::string& key() const { return key_; }
   int64_t lease() const { return lease_; }
-  kv::Revision created() const { return created_; }  // the key
-  kv::Revision entered() const { return entered_; }  // the store's, after that
+  kv::Revision create_revision() const { return create_revision_; }    // the key
+  kv::Revision enqueue_revision() const { return enqueue_revision_; }  // the store's, after that
 
   void Fail(const absl::Status& status) final;
 
  private:
-  kv::TxnRequest Entry();
-  void Written(kv::Result result) final;
+  kv::TxnRequest BuildEnqueueTxn();
+  void OnApplied(kv::Result result) final;
   void Read(const kv::ReadView& view) final;
-  kv::Access Needs() const final { return candidates_->Needs(); }
-  void Changed(const std::string& events) final;
-  void Leave();
-  bool shares_key() const { return created_ != entered_; }  // with an earlier call
+  kv::RequiredAccess RequiredAccess() const final { return candidates_->RequiredAccess(); }
+  void OnChanged(const std::string& events) final;
+  void Withdraw();
+  bool shares_key() const { return create_revision_ != enqueue_revision_; }  // with an earlier call
 
   std::optional<Candidates> candidates_;
   std::optional<std::string> value_;
   std::string key_;
   int64_t lease_ = 0;
-  kv::Revision entered_ = 0;
-  kv::Revision created_ = 0;            // zero: there is no key of this call's to delete
-  std::optional<kv::KeyValue> before_;  // at the last look
-  std::optional<absl::Status> failed_;  // why it leaves
-  int leave_attempts_ = 0;
+  kv::Revision enqueue_revision_ = 0;
+  kv::Revision create_revision_ = 0;         // zero: there is no key of this call's to delete
+  std::optional<kv::KeyValue> predecessor_;  // at the last look
+  std::optional<absl::Status> failure_;      // why it leaves
+  int withdraw_attempts_ = 0;
 };
 
 }  // namespace synod::api

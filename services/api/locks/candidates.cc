@@ -7,7 +7,7 @@
 namespace synod::api {
 namespace {
 
-Candidate First(kv::ReadResult<kv::RangeResponse> result) {
+Candidate FirstKeyValue(kv::ReadResult<kv::RangeResponse> result) {
   if (result.error != kv::Error::kNone) return {result.error, {}};
   if (result.response.kvs.empty()) return {};
   return {kv::Error::kNone, std::move(result.response.kvs.front())};
@@ -19,8 +19,8 @@ Candidates::Candidates(absl::string_view name)
     : begin(absl::StrCat(name, "/")), end(absl::StrCat(name, "0")) {  // '0' comes after '/'
 }
 
-kv::Access Candidates::Needs() const {
-  return kv::AccessOf(kv::RangeRequest{.key = begin, .range_end = end});
+kv::RequiredAccess Candidates::RequiredAccess() const {
+  return kv::RequiredAccessFor(kv::RangeRequest{.key = begin, .range_end = end});
 }
 
 std::string Candidates::KeyOf(int64_t lease) const {
@@ -29,32 +29,34 @@ std::string Candidates::KeyOf(int64_t lease) const {
   return absl::StrCat(begin, absl::Hex(lease));
 }
 
-Candidate FindHolder(const kv::ReadView& view, const Candidates& of, kv::ReadLimits limits) {
-  const Candidate oldest = First(view.Range({.key = of.begin,
-                                             .range_end = of.end,
-                                             .limit = 1,
-                                             .sort_order = kv::SortOrder::kAscend,
-                                             .sort_target = kv::SortTarget::kCreate,
-                                             .keys_only = true},
-                                            limits));
+Candidate FindHolder(const kv::ReadView& view, const Candidates& candidates,
+                     kv::ReadLimits limits) {
+  const Candidate oldest = FirstKeyValue(view.Range({.key = candidates.begin,
+                                                     .range_end = candidates.end,
+                                                     .limit = 1,
+                                                     .sort_order = kv::SortOrder::kAscend,
+                                                     .sort_target = kv::SortTarget::kCreate,
+                                                     .keys_only = true},
+                                                    limits));
   if (!oldest.response.has_value()) return oldest;
-  return First(view.Range({.key = oldest.response->key}, limits));
+  return FirstKeyValue(view.Range({.key = oldest.response->key}, limits));
 }
 
-kv::ReadResult<Standing> FindStanding(const kv::ReadView& view, const Candidates& among,
-                                      const kv::KeyValue& own, kv::ReadLimits limits) {
-  const Candidate now = First(view.Range({.key = own.key, .keys_only = true}, limits));
-  if (now.error != kv::Error::kNone) return {now.error, {}};
-  Candidate before = First(view.Range({.key = among.begin,
-                                       .range_end = among.end,
-                                       .limit = 1,
-                                       .sort_order = kv::SortOrder::kDescend,
-                                       .sort_target = kv::SortTarget::kCreate,
-                                       .keys_only = true,
-                                       .max_create_revision = own.create_revision - 1},
-                                      limits));
-  const bool there = now.response && now.response->create_revision == own.create_revision;
-  return {before.error, {there, std::move(before.response)}};
+kv::ReadResult<QueuePosition> FindQueuePosition(const kv::ReadView& view,
+                                                const Candidates& candidates,
+                                                const kv::KeyValue& own, kv::ReadLimits limits) {
+  const Candidate current = FirstKeyValue(view.Range({.key = own.key, .keys_only = true}, limits));
+  if (current.error != kv::Error::kNone) return {current.error, {}};
+  Candidate predecessor = FirstKeyValue(view.Range({.key = candidates.begin,
+                                                    .range_end = candidates.end,
+                                                    .limit = 1,
+                                                    .sort_order = kv::SortOrder::kDescend,
+                                                    .sort_target = kv::SortTarget::kCreate,
+                                                    .keys_only = true,
+                                                    .max_create_revision = own.create_revision - 1},
+                                                   limits));
+  const bool exists = current.response && current.response->create_revision == own.create_revision;
+  return {predecessor.error, {exists, std::move(predecessor.response)}};
 }
 
 kv::TxnRequest IfCreatedAt(kv::Revision created, const std::string& key, kv::Operation operation) {

@@ -25,7 +25,7 @@ struct Candidates {
   std::string KeyOf(int64_t lease) const;
 
   // What a client needs to follow them.
-  kv::Access Needs() const;
+  kv::RequiredAccess RequiredAccess() const;
 
   // All their keys: [begin, end).
   std::string begin;
@@ -35,18 +35,19 @@ struct Candidates {
 using Candidate = kv::ReadResult<std::optional<kv::KeyValue>>;
 
 // The one that holds the lock; empty when there is none.
-Candidate FindHolder(const kv::ReadView& view, const Candidates& of, kv::ReadLimits limits);
+Candidate FindHolder(const kv::ReadView& view, const Candidates& candidates, kv::ReadLimits limits);
 
 // Where a candidate stands. It holds the lock when it is there and nobody is before it.
-struct Standing {
-  bool there = false;  // its key; the end of its lease deletes it
+struct QueuePosition {
+  bool exists = false;  // its key; the end of its lease deletes it
   // The last one that was created before it, without its value: the one whose end it waits for. So
   // one that leaves wakes one other, not all.
-  std::optional<kv::KeyValue> before{};
+  std::optional<kv::KeyValue> predecessor{};
 };
 // `own`: its key and the revision that created it.
-kv::ReadResult<Standing> FindStanding(const kv::ReadView& view, const Candidates& among,
-                                      const kv::KeyValue& own, kv::ReadLimits limits);
+kv::ReadResult<QueuePosition> FindQueuePosition(const kv::ReadView& view,
+                                                const Candidates& candidates,
+                                                const kv::KeyValue& own, kv::ReadLimits limits);
 
 // Does the operation if the key is still the one that was created then.
 kv::TxnRequest IfCreatedAt(kv::Revision created, const std::string& key, kv::Operation operation);

@@ -23,17 +23,17 @@ class CampaignCall final
   using UnaryCall::UnaryCall;
 
  private:
-  void Start() override { Enter(request_.name(), request_.lease(), request_.value()); }
-  void Granted(kv::Revision) override {
+  void Start() override { Enqueue(request_.name(), request_.lease(), request_.value()); }
+  void OnGranted(kv::Revision) override {
     v3electionpb::LeaderKey& leader = *response_.mutable_leader();
     leader.set_name(request_.name());
     leader.set_key(key());
-    leader.set_rev(created());
+    leader.set_rev(create_revision());
     leader.set_lease(lease());
-    Reply(entered());
+    Reply(enqueue_revision());
   }
   // etcd elects it all the same.
-  absl::Status Lost() const override { return NotLeader(); }
+  absl::Status SessionExpiredError() const override { return NotLeader(); }
 };
 
 // Proclaim and Resign: what the leader does to its key, if it still is that.
@@ -43,8 +43,8 @@ class LeaderKeyCall : public UnaryCall<Request, Response, WaitingCall> {
   using UnaryCall<Request, Response, WaitingCall>::UnaryCall;
 
  private:
-  virtual kv::Operation Change() const = 0;
-  virtual bool must_lead() const = 0;
+  virtual kv::Operation BuildOperation() const = 0;
+  virtual bool requires_leadership() const = 0;
 
   void Start() final {
     const v3electionpb::LeaderKey& leader = this->request_.leader();
@@ -52,14 +52,14 @@ class LeaderKeyCall : public UnaryCall<Request, Response, WaitingCall> {
       return this->Fail(absl::UnknownError("\"leader\" field must be provided"));
     }
     if (leader.key().empty()) return this->Fail(ToStatus(kv::Error::kEmptyKey));
-    kv::TxnRequest txn = IfCreatedAt(leader.rev(), leader.key(), Change());
+    kv::TxnRequest txn = IfCreatedAt(leader.rev(), leader.key(), BuildOperation());
     if (this->request_.ByteSizeLong() + leader.key().size() > this->options().max_request_bytes) {
       return this->Fail(ToStatus(errors::kRequestTooLarge));
     }
     this->Propose(std::move(txn));
   }
-  void Written(kv::Result result) final {
-    if (must_lead() && !std::get<kv::TxnResponse>(result.response).succeeded) {
+  void OnApplied(kv::Result result) final {
+    if (requires_leadership() && !std::get<kv::TxnResponse>(result.response).succeeded) {
       return this->Fail(NotLeader());
     }
     this->Reply(result.revision);
@@ -72,14 +72,14 @@ class ProclaimCall final
   using LeaderKeyCall::LeaderKeyCall;
 
  private:
-  kv::Operation Change() const override {
+  kv::Operation BuildOperation() const override {
     const v3electionpb::LeaderKey& leader = request_.leader();
     return kv::PutRequest{.key = leader.key(),
                           .value = request_.value(),
                           .lease = leader.lease(),
                           .ignore_lease = leader.lease() == 0};
   }
-  bool must_lead() const override { return true; }
+  bool requires_leadership() const override { return true; }
 };
 
 class ResignCall final
@@ -88,10 +88,10 @@ class ResignCall final
   using LeaderKeyCall::LeaderKeyCall;
 
  private:
-  kv::Operation Change() const override {
+  kv::Operation BuildOperation() const override {
     return kv::DeleteRangeRequest{.key = request_.leader().key()};
   }
-  bool must_lead() const override { return false; }
+  bool requires_leadership() const override { return false; }
 };
 
 class LeaderCall final
@@ -101,10 +101,13 @@ class LeaderCall final
 
  private:
   void Start() override { BeginRead(/*linearizable=*/true, ReadKind::kRange); }
-  kv::Access Needs() const override { return Candidates(request_.name()).Needs(); }
+  kv::RequiredAccess RequiredAccess() const override {
+    return Candidates(request_.name()).RequiredAccess();
+  }
   void Read(const kv::ReadView& view) override {
-    const auto given_up = [this] { return GivenUp(); };
-    Candidate leader = FindHolder(view, Candidates(request_.name()), {given_up, answer_bytes()});
+    const auto is_cancelled = [this] { return IsReadCancelled(); };
+    Candidate leader =
+        FindHolder(view, Candidates(request_.name()), {is_cancelled, max_response_bytes()});
     if (leader.error != kv::Error::kNone) return FailRead(leader.error);
     if (!leader.response.has_value()) return Fail(absl::UnknownError("election: no leader"));
     ToProto(*std::move(leader.response), *response_.mutable_kv());
@@ -121,32 +124,35 @@ class ObserveCall final
 
  private:
   void Start() override { BeginRead(/*linearizable=*/true, ReadKind::kRange); }
-  kv::Access Needs() const override { return Candidates(request_.name()).Needs(); }
+  kv::RequiredAccess RequiredAccess() const override {
+    return Candidates(request_.name()).RequiredAccess();
+  }
 
   void Read(const kv::ReadView& view) override {
-    const auto given_up = [this] { return GivenUp(); };
-    Candidate leader = FindHolder(view, Candidates(request_.name()), {given_up, answer_bytes()});
+    const auto is_cancelled = [this] { return IsReadCancelled(); };
+    Candidate leader =
+        FindHolder(view, Candidates(request_.name()), {is_cancelled, max_response_bytes()});
     if (leader.error != kv::Error::kNone) return FailRead(leader.error);
     next_ = view.revision() + 1;
     leader_.clear();
-    if (!leader.response.has_value()) return Follow();
+    if (!leader.response.has_value()) return WatchLeader();
     leader_ = leader.response->key;
     mvccpb::KeyValue kv;
     ToProto(*std::move(leader.response), kv);
-    std::string message = MessageOf(std::move(kv), view.revision());
-    if (!KeepAnswer(message.size())) return LoseAnswer();
-    SendPart(std::move(message));
+    std::string message = EncodeResponse(std::move(kv), view.revision());
+    if (!ReserveResponseMemory(message.size())) return OnResponseDropped();
+    SendChunk(std::move(message));
   }
 
   // The leader's key; or the first one that comes, when there is none.
-  void Follow() {
+  void WatchLeader() {
     if (!leader_.empty()) return Await({{.key = leader_, .start = next_}});
     const Candidates all(request_.name());
     Await({{.key = all.begin, .range_end = all.end, .start = next_, .deletes = false}});
   }
 
-  void Changed(const std::string& events) override {
-    if (!MayRead(*backend().View())) return;
+  void OnChanged(const std::string& events) override {
+    if (!AuthorizeRead(*backend().View())) return;
     etcdserverpb::WatchResponse changes;
     const bool readable = changes.ParseFromString(events) && !changes.events().empty();
     ended_ = !readable;
@@ -158,23 +164,23 @@ class ObserveCall final
       const bool first = leader_.empty();
       if (first) leader_ = event.kv().key();
       next_ = revision + 1;
-      messages += MessageOf(std::move(*event.mutable_kv()), revision);
+      messages += EncodeResponse(std::move(*event.mutable_kv()), revision);
       if (first) break;  // the others may be of other candidates
     }
-    if (messages.empty()) return OnPartSent();
-    if (!KeepAnswer(messages.size())) return Fail(ToStatus(group::Failure::kOverloaded));
-    SendPart(std::move(messages));
+    if (messages.empty()) return OnChunkSent();
+    if (!ReserveResponseMemory(messages.size())) return Fail(ToStatus(group::Failure::kOverloaded));
+    SendChunk(std::move(messages));
   }
 
-  std::string MessageOf(mvccpb::KeyValue kv, kv::Revision revision) {
+  std::string EncodeResponse(mvccpb::KeyValue kv, kv::Revision revision) {
     v3electionpb::LeaderResponse response;
     FillHeader(revision, response.mutable_header());
     *response.mutable_kv() = std::move(kv);
     return GrpcFrame(response);
   }
 
-  void OnPartSent() override {
-    if (!std::exchange(ended_, false)) return Follow();
+  void OnChunkSent() override {
+    if (!std::exchange(ended_, false)) return WatchLeader();
     BeginRead(/*linearizable=*/false, ReadKind::kRange);
   }
 

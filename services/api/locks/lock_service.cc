@@ -14,12 +14,14 @@ class LockCall final : public UnaryCall<v3lockpb::LockRequest, v3lockpb::LockRes
   using UnaryCall::UnaryCall;
 
  private:
-  void Start() override { Enter(request_.name(), request_.lease(), std::nullopt); }
-  void Granted(kv::Revision revision) override {
+  void Start() override { Enqueue(request_.name(), request_.lease(), std::nullopt); }
+  void OnGranted(kv::Revision revision) override {
     response_.set_key(key());
     Reply(revision);
   }
-  absl::Status Lost() const override { return absl::UnknownError("mutex: session is expired"); }
+  absl::Status SessionExpiredError() const override {
+    return absl::UnknownError("mutex: session is expired");
+  }
 };
 
 class UnlockCall final
@@ -35,7 +37,7 @@ class UnlockCall final
     }
     Propose(std::move(unlock));
   }
-  void Written(kv::Result result) override { Reply(result.revision); }
+  void OnApplied(kv::Result result) override { Reply(result.revision); }
 };
 
 }  // namespace

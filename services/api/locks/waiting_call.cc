@@ -10,25 +10,25 @@
 namespace synod::api {
 
 void WaitingCall::Begin() {
-  const absl::Status status = Admit();
+  const absl::Status status = ParseMetadata();
   status.ok() ? Start() : Call::Fail(status);
 }
 
 void WaitingCall::Await(std::vector<watch::WatchRequest> any_of) {
   PostToLoop([this, any_of = std::move(any_of)]() mutable {
-    if (cancelled()) return Fail(ToStatus(kv::Error::kGivenUp));
-    wait_ = watches_.Await(
-        {client(), std::move(any_of)}, [this](const absl::Status& status, std::string events) {
-          PostToLoop([this, status, events = std::move(events)] {
-            wait_.reset();
-            BeginAnew();
-            status.ok() ? Changed(events) : Fail(status);
-          });
-        });
+    if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
+    wait_ = watches_.Await({client(), std::move(any_of)},
+                           [this](const absl::Status& status, std::string events) {
+                             PostToLoop([this, status, events = std::move(events)] {
+                               wait_.reset();
+                               ResetDeadline();
+                               status.ok() ? OnChanged(events) : Fail(status);
+                             });
+                           });
   });
 }
 
-void WaitingCall::Changed(const std::string&) {
+void WaitingCall::OnChanged(const std::string&) {
   SYNOD_CHECK(false) << "this call waits for nothing";
 }
 
@@ -49,7 +49,7 @@ void WaitingCall::Fail(const absl::Status& status) {
 }
 
 void WaitingCall::OnAbandon() {
-  if (wait_.has_value()) watches_.Forget(*wait_);
+  if (wait_.has_value()) watches_.CancelWait(*wait_);
 }
 
 }  // namespace synod::api

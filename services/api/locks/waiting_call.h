@@ -19,7 +19,7 @@ namespace synod::api {
 
 class WaitingCall : public Call {
  public:
-  WaitingCall(const LoopEnvironment& environment, Method method, const GrpcStart& start)
+  WaitingCall(const LoopEnvironment& environment, Method method, const GrpcCallArgs& start)
       : Call(environment, method, start),
         loop_(start.connection->loop()),
         watches_(environment.watches) {}
@@ -32,7 +32,7 @@ class WaitingCall : public Call {
   // ChangeWaits::Told gets; or in Fail, when the client goes away, the server stops, or the node
   // loses touch with the cluster. From any thread.
   void Await(std::vector<watch::WatchRequest> any_of);
-  virtual void Changed(const std::string& events);
+  virtual void OnChanged(const std::string& events);
 
   // In etcd these services are clients of the server, whose errors lose their codes on the way: a
   // refusal is UNKNOWN. Here a failure that may pass still says so.

@@ -11,7 +11,7 @@ namespace synod::api {
 
 class HealthService::Check final : public GrpcCall {
  public:
-  Check(const GrpcStart& start, HealthService* service) : GrpcCall(start), service_(service) {
+  Check(const GrpcCallArgs& start, HealthService* service) : GrpcCall(start), service_(service) {
     SetMaxMessageBytes(kMaxRequestBytes);
   }
 
@@ -43,10 +43,10 @@ HealthService::HealthService(std::set<std::string> services)
       }()) {}
 
 void HealthService::Serve(GrpcMethods& methods) {
-  methods[etcd::InfoOf(etcd::Method::kHealthCheck).path] = [this](const GrpcStart& start) {
+  methods[etcd::InfoOf(etcd::Method::kHealthCheck).path] = [this](const GrpcCallArgs& start) {
     return std::make_unique<Check>(start, this);
   };
-  methods[etcd::InfoOf(etcd::Method::kHealthWatch).path] = [this](const GrpcStart& start) {
+  methods[etcd::InfoOf(etcd::Method::kHealthWatch).path] = [this](const GrpcCallArgs& start) {
     return std::make_unique<Watch>(start, this);
   };
 }
@@ -70,14 +70,14 @@ void HealthService::OnOpen(Watch* watch, const Request& request) {
   absl::MutexLock lock(&mutex_);
   const bool served = services_.contains(request.service());
   watches_[watch] = served;
-  Response now = State();
+  Response response = State();
   // For good: the set of services is fixed.
-  if (!served) now.set_status(Response::SERVICE_UNKNOWN);
-  watch->Publish(std::move(now));
+  if (!served) response.set_status(Response::SERVICE_UNKNOWN);
+  watch->Publish(std::move(response));
   if (shut_down_) watch->End(ToStatus(group::Failure::kStopped));
 }
 
-void HealthService::OnGone(Watch* watch) {
+void HealthService::OnDestroyed(Watch* watch) {
   absl::MutexLock lock(&mutex_);
   watches_.erase(watch);
 }

@@ -39,7 +39,7 @@ class HealthService final : public LatestStream<grpc::health::v1::HealthCheckReq
   class Check;
 
   void OnOpen(Watch* watch, const Request& request) override;
-  void OnGone(Watch* watch) override;
+  void OnDestroyed(Watch* watch) override;
 
   Response State() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Publish() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);

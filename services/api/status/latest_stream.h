@@ -29,17 +29,17 @@ class LatestStream final : public GrpcCall {
     virtual ~Owner() = default;
     virtual void OnOpen(LatestStream* stream, const Request& request) = 0;
     // Last of all, also without OnOpen: neither Publish nor End may be called from then on.
-    virtual void OnGone(LatestStream* stream) = 0;
+    virtual void OnDestroyed(LatestStream* stream) = 0;
   };
 
-  LatestStream(const GrpcStart& start, Owner* owner, std::string certificate_name = "")
+  LatestStream(const GrpcCallArgs& start, Owner* owner, std::string certificate_name = "")
       : GrpcCall(start),
         connection_(start.connection),
         owner_(owner),
         certificate_name_(std::move(certificate_name)) {
     SetMaxMessageBytes(kMaxRequestBytes);
   }
-  ~LatestStream() override { owner_->OnGone(this); }
+  ~LatestStream() override { owner_->OnDestroyed(this); }
 
   const ServerConnection* connection() const { return connection_; }
   Credentials credentials() const {
@@ -65,7 +65,7 @@ class LatestStream final : public GrpcCall {
  private:
   static constexpr size_t kMaxRequestBytes = 4 << 10;  // kept as long as the stream lasts
 
-  bool MayBeReadSlowly() const override { return true; }
+  bool AllowsSlowReader() const override { return true; }
   void OnMessage(absl::string_view bytes) override { request_ = std::string(bytes); }
   void OnHalfClose() override {
     Request request;

@@ -4,7 +4,8 @@
 
 namespace synod::api {
 
-StatusFeed::StatusFeed(Backend* backend, Look look) : backend_(backend), look_(std::move(look)) {
+StatusFeed::StatusFeed(Backend* backend, PollCallback poll)
+    : backend_(backend), poll_(std::move(poll)) {
   backend_->OnChange([this] {
     absl::MutexLock lock(&mutex_);
     changed_ = true;
@@ -25,7 +26,7 @@ StatusFeed::~StatusFeed() {
 
 void StatusFeed::Run() {
   for (bool changed = false;;) {
-    const absl::Duration wait = look_(changed);
+    const absl::Duration wait = poll_(changed);
     absl::MutexLock lock(&mutex_);
     if (!changed_ && !stopping_) wake_.WaitWithTimeout(&mutex_, wait);
     if (stopping_) return;

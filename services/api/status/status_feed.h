@@ -18,10 +18,10 @@ class StatusFeed {
  public:
   // Told whether members, leader or role may have changed since the last look; returns how long
   // nobody needs another one unless they do.
-  using Look = std::function<absl::Duration(bool changed)>;
+  using PollCallback = std::function<absl::Duration(bool changed)>;
 
   // The first look is at once. The backend outlives the feed.
-  StatusFeed(Backend* backend, Look look);
+  StatusFeed(Backend* backend, PollCallback poll);
   StatusFeed(const StatusFeed&) = delete;
   StatusFeed& operator=(const StatusFeed&) = delete;
 
@@ -32,7 +32,7 @@ class StatusFeed {
   void Run();
 
   Backend* const backend_;
-  const Look look_;
+  const PollCallback poll_;
   absl::Mutex mutex_;
   SteadyCondVar wake_;
   bool changed_ ABSL_GUARDED_BY(mutex_) = false;

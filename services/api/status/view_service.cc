@@ -36,7 +36,7 @@ wire::View ViewOf(const Backend& backend) {
   view.set_applied_slot(status.applied.value());
   const auto state = backend.View();
   view.set_revision(state->revision());
-  for (const std::string& alarm : RaisedAlarms(*state)) view.add_alarms(alarm);
+  for (const std::string& alarm : ActiveAlarms(*state)) view.add_alarms(alarm);
   const int64_t age = absl::ToInt64Milliseconds(status.quorum_contact_age);
   view.set_quorum_contact_age_ms(static_cast<uint64_t>(std::max<int64_t>(age, 0)));
   view.mutable_load()->set_cpu_utilization(status.load.cpu_utilization);
@@ -87,16 +87,17 @@ const wire::View& ViewService::Select(const Views& views, const Stream& stream,
   // The name need not be that of a user, so a balancer needs nothing but its certificate.
   if (!credentials.certificate_name.empty()) return views.full;
   if (views.starting) return views.restricted;
-  const kv::Rights& rights = views.state->rights();
-  if (!rights.enabled()) return views.full;
-  if (std::exchange(schedule.checked, VersionOf(rights)) != VersionOf(rights)) {
-    const absl::StatusOr<kv::Asker> caller = FindAsker(credentials, *environment_.tokens, rights);
+  const kv::AuthStore& auth_store = views.state->auth();
+  if (!auth_store.enabled()) return views.full;
+  if (std::exchange(schedule.checked, VersionOf(auth_store)) != VersionOf(auth_store)) {
+    const absl::StatusOr<kv::Principal> caller =
+        ResolvePrincipal(credentials, *environment_.tokens, auth_store);
     schedule.authenticated = caller.ok() && !caller->user.empty();
   }
   return schedule.authenticated ? views.full : views.restricted;
 }
 
-std::vector<std::string> RaisedAlarms(const kv::ReadView& state) {
+std::vector<std::string> ActiveAlarms(const kv::ReadView& state) {
   const auto raised = [&](kv::AlarmType type) {
     return !state.Alarms(type).response.alarms.empty();
   };
@@ -107,7 +108,7 @@ std::vector<std::string> RaisedAlarms(const kv::ReadView& state) {
 }
 
 void ViewService::Serve(GrpcMethods& methods) {
-  methods[etcd::InfoOf(etcd::Method::kWatchView).path] = [this](const GrpcStart& start) {
+  methods[etcd::InfoOf(etcd::Method::kWatchView).path] = [this](const GrpcCallArgs& start) {
     return std::make_unique<Stream>(start, this, environment_.CertificateName(start));
   };
 }
@@ -133,11 +134,11 @@ void ViewService::OnOpen(Stream* stream, const wire::WatchViewRequest& request) 
   }
 }
 
-void ViewService::OnGone(Stream* stream) {
+void ViewService::OnDestroyed(Stream* stream) {
   absl::MutexLock lock(&mutex_);
-  const auto gone = streams_.extract({stream->connection(), stream});
-  if (gone.empty()) return;
-  const std::string& host = gone.mapped().host;
+  const auto removed = streams_.extract({stream->connection(), stream});
+  if (removed.empty()) return;
+  const std::string& host = removed.mapped().host;
   if (--streams_by_host_[host] == 0) streams_by_host_.erase(host);
 }
 
@@ -148,7 +149,7 @@ bool ViewService::HasStream(const ServerConnection* connection) const {
 
 absl::Duration ViewService::IntervalOf(const Schedule& schedule) const {
   const int streams = streams_by_host_.at(schedule.host);
-  return std::max(schedule.interval, absl::Seconds(streams) / kViewsPerSecondOfAHost);
+  return std::max(schedule.interval, absl::Seconds(streams) / kMaxViewsPerSecondPerHost);
 }
 
 absl::Duration ViewService::Publish(bool to_all) {

@@ -27,7 +27,7 @@
 namespace synod::api {
 
 // The kinds of the alarms that are raised, each once, by etcd's names: "NOSPACE", "CORRUPT".
-std::vector<std::string> RaisedAlarms(const kv::ReadView& state);
+std::vector<std::string> ActiveAlarms(const kv::ReadView& state);
 
 struct CallEnvironment;
 
@@ -38,7 +38,7 @@ class ViewService final
   // a balancer must get one, whatever others hold.
   static constexpr size_t kMaxStreams = 256;
   // The streams of one host share this rate: many of them get longer intervals than they ask for.
-  static constexpr int kViewsPerSecondOfAHost = 2000;
+  static constexpr int kMaxViewsPerSecondPerHost = 2000;
 
   // The environment outlives the service.
   explicit ViewService(const CallEnvironment* environment);
@@ -57,7 +57,7 @@ class ViewService final
   using Stream = LatestStream<cluster::v1::WatchViewRequest, cluster::v1::View>;
 
   void OnOpen(Stream* stream, const cluster::v1::WatchViewRequest& request) override;
-  void OnGone(Stream* stream) override;
+  void OnDestroyed(Stream* stream) override;
 
   struct Schedule {
     std::string host;

@@ -11,15 +11,15 @@ namespace synod::api {
 
 class ChangeWaits::Wait final : public watch::Stream {
  public:
-  Wait(uint64_t id, const ClientId& client, Told told, ChangeWaits* waits)
-      : told_(std::move(told)),
+  Wait(uint64_t id, const ClientId& client, Callback callback, ChangeWaits* waits)
+      : callback_(std::move(callback)),
         id_(id),
         changed_ids_(waits->changed_),
-        memory_(waits->event_memory_, client, kCountedAnswerBytes) {}
+        memory_(waits->event_memory_, client, kCountedResponseBytes) {}
 
   ClientId share() const override { return memory_.client(); }
 
-  void Tell(const absl::Status& status) { told_(status, std::move(events_)); }
+  void Notify(const absl::Status& status) { callback_(status, std::move(events_)); }
 
   bool Deliver(const watch::Watcher& watcher,
                absl::Span<const watch::Event* const> events) override {
@@ -29,19 +29,19 @@ class ChangeWaits::Wait final : public watch::Stream {
     if (memory_.Resize(bytes)) {
       for (const watch::Event* event : events) absl::StrAppend(&events_, watcher.BytesOf(*event));
     }
-    Change();
+    MarkChanged();
     return true;
   }
-  void TellProgress(const watch::Watcher*, kv::Revision) override {}
-  void TellCompacted(const watch::Watcher&, kv::Revision) override { Change(); }
-  void TellTooLarge(const watch::Watcher&, kv::Revision) override { Change(); }
+  void OnProgress(const watch::Watcher*, kv::Revision) override {}
+  void OnCompacted(const watch::Watcher&, kv::Revision) override { MarkChanged(); }
+  void OnRevisionTooLarge(const watch::Watcher&, kv::Revision) override { MarkChanged(); }
 
  private:
-  void Change() {
+  void MarkChanged() {
     if (!std::exchange(changed_, true)) changed_ids_.push_back(id_);
   }
 
-  const Told told_;
+  const Callback callback_;
   const uint64_t id_;
   std::vector<uint64_t>& changed_ids_;
   MemoryShare memory_;
@@ -54,9 +54,9 @@ ChangeWaits::ChangeWaits(watch::Hub* hub, MemoryBudget* event_memory)
 
 ChangeWaits::~ChangeWaits() = default;
 
-void ChangeWaits::Begin(uint64_t id, Request request, kv::Revision now, Told told) {
+void ChangeWaits::Begin(uint64_t id, Request request, kv::Revision now, Callback callback) {
   auto& wait = waits_[id];
-  wait = std::make_unique<Wait>(id, request.client, std::move(told), this);
+  wait = std::make_unique<Wait>(id, request.client, std::move(callback), this);
   for (watch::WatchRequest& watch : request.any_of) {
     if (hub_.Create(wait.get(), std::move(watch), now).id >= 0) continue;
     return End(id, ToStatus(group::Failure::kOverloaded));
@@ -69,14 +69,14 @@ void ChangeWaits::End(uint64_t id, const absl::Status& status) {
   const std::unique_ptr<Wait> wait = std::move(found->second);
   waits_.erase(found);
   hub_.Close(wait.get());
-  wait->Tell(status);
+  wait->Notify(status);
 }
 
 void ChangeWaits::EndAll(const absl::Status& status) {
   while (!waits_.empty()) End(waits_.begin()->first, status);
 }
 
-void ChangeWaits::TellChanged() {
+void ChangeWaits::NotifyChanged() {
   for (const uint64_t id : std::exchange(changed_, {})) End(id, absl::OkStatus());
 }
 

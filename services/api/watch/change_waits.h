@@ -26,7 +26,7 @@ class ChangeWaits {
   // OK: something has changed. `events` are the first of that, as the events of a WatchResponse;
   // none when they cannot be told any more, because of a compaction or a lack of memory: the keys
   // must be read. Otherwise the wait has ended without a change. Runs once, and must be quick.
-  using Told = std::function<void(const absl::Status&, std::string events)>;
+  using Callback = std::function<void(const absl::Status&, std::string events)>;
 
   // Large events are charged to `event_memory`. Both arguments outlive this object.
   ChangeWaits(watch::Hub* hub, MemoryBudget* event_memory);
@@ -38,14 +38,14 @@ class ChangeWaits {
     ClientId client{};
     std::vector<watch::WatchRequest> any_of{};
   };
-  void Begin(uint64_t id, Request request, kv::Revision now, Told told);
+  void Begin(uint64_t id, Request request, kv::Revision now, Callback callback);
 
   // Precondition: the status is not OK. No effect when there is no such wait any more.
   void End(uint64_t id, const absl::Status& status);
   void EndAll(const absl::Status& status);
 
   // Tells those for whom the last turn of the hub had something.
-  void TellChanged();
+  void NotifyChanged();
 
  private:
   class Wait;

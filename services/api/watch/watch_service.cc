@@ -14,11 +14,11 @@ namespace {
 namespace pb = etcdserverpb;
 
 // Of events above 64 KiB that clients have not read.
-constexpr size_t kLargeBytes = 192 << 20;
+constexpr size_t kLargeEventBudgetBytes = 192 << 20;
 
 // Notices of progress are spread over a tenth of their interval: streams that were opened together,
 // by a client that came back, need not all be told at once.
-constexpr int kJitterPart = 10;
+constexpr int kJitterDivisor = 10;
 
 watch::WatchRequest FromProto(const pb::WatchCreateRequest& in) {
   watch::WatchRequest out{.id = in.watch_id(),
@@ -36,15 +36,15 @@ watch::WatchRequest FromProto(const pb::WatchCreateRequest& in) {
 }
 
 // OK, or why not.
-absl::Status MayWatch(const kv::ReadView& view, const kv::Asker& asker, const std::string& key,
-                      const std::string& range_end) {
-  if (!view.rights().enabled()) return absl::OkStatus();
-  const kv::Access access = kv::AccessOf(kv::WatchKeys{key, range_end});
-  return ToStatus(view.Check(asker, access, [] { return false; }));
+absl::Status AuthorizeWatch(const kv::ReadView& view, const kv::Principal& principal,
+                            const std::string& key, const std::string& range_end) {
+  if (!view.auth().enabled()) return absl::OkStatus();
+  const kv::RequiredAccess access = kv::RequiredAccessFor(kv::WatchKeys{key, range_end});
+  return ToStatus(view.Authorize(principal, access, [] { return false; }));
 }
 
 // As the errors of etcd's server print themselves.
-std::string GoText(const absl::Status& status) {
+std::string FormatAsGoRpcError(const absl::Status& status) {
   absl::string_view code = "InvalidArgument";
   if (absl::IsPermissionDenied(status)) code = "PermissionDenied";
   if (absl::IsUnauthenticated(status)) code = "Unauthenticated";
@@ -55,12 +55,12 @@ std::string GoText(const absl::Status& status) {
 
 WatchService::WatchService(const CallEnvironment* environment)
     : environment_(*environment),
-      large_(kLargeBytes),
+      large_event_memory_(kLargeEventBudgetBytes),
       hub_(EncodeEvent),
       random_(environment->self.value()),
       thread_(1, std::numeric_limits<size_t>::max()) {
   environment_.backend->OnNewState([this] {
-    if (waits_.exchange(false)) thread_.Post([this] { Turn(); });
+    if (awaiting_apply_.exchange(false)) thread_.Post([this] { RunOnce(); });
   });
 }
 
@@ -72,19 +72,20 @@ WatchService::~WatchService() {
 void WatchService::Serve(const LoopEnvironment& environment, GrpcMethods& methods) {
   WatchStream::Owner* const owner = this;
   methods[etcd::InfoOf(etcd::Method::kWatch).path] = [this, &environment,
-                                                      owner](const GrpcStart& start) {
-    return std::make_unique<WatchStream>(start, environment, &large_, owner);
+                                                      owner](const GrpcCallArgs& start) {
+    return std::make_unique<WatchStream>(start, environment, &large_event_memory_, owner);
   };
 }
 
-uint64_t WatchService::Await(ChangeWaits::Request request, ChangeWaits::Told told) {
-  const uint64_t id = ++last_wait_;
-  ++open_;
-  auto over = [this, told = std::move(told)](const absl::Status& status, std::string events) {
-    --open_;
+uint64_t WatchService::Await(ChangeWaits::Request request, ChangeWaits::Callback callback) {
+  const uint64_t id = ++last_wait_id_;
+  ++open_count_;
+  auto on_done = [this, told = std::move(callback)](const absl::Status& status,
+                                                    std::string events) {
+    --open_count_;
     told(status, std::move(events));
   };
-  thread_.Post([this, id, request = std::move(request), over = std::move(over)]() mutable {
+  thread_.Post([this, id, request = std::move(request), over = std::move(on_done)]() mutable {
     change_waits_.Begin(id, std::move(request), environment_.backend->View()->revision(),
                         std::move(over));
     if (shut_down_) change_waits_.End(id, ToStatus(group::Failure::kStopped));
@@ -93,13 +94,13 @@ uint64_t WatchService::Await(ChangeWaits::Request request, ChangeWaits::Told tol
   return id;
 }
 
-void WatchService::Forget(uint64_t wait) {
-  thread_.Post([this, wait] { change_waits_.End(wait, ToStatus(kv::Error::kGivenUp)); });
+void WatchService::CancelWait(uint64_t wait) {
+  thread_.Post([this, wait] { change_waits_.End(wait, ToStatus(kv::Error::kCancelled)); });
 }
 
-void WatchService::Look(bool in_touch) {
-  if (open_.load(std::memory_order_relaxed) > 0) {
-    thread_.Post([this, in_touch] { in_touch ? TellDue() : EndOutOfTouch(); });
+void WatchService::Poll(bool connected) {
+  if (open_count_.load(std::memory_order_relaxed) > 0) {
+    thread_.Post([this, connected] { connected ? SendDueProgress() : EndAllOnIsolation(); });
   }
 }
 
@@ -113,7 +114,7 @@ void WatchService::Shutdown() {
 // --- on the event loops ------------------------------------------------------------------------
 
 void WatchService::OnOpen(WatchStream* stream) {
-  ++open_;
+  ++open_count_;
   // It lives until End.
   thread_.Post([this, stream] {
     streams_[stream->id()] = {stream, NextProgress()};
@@ -125,20 +126,20 @@ void WatchService::OnRequest(uint64_t stream, WatchStream::Request request) {
   thread_.Post([this, stream, request = std::move(request)]() mutable {
     const auto found = streams_.find(stream);
     if (found == streams_.end()) return;
-    Open& open = found->second;
+    StreamState& open = found->second;
     open.backlog.push_back(std::move(request));
     if (open.backlog.size() == 1) HandleBacklog(open, /*caught_up=*/0);
   });
 }
 
-void WatchService::OnRoom(uint64_t stream) {
+void WatchService::OnWritable(uint64_t stream) {
   Post(stream, [this](WatchStream& open) {
     hub_.Resume(&open);
     Wake();
   });
 }
 
-void WatchService::OnOver(uint64_t stream, const absl::Status& status) {
+void WatchService::OnCloseRequested(uint64_t stream, const absl::Status& status) {
   Post(stream, [this, status](WatchStream& open) { End(open, status); });
 }
 
@@ -151,10 +152,10 @@ void WatchService::Post(uint64_t stream, std::function<void(WatchStream&)> task)
 
 // --- on the thread -----------------------------------------------------------------------------
 
-void WatchService::HandleBacklog(Open& open, size_t caught_up) {
+void WatchService::HandleBacklog(StreamState& open, size_t caught_up) {
   for (size_t handled = 0; !open.backlog.empty(); ++handled) {
     if (!Handle(*open.stream, open.backlog.front().message, handled < caught_up)) break;
-    open.stream->Handled(open.backlog.front());
+    open.stream->OnRequestHandled(open.backlog.front());
     open.backlog.pop_front();
   }
   if (open.backlog.empty()) return;
@@ -175,9 +176,9 @@ bool WatchService::Handle(WatchStream& stream, const pb::WatchRequest& request, 
     response.set_watch_id(request.cancel_request().watch_id());
     response.set_canceled(true);
     if (!hub_.Cancel(&stream, response.watch_id())) return true;  // as etcd: no answer
-    stream.Tell(environment_.backend->View()->revision(), std::move(response));
+    stream.SendResponse(environment_.backend->View()->revision(), std::move(response));
   } else if (request.has_progress_request()) {
-    hub_.AskProgress(&stream);
+    hub_.RequestProgress(&stream);
     Wake();
   }
   return true;
@@ -189,84 +190,86 @@ bool WatchService::Create(WatchStream& stream, const pb::WatchCreateRequest& req
   const kv::Revision now = view->revision();
   pb::WatchResponse response;
   response.set_created(true);
-  const auto refuse = [&](absl::string_view why) {
+  const auto reject = [&](absl::string_view reason) {
     response.set_watch_id(-1);
     response.set_canceled(true);
-    response.set_cancel_reason(std::string(why));
-    stream.Tell(now, std::move(response));
+    response.set_cancel_reason(std::string(reason));
+    stream.SendResponse(now, std::move(response));
     return true;
   };
-  if (request.start_revision() < 0) return refuse(ToStatus(kv::Error::kCompacted).message());
-  Open& open = streams_[stream.id()];
-  const AuthVersion version = VersionOf(view->rights());
-  const absl::StatusOr<kv::Asker> asker =
+  if (request.start_revision() < 0) return reject(ToStatus(kv::Error::kCompacted).message());
+  StreamState& open = streams_[stream.id()];
+  const AuthVersion version = VersionOf(view->auth());
+  const absl::StatusOr<kv::Principal> principal =
       !open.token_error.ok() && open.token_checked == version
-          ? absl::StatusOr<kv::Asker>(open.token_error)
-          : FindAsker(stream.credentials(), *environment_.tokens, view->rights());
-  open.token_error = asker.status();
+          ? absl::StatusOr<kv::Principal>(open.token_error)
+          : ResolvePrincipal(stream.credentials(), *environment_.tokens, view->auth());
+  open.token_error = principal.status();
   open.token_checked = version;
-  const absl::Status refusal =
-      asker.ok() ? MayWatch(*view, *asker, request.key(), request.range_end()) : asker.status();
-  if (!refusal.ok()) return caught_up && refuse(GoText(refusal));
-  const watch::Hub::Created created = hub_.Create(&stream, FromProto(request), now);
-  switch (created.refusal) {
-    case watch::Hub::Refusal::kNone:
+  const absl::Status rejection =
+      principal.ok() ? AuthorizeWatch(*view, *principal, request.key(), request.range_end())
+                     : principal.status();
+  if (!rejection.ok()) return caught_up && reject(FormatAsGoRpcError(rejection));
+  const watch::Hub::CreateResult created = hub_.Create(&stream, FromProto(request), now);
+  switch (created.rejection) {
+    case watch::Hub::Rejection::kNone:
       break;
-    case watch::Hub::Refusal::kEmptyRange:
-      return refuse("mvcc: watcher range is empty");
-    case watch::Hub::Refusal::kDuplicateId:
-      return refuse("mvcc: duplicate watch ID provided on the WatchStream");
-    case watch::Hub::Refusal::kTooMany:
-      return refuse(absl::StrCat("synod: this client's share of the watcher memory (",
+    case watch::Hub::Rejection::kEmptyRange:
+      return reject("mvcc: watcher range is empty");
+    case watch::Hub::Rejection::kDuplicateId:
+      return reject("mvcc: duplicate watch ID provided on the WatchStream");
+    case watch::Hub::Rejection::kMemoryLimit:
+      return reject(absl::StrCat("synod: this client's share of the watcher memory (",
                                  watch::Hub::kMaxWatcherBytes >> 20,
                                  " MiB) is used up; cancel watches or use another endpoint"));
   }
-  if (open.principal.user.empty()) open.principal = *asker;
+  if (open.principal.user.empty()) open.principal = *principal;
   response.set_watch_id(created.id);
-  stream.Tell(now, std::move(response));
+  stream.SendResponse(now, std::move(response));
   Wake();
   return true;
 }
 
 // A stream outlives the expiry of its token, but not the password that the token was issued for.
-void WatchService::CheckRights(const kv::ReadView& view) {
-  const kv::Rights& rights = view.rights();
-  const AuthVersion mark = VersionOf(rights);
-  if (std::exchange(rights_, mark) == mark || !rights.enabled()) return;
+void WatchService::RecheckPermissions(const kv::ReadView& view) {
+  const kv::AuthStore& auth_store = view.auth();
+  const AuthVersion version = VersionOf(auth_store);
+  if (std::exchange(checked_auth_version_, version) == version || !auth_store.enabled()) return;
   for (auto next = streams_.begin(); next != streams_.end();) {
-    const Open& open = (next++)->second;
-    if (!open.principal.user.empty() && !IsCurrent(open.principal, rights)) {
+    const StreamState& open = (next++)->second;
+    if (!open.principal.user.empty() && !IsCurrent(open.principal, auth_store)) {
       End(*open.stream, ToStatus(errors::kInvalidAuthToken));
       continue;
     }
     for (const watch::Watcher* watcher : hub_.WatchersOf(*open.stream)) {
-      const watch::WatchRequest& wanted = watcher->request;
-      const absl::Status refusal = MayWatch(view, open.principal, wanted.key, wanted.range_end);
-      if (refusal.ok()) continue;
+      const watch::WatchRequest& request = watcher->request;
+      const absl::Status rejection =
+          AuthorizeWatch(view, open.principal, request.key, request.range_end);
+      if (rejection.ok()) continue;
       pb::WatchResponse response;
-      response.set_watch_id(wanted.id);
+      response.set_watch_id(request.id);
       response.set_canceled(true);
-      response.set_cancel_reason(GoText(refusal));
+      response.set_cancel_reason(FormatAsGoRpcError(rejection));
       hub_.Cancel(open.stream, response.watch_id());
-      open.stream->Tell(view.revision(), std::move(response));
+      open.stream->SendResponse(view.revision(), std::move(response));
     }
   }
 }
 
-void WatchService::EndOutOfTouch() {
+void WatchService::EndAllOnIsolation() {
   const absl::Status no_leader = ToStatus(group::Failure::kNoLeader);
   // etcd's clients give that error to the program that has asked for it; after any other they
   // connect again by themselves.
-  const absl::Status go_on = absl::UnavailableError(
+  const absl::Status isolated = absl::UnavailableError(
       "synod: this node has lost touch with the cluster: go on watching at another one");
   while (!streams_.empty()) {
     WatchStream& stream = *streams_.begin()->second.stream;
-    End(stream, stream.needs_leader() ? no_leader : go_on);
+    End(stream, stream.needs_leader() ? no_leader : isolated);
   }
   change_waits_.EndAll(no_leader);
 }
 
-void WatchService::TellDue() {
+void WatchService::SendDueProgress() {
   const absl::Duration now = environment_.backend->Now();
   for (auto& [id, open] : streams_) {
     if (open.stream->TakeStarved()) {
@@ -275,7 +278,7 @@ void WatchService::TellDue() {
     }
     if (now < open.next_progress) continue;
     open.next_progress = NextProgress();
-    hub_.ProgressIsDue(open.stream);
+    hub_.OnProgressTimer(open.stream);
     Wake();
   }
 }
@@ -283,7 +286,7 @@ void WatchService::TellDue() {
 void WatchService::End(WatchStream& stream, const absl::Status& status) {
   hub_.Close(&stream);
   streams_.erase(stream.id());
-  --open_;
+  --open_count_;
   stream.End(status);
 }
 
@@ -294,28 +297,28 @@ void WatchService::EndAll(const absl::Status& status) {
 
 absl::Duration WatchService::NextProgress() {
   const absl::Duration interval = environment_.options.watch_progress_interval;
-  return environment_.backend->Now() + interval * (1 + random_.Unit() / kJitterPart);
+  return environment_.backend->Now() + interval * (1 + random_.Unit() / kJitterDivisor);
 }
 
 void WatchService::Wake() {
-  if (!std::exchange(awake_, true)) thread_.Post([this] { Turn(); });
+  if (!std::exchange(run_scheduled_, true)) thread_.Post([this] { RunOnce(); });
 }
 
-void WatchService::Turn() {
-  awake_ = false;
+void WatchService::RunOnce() {
+  run_scheduled_ = false;
   if (hub_.size() == 0) return;
   // Before the look: what is applied from now on wakes this thread again.
-  waits_.store(true);
+  awaiting_apply_.store(true);
   const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
-  CheckRights(*view);
-  const watch::Hub::Next next = hub_.Turn(*view);
-  change_waits_.TellChanged();
+  RecheckPermissions(*view);
+  const watch::Hub::RunResult next = hub_.RunOnce(*view);
+  change_waits_.NotifyChanged();
   switch (next) {
-    case watch::Hub::Next::kIdle:
+    case watch::Hub::RunResult::kIdle:
       return;
-    case watch::Hub::Next::kMore:
+    case watch::Hub::RunResult::kMore:
       return Wake();
-    case watch::Hub::Next::kUnreadable:
+    case watch::Hub::RunResult::kUnreadable:
       return EndAll(ToStatus(kv::Error::kCorrupt));
   }
 }

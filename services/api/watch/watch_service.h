@@ -48,23 +48,23 @@ class WatchService final : private WatchStream::Owner {
   void Serve(const LoopEnvironment& environment, GrpcMethods& methods);
 
   // ChangeWaits::Begin on the service's thread, where `told` runs. Returns the wait's id.
-  uint64_t Await(ChangeWaits::Request request, ChangeWaits::Told told);
+  uint64_t Await(ChangeWaits::Request request, ChangeWaits::Callback callback);
   // Ends it with Cancelled, unless it has ended.
-  void Forget(uint64_t wait);
+  void CancelWait(uint64_t wait);
 
   // To be called several times a second: sends the notices of progress that are due. `in_touch`:
   // this node hears what the cluster decides, or has not been without that for long. Otherwise all
   // streams and waits end.
-  void Look(bool in_touch);
+  void Poll(bool connected);
 
   // Ends all streams and waits, later ones at once.
   void Shutdown();
 
  private:
-  struct Open {
+  struct StreamState {
     WatchStream* stream = nullptr;
     absl::Duration next_progress;  // of the backend's clock
-    kv::Asker principal{};         // The creator of the watchers; empty without authentication.
+    kv::Principal principal{};     // The creator of the watchers; empty without authentication.
     // Why the stream's token was rejected, so that its signature is not verified for each request.
     absl::Status token_error{};
     AuthVersion token_checked{};
@@ -75,8 +75,8 @@ class WatchService final : private WatchStream::Owner {
 
   void OnOpen(WatchStream* stream) override;
   void OnRequest(uint64_t stream, WatchStream::Request request) override;
-  void OnRoom(uint64_t stream) override;
-  void OnOver(uint64_t stream, const absl::Status& status) override;
+  void OnWritable(uint64_t stream) override;
+  void OnCloseRequested(uint64_t stream, const absl::Status& status) override;
 
   // Runs it on the thread, unless the stream has ended by then.
   void Post(uint64_t stream, std::function<void(WatchStream&)> task);
@@ -84,34 +84,34 @@ class WatchService final : private WatchStream::Owner {
   // What follows is the thread's.
   // Handles requests in order until one must wait. The first `caught_up` of them arrived before a
   // linearizable read that has completed.
-  void HandleBacklog(Open& open, size_t caught_up);
+  void HandleBacklog(StreamState& open, size_t caught_up);
   // These return false, without any effect, if the request would be denied and `caught_up` is
   // false.
   bool Handle(WatchStream& stream, const etcdserverpb::WatchRequest& request, bool caught_up);
   bool Create(WatchStream& stream, const etcdserverpb::WatchCreateRequest& request, bool caught_up);
   // Ends the watchers whose clients may not see any more what they watch.
-  void CheckRights(const kv::ReadView& view);
-  void TellDue();
-  void EndOutOfTouch();
+  void RecheckPermissions(const kv::ReadView& view);
+  void SendDueProgress();
+  void EndAllOnIsolation();
   void End(WatchStream& stream, const absl::Status& status);
   void EndAll(const absl::Status& status);
   absl::Duration NextProgress();
   void Wake();
-  void Turn();
+  void RunOnce();
 
   const CallEnvironment& environment_;
-  MemoryBudget large_;  // of the events that slow clients have not read
+  MemoryBudget large_event_memory_;  // of the events that slow clients have not read
   watch::Hub hub_;
-  ChangeWaits change_waits_{&hub_, &large_};
-  std::map<uint64_t, Open> streams_;
+  ChangeWaits change_waits_{&hub_, &large_event_memory_};
+  std::map<uint64_t, StreamState> streams_;
   Random random_;
-  AuthVersion rights_;  // that the watchers were checked by
+  AuthVersion checked_auth_version_;  // that the watchers were checked by
   bool shut_down_ = false;
-  bool awake_ = false;              // a turn is on its way
-  std::atomic<bool> waits_{false};  // for the state machine to apply something
-  std::atomic<uint64_t> last_wait_{0};
-  std::atomic<size_t> open_{0};  // streams and waits
-  LifetimeGuard lifetime_;       // A linearizable read may complete after the service is destroyed.
+  bool run_scheduled_ = false;               // a turn is on its way
+  std::atomic<bool> awaiting_apply_{false};  // for the state machine to apply something
+  std::atomic<uint64_t> last_wait_id_{0};
+  std::atomic<size_t> open_count_{0};  // streams and waits
+  LifetimeGuard lifetime_;  // A linearizable read may complete after the service is destroyed.
   WorkPool thread_;
 };
 

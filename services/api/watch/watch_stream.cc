@@ -17,9 +17,9 @@ namespace {
 namespace pb = etcdserverpb;
 
 // What may wait for a client that does not read, before it is given no more events ...
-constexpr size_t kRoom = 256 << 10;
+constexpr size_t kMaxBufferedEventBytes = 256 << 10;
 // ... and before it is told nothing more at all: it asks, and does not read the answers.
-constexpr size_t kMostWaiting = 4 << 20;
+constexpr size_t kMaxBufferedControlBytes = 4 << 20;
 
 // Of requests that wait to be dealt with; one always may.
 constexpr size_t kMaxPendingBytes = 16 << 20;
@@ -45,13 +45,13 @@ std::string EncodeEvent(const kv::Change& change, bool with_previous) {
   return response.SerializeAsString();
 }
 
-WatchStream::WatchStream(const GrpcStart& start, const LoopEnvironment& environment,
+WatchStream::WatchStream(const GrpcCallArgs& start, const LoopEnvironment& environment,
                          MemoryBudget* large, Owner* owner)
     : AdmittedCall(environment, Method::kWatch, start),
       environment_(environment.server),
       owner_(owner),
       id_(NextId()),
-      large_(large, client()),
+      large_event_memory_(large, client()),
       pending_memory_(&environment.server.requests, client(), kCountedRequestBytes),
       control_memory_(large, client(), kCountedRequestBytes) {}
 
@@ -60,27 +60,27 @@ WatchStream::WatchStream(const GrpcStart& start, const LoopEnvironment& environm
 void WatchStream::OnAdmitted() {
   {
     absl::MutexLock lock(&mutex_);
-    for (MemoryShare* memory : {&large_, &pending_memory_, &control_memory_}) {
+    for (MemoryShare* memory : {&large_event_memory_, &pending_memory_, &control_memory_}) {
       memory->Reassign(client());
     }
   }
   opened_ = true;
   owner_->OnOpen(this);
   if (!IsUtf8(Metadata(etcd::kClientApiVersionKey))) {
-    return owner_->OnOver(id_, ToStatus(errors::kInvalidClientApiVersion));
+    return owner_->OnCloseRequested(id_, ToStatus(errors::kInvalidClientApiVersion));
   }
   if (needs_leader() && !environment_.backend->Status().leader) {
-    owner_->OnOver(id_, ToStatus(group::Failure::kNoLeader));
+    owner_->OnCloseRequested(id_, ToStatus(group::Failure::kNoLeader));
   }
 }
 
 void WatchStream::OnMessage(absl::string_view bytes) {
   Request request;
   const absl::StatusOr<size_t> decoded = Decode(bytes, request.message);
-  if (!decoded.ok()) return GiveUp(decoded.status());
+  if (!decoded.ok()) return AbortWithStatus(decoded.status());
   request.bytes = kQueuedRequestBytes + *decoded;
   if (!ReserveRequest(request.bytes)) {
-    return GiveUp(absl::ResourceExhaustedError(
+    return AbortWithStatus(absl::ResourceExhaustedError(
         "synod: too many requests at once on one watch stream; wait for the responses"));
   }
   owner_->OnRequest(id_, std::move(request));
@@ -97,32 +97,32 @@ bool WatchStream::ReserveRequest(size_t bytes) {
 
 void WatchStream::OnCancel() {
   if (!opened_) return End(ToStatus(errors::kWatchCanceled));
-  owner_->OnOver(id_, ToStatus(errors::kWatchCanceled));
+  owner_->OnCloseRequested(id_, ToStatus(errors::kWatchCanceled));
 }
 
 void WatchStream::OnAllSent() {
   {
     absl::MutexLock lock(&mutex_);
     sending_ = false;
-    large_.Resize(waiting_.large);
+    large_event_memory_.Resize(waiting_.large);
     control_bytes_ = waiting_.control;
     control_memory_.Resize(control_bytes_);
     if (ended_) return;
     SendNext();
-    if (!std::exchange(refused_, false)) return;
+    if (!std::exchange(backpressured_, false)) return;
   }
-  owner_->OnRoom(id_);
+  owner_->OnWritable(id_);
 }
 
 // A client may wait for days between two events, but not keep memory from others.
-bool WatchStream::MayBeReadSlowly() const {
+bool WatchStream::AllowsSlowReader() const {
   absl::MutexLock lock(&mutex_);
-  return large_.taken() == 0;
+  return large_event_memory_.taken() == 0;
 }
 
 // --- the watch thread's ------------------------------------------------------------------------
 
-void WatchStream::Handled(const Request& request) {
+void WatchStream::OnRequestHandled(const Request& request) {
   absl::MutexLock lock(&mutex_);
   pending_bytes_ -= request.bytes;
   pending_memory_.Resize(pending_bytes_);
@@ -144,13 +144,14 @@ void WatchStream::SendNext() {
   Send(std::exchange(waiting_.bytes, {}));
 }
 
-void WatchStream::Tell(kv::Revision revision, pb::WatchResponse response) {
+void WatchStream::SendResponse(kv::Revision revision, pb::WatchResponse response) {
   FillHeader(revision, response);
   const std::string frame = GrpcFrame(response);
   {
     absl::MutexLock lock(&mutex_);
     if (ended_) return;
-    if (waiting_.control <= kMostWaiting && control_memory_.Resize(control_bytes_ + frame.size())) {
+    if (waiting_.control <= kMaxBufferedControlBytes &&
+        control_memory_.Resize(control_bytes_ + frame.size())) {
       control_bytes_ += frame.size();
       waiting_.control += frame.size();
       waiting_.bytes.append(frame);
@@ -158,8 +159,9 @@ void WatchStream::Tell(kv::Revision revision, pb::WatchResponse response) {
     }
     ended_ = true;  // Later responses must not follow the one that is dropped.
   }
-  owner_->OnOver(id_, absl::ResourceExhaustedError(
-                          "synod: read the answers before asking more on a watch stream"));
+  owner_->OnCloseRequested(
+      id_,
+      absl::ResourceExhaustedError("synod: read the answers before asking more on a watch stream"));
 }
 
 void WatchStream::AddResponse(const watch::Watcher& watcher,
@@ -184,10 +186,10 @@ bool WatchStream::Deliver(const watch::Watcher& watcher,
   {
     absl::MutexLock lock(&mutex_);
     if (ended_) return true;
-    refused_ = waiting_.bytes.size() >= kRoom;
-    if (refused_) return false;
+    backpressured_ = waiting_.bytes.size() >= kMaxBufferedEventBytes;
+    if (backpressured_) return false;
   }
-  const size_t most = environment_.options.max_request_bytes + kFragmentOverhead;
+  const size_t max_fragment_bytes = environment_.options.max_request_bytes + kFragmentOverhead;
   std::string frames;
   while (!events.empty()) {
     size_t count = events.size();
@@ -195,16 +197,16 @@ bool WatchStream::Deliver(const watch::Watcher& watcher,
       size_t size = watcher.BytesOf(*events[0]).size();
       for (count = 1; count < events.size(); ++count) {
         size += watcher.BytesOf(*events[count]).size();
-        if (size >= most) break;
+        if (size >= max_fragment_bytes) break;
       }
     }
     AddResponse(watcher, events.first(count), count < events.size(), frames);
     events.remove_prefix(count);
   }
-  const size_t large = frames.size() >= kCountedAnswerBytes ? frames.size() : 0;
+  const size_t large = frames.size() >= kCountedResponseBytes ? frames.size() : 0;
   absl::MutexLock lock(&mutex_);
-  refused_ = !large_.Resize(large_.taken() + large);
-  if (refused_) return false;
+  backpressured_ = !large_event_memory_.Resize(large_event_memory_.taken() + large);
+  if (backpressured_) return false;
   waiting_.large += large;
   waiting_.bytes.append(frames);
   SendNext();
@@ -213,32 +215,32 @@ bool WatchStream::Deliver(const watch::Watcher& watcher,
 
 bool WatchStream::TakeStarved() {
   absl::MutexLock lock(&mutex_);
-  return !sending_ && std::exchange(refused_, false);
+  return !sending_ && std::exchange(backpressured_, false);
 }
 
-void WatchStream::TellProgress(const watch::Watcher* watcher, kv::Revision revision) {
+void WatchStream::OnProgress(const watch::Watcher* watcher, kv::Revision revision) {
   pb::WatchResponse response;
   response.set_watch_id(watcher == nullptr ? -1 : watcher->request.id);
-  Tell(revision, std::move(response));
+  SendResponse(revision, std::move(response));
 }
 
 // As etcd: no reason, and a header without a revision.
-void WatchStream::TellCompacted(const watch::Watcher& watcher, kv::Revision readable) {
+void WatchStream::OnCompacted(const watch::Watcher& watcher, kv::Revision readable) {
   pb::WatchResponse response;
   response.set_watch_id(watcher.request.id);
   response.set_canceled(true);
   response.set_compact_revision(readable);
-  Tell(0, std::move(response));
+  SendResponse(0, std::move(response));
 }
 
-void WatchStream::TellTooLarge(const watch::Watcher& watcher, kv::Revision revision) {
+void WatchStream::OnRevisionTooLarge(const watch::Watcher& watcher, kv::Revision revision) {
   pb::WatchResponse response;
   response.set_watch_id(watcher.request.id);
   response.set_canceled(true);
   response.set_cancel_reason(absl::StrCat(
       "synod: revision ", revision, " changed more at once than a watcher can be sent: read the ",
       "keys, and watch from revision ", revision + 1));
-  Tell(revision, std::move(response));
+  SendResponse(revision, std::move(response));
 }
 
 void WatchStream::End(const absl::Status& status) {

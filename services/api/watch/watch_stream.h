@@ -47,13 +47,13 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
     virtual void OnOpen(WatchStream* stream) = 0;
     // `stream` names it from now on: it may be gone when the owner gets there.
     virtual void OnRequest(uint64_t stream, Request request) = 0;
-    virtual void OnRoom(uint64_t stream) = 0;
+    virtual void OnWritable(uint64_t stream) = 0;
     // To be answered by End.
-    virtual void OnOver(uint64_t stream, const absl::Status& status) = 0;
+    virtual void OnCloseRequested(uint64_t stream, const absl::Status& status) = 0;
   };
 
   // `large` is what large events of all streams may take; both outlive the stream.
-  WatchStream(const GrpcStart& start, const LoopEnvironment& environment, MemoryBudget* large,
+  WatchStream(const GrpcCallArgs& start, const LoopEnvironment& environment, MemoryBudget* large,
               Owner* owner);
 
   uint64_t id() const { return id_; }
@@ -62,9 +62,9 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   bool needs_leader() const { return Metadata(etcd::kHasLeaderKey) == "true"; }
 
   // A response with a header of this revision, whether there is room or not.
-  void Tell(kv::Revision revision, etcdserverpb::WatchResponse response);
+  void SendResponse(kv::Revision revision, etcdserverpb::WatchResponse response);
   // A request has been dealt with.
-  void Handled(const Request& request);
+  void OnRequestHandled(const Request& request);
   // Last of all: the stream may be gone when this returns.
   void End(const absl::Status& status);
   // Whether Deliver refused for want of memory that others have, not of room: nobody will tell.
@@ -72,9 +72,9 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
 
   bool Deliver(const watch::Watcher& watcher,
                absl::Span<const watch::Event* const> events) override;
-  void TellProgress(const watch::Watcher* watcher, kv::Revision revision) override;
-  void TellCompacted(const watch::Watcher& watcher, kv::Revision readable) override;
-  void TellTooLarge(const watch::Watcher& watcher, kv::Revision revision) override;
+  void OnProgress(const watch::Watcher* watcher, kv::Revision revision) override;
+  void OnCompacted(const watch::Watcher& watcher, kv::Revision readable) override;
+  void OnRevisionTooLarge(const watch::Watcher& watcher, kv::Revision revision) override;
 
  private:
   // Frames, and what they have taken of the budget.
@@ -84,7 +84,7 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
     size_t control = 0;  // Bytes of responses without events.
   };
 
-  bool MayBeReadSlowly() const override;
+  bool AllowsSlowReader() const override;
   void OnAdmitted() override;
   void OnMessage(absl::string_view bytes) override;
   // etcd's streams go on when the client has nothing more to ask.
@@ -105,13 +105,13 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
 
   mutable absl::Mutex mutex_;
   Frames waiting_ ABSL_GUARDED_BY(mutex_);
-  MemoryShare large_ ABSL_GUARDED_BY(mutex_);  // of what waits, and what is being sent
-  size_t pending_bytes_ ABSL_GUARDED_BY(mutex_) = 0;  // Requests that have not been handled.
+  MemoryShare large_event_memory_ ABSL_GUARDED_BY(mutex_);  // of what waits, and what is being sent
+  size_t pending_bytes_ ABSL_GUARDED_BY(mutex_) = 0;        // Requests that have not been handled.
   MemoryShare pending_memory_ ABSL_GUARDED_BY(mutex_);
   size_t control_bytes_ ABSL_GUARDED_BY(mutex_) = 0;  // Frames::control, waiting or being sent.
   MemoryShare control_memory_ ABSL_GUARDED_BY(mutex_);
   bool sending_ ABSL_GUARDED_BY(mutex_) = false;
-  bool refused_ ABSL_GUARDED_BY(mutex_) = false;
+  bool backpressured_ ABSL_GUARDED_BY(mutex_) = false;
   bool ended_ ABSL_GUARDED_BY(mutex_) = false;
 };
 

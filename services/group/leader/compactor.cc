@@ -8,62 +8,64 @@
 namespace synod::group {
 namespace {
 
-constexpr absl::Duration kRevisionsInterval = absl::Minutes(5);
-constexpr absl::Duration kLongestPause = absl::Hours(1);
-constexpr absl::Duration kShortestInterval = absl::Milliseconds(10);
-constexpr int kLooksInAPause = 10;
+constexpr absl::Duration kRevisionModeInterval = absl::Minutes(5);
+constexpr absl::Duration kMaxCompactionPeriod = absl::Hours(1);
+constexpr absl::Duration kMinSampleInterval = absl::Milliseconds(10);
+constexpr int kSamplesPerPeriod = 10;
 
 constexpr absl::Duration kCompactTimeout = absl::Seconds(10);
 
-absl::Duration IntervalOf(const Compactor::Kept& kept) {
-  if (kept.revisions > 0) return kRevisionsInterval;
-  return std::max(kShortestInterval, std::min(kept.time, kLongestPause) / kLooksInAPause);
+absl::Duration SampleInterval(const Compactor::Retention& retention) {
+  if (retention.revisions > 0) return kRevisionModeInterval;
+  return std::max(kMinSampleInterval,
+                  std::min(retention.time, kMaxCompactionPeriod) / kSamplesPerPeriod);
 }
 
 }  // namespace
 
-Compactor::Compactor(const Kept& kept, Group* group)
-    : kept_(kept),
+Compactor::Compactor(const Retention& retention, Group* group)
+    : retention_(retention),
       group_(group),
-      around_(group->around()),
-      interval_(IntervalOf(kept)),
-      compacted_at_(around_.clock->Monotonic()),
-      pause_(kept.time) {
-  if (kept.revisions == 0) Remember();
-  group_->duties().Every(interval_, [this](const paxos::ReplicaStatus& leading, auto done) {
-    const kv::Revision next = Next();
-    next > compacted_ ? Compact(leading.leader_ballot, next, std::move(done)) : done();
+      deps_(group->deps()),
+      interval_(SampleInterval(retention)),
+      compacted_at_(deps_.clock->Monotonic()),
+      period_(retention.time) {
+  if (retention.revisions == 0) SampleRevision();
+  group_->leader_tasks().RunEvery(interval_, [this](const paxos::ReplicaStatus& status, auto done) {
+    const kv::Revision next = NextCompactRevision();
+    next > compacted_ ? Compact(status.leader_ballot, next, std::move(done)) : done();
   });
 }
 
-void Compactor::Remember() {
-  revisions_.push_back(around_.state->View()->revision());
-  if (revisions_.size() > static_cast<size_t>(kept_.time / interval_) + 1) revisions_.pop_front();
-  group_->duties().After(interval_, [this] { Remember(); });
+void Compactor::SampleRevision() {
+  revisions_.push_back(deps_.state->View()->revision());
+  if (revisions_.size() > static_cast<size_t>(retention_.time / interval_) + 1)
+    revisions_.pop_front();
+  group_->leader_tasks().RunAfter(interval_, [this] { SampleRevision(); });
 }
 
-kv::Revision Compactor::Next() const {
-  if (kept_.revisions > 0) return around_.state->View()->revision() - kept_.revisions;
-  return around_.clock->Monotonic() - compacted_at_ < pause_ ? 0 : revisions_.front();
+kv::Revision Compactor::NextCompactRevision() const {
+  if (retention_.revisions > 0) return deps_.state->View()->revision() - retention_.revisions;
+  return deps_.clock->Monotonic() - compacted_at_ < period_ ? 0 : revisions_.front();
 }
 
-void Compactor::Compact(const paxos::Ballot& decided, kv::Revision revision,
+void Compactor::Compact(const paxos::Ballot& ballot, kv::Revision revision,
                         std::function<void()> done) {
   // Without it the command would be a client's, who must have signed in.
-  const kv::CommandHeader header{.ballot_round = decided.round, .ballot_node = decided.node};
+  const kv::CommandHeader header{.ballot_round = ballot.round, .ballot_node = ballot.node};
   group_->Propose(paxos::CommandKind::kRequest,
                   kv::EncodeCommand(kv::CompactRequest{.revision = revision}, header),
-                  around_.clock->Monotonic() + kCompactTimeout,
+                  deps_.clock->Monotonic() + kCompactTimeout,
                   [this, revision, done = std::move(done)](const ProposeOutcome& outcome) {
                     const kv::Error error = outcome.result.error;
                     if (outcome.failure != Failure::kNone) {
-                      around_.lines->Warn("compaction failed; it will be tried again")
+                      deps_.logger->Warn("compaction failed; it will be tried again")
                           .With("revision", revision);
                     } else if (error == kv::Error::kNone || error == kv::Error::kCompacted) {
-                      around_.lines->Info("compacted").With("revision", revision);
+                      deps_.logger->Info("compacted").With("revision", revision);
                       compacted_ = revision;
-                      compacted_at_ = around_.clock->Monotonic();
-                      pause_ = std::min(kept_.time, kLongestPause);
+                      compacted_at_ = deps_.clock->Monotonic();
+                      period_ = std::min(retention_.time, kMaxCompactionPeriod);
                     }
                     done();
                   });

@@ -19,28 +19,28 @@ namespace synod::group {
 class Compactor {
  public:
   // What stays readable; one of them is not zero.
-  struct Kept {
+  struct Retention {
     absl::Duration time{};       // looked at ten times in it, or each six minutes if it is longer
     kv::Revision revisions = 0;  // looked at each five minutes
   };
 
   // Outlives all that the group does.
-  Compactor(const Kept& kept, Group* group);
+  Compactor(const Retention& retention, Group* group);
 
  private:
-  void Remember();
+  void SampleRevision();
   // The newest revision that nobody is to read below; zero: none yet.
-  kv::Revision Next() const;
-  void Compact(const paxos::Ballot& decided, kv::Revision revision, std::function<void()> done);
+  kv::Revision NextCompactRevision() const;
+  void Compact(const paxos::Ballot& ballot, kv::Revision revision, std::function<void()> done);
 
-  const Kept kept_;
+  const Retention retention_;
   Group* const group_;
-  const Group::Surroundings& around_;
+  const Group::Deps& deps_;
   const absl::Duration interval_;       // between two looks
   std::deque<kv::Revision> revisions_;  // at the last looks, as far as they are to be kept
   kv::Revision compacted_ = 0;          // by this member, as far as it knows
   absl::Duration compacted_at_;         // when, or when it started
-  absl::Duration pause_;                // until the next time
+  absl::Duration period_;               // until the next time
 };
 
 }  // namespace synod::group

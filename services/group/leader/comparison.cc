@@ -10,108 +10,111 @@ namespace synod::group {
 namespace {
 
 // Of one proposal, between two, and how many there are.
-constexpr absl::Duration kAnswerTimeout = absl::Seconds(1);
-constexpr absl::Duration kHashRetryDelay = absl::Milliseconds(500);
-constexpr int kTries = 10;
+constexpr absl::Duration kAlarmProposalTimeout = absl::Seconds(1);
+constexpr absl::Duration kAlarmRetryDelay = absl::Milliseconds(500);
+constexpr int kMaxAlarmAttempts = 10;
 
 }  // namespace
 
-std::vector<NodeId> Deviating(absl::Span<const MemberHash> hashes, size_t voters) {
-  struct Holders {
+std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, size_t voters) {
+  struct HashGroup {
     std::vector<NodeId> members;
     size_t votes = 0;
   };
-  std::map<kv::Revision, std::map<uint32_t, Holders>> by_floor;
-  for (const MemberHash& one : hashes) {
-    Holders& holders = by_floor[one.hash.compact_revision][one.hash.hash];
-    holders.members.push_back(one.member);
-    if (one.votes) ++holders.votes;
+  std::map<kv::Revision, std::map<uint32_t, HashGroup>> by_compact_revision;
+  for (const MemberHash& entry : hashes) {
+    HashGroup& hash_group = by_compact_revision[entry.hash.compact_revision][entry.hash.hash];
+    hash_group.members.push_back(entry.member);
+    if (entry.is_voter) ++hash_group.votes;
   }
-  std::vector<NodeId> deviating;
-  for (const auto& [floor, by_hash] : by_floor) {
+  std::vector<NodeId> divergent;
+  for (const auto& [floor, by_hash] : by_compact_revision) {
     if (by_hash.size() == 1) continue;
-    for (const auto& [hash, holders] : by_hash) {
-      if (2 * holders.votes > voters) continue;
-      deviating.insert(deviating.end(), holders.members.begin(), holders.members.end());
+    for (const auto& [hash, hash_group] : by_hash) {
+      if (2 * hash_group.votes > voters) continue;
+      divergent.insert(divergent.end(), hash_group.members.begin(), hash_group.members.end());
     }
   }
-  std::sort(deviating.begin(), deviating.end());
-  return deviating;
+  std::sort(divergent.begin(), divergent.end());
+  return divergent;
 }
 
-struct Comparison::Round {
-  paxos::ReplicaStatus leading;
+struct CorruptionChecker::Round {
+  paxos::ReplicaStatus leader_status;
   kv::Revision revision = 0;
   std::function<void()> done;
-  size_t asked = 0;  // of the members
+  size_t next_member = 0;  // of the members
   std::vector<MemberHash> hashes{};
 };
 
-Comparison::Comparison(absl::Duration interval, Group* group, Ask ask)
-    : group_(group), around_(group->around()), ask_(std::move(ask)) {
-  group_->duties().Every(interval, [this](const paxos::ReplicaStatus& leading, auto done) {
-    if (leading.configuration->members().size() < 2) return done();
-    const kv::Revision revision = around_.state->View()->revision();
-    AskNext(std::make_shared<Round>(Round{leading, revision, std::move(done)}));
-  });
+CorruptionChecker::CorruptionChecker(absl::Duration interval, Group* group, HashFetcher fetch_hash)
+    : group_(group), deps_(group->deps()), fetch_hash_(std::move(fetch_hash)) {
+  group_->leader_tasks().RunEvery(
+      interval, [this](const paxos::ReplicaStatus& leader_status, auto done) {
+        if (leader_status.configuration->members().size() < 2) return done();
+        const kv::Revision revision = deps_.state->View()->revision();
+        FetchNextHash(std::make_shared<Round>(Round{leader_status, revision, std::move(done)}));
+      });
 }
 
-void Comparison::AskNext(const std::shared_ptr<Round>& round) {
-  const auto over = [this, ballot = round->leading.leader_ballot] {
-    return !group_->duties().Leads(ballot);
+void CorruptionChecker::FetchNextHash(const std::shared_ptr<Round>& round) {
+  const auto is_cancelled = [this, ballot = round->leader_status.leader_ballot] {
+    return !group_->leader_tasks().IsLeaderAt(ballot);
   };
-  if (over()) return round->done();
-  const std::vector<paxos::ConfigMember>& members = round->leading.configuration->members();
-  if (round->asked == members.size()) {
-    Judge(*round);
+  if (is_cancelled()) return round->done();
+  const std::vector<paxos::ConfigMember>& members = round->leader_status.configuration->members();
+  if (round->next_member == members.size()) {
+    CompareHashes(*round);
     return round->done();
   }
-  const paxos::ConfigMember& member = members[round->asked++];
-  ask_({member.id, round->revision, over},
-       [this, round, over, &member](const absl::StatusOr<kv::HashResponse>& hash) {
-         if (hash.ok()) {
-           round->hashes.push_back({member.id, *hash, member.voter});
-         } else if (!over()) {
-           around_.lines->Warn("a member's data could not be compared")
-               .With("node", HexId(member.id))
-               .With("why", hash.status().message());
-         }
-         AskNext(round);
-       });
+  const paxos::ConfigMember& member = members[round->next_member++];
+  fetch_hash_({member.id, round->revision, is_cancelled},
+              [this, round, is_cancelled, &member](const absl::StatusOr<kv::HashResponse>& hash) {
+                if (hash.ok()) {
+                  round->hashes.push_back({member.id, *hash, member.voter});
+                } else if (!is_cancelled()) {
+                  deps_.logger->Warn("a member's data could not be compared")
+                      .With("node", HexId(member.id))
+                      .With("why", hash.status().message());
+                }
+                FetchNextHash(round);
+              });
 }
 
-void Comparison::Judge(const Round& round) {
-  const std::vector<NodeId> deviating =
-      Deviating(round.hashes, round.leading.configuration->voters().size());
-  if (deviating.empty()) {
+void CorruptionChecker::CompareHashes(const Round& round) {
+  const std::vector<NodeId> divergent =
+      FindDivergentMembers(round.hashes, round.leader_status.configuration->voters().size());
+  if (divergent.empty()) {
     if (round.hashes.size() > 1) {
-      around_.lines->Info("members compared: no difference found")
+      deps_.logger->Info("members compared: no difference found")
           .With("members", round.hashes.size())
           .With("revision", round.revision);
     }
     return;
   }
-  for (const MemberHash& one : round.hashes) {
-    around_.lines->Error("members differ: see the CORRUPT alarms")
-        .With("node", HexId(one.member))
-        .With("hash", one.hash.hash)
-        .With("compact_revision", one.hash.compact_revision)
-        .With("revision", one.hash.revision);
+  for (const MemberHash& entry : round.hashes) {
+    deps_.logger->Error("members differ: see the CORRUPT alarms")
+        .With("node", HexId(entry.member))
+        .With("hash", entry.hash.hash)
+        .With("compact_revision", entry.hash.compact_revision)
+        .With("revision", entry.hash.revision);
   }
-  for (const NodeId member : deviating) Raise(member, round.leading.leader_ballot, kTries);
+  for (const NodeId member : divergent)
+    RaiseAlarm(member, round.leader_status.leader_ballot, kMaxAlarmAttempts);
 }
 
-void Comparison::Raise(NodeId member, const paxos::Ballot& decided, int tries) {
+void CorruptionChecker::RaiseAlarm(NodeId member, const paxos::Ballot& ballot, int attempts) {
   const kv::AlarmRequest alarm{.action = kv::AlarmAction::kActivate,
                                .alarm = {member, kv::AlarmType::kCorrupt}};
-  const kv::CommandHeader header{.ballot_round = decided.round, .ballot_node = decided.node};
+  const kv::CommandHeader header{.ballot_round = ballot.round, .ballot_node = ballot.node};
   group_->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(alarm, header),
-                  around_.clock->Monotonic() + kAnswerTimeout,
-                  [this, member, decided, tries](const ProposeOutcome& outcome) {
-                    if (outcome.failure == Failure::kNone || tries == 1) return;
-                    group_->duties().After(kHashRetryDelay, [this, member, decided, tries] {
-                      Raise(member, decided, tries - 1);
-                    });
+                  deps_.clock->Monotonic() + kAlarmProposalTimeout,
+                  [this, member, ballot, attempts](const ProposeOutcome& outcome) {
+                    if (outcome.failure == Failure::kNone || attempts == 1) return;
+                    group_->leader_tasks().RunAfter(kAlarmRetryDelay,
+                                                    [this, member, ballot, attempts] {
+                                                      RaiseAlarm(member, ballot, attempts - 1);
+                                                    });
                   });
 }
 

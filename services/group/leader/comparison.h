@@ -29,42 +29,42 @@ namespace synod::group {
 struct MemberHash {
   NodeId member;
   kv::HashResponse hash;  // of the same revision for all
-  bool votes = true;
+  bool is_voter = true;
 };
 
 // Whose data cannot be trusted, ascending. Where hashes differ that can be compared, as their
 // compaction floors are the same: everybody but those whose hash more than half of all `voters`
 // have. Without such a majority that is everybody who was compared.
-std::vector<NodeId> Deviating(absl::Span<const MemberHash> hashes, size_t voters);
+std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, size_t voters);
 
-class Comparison {
+class CorruptionChecker {
  public:
   // What a member, this one too, holds as of a revision that this one has applied.
-  struct Question {
+  struct HashQuery {
     NodeId member;
     kv::Revision revision = 0;
-    std::function<bool()> give_up;  // nobody waits for the answer any more
+    std::function<bool()> is_cancelled;  // nobody waits for the answer any more
   };
   // Must not block. `done` runs once, from any thread, before the group is gone.
-  using Ask =
-      std::function<void(Question question, std::function<void(absl::StatusOr<kv::HashResponse>)>)>;
+  using HashFetcher =
+      std::function<void(HashQuery query, std::function<void(absl::StatusOr<kv::HashResponse>)>)>;
 
   // Compares all members each `interval` while this one leads others. Outlives all that the group
   // does.
-  Comparison(absl::Duration interval, Group* group, Ask ask);
+  CorruptionChecker(absl::Duration interval, Group* group, HashFetcher fetch_hash);
 
  private:
   struct Round;
 
-  void AskNext(const std::shared_ptr<Round>& round);
-  void Judge(const Round& round);
+  void FetchNextHash(const std::shared_ptr<Round>& round);
+  void CompareHashes(const Round& round);
   // `decided` is the ballot at which the difference was found. Tries so often and no more: an alarm
   // that comes much later could name a member that has been replaced since.
-  void Raise(NodeId member, const paxos::Ballot& decided, int tries);
+  void RaiseAlarm(NodeId member, const paxos::Ballot& ballot, int attempts);
 
   Group* const group_;
-  const Group::Surroundings& around_;
-  const Ask ask_;
+  const Group::Deps& deps_;
+  const HashFetcher fetch_hash_;
 };
 
 }  // namespace synod::group

@@ -4,52 +4,52 @@
 
 namespace synod::group {
 
-void LeaderDuties::Refuse() {
-  std::multimap<absl::Duration, std::function<void()>> waiting;
+void LeaderTasks::Shutdown() {
+  std::multimap<absl::Duration, std::function<void()>> scheduled;
   {
     absl::MutexLock lock(&mutex_);
-    refusing_ = true;
-    waiting.swap(waiting_);
+    shut_down_ = true;
+    scheduled.swap(scheduled_);
   }
-  for (const auto& [at, work] : waiting) work();
+  for (const auto& [at, work] : scheduled) work();
 }
 
-void LeaderDuties::Every(absl::Duration interval, Duty duty) {
-  After(interval, [this, interval, duty = std::move(duty)] {
-    const auto again = [this, interval, duty] { Every(interval, duty); };
+void LeaderTasks::RunEvery(absl::Duration interval, PeriodicTask task) {
+  RunAfter(interval, [this, interval, task = std::move(task)] {
+    const auto reschedule = [this, interval, task] { RunEvery(interval, task); };
     const paxos::ReplicaStatus status = Status();
-    status.leader_serves ? duty(status, again) : again();
+    status.leader_serving ? task(status, reschedule) : reschedule();
   });
 }
 
-bool LeaderDuties::After(absl::Duration delay, std::function<void()> work) {
+bool LeaderTasks::RunAfter(absl::Duration delay, std::function<void()> work) {
   {
     absl::MutexLock lock(&mutex_);
-    if (refusing_) return false;
-    waiting_.emplace(clock_->Monotonic() + delay, std::move(work));
+    if (shut_down_) return false;
+    scheduled_.emplace(clock_->Monotonic() + delay, std::move(work));
   }
   worker_->Wake();
   return true;
 }
 
-void LeaderDuties::OnStatus(const paxos::ReplicaStatus& status) {
+void LeaderTasks::OnStatus(const paxos::ReplicaStatus& status) {
   absl::MutexLock lock(&mutex_);
   status_ = status;
 }
 
-paxos::ReplicaStatus LeaderDuties::Status() const {
+paxos::ReplicaStatus LeaderTasks::Status() const {
   absl::MutexLock lock(&mutex_);
-  return refusing_ ? paxos::ReplicaStatus() : status_;
+  return shut_down_ ? paxos::ReplicaStatus() : status_;
 }
 
-absl::Duration LeaderDuties::Turn() {
+absl::Duration LeaderTasks::RunOnce() {
   std::function<void()> work;
   {
     absl::MutexLock lock(&mutex_);
-    if (waiting_.empty()) return absl::InfiniteDuration();
-    const absl::Duration wait = waiting_.begin()->first - clock_->Monotonic();
+    if (scheduled_.empty()) return absl::InfiniteDuration();
+    const absl::Duration wait = scheduled_.begin()->first - clock_->Monotonic();
     if (wait > absl::ZeroDuration()) return wait;
-    work = std::move(waiting_.extract(waiting_.begin()).mapped());
+    work = std::move(scheduled_.extract(scheduled_.begin()).mapped());
   }
   work();
   return absl::ZeroDuration();

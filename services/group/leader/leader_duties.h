@@ -23,49 +23,51 @@
 
 namespace synod::group {
 
-class LeaderDuties {
+class LeaderTasks {
  public:
   // `status.leader_ballot` is this replica's own. `done` runs once, from any thread, when nothing
   // of the duty is under way any more.
-  using Duty = std::function<void(const paxos::ReplicaStatus& status, std::function<void()> done)>;
+  using PeriodicTask =
+      std::function<void(const paxos::ReplicaStatus& status, std::function<void()> done)>;
 
   // The clock outlives this.
-  LeaderDuties(const Clock* clock, std::unique_ptr<Worker> worker)
+  LeaderTasks(const Clock* clock, std::unique_ptr<Worker> worker)
       : clock_(clock), worker_(std::move(worker)) {}
 
   void Start() {
-    worker_->Start([this] { return Turn(); });
+    worker_->Start([this] { return RunOnce(); });
   }
   void Stop() { worker_->Stop(); }
 
   // No duty begins any more, and what has begun is void. Runs what After has taken, at once.
-  void Refuse();
+  void Shutdown();
 
   // Looks each `interval`, counted from the end of the last time, whether this replica leads, and
   // runs the duty if so.
-  void Every(absl::Duration interval, Duty duty);
+  void RunEvery(absl::Duration interval, PeriodicTask task);
 
   // Runs `work` once, also when another one leads by then. False, and not at all, after Refuse.
-  bool After(absl::Duration delay, std::function<void()> work);
+  bool RunAfter(absl::Duration delay, std::function<void()> work);
 
   // The replica as it is now; the driver's.
   void OnStatus(const paxos::ReplicaStatus& status);
 
   // Whether this replica still leads and serves at `ballot`.
-  bool Leads(const paxos::Ballot& ballot) const {
+  bool IsLeaderAt(const paxos::Ballot& ballot) const {
     const paxos::ReplicaStatus status = Status();
-    return status.leader_serves && status.leader_ballot == ballot;
+    return status.leader_serving && status.leader_ballot == ballot;
   }
 
  private:
-  absl::Duration Turn();
+  absl::Duration RunOnce();
   paxos::ReplicaStatus Status() const;  // that of one that does not lead, after Refuse
 
   const Clock* const clock_;
   mutable absl::Mutex mutex_;
-  bool refusing_ ABSL_GUARDED_BY(mutex_) = false;
+  bool shut_down_ ABSL_GUARDED_BY(mutex_) = false;
   paxos::ReplicaStatus status_ ABSL_GUARDED_BY(mutex_);
-  std::multimap<absl::Duration, std::function<void()>> waiting_ ABSL_GUARDED_BY(mutex_);  // by time
+  std::multimap<absl::Duration, std::function<void()>> scheduled_
+      ABSL_GUARDED_BY(mutex_);  // by time
   const std::unique_ptr<Worker> worker_;
 };
 

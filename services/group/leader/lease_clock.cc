@@ -16,73 +16,77 @@ constexpr absl::Duration kMaxCheckpointDelay = absl::Minutes(5);
 
 }  // namespace
 
-const LeaseClock::Running* LeaseClock::Find(int64_t id) const {
+const LeaseExpiryQueue::Entry* LeaseExpiryQueue::Find(int64_t id) const {
   const auto found = leases_.find(id);
   return found == leases_.end() ? nullptr : &found->second;
 }
 
-void LeaseClock::Grant(GrantRef ref, int64_t ttl, absl::Duration now) {
-  if (const Running* old = Find(ref.id)) Forget({ref.id, old->grant});
-  const auto added = leases_.emplace(ref.id, Running{.grant = ref.grant, .ttl = ttl}).first;
-  Start(added, now + absl::Seconds(ttl), now + kMinCheckpointDelay);
+void LeaseExpiryQueue::Grant(GrantRef ref, int64_t ttl, absl::Duration now) {
+  if (const Entry* old = Find(ref.id)) Remove({ref.id, old->grant});
+  const auto added = leases_.emplace(ref.id, Entry{.grant = ref.grant, .ttl = ttl}).first;
+  Schedule(added, now + absl::Seconds(ttl), now + kMinCheckpointDelay);
 }
 
-void LeaseClock::TakeOver(const kv::Lease& lease, absl::Duration now, absl::Duration extension) {
+void LeaseExpiryQueue::TakeOver(const kv::Lease& lease, absl::Duration now,
+                                absl::Duration extension) {
   const auto [added, is_new] =
-      leases_.emplace(lease.id, Running{.grant = lease.grant, .ttl = lease.ttl});
+      leases_.emplace(lease.id, Entry{.grant = lease.grant, .ttl = lease.ttl});
   if (!is_new) return;
-  const bool less = lease.remaining != 0;
-  if (less) added->second.noted = Noted::kLess;
-  Start(added, now + absl::Seconds(less ? lease.remaining : lease.ttl) + extension, now);
+  const bool has_checkpoint = lease.remaining != 0;
+  if (has_checkpoint) added->second.checkpoint_state = CheckpointState::kStored;
+  Schedule(added, now + absl::Seconds(has_checkpoint ? lease.remaining : lease.ttl) + extension,
+           now);
 }
 
-void LeaseClock::Renew(int64_t id, absl::Duration now) {
+void LeaseExpiryQueue::Renew(int64_t id, absl::Duration now) {
   const auto lease = leases_.find(id);
-  SYNOD_CHECK(lease != leases_.end() && !lease->second.ending &&
-              lease->second.noted != Noted::kChanging)
+  SYNOD_CHECK(lease != leases_.end() && !lease->second.revoking &&
+              lease->second.checkpoint_state != CheckpointState::kPending)
       << id;
-  ends_.erase({lease->second.end, id});
+  expiries_.erase({lease->second.expiry, id});
   const absl::Duration ttl = absl::Seconds(lease->second.ttl);
-  Start(lease, now + ttl, now + std::clamp(ttl / 2, kMinCheckpointDelay, kMaxCheckpointDelay));
+  Schedule(lease, now + ttl, now + std::clamp(ttl / 2, kMinCheckpointDelay, kMaxCheckpointDelay));
 }
 
-void LeaseClock::Forget(GrantRef ref) {
+void LeaseExpiryQueue::Remove(GrantRef ref) {
   const auto lease = Locate(ref);
   if (lease == leases_.end()) return;
-  ends_.erase({lease->second.end, ref.id});
+  expiries_.erase({lease->second.expiry, ref.id});
   leases_.erase(lease);
 }
 
-LeaseClock::Leases::iterator LeaseClock::Locate(GrantRef ref) {
+LeaseExpiryQueue::Leases::iterator LeaseExpiryQueue::Locate(GrantRef ref) {
   const auto lease = leases_.find(ref.id);
   return lease != leases_.end() && lease->second.grant == ref.grant ? lease : leases_.end();
 }
 
-void LeaseClock::Start(Leases::iterator lease, absl::Duration end, absl::Duration note_at) {
-  lease->second.end = end;
-  lease->second.note_at = note_at;
-  ends_.insert({end, lease->first});
+void LeaseExpiryQueue::Schedule(Leases::iterator lease, absl::Duration expiry,
+                                absl::Duration checkpoint_at) {
+  lease->second.expiry = expiry;
+  lease->second.checkpoint_at = checkpoint_at;
+  expiries_.insert({expiry, lease->first});
 }
 
-std::vector<GrantRef> LeaseClock::TakeEnded(absl::Duration now, size_t most) {
-  std::vector<GrantRef> ended;
-  while (!ends_.empty() && ends_.begin()->first <= now && ended.size() < most) {
-    auto& [id, lease] = *leases_.find(ends_.begin()->second);
-    lease.ending = true;
-    ended.push_back({id, lease.grant});
-    ends_.erase(ends_.begin());
+std::vector<GrantRef> LeaseExpiryQueue::TakeExpired(absl::Duration now, size_t limit) {
+  std::vector<GrantRef> expired;
+  while (!expiries_.empty() && expiries_.begin()->first <= now && expired.size() < limit) {
+    auto& [id, lease] = *leases_.find(expiries_.begin()->second);
+    lease.revoking = true;
+    expired.push_back({id, lease.grant});
+    expiries_.erase(expiries_.begin());
   }
-  return ended;
+  return expired;
 }
 
-void LeaseClock::EndAgain(GrantRef ref, absl::Duration at) {
+void LeaseExpiryQueue::RetryExpiry(GrantRef ref, absl::Duration at) {
   const auto lease = Locate(ref);
-  if (lease == leases_.end() || !lease->second.ending) return;
-  lease->second.end = at;
-  ends_.insert({at, ref.id});
+  if (lease == leases_.end() || !lease->second.revoking) return;
+  lease->second.expiry = at;
+  expiries_.insert({at, ref.id});
 }
 
-LeaseClock::CheckpointPage LeaseClock::TakeCheckpoints(int64_t from, absl::Duration now) {
+LeaseExpiryQueue::CheckpointPage LeaseExpiryQueue::TakeCheckpoints(int64_t from,
+                                                                   absl::Duration now) {
   CheckpointPage page;
   size_t scanned = 0;
   for (auto lease = leases_.lower_bound(from); lease != leases_.end(); ++lease) {
@@ -90,21 +94,21 @@ LeaseClock::CheckpointPage LeaseClock::TakeCheckpoints(int64_t from, absl::Durat
       page.next = lease->first;
       break;
     }
-    Running& running = lease->second;
-    if (running.ending) continue;
-    if (running.noted == Noted::kLess) {
-      page.earliest_end = std::min(page.earliest_end.value_or(running.end), running.end);
-    } else if (running.noted == Noted::kWhole && now >= running.note_at) {
-      running.noted = Noted::kChanging;
-      page.due.push_back({{lease->first, running.grant}, running.end});
+    Entry& entry = lease->second;
+    if (entry.revoking) continue;
+    if (entry.checkpoint_state == CheckpointState::kStored) {
+      page.earliest_expiry = std::min(page.earliest_expiry.value_or(entry.expiry), entry.expiry);
+    } else if (entry.checkpoint_state == CheckpointState::kNone && now >= entry.checkpoint_at) {
+      entry.checkpoint_state = CheckpointState::kPending;
+      page.due.push_back({{lease->first, entry.grant}, entry.expiry});
     }
   }
   return page;
 }
 
-void LeaseClock::Note(GrantRef ref, Noted noted) {
+void LeaseExpiryQueue::SetCheckpointState(GrantRef ref, CheckpointState checkpoint_state) {
   const auto lease = Locate(ref);
-  if (lease != leases_.end()) lease->second.noted = noted;
+  if (lease != leases_.end()) lease->second.checkpoint_state = checkpoint_state;
 }
 
 }  // namespace synod::group

@@ -33,22 +33,22 @@ struct GrantRef {
   friend bool operator==(const GrantRef&, const GrantRef&) = default;
 };
 
-class LeaseClock {
+class LeaseExpiryQueue {
  public:
   // What the log says of a lease's rest: all of its TTL, less, or about to change.
-  enum class Noted : uint8_t { kWhole, kLess, kChanging };
+  enum class CheckpointState : uint8_t { kNone, kStored, kPending };
 
-  struct Running {
+  struct Entry {
     int64_t grant = 0;
-    int64_t ttl = 0;           // seconds
-    absl::Duration end{};      // monotonic
-    absl::Duration note_at{};  // when its checkpoint is due
-    bool ending = false;       // given by TakeEnded
-    Noted noted = Noted::kWhole;
+    int64_t ttl = 0;                 // seconds
+    absl::Duration expiry{};         // monotonic
+    absl::Duration checkpoint_at{};  // when its checkpoint is due
+    bool revoking = false;           // given by TakeEnded
+    CheckpointState checkpoint_state = CheckpointState::kNone;
   };
 
   // Null when it is not known.
-  const Running* Find(int64_t id) const;
+  const Entry* Find(int64_t id) const;
   size_t size() const { return leases_.size(); }
 
   // A lease begins, whatever was known by that id.
@@ -57,12 +57,12 @@ class LeaseClock {
   void TakeOver(const kv::Lease& lease, absl::Duration now, absl::Duration extension);
   // Precondition: known, and neither ending nor kChanging.
   void Renew(int64_t id, absl::Duration now);
-  void Forget(GrantRef ref);
+  void Remove(GrantRef ref);
 
   // At most so many of those whose time is over, the longest first; they are ending from now on.
-  std::vector<GrantRef> TakeEnded(absl::Duration now, size_t most);
+  std::vector<GrantRef> TakeExpired(absl::Duration now, size_t limit);
   // Ending one has failed; it comes again, at that time.
-  void EndAgain(GrantRef ref, absl::Duration at);
+  void RetryExpiry(GrantRef ref, absl::Duration at);
 
   // Scans one page of leases, starting at ID `from`, and returns those whose checkpoint is due.
   // They are kChanging until Note() is called. A checkpoint is due
@@ -72,25 +72,25 @@ class LeaseClock {
   struct CheckpointPage {
     struct Due {
       GrantRef ref;
-      absl::Duration end;
+      absl::Duration expiry;
     };
     std::vector<Due> due;
     // The earliest end among the page's leases that already have a checkpoint.
-    std::optional<absl::Duration> earliest_end;
+    std::optional<absl::Duration> earliest_expiry;
     std::optional<int64_t> next;  // first ID of the next page, if there is one
   };
   CheckpointPage TakeCheckpoints(int64_t from, absl::Duration now);
   // What the log holds of it now.
-  void Note(GrantRef ref, Noted noted);
+  void SetCheckpointState(GrantRef ref, CheckpointState checkpoint_state);
 
  private:
-  using Leases = absl::btree_map<int64_t, Running>;
+  using Leases = absl::btree_map<int64_t, Entry>;
 
   Leases::iterator Locate(GrantRef ref);
-  void Start(Leases::iterator lease, absl::Duration end, absl::Duration note_at);
+  void Schedule(Leases::iterator lease, absl::Duration expiry, absl::Duration checkpoint_at);
 
   Leases leases_;
-  absl::btree_set<std::pair<absl::Duration, int64_t>> ends_;  // of those that are not ending
+  absl::btree_set<std::pair<absl::Duration, int64_t>> expiries_;  // of those that are not ending
 };
 
 }  // namespace synod::group

@@ -42,17 +42,17 @@
 
 namespace synod::group {
 
-class LeaseKeeper {
+class Lessor {
  public:
   struct Options {
     absl::Duration election_timeout;
   };
 
   // Outlives all that the group does.
-  LeaseKeeper(const Options& options, Group* group);
+  Lessor(const Options& options, Group* group);
 
   // `done` runs once, not later than `deadline`.
-  void Ask(std::vector<LeaseQuestion> questions, absl::Duration deadline, LeaseAnswersDone done);
+  void Query(std::vector<LeaseQuery> queries, absl::Duration deadline, LeaseResultsDone done);
 
   // Hears of every result, in order (Host::OnResults).
   void OnApplied(absl::Span<const kv::Result> results);
@@ -71,13 +71,13 @@ class LeaseKeeper {
     std::deque<GrantRef> large{};      // expired leases that wait for a large revocation
   };
 
-  bool Took(const paxos::Ballot& ballot);
+  bool HasTakenOver(const paxos::Ballot& ballot);
   void TakeOver(const paxos::Ballot& ballot, Done done);
   // Gives a time to those leases of the state that have none.
   void Load(const paxos::Ballot& ballot, int64_t after, Done done);
-  void EndLeases();
-  void OnEnded(const paxos::Ballot& ballot, const kv::LeaseRevokeRequest& request,
-               const ProposeOutcome& outcome);
+  void RevokeExpired();
+  void OnRevoked(const paxos::Ballot& ballot, const kv::LeaseRevokeRequest& request,
+                 const ProposeOutcome& outcome);
   void AllowLargeRevocation(const paxos::Ballot& ballot);
   // Writes the checkpoints that are due, page by page, starting at lease ID `from`.
   void Checkpoint(const paxos::Ballot& ballot, int64_t from, Done done);
@@ -85,23 +85,24 @@ class LeaseKeeper {
   void ProposeCheckpoint(const paxos::Ballot& ballot, const kv::LeaseCheckpointRequest& request,
                          Done done);
   // Adds to `to_clear` the checkpoint that must be cleared before the lease can be renewed.
-  LeaseAnswer Answer(const LeaseQuestion& question, const kv::ReadView& view, Deadlines& to_clear)
+  LeaseResult Evaluate(const LeaseQuery& query, const kv::ReadView& view, Deadlines& to_clear)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   // Decided at this ballot. Its outcome is known unless this replica does not lead any more.
   void Propose(const paxos::Ballot& ballot, const kv::Request& request, ProposeDone done);
-  bool Has(const paxos::Ballot& ballot) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
-    return clock_.has_value() && ballot_ == ballot;
+  bool IsActiveAt(const paxos::Ballot& ballot) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+    return expiry_queue_.has_value() && ballot_ == ballot;
   }
-  absl::Duration Now() const { return around_.clock->Monotonic(); }
+  absl::Duration Now() const { return deps_.clock->Monotonic(); }
 
   const Options options_;
   Group* const group_;
-  const Group::Surroundings& around_;
+  const Group::Deps& deps_;
 
   absl::Mutex mutex_;
-  paxos::Ballot ballot_ ABSL_GUARDED_BY(mutex_);             // of the last take-over
-  std::optional<LeaseClock> clock_ ABSL_GUARDED_BY(mutex_);  // none when that ballot is over
+  paxos::Ballot ballot_ ABSL_GUARDED_BY(mutex_);  // of the last take-over
+  std::optional<LeaseExpiryQueue> expiry_queue_
+      ABSL_GUARDED_BY(mutex_);  // none when that ballot is over
   Term term_ ABSL_GUARDED_BY(mutex_);
 };
 

@@ -10,32 +10,32 @@
 
 namespace synod::group {
 
-struct LeaseQuestion {
+struct LeaseQuery {
   int64_t id = 0;
   bool renew = false;  // gives it all of its TTL again; else it is only asked about
   int64_t grant = 0;   // if nonzero, any other grant of `id` yields kNoLease (kv::Lease::grant)
 };
 
-struct LeaseAnswer {
+struct LeaseResult {
   // The numbers travel between nodes.
   enum class Kind : uint8_t {
-    kAskAgain = 0,  // soon: another replica leads, or this one cannot say yet
+    kRetry = 0,  // soon: another replica leads, or this one cannot say yet
     kNoLease = 1,
     kSeconds = 2,
   };
-  Kind kind = Kind::kAskAgain;
+  Kind kind = Kind::kRetry;
   int64_t seconds = 0;  // its TTL when it was renewed, else what is left
 
-  friend bool operator==(const LeaseAnswer&, const LeaseAnswer&) = default;
+  friend bool operator==(const LeaseResult&, const LeaseResult&) = default;
 };
 
 // Given an answer for each question, in order.
-using LeaseAnswersDone = std::function<void(std::vector<LeaseAnswer>)>;
+using LeaseResultsDone = std::function<void(std::vector<LeaseResult>)>;
 
 // How a client's question ends.
 struct LeaseOutcome {
   Failure failure = Failure::kNone;
-  LeaseAnswer answer;  // when failure is kNone; never kAskAgain
+  LeaseResult result;  // when failure is kNone; never kAskAgain
 };
 using LeaseDone = std::function<void(LeaseOutcome)>;
 

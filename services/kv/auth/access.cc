@@ -13,106 +13,107 @@ constexpr size_t kLeasesPerPage = 1024;
 
 // Adds up what a request and all that it contains need. One function for each kind; what has none
 // is root's.
-class Needs {
+class AccessCollector {
  public:
-  void operator()(const RangeRequest& request) { Keys(Right::kRead, request); }
-  void operator()(const Compare& compare) { Keys(Right::kRead, compare); }
+  void operator()(const RangeRequest& request) { RequireKeys(PermissionType::kRead, request); }
+  void operator()(const Compare& compare) { RequireKeys(PermissionType::kRead, compare); }
   void operator()(const WatchKeys& watch) {
     // "\0" is the smallest key, as for etcd.
-    Keys(Right::kRead,
-         WatchKeys{watch.key.empty() ? std::string(1, '\0') : watch.key, watch.range_end});
+    RequireKeys(PermissionType::kRead,
+                WatchKeys{watch.key.empty() ? std::string(1, '\0') : watch.key, watch.range_end});
   }
 
   // The lease will take the key along when it ends: who cannot end it must not bind a key to it.
   void operator()(const PutRequest& put) {
     const Span key = SpanOf({put.key, {}});
-    Keys(Right::kWrite, key);
-    if (put.prev_kv) Keys(Right::kRead, key);
-    if (put.lease != 0) Lease(Right::kWrite, put.lease);
+    RequireKeys(PermissionType::kWrite, key);
+    if (put.prev_kv) RequireKeys(PermissionType::kRead, key);
+    if (put.lease != 0) RequireLease(PermissionType::kWrite, put.lease);
   }
 
   void operator()(const DeleteRangeRequest& request) {
-    Keys(Right::kWrite, request);
-    if (request.prev_kv) Keys(Right::kRead, request);
+    RequireKeys(PermissionType::kWrite, request);
+    if (request.prev_kv) RequireKeys(PermissionType::kRead, request);
   }
 
   // Of both branches: which one runs tells what the compares have found.
   void operator()(const TxnRequest& txn) {
-    ForUsers();
+    RequireAuthentication();
     for (const Compare& compare : txn.compare) (*this)(compare);
     for (const auto* branch : {&txn.success, &txn.failure}) {
       for (const Operation& operation : *branch) std::visit(*this, operation);
     }
   }
 
-  void operator()(const OpenSessionRequest&) { ForUsers(); }
-  void operator()(const LeaseGrantRequest&) { ForUsers(); }
+  void operator()(const OpenSessionRequest&) { RequireAuthentication(); }
+  void operator()(const LeaseGrantRequest&) { RequireAuthentication(); }
   void operator()(const LeaseRevokeRequest& revoke) {
-    Lease(Right::kWrite, revoke.id, revoke.grant);
+    RequireLease(PermissionType::kWrite, revoke.id, revoke.grant);
   }
-  void operator()(const RenewLease& renew) { Lease(Right::kWrite, renew.id); }
+  void operator()(const RenewLease& renew) { RequireLease(PermissionType::kWrite, renew.id); }
   void operator()(const ShowLease& show) {
-    ForUsers();
-    if (show.keys) Lease(Right::kRead, show.id);
+    RequireAuthentication();
+    if (show.keys) RequireLease(PermissionType::kRead, show.id);
   }
-  void operator()(const ShowLeases&) { Lease(Right::kRead, 0); }
+  void operator()(const ShowLeases&) { RequireLease(PermissionType::kRead, 0); }
 
   void operator()(const ShowUser& show) {
-    ForUsers();
+    RequireAuthentication();
     access_.user = show.name;
   }
   void operator()(const ShowRole& show) {
-    ForUsers();
+    RequireAuthentication();
     access_.role = show.name;
   }
-  void operator()(const ShowMembers&) { ForUsers(); }
-  void operator()(const ShowAuth&) { access_.to = Access::To::kEverybody; }
+  void operator()(const ShowMembers&) { RequireAuthentication(); }
+  void operator()(const ShowAuthStatus&) { access_.level = RequiredAccess::Level::kPublic; }
 
   template <class Other>
   void operator()(const Other&) {
-    only_root_ = true;
+    root_only_ = true;
   }
 
-  Access Take() && { return only_root_ ? Access() : std::move(access_); }
+  RequiredAccess Take() && { return root_only_ ? RequiredAccess() : std::move(access_); }
 
  private:
-  void ForUsers() { access_.to = Access::To::kUsers; }
+  void RequireAuthentication() { access_.level = RequiredAccess::Level::kAuthenticated; }
 
   template <class Range>
-  void Keys(Right right, const Range& range) {
-    Keys(right, SpanOf({range.key, range.range_end}));
+  void RequireKeys(PermissionType type, const Range& range) {
+    RequireKeys(type, SpanOf({range.key, range.range_end}));
   }
-  void Keys(Right right, Span span) {
-    ForUsers();
-    access_.keys.push_back({right, std::move(span)});
-  }
-
-  void Lease(Right right, int64_t id, int64_t grant = 0) {
-    ForUsers();
-    const bool known = std::any_of(
-        access_.leases.begin(), access_.leases.end(),
-        [&](const Access::LeaseKeys& one) { return one.right == right && one.lease == id; });
-    if (!known) access_.leases.push_back({right, id, grant});
+  void RequireKeys(PermissionType type, Span span) {
+    RequireAuthentication();
+    access_.keys.push_back({type, std::move(span)});
   }
 
-  Access access_;
-  bool only_root_ = false;
+  void RequireLease(PermissionType type, int64_t id, int64_t grant = 0) {
+    RequireAuthentication();
+    const bool known = std::any_of(access_.leases.begin(), access_.leases.end(),
+                                   [&](const RequiredAccess::LeaseKeys& required) {
+                                     return required.type == type && required.lease == id;
+                                   });
+    if (!known) access_.leases.push_back({type, id, grant});
+  }
+
+  RequiredAccess access_;
+  bool root_only_ = false;
 };
 
 template <class T>
-Access NeedsOf(const T& request) {
-  Needs needs;
-  needs(request);
-  return std::move(needs).Take();
+RequiredAccess CollectAccess(const T& request) {
+  AccessCollector collector;
+  collector(request);
+  return std::move(collector).Take();
 }
 
-const KeySet& KeysOf(const User& user, Right right) {
-  return right == Right::kRead ? user.readable : user.writable;
+const KeySet& PermittedKeys(const User& user, PermissionType type) {
+  return type == PermissionType::kRead ? user.readable : user.writable;
 }
 
-absl::StatusOr<bool> MayTouch(const User& user, const Access::LeaseKeys& keys,
-                              const Versions& versions) {
-  const KeySet& allowed = KeysOf(user, keys.right);
+absl::StatusOr<bool> MayAccessLeaseKeys(const User& user, const RequiredAccess::LeaseKeys& keys,
+                                        const Versions& versions) {
+  const KeySet& allowed = PermittedKeys(user, keys.type);
   if (keys.lease != 0) return ContainsLeaseKeys(allowed, versions, keys.lease, keys.grant);
   for (int64_t after = 0;;) {
     const auto leases = ListLeases(versions, after, kLeasesPerPage);
@@ -129,42 +130,44 @@ absl::StatusOr<bool> MayTouch(const User& user, const Access::LeaseKeys& keys,
 
 }  // namespace
 
-Access AccessOf(const Request& request) {
-  return std::visit([](const auto& one) { return NeedsOf(one); }, request);
+RequiredAccess RequiredAccessFor(const Request& request) {
+  return std::visit([](const auto& alternative) { return CollectAccess(alternative); }, request);
 }
 
-Access AccessOf(const RangeRequest& request) {
-  return NeedsOf(request);
+RequiredAccess RequiredAccessFor(const RangeRequest& request) {
+  return CollectAccess(request);
 }
 
-Access AccessOf(const TxnRequest& request) {
-  return NeedsOf(request);
+RequiredAccess RequiredAccessFor(const TxnRequest& request) {
+  return CollectAccess(request);
 }
 
-Access AccessOf(const Question& question) {
-  return std::visit([](const auto& one) { return NeedsOf(one); }, question);
+RequiredAccess RequiredAccessFor(const ApiAction& action) {
+  return std::visit([](const auto& alternative) { return CollectAccess(alternative); }, action);
 }
 
-absl::StatusOr<Error> CheckAccess(const Rights& rights, const Asker& asker, const Access& access,
-                                  const Versions& versions) {
-  if (access.to == Access::To::kEverybody) return Error::kNone;
-  if (asker.user.empty()) return Error::kUserEmpty;
-  const User* user = rights.FindUser(asker.user);
+absl::StatusOr<Error> CheckAccess(const AuthStore& auth, const Principal& principal,
+                                  const RequiredAccess& access, const Versions& versions) {
+  if (access.level == RequiredAccess::Level::kPublic) return Error::kNone;
+  if (principal.user.empty()) return Error::kUserEmpty;
+  const User* user = auth.FindUser(principal.user);
   if (user == nullptr) {
-    return access.to == Access::To::kRoot ? Error::kUserNotFound : Error::kPermissionDenied;
+    return access.level == RequiredAccess::Level::kRoot ? Error::kUserNotFound
+                                                        : Error::kPermissionDenied;
   }
-  if (asker.revision < user->since) return Error::kAuthOldRevision;
-  if (HasRole(*user, Rights::kRoot)) return Error::kNone;
-  if (access.to == Access::To::kRoot) return Error::kPermissionDenied;
-  const bool is_other = access.user && *access.user != asker.user;
-  if (is_other || (access.role && !HasRole(*user, *access.role))) return Error::kPermissionDenied;
-  for (const Access::Keys& keys : access.keys) {
-    if (!KeysOf(*user, keys.right).Covers(keys.span)) return Error::kPermissionDenied;
+  if (principal.revision < user->credential_revision) return Error::kAuthOldRevision;
+  if (HasRole(*user, AuthStore::kRoot)) return Error::kNone;
+  if (access.level == RequiredAccess::Level::kRoot) return Error::kPermissionDenied;
+  const bool is_other_user = access.user && *access.user != principal.user;
+  if (is_other_user || (access.role && !HasRole(*user, *access.role)))
+    return Error::kPermissionDenied;
+  for (const RequiredAccess::Keys& keys : access.keys) {
+    if (!PermittedKeys(*user, keys.type).Covers(keys.span)) return Error::kPermissionDenied;
   }
-  for (const Access::LeaseKeys& keys : access.leases) {
-    const absl::StatusOr<bool> may = MayTouch(*user, keys, versions);
-    if (!may.ok()) return may.status();
-    if (!*may) return Error::kPermissionDenied;
+  for (const RequiredAccess::LeaseKeys& keys : access.leases) {
+    const absl::StatusOr<bool> permitted = MayAccessLeaseKeys(*user, keys, versions);
+    if (!permitted.ok()) return permitted.status();
+    if (!*permitted) return Error::kPermissionDenied;
   }
   return Error::kNone;
 }

@@ -24,22 +24,22 @@ namespace synod::kv {
 class Versions;
 
 // A user with the role root needs nothing of it.
-struct Access {
-  enum class To : uint8_t { kRoot, kUsers, kEverybody };
+struct RequiredAccess {
+  enum class Level : uint8_t { kRoot, kAuthenticated, kPublic };
 
   // Every key of the range, whether it is there or not.
   struct Keys {
-    Right right = Right::kRead;  // or kWrite
+    PermissionType type = PermissionType::kRead;  // or kWrite
     Span span{};
   };
   // Every key that the lease has.
   struct LeaseKeys {
-    Right right = Right::kRead;
+    PermissionType type = PermissionType::kRead;
     int64_t lease = 0;  // 0: of all leases
     int64_t grant = 0;  // if nonzero, another grant of `lease` needs no permission
   };
 
-  To to = To::kRoot;
+  Level level = Level::kRoot;
   // Of kUsers: all of these ...
   std::vector<Keys> keys{};
   std::vector<LeaseKeys> leases{};
@@ -67,21 +67,21 @@ struct ShowUser {
 struct ShowRole {
   std::string name{};
 };
-struct ShowMembers {};  // and how each of them is, and its alarms
-struct ShowAuth {};     // whether it is on; and signing in
-struct Administer {};   // everything else: members, defragmentation, hashes, snapshots, ...
+struct ShowMembers {};     // and how each of them is, and its alarms
+struct ShowAuthStatus {};  // whether it is on; and signing in
+struct AdminAction {};     // everything else: members, defragmentation, hashes, snapshots, ...
 
-using Question = std::variant<WatchKeys, RenewLease, ShowLease, ShowLeases, ShowUser, ShowRole,
-                              ShowMembers, ShowAuth, Administer>;
+using ApiAction = std::variant<WatchKeys, RenewLease, ShowLease, ShowLeases, ShowUser, ShowRole,
+                               ShowMembers, ShowAuthStatus, AdminAction>;
 
-Access AccessOf(const Request& request);
-Access AccessOf(const RangeRequest& request);
-Access AccessOf(const TxnRequest& request);
-Access AccessOf(const Question& question);
+RequiredAccess RequiredAccessFor(const Request& request);
+RequiredAccess RequiredAccessFor(const RangeRequest& request);
+RequiredAccess RequiredAccessFor(const TxnRequest& request);
+RequiredAccess RequiredAccessFor(const ApiAction& action);
 
 // kNone, or why not. `versions` are of the state that the request is for, and so are `rights`.
-absl::StatusOr<Error> CheckAccess(const Rights& rights, const Asker& asker, const Access& access,
-                                  const Versions& versions);
+absl::StatusOr<Error> CheckAccess(const AuthStore& auth, const Principal& principal,
+                                  const RequiredAccess& access, const Versions& versions);
 
 }  // namespace synod::kv
 

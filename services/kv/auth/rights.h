@@ -27,7 +27,7 @@ struct User {
   std::vector<std::string> roles{};  // ascending
   // The revision of the rights that gave the user its name or its present password. Whoever signed
   // in before that must do so again.
-  uint64_t since = 0;
+  uint64_t credential_revision = 0;
 
   // What the roles open, together.
   KeySet readable{};
@@ -37,13 +37,13 @@ struct User {
 // Ascending by key; those with one key in the order in which they were granted.
 using Role = std::vector<Permission>;
 
-class Rights {
+class AuthStore {
  public:
   // The user without whom authentication cannot be on, and the role that may do everything.
   static constexpr char kRoot[] = "root";
 
   // Of Encode: each change writes everything.
-  static constexpr size_t kMostBytes = 4 << 20;
+  static constexpr size_t kMaxEncodedBytes = 4 << 20;
 
   template <class T>
   using ByName = std::map<std::string, T, std::less<>>;
@@ -61,21 +61,21 @@ class Rights {
   // Makes the change, or says why not: nothing has changed then. As etcd but for one thing: a
   // permission that is granted again is replaced whatever others its key has, so that it can be
   // narrowed.
-  Error Apply(const RightsChange& change);
+  Error Apply(const AuthChange& change);
 
   // Of rights that come from elsewhere: who signed in there before must do so again.
-  void RaiseRevision(uint64_t revision) { revision_ = std::max(revision_, revision); }
+  void AdvanceRevision(uint64_t revision) { revision_ = std::max(revision_, revision); }
 
   // The bytes under kRightsKey, and what they say there. Status codes: versions.h.
   std::string Encode() const;
-  static absl::StatusOr<Rights> Load(const storage::EngineReader& reader);
+  static absl::StatusOr<AuthStore> Load(const storage::EngineReader& reader);
 
  private:
-  struct Changer;
+  struct ChangeApplier;
 
   // False for bytes that Encode did not write.
   bool Decode(absl::string_view bytes);
-  void FindKeys(User& user) const;
+  void RebuildKeySets(User& user) const;
 
   bool enabled_ = false;
   uint64_t revision_ = 1;

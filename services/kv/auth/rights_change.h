@@ -11,11 +11,11 @@
 
 namespace synod::kv {
 
-enum class Right : uint8_t { kRead, kWrite, kReadWrite };  // etcd's numbers
+enum class PermissionType : uint8_t { kRead, kWrite, kReadWrite };  // etcd's numbers
 
 // To one key, or to a range as a RangeRequest names it.
 struct Permission {
-  Right right = Right::kRead;
+  PermissionType type = PermissionType::kRead;
   std::string key{};
   std::string range_end{};
 
@@ -82,7 +82,7 @@ struct RevokePermission {
   std::string range_end{};
 };
 
-using RightsChange =
+using AuthChange =
     std::variant<EnableAuth, DisableAuth, AddUser, DeleteUser, ChangePassword, GrantRole,
                  RevokeRole, AddRole, DeleteRole, GrantPermission, RevokePermission, InitTokenKey>;
 

@@ -58,7 +58,7 @@ class RetryLookup {
   }
 
  private:
-  const std::string& user() const { return command_.header.asker.user; }
+  const std::string& user() const { return command_.header.principal.user; }
 
   std::optional<DedupEntry> FindEntry(const DedupAccount& account, const RequestId& id) {
     if (id.revision > account.last_revision) return std::nullopt;
@@ -118,7 +118,7 @@ class RetryLookup {
 }  // namespace
 
 absl::StatusOr<std::optional<RetryResult>> FindRetryResult(const Versions& versions,
-                                                           const Rights& rights, Revision revision,
+                                                           const AuthStore& auth, Revision revision,
                                                            const Command& command) {
   const CommandHeader& header = command.header;
   RecordReader reader(versions);
@@ -126,11 +126,11 @@ absl::StatusOr<std::optional<RetryResult>> FindRetryResult(const Versions& versi
   std::optional<RetryResult> found =
       header.session ? lookup.InSession(*header.session) : lookup.ByRequestId();
   if (!reader.status().ok()) return reader.status();
-  if (!found || header.session || !rights.enabled()) return found;
-  const absl::StatusOr<Error> denial =
-      CheckAccess(rights, header.asker, AccessOf(command.request), versions);
-  if (!denial.ok()) return denial.status();
-  if (*denial != Error::kNone) return lookup.Reject(*denial);
+  if (!found || header.session || !auth.enabled()) return found;
+  const absl::StatusOr<Error> auth_error =
+      CheckAccess(auth, header.principal, RequiredAccessFor(command.request), versions);
+  if (!auth_error.ok()) return auth_error.status();
+  if (*auth_error != Error::kNone) return lookup.Reject(*auth_error);
   return found;
 }
 

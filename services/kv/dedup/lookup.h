@@ -34,7 +34,7 @@ struct RetryResult {
 //
 // Precondition: command.header.deduplicated(). Status codes: versions.h.
 absl::StatusOr<std::optional<RetryResult>> FindRetryResult(const Versions& versions,
-                                                           const Rights& rights, Revision revision,
+                                                           const AuthStore& auth, Revision revision,
                                                            const Command& command);
 
 }  // namespace synod::kv

@@ -64,12 +64,12 @@ std::optional<std::string> RecordReader::GetBytes(absl::string_view key) {
 }
 
 void RecordReader::Walk(absl::string_view prefix, absl::string_view from,
-                        Versions::VisitBytes visit) {
+                        Versions::BytesVisitor visit) {
   status_.Update(versions_.WalkMeta(from.empty() ? prefix : from, PrefixEnd(prefix), visit));
 }
 
 void RecordReader::MarkCorrupt(absl::string_view key) {
-  status_.Update(DamagedRecord("deduplication record", key));
+  status_.Update(CorruptRecordError("deduplication record", key));
 }
 
 }  // namespace synod::kv

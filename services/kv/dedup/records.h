@@ -136,7 +136,7 @@ class RecordReader {
 
   // Visits the records that have `prefix` in key order, until `visit` returns false. Starts at
   // `from` if that is not empty. Nothing may be written during the walk.
-  void Walk(absl::string_view prefix, absl::string_view from, Versions::VisitBytes visit);
+  void Walk(absl::string_view prefix, absl::string_view from, Versions::BytesVisitor visit);
 
   void MarkCorrupt(absl::string_view key);
   const absl::Status& status() const { return status_; }

@@ -24,7 +24,7 @@ struct ResponseKinds {
     if constexpr (std::is_same_v<T, LeaseGrantResponse>) return 7;
     if constexpr (std::is_same_v<T, LeaseRevokeResponse>) return 8;
     if constexpr (std::is_same_v<T, LeaseCheckpointResponse>) return 9;
-    if constexpr (std::is_same_v<T, RightsResponse>) return 10;
+    if constexpr (std::is_same_v<T, AuthResponse>) return 10;
     if constexpr (std::is_same_v<T, OpenSessionResponse>) return 11;
   }
 };
@@ -103,7 +103,7 @@ template <class Codec>
 void Fields(Codec&, Of<Codec, LeaseCheckpointResponse>&) {}
 
 template <class Codec>
-void Fields(Codec& codec, Of<Codec, RightsResponse>& response) {
+void Fields(Codec& codec, Of<Codec, AuthResponse>& response) {
   codec.Bytes(response.password_hash);
 }
 

@@ -25,7 +25,7 @@ void DedupTable::InitRestored(WriteSet& writes, Revision revision) {
 absl::Status DedupTable::Record(const Command& command, Result& result) {
   const CommandHeader& header = command.header;
   if (!header.session && result.error != Error::kNone) return absl::OkStatus();
-  return Update(header.asker.user, [&](DedupAccount& account) {
+  return Update(header.principal.user, [&](DedupAccount& account) {
     header.session ? AddToSession(account, command, result)
                    : AddRequestId(account, command, result);
   });
@@ -90,7 +90,7 @@ void DedupTable::AddRequestId(DedupAccount& account, const Command& command, Res
     account.ids_at_last_revision = 0;
   }
   account.last_revision = state_.revision;
-  if (!command.header.asker.user.empty()) totals_.last_user_revision = state_.revision;
+  if (!command.header.principal.user.empty()) totals_.last_user_revision = state_.revision;
   writes_.PutMeta(RequestIdKey(account.number, id), MakeEntry(account, command, result));
   ++account.id_entries;
 }
@@ -122,7 +122,7 @@ std::string DedupTable::MakeEntry(const DedupAccount& account, const Command& co
     entry.response = std::move(response);
   } else if (response.size() <= limits_.max_response_bytes) {
     // The share only decides what is evicted first, so it need not be the same for a retry.
-    const uint8_t client = command.header.asker.user.empty() ? command.header.client_hash : 0;
+    const uint8_t client = command.header.principal.user.empty() ? command.header.client_hash : 0;
     entry.response_key = large_responses_.Add(account.number << 8 | client, std::move(response));
   }
   return EncodeRecord(entry);

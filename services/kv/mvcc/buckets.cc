@@ -9,7 +9,7 @@ namespace synod::kv {
 namespace {
 
 // Keys are not empty, so no key is lower.
-constexpr absl::string_view kLowest("\0", 1);
+constexpr absl::string_view kMinKey("\0", 1);
 
 }  // namespace
 
@@ -17,14 +17,14 @@ Position DeletedAfter(const Deletions* deletions, const Version& version) {
   if (deletions == nullptr) return Position();
   const auto later = std::upper_bound(
       deletions->begin(), deletions->end(), version.position,
-      [](Position written, const Deletion& one) { return written < one.position; });
-  const auto deletion = std::find_if(later, deletions->end(), [&](const Deletion& one) {
-    return one.lease == 0 || one.lease == version.lease;
+      [](Position written, const Deletion& candidate) { return written < candidate.position; });
+  const auto deletion = std::find_if(later, deletions->end(), [&](const Deletion& candidate) {
+    return candidate.lease == 0 || candidate.lease == version.lease;
   });
   return deletion == deletions->end() ? Position() : deletion->position;
 }
 
-void Buckets::Sums::Add(const Bucket& bucket, int sign) {
+void Buckets::Totals::Add(const Bucket& bucket, int sign) {
   keys += sign * static_cast<int64_t>(bucket.keys);
   live += sign * static_cast<int64_t>(bucket.live);
   if (bucket.deletions) deletions += sign * static_cast<int64_t>(bucket.deletions->size());
@@ -32,14 +32,14 @@ void Buckets::Sums::Add(const Bucket& bucket, int sign) {
 
 std::shared_ptr<Buckets::Chunk> Buckets::MakeChunk(std::vector<Bucket> buckets) {
   auto chunk = std::make_shared<Chunk>();
-  for (const Bucket& bucket : buckets) chunk->sums.Add(bucket, 1);
+  for (const Bucket& bucket : buckets) chunk->totals.Add(bucket, 1);
   chunk->buckets = std::move(buckets);
   return chunk;
 }
 
 Buckets::Buckets() {
   std::vector<Bucket> first;
-  first.push_back({.lower = std::make_shared<std::string>(kLowest)});
+  first.push_back({.lower = std::make_shared<std::string>(kMinKey)});
   chunks_.push_back(MakeChunk(std::move(first)));
 }
 
@@ -48,9 +48,9 @@ absl::StatusOr<Buckets> Buckets::Load(const storage::EngineReader& reader) {
   const auto it = reader.NewIterator(storage::Column::kMeta, BucketKey(""), BucketKeysEnd());
   for (it->SeekToFirst(); it->Valid(); it->Next()) {
     BucketRecord record;
-    if (!DecodeBucket(it->value(), &record)) return DamagedRecord("bucket", it->key());
+    if (!DecodeBucket(it->value(), &record)) return CorruptRecordError("bucket", it->key());
     Bucket& bucket = loaded.emplace_back();
-    bucket.lower = std::make_shared<std::string>(LowerOfBucket(it->key()));
+    bucket.lower = std::make_shared<std::string>(LowerBoundOfBucket(it->key()));
     bucket.keys = record.keys;
     bucket.live = record.live;
     if (!record.deletions.empty()) {
@@ -60,96 +60,96 @@ absl::StatusOr<Buckets> Buckets::Load(const storage::EngineReader& reader) {
   if (!it->status().ok()) return it->status();
   Buckets buckets;
   if (loaded.empty()) return buckets;
-  if (*loaded.front().lower != kLowest) return DamagedRecord("first bucket", kLowest);
+  if (*loaded.front().lower != kMinKey) return CorruptRecordError("first bucket", kMinKey);
   buckets.chunks_ = {MakeChunk(std::move(loaded))};
-  buckets.sums_ = buckets.chunks_.front()->sums;
-  buckets.Fit(0);
+  buckets.totals_ = buckets.chunks_.front()->totals;
+  buckets.RebalanceChunk(0);
   return buckets;
 }
 
-Buckets::Place Buckets::Locate(absl::string_view key) const {
-  const auto behind = [](absl::string_view wanted, absl::string_view lower) {
-    return wanted < lower;
+Buckets::Location Buckets::Locate(absl::string_view key) const {
+  const auto precedes = [](absl::string_view target, absl::string_view lower) {
+    return target < lower;
   };
   const auto chunk = std::upper_bound(chunks_.begin() + 1, chunks_.end(), key,
-                                      [&](absl::string_view wanted, const auto& candidate) {
-                                        return behind(wanted, *candidate->buckets.front().lower);
+                                      [&](absl::string_view target, const auto& candidate) {
+                                        return precedes(target, *candidate->buckets.front().lower);
                                       }) -
                      1;
   const std::vector<Bucket>& buckets = (*chunk)->buckets;
   const auto bucket = std::upper_bound(buckets.begin() + 1, buckets.end(), key,
-                                       [&](absl::string_view wanted, const Bucket& candidate) {
-                                         return behind(wanted, *candidate.lower);
+                                       [&](absl::string_view target, const Bucket& candidate) {
+                                         return precedes(target, *candidate.lower);
                                        }) -
                       1;
   return {static_cast<size_t>(chunk - chunks_.begin()),
           static_cast<size_t>(bucket - buckets.begin())};
 }
 
-Buckets::Place Buckets::Next(Place place) const {
-  if (++place.bucket < chunks_[place.chunk]->buckets.size()) return place;
-  return {place.chunk + 1, 0};
+Buckets::Location Buckets::Next(Location location) const {
+  if (++location.bucket < chunks_[location.chunk]->buckets.size()) return location;
+  return {location.chunk + 1, 0};
 }
 
-absl::string_view Buckets::UpperOf(Place place) const {
-  const Place next = Next(place);
+absl::string_view Buckets::UpperBoundOf(Location location) const {
+  const Location next = Next(location);
   return AtEnd(next) ? absl::string_view() : absl::string_view(*At(next).lower);
 }
 
 const Deletions* Buckets::DeletionsAt(absl::string_view key) const {
-  return sums_.deletions == 0 ? nullptr : At(Locate(key)).deletions.get();
+  return totals_.deletions == 0 ? nullptr : At(Locate(key)).deletions.get();
 }
 
 void Buckets::Visit(absl::string_view lower, absl::string_view upper, bool only_live,
-                    absl::FunctionRef<bool(const Stretch&)> visit) const {
-  Stretch stretch;
+                    absl::FunctionRef<bool(const Segment&)> visit) const {
+  Segment segment;
   bool open = false;
-  for (Place at = Locate(lower); !AtEnd(at); at = Next(at)) {
+  for (Location at = Locate(lower); !AtEnd(at); at = Next(at)) {
     const Bucket& bucket = At(at);
     if (!upper.empty() && *bucket.lower >= upper) break;
     const bool skipped = only_live && bucket.live == 0;
     // A stretch ends with its chunk, too: a read of few keys need not look at all buckets.
-    const bool ends = skipped || at.bucket == 0 || stretch.deletions || bucket.deletions;
+    const bool ends = skipped || at.bucket == 0 || segment.deletions || bucket.deletions;
     if (open && ends) {
-      if (!visit(stretch)) return;
+      if (!visit(segment)) return;
       open = false;
     }
     if (skipped) continue;
     if (!open) {
-      stretch = {std::max(lower, absl::string_view(*bucket.lower)), {}, bucket.deletions.get()};
+      segment = {std::max(lower, absl::string_view(*bucket.lower)), {}, bucket.deletions.get()};
       open = true;
     }
-    const absl::string_view end = UpperOf(at);
-    stretch.upper = upper.empty() || (!end.empty() && end < upper) ? end : upper;
+    const absl::string_view end = UpperBoundOf(at);
+    segment.upper = upper.empty() || (!end.empty() && end < upper) ? end : upper;
   }
-  if (open) visit(stretch);
+  if (open) visit(segment);
 }
 
-Buckets::Inside Buckets::FindInside(absl::string_view lower, absl::string_view upper) const {
-  Place at = Locate(lower);
+Buckets::CoveredRange Buckets::FindCovered(absl::string_view lower, absl::string_view upper) const {
+  Location at = Locate(lower);
   if (*At(at).lower < lower) at = Next(at);
   if (AtEnd(at) || (!upper.empty() && *At(at).lower >= upper)) return {upper, upper};
 
-  const Place end = upper.empty() ? Place{chunks_.size(), 0} : Locate(upper);
-  Inside inside{*At(at).lower, AtEnd(end) ? absl::string_view() : *At(end).lower};
+  const Location end = upper.empty() ? Location{chunks_.size(), 0} : Locate(upper);
+  CoveredRange covered{*At(at).lower, AtEnd(end) ? absl::string_view() : *At(end).lower};
   while (at.chunk != end.chunk || at.bucket != end.bucket) {
     const bool whole_chunk = at.bucket == 0 && at.chunk != end.chunk;
-    inside.live += whole_chunk ? chunks_[at.chunk]->sums.live : At(at).live;
-    at = whole_chunk ? Place{at.chunk + 1, 0} : Next(at);
+    covered.live += whole_chunk ? chunks_[at.chunk]->totals.live : At(at).live;
+    at = whole_chunk ? Location{at.chunk + 1, 0} : Next(at);
   }
-  return inside;
+  return covered;
 }
 
-bool Buckets::FindDead(absl::string_view from, Stretch* found) const {
-  for (Place at = Locate(from); !AtEnd(at);) {
+bool Buckets::FindWithDeadKeys(absl::string_view from, Segment* found) const {
+  for (Location at = Locate(from); !AtEnd(at);) {
     const Chunk& chunk = *chunks_[at.chunk];
-    if (chunk.sums.keys == chunk.sums.live) {
+    if (chunk.totals.keys == chunk.totals.live) {
       at = {at.chunk + 1, 0};
       continue;
     }
     const Bucket& bucket = At(at);
     if (bucket.keys != bucket.live) {
-      *found = {*bucket.lower, UpperOf(at), bucket.deletions.get()};
+      *found = {*bucket.lower, UpperBoundOf(at), bucket.deletions.get()};
       return true;
     }
     at = Next(at);

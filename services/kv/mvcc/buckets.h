@@ -49,7 +49,7 @@ class Buckets {
   const Deletions* DeletionsAt(absl::string_view key) const;
 
   // Neighbouring keys with the same deletions.
-  struct Stretch {
+  struct Segment {
     absl::string_view lower;
     absl::string_view upper;  // excluded; empty: to the end
     const Deletions* deletions = nullptr;
@@ -57,21 +57,21 @@ class Buckets {
   // Visits stretches that cover [lower, upper), in order, until `visit` returns false. `only_live`
   // leaves out buckets without a live key.
   void Visit(absl::string_view lower, absl::string_view upper, bool only_live,
-             absl::FunctionRef<bool(const Stretch&)> visit) const;
+             absl::FunctionRef<bool(const Segment&)> visit) const;
 
   // The buckets that lie wholly within a range, and their live keys. Without one `lower` and
   // `upper` are equal.
-  struct Inside {
+  struct CoveredRange {
     absl::string_view lower;
     absl::string_view upper;  // excluded; empty: to the end
     int64_t live = 0;
   };
   // Precondition: lower < upper, or `upper` is empty.
-  Inside FindInside(absl::string_view lower, absl::string_view upper) const;
+  CoveredRange FindCovered(absl::string_view lower, absl::string_view upper) const;
 
   // The first bucket, at or behind the one of `from`, that has a key which is not live; false when
   // there is none.
-  bool FindDead(absl::string_view from, Stretch* found) const;
+  bool FindWithDeadKeys(absl::string_view from, Segment* found) const;
 
   // --- writing ----------------------------------------------------------------------------------
 
@@ -82,7 +82,7 @@ class Buckets {
   absl::Status SplitAt(const Versions& versions, absl::string_view key);
 
   // Takes every live key of `inside`.
-  void Delete(const Inside& inside, Position position);
+  void Delete(const CoveredRange& covered, Position position);
 
   // Deletes the keys of `lease` with one update per bucket. Precondition: `keys` are ascending and
   // include every live key of the lease in each bucket that holds one of them.
@@ -96,7 +96,7 @@ class Buckets {
 
   // Adds to `batch` what has changed since the last call, after splitting buckets of more than
   // `most` keys and joining small ones.
-  absl::Status Write(const Versions& versions, uint32_t most, storage::EngineBatch& batch);
+  absl::Status Write(const Versions& versions, uint32_t max_keys, storage::EngineBatch& batch);
 
   // A copy that never changes.
   std::shared_ptr<const Buckets> Freeze();
@@ -109,7 +109,7 @@ class Buckets {
     std::shared_ptr<const Deletions> deletions{};  // null: none
     bool changed = false;                          // since the last Write
   };
-  struct Sums {
+  struct Totals {
     int64_t keys = 0;
     int64_t live = 0;
     int64_t deletions = 0;
@@ -119,47 +119,49 @@ class Buckets {
   // Copied as a whole when one of its buckets changes for the first time after a Freeze.
   struct Chunk {
     std::vector<Bucket> buckets;  // never empty
-    Sums sums;
+    Totals totals;
     bool changed = false;
     bool frozen = false;
   };
   using Chunks = std::vector<std::shared_ptr<Chunk>>;
-  struct Place {
+  struct Location {
     size_t chunk = 0;
     size_t bucket = 0;
   };
 
   // Where a bucket is split: behind every so many keys, or at one.
-  struct Seams {
+  struct SplitPoints {
     uint32_t every = std::numeric_limits<uint32_t>::max();
     absl::string_view at{};
   };
-  struct Before {
+  struct UndoRecord {
     Bucket bucket;
     bool absent = false;  // there was no such bucket
   };
 
   static std::shared_ptr<Chunk> MakeChunk(std::vector<Bucket> buckets);
 
-  Place Locate(absl::string_view key) const;
-  bool AtEnd(Place place) const { return place.chunk == chunks_.size(); }
-  Place Next(Place place) const;
-  const Bucket& At(Place place) const { return chunks_[place.chunk]->buckets[place.bucket]; }
-  absl::string_view UpperOf(Place place) const;
+  Location Locate(absl::string_view key) const;
+  bool AtEnd(Location location) const { return location.chunk == chunks_.size(); }
+  Location Next(Location location) const;
+  const Bucket& At(Location location) const {
+    return chunks_[location.chunk]->buckets[location.bucket];
+  }
+  absl::string_view UpperBoundOf(Location location) const;
 
-  Chunk& Own(size_t chunk);
-  void Set(Place place, Bucket bucket);
-  void AddDeletion(Place place, const Deletion& deletion);
-  absl::Status Balance(const Versions& versions, uint32_t most, size_t chunk,
-                       storage::EngineBatch& batch);
-  static absl::Status Split(const Versions& versions, Seams seams, const Bucket& bucket,
+  Chunk& MutableChunk(size_t chunk);
+  void Set(Location location, Bucket bucket);
+  void AddDeletion(Location location, const Deletion& deletion);
+  absl::Status RebalanceBuckets(const Versions& versions, uint32_t max_keys, size_t chunk,
+                                storage::EngineBatch& batch);
+  static absl::Status Split(const Versions& versions, SplitPoints points, const Bucket& bucket,
                             absl::string_view upper, std::vector<Bucket>& parts);
-  void Fit(size_t chunk);
+  void RebalanceChunk(size_t chunk);
 
   Chunks chunks_;  // never empty
-  Sums sums_;
+  Totals totals_;
   bool changed_ = false;
-  std::vector<Before> undo_;  // in the order of their changes
+  std::vector<UndoRecord> undo_;  // in the order of their changes
 };
 
 }  // namespace synod::kv

@@ -11,13 +11,13 @@ namespace {
 constexpr size_t kChunkBuckets = 64;
 
 // What is left when one of the versions that the deletion at `position` took is gone.
-std::shared_ptr<const Deletions> WithOneLess(const Deletions& deletions, Position position) {
-  Deletions left;
+std::shared_ptr<const Deletions> DecrementDeletion(const Deletions& deletions, Position position) {
+  Deletions remaining;
   for (const Deletion& deletion : deletions) {
     const uint32_t keys = deletion.keys - (deletion.position == position ? 1 : 0);
-    if (keys > 0) left.push_back({deletion.position, keys, deletion.lease});
+    if (keys > 0) remaining.push_back({deletion.position, keys, deletion.lease});
   }
-  return left.empty() ? nullptr : std::make_shared<const Deletions>(std::move(left));
+  return remaining.empty() ? nullptr : std::make_shared<const Deletions>(std::move(remaining));
 }
 
 }  // namespace
@@ -30,7 +30,7 @@ std::shared_ptr<const Buckets> Buckets::Freeze() {
   return std::make_shared<const Buckets>(*this);
 }
 
-Buckets::Chunk& Buckets::Own(size_t chunk) {
+Buckets::Chunk& Buckets::MutableChunk(size_t chunk) {
   std::shared_ptr<Chunk>& owned = chunks_[chunk];
   if (owned->frozen) {
     owned = std::make_shared<Chunk>(*owned);
@@ -39,12 +39,12 @@ Buckets::Chunk& Buckets::Own(size_t chunk) {
   return *owned;
 }
 
-void Buckets::Set(Place place, Bucket bucket) {
-  Chunk& chunk = Own(place.chunk);
-  Bucket& old = chunk.buckets[place.bucket];
-  for (Sums* sums : {&chunk.sums, &sums_}) {
-    sums->Add(old, -1);
-    sums->Add(bucket, 1);
+void Buckets::Set(Location location, Bucket bucket) {
+  Chunk& chunk = MutableChunk(location.chunk);
+  Bucket& old = chunk.buckets[location.bucket];
+  for (Totals* totals : {&chunk.totals, &totals_}) {
+    totals->Add(old, -1);
+    totals->Add(bucket, 1);
   }
   bucket.changed = chunk.changed = changed_ = true;
   old = std::move(bucket);
@@ -53,42 +53,43 @@ void Buckets::Set(Place place, Bucket bucket) {
 void Buckets::Update(absl::string_view key, const Version* before, const Version* after) {
   const bool was_live = before != nullptr && before->live();
   const bool is_live = after != nullptr && after->live();
-  if (was_live && is_live && sums_.deletions == 0) return;
+  if (was_live && is_live && totals_.deletions == 0) return;
 
-  const Place place = Locate(key);
-  Bucket bucket = At(place);
-  const Position taken = was_live ? DeletedAfter(bucket.deletions.get(), *before) : Position();
-  if (was_live && is_live && taken == Position()) return;
-  if (taken != Position()) {
-    bucket.deletions = WithOneLess(*bucket.deletions, taken);
+  const Location location = Locate(key);
+  Bucket bucket = At(location);
+  const Position deleted_at = was_live ? DeletedAfter(bucket.deletions.get(), *before) : Position();
+  if (was_live && is_live && deleted_at == Position()) return;
+  if (deleted_at != Position()) {
+    bucket.deletions = DecrementDeletion(*bucket.deletions, deleted_at);
   } else if (was_live) {
     --bucket.live;
   }
   if (before != nullptr) --bucket.keys;
   if (after != nullptr) ++bucket.keys;
   if (is_live) ++bucket.live;
-  undo_.push_back({At(place)});
-  Set(place, std::move(bucket));
+  undo_.push_back({At(location)});
+  Set(location, std::move(bucket));
 }
 
 absl::Status Buckets::SplitAt(const Versions& versions, absl::string_view key) {
-  const Place place = Locate(key);
-  if (*At(place).lower == key) return absl::OkStatus();
+  const Location location = Locate(key);
+  if (*At(location).lower == key) return absl::OkStatus();
   std::vector<Bucket> parts;
-  const absl::Status status = Split(versions, {.at = key}, At(place), UpperOf(place), parts);
+  const absl::Status status =
+      Split(versions, {.at = key}, At(location), UpperBoundOf(location), parts);
   if (!status.ok()) return status;
   const Bucket empty{.lower = parts.back().lower};
-  undo_.push_back({At(place)});
+  undo_.push_back({At(location)});
   undo_.push_back({empty, /*absent=*/true});
-  std::vector<Bucket>& buckets = Own(place.chunk).buckets;
-  buckets.insert(buckets.begin() + static_cast<ptrdiff_t>(place.bucket) + 1, empty);
-  Set(place, std::move(parts.front()));
-  Set(Next(place), std::move(parts.back()));
+  std::vector<Bucket>& buckets = MutableChunk(location.chunk).buckets;
+  buckets.insert(buckets.begin() + static_cast<ptrdiff_t>(location.bucket) + 1, empty);
+  Set(location, std::move(parts.front()));
+  Set(Next(location), std::move(parts.back()));
   return absl::OkStatus();
 }
 
-void Buckets::Delete(const Inside& inside, Position position) {
-  for (Place at = Locate(inside.lower); !AtEnd(at) && *At(at).lower != inside.upper;
+void Buckets::Delete(const CoveredRange& covered, Position position) {
+  for (Location at = Locate(covered.lower); !AtEnd(at) && *At(at).lower != covered.upper;
        at = Next(at)) {
     if (At(at).live > 0) AddDeletion(at, {position, At(at).live});
   }
@@ -97,66 +98,68 @@ void Buckets::Delete(const Inside& inside, Position position) {
 void Buckets::DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
                               Position position) {
   while (!keys.empty()) {
-    const Place place = Locate(keys.front());
-    const absl::string_view upper = UpperOf(place);
+    const Location location = Locate(keys.front());
+    const absl::string_view upper = UpperBoundOf(location);
     const auto end = upper.empty() ? keys.end() : std::lower_bound(keys.begin(), keys.end(), upper);
     const auto count = static_cast<uint32_t>(end - keys.begin());
-    AddDeletion(place, {position, count, lease});
+    AddDeletion(location, {position, count, lease});
     keys.remove_prefix(count);
   }
 }
 
-void Buckets::AddDeletion(Place place, const Deletion& deletion) {
-  Bucket bucket = At(place);
+void Buckets::AddDeletion(Location location, const Deletion& deletion) {
+  Bucket bucket = At(location);
   Deletions deletions = bucket.deletions == nullptr ? Deletions() : *bucket.deletions;
   deletions.push_back(deletion);
   bucket.deletions = std::make_shared<const Deletions>(std::move(deletions));
   bucket.live -= deletion.keys;
-  undo_.push_back({At(place)});
-  Set(place, std::move(bucket));
+  undo_.push_back({At(location)});
+  Set(location, std::move(bucket));
 }
 
 void Buckets::Undo() {
   for (auto old = undo_.rbegin(); old != undo_.rend(); ++old) {
-    const Place place = Locate(*old->bucket.lower);
-    Set(place, old->bucket);
+    const Location location = Locate(*old->bucket.lower);
+    Set(location, old->bucket);
     if (!old->absent) continue;
-    std::vector<Bucket>& buckets = Own(place.chunk).buckets;
-    buckets.erase(buckets.begin() + static_cast<ptrdiff_t>(place.bucket));
+    std::vector<Bucket>& buckets = MutableChunk(location.chunk).buckets;
+    buckets.erase(buckets.begin() + static_cast<ptrdiff_t>(location.bucket));
   }
   undo_.clear();
 }
 
-absl::Status Buckets::Write(const Versions& versions, uint32_t most, storage::EngineBatch& batch) {
+absl::Status Buckets::Write(const Versions& versions, uint32_t max_keys,
+                            storage::EngineBatch& batch) {
   undo_.clear();
   changed_ = false;
   // From the end, so that a chunk that is cut does not move those that are still to come.
   for (size_t chunk = chunks_.size(); chunk-- > 0;) {
     if (!chunks_[chunk]->changed) continue;
-    const absl::Status status = Balance(versions, most, chunk, batch);
+    const absl::Status status = RebalanceBuckets(versions, max_keys, chunk, batch);
     if (!status.ok()) return status;
-    Fit(chunk);
+    RebalanceChunk(chunk);
   }
   return absl::OkStatus();
 }
 
 // Splits and joins the buckets of one chunk, and writes what has changed.
-absl::Status Buckets::Balance(const Versions& versions, uint32_t most, size_t chunk,
-                              storage::EngineBatch& batch) {
-  const auto join = [most](const Bucket& a, const Bucket& b) {
-    return (a.changed || b.changed) && !a.deletions && !b.deletions && a.keys + b.keys <= most / 2;
+absl::Status Buckets::RebalanceBuckets(const Versions& versions, uint32_t max_keys, size_t chunk,
+                                       storage::EngineBatch& batch) {
+  const auto can_merge = [max_keys](const Bucket& a, const Bucket& b) {
+    return (a.changed || b.changed) && !a.deletions && !b.deletions &&
+           a.keys + b.keys <= max_keys / 2;
   };
   std::vector<Bucket>& buckets = chunks_[chunk]->buckets;
   std::vector<Bucket> balanced;
   balanced.reserve(buckets.size());
   for (size_t i = 0; i < buckets.size(); ++i) {
     Bucket& bucket = buckets[i];
-    if (bucket.keys > most) {
-      const Seams equal_parts{.every = bucket.keys / (2 * bucket.keys / most) + 1};
+    if (bucket.keys > max_keys) {
+      const SplitPoints equal_parts{.every = bucket.keys / (2 * bucket.keys / max_keys) + 1};
       const absl::Status status =
-          Split(versions, equal_parts, bucket, UpperOf({chunk, i}), balanced);
+          Split(versions, equal_parts, bucket, UpperBoundOf({chunk, i}), balanced);
       if (!status.ok()) return status;
-    } else if (!balanced.empty() && join(balanced.back(), bucket)) {
+    } else if (!balanced.empty() && can_merge(balanced.back(), bucket)) {
       balanced.back().keys += bucket.keys;
       balanced.back().live += bucket.live;
       balanced.back().changed = true;
@@ -170,61 +173,62 @@ absl::Status Buckets::Balance(const Versions& versions, uint32_t most, size_t ch
     batch.Put(storage::Column::kMeta, BucketKey(*bucket.lower),
               EncodeBucket(bucket.keys, bucket.live, bucket.deletions.get()));
   }
-  std::shared_ptr<Chunk> fresh = MakeChunk(std::move(balanced));
+  std::shared_ptr<Chunk> rebuilt = MakeChunk(std::move(balanced));
   // A deletion counts once in each part of a bucket that was split.
-  sums_.deletions += fresh->sums.deletions - chunks_[chunk]->sums.deletions;
-  chunks_[chunk] = std::move(fresh);
+  totals_.deletions += rebuilt->totals.deletions - chunks_[chunk]->totals.deletions;
+  chunks_[chunk] = std::move(rebuilt);
   return absl::OkStatus();
 }
 
 // Appends the parts of `bucket` to `parts`.
-absl::Status Buckets::Split(const Versions& versions, Seams seams, const Bucket& bucket,
+absl::Status Buckets::Split(const Versions& versions, SplitPoints points, const Bucket& bucket,
                             absl::string_view upper, std::vector<Bucket>& parts) {
-  Sums counted;
-  Deletions taken;
+  Totals counted;
+  Deletions part_deletions;
   const auto finish = [&] {
-    std::erase_if(taken, [](const Deletion& deletion) { return deletion.keys == 0; });
-    if (!taken.empty()) parts.back().deletions = std::make_shared<const Deletions>(taken);
+    std::erase_if(part_deletions, [](const Deletion& deletion) { return deletion.keys == 0; });
+    if (!part_deletions.empty())
+      parts.back().deletions = std::make_shared<const Deletions>(part_deletions);
     counted.Add(parts.back(), 1);
   };
   const auto begin = [&](absl::string_view lower) {
     parts.push_back({.lower = std::make_shared<std::string>(lower), .changed = true});
-    taken = bucket.deletions == nullptr ? Deletions() : *bucket.deletions;
-    for (Deletion& deletion : taken) deletion.keys = 0;
+    part_deletions = bucket.deletions == nullptr ? Deletions() : *bucket.deletions;
+    for (Deletion& deletion : part_deletions) deletion.keys = 0;
   };
   const auto split = [&](absl::string_view lower) {
     finish();
     begin(lower);
   };
   begin(*bucket.lower);
-  absl::Status damage;
+  absl::Status corruption;
   const absl::Status status = versions.WalkNewest(
       *bucket.lower, upper, [&](absl::string_view key, absl::string_view bytes) {
-        Newest newest;
-        if (!DecodeNewest(bytes, &newest)) damage = DamagedRecord("version", key);
-        if (parts.back().keys == seams.every) split(key);
-        if (!seams.at.empty() && key >= seams.at) split(std::exchange(seams.at, {}));
+        NewestRecord newest;
+        if (!DecodeNewest(bytes, &newest)) corruption = CorruptRecordError("version", key);
+        if (parts.back().keys == points.every) split(key);
+        if (!points.at.empty() && key >= points.at) split(std::exchange(points.at, {}));
         ++parts.back().keys;
-        if (!newest.version.live()) return damage.ok();
-        const Position deleted = DeletedAfter(&taken, newest.version);
-        const auto deletion = std::find_if(taken.begin(), taken.end(), [&](const Deletion& one) {
-          return one.position == deleted;
-        });
-        ++(deletion == taken.end() ? parts.back().live : deletion->keys);
-        return damage.ok();
+        if (!newest.version.live()) return corruption.ok();
+        const Position deleted = DeletedAfter(&part_deletions, newest.version);
+        const auto deletion =
+            std::find_if(part_deletions.begin(), part_deletions.end(),
+                         [&](const Deletion& candidate) { return candidate.position == deleted; });
+        ++(deletion == part_deletions.end() ? parts.back().live : deletion->keys);
+        return corruption.ok();
       });
-  if (!seams.at.empty()) split(seams.at);
+  if (!points.at.empty()) split(points.at);
   finish();
   if (!status.ok()) return status;
-  if (!damage.ok()) return damage;
+  if (!corruption.ok()) return corruption;
   if (counted.keys != bucket.keys || counted.live != bucket.live) {
-    return DamagedRecord("count of keys from", *bucket.lower);
+    return CorruptRecordError("count of keys from", *bucket.lower);
   }
   return absl::OkStatus();
 }
 
 // Cuts a chunk that has become large, or adds a small one to the one before.
-void Buckets::Fit(size_t chunk) {
+void Buckets::RebalanceChunk(size_t chunk) {
   std::vector<Bucket>& buckets = chunks_[chunk]->buckets;
   if (buckets.size() > 2 * kChunkBuckets) {
     const size_t pieces = buckets.size() / kChunkBuckets;
@@ -238,9 +242,9 @@ void Buckets::Fit(size_t chunk) {
     chunks_.insert(chunks_.begin() + static_cast<ptrdiff_t>(chunk) + 1, cut.begin() + 1, cut.end());
   } else if (chunk > 0 &&
              buckets.size() + chunks_[chunk - 1]->buckets.size() <= kChunkBuckets / 2) {
-    Chunk& before = Own(chunk - 1);
+    Chunk& before = MutableChunk(chunk - 1);
     for (Bucket& bucket : buckets) {
-      before.sums.Add(bucket, 1);
+      before.totals.Add(bucket, 1);
       before.buckets.push_back(bucket);
     }
     chunks_.erase(chunks_.begin() + static_cast<ptrdiff_t>(chunk));

@@ -56,9 +56,9 @@ void AppendContent(std::string& out, const Version& version) {
   AppendNumber(out, version.lease);
   if (version.lease != 0) AppendNumber(out, version.grant);
   AppendBytes(out, version.value);
-  const bool apart = version.apart != Position();
-  AppendFixed(out, static_cast<uint8_t>(apart));
-  if (apart) AppendPosition(out, version.apart);
+  const bool external = version.value_position != Position();
+  AppendFixed(out, static_cast<uint8_t>(external));
+  if (external) AppendPosition(out, version.value_position);
 }
 
 void ReadContent(ByteReader& reader, Version* version) {
@@ -67,12 +67,12 @@ void ReadContent(ByteReader& reader, Version* version) {
   version->lease = ReadNumber(reader);
   version->grant = version->lease != 0 ? ReadNumber(reader) : 0;
   version->value = reader.Bytes();
-  version->apart = reader.Fixed<uint8_t>() != 0 ? ReadPosition(reader) : Position();
+  version->value_position = reader.Fixed<uint8_t>() != 0 ? ReadPosition(reader) : Position();
 }
 
 }  // namespace
 
-PairView ViewOf(absl::string_view key, const Version& version) {
+KeyValueView ViewOf(absl::string_view key, const Version& version) {
   return {.key = key,
           .value = version.value,
           .create_revision = version.create_revision,
@@ -81,16 +81,16 @@ PairView ViewOf(absl::string_view key, const Version& version) {
           .lease = version.lease};
 }
 
-KeyValue ToKeyValue(const PairView& pair) {
-  return {.key = std::string(pair.key),
-          .value = std::string(pair.value),
-          .create_revision = pair.create_revision,
-          .mod_revision = pair.mod_revision,
-          .version = pair.version,
-          .lease = pair.lease};
+KeyValue ToKeyValue(const KeyValueView& view) {
+  return {.key = std::string(view.key),
+          .value = std::string(view.value),
+          .create_revision = view.create_revision,
+          .mod_revision = view.mod_revision,
+          .version = view.version,
+          .lease = view.lease};
 }
 
-std::string EncodeNewest(const Newest& newest) {
+std::string EncodeNewest(const NewestRecord& newest) {
   std::string out;
   out.reserve(kVersionBytes + newest.version.value.size() + newest.path.size());
   AppendPosition(out, newest.version.position);
@@ -99,11 +99,11 @@ std::string EncodeNewest(const Newest& newest) {
   return out;
 }
 
-bool DecodeNewest(absl::string_view bytes, Newest* newest) {
+bool DecodeNewest(absl::string_view bytes, NewestRecord* newest) {
   ByteReader reader(bytes);
   newest->version.position = ReadPosition(reader);
   ReadContent(reader, &newest->version);
-  newest->path = reader.rest();
+  newest->path = reader.remaining();
   return reader.ok();
 }
 
@@ -124,7 +124,7 @@ std::string EncodeHistory(const HistoryRecord& record) {
   AppendPosition(out, record.jump);
   if (record.replaced) {
     AppendPosition(out, record.replaced->version.position);
-    AppendPosition(out, record.replaced->deleted);
+    AppendPosition(out, record.replaced->bulk_deleted_at);
     AppendContent(out, record.replaced->version);
   }
   return out;
@@ -137,19 +137,19 @@ bool DecodeHistory(absl::string_view bytes, HistoryRecord* record) {
   *record = {};
   record->kind = static_cast<HistoryRecord::Kind>(kind);
   if (record->kind == HistoryRecord::Kind::kDeleteRange) {
-    record->upper = reader.rest();
+    record->upper = reader.remaining();
     return reader.ok();
   }
   if (record->kind == HistoryRecord::Kind::kDeleteKeys) {
     record->upper = reader.Bytes();
-    record->keys = reader.rest();
+    record->keys = reader.remaining();
     return reader.ok();
   }
   record->jump = ReadPosition(reader);
   if (reader.ok() && !reader.done()) {
-    Replaced& replaced = record->replaced.emplace();
+    ReplacedVersion& replaced = record->replaced.emplace();
     replaced.version.position = ReadPosition(reader);
-    replaced.deleted = ReadPosition(reader);
+    replaced.bulk_deleted_at = ReadPosition(reader);
     ReadContent(reader, &replaced.version);
   }
   return reader.done();
@@ -207,7 +207,7 @@ std::string BucketKey(absl::string_view lower) {
   return absl::StrCat(kBucketPrefix, lower);
 }
 
-absl::string_view LowerOfBucket(absl::string_view key) {
+absl::string_view LowerBoundOfBucket(absl::string_view key) {
   return key.substr(kBucketPrefix.size());
 }
 

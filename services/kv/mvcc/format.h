@@ -41,7 +41,7 @@ inline constexpr uint32_t kStateFormat = 6;
 inline constexpr char kFormatKey[] = "kv.format";
 inline constexpr char kStateKey[] = "kv.state";
 inline constexpr char kAlarmsKey[] = "kv.alarms";
-inline constexpr char kRightsKey[] = "kv.rights";
+inline constexpr char kAuthKey[] = "kv.rights";
 inline constexpr char kLeaseStateKey[] = "kv.lease_state";
 inline constexpr char kConfigurationsKey[] = "kv.configurations";
 
@@ -53,32 +53,32 @@ struct Version {
   int64_t lease = 0;
   int64_t grant = 0;          // Lease::grant of `lease`
   absl::string_view value{};  // empty when it lies apart
-  Position apart{};           // where a large value lies in kValues; Position(): nowhere
+  Position value_position{};  // where a large value lies in kValues; Position(): nowhere
 
   bool live() const { return version != 0; }
   Revision mod_revision() const { return position.revision; }
 };
 
-PairView ViewOf(absl::string_view key, const Version& version);
-KeyValue ToKeyValue(const PairView& pair);
+KeyValueView ViewOf(absl::string_view key, const Version& version);
+KeyValue ToKeyValue(const KeyValueView& view);
 inline KeyValue ToKeyValue(absl::string_view key, const Version& version) {
   return ToKeyValue(ViewOf(key, version));
 }
 
-struct Newest {
+struct NewestRecord {
   Version version;
   absl::string_view path;  // SkipPath's bytes
 };
-std::string EncodeNewest(const Newest& newest);
-bool DecodeNewest(absl::string_view bytes, Newest* newest);
+std::string EncodeNewest(const NewestRecord& newest);
+bool DecodeNewest(absl::string_view bytes, NewestRecord* newest);
 
 // A version that another one replaced, and what had become of it by then.
-struct Replaced {
+struct ReplacedVersion {
   Version version;
-  Position deleted;  // when a large delete took it; Position(): it was live, or a tombstone
+  Position bulk_deleted_at;  // when a large delete took it; Position(): it was live, or a tombstone
 
   // From when on no read finds it; Position() while it was live until it was replaced.
-  Position gone() const { return version.live() ? deleted : version.position; }
+  Position dead_since() const { return version.live() ? bulk_deleted_at : version.position; }
 };
 
 // What a command did to one key, or to all live ones of a range. The version written is not in it:
@@ -87,10 +87,11 @@ struct HistoryRecord {
   enum class Kind : uint8_t { kPut, kDelete, kDeleteRange, kDeleteKeys };
 
   Kind kind = Kind::kPut;
-  Position jump{};                     // SkipPath::jump
-  std::optional<Replaced> replaced{};  // none: no read above the floor finds an older version
-  absl::string_view upper{};           // kDeleteRange, kDeleteKeys: excluded; empty: to the end
-  absl::string_view keys{};            // kDeleteKeys only: ascending, encoded with AppendBytes
+  Position jump{};  // SkipPath::jump
+  std::optional<ReplacedVersion>
+      replaced{};             // none: no read above the floor finds an older version
+  absl::string_view upper{};  // kDeleteRange, kDeleteKeys: excluded; empty: to the end
+  absl::string_view keys{};   // kDeleteKeys only: ascending, encoded with AppendBytes
 };
 // Position and key are not in the value: they are the key. Keys of kValues have the same form.
 std::string EncodeHistory(const HistoryRecord& record);
@@ -119,7 +120,7 @@ struct BucketRecord {
 std::string EncodeBucket(uint32_t keys, uint32_t live, const Deletions* deletions);
 bool DecodeBucket(absl::string_view bytes, BucketRecord* record);
 std::string BucketKey(absl::string_view lower);
-absl::string_view LowerOfBucket(absl::string_view key);
+absl::string_view LowerBoundOfBucket(absl::string_view key);
 // Above the keys of all buckets.
 std::string BucketKeysEnd();
 
@@ -166,7 +167,7 @@ struct State {
   Slot applied;
   uint64_t batch = 0;  // their number
   Revision revision = 1;
-  Revision floor = -1;  // of compaction: etcd's compact revision, -1 before the first
+  Revision floor = -1;               // of compaction: etcd's compact revision, -1 before the first
   Revision last_empty_revision = 0;  // the newest one that changed no key (dedup/table.h)
 };
 std::string EncodeState(const State& state);

@@ -13,20 +13,20 @@ namespace synod::kv {
 namespace {
 
 // What deleting a key by itself costs, in keys; so many at most in the buckets at both ends.
-constexpr int64_t kKeysOfADelete = 4;
-constexpr int64_t kMostOneByOne = 1024;
+constexpr int64_t kKeyDeleteCost = 4;
+constexpr int64_t kMaxIndividualDeletes = 1024;
 
 // Bytes that deleting a key individually is assumed to copy when its value has not been read.
 constexpr size_t kAssumedVersionBytes = 4096;
 
 }  // namespace
 
-absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, Allowance& allowance) {
+absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudget& budget) {
   std::string bytes;
-  Newest current;
+  NewestRecord current;
   const absl::StatusOr<bool> found = writes_.GetNewest(request.key, &bytes);
   if (!found.ok()) return found.status();
-  if (*found && !DecodeNewest(bytes, &current)) return DamagedRecord("version", request.key);
+  if (*found && !DecodeNewest(bytes, &current)) return CorruptRecordError("version", request.key);
   const Version& old = current.version;
   const Deletions* deletions = writes_.buckets().DeletionsAt(request.key);
   const bool live = old.live() && DeletedAfter(deletions, old) == Position();
@@ -38,7 +38,7 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, Allowance& 
     const absl::Status status = FetchValue(writes_, request.key, &previous, &value);
     if (!status.ok()) return status;
     response.prev_kv = ToKeyValue(request.key, previous);
-    if (!allowance.Take(*response.prev_kv)) return response;
+    if (!budget.ChargeResponse(*response.prev_kv)) return response;
   }
   Version next;
   next.position = next_position();
@@ -53,7 +53,7 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, Allowance& 
     next.grant = *grant;
   }
   next.value = request.ignore_value ? old.value : absl::string_view(request.value);
-  next.apart = request.ignore_value ? old.apart : Position();
+  next.value_position = request.ignore_value ? old.value_position : Position();
   const absl::Status status = Write(request.key, *found ? &current : nullptr, next);
   if (!status.ok()) return status;
   ++changes_;
@@ -63,7 +63,7 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, Allowance& 
 absl::StatusOr<int64_t> Mutation::Attach(int64_t lease, const std::string& key) {
   absl::StatusOr<std::optional<LeaseRecord>> found = ReadLease(writes_, lease);
   if (!found.ok()) return found.status();
-  if (!found->has_value()) return DamagedRecord("version: no lease", key);
+  if (!found->has_value()) return CorruptRecordError("version: no lease", key);
   LeaseRecord& record = **found;
   if (key < record.first_key) {
     record.first_key = key;
@@ -73,32 +73,32 @@ absl::StatusOr<int64_t> Mutation::Attach(int64_t lease, const std::string& key) 
 }
 
 absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeRequest& request,
-                                                          Allowance& allowance) {
+                                                          RequestBudget& budget) {
   DeleteRangeResponse response;
   const KeyRange range{request.key, request.range_end};
   if (request.prev_kv) {
     const absl::Status status = WalkLive(writes_, range, {.fetch_values = true},
                                          [&](absl::string_view key, const Version& version) {
                                            response.prev_kvs.push_back(ToKeyValue(key, version));
-                                           return allowance.Take(response.prev_kvs.back());
+                                           return budget.ChargeResponse(response.prev_kvs.back());
                                          });
     if (!status.ok()) return status;
-    if (allowance.error() != Error::kNone) return response;
+    if (budget.error() != Error::kNone) return response;
   }
 
   const Span span = SpanOf(range);
-  if (span.empty() || !allowance.Look(kKeysOfARange)) return response;
-  const Buckets::Inside inside = writes_.buckets().FindInside(span.lower, span.upper);
-  const auto [before, behind] = EdgesOf(span, inside);
-  const absl::StatusOr<int64_t> first = DeleteEdge(before, next_position());
+  if (span.empty() || !budget.ChargeKeys(kRangeBaseCost)) return response;
+  const Buckets::CoveredRange covered = writes_.buckets().FindCovered(span.lower, span.upper);
+  const auto [left_edge, right_edge] = EdgesOf(span, covered);
+  const absl::StatusOr<int64_t> first = DeleteEdge(left_edge, next_position());
   if (!first.ok()) return first.status();
-  if (inside.live > 0) writes_.DeleteInside(inside, next_position());
-  const absl::StatusOr<int64_t> last = DeleteEdge(behind, next_position());
+  if (covered.live > 0) writes_.DeleteCovered(covered, next_position());
+  const absl::StatusOr<int64_t> last = DeleteEdge(right_edge, next_position());
   if (!last.ok()) return last.status();
-  response.deleted = *first + inside.live + *last;
+  response.deleted = *first + covered.live + *last;
   if (response.deleted > 0) ++changes_;
   // Replicas must count alike, wherever their buckets end.
-  allowance.Look(kKeysOfADelete * std::min(response.deleted, kMostOneByOne));
+  budget.ChargeKeys(kKeyDeleteCost * std::min(response.deleted, kMaxIndividualDeletes));
   return response;
 }
 
@@ -113,7 +113,7 @@ absl::StatusOr<int64_t> Mutation::DeleteEdge(const Span& span, Position position
       });
   if (!status.ok()) return status;
   if (keys.size() > 1 && !writes_.MayCopy(bytes)) {
-    status = writes_.DeleteTogether(keys.front(), keys.back() + '\0', position);
+    status = writes_.BulkDelete(keys.front(), keys.back() + '\0', position);
   } else {
     for (const std::string& key : keys) {
       if (status.ok()) status = Delete(key, position);
@@ -139,26 +139,28 @@ absl::Status Mutation::DeleteLeaseKeys(int64_t lease, absl::Span<const std::stri
 
 absl::Status Mutation::Delete(absl::string_view key, Position position) {
   std::string bytes;
-  Newest current;
+  NewestRecord current;
   const absl::StatusOr<bool> found = writes_.GetNewest(key, &bytes);
   if (!found.ok()) return found.status();
-  if (!*found || !DecodeNewest(bytes, &current)) return DamagedRecord("version", key);
+  if (!*found || !DecodeNewest(bytes, &current)) return CorruptRecordError("version", key);
   return Write(key, &current, {.position = position});
 }
 
-absl::Status Mutation::Write(absl::string_view key, const Newest* current, const Version& next) {
+absl::Status Mutation::Write(absl::string_view key, const NewestRecord* current,
+                             const Version& next) {
   HistoryRecord record{.kind =
                            next.live() ? HistoryRecord::Kind::kPut : HistoryRecord::Kind::kDelete};
   SkipPath path;
   if (current != nullptr) {
     const Deletions* deletions = writes_.buckets().DeletionsAt(key);
     const Version& old = current->version;
-    const Replaced replaced{old, DeletedAfter(deletions, old)};
+    const ReplacedVersion replaced{old, DeletedAfter(deletions, old)};
     // What no read above the floor can find may be swept at any time: as good as not there.
-    const bool readable = replaced.gone() == Position() || replaced.gone().revision > bounds_.floor;
+    const bool readable =
+        replaced.dead_since() == Position() || replaced.dead_since().revision > bounds_.floor;
     if (readable) record.replaced = replaced;
     if (old.mod_revision() > bounds_.floor && !path.Parse(current->path)) {
-      return DamagedRecord("skip path", key);
+      return CorruptRecordError("skip path", key);
     }
   }
   path.Push(next.position, bounds_.floor);

@@ -25,9 +25,9 @@ class Mutation {
 
   // Precondition of a put: CheckPut (txn.h) passed. When `allowance` is exceeded the response is
   // worth nothing, and what was written of the command must be undone.
-  absl::StatusOr<PutResponse> Put(const PutRequest& request, Allowance& allowance);
+  absl::StatusOr<PutResponse> Put(const PutRequest& request, RequestBudget& budget);
   absl::StatusOr<DeleteRangeResponse> DeleteRange(const DeleteRangeRequest& request,
-                                                  Allowance& allowance);
+                                                  RequestBudget& budget);
 
   // Deletes `keys`, which are all the live keys of `lease` below `upper`, ascending. An empty
   // `upper` means no bound.
@@ -42,7 +42,7 @@ class Mutation {
  private:
   // Makes `next` the newest version of `key`; `current` is the present one, null when there is
   // none.
-  absl::Status Write(absl::string_view key, const Newest* current, const Version& next);
+  absl::Status Write(absl::string_view key, const NewestRecord* current, const Version& next);
 
   // Prepares `lease`, which must exist, for a key that it does not have yet. Returns its grant
   // number.

@@ -16,9 +16,10 @@ void PendingRecords::Set(absl::string_view key, Bytes bytes) {
   pending->second = std::move(bytes);
 }
 
-absl::Status PendingRecords::Walk(absl::string_view lower, absl::string_view upper,
-                                  absl::FunctionRef<absl::Status(Versions::VisitBytes)> walk_stored,
-                                  Versions::VisitBytes visit) const {
+absl::Status PendingRecords::Walk(
+    absl::string_view lower, absl::string_view upper,
+    absl::FunctionRef<absl::Status(Versions::BytesVisitor)> walk_stored,
+    Versions::BytesVisitor visit) const {
   auto pending = records_.lower_bound(lower);
   const auto end = upper.empty() ? records_.end() : records_.lower_bound(upper);
   bool stopped = false;

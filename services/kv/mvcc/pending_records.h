@@ -29,8 +29,8 @@ class PendingRecords {
   // Visits what there is in [lower, upper), in order, until `visit` returns false; `walk_stored`
   // does so with the engine's records alone. Nothing may be set meanwhile.
   absl::Status Walk(absl::string_view lower, absl::string_view upper,
-                    absl::FunctionRef<absl::Status(Versions::VisitBytes)> walk_stored,
-                    Versions::VisitBytes visit) const;
+                    absl::FunctionRef<absl::Status(Versions::BytesVisitor)> walk_stored,
+                    Versions::BytesVisitor visit) const;
 
   // Undo takes back what was set since Begin.
   void Begin() { overwritten_.clear(); }

@@ -12,7 +12,7 @@ namespace synod::kv {
 namespace {
 
 // Of each kind in one piece, which others wait for.
-constexpr int kAtOnce = 1024;
+constexpr int kSweepBatchSize = 1024;
 
 constexpr absl::string_view kFirstKey("\0", 1);
 
@@ -23,33 +23,33 @@ absl::StatusOr<bool> Sweeper::Sweep(const storage::EngineReader& engine, Revisio
   absl::Status status = SweepKeys(floor, writes);
   if (status.ok()) status = SweepValues(engine, floor, writes);
   if (!status.ok()) return status;
-  return keys_.under_way || values_.under_way;
+  return keys_.in_progress || values_.in_progress;
 }
 
-bool Sweeper::Begin(Revision floor, absl::string_view first, Round& round) {
-  if (!round.under_way && floor > round.floor) round = {floor, true, std::string(first)};
-  return round.under_way;
+bool Sweeper::Begin(Revision floor, absl::string_view first, Pass& pass) {
+  if (!pass.in_progress && floor > pass.floor) pass = {floor, true, std::string(first)};
+  return pass.in_progress;
 }
 
 absl::Status Sweeper::SweepKeys(Revision floor, WriteSet& writes) {
   if (!Begin(floor, kFirstKey, keys_)) return absl::OkStatus();
-  for (int budget = kAtOnce; keys_.under_way && budget > 0;) {
+  for (int budget = kSweepBatchSize; keys_.in_progress && budget > 0;) {
     const absl::StatusOr<bool> more = SweepBucket(floor, writes, budget);
     if (!more.ok()) return more.status();
-    keys_.under_way = *more;
+    keys_.in_progress = *more;
   }
   return absl::OkStatus();
 }
 
 absl::StatusOr<bool> Sweeper::SweepBucket(Revision floor, WriteSet& writes, int& budget) {
-  Buckets::Stretch bucket;
-  if (!writes.buckets().FindDead(keys_.next, &bucket)) return false;
-  struct Dead {
+  Buckets::Segment bucket;
+  if (!writes.buckets().FindWithDeadKeys(keys_.next, &bucket)) return false;
+  struct DeadKey {
     std::string key;
     Version version;
   };
-  std::vector<Dead> dead;
-  absl::Status damage;
+  std::vector<DeadKey> dead;
+  absl::Status corruption;
   const std::string from(std::max(bucket.lower, absl::string_view(keys_.next)));
   keys_.next = std::string(bucket.upper);
   const absl::Status status =
@@ -58,13 +58,14 @@ absl::StatusOr<bool> Sweeper::SweepBucket(Revision floor, WriteSet& writes, int&
           keys_.next = std::string(key);
           return false;
         }
-        Newest newest;
+        NewestRecord newest;
         if (!DecodeNewest(bytes, &newest)) {
-          damage = DamagedRecord("version", key);
+          corruption = CorruptRecordError("version", key);
           return false;
         }
-        const Replaced now{newest.version, DeletedAfter(bucket.deletions, newest.version)};
-        if (now.gone() != Position() && now.gone().revision <= floor) {
+        const ReplacedVersion current{newest.version,
+                                      DeletedAfter(bucket.deletions, newest.version)};
+        if (current.dead_since() != Position() && current.dead_since().revision <= floor) {
           dead.push_back({std::string(key), newest.version});
           dead.back().version.value = {};
         }
@@ -72,8 +73,8 @@ absl::StatusOr<bool> Sweeper::SweepBucket(Revision floor, WriteSet& writes, int&
         return true;
       });
   if (!status.ok()) return status;
-  if (!damage.ok()) return damage;
-  for (const Dead& one : dead) writes.EraseNewest(one.key, one.version);
+  if (!corruption.ok()) return corruption;
+  for (const DeadKey& entry : dead) writes.EraseNewest(entry.key, entry.version);
   return !keys_.next.empty();
 }
 
@@ -85,10 +86,10 @@ absl::Status Sweeper::SweepValues(const storage::EngineReader& engine, Revision 
   const std::string end = ReplacedValueKey(After(floor));
   const auto it = engine.NewIterator(storage::Column::kMeta, first, end);
   it->SeekToFirst();
-  for (int budget = kAtOnce; it->Valid() && budget > 0; it->Next(), --budget) {
+  for (int budget = kSweepBatchSize; it->Valid() && budget > 0; it->Next(), --budget) {
     writes.EraseReplacedValue(std::string(it->key()));
   }
-  values_.under_way = it->Valid();
+  values_.in_progress = it->Valid();
   values_.next = it->Valid() ? std::string(it->key()) : end;
   return it->status();
 }

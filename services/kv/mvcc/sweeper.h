@@ -31,16 +31,16 @@ class Sweeper {
   absl::Status SweepValues(const storage::EngineReader& engine, Revision floor, WriteSet& writes);
 
   // Each goes through all that there is, again after each rise of the floor.
-  struct Round {
+  struct Pass {
     Revision floor = -1;  // when it began
-    bool under_way = false;
+    bool in_progress = false;
     std::string next;  // key to look at
   };
   // True when there is something to do.
-  static bool Begin(Revision floor, absl::string_view first, Round& round);
+  static bool Begin(Revision floor, absl::string_view first, Pass& pass);
 
-  Round keys_;
-  Round values_;
+  Pass keys_;
+  Pass values_;
 };
 
 }  // namespace synod::kv

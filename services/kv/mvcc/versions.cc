@@ -15,19 +15,19 @@ namespace {
 using storage::Column;
 
 // What a version of an older state costs, in keys.
-constexpr int64_t kKeysOfAnOldOne = 8;
+constexpr int64_t kHistoricalReadCost = 8;
 
 // Follows `version` of `key`, which is not below `until`, back to the one before that. Every record
 // reached is above the floor. False when there was none. `bytes` holds what `*found` points into.
 absl::StatusOr<bool> StepBack(const Versions& versions, absl::string_view key, Position version,
-                              Until until, Replaced* found, std::string* bytes) {
+                              ReadBound until, ReplacedVersion* found, std::string* bytes) {
   Position position = version;
   while (true) {
     absl::Status status = versions.GetHistory(position, key, bytes);
     if (!status.ok()) return status;
     HistoryRecord record;
     if (!DecodeHistory(*bytes, &record)) {
-      return DamagedRecord("history record", HistoryKey(position, key));
+      return CorruptRecordError("history record", HistoryKey(position, key));
     }
     if (record.jump >= until) {
       position = record.jump;
@@ -43,37 +43,37 @@ absl::StatusOr<bool> StepBack(const Versions& versions, absl::string_view key, P
 // Looks at records of kCurrent and visits those keys that were live.
 class LiveVisitor {
  public:
-  LiveVisitor(const Versions& versions, const Reading& reading, VisitVersion visit)
-      : versions_(versions), reading_(reading), visit_(visit) {}
+  LiveVisitor(const Versions& versions, const ReadOptions& options, VersionVisitor visit)
+      : versions_(versions), options_(options), visit_(visit) {}
 
   // False when the walk is over. `deletions`: of the key's bucket.
   bool operator()(absl::string_view key, absl::string_view bytes, const Deletions* deletions) {
-    Newest newest;
-    if (!DecodeNewest(bytes, &newest)) return Fail(DamagedRecord("version", key));
-    Replaced then{newest.version, DeletedAfter(deletions, newest.version)};
-    const Until until = reading_.until;
+    NewestRecord newest;
+    if (!DecodeNewest(bytes, &newest)) return Fail(CorruptRecordError("version", key));
+    ReplacedVersion visible{newest.version, DeletedAfter(deletions, newest.version)};
+    const ReadBound until = options_.until;
     // Whether the key was deleted by itself or with others depends on the replica's buckets.
-    const bool changed_since = std::max(then.version.position, then.gone()) >= until;
-    ended_ = changed_since && reading_.allowance != nullptr &&
-             !reading_.allowance->Look(kKeysOfAnOldOne);
-    if (ended_) return false;
-    if (then.version.position >= until) {
+    const bool changed_since = std::max(visible.version.position, visible.dead_since()) >= until;
+    stopped_ = changed_since && options_.budget != nullptr &&
+               !options_.budget->ChargeKeys(kHistoricalReadCost);
+    if (stopped_) return false;
+    if (visible.version.position >= until) {
       const absl::StatusOr<bool> found =
-          StepBack(versions_, key, then.version.position, until, &then, &history_);
+          StepBack(versions_, key, visible.version.position, until, &visible, &history_);
       if (!found.ok()) return Fail(found.status());
       if (!*found) return true;
     }
-    const bool deleted = then.deleted != Position() && then.deleted < until;
-    if (!then.version.live() || deleted) return true;
-    if (reading_.fetch_values) {
-      absl::Status fetched = FetchValue(versions_, key, &then.version, &value_);
+    const bool deleted = visible.bulk_deleted_at != Position() && visible.bulk_deleted_at < until;
+    if (!visible.version.live() || deleted) return true;
+    if (options_.fetch_values) {
+      absl::Status fetched = FetchValue(versions_, key, &visible.version, &value_);
       if (!fetched.ok()) return Fail(std::move(fetched));
     }
-    ended_ = !visit_(key, then.version);
-    return !ended_;
+    stopped_ = !visit_(key, visible.version);
+    return !stopped_;
   }
 
-  bool over() const { return ended_ || !status_.ok(); }
+  bool done() const { return stopped_ || !status_.ok(); }
   const absl::Status& status() const { return status_; }
 
  private:
@@ -83,17 +83,17 @@ class LiveVisitor {
   }
 
   const Versions& versions_;
-  const Reading reading_;
-  const VisitVersion visit_;
+  const ReadOptions options_;
+  const VersionVisitor visit_;
   std::string history_;
   std::string value_;
-  bool ended_ = false;
+  bool stopped_ = false;
   absl::Status status_;
 };
 
 }  // namespace
 
-absl::Status DamagedRecord(absl::string_view what, absl::string_view key) {
+absl::Status CorruptRecordError(absl::string_view what, absl::string_view key) {
   return absl::DataLossError(absl::StrCat("damaged ", what, " at ", absl::CHexEscape(key)));
 }
 
@@ -103,7 +103,7 @@ absl::StatusOr<bool> EngineVersions::GetNewest(absl::string_view key, std::strin
 }
 
 absl::Status EngineVersions::WalkNewest(absl::string_view lower, absl::string_view upper,
-                                        VisitBytes visit) const {
+                                        BytesVisitor visit) const {
   return Walk(Column::kCurrent, lower, upper, visit);
 }
 
@@ -112,12 +112,12 @@ absl::StatusOr<bool> EngineVersions::GetMeta(absl::string_view key, std::string*
 }
 
 absl::Status EngineVersions::WalkMeta(absl::string_view lower, absl::string_view upper,
-                                      VisitBytes visit) const {
+                                      BytesVisitor visit) const {
   return Walk(Column::kMeta, lower, upper, visit);
 }
 
 absl::Status EngineVersions::Walk(Column column, absl::string_view lower, absl::string_view upper,
-                                  VisitBytes visit) const {
+                                  BytesVisitor visit) const {
   const auto it = reader_.NewIterator(column, lower, upper);
   for (it->SeekToFirst(); it->Valid(); it->Next()) {
     if (!visit(it->key(), it->value())) return absl::OkStatus();
@@ -134,7 +134,7 @@ absl::Status EngineVersions::GetHistory(Position position, absl::string_view key
   if (position.revision <= dropped_.load()) {
     return absl::OutOfRangeError(absl::StrCat("revision ", position.revision, " was dropped"));
   }
-  return DamagedRecord("history: no record", history_key);
+  return CorruptRecordError("history: no record", history_key);
 }
 
 absl::Status EngineVersions::GetValue(Position position, absl::string_view key,
@@ -142,17 +142,17 @@ absl::Status EngineVersions::GetValue(Position position, absl::string_view key,
   const std::string value_key = HistoryKey(position, key);
   const absl::StatusOr<bool> found = reader_.Get(Column::kValues, value_key, value);
   if (!found.ok()) return found.status();
-  return *found ? absl::OkStatus() : DamagedRecord("version: no value", value_key);
+  return *found ? absl::OkStatus() : CorruptRecordError("version: no value", value_key);
 }
 
-absl::Status EngineVersions::WalkHistory(Position from, Position to, VisitHistory visit) const {
+absl::Status EngineVersions::WalkHistory(Position from, Position to, HistoryVisitor visit) const {
   const auto it = reader_.NewIterator(Column::kHistory, HistoryKey(from), HistoryKey(to));
   for (it->SeekToFirst(); it->Valid(); it->Next()) {
     Position position;
     absl::string_view key;
     HistoryRecord record;
     if (!DecodeHistoryKey(it->key(), &position, &key) || !DecodeHistory(it->value(), &record)) {
-      return DamagedRecord("history record", it->key());
+      return CorruptRecordError("history record", it->key());
     }
     if (!visit(position, key, record)) break;
   }
@@ -162,18 +162,18 @@ absl::Status EngineVersions::WalkHistory(Position from, Position to, VisitHistor
   return absl::OutOfRangeError(absl::StrCat("revision ", from.revision, " was dropped"));
 }
 
-std::array<Span, 2> EdgesOf(const Span& span, const Buckets::Inside& inside) {
-  const std::string lower(inside.lower);
-  const std::string upper(inside.upper);
+std::array<Span, 2> EdgesOf(const Span& span, const Buckets::CoveredRange& covered) {
+  const std::string lower(covered.lower);
+  const std::string upper(covered.upper);
   // Buckets up to the end leave nothing behind them.
-  const Span nothing{span.lower, span.lower};
-  return {Span{span.lower, lower}, upper.empty() ? nothing : Span{upper, span.upper}};
+  const Span empty_span{span.lower, span.lower};
+  return {Span{span.lower, lower}, upper.empty() ? empty_span : Span{upper, span.upper}};
 }
 
 absl::Status FetchValue(const Versions& versions, absl::string_view key, Version* version,
                         std::string* bytes) {
-  if (version->apart == Position()) return absl::OkStatus();
-  const absl::Status status = versions.GetValue(version->apart, key, bytes);
+  if (version->value_position == Position()) return absl::OkStatus();
+  const absl::Status status = versions.GetValue(version->value_position, key, bytes);
   version->value = *bytes;
   return status;
 }
@@ -185,7 +185,7 @@ absl::StatusOr<std::optional<LeaseRecord>> ReadLease(const Versions& versions, i
   if (!found.ok()) return found.status();
   if (!*found) return std::nullopt;
   LeaseRecord lease;
-  if (!DecodeLease(key, bytes, &lease)) return DamagedRecord("lease", key);
+  if (!DecodeLease(key, bytes, &lease)) return CorruptRecordError("lease", key);
   return lease;
 }
 
@@ -193,36 +193,36 @@ absl::Status WalkDeletedKeys(const HistoryRecord& record,
                              absl::FunctionRef<bool(absl::string_view key)> visit) {
   for (ByteReader reader(record.keys); !reader.done();) {
     const absl::string_view key = reader.Bytes();
-    if (!reader.ok()) return DamagedRecord("list of deleted keys", record.upper);
+    if (!reader.ok()) return CorruptRecordError("list of deleted keys", record.upper);
     if (!visit(key)) break;
   }
   return absl::OkStatus();
 }
 
-absl::Status WalkLive(const Versions& versions, KeyRange range, const Reading& reading,
-                      VisitVersion visit) {
-  if (!range.range_end.empty()) return WalkLiveIn(versions, SpanOf(range), reading, visit);
+absl::Status WalkLive(const Versions& versions, KeyRange range, const ReadOptions& options,
+                      VersionVisitor visit) {
+  if (!range.range_end.empty()) return WalkLiveIn(versions, SpanOf(range), options, visit);
   std::string bytes;
   const absl::StatusOr<bool> found = versions.GetNewest(range.key, &bytes);
   if (!found.ok()) return found.status();
-  LiveVisitor visitor(versions, reading, visit);
+  LiveVisitor visitor(versions, options, visit);
   if (*found) visitor(range.key, bytes, versions.buckets().DeletionsAt(range.key));
   return visitor.status();
 }
 
-absl::Status WalkLiveIn(const Versions& versions, const Span& span, const Reading& reading,
-                        VisitVersion visit) {
+absl::Status WalkLiveIn(const Versions& versions, const Span& span, const ReadOptions& options,
+                        VersionVisitor visit) {
   if (span.empty()) return absl::OkStatus();
-  LiveVisitor visitor(versions, reading, visit);
+  LiveVisitor visitor(versions, options, visit);
   absl::Status status;
-  versions.buckets().Visit(span.lower, span.upper, /*only_live=*/reading.until == kNewest,
-                           [&](const Buckets::Stretch& stretch) {
+  versions.buckets().Visit(span.lower, span.upper, /*only_live=*/options.until == kNewest,
+                           [&](const Buckets::Segment& segment) {
                              status = versions.WalkNewest(
-                                 stretch.lower, stretch.upper,
+                                 segment.lower, segment.upper,
                                  [&](absl::string_view key, absl::string_view bytes) {
-                                   return visitor(key, bytes, stretch.deletions);
+                                   return visitor(key, bytes, segment.deletions);
                                  });
-                             return status.ok() && !visitor.over();
+                             return status.ok() && !visitor.done();
                            });
   return visitor.status().ok() ? status : visitor.status();
 }
@@ -230,12 +230,12 @@ absl::Status WalkLiveIn(const Versions& versions, const Span& span, const Readin
 namespace {
 
 absl::StatusOr<int64_t> CountByWalking(const Versions& versions, const Span& span,
-                                       const Reading& reading) {
+                                       const ReadOptions& options) {
   int64_t count = 0;
   const absl::Status status =
-      WalkLiveIn(versions, span, reading, [&](absl::string_view, const Version&) {
+      WalkLiveIn(versions, span, options, [&](absl::string_view, const Version&) {
         ++count;
-        return reading.allowance == nullptr || reading.allowance->Look(1);
+        return options.budget == nullptr || options.budget->ChargeKeys(1);
       });
   if (!status.ok()) return status;
   return count;
@@ -243,69 +243,69 @@ absl::StatusOr<int64_t> CountByWalking(const Versions& versions, const Span& spa
 
 // How many more keys of `span` were live at `until` than are now. Nothing when that takes a look at
 // more than `most_records`.
-absl::StatusOr<std::optional<int64_t>> CountUndone(const Versions& versions, const Span& span,
-                                                   Until until, int64_t most_records) {
+absl::StatusOr<std::optional<int64_t>> CountDeltaSince(const Versions& versions, const Span& span,
+                                                       ReadBound until, int64_t max_records) {
   int64_t records = 0;
-  int64_t more = 0;
+  int64_t delta = 0;
   absl::Status failure;
   const auto in_span = [&span](absl::string_view key) {
     return key >= span.lower && (span.upper.empty() || key < span.upper);
   };
   const absl::Status status = versions.WalkHistory(
       until, kNewest, [&](Position position, absl::string_view key, const HistoryRecord& record) {
-        if (++records > most_records) return false;
+        if (++records > max_records) return false;
         if (record.kind == HistoryRecord::Kind::kDeleteRange) {
-          const Span deleted = Common(span, {std::string(key), std::string(record.upper)});
+          const Span deleted = Intersect(span, {std::string(key), std::string(record.upper)});
           const absl::StatusOr<int64_t> count =
               CountByWalking(versions, deleted, {.until = position});
           if (!count.ok()) {
             failure = count.status();
             return false;
           }
-          more += *count;
+          delta += *count;
           records += *count;
         } else if (record.kind == HistoryRecord::Kind::kDeleteKeys) {
           failure = WalkDeletedKeys(record, [&](absl::string_view deleted) {
-            more += in_span(deleted);
+            delta += in_span(deleted);
             ++records;
             return true;
           });
           return failure.ok();
         } else if (in_span(key)) {
-          const bool was_live = record.replaced && record.replaced->gone() == Position();
+          const bool was_live = record.replaced && record.replaced->dead_since() == Position();
           const bool is_live = record.kind == HistoryRecord::Kind::kPut;
-          more += was_live - is_live;
+          delta += was_live - is_live;
         }
         return true;
       });
   if (!failure.ok()) return failure;
   if (!status.ok()) return status;
-  if (records > most_records) return std::nullopt;
-  return more;
+  if (records > max_records) return std::nullopt;
+  return delta;
 }
 
 }  // namespace
 
-absl::StatusOr<int64_t> CountLive(const Versions& versions, KeyRange range, Until until,
-                                  Allowance& allowance) {
+absl::StatusOr<int64_t> CountLive(const Versions& versions, KeyRange range, ReadBound until,
+                                  RequestBudget& budget) {
   const Span span = SpanOf(range);
   if (span.empty()) return 0;
   // What follows costs more or less with how buckets and history were written, and replicas must
   // pay alike.
-  if (until != kNewest && allowance.limited()) {
-    return CountByWalking(versions, span, {.until = until, .allowance = &allowance});
+  if (until != kNewest && budget.has_key_limit()) {
+    return CountByWalking(versions, span, {.until = until, .budget = &budget});
   }
-  const Buckets::Inside inside = versions.buckets().FindInside(span.lower, span.upper);
-  int64_t count = inside.live;
-  for (const Span& edge : EdgesOf(span, inside)) {
+  const Buckets::CoveredRange covered = versions.buckets().FindCovered(span.lower, span.upper);
+  int64_t count = covered.live;
+  for (const Span& edge : EdgesOf(span, covered)) {
     const absl::StatusOr<int64_t> live = CountByWalking(versions, edge, {});
     if (!live.ok()) return live;
     count += *live;
   }
   if (until == kNewest) return count;
-  const auto undone = CountUndone(versions, span, until, inside.live);
-  if (!undone.ok()) return undone.status();
-  return *undone ? count + **undone : CountByWalking(versions, span, {.until = until});
+  const auto delta = CountDeltaSince(versions, span, until, covered.live);
+  if (!delta.ok()) return delta.status();
+  return *delta ? count + **delta : CountByWalking(versions, span, {.until = until});
 }
 
 }  // namespace synod::kv

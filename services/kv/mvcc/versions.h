@@ -30,7 +30,7 @@ namespace synod::kv {
 class Versions {
  public:
   // Returns false to end the walk.
-  using VisitBytes = absl::FunctionRef<bool(absl::string_view key, absl::string_view bytes)>;
+  using BytesVisitor = absl::FunctionRef<bool(absl::string_view key, absl::string_view bytes)>;
 
   virtual ~Versions() = default;
 
@@ -39,7 +39,7 @@ class Versions {
 
   // The same for every key of [lower, upper), in order; an empty `upper` means "to the end".
   virtual absl::Status WalkNewest(absl::string_view lower, absl::string_view upper,
-                                  VisitBytes visit) const = 0;
+                                  BytesVisitor visit) const = 0;
 
   // The encoded HistoryRecord of `key` at `position`, which a newer version refers to: it must be
   // there.
@@ -51,14 +51,14 @@ class Versions {
                                 std::string* value) const = 0;
 
   // Every record from `from` up to `to`, in order.
-  using VisitHistory = absl::FunctionRef<bool(Position position, absl::string_view key,
-                                              const HistoryRecord& record)>;
-  virtual absl::Status WalkHistory(Position from, Position to, VisitHistory visit) const = 0;
+  using HistoryVisitor = absl::FunctionRef<bool(Position position, absl::string_view key,
+                                                const HistoryRecord& record)>;
+  virtual absl::Status WalkHistory(Position from, Position to, HistoryVisitor visit) const = 0;
 
   // Records of kMeta: what stands beside the keys.
   virtual absl::StatusOr<bool> GetMeta(absl::string_view key, std::string* bytes) const = 0;
   virtual absl::Status WalkMeta(absl::string_view lower, absl::string_view upper,
-                                VisitBytes visit) const = 0;
+                                BytesVisitor visit) const = 0;
 
   // Of the same state.
   virtual const Buckets& buckets() const = 0;
@@ -68,43 +68,43 @@ class Versions {
 class EngineVersions final : public Versions {
  public:
   // Newest versions that the engine need not be asked for, and the last batch that `reader` shows.
-  struct Cached {
+  struct CacheRef {
     const VersionCache* cache = nullptr;
     uint64_t batch = std::numeric_limits<uint64_t>::max();
   };
 
   // `dropped`: the highest revision whose history may have been dropped; it may rise meanwhile.
   EngineVersions(const storage::EngineReader& reader, const Buckets& buckets,
-                 const std::atomic<Revision>& dropped, Cached cached)
+                 const std::atomic<Revision>& dropped, CacheRef cached)
       : reader_(reader), buckets_(buckets), dropped_(dropped), cached_(cached) {}
 
   absl::StatusOr<bool> GetNewest(absl::string_view key, std::string* bytes) const override;
   absl::Status WalkNewest(absl::string_view lower, absl::string_view upper,
-                          VisitBytes visit) const override;
+                          BytesVisitor visit) const override;
   absl::Status GetHistory(Position position, absl::string_view key,
                           std::string* bytes) const override;
   absl::Status GetValue(Position position, absl::string_view key,
                         std::string* value) const override;
-  absl::Status WalkHistory(Position from, Position to, VisitHistory visit) const override;
+  absl::Status WalkHistory(Position from, Position to, HistoryVisitor visit) const override;
   absl::StatusOr<bool> GetMeta(absl::string_view key, std::string* bytes) const override;
   absl::Status WalkMeta(absl::string_view lower, absl::string_view upper,
-                        VisitBytes visit) const override;
+                        BytesVisitor visit) const override;
   const Buckets& buckets() const override { return buckets_; }
 
  private:
   absl::Status Walk(storage::Column column, absl::string_view lower, absl::string_view upper,
-                    VisitBytes visit) const;
+                    BytesVisitor visit) const;
 
   const storage::EngineReader& reader_;
   const Buckets& buckets_;
   const std::atomic<Revision>& dropped_;
-  const Cached cached_;
+  const CacheRef cached_;
 };
 
 // The state that a read sees: what was written below this position.
-using Until = Position;
-inline constexpr Until kNewest{std::numeric_limits<Revision>::max(), 0};
-constexpr Until After(Revision revision) {
+using ReadBound = Position;
+inline constexpr ReadBound kNewest{std::numeric_limits<Revision>::max(), 0};
+constexpr ReadBound After(Revision revision) {
   return {revision + 1, 0};
 }
 
@@ -120,29 +120,29 @@ absl::Status WalkDeletedKeys(const HistoryRecord& record,
                              absl::FunctionRef<bool(absl::string_view key)> visit);
 
 // How a walk reads.
-struct Reading {
-  Until until = kNewest;           // its revision is not below the compaction floor
-  bool fetch_values = false;       // those that lie apart
-  Allowance* allowance = nullptr;  // pays for steps into the history; the walk ends with it
+struct ReadOptions {
+  ReadBound until = kNewest;        // its revision is not below the compaction floor
+  bool fetch_values = false;        // those that lie apart
+  RequestBudget* budget = nullptr;  // pays for steps into the history; the walk ends with it
 };
 
 // Calls `visit` in key order for every key of `range` that was live then, until it returns false. A
 // read of the newest state touches no history.
-using VisitVersion = absl::FunctionRef<bool(absl::string_view key, const Version& version)>;
-absl::Status WalkLive(const Versions& versions, KeyRange range, const Reading& reading,
-                      VisitVersion visit);
+using VersionVisitor = absl::FunctionRef<bool(absl::string_view key, const Version& version)>;
+absl::Status WalkLive(const Versions& versions, KeyRange range, const ReadOptions& options,
+                      VersionVisitor visit);
 
 // How many keys were live then. Of the newest state in time that hardly grows with their number; of
 // an older one in the time to look at what has happened since, or at all of them, if that is less.
-absl::StatusOr<int64_t> CountLive(const Versions& versions, KeyRange range, Until until,
-                                  Allowance& allowance);
+absl::StatusOr<int64_t> CountLive(const Versions& versions, KeyRange range, ReadBound until,
+                                  RequestBudget& budget);
 
-absl::Status WalkLiveIn(const Versions& versions, const Span& span, const Reading& reading,
-                        VisitVersion visit);
+absl::Status WalkLiveIn(const Versions& versions, const Span& span, const ReadOptions& options,
+                        VersionVisitor visit);
 // The parts of `span` before and behind the buckets that lie wholly in it.
-std::array<Span, 2> EdgesOf(const Span& span, const Buckets::Inside& inside);
+std::array<Span, 2> EdgesOf(const Span& span, const Buckets::CoveredRange& covered);
 
-absl::Status DamagedRecord(absl::string_view what, absl::string_view key);
+absl::Status CorruptRecordError(absl::string_view what, absl::string_view key);
 
 }  // namespace synod::kv
 

@@ -14,8 +14,8 @@ namespace {
 
 // In values that are just not large: what deletes may copy as long as there is little here, and
 // what they always may. The latter bounds the number of buckets that deletes make.
-constexpr size_t kCopiedInAll = 1024;
-constexpr size_t kAlwaysCopied = 8;
+constexpr size_t kMaxCopiedValuesPerBatch = 1024;
+constexpr size_t kAlwaysCopiedValues = 8;
 
 // Approximate size of one kDeleteKeys record in the history.
 constexpr size_t kDeletedKeysPageBytes = 16 << 10;
@@ -41,9 +41,11 @@ absl::StatusOr<bool> WriteSet::GetNewest(absl::string_view key, std::string* byt
 }
 
 absl::Status WriteSet::WalkNewest(absl::string_view lower, absl::string_view upper,
-                                  VisitBytes visit) const {
+                                  BytesVisitor visit) const {
   return newest_.Walk(
-      lower, upper, [&](VisitBytes each) { return stored_.WalkNewest(lower, upper, each); }, visit);
+      lower, upper,
+      [&](BytesVisitor visit_stored) { return stored_.WalkNewest(lower, upper, visit_stored); },
+      visit);
 }
 
 absl::StatusOr<bool> WriteSet::GetMeta(absl::string_view key, std::string* bytes) const {
@@ -54,15 +56,17 @@ absl::StatusOr<bool> WriteSet::GetMeta(absl::string_view key, std::string* bytes
 }
 
 absl::Status WriteSet::WalkMeta(absl::string_view lower, absl::string_view upper,
-                                VisitBytes visit) const {
+                                BytesVisitor visit) const {
   return meta_.Walk(
-      lower, upper, [&](VisitBytes each) { return stored_.WalkMeta(lower, upper, each); }, visit);
+      lower, upper,
+      [&](BytesVisitor visit_stored) { return stored_.WalkMeta(lower, upper, visit_stored); },
+      visit);
 }
 
 const WriteSet::Record* WriteSet::Find(const Records& records, const std::string& key) {
   const auto found = std::lower_bound(
       records.begin(), records.end(), key,
-      [](const Record& record, const std::string& wanted) { return record.key < wanted; });
+      [](const Record& record, const std::string& target) { return record.key < target; });
   return found == records.end() || found->key != key ? nullptr : &*found;
 }
 
@@ -82,7 +86,7 @@ absl::Status WriteSet::GetValue(Position position, absl::string_view key,
   return absl::OkStatus();
 }
 
-absl::Status WriteSet::WalkHistory(Position from, Position to, VisitHistory visit) const {
+absl::Status WriteSet::WalkHistory(Position from, Position to, HistoryVisitor visit) const {
   bool stopped = false;
   const absl::Status status = stored_.WalkHistory(
       from, to, [&](Position position, absl::string_view key, const HistoryRecord& record) {
@@ -119,18 +123,20 @@ void WriteSet::Undo() {
   buckets_.Undo();
 }
 
-void WriteSet::PutNewest(absl::string_view key, const Version* before, const Newest& newest) {
+void WriteSet::PutNewest(absl::string_view key, const Version* before, const NewestRecord& newest) {
   buckets_.Update(key, before, &newest.version);
   bytes_ += key.size() + newest.version.value.size();
-  Newest stored = newest;
+  NewestRecord stored = newest;
   Version& version = stored.version;
-  if (version.value.size() > large_value_ && version.apart == Position()) {
+  if (version.value.size() > large_value_ && version.value_position == Position()) {
     values_.push_back({HistoryKey(version.position, key), std::string(version.value)});
-    version.apart = version.position;
+    version.value_position = version.position;
   }
-  if (version.apart != Position()) version.value = {};
-  if (before != nullptr && before->apart != Position() && before->apart != version.apart) {
-    replaced_values_.push_back(ReplacedValueKey(version.position, HistoryKey(before->apart, key)));
+  if (version.value_position != Position()) version.value = {};
+  if (before != nullptr && before->value_position != Position() &&
+      before->value_position != version.value_position) {
+    replaced_values_.push_back(
+        ReplacedValueKey(version.position, HistoryKey(before->value_position, key)));
   }
   if (before != nullptr && before->lease != 0 &&
       (before->lease != version.lease || before->grant != version.grant)) {
@@ -144,31 +150,33 @@ void WriteSet::PutNewest(absl::string_view key, const Version* before, const New
 
 void WriteSet::EraseNewest(absl::string_view key, const Version& before) {
   buckets_.Update(key, &before, nullptr);
-  if (before.apart != Position()) erased_values_.push_back(HistoryKey(before.apart, key));
+  if (before.value_position != Position())
+    erased_values_.push_back(HistoryKey(before.value_position, key));
   if (before.lease != 0) EraseMeta(AttachedKey(before.lease, before.grant, key));
   newest_.Set(key, std::nullopt);
 }
 
 void WriteSet::EraseReplacedValue(std::string replaced_value_key) {
   erased_values_.emplace_back(ValueKeyOf(replaced_value_key));
-  replaced_gone_.push_back(std::move(replaced_value_key));
+  erased_replaced_values_.push_back(std::move(replaced_value_key));
 }
 
-void WriteSet::DeleteInside(const Buckets::Inside& inside, Position position) {
-  HistoryRecord record{.kind = HistoryRecord::Kind::kDeleteRange, .upper = inside.upper};
-  AppendHistory(position, inside.lower, record);
-  buckets_.Delete(inside, position);
+void WriteSet::DeleteCovered(const Buckets::CoveredRange& covered, Position position) {
+  HistoryRecord record{.kind = HistoryRecord::Kind::kDeleteRange, .upper = covered.upper};
+  AppendHistory(position, covered.lower, record);
+  buckets_.Delete(covered, position);
 }
 
 bool WriteSet::MayCopy(size_t bytes) const {
-  return bytes <= kAlwaysCopied * large_value_ || bytes_ + bytes <= kCopiedInAll * large_value_;
+  return bytes <= kAlwaysCopiedValues * large_value_ ||
+         bytes_ + bytes <= kMaxCopiedValuesPerBatch * large_value_;
 }
 
-absl::Status WriteSet::DeleteTogether(absl::string_view lower, absl::string_view upper,
-                                      Position position) {
+absl::Status WriteSet::BulkDelete(absl::string_view lower, absl::string_view upper,
+                                  Position position) {
   absl::Status status = buckets_.SplitAt(*this, lower);
   if (status.ok()) status = buckets_.SplitAt(*this, upper);
-  if (status.ok()) DeleteInside(buckets_.FindInside(lower, upper), position);
+  if (status.ok()) DeleteCovered(buckets_.FindCovered(lower, upper), position);
   return status;
 }
 
@@ -206,7 +214,7 @@ absl::StatusOr<std::unique_ptr<storage::EngineBatch>> WriteSet::MakeBatch(const 
   for (const Record& record : history_) batch->Put(Column::kHistory, record.key, record.bytes);
   for (const Record& record : values_) batch->Put(Column::kValues, record.key, record.bytes);
   for (const std::string& key : replaced_values_) batch->Put(Column::kMeta, key, "");
-  for (const std::string& key : replaced_gone_) batch->Delete(Column::kMeta, key);
+  for (const std::string& key : erased_replaced_values_) batch->Delete(Column::kMeta, key);
   for (const std::string& key : erased_values_) batch->Delete(Column::kValues, key);
   AddTo(*batch, Column::kCurrent, newest_);
   const absl::Status status = buckets_.Write(*this, bucket_keys, *batch);

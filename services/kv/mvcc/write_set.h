@@ -28,15 +28,15 @@ class WriteSet final : public Versions {
 
   absl::StatusOr<bool> GetNewest(absl::string_view key, std::string* bytes) const override;
   absl::Status WalkNewest(absl::string_view lower, absl::string_view upper,
-                          VisitBytes visit) const override;
+                          BytesVisitor visit) const override;
   absl::Status GetHistory(Position position, absl::string_view key,
                           std::string* bytes) const override;
   absl::Status GetValue(Position position, absl::string_view key,
                         std::string* value) const override;
-  absl::Status WalkHistory(Position from, Position to, VisitHistory visit) const override;
+  absl::Status WalkHistory(Position from, Position to, HistoryVisitor visit) const override;
   absl::StatusOr<bool> GetMeta(absl::string_view key, std::string* bytes) const override;
   absl::Status WalkMeta(absl::string_view lower, absl::string_view upper,
-                        VisitBytes visit) const override;
+                        BytesVisitor visit) const override;
   const Buckets& buckets() const override { return buckets_; }
 
   // A command begins; Undo forgets what it has changed.
@@ -45,16 +45,16 @@ class WriteSet final : public Versions {
 
   // `before`: the version that is replaced or erased; null when there is none. The index of the
   // keys of a lease (leases.h) follows.
-  void PutNewest(absl::string_view key, const Version* before, const Newest& newest);
+  void PutNewest(absl::string_view key, const Version* before, const NewestRecord& newest);
   void EraseNewest(absl::string_view key, const Version& before);
 
   // Takes the live keys of whole buckets, and appends that to the history.
-  void DeleteInside(const Buckets::Inside& inside, Position position);
+  void DeleteCovered(const Buckets::CoveredRange& covered, Position position);
 
   // Whether keys with so many bytes may be deleted one by one, which copies them. If not,
   // DeleteTogether takes the live keys of [lower, upper) as whole buckets.
   bool MayCopy(size_t bytes) const;
-  absl::Status DeleteTogether(absl::string_view lower, absl::string_view upper, Position position);
+  absl::Status BulkDelete(absl::string_view lower, absl::string_view upper, Position position);
 
   // Deletes `keys` without reading or rewriting their versions, and appends that to the history.
   // Precondition: `keys` are all the live keys of `lease` below `upper`, ascending. An empty
@@ -76,7 +76,7 @@ class WriteSet final : public Versions {
   size_t bytes() const { return bytes_; }
 
   // Whether no key is written or erased here.
-  bool empty() const { return newest_.empty() && replaced_gone_.empty(); }
+  bool empty() const { return newest_.empty() && erased_replaced_values_.empty(); }
 
   // Everything, and `state`, in one batch. `bucket_keys`: see Buckets::Write.
   absl::StatusOr<std::unique_ptr<storage::EngineBatch>> MakeBatch(const State& state,
@@ -102,9 +102,9 @@ class WriteSet final : public Versions {
   PendingRecords meta_;
   Records history_;
   Records values_;
-  std::vector<std::string> replaced_values_;  // as ReplacedValueKey makes them
-  std::vector<std::string> replaced_gone_;    // likewise: with their values
-  std::vector<std::string> erased_values_;    // keys of kValues
+  std::vector<std::string> replaced_values_;         // as ReplacedValueKey makes them
+  std::vector<std::string> erased_replaced_values_;  // likewise: with their values
+  std::vector<std::string> erased_values_;           // keys of kValues
 
   // Where the records of the present command begin.
   size_t history_before_ = 0;

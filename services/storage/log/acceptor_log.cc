@@ -45,8 +45,8 @@ void ApplyTo(GroupManifest& group, const paxos::Record& record) {
     group.promised = std::max(group.promised, promise->ballot);
   } else if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body)) {
     group.promised = std::max(group.promised, accepted->ballot);
-  } else if (const auto* met = std::get_if<paxos::MetRecord>(&record.body)) {
-    group.incarnations = met->incarnations;
+  } else if (const auto* peers = std::get_if<paxos::PeerIncarnationsRecord>(&record.body)) {
+    group.incarnations = peers->incarnations;
   } else if (const auto* may_vote = std::get_if<paxos::MayVoteRecord>(&record.body)) {
     group.may_vote = true;
     group.incarnations = may_vote->incarnations;
@@ -76,23 +76,23 @@ class SegmentedLog final : public AcceptorLog {
   GroupLogState State(GroupId group) const override;
   absl::Status Append(absl::Span<const paxos::Record> records) override;
   absl::Status Sync() override;
-  bool short_of_space() const override { return pool_.short_of_space(); }
+  bool low_on_space() const override { return pool_.low_on_space(); }
   absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadValues(GroupId group, Slot first, Slot last,
                                                                size_t max_bytes) const override;
   absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadAbove(GroupId group,
                                                               Slot first) const override;
   absl::Status TruncateThrough(GroupId group, Slot slot, TruncationKind kind) override {
-    return Remember(Truncate(group, slot, kind));
+    return LatchError(Truncate(group, slot, kind));
   }
   uint64_t SizeBytes() const override;
 
  private:
   // The first failure, for good: what reached the disk after it is unknown.
-  absl::Status Failure() const {
+  absl::Status LatchedError() const {
     absl::MutexLock lock(&mutex_);
     return failure_;
   }
-  absl::Status Remember(absl::Status status) {
+  absl::Status LatchError(absl::Status status) {
     if (status.ok()) return status;
     absl::MutexLock lock(&mutex_);
     // Under its own code a full disk would invite the caller to try again.
@@ -109,11 +109,11 @@ class SegmentedLog final : public AcceptorLog {
   ManifestState NextManifest() const;
 
   // A record's bytes and the segment that holds them, which outlives its place in the log.
-  using Located = std::pair<RecordDescriptor, std::shared_ptr<const Segment>>;
-  std::vector<Located> Pin(const std::vector<RecordLocation>& locations) const
+  using PinnedRecord = std::pair<RecordDescriptor, std::shared_ptr<const Segment>>;
+  std::vector<PinnedRecord> Pin(const std::vector<RecordLocation>& locations) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Appends the records' values, up to the first that cannot be read.
-  static absl::Status Read(const std::vector<Located>& records,
+  static absl::Status Read(const std::vector<PinnedRecord>& records,
                            std::vector<paxos::AcceptedValue>& values);
 
   const uint64_t segment_bytes_;
@@ -162,7 +162,7 @@ GroupLogState SegmentedLog::State(GroupId group) const {
 }
 
 absl::Status SegmentedLog::Append(absl::Span<const paxos::Record> records) {
-  if (absl::Status failure = Failure(); !failure.ok()) return failure;
+  if (absl::Status failure = LatchedError(); !failure.ok()) return failure;
   if (awaiting_space_) {
     return absl::ResourceExhaustedError("acceptor log: the disk is full; sync first");
   }
@@ -185,18 +185,18 @@ absl::Status SegmentedLog::Append(absl::Span<const paxos::Record> records) {
 absl::Status SegmentedLog::Sync() {
   awaiting_space_ = false;
   absl::Status status = SyncPending();
-  return awaiting_space_ ? status : Remember(std::move(status));
+  return awaiting_space_ ? status : LatchError(std::move(status));
 }
 
 absl::Status SegmentedLog::SyncPending() {
-  if (absl::Status failure = Failure(); !failure.ok()) return failure;
+  if (absl::Status failure = LatchedError(); !failure.ok()) return failure;
   // Promises first: no record on disk may exceed its group's promise there.
   if (absl::Status status = StoreGroups(); !status.ok()) return status;
   size_t written = 0;
   absl::Status status;
   while (status.ok() && written < pending_.size()) {
     const auto rest = absl::MakeConstSpan(pending_).subspan(written);
-    const size_t fitting = segments_.back()->Fitting(rest);
+    const size_t fitting = segments_.back()->CountFitting(rest);
     status = fitting == 0 ? Rotate() : WriteOneBatch(rest.first(fitting));
     if (status.ok()) written += fitting;
   }
@@ -254,8 +254,8 @@ absl::Status SegmentedLog::Rotate() {
 }
 
 absl::Status SegmentedLog::Truncate(GroupId group, Slot slot, TruncationKind kind) {
-  if (absl::Status failure = Failure(); !failure.ok()) return failure;
-  Segments dead;
+  if (absl::Status failure = LatchedError(); !failure.ok()) return failure;
+  Segments obsolete;
   {
     absl::MutexLock lock(&mutex_);
     index_.TruncateThrough(group, slot);
@@ -266,10 +266,10 @@ absl::Status SegmentedLog::Truncate(GroupId group, Slot slot, TruncationKind kin
     for (size_t i = 0; i + 1 < segments_.size(); ++i) {
       const auto& highest = segments_[i]->highest();
       if (!std::all_of(highest.begin(), highest.end(), truncated)) break;
-      dead.push_back(segments_[i]);
+      obsolete.push_back(segments_[i]);
     }
     // Of every group: what a damaged segment held is not known in full.
-    if (!dead.empty()) {
+    if (!obsolete.empty()) {
       for (auto& [id, state] : groups_) state.truncated_through = index_.truncated_through(id);
     }
     if (kind == TruncationKind::kDurable) {
@@ -278,17 +278,17 @@ absl::Status SegmentedLog::Truncate(GroupId group, Slot slot, TruncationKind kin
   }
   // A truncation that frees no segment need not be remembered: until then the records are still
   // there.
-  if (dead.empty()) return kind == TruncationKind::kDurable ? StoreGroups() : absl::OkStatus();
+  if (obsolete.empty()) return kind == TruncationKind::kDurable ? StoreGroups() : absl::OkStatus();
   ManifestState next = NextManifest();
   next.segments.erase(next.segments.begin(),
-                      next.segments.begin() + static_cast<ptrdiff_t>(dead.size()));
+                      next.segments.begin() + static_cast<ptrdiff_t>(obsolete.size()));
   next.lost.EraseBelow(next.segments.front().first_sequence);
   if (absl::Status status = manifest_->Store(std::move(next)); !status.ok()) return status;
   {
     absl::MutexLock lock(&mutex_);
-    segments_.erase(segments_.begin(), segments_.begin() + static_cast<ptrdiff_t>(dead.size()));
+    segments_.erase(segments_.begin(), segments_.begin() + static_cast<ptrdiff_t>(obsolete.size()));
   }
-  for (const auto& segment : dead) pool_.Recycle(*segment);
+  for (const auto& segment : obsolete) pool_.Recycle(*segment);
   pool_.Reserve();
   return absl::OkStatus();
 }
@@ -296,29 +296,29 @@ absl::Status SegmentedLog::Truncate(GroupId group, Slot slot, TruncationKind kin
 absl::StatusOr<std::vector<paxos::AcceptedValue>> SegmentedLog::ReadValues(GroupId group,
                                                                            Slot first, Slot last,
                                                                            size_t max_bytes) const {
-  const auto gone = [&](absl::string_view why) {
-    return absl::OutOfRangeError(
-        absl::StrCat("acceptor log: slot ", first.value(), " of group ", group.value(), " ", why));
+  const auto unavailable = [&](absl::string_view reason) {
+    return absl::OutOfRangeError(absl::StrCat("acceptor log: slot ", first.value(), " of group ",
+                                              group.value(), " ", reason));
   };
-  std::vector<Located> records;
+  std::vector<PinnedRecord> records;
   {
     absl::MutexLock lock(&mutex_);
     if (!failure_.ok()) return failure_;
-    if (first <= index_.truncated_through(group)) return gone("has been truncated");
-    if (index_.IsLost(group, first)) return gone("was lost to damage");
-    records = Pin(index_.Run(group, first, last, max_bytes));
-    if (records.empty()) return gone("is not in the log");
+    if (first <= index_.truncated_through(group)) return unavailable("has been truncated");
+    if (index_.IsLost(group, first)) return unavailable("was lost to damage");
+    records = Pin(index_.Consecutive(group, first, last, max_bytes));
+    if (records.empty()) return unavailable("is not in the log");
   }
   std::vector<paxos::AcceptedValue> values;
   const absl::Status status = Read(records, values);
   if (status.ok() || !values.empty()) return values;
   // Damaged since it was opened; or recycled under this read.
-  return gone(status.message());
+  return unavailable(status.message());
 }
 
 absl::StatusOr<std::vector<paxos::AcceptedValue>> SegmentedLog::ReadAbove(GroupId group,
                                                                           Slot first) const {
-  std::vector<Located> records;
+  std::vector<PinnedRecord> records;
   {
     absl::MutexLock lock(&mutex_);
     if (!failure_.ok()) return failure_;
@@ -329,9 +329,9 @@ absl::StatusOr<std::vector<paxos::AcceptedValue>> SegmentedLog::ReadAbove(GroupI
   return values;
 }
 
-std::vector<SegmentedLog::Located> SegmentedLog::Pin(
+std::vector<SegmentedLog::PinnedRecord> SegmentedLog::Pin(
     const std::vector<RecordLocation>& locations) const {
-  std::vector<Located> pinned;
+  std::vector<PinnedRecord> pinned;
   pinned.reserve(locations.size());
   for (const RecordLocation& location : locations) {
     const auto segment = std::lower_bound(
@@ -342,7 +342,7 @@ std::vector<SegmentedLog::Located> SegmentedLog::Pin(
   return pinned;
 }
 
-absl::Status SegmentedLog::Read(const std::vector<Located>& records,
+absl::Status SegmentedLog::Read(const std::vector<PinnedRecord>& records,
                                 std::vector<paxos::AcceptedValue>& values) {
   values.reserve(records.size());
   for (const auto& [record, segment] : records) {

@@ -117,7 +117,7 @@ class AcceptorLog {
 
   // The disk is full, and what the log still takes goes into its reserve: a whole segment when this
   // turns true. Callers refuse what need not be written. It turns false when there is space again.
-  virtual bool short_of_space() const = 0;
+  virtual bool low_on_space() const = 0;
 
   // The values of consecutive slots from `first` on, each with its ballot (Ballot() for learned
   // ones), at most through `last` and about `max_bytes` (at least one). Stops before the first slot

@@ -54,8 +54,9 @@ absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir) {
   const auto text = (*file)->ReadAt(0, kMaxIdentityBytes);
   if (!text.ok()) return text.status();
   const std::vector<absl::string_view> lines = absl::StrSplit(*text, '\n');
-  const size_t sealed = std::min(text->rfind("checksum "), text->size());
-  const bool intact = text->substr(sealed) == ChecksumLine(text->substr(0, sealed));
+  const size_t checksum_offset = std::min(text->rfind("checksum "), text->size());
+  const bool intact =
+      text->substr(checksum_offset) == ChecksumLine(text->substr(0, checksum_offset));
   absl::string_view rest = *text;
   uint32_t format = 0;
   if (intact && absl::ConsumePrefix(&rest, kFirstLine) &&

@@ -38,13 +38,13 @@ absl::Status CreateLog(Env* env, const std::string& dir, const LogIdentity& iden
 
 // Files of segments that the manifest does not name: spares, and freed segments waiting to be used
 // again. They are made anew when needed.
-absl::Status RemoveStrays(Env* env, const std::string& dir, const ManifestState& manifest) {
+absl::Status RemoveOrphanFiles(Env* env, const std::string& dir, const ManifestState& manifest) {
   const auto names = env->List(dir);
   if (!names.ok()) return names.status();
   for (const std::string& name : *names) {
     const auto id = SegmentOfFile(name);
-    const auto named = [&](const SegmentManifest& segment) { return segment.id == id; };
-    if (!id || std::any_of(manifest.segments.begin(), manifest.segments.end(), named)) continue;
+    const auto matches = [&](const SegmentManifest& segment) { return segment.id == id; };
+    if (!id || std::any_of(manifest.segments.begin(), manifest.segments.end(), matches)) continue;
     if (absl::Status status = env->Remove(absl::StrCat(dir, "/", name)); !status.ok()) {
       return status;
     }
@@ -58,38 +58,39 @@ absl::Status RemoveStrays(Env* env, const std::string& dir, const ManifestState&
 // groups' lost_through rise to their promises.
 //
 // DataLoss when a ballot exceeds its group's promise: the directory's files are of different times.
-class Replay {
+class LogReplayer {
  public:
-  Replay(Env* env, const std::string& dir, const LogIdentity& identity, RecoveredLog& log)
+  LogReplayer(Env* env, const std::string& dir, const LogIdentity& identity, RecoveredLog& log)
       : env_(env), dir_(dir), identity_(identity), log_(log), manifest_(log.manifest->state()) {}
 
   absl::Status Run() {
     for (const auto& [group, state] : manifest_.groups) {
       log_.index.TruncateThrough(group, state.truncated_through);
       // The segments that lost them may be gone.
-      log_.index.Doubt(group, state.lost_through);
+      log_.index.MarkSuspect(group, state.lost_through);
     }
     for (size_t i = 0; i < manifest_.segments.size(); ++i) {
-      if (absl::Status status = TakeSegment(i); !status.ok()) return status;
+      if (absl::Status status = ReplaySegment(i); !status.ok()) return status;
     }
     if (damage_lines_ > kMaxDamageLines) {
       log_.damage.push_back(
           absl::StrCat("and ", damage_lines_ - kMaxDamageLines, " more damaged places"));
     }
-    if (absl::Status status = CountLosses(); !status.ok()) return status;
-    return SecureTail();
+    if (absl::Status status = PersistLosses(); !status.ok()) return status;
+    return RewriteTail();
   }
 
  private:
-  absl::Status TakeSegment(size_t place) {
-    const SegmentManifest& listed = manifest_.segments[place];
+  absl::Status ReplaySegment(size_t position) {
+    const SegmentManifest& listed = manifest_.segments[position];
     std::optional<uint64_t> end;
-    if (place + 1 < manifest_.segments.size()) end = manifest_.segments[place + 1].first_sequence;
+    if (position + 1 < manifest_.segments.size())
+      end = manifest_.segments[position + 1].first_sequence;
     auto recovered = RecoverSegment(env_, dir_, {identity_.cluster, identity_.node, listed.id},
                                     listed.first_sequence, end, manifest_.lost);
     if (!recovered.ok()) return recovered.status();
     for (const ScannedBatch& batch : recovered->scan.batches) {
-      if (absl::Status status = TakeBatch(listed.id, batch); !status.ok()) return status;
+      if (absl::Status status = ReplayBatch(listed.id, batch); !status.ok()) return status;
     }
     for (std::string& line : recovered->damage) {
       if (++damage_lines_ <= kMaxDamageLines) log_.damage.push_back(std::move(line));
@@ -101,25 +102,25 @@ class Replay {
     return absl::OkStatus();
   }
 
-  absl::Status TakeBatch(uint64_t segment, const ScannedBatch& batch) {
+  absl::Status ReplayBatch(uint64_t segment, const ScannedBatch& batch) {
     // First of all: a record whose name is known may follow the nameless one, and rest on it.
-    if (!batch.complete) TakeLoss(batch.sequences);
+    if (!batch.complete) RecordLoss(batch.sequences);
     for (const ScannedRecord& record : batch.records) {
       if (absl::Status status = CheckPromise(record.descriptor.key); !status.ok()) return status;
       if (record.intact) {
         log_.index.Add(segment, record.descriptor);
       } else {
-        log_.index.Lose(record.descriptor);
+        log_.index.MarkLost(record.descriptor);
       }
     }
     return absl::OkStatus();
   }
 
-  void TakeLoss(const SequenceRange& range) {
-    const bool counted = manifest_.lost.Contains(range);
-    if (!counted) new_losses_.push_back(range);
+  void RecordLoss(const SequenceRange& range) {
+    const bool already_recorded = manifest_.lost.Contains(range);
+    if (!already_recorded) new_losses_.push_back(range);
     for (const auto& [group, state] : manifest_.groups) {
-      log_.index.Doubt(group, counted ? state.lost_through : state.promised);
+      log_.index.MarkSuspect(group, already_recorded ? state.lost_through : state.promised);
     }
   }
 
@@ -138,7 +139,7 @@ class Replay {
   }
 
   // Each lost batch once: when its damage is repaired, the next start must not undo that.
-  absl::Status CountLosses() {
+  absl::Status PersistLosses() {
     if (!new_losses_.empty()) {
       ManifestState next = manifest_;
       for (const SequenceRange& range : new_losses_) next.lost.Add(range);
@@ -153,7 +154,7 @@ class Replay {
       // Also when the segment that lost them has been truncated since: it may have held slots
       // above.
       if (state.lost_through || !manifest_.lost.ranges().empty()) {
-        log_.index.DoubtGaps(group, state.lost_through);
+        log_.index.MarkGapsLost(group, state.lost_through);
       }
     }
     return absl::OkStatus();
@@ -161,9 +162,9 @@ class Replay {
 
   // The last batch may have come from the page cache without ever having reached the disk. One of a
   // damaged segment is left as it is: should it vanish, its number in the sequence tells.
-  absl::Status SecureTail() {
+  absl::Status RewriteTail() {
     if (log_.segments.empty() || log_.segments.back()->damaged()) return absl::OkStatus();
-    return log_.segments.back()->SecureTail(last_);
+    return log_.segments.back()->RewriteTail(last_);
   }
 
   Env* const env_;
@@ -187,8 +188,8 @@ absl::StatusOr<RecoveredLog> RecoverLog(Env* env, const std::string& dir,
   if (!manifest.ok()) return manifest.status();
   RecoveredLog log;
   log.manifest = *std::move(manifest);
-  if (absl::Status status = Replay(env, dir, identity, log).Run(); !status.ok()) return status;
-  if (absl::Status status = RemoveStrays(env, dir, log.manifest->state()); !status.ok()) {
+  if (absl::Status status = LogReplayer(env, dir, identity, log).Run(); !status.ok()) return status;
+  if (absl::Status status = RemoveOrphanFiles(env, dir, log.manifest->state()); !status.ok()) {
     return status;
   }
   return log;

@@ -30,9 +30,9 @@ struct ManifestCopy {
 
 // Each copy, 0 or 1, has a seed of its own, so that a write that strays into the other file does
 // not count.
-uint64_t PlaceSeed(const LogIdentity& identity, size_t copy) {
-  const std::array<uint64_t, 3> place = {identity.cluster.value(), identity.node.value(), copy};
-  return XXH3_64bits(place.data(), sizeof place);
+uint64_t LocationSeed(const LogIdentity& identity, size_t copy) {
+  const std::array<uint64_t, 3> location = {identity.cluster.value(), identity.node.value(), copy};
+  return XXH3_64bits(location.data(), sizeof location);
 }
 
 void AppendBallot(std::string& out, const paxos::Ballot& ballot) {
@@ -63,7 +63,7 @@ GroupManifest ReadGroup(ByteReader& reader) {
   group.promised = ReadBallot(reader);
   group.truncated_through = Slot(reader.Fixed<uint64_t>());
   group.may_vote = reader.Fixed<uint8_t>() != 0;
-  for (auto left = reader.Fixed<uint32_t>(); left > 0 && reader.ok(); --left) {
+  for (auto remaining = reader.Fixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
     const NodeId node(reader.Fixed<uint64_t>());
     group.incarnations[node] = reader.Fixed<uint64_t>();
   }
@@ -96,13 +96,13 @@ std::string EncodeBody(const ManifestCopy& contents) {
 }
 
 std::string EncodeManifest(const ManifestCopy& contents, const LogIdentity& identity, size_t copy) {
-  return Seal(kMagic, EncodeBody(contents), PlaceSeed(identity, copy));
+  return Seal(kMagic, EncodeBody(contents), LocationSeed(identity, copy));
 }
 
 // Errors as Unseal (sealed.h).
 absl::StatusOr<ManifestCopy> DecodeManifest(const std::string& path, absl::string_view bytes,
                                             const LogIdentity& identity, size_t copy) {
-  const auto body = Unseal(path, kMagic, bytes, PlaceSeed(identity, copy));
+  const auto body = Unseal(path, kMagic, bytes, LocationSeed(identity, copy));
   if (!body.ok()) return body.status();
 
   ManifestCopy contents;
@@ -110,16 +110,16 @@ absl::StatusOr<ManifestCopy> DecodeManifest(const std::string& path, absl::strin
   ByteReader reader(*body);
   contents.generation = reader.Fixed<uint64_t>();
   state.incarnation = reader.Fixed<uint64_t>();
-  for (auto left = reader.Fixed<uint32_t>(); left > 0 && reader.ok(); --left) {
+  for (auto remaining = reader.Fixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
     SegmentManifest& segment = state.segments.emplace_back();
     segment.id = reader.Fixed<uint64_t>();
     segment.first_sequence = reader.Fixed<uint64_t>();
   }
-  for (auto left = reader.Fixed<uint32_t>(); left > 0 && reader.ok(); --left) {
+  for (auto remaining = reader.Fixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
     const auto first = reader.Fixed<uint64_t>();
     state.lost.Add({first, reader.Fixed<uint64_t>()});
   }
-  for (auto left = reader.Fixed<uint32_t>(); left > 0 && reader.ok(); --left) {
+  for (auto remaining = reader.Fixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
     const GroupId id(reader.Fixed<uint64_t>());
     state.groups[id] = ReadGroup(reader);
   }

@@ -23,8 +23,8 @@ uint64_t Seed(std::initializer_list<uint64_t> parts) {
 
 enum Purpose : uint64_t { kHeaderSeed = 1, kBatchSeed, kValueSeed, kIdentifierSeed };
 
-uint64_t PlaceSeed(Purpose purpose, const SegmentIdentity& segment, uint64_t place) {
-  return Seed({purpose, segment.cluster.value(), segment.node.value(), segment.id, place});
+uint64_t LocationSeed(Purpose purpose, const SegmentIdentity& segment, uint64_t location) {
+  return Seed({purpose, segment.cluster.value(), segment.node.value(), segment.id, location});
 }
 
 uint64_t ValueChecksum(const SegmentIdentity& segment, const RecordDescriptor& record,
@@ -72,7 +72,7 @@ uint64_t HeadChecksum(const SegmentIdentity& segment, uint64_t offset, absl::str
                       size_t records) {
   const size_t end = kBatchHeadBytes + records * kDescriptorBytes;
   return Checksum(batch.substr(kChecksumBytes, end - kChecksumBytes),
-                  PlaceSeed(kBatchSeed, segment, offset));
+                  LocationSeed(kBatchSeed, segment, offset));
 }
 
 }  // namespace
@@ -80,7 +80,7 @@ uint64_t HeadChecksum(const SegmentIdentity& segment, uint64_t offset, absl::str
 std::string EncodeSegmentHeader(const SegmentIdentity& segment, uint64_t segment_bytes) {
   std::string size;
   AppendFixed(size, segment_bytes);
-  std::string header = Seal(kSegmentMagic, size, PlaceSeed(kHeaderSeed, segment, 0));
+  std::string header = Seal(kSegmentMagic, size, LocationSeed(kHeaderSeed, segment, 0));
   header.resize(kSectorBytes);
   return header;
 }
@@ -88,15 +88,15 @@ std::string EncodeSegmentHeader(const SegmentIdentity& segment, uint64_t segment
 absl::StatusOr<uint64_t> DecodeSegmentHeader(const std::string& path,
                                              const SegmentIdentity& segment,
                                              absl::string_view bytes) {
-  const auto size = Unseal(path, kSegmentMagic, bytes, PlaceSeed(kHeaderSeed, segment, 0));
+  const auto size = Unseal(path, kSegmentMagic, bytes, LocationSeed(kHeaderSeed, segment, 0));
   if (!size.ok()) return size.status();
   return ByteReader(*size).Fixed<uint64_t>();
 }
 
 EncodedBatch EncodeBatch(const SegmentIdentity& segment, uint64_t offset, uint64_t sequence,
                          absl::Span<const LogRecord> records) {
-  const size_t values_at = kBatchHeadBytes + records.size() * kDescriptorBytes;
-  size_t size = values_at;
+  const size_t values_offset = kBatchHeadBytes + records.size() * kDescriptorBytes;
+  size_t size = values_offset;
   for (const LogRecord& record : records) size += record.value.bytes().size();
   SYNOD_CHECK(offset + size <= std::numeric_limits<uint32_t>::max());
 
@@ -104,7 +104,7 @@ EncodedBatch EncodeBatch(const SegmentIdentity& segment, uint64_t offset, uint64
   batch.head.sequence = sequence;
   batch.head.bytes = static_cast<uint32_t>(size);
   batch.head.records.reserve(records.size());
-  uint64_t value_offset = offset + values_at;
+  uint64_t value_offset = offset + values_offset;
   for (const LogRecord& record : records) {
     const absl::string_view value = record.value.bytes();
     RecordDescriptor descriptor{record.key, record.chosen_through,
@@ -173,7 +173,7 @@ std::string EncodeIdentifier(const SegmentIdentity& segment, uint64_t ordinal,
   AppendFixed(out, identifier.sequence);
   AppendFixed<uint64_t>(out, identifier.batch_offset);
   AppendDescriptor(out, identifier.record);
-  AppendFixed(out, Checksum(out, PlaceSeed(kIdentifierSeed, segment, ordinal)));
+  AppendFixed(out, Checksum(out, LocationSeed(kIdentifierSeed, segment, ordinal)));
   return out;
 }
 
@@ -187,7 +187,7 @@ std::optional<RecordIdentifier> DecodeIdentifier(const SegmentIdentity& segment,
   identifier.batch_offset = static_cast<uint32_t>(reader.Fixed<uint64_t>());
   identifier.record = ReadDescriptor(reader);
   const absl::string_view body = bytes.substr(0, kIdentifierBytes - kChecksumBytes);
-  if (reader.Fixed<uint64_t>() != Checksum(body, PlaceSeed(kIdentifierSeed, segment, ordinal))) {
+  if (reader.Fixed<uint64_t>() != Checksum(body, LocationSeed(kIdentifierSeed, segment, ordinal))) {
     return std::nullopt;
   }
   return identifier;

@@ -12,8 +12,8 @@
 namespace synod::storage {
 namespace {
 
-absl::Status Unreadable(const std::string& path, const RecordDescriptor& record,
-                        absl::string_view reason) {
+absl::Status UnreadableRecordError(const std::string& path, const RecordDescriptor& record,
+                                   absl::string_view reason) {
   return absl::DataLossError(absl::StrCat(path, ": offset ", record.offset, ": ",
                                           Describe(record.key), ", cannot be read: ", reason));
 }
@@ -44,18 +44,18 @@ void Segment::Restore(const SegmentScan& scan, bool damaged) {
   end_ = scan.end;
   damaged_ = damaged;
   for (const ScannedBatch& batch : scan.batches) {
-    for (const ScannedRecord& record : batch.records) Count(record.descriptor);
+    for (const ScannedRecord& record : batch.records) TrackRecord(record.descriptor);
   }
 }
 
-size_t Segment::Fitting(absl::Span<const LogRecord> records) const {
+size_t Segment::CountFitting(absl::Span<const LogRecord> records) const {
   if (damaged_) return 0;
   const uint64_t identifiers_left = IdentifiersBytes(bytes_) / kIdentifierBytes - count_;
-  uint64_t need = kBatchHeadBytes;
+  uint64_t needed_bytes = kBatchHeadBytes;
   size_t fitting = 0;
   while (fitting < std::min<uint64_t>(records.size(), identifiers_left)) {
-    need += kDescriptorBytes + records[fitting].value.bytes().size();
-    if (end_ + need > bytes_) break;
+    needed_bytes += kDescriptorBytes + records[fitting].value.bytes().size();
+    if (end_ + needed_bytes > bytes_) break;
     ++fitting;
   }
   return fitting;
@@ -80,7 +80,7 @@ absl::StatusOr<std::vector<RecordDescriptor>> Segment::WriteBatch(
     return status;
   }
   end_ += batch.bytes.size();
-  for (const RecordDescriptor& record : batch.head.records) Count(record);
+  for (const RecordDescriptor& record : batch.head.records) TrackRecord(record);
   return std::move(batch.head.records);
 }
 
@@ -89,7 +89,7 @@ absl::Status Segment::SyncIdentifiers() {
   return identifiers_->Sync();
 }
 
-absl::Status Segment::SecureTail(const SegmentScan& scan) {
+absl::Status Segment::RewriteTail(const SegmentScan& scan) {
   if (!scan.last_batch.empty()) {
     const uint64_t offset = scan.end - scan.last_batch.size();
     if (absl::Status status = records_->WriteAt(offset, scan.last_batch); !status.ok()) {
@@ -106,16 +106,16 @@ absl::StatusOr<paxos::Value> Segment::ReadValue(const RecordDescriptor& record) 
   // As the scan at the start did: zeros in a sector that cannot be read may be what stood there.
   TolerantRead read = ReadTolerantly(*records_, record.offset, record.length);
   if (!ValueIntact(identity_, record, read.bytes)) {
-    return Unreadable(
+    return UnreadableRecordError(
         path, record,
         read.unreadable.empty() ? "the value does not match its checksum" : "input/output error");
   }
   auto value = paxos::Value::Parse(std::move(read.bytes));
-  if (!value.ok()) return Unreadable(path, record, value.status().message());
+  if (!value.ok()) return UnreadableRecordError(path, record, value.status().message());
   return value;
 }
 
-void Segment::Count(const RecordDescriptor& record) {
+void Segment::TrackRecord(const RecordDescriptor& record) {
   ++count_;
   Slot& highest = highest_[record.key.group];
   highest = std::max(highest, record.key.slot);

@@ -41,7 +41,7 @@ class Segment {
   bool damaged() const { return damaged_; }
 
   // How many of `records`, from the first on, one batch here can still take; none when damaged.
-  size_t Fitting(absl::Span<const LogRecord> records) const;
+  size_t CountFitting(absl::Span<const LogRecord> records) const;
 
   // One write, one sync; then the identifiers, which nobody waits for.
   absl::StatusOr<std::vector<RecordDescriptor>> WriteBatch(uint64_t sequence,
@@ -52,7 +52,7 @@ class Segment {
 
   // Writes the last recovered batch and its identifiers once more and syncs both: they may have
   // come from the page cache without ever having reached the disk.
-  absl::Status SecureTail(const SegmentScan& scan);
+  absl::Status RewriteTail(const SegmentScan& scan);
 
   // DataLoss when the bytes do not verify.
   absl::StatusOr<paxos::Value> ReadValue(const RecordDescriptor& record) const;
@@ -61,7 +61,7 @@ class Segment {
   const std::map<GroupId, Slot>& highest() const { return highest_; }
 
  private:
-  void Count(const RecordDescriptor& record);
+  void TrackRecord(const RecordDescriptor& record);
 
   const std::string dir_;
   const SegmentIdentity identity_;

@@ -15,7 +15,7 @@ constexpr absl::Duration kRetryAfter = absl::Seconds(2);
 
 SegmentPool::SegmentPool(Env* env, SegmentPoolOptions options)
     : env_(env), options_(std::move(options)), next_id_(options_.next_id) {
-  if (options_.spares > 0) worker_ = std::thread(&SegmentPool::Work, this);
+  if (options_.spares > 0) worker_ = std::thread(&SegmentPool::WorkerLoop, this);
 }
 
 SegmentPool::~SegmentPool() {
@@ -47,11 +47,11 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Take() {
 }
 
 void SegmentPool::Recycle(const Segment& segment) {
-  const size_t wanted = static_cast<size_t>(std::max(options_.spares, 1));
+  const size_t max_retired = static_cast<size_t>(std::max(options_.spares, 1));
   {
     absl::MutexLock lock(&mutex_);
     if (!segment.damaged() && segment.bytes() == options_.segment_bytes &&
-        retired_.size() < wanted) {
+        retired_.size() < max_retired) {
       retired_.push_back(segment.id());
       failed_ = false;  // it can be the next one even if the disk is full
       work_.Signal();
@@ -61,22 +61,22 @@ void SegmentPool::Recycle(const Segment& segment) {
   RemoveFiles(segment.id());
 }
 
-bool SegmentPool::short_of_space() const {
+bool SegmentPool::low_on_space() const {
   absl::MutexLock lock(&mutex_);
-  return short_of_space_;
+  return low_on_space_;
 }
 
 bool SegmentPool::HasWork() const {
   return stop_ || (!failed_ && !preparing_ && ready_.size() < static_cast<size_t>(options_.spares));
 }
 
-void SegmentPool::Work() {
+void SegmentPool::WorkerLoop() {
   absl::MutexLock lock(&mutex_);
   while (true) {
-    const bool in_time = work_.Await(
+    const bool has_work = work_.Await(
         &mutex_, kRetryAfter, [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return HasWork(); });
     if (stop_) return;
-    if (!in_time) {
+    if (!has_work) {
       failed_ = false;
       continue;
     }
@@ -104,7 +104,7 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::PrepareUnlocked() {
   mutex_.Lock();
   preparing_ = false;
   work_.Signal();
-  short_of_space_ = absl::IsResourceExhausted(segment.status());
+  low_on_space_ = absl::IsResourceExhausted(segment.status());
   return segment;
 }
 

@@ -58,10 +58,10 @@ class SegmentPool {
   void Recycle(const Segment& segment);
 
   // The last attempt to make a segment failed for lack of space.
-  bool short_of_space() const;
+  bool low_on_space() const;
 
  private:
-  void Work();
+  void WorkerLoop();
   bool HasWork() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   bool Idle() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return !preparing_; }
   absl::StatusOr<std::shared_ptr<Segment>> PrepareUnlocked() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -79,7 +79,7 @@ class SegmentPool {
   std::deque<uint64_t> retired_ ABSL_GUARDED_BY(mutex_);  // ids of files to be used again
   bool preparing_ ABSL_GUARDED_BY(mutex_) = false;
   bool failed_ ABSL_GUARDED_BY(mutex_) = false;  // the thread's last attempt; it waits a while
-  bool short_of_space_ ABSL_GUARDED_BY(mutex_) = false;
+  bool low_on_space_ ABSL_GUARDED_BY(mutex_) = false;
   bool stop_ ABSL_GUARDED_BY(mutex_) = false;
   std::thread worker_;
 };

@@ -11,7 +11,7 @@ namespace synod::storage {
 namespace {
 
 // One of the two files, as far as it is there and can be read.
-struct FoundFile {
+struct LoadedFile {
   std::string path;
   std::unique_ptr<File> file;   // null when missing
   std::string bytes;            // zeros stand where nothing could be read
@@ -19,8 +19,8 @@ struct FoundFile {
   std::vector<std::string> damage;
 };
 
-absl::StatusOr<FoundFile> ReadFile(Env* env, std::string path) {
-  FoundFile found;
+absl::StatusOr<LoadedFile> ReadFile(Env* env, std::string path) {
+  LoadedFile found;
   found.path = std::move(path);
   auto file = env->Open(found.path);
   if (absl::IsNotFound(file.status())) {
@@ -42,16 +42,17 @@ absl::StatusOr<FoundFile> ReadFile(Env* env, std::string path) {
 }
 
 // Reports a file that has not the size it was made with.
-void CheckSize(FoundFile& found, uint64_t size) {
+void CheckSize(LoadedFile& found, uint64_t size) {
   if (found.file == nullptr || found.bytes.size() == size) return;
   found.damage.push_back(
       absl::StrCat(found.path, ": the file has ", found.bytes.size(), " bytes instead of ", size));
 }
 
-std::string Line(const std::string& path, const SegmentDamage& damage) {
+std::string FormatDamage(const std::string& path, const SegmentDamage& damage) {
   std::string line = absl::StrCat(path, ": offset ", damage.offset, ": ");
   if (damage.key) absl::StrAppend(&line, Describe(*damage.key));
-  if (damage.more > 0) absl::StrAppend(&line, ", and ", damage.more, " more records of its batch");
+  if (damage.additional_records > 0)
+    absl::StrAppend(&line, ", and ", damage.additional_records, " more records of its batch");
   if (damage.key) absl::StrAppend(&line, ": acknowledged, and cannot be read: ");
   return absl::StrCat(line, damage.reason);
 }
@@ -81,19 +82,19 @@ absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir
   RecoveredSegment out;
   out.scan =
       ScanSegment(identity, first_sequence, end_sequence, records->bytes, identifiers->bytes);
-  for (const FoundFile* found : {&*records, &*identifiers}) {
+  for (const LoadedFile* found : {&*records, &*identifiers}) {
     out.damage.insert(out.damage.end(), found->damage.begin(), found->damage.end());
   }
   for (const SegmentDamage& damage : out.scan.damage) {
-    out.damage.push_back(Line(records->path, damage));
+    out.damage.push_back(FormatDamage(records->path, damage));
   }
 
   // A torn tail is one only if nothing is gone that could say otherwise.
   const uint64_t next = out.scan.next_sequence;
-  const bool tail_gone = !header.ok() || records->bytes.size() != *header ||
-                         records->unreadable_end > out.scan.known_bytes ||
-                         !identifiers->damage.empty() || lost.Contains({next, next + 1});
-  if (!end_sequence && tail_gone) {
+  const bool tail_missing = !header.ok() || records->bytes.size() != *header ||
+                            records->unreadable_end > out.scan.known_bytes ||
+                            !identifiers->damage.empty() || lost.Contains({next, next + 1});
+  if (!end_sequence && tail_missing) {
     do {
       ++out.scan.next_sequence;
     } while (lost.Contains({out.scan.next_sequence, out.scan.next_sequence + 1}));

@@ -32,7 +32,7 @@ class Scanner {
     scan_.next_sequence = end_known ? range_.end : NextSequence();
     scan_.end = scan_.known_bytes = kSegmentHeaderBytes;
     for (uint64_t sequence = range_.first; sequence < scan_.next_sequence;) {
-      sequence = Take(sequence);
+      sequence = ScanNext(sequence);
     }
     if (scan_.damage.empty() && !heads_.empty()) {
       const uint64_t last = heads_.rbegin()->second.offset;
@@ -69,7 +69,8 @@ class Scanner {
           DecodeIdentifier(segment_, ordinal, identifiers_.substr(at, kIdentifierBytes));
       if (!found || found->sequence < range_.first || found->sequence >= range_.end) continue;
       acknowledged_ = std::max(acknowledged_, found->sequence + 1);
-      if (!heads_.contains(found->sequence)) named_[found->sequence].emplace(ordinal, *found);
+      if (!heads_.contains(found->sequence))
+        identifiers_by_batch_[found->sequence].emplace(ordinal, *found);
     }
   }
 
@@ -77,9 +78,9 @@ class Scanner {
   void DropTornTail() {
     if (heads_.empty()) return;
     const auto& [sequence, head] = *heads_.rbegin();
-    const bool whole =
+    const bool all_intact =
         std::all_of(head.intact.begin(), head.intact.end(), [](bool intact) { return intact; });
-    if (!whole && acknowledged_ <= sequence) heads_.erase(sequence);
+    if (!all_intact && acknowledged_ <= sequence) heads_.erase(sequence);
   }
 
   uint64_t NextSequence() const {
@@ -88,21 +89,21 @@ class Scanner {
   }
 
   // Takes in the batch of this sequence, or the gap that begins with it; returns what comes next.
-  uint64_t Take(uint64_t sequence) {
+  uint64_t ScanNext(uint64_t sequence) {
     const auto head = heads_.find(sequence);
     if (head != heads_.end()) {
-      TakeHead(head->second);
+      AddFromHead(head->second);
       return sequence + 1;
     }
-    const auto named = named_.find(sequence);
-    if (named != named_.end()) {
-      TakeIdentifiers(sequence, named->second);
+    const auto identified = identifiers_by_batch_.find(sequence);
+    if (identified != identifiers_by_batch_.end()) {
+      AddFromIdentifiers(sequence, identified->second);
       return sequence + 1;
     }
-    return TakeGap(sequence);
+    return AddGap(sequence);
   }
 
-  void TakeHead(const Head& found) {
+  void AddFromHead(const Head& found) {
     ScannedBatch& batch = scan_.batches.emplace_back();
     const uint64_t sequence = found.head.sequence;
     batch.sequences = {sequence, sequence + 1};
@@ -121,7 +122,7 @@ class Scanner {
     scan_.end = scan_.known_bytes = found.offset + RoundUpToSector(found.head.bytes);
   }
 
-  void TakeIdentifiers(uint64_t sequence, const Identifiers& identifiers) {
+  void AddFromIdentifiers(uint64_t sequence, const Identifiers& identifiers) {
     ScannedBatch& batch = scan_.batches.emplace_back();
     batch.sequences = {sequence, sequence + 1};
     std::vector<RecordDescriptor> lost;
@@ -141,13 +142,14 @@ class Scanner {
                           : "the head of its batch is damaged, and so are other identifiers of it");
   }
 
-  uint64_t TakeGap(uint64_t first) {
+  uint64_t AddGap(uint64_t first) {
     uint64_t end = scan_.next_sequence;
     if (const auto head = heads_.upper_bound(first); head != heads_.end()) {
       end = std::min(end, head->first);
     }
-    if (const auto named = named_.upper_bound(first); named != named_.end()) {
-      end = std::min(end, named->first);
+    if (const auto identified = identifiers_by_batch_.upper_bound(first);
+        identified != identifiers_by_batch_.end()) {
+      end = std::min(end, identified->first);
     }
     scan_.batches.push_back({{first, end}, false, {}});
     Report(scan_.known_bytes, {},
@@ -160,7 +162,7 @@ class Scanner {
     damage.offset = offset;
     if (!lost.empty()) {
       damage.key = lost.front().key;
-      damage.more = lost.size() - 1;
+      damage.additional_records = lost.size() - 1;
     }
     damage.reason = std::move(reason);
     scan_.damage.push_back(std::move(damage));
@@ -170,9 +172,9 @@ class Scanner {
   const SequenceRange range_;
   const absl::string_view records_;
   const absl::string_view identifiers_;
-  std::map<uint64_t, Head> heads_;         // by sequence
-  std::map<uint64_t, Identifiers> named_;  // of batches without a head
-  uint64_t acknowledged_ = 0;              // batches below this sequence, as the identifiers prove
+  std::map<uint64_t, Head> heads_;                        // by sequence
+  std::map<uint64_t, Identifiers> identifiers_by_batch_;  // of batches without a head
+  uint64_t acknowledged_ = 0;  // batches below this sequence, as the identifiers prove
   uint64_t ordinal_ = 0;
   SegmentScan scan_;
 };

@@ -37,9 +37,9 @@ struct ScannedBatch {
 
 // Something acknowledged that cannot be read.
 struct SegmentDamage {
-  uint64_t offset = 0;           // in the file of records
-  std::optional<RecordKey> key;  // the first record hit, when it is known
-  size_t more = 0;               // records hit besides that one
+  uint64_t offset = 0;            // in the file of records
+  std::optional<RecordKey> key;   // the first record hit, when it is known
+  size_t additional_records = 0;  // records hit besides that one
   std::string reason;
 };
 

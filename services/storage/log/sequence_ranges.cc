@@ -15,16 +15,16 @@ void SequenceRanges::Add(SequenceRange range) {
       range = {std::min(range.first, old.first), std::max(range.end, old.end)};
     }
   }
-  const auto place =
+  const auto position =
       std::find_if(merged.begin(), merged.end(),
                    [&range](const SequenceRange& other) { return other.first > range.end; });
-  merged.insert(place, range);
+  merged.insert(position, range);
   ranges_ = std::move(merged);
 }
 
 bool SequenceRanges::Contains(SequenceRange range) const {
-  return std::any_of(ranges_.begin(), ranges_.end(), [&range](const SequenceRange& held) {
-    return held.first <= range.first && range.end <= held.end;
+  return std::any_of(ranges_.begin(), ranges_.end(), [&range](const SequenceRange& existing) {
+    return existing.first <= range.first && range.end <= existing.end;
   });
 }
 

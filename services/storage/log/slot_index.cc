@@ -6,8 +6,8 @@ namespace synod::storage {
 
 void SlotIndex::Add(uint64_t segment, const RecordDescriptor& record) {
   Group& group = groups_[record.key.group];
-  CloseAgain(group, record);
-  Hint(group, record);
+  ClearReopened(group, record);
+  UpdateChosenHint(group, record);
   if (record.key.slot <= group.truncated_through) return;
   const bool learned = record.key.kind == RecordKind::kLearned;
   group.lost.erase(record.key.slot);
@@ -22,26 +22,26 @@ void SlotIndex::Add(uint64_t segment, const RecordDescriptor& record) {
   if (!learned && record.key.slot <= group.chosen_hint) group.reopened.insert(record.key.slot);
 }
 
-void SlotIndex::Lose(const RecordDescriptor& record) {
+void SlotIndex::MarkLost(const RecordDescriptor& record) {
   Group& group = groups_[record.key.group];
   // What the record said about other slots was true, and its descriptor is intact.
-  Hint(group, record);
+  UpdateChosenHint(group, record);
   if (record.key.slot <= group.truncated_through) return;
-  const auto held = group.slots.find(record.key.slot);
-  if (held != group.slots.end() && held->second.kind == RecordKind::kLearned) return;
+  const auto existing = group.slots.find(record.key.slot);
+  if (existing != group.slots.end() && existing->second.kind == RecordKind::kLearned) return;
   if (record.key.kind == RecordKind::kLearned) {
     // Learning is no vote. Those of this slot have records of their own, as far as they left a
     // trace.
     paxos::Ballot& bound = group.lost[record.key.slot];
-    bound = std::max(bound, group.traceless);
-  } else if (held == group.slots.end() || held->second.ballot < record.key.ballot) {
+    bound = std::max(bound, group.unidentified_loss_bound);
+  } else if (existing == group.slots.end() || existing->second.ballot < record.key.ballot) {
     group.lost[record.key.slot] = record.key.ballot;
   }
 }
 
-void SlotIndex::Doubt(GroupId id, paxos::Ballot bound) {
+void SlotIndex::MarkSuspect(GroupId id, paxos::Ballot bound) {
   Group& group = groups_[id];
-  group.traceless = std::max(group.traceless, bound);
+  group.unidentified_loss_bound = std::max(group.unidentified_loss_bound, bound);
   for (auto it = group.slots.upper_bound(group.chosen_hint); it != group.slots.end(); ++it) {
     // A slot whose newest record is lost anyway keeps its tighter bound: as long as the bound for
     // all slots stands, it covers this one.
@@ -50,12 +50,12 @@ void SlotIndex::Doubt(GroupId id, paxos::Ballot bound) {
   for (const Slot slot : group.reopened) group.lost.try_emplace(slot, bound);
 }
 
-void SlotIndex::DoubtGaps(GroupId id, paxos::Ballot bound) {
+void SlotIndex::MarkGapsLost(GroupId id, paxos::Ballot bound) {
   Group& group = groups_[id];
-  auto held = group.slots.begin();
+  auto existing = group.slots.begin();
   for (Slot slot = group.truncated_through.next(); slot <= group.chosen_hint; ++slot) {
-    if (held != group.slots.end() && held->first == slot) {
-      ++held;
+    if (existing != group.slots.end() && existing->first == slot) {
+      ++existing;
     } else {
       group.lost.try_emplace(slot, bound);
     }
@@ -64,14 +64,14 @@ void SlotIndex::DoubtGaps(GroupId id, paxos::Ballot bound) {
 
 // The node that wrote this record knew what is chosen in these slots, and had it in the log or
 // nothing else there.
-void SlotIndex::CloseAgain(Group& group, const RecordDescriptor& record) {
+void SlotIndex::ClearReopened(Group& group, const RecordDescriptor& record) {
   auto& reopened = group.reopened;
   reopened.erase(reopened.begin(), reopened.upper_bound(record.chosen_through));
   if (record.key.kind == RecordKind::kLearned) reopened.erase(record.key.slot);
 }
 
 // record.h: a learned record proves that everything before it is chosen too.
-void SlotIndex::Hint(Group& group, const RecordDescriptor& record) {
+void SlotIndex::UpdateChosenHint(Group& group, const RecordDescriptor& record) {
   group.chosen_hint = std::max(group.chosen_hint, record.chosen_through);
   if (record.key.kind == RecordKind::kLearned) {
     group.chosen_hint = std::max(group.chosen_hint, record.key.slot);
@@ -117,8 +117,8 @@ std::vector<paxos::UnknownVote> SlotIndex::unknown(GroupId id) const {
   return unknown;
 }
 
-std::vector<RecordLocation> SlotIndex::Run(GroupId id, Slot first, Slot last,
-                                           size_t max_bytes) const {
+std::vector<RecordLocation> SlotIndex::Consecutive(GroupId id, Slot first, Slot last,
+                                                   size_t max_bytes) const {
   std::vector<RecordLocation> run;
   const auto group = groups_.find(id);
   if (group == groups_.end()) return run;

@@ -34,16 +34,16 @@ class SlotIndex {
   void Add(uint64_t segment, const RecordDescriptor& record);
 
   // This record was acknowledged and its value cannot be read.
-  void Lose(const RecordDescriptor& record);
+  void MarkLost(const RecordDescriptor& record);
 
   // Here, or in segments that have been freed, stood records that are lost without a trace, with
   // ballots up to `bound`. So whatever is held above the chosen prefix, as known here, may have
   // been outvoted or replaced.
-  void Doubt(GroupId group, paxos::Ballot bound);
+  void MarkSuspect(GroupId group, paxos::Ballot bound);
 
   // After the last record: marks the slots of the chosen prefix of which nothing is held. Their
   // records are lost without a trace, too.
-  void DoubtGaps(GroupId group, paxos::Ballot bound);
+  void MarkGapsLost(GroupId group, paxos::Ballot bound);
 
   // Forgets the group's slots at or below `slot`; a lower slot than before changes nothing.
   void TruncateThrough(GroupId group, Slot slot);
@@ -63,7 +63,8 @@ class SlotIndex {
 
   // Consecutive slots from `first` through `last`, up to the first gap or unknown vote and, after
   // the first record, to `max_bytes` of values.
-  std::vector<RecordLocation> Run(GroupId group, Slot first, Slot last, size_t max_bytes) const;
+  std::vector<RecordLocation> Consecutive(GroupId group, Slot first, Slot last,
+                                          size_t max_bytes) const;
 
   // All slots above `slot`, ascending.
   std::vector<RecordLocation> Above(GroupId group, Slot slot) const;
@@ -82,13 +83,13 @@ class SlotIndex {
     absl::btree_map<Slot, Entry> slots;
     absl::btree_map<Slot, paxos::Ballot> lost;  // the newest record; votes up to there are missing
     absl::btree_set<Slot> reopened;
-    paxos::Ballot traceless;  // votes up to there may be missing in any slot
+    paxos::Ballot unidentified_loss_bound;  // votes up to there may be missing in any slot
     Slot truncated_through;
     Slot chosen_hint;
   };
 
-  static void CloseAgain(Group& group, const RecordDescriptor& record);
-  static void Hint(Group& group, const RecordDescriptor& record);
+  static void ClearReopened(Group& group, const RecordDescriptor& record);
+  static void UpdateChosenHint(Group& group, const RecordDescriptor& record);
   static RecordLocation Locate(GroupId group, Slot slot, const Entry& entry);
 
   std::map<GroupId, Group> groups_;

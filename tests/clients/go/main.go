@@ -73,22 +73,22 @@ func compaction(ctx context.Context, client *clientv3.Client) {
 
 func membersAndStatus(ctx context.Context, client *clientv3.Client) {
 	status := Must(client.Status(ctx, client.Endpoints()[0]))
-	leads := 0
+	leaders := 0
 	members := Must(client.MemberList(ctx)).Members
 	for _, member := range members {
 		if member.ID == status.Leader {
-			leads++
+			leaders++
 		}
 	}
-	Expect([]int{len(members), leads}, []int{3, 1})
+	Expect([]int{len(members), leaders}, []int{3, 1})
 	Expect(len(Must(client.AlarmList(ctx)).Alarms), 0)
 }
 
-func connect(endpoint, authority string) *clientv3.Client {
+func connect(endpoint, caFile string) *clientv3.Client {
 	config := clientv3.Config{Endpoints: []string{endpoint}, DialTimeout: 10 * time.Second}
-	if authority != "" {
+	if caFile != "" {
 		trusted := x509.NewCertPool()
-		trusted.AppendCertsFromPEM(Must(os.ReadFile(authority)))
+		trusted.AppendCertsFromPEM(Must(os.ReadFile(caFile)))
 		config.TLS = &tls.Config{RootCAs: trusted}
 	}
 	return Must(clientv3.New(config))
@@ -97,9 +97,9 @@ func connect(endpoint, authority string) *clientv3.Client {
 func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	client := connect(Endpoint(), Authority())
+	client := connect(Endpoint(), CAFile())
 	defer client.Close()
-	if !AmongFaults() {
+	if !FaultsEnabled() {
 		keysAndValues(ctx, client)
 		transactions(ctx, client)
 		rangeInPages(ctx, client)

@@ -16,7 +16,7 @@ import (
 )
 
 // Several programs run at once.
-var home = fmt.Sprintf("go/%d/", os.Getpid())
+var keyPrefix = fmt.Sprintf("go/%d/", os.Getpid())
 
 // together runs work for so many sessions at once.
 func together(ctx context.Context, client *clientv3.Client, sessions int,
@@ -24,7 +24,7 @@ func together(ctx context.Context, client *clientv3.Client, sessions int,
 	var all sync.WaitGroup
 	for range sessions {
 		var session *concurrency.Session
-		Persist(ctx, func() (err error) {
+		Retry(ctx, func() (err error) {
 			session, err = concurrency.NewSession(client, concurrency.WithTTL(30))
 			return
 		})
@@ -40,7 +40,7 @@ func together(ctx context.Context, client *clientv3.Client, sessions int,
 }
 
 func revoke(ctx context.Context, client *clientv3.Client, lease clientv3.LeaseID) {
-	Persist(ctx, func() error {
+	Retry(ctx, func() error {
 		if _, err := client.Revoke(ctx, lease); err != rpctypes.ErrLeaseNotFound {
 			return err
 		}
@@ -50,15 +50,15 @@ func revoke(ctx context.Context, client *clientv3.Client, lease clientv3.LeaseID
 
 func put(ctx context.Context, client *clientv3.Client, key string, value int,
 	options ...clientv3.OpOption) (response *clientv3.PutResponse) {
-	Persist(ctx, func() (err error) {
+	Retry(ctx, func() (err error) {
 		response, err = client.Put(ctx, key, strconv.Itoa(value), options...)
 		return
 	})
 	return
 }
 
-func number(ctx context.Context, client *clientv3.Client, key string) (value int) {
-	Persist(ctx, func() error {
+func getInt(ctx context.Context, client *clientv3.Client, key string) (value int) {
+	Retry(ctx, func() error {
 		response, err := client.Get(ctx, key)
 		if err == nil && response.Count > 0 {
 			value = Must(strconv.Atoi(string(response.Kvs[0].Value)))
@@ -70,24 +70,24 @@ func number(ctx context.Context, client *clientv3.Client, key string) (value int
 
 // mutex: what is read and written under a lock is lost when two hold it.
 func mutex(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
-	before := number(ctx, client, home+"count")
+	before := getInt(ctx, client, keyPrefix+"count")
 	together(ctx, client, sessions, func(session *concurrency.Session) {
 		for range rounds {
-			lock := concurrency.NewMutex(session, home+"lock")
-			Persist(ctx, func() error { return lock.Lock(ctx) })
-			next := strconv.Itoa(number(ctx, client, home+"count") + 1)
-			Persist(ctx, func() error {
+			lock := concurrency.NewMutex(session, keyPrefix+"lock")
+			Retry(ctx, func() error { return lock.Lock(ctx) })
+			next := strconv.Itoa(getInt(ctx, client, keyPrefix+"count") + 1)
+			Retry(ctx, func() error {
 				response, err := client.Txn(ctx).If(lock.IsOwner()).
-					Then(clientv3.OpPut(home+"count", next)).Commit()
+					Then(clientv3.OpPut(keyPrefix+"count", next)).Commit()
 				if err == nil && !response.Succeeded {
 					log.Panic("the lock was lost")
 				}
 				return err
 			})
-			Persist(ctx, func() error { return lock.Unlock(ctx) })
+			Retry(ctx, func() error { return lock.Unlock(ctx) })
 		}
 	})
-	Expect(number(ctx, client, home+"count"), before+sessions*rounds)
+	Expect(getInt(ctx, client, keyPrefix+"count"), before+sessions*rounds)
 }
 
 // election: everybody leads once, alone, and says so.
@@ -95,11 +95,11 @@ func election(ctx context.Context, client *clientv3.Client, sessions, rounds int
 	var leading sync.Mutex
 	together(ctx, client, sessions, func(session *concurrency.Session) {
 		for round := range rounds {
-			candidate := concurrency.NewElection(session, home+"election")
+			candidate := concurrency.NewElection(session, keyPrefix+"election")
 			name := fmt.Sprintf("%x/%d", session.Lease(), round)
-			Persist(ctx, func() error { return candidate.Campaign(ctx, name) })
+			Retry(ctx, func() error { return candidate.Campaign(ctx, name) })
 			Expect(leading.TryLock(), true)
-			Persist(ctx, func() error {
+			Retry(ctx, func() error {
 				leader, err := candidate.Leader(ctx)
 				if err == nil {
 					Expect(string(leader.Kvs[0].Value), name)
@@ -108,7 +108,7 @@ func election(ctx context.Context, client *clientv3.Client, sessions, rounds int
 			})
 			leading.Unlock()
 			key := candidate.Key()
-			Persist(ctx, func() error { // Resign forgets what it has not managed
+			Retry(ctx, func() error { // Resign forgets what it has not managed
 				_, err := client.Delete(ctx, key)
 				return err
 			})
@@ -119,27 +119,27 @@ func election(ctx context.Context, client *clientv3.Client, sessions, rounds int
 // transfers: what two accounts have together stays the same.
 func transfers(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
 	const total = 1000
-	Persist(ctx, func() error {
-		_, err := client.Txn(ctx).Then(clientv3.OpPut(home+"account/0", strconv.Itoa(total)),
-			clientv3.OpPut(home+"account/1", "0")).Commit()
+	Retry(ctx, func() error {
+		_, err := client.Txn(ctx).Then(clientv3.OpPut(keyPrefix+"account/0", strconv.Itoa(total)),
+			clientv3.OpPut(keyPrefix+"account/1", "0")).Commit()
 		return err
 	})
 	together(ctx, client, sessions, func(*concurrency.Session) {
 		for range rounds {
-			Persist(ctx, func() error {
+			Retry(ctx, func() error {
 				_, err := concurrency.NewSTM(client, func(stm concurrency.STM) error {
-					from := Must(strconv.Atoi(stm.Get(home + "account/0")))
-					to := Must(strconv.Atoi(stm.Get(home + "account/1")))
+					from := Must(strconv.Atoi(stm.Get(keyPrefix + "account/0")))
+					to := Must(strconv.Atoi(stm.Get(keyPrefix + "account/1")))
 					Expect(from+to, total)
-					stm.Put(home+"account/0", strconv.Itoa(from-1))
-					stm.Put(home+"account/1", strconv.Itoa(to+1))
+					stm.Put(keyPrefix+"account/0", strconv.Itoa(from-1))
+					stm.Put(keyPrefix+"account/1", strconv.Itoa(to+1))
 					return nil
 				}, concurrency.WithAbortContext(ctx))
 				return err
 			})
 		}
 	})
-	Expect(number(ctx, client, home+"account/0")+number(ctx, client, home+"account/1"), total)
+	Expect(getInt(ctx, client, keyPrefix+"account/0")+getInt(ctx, client, keyPrefix+"account/1"), total)
 }
 
 // configuration: a watcher hears of each version once and in order.
@@ -147,16 +147,16 @@ func configuration(ctx context.Context, client *clientv3.Client) {
 	const last = 5
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	key := home + "configuration"
-	heard := put(ctx, client, key, 0).Header.Revision
-	changes := client.Watch(ctx, key, clientv3.WithRev(heard+1), clientv3.WithPrevKV())
+	key := keyPrefix + "configuration"
+	lastRevision := put(ctx, client, key, 0).Header.Revision
+	changes := client.Watch(ctx, key, clientv3.WithRev(lastRevision+1), clientv3.WithPrevKV())
 	for value := range last {
 		put(ctx, client, key, value+1)
 	}
 	for response := range changes {
 		for _, event := range response.Events {
-			Expect(event.PrevKv.ModRevision, heard)
-			heard = event.Kv.ModRevision
+			Expect(event.PrevKv.ModRevision, lastRevision)
+			lastRevision = event.Kv.ModRevision
 			if string(event.Kv.Value) == strconv.Itoa(last) {
 				return
 			}
@@ -168,10 +168,10 @@ func configuration(ctx context.Context, client *clientv3.Client) {
 // registration: a service is listed as long as its session lasts.
 func registration(ctx context.Context, client *clientv3.Client) {
 	together(ctx, client, 1, func(session *concurrency.Session) {
-		put(ctx, client, home+"service", 8080, clientv3.WithLease(session.Lease()))
-		Expect(number(ctx, client, home+"service"), 8080)
+		put(ctx, client, keyPrefix+"service", 8080, clientv3.WithLease(session.Lease()))
+		Expect(getInt(ctx, client, keyPrefix+"service"), 8080)
 	})
-	Expect(number(ctx, client, home+"service"), 0)
+	Expect(getInt(ctx, client, keyPrefix+"service"), 0)
 }
 
 func recipes(ctx context.Context, client *clientv3.Client, sessions, rounds int) {

@@ -35,8 +35,8 @@ public final class EtcdClient {
     return ByteSequence.from(text, UTF_8);
   }
 
-  private static <T> T await(CompletableFuture<T> answer) throws Exception {
-    return answer.get(10, TimeUnit.SECONDS);
+  private static <T> T await(CompletableFuture<T> future) throws Exception {
+    return future.get(10, TimeUnit.SECONDS);
   }
 
   static void expect(Object expected, Object got) {
@@ -139,8 +139,8 @@ public final class EtcdClient {
     ClientBuilder builder = Client.builder().endpoints(args[0]);
     if (!args[1].isEmpty()) builder.sslContext(ssl -> ssl.trustManager(new File(args[1])));
     try (Client client = builder.build()) {
-      boolean amongFaults = args.length > 2;
-      if (!amongFaults) {
+      boolean faultsEnabled = args.length > 2;
+      if (!faultsEnabled) {
         keysAndValues(client.getKVClient());
         transactions(client.getKVClient());
         rangeInPages(client.getKVClient());
@@ -151,7 +151,7 @@ public final class EtcdClient {
       do {
         new Recipes(client, "java-" + UUID.randomUUID() + "/").run();
         System.out.println("round done");
-      } while (amongFaults && !new File(args[2]).exists());
+      } while (faultsEnabled && !new File(args[2]).exists());
     }
   }
 }

@@ -19,16 +19,16 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.LongConsumer;
 
-/** One round of what programs do with etcd, on the keys below {@code home}. Nodes may die. */
-record Recipes(Client client, String home) {
+/** One round of what programs do with etcd, on the keys below {@code prefix}. Nodes may die. */
+record Recipes(Client client, String prefix) {
   void run() throws InterruptedException {
     configuration();
     registration();
-    takeTurns("locked", lease -> persist(() -> client.getLockClient().lock(key("lock"), lease)));
-    takeTurns(
+    checkMutualExclusion("locked", lease -> retry(() -> client.getLockClient().lock(key("lock"), lease)));
+    checkMutualExclusion(
         "led",
         lease ->
-            persist(() -> client.getElectionClient().campaign(key("election"), lease, key("me"))));
+            retry(() -> client.getElectionClient().campaign(key("election"), lease, key("me"))));
     transfers();
   }
 
@@ -38,12 +38,12 @@ record Recipes(Client client, String home) {
     for (long version = 1; version <= 3; version++) step("configuration");
     // A watcher that hears nothing has lost its node: a new one goes on where it was.
     for (long version = 1; version <= 3; ) {
-      var heard = new LinkedBlockingQueue<WatchEvent>();
+      var received = new LinkedBlockingQueue<WatchEvent>();
       var from = WatchOption.builder().withRevision(next).build();
-      var listener = Watch.listener(response -> heard.addAll(response.getEvents()));
+      var listener = Watch.listener(response -> received.addAll(response.getEvents()));
       try (var watcher = client.getWatchClient().watch(key("configuration"), from, listener)) {
         while (version <= 3) {
-          var event = heard.poll(2, TimeUnit.SECONDS);
+          var event = received.poll(2, TimeUnit.SECONDS);
           if (event == null) break;
           EtcdClient.expect(version++, event.getKeyValue().getVersion());
           next = event.getKeyValue().getModRevision() + 1;
@@ -57,38 +57,38 @@ record Recipes(Client client, String home) {
     withLease(
         lease -> {
           var leased = PutOption.builder().withLeaseId(lease).build();
-          persist(() -> client.getKVClient().put(key("service"), key("me"), leased));
+          retry(() -> client.getKVClient().put(key("service"), key("me"), leased));
           EtcdClient.expect(
-              60L, persist(() -> client.getLeaseClient().keepAliveOnce(lease)).getTTL());
+              60L, retry(() -> client.getLeaseClient().keepAliveOnce(lease)).getTTL());
           EtcdClient.expect(1L, get("service").getCount());
         });
     EtcdClient.expect(0L, get("service").getCount());
   }
 
   /** One of two steps is lost when both are taken at once. */
-  private void takeTurns(String name, LongConsumer acquire) {
-    twiceAtOnce(who -> withLease(acquire.andThen(lease -> step(name))));
+  private void checkMutualExclusion(String name, LongConsumer acquire) {
+    runTwoWorkers(worker -> withLease(acquire.andThen(lease -> step(name))));
     EtcdClient.expect(2L, version(name));
   }
 
   /** Each transfer leaves a receipt, and none is lost or made twice. */
   private void transfers() {
-    twiceAtOnce(
-        who -> {
-          while (version("receipt" + who) == 0) {
+    runTwoWorkers(
+        worker -> {
+          while (version("receipt" + worker) == 0) {
             writeAt(
                 "from",
                 version("from"),
                 put("from", balance("from") - 10),
                 put("to", balance("to") + 10),
-                put("receipt" + who, 10));
+                put("receipt" + worker, 10));
           }
         });
     EtcdClient.expect(-20L, balance("from"));
     EtcdClient.expect(20L, balance("to"));
   }
 
-  private static <T> T persist(Callable<CompletableFuture<T>> call) {
+  private static <T> T retry(Callable<CompletableFuture<T>> call) {
     for (var end = Instant.now().plusSeconds(60); ; LockSupport.parkNanos(50_000_000)) {
       try {
         return call.call().get(10, TimeUnit.SECONDS);
@@ -98,7 +98,7 @@ record Recipes(Client client, String home) {
     }
   }
 
-  private static void twiceAtOnce(LongConsumer work) {
+  private static void runTwoWorkers(LongConsumer work) {
     var other = CompletableFuture.runAsync(() -> work.accept(1));
     work.accept(2);
     other.join();
@@ -106,19 +106,19 @@ record Recipes(Client client, String home) {
 
   private void withLease(LongConsumer work) {
     var leases = client.getLeaseClient();
-    long lease = persist(() -> leases.grant(60)).getID();
+    long lease = retry(() -> leases.grant(60)).getID();
     work.accept(lease);
-    while (persist(() -> leases.timeToLive(lease, LeaseOption.DEFAULT)).getTTL() >= 0) {
-      persist(() -> leases.revoke(lease).exceptionally(unknown -> null));
+    while (retry(() -> leases.timeToLive(lease, LeaseOption.DEFAULT)).getTTL() >= 0) {
+      retry(() -> leases.revoke(lease).exceptionally(unknown -> null));
     }
   }
 
   private ByteSequence key(String name) {
-    return ByteSequence.from(home + name, UTF_8);
+    return ByteSequence.from(prefix + name, UTF_8);
   }
 
   private GetResponse get(String name) {
-    return persist(() -> client.getKVClient().get(key(name)));
+    return retry(() -> client.getKVClient().get(key(name)));
   }
 
   private long version(String name) {
@@ -138,7 +138,7 @@ record Recipes(Client client, String home) {
   /** Writes if the key has that version: once, however often it is tried. */
   private void writeAt(String name, long version, Op... puts) {
     var unchanged = new Cmp(key(name), Cmp.Op.EQUAL, CmpTarget.version(version));
-    persist(() -> client.getKVClient().txn().If(unchanged).Then(puts).commit());
+    retry(() -> client.getKVClient().txn().If(unchanged).Then(puts).commit());
   }
 
   private void step(String name) {

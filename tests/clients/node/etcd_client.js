@@ -5,19 +5,19 @@ const { existsSync, readFileSync } = require('node:fs');
 const { setTimeout: pause } = require('node:timers/promises');
 const { Etcd3, EtcdLeaseInvalidError } = require('etcd3');
 
-const [endpoint, authority, enough] = process.argv.slice(2);
+const [endpoint, caFile, stopFile] = process.argv.slice(2);
 // In place of the client's circuit breaker, which is made for choosing among several hosts. With
 // one, it refuses calls for seconds after the node is back and hides what the error was.
 const tryOnce = { execute: async call => call() };
 const client = new Etcd3({
   hosts: endpoint,
   faultHandling: { host: () => tryOnce },
-  credentials: authority ? { rootCertificate: readFileSync(authority) } : undefined,
+  credentials: caFile ? { rootCertificate: readFileSync(caFile) } : undefined,
 });
 const TTL = 20;
 
 // Repeats what fails, since a node may have died.
-async function persist(work) {
+async function retry(work) {
   for (const end = Date.now() + 60_000; ; await pause(50)) {
     try {
       return await work();
@@ -27,43 +27,43 @@ async function persist(work) {
   }
 }
 
-const twiceAtOnce = work => Promise.all([work('first'), work('second')]);
+const runTwoWorkers = work => Promise.all([work('first'), work('second')]);
 
 async function versionOf(store, key) {
-  const { kvs } = await persist(() => store.get(key).exec());
+  const { kvs } = await retry(() => store.get(key).exec());
   return Number(kvs[0]?.version ?? 0);
 }
 
 // Writes the version after this one, once however often it is tried.
 function advance(store, key, version) {
-  return persist(() => store.if(key, 'Version', '==', version).then(store.put(key)).commit());
+  return retry(() => store.if(key, 'Version', '==', version).then(store.put(key)).commit());
 }
 
-// A watcher hears of each version once and in order. The client would skip what it has not heard
+// A watcher hears of each version once and in order. The client would skip what it has not received
 // yet when it connects twice in a row, so a watcher lasts for one connection.
 async function configuration(store) {
-  let next = Number((await persist(() => store.get('configuration').exec())).header.revision) + 1;
-  const heard = [];
-  const listening = persist(() => {
+  let next = Number((await retry(() => store.get('configuration').exec())).header.revision) + 1;
+  const received = [];
+  const listening = retry(() => {
     const watcher = store.watch().key('configuration').startRevision(next).watcher();
     return new Promise((resolve, reject) => {
       watcher.on('disconnected', reject).on('error', reject).on('put', kv => {
         next = Number(kv.mod_revision) + 1;
-        if (heard.push(Number(kv.version)) === 3) resolve();
+        if (received.push(Number(kv.version)) === 3) resolve();
       });
     }).finally(() => void watcher.removeAllListeners('put').cancel());
   });
   for (const version of [0, 1, 2]) await advance(store, 'configuration', version);
   await listening;
-  assert.deepEqual(heard, [1, 2, 3]);
+  assert.deepEqual(received, [1, 2, 3]);
 }
 
 // A service is listed as long as its lease lasts.
 async function registration(store) {
-  const { ID } = await persist(() => client.leaseClient.leaseGrant({ TTL }));
-  await persist(() => store.put('service').lease(ID).exec());
+  const { ID } = await retry(() => client.leaseClient.leaseGrant({ TTL }));
+  await retry(() => store.put('service').lease(ID).exec());
   assert.notEqual(await versionOf(store, 'service'), 0);
-  await persist(() => client.leaseClient.leaseRevoke({ ID }).catch(error => {
+  await retry(() => client.leaseClient.leaseRevoke({ ID }).catch(error => {
     if (!(error instanceof EtcdLeaseInvalidError)) throw error;
   }));
   assert.equal(await versionOf(store, 'service'), 0);
@@ -71,9 +71,9 @@ async function registration(store) {
 
 // One of two steps is lost when both take theirs at once. `acquire` gives the way out; when that
 // fails, the end of the lease does it.
-async function takeTurns(store, key, acquire) {
-  await twiceAtOnce(async name => {
-    const release = await persist(() => acquire(name));
+async function checkMutualExclusion(store, key, acquire) {
+  await runTwoWorkers(async name => {
+    const release = await retry(() => acquire(name));
     await advance(store, key, await versionOf(store, key));
     await release().catch(() => {});
   });
@@ -81,18 +81,18 @@ async function takeTurns(store, key, acquire) {
 }
 
 function lock(store) {
-  return takeTurns(store, 'locked', async () => {
-    const mine = store.lock('lock').ttl(TTL);
-    await mine.acquire().catch(error => mine.release().then(() => Promise.reject(error)));
-    return () => mine.release();
+  return checkMutualExclusion(store, 'locked', async () => {
+    const mutex = store.lock('lock').ttl(TTL);
+    await mutex.acquire().catch(error => mutex.release().then(() => Promise.reject(error)));
+    return () => mutex.release();
   });
 }
 
 function election(store) {
-  return takeTurns(store, 'led', async name => {
+  return checkMutualExclusion(store, 'led', async name => {
     const campaign = store.election('leader', TTL).campaign(name);
-    const late = pause(5000).then(() => Promise.reject(new Error('its watch may have skipped')));
-    await Promise.race([campaign.wait(), late])
+    const timeout = pause(5000).then(() => Promise.reject(new Error('its watch may have skipped')));
+    await Promise.race([campaign.wait(), timeout])
       .catch(error => campaign.resign().then(() => Promise.reject(error)));
     return () => campaign.resign();
   });
@@ -101,18 +101,18 @@ function election(store) {
 // Each transfer leaves a receipt, and none is lost or made twice.
 async function transfers(store) {
   const account = name => `${store.prefix}${name}`;
-  await twiceAtOnce(name => persist(() => client.stm().transact(async tx => {
+  await runTwoWorkers(name => retry(() => client.stm().transact(async tx => {
     if (await tx.get(account(name)).string()) return;
     await tx.put(account('from')).value(await tx.get(account('from')).number() - 10);
     await tx.put(account('to')).value(await tx.get(account('to')).number() + 10);
     await tx.put(account(name)).value('paid');
   })));
-  assert.equal(await persist(() => store.get('from').number()), -20);
-  assert.equal(await persist(() => store.get('to').number()), 20);
+  assert.equal(await retry(() => store.get('from').number()), -20);
+  assert.equal(await retry(() => store.get('to').number()), 20);
 }
 
 async function main() {
-  for (let round = 0; round === 0 || (enough && !existsSync(enough)); ++round) {
+  for (let round = 0; round === 0 || (stopFile && !existsSync(stopFile)); ++round) {
     const store = client.namespace(`node/${process.pid}/${round}/`);
     for (const recipe of [configuration, registration, lock, election, transfers]) {
       await recipe(store);

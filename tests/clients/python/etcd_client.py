@@ -56,13 +56,13 @@ def members_and_status(client):
     assert list(client.list_alarms()) == []
 
 
-def main(endpoint, authority, enough=None):
+def main(endpoint, ca_file, stop_file=None):
     url = urlparse(endpoint)
-    with etcd3.client(url.hostname, url.port, ca_cert=authority or None, timeout=10) as client:
-        if enough is None:
+    with etcd3.client(url.hostname, url.port, ca_cert=ca_file or None, timeout=10) as client:
+        if stop_file is None:
             for check in [keys_and_values, transactions, compaction, members_and_status]:
                 check(client)
-        for name in rounds(enough):
+        for name in rounds(stop_file):
             Recipes(client, f"python-{name}/").run()
 
 

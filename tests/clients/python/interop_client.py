@@ -31,7 +31,7 @@ class Stub:
         self.duplex = method(channel.stream_stream, "TestService/FullDuplexCall",
                              pb.StreamingOutputCallResponse)
         self.unimplemented = method(channel.unary_unary, "TestService/UnimplementedCall", pb.Empty)
-        self.elsewhere = method(channel.unary_unary, "UnimplementedService/UnimplementedCall",
+        self.unknown_service = method(channel.unary_unary, "UnimplementedService/UnimplementedCall",
                                 pb.Empty)
 
 
@@ -48,11 +48,11 @@ def output_request(response_bytes, request_bytes=0):
 def error_of(call, *arguments, **options):
     """The code and the text with which a call fails, be it unary or a stream."""
     try:
-        answer = call(*arguments, **options)
-        answer = answer if isinstance(answer, (pb.Empty, pb.SimpleResponse)) else list(answer)
+        result = call(*arguments, **options)
+        result = result if isinstance(result, (pb.Empty, pb.SimpleResponse)) else list(result)
     except grpc.RpcError as error:
         return error.code(), error.details()
-    raise AssertionError(f"no error but {answer}")
+    raise AssertionError(f"no error but {result}")
 
 
 def empty_unary(stub):
@@ -77,9 +77,9 @@ def server_streaming(stub):
 def ping_pong(stub):
     requests = queue.SimpleQueue()
     call = stub.duplex(iter(requests.get, None))
-    for asked, sent in zip(RESPONSE_BYTES, REQUEST_BYTES):
-        requests.put(output_request([asked], sent))
-        assert next(call).payload == payload(asked)
+    for requested, sent in zip(RESPONSE_BYTES, REQUEST_BYTES):
+        requests.put(output_request([requested], sent))
+        assert next(call).payload == payload(requested)
     requests.put(None)
     assert list(call) == []
 
@@ -127,14 +127,14 @@ def expect_status(stub, text):
 
 
 def custom_metadata(stub):
-    ahead = ("x-grpc-test-echo-initial", "test_initial_metadata_value")
-    behind = ("x-grpc-test-echo-trailing-bin", b"\xab\xab\xab")
-    _, unary = stub.unary.with_call(pb.SimpleRequest(), metadata=[ahead, behind])
-    stream = stub.duplex(iter([output_request([314159])]), metadata=[ahead, behind])
+    initial = ("x-grpc-test-echo-initial", "test_initial_metadata_value")
+    trailing = ("x-grpc-test-echo-trailing-bin", b"\xab\xab\xab")
+    _, unary = stub.unary.with_call(pb.SimpleRequest(), metadata=[initial, trailing])
+    stream = stub.duplex(iter([output_request([314159])]), metadata=[initial, trailing])
     assert len(list(stream)) == 1
     for call in [unary, stream]:
-        assert ahead in call.initial_metadata(), call.initial_metadata()
-        assert behind in call.trailing_metadata(), call.trailing_metadata()
+        assert initial in call.initial_metadata(), call.initial_metadata()
+        assert trailing in call.trailing_metadata(), call.trailing_metadata()
 
 
 def unimplemented_method(stub):
@@ -142,12 +142,12 @@ def unimplemented_method(stub):
 
 
 def unimplemented_service(stub):
-    assert error_of(stub.elsewhere, pb.Empty())[0] == grpc.StatusCode.UNIMPLEMENTED
+    assert error_of(stub.unknown_service, pb.Empty())[0] == grpc.StatusCode.UNIMPLEMENTED
 
 
-def main(address, authority, *cases):
-    if authority:
-        with open(authority, "rb") as file:
+def main(address, ca_file, *cases):
+    if ca_file:
+        with open(ca_file, "rb") as file:
             credentials = grpc.ssl_channel_credentials(file.read())
         channel = grpc.secure_channel(address, credentials)
     else:

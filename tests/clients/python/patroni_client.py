@@ -8,13 +8,13 @@ import sys
 from patroni.dcs import get_dcs
 from patroni.exceptions import DCSError
 
-from rounds import persist, rounds
+from rounds import retry, rounds
 
 
-def patroni(name, scope, endpoint, authority):
+def patroni(name, scope, endpoint, ca_file):
     # pg2 asks for the addresses of the members and uses them, a dead one's too (R42).
     way = "proxy" if name == "pg1" else "url"
-    return get_dcs({"etcd3": {way: endpoint, "cacert": authority}, "name": name, "scope": scope,
+    return get_dcs({"etcd3": {way: endpoint, "cacert": ca_file}, "name": name, "scope": scope,
                     "ttl": 30, "loop_wait": 10, "retry_timeout": 10})
 
 
@@ -29,24 +29,24 @@ def await_change(dcs, leader):
         assert dcs.watch(None, 10), f"{leader} does not lead, and no watch tells anything"
 
 
-def insist(step):
+def retry_until_true(step):
     """As the HA loop does, cycle after cycle, while the cluster fails."""
     def attempt():
         assert step()
-    persist(attempt, AssertionError, DCSError)
+    retry(attempt, AssertionError, DCSError)
 
 
 def switch_over(leader, other):
     """One leads, the other one sees that and cannot, and then sees it leave."""
-    insist(lambda: leader.attempt_to_acquire_leader() or leader_of(leader) == leader._name)
-    insist(lambda: leader_of(other) == leader_of(leader) == leader._name)
-    assert not persist(other.attempt_to_acquire_leader, DCSError)
-    held = persist(leader.get_cluster, DCSError).leader
-    insist(lambda: leader.delete_leader(held) or leader_of(leader) is None)
-    insist(lambda: leader_of(other) is None and leader_of(leader) is None)
+    retry_until_true(lambda: leader.attempt_to_acquire_leader() or leader_of(leader) == leader._name)
+    retry_until_true(lambda: leader_of(other) == leader_of(leader) == leader._name)
+    assert not retry(other.attempt_to_acquire_leader, DCSError)
+    held = retry(leader.get_cluster, DCSError).leader
+    retry_until_true(lambda: leader.delete_leader(held) or leader_of(leader) is None)
+    retry_until_true(lambda: leader_of(other) is None and leader_of(leader) is None)
 
 
-def life_of_a_cluster(first, second):
+def cluster_lifecycle(first, second):
     assert first.initialize(create_new=True, sysid="7")
     assert not second.initialize(create_new=True, sysid="8")
     assert first.attempt_to_acquire_leader()
@@ -76,12 +76,12 @@ def life_of_a_cluster(first, second):
     assert first.delete_cluster()
 
 
-def main(endpoint, authority, enough=None):
+def main(endpoint, ca_file, stop_file=None):
     scope = f"patroni-{os.getpid()}"
-    first, second = (patroni(name, scope, endpoint, authority) for name in ["pg1", "pg2"])
-    if enough is None:
-        return life_of_a_cluster(first, second)
-    for _ in rounds(enough):
+    first, second = (patroni(name, scope, endpoint, ca_file) for name in ["pg1", "pg2"])
+    if stop_file is None:
+        return cluster_lifecycle(first, second)
+    for _ in rounds(stop_file):
         switch_over(first, second)
         switch_over(second, first)
 

@@ -4,7 +4,7 @@ import os
 import time
 
 
-def persist(work, *failures):
+def retry(work, *failures):
     """Repeats what fails in one of these ways."""
     end = time.monotonic() + 60
     while True:
@@ -16,10 +16,10 @@ def persist(work, *failures):
             time.sleep(0.05)
 
 
-def rounds(enough):
+def rounds(stop_file):
     """Gives a name for one round, or for as many as the test asks for (../clients.h)."""
     for number in itertools.count():
         yield f"{os.getpid()}-{number}"
         print("round done", flush=True)
-        if enough is None or os.path.exists(enough):
+        if stop_file is None or os.path.exists(stop_file):
             return

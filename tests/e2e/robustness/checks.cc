@@ -35,7 +35,7 @@ sim::Operation ToSingleKeyStore(const KeyOperation& operation) {
   }
   sim::Operation result{};
   result.sent = operation.sent;
-  if (HasResponse(operation)) result.answered = operation.returned;
+  if (HasResponse(operation)) result.completed = operation.returned;
   if (operation.outcome == Outcome::kRead) {
     sim::ReadOperation read{};
     read.request.key = operation.key;

@@ -46,7 +46,7 @@ TEST_F(RobustnessChecksTest, DetectsStaleRead) {
   ExpectViolation("was sent after revision 12");
 }
 
-TEST_F(RobustnessChecksTest, DetectsReadThatDiffersFromTheLog) {
+TEST_F(RobustnessChecksTest, DetectsReadInconsistentWithLog) {
   history_.operations[2].revision = 11;
   ExpectViolation("a value that the key did not have");
 }
@@ -66,7 +66,7 @@ TEST_F(RobustnessChecksTest, DetectsAppliedWriteReportedAsNotExecuted) {
   ExpectViolation("at most 0 allowed");
 }
 
-TEST_F(RobustnessChecksTest, DetectsGapInTheLog) {
+TEST_F(RobustnessChecksTest, DetectsGapInLog) {
   history_.log.erase(history_.log.begin() + 2);
   ExpectViolation("from revision 12 to 14");
 }
@@ -78,7 +78,7 @@ TEST_F(RobustnessChecksTest, DetectsReorderedAndMissingEvents) {
   ExpectViolation("differs from the log at revision 14");
 }
 
-TEST_F(RobustnessChecksTest, DetectsLeaseThatEndsEarly) {
+TEST_F(RobustnessChecksTest, DetectsEarlyLeaseExpiry) {
   history_.leases[0].valid_until = Seconds(11);
   history_.leases.push_back({"other", Seconds(9), Seconds(7)});
   ExpectViolation("leased ended 1s early");

@@ -52,12 +52,13 @@ struct Configuration {
   int founders = 0;
 };
 
-Configuration DrawConfiguration(Random& random) {
-  Configuration drawn = {.security = {.tls = random.Chance(0.6), .auth = random.Chance(0.6)},
-                         .request_ids = random.Chance(0.5),
-                         .members = static_cast<int>(random.Between(1, kMaxMembers))};
-  drawn.founders = random.Chance(0.5) ? 1 : drawn.members;
-  return drawn;
+Configuration RandomConfiguration(Random& random) {
+  Configuration configuration = {
+      .security = {.tls = random.Chance(0.6), .auth = random.Chance(0.6)},
+      .request_ids = random.Chance(0.5),
+      .members = static_cast<int>(random.Between(1, kMaxMembers))};
+  configuration.founders = random.Chance(0.5) ? 1 : configuration.members;
+  return configuration;
 }
 
 class Scenario {
@@ -150,7 +151,7 @@ class Scenario {
       for (int i = 0; i < 5; ++i) AwaitLoad();
       cluster_.KillNode(node);
     } else {
-      const std::optional<int> exit_code = cluster_.process(node).WaitForEnd(kTimeout);
+      const std::optional<int> exit_code = cluster_.process(node).WaitForExit(kTimeout);
       ASSERT_TRUE(exit_code.has_value()) << "the wiped member n" << node << " keeps running";
       EXPECT_EQ(*exit_code, 1);
     }
@@ -249,8 +250,8 @@ class Scenario {
   // on.
   void ExpectNoAnonymousAccess(int node) {
     if (!configuration_.security.auth) return;
-    ASSERT_TRUE(
-        testing::Await(kTimeout, [&] { return testing::Accepts(cluster_.node_address(node)); }));
+    ASSERT_TRUE(testing::Await(kTimeout,
+                               [&] { return testing::IsListening(cluster_.node_address(node)); }));
     Client anonymous(WithoutUser(cluster_.endpoint(node)));
     EXPECT_THAT(FindAnonymousAccess(anonymous), IsEmpty()) << "at the starting member n" << node;
   }
@@ -316,7 +317,7 @@ class Scenario {
 
 void RunSeed(uint64_t seed) {
   Random random(seed);
-  const Configuration configuration = DrawConfiguration(random);
+  const Configuration configuration = RandomConfiguration(random);
   std::cout << "seed " << seed << ": " << ::testing::PrintToString(configuration.security) << ", "
             << (configuration.request_ids ? "request IDs, " : "") << configuration.members
             << " members, " << configuration.founders << " founding" << std::endl;

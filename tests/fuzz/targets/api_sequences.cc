@@ -58,8 +58,8 @@ constexpr uint8_t kRepeatBits = 0xc0;  // both set: the previous call's requests
 struct StateSummary {
   explicit StateSummary(const kv::ReadView& view)
       : revision(view.revision()),
-        auth_enabled(view.rights().enabled()),
-        auth(view.rights().Encode()),
+        auth_enabled(view.auth().enabled()),
+        auth(view.auth().Encode()),
         rest(absl::StrCat(view.Hash(0, [] { return false; }).response.hash, " ",
                           view.compact_revision(), " ",
                           view.Alarms(kv::AlarmType::kNone).response.alarms.size())) {
@@ -171,7 +171,7 @@ class ApiSequence {
       auto* watch = dynamic_cast<etcdserverpb::WatchRequest*>(request.get());
       if (watch != nullptr && call.requests.empty()) watch->mutable_create_request();
       call.requests.push_back(std::move(request));
-    } while (method.descriptor->client_streaming() && !input.rest().empty());
+    } while (method.descriptor->client_streaming() && !input.remaining().empty());
     return call;
   }
 
@@ -270,7 +270,7 @@ class ApiSequence {
 void RunApiSequence(absl::string_view bytes) {
   ByteReader input(bytes);
   ApiSequence sequence(/*enable_auth=*/input.Fixed<uint8_t>() % 4 != 0);
-  for (int i = 0; i < kMaxCallsPerInput && !input.rest().empty(); ++i) sequence.Step(input);
+  for (int i = 0; i < kMaxCallsPerInput && !input.remaining().empty(); ++i) sequence.Step(input);
 }
 
 // One sequence per method, which alternates that method with the common writes.

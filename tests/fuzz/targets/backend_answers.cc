@@ -21,8 +21,8 @@
 namespace synod::fuzz {
 namespace {
 
+using test::ClientPreface;
 using test::Frame;
-using test::Greeting;
 using test::GrpcData;
 using test::GrpcRequest;
 using test::HeaderBlock;
@@ -61,9 +61,9 @@ class HostileNode final : public EventLoop::Handler {
     int fd;
     while ((fd = accept4(Listener(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC)) >= 0) {
       // Reset at the end, so that no port is kept for a minute.
-      const linger at_once{1, 0};
-      setsockopt(fd, SOL_SOCKET, SO_LINGER, &at_once, sizeof at_once);
-      connections_.push_back(std::make_unique<RemoteEnd>(loop_, fd, Manners(input_),
+      const linger reset_on_close{1, 0};
+      setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset_on_close, sizeof reset_on_close);
+      connections_.push_back(std::make_unique<RemoteEnd>(loop_, fd, RemoteBehavior(input_),
                                                          input_.substr(input_.empty() ? 0 : 1)));
     }
   }
@@ -73,10 +73,10 @@ class HostileNode final : public EventLoop::Handler {
   std::vector<std::unique_ptr<RemoteEnd>> connections_;
 };
 
-struct Gone final : public ServerConnection::Owner {
-  void OnPunished() override {}
-  void OnGone(ServerConnection*) override { gone = true; }
-  bool gone = false;
+struct CloseObserver final : public ServerConnection::Owner {
+  void OnClosedForAbuse() override {}
+  void OnConnectionClosed(ServerConnection*) override { closed = true; }
+  bool closed = false;
 };
 
 std::shared_ptr<const View> ViewOf(const std::shared_ptr<BackendStats>& stats) {
@@ -93,8 +93,8 @@ std::shared_ptr<const View> ViewOf(const std::shared_ptr<BackendStats>& stats) {
 
 // A read, a write, and a stream that stays open. The client is patient.
 std::string Calls() {
-  const std::string patient(1, '\x18');
-  return absl::StrCat(patient, Greeting(), GrpcRequest(1, "/etcdserverpb.KV/Range"),
+  const std::string lingering(1, '\x18');
+  return absl::StrCat(lingering, ClientPreface(), GrpcRequest(1, "/etcdserverpb.KV/Range"),
                       GrpcData(1, kEndStream, "r"), GrpcRequest(3, "/etcdserverpb.KV/Put"),
                       GrpcData(3, kEndStream, "w"), GrpcRequest(5, "/etcdserverpb.Watch/Watch"),
                       GrpcData(5, 0, "s"));
@@ -107,22 +107,23 @@ void Run(absl::string_view input) {
   const ProxyOptions options;
   const HttpServerOptions server{.program = "fuzz"};
   const SocketPair sockets;
-  TurningLoop turning(Manners(calls).turn);
-  HostileNode node(&turning.loop(), input);
-  Worker worker(&turning.loop(), options, &resolver, ViewOf(stats), /*seed=*/1);
-  Gone owner;
-  ServerConnection connection(&turning.loop(), std::make_unique<Transport>(sockets.product), "host",
+  SteppedLoop stepper(RemoteBehavior(calls).step);
+  HostileNode node(&stepper.loop(), input);
+  Worker worker(&stepper.loop(), options, &resolver, ViewOf(stats), /*seed=*/1);
+  CloseObserver owner;
+  ServerConnection connection(&stepper.loop(), std::make_unique<Transport>(sockets.local), "host",
                               server, &worker, &owner);
   connection.Start();
-  RemoteEnd client(&turning.loop(), sockets.remote, Manners(calls),
+  RemoteEnd client(&stepper.loop(), sockets.remote, RemoteBehavior(calls),
                    absl::string_view(calls).substr(1));
-  turning.RunUntil([&owner] { return owner.gone; });
+  stepper.RunUntil([&owner] { return owner.closed; });
   SYNOD_CHECK(worker.counters.open == 0) << worker.counters.open << " calls never ended";
-  SYNOD_CHECK(worker.unread == 0) << worker.unread << " bytes are counted as unread for ever";
+  SYNOD_CHECK(worker.unread_bytes == 0)
+      << worker.unread_bytes << " bytes are counted as unread for ever";
   SYNOD_CHECK(stats->in_flight() == 0) << stats->in_flight() << " calls count against the node";
 }
 
-std::string Answer(uint32_t stream, const std::string& status) {
+std::string Response(uint32_t stream, const std::string& status) {
   return absl::StrCat(
       Frame(NGHTTP2_HEADERS, kEndHeaders, stream,
             HeaderBlock({{":status", "200"}, {"content-type", "application/grpc"}})),
@@ -132,8 +133,8 @@ std::string Answer(uint32_t stream, const std::string& status) {
 }
 
 std::vector<std::string> Seeds() {
-  const std::string stays(1, '\x08');
-  const std::string leaves(1, '\0');
+  const std::string lingers(1, '\x08');
+  const std::string disconnects(1, '\0');
   const std::string settings = Frame(NGHTTP2_SETTINGS, 0, 0, "");
   const std::string goaway = Frame(NGHTTP2_GOAWAY, 0, 0, absl::string_view("\0\0\0\1\0\0\0\0", 8));
   const std::string reset = Frame(NGHTTP2_RST_STREAM, 0, 3, absl::string_view("\0\0\0\x07", 4));
@@ -143,15 +144,15 @@ std::vector<std::string> Seeds() {
   const std::string interim =
       Frame(NGHTTP2_HEADERS, kEndHeaders, 1, HeaderBlock({{":status", "103"}}));
   return {
-      absl::StrCat(stays, settings, Answer(1, "0"), Answer(3, "0"), Answer(5, "0")),
-      absl::StrCat(leaves, settings, interim, Answer(1, "5"), goaway),
-      absl::StrCat(stays, settings, unavailable, reset),
-      absl::StrCat(leaves, "HTTP/1.1 400 Bad Request\r\n\r\n"),
+      absl::StrCat(lingers, settings, Response(1, "0"), Response(3, "0"), Response(5, "0")),
+      absl::StrCat(disconnects, settings, interim, Response(1, "5"), goaway),
+      absl::StrCat(lingers, settings, unavailable, reset),
+      absl::StrCat(disconnects, "HTTP/1.1 400 Bad Request\r\n\r\n"),
   };
 }
 
 }  // namespace
 
-const Target kBackendAnswers{"backend_answers", Run, Seeds};
+const Target kBackendResponses{"backend_answers", Run, Seeds};
 
 }  // namespace synod::fuzz

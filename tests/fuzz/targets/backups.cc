@@ -16,13 +16,13 @@ namespace {
 
 using backup::BoltWriter;
 
-constexpr size_t kMostBytes = 1 << 20;
+constexpr size_t kMaxInputBytes = 1 << 20;
 constexpr size_t kHeadPages = 3;
 
-void Take(const std::string& file) {
-  const auto opened = backup::OpenText(file);
+void TryImport(const std::string& file) {
+  const auto opened = backup::OpenInMemory(file);
   if (!opened.ok()) return;
-  const auto found = backup::Examine(*opened);
+  const auto found = backup::GetBackupStatus(*opened);
   const auto engine = storage::OpenMemoryEngine(std::make_shared<storage::MemoryDisk>()).value();
   const absl::Status imported = backup::Import(*opened, {1, Slot(1), ""}, engine.get());
   if (!imported.ok()) return;
@@ -34,11 +34,11 @@ void Take(const std::string& file) {
 }
 
 void Run(absl::string_view input) {
-  input = input.substr(0, kMostBytes);
-  Take(std::string(input));
+  input = input.substr(0, kMaxInputBytes);
+  TryImport(std::string(input));
   std::string pages(input);
   pages.resize((input.size() / BoltWriter::kPageBytes + 1) * BoltWriter::kPageBytes);
-  Take(BoltWriter::Head(kHeadPages + pages.size() / BoltWriter::kPageBytes) + pages);
+  TryImport(BoltWriter::FileHeader(kHeadPages + pages.size() / BoltWriter::kPageBytes) + pages);
 }
 
 std::vector<std::string> Seeds() {
@@ -56,7 +56,7 @@ std::vector<std::string> Seeds() {
   writer.Add(backup::kFinishedCompaction, backup::EncodeRevisionKey({3, 0}));
   writer.Finish();
   // Run begins a page more than it is given whole ones.
-  return {pages.substr(0, pages.size() - 1), BoltWriter::Head(writer.pages()) + pages};
+  return {pages.substr(0, pages.size() - 1), BoltWriter::FileHeader(writer.pages()) + pages};
 }
 
 }  // namespace

@@ -22,11 +22,11 @@ using balancer::ObservedBackends;
 using balancer::View;
 
 constexpr std::array kAddresses = {"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"};
-constexpr uint32_t kLeastWeight = 10;
-constexpr uint32_t kMostWeight = 10'000;
+constexpr uint32_t kMinExpectedWeight = 10;
+constexpr uint32_t kMaxExpectedWeight = 10'000;
 
 // The view of node 1, 2 or 3.
-cluster::v1::View Honest(uint64_t node) {
+cluster::v1::View ValidView(uint64_t node) {
   cluster::v1::View view;
   view.set_cluster_id(7);
   view.set_cluster_uuid(ClusterUuid(7, 7).ToString());
@@ -50,8 +50,9 @@ void Check(const std::shared_ptr<const View>& view, absl::Duration now) {
   SYNOD_CHECK(!view->backends.empty());
   SYNOD_CHECK(!view->leader || *view->leader < view->backends.size());
   for (const balancer::Backend& backend : view->backends) {
-    const uint32_t weight = backend.weight.value_or(kLeastWeight);
-    SYNOD_CHECK(weight >= kLeastWeight && weight <= kMostWeight) << backend.name << " " << weight;
+    const uint32_t weight = backend.weight.value_or(kMinExpectedWeight);
+    SYNOD_CHECK(weight >= kMinExpectedWeight && weight <= kMaxExpectedWeight)
+        << backend.name << " " << weight;
   }
   balancer::Router router(view, /*seed=*/1);
   for (const char* path : {"/etcdserverpb.KV/Range", "/etcdserverpb.KV/Put"}) {
@@ -61,7 +62,7 @@ void Check(const std::shared_ptr<const View>& view, absl::Duration now) {
 }
 
 // The admin interface, /state and /metrics.
-void Show(const View& view, absl::Duration now) {
+void Render(const View& view, absl::Duration now) {
   balancer::v1::State state;
   balancer::FillState(view, now, &state);
   SYNOD_CHECK(balancer::v1::State().ParseFromString(state.SerializeAsString()))
@@ -78,35 +79,35 @@ void Run(absl::string_view input) {
   desired.seeds = {kAddresses.begin(), kAddresses.end()};
   ObservedBackends observed;
   for (uint64_t node = 1; node <= kAddresses.size(); ++node) {
-    ObservedBackend& one = observed[kAddresses[node - 1]];
-    one.connected = true;
-    one.view = balancer::FromProto(node == 2 && parsed ? hostile : Honest(node));
+    ObservedBackend& backend = observed[kAddresses[node - 1]];
+    backend.connected = true;
+    backend.view = balancer::FromProto(node == 2 && parsed ? hostile : ValidView(node));
   }
   if (!parsed) {
     ObservedBackend& ended = observed[kAddresses[1]];
     ended.connected = false;
-    ended.problem = balancer::Problem({grpc::StatusCode::UNAVAILABLE, std::string(input)});
+    ended.error = balancer::DescribeError({grpc::StatusCode::UNAVAILABLE, std::string(input)});
   }
-  balancer::ViewKeeper keeper(/*generic=*/false);
+  balancer::ViewUpdater builder(/*generic=*/false);
   std::shared_ptr<const View> view;
   absl::Duration now = absl::Hours(1);
-  for (int turns = 0; turns < 3; ++turns) {
+  for (int round = 0; round < 3; ++round) {
     now += absl::Seconds(6);  // weights need ten seconds of reports
-    for (auto& [address, one] : observed) one.heard_at = now;
-    view = keeper.Turn(desired, observed, now);
+    for (auto& [address, backend] : observed) backend.received_at = now;
+    view = builder.Update(desired, observed, now);
     Check(view, now);
   }
-  Show(*view, now);
+  Render(*view, now);
 }
 
 std::vector<std::string> Seeds() {
-  cluster::v1::View newer = Honest(2);
+  cluster::v1::View newer = ValidView(2);
   newer.set_configuration_version(9);
   newer.mutable_members(0)->set_non_voting(true);
   newer.mutable_members(2)->clear_client_urls();
   newer.mutable_leader_ballot()->set_round(9);
   newer.set_leader_id(2);
-  return {Honest(2).SerializeAsString(), newer.SerializeAsString(), "an error: \xc3\xa4"};
+  return {ValidView(2).SerializeAsString(), newer.SerializeAsString(), "an error: \xc3\xa4"};
 }
 
 }  // namespace

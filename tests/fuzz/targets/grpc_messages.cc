@@ -22,16 +22,16 @@ struct Outcome {
   friend bool operator==(const Outcome&, const Outcome&) = default;
 };
 
-Outcome Read(absl::string_view encoding, absl::string_view bytes, size_t piece) {
+Outcome Read(absl::string_view encoding, absl::string_view bytes, size_t chunk_size) {
   GrpcMessageReader reader(kMaxMessageBytes);
   SYNOD_CHECK(reader.SetEncoding(encoding));
   Outcome outcome;
   while (!bytes.empty() && outcome.status.ok()) {
-    outcome.status = reader.Read(bytes.substr(0, piece), [&](absl::string_view message) {
+    outcome.status = reader.Read(bytes.substr(0, chunk_size), [&](absl::string_view message) {
       SYNOD_CHECK(message.size() <= kMaxMessageBytes);
       outcome.messages.emplace_back(message);
     });
-    bytes.remove_prefix(std::min(piece, bytes.size()));
+    bytes.remove_prefix(std::min(chunk_size, bytes.size()));
   }
   return outcome;
 }
@@ -46,8 +46,8 @@ void Run(absl::string_view input) {
   SYNOD_CHECK(Read(encoding, bytes, 1 + choice / kEncodings.size()) == whole);
 }
 
-std::string Frame(char mark, const std::string& message) {
-  return absl::StrCat(std::string(1, mark), std::string(3, '\0'),
+std::string Frame(char compressed_flag, const std::string& message) {
+  return absl::StrCat(std::string(1, compressed_flag), std::string(3, '\0'),
                       std::string(1, static_cast<char>(message.size())), message);
 }
 

@@ -13,35 +13,35 @@ namespace synod::fuzz {
 namespace {
 
 void Run(absl::string_view input) {
-  const std::string heard = Serve(input);
-  if (heard.empty() || absl::StartsWith(input.substr(1), "PRI")) return;  // HTTP/2
+  const std::string received = Serve(input);
+  if (received.empty() || absl::StartsWith(input.substr(1), "PRI")) return;  // HTTP/2
   if (absl::StrContains(input, "HEAD")) return;  // announces a body that does not follow
   http_parser parser;
   http_parser_init(&parser, HTTP_RESPONSE);
   http_parser_settings settings;
   http_parser_settings_init(&settings);
-  http_parser_execute(&parser, &settings, heard.data(), heard.size());
+  http_parser_execute(&parser, &settings, received.data(), received.size());
   SYNOD_CHECK(HTTP_PARSER_ERRNO(&parser) == HPE_OK)
-      << http_errno_name(HTTP_PARSER_ERRNO(&parser)) << ": " << heard;
+      << http_errno_name(HTTP_PARSER_ERRNO(&parser)) << ": " << received;
 }
 
 std::vector<std::string> Seeds() {
-  const std::string quick(1, '\0');
+  const std::string fast(1, '\0');
   const std::string slow(1, '\x19');  // a byte each second, and stays
   const std::string get = "GET /health?serializable=true&a=%41+b HTTP/1.1\r\nhost: a\r\n\r\n";
   return {
-      quick + get,
+      fast + get,
       slow + get,
-      quick + "HEAD / HTTP/1.0\r\n\r\n",
-      quick + "POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n",
-      quick + get + get,
-      quick +
+      fast + "HEAD / HTTP/1.0\r\n\r\n",
+      fast + "POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n",
+      fast + get + get,
+      fast +
           "POST /v3/kv/range HTTP/1.1\r\nhost: a\r\ncontent-length: 14\r\n\r\n{\"key\":\"Zm9v\"}" +
           get,
-      quick +
+      fast +
           "POST /v3/watch HTTP/1.1\r\nconnection: close\r\ncontent-length: 46\r\n\r\n"
           "{\"create_request\":{}} {\"cancelRequest\":{}} {\"a\"",
-      quick + "DELETE /a HTTP/1.1\r\ncontent-length: 3\r\nexpect: 100-continue\r\n\r\nabc",
+      fast + "DELETE /a HTTP/1.1\r\ncontent-length: 3\r\nexpect: 100-continue\r\n\r\nabc",
   };
 }
 

@@ -10,8 +10,8 @@
 namespace synod::fuzz {
 namespace {
 
+using test::ClientPreface;
 using test::Frame;
-using test::Greeting;
 using test::GrpcData;
 using test::GrpcRequest;
 using test::HeaderBlock;
@@ -24,24 +24,24 @@ void Run(absl::string_view input) {
 
 std::vector<std::string> Seeds() {
   const std::string call = absl::StrCat(GrpcRequest(1, "/e/E"), GrpcData(1, kEndStream, "message"));
-  const std::string page =
+  const std::string health_request =
       Frame(NGHTTP2_HEADERS, kEndHeaders | kEndStream, 3,
             HeaderBlock({{":method", "GET"}, {":scheme", "http"}, {":path", "/health?a=%20"}}));
   const std::string reset = Frame(NGHTTP2_RST_STREAM, 0, 1, absl::string_view("\0\0\0\x08", 4));
   const std::string trailers =
       Frame(NGHTTP2_HEADERS, kEndHeaders | kEndStream, 1, HeaderBlock({{"checksum", "7"}}));
-  const std::string slow(1, '\x19');    // a byte each second, and stays
-  const std::string silent(1, '\x1c');  // reads nothing, and stays
-  const std::string quick(1, '\0');
+  const std::string slow(1, '\x19');         // a byte each second, and stays
+  const std::string non_reading(1, '\x1c');  // reads nothing, and stays
+  const std::string fast(1, '\0');
   return {
-      absl::StrCat(quick, Greeting(), call, page),
-      absl::StrCat(quick, Greeting(), GrpcRequest(1, "/e/E"), GrpcData(1, 0, "a"), trailers),
-      absl::StrCat(quick, Greeting(), GrpcRequest(1, "/e/E"), GrpcData(1, 0, "a"), reset),
-      absl::StrCat(quick, Greeting(), Frame(NGHTTP2_PING, 0, 0, "12345678"),
+      absl::StrCat(fast, ClientPreface(), call, health_request),
+      absl::StrCat(fast, ClientPreface(), GrpcRequest(1, "/e/E"), GrpcData(1, 0, "a"), trailers),
+      absl::StrCat(fast, ClientPreface(), GrpcRequest(1, "/e/E"), GrpcData(1, 0, "a"), reset),
+      absl::StrCat(fast, ClientPreface(), Frame(NGHTTP2_PING, 0, 0, "12345678"),
                    Frame(NGHTTP2_WINDOW_UPDATE, 0, 0, absl::string_view("\0\1\0\0", 4)),
                    Frame(NGHTTP2_GOAWAY, 0, 0, absl::string_view("\0\0\0\0\0\0\0\0", 8))),
-      absl::StrCat(slow, Greeting(), call),
-      absl::StrCat(silent, Greeting(), call),
+      absl::StrCat(slow, ClientPreface(), call),
+      absl::StrCat(non_reading, ClientPreface(), call),
   };
 }
 

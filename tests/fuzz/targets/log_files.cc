@@ -39,10 +39,10 @@ void ReadIdentity(absl::string_view bytes) {
 
 // The body of the first copy, under a checksum that fits: docs/storage.md.
 void ReadManifest(absl::string_view body) {
-  const std::array<uint64_t, 3> place = {kIdentity.cluster.value(), kIdentity.node.value(), 0};
+  const std::array<uint64_t, 3> location = {kIdentity.cluster.value(), kIdentity.node.value(), 0};
   FaultEnv env;
   WriteFile(env, storage::ManifestPath(kDir, 'a'),
-            storage::Seal("SYNODMN3", body, XXH3_64bits(place.data(), sizeof place)));
+            storage::Seal("SYNODMN3", body, XXH3_64bits(location.data(), sizeof location)));
   const auto manifest = Manifest::Open(&env, kDir, kIdentity);
   if (!manifest.ok()) return;
   const auto again = Manifest::Open(&env, kDir, kIdentity);
@@ -81,13 +81,13 @@ std::vector<std::string> Seeds() {
   state.groups[GroupId(1)].promised = {4, NodeId(2)};
   state.groups[GroupId(1)].incarnations[NodeId(1)] = 9;
   SYNOD_CHECK(manifest->Store(state).ok());
-  const std::array<uint64_t, 3> place = {kIdentity.cluster.value(), kIdentity.node.value(), 0};
+  const std::array<uint64_t, 3> location = {kIdentity.cluster.value(), kIdentity.node.value(), 0};
   auto directories = storage::StateDirectories::Open(&env, "root").value();
   SYNOD_CHECK(directories->Begin({ClusterId(1), Slot(2), {{"file", 3, 4}}}).ok());
   return {
       env.Contents(storage::IdentityPath(kDir)),
       Unsealed(env.Contents(storage::ManifestPath(kDir, 'a')), "SYNODMN3",
-               XXH3_64bits(place.data(), sizeof place)),
+               XXH3_64bits(location.data(), sizeof location)),
       Unsealed(env.Contents("root/state-control"), "SYNDTAT2", 0),
   };
 }

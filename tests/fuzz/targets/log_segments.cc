@@ -38,10 +38,10 @@ void Run(absl::string_view input) {
   ByteReader reader(input);
   const bool closed = reader.Fixed<uint8_t>() % 2 == 1;
   const size_t wanted = reader.Fixed<uint16_t>();
-  const size_t split = std::min(wanted, reader.rest().size());
-  const absl::string_view identifiers = reader.rest().substr(0, split);
+  const size_t split = std::min(wanted, reader.remaining().size());
+  const absl::string_view identifiers = reader.remaining().substr(0, split);
   std::string records(storage::kSegmentHeaderBytes, '\0');
-  records += std::string(reader.rest().substr(split));
+  records += std::string(reader.remaining().substr(split));
   const std::optional<uint64_t> end = closed ? std::optional(kFirstSequence + 2) : std::nullopt;
   const SegmentScan scan =
       storage::ScanSegment(Identity(), kFirstSequence, end, records, identifiers);

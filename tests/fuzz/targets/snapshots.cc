@@ -17,15 +17,15 @@ using storage::SnapshotDescriptor;
 using storage::SnapshotDownload;
 using storage::StateDirectories;
 
-void Download(const SnapshotDescriptor& snapshot, ByteReader& pieces) {
+void Download(const SnapshotDescriptor& snapshot, ByteReader& chunks) {
   storage::FaultEnv env;
   const auto directories = StateDirectories::Open(&env, "root").value();
   const auto download = SnapshotDownload::Start(&env, directories.get(), snapshot);
   SYNOD_CHECK(download.ok()) << download.status();
-  while (pieces.ok() && !pieces.rest().empty()) {
-    const auto file = pieces.Fixed<uint8_t>();
-    const auto offset = pieces.Fixed<uint8_t>();
-    (*download)->Write(snapshot.id(), {file, offset}, pieces.Bytes()).IgnoreError();
+  while (chunks.ok() && !chunks.remaining().empty()) {
+    const auto file = chunks.Fixed<uint8_t>();
+    const auto offset = chunks.Fixed<uint8_t>();
+    (*download)->Write(snapshot.id(), {file, offset}, chunks.Bytes()).IgnoreError();
   }
   for (const std::string& path : env.Paths()) {
     SYNOD_CHECK(path == "root/state-control" ||

@@ -26,14 +26,14 @@
 namespace synod::fuzz {
 namespace {
 
-kv::Rights AuthStoreWithKey(const std::string& key) {
-  kv::Rights rights;
-  for (const kv::RightsChange& change :
-       std::vector<kv::RightsChange>{kv::AddUser{"root"}, kv::GrantRole{"root", "root"},
-                                     kv::AddUser{"alice"}, kv::EnableAuth{key}}) {
-    SYNOD_CHECK(rights.Apply(change) == kv::Error::kNone);
+kv::AuthStore AuthStoreWithKey(const std::string& key) {
+  kv::AuthStore auth_store;
+  for (const kv::AuthChange& change :
+       std::vector<kv::AuthChange>{kv::AddUser{"root"}, kv::GrantRole{"root", "root"},
+                                   kv::AddUser{"alice"}, kv::EnableAuth{key}}) {
+    SYNOD_CHECK(auth_store.Apply(change) == kv::Error::kNone);
   }
-  return rights;
+  return auth_store;
 }
 
 // Writes a new private key for `algorithm`. HS256 uses the text of the file as its secret.
@@ -52,7 +52,7 @@ void WriteSigningKey(const std::string& algorithm, const std::string& path) {
 // One issuer per algorithm. All inputs share them, because generating keys is slow.
 struct TokenIssuers {
   struct Issuer {
-    std::shared_ptr<const api::Tokens> tokens;
+    std::shared_ptr<const api::TokenProvider> tokens;
     std::map<std::string, std::string> issued = {};  // the user of each token
   };
 
@@ -66,15 +66,16 @@ struct TokenIssuers {
   }
 
   void Add(const std::string& option) {
-    const auto tokens = api::Tokens::Make(option, absl::Minutes(5), &clock);
+    const auto tokens = api::TokenProvider::Create(option, absl::Minutes(5), &clock);
     SYNOD_CHECK(tokens.ok()) << tokens.status();
     Issuer& issuer = all.emplace_back(Issuer{*tokens});
-    for (const char* user : {"root", "alice"}) issuer.issued[(*tokens)->Sign(user, rights)] = user;
+    for (const char* user : {"root", "alice"})
+      issuer.issued[(*tokens)->Sign(user, auth_store)] = user;
   }
 
   testing::ManualClock clock;
-  const kv::Rights rights = AuthStoreWithKey("the key of this cluster");
-  const kv::Rights other_rights = AuthStoreWithKey("the key of another cluster");
+  const kv::AuthStore auth_store = AuthStoreWithKey("the key of this cluster");
+  const kv::AuthStore other_auth_store = AuthStoreWithKey("the key of another cluster");
   std::vector<Issuer> all;
 };
 
@@ -84,7 +85,7 @@ const TokenIssuers& Issuers() {
 }
 
 void CheckToken(const TokenIssuers::Issuer& issuer, const std::string& token) {
-  const auto principal = issuer.tokens->Read(token, Issuers().rights);
+  const auto principal = issuer.tokens->Authenticate(token, Issuers().auth_store);
   const auto issued = issuer.issued.find(token);
   SYNOD_CHECK(principal.has_value() == (issued != issuer.issued.end()))
       << (principal ? "accepted: " : "rejected: ") << absl::CHexEscape(token);
@@ -97,7 +98,7 @@ void RunToken(absl::string_view input) {
   const TokenIssuers::Issuer& issuer = all[static_cast<uint8_t>(input.front()) % all.size()];
   const std::string token(input.substr(1));
   CheckToken(issuer, token);
-  SYNOD_CHECK(!all.front().tokens->Read(token, Issuers().other_rights)) << token;
+  SYNOD_CHECK(!all.front().tokens->Authenticate(token, Issuers().other_auth_store)) << token;
 
   const std::vector<std::string> parts = absl::StrSplit(token, '\n');
   if (parts.size() != 2) return;
@@ -106,7 +107,7 @@ void RunToken(absl::string_view input) {
   CheckToken(issuer, text + ".");
   CheckToken(issuer,
              absl::StrCat(text, ".",
-                          absl::WebSafeBase64Escape(api::SigningKey::OfSecret("")->Sign(text))));
+                          absl::WebSafeBase64Escape(api::SigningKey::FromSecret("")->Sign(text))));
   for (const auto& [issued, user] : issuer.issued) {
     CheckToken(issuer, text + issued.substr(issued.rfind('.')));
   }

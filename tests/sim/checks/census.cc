@@ -5,21 +5,21 @@
 
 namespace synod::sim {
 
-bool Census::IsSoundVoter(NodeId node) const {
+bool LivenessOracle::IsHealthyVoter(NodeId node) const {
   const std::vector<NodeId>& voters = observer_.latest().voters;
-  return !In(frail_, node) && std::find(voters.begin(), voters.end(), node) != voters.end();
+  return !In(faulty_disks_, node) && std::find(voters.begin(), voters.end(), node) != voters.end();
 }
 
-std::vector<uint64_t> Census::SoundVoters() const {
+std::vector<uint64_t> LivenessOracle::HealthyVoters() const {
   std::vector<uint64_t> ids;
   for (const NodeId voter : observer_.latest().voters) {
-    if (!In(frail_, voter)) ids.push_back(voter.value());
+    if (!In(faulty_disks_, voter)) ids.push_back(voter.value());
   }
   return ids;
 }
 
-NodeSet Census::DrawCore(Random& random) const {
-  std::vector<uint64_t> ids = SoundVoters();
+NodeSet LivenessOracle::DrawCore(Random& random) const {
+  std::vector<uint64_t> ids = HealthyVoters();
   const size_t majority = observer_.latest().voters.size() / 2 + 1;
   if (!observer_.Settled() || ids.size() < majority) return kAllNodes;
   for (size_t i = ids.size(); i > 1; --i) std::swap(ids[i - 1], ids[random.Below(i)]);
@@ -31,41 +31,41 @@ NodeSet Census::DrawCore(Random& random) const {
   return core;
 }
 
-bool Census::IsMember(const Node& node) const {
+bool LivenessOracle::IsMember(const Node& node) const {
   const std::vector<NodeId>& members = observer_.latest().members;
   return std::find(members.begin(), members.end(), node.id()) != members.end();
 }
 
-bool Census::SomebodyServes(NodeSet core) const {
+bool LivenessOracle::HasServingLeader(NodeSet core) const {
   return std::any_of(nodes_.begin(), nodes_.end(), [&](const auto& node) {
-    return In(core, node->id()) && node->Joined() && node->Status()->leader_serves;
+    return In(core, node->id()) && node->Joined() && node->Status()->leader_serving;
   });
 }
 
-bool Census::Stillborn() const {
+bool LivenessOracle::BootstrapFailed() const {
   size_t may_vote = 0;  // and remember all their votes
-  bool somebody_lost = false;
+  bool any_voter_lost = false;
   for (const NodeId voter : observer_.latest().voters) {
     const Node& node = *nodes_[voter.value() - 1];
     // A node that knows the incarnations teaches them.
     if (const auto status = node.Status(); status && status->configuration_slot) return false;
-    somebody_lost = somebody_lost || (node.wiped() && node.retired());
-    if (node.may_vote() && !node.wiped() && !node.log_struck()) ++may_vote;
+    any_voter_lost = any_voter_lost || (node.wiped() && node.retired());
+    if (node.may_vote() && !node.wiped() && !node.log_corrupted()) ++may_vote;
   }
-  return somebody_lost && may_vote < observer_.latest().voters.size() / 2 + 1;
+  return any_voter_lost && may_vote < observer_.latest().voters.size() / 2 + 1;
 }
 
-bool Census::WaitsForSnapshots(NodeSet core) const {
+bool LivenessOracle::WaitsForSnapshots(NodeSet core) const {
   const std::vector<NodeId>& voters = observer_.latest().voters;
   size_t ready = 0;
-  bool some_fetch = false;
+  bool any_fetching = false;
   for (const NodeId voter : voters) {
     const Node& node = *nodes_[voter.value() - 1];
     if (!In(core, voter) || !node.running()) continue;
-    some_fetch = some_fetch || node.fetching();
+    any_fetching = any_fetching || node.fetching();
     if (!node.fetching()) ++ready;
   }
-  return some_fetch && ready < voters.size() / 2 + 1;
+  return any_fetching && ready < voters.size() / 2 + 1;
 }
 
 }  // namespace synod::sim

@@ -22,16 +22,16 @@ constexpr bool In(NodeSet nodes, NodeId node) {
   return (nodes >> node.value() & 1) != 0;
 }
 
-class Census {
+class LivenessOracle {
  public:
   // `frail`: whose disks fail. All outlive the census.
-  Census(const Observer& observer, const std::vector<std::unique_ptr<Node>>& nodes,
-         const NodeSet& frail)
-      : observer_(observer), nodes_(nodes), frail_(frail) {}
+  LivenessOracle(const Observer& observer, const std::vector<std::unique_ptr<Node>>& nodes,
+                 const NodeSet& faulty_disks)
+      : observer_(observer), nodes_(nodes), faulty_disks_(faulty_disks) {}
 
   // Voters of the newest configuration whose disks are sound.
-  bool IsSoundVoter(NodeId node) const;
-  std::vector<uint64_t> SoundVoters() const;
+  bool IsHealthyVoter(NodeId node) const;
+  std::vector<uint64_t> HealthyVoters() const;
 
   // Nodes that could make progress without the others: a majority, or all when more may be needed
   // (a change of configuration is under way, or a log has never voted: incarnations.h).
@@ -43,13 +43,13 @@ class Census {
     return IsMember(node) && node.started() && !node.wiped() && !node.retired();
   }
 
-  bool SomebodyServes(NodeSet core) const;
+  bool HasServingLeader(NodeSet core) const;
 
   // A minority of the founders lost their disks before the others had met all of them or learned
   // that a leader had named them. Those who are left cannot tell that they never voted, and never
   // will (incarnations.h); with a damaged log among the others they may be too few for a quorum,
   // and such a cluster has to be made anew. No leader may be expected of it.
-  bool Stillborn() const;
+  bool BootstrapFailed() const;
 
   // Too few voters of the core are left without those who fetch a snapshot: nobody votes in slots
   // far above what it knows (configuration.h).
@@ -58,7 +58,7 @@ class Census {
  private:
   const Observer& observer_;
   const std::vector<std::unique_ptr<Node>>& nodes_;
-  const NodeSet& frail_;
+  const NodeSet& faulty_disks_;
 };
 
 }  // namespace synod::sim

@@ -18,7 +18,7 @@ namespace {
 using ::testing::IsEmpty;
 using ::testing::StartsWith;
 
-kv::PutRequest PutOf(std::string value) {
+kv::PutRequest MakePut(std::string value) {
   kv::PutRequest put;
   put.key = "k";
   put.value = std::move(value);
@@ -35,9 +35,9 @@ class WitnessTest : public ::testing::Test {
       Operation& operation = history_.emplace_back();
       operation.node = NodeId(1);
       operation.sent = absl::Seconds(10 * i);
-      operation.answered = absl::Seconds(10 * i + 1);
+      operation.completed = absl::Seconds(10 * i + 1);
       WriteOperation write;
-      write.request = PutOf(std::to_string(i));
+      write.request = MakePut(std::to_string(i));
       write.command = id;
       write.reply = {Outcome::kOk, model_.Apply(write.request)};
       operation.body = write;
@@ -45,7 +45,7 @@ class WitnessTest : public ::testing::Test {
     Operation& operation = history_.emplace_back();
     operation.node = NodeId(2);
     operation.sent = absl::Seconds(30);
-    operation.answered = absl::Seconds(31);
+    operation.completed = absl::Seconds(31);
     operation.body = ReadAt(model_.revision());
   }
 
@@ -64,29 +64,29 @@ class WitnessTest : public ::testing::Test {
   History history_;
 };
 
-TEST_F(WitnessTest, AcceptsALinearizableHistory) {
+TEST_F(WitnessTest, AcceptsLinearizableHistory) {
   EXPECT_THAT(Check(), IsEmpty());
 }
 
-TEST_F(WitnessTest, FindsAnAcknowledgedWriteThatIsLost) {
+TEST_F(WitnessTest, DetectsLostAcknowledgedWrite) {
   log_.pop_back();
   history_.pop_back();
   EXPECT_THAT(Check(), StartsWith("W1"));
 }
 
-TEST_F(WitnessTest, FindsAWriteDoneTwice) {
+TEST_F(WitnessTest, DetectsDuplicateWrite) {
   log_.push_back(log_.front());
   EXPECT_THAT(Check(), StartsWith("W1"));
 }
 
-TEST_F(WitnessTest, FindsAWriteThatWasHandedOverTwice) {
-  Write(1).repeats.push_back({NodeId(3), 1});
+TEST_F(WitnessTest, DetectsRetryAppliedTwice) {
+  Write(1).retries.push_back({NodeId(3), 1});
   EXPECT_THAT(Check(), IsEmpty()) << "the repetition was not chosen";
-  log_.push_back(paxos::Value::OfCommands({{Write(1).repeats[0], "payload"}}));
+  log_.push_back(paxos::Value::OfCommands({{Write(1).retries[0], "payload"}}));
   EXPECT_THAT(Check(), StartsWith("W1"));
 }
 
-TEST_F(WitnessTest, FindsAReadBelowItsMinimum) {
+TEST_F(WitnessTest, DetectsReadBelowMinRevision) {
   ReadOperation old = ReadAt(model_.revision() - 1);
   old.request.serializable = true;
   history_[2].body = old;
@@ -98,29 +98,29 @@ TEST_F(WitnessTest, FindsAReadBelowItsMinimum) {
   EXPECT_THAT(Check(), IsEmpty()) << "another client, which has seen nothing";
 }
 
-TEST_F(WitnessTest, FindsARefusedWriteThatIsDone) {
-  Write(1).reply.outcome = Outcome::kRefused;
+TEST_F(WitnessTest, DetectsAppliedRejectedWrite) {
+  Write(1).reply.outcome = Outcome::kRejected;
   EXPECT_THAT(Check(), StartsWith("W1"));
 }
 
-TEST_F(WitnessTest, FindsAWrongRevision) {
+TEST_F(WitnessTest, DetectsWrongRevision) {
   ++Write(1).reply.result.revision;
   EXPECT_THAT(Check(), StartsWith("W2"));
 }
 
-TEST_F(WitnessTest, FindsAReadThatIsStale) {
+TEST_F(WitnessTest, DetectsStaleRead) {
   history_[2].body = ReadAt(model_.revision() - 1);
   EXPECT_THAT(Check(), StartsWith("W3"));
 }
 
-TEST_F(WitnessTest, LetsAReadBesideAWriteSeeEitherState) {
+TEST_F(WitnessTest, AllowsConcurrentReadToSeeEitherState) {
   history_[2].sent = absl::Seconds(20) + absl::Milliseconds(500);
   EXPECT_THAT(Check(), IsEmpty());
   history_[2].body = ReadAt(model_.revision() - 1);
   EXPECT_THAT(Check(), IsEmpty());
 }
 
-TEST_F(WitnessTest, LetsASerializableReadBeStaleButNotWrong) {
+TEST_F(WitnessTest, AllowsStaleButNotIncorrectSerializableRead) {
   ReadOperation read = ReadAt(model_.revision() - 1);
   read.request.serializable = true;
   history_[2].body = read;
@@ -130,9 +130,9 @@ TEST_F(WitnessTest, LetsASerializableReadBeStaleButNotWrong) {
   EXPECT_THAT(Check(), StartsWith("W2"));
 }
 
-TEST_F(WitnessTest, FindsWritesOrderedAgainstTime) {
+TEST_F(WitnessTest, DetectsRealTimeOrderViolation) {
   std::swap(history_[0].sent, history_[1].sent);
-  std::swap(history_[0].answered, history_[1].answered);
+  std::swap(history_[0].completed, history_[1].completed);
   EXPECT_THAT(Check(), StartsWith("W3"));
 }
 
@@ -145,7 +145,7 @@ class CompactionTest : public WitnessTest {
     Operation& operation = history_.emplace_back();
     operation.node = NodeId(1);
     operation.sent = absl::Seconds(25);
-    operation.answered = absl::Seconds(26);
+    operation.completed = absl::Seconds(26);
     WriteOperation write;
     write.request = kv::CompactRequest{model_.revision()};
     write.command = id;
@@ -161,23 +161,23 @@ class CompactionTest : public WitnessTest {
     read.reply.revision = model_.revision();
     read.reply.error = error;
     history_[2].sent = absl::Seconds(sent);
-    history_[2].answered = absl::Seconds(sent + 1);
+    history_[2].completed = absl::Seconds(sent + 1);
     history_[2].body = read;
     return Check();
   }
 };
 
-TEST_F(CompactionTest, RefusesTheReadsBehindIt) {
+TEST_F(CompactionTest, RequiresRejectionAfterCompaction) {
   EXPECT_THAT(CheckRead(30, kv::Error::kCompacted), IsEmpty());
   EXPECT_THAT(CheckRead(30, kv::Error::kNone), StartsWith("W3"));
 }
 
-TEST_F(CompactionTest, RefusesNoneAheadOfIt) {
+TEST_F(CompactionTest, ForbidsRejectionBeforeCompaction) {
   EXPECT_THAT(CheckRead(23, kv::Error::kNone), IsEmpty());
   EXPECT_THAT(CheckRead(23, kv::Error::kCompacted), StartsWith("W3"));
 }
 
-TEST_F(CompactionTest, MustBeInTheLogForARefusal) {
+TEST_F(CompactionTest, ForbidsRejectionWithoutCompaction) {
   log_.pop_back();
   history_.pop_back();
   EXPECT_THAT(CheckRead(30, kv::Error::kCompacted), StartsWith("W2"));
@@ -188,14 +188,14 @@ paxos::Ballot Round(uint64_t round) {
 }
 
 // Of a log that may vote.
-ShadowAcceptor MayVote() {
+ShadowAcceptor NewVotingAcceptor() {
   ShadowAcceptor acceptor;
   acceptor.OnDurable({GroupId(1), paxos::MayVoteRecord{}});
   return acceptor;
 }
 
-TEST(ShadowAcceptorTest, FindsAFallenPromise) {
-  ShadowAcceptor acceptor = MayVote();
+TEST(ShadowAcceptorTest, DetectsPromiseRegression) {
+  ShadowAcceptor acceptor = NewVotingAcceptor();
   EXPECT_THAT(acceptor.OnLogged({GroupId(1), paxos::PromiseRecord{Round(2)}}), IsEmpty());
   EXPECT_THAT(acceptor.OnLogged({GroupId(1), paxos::PromiseRecord{Round(1)}}), StartsWith("A1"));
   const paxos::AcceptedRecord below{Slot(1), Round(1), {}, Slot()};
@@ -204,8 +204,8 @@ TEST(ShadowAcceptorTest, FindsAFallenPromise) {
 
 // The vote was in the log when the process was killed, and a later promise too; then damage hides
 // from the next start that its slot is chosen.
-TEST(ShadowAcceptorTest, LetsAnOldVoteComeToLightAndNoneThatWasNeverGiven) {
-  ShadowAcceptor acceptor = MayVote();
+TEST(ShadowAcceptorTest, AcceptsOnlyRecoveredVotesThatWereLogged) {
+  ShadowAcceptor acceptor = NewVotingAcceptor();
   acceptor.OnLogged({GroupId(1), paxos::AcceptedRecord{Slot(1), Round(1), {}, Slot()}});
   paxos::RecoveredState recovered;
   recovered.may_vote = true;
@@ -222,25 +222,25 @@ TEST(ShadowAcceptorTest, LetsAnOldVoteComeToLightAndNoneThatWasNeverGiven) {
   EXPECT_THAT(acceptor.OnRecovered(recovered, true), StartsWith("A4"));
 }
 
-TEST(ShadowAcceptorTest, LetsADamagedLogForgetWhatItLearnedBeforeItPromisedAnything) {
+TEST(ShadowAcceptorTest, AllowsCorruptLogWithoutPromiseToLoseLearnedValues) {
   paxos::RecoveredState recovered;
   recovered.may_vote = true;
   for (const bool damaged : {false, true}) {
-    ShadowAcceptor acceptor = MayVote();
+    ShadowAcceptor acceptor = NewVotingAcceptor();
     acceptor.OnDurable({GroupId(1), paxos::LearnedRecord{Slot(1), {}}});
     EXPECT_EQ(acceptor.OnRecovered(recovered, damaged).empty(), damaged);
   }
 }
 
-TEST(ShadowAcceptorTest, FindsAnswersAheadOfTheirSync) {
-  const ShadowAcceptor acceptor = MayVote();
+TEST(ShadowAcceptorTest, DetectsResponseBeforeSync) {
+  const ShadowAcceptor acceptor = NewVotingAcceptor();
   EXPECT_THAT(acceptor.OnSend(paxos::Promise{Round(1), Slot(), {}}), StartsWith("A2"));
   EXPECT_THAT(acceptor.OnSend(paxos::Prepare{Round(1), Slot()}), StartsWith("A2"));
   EXPECT_THAT(acceptor.OnSend(paxos::Accepted{Round(1), Slot(1)}), StartsWith("A2"));
 }
 
-TEST(ShadowAcceptorTest, FindsAHiddenAndAForgottenVote) {
-  ShadowAcceptor acceptor = MayVote();
+TEST(ShadowAcceptorTest, DetectsOmittedAndLostVotes) {
+  ShadowAcceptor acceptor = NewVotingAcceptor();
   acceptor.OnDurable({GroupId(1), paxos::AcceptedRecord{Slot(1), Round(1), {}, Slot()}});
   acceptor.OnDurable({GroupId(1), paxos::PromiseRecord{Round(2)}});
   EXPECT_THAT(acceptor.OnSend(paxos::Promise{Round(2), Slot(), {}}), StartsWith("A3"));
@@ -259,52 +259,52 @@ class LostVoteTest : public ::testing::Test {
     recovered_.may_vote = true;
   }
 
-  ShadowAcceptor acceptor_ = MayVote();
+  ShadowAcceptor acceptor_ = NewVotingAcceptor();
   paxos::RecoveredState recovered_;
 };
 
-TEST_F(LostVoteTest, MayBeToldByItsBound) {
+TEST_F(LostVoteTest, MayBeReportedByBallotBound) {
   recovered_.unknown = {{Slot(1), Round(1)}};
   EXPECT_THAT(acceptor_.OnRecovered(recovered_, true), IsEmpty());
-  const auto leaving_out = [](Slot first, Slot last) {
+  const auto promise_withholding = [](Slot first, Slot last) {
     return paxos::Promise{Round(2), Slot(), {}, Slot(), {{first, last, Round(1)}}};
   };
-  EXPECT_THAT(acceptor_.OnSend(leaving_out(Slot(1), Slot(1))), IsEmpty());
-  EXPECT_THAT(acceptor_.OnSend(leaving_out(Slot(2), Slot(3))), StartsWith("A3"));
+  EXPECT_THAT(acceptor_.OnSend(promise_withholding(Slot(1), Slot(1))), IsEmpty());
+  EXPECT_THAT(acceptor_.OnSend(promise_withholding(Slot(2), Slot(3))), StartsWith("A3"));
   EXPECT_THAT(acceptor_.OnSend(paxos::Promise{Round(2), Slot(), {}}), StartsWith("A3"));
 }
 
-TEST_F(LostVoteTest, MustNotBeToldWithALowerBoundOrInAnotherSlot) {
+TEST_F(LostVoteTest, RejectsLowerBoundOrWrongSlot) {
   recovered_.unknown = {{Slot(1), paxos::Ballot()}, {Slot(2), Round(1)}};
   EXPECT_THAT(acceptor_.OnRecovered(recovered_, true), StartsWith("A4"));
 }
 
-TEST_F(LostVoteTest, MayBeToldWithoutItsSlotUntilRepaired) {
+TEST_F(LostVoteTest, MayBeReportedWithoutSlotUntilRepaired) {
   recovered_.lost_through = Round(1);
   EXPECT_THAT(acceptor_.OnRecovered(recovered_, true), IsEmpty());
-  const paxos::Promise silent{Round(2), Slot(), {}};
-  EXPECT_THAT(acceptor_.OnSend(silent), StartsWith("A3"));
+  const paxos::Promise empty_promise{Round(2), Slot(), {}};
+  EXPECT_THAT(acceptor_.OnSend(empty_promise), StartsWith("A3"));
   acceptor_.OnDurable({GroupId(1), paxos::RepairedRecord{}});
-  EXPECT_THAT(acceptor_.OnSend(silent), IsEmpty());
+  EXPECT_THAT(acceptor_.OnSend(empty_promise), IsEmpty());
 }
 
-TEST(ShadowAcceptorTest, FindsVotesOfALogThatMayNotVote) {
+TEST(ShadowAcceptorTest, DetectsVoteFromNonVotingLog) {
   ShadowAcceptor acceptor;
   EXPECT_THAT(acceptor.OnSend(paxos::Promise{Round(1), Slot(), {}}), StartsWith("A5"));
-  acceptor = MayVote();
+  acceptor = NewVotingAcceptor();
   acceptor.OnWiped();
   EXPECT_THAT(acceptor.OnDurable({GroupId(1), paxos::MayVoteRecord{}}), StartsWith("A5"));
 }
 
-TEST(ObserverTest, AChangeThatWaitsForALeaderIsUnderWay) {
+TEST(ObserverTest, QueuedChangeIsPending) {
   World world(nullptr);
   Observer observer(world, 2, 2, /*window=*/4);
-  observer.OnChangeAsked({NodeId(1), 1});
+  observer.OnChangeRequested({NodeId(1), 1});
   EXPECT_FALSE(observer.Settled());
 }
 
 // Which of two configurations decides next, nobody knows before the gap is closed.
-TEST(ObserverTest, AChangeThatIsChosenAboveAGapIsStillUnderWay) {
+TEST(ObserverTest, ChangeChosenAboveGapIsPending) {
   World world(nullptr);
   Observer observer(world, 2, 2, /*window=*/4);
   EXPECT_TRUE(observer.Settled());
@@ -324,7 +324,7 @@ TEST(ObserverTest, AChangeThatIsChosenAboveAGapIsStillUnderWay) {
 
 // What it logs, it learns from. Its acceptance at an old ballot and one other must not count as a
 // majority beside the value that the others have chosen since.
-TEST(ObserverTest, AWipedLogHasNoVote) {
+TEST(ObserverTest, IgnoresVotesFromWipedLog) {
   World world(nullptr);
   Observer observer(world, 3, 3, /*window=*/4);
   const auto accept = [&](uint64_t node, uint64_t round, const paxos::Value& value) {

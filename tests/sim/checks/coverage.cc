@@ -7,7 +7,7 @@ namespace synod::sim {
 namespace {
 
 // In the order of Situation.
-constexpr std::array<const char*, kSituations> kNames = {
+constexpr std::array<const char*, kNumCoveragePoints> kNames = {
     "two leaders alive",
     "minority leader stepped down",
     "stalled leader stepped down",
@@ -86,17 +86,17 @@ constexpr std::array<const char*, kSituations> kNames = {
 
 }  // namespace
 
-absl::string_view NameOf(Situation situation) {
-  return kNames[static_cast<size_t>(situation)];
+absl::string_view NameOf(CoveragePoint point) {
+  return kNames[static_cast<size_t>(point)];
 }
 
 void Coverage::Add(const Coverage& other) {
-  for (size_t i = 0; i < kSituations; ++i) counts_[i] += other.counts_[i];
+  for (size_t i = 0; i < kNumCoveragePoints; ++i) counts_[i] += other.counts_[i];
 }
 
 std::string Coverage::Table() const {
   std::string table;
-  for (size_t i = 0; i < kSituations; ++i) {
+  for (size_t i = 0; i < kNumCoveragePoints; ++i) {
     absl::StrAppendFormat(&table, "%10d  %s\n", counts_[i], kNames[i]);
   }
   return table;
@@ -104,7 +104,7 @@ std::string Coverage::Table() const {
 
 std::string Coverage::Missing() const {
   std::string missing;
-  for (size_t i = 0; i < kSituations; ++i) {
+  for (size_t i = 0; i < kNumCoveragePoints; ++i) {
     if (counts_[i] == 0) absl::StrAppend(&missing, missing.empty() ? "" : ", ", kNames[i]);
   }
   return missing;

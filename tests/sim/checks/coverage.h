@@ -12,23 +12,24 @@
 
 namespace synod::sim {
 
-enum class Situation {
+enum class CoveragePoint {
   // Elections.
   kTwoLeadersAlive,        // two processes that both think they lead
   kMinorityLeaderStopped,  // a leader without a quorum steps down
   kStalledLeaderStopped,   // a leader whose log hangs steps down
   kLeaderPaused,           // a leader's process is frozen
-  kDuel,                   // two nodes prepare at the same time
-  kPrepareRefused,         // a candidate learns of a higher ballot
+  kDuelingProposers,       // two nodes prepare at the same time
+  kPrepareRejected,        // a candidate learns of a higher ballot
   kLeaderCrashed,
-  kRestOfPromiseAsked,  // a leader has got further, and asks for votes that had found no room
+  kPromiseRemainderRequested,  // a leader has got further, and asks for votes that had found no
+                               // room
   // Phase 2 and learning.
-  kValueReproposed,  // a new leader proposes what a promise reported
-  kGapFilled,        // a no-op between slots that promises reported
-  kVoteReplaced,     // an acceptor accepts at a higher ballot in a slot it voted in before
-  kTaughtByPeer,     // chosen values are fetched from a peer
-  kAcceptRepeated,   // an Accept is sent again
-  kForwardedTwice,   // a Forward arrives twice
+  kValueReproposed,      // a new leader proposes what a promise reported
+  kGapFilled,            // a no-op between slots that promises reported
+  kVoteReplaced,         // an acceptor accepts at a higher ballot in a slot it voted in before
+  kLearnedFromPeer,      // chosen values are fetched from a peer
+  kAcceptRetransmitted,  // an Accept is sent again
+  kForwardedTwice,       // a Forward arrives twice
   // Crashes and disks.
   kWriteTorn,   // a crash leaves half a sector's write
   kSectorLost,  // a crash loses a write that no sync covered
@@ -43,20 +44,20 @@ enum class Situation {
   kNonVotingAdded,
   kPromoted,
   kMemberRemoved,
-  kLeaderRemovalAsked,  // a leader that the newest configuration leaves out
-  kChangeVoid,          // a change of configuration that came too late
-  kTransferred,         // a leader asked another to lead
+  kLeaderRemovalRequested,  // a leader that the newest configuration leaves out
+  kChangeSuperseded,        // a change of configuration that came too late
+  kTransferred,             // a leader asked another to lead
   kSnapshotInstalled,
-  kSnapshotOfConfigurations,  // one that brings a configuration its receiver had not seen
+  kSnapshotWithNewConfiguration,  // one that brings a configuration its receiver had not seen
   kSnapshotStreamBroken,
-  kDownloadResumed,         // by the next stream, with the whole files of the one before
-  kDownloadResumedLater,    // ... by a later fetch, perhaps of a later life
-  kSnapshotGone,            // its giver has forgotten it
-  kDamagedFileRefused,      // a file of a download does not match its checksum
-  kDamagedSnapshotRefused,  // a complete download cannot be opened any more
-  kSnapshotOvertaken,       // the state caught up while its successor was fetched
-  kCrashBeforeTruncation,   // ... of the log, with a complete download: the next start goes on
-  kCrashBeforeSwap,         // ... of the states, with the log truncated: likewise
+  kDownloadResumed,          // by the next stream, with the whole files of the one before
+  kDownloadResumedLater,     // ... by a later fetch, perhaps of a later life
+  kSnapshotExpired,          // its giver has forgotten it
+  kCorruptFileRejected,      // a file of a download does not match its checksum
+  kCorruptSnapshotRejected,  // a complete download cannot be opened any more
+  kSnapshotObsolete,         // the state caught up while its successor was fetched
+  kCrashBeforeTruncation,    // ... of the log, with a complete download: the next start goes on
+  kCrashBeforeSwap,          // ... of the states, with the log truncated: likewise
   kFetchFailed,
   kStateDamaged,         // an engine's files are damaged; it begins anew
   kStateControlDamaged,  // nobody knows which state counts; the operator removes both
@@ -68,12 +69,12 @@ enum class Situation {
   kEngineLost,
   kApplyStalled,
   // Clients.
-  kClientGaveUp,
-  kLateAnswer,          // for a client that has given up
-  kAmbiguousWriteDone,  // a write without an answer is in the log
-  kReadByFollower,      // a linearizable read answered by a node that does not lead
-  kStaleReadServed,     // a serializable read shows an old revision
-  kCompactedReadRefused,
+  kClientTimedOut,
+  kLateResponse,           // for a client that has given up
+  kAmbiguousWriteApplied,  // a write without an answer is in the log
+  kReadByFollower,         // a linearizable read answered by a node that does not lead
+  kStaleReadServed,        // a serializable read shows an old revision
+  kCompactedReadRejected,
   kOverloaded,     // a bounded queue refuses
   kStoreCompared,  // for a leader that compares its members
   // Request IDs.
@@ -81,38 +82,39 @@ enum class Situation {
   kEvictedRequestIdRejected,
   kWatchedEmptyRevision,  // a watcher passes a revision that only made room for request IDs
   // Balancers.
-  kBalancersDisagree,     // two know different leaders
-  kStaleLeaderRouted,     // a write goes to a leader that is none any more
-  kStaleLeaderForwarded,  // and is done by way of the new one
-  kRefusedCallReplayed,   // nobody took the call, so that another node may
-  kLostReadReplayed,      // a read is repeated when its connection broke
-  kLostWriteNotReplayed,  // and a write is not
+  kBalancersDisagree,       // two know different leaders
+  kStaleLeaderRouted,       // a write goes to a leader that is none any more
+  kStaleLeaderForwarded,    // and is done by way of the new one
+  kUnprocessedCallRetried,  // nobody took the call, so that another node may
+  kLostReadRetried,         // a read is repeated when its connection broke
+  kLostWriteNotRetried,     // and a write is not
   kBackendEjected,
-  kBalancerRefused,  // no node to send a call to
+  kNoBackendAvailable,  // no node to send a call to
   kBalancerCrashedWithCalls,
   kReadWaited,  // a serializable read whose node is behind what its client has seen
   // Watchers.
   kWatcherMoved,      // goes on at another node
-  kWatcherHeld,       // does not read for a while
+  kWatcherBlocked,    // does not read for a while
   kWatcherCompacted,  // and misses what was compacted
 };
-inline constexpr size_t kSituations = static_cast<size_t>(Situation::kWatcherCompacted) + 1;
+inline constexpr size_t kNumCoveragePoints =
+    static_cast<size_t>(CoveragePoint::kWatcherCompacted) + 1;
 
-absl::string_view NameOf(Situation situation);
+absl::string_view NameOf(CoveragePoint point);
 
 class Coverage {
  public:
-  void Saw(Situation situation) { ++counts_[static_cast<size_t>(situation)]; }
+  void Hit(CoveragePoint point) { ++counts_[static_cast<size_t>(point)]; }
   void Add(const Coverage& other);
 
-  uint64_t Count(Situation situation) const { return counts_[static_cast<size_t>(situation)]; }
+  uint64_t Count(CoveragePoint point) const { return counts_[static_cast<size_t>(point)]; }
   // A line per situation: how often, and its name.
   std::string Table() const;
   // Names of those that never came, separated by commas.
   std::string Missing() const;
 
  private:
-  std::array<uint64_t, kSituations> counts_{};
+  std::array<uint64_t, kNumCoveragePoints> counts_{};
 };
 
 }  // namespace synod::sim

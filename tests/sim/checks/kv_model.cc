@@ -18,16 +18,16 @@ bool InRange(const std::string& candidate, const std::string& key, const std::st
 }
 
 template <class T>
-bool Compares(const T& actual, kv::CompareResult result, const T& wanted) {
+bool CompareValues(const T& actual, kv::CompareResult result, const T& expected) {
   switch (result) {
     case kv::CompareResult::kEqual:
-      return actual == wanted;
+      return actual == expected;
     case kv::CompareResult::kGreater:
-      return actual > wanted;
+      return actual > expected;
     case kv::CompareResult::kLess:
-      return actual < wanted;
+      return actual < expected;
     case kv::CompareResult::kNotEqual:
-      return actual != wanted;
+      return actual != expected;
   }
   return false;
 }
@@ -87,7 +87,7 @@ void AppendResponse(std::string& out, const kv::LeaseRevokeResponse& response) {
 }
 
 void AppendResponse(std::string&, const kv::LeaseCheckpointResponse&) {}
-void AppendResponse(std::string&, const kv::RightsResponse&) {}
+void AppendResponse(std::string&, const kv::AuthResponse&) {}
 void AppendResponse(std::string&, const kv::OpenSessionResponse&) {}
 
 void AppendResponse(std::string& out, const kv::TxnResponse& response) {
@@ -100,15 +100,15 @@ void AppendResponse(std::string& out, const kv::TxnResponse& response) {
 
 }  // namespace
 
-KvModel::Newest::const_iterator KvModel::Seek(const std::string& key) const {
+KvModel::LatestVersions::const_iterator KvModel::Seek(const std::string& key) const {
   return std::lower_bound(
       keys_.begin(), keys_.end(), key,
-      [](const auto& version, const std::string& wanted) { return version->kv.key < wanted; });
+      [](const auto& version, const std::string& expected) { return version->kv.key < expected; });
 }
 
 const kv::KeyValue* KvModel::Find(const Version* newest, kv::Revision at) {
   const Version* version = newest;
-  while (version != nullptr && version->kv.mod_revision > at) version = version->before.get();
+  while (version != nullptr && version->kv.mod_revision > at) version = version->older.get();
   return version != nullptr && version->kv.version > 0 ? &version->kv : nullptr;
 }
 
@@ -143,22 +143,22 @@ kv::RangeResponse KvModel::Range(const kv::RangeRequest& request, kv::Revision a
   return response;
 }
 
-bool KvModel::Holds(const kv::Compare& compare) const {
+bool KvModel::Evaluate(const kv::Compare& compare) const {
   const kv::KeyValue* found = Find(compare.key, revision_);
   // A key that does not exist has zeros for its numbers and fails every comparison of values.
   if (found == nullptr && compare.target == kv::CompareTarget::kValue) return false;
   const kv::KeyValue kv = found != nullptr ? *found : kv::KeyValue();
   switch (compare.target) {
     case kv::CompareTarget::kVersion:
-      return Compares(kv.version, compare.result, compare.number);
+      return CompareValues(kv.version, compare.result, compare.number);
     case kv::CompareTarget::kCreate:
-      return Compares(kv.create_revision, compare.result, compare.number);
+      return CompareValues(kv.create_revision, compare.result, compare.number);
     case kv::CompareTarget::kMod:
-      return Compares(kv.mod_revision, compare.result, compare.number);
+      return CompareValues(kv.mod_revision, compare.result, compare.number);
     case kv::CompareTarget::kLease:
-      return Compares(kv.lease, compare.result, compare.number);
+      return CompareValues(kv.lease, compare.result, compare.number);
     case kv::CompareTarget::kValue:
-      return Compares(kv.value, compare.result, compare.value);
+      return CompareValues(kv.value, compare.result, compare.value);
   }
   return false;
 }
@@ -168,11 +168,11 @@ void KvModel::Add(kv::KeyValue kv) {
   AppendKeyValue(flat, kv);
   digest_ += HashBytes(flat);
   wrote_ = true;
-  const auto place = keys_.begin() + (Seek(kv.key) - keys_.cbegin());
-  if (place != keys_.end() && (*place)->kv.key == kv.key) {
-    *place = std::make_shared<const Version>(Version{std::move(kv), *place});
+  const auto position = keys_.begin() + (Seek(kv.key) - keys_.cbegin());
+  if (position != keys_.end() && (*position)->kv.key == kv.key) {
+    *position = std::make_shared<const Version>(Version{std::move(kv), *position});
   } else {
-    keys_.insert(place, std::make_shared<const Version>(Version{std::move(kv), nullptr}));
+    keys_.insert(position, std::make_shared<const Version>(Version{std::move(kv), nullptr}));
   }
 }
 
@@ -203,8 +203,9 @@ kv::DeleteRangeResponse KvModel::Delete(const kv::DeleteRangeRequest& request) {
 
 kv::TxnResponse KvModel::Txn(const kv::TxnRequest& request) {
   kv::TxnResponse response;
-  response.succeeded = std::all_of(request.compare.begin(), request.compare.end(),
-                                   [this](const kv::Compare& compare) { return Holds(compare); });
+  response.succeeded =
+      std::all_of(request.compare.begin(), request.compare.end(),
+                  [this](const kv::Compare& compare) { return Evaluate(compare); });
   for (const kv::Operation& operation : response.succeeded ? request.success : request.failure) {
     if (const auto* range = std::get_if<kv::RangeRequest>(&operation)) {
       response.responses.emplace_back(Range(*range, revision_ + 1));
@@ -217,20 +218,20 @@ kv::TxnResponse KvModel::Txn(const kv::TxnRequest& request) {
   return response;
 }
 
-kv::Error KvModel::Refuses(kv::Revision at) const {
+kv::Error KvModel::CheckRevision(kv::Revision at) const {
   if (at > revision_) return kv::Error::kFutureRevision;
-  return at > 0 && at < floor_ ? kv::Error::kCompacted : kv::Error::kNone;
+  return at > 0 && at < compact_revision_ ? kv::Error::kCompacted : kv::Error::kNone;
 }
 
 kv::Error KvModel::Compact(kv::Revision revision) {
-  if (revision <= floor_) return kv::Error::kCompacted;
+  if (revision <= compact_revision_) return kv::Error::kCompacted;
   if (revision > revision_) return kv::Error::kFutureRevision;
-  floor_ = revision;
+  compact_revision_ = revision;
   digest_ += HashBytes(std::to_string(revision));
   return kv::Error::kNone;
 }
 
-int64_t KvModel::EndLease(int64_t id) {
+int64_t KvModel::RevokeLease(int64_t id) {
   leases_.erase(id);
   std::vector<std::string> keys;
   for (const auto& newest : keys_) {
@@ -240,8 +241,8 @@ int64_t KvModel::EndLease(int64_t id) {
   return static_cast<int64_t>(keys.size());
 }
 
-void KvModel::ChangeLeases(const kv::Request& request, const kv::CommandHeader& header,
-                           kv::Result& result) {
+void KvModel::ApplyLeaseRequest(const kv::Request& request, const kv::CommandHeader& header,
+                                kv::Result& result) {
   const std::pair ballot(header.ballot_round, header.ballot_node);
   if (const auto* grant = std::get_if<kv::LeaseGrantRequest>(&request)) {
     if (leases_.contains(grant->id)) {
@@ -258,7 +259,7 @@ void KvModel::ChangeLeases(const kv::Request& request, const kv::CommandHeader& 
     } else if (target == 0) {
       result.error = kv::Error::kLeaseNotFound;
     } else {
-      const int64_t keys = target == current ? EndLease(revoke->id) : 0;
+      const int64_t keys = target == current ? RevokeLease(revoke->id) : 0;
       result.response = kv::LeaseRevokeResponse{.id = revoke->id, .keys = keys, .grant = target};
     }
   } else if (std::holds_alternative<kv::LeaseCheckpointRequest>(request)) {
@@ -288,7 +289,7 @@ kv::Result KvModel::Apply(const kv::Request& request, const kv::CommandHeader& h
     result.response = kv::CompactResponse();
     result.error = Compact(compact->revision);
   } else {
-    ChangeLeases(request, header, result);
+    ApplyLeaseRequest(request, header, result);
   }
   if (wrote_) ++revision_;
   result.revision = revision_;
@@ -298,7 +299,7 @@ kv::Result KvModel::Apply(const kv::Request& request, const kv::CommandHeader& h
   return result;
 }
 
-std::string Flatten(const kv::Result& result) {
+std::string SerializeForComparison(const kv::Result& result) {
   std::string out;
   AppendNumber(out, static_cast<int64_t>(result.error));
   AppendNumber(out, result.revision);
@@ -308,7 +309,7 @@ std::string Flatten(const kv::Result& result) {
   return out;
 }
 
-std::string Flatten(const kv::RangeResponse& response) {
+std::string SerializeForComparison(const kv::RangeResponse& response) {
   std::string out;
   AppendResponse(out, response);
   return out;

@@ -25,16 +25,16 @@
 
 namespace synod::sim {
 
-class LeaseBook {
+class LeaseChecker {
  public:
-  explicit LeaseBook(World& world) : world_(world) {}
+  explicit LeaseChecker(World& world) : world_(world) {}
 
   // A replica has applied a command with this result; the first one counts.
   void OnApplied(const kv::Result& result) {
     if (result.error != kv::Error::kNone) return;
     if (const auto* granted = std::get_if<kv::LeaseGrantResponse>(&result.response)) {
       if (leases_.try_emplace(granted->grant, Lease{.id = granted->id}).second) {
-        Promise(granted->grant, granted->ttl);
+        OnRenewed(granted->grant, granted->ttl);
       }
     } else if (const auto* revoked = std::get_if<kv::LeaseRevokeResponse>(&result.response)) {
       End(revoked->grant);
@@ -55,28 +55,32 @@ class LeaseBook {
   }
 
   // A leader says that the lease has so many seconds from now on.
-  void Promise(int64_t grant, int64_t seconds) {
-    absl::Duration& until = leases_[grant].until;
-    until = std::max(until, world_.loop.now() + absl::Seconds(seconds));
+  void OnRenewed(int64_t grant, int64_t seconds) {
+    absl::Duration& expiry = leases_[grant].expiry;
+    expiry = std::max(expiry, world_.loop.now() + absl::Seconds(seconds));
   }
 
   // A leader says that there is no such lease, which was granted before it was asked.
-  void Deny(int64_t grant) {
+  void OnNotFound(int64_t grant) {
     if (leases_[grant].ended) return;
-    world_.verdict.Fail(Say("T2: lease ", grant, " is denied while it lives"));
+    world_.verdict.Fail(Concat("T2: lease ", grant, " is denied while it lives"));
   }
 
   // The session has entered the line for the lock at that revision.
-  void Enter(int64_t grant, kv::Revision revision) { leases_[grant].entered = revision; }
+  void OnLockQueued(int64_t grant, kv::Revision revision) {
+    leases_[grant].queued_revision = revision;
+  }
 
   bool Ended(int64_t grant) const { return leases_.at(grant).ended; }
 
-  void GrantLock(int64_t grant, bool ended_when_asked) {
-    if (ended_when_asked)
-      world_.verdict.Fail(Say("K1: session ", grant, " has ended and gets the lock"));
+  void OnLockGranted(int64_t grant, bool ended_before_request) {
+    if (ended_before_request)
+      world_.verdict.Fail(Concat("K1: session ", grant, " has ended and gets the lock"));
     for (const auto& [other, lease] : leases_) {
-      if (lease.ended || lease.entered == 0 || lease.entered >= leases_[grant].entered) continue;
-      world_.verdict.Fail(Say("K2: session ", grant, " gets the lock in the turn of ", other));
+      if (lease.ended || lease.queued_revision == 0 ||
+          lease.queued_revision >= leases_[grant].queued_revision)
+        continue;
+      world_.verdict.Fail(Concat("K2: session ", grant, " gets the lock in the turn of ", other));
     }
   }
 
@@ -88,25 +92,25 @@ class LeaseBook {
  private:
   struct Lease {
     int64_t id = 0;
-    absl::Duration until{};
+    absl::Duration expiry{};
     bool ended = false;
     absl::Duration ended_early_by{};
-    kv::Revision entered = 0;  // zero: not that its client knows
+    kv::Revision queued_revision = 0;  // zero: not that its client knows
   };
 
   void End(int64_t grant) {
     Lease& lease = leases_[grant];
     if (lease.ended) return;
     lease.ended = true;
-    lease.ended_early_by = lease.until - world_.loop.now();
+    lease.ended_early_by = lease.expiry - world_.loop.now();
     CheckEnd(grant);
   }
 
   void CheckEnd(int64_t grant) {
     const Lease& lease = leases_.at(grant);
     if (lease.ended_early_by <= absl::ZeroDuration() || open_revocations_[lease.id] > 0) return;
-    world_.verdict.Fail(Say("T1: lease ", grant, " ends ",
-                            absl::FormatDuration(lease.ended_early_by), " before its time"));
+    world_.verdict.Fail(Concat("T1: lease ", grant, " ends ",
+                               absl::FormatDuration(lease.ended_early_by), " before its time"));
   }
 
   World& world_;

@@ -15,10 +15,10 @@ namespace synod::sim {
 namespace {
 
 constexpr size_t kMaxOperations = 512;
-using Done = std::array<uint64_t, kMaxOperations / 64>;  // a bit per operation
+using OperationSet = std::array<uint64_t, kMaxOperations / 64>;  // a bit per operation
 using State = std::shared_ptr<const KvModel>;
 
-void Flip(Done& done, size_t operation) {
+void Flip(OperationSet& done, size_t operation) {
   done[operation / 64] ^= uint64_t{1} << operation % 64;
 }
 
@@ -26,11 +26,11 @@ bool IsSearched(const Operation& operation) {
   if (const auto* read = std::get_if<ReadOperation>(&operation.body)) {
     return read->reply.outcome == Outcome::kOk && !read->request.serializable;
   }
-  return std::get<WriteOperation>(operation.body).reply.outcome != Outcome::kRefused;
+  return std::get<WriteOperation>(operation.body).reply.outcome != Outcome::kRejected;
 }
 
 // True when the answer must be explained: a write without one may as well not have happened.
-bool IsCertain(const Operation& operation) {
+bool HasKnownOutcome(const Operation& operation) {
   const auto* write = std::get_if<WriteOperation>(&operation.body);
   return write == nullptr || write->reply.outcome == Outcome::kOk;
 }
@@ -43,27 +43,29 @@ kv::Revision RevisionOf(const Operation& operation) {
 
 // The state after the operation; null when the model would not have answered like that, or when an
 // operation without an answer changes nothing, which is as good as leaving it out.
-State Try(const State& state, const Operation& operation) {
+State TryApply(const State& state, const Operation& operation) {
   if (const auto* read = std::get_if<ReadOperation>(&operation.body)) {
     if (state->revision() != read->reply.revision) return nullptr;
-    const kv::Error error = state->Refuses(read->request.revision);
+    const kv::Error error = state->CheckRevision(read->request.revision);
     if (error != read->reply.error) return nullptr;
     const kv::Revision at = read->request.revision > 0 ? read->request.revision : state->revision();
-    const bool agrees = error != kv::Error::kNone ||
-                        Flatten(state->Range(read->request, at)) == Flatten(read->reply.response);
-    return agrees ? state : nullptr;
+    const bool matches =
+        error != kv::Error::kNone || SerializeForComparison(state->Range(read->request, at)) ==
+                                         SerializeForComparison(read->reply.response);
+    return matches ? state : nullptr;
   }
   const auto& write = std::get<WriteOperation>(operation.body);
-  if (IsCertain(operation)) {
+  if (HasKnownOutcome(operation)) {
     // A write moves the revision by one or not at all.
     const kv::Revision ahead = write.reply.result.revision - state->revision();
     if (ahead < 0 || ahead > 1) return nullptr;
   }
   auto next = std::make_shared<KvModel>(*state);
   const kv::Result result = next->Apply(write.request);
-  const bool agrees = IsCertain(operation) ? Flatten(result) == Flatten(write.reply.result)
-                                           : next->digest() != state->digest();
-  return agrees ? next : nullptr;
+  const bool matches = HasKnownOutcome(operation) ? SerializeForComparison(result) ==
+                                                        SerializeForComparison(write.reply.result)
+                                                  : next->digest() != state->digest();
+  return matches ? next : nullptr;
 }
 
 class Search {
@@ -73,9 +75,9 @@ class Search {
     for (size_t i = 0; i < operations_.size(); ++i) {
       const Operation& operation = *operations_[i];
       events_.push_back({operation.sent, i, true});
-      if (!IsCertain(operation)) continue;
-      events_.push_back({operation.answered, i, false});
-      unexplained_.insert(RevisionOf(operation));
+      if (!HasKnownOutcome(operation)) continue;
+      events_.push_back({operation.completed, i, false});
+      pending_revisions_.insert(RevisionOf(operation));
     }
     // What is sent at the instant of another's answer was not sent behind it.
     events_.sort([](const Event& a, const Event& b) {
@@ -91,27 +93,27 @@ class Search {
   // many places, and are better left until something cannot be explained without them.
   SearchOutcome Run() {
     auto event = events_.begin();
-    bool certain = true;  // which of the two kinds is being tried
-    while (!unexplained_.empty()) {
+    bool known_outcome = true;  // which of the two kinds is being tried
+    while (!pending_revisions_.empty()) {
       if (event != events_.end() && event->is_call) {
-        if (IsCertain(*operations_[event->operation]) != certain) {
+        if (HasKnownOutcome(*operations_[event->operation]) != known_outcome) {
           ++event;
           continue;
         }
-        if (steps_left_-- == 0) return SearchOutcome::kGaveUp;
-        const bool taken = Take(event);
+        if (steps_left_-- == 0) return SearchOutcome::kStepLimitReached;
+        const bool taken = TryLinearize(event);
         event = taken ? events_.begin() : std::next(event);
-        certain = certain || taken;
+        known_outcome = known_outcome || taken;
         continue;
       }
       // The end, or an answer to something that nothing explains yet.
-      if (std::exchange(certain, false)) {
+      if (std::exchange(known_outcome, false)) {
         event = events_.begin();
         continue;
       }
       if (path_.empty()) return SearchOutcome::kNotLinearizable;
-      event = Return();
-      certain = IsCertain(*operations_[event->operation]);
+      event = Backtrack();
+      known_outcome = HasKnownOutcome(*operations_[event->operation]);
       ++event;
     }
     return SearchOutcome::kLinearizable;
@@ -123,53 +125,56 @@ class Search {
     size_t operation;
     bool is_call;
   };
-  using Place = std::list<Event>::iterator;
+  using EventIterator = std::list<Event>::iterator;
 
   // One step of the order under trial, and how to take it back.
   struct Step {
-    Place call;
-    Place before_call;  // where to put the events back: in front of these
-    Place before_return;
+    EventIterator call;
+    EventIterator before_call;  // where to put the events back: in front of these
+    EventIterator before_return;
     State state;  // before the step
   };
 
   // Revisions never fall: with the store at `revision`, is an answer left that names a lower one?
-  bool LeavesBehind(kv::Revision revision, const Operation& taken) const {
-    auto lowest = unexplained_.begin();
-    if (lowest != unexplained_.end() && IsCertain(taken) && *lowest == RevisionOf(taken)) ++lowest;
-    return lowest != unexplained_.end() && *lowest < revision;
+  bool SkipsPendingRevision(kv::Revision revision, const Operation& taken) const {
+    auto lowest = pending_revisions_.begin();
+    if (lowest != pending_revisions_.end() && HasKnownOutcome(taken) &&
+        *lowest == RevisionOf(taken))
+      ++lowest;
+    return lowest != pending_revisions_.end() && *lowest < revision;
   }
 
-  bool Take(Place call) {
+  bool TryLinearize(EventIterator call) {
     const size_t index = call->operation;
-    State next = Try(state_, *operations_[index]);
-    if (next == nullptr || LeavesBehind(next->revision(), *operations_[index])) return false;
+    State next = TryApply(state_, *operations_[index]);
+    if (next == nullptr || SkipsPendingRevision(next->revision(), *operations_[index]))
+      return false;
     Flip(done_, index);
-    if (!tried_.insert({done_, next->digest()}).second) {
+    if (!visited_.insert({done_, next->digest()}).second) {
       Flip(done_, index);
       return false;
     }
     Step step{call, std::next(call), events_.end(), std::exchange(state_, std::move(next))};
-    taken_.splice(taken_.end(), events_, call);
-    if (const Place answer = returns_[index]; IsCertain(*operations_[index])) {
-      step.before_return = std::next(answer);
-      taken_.splice(taken_.end(), events_, answer);
-      unexplained_.erase(unexplained_.find(RevisionOf(*operations_[index])));
+    linearized_.splice(linearized_.end(), events_, call);
+    if (const EventIterator return_event = returns_[index]; HasKnownOutcome(*operations_[index])) {
+      step.before_return = std::next(return_event);
+      linearized_.splice(linearized_.end(), events_, return_event);
+      pending_revisions_.erase(pending_revisions_.find(RevisionOf(*operations_[index])));
     }
     path_.push_back(std::move(step));
     return true;
   }
 
   // Takes back the last step; its call.
-  Place Return() {
+  EventIterator Backtrack() {
     Step step = std::move(path_.back());
     path_.pop_back();
     const size_t index = step.call->operation;
-    if (IsCertain(*operations_[index])) {
-      events_.splice(step.before_return, taken_, returns_[index]);
-      unexplained_.insert(RevisionOf(*operations_[index]));
+    if (HasKnownOutcome(*operations_[index])) {
+      events_.splice(step.before_return, linearized_, returns_[index]);
+      pending_revisions_.insert(RevisionOf(*operations_[index]));
     }
-    events_.splice(step.before_call, taken_, step.call);
+    events_.splice(step.before_call, linearized_, step.call);
     Flip(done_, index);
     state_ = std::move(step.state);
     return step.call;
@@ -178,12 +183,13 @@ class Search {
   const std::vector<const Operation*> operations_;
   uint64_t steps_left_;
   std::list<Event> events_;  // of operations that have no place yet, in the order of time
-  std::list<Event> taken_;
-  std::vector<Place> returns_;
-  std::multiset<kv::Revision> unexplained_;  // what the answers without a place name
+  std::list<Event> linearized_;
+  std::vector<EventIterator> returns_;
+  std::multiset<kv::Revision> pending_revisions_;  // what the answers without a place name
   State state_ = std::make_shared<KvModel>();
-  Done done_{};
-  std::set<std::pair<Done, uint64_t>> tried_;  // operations done and the state they led to
+  OperationSet done_{};
+  std::set<std::pair<OperationSet, uint64_t>>
+      visited_;  // operations done and the state they led to
   std::vector<Step> path_;
 };
 

@@ -21,8 +21,8 @@ namespace synod::sim {
 enum class SearchOutcome {
   kLinearizable,
   kNotLinearizable,
-  kGaveUp,   // the limit of steps came first: nothing is known
-  kTooLong,  // not tried
+  kStepLimitReached,  // the limit of steps came first: nothing is known
+  kTooLong,           // not tried
 };
 
 struct SearchLimits {

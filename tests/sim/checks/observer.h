@@ -38,9 +38,9 @@ namespace synod::sim {
 
 class Observer {
  public:
-  struct Era {
+  struct Epoch {
     Slot chosen_at;
-    Slot governs_from;
+    Slot effective_from;
     std::vector<NodeId> voters;
     std::vector<NodeId> members;  // non-voting ones included
   };
@@ -49,7 +49,7 @@ class Observer {
   Observer(World& world, int nodes, int voters, uint64_t window);
 
   // A node has a change of configuration, which may wait for a leader before it is proposed.
-  void OnChangeAsked(const paxos::CommandId& command) { open_changes_.insert(command); }
+  void OnChangeRequested(const paxos::CommandId& command) { pending_changes_.insert(command); }
   void OnProposed(const paxos::Command& command);
   // `log_damaged` as for ShadowAcceptor.
   void OnRecovered(NodeId node, const paxos::RecoveredState& state, bool log_damaged);
@@ -57,26 +57,26 @@ class Observer {
   void OnLogged(NodeId node, const std::vector<paxos::Record>& records);
   void OnDurable(NodeId node, const std::vector<paxos::Record>& records);
   // `life` of the sender.
-  void OnSend(const paxos::Message& message, uint64_t life);
+  void OnSend(const paxos::Message& message, uint64_t boot_id);
   // The state that is visible has been replaced; and then, the replica has been told.
   void OnInstalled(NodeId node, Slot slot);
-  void OnJump(NodeId node, Slot slot) { jumped_to_[node] = slot; }
+  void OnSkipToSnapshot(NodeId node, Slot slot) { skipped_to_[node] = slot; }
   void OnWiped(NodeId node);
   // Its state engine would survive a crash as of this slot.
   void OnDurableState(NodeId node, Slot slot) { durable_[node] = slot; }
-  void OnHandedOut(NodeId node, const paxos::ChosenValue& chosen);
+  void OnDelivered(NodeId node, const paxos::ChosenValue& chosen);
   void OnApplied(NodeId node, Slot slot, uint64_t results_hash);
   void OnAcknowledged(NodeId node, const paxos::CommandId& command);
-  void OnLeader(NodeId node, uint64_t life, const paxos::Ballot& ballot);
+  void OnLeader(NodeId node, uint64_t boot_id, const paxos::Ballot& ballot);
 
   // The values of slots 1.. as far as they are chosen without a gap.
   std::vector<paxos::Value> ChosenLog() const;
 
-  bool Chose(const paxos::CommandId& command) const { return chosen_in_.contains(command); }
+  bool IsChosen(const paxos::CommandId& command) const { return chosen_in_.contains(command); }
   // Through which slot a state must reach to know that this node is a member; nothing when it has
   // never been one.
   std::optional<Slot> MemberSince(NodeId node) const;
-  const Era& latest() const { return eras_.back(); }
+  const Epoch& latest() const { return epochs_.back(); }
   // In any configuration, non-voting ones included.
   bool WasMember(NodeId node) const;
   // Every change of configuration that was proposed is decided, the newest one is in force, and its
@@ -88,44 +88,44 @@ class Observer {
   uint64_t chosen_slots() const { return chosen_.size(); }
 
  private:
-  struct Ballots {
+  struct VoteTally {
     uint64_t value = 0;   // hash
     uint64_t voters = 0;  // bit set
   };
   struct Owner {
     NodeId node;
-    uint64_t life = 0;
+    uint64_t boot_id = 0;
     friend bool operator==(const Owner&, const Owner&) = default;
   };
 
-  const Era& EraAt(Slot slot) const;
-  bool NamesLogsOnly(const paxos::Value& value) const;
+  const Epoch& EpochAt(Slot slot) const;
+  bool IsInitialIncarnationChange(const paxos::Value& value) const;
   void Advance();
-  void CountChange(const Era& before, const paxos::Configuration& next);
+  void CountChange(const Epoch& before, const paxos::Configuration& next);
   ShadowAcceptor& Acceptor(NodeId node) { return acceptors_[node.value() - 1]; }
-  void Fail(NodeId node, std::string what);
+  void Fail(NodeId node, std::string error);
   void Vote(NodeId node, Slot slot, const paxos::Ballot& ballot, const paxos::Value& value);
   void Choose(NodeId node, Slot slot, const paxos::Value& value);
-  void MustBeChosen(NodeId node, Slot slot, const paxos::Value& value, absl::string_view where);
-  void MustBeChosenThrough(NodeId node, Slot slot, absl::string_view where);
-  void Own(NodeId node, uint64_t life, const paxos::Ballot& ballot);
+  void CheckChosen(NodeId node, Slot slot, const paxos::Value& value, absl::string_view context);
+  void CheckChosenThrough(NodeId node, Slot slot, absl::string_view context);
+  void CheckBallotOwner(NodeId node, uint64_t boot_id, const paxos::Ballot& ballot);
 
   World& world_;
   std::vector<ShadowAcceptor> acceptors_;
-  std::vector<Era> eras_;
+  std::vector<Epoch> epochs_;
   const uint64_t window_;
   Slot voters_since_;  // the newest voters decide from here on
   std::map<NodeId, Slot> durable_;
-  std::set<paxos::CommandId> open_changes_;
+  std::set<paxos::CommandId> pending_changes_;
   std::map<paxos::CommandId, uint64_t> proposed_;  // hash of the payload
   std::map<paxos::CommandId, Slot> chosen_in_;
-  std::map<std::pair<Slot, paxos::Ballot>, Ballots> votes_;
-  std::map<std::pair<Slot, paxos::Ballot>, uint64_t> offered_;  // phase 2a values
+  std::map<std::pair<Slot, paxos::Ballot>, VoteTally> votes_;
+  std::map<std::pair<Slot, paxos::Ballot>, uint64_t> proposed_values_;  // phase 2a values
   std::map<Slot, paxos::Value> chosen_;
   Slot chosen_prefix_;
-  std::map<NodeId, Slot> handed_out_;
+  std::map<NodeId, Slot> delivered_;
   std::map<NodeId, Slot> applied_;
-  std::map<NodeId, Slot> jumped_to_;  // by this life, at the word of its driver
+  std::map<NodeId, Slot> skipped_to_;  // by this life, at the word of its driver
   std::map<Slot, uint64_t> results_;
   std::map<paxos::Ballot, Owner> owners_;
   uint64_t elections_ = 0;

@@ -52,7 +52,7 @@ class ShadowAcceptor {
 
   std::string CheckPromise(const paxos::Promise& promise) const;
   std::string CheckRecoveredVote(Slot slot, const paxos::RecoveredState& state) const;
-  std::string TakeRecoveredVote(const paxos::AcceptedValue& accepted);
+  std::string AdoptRecoveredVote(const paxos::AcceptedValue& accepted);
 
   bool may_vote_ = false;
   bool wiped_ = false;
@@ -62,8 +62,8 @@ class ShadowAcceptor {
   std::set<std::pair<Slot, paxos::Ballot>> ever_accepted_;
 
   // What the log was given: ahead of what is durable.
-  paxos::Ballot asked_to_promise_;
-  std::map<std::pair<Slot, paxos::Ballot>, uint64_t> given_;  // votes; hash of the value
+  paxos::Ballot logged_promise_;
+  std::map<std::pair<Slot, paxos::Ballot>, uint64_t> logged_votes_;  // votes; hash of the value
 };
 
 }  // namespace synod::sim

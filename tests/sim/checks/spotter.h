@@ -15,9 +15,9 @@
 
 namespace synod::sim {
 
-class Spotter {
+class CoverageTracker {
  public:
-  Spotter(World& world, size_t max_promise_bytes)
+  CoverageTracker(World& world, size_t max_promise_bytes)
       : world_(world), max_promise_bytes_(max_promise_bytes) {}
 
   // After each Ready of a node.
@@ -31,27 +31,27 @@ class Spotter {
   void OnDurable(NodeId node, const paxos::Record& record);
 
  private:
-  struct Seen {
+  struct NodeState {
     bool running = false;
     bool joined = false;
     paxos::Role role = paxos::Role::kFollower;
-    paxos::Ballot leads;
-    int silent_ticks = 0;
+    paxos::Ballot leader_ballot;
+    int ticks_without_quorum = 0;
     std::map<Slot, paxos::Ballot> votes;  // of this node, since it started
   };
 
-  void Saw(Situation situation) { world_.coverage.Saw(situation); }
+  void Hit(CoveragePoint point) { world_.coverage.Hit(point); }
   int Count(paxos::Role role) const;
   void OnPrepare(NodeId to, const paxos::Prepare& prepare);
   void OnPromise(NodeId from, const paxos::Promise& promise);
 
   World& world_;
   const size_t max_promise_bytes_;
-  std::map<NodeId, Seen> nodes_;
+  std::map<NodeId, NodeState> nodes_;
   std::set<std::pair<paxos::Ballot, Slot>> reported_;  // by promises, for the ballot
   std::map<paxos::Ballot, Slot> highest_reported_;
-  std::set<std::pair<paxos::Ballot, NodeId>> full_promises_;
-  Slot rest_asked_above_;
+  std::set<std::pair<paxos::Ballot, NodeId>> truncated_promises_;
+  Slot remainder_requested_above_;
   std::set<std::pair<NodeId, std::pair<paxos::Ballot, Slot>>> accepts_;
   std::set<std::pair<uint64_t, uint64_t>> forwards_;
 };

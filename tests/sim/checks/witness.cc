@@ -16,19 +16,19 @@ namespace {
 
 // Places in the order: the n-th command of the log stands at 2n, reads between it and the next at
 // 2n + 1. Reads before the first command stand at 1.
-using Place = uint64_t;
+using Position = uint64_t;
 
-constexpr Place kNowhere = 0;
+constexpr Position kNoPosition = 0;
 
 struct Compaction {
-  Place place = kNowhere;
+  Position position = kNoPosition;
   kv::Revision floor = 0;  // what lies below is unreadable from there on
 };
 
 struct Placed {
   const Operation* operation = nullptr;
-  Place low = kNowhere;  // the places where the answer is right
-  Place high = kNowhere;
+  Position low = kNoPosition;  // the places where the answer is right
+  Position high = kNoPosition;
 };
 
 bool IsTooOld(const WriteOperation& write) {
@@ -48,20 +48,20 @@ class Witness {
       if (std::holds_alternative<ReadOperation>(operation.body)) {
         PlaceRead(operation);
       } else {
-        CheckAbsent(operation);
+        CheckWriteOutcome(operation);
       }
     }
-    CheckMinimums();
-    if (finding_.empty()) CheckRealTime();
-    return finding_;
+    CheckMinRevisions();
+    if (violation_.empty()) CheckRealTime();
+    return violation_;
   }
 
  private:
-  void Find(const Operation& operation, const std::string& what) {
-    if (!finding_.empty()) return;
-    finding_ = Say(what, " (client ", operation.client, " at node ", operation.node, ", sent at ",
-                   absl::FormatDuration(operation.sent), ", answered at ",
-                   absl::FormatDuration(operation.answered), ")");
+  void ReportViolation(const Operation& operation, const std::string& description) {
+    if (!violation_.empty()) return;
+    violation_ = Concat(description, " (client ", operation.client, " at node ", operation.node,
+                        ", sent at ", absl::FormatDuration(operation.sent), ", answered at ",
+                        absl::FormatDuration(operation.completed), ")");
   }
 
   void Index() {
@@ -69,91 +69,100 @@ class Witness {
       const auto* write = std::get_if<WriteOperation>(&operation.body);
       if (write == nullptr) continue;
       if (write->command.origin) writes_[write->command] = &operation;
-      for (const paxos::CommandId& repeat : write->repeats) writes_[repeat] = &operation;
+      for (const paxos::CommandId& repeat : write->retries) writes_[repeat] = &operation;
     }
   }
 
   // Commands that no client of the history sent do not occur: the observer checks validity.
   void Replay(const std::vector<paxos::Value>& log) {
-    first_place_[model_.revision()] = 1;
-    Place place = 0;
+    first_position_[model_.revision()] = 1;
+    Position position = 0;
     for (const paxos::Value& value : log) {
       if (value.kind() == paxos::Value::Kind::kConfiguration) continue;
       for (const paxos::CommandView& command : value.Commands()) {
-        place += 2;
+        position += 2;
         const auto found = writes_.find(command.id);
         if (found != writes_.end()) {
-          ReplayWrite(*found->second, place);
-        } else if (!ReplayDecision(command.payload, place)) {
-          finding_ = "W1: the log holds a command that no client sent";
+          ReplayWrite(*found->second, position);
+        } else if (!ReplayLeaseCommand(command.payload, position)) {
+          violation_ = "W1: the log holds a command that no client sent";
           return;
         }
       }
     }
-    last_place_ = place + 1;
+    last_position_ = position + 1;
   }
 
   // What a leader decided about leases. False when it is something else.
-  bool ReplayDecision(absl::string_view payload, Place place) {
+  bool ReplayLeaseCommand(absl::string_view payload, Position position) {
     const auto command = kv::DecodeCommand(payload);
-    const bool about_leases =
+    const bool is_lease_command =
         command.ok() && (std::holds_alternative<kv::LeaseRevokeRequest>(command->request) ||
                          std::holds_alternative<kv::LeaseCheckpointRequest>(command->request));
-    if (!about_leases) return false;
-    first_place_.emplace(model_.Apply(command->request, command->header).revision, place + 1);
+    if (!is_lease_command) return false;
+    first_position_.emplace(model_.Apply(command->request, command->header).revision, position + 1);
     return true;
   }
 
-  void ReplayWrite(const Operation& operation, Place place) {
+  void ReplayWrite(const Operation& operation, Position position) {
     const auto& write = std::get<WriteOperation>(operation.body);
-    const kv::Revision floor = model_.floor();
+    const kv::Revision floor = model_.compact_revision();
     const kv::Result result = model_.Apply(write.request, {.request_id = write.request_id});
     if (result.repeated) return;
     if (result.error == kv::Error::kRequestIdTooOld) {
       too_old_.insert(&operation);
       return;
     }
-    if (model_.floor() != floor) compactions_.push_back({place, model_.floor()});
-    first_place_.emplace(result.revision, place + 1);
-    if (!seen_.insert({write.command, place}).second) Find(operation, "W1: a write is done twice");
-    if (write.reply.outcome == Outcome::kRefused) Find(operation, "W1: a refused write is done");
+    if (model_.compact_revision() != floor)
+      compactions_.push_back({position, model_.compact_revision()});
+    first_position_.emplace(result.revision, position + 1);
+    if (!seen_.insert({write.command, position}).second)
+      ReportViolation(operation, "W1: a write is done twice");
+    if (write.reply.outcome == Outcome::kRejected)
+      ReportViolation(operation, "W1: a refused write is done");
     if (write.reply.outcome == Outcome::kOk && !IsTooOld(write) &&
-        Flatten(result) != Flatten(write.reply.result)) {
-      Find(operation, Say("W2: a write's answer differs from the model's; revision ",
-                          write.reply.result.revision, " instead of ", result.revision));
+        SerializeForComparison(result) != SerializeForComparison(write.reply.result)) {
+      ReportViolation(operation,
+                      Concat("W2: a write's answer differs from the model's; revision ",
+                             write.reply.result.revision, " instead of ", result.revision));
     }
-    placed_.push_back({&operation, place, place});
+    placed_.push_back({&operation, position, position});
   }
 
-  void CheckAbsent(const Operation& operation) {
+  void CheckWriteOutcome(const Operation& operation) {
     const auto& write = std::get<WriteOperation>(operation.body);
     if (IsTooOld(write)) {
-      if (!too_old_.contains(&operation)) Find(operation, "W2: a valid request ID is rejected");
+      if (!too_old_.contains(&operation))
+        ReportViolation(operation, "W2: a valid request ID is rejected");
     } else if (write.reply.outcome == Outcome::kOk && !seen_.contains(write.command)) {
-      Find(operation, "W1: an acknowledged write is not in the log");
+      ReportViolation(operation, "W1: an acknowledged write is not in the log");
     }
   }
 
   void PlaceRead(const Operation& operation) {
     const auto& read = std::get<ReadOperation>(operation.body);
     if (read.reply.outcome != Outcome::kOk) return;
-    const auto first = first_place_.find(read.reply.revision);
-    if (first == first_place_.end()) {
-      Find(operation, Say("W2: a read names revision ", read.reply.revision, ", which never was"));
+    const auto first = first_position_.find(read.reply.revision);
+    if (first == first_position_.end()) {
+      ReportViolation(operation, Concat("W2: a read names revision ", read.reply.revision,
+                                        ", which never was"));
       return;
     }
     const kv::Revision at = read.request.revision > 0 ? read.request.revision : read.reply.revision;
-    const bool refused = read.reply.error != kv::Error::kNone;
-    if (!refused && Flatten(model_.Range(read.request, at)) != Flatten(read.reply.response)) {
-      Find(operation, Say("W2: a read's answer differs from the model's at revision ", at));
+    const bool rejected = read.reply.error != kv::Error::kNone;
+    if (!rejected && SerializeForComparison(model_.Range(read.request, at)) !=
+                         SerializeForComparison(read.reply.response)) {
+      ReportViolation(operation,
+                      Concat("W2: a read's answer differs from the model's at revision ", at));
     }
     const auto next = std::next(first);
     Placed placed{&operation, first->second,
-                  next == first_place_.end() ? last_place_ : next->second - 2};
+                  next == first_position_.end() ? last_position_ : next->second - 2};
     if (!FitsCompactions(read.reply, at, placed)) {
-      Find(operation,
-           Say("W2: a read of revision ", at, " at revision ", read.reply.revision,
-               refused ? " is refused" : " is answered", ", which no compaction explains"));
+      ReportViolation(
+          operation,
+          Concat("W2: a read of revision ", at, " at revision ", read.reply.revision,
+                 rejected ? " is refused" : " is answered", ", which no compaction explains"));
     }
     if (!read.request.serializable) placed_.push_back(placed);
   }
@@ -162,34 +171,37 @@ class Witness {
   bool FitsCompactions(const ReadReply& reply, kv::Revision at, Placed& placed) const {
     if (reply.error == kv::Error::kFutureRevision) return at > reply.revision;
     if (at > reply.revision) return false;
-    const auto compaction = std::find_if(compactions_.begin(), compactions_.end(),
-                                         [at](const Compaction& made) { return made.floor > at; });
-    const Place gone = compaction == compactions_.end() ? last_place_ + 1 : compaction->place;
+    const auto compaction =
+        std::find_if(compactions_.begin(), compactions_.end(),
+                     [at](const Compaction& candidate) { return candidate.floor > at; });
+    const Position compacted_at =
+        compaction == compactions_.end() ? last_position_ + 1 : compaction->position;
     if (reply.error == kv::Error::kNone) {
-      placed.high = std::min(placed.high, gone - 1);
+      placed.high = std::min(placed.high, compacted_at - 1);
     } else {
-      placed.low = std::max(placed.low, gone + 1);
+      placed.low = std::max(placed.low, compacted_at + 1);
     }
     return placed.low <= placed.high;
   }
 
   // A client has one operation under way at a time, so the history has each one's in order.
-  void CheckMinimums() {
+  void CheckMinRevisions() {
     std::map<int, kv::Revision> seen;
     for (const Operation& operation : history_) {
       kv::Revision& newest = seen[operation.client];
-      kv::Revision shown = 0;
+      kv::Revision observed = 0;
       if (const auto* read = std::get_if<ReadOperation>(&operation.body)) {
         if (read->reply.outcome != Outcome::kOk) continue;
-        shown = read->reply.revision;
-        if (read->min_revision > 0 && shown < newest) {
-          Find(operation, Say("W6: a read goes back from revision ", newest, " to ", shown));
+        observed = read->reply.revision;
+        if (read->min_revision > 0 && observed < newest) {
+          ReportViolation(operation,
+                          Concat("W6: a read goes back from revision ", newest, " to ", observed));
         }
       } else if (const auto& write = std::get<WriteOperation>(operation.body);
                  write.reply.outcome == Outcome::kOk) {
-        shown = write.reply.result.revision;
+        observed = write.reply.result.revision;
       }
-      newest = std::max(newest, shown);
+      newest = std::max(newest, observed);
     }
   }
 
@@ -199,34 +211,34 @@ class Witness {
     std::stable_sort(placed_.begin(), placed_.end(), [](const Placed& a, const Placed& b) {
       return a.operation->sent < b.operation->sent;
     });
-    std::multimap<absl::Duration, Place> answers;  // not yet before the sending in hand
-    Place floor = 0;
+    std::multimap<absl::Duration, Position> responses;  // not yet before the sending in hand
+    Position floor = 0;
     for (const Placed& placed : placed_) {
-      while (!answers.empty() && answers.begin()->first < placed.operation->sent) {
-        floor = std::max(floor, answers.begin()->second);
-        answers.erase(answers.begin());
+      while (!responses.empty() && responses.begin()->first < placed.operation->sent) {
+        floor = std::max(floor, responses.begin()->second);
+        responses.erase(responses.begin());
       }
-      const Place place = std::max(placed.low, floor);
+      const Position position = std::max(placed.low, floor);
       // A write needs a place of its own, behind the floor.
       const bool is_write = placed.low % 2 == 0;
-      if (place > placed.high || (is_write && floor >= placed.low)) {
-        Find(*placed.operation, Say("W3: a ", is_write ? "write" : "read",
-                                    " misses what was answered before it was sent"));
+      if (position > placed.high || (is_write && floor >= placed.low)) {
+        ReportViolation(*placed.operation, Concat("W3: a ", is_write ? "write" : "read",
+                                                  " misses what was answered before it was sent"));
         return;
       }
-      answers.emplace(placed.operation->answered, place);
+      responses.emplace(placed.operation->completed, position);
     }
   }
 
   const History& history_;
   KvModel model_;
-  std::string finding_;
+  std::string violation_;
   std::map<paxos::CommandId, const Operation*> writes_;
-  std::map<paxos::CommandId, Place> seen_;
-  std::set<const Operation*> too_old_;         // the model rejected one of their attempts
-  std::map<kv::Revision, Place> first_place_;  // first place where a read shows the revision
-  std::vector<Compaction> compactions_;        // ascending in both
-  Place last_place_ = 1;
+  std::map<paxos::CommandId, Position> seen_;
+  std::set<const Operation*> too_old_;               // the model rejected one of their attempts
+  std::map<kv::Revision, Position> first_position_;  // first place where a read shows the revision
+  std::vector<Compaction> compactions_;              // ascending in both
+  Position last_position_ = 1;
   std::vector<Placed> placed_;
 };
 

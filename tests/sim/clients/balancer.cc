@@ -12,7 +12,7 @@ namespace synod::sim {
 namespace {
 
 constexpr uint64_t kViewClusterId = 1;
-constexpr balancer::FollowerOptions kFollower;
+constexpr balancer::BackendMonitorOptions kMonitorOptions;
 
 std::string NameOf(NodeId node) {
   return absl::StrCat("n", node.value());
@@ -56,57 +56,57 @@ balancer::NodeView ViewOf(const Node& node) {
 
 }  // namespace
 
-Balancer::Life::Life(uint64_t seed, const balancer::DesiredState& desired)
-    : view(keeper.Turn(desired, observed, absl::ZeroDuration())), router(view, seed) {}
+Balancer::BootState::BootState(uint64_t seed, const balancer::DesiredState& desired)
+    : view(view_builder.Update(desired, observed, absl::ZeroDuration())), router(view, seed) {}
 
-Balancer::Balancer(World& world, const Surroundings& around, BalancerOptions options, Random random)
+Balancer::Balancer(World& world, const Deps& deps, BalancerOptions options, Random random)
     : world_(world),
-      nodes_(around.nodes),
-      balancers_(around.balancers),
-      history_(around.history),
+      nodes_(deps.nodes),
+      balancers_(deps.balancers),
+      history_(deps.history),
       options_(std::move(options)),
       desired_(DesiredStateOf(options_)),
       random_(random),
       process_(world.loop),
-      wires_(nodes_.size()) {}
+      links_(nodes_.size()) {}
 
 Balancer::~Balancer() = default;
 
 void Balancer::Start() {
   process_.Start();
-  world_.Note(NodeId(), "balancer-start", {{"life", process_.life()}});
-  life_ = std::make_unique<Life>(random_.Next(), desired_);
-  life_->sign_of_life.assign(nodes_.size(), world_.loop.now());
-  Turn();
+  world_.Record(NodeId(), "balancer-start", {{"life", process_.boot_id()}});
+  boot_ = std::make_unique<BootState>(random_.Next(), desired_);
+  boot_->last_alive.assign(nodes_.size(), world_.loop.now());
+  RunOnce();
 }
 
 void Balancer::Crash() {
-  world_.Note(NodeId(), "balancer-crash", {});
-  if (!life_->calls.empty()) world_.coverage.Saw(Situation::kBalancerCrashedWithCalls);
+  world_.Record(NodeId(), "balancer-crash", {});
+  if (!boot_->calls.empty()) world_.coverage.Hit(CoveragePoint::kBalancerCrashedWithCalls);
   process_.Kill();
-  const std::unique_ptr<Life> ended = std::move(life_);
+  const std::unique_ptr<BootState> ended = std::move(boot_);
   for (const auto& [operation, call] : ended->calls) {
-    call.done(ReplyWithout(history_[operation], Outcome::kAmbiguous));
+    call.done(EmptyReply(history_[operation], Outcome::kAmbiguous));
   }
 }
 
 void Balancer::Stall(NodeId node, absl::Duration time) {
-  absl::Duration& until = wires_[node.value() - 1].stalled_until;
+  absl::Duration& until = links_[node.value() - 1].stalled_until;
   until = std::max(until, world_.loop.now() + time);
 }
 
-void Balancer::HoldViews(NodeId node, absl::Duration time) {
-  absl::Duration& until = wires_[node.value() - 1].views_held_until;
+void Balancer::DelayViews(NodeId node, absl::Duration time) {
+  absl::Duration& until = links_[node.value() - 1].views_delayed_until;
   until = std::max(until, world_.loop.now() + time);
 }
 
 void Balancer::Heal() {
-  for (Wire& wire : wires_) wire = Wire();
+  for (Link& link : links_) link = Link();
   Restart();
 }
 
-bool Balancer::Follows(NodeId node) const {
-  return life_->following.contains(AddressOf(node));
+bool Balancer::IsMonitoring(NodeId node) const {
+  return boot_->monitors.contains(AddressOf(node));
 }
 
 void Balancer::AddSeeds(const std::vector<NodeId>& nodes) {
@@ -116,134 +116,136 @@ void Balancer::AddSeeds(const std::vector<NodeId>& nodes) {
 size_t Balancer::NodeAt(const std::string& address) const {
   uint64_t id = 0;
   const absl::string_view digits = absl::StripSuffix(absl::StripPrefix(address, "n"), ":2379");
-  if (!absl::SimpleAtoi(digits, &id)) world_.verdict.Fail(Say("no node is at ", address));
+  if (!absl::SimpleAtoi(digits, &id)) world_.verdict.Fail(Concat("no node is at ", address));
   return static_cast<size_t>(id - 1);
 }
 
-absl::Duration Balancer::DelayOver(absl::Duration stalled_until, absl::Duration& last) {
+absl::Duration Balancer::NextDelay(absl::Duration stalled_until, absl::Duration& last) {
   const absl::Duration now = world_.loop.now();
   last = std::max(last, std::max(now, stalled_until) + DrawDuration(random_, options_.latency));
   return last - now;
 }
 
-void Balancer::Turn() {
-  process_.After(kTurn, [this] { Turn(); });
-  Life& life = *life_;
+void Balancer::RunOnce() {
+  process_.After(kTickInterval, [this] { RunOnce(); });
+  BootState& boot = *boot_;
   const absl::Duration now = world_.loop.now();
   for (size_t i = 0; i < nodes_.size(); ++i) {
-    if (nodes_[i]->running()) life.sign_of_life[i] = now;
+    if (nodes_[i]->running()) boot.last_alive[i] = now;
   }
-  Follow();
+  UpdateMonitors();
   DropLostCalls();
   const bool injected = options_.bug != Bug::kNone;
-  const balancer::ObservedBackends bent =
-      injected ? BentObservations() : balancer::ObservedBackends();
-  auto view = life.keeper.Turn(desired_, injected ? bent : life.observed, now);
-  const bool changed = view->version != life.view->version;
-  if (changed) life.router.SetView(view);
-  life.view = std::move(view);
+  const balancer::ObservedBackends buggy =
+      injected ? ObservationsWithBug() : balancer::ObservedBackends();
+  auto view = boot.view_builder.Update(desired_, injected ? buggy : boot.observed, now);
+  const bool changed = view->version != boot.view->version;
+  if (changed) boot.router.SetView(view);
+  boot.view = std::move(view);
   CheckLeader();
   if (!changed) return;
-  world_.Note(NodeId(), "balancer-view",
-              {{"version", life.view->version},
-               {"leader", life.keeper.cluster().leader_id()},
-               {"round", life.view->leader_ballot_round}});
-  for (const balancer::Backend& backend : life.view->backends) {
+  world_.Record(NodeId(), "balancer-view",
+                {{"version", boot.view->version},
+                 {"leader", boot.view_builder.cluster().leader_id()},
+                 {"round", boot.view->leader_ballot_round}});
+  for (const balancer::Backend& backend : boot.view->backends) {
     if (backend.state == balancer::BackendState::kEjected) {
-      world_.coverage.Saw(Situation::kBackendEjected);
+      world_.coverage.Hit(CoveragePoint::kBackendEjected);
     }
   }
-  SpotDifferences();
+  TrackLeaderDisagreement();
 }
 
 // What an injected bug makes the control plane believe.
-balancer::ObservedBackends Balancer::BentObservations() const {
-  balancer::ObservedBackends observed = life_->observed;
-  for (auto& [address, about] : observed) {
-    if (!about.view) continue;
+balancer::ObservedBackends Balancer::ObservationsWithBug() const {
+  balancer::ObservedBackends observed = boot_->observed;
+  for (auto& [address, backend] : observed) {
+    if (!backend.view) continue;
     if (Injected(Bug::kKeepDeadBackends)) {
-      about.connected = true;
-      about.heard_at = world_.loop.now();
+      backend.connected = true;
+      backend.received_at = world_.loop.now();
     }
     if (Injected(Bug::kLatestViewWins)) {
-      about.view->leader_ballot = {static_cast<uint64_t>(absl::ToInt64Nanoseconds(about.heard_at)),
-                                   about.view->leader_id};
+      backend.view->leader_ballot = {
+          static_cast<uint64_t>(absl::ToInt64Nanoseconds(backend.received_at)),
+          backend.view->leader_id};
     }
   }
   return observed;
 }
 
 void Balancer::CheckLeader() {
-  Life& life = *life_;
-  if (!life.keeper.cluster().uuid()) return;  // Views are not used until a cluster is selected.
-  for (const auto& [address, following] : life.following) {
-    if (!life.observed[address].connected || following.leader == 0) continue;
-    if (following.ballot > life.highest) {
-      life.highest = following.ballot;
-      life.leader = following.leader;
+  BootState& boot = *boot_;
+  if (!boot.view_builder.cluster().uuid())
+    return;  // Views are not used until a cluster is selected.
+  for (const auto& [address, monitor] : boot.monitors) {
+    if (!boot.observed[address].connected || monitor.leader == 0) continue;
+    if (monitor.ballot > boot.highest) {
+      boot.highest = monitor.ballot;
+      boot.leader = monitor.leader;
     }
   }
-  if (life.keeper.cluster().leader_id() != life.leader) {
-    world_.verdict.Fail(Say("B1: a balancer takes node ", life.keeper.cluster().leader_id(),
-                            " for the leader, but has heard of node ", life.leader, " at round ",
-                            life.highest.round));
+  if (boot.view_builder.cluster().leader_id() != boot.leader) {
+    world_.verdict.Fail(Concat(
+        "B1: a balancer takes node ", boot.view_builder.cluster().leader_id(),
+        " for the leader, but has heard of node ", boot.leader, " at round ", boot.highest.round));
   }
 }
 
-void Balancer::SpotDifferences() {
-  const uint64_t mine = life_->keeper.cluster().leader_id();
+void Balancer::TrackLeaderDisagreement() {
+  const uint64_t own_leader = boot_->view_builder.cluster().leader_id();
   for (const auto& other : balancers_) {
     if (other.get() == this || !other->running()) continue;
-    const uint64_t theirs = other->life_->keeper.cluster().leader_id();
-    if (mine != 0 && theirs != 0 && mine != theirs) {
-      world_.coverage.Saw(Situation::kBalancersDisagree);
+    const uint64_t other_leader = other->boot_->view_builder.cluster().leader_id();
+    if (own_leader != 0 && other_leader != 0 && own_leader != other_leader) {
+      world_.coverage.Hit(CoveragePoint::kBalancersDisagree);
     }
   }
 }
 
-void Balancer::Follow() {
-  Life& life = *life_;
+void Balancer::UpdateMonitors() {
+  BootState& boot = *boot_;
   const absl::Duration now = world_.loop.now();
   const std::set<std::string> addresses =
-      balancer::AddressesToFollow(life.keeper.cluster(), life.observed, desired_.seeds);
+      balancer::AddressesToMonitor(boot.view_builder.cluster(), boot.observed, desired_.seeds);
   const auto wanted = [&addresses](const auto& entry) { return addresses.contains(entry.first); };
-  std::erase_if(life.following, [&](const auto& entry) { return !wanted(entry); });
-  std::erase_if(life.observed, [&](const auto& entry) { return !wanted(entry); });
+  std::erase_if(boot.monitors, [&](const auto& entry) { return !wanted(entry); });
+  std::erase_if(boot.observed, [&](const auto& entry) { return !wanted(entry); });
   for (const std::string& address : addresses) {
-    const auto [entry, is_new] = life.following.try_emplace(address);
-    Following& following = entry->second;
-    if (is_new) following.heard_at = now;
-    life.observed.try_emplace(address);
+    const auto [entry, is_new] = boot.monitors.try_emplace(address);
+    BackendMonitor& monitor = entry->second;
+    if (is_new) monitor.last_seen = now;
+    boot.observed.try_emplace(address);
     const size_t node = NodeAt(address);
-    const bool reset = following.stream != 0 && nodes_[node]->life() != following.node_life;
+    const bool reset = monitor.stream != 0 && nodes_[node]->boot_id() != monitor.node_boot_id;
     const bool dead = reset || !nodes_[node]->running();
-    if (following.stream != 0 && dead && wires_[node].stalled_until <= now) {
+    if (monitor.stream != 0 && dead && links_[node].stalled_until <= now) {
       Disconnect(address, "the connection was closed");
-    } else if (now - following.heard_at > kFollower.silence_limit) {
+    } else if (now - monitor.last_seen > kMonitorOptions.idle_timeout) {
       Disconnect(address, "fell silent; connecting anew");
     }
-    if (following.stream == 0 && now >= following.retry_at) Open(address, following);
+    if (monitor.stream == 0 && now >= monitor.retry_at) Open(address, monitor);
   }
 }
 
-void Balancer::Disconnect(const std::string& address, const std::string& problem) {
-  Following& following = life_->following[address];
-  following.stream = 0;
-  following.heard_at = world_.loop.now();
-  balancer::ObservedBackend& observed = life_->observed[address];
+void Balancer::Disconnect(const std::string& address, const std::string& error) {
+  BackendMonitor& monitor = boot_->monitors[address];
+  monitor.stream = 0;
+  monitor.last_seen = world_.loop.now();
+  balancer::ObservedBackend& observed = boot_->observed[address];
   observed.connected = false;
-  observed.problem = problem;
+  observed.error = error;
 }
 
-void Balancer::Open(const std::string& address, Following& following) {
+void Balancer::Open(const std::string& address, BackendMonitor& monitor) {
   const size_t node = NodeAt(address);
-  following.retry_at = world_.loop.now() + kFollower.retry_interval;
+  monitor.retry_at = world_.loop.now() + kMonitorOptions.retry_interval;
   if (!nodes_[node]->Joined()) return;
-  following.stream = next_stream_++;
-  following.node_life = nodes_[node]->life();
-  world_.loop.After(DelayOver(wires_[node].stalled_until, wires_[node].last_there),
-                    [this, address, node, life = following.node_life, stream = following.stream] {
-                      if (nodes_[node]->life() == life) {
+  monitor.stream = next_stream_++;
+  monitor.node_boot_id = nodes_[node]->boot_id();
+  world_.loop.After(NextDelay(links_[node].stalled_until, links_[node].last_request),
+                    [this, address, node, life = monitor.node_boot_id, stream = monitor.stream] {
+                      if (nodes_[node]->boot_id() == life) {
                         nodes_[node]->After(absl::ZeroDuration(),
                                             [this, address, stream] { Publish(address, stream); });
                       }
@@ -253,31 +255,31 @@ void Balancer::Open(const std::string& address, Following& following) {
 // At the node, for as long as somebody listens.
 void Balancer::Publish(const std::string& address, uint64_t stream) {
   if (!running()) return;
-  const auto following = life_->following.find(address);
-  if (following == life_->following.end() || following->second.stream != stream) return;
+  const auto monitor = boot_->monitors.find(address);
+  if (monitor == boot_->monitors.end() || monitor->second.stream != stream) return;
   const size_t node = NodeAt(address);
-  Wire& wire = wires_[node];
-  process_.After(DelayOver(std::max(wire.stalled_until, wire.views_held_until), wire.last_view),
+  Link& link = links_[node];
+  process_.After(NextDelay(std::max(link.stalled_until, link.views_delayed_until), link.last_view),
                  [this, address, stream, view = ViewOf(*nodes_[node])]() mutable {
-                   Hear(address, stream, std::move(view));
+                   OnView(address, stream, std::move(view));
                  });
-  nodes_[node]->After(kFollower.view_interval,
+  nodes_[node]->After(kMonitorOptions.view_interval,
                       [this, address, stream] { Publish(address, stream); });
 }
 
-void Balancer::Hear(const std::string& address, uint64_t stream, balancer::NodeView view) {
-  const auto found = life_->following.find(address);
-  if (found == life_->following.end() || found->second.stream != stream) return;
-  life_->sign_of_life[NodeAt(address)] = world_.loop.now();
-  Following& following = found->second;
-  following.heard_at = world_.loop.now();
-  following.ballot = view.leader_ballot;
-  following.leader = view.leader_id;
-  balancer::ObservedBackend& observed = life_->observed[address];
+void Balancer::OnView(const std::string& address, uint64_t stream, balancer::NodeView view) {
+  const auto found = boot_->monitors.find(address);
+  if (found == boot_->monitors.end() || found->second.stream != stream) return;
+  boot_->last_alive[NodeAt(address)] = world_.loop.now();
+  BackendMonitor& monitor = found->second;
+  monitor.last_seen = world_.loop.now();
+  monitor.ballot = view.leader_ballot;
+  monitor.leader = view.leader_id;
+  balancer::ObservedBackend& observed = boot_->observed[address];
   observed.connected = true;
-  observed.problem.clear();
+  observed.error.clear();
   observed.view = std::move(view);
-  observed.heard_at = world_.loop.now();
+  observed.received_at = world_.loop.now();
 }
 
 }  // namespace synod::sim

@@ -38,13 +38,13 @@ struct BalancerOptions {
 class Balancer {
  public:
   // All outlive it.
-  struct Surroundings {
+  struct Deps {
     const std::vector<std::unique_ptr<Node>>& nodes;          // 1, 2, ...
     const std::vector<std::unique_ptr<Balancer>>& balancers;  // this one too
     History& history;
   };
 
-  Balancer(World& world, const Surroundings& around, BalancerOptions options, Random random);
+  Balancer(World& world, const Deps& deps, BalancerOptions options, Random random);
   ~Balancer();
 
   void Start();
@@ -57,11 +57,11 @@ class Balancer {
 
   // For as long, what goes to the node and comes from it waits; or only what it tells of itself.
   void Stall(NodeId node, absl::Duration time);
-  void HoldViews(NodeId node, absl::Duration time);
+  void DelayViews(NodeId node, absl::Duration time);
   void Heal();
 
   // Precondition: running. Whether it looks for this node; what else its --backends name from now.
-  bool Follows(NodeId node) const;
+  bool IsMonitoring(NodeId node) const;
   void AddSeeds(const std::vector<NodeId>& nodes);
 
   // Precondition: running. `done` runs once unless the call is cancelled.
@@ -70,21 +70,21 @@ class Balancer {
   void Cancel(size_t operation);
 
  private:
-  static constexpr absl::Duration kTurn = absl::Milliseconds(50);  // ControlOptions::tick
+  static constexpr absl::Duration kTickInterval = absl::Milliseconds(50);  // ControlOptions::tick
 
   // One connection to a node.
-  struct Wire {
+  struct Link {
     absl::Duration stalled_until;
-    absl::Duration views_held_until;
-    absl::Duration last_there;  // the latest arrival so far, each way, and of views
-    absl::Duration last_back;
+    absl::Duration views_delayed_until;
+    absl::Duration last_request;  // the latest arrival so far, each way, and of views
+    absl::Duration last_response;
     absl::Duration last_view;
   };
   // What control/follower.h does for one address.
-  struct Following {
+  struct BackendMonitor {
     uint64_t stream = 0;  // 0: none open
-    uint64_t node_life = 0;
-    absl::Duration heard_at;
+    uint64_t node_boot_id = 0;
+    absl::Duration last_seen;
     absl::Duration retry_at;
     balancer::LeaderBallot ballot;  // as it was told, with its leader
     uint64_t leader = 0;
@@ -94,25 +94,25 @@ class Balancer {
     balancer::RetryState retry;
     // The attempt under way.
     uint64_t attempt = 0;
-    absl::Duration began;
+    absl::Duration start_time;
     balancer::Route route;
     balancer::ActiveCall active;
-    size_t node = 0;         // index
-    uint64_t node_life = 0;  // 0: nobody was there to connect to
+    size_t node = 0;            // index
+    uint64_t node_boot_id = 0;  // 0: nobody was there to connect to
     bool to_stale_leader = false;
   };
   // Dies with the process.
-  struct Life {
-    explicit Life(uint64_t seed, const balancer::DesiredState& desired);
+  struct BootState {
+    explicit BootState(uint64_t seed, const balancer::DesiredState& desired);
 
-    balancer::ViewKeeper keeper{/*generic=*/false};
+    balancer::ViewUpdater view_builder{/*generic=*/false};
     balancer::ObservedBackends observed;
-    std::map<std::string, Following> following;  // by address
+    std::map<std::string, BackendMonitor> monitors;  // by address
     std::shared_ptr<const balancer::View> view;
     balancer::Router router;
     balancer::RetryBudget budget;
-    std::map<size_t, PendingCall> calls;       // by operation
-    std::vector<absl::Duration> sign_of_life;  // by node: it ran, or a view of it arrived
+    std::map<size_t, PendingCall> calls;     // by operation
+    std::vector<absl::Duration> last_alive;  // by node: it ran, or a view of it arrived
     balancer::LeaderBallot highest;
     uint64_t leader = 0;
   };
@@ -120,21 +120,21 @@ class Balancer {
   bool Injected(Bug bug) const { return options_.bug == bug; }
 
   // The control plane: balancer.cc.
-  void Turn();
-  void Follow();
-  void Open(const std::string& address, Following& following);
+  void RunOnce();
+  void UpdateMonitors();
+  void Open(const std::string& address, BackendMonitor& monitor);
   void Publish(const std::string& address, uint64_t stream);
-  void Hear(const std::string& address, uint64_t stream, balancer::NodeView view);
-  void Disconnect(const std::string& address, const std::string& problem);
-  balancer::ObservedBackends BentObservations() const;
+  void OnView(const std::string& address, uint64_t stream, balancer::NodeView view);
+  void Disconnect(const std::string& address, const std::string& error);
+  balancer::ObservedBackends ObservationsWithBug() const;
   void CheckLeader();
-  void SpotDifferences();
-  absl::Duration DelayOver(absl::Duration stalled_until, absl::Duration& last);
+  void TrackLeaderDisagreement();
+  absl::Duration NextDelay(absl::Duration stalled_until, absl::Duration& last);
   size_t NodeAt(const std::string& address) const;
 
   // The data plane: balancer_calls.cc.
   void StartAttempt(size_t operation);
-  void Arrive(size_t operation, uint64_t attempt, size_t node, uint64_t node_life);
+  void Arrive(size_t operation, uint64_t attempt, size_t node, uint64_t node_boot_id);
   void OnReply(size_t operation, uint64_t attempt, Reply&& reply);
   void AttemptFailed(size_t operation, uint64_t attempt, bool unprocessed);
   void EndInFailure(size_t operation);
@@ -151,10 +151,10 @@ class Balancer {
   balancer::DesiredState desired_;
   Random random_;
   Process process_;
-  std::vector<Wire> wires_;  // by node
+  std::vector<Link> links_;  // by node
   uint64_t next_stream_ = 1;
   uint64_t next_attempt_ = 1;
-  std::unique_ptr<Life> life_;
+  std::unique_ptr<BootState> boot_;
 };
 
 }  // namespace synod::sim

@@ -8,7 +8,7 @@ namespace synod::sim {
 namespace {
 
 // A slow cluster would choose nothing but repetitions of what nobody waits for any more.
-constexpr double kPatienceGrows = 1.5;
+constexpr double kTimeoutBackoff = 1.5;
 
 }  // namespace
 
@@ -19,37 +19,37 @@ size_t Barriers::NewWrite(const std::string& key) {
   operation.sent = world_.loop.now();
   kv::PutRequest put;
   put.key = key;
-  put.value = Say(index);
+  put.value = Concat(index);
   operation.body = WriteOperation{put, {}, {}, {}};
   return index;
 }
 
-bool Barriers::Answered(size_t operation, Reply&& reply) {
+bool Barriers::RecordReply(size_t operation, Reply&& reply) {
   const bool ok = OutcomeOf(reply) == Outcome::kOk;
-  if (ok) history_[operation].answered = world_.loop.now();
+  if (ok) history_[operation].completed = world_.loop.now();
   std::get<WriteOperation>(history_[operation].body).reply = std::get<WriteReply>(std::move(reply));
   return ok;
 }
 
-void Barriers::Begin(Node& node, absl::Duration again) {
-  const size_t operation = NewWrite(Say("barrier", node.id()));
+void Barriers::Begin(Node& node, absl::Duration timeout) {
+  const size_t operation = NewWrite(Concat("barrier", node.id()));
   Deliver(node, history_, operation, [this, operation, &node](Reply&& reply) {
-    if (Answered(operation, std::move(reply))) nodes_.insert(node.id());
+    if (RecordReply(operation, std::move(reply))) nodes_.insert(node.id());
   });
-  world_.loop.After(again, [this, &node, again] {
-    if (!Passed(node) && !node.retired()) Begin(node, kPatienceGrows * again);
+  world_.loop.After(timeout, [this, &node, timeout] {
+    if (!Passed(node) && !node.retired()) Begin(node, kTimeoutBackoff * timeout);
   });
 }
 
-void Barriers::Begin(Balancer& balancer, absl::Duration again) {
+void Barriers::Begin(Balancer& balancer, absl::Duration timeout) {
   const size_t operation = NewWrite("balancer");
   balancer.Call(operation, [this, operation, &balancer](Reply&& reply) {
-    if (Answered(operation, std::move(reply))) balancers_.insert(&balancer);
+    if (RecordReply(operation, std::move(reply))) balancers_.insert(&balancer);
   });
-  world_.loop.After(again, [this, operation, &balancer, again] {
+  world_.loop.After(timeout, [this, operation, &balancer, timeout] {
     if (Passed(balancer)) return;
     balancer.Cancel(operation);
-    Begin(balancer, kPatienceGrows * again);
+    Begin(balancer, kTimeoutBackoff * timeout);
   });
 }
 

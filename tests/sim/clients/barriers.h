@@ -19,15 +19,15 @@ class Barriers {
   Barriers(World& world, History& history) : world_(world), history_(history) {}
 
   // `again` is how long one write is waited for. A node that retires is given up.
-  void Begin(Node& node, absl::Duration again);
-  void Begin(Balancer& balancer, absl::Duration again);
+  void Begin(Node& node, absl::Duration timeout);
+  void Begin(Balancer& balancer, absl::Duration timeout);
 
   bool Passed(const Node& node) const { return nodes_.contains(node.id()); }
   bool Passed(const Balancer& balancer) const { return balancers_.contains(&balancer); }
 
  private:
   size_t NewWrite(const std::string& key);
-  bool Answered(size_t operation, Reply&& reply);
+  bool RecordReply(size_t operation, Reply&& reply);
 
   World& world_;
   History& history_;

@@ -9,12 +9,12 @@
 
 namespace synod::sim {
 
-inline std::string TextOfPut(const kv::KeyValue& kv) {
+inline std::string FormatPut(const kv::KeyValue& kv) {
   return absl::StrCat("put ", kv.key, "=", kv.value, " created ", kv.create_revision, " version ",
                       kv.version);
 }
 
-inline std::string TextOfDelete(const std::string& key) {
+inline std::string FormatDelete(const std::string& key) {
   return absl::StrCat("delete ", key);
 }
 

@@ -8,17 +8,16 @@
 namespace synod::sim {
 namespace {
 
-constexpr absl::Duration kRefusedPause = absl::Milliseconds(50);
-constexpr int kMostRepeats = 20;
+constexpr absl::Duration kRejectionBackoff = absl::Milliseconds(50);
+constexpr int kMaxRetries = 20;
 
 }  // namespace
 
-Client::Client(World& world, const Surroundings& around, int number, ClientOptions options,
-               Random random)
+Client::Client(World& world, const Deps& deps, int number, ClientOptions options, Random random)
     : world_(world),
-      nodes_(around.nodes),
-      balancers_(around.balancers),
-      history_(around.history),
+      nodes_(deps.nodes),
+      balancers_(deps.balancers),
+      history_(deps.history),
       number_(number),
       options_(options),
       random_(random),
@@ -38,14 +37,14 @@ void Client::Think(absl::Duration time) {
 }
 
 void Client::PickTarget() {
-  if (!random_.Chance(options_.move)) return;
+  if (!random_.Chance(options_.switch_probability)) return;
   node_ = random_.Below(nodes_.size());
   if (!balancers_.empty()) balancer_ = random_.Below(balancers_.size());
 }
 
 void Client::Begin() {
-  if (options_.max_operations > 0 && begun_ == options_.max_operations) return;
-  ++begun_;
+  if (options_.max_operations > 0 && started_ == options_.max_operations) return;
+  ++started_;
   waiting_ = true;
   current_ = history_.size();
   Operation& operation = history_.emplace_back();
@@ -58,17 +57,17 @@ void Client::Begin() {
   } else {
     WriteOperation write{DrawWrite(), {}, {}, {}};
     // A compaction may be refused, and refusals are not kept.
-    if (options_.repeats && !std::holds_alternative<kv::CompactRequest>(write.request)) {
+    if (options_.retry_writes && !std::holds_alternative<kv::CompactRequest>(write.request)) {
       write.request_id =
-          absl::StrCat(std::max<kv::Revision>(newest_revision_, 1), "/", number_, "-", begun_);
+          absl::StrCat(std::max<kv::Revision>(newest_revision_, 1), "/", number_, "-", started_);
     }
     operation.body = std::move(write);
   }
-  repeats_ = 0;
+  retries_ = 0;
   world_.loop.After(DrawDuration(random_, options_.latency),
                     [this, index = current_] { Send(index); });
-  give_up_at_ = world_.loop.now() + options_.deadline;
-  if (!watched_) Watch();
+  deadline_ = world_.loop.now() + options_.deadline;
+  if (!deadline_armed_) CheckDeadline();
 }
 
 void Client::Send(size_t index) {
@@ -88,73 +87,74 @@ void Client::SendToBalancer(size_t index, ReplyDone done) {
   if (balancer.running()) {
     balancer.Call(index, std::move(done));
   } else {
-    done(ReplyWithout(history_[index], Outcome::kRefused));
+    done(EmptyReply(history_[index], Outcome::kRejected));
   }
 }
 
-void Client::Watch() {
-  watched_ = waiting_;
+void Client::CheckDeadline() {
+  deadline_armed_ = waiting_;
   if (!waiting_) return;
-  const absl::Duration left = give_up_at_ - world_.loop.now();
-  if (left > absl::ZeroDuration()) return world_.loop.After(left, [this] { Watch(); });
-  const size_t late = current_;
-  watched_ = false;
-  world_.coverage.Saw(Situation::kClientGaveUp);
-  End(late, Outcome::kAmbiguous);
-  for (const auto& balancer : balancers_) balancer->Cancel(late);
+  const absl::Duration remaining = deadline_ - world_.loop.now();
+  if (remaining > absl::ZeroDuration())
+    return world_.loop.After(remaining, [this] { CheckDeadline(); });
+  const size_t timed_out = current_;
+  deadline_armed_ = false;
+  world_.coverage.Hit(CoveragePoint::kClientTimedOut);
+  End(timed_out, Outcome::kAmbiguous);
+  for (const auto& balancer : balancers_) balancer->Cancel(timed_out);
 }
 
 void Client::Finish(size_t index, Reply reply) {
-  if (!waiting_ || index != current_) world_.coverage.Saw(Situation::kLateAnswer);
+  if (!waiting_ || index != current_) world_.coverage.Hit(CoveragePoint::kLateResponse);
   if (!End(index, OutcomeOf(reply))) return;
   const bool ok = OutcomeOf(reply) == Outcome::kOk;
   if (auto* const write = std::get_if<WriteReply>(&reply)) {
     // An earlier try may have run.
-    if (repeats_ > 0 && write->outcome == Outcome::kRefused) write->outcome = Outcome::kAmbiguous;
+    if (retries_ > 0 && write->outcome == Outcome::kRejected) write->outcome = Outcome::kAmbiguous;
     if (ok) seen_revision_ = std::max(seen_revision_, write->result.revision);
     if (ok) newest_revision_ = std::max(newest_revision_, write->result.revision);
     std::get<WriteOperation>(history_[index].body).reply = std::move(*write);
   } else {
     auto& read = std::get<ReadReply>(reply);
-    if (ok && read.revision < seen_revision_) world_.coverage.Saw(Situation::kStaleReadServed);
+    if (ok && read.revision < seen_revision_) world_.coverage.Hit(CoveragePoint::kStaleReadServed);
     if (ok) newest_revision_ = std::max(newest_revision_, read.revision);
     std::get<ReadOperation>(history_[index].body).reply = std::move(read);
   }
 }
 
-bool Client::Repeat() {
+bool Client::Retry() {
   const auto* const write = std::get_if<WriteOperation>(&history_[current_].body);
-  if (!active_ || write == nullptr || write->request_id.empty() || repeats_ == kMostRepeats) {
+  if (!active_ || write == nullptr || write->request_id.empty() || retries_ == kMaxRetries) {
     return false;
   }
-  ++repeats_;
+  ++retries_;
   node_ = random_.Below(nodes_.size());
   history_[current_].node = nodes_[node_]->id();
   if (!balancers_.empty()) balancer_ = random_.Below(balancers_.size());
-  world_.loop.After(DrawDuration(random_, kRefusedPause), [this, index = current_] {
+  world_.loop.After(DrawDuration(random_, kRejectionBackoff), [this, index = current_] {
     if (waiting_ && index == current_) Send(index);
   });
-  give_up_at_ = world_.loop.now() + options_.deadline;
-  if (!watched_) Watch();
+  deadline_ = world_.loop.now() + options_.deadline;
+  if (!deadline_armed_) CheckDeadline();
   return true;
 }
 
 bool Client::End(size_t index, Outcome outcome) {
   if (!waiting_ || index != current_) return false;
-  if (outcome != Outcome::kOk && Repeat()) return false;
+  if (outcome != Outcome::kOk && Retry()) return false;
   waiting_ = false;
-  world_.Note(
+  world_.Record(
       history_[index].node, "answer",
       {{"client", static_cast<uint64_t>(number_)}, {"outcome", static_cast<uint64_t>(outcome)}});
   if (outcome == Outcome::kOk) {
     ++succeeded_;
-    history_[index].answered = world_.loop.now();
+    history_[index].completed = world_.loop.now();
   } else {
     // Another one may do better.
     node_ = random_.Below(nodes_.size());
     if (!balancers_.empty()) balancer_ = random_.Below(balancers_.size());
   }
-  if (active_) Think(outcome == Outcome::kRefused ? kRefusedPause : options_.think_time);
+  if (active_) Think(outcome == Outcome::kRejected ? kRejectionBackoff : options_.think_time);
   return true;
 }
 

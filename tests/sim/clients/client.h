@@ -22,27 +22,26 @@ struct ClientOptions {
   absl::Duration latency = absl::Microseconds(200);  // to a node, one way
   absl::Duration deadline = absl::Seconds(5);
   int keys = 8;
-  double reads = 0.5;         // share of operations
-  double serializable = 0.1;  // share of reads
-  double move = 0.1;          // chance of changing the node before an operation
-  double compactions = 0;     // of writes
+  double reads = 0.5;               // share of operations
+  double serializable = 0.1;        // share of reads
+  double switch_probability = 0.1;  // chance of changing the node before an operation
+  double compactions = 0;           // of writes
   size_t max_value_bytes = 64;
   uint64_t max_operations = 0;  // then the client stops; 0: no end
   bool monotonic = false;       // asks reads for what it has seen, or newer
-  bool repeats = false;         // gives its writes ids and sends them until one is answered
+  bool retry_writes = false;    // gives its writes ids and sends them until one is answered
 };
 
 class Client {
  public:
   // All outlive it. Calls go to a balancer when there is one.
-  struct Surroundings {
+  struct Deps {
     const std::vector<std::unique_ptr<Node>>& nodes;
     const std::vector<std::unique_ptr<Balancer>>& balancers;
     History& history;
   };
 
-  Client(World& world, const Surroundings& around, int number, ClientOptions options,
-         Random random);
+  Client(World& world, const Deps& deps, int number, ClientOptions options, Random random);
 
   void Start();
   // No more operations after the one under way.
@@ -58,9 +57,9 @@ class Client {
   void SendToBalancer(size_t index, ReplyDone done);
   void Finish(size_t index, Reply reply);
   // Gives the operation in hand up at its deadline.
-  void Watch();
+  void CheckDeadline();
   // Sends the operation in hand again, if it has an id; else false.
-  bool Repeat();
+  bool Retry();
   // True when the operation in hand is `index` and this is its first end.
   bool End(size_t index, Outcome outcome);
   void PickTarget();
@@ -79,14 +78,14 @@ class Client {
   Random random_;
   bool active_ = false;
   bool waiting_ = false;
-  size_t current_ = 0;         // in the history
-  int repeats_ = 0;            // ... of the operation in hand
-  absl::Duration give_up_at_;  // ... the operation in hand
-  bool watched_ = false;       // by one event, however many operations it sees
-  size_t node_ = 0;            // in use when there is no balancer
-  size_t balancer_ = 0;        // the one in use
+  size_t current_ = 0;           // in the history
+  int retries_ = 0;              // ... of the operation in hand
+  absl::Duration deadline_;      // ... the operation in hand
+  bool deadline_armed_ = false;  // by one event, however many operations it sees
+  size_t node_ = 0;              // in use when there is no balancer
+  size_t balancer_ = 0;          // the one in use
   uint64_t values_ = 0;
-  uint64_t begun_ = 0;
+  uint64_t started_ = 0;
   uint64_t succeeded_ = 0;
   kv::Revision seen_revision_ = 0;    // by writes
   kv::Revision newest_revision_ = 0;  // by anything

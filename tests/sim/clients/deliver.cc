@@ -4,7 +4,7 @@
 
 namespace synod::sim {
 
-Reply ReplyWithout(const Operation& operation, Outcome outcome) {
+Reply EmptyReply(const Operation& operation, Outcome outcome) {
   if (std::holds_alternative<WriteOperation>(operation.body)) return WriteReply{outcome, {}};
   return ReadReply{outcome, {}, 0};
 }
@@ -15,14 +15,14 @@ void Deliver(Node& node, History& history, size_t operation, ReplyDone done) {
     node.Read(read->request, read->min_revision, std::move(done));
     return;
   }
-  const auto& asked = std::get<WriteOperation>(history[operation].body);
+  const auto& pending = std::get<WriteOperation>(history[operation].body);
   const paxos::CommandId command =
-      node.Write({asked.request, {.request_id = asked.request_id}}, std::move(done));
+      node.Write({pending.request, {.request_id = pending.request_id}}, std::move(done));
   auto& write = std::get<WriteOperation>(history[operation].body);
   if (!write.command.origin) {
     write.command = command;
   } else if (command.origin) {
-    write.repeats.push_back(command);
+    write.retries.push_back(command);
   }
 }
 

@@ -15,11 +15,11 @@ using Reply = std::variant<WriteReply, ReadReply>;
 using ReplyDone = std::function<void(Reply&&)>;
 
 inline Outcome OutcomeOf(const Reply& reply) {
-  return std::visit([](const auto& answer) { return answer.outcome; }, reply);
+  return std::visit([](const auto& alternative) { return alternative.outcome; }, reply);
 }
 
 // The reply that fits the operation, with this outcome.
-Reply ReplyWithout(const Operation& operation, Outcome outcome);
+Reply EmptyReply(const Operation& operation, Outcome outcome);
 
 // `done` as Node::Write and Node::Read tell. Notes the command that a write became.
 void Deliver(Node& node, History& history, size_t operation, ReplyDone done);

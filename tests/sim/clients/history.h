@@ -17,7 +17,7 @@ namespace synod::sim {
 
 enum class Outcome {
   kOk,
-  kRefused,    // certainly not done
+  kRejected,   // certainly not done
   kAmbiguous,  // no answer: may be done, may be done later
 };
 
@@ -38,7 +38,7 @@ struct ReadReply {
 struct WriteOperation {
   kv::Request request;
   paxos::CommandId command;                 // none when it was refused before it had one
-  std::vector<paxos::CommandId> repeats{};  // what it became when it was handed over again
+  std::vector<paxos::CommandId> retries{};  // what it became when it was handed over again
   WriteReply reply;
   std::string request_id{};  // of one that its client may send again and again
 };
@@ -53,7 +53,7 @@ struct Operation {
   int client = 0;
   NodeId node;
   absl::Duration sent;
-  absl::Duration answered = absl::InfiniteDuration();
+  absl::Duration completed = absl::InfiniteDuration();
   std::variant<WriteOperation, ReadOperation> body;
 };
 

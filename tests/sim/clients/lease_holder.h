@@ -20,14 +20,14 @@ namespace synod::sim {
 class LeaseHolder {
  public:
   // All outlive it.
-  struct Surroundings {
+  struct Deps {
     const std::vector<std::unique_ptr<Node>>& nodes;
     History& history;
-    LeaseBook& book;
+    LeaseChecker& lease_checker;
   };
 
-  LeaseHolder(World& world, const Surroundings& around, int number, Random random)
-      : world_(world), around_(around), number_(number), random_(random) {}
+  LeaseHolder(World& world, const Deps& deps, int number, Random random)
+      : world_(world), deps_(deps), number_(number), random_(random) {}
 
   void Start() { Grant(); }
   // Asks for nothing more; its leases end.
@@ -38,21 +38,21 @@ class LeaseHolder {
   void ReuseId();
   void OnGranted(const WriteReply& reply);
   void Put();
-  void AskForLock();
+  void RequestLock();
   void RenewLater();
   void Renew();
 
   using OnReply = std::function<void(const WriteReply&)>;
   // Adds the write to the history and sends it. `then` runs if there is a reply.
-  void Send(Node& node, kv::Request request, OnReply then);
+  void Send(Node& node, kv::Request request, OnReply on_reply);
   // Like Send(), but starts over with a new lease if the reply is late.
-  void Write(Node& node, kv::Request request, OnReply then);
-  Node& AnyNode() { return *around_.nodes[random_.Below(around_.nodes.size())]; }
+  void Write(Node& node, kv::Request request, OnReply on_reply);
+  Node& RandomNode() { return *deps_.nodes[random_.Below(deps_.nodes.size())]; }
   // Runs if nothing else has been begun meanwhile.
   void After(absl::Duration delay, std::function<void()> action);
 
   World& world_;
-  const Surroundings around_;
+  const Deps deps_;
   const int number_;
   Random random_;
   bool active_ = true;
@@ -61,7 +61,7 @@ class LeaseHolder {
   int64_t grant_ = 0;
   int64_t ttl_ = 0;
   const api::Candidates lock_{"lock"};
-  kv::Revision entered_ = 0;  // the line for that lock; zero: it does not wait
+  kv::Revision lock_revision_ = 0;  // the line for that lock; zero: it does not wait
   absl::Duration renewed_;
   int renewals_left_ = 0;
 };

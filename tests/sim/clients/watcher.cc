@@ -14,7 +14,7 @@ namespace {
 
 constexpr absl::Duration kMeanActionInterval = absl::Milliseconds(100);  // mean, between two whims
 
-const kv::RangeRequest& Everything() {
+const kv::RangeRequest& AllKeys() {
   static const auto& everything =
       *new kv::RangeRequest{.key = std::string(1, '\0'), .range_end = std::string(1, '\0')};
   return everything;
@@ -23,12 +23,12 @@ const kv::RangeRequest& Everything() {
 // What the last revision changed; sorted.
 std::vector<std::string> NewestChanges(const KvModel& model) {
   std::map<std::string, std::string> changes;
-  for (const kv::KeyValue& kv : model.Range(Everything(), model.revision() - 1).kvs) {
-    changes[kv.key] = TextOfDelete(kv.key);
+  for (const kv::KeyValue& kv : model.Range(AllKeys(), model.revision() - 1).kvs) {
+    changes[kv.key] = FormatDelete(kv.key);
   }
-  for (const kv::KeyValue& kv : model.Range(Everything(), model.revision()).kvs) {
+  for (const kv::KeyValue& kv : model.Range(AllKeys(), model.revision()).kvs) {
     changes.erase(kv.key);
-    if (kv.mod_revision == model.revision()) changes[kv.key] = TextOfPut(kv);
+    if (kv.mod_revision == model.revision()) changes[kv.key] = FormatPut(kv);
   }
   std::vector<std::string> texts;
   for (const auto& [key, text] : changes) texts.push_back(text);
@@ -44,29 +44,29 @@ class Watcher::Connection final : public watch::Stream {
 
   bool Deliver(const watch::Watcher& watcher,
                absl::Span<const watch::Event* const> events) override {
-    if (!room) {
-      owner_.world_.coverage.Saw(Situation::kWatcherHeld);
+    if (!writable) {
+      owner_.world_.coverage.Hit(CoveragePoint::kWatcherBlocked);
       return false;
     }
     std::map<kv::Revision, std::vector<std::string>> changes;
     for (const watch::Event* event : events) {
       changes[event->revision].emplace_back(watcher.BytesOf(*event));
     }
-    for (auto& [revision, texts] : changes) owner_.Hear(revision, std::move(texts));
+    for (auto& [revision, texts] : changes) owner_.OnEvents(revision, std::move(texts));
     return true;
   }
-  void TellProgress(const watch::Watcher*, kv::Revision revision) override {
-    owner_.HearProgress(revision);
+  void OnProgress(const watch::Watcher*, kv::Revision revision) override {
+    owner_.OnProgress(revision);
   }
-  void TellCompacted(const watch::Watcher&, kv::Revision readable) override {
+  void OnCompacted(const watch::Watcher&, kv::Revision compact_revision) override {
     ended = true;
-    owner_.HearCompacted(readable);
+    owner_.OnCompacted(compact_revision);
   }
-  void TellTooLarge(const watch::Watcher&, kv::Revision) override {
+  void OnRevisionTooLarge(const watch::Watcher&, kv::Revision) override {
     owner_.world_.verdict.Fail("W7: a small change is too large for a watcher");
   }
 
-  bool room = true;
+  bool writable = true;
   bool ended = false;
 
  private:
@@ -79,20 +79,20 @@ Watcher::Watcher(World& world, const std::vector<std::unique_ptr<Node>>& nodes, 
 Watcher::~Watcher() = default;
 
 void Watcher::Start() {
-  world_.loop.After(DrawDuration(random_, kMeanActionInterval), [this] { Live(); });
+  world_.loop.After(DrawDuration(random_, kMeanActionInterval), [this] { Step(); });
 }
 
-void Watcher::Live() {
+void Watcher::Step() {
   const bool lost = connection_ == nullptr || connection_->ended ||
-                    nodes_[node_]->life() != life_ || !nodes_[node_]->Joined();
+                    nodes_[node_]->boot_id() != node_boot_id_ || !nodes_[node_]->Joined();
   if (lost || random_.Chance(0.05)) {
     Disconnect();
     Connect();
   } else if (random_.Chance(0.2)) {
-    connection_->room = !connection_->room;
-    if (connection_->room) nodes_[node_]->ResumeWatch(connection_.get());
+    connection_->writable = !connection_->writable;
+    if (connection_->writable) nodes_[node_]->ResumeWatch(connection_.get());
   } else if (random_.Chance(0.2)) {
-    nodes_[node_]->AskWatchProgress(connection_.get());
+    nodes_[node_]->RequestWatchProgress(connection_.get());
   }
   Start();
 }
@@ -101,46 +101,46 @@ void Watcher::Connect() {
   node_ = random_.Below(nodes_.size());
   Node& node = *nodes_[node_];
   if (!node.Joined() || node.paused()) return;
-  life_ = node.life();
+  node_boot_id_ = node.boot_id();
   connection_ = std::make_unique<Connection>(*this);
   const kv::Revision now = node.Watch(connection_.get(), next_);
-  if (next_ != 0) world_.coverage.Saw(Situation::kWatcherMoved);
+  if (next_ != 0) world_.coverage.Hit(CoveragePoint::kWatcherMoved);
   if (next_ == 0) first_ = next_ = now + 1;
 }
 
 void Watcher::Disconnect() {
   if (connection_ == nullptr) return;
-  if (nodes_[node_]->life() == life_) nodes_[node_]->Unwatch(connection_.get());
+  if (nodes_[node_]->boot_id() == node_boot_id_) nodes_[node_]->Unwatch(connection_.get());
   connection_.reset();
 }
 
-void Watcher::Hear(kv::Revision revision, std::vector<std::string> changes) {
+void Watcher::OnEvents(kv::Revision revision, std::vector<std::string> changes) {
   if (revision < next_) {
-    world_.verdict.Fail(
-        Say("W7: a watcher hears of revision ", revision, " when it has heard all below ", next_));
+    world_.verdict.Fail(Concat("W7: a watcher hears of revision ", revision,
+                               " when it has heard all below ", next_));
   }
   std::sort(changes.begin(), changes.end());
-  heard_[revision] = std::move(changes);
+  received_[revision] = std::move(changes);
   next_ = revision + 1;
 }
 
-void Watcher::HearProgress(kv::Revision revision) {
+void Watcher::OnProgress(kv::Revision revision) {
   if (revision + 1 < next_) world_.verdict.Fail("W7: a watcher's progress goes back");
   next_ = revision + 1;
 }
 
-void Watcher::HearCompacted(kv::Revision readable) {
-  world_.coverage.Saw(Situation::kWatcherCompacted);
-  compacted_[next_] = readable;
-  next_ = std::max(next_, readable);
+void Watcher::OnCompacted(kv::Revision compact_revision) {
+  world_.coverage.Hit(CoveragePoint::kWatcherCompacted);
+  compacted_[next_] = compact_revision;
+  next_ = std::max(next_, compact_revision);
 }
 
 std::string Watcher::Check(const std::vector<paxos::Value>& chosen_log,
                            const kv::DedupLimits& dedup) const {
   KvModel model(dedup);
   const auto was_compacted = [this](kv::Revision revision) {
-    const auto behind = compacted_.upper_bound(revision);
-    return behind != compacted_.begin() && revision < std::prev(behind)->second;
+    const auto next_range = compacted_.upper_bound(revision);
+    return next_range != compacted_.begin() && revision < std::prev(next_range)->second;
   };
   for (const paxos::Value& value : chosen_log) {
     if (value.kind() == paxos::Value::Kind::kConfiguration) continue;
@@ -151,15 +151,16 @@ std::string Watcher::Check(const std::vector<paxos::Value>& chosen_log,
       const kv::Revision at = model.revision();
       if (at == before || at < first_ || at >= next_ || first_ == 0 || was_compacted(at)) continue;
       const std::vector<std::string> expected = NewestChanges(model);
-      const auto heard = heard_.find(at);
-      if (heard == heard_.end() && expected.empty()) {
-        world_.coverage.Saw(Situation::kWatchedEmptyRevision);
+      const auto received = received_.find(at);
+      if (received == received_.end() && expected.empty()) {
+        world_.coverage.Hit(CoveragePoint::kWatchedEmptyRevision);
         continue;
       }
-      if (heard == heard_.end()) return Say("W7: a watcher never hears of revision ", at);
-      if (heard->second != expected) {
-        return Say("W7: a watcher hears of revision ", at, ": ", absl::StrJoin(heard->second, ", "),
-                   " instead of ", absl::StrJoin(expected, ", "));
+      if (received == received_.end()) return Concat("W7: a watcher never hears of revision ", at);
+      if (received->second != expected) {
+        return Concat("W7: a watcher hears of revision ", at, ": ",
+                      absl::StrJoin(received->second, ", "), " instead of ",
+                      absl::StrJoin(expected, ", "));
       }
     }
   }

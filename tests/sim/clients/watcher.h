@@ -38,25 +38,25 @@ class Watcher final {
  private:
   class Connection;
 
-  void Live();
+  void Step();
   void Connect();
   void Disconnect();
 
-  void Hear(kv::Revision revision, std::vector<std::string> changes);
-  void HearProgress(kv::Revision revision);
-  void HearCompacted(kv::Revision readable);
+  void OnEvents(kv::Revision revision, std::vector<std::string> changes);
+  void OnProgress(kv::Revision revision);
+  void OnCompacted(kv::Revision compact_revision);
 
   World& world_;
   const std::vector<std::unique_ptr<Node>>& nodes_;
   Random random_;
   size_t node_ = 0;
-  uint64_t life_ = 0;  // the node's, when it was asked
+  uint64_t node_boot_id_ = 0;  // the node's, when it was asked
   std::unique_ptr<Connection> connection_;
 
-  kv::Revision first_ = 0;                                  // of interest; 0 until it is known
-  kv::Revision next_ = 0;                                   // it has heard everything below
-  std::map<kv::Revision, std::vector<std::string>> heard_;  // sorted
-  std::map<kv::Revision, kv::Revision> compacted_;          // from one up to another, which is left
+  kv::Revision first_ = 0;                                     // of interest; 0 until it is known
+  kv::Revision next_ = 0;                                      // it has heard everything below
+  std::map<kv::Revision, std::vector<std::string>> received_;  // sorted
+  std::map<kv::Revision, kv::Revision> compacted_;  // from one up to another, which is left
 };
 
 }  // namespace synod::sim

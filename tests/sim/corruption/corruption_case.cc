@@ -9,14 +9,14 @@ namespace {
 
 constexpr int kMajority = kMatrixNodes / 2 + 1;
 
-paxos::Value Named(int ballot, int slot) {
+paxos::Value MakeValue(int ballot, int slot) {
   return paxos::Value::OfCommands({{{NodeId(9), static_cast<uint64_t>(slot)},
                                     absl::StrCat("slot ", slot, " ballot ", ballot)}});
 }
 
-int Count(const MatrixCase& c, int slot, bool (*which)(Copy)) {
+int Count(const MatrixCase& c, int slot, bool (*predicate)(Copy)) {
   int count = 0;
-  for (int node = 1; node <= kMatrixNodes; ++node) count += which(c.At(node, slot));
+  for (int node = 1; node <= kMatrixNodes; ++node) count += predicate(c.At(node, slot));
   return count;
 }
 
@@ -24,26 +24,26 @@ bool Contains(const std::vector<int>& nodes, int node) {
   return std::find(nodes.begin(), nodes.end(), node) != nodes.end();
 }
 
-Reign ReignOf(const MatrixCase& c, uint64_t round, bool (*which)(Copy)) {
-  Reign reign;
+Leadership LeadershipOf(const MatrixCase& c, uint64_t round, bool (*predicate)(Copy)) {
+  Leadership leadership;
   std::vector<int> others;
   for (int node = 1; node <= kMatrixNodes; ++node) {
     const auto& copies = c.copies[static_cast<size_t>(node - 1)];
-    const bool voter = std::any_of(copies.begin(), copies.end(), which);
-    (voter ? reign.promised : others).push_back(node);
+    const bool voter = std::any_of(copies.begin(), copies.end(), predicate);
+    (voter ? leadership.promised : others).push_back(node);
   }
-  if (reign.promised.empty()) return reign;
-  if (reign.promised.size() < kMajority) reign.promised.push_back(others.front());
-  reign.ballot = {round, NodeId(static_cast<uint64_t>(reign.promised.front()))};
-  return reign;
+  if (leadership.promised.empty()) return leadership;
+  if (leadership.promised.size() < kMajority) leadership.promised.push_back(others.front());
+  leadership.ballot = {round, NodeId(static_cast<uint64_t>(leadership.promised.front()))};
+  return leadership;
 }
 
 // It has lost records of which nothing is known, so that it may have voted anywhere, if only at a
 // ballot that it has promised.
-bool MayHaveVoted(const MatrixCase& c, int node, const Reign& reign) {
+bool MayHaveVoted(const MatrixCase& c, int node, const Leadership& leadership) {
   const auto& copies = c.copies[static_cast<size_t>(node - 1)];
   return c.loss == Loss::kNoTrace && std::any_of(copies.begin(), copies.end(), IsLost) &&
-         Contains(reign.promised, node);
+         Contains(leadership.promised, node);
 }
 
 // Every execution that fits what can be read is possible: a node that is down may have voted for
@@ -52,8 +52,8 @@ bool IsDecidable(const MatrixCase& c, int slot) {
   int may_be_old = 0;
   int may_be_new = 0;
   bool old_known = false;
-  const Reign old_reign = OldReign(c);
-  const Reign new_reign = NewReign(c);
+  const Leadership old_leadership = OldLeadership(c);
+  const Leadership new_leadership = NewLeadership(c);
   for (int node = 1; node <= kMatrixNodes; ++node) {
     if (!c.IsUp(node) || !c.MayStart(node)) {
       ++may_be_old;
@@ -63,9 +63,10 @@ bool IsDecidable(const MatrixCase& c, int slot) {
     const Copy copy = slot > c.slots() ? Copy::kNone : c.At(node, slot);
     // A higher vote carries what a lower ballot may have chosen (Paxos Made Simple, P2b).
     if (copy == Copy::kVote || copy == Copy::kLearned) return true;
-    const bool may_new = MayHaveVoted(c, node, new_reign);
+    const bool may_new = MayHaveVoted(c, node, new_leadership);
     may_be_new += copy == Copy::kLostVote || may_new;
-    may_be_old += IsNewVote(copy) || IsOldVote(copy) || may_new || MayHaveVoted(c, node, old_reign);
+    may_be_old +=
+        IsNewVote(copy) || IsOldVote(copy) || may_new || MayHaveVoted(c, node, old_leadership);
     old_known = old_known || copy == Copy::kOldVote;
   }
   if (may_be_new >= kMajority) return false;
@@ -95,23 +96,23 @@ std::string Describe(const MatrixCase& c) {
 }
 
 paxos::Value OldValue(int slot) {
-  return Named(1, slot);
+  return MakeValue(1, slot);
 }
 
 paxos::Value NewValue(const MatrixCase& c, int slot) {
-  const std::vector<int> promised = NewReign(c).promised;
+  const std::vector<int> promised = NewLeadership(c).promised;
   for (size_t i = 0; i < promised.size() && i < kMajority; ++i) {
     if (IsOldVote(c.At(promised[i], slot))) return OldValue(slot);
   }
-  return Named(2, slot);
+  return MakeValue(2, slot);
 }
 
-Reign OldReign(const MatrixCase& c) {
-  return ReignOf(c, 1, IsOldVote);
+Leadership OldLeadership(const MatrixCase& c) {
+  return LeadershipOf(c, 1, IsOldVote);
 }
 
-Reign NewReign(const MatrixCase& c) {
-  return ReignOf(c, 2, IsNewVote);
+Leadership NewLeadership(const MatrixCase& c) {
+  return LeadershipOf(c, 2, IsNewVote);
 }
 
 std::optional<paxos::Value> ChosenIn(const MatrixCase& c, int slot) {

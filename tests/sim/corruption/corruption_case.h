@@ -76,12 +76,12 @@ std::string Describe(const MatrixCase& c);
 
 // The leader at the old ballot or the new one, and its promises: from the voters, and as many
 // others as it takes for a quorum. Nobody when nobody has voted at it.
-struct Reign {
+struct Leadership {
   paxos::Ballot ballot;
   std::vector<int> promised;  // the leader first
 };
-Reign OldReign(const MatrixCase& c);
-Reign NewReign(const MatrixCase& c);
+Leadership OldLeadership(const MatrixCase& c);
+Leadership NewLeadership(const MatrixCase& c);
 
 // What was proposed in the slot at the old ballot, and at the new one: the same if the leader heard
 // of it from the first two who promised.

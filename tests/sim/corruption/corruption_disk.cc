@@ -35,7 +35,7 @@ Slot HintFor(const MatrixCase& c, int node, int slot) {
 std::vector<paxos::Record> RecordsOf(const MatrixCase& c, int node) {
   std::vector<paxos::Record> records;
   for (const bool old : {true, false}) {
-    const paxos::Ballot ballot = (old ? OldReign(c) : NewReign(c)).ballot;
+    const paxos::Ballot ballot = (old ? OldLeadership(c) : NewLeadership(c)).ballot;
     for (int i = 1; i <= c.slots(); ++i) {
       const Copy copy = c.At(node, i);
       if (copy == Copy::kNone || IsOldVote(copy) != old) continue;
@@ -54,9 +54,10 @@ std::vector<paxos::Record> RecordsOf(const MatrixCase& c, int node) {
 }
 
 paxos::Ballot PromisedBy(const MatrixCase& c, int node) {
-  for (const Reign& reign : {NewReign(c), OldReign(c)}) {
-    if (std::find(reign.promised.begin(), reign.promised.end(), node) != reign.promised.end()) {
-      return reign.ballot;
+  for (const Leadership& leadership : {NewLeadership(c), OldLeadership(c)}) {
+    if (std::find(leadership.promised.begin(), leadership.promised.end(), node) !=
+        leadership.promised.end()) {
+      return leadership.ballot;
     }
   }
   return paxos::Ballot();
@@ -66,8 +67,8 @@ void Write(storage::AcceptorLog& log, const paxos::Record& record) {
   SYNOD_CHECK(log.Append({&record, 1}).ok() && log.Sync().ok());
 }
 
-bool Lose(const scenarios::LogPlace& log, Slot slot, Loss loss) {
-  if (loss == Loss::kValue) return scenarios::FlipValue(log, slot);
+bool CorruptRecord(const scenarios::LogLocation& log, Slot slot, Loss loss) {
+  if (loss == Loss::kValue) return scenarios::CorruptValue(log, slot);
   return scenarios::EraseRecord(log, slot, /*keep_identifiers=*/loss == Loss::kSector);
 }
 
@@ -97,7 +98,8 @@ std::unique_ptr<FaultEnv> MakeImage(const MatrixCase& c, int number) {
   for (int i = 1; i <= c.slots(); ++i) {
     const Slot slot(static_cast<uint64_t>(c.state_slots + i));
     if (!IsLost(c.At(number, i))) continue;
-    SYNOD_CHECK(Lose({*disk, scenarios::kLogDir, scenarios::kCluster, node}, slot, c.loss));
+    SYNOD_CHECK(
+        CorruptRecord({*disk, scenarios::kLogDir, scenarios::kCluster, node}, slot, c.loss));
   }
   // Either copy must do; which one is lost depends on the node.
   const Promises promises = c.promises[static_cast<size_t>(number - 1)];
@@ -116,8 +118,8 @@ std::unique_ptr<FaultEnv> CorruptionMatrix::DiskOf(const MatrixCase& c, int node
   const auto self = static_cast<size_t>(node - 1);
   std::string key =
       absl::StrCat(node, "/", c.state_slots, "/", static_cast<int>(c.loss), "/",
-                   static_cast<int>(c.promises[self]), "/", OldReign(c).ballot.node.value(), "/",
-                   PromisedBy(c, node).round, ".", PromisedBy(c, node).node.value(), "/");
+                   static_cast<int>(c.promises[self]), "/", OldLeadership(c).ballot.node.value(),
+                   "/", PromisedBy(c, node).round, ".", PromisedBy(c, node).node.value(), "/");
   for (int slot = 1; slot <= c.slots(); ++slot) {
     const Copy copy = c.At(node, slot);
     absl::StrAppend(&key, static_cast<int>(copy), ",");

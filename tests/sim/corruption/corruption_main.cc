@@ -14,10 +14,10 @@ namespace {
 
 using synod::sim::Copy;
 using synod::sim::CorruptionMatrix;
-using synod::sim::kBadArguments;
-using synod::sim::kClean;
+using synod::sim::kExitSuccess;
+using synod::sim::kExitUsage;
+using synod::sim::kExitViolation;
 using synod::sim::kMatrixNodes;
-using synod::sim::kRuleBroken;
 using synod::sim::Loss;
 using synod::sim::MatrixCase;
 using synod::sim::Outcome;
@@ -100,7 +100,7 @@ void ForEachCase(const Family& family, bool long_form,
   const int slots = long_form ? family.long_slots : family.slots;
   MatrixCase c;
   c.state_slots = family.states ? 2 : 0;
-  bool goes_on = true;
+  bool keep_going = true;
   const auto with_copies = [&] {
     for (const bool hints : {false, true}) {
       if (hints && !family.hints) continue;
@@ -109,7 +109,7 @@ void ForEachCase(const Family& family, bool long_form,
           c.hints = hints;
           c.loss = loss;
           c.up = up;
-          goes_on = goes_on && run(c);
+          keep_going = keep_going && run(c);
         }
       }
     }
@@ -134,7 +134,7 @@ void ForEachCase(const Family& family, bool long_form,
         with_copies();
       } while (Advance(lost, family.states ? 2 : 1));
     } while (Advance(promises, family.promises.size()));
-  } while (goes_on && Advance(copies, family.copies.size()));
+  } while (keep_going && Advance(copies, family.copies.size()));
 }
 
 using Counts = std::array<int, synod::sim::kOutcomes>;
@@ -145,7 +145,7 @@ void PrintRow(const std::string& name, const Counts& counts) {
   const auto of = [&](Outcome outcome) { return counts[static_cast<size_t>(outcome)]; };
   std::cout << absl::StrFormat("| %s | %d | %d | %d | %d | %d | %d |\n", name, cases,
                                of(Outcome::kRecovered), of(Outcome::kUnavailable),
-                               of(Outcome::kNotRecovered), of(Outcome::kMoreThanKnown),
+                               of(Outcome::kNotRecovered), of(Outcome::kUnexpectedlyRecovered),
                                of(Outcome::kUnsafe))
             << std::flush;
 }
@@ -155,7 +155,7 @@ void PrintRow(const std::string& name, const Counts& counts) {
 int main(int argc, char** argv) {
   bool long_form = false;
   bool forget = false;
-  bool until_wrong = false;
+  bool stop_at_failure = false;
   int examples = 3;
   synod::Flags flags("synod-corruption-matrix", "SYNOD_CORRUPTION_MATRIX",
                      "Runs every case of the corruption matrix and prints what came of them.");
@@ -163,14 +163,14 @@ int main(int argc, char** argv) {
   flags.Add(
       "forget", &forget,
       "Inject a bug: what cannot be read counts as never written, as if it had been truncated");
-  flags.Add("until-wrong", &until_wrong, "Stop each family at its first wrong case");
+  flags.Add("until-wrong", &stop_at_failure, "Stop each family at its first wrong case");
   flags.Add("examples", &examples, "Wrong cases to print of each family");
   const auto outcome = flags.Parse(argc, argv, synod::ProcessEnvironment());
   if (!outcome.ok()) {
     std::cerr << "synod-corruption-matrix: " << outcome.status().message() << "\n";
-    return kBadArguments;
+    return kExitUsage;
   }
-  if (*outcome != synod::FlagsOutcome::kRun) return kClean;
+  if (*outcome != synod::FlagsOutcome::kRun) return kExitSuccess;
 
   std::cout << "| family | cases | recovered | rightly unavailable | not recovered | beyond the "
                "oracle | unsafe |\n|---|---|---|---|---|---|---|\n";
@@ -187,13 +187,13 @@ int main(int argc, char** argv) {
         constexpr const char* kNames[] = {"", "", "beyond the oracle", "not recovered", "unsafe"};
         std::cerr << kNames[static_cast<size_t>(result)] << ": " << Describe(c) << "\n";
       }
-      return result <= Outcome::kUnavailable || !until_wrong;
+      return result <= Outcome::kUnavailable || !stop_at_failure;
     });
     PrintRow(family.name, counts);
   }
   PrintRow("all", total);
-  const bool fine = total[static_cast<size_t>(Outcome::kMoreThanKnown)] == 0 &&
-                    total[static_cast<size_t>(Outcome::kNotRecovered)] == 0 &&
-                    total[static_cast<size_t>(Outcome::kUnsafe)] == 0;
-  return fine ? kClean : kRuleBroken;
+  const bool passed = total[static_cast<size_t>(Outcome::kUnexpectedlyRecovered)] == 0 &&
+                      total[static_cast<size_t>(Outcome::kNotRecovered)] == 0 &&
+                      total[static_cast<size_t>(Outcome::kUnsafe)] == 0;
+  return passed ? kExitSuccess : kExitViolation;
 }

@@ -13,7 +13,7 @@ namespace synod::sim {
 namespace {
 
 // A dozen elections: each node that can be elected has been by then, and more than once.
-constexpr int kPatience = 150;
+constexpr int kMaxRecoveryTicks = 150;
 
 constexpr size_t kWindow = 16;
 constexpr char kFresh[] = "fresh";
@@ -44,16 +44,16 @@ bool IsFresh(const paxos::Value& value) {
   });
 }
 
-bool MayHold(const MatrixCase& c, Slot slot, const paxos::Value& value) {
-  const int place = static_cast<int>(slot.value()) - c.state_slots;
-  if (place <= 0) {
+bool IsValidValue(const MatrixCase& c, Slot slot, const paxos::Value& value) {
+  const int index = static_cast<int>(slot.value()) - c.state_slots;
+  if (index <= 0) {
     return value == paxos::Value::OfCommands({{{NodeId(9), slot.value()}, "state"}});
   }
-  if (place > c.slots()) return value.kind() != paxos::Value::Kind::kCommands || IsFresh(value);
-  if (const auto chosen = ChosenIn(c, place)) return value == *chosen;
+  if (index > c.slots()) return value.kind() != paxos::Value::Kind::kCommands || IsFresh(value);
+  if (const auto chosen = ChosenIn(c, index)) return value == *chosen;
   for (int node = 1; node <= kMatrixNodes; ++node) {
-    if (IsNewVote(c.At(node, place)) && value == NewValue(c, place)) return true;
-    if (IsOldVote(c.At(node, place)) && value == OldValue(place)) return true;
+    if (IsNewVote(c.At(node, index)) && value == NewValue(c, index)) return true;
+    if (IsOldVote(c.At(node, index)) && value == OldValue(index)) return true;
   }
   // Nobody may have seen a vote that was not chosen: then anything new may be here.
   return value.kind() != paxos::Value::Kind::kCommands || IsFresh(value);
@@ -78,7 +78,7 @@ std::vector<scenarios::Node*> Running(scenarios::Cluster& cluster) {
   return running;
 }
 
-bool Has(const scenarios::Node& node, const std::string& payload) {
+bool HasApplied(const scenarios::Node& node, const std::string& payload) {
   const auto& values = node.state().values;
   return std::any_of(values.rbegin(), values.rend(), [&](const auto& entry) {
     return IsFresh(entry.second) &&
@@ -87,15 +87,15 @@ bool Has(const scenarios::Node& node, const std::string& payload) {
 }
 
 // True when, after a while, everybody who runs has applied a new command.
-bool Work(scenarios::Cluster& cluster, const std::string& payload) {
+bool MakesProgress(scenarios::Cluster& cluster, const std::string& payload) {
   const std::vector<scenarios::Node*> running = Running(cluster);
   if (running.empty()) return false;
   paxos::Ballot proposed_at;
-  for (int tick = 0; tick < kPatience; ++tick) {
+  for (int tick = 0; tick < kMaxRecoveryTicks; ++tick) {
     for (scenarios::Node* node : running) node->Tick();
     SYNOD_CHECK(cluster.Stabilize()) << "the nodes never fall silent";
     const auto leader = std::find_if(running.begin(), running.end(), [](scenarios::Node* node) {
-      return node->status().leader_serves;
+      return node->status().leader_serving;
     });
     if (leader != running.end() && (*leader)->status().leader_ballot != proposed_at) {
       proposed_at = (*leader)->status().leader_ballot;
@@ -103,7 +103,7 @@ bool Work(scenarios::Cluster& cluster, const std::string& payload) {
       SYNOD_CHECK(cluster.Stabilize()) << "the nodes never fall silent";
     }
     if (std::all_of(running.begin(), running.end(),
-                    [&](const scenarios::Node* node) { return Has(*node, payload); })) {
+                    [&](const scenarios::Node* node) { return HasApplied(*node, payload); })) {
       return true;
     }
   }
@@ -115,15 +115,15 @@ bool IsSafe(const MatrixCase& c, scenarios::Cluster& cluster) {
   for (const scenarios::Node* node : Running(cluster)) {
     for (const auto& [slot, value] : node->state().values) {
       const auto [first, inserted] = agreed.try_emplace(slot, value);
-      if (!(first->second == value) || !MayHold(c, slot, value)) return false;
+      if (!(first->second == value) || !IsValidValue(c, slot, value)) return false;
     }
   }
   return true;
 }
 
-Outcome Judge(bool safe, bool recovered, bool expected) {
+Outcome Classify(bool safe, bool recovered, bool expected) {
   if (!safe) return Outcome::kUnsafe;
-  if (recovered) return expected ? Outcome::kRecovered : Outcome::kMoreThanKnown;
+  if (recovered) return expected ? Outcome::kRecovered : Outcome::kUnexpectedlyRecovered;
   return expected ? Outcome::kNotRecovered : Outcome::kUnavailable;
 }
 
@@ -131,21 +131,25 @@ Outcome Judge(bool safe, bool recovered, bool expected) {
 
 Outcome CorruptionMatrix::Run(const MatrixCase& c) {
   scenarios::Cluster cluster;
-  cluster.transcript().Show(scenarios::Level::kAnswer);
+  cluster.transcript().SetLevel(scenarios::Level::kResult);
   for (int node = 1; node <= kMatrixNodes; ++node) {
-    cluster.Add({.id = IdOf(node), .first = Members(), .window = kWindow, .forgets = forgets_})
+    cluster
+        .Add({.id = IdOf(node),
+              .initial_configuration = Members(),
+              .window = kWindow,
+              .ignore_lost_votes = ignore_lost_votes_})
         .Restore(DiskOf(c, node), StateOf(c, node));
   }
   bool started = Start(c, /*up=*/true, cluster);
-  const bool recovered = Work(cluster, kFresh);
-  const Outcome first = Judge(started && IsSafe(c, cluster), recovered, IsRecoverable(c));
+  const bool recovered = MakesProgress(cluster, kFresh);
+  const Outcome first = Classify(started && IsSafe(c, cluster), recovered, IsRecoverable(c));
   if (c.up == 7) return first;
   started = Start(c, /*up=*/false, cluster) && started;
   MatrixCase all = c;
   all.up = 7;
-  const bool then_recovered = Work(cluster, "fresh again");
+  const bool then_recovered = MakesProgress(cluster, "fresh again");
   const Outcome second =
-      Judge(started && IsSafe(c, cluster), then_recovered, recovered || IsRecoverable(all));
+      Classify(started && IsSafe(c, cluster), then_recovered, recovered || IsRecoverable(all));
   return second > Outcome::kUnavailable ? std::max(first, second) : first;
 }
 

@@ -17,18 +17,19 @@
 namespace synod::sim {
 
 enum class Outcome {
-  kRecovered,      // as it should: chosen values are there, and a new one is chosen
-  kUnavailable,    // as it should: nobody can know, and nothing is made up
-  kMoreThanKnown,  // recovered, and the oracle says that nobody could know how
-  kNotRecovered,   // it could have been
-  kUnsafe,         // a chosen value was lost or one made up, or replicas differ
+  kRecovered,              // as it should: chosen values are there, and a new one is chosen
+  kUnavailable,            // as it should: nobody can know, and nothing is made up
+  kUnexpectedlyRecovered,  // recovered, and the oracle says that nobody could know how
+  kNotRecovered,           // it could have been
+  kUnsafe,                 // a chosen value was lost or one made up, or replicas differ
 };
 inline constexpr int kOutcomes = 5;
 
 class CorruptionMatrix {
  public:
   // `forgets` as scenarios::Node's.
-  explicit CorruptionMatrix(bool forgets = false) : forgets_(forgets) {}
+  explicit CorruptionMatrix(bool ignore_lost_votes = false)
+      : ignore_lost_votes_(ignore_lost_votes) {}
 
   // Starts the nodes that are up; when nothing more comes of that, the others. The worse of the two
   // outcomes, but an unavailability that the others end is one all the same.
@@ -38,7 +39,7 @@ class CorruptionMatrix {
   // The disk of a node as the case describes it.
   std::unique_ptr<storage::FaultEnv> DiskOf(const MatrixCase& c, int node);
 
-  const bool forgets_;
+  const bool ignore_lost_votes_;
   std::map<std::string, std::unique_ptr<storage::FaultEnv>> images_;  // by what is in them
 };
 

@@ -28,7 +28,7 @@ enum class Bug {
   kAcknowledgeEarly,
   kReadWithoutQuorum,
   kReadBeforeApplied,
-  kTeachFromStaleLog,
+  kCatchUpFromStaleLog,
   kSkipCommand,
   kTruncateEarly,
   kDurableEarly,
@@ -37,8 +37,8 @@ enum class Bug {
   kUnderstateVotes,
   kWatermarkTooHigh,
   kPromiseTooHigh,
-  kTeachTooFar,
-  kTeachNoOps,
+  kCatchUpTooFar,
+  kCatchUpWithNoOps,
   kTwoValues,
   kForgeOneVote,
   kConfirmAnyRound,
@@ -48,7 +48,7 @@ enum class Bug {
   kLoseSlots,
   kHideLostVotes,
   kUnderstateLostVotes,
-  kVoteAtOnce,
+  kVoteImmediately,
   kSameIncarnation,
   kForgetConfigurations,
   kWiderWindow,
@@ -78,12 +78,12 @@ enum class Bug {
   kLossySnapshot,
   kReadBelowFloor,
   // Leases.
-  kEndWithoutBallot,
+  kRevokeWithoutBallot,
   kExpireAnyGrant,
-  kRenewInVain,
+  kOverstateRenewal,
   // Locks.
   kLockWithoutSession,
-  kLockOutOfTurn,
+  kLockOutOfOrder,
   // Watches.
   kWatchTooLate,
   kWatchTwice,
@@ -96,7 +96,7 @@ enum class Bug {
 struct BugInfo {
   Bug bug;
   absl::string_view name;  // for --bug
-  absl::string_view what;
+  absl::string_view description;
 };
 
 // All but kNone.
@@ -105,12 +105,12 @@ const std::vector<BugInfo>& Bugs();
 std::optional<Bug> FindBug(absl::string_view name);
 
 // Whether only a run with leases can show it.
-inline bool IsAboutLeases(Bug bug) {
-  return bug >= Bug::kEndWithoutBallot && bug <= Bug::kLockOutOfTurn;
+inline bool RequiresLeases(Bug bug) {
+  return bug >= Bug::kRevokeWithoutBallot && bug <= Bug::kLockOutOfOrder;
 }
 
 // Whether only a run with named writes can show it.
-inline bool IsAboutRequestIds(Bug bug) {
+inline bool RequiresRequestIds(Bug bug) {
   return bug == Bug::kForgetRequestIds || bug == Bug::kForgetDedupHorizon;
 }
 

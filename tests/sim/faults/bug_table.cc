@@ -10,7 +10,7 @@ namespace {
 
 bool PrintFirstSeed(const BugInfo& info, uint64_t last, std::ostream& out) {
   for (uint64_t seed = 1; seed <= last; ++seed) {
-    if (RunApart({seed, info.bug, std::nullopt}).empty()) continue;
+    if (RunInSubprocess({seed, info.bug, std::nullopt}).empty()) continue;
     out << info.name << " " << seed << std::endl;
     return true;
   }

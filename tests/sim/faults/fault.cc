@@ -22,17 +22,17 @@ constexpr std::array<const char*, kFaults> kFaultNames = {
     "balancer-stall", "stale-views", "damage-state", "crash-install", "damage-snapshot",
     "stall-apply"};
 
-bool NeedsFrailty(Fault fault) {
+bool NeedsFaultyDisk(Fault fault) {
   return (fault >= Fault::kDamage && fault <= Fault::kLoseEngine) || fault == Fault::kDamageState ||
          fault == Fault::kDamageSnapshot;
 }
 
 // A frail node, if there is one.
-NodeId PickFrail(uint64_t frail, uint64_t nodes, Random& random) {
+NodeId PickFaultyDiskNode(uint64_t faulty_disks, uint64_t nodes, Random& random) {
   const uint64_t first = random.Below(nodes);
   for (uint64_t i = 0; i < nodes; ++i) {
     const uint64_t node = (first + i) % nodes + 1;
-    if ((frail >> node & 1) != 0) return NodeId(node);
+    if ((faulty_disks >> node & 1) != 0) return NodeId(node);
   }
   return NodeId();
 }
@@ -46,7 +46,7 @@ std::vector<Fault> Choices(const ScheduleOptions& options) {
   for (int i = 0; i < kFaults; ++i) {
     const auto fault = static_cast<Fault>(i);
     if (options.Allows(fault) && (!NeedsLinks(fault) || options.nodes > 1) &&
-        (!NeedsFrailty(fault) || options.frail != 0)) {
+        (!NeedsFaultyDisk(fault) || options.faulty_disks != 0)) {
       choices.push_back(fault);
     }
   }
@@ -56,7 +56,7 @@ std::vector<Fault> Choices(const ScheduleOptions& options) {
 bool ParseField(absl::string_view word, PlannedFault& fault) {
   const std::pair<absl::string_view, absl::string_view> parts =
       absl::StrSplit(word, absl::MaxSplits('=', 1));
-  if (parts.first == "lasts") return absl::ParseDuration(parts.second, &fault.lasts);
+  if (parts.first == "lasts") return absl::ParseDuration(parts.second, &fault.duration);
   uint64_t number = 0;
   if (!absl::SimpleAtoi(parts.second, &number)) return false;
   if (parts.first == "node") {
@@ -64,7 +64,7 @@ bool ParseField(absl::string_view word, PlannedFault& fault) {
   } else if (parts.first == "other") {
     fault.other = NodeId(number);
   } else if (parts.first == "draw") {
-    fault.draw = number;
+    fault.seed = number;
   } else {
     return false;
   }
@@ -100,12 +100,13 @@ Schedule DrawSchedule(const ScheduleOptions& options, Random random) {
     PlannedFault& fault = schedule.emplace_back();
     fault.at = at;
     fault.fault = choices[random.Below(choices.size())];
-    fault.lasts = DrawDuration(random, options.duration);
+    fault.duration = DrawDuration(random, options.duration);
     const uint64_t node = random.Below(nodes);
     fault.node = NodeId(node + 1);
     if (nodes > 1) fault.other = NodeId((node + random.Between(1, nodes - 1)) % nodes + 1);
-    if (NeedsFrailty(fault.fault)) fault.node = PickFrail(options.frail, nodes, random);
-    fault.draw = random.Next();
+    if (NeedsFaultyDisk(fault.fault))
+      fault.node = PickFaultyDiskNode(options.faulty_disks, nodes, random);
+    fault.seed = random.Next();
     at += DrawDuration(random, options.interval);
   }
   return schedule;
@@ -116,7 +117,7 @@ std::string FormatSchedule(const Schedule& schedule) {
   for (const PlannedFault& fault : schedule) {
     absl::StrAppend(&text, absl::FormatDuration(fault.at), " ", NameOf(fault.fault),
                     " node=", fault.node.value(), " other=", fault.other.value(),
-                    " lasts=", absl::FormatDuration(fault.lasts), " draw=", fault.draw, "\n");
+                    " lasts=", absl::FormatDuration(fault.duration), " draw=", fault.seed, "\n");
   }
   return text;
 }

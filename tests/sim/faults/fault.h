@@ -68,10 +68,10 @@ absl::string_view NameOf(Fault fault);
 struct PlannedFault {
   absl::Duration at;  // since the start of the run
   Fault fault = Fault::kKill;
-  absl::Duration lasts;
+  absl::Duration duration;
   NodeId node;
   NodeId other;       // another node
-  uint64_t draw = 0;  // seeds whatever else the fault has to choose
+  uint64_t seed = 0;  // seeds whatever else the fault has to choose
 };
 
 using Schedule = std::vector<PlannedFault>;  // ascending in time
@@ -79,7 +79,7 @@ using Schedule = std::vector<PlannedFault>;  // ascending in time
 struct ScheduleOptions {
   uint64_t allowed = 0;  // bit per Fault
   int nodes = 3;
-  uint64_t frail = 0;                          // bit per node: whose disks may lose what they hold
+  uint64_t faulty_disks = 0;                   // bit per node: whose disks may lose what they hold
   absl::Duration interval = absl::Seconds(1);  // mean between faults
   absl::Duration duration = absl::Seconds(2);  // mean of each
   absl::Duration length = absl::Seconds(20);   // of the schedule

@@ -24,25 +24,25 @@ void Nemesis::After(absl::Duration time, std::function<void()> undo) {
   });
 }
 
-void Nemesis::Crash(Node& node, absl::Duration down, bool power) {
+void Nemesis::Crash(Node& node, absl::Duration downtime, bool power_loss) {
   if (!node.running()) return;
-  if (power) {
+  if (power_loss) {
     node.LosePower();
   } else {
     node.Kill();
   }
-  After(down, [&node] { node.Restart(); });
+  After(downtime, [&node] { node.Restart(); });
 }
 
-void Nemesis::Trouble(Node& node, Disk::Trouble trouble, absl::Duration lasts) {
-  node.SetDiskTrouble(trouble);
-  After(lasts, [&node] {
-    node.SetDiskTrouble(Disk::Trouble::kNone);
+void Nemesis::InjectDiskErrors(Node& node, Disk::ErrorMode mode, absl::Duration duration) {
+  node.SetDiskErrorMode(mode);
+  After(duration, [&node] {
+    node.SetDiskErrorMode(Disk::ErrorMode::kNone);
     node.Restart();
   });
 }
 
-void Nemesis::Cut(absl::Duration lasts, const std::function<bool(NodeId, NodeId)>& is_cut) {
+void Nemesis::Cut(absl::Duration duration, const std::function<bool(NodeId, NodeId)>& is_cut) {
   std::vector<std::pair<NodeId, NodeId>> links;
   for (const auto& from : nodes_) {
     for (const auto& to : nodes_) {
@@ -50,17 +50,17 @@ void Nemesis::Cut(absl::Duration lasts, const std::function<bool(NodeId, NodeId)
     }
   }
   for (const auto& [from, to] : links) network_.Cut(from, to);
-  After(lasts, [this, links = std::move(links)] {
-    for (const auto& [from, to] : links) network_.Mend(from, to);
+  After(duration, [this, links = std::move(links)] {
+    for (const auto& [from, to] : links) network_.Restore(from, to);
   });
 }
 
 void Nemesis::Swizzle(const PlannedFault& fault) {
-  Random random(fault.draw);
+  Random random(fault.seed);
   for (const auto& node : nodes_) {
     if (random.Chance(0.3)) continue;
-    const absl::Duration from = fault.lasts * random.Unit();
-    const absl::Duration until = fault.lasts * (1 + random.Unit());
+    const absl::Duration from = fault.duration * random.Unit();
+    const absl::Duration until = fault.duration * (1 + random.Unit());
     After(from, [this, id = node->id(), time = until - from] {
       for (const auto& other : nodes_) {
         if (other->id() == id) continue;
@@ -75,38 +75,38 @@ void Nemesis::Inject(const PlannedFault& fault) {
   Node* const node = Find(fault.node);
   if (node == nullptr) return;
   ++injected_;
-  world_.Note(fault.node, "fault",
-              {{"kind", static_cast<uint64_t>(fault.fault), NameOf(fault.fault).data()}});
+  world_.Record(fault.node, "fault",
+                {{"kind", static_cast<uint64_t>(fault.fault), NameOf(fault.fault).data()}});
   switch (fault.fault) {
     case Fault::kKill:
     case Fault::kPowerLoss:
-      Crash(*node, fault.lasts, fault.fault == Fault::kPowerLoss);
+      Crash(*node, fault.duration, fault.fault == Fault::kPowerLoss);
       break;
     case Fault::kBlackout: {
-      Random random(fault.draw);
-      for (const auto& each : nodes_) Crash(*each, fault.lasts * (0.5 + random.Unit()), true);
+      Random random(fault.seed);
+      for (const auto& each : nodes_) Crash(*each, fault.duration * (0.5 + random.Unit()), true);
       break;
     }
     case Fault::kPause:
       if (!node->running() || node->paused()) break;
       node->Pause();
-      After(fault.lasts, [node] { node->Resume(); });
+      After(fault.duration, [node] { node->Resume(); });
       break;
     case Fault::kClockJump:
-      node->JumpClock(fault.lasts);
+      node->JumpClock(fault.duration);
       break;
     case Fault::kStallApply:
-      node->StallApply(fault.lasts);
+      node->StallApply(fault.duration);
       break;
     case Fault::kCrashInstall:
     case Fault::kDamageSnapshot:
-      LieInWait(*node, fault);
+      ArmSnapshotFault(*node, fault);
       break;
     case Fault::kAddMember:
     case Fault::kPromote:
     case Fault::kRemoveMember:
     case Fault::kTransfer:
-      Operate(fault);
+      InjectAdminOperation(fault);
       break;
     case Fault::kSlowDisk:
     case Fault::kDiskErrors:
@@ -127,62 +127,65 @@ void Nemesis::Inject(const PlannedFault& fault) {
   }
 }
 
-void Nemesis::LieInWait(Node& node, const PlannedFault& fault) {
-  using Moment = Node::SnapshotMoment;
-  Random random(fault.draw);
+void Nemesis::ArmSnapshotFault(Node& node, const PlannedFault& fault) {
+  using Stage = Node::SnapshotStage;
+  Random random(fault.seed);
   if (fault.fault == Fault::kCrashInstall) {
-    constexpr std::array kSteps = {Moment::kDownloaded, Moment::kTruncated, Moment::kExchanged};
-    const Moment step = kSteps[random.Below(kSteps.size())];
-    node.TrapSnapshot(step, [this, &node, &fault, power = random.Chance(0.5)] {
-      if (active_) Crash(node, fault.lasts, power);
+    constexpr std::array kSteps = {Stage::kDownloaded, Stage::kTruncated, Stage::kSwapped};
+    const Stage step = kSteps[random.Below(kSteps.size())];
+    node.SetSnapshotHook(step, [this, &node, &fault, power = random.Chance(0.5)] {
+      if (active_) Crash(node, fault.duration, power);
       return true;
     });
     return;
   }
-  constexpr std::array kMoments = {Moment::kGiven, Moment::kDownloaded, Moment::kExchanged};
-  const Moment moment = kMoments[random.Below(kMoments.size())];
-  const auto damage = static_cast<Damage>(random.Below(kDamages));
-  node.TrapSnapshot(moment, [this, &node, &fault, moment, damage, random]() mutable {
+  constexpr std::array kStages = {Stage::kSent, Stage::kDownloaded, Stage::kSwapped};
+  const Stage stage = kStages[random.Below(kStages.size())];
+  const auto damage = static_cast<Damage>(random.Below(kNumDamageKinds));
+  node.SetSnapshotHook(stage, [this, &node, &fault, stage, damage, random]() mutable {
     if (!active_) return true;
-    if (node.StrikeSnapshot(moment, damage, random.Fork()).empty()) return false;
+    if (node.CorruptSnapshot(stage, damage, random.Fork()).empty()) return false;
     // What has been installed is read again by the next life.
-    if (moment == Moment::kExchanged) Crash(node, fault.lasts, random.Chance(0.3));
+    if (stage == Stage::kSwapped) Crash(node, fault.duration, random.Chance(0.3));
     return true;
   });
 }
 
 void Nemesis::InjectIntoDisk(Node& node, const PlannedFault& fault) {
-  Random random(fault.draw);
-  const auto restart = [this, &node, &fault] { After(fault.lasts, [&node] { node.Restart(); }); };
+  Random random(fault.seed);
+  const auto restart = [this, &node, &fault] {
+    After(fault.duration, [&node] { node.Restart(); });
+  };
   switch (fault.fault) {
     case Fault::kSlowDisk:
       node.SlowDisk(static_cast<double>(uint64_t{10} << random.Below(7)));
-      After(fault.lasts, [&node] { node.SlowDisk(1); });
+      After(fault.duration, [&node] { node.SlowDisk(1); });
       break;
     case Fault::kDiskErrors:
-      Trouble(node, random.Chance(0.5) ? Disk::Trouble::kWritesFail : Disk::Trouble::kSyncsFail,
-              fault.lasts);
+      InjectDiskErrors(
+          node, random.Chance(0.5) ? Disk::ErrorMode::kWritesFail : Disk::ErrorMode::kSyncsFail,
+          fault.duration);
       break;
     case Fault::kDiskFull:
-      Trouble(node, Disk::Trouble::kFull, fault.lasts);
+      InjectDiskErrors(node, Disk::ErrorMode::kFull, fault.duration);
       break;
     case Fault::kDamage: {
       // Most damage shows when the log is opened.
-      if (random.Chance(0.7)) Crash(node, fault.lasts, random.Chance(0.3));
-      const int places = 1 << random.Below(4);
-      for (int i = 0; i < places; ++i) {
-        node.Strike(static_cast<Damage>(random.Below(kDamages)), random.Fork());
+      if (random.Chance(0.7)) Crash(node, fault.duration, random.Chance(0.3));
+      const int count = 1 << random.Below(4);
+      for (int i = 0; i < count; ++i) {
+        node.CorruptLog(static_cast<Damage>(random.Below(kNumDamageKinds)), random.Fork());
       }
       break;
     }
     case Fault::kDamageState: {
       if (!node.may_vote()) break;
-      const int places = 1 << random.Below(4);
-      for (int i = 0; i < places; ++i) {
-        node.StrikeState(static_cast<Damage>(random.Below(kDamages)), random.Fork());
+      const int count = 1 << random.Below(4);
+      for (int i = 0; i < count; ++i) {
+        node.CorruptState(static_cast<Damage>(random.Below(kNumDamageKinds)), random.Fork());
       }
       // It shows when a state is opened, or read for another member.
-      if (random.Chance(0.5)) Crash(node, fault.lasts, random.Chance(0.3));
+      if (random.Chance(0.5)) Crash(node, fault.duration, random.Chance(0.3));
       break;
     }
     case Fault::kWipe:
@@ -198,7 +201,7 @@ void Nemesis::InjectIntoDisk(Node& node, const PlannedFault& fault) {
   }
 }
 
-void Nemesis::Operate(const PlannedFault& fault) {
+void Nemesis::InjectAdminOperation(const PlannedFault& fault) {
   switch (fault.fault) {
     case Fault::kAddMember:
       operator_.Add();
@@ -207,65 +210,65 @@ void Nemesis::Operate(const PlannedFault& fault) {
       operator_.Promote();
       break;
     case Fault::kRemoveMember:
-      operator_.Remove(Random(fault.draw));
+      operator_.Remove(Random(fault.seed));
       break;
     default:
-      operator_.TransferLeadership(Random(fault.draw));
+      operator_.TransferLeadership(Random(fault.seed));
   }
 }
 
 void Nemesis::InjectIntoBalancer(const PlannedFault& fault) {
-  Balancer& balancer = *balancers_[fault.draw % balancers_.size()];
+  Balancer& balancer = *balancers_[fault.seed % balancers_.size()];
   switch (fault.fault) {
     case Fault::kBalancerCrash:
       if (!balancer.running()) break;
       balancer.Crash();
-      After(fault.lasts, [&balancer] { balancer.Restart(); });
+      After(fault.duration, [&balancer] { balancer.Restart(); });
       break;
     case Fault::kBalancerStall:
-      balancer.Stall(fault.node, fault.lasts);
+      balancer.Stall(fault.node, fault.duration);
       break;
     default:
-      balancer.HoldViews(fault.node, fault.lasts);
+      balancer.DelayViews(fault.node, fault.duration);
   }
 }
 
 void Nemesis::InjectIntoLinks(const PlannedFault& fault) {
   const NodeId node = fault.node;
   const NodeId other = fault.other;
-  const auto side = [&fault](NodeId id) { return (fault.draw >> id.value() & 1) != 0; };
+  const auto side = [&fault](NodeId id) { return (fault.seed >> id.value() & 1) != 0; };
   switch (fault.fault) {
     case Fault::kPartition:
-      Cut(fault.lasts, [side](NodeId a, NodeId b) { return side(a) != side(b); });
+      Cut(fault.duration, [side](NodeId a, NodeId b) { return side(a) != side(b); });
       break;
     case Fault::kOneWayCut:
-      Cut(fault.lasts, [=](NodeId a, NodeId b) { return a == node && b == other; });
+      Cut(fault.duration, [=](NodeId a, NodeId b) { return a == node && b == other; });
       break;
     case Fault::kPartialCut:
-      Cut(fault.lasts, [=](NodeId a, NodeId b) {
+      Cut(fault.duration, [=](NodeId a, NodeId b) {
         return (a == node && b == other) || (a == other && b == node);
       });
       break;
     case Fault::kIsolate:
-      Cut(fault.lasts, [=](NodeId a, NodeId b) { return a == node || b == node; });
+      Cut(fault.duration, [=](NodeId a, NodeId b) { return a == node || b == node; });
       break;
     case Fault::kBridge:
-      Cut(fault.lasts,
+      Cut(fault.duration,
           [=](NodeId a, NodeId b) { return a != node && b != node && side(a) != side(b); });
       break;
     case Fault::kChain:
-      Cut(fault.lasts,
+      Cut(fault.duration,
           [](NodeId a, NodeId b) { return std::max(a, b).value() - std::min(a, b).value() > 1; });
       break;
     case Fault::kClog:
-      network_.Clog(node, other, fault.lasts);
+      network_.Clog(node, other, fault.duration);
       break;
     case Fault::kSwizzle:
       Swizzle(fault);
       break;
     case Fault::kStorm:
-      network_.Storm(node, other, fault.lasts);
-      network_.Storm(other, node, fault.lasts);
+      network_.Storm(node, other, fault.duration);
+      network_.Storm(other, node, fault.duration);
       break;
     default:
       break;
@@ -276,7 +279,7 @@ void Nemesis::Heal(uint64_t core) {
   network_.HealLinks();
   for (const auto& node : nodes_) {
     node->SlowDisk(1);
-    node->SetDiskTrouble(Disk::Trouble::kNone);
+    node->SetDiskErrorMode(Disk::ErrorMode::kNone);
     node->Resume();
     if ((core >> node->id().value() & 1) != 0) node->Restart();
   }

@@ -36,14 +36,14 @@ class Nemesis {
 
  private:
   void Inject(const PlannedFault& fault);
-  void LieInWait(Node& node, const PlannedFault& fault);
+  void ArmSnapshotFault(Node& node, const PlannedFault& fault);
   void InjectIntoDisk(Node& node, const PlannedFault& fault);
   void InjectIntoLinks(const PlannedFault& fault);
-  void Operate(const PlannedFault& fault);
+  void InjectAdminOperation(const PlannedFault& fault);
   void InjectIntoBalancer(const PlannedFault& fault);
-  void Crash(Node& node, absl::Duration down, bool power);
-  void Trouble(Node& node, Disk::Trouble trouble, absl::Duration lasts);
-  void Cut(absl::Duration lasts, const std::function<bool(NodeId, NodeId)>& is_cut);
+  void Crash(Node& node, absl::Duration downtime, bool power_loss);
+  void InjectDiskErrors(Node& node, Disk::ErrorMode mode, absl::Duration duration);
+  void Cut(absl::Duration duration, const std::function<bool(NodeId, NodeId)>& is_cut);
   void Swizzle(const PlannedFault& fault);
   void After(absl::Duration time, std::function<void()> undo);
   Node* Find(NodeId id);

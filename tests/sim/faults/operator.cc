@@ -13,7 +13,7 @@ constexpr size_t kMaxVoters = 7;
 Node* Operator::Leader() const {
   for (const auto& node : nodes_) {
     const auto status = node->Status();
-    if (status && status->leader_serves && !node->paused()) return node.get();
+    if (status && status->leader_serving && !node->paused()) return node.get();
   }
   return nullptr;
 }
@@ -21,12 +21,12 @@ Node* Operator::Leader() const {
 // The sound voters alone must be a majority: they are who repairs the others.
 bool Operator::IsSafe(const std::vector<paxos::ConfigMember>& next) const {
   size_t voters = 0;
-  size_t sound = 0;
+  size_t healthy = 0;
   for (const paxos::ConfigMember& member : next) {
     voters += member.voter ? 1 : 0;
-    sound += member.voter && (frail_ >> member.id.value() & 1) == 0 ? 1 : 0;
+    healthy += member.voter && (faulty_disks_ >> member.id.value() & 1) == 0 ? 1 : 0;
   }
-  return voters > 0 && voters <= kMaxVoters && sound >= voters / 2 + 1;
+  return voters > 0 && voters <= kMaxVoters && healthy >= voters / 2 + 1;
 }
 
 void Operator::Add() {
@@ -74,13 +74,13 @@ void Operator::Remove(Random random) {
   if (leader == nullptr) return;
   std::vector<paxos::ConfigMember> next = leader->Status()->configuration->members();
   // A node that is out for good goes first, as it would in life.
-  auto leaves = std::find_if(next.begin(), next.end(), [this](const paxos::ConfigMember& member) {
+  auto removed = std::find_if(next.begin(), next.end(), [this](const paxos::ConfigMember& member) {
     return nodes_[member.id.value() - 1]->wiped();
   });
-  if (leaves == next.end())
-    leaves = next.begin() + static_cast<ptrdiff_t>(random.Below(next.size()));
-  if (leaves->id == leader->id()) world_.coverage.Saw(Situation::kLeaderRemovalAsked);
-  next.erase(leaves);
+  if (removed == next.end())
+    removed = next.begin() + static_cast<ptrdiff_t>(random.Below(next.size()));
+  if (removed->id == leader->id()) world_.coverage.Hit(CoveragePoint::kLeaderRemovalRequested);
+  next.erase(removed);
   if (IsSafe(next)) leader->ProposeConfiguration(paxos::Configuration(std::move(next)));
 }
 
@@ -89,7 +89,7 @@ void Operator::TransferLeadership(Random random) {
   if (leader == nullptr) return;
   const std::vector<NodeId>& voters = leader->Status()->configuration->voters();
   if (leader->TransferLeadership(voters[random.Below(voters.size())])) {
-    world_.coverage.Saw(Situation::kTransferred);
+    world_.coverage.Hit(CoveragePoint::kTransferred);
   }
 }
 

@@ -21,12 +21,12 @@ class Operator {
   // `nodes` beyond the first `initial` are spares that may join. Nodes of `frail` (bit per node)
   // may lose what they know.
   Operator(World& world, const Observer& observer, const std::vector<std::unique_ptr<Node>>& nodes,
-           int initial, uint64_t frail)
+           int initial, uint64_t faulty_disks)
       : world_(world),
         observer_(observer),
         nodes_(nodes),
         next_spare_(static_cast<size_t>(initial)),
-        frail_(frail) {}
+        faulty_disks_(faulty_disks) {}
 
   // Each does nothing when there is no leader to ask or nothing sensible to do.
   void Add();
@@ -42,7 +42,7 @@ class Operator {
   const Observer& observer_;
   const std::vector<std::unique_ptr<Node>>& nodes_;
   size_t next_spare_;
-  const uint64_t frail_;
+  const uint64_t faulty_disks_;
 };
 
 }  // namespace synod::sim

@@ -25,7 +25,7 @@ Schedule Seconds(int count) {
   return schedule;
 }
 
-TEST(ScheduleTest, ReadsWhatItWrote) {
+TEST(ScheduleTest, RoundTripsThroughText) {
   const Schedule drawn = ScheduleOf(11);
   ASSERT_GT(drawn.size(), 5);
   const auto parsed = ParseSchedule("# by hand\n\n" + FormatSchedule(drawn));
@@ -33,7 +33,7 @@ TEST(ScheduleTest, ReadsWhatItWrote) {
   EXPECT_EQ(FormatSchedule(*parsed), FormatSchedule(drawn));
 }
 
-TEST(ScheduleTest, NamesTheLineItCannotRead) {
+TEST(ScheduleTest, ReportsLineOfParseError) {
   for (const char* bad : {"1s", "1s explode", "soon kill", "1s kill node", "1s kill nodes=1",
                           "1s kill node=x", "1s kill lasts=1"}) {
     const auto parsed = ParseSchedule(std::string("1s kill node=1\n") + bad);
@@ -42,7 +42,7 @@ TEST(ScheduleTest, NamesTheLineItCannotRead) {
   }
 }
 
-TEST(ScheduleTest, TheSameFaultsFromAFileAreTheSameRun) {
+TEST(ScheduleTest, ParsedScheduleReproducesRun) {
   const RunResult drawn = sim::Run({11}, nullptr);
   const auto parsed = ParseSchedule(FormatSchedule(drawn.schedule));
   ASSERT_TRUE(parsed.ok());
@@ -50,45 +50,45 @@ TEST(ScheduleTest, TheSameFaultsFromAFileAreTheSameRun) {
   EXPECT_NE(sim::Run({11, Bug::kNone, Schedule()}, nullptr).trace_hash, drawn.trace_hash);
 }
 
-TEST(ShrinkTest, LeavesTheFaultsThatMatter) {
+TEST(ShrinkTest, KeepsOnlyRequiredFaults) {
   const auto fails = [](const Schedule& schedule) {
     return Contains(schedule, absl::Seconds(3)) && Contains(schedule, absl::Seconds(17));
   };
-  const Schedule least = Shrink(Seconds(40), 1000, fails);
-  EXPECT_EQ(least.size(), 2);
-  EXPECT_TRUE(fails(least));
+  const Schedule minimal = Shrink(Seconds(40), 1000, fails);
+  EXPECT_EQ(minimal.size(), 2);
+  EXPECT_TRUE(fails(minimal));
 }
 
-TEST(ShrinkTest, StopsAtItsBound) {
+TEST(ShrinkTest, StopsAtMaxRuns) {
   int calls = 0;
-  const Schedule least = Shrink(Seconds(40), 7, [&calls](const Schedule& schedule) {
+  const Schedule minimal = Shrink(Seconds(40), 7, [&calls](const Schedule& schedule) {
     ++calls;
     return Contains(schedule, absl::Seconds(3)) && Contains(schedule, absl::Seconds(17));
   });
   EXPECT_EQ(calls, 7);
-  EXPECT_TRUE(Contains(least, absl::Seconds(3)) && Contains(least, absl::Seconds(17)));
+  EXPECT_TRUE(Contains(minimal, absl::Seconds(3)) && Contains(minimal, absl::Seconds(17)));
 }
 
-TEST(ShrinkTest, NamesTheRule) {
+TEST(ShrinkTest, ExtractsRuleCode) {
   EXPECT_EQ(RuleOf("node 2: A1: promise fell"), "A1");
   EXPECT_EQ(RuleOf("L1: a healed majority makes no progress"), "L1");
   EXPECT_EQ(RuleOf("something else"), "");
 }
 
 // The whole way: a run that fails is run apart, and its schedule shortened to what it takes.
-TEST(ShrinkTest, ShrinksAnInjectedBug) {
+TEST(ShrinkTest, ShrinksScheduleOfInjectedBug) {
   const RunSpec spec{1, Bug::kForgetPromise, std::nullopt};
   uint64_t seed = 1;
   std::string rule;
-  for (; rule.empty() && seed <= 60; ++seed) rule = RunApart({seed, spec.bug, std::nullopt});
+  for (; rule.empty() && seed <= 60; ++seed) rule = RunInSubprocess({seed, spec.bug, std::nullopt});
   ASSERT_FALSE(rule.empty());
   --seed;
-  const Schedule whole = ScheduleOf(seed);
-  const Schedule least = Shrink(whole, 200, [&](const Schedule& schedule) {
-    return RunApart({seed, spec.bug, schedule}) == rule;
+  const Schedule original = ScheduleOf(seed);
+  const Schedule minimal = Shrink(original, 200, [&](const Schedule& schedule) {
+    return RunInSubprocess({seed, spec.bug, schedule}) == rule;
   });
-  EXPECT_LT(least.size(), whole.size());
-  EXPECT_EQ(RunApart({seed, spec.bug, least}), rule);
+  EXPECT_LT(minimal.size(), original.size());
+  EXPECT_EQ(RunInSubprocess({seed, spec.bug, minimal}), rule);
 }
 
 }  // namespace

@@ -17,8 +17,8 @@ namespace {
 
 Schedule Without(const Schedule& schedule, size_t first, size_t count) {
   Schedule rest(schedule.begin(), schedule.begin() + static_cast<ptrdiff_t>(first));
-  const size_t behind = std::min(first + count, schedule.size());
-  rest.insert(rest.end(), schedule.begin() + static_cast<ptrdiff_t>(behind), schedule.end());
+  const size_t end = std::min(first + count, schedule.size());
+  rest.insert(rest.end(), schedule.begin() + static_cast<ptrdiff_t>(end), schedule.end());
   return rest;
 }
 
@@ -28,7 +28,7 @@ bool IsRule(absl::string_view word) {
                      [](char c) { return std::isdigit(static_cast<unsigned char>(c)) != 0; });
 }
 
-[[noreturn]] void RunAndTell(const RunSpec& spec, int out) {
+[[noreturn]] void RunAndReport(const RunSpec& spec, int out) {
   std::signal(SIGABRT, SIG_DFL);
   std::signal(SIGSEGV, SIG_DFL);
   if (std::freopen("/dev/null", "w", stderr) == nullptr) _exit(1);
@@ -48,19 +48,19 @@ std::string RuleOf(absl::string_view failure) {
   return "";
 }
 
-std::string RunApart(const RunSpec& spec) {
-  std::array<int, 2> ends{};
-  SYNOD_CHECK(pipe(ends.data()) == 0) << "no pipe";
+std::string RunInSubprocess(const RunSpec& spec) {
+  std::array<int, 2> pipe_fds{};
+  SYNOD_CHECK(pipe(pipe_fds.data()) == 0) << "no pipe";
   const pid_t child = fork();
   SYNOD_CHECK(child >= 0) << "no process";
-  if (child == 0) RunAndTell(spec, ends[1]);
-  close(ends[1]);
+  if (child == 0) RunAndReport(spec, pipe_fds[1]);
+  close(pipe_fds[1]);
   std::string rule;
   std::array<char, 64> bytes{};
-  for (ssize_t got = 0; (got = read(ends[0], bytes.data(), bytes.size())) > 0;) {
+  for (ssize_t got = 0; (got = read(pipe_fds[0], bytes.data(), bytes.size())) > 0;) {
     rule.append(bytes.data(), static_cast<size_t>(got));
   }
-  close(ends[0]);
+  close(pipe_fds[0]);
   int status = 0;
   SYNOD_CHECK(waitpid(child, &status, 0) == child) << "child=" << child;
   return WIFSIGNALED(status) ? std::string(kCrash) : rule;
@@ -68,21 +68,21 @@ std::string RunApart(const RunSpec& spec) {
 
 Schedule Shrink(Schedule schedule, int max_runs,
                 const std::function<bool(const Schedule&)>& fails) {
-  size_t part = (schedule.size() + 1) / 2;
-  while (part > 0 && !schedule.empty()) {
+  size_t chunk_size = (schedule.size() + 1) / 2;
+  while (chunk_size > 0 && !schedule.empty()) {
     bool shorter = false;
     for (size_t first = 0; first < schedule.size();) {
       if (max_runs-- == 0) return schedule;
-      Schedule rest = Without(schedule, first, part);
+      Schedule rest = Without(schedule, first, chunk_size);
       if (fails(rest)) {
         schedule = std::move(rest);
         shorter = true;
       } else {
-        first += part;
+        first += chunk_size;
       }
     }
-    if (part == 1 && !shorter) break;
-    part = std::max<size_t>(1, std::min(part / 2, schedule.size()));
+    if (chunk_size == 1 && !shorter) break;
+    chunk_size = std::max<size_t>(1, std::min(chunk_size / 2, schedule.size()));
   }
   return schedule;
 }

@@ -19,7 +19,7 @@ std::string RuleOf(absl::string_view failure);
 // Runs in a process of its own and gives the code of the rule that broke, kCrash when the process
 // died of a failed CHECK or the like, "" when all was well. For callers with one thread.
 inline constexpr absl::string_view kCrash = "crash";
-std::string RunApart(const RunSpec& spec);
+std::string RunInSubprocess(const RunSpec& spec);
 
 // A part of `schedule` that still `fails` and from which no single fault can be left out, unless
 // that took more than `max_runs` calls. Precondition: fails(schedule).

@@ -10,7 +10,7 @@ namespace synod::sim {
 namespace {
 
 // Tests name seeds up to this one, and a few greater ones, which draw nothing of the later streams.
-constexpr uint64_t kNamed = 10'000;
+constexpr uint64_t kMaxPinnedSeed = 10'000;
 
 template <class T, size_t N>
 T OneOf(Random& random, const std::array<T, N>& choices) {
@@ -32,14 +32,15 @@ NodeOptions DrawNode(Random& random) {
   node.replica.max_pending_reads = OneOf<size_t>(random, std::array<size_t, 3>{1, 16, 4096});
   node.applier.batch_slots = OneOf<size_t>(random, std::array<size_t, 3>{1, 4, 64});
   node.applier.flush_slots = OneOf<uint64_t>(random, std::array<uint64_t, 4>{1, 10, 100, 1 << 30});
-  node.applier.durable_check = node.tick * OneOf<int>(random, std::array{5, 50});
+  node.applier.durable_check_interval = node.tick * OneOf<int>(random, std::array{5, 50});
   node.apply_latency = DrawBetween(random, absl::Microseconds(50), absl::Milliseconds(20));
   node.sync_latency = DrawBetween(random, absl::Microseconds(100), node.tick / 4);
   if (random.Chance(0.5)) node.ready_delay = absl::Microseconds(random.Between(10, 2000));
-  node.refuse_commands_above =
+  node.reject_commands_above =
       OneOf<size_t>(random, std::array<size_t, 3>{2000, 64 << 10, 32 << 20});
-  node.drop_messages_above = 4 * node.refuse_commands_above;
-  node.snapshot.patience = 20 * node.tick + DrawBetween(random, node.tick / 4, 20 * node.tick);
+  node.drop_messages_above = 4 * node.reject_commands_above;
+  node.snapshot.stream_timeout =
+      20 * node.tick + DrawBetween(random, node.tick / 4, 20 * node.tick);
   node.segment_bytes = OneOf<uint64_t>(random, std::array<uint64_t, 2>{32 << 10, 96 << 10});
   if (random.Chance(0.5)) node.max_log_bytes = node.segment_bytes * random.Between(2, 8);
   return node;
@@ -63,7 +64,7 @@ ClientOptions DrawClient(Random& random) {
   client.deadline = absl::Milliseconds(OneOf<int>(random, std::array{500, 2000, 5000}));
   client.keys = static_cast<int>(random.Between(1, 12));
   client.reads = OneOf<double>(random, std::array{0.1, 0.5, 0.9});
-  client.move = OneOf<double>(random, std::array{0.0, 0.1, 1.0});
+  client.switch_probability = OneOf<double>(random, std::array{0.0, 0.1, 1.0});
   client.max_value_bytes = OneOf<size_t>(random, std::array<size_t, 3>{0, 64, 2000});
   return client;
 }
@@ -80,7 +81,7 @@ uint64_t DrawMinority(Random& random, int nodes) {
 void MakeShort(RunOptions& options) {
   constexpr int kOperations = 240;
   options.client.max_operations = static_cast<uint64_t>(kOperations / options.clients);
-  options.client.think_time = 0.8 * options.clients * options.faulty_time / kOperations;
+  options.client.think_time = 0.8 * options.clients * options.fault_phase_duration / kOperations;
 }
 
 // Streams last some seconds at most.
@@ -88,8 +89,8 @@ SnapshotOptions DrawSnapshot(Random& random, SnapshotOptions snapshot) {
   snapshot.chunk_bytes = OneOf<size_t>(random, std::array<size_t, 3>{700, 4096, 1 << 20});
   snapshot.pace = DrawBetween(random, absl::Microseconds(10),
                               absl::Milliseconds(snapshot.chunk_bytes < 4096 ? 2 : 10));
-  snapshot.keep = absl::Milliseconds(OneOf<int>(random, std::array{20, 1000, 30'000}));
-  snapshot.reads_linger = DrawBetween(random, absl::Microseconds(10), absl::Milliseconds(500));
+  snapshot.idle_timeout = absl::Milliseconds(OneOf<int>(random, std::array{20, 1000, 30'000}));
+  snapshot.read_drain_time = DrawBetween(random, absl::Microseconds(10), absl::Milliseconds(500));
   return snapshot;
 }
 
@@ -125,18 +126,18 @@ RunOptions DrawRunOptions(Random random) {
   options.network = DrawNetwork(random, options.node.tick);
   options.client = DrawClient(random);
   options.node.request_timeout = options.client.deadline;
-  options.faulty_time = absl::Seconds(random.Between(10, 30));
+  options.fault_phase_duration = absl::Seconds(random.Between(10, 30));
   if (random.Chance(0.25)) MakeShort(options);
   ScheduleOptions faults;
-  faults.length = options.faulty_time;
+  faults.length = options.fault_phase_duration;
   faults.allowed = random.Below(uint64_t{1} << kClusterFaults);
   faults.interval = DrawBetween(random, absl::Milliseconds(200), absl::Seconds(2));
   faults.duration = DrawBetween(random, options.node.tick, absl::Seconds(4));
-  const uint64_t operated = (faults.allowed >> static_cast<int>(Fault::kAddMember)) & 7;
-  if (operated != 0) options.spares = static_cast<int>(random.Between(0, 3));
+  const uint64_t membership_faults = (faults.allowed >> static_cast<int>(Fault::kAddMember)) & 7;
+  if (membership_faults != 0) options.spares = static_cast<int>(random.Between(0, 3));
   faults.nodes = options.nodes + options.spares;
-  if (random.Chance(0.5)) options.frail = DrawMinority(random, options.nodes);
-  faults.frail = options.frail;
+  if (random.Chance(0.5)) options.faulty_disks = DrawMinority(random, options.nodes);
+  faults.faulty_disks = options.faulty_disks;
   options.schedule = DrawSchedule(faults, random.Fork());
   AddLaterFaults(faults, later, options.schedule);
   options.node.snapshot = DrawSnapshot(later, options.node.snapshot);
@@ -161,7 +162,7 @@ void DrawBalancers(uint64_t seed, RunOptions& options) {
   options.client.monotonic = random.Chance(0.7);
   if (random.Chance(0.5)) options.client.serializable = 0.5;
   ScheduleOptions faults;
-  faults.length = options.faulty_time;
+  faults.length = options.fault_phase_duration;
   faults.allowed = random.Below(uint64_t{1} << (kStateFaults - kClusterFaults)) << kClusterFaults;
   faults.interval = DrawBetween(random, absl::Seconds(1), absl::Seconds(5));
   faults.duration = DrawBetween(random, absl::Milliseconds(100), absl::Seconds(4));
@@ -172,26 +173,27 @@ void DrawBalancers(uint64_t seed, RunOptions& options) {
 void DrawStalls(uint64_t seed, RunOptions& options) {
   constexpr uint64_t kStream = 0x57a11;
   Random random(seed ^ kStream);
-  if (seed <= kNamed || !random.Chance(0.3)) return;
+  if (seed <= kMaxPinnedSeed || !random.Chance(0.3)) return;
   ScheduleOptions faults;
-  faults.length = options.faulty_time;
+  faults.length = options.fault_phase_duration;
   faults.allowed = uint64_t{1} << kThreadFaults;
   faults.interval = DrawBetween(random, absl::Seconds(1), absl::Seconds(5));
   faults.duration = DrawBetween(random, absl::Milliseconds(100), absl::Seconds(4));
   faults.nodes = options.nodes + options.spares;
   Schedule stalls = DrawSchedule(faults, random.Fork());
-  for (PlannedFault& stall : stalls) stall.lasts = std::min(stall.lasts, faults.length - stall.at);
+  for (PlannedFault& stall : stalls)
+    stall.duration = std::min(stall.duration, faults.length - stall.at);
   Merge(stalls, options.schedule);
 }
 
 bool DrawLeases(uint64_t seed) {
   constexpr uint64_t kStream = 0x1ea5e;
-  return seed > kNamed && Random(seed ^ kStream).Chance(0.2);
+  return seed > kMaxPinnedSeed && Random(seed ^ kStream).Chance(0.2);
 }
 
 bool DrawRequestIds(uint64_t seed) {
   constexpr uint64_t kStream = 0x1d5;
-  return seed > kNamed && Random(seed ^ kStream).Chance(0.3);
+  return seed > kMaxPinnedSeed && Random(seed ^ kStream).Chance(0.3);
 }
 
 std::optional<kv::DedupLimits> DrawSmallDedupLimits(uint64_t seed) {
@@ -204,15 +206,15 @@ std::optional<kv::DedupLimits> DrawSmallDedupLimits(uint64_t seed) {
 }
 
 std::string DescribeRun(const RunOptions& options) {
-  return Say("nodes=", options.nodes, " clients=", options.clients,
-             " balancers=", options.balancers, " policy=", options.balancer.settings.policy,
-             " tick=", absl::FormatDuration(options.node.tick),
-             " election_ticks=", options.node.replica.election_ticks,
-             " window=", options.node.replica.window,
-             " latency=", absl::FormatDuration(options.network.latency),
-             " sync=", absl::FormatDuration(options.node.sync_latency),
-             " loss=", options.network.loss, " duplication=", options.network.duplication,
-             " clog=", options.network.clog, " faults=", options.schedule.size());
+  return Concat("nodes=", options.nodes, " clients=", options.clients,
+                " balancers=", options.balancers, " policy=", options.balancer.settings.policy,
+                " tick=", absl::FormatDuration(options.node.tick),
+                " election_ticks=", options.node.replica.election_ticks,
+                " window=", options.node.replica.window,
+                " latency=", absl::FormatDuration(options.network.latency),
+                " sync=", absl::FormatDuration(options.node.sync_latency),
+                " loss=", options.network.loss, " duplication=", options.network.duplication,
+                " clog=", options.network.clog, " faults=", options.schedule.size());
 }
 
 }  // namespace synod::sim

@@ -19,8 +19,8 @@ namespace synod::sim {
 
 struct RunOptions {
   int nodes = 3;
-  int spares = 0;      // nodes that may join
-  uint64_t frail = 0;  // bit per node: whose disks may lose what they hold; a minority
+  int spares = 0;             // nodes that may join
+  uint64_t faulty_disks = 0;  // bit per node: whose disks may lose what they hold; a minority
   int clients = 4;
   int balancers = 0;  // 0: clients talk to the nodes
   NodeOptions node;   // without identity, voters and drift
@@ -28,8 +28,8 @@ struct RunOptions {
   double clock_drift = 0;  // each node's tick is this much longer or shorter at most
   NetworkOptions network;
   ClientOptions client;
-  absl::Duration faulty_time = absl::Seconds(20);  // the safety phase
-  Schedule schedule;                               // of its faults
+  absl::Duration fault_phase_duration = absl::Seconds(20);  // the safety phase
+  Schedule schedule;                                        // of its faults
 };
 
 RunOptions DrawRunOptions(Random random);

@@ -36,7 +36,7 @@ void ObservedCore::ForgetGrant(paxos::Command& command) {
   command.payload = kv::EncodeCommand(decoded->request, decoded->header);
 }
 
-void ObservedCore::BendReady(paxos::Ready& ready) {
+void ObservedCore::InjectReadyBugs(paxos::Ready& ready) {
   if (Injected(Bug::kReplyBeforeSync)) {
     for (paxos::Message& message : std::exchange(ready.messages_after_sync, {})) {
       ready.messages.push_back(std::move(message));
@@ -45,8 +45,8 @@ void ObservedCore::BendReady(paxos::Ready& ready) {
   if (Injected(Bug::kPersistedBeforeSync) && ready.token != 0) {
     core_->Persisted(ready.token);
   }
-  if (Injected(Bug::kTeachFromStaleLog)) {
-    for (const auto& reply : std::exchange(ready.learn_replies, {})) Teach(reply, ready);
+  if (Injected(Bug::kCatchUpFromStaleLog)) {
+    for (const auto& reply : std::exchange(ready.learn_replies, {})) SendCatchUp(reply, ready);
   }
   if (Injected(Bug::kDropPromiseRecords)) Drop<paxos::PromiseRecord>(ready.records);
   if (Injected(Bug::kDropAcceptedRecords)) Drop<paxos::AcceptedRecord>(ready.records);
@@ -57,12 +57,12 @@ void ObservedCore::BendReady(paxos::Ready& ready) {
   if (Injected(Bug::kReadSlotEarly)) {
     for (paxos::SafeRead& read : ready.reads) read.slot = Slot(read.slot.value() / 2);
   }
-  if (Injected(Bug::kTeachTooFar)) {
+  if (Injected(Bug::kCatchUpTooFar)) {
     for (paxos::LearnReply& reply : ready.learn_replies) reply.last_slot = reply.last_slot + 100;
   }
 }
 
-void ObservedCore::BendChosen(std::vector<paxos::ChosenValue>& chosen) const {
+void ObservedCore::InjectChosenBugs(std::vector<paxos::ChosenValue>& chosen) const {
   if (Injected(Bug::kSwapSlots) && chosen.size() > 1) std::swap(chosen[0].value, chosen[1].value);
   if (identity_.node != NodeId(1)) return;
   for (paxos::ChosenValue& value : chosen) {
@@ -73,7 +73,7 @@ void ObservedCore::BendChosen(std::vector<paxos::ChosenValue>& chosen) const {
   }
 }
 
-void ObservedCore::BendReceived(paxos::Message& message) {
+void ObservedCore::InjectReceiveBugs(paxos::Message& message) {
   const paxos::Ballot promised = core_->status().promised;
   if (const auto* accept = std::get_if<paxos::Accept>(&message.body)) {
     if (Injected(Bug::kAcceptedIsChosen)) {
@@ -92,12 +92,12 @@ void ObservedCore::BendReceived(paxos::Message& message) {
           {kGroup, identity_.node, message.from, paxos::Promise{prepare->ballot, Slot(), {}}});
     }
   } else {
-    BendReceivedAnswer(message);
+    InjectResponseBugs(message);
   }
 }
 
 // Where the core of this node would not look closely enough.
-void ObservedCore::BendReceivedAnswer(paxos::Message& message) {
+void ObservedCore::InjectResponseBugs(paxos::Message& message) {
   const paxos::ReplicaStatus status = core_->status();
   if (auto* promise = std::get_if<paxos::Promise>(&message.body)) {
     if (Injected(Bug::kIgnoreReportedVotes)) promise->accepted.clear();
@@ -115,13 +115,13 @@ void ObservedCore::BendReceivedAnswer(paxos::Message& message) {
       }
     }
   } else if (auto* forward = std::get_if<paxos::Forward>(&message.body)) {
-    if (Injected(Bug::kForgetForwards)) forward->life = random_.Next();
+    if (Injected(Bug::kForgetForwards)) forward->boot_id = random_.Next();
   }
 }
 
 // From the log as it is now, ahead of the records of this Ready.
-void ObservedCore::Teach(const paxos::LearnReply& reply, paxos::Ready& ready) const {
-  auto values = around_.log.ReadValues(kGroup, reply.first_slot, reply.last_slot, kLearnedBytes);
+void ObservedCore::SendCatchUp(const paxos::LearnReply& reply, paxos::Ready& ready) const {
+  auto values = deps_.log.ReadValues(kGroup, reply.first_slot, reply.last_slot, kLearnedBytes);
   if (!values.ok() || values->empty()) return;
   paxos::Learned learned{{}, reply.last_slot};
   for (paxos::AcceptedValue& value : *values) {

@@ -10,13 +10,13 @@
 
 namespace synod::sim {
 
-Node::Node(World& world, const Surroundings& around, NodeOptions options, Random random)
+Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
     : world_(world),
-      network_(around.network),
-      observer_(around.observer),
-      spotter_(around.spotter),
-      nodes_(around.nodes),
-      leases_(around.leases),
+      network_(deps.network),
+      observer_(deps.observer),
+      coverage_tracker_(deps.coverage_tracker),
+      nodes_(deps.nodes),
+      leases_(deps.leases),
       options_(std::move(options)),
       random_(random.Fork()),
       disk_random_(random.Fork()),
@@ -26,7 +26,7 @@ Node::Node(World& world, const Surroundings& around, NodeOptions options, Random
                {[this](Slot slot, absl::Span<const kv::Result> results) {
                   std::string flat;
                   for (const kv::Result& result : results) {
-                    flat += Flatten(result);
+                    flat += SerializeForComparison(result);
                     if (leases_ != nullptr) leases_->OnApplied(result);
                     if (std::holds_alternative<kv::AlarmResponse>(result.response)) {
                       world_.verdict.Fail("E2: a leader takes equal stores for different ones");
@@ -40,7 +40,7 @@ Node::Node(World& world, const Surroundings& around, NodeOptions options, Random
                 }},
                [this](Slot slot) {
                  return Injected(Bug::kTruncateEarly) && Joined()
-                            ? life_->core->status().chosen_through
+                            ? boot_->core->status().chosen_through
                             : slot;
                }),
       snapshot_random_(random.Fork()),
@@ -57,76 +57,76 @@ Node::Node(World& world, const Surroundings& around, NodeOptions options, Random
 Node::~Node() = default;
 
 void Node::Start() {
-  if (life_) Bury();
+  if (boot_) CleanUpProcess();
   process_.Start();
-  spotter_.OnStarted(id());
-  world_.Note(id(), "start", {{"life", process_.life()}});
+  coverage_tracker_.OnStarted(id());
+  world_.Record(id(), "start", {{"life", process_.boot_id()}});
   Recover();
 }
 
 void Node::Recover() {
   // What is struck from now on shows at the next start; this one may die before it has joined.
-  state_was_struck_ = std::exchange(state_struck_, false) || state_was_struck_;
+  state_was_corrupted_ = std::exchange(state_corrupted_, false) || state_was_corrupted_;
   auto opened = storage_.Open();
   if (!opened.ok()) {
     OnStorageError(opened.status());
     return;
   }
-  life_ = std::make_unique<Life>();
-  Life& life = *life_;
-  life.storage = *std::move(opened);
+  boot_ = std::make_unique<BootState>();
+  BootState& boot = *boot_;
+  boot.storage = *std::move(opened);
   process_.After(SyncLatency(), [this] { Join(); });
 }
 
 void Node::Join() {
   // Opening the log wrote and synced too; until now a crash could have taken that back.
   storage_.disk().Settle();
-  Life& life = *life_;
-  paxos::RecoveredState recovered = std::move(life.storage.recovered);
-  world_.Note(id(), "recover", {{"applied", recovered.applied.value()}},
-              world_.trace.printed() ? scenarios::RecoveredWords(recovered) : "");
-  const bool struck = std::exchange(state_was_struck_, false);
-  if (storage_.TakeStateLost() || struck) {
+  BootState& boot = *boot_;
+  paxos::RecoveredState recovered = std::move(boot.storage.recovered);
+  world_.Record(id(), "recover", {{"applied", recovered.applied.value()}},
+                world_.trace.printed() ? scenarios::FormatRecoveredState(recovered) : "");
+  const bool corrupted = std::exchange(state_was_corrupted_, false);
+  if (storage_.TakeStateLost() || corrupted) {
     observer_.OnDurableState(id(), recovered.applied);
   }
-  observer_.OnRecovered(id(), recovered, !life.storage.log->damage().empty());
+  observer_.OnRecovered(id(), recovered, !boot.storage.log->damage().empty());
   CheckTruncation();
-  BendRecovered(recovered);
-  if (!recovered.unknown.empty()) world_.coverage.Saw(Situation::kLostVoteReported);
-  if (recovered.lost_through) world_.coverage.Saw(Situation::kLostSlotsReported);
+  InjectRecoveryBugs(recovered);
+  if (!recovered.unknown.empty()) world_.coverage.Hit(CoveragePoint::kLostVoteReported);
+  if (recovered.lost_through) world_.coverage.Hit(CoveragePoint::kLostSlotsReported);
   MakeGroup(std::move(recovered));
   StartSnapshots();
-  spotter_.OnJoined(id());
-  world_.Note(id(), "join", {{"applied", applied().value()}});
-  life.log_writer->Start();
-  life.group->Start();
+  coverage_tracker_.OnJoined(id());
+  world_.Record(id(), "join", {{"applied", applied().value()}});
+  boot.log_writer->Start();
+  boot.group->Start();
   RemoveIdleSnapshots();
 }
 
 void Node::MakeGroup(paxos::RecoveredState recovered) {
-  testing::Unread& unread = testing::Unread::OfThisThread();
-  Life& life = *life_;
-  life.workers =
+  testing::NullTelemetry& sinks = testing::NullTelemetry::ForThisThread();
+  BootState& boot = *boot_;
+  boot.workers =
       std::make_unique<Workers>(world_.loop, process_,
                                 Workers::Hooks{[this](group::Task task) { return DelayOf(task); },
-                                               [this](group::Task task) { return BusyWith(task); },
-                                               [this](group::Task task) { BeginTurn(task); }});
-  life.log_writer = std::make_unique<group::LogWriter>(
-      group::LogWriter::Surroundings{life.storage.log.get(), &unread.metrics, &unread.lines,
-                                     &clock_},
-      life.workers->New(group::Task::kLog),
-      [this](absl::string_view, const absl::Status& why) { OnStorageError(why); }, options_.tick);
+                                               [this](group::Task task) { return BusyTime(task); },
+                                               [this](group::Task task) { BeforeRun(task); }});
+  boot.log_writer = std::make_unique<group::LogWriter>(
+      group::LogWriter::Deps{boot.storage.log.get(), &sinks.metrics, &sinks.logger, &clock_},
+      boot.workers->New(group::Task::kLog),
+      [this](absl::string_view, const absl::Status& error) { OnStorageError(error); },
+      options_.tick);
 
   paxos::ReplicaOptions replica = options_.replica;
   replica.seed = random_.Next();
-  BendOptions(replica);
+  InjectOptionBugs(replica);
   group::Group::Options options{
       .self = id(),
       .driver = {.group = kGroup,
                  .ticks = group::Ticks(options_.tick, options_.replica.election_ticks),
-                 .leader_patience = 4 * options_.replica.election_ticks * options_.tick,
+                 .no_leader_timeout = 4 * options_.replica.election_ticks * options_.tick,
                  .max_log_bytes = options_.max_log_bytes,
-                 .refuse_commands_above = options_.refuse_commands_above,
+                 .reject_commands_above = options_.reject_commands_above,
                  .drop_messages_above = options_.drop_messages_above},
       .applier = options_.applier,
       .first_sequence = Injected(Bug::kReuseCommandIds) ? 1 : random_.Next()};
@@ -134,50 +134,49 @@ void Node::MakeGroup(paxos::RecoveredState recovered) {
   options.applier.window = options_.replica.window;
   group::Group::Recovered known{recovered.vote_floor, recovered.configurations};
   auto core = std::make_unique<ObservedCore>(
-      ObservedCore::Identity{id(), process_.life(), options_.replica.election_ticks, options_.bug},
-      ObservedCore::Surroundings{world_, observer_, spotter_, *life.storage.log},
+      ObservedCore::Identity{id(), process_.boot_id(), options_.replica.election_ticks,
+                             options_.bug},
+      ObservedCore::Deps{world_, observer_, coverage_tracker_, *boot.storage.log},
       paxos::Replica::New(std::move(replica), std::move(recovered)), random_.Fork());
-  life.core = core.get();
-  life.group = std::make_unique<group::Group>(
+  boot.core = core.get();
+  boot.group = std::make_unique<group::Group>(
       options,
-      group::Group::Surroundings{life.workers.get(), life.storage.log.get(), life.log_writer.get(),
-                                 life.storage.state.get(), this, &unread.metrics, &unread.lines,
-                                 &clock_},
+      group::Group::Deps{boot.workers.get(), boot.storage.log.get(), boot.log_writer.get(),
+                         boot.storage.state.get(), this, &sinks.metrics, &sinks.logger, &clock_},
       std::move(core), std::move(known));
-  life.comparison = std::make_unique<group::Comparison>(
-      options_.compare_interval, life.group.get(),
-      [this](const group::Comparison::Question& question, const auto& done) {
+  boot.corruption_checker = std::make_unique<group::CorruptionChecker>(
+      options_.corruption_check_interval, boot.group.get(),
+      [this](const group::CorruptionChecker::HashQuery& query, const auto& done) {
         process_.After(options_.hash_latency, [=, this] {
-          done(nodes_[question.member.value() - 1]->HashStore(question.revision));
+          done(nodes_[query.member.value() - 1]->HashStore(query.revision));
         });
       });
   if (leases_ == nullptr) return;
-  life.leases = std::make_unique<group::LeaseKeeper>(
-      group::LeaseKeeper::Options{.election_timeout =
-                                      options_.replica.election_ticks * options_.tick},
-      life.group.get());
+  boot.lessor = std::make_unique<group::Lessor>(
+      group::Lessor::Options{.election_timeout = options_.replica.election_ticks * options_.tick},
+      boot.group.get());
 }
 
 void Node::Kill() {
-  world_.Note(id(), "kill", {});
-  spotter_.OnDied(id());
+  world_.Record(id(), "kill", {});
+  coverage_tracker_.OnDied(id());
   process_.Kill();
-  Bury();
+  CleanUpProcess();
 }
 
 void Node::Retire() {
   retired_ = true;
   if (!process_.alive()) return;
-  world_.Note(id(), "retire", {});
-  spotter_.OnDied(id());
+  world_.Record(id(), "retire", {});
+  coverage_tracker_.OnDied(id());
   process_.Kill();
-  BuryLater();
+  ScheduleCleanup();
 }
 
 void Node::Wipe() {
   if (process_.alive()) Kill();
-  if (life_) Bury();
-  world_.Note(id(), "wipe", {});
+  if (boot_) CleanUpProcess();
+  world_.Record(id(), "wipe", {});
   storage_.Wipe();
   observer_.OnWiped(id());
   truncated_for_ = Slot();
@@ -186,68 +185,68 @@ void Node::Wipe() {
 
 void Node::LoseEngine() {
   if (process_.alive()) Kill();
-  if (life_) Bury();
-  world_.Note(id(), "lose-engine", {});
-  world_.coverage.Saw(Situation::kEngineLost);
+  if (boot_) CleanUpProcess();
+  world_.Record(id(), "lose-engine", {});
+  world_.coverage.Hit(CoveragePoint::kEngineLost);
   observer_.OnDurableState(id(), Slot());
   storage_.LoseState();
 }
 
-std::string Node::Strike(Damage damage, Random random) {
-  std::string place = storage_.disk().Strike(damage, kLogDir, random);
-  log_struck_ = log_struck_ || !place.empty();
-  world_.Note(id(), "strike", {{"damage", static_cast<uint64_t>(damage)}}, place);
-  return place;
+std::string Node::CorruptLog(Damage damage, Random random) {
+  std::string location = storage_.disk().CorruptLog(damage, kLogDir, random);
+  log_corrupted_ = log_corrupted_ || !location.empty();
+  world_.Record(id(), "strike", {{"damage", static_cast<uint64_t>(damage)}}, location);
+  return location;
 }
 
 // A process that is killed tidies nothing up.
-void Node::Bury() {
+void Node::CleanUpProcess() {
   storage_.disk().KillProcess();
-  life_.reset();
+  boot_.reset();
 }
 
 // A replica that cannot write must stop, not try again (acceptor_log.h). A sound disk has no
 // errors.
 void Node::OnStorageError(const absl::Status& status) {
-  if (!storage_.disk().troubled()) {
-    world_.verdict.Fail(Say("node ", id(), " stops: ", status.ToString()));
+  if (!storage_.disk().injects_errors()) {
+    world_.verdict.Fail(Concat("node ", id(), " stops: ", status.ToString()));
   }
-  world_.Note(id(), "stop", {});
-  spotter_.OnDied(id());
+  world_.Record(id(), "stop", {});
+  coverage_tracker_.OnDied(id());
   process_.Kill();
-  BuryLater();
+  ScheduleCleanup();
 }
 
 // The code that found the reason to stop is still running.
-void Node::BuryLater() {
-  world_.loop.After(absl::ZeroDuration(), [this, life = process_.life()] {
-    if (!process_.alive() && process_.life() == life) Bury();
+void Node::ScheduleCleanup() {
+  world_.loop.After(absl::ZeroDuration(), [this, life = process_.boot_id()] {
+    if (!process_.alive() && process_.boot_id() == life) CleanUpProcess();
   });
 }
 
 void Node::LosePower() {
-  world_.Note(id(), "lose-power", {});
-  spotter_.OnDied(id());
+  world_.Record(id(), "lose-power", {});
+  coverage_tracker_.OnDied(id());
   process_.Kill();
   storage_.disk().LosePower();
-  life_.reset();
+  boot_.reset();
 }
 
 void Node::Pause() {
-  world_.Note(id(), "pause", {});
-  spotter_.OnPaused(id());
+  world_.Record(id(), "pause", {});
+  coverage_tracker_.OnPaused(id());
   process_.Pause();
 }
 
 void Node::Resume() {
-  world_.Note(id(), "resume", {});
+  world_.Record(id(), "resume", {});
   if (process_.paused()) resumed_at_ = world_.loop.now();
   process_.Resume();
 }
 
 void Node::RemoveIdleSnapshots() {
-  life_->giver->RemoveIdle();
-  process_.After(options_.snapshot.keep / 4, [this] { RemoveIdleSnapshots(); });
+  boot_->snapshot_sender->RemoveIdle();
+  process_.After(options_.snapshot.idle_timeout / 4, [this] { RemoveIdleSnapshots(); });
 }
 
 absl::Duration Node::DelayOf(group::Task task) {
@@ -268,15 +267,15 @@ absl::Duration Node::DelayOf(group::Task task) {
 }
 
 // The log's worker waits for its device, the applier for the end of a stall.
-absl::Duration Node::BusyWith(group::Task task) {
+absl::Duration Node::BusyTime(group::Task task) {
   if (task == group::Task::kApply && apply_stalled_until_ > world_.loop.now()) {
-    world_.coverage.Saw(Situation::kApplyStalled);
+    world_.coverage.Hit(CoveragePoint::kApplyStalled);
     return apply_stalled_until_ - world_.loop.now();
   }
-  if (task != group::Task::kLog || !life_->storage.log->device_busy()) return absl::ZeroDuration();
+  if (task != group::Task::kLog || !boot_->storage.log->device_busy()) return absl::ZeroDuration();
   const absl::Duration latency = SyncLatency();
-  if (life_->fetching) {
-    process_.After(latency / 2, [this] { Spring(SnapshotMoment::kTruncated); });
+  if (boot_->fetching) {
+    process_.After(latency / 2, [this] { RunSnapshotHook(SnapshotStage::kTruncated); });
   }
   if (Injected(Bug::kReleaseBeforeSync)) {
     process_.After(latency, [this] { SettleLog(); });
@@ -285,19 +284,19 @@ absl::Duration Node::BusyWith(group::Task task) {
   return latency;
 }
 
-void Node::BeginTurn(group::Task task) {
+void Node::BeforeRun(group::Task task) {
   if (task == group::Task::kLog && !Injected(Bug::kReleaseBeforeSync)) SettleLog();
 }
 
 void Node::SettleLog() {
-  if (!life_->storage.log->device_busy()) return;
+  if (!boot_->storage.log->device_busy()) return;
   storage_.disk().Settle();
-  const std::vector<paxos::Record> durable = life_->storage.log->Settle();
+  const std::vector<paxos::Record> durable = boot_->storage.log->Settle();
   observer_.OnDurable(id(), durable);
   for (const paxos::Record& record : durable) {
-    spotter_.OnDurable(id(), record);
-    world_.Note(id(), "logged", {{"kind", record.body.index()}},
-                world_.trace.printed() ? scenarios::RecordWords(record.body) : "");
+    coverage_tracker_.OnDurable(id(), record);
+    world_.Record(id(), "logged", {{"kind", record.body.index()}},
+                  world_.trace.printed() ? scenarios::FormatRecord(record.body) : "");
     may_vote_ = may_vote_ || std::holds_alternative<paxos::MayVoteRecord>(record.body);
   }
 }
@@ -306,14 +305,14 @@ void Node::Receive(paxos::Message message) {
   if (!Joined()) return;  // still recovering
   std::vector<paxos::Message> messages;
   messages.push_back(std::move(message));
-  life_->group->Receive(std::move(messages));
+  boot_->group->Receive(std::move(messages));
 }
 
 void Node::Send(std::vector<paxos::Message> messages) {
   for (paxos::Message& message : messages) {
-    if (options_.bug != Bug::kNone) message = BendMessage(std::move(message));
-    observer_.OnSend(message, process_.life());
-    spotter_.OnSend(message);
+    if (options_.bug != Bug::kNone) message = InjectMessageBugs(std::move(message));
+    observer_.OnSend(message, process_.boot_id());
+    coverage_tracker_.OnSend(message);
     network_.Send(message);
   }
 }
@@ -322,44 +321,45 @@ void Node::OnStatus(const paxos::ReplicaStatus&, absl::Duration) {}
 
 // A node that was removed, or whose log is not the one that the others know, must not go on.
 void Node::OnWiped() {
-  world_.coverage.Saw(Situation::kWipedNodeStopped);
+  world_.coverage.Hit(CoveragePoint::kWipedNodeStopped);
   Retire();
 }
 
 void Node::OnRemoved() {
-  world_.coverage.Saw(Situation::kMemberRemoved);
+  world_.coverage.Hit(CoveragePoint::kMemberRemoved);
   Retire();
 }
 
-void Node::OnStateFailure(const group::State&, absl::string_view doing, const absl::Status& why) {
-  world_.verdict.Fail(Say("node ", id(), " fails at ", doing, ": ", why.ToString()));
+void Node::OnStateFailure(const group::State&, absl::string_view operation,
+                          const absl::Status& error) {
+  world_.verdict.Fail(Concat("node ", id(), " fails at ", operation, ": ", error.ToString()));
 }
 
 absl::Duration Node::SyncLatency() {
-  const absl::Duration latency = DrawDuration(disk_random_, options_.sync_latency * disk_slowness_);
+  const absl::Duration latency = DrawDuration(disk_random_, options_.sync_latency * disk_slowdown_);
   disk_busy_until_ = std::max(disk_busy_until_, world_.loop.now() + latency);
   return latency;
 }
 
 std::optional<paxos::ReplicaStatus> Node::Status() const {
   if (!Joined()) return std::nullopt;
-  return life_->core->status();
+  return boot_->core->status();
 }
 
 absl::Duration Node::quorum_contact_age() const {
-  return life_->core->status().ticks_since_quorum_contact * options_.tick;
+  return boot_->core->status().ticks_since_quorum_contact * options_.tick;
 }
 
 absl::StatusOr<kv::HashResponse> Node::HashStore(kv::Revision revision) const {
   if (!Joined()) return absl::UnavailableError("it is down");
-  const auto hash = life_->storage.state->View()->Hash(revision, [] { return false; });
+  const auto hash = boot_->storage.state->View()->Hash(revision, [] { return false; });
   if (hash.error != kv::Error::kNone) return absl::OutOfRangeError("it has no such revision");
-  world_.coverage.Saw(Situation::kStoreCompared);
+  world_.coverage.Hit(CoveragePoint::kStoreCompared);
   return hash.response;
 }
 
 absl::StatusOr<uint32_t> Node::StateHash() const {
-  return life_->storage.state->Get()->machine->Hash();
+  return boot_->storage.state->Get()->machine->Hash();
 }
 
 }  // namespace synod::sim

@@ -9,7 +9,7 @@
 
 namespace synod::sim {
 
-void Node::BendRecovered(paxos::RecoveredState& recovered) const {
+void Node::InjectRecoveryBugs(paxos::RecoveredState& recovered) const {
   if (Injected(Bug::kForgetPromise)) recovered.promised = paxos::Ballot();
   if (Injected(Bug::kReuseBallot) && recovered.promised.node == id()) --recovered.promised.round;
   if (Injected(Bug::kForgetVotes)) recovered.accepted.clear();
@@ -21,7 +21,7 @@ void Node::BendRecovered(paxos::RecoveredState& recovered) const {
     for (paxos::UnknownVote& vote : recovered.unknown) vote.bound = paxos::Ballot();
     if (recovered.lost_through) recovered.lost_through = {1, NodeId(1)};
   }
-  if (Injected(Bug::kVoteAtOnce)) recovered.may_vote = true;
+  if (Injected(Bug::kVoteImmediately)) recovered.may_vote = true;
   if (Injected(Bug::kSameIncarnation)) recovered.incarnation = id().value();
   if (Injected(Bug::kForgetConfigurations) && !options_.voters.empty()) {
     recovered.configurations =
@@ -29,12 +29,12 @@ void Node::BendRecovered(paxos::RecoveredState& recovered) const {
   }
 }
 
-void Node::BendOptions(paxos::ReplicaOptions& options) const {
+void Node::InjectOptionBugs(paxos::ReplicaOptions& options) const {
   if (Injected(Bug::kWiderWindow) && id() == NodeId(1)) options.window *= 2;
 }
 
 void Node::ForgetDedupHorizon() {
-  storage::Engine& engine = *life_->storage.state->Get()->engine;
+  storage::Engine& engine = *boot_->storage.state->Get()->engine;
   const std::string key = kv::AccountKey("");
   std::string bytes;
   if (!engine.Get(storage::Column::kMeta, key, &bytes).value_or(false)) return;
@@ -48,9 +48,9 @@ void Node::ForgetDedupHorizon() {
   engine.Write(*batch).IgnoreError();
 }
 
-absl::StatusOr<Slot> Node::BendCheckpoint(const std::string& dir) {
-  const group::State& state = *life_->storage.state->Get();
-  const std::string current = life_->storage.directories->current();
+absl::StatusOr<Slot> Node::CheckpointWithBug(const std::string& dir) {
+  const group::State& state = *boot_->storage.state->Get();
+  const std::string current = boot_->storage.directories->current();
   const storage::MemoryImage before = storage_.engine_disk().Load(current);
   if (absl::Status status = state.engine->Flush(); !status.ok()) return status;
   storage::MemoryImage image = storage_.engine_disk().Load(current);
@@ -66,22 +66,22 @@ absl::StatusOr<Slot> Node::BendCheckpoint(const std::string& dir) {
   return state.machine->applied();
 }
 
-bool Node::ReadsUnasked() const {
+bool Node::SkipsReadQuorum() const {
   if (Injected(Bug::kReadWithoutQuorum)) return true;
-  return Injected(Bug::kReadAfterPause) && life_->core->status().leader_serves &&
+  return Injected(Bug::kReadAfterPause) && boot_->core->status().leader_serving &&
          world_.loop.now() - resumed_at_ < options_.replica.election_ticks * options_.tick;
 }
 
 // As if the receiver had answered at once.
-void Node::Forge(const paxos::Message& sent, paxos::MessageBody answer) {
+void Node::ForgeResponse(const paxos::Message& sent, paxos::MessageBody response) {
   process_.After(
       absl::ZeroDuration(),
-      [this, forged = paxos::Message{sent.group, sent.to, sent.from, std::move(answer)}] {
-        life_->group->Receive({forged});
+      [this, forged = paxos::Message{sent.group, sent.to, sent.from, std::move(response)}] {
+        boot_->group->Receive({forged});
       });
 }
 
-paxos::Message Node::BendMessage(paxos::Message message) {
+paxos::Message Node::InjectMessageBugs(paxos::Message message) {
   if (auto* promise = std::get_if<paxos::Promise>(&message.body)) {
     if (Injected(Bug::kHideVotes)) promise->accepted.clear();
     if (Injected(Bug::kPromiseTooHigh)) ++promise->chosen_through;
@@ -91,17 +91,17 @@ paxos::Message Node::BendMessage(paxos::Message message) {
   } else if (auto* accept = std::get_if<paxos::Accept>(&message.body)) {
     const bool first_other = message.to == NodeId(id() == NodeId(1) ? 2 : 1);
     if (Injected(Bug::kForgeAccepted) || (Injected(Bug::kForgeOneVote) && first_other)) {
-      Forge(message, paxos::Accepted{accept->ballot, accept->slot});
+      ForgeResponse(message, paxos::Accepted{accept->ballot, accept->slot});
     }
     if (Injected(Bug::kTwoValues) && first_other) accept->value = paxos::Value();
   } else if (auto* heartbeat = std::get_if<paxos::Heartbeat>(&message.body)) {
     if (Injected(Bug::kWatermarkTooHigh)) ++heartbeat->chosen_through;
     if (Injected(Bug::kConfirmAnyRound)) {
-      Forge(message,
-            paxos::HeartbeatReply{heartbeat->ballot, heartbeat->read_round, Slot(), Slot(), 0});
+      ForgeResponse(message, paxos::HeartbeatReply{heartbeat->ballot, heartbeat->read_round, Slot(),
+                                                   Slot(), 0});
     }
   } else if (auto* learned = std::get_if<paxos::Learned>(&message.body)) {
-    if (Injected(Bug::kTeachNoOps)) {
+    if (Injected(Bug::kCatchUpWithNoOps)) {
       for (paxos::ChosenValue& value : learned->values) value.value = paxos::Value();
     }
   }

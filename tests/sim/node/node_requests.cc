@@ -15,7 +15,7 @@ Outcome OutcomeOf(group::Failure failure) {
     case group::Failure::kNoLeader:
     case group::Failure::kOverloaded:
     case group::Failure::kSuperseded:
-      return Outcome::kRefused;
+      return Outcome::kRejected;
     default:
       return Outcome::kAmbiguous;
   }
@@ -25,137 +25,138 @@ Outcome OutcomeOf(group::Failure failure) {
 
 paxos::CommandId Node::Write(kv::Command command, WriteDone done) {
   if (!Joined()) {
-    done({Outcome::kRefused, {}});
+    done({Outcome::kRejected, {}});
     return {};
   }
   if (Injected(Bug::kForgetRequestIds)) command.header.request_id.clear();
   const std::string bytes = kv::EncodeCommand(command.request, command.header);
   if (Injected(Bug::kAcknowledgeEarly)) {
     const auto early =
-        life_->group->Propose(paxos::CommandKind::kRequest, bytes, absl::InfiniteDuration(),
+        boot_->group->Propose(paxos::CommandKind::kRequest, bytes, absl::InfiniteDuration(),
                               [](const group::ProposeOutcome&) {});
     if (early) observer_.OnAcknowledged(id(), *early);
     done({Outcome::kOk, {}});
     return early.value_or(paxos::CommandId());
   }
-  const auto named = std::make_shared<paxos::CommandId>();
-  const auto proposed = life_->group->Propose(
+  const auto command_id = std::make_shared<paxos::CommandId>();
+  const auto proposed = boot_->group->Propose(
       paxos::CommandKind::kRequest, bytes, clock_.Monotonic() + request_timeout_,
-      [this, named, done = std::move(done)](group::ProposeOutcome outcome) {
+      [this, command_id, done = std::move(done)](group::ProposeOutcome outcome) {
         if (outcome.failure == group::Failure::kOverloaded) {
-          world_.coverage.Saw(Situation::kOverloaded);
+          world_.coverage.Hit(CoveragePoint::kOverloaded);
         }
-        if (outcome.failure == group::Failure::kNone) observer_.OnAcknowledged(id(), *named);
-        if (outcome.result.repeated) world_.coverage.Saw(Situation::kRetryDeduplicated);
+        if (outcome.failure == group::Failure::kNone) observer_.OnAcknowledged(id(), *command_id);
+        if (outcome.result.repeated) world_.coverage.Hit(CoveragePoint::kRetryDeduplicated);
         if (outcome.result.error == kv::Error::kRequestIdTooOld) {
-          world_.coverage.Saw(Situation::kEvictedRequestIdRejected);
+          world_.coverage.Hit(CoveragePoint::kEvictedRequestIdRejected);
         }
         done({OutcomeOf(outcome.failure), std::move(outcome.result)});
       });
-  if (proposed) *named = *proposed;
-  return *named;
+  if (proposed) *command_id = *proposed;
+  return *command_id;
 }
 
 void Node::Read(const kv::RangeRequest& request, kv::Revision min_revision, ReadDone done) {
   if (!Joined()) {
-    done({Outcome::kRefused, {}, 0});
+    done({Outcome::kRejected, {}, 0});
     return;
   }
   if (Injected(Bug::kIgnoreMinRevision)) min_revision = 0;
   PendingRead read{request, min_revision, std::move(done), nullptr};
-  if (Injected(Bug::kReadOldView)) read.view = life_->storage.state->View();
-  const bool behind = min_revision > 0 && life_->storage.state->View()->revision() < min_revision;
-  if ((request.serializable && !behind) || ReadsUnasked()) {
-    Answer(read);
+  if (Injected(Bug::kReadOldView)) read.view = boot_->storage.state->View();
+  const bool behind = min_revision > 0 && boot_->storage.state->View()->revision() < min_revision;
+  if ((request.serializable && !behind) || SkipsReadQuorum()) {
+    ServeRead(read);
     return;
   }
-  if (request.serializable) world_.coverage.Saw(Situation::kReadWaited);
-  life_->group->AwaitReadable(clock_.Monotonic() + request_timeout_,
+  if (request.serializable) world_.coverage.Hit(CoveragePoint::kReadWaited);
+  boot_->group->AwaitReadable(clock_.Monotonic() + request_timeout_,
                               [this, read = std::move(read)](group::Failure failure) {
-                                if (failure == group::Failure::kNone) return Answer(read);
+                                if (failure == group::Failure::kNone) return ServeRead(read);
                                 read.done({OutcomeOf(failure), {}, 0});
                               });
 }
 
-void Node::AskAboutLease(const group::LeaseQuestion& question, LeaseAnswered done) {
+void Node::QueryLease(const group::LeaseQuery& query, LeaseCallback done) {
   if (!Joined() || paused()) return done({});
-  const paxos::ReplicaStatus status = life_->core->status();
-  if (status.leader == id()) return AskKeeper(question, std::move(done));
+  const paxos::ReplicaStatus status = boot_->core->status();
+  if (status.leader == id()) return QueryLessor(query, std::move(done));
   if (!status.leader) return done({});
   Node& leader = *nodes_[status.leader.value() - 1];
-  const auto answer = [this, &leader, done](group::LeaseAnswer given) {
-    network_.Carry(leader.id(), id(), [given, done] { done(given); });
+  const auto respond = [this, &leader, done](group::LeaseResult response) {
+    network_.SendBulk(leader.id(), id(), [response, done] { done(response); });
   };
-  network_.Carry(id(), leader.id(), [&leader, question, answer] {
+  network_.SendBulk(id(), leader.id(), [&leader, query, respond] {
     // A paused process is asked when it goes on.
     leader.After(absl::ZeroDuration(),
-                 [&leader, question, answer] { leader.AskKeeper(question, answer); });
+                 [&leader, query, respond] { leader.QueryLessor(query, respond); });
   });
 }
 
-void Node::AskKeeper(const group::LeaseQuestion& question, LeaseAnswered done) {
+void Node::QueryLessor(const group::LeaseQuery& query, LeaseCallback done) {
   if (!Joined()) return done({});
-  life_->leases->Ask({question}, clock_.Monotonic() + request_timeout_,
-                     [this, question, done](const std::vector<group::LeaseAnswer>& answers) {
-                       const group::LeaseAnswer& answer = answers.front();
-                       if (question.renew && answer.kind == group::LeaseAnswer::Kind::kSeconds) {
-                         leases_->Promise(question.grant,
-                                          answer.seconds + Injected(Bug::kRenewInVain));
-                       }
-                       done(answer);
-                     });
+  boot_->lessor->Query({query}, clock_.Monotonic() + request_timeout_,
+                       [this, query, done](const std::vector<group::LeaseResult>& responses) {
+                         const group::LeaseResult& response = responses.front();
+                         if (query.renew && response.kind == group::LeaseResult::Kind::kSeconds) {
+                           leases_->OnRenewed(query.grant,
+                                              response.seconds + Injected(Bug::kOverstateRenewal));
+                         }
+                         done(response);
+                       });
 }
 
-void Node::AskForLock(const api::Candidates& among, const kv::KeyValue& own,
-                      std::function<void()> granted) {
+void Node::RequestLock(const api::Candidates& candidates, const kv::KeyValue& own_key,
+                       std::function<void()> granted) {
   if (!Joined() || paused()) return;
-  const auto look = [this, among, own, granted](group::Failure failure) {
+  const auto check_lock = [this, candidates, own_key, granted](group::Failure failure) {
     if (failure != group::Failure::kNone) return;
-    auto [there, before] = api::FindStanding(*life_->storage.state->View(), among, own, {[] {
-                             return false;
-                           }}).response;
-    if (Injected(Bug::kLockWithoutSession)) there = true;
-    if (Injected(Bug::kLockOutOfTurn) && before &&
-        before->create_revision + 1 == own.create_revision)
-      before.reset();
-    if (there && !before) granted();
+    auto [exists, predecessor] =
+        api::FindQueuePosition(*boot_->storage.state->View(), candidates, own_key, {[] {
+          return false;
+        }}).response;
+    if (Injected(Bug::kLockWithoutSession)) exists = true;
+    if (Injected(Bug::kLockOutOfOrder) && predecessor &&
+        predecessor->create_revision + 1 == own_key.create_revision)
+      predecessor.reset();
+    if (exists && !predecessor) granted();
   };
-  life_->group->AwaitReadable(clock_.Monotonic() + request_timeout_, look);
+  boot_->group->AwaitReadable(clock_.Monotonic() + request_timeout_, check_lock);
 }
 
 void Node::ProposeConfiguration(paxos::Configuration next) {
   if (!Joined()) return;
-  const paxos::ConfigurationChange change{life_->core->status().configuration_slot,
+  const paxos::ConfigurationChange change{boot_->core->status().configuration_slot,
                                           std::move(next)};
-  const auto command = life_->group->Propose(paxos::CommandKind::kConfiguration, change.Encode(),
+  const auto command = boot_->group->Propose(paxos::CommandKind::kConfiguration, change.Encode(),
                                              clock_.Monotonic() + request_timeout_,
                                              [](const group::ProposeOutcome&) {});
-  if (command) observer_.OnChangeAsked(*command);
+  if (command) observer_.OnChangeRequested(*command);
 }
 
 bool Node::TransferLeadership(NodeId to) {
-  if (!Joined() || life_->core->status().role != paxos::Role::kLeader) return false;
-  life_->group->TransferLeadership(to);
+  if (!Joined() || boot_->core->status().role != paxos::Role::kLeader) return false;
+  boot_->group->TransferLeadership(to);
   return true;
 }
 
 std::vector<paxos::MemberProgress> Node::Progress() const {
-  return Joined() ? life_->core->progress() : std::vector<paxos::MemberProgress>();
+  return Joined() ? boot_->core->progress() : std::vector<paxos::MemberProgress>();
 }
 
-void Node::Answer(const PendingRead& read) {
-  const auto view = read.view != nullptr ? read.view : life_->storage.state->View();
+void Node::ServeRead(const PendingRead& read) {
+  const auto view = read.view != nullptr ? read.view : boot_->storage.state->View();
   auto result = view->Range(read.request);
   if (view->revision() < read.min_revision) {
-    read.done({Outcome::kRefused, {}, 0});
+    read.done({Outcome::kRejected, {}, 0});
     return;
   }
   if (result.error == kv::Error::kCompacted) {
-    world_.coverage.Saw(Situation::kCompactedReadRefused);
+    world_.coverage.Hit(CoveragePoint::kCompactedReadRejected);
     if (Injected(Bug::kReadBelowFloor)) result.error = kv::Error::kNone;
   }
-  if (!read.request.serializable && life_->core->status().role != paxos::Role::kLeader) {
-    world_.coverage.Saw(Situation::kReadByFollower);
+  if (!read.request.serializable && boot_->core->status().role != paxos::Role::kLeader) {
+    world_.coverage.Hit(CoveragePoint::kReadByFollower);
   }
   read.done({Outcome::kOk, std::move(result.response), view->revision(), result.error});
 }

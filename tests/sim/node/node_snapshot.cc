@@ -13,85 +13,85 @@ namespace synod::sim {
 namespace {
 
 std::string SnapshotsDir() {
-  return Say(kDataDir, "/snapshots");
+  return Concat(kDataDir, "/snapshots");
 }
 
 }  // namespace
 
 void Node::StartSnapshots() {
-  SnapshotGiver::Options giving;
-  giving.store = {SnapshotsDir(), kCluster, options_.snapshot.chunk_bytes, options_.snapshot.keep,
-                  options_.snapshot.keep};
-  giving.pace = options_.snapshot.pace;
-  life_->giver = std::make_unique<SnapshotGiver>(
+  SnapshotSender::Options sender_options;
+  sender_options.store = {SnapshotsDir(), kCluster, options_.snapshot.chunk_bytes,
+                          options_.snapshot.idle_timeout, options_.snapshot.idle_timeout};
+  sender_options.pace = options_.snapshot.pace;
+  boot_->snapshot_sender = std::make_unique<SnapshotSender>(
       process_, &clock_, &storage_.disk(),
-      [this](const std::string& dir) { return Checkpoint(dir); }, std::move(giving),
+      [this](const std::string& dir) { return Checkpoint(dir); }, std::move(sender_options),
       snapshot_random_.Fork(), [this](SnapshotPiece piece) { return SendPiece(std::move(piece)); });
-  life_->taker = std::make_unique<SnapshotTaker>(
-      world_, process_, &storage_.disk(), life_->storage.directories.get(),
-      SnapshotTaker::Options{id(), kCluster, options_.snapshot.patience},
-      [this](NodeId giver, const SnapshotRequest& request) { Ask(giver, request); });
+  boot_->snapshot_receiver = std::make_unique<SnapshotReceiver>(
+      world_, process_, &storage_.disk(), boot_->storage.directories.get(),
+      SnapshotReceiver::Options{id(), kCluster, options_.snapshot.stream_timeout},
+      [this](NodeId sender, const SnapshotRequest& request) { RequestSnapshot(sender, request); });
 }
 
 absl::StatusOr<Slot> Node::Checkpoint(const std::string& dir) {
-  if (Injected(Bug::kMixedSnapshot) || Injected(Bug::kLossySnapshot)) return BendCheckpoint(dir);
-  return life_->group->applier().Checkpoint(dir);
+  if (Injected(Bug::kMixedSnapshot) || Injected(Bug::kLossySnapshot)) return CheckpointWithBug(dir);
+  return boot_->group->applier().Checkpoint(dir);
 }
 
-void Node::Ask(NodeId giver, const SnapshotRequest& request) {
-  Node& other = *nodes_[giver.value() - 1];
-  network_.Carry(id(), giver, [&other, request] {
+void Node::RequestSnapshot(NodeId sender, const SnapshotRequest& request) {
+  Node& other = *nodes_[sender.value() - 1];
+  network_.SendBulk(id(), sender, [&other, request] {
     other.process_.After(absl::ZeroDuration(), [&other, request] {
-      if (other.Joined()) other.life_->giver->Serve(request);
+      if (other.Joined()) other.boot_->snapshot_sender->Serve(request);
     });
   });
 }
 
 bool Node::SendPiece(SnapshotPiece piece) {
-  Node& taker = *nodes_[piece.stream.taker.value() - 1];
-  if (std::holds_alternative<SnapshotChunk>(piece.body)) Spring(SnapshotMoment::kGiven);
-  return network_.Carry(id(), taker.id(), [&taker, piece = std::move(piece)]() mutable {
-    taker.process_.After(absl::ZeroDuration(), [&taker, piece = std::move(piece)] {
-      if (taker.Joined()) taker.life_->taker->Take(piece);
+  Node& receiver = *nodes_[piece.stream.receiver.value() - 1];
+  if (std::holds_alternative<SnapshotChunk>(piece.body)) RunSnapshotHook(SnapshotStage::kSent);
+  return network_.SendBulk(id(), receiver.id(), [&receiver, piece = std::move(piece)]() mutable {
+    receiver.process_.After(absl::ZeroDuration(), [&receiver, piece = std::move(piece)] {
+      if (receiver.Joined()) receiver.boot_->snapshot_receiver->Receive(piece);
     });
   });
 }
 
-void Node::AfterSync(SnapshotMoment moment, EventLoop::Action then) {
-  if (Injected(Bug::kInstallEarly)) return then();
+void Node::AfterSync(SnapshotStage stage, EventLoop::Action callback) {
+  if (Injected(Bug::kInstallEarly)) return callback();
   const absl::Duration latency =
-      DrawDuration(snapshot_random_, options_.sync_latency * disk_slowness_);
-  process_.After(latency / 2, [this, moment] { Spring(moment); });
-  process_.After(latency, [this, then = std::move(then)]() mutable {
+      DrawDuration(snapshot_random_, options_.sync_latency * disk_slowdown_);
+  process_.After(latency / 2, [this, stage] { RunSnapshotHook(stage); });
+  process_.After(latency, [this, then = std::move(callback)]() mutable {
     storage_.disk().Settle();
     then();
   });
 }
 
-void Node::Spring(SnapshotMoment moment) {
-  std::function<bool()>& trap = traps_[static_cast<size_t>(moment)];
-  if (!trap) return;
-  const std::function<bool()> spring = std::exchange(trap, nullptr);
-  if (!spring()) trap = spring;
+void Node::RunSnapshotHook(SnapshotStage stage) {
+  std::function<bool()>& armed_hook = snapshot_hooks_[static_cast<size_t>(stage)];
+  if (!armed_hook) return;
+  const std::function<bool()> hook = std::exchange(armed_hook, nullptr);
+  if (!hook()) armed_hook = hook;
 }
 
-std::string Node::StrikeState(Damage damage, Random random) {
-  std::string place = storage_.disk().StrikeBelow(damage, kDataDir, random);
-  state_struck_ =
-      state_struck_ || (!place.empty() && !absl::StartsWith(place, SnapshotsDir() + "/"));
-  return place;
+std::string Node::CorruptState(Damage damage, Random random) {
+  std::string location = storage_.disk().CorruptUnder(damage, kDataDir, random);
+  state_corrupted_ =
+      state_corrupted_ || (!location.empty() && !absl::StartsWith(location, SnapshotsDir() + "/"));
+  return location;
 }
 
-std::string Node::StrikeSnapshot(SnapshotMoment moment, Damage damage, Random random) {
-  const storage::StateDirectories& directories = *life_->storage.directories;
+std::string Node::CorruptSnapshot(SnapshotStage stage, Damage damage, Random random) {
+  const storage::StateDirectories& directories = *boot_->storage.directories;
   std::string dir = directories.incoming_dir();
-  if (moment == SnapshotMoment::kGiven) dir = SnapshotsDir();
-  if (moment == SnapshotMoment::kExchanged) dir = directories.current();
-  return storage_.disk().StrikeBelow(damage, dir, random);
+  if (stage == SnapshotStage::kSent) dir = SnapshotsDir();
+  if (stage == SnapshotStage::kSwapped) dir = directories.current();
+  return storage_.disk().CorruptUnder(damage, dir, random);
 }
 
 void Node::Fetch(const paxos::SnapshotFetch& fetch) {
-  life_->fetching = true;
+  boot_->fetching = true;
   process_.After(absl::ZeroDuration(), [this, fetch] { StartFetch(fetch); });
 }
 
@@ -102,37 +102,37 @@ void Node::StartFetch(const paxos::SnapshotFetch& fetch) {
   if (!since) return EndFetch({});
   Slot at_least = std::max(fetch.at_least, *since);
   if (Injected(Bug::kInstallOlder)) at_least = std::max(Slot(1), *since);
-  life_->taker->Fetch(fetch.from, at_least, [this](const absl::Status& status) {
+  boot_->snapshot_receiver->Fetch(fetch.from, at_least, [this](const absl::Status& status) {
     if (!status.ok()) {
-      world_.coverage.Saw(Situation::kFetchFailed);
+      world_.coverage.Hit(CoveragePoint::kFetchFailed);
       return EndFetch({});
     }
-    AfterSync(SnapshotMoment::kDownloaded, [this] { Install(); });
+    AfterSync(SnapshotStage::kDownloaded, [this] { Install(); });
   });
 }
 
 // As node::SnapshotFetch does it.
 void Node::Install() {
-  const Slot slot = life_->storage.directories->incoming()->descriptor.slot;
-  world_.Note(id(), "fetched", {{"slot", slot.value()}});
-  auto state = storage_.OpenIncoming(life_->storage);
+  const Slot slot = boot_->storage.directories->incoming()->descriptor.slot;
+  world_.Record(id(), "fetched", {{"slot", slot.value()}});
+  auto state = storage_.OpenIncoming(boot_->storage);
   if (!state.ok()) {
-    world_.coverage.Saw(Situation::kDamagedSnapshotRefused);
-    return GiveUpInstalling();
+    world_.coverage.Hit(CoveragePoint::kCorruptSnapshotRejected);
+    return AbortInstall();
   }
-  group::Applier& applier = life_->group->applier();
-  if (applier.Hold() >= slot && !Injected(Bug::kInstallOlder)) {
+  group::Applier& applier = boot_->group->applier();
+  if (applier.Pause() >= slot && !Injected(Bug::kInstallOlder)) {
     // Learned in the meantime: a state never goes back.
     applier.Resume();
-    world_.coverage.Saw(Situation::kSnapshotOvertaken);
-    return GiveUpInstalling();
+    world_.coverage.Hit(CoveragePoint::kSnapshotObsolete);
+    return AbortInstall();
   }
   if (Injected(Bug::kTruncateAfterSwap)) return ReplaceState(*std::move(state));
   if (Injected(Bug::kInstallEarly)) {
-    life_->log_writer->TruncateDurably(kGroup, slot, [] {});
+    boot_->log_writer->TruncateDurably(kGroup, slot, [] {});
     return ReplaceState(*std::move(state));
   }
-  life_->log_writer->TruncateDurably(kGroup, slot, [this, state = *std::move(state)]() mutable {
+  boot_->log_writer->TruncateDurably(kGroup, slot, [this, state = *std::move(state)]() mutable {
     ReplaceState(std::move(state));
   });
 }
@@ -141,51 +141,50 @@ void Node::ReplaceState(std::shared_ptr<group::State> state) {
   const Slot slot = state->machine->applied();
   auto configurations = paxos::ConfigurationHistory::Parse(state->machine->configurations());
   if (!configurations.ok()) return OnStorageError(configurations.status());
-  world_.Note(id(), "install", {{"slot", slot.value()}});
+  world_.Record(id(), "install", {{"slot", slot.value()}});
   observer_.OnInstalled(id(), slot);
   observer_.OnDurableState(id(), slot);
-  if (auto status = life_->group->applier().Replace(std::move(state)); !status.ok()) {
+  if (auto status = boot_->group->applier().Replace(std::move(state)); !status.ok()) {
     return OnStorageError(status);
   }
-  process_.After(DrawDuration(snapshot_random_, options_.snapshot.reads_linger),
+  process_.After(DrawDuration(snapshot_random_, options_.snapshot.read_drain_time),
                  [this, slot, configurations = *std::move(configurations)]() mutable {
-                   ExchangeDirectories(slot, std::move(configurations));
+                   SwapDirectories(slot, std::move(configurations));
                  });
 }
 
-void Node::ExchangeDirectories(Slot slot, paxos::ConfigurationHistory configurations) {
-  const absl::Status status = storage_.ExchangeDirectories(life_->storage);
+void Node::SwapDirectories(Slot slot, paxos::ConfigurationHistory configurations) {
+  const absl::Status status = storage_.SwapDirectories(boot_->storage);
   if (!status.ok()) return OnStorageError(status);
-  AfterSync(SnapshotMoment::kExchanged,
-            [this, slot, configurations = std::move(configurations)]() mutable {
-              truncated_for_ = slot;
-              if (Injected(Bug::kTruncateAfterSwap)) {
-                process_.After(absl::Seconds(1), [this, slot] {
-                  life_->log_writer->TruncateDurably(kGroup, slot, [] {});
-                });
-              }
-              world_.coverage.Saw(Situation::kSnapshotInstalled);
-              EndFetch({slot, std::move(configurations)});
-            });
+  AfterSync(
+      SnapshotStage::kSwapped, [this, slot, configurations = std::move(configurations)]() mutable {
+        truncated_for_ = slot;
+        if (Injected(Bug::kTruncateAfterSwap)) {
+          process_.After(absl::Seconds(1),
+                         [this, slot] { boot_->log_writer->TruncateDurably(kGroup, slot, [] {}); });
+        }
+        world_.coverage.Hit(CoveragePoint::kSnapshotInstalled);
+        EndFetch({slot, std::move(configurations)});
+      });
 }
 
-void Node::GiveUpInstalling() {
-  life_->storage.directories->Discard().IgnoreError();
-  AfterSync(SnapshotMoment::kExchanged, [this] { EndFetch({}); });
+void Node::AbortInstall() {
+  boot_->storage.directories->Discard().IgnoreError();
+  AfterSync(SnapshotStage::kSwapped, [this] { EndFetch({}); });
 }
 
-void Node::EndFetch(group::FetchEnd end) {
-  life_->fetching = false;
-  life_->group->FetchEnded(std::move(end));
+void Node::EndFetch(group::FetchResult end) {
+  boot_->fetching = false;
+  boot_->group->OnFetchDone(std::move(end));
 }
 
 // Beside a state that came with a snapshot there must be a log that is truncated through its slot.
 void Node::CheckTruncation() {
-  const Slot truncated = life_->storage.log->State(kGroup).truncated_through;
-  if (life_->storage.state->Get()->machine->applied() >= truncated_for_ &&
+  const Slot truncated = boot_->storage.log->State(kGroup).truncated_through;
+  if (boot_->storage.state->Get()->machine->applied() >= truncated_for_ &&
       truncated < truncated_for_) {
-    world_.verdict.Fail(Say("S1: node ", id(), " has a snapshot of slot ", truncated_for_,
-                            " and a log that is truncated through ", truncated));
+    world_.verdict.Fail(Concat("S1: node ", id(), " has a snapshot of slot ", truncated_for_,
+                               " and a log that is truncated through ", truncated));
   }
 }
 

@@ -18,22 +18,22 @@ NodeStorage::NodeStorage(Options options, Random random, Coverage& coverage,
 
 absl::StatusOr<OpenStorage> NodeStorage::Open() {
   disk_.StartProcess();
-  OpenStorage open;
-  if (absl::Status status = OpenLog(open); !status.ok()) return status;
-  if (absl::Status status = LoadState(open); !status.ok()) return status;
+  OpenStorage opened;
+  if (absl::Status status = OpenLog(opened); !status.ok()) return status;
+  if (absl::Status status = LoadState(opened); !status.ok()) return status;
 
-  const Slot applied = open.state->Get()->machine->applied();
-  auto configurations = Configurations(open);
+  const Slot applied = opened.state->Get()->machine->applied();
+  auto configurations = Configurations(opened);
   if (!configurations.ok()) return configurations.status();
-  auto values = open.log->ReadAbove(kGroup, applied);
+  auto values = opened.log->ReadAbove(kGroup, applied);
   if (!values.ok()) return values.status();
-  open.recovered = group::Recover(open.log->State(kGroup), open.log->incarnation(), applied,
-                                  *std::move(configurations), *std::move(values));
-  open.recovered.contacts = contacts_;
-  return open;
+  opened.recovered = group::Recover(opened.log->State(kGroup), opened.log->incarnation(), applied,
+                                    *std::move(configurations), *std::move(values));
+  opened.recovered.contacts = contacts_;
+  return opened;
 }
 
-absl::Status NodeStorage::OpenLog(OpenStorage& open) {
+absl::Status NodeStorage::OpenLog(OpenStorage& opened) {
   storage::AcceptorLogOptions options;
   options.dir = kLogDir;
   options.cluster = kCluster;
@@ -42,38 +42,39 @@ absl::Status NodeStorage::OpenLog(OpenStorage& open) {
   options.spare_segments = 0;  // no thread: a run has one
   options.new_incarnation = incarnations_.Next();
   auto log = storage::AcceptorLog::Open(&disk_, options);
-  if (log.ok()) open.log = std::make_unique<ObservedLog>(*std::move(log), coverage_, truncate_to_);
+  if (log.ok())
+    opened.log = std::make_unique<ObservedLog>(*std::move(log), coverage_, truncate_to_);
   return log.status();
 }
 
-absl::Status NodeStorage::LoadState(OpenStorage& open) {
-  if (absl::Status status = OpenDirectories(open); !status.ok()) return status;
-  auto state = OpenOrReplaceState(open);
+absl::Status NodeStorage::LoadState(OpenStorage& opened) {
+  if (absl::Status status = OpenDirectories(opened); !status.ok()) return status;
+  auto state = OpenOrReplaceState(opened);
   if (!state.ok()) return state.status();
   const Slot applied = (*state)->machine->applied();
-  open.state = std::make_unique<group::AppliedState>(*std::move(state));
-  switch (storage::WhatToDo(open.directories->incoming(), kCluster, applied)) {
-    case storage::IncomingAction::kNothing:
+  opened.state = std::make_unique<group::AppliedState>(*std::move(state));
+  switch (storage::ChooseIncomingAction(opened.directories->incoming(), kCluster, applied)) {
+    case storage::IncomingAction::kNone:
     case storage::IncomingAction::kResume:
       return absl::OkStatus();
     case storage::IncomingAction::kDiscard:
-      return open.directories->Discard();
+      return opened.directories->Discard();
     case storage::IncomingAction::kInstall:
-      return FinishInstalling(open);
+      return FinishInstalling(opened);
   }
   return absl::OkStatus();
 }
 
-absl::Status NodeStorage::OpenDirectories(OpenStorage& open) {
+absl::Status NodeStorage::OpenDirectories(OpenStorage& opened) {
   auto directories = storage::StateDirectories::Open(&disk_, kDataDir);
   if (absl::IsDataLoss(directories.status())) {
     // The operator does what the message says.
-    coverage_.Saw(Situation::kStateControlDamaged);
+    coverage_.Hit(CoveragePoint::kStateControlDamaged);
     state_lost_ = true;
     LoseState();
     directories = storage::StateDirectories::Open(&disk_, kDataDir);
   }
-  if (directories.ok()) open.directories = *std::move(directories);
+  if (directories.ok()) opened.directories = *std::move(directories);
   return directories.status();
 }
 
@@ -94,52 +95,55 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenStateIn(
 }
 
 // The log and the other members have everything that a lost state had.
-absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenOrReplaceState(OpenStorage& open) {
-  const std::string dir = open.directories->current();
+absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenOrReplaceState(OpenStorage& opened) {
+  const std::string dir = opened.directories->current();
   auto state = OpenStateIn(dir);
   if (!absl::IsDataLoss(state.status())) return state;
-  coverage_.Saw(Situation::kStateDamaged);
+  coverage_.Hit(CoveragePoint::kStateDamaged);
   state_lost_ = true;
   if (auto status = storage::RemoveDirectory(&disk_, dir); !status.ok()) return status;
   return OpenStateIn(dir);
 }
 
-absl::Status NodeStorage::FinishInstalling(OpenStorage& open) {
-  const Slot slot = open.directories->incoming()->descriptor.slot;
-  const bool truncated = open.log->State(kGroup).truncated_through >= slot;
-  coverage_.Saw(truncated ? Situation::kCrashBeforeSwap : Situation::kCrashBeforeTruncation);
-  absl::Status status = open.log->TruncateThrough(kGroup, slot, storage::TruncationKind::kDurable);
-  if (status.ok()) status = ExchangeDirectories(open);
+absl::Status NodeStorage::FinishInstalling(OpenStorage& opened) {
+  const Slot slot = opened.directories->incoming()->descriptor.slot;
+  const bool truncated = opened.log->State(kGroup).truncated_through >= slot;
+  coverage_.Hit(truncated ? CoveragePoint::kCrashBeforeSwap
+                          : CoveragePoint::kCrashBeforeTruncation);
+  absl::Status status =
+      opened.log->TruncateThrough(kGroup, slot, storage::TruncationKind::kDurable);
+  if (status.ok()) status = SwapDirectories(opened);
   if (!status.ok()) return status;
-  auto state = OpenOrReplaceState(open);
+  auto state = OpenOrReplaceState(opened);
   if (!state.ok()) return state.status();
   state_lost_ = state_lost_ || (*state)->machine->applied() < slot;
-  open.state = std::make_unique<group::AppliedState>(*std::move(state));
+  opened.state = std::make_unique<group::AppliedState>(*std::move(state));
   return absl::OkStatus();
 }
 
 absl::StatusOr<paxos::ConfigurationHistory> NodeStorage::Configurations(
-    const OpenStorage& open) const {
-  const std::string& stored = open.state->Get()->machine->configurations();
+    const OpenStorage& opened) const {
+  const std::string& stored = opened.state->Get()->machine->configurations();
   if (!stored.empty()) return paxos::ConfigurationHistory::Parse(stored);
   // Whatever changed since the first slot is in the log, unless its beginning was cut off.
-  const bool from_the_start = !open.log->State(kGroup).truncated_through;
-  if (!from_the_start || options_.voters.empty()) return paxos::ConfigurationHistory();
+  const bool log_is_complete = !opened.log->State(kGroup).truncated_through;
+  if (!log_is_complete || options_.voters.empty()) return paxos::ConfigurationHistory();
   return paxos::ConfigurationHistory(testing::ConfigurationOf(options_.voters));
 }
 
 absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenIncoming(
-    const OpenStorage& open) const {
-  auto state = OpenStateIn(open.directories->incoming_dir());
-  if (state.ok() && (*state)->machine->applied() != open.directories->incoming()->descriptor.slot) {
+    const OpenStorage& opened) const {
+  auto state = OpenStateIn(opened.directories->incoming_dir());
+  if (state.ok() &&
+      (*state)->machine->applied() != opened.directories->incoming()->descriptor.slot) {
     return absl::DataLossError("the state is not of the slot that its descriptor says");
   }
   return state;
 }
 
-absl::Status NodeStorage::ExchangeDirectories(OpenStorage& open) const {
-  const std::string old = open.directories->current();
-  absl::Status status = open.directories->Install();
+absl::Status NodeStorage::SwapDirectories(OpenStorage& opened) const {
+  const std::string old = opened.directories->current();
+  absl::Status status = opened.directories->Install();
   if (status.ok()) engine_disk_->Remove(old);
   return status;
 }
@@ -150,7 +154,7 @@ void NodeStorage::Wipe() {
 }
 
 void NodeStorage::LoseState() {
-  disk_.WipeBelow(kDataDir);
+  disk_.WipeUnder(kDataDir);
   engine_disk_ = std::make_shared<storage::MemoryDisk>(&disk_);
 }
 

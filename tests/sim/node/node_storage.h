@@ -60,8 +60,8 @@ class NodeStorage {
   absl::StatusOr<OpenStorage> Open();
 
   // The state that a complete download holds. DataLoss when it has been damaged since.
-  absl::StatusOr<std::shared_ptr<group::State>> OpenIncoming(const OpenStorage& open) const;
-  absl::Status ExchangeDirectories(OpenStorage& open) const;
+  absl::StatusOr<std::shared_ptr<group::State>> OpenIncoming(const OpenStorage& opened) const;
+  absl::Status SwapDirectories(OpenStorage& opened) const;
 
   // Precondition of both: no process uses it.
   void Wipe();
@@ -75,14 +75,14 @@ class NodeStorage {
   storage::MemoryDisk& engine_disk() { return *engine_disk_; }
 
  private:
-  absl::Status OpenLog(OpenStorage& open);
-  absl::Status OpenDirectories(OpenStorage& open);
+  absl::Status OpenLog(OpenStorage& opened);
+  absl::Status OpenDirectories(OpenStorage& opened);
   absl::StatusOr<std::shared_ptr<group::State>> OpenStateIn(const std::string& dir) const;
-  absl::StatusOr<std::shared_ptr<group::State>> OpenOrReplaceState(OpenStorage& open);
-  absl::Status LoadState(OpenStorage& open);
-  absl::Status FinishInstalling(OpenStorage& open);
+  absl::StatusOr<std::shared_ptr<group::State>> OpenOrReplaceState(OpenStorage& opened);
+  absl::Status LoadState(OpenStorage& opened);
+  absl::Status FinishInstalling(OpenStorage& opened);
   // As of the slot that the machine has applied.
-  absl::StatusOr<paxos::ConfigurationHistory> Configurations(const OpenStorage& open) const;
+  absl::StatusOr<paxos::ConfigurationHistory> Configurations(const OpenStorage& opened) const;
 
   const Options options_;
   std::vector<NodeId> contacts_;

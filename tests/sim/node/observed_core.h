@@ -24,21 +24,20 @@ class ObservedCore final : public testing::ForwardingReplica {
  public:
   struct Identity {
     NodeId node;
-    uint64_t life = 0;  // of its process
+    uint64_t boot_id = 0;  // of its process
     int election_ticks = 0;
     Bug bug = Bug::kNone;
   };
   // Outlive it.
-  struct Surroundings {
+  struct Deps {
     World& world;
     Observer& observer;
-    Spotter& spotter;
+    CoverageTracker& coverage_tracker;
     const storage::AcceptorLog& log;
   };
 
-  ObservedCore(Identity identity, const Surroundings& around, std::unique_ptr<Replica> core,
-               Random random)
-      : ForwardingReplica(std::move(core)), identity_(identity), around_(around), random_(random) {}
+  ObservedCore(Identity identity, const Deps& deps, std::unique_ptr<Replica> core, Random random)
+      : ForwardingReplica(std::move(core)), identity_(identity), deps_(deps), random_(random) {}
 
   void Step(paxos::Message message) override;
   paxos::Admission Propose(paxos::Command command) override;
@@ -48,22 +47,22 @@ class ObservedCore final : public testing::ForwardingReplica {
 
  private:
   bool Injected(Bug bug) const { return identity_.bug == bug; }
-  void Notice(const paxos::ReplicaStatus& status);
+  void ReportStatus(const paxos::ReplicaStatus& status);
 
   // Where an injected bug bends a rule: core_bugs.cc.
   static void ForgetBallot(paxos::Command& command);
   static void ForgetGrant(paxos::Command& command);
-  void BendReady(paxos::Ready& ready);
-  void BendChosen(std::vector<paxos::ChosenValue>& chosen) const;
-  void BendReceived(paxos::Message& message);
-  void BendReceivedAnswer(paxos::Message& message);
-  void Teach(const paxos::LearnReply& reply, paxos::Ready& ready) const;
+  void InjectReadyBugs(paxos::Ready& ready);
+  void InjectChosenBugs(std::vector<paxos::ChosenValue>& chosen) const;
+  void InjectReceiveBugs(paxos::Message& message);
+  void InjectResponseBugs(paxos::Message& message);
+  void SendCatchUp(const paxos::LearnReply& reply, paxos::Ready& ready) const;
 
   const Identity identity_;
-  const Surroundings around_;
+  const Deps deps_;
   Random random_;
-  paxos::Ballot led_;    // the last ballot this life led
-  paxos::Ready forged_;  // by an injected bug: goes with the next Ready
+  paxos::Ballot last_leader_ballot_;  // the last ballot this life led
+  paxos::Ready forged_;               // by an injected bug: goes with the next Ready
 };
 
 }  // namespace synod::sim

@@ -35,7 +35,7 @@ class ObservedLog final : public storage::AcceptorLog {
   uint64_t incarnation() const override { return log_->incarnation(); }
   std::vector<std::string> damage() const override { return log_->damage(); }
   storage::GroupLogState State(GroupId group) const override { return log_->State(group); }
-  bool short_of_space() const override { return log_->short_of_space(); }
+  bool low_on_space() const override { return log_->low_on_space(); }
   uint64_t SizeBytes() const override { return log_->SizeBytes(); }
 
   absl::Status Append(absl::Span<const paxos::Record> records) override {
@@ -56,7 +56,7 @@ class ObservedLog final : public storage::AcceptorLog {
     device_busy_ = device_busy_ || kind == storage::TruncationKind::kDurable;
     const uint64_t size = log_->SizeBytes();
     absl::Status status = log_->TruncateThrough(group, truncate_to_(slot), kind);
-    if (log_->SizeBytes() < size) coverage_.Saw(Situation::kLogTruncated);
+    if (log_->SizeBytes() < size) coverage_.Hit(CoveragePoint::kLogTruncated);
     return status;
   }
 

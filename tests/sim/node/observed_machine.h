@@ -29,15 +29,15 @@ class ObservedMachine final : public kv::StateMachine {
   Slot applied() const override { return machine_->applied(); }
   const std::string& configurations() const override { return machine_->configurations(); }
   std::shared_ptr<const kv::ReadView> View() const override { return machine_->View(); }
-  kv::Error Refuses(const kv::Request& request, const kv::CommandHeader& header) const override {
-    return machine_->Refuses(request, header);
+  kv::Error Precheck(const kv::Request& request, const kv::CommandHeader& header) const override {
+    return machine_->Precheck(request, header);
   }
   absl::StatusOr<uint32_t> Hash() const override { return machine_->Hash(); }
   absl::StatusOr<bool> Sweep() override { return machine_->Sweep(); }
 
   // With all responses, of use or not: the observer compares those of all replicas.
   absl::StatusOr<std::vector<kv::Result>> Apply(absl::Span<const kv::SlotCommands> slots,
-                                                Keep) override {
+                                                KeepResponse) override {
     const Slot before = machine_->applied();
     absl::StatusOr<std::vector<kv::Result>> results = machine_->Apply(slots);
     if (!results.ok()) return results;

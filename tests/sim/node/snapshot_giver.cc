@@ -6,16 +6,16 @@
 
 namespace synod::sim {
 
-SnapshotGiver::SnapshotGiver(Process& process, const Clock* clock, storage::Env* env,
-                             group::SnapshotStore::Checkpoint checkpoint, Options options,
-                             Random random, Send send)
+SnapshotSender::SnapshotSender(Process& process, const Clock* clock, storage::Env* env,
+                               group::SnapshotStore::Checkpoint checkpoint, Options options,
+                               Random random, Send send)
     : process_(process),
       options_(std::move(options)),
       random_(random),
       send_(std::move(send)),
       store_(options_.store, env, std::move(checkpoint), clock) {}
 
-void SnapshotGiver::Serve(const SnapshotRequest& request) {
+void SnapshotSender::Serve(const SnapshotRequest& request) {
   auto source = store_.Open(request.at_least, request.from.snapshot);
   if (!source.ok()) {
     send_({request.stream, SnapshotEnd{source.status()}});
@@ -25,13 +25,13 @@ void SnapshotGiver::Serve(const SnapshotRequest& request) {
   if (send_({stream->id, SnapshotBegin{stream->source->descriptor()}})) Continue(stream);
 }
 
-void SnapshotGiver::Continue(std::shared_ptr<Stream> stream) {
+void SnapshotSender::Continue(std::shared_ptr<Stream> stream) {
   process_.After(DrawDuration(random_, options_.pace),
                  [this, stream = std::move(stream)] { SendNext(stream); });
 }
 
-void SnapshotGiver::SendNext(const std::shared_ptr<Stream>& stream) {
-  group::SnapshotPlace& at = stream->at;
+void SnapshotSender::SendNext(const std::shared_ptr<Stream>& stream) {
+  group::SnapshotPosition& at = stream->at;
   const group::SnapshotSource& source = *stream->source;
   while (at.file < source.files() && at.offset >= source.FileBytes(at.file)) {
     ++at.file;

@@ -15,7 +15,7 @@
 
 namespace synod::sim {
 
-class SnapshotGiver {
+class SnapshotSender {
  public:
   struct Options {
     group::SnapshotStore::Options store;
@@ -25,9 +25,9 @@ class SnapshotGiver {
   using Send = std::function<bool(SnapshotPiece)>;
 
   // The references and pointers outlive it.
-  SnapshotGiver(Process& process, const Clock* clock, storage::Env* env,
-                group::SnapshotStore::Checkpoint checkpoint, Options options, Random random,
-                Send send);
+  SnapshotSender(Process& process, const Clock* clock, storage::Env* env,
+                 group::SnapshotStore::Checkpoint checkpoint, Options options, Random random,
+                 Send send);
 
   void Serve(const SnapshotRequest& request);
 
@@ -38,7 +38,7 @@ class SnapshotGiver {
   struct Stream {
     StreamId id;
     std::shared_ptr<const group::SnapshotSource> source;
-    group::SnapshotPlace at;
+    group::SnapshotPosition at;
   };
 
   void Continue(std::shared_ptr<Stream> stream);

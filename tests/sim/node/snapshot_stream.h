@@ -16,8 +16,8 @@ namespace synod::sim {
 
 // Which stream: its taker and the taker's number for it.
 struct StreamId {
-  NodeId taker;
-  uint64_t life = 0;  // of the taker
+  NodeId receiver;
+  uint64_t boot_id = 0;  // of the taker
   uint64_t number = 0;
 
   friend bool operator==(const StreamId&, const StreamId&) = default;
@@ -26,7 +26,7 @@ struct StreamId {
 struct SnapshotRequest {
   StreamId stream;
   Slot at_least;
-  group::SnapshotPlace from;
+  group::SnapshotPosition from;
 };
 
 struct SnapshotBegin {

@@ -5,38 +5,39 @@
 namespace synod::sim {
 namespace {
 
-constexpr int kTries = 5;  // as node::SnapshotFetch
+constexpr int kMaxFetchAttempts = 5;  // as node::SnapshotFetch
 
 }  // namespace
 
-SnapshotTaker::SnapshotTaker(World& world, Process& process, storage::Env* env,
-                             storage::StateDirectories* directories, Options options, Ask ask)
+SnapshotReceiver::SnapshotReceiver(World& world, Process& process, storage::Env* env,
+                                   storage::StateDirectories* directories, Options options,
+                                   SendRequest send_request)
     : world_(world),
       process_(process),
       env_(env),
       directories_(directories),
       options_(options),
-      ask_(std::move(ask)) {}
+      send_request_(std::move(send_request)) {}
 
-void SnapshotTaker::Fetch(NodeId from, Slot at_least, Done done) {
+void SnapshotReceiver::Fetch(NodeId from, Slot at_least, Done done) {
   done_ = std::move(done);
   from_ = from;
   at_least_ = at_least;
-  tries_ = 0;
+  attempts_ = 0;
   download_.reset();
   const auto& incoming = directories_->incoming();
   // What an earlier try left may not be far enough any more.
   if (incoming && incoming->descriptor.slot < at_least) {
     if (absl::Status status = directories_->Discard(); !status.ok()) return End(status);
   }
-  Try();
+  StartAttempt();
 }
 
-void SnapshotTaker::Try() {
+void SnapshotReceiver::StartAttempt() {
   const auto& incoming = directories_->incoming();
   if (incoming && incoming->complete) return End(absl::OkStatus());
-  if (tries_++ == kTries) return End(last_);
-  SnapshotRequest request{{options_.self, process_.life(), ++stream_}, at_least_, {}};
+  if (attempts_++ == kMaxFetchAttempts) return End(last_error_);
+  SnapshotRequest request{{options_.self, process_.boot_id(), ++stream_}, at_least_, {}};
   if (incoming) {
     const storage::SnapshotDescriptor descriptor = incoming->descriptor;
     // Kept from try to try: it knows what it has without reading it again.
@@ -47,50 +48,50 @@ void SnapshotTaker::Try() {
     if (!next) return OnEnd(absl::OkStatus());
     request.from = {descriptor.id(), static_cast<uint32_t>(next->file), next->offset};
     if (next->file > 0) {
-      world_.coverage.Saw(tries_ == 1 ? Situation::kDownloadResumedLater
-                                      : Situation::kDownloadResumed);
+      world_.coverage.Hit(attempts_ == 1 ? CoveragePoint::kDownloadResumedLater
+                                         : CoveragePoint::kDownloadResumed);
     }
   }
   snapshot_ = request.from.snapshot;
-  ask_(from_, request);
-  Watch();
+  send_request_(from_, request);
+  ArmTimeout();
 }
 
-void SnapshotTaker::Watch() {
-  process_.After(options_.patience, [this, stream = stream_, pieces = pieces_] {
+void SnapshotReceiver::ArmTimeout() {
+  process_.After(options_.stream_timeout, [this, stream = stream_, pieces = pieces_] {
     if (!done_ || stream != stream_) return;
-    if (pieces != pieces_) return Watch();
-    world_.coverage.Saw(Situation::kSnapshotStreamBroken);
+    if (pieces != pieces_) return ArmTimeout();
+    world_.coverage.Hit(CoveragePoint::kSnapshotStreamBroken);
     Retry(absl::UnavailableError("the connection broke"));
   });
 }
 
-void SnapshotTaker::Retry(const absl::Status& status) {
-  last_ = status;
+void SnapshotReceiver::Retry(const absl::Status& status) {
+  last_error_ = status;
   if (absl::IsNotFound(status)) {
     download_.reset();
-    world_.coverage.Saw(Situation::kSnapshotGone);
+    world_.coverage.Hit(CoveragePoint::kSnapshotExpired);
     if (absl::Status discarded = directories_->Discard(); !discarded.ok()) return End(discarded);
   } else if (!absl::IsUnavailable(status) && !absl::IsDataLoss(status)) {
     return End(status);
   }
-  Try();
+  StartAttempt();
 }
 
-void SnapshotTaker::End(const absl::Status& status) {
+void SnapshotReceiver::End(const absl::Status& status) {
   ++stream_;
   download_.reset();
   std::exchange(done_, nullptr)(status);
 }
 
-absl::Status SnapshotTaker::Start(const storage::SnapshotDescriptor& descriptor) {
+absl::Status SnapshotReceiver::Start(const storage::SnapshotDescriptor& descriptor) {
   auto started = storage::SnapshotDownload::Start(env_, directories_, descriptor);
   if (!started.ok()) return started.status();
   download_ = *std::move(started);
   return absl::OkStatus();
 }
 
-absl::Status SnapshotTaker::On(const SnapshotBegin& begin) {
+absl::Status SnapshotReceiver::On(const SnapshotBegin& begin) {
   const auto descriptor = storage::SnapshotDescriptor::Parse(begin.descriptor);
   if (!descriptor.ok()) return descriptor.status();
   if (descriptor->cluster != options_.cluster || descriptor->slot < at_least_ ||
@@ -101,13 +102,13 @@ absl::Status SnapshotTaker::On(const SnapshotBegin& begin) {
   return download_ == nullptr ? Start(*descriptor) : absl::OkStatus();
 }
 
-absl::Status SnapshotTaker::On(const SnapshotChunk& chunk) {
+absl::Status SnapshotReceiver::On(const SnapshotChunk& chunk) {
   absl::Status status = download_->Write(snapshot_, {chunk.file, chunk.offset}, chunk.data);
-  if (absl::IsDataLoss(status)) world_.coverage.Saw(Situation::kDamagedFileRefused);
+  if (absl::IsDataLoss(status)) world_.coverage.Hit(CoveragePoint::kCorruptFileRejected);
   return status;
 }
 
-void SnapshotTaker::OnEnd(const absl::Status& status) {
+void SnapshotReceiver::OnEnd(const absl::Status& status) {
   if (!status.ok()) return Retry(status);
   if (download_ == nullptr || download_->next()) {
     return Retry(absl::UnavailableError("the sender ended before the end"));
@@ -116,8 +117,9 @@ void SnapshotTaker::OnEnd(const absl::Status& status) {
   End(absl::OkStatus());
 }
 
-void SnapshotTaker::Take(const SnapshotPiece& piece) {
-  if (!done_ || piece.stream.life != process_.life() || piece.stream.number != stream_) return;
+void SnapshotReceiver::Receive(const SnapshotPiece& piece) {
+  if (!done_ || piece.stream.boot_id != process_.boot_id() || piece.stream.number != stream_)
+    return;
   ++pieces_;
   if (const auto* end = std::get_if<SnapshotEnd>(&piece.body)) return OnEnd(end->status);
   const auto* chunk = std::get_if<SnapshotChunk>(&piece.body);

@@ -18,30 +18,31 @@
 
 namespace synod::sim {
 
-class SnapshotTaker {
+class SnapshotReceiver {
  public:
   struct Options {
     NodeId self;
     ClusterId cluster;
-    absl::Duration patience = absl::Milliseconds(500);  // with a stream that brings nothing
+    absl::Duration stream_timeout = absl::Milliseconds(500);  // with a stream that brings nothing
   };
   // Sends a request; it may get lost.
-  using Ask = std::function<void(NodeId from, SnapshotRequest request)>;
+  using SendRequest = std::function<void(NodeId from, SnapshotRequest request)>;
   using Done = std::function<void(absl::Status)>;
 
   // The references and pointers outlive it.
-  SnapshotTaker(World& world, Process& process, storage::Env* env,
-                storage::StateDirectories* directories, Options options, Ask ask);
+  SnapshotReceiver(World& world, Process& process, storage::Env* env,
+                   storage::StateDirectories* directories, Options options,
+                   SendRequest send_request);
 
   // Until the incoming snapshot, of slot `at_least` or later, is complete, or no more tries are
   // left. One at a time. `done` runs once.
   void Fetch(NodeId from, Slot at_least, Done done);
 
-  void Take(const SnapshotPiece& piece);
+  void Receive(const SnapshotPiece& piece);
 
  private:
-  void Try();
-  void Watch();
+  void StartAttempt();
+  void ArmTimeout();
   // As node::SnapshotFetch::Download goes on after `status`.
   void Retry(const absl::Status& status);
   void End(const absl::Status& status);
@@ -55,13 +56,13 @@ class SnapshotTaker {
   storage::Env* const env_;
   storage::StateDirectories* const directories_;
   const Options options_;
-  const Ask ask_;
+  const SendRequest send_request_;
 
   Done done_;  // set while a fetch is under way
   NodeId from_;
   Slot at_least_;
-  int tries_ = 0;
-  absl::Status last_;
+  int attempts_ = 0;
+  absl::Status last_error_;
   std::unique_ptr<storage::SnapshotDownload> download_;
   uint64_t snapshot_ = 0;  // the id of what comes in; 0: not known yet
   uint64_t stream_ = 0;    // the one under way

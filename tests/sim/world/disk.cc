@@ -40,20 +40,20 @@ class Disk::OpenFile final : public storage::File {
 };
 
 void Disk::Layer::Write(const Operation& write) {
-  std::string& content = contents[write.file].Change();
+  std::string& content = contents[write.file].Mutable();
   if (content.size() < write.offset) content.resize(write.offset);
   content.replace(write.offset, write.data.size(), write.data);
   if (!torn.empty()) torn.erase(write.file);
   if (write.torn) torn.insert(write.file);
-  if (flaws.empty()) return;
+  if (faults.empty()) return;
   const uint64_t end = write.offset + write.data.size();
-  flaws.erase(flaws.lower_bound({write.file, write.offset / kDiskSector}),
-              flaws.lower_bound({write.file, (end + kDiskSector - 1) / kDiskSector}));
+  faults.erase(faults.lower_bound({write.file, write.offset / kDiskSector}),
+               faults.lower_bound({write.file, (end + kDiskSector - 1) / kDiskSector}));
 }
 
-bool Disk::Layer::IsFlawed(FileNumber file) const {
-  const auto first = flaws.lower_bound({file, 0});
-  return first != flaws.end() && first->first.first == file;
+bool Disk::Layer::HasFaults(FileNumber file) const {
+  const auto first = faults.lower_bound({file, 0});
+  return first != faults.end() && first->first.first == file;
 }
 
 std::string Disk::DirectoryOf(const std::string& path) {
@@ -63,7 +63,7 @@ std::string Disk::DirectoryOf(const std::string& path) {
 
 // A kernel marks pages clean whose write-back failed; they are written again only when something
 // touches them again (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020).
-void Disk::Forsake(FileNumber file, std::vector<Operation>& operations) {
+void Disk::MarkSyncFailed(FileNumber file, std::vector<Operation>& operations) {
   std::vector<Operation> sectors;
   for (Operation& operation : operations) {
     if (operation.kind != Operation::Kind::kWrite || operation.file != file) {
@@ -86,24 +86,25 @@ void Disk::Forsake(FileNumber file, std::vector<Operation>& operations) {
   operations = std::move(sectors);
 }
 
-absl::Status Disk::Refuse(const Operation& operation) {
+absl::Status Disk::InjectError(const Operation& operation) {
   using Kind = Operation::Kind;
   if (!in_use_) return absl::CancelledError("the process is dead");
   const bool grows =
       operation.kind == Kind::kLink ||
       (operation.kind == Kind::kWrite &&
        operation.offset + operation.data.size() > visible_.contents[operation.file]->size());
-  if (trouble_ == Trouble::kFull && grows) {
-    coverage_.Saw(Situation::kDiskFull);
+  if (error_mode_ == ErrorMode::kFull && grows) {
+    coverage_.Hit(CoveragePoint::kDiskFull);
     return absl::ResourceExhaustedError("no space left on device");
   }
   const bool sync = operation.kind == Kind::kSync || operation.kind == Kind::kSyncDir;
-  if (trouble_ != (sync ? Trouble::kSyncsFail : Trouble::kWritesFail)) return absl::OkStatus();
-  coverage_.Saw(sync ? Situation::kSyncFailed : Situation::kWriteFailed);
+  if (error_mode_ != (sync ? ErrorMode::kSyncsFail : ErrorMode::kWritesFail))
+    return absl::OkStatus();
+  coverage_.Hit(sync ? CoveragePoint::kSyncFailed : CoveragePoint::kWriteFailed);
   if (operation.kind == Kind::kSync) {
-    forsook_ = true;
-    Forsake(operation.file, uncovered_);
-    Forsake(operation.file, journal_);
+    any_sync_failed_ = true;
+    MarkSyncFailed(operation.file, unsynced_);
+    MarkSyncFailed(operation.file, journal_);
   }
   return absl::UnavailableError("input/output error");
 }
@@ -112,47 +113,48 @@ absl::StatusOr<std::string> Disk::Read(FileNumber file, uint64_t offset, size_t 
   const std::string& content = *visible_.contents[file];
   if (offset >= content.size()) return std::string();
   std::string bytes = content.substr(offset, size);
-  if (bytes.empty() || visible_.flaws.empty()) return bytes;
+  if (bytes.empty() || visible_.faults.empty()) return bytes;
   for (uint64_t sector = offset / kDiskSector; sector * kDiskSector < offset + bytes.size();
        ++sector) {
-    const auto flawed = visible_.flaws.find({file, sector});
-    if (flawed == visible_.flaws.end()) continue;
-    if (flawed->second.flaw == Flaw::kUnreadable) return absl::DataLossError("input/output error");
-    if (flawed->second.flaw != Flaw::kMisread) continue;
+    const auto faulty = visible_.faults.find({file, sector});
+    if (faulty == visible_.faults.end()) continue;
+    if (faulty->second.fault == SectorFault::kUnreadable)
+      return absl::DataLossError("input/output error");
+    if (faulty->second.fault != SectorFault::kMisread) continue;
     const std::string other = content.substr(
-        std::min<size_t>(flawed->second.instead * kDiskSector, content.size()), kDiskSector);
+        std::min<size_t>(faulty->second.misread_sector * kDiskSector, content.size()), kDiskSector);
     for (size_t i = 0; i < other.size(); ++i) {
       const uint64_t at = sector * kDiskSector + i;
       if (at >= offset && at - offset < bytes.size()) bytes[at - offset] = other[i];
     }
     // The next one gives what is there.
-    visible_.flaws.erase(flawed);
-    durable_.flaws.erase({file, sector});
+    visible_.faults.erase(faulty);
+    durable_.faults.erase({file, sector});
   }
   return bytes;
 }
 
-void Disk::Touch(const Operation& write) {
-  if (!forsook_) return;
+void Disk::MarkDirty(const Operation& write) {
+  if (!any_sync_failed_) return;
   const uint64_t first = write.offset / kDiskSector;
   const uint64_t last = (write.offset + write.data.size()) / kDiskSector;
-  for (auto* operations : {&uncovered_, &journal_}) {
+  for (auto* operations : {&unsynced_, &journal_}) {
     for (Operation& earlier : *operations) {
       const uint64_t sector = earlier.offset / kDiskSector;
-      if (earlier.forsaken && earlier.file == write.file && first <= sector && sector <= last) {
-        earlier.forsaken = false;
+      if (earlier.sync_failed && earlier.file == write.file && first <= sector && sector <= last) {
+        earlier.sync_failed = false;
       }
     }
   }
 }
 
 absl::Status Disk::Issue(Operation operation) {
-  if (absl::Status refusal = Refuse(operation); !refusal.ok()) return refusal;
+  if (absl::Status error = InjectError(operation); !error.ok()) return error;
   if (operation.kind == Operation::Kind::kWrite) {
     const uint64_t end = operation.offset + operation.data.size();
     auto& recent = recent_[operation.file];
     recent = {Extent{operation.offset, end}, recent[0]};
-    Touch(operation);
+    MarkDirty(operation);
   }
   Execute(visible_, operation);
   journal_.push_back(std::move(operation));
@@ -183,20 +185,20 @@ void Disk::Execute(Layer& layer, const Operation& operation) {
 void Disk::Absorb(Operation operation) {
   using Kind = Operation::Kind;
   if (operation.kind != Kind::kSync && operation.kind != Kind::kSyncDir) {
-    uncovered_.push_back(std::move(operation));
+    unsynced_.push_back(std::move(operation));
     return;
   }
   if (operation.kind == Kind::kSync ? ignores_file_syncs_ : ignores_directory_syncs_) return;
   const auto covered = [&operation](const Operation& earlier) {
     if (operation.kind == Kind::kSync) {
-      return earlier.kind == Kind::kWrite && earlier.file == operation.file && !earlier.forsaken;
+      return earlier.kind == Kind::kWrite && earlier.file == operation.file && !earlier.sync_failed;
     }
     return earlier.kind != Kind::kWrite && DirectoryOf(earlier.data) == operation.data;
   };
-  for (const Operation& earlier : uncovered_) {
+  for (const Operation& earlier : unsynced_) {
     if (covered(earlier)) Execute(durable_, earlier);
   }
-  uncovered_.erase(std::remove_if(uncovered_.begin(), uncovered_.end(), covered), uncovered_.end());
+  unsynced_.erase(std::remove_if(unsynced_.begin(), unsynced_.end(), covered), unsynced_.end());
 }
 
 void Disk::Settle() {
@@ -218,16 +220,16 @@ void Disk::StopAtRandomPoint() {
   Absorb(std::move(last));
 }
 
-void Disk::DrawFates() {
+void Disk::ResolveUnsyncedWrites() {
   // A journalling filesystem loses directory changes from the end, file contents anywhere.
   bool directories_reached = true;
-  for (const Operation& operation : uncovered_) {
+  for (const Operation& operation : unsynced_) {
     if (operation.kind != Operation::Kind::kWrite) {
       directories_reached = directories_reached && random_.Chance(0.5);
       if (directories_reached) {
         Execute(durable_, operation);
       } else {
-        coverage_.Saw(Situation::kDirectoryEntryLost);
+        coverage_.Hit(CoveragePoint::kDirectoryEntryLost);
       }
       continue;
     }
@@ -237,8 +239,8 @@ void Disk::DrawFates() {
           std::min(BytesToSectorEnd(operation.offset + done), operation.data.size() - done);
       size_t kept = 0;
       if (random_.Chance(0.5)) kept = random_.Chance(0.8) ? sector : random_.Below(sector + 1);
-      if (kept == 0) coverage_.Saw(Situation::kSectorLost);
-      if (kept > 0 && kept < sector) coverage_.Saw(Situation::kWriteTorn);
+      if (kept == 0) coverage_.Hit(CoveragePoint::kSectorLost);
+      if (kept > 0 && kept < sector) coverage_.Hit(CoveragePoint::kWriteTorn);
       if (kept > 0) {
         durable_.Write({Operation::Kind::kWrite,
                         operation.file,
@@ -251,7 +253,7 @@ void Disk::DrawFates() {
       done += sector;
     }
   }
-  uncovered_.clear();
+  unsynced_.clear();
 }
 
 void Disk::Restart() {
@@ -267,7 +269,7 @@ void Disk::KillProcess() {
   StopAtRandomPoint();
   // The kernel lives on and holds everything that reached it; it is still not durable.
   visible_ = durable_;
-  for (const Operation& operation : uncovered_) Execute(visible_, operation);
+  for (const Operation& operation : unsynced_) Execute(visible_, operation);
 }
 
 void Disk::Wipe() {
@@ -275,30 +277,30 @@ void Disk::Wipe() {
   durable_ = Layer();
   directories_.clear();
   journal_.clear();
-  uncovered_.clear();
+  unsynced_.clear();
   recent_.clear();
 }
 
-bool Disk::IsBelow(const std::string& name, const std::string& path) {
+bool Disk::IsUnder(const std::string& name, const std::string& path) {
   return name == path || absl::StartsWith(name, path + "/");
 }
 
-std::vector<std::string> Disk::PathsBelow(const std::string& path) const {
+std::vector<std::string> Disk::PathsUnder(const std::string& path) const {
   std::vector<std::string> paths;
   for (const auto& [name, number] : visible_.names) {
-    if (IsBelow(name, path)) paths.push_back(name);
+    if (IsUnder(name, path)) paths.push_back(name);
   }
   return paths;
 }
 
-void Disk::WipeBelow(const std::string& path) {
+void Disk::WipeUnder(const std::string& path) {
   for (Layer* layer : {&visible_, &durable_}) {
-    std::erase_if(layer->names, [&](const auto& entry) { return IsBelow(entry.first, path); });
+    std::erase_if(layer->names, [&](const auto& entry) { return IsUnder(entry.first, path); });
   }
-  std::erase_if(directories_, [&](const std::string& dir) { return IsBelow(dir, path); });
-  for (auto* operations : {&uncovered_, &journal_}) {
+  std::erase_if(directories_, [&](const std::string& dir) { return IsUnder(dir, path); });
+  for (auto* operations : {&unsynced_, &journal_}) {
     std::erase_if(*operations, [&](const Operation& operation) {
-      return operation.kind != Operation::Kind::kWrite && IsBelow(operation.data, path);
+      return operation.kind != Operation::Kind::kWrite && IsUnder(operation.data, path);
     });
   }
 }
@@ -306,7 +308,7 @@ void Disk::WipeBelow(const std::string& path) {
 void Disk::LosePower() {
   in_use_ = false;
   StopAtRandomPoint();
-  DrawFates();
+  ResolveUnsyncedWrites();
   Restart();
 }
 
@@ -322,9 +324,10 @@ absl::StatusOr<std::unique_ptr<storage::File>> Disk::CreateZeroed(const std::str
     return absl::AlreadyExistsError(absl::StrCat(path, ": already there"));
   }
   const FileNumber number = next_file_++;
-  absl::Status made = Issue({Operation::Kind::kLink, number, 0, path, {}});
-  if (made.ok()) made = Issue({Operation::Kind::kWrite, number, 0, std::string(size, '\0'), {}});
-  if (!made.ok()) return made;
+  absl::Status status = Issue({Operation::Kind::kLink, number, 0, path, {}});
+  if (status.ok())
+    status = Issue({Operation::Kind::kWrite, number, 0, std::string(size, '\0'), {}});
+  if (!status.ok()) return status;
   return std::make_unique<OpenFile>(*this, number);
 }
 
@@ -336,7 +339,7 @@ absl::Status Disk::Rename(const std::string& from, const std::string& to) {
 
 absl::Status Disk::Remove(const std::string& path) {
   if (in_use_ && directories_.contains(path)) {
-    if (!PathsBelow(path).empty()) return absl::FailedPreconditionError(path + ": not empty");
+    if (!PathsUnder(path).empty()) return absl::FailedPreconditionError(path + ": not empty");
     directories_.erase(path);
     return absl::OkStatus();
   }

@@ -36,10 +36,10 @@ enum class Damage {
   kMisdirected,  // a sector got those of another
   kMisread,      // the next read of a sector gives those of another
   kUnreadable,   // reads of a sector fail until it is written again
-  kCutShort,     // a file lost its end
+  kTruncated,    // a file lost its end
   kMissing,      // a file is gone
 };
-inline constexpr int kDamages = static_cast<int>(Damage::kMissing) + 1;
+inline constexpr int kNumDamageKinds = static_cast<int>(Damage::kMissing) + 1;
 
 class Disk final : public storage::Env {
  public:
@@ -50,22 +50,22 @@ class Disk final : public storage::Env {
   void IgnoreFileSyncs() { ignores_file_syncs_ = true; }
   void IgnoreDirectorySyncs() { ignores_directory_syncs_ = true; }
 
-  enum class Trouble {
+  enum class ErrorMode {
     kNone,
     kWritesFail,
     kSyncsFail,  // and what one should have covered no later one covers
     kFull,       // no file can be made or grow
   };
-  void SetTrouble(Trouble trouble) { trouble_ = trouble; }
-  bool troubled() const { return trouble_ != Trouble::kNone; }
+  void SetErrorMode(ErrorMode mode) { error_mode_ = mode; }
+  bool injects_errors() const { return error_mode_ != ErrorMode::kNone; }
 
   // Damages some file at or below `path`, of any kind, and says where; "" when nothing there fits.
-  std::string StrikeBelow(Damage damage, const std::string& path, Random random);
+  std::string CorruptUnder(Damage damage, const std::string& path, Random random);
 
   // Damages some place of `dir`, which holds a log, and says which; "" when nothing there fits. Of
   // the newest segment's newest writes it keeps off, and of all but one copy of the manifest: no
   // log can tell the former from a torn tail after a power loss, or do without the latter.
-  std::string Strike(Damage damage, const std::string& dir, Random random);
+  std::string CorruptLog(Damage damage, const std::string& dir, Random random);
 
   // The device has done everything that was asked of it so far.
   void Settle();
@@ -78,7 +78,7 @@ class Disk final : public storage::Env {
   // Everything is gone, and a new disk in its place. Precondition: no process uses it.
   void Wipe();
   // ... at or below `path` only.
-  void WipeBelow(const std::string& path);
+  void WipeUnder(const std::string& path);
 
   // Power fails.
   void LosePower();
@@ -99,12 +99,12 @@ class Disk final : public storage::Env {
   struct Operation {
     enum class Kind { kWrite, kSync, kLink, kUnlink, kRename, kSyncDir };
     Kind kind;
-    FileNumber file = 0;    // kWrite, kSync, kLink, kRename
-    uint64_t offset = 0;    // kWrite
-    std::string data;       // kWrite: the bytes; kSyncDir: the directory; else: the path
-    std::string from;       // kRename: the old path
-    bool forsaken = false;  // kWrite: a sync of it failed, and no later one covers it
-    bool torn = false;      // kWrite: a crash kept only a part of it
+    FileNumber file = 0;       // kWrite, kSync, kLink, kRename
+    uint64_t offset = 0;       // kWrite
+    std::string data;          // kWrite: the bytes; kSyncDir: the directory; else: the path
+    std::string from;          // kRename: the old path
+    bool sync_failed = false;  // kWrite: a sync of it failed, and no later one covers it
+    bool torn = false;         // kWrite: a crash kept only a part of it
   };
   using Sector = std::pair<FileNumber, uint64_t>;  // and its number in the file
   struct Extent {
@@ -112,10 +112,10 @@ class Disk final : public storage::Env {
     uint64_t end = 0;
   };
 
-  enum class Flaw { kWrongBytes, kUnreadable, kMisread };
-  struct FlawedSector {
-    Flaw flaw = Flaw::kWrongBytes;
-    uint64_t instead = 0;  // kMisread: the sector that the next read gives
+  enum class SectorFault { kWrongBytes, kUnreadable, kMisread };
+  struct FaultySector {
+    SectorFault fault = SectorFault::kWrongBytes;
+    uint64_t misread_sector = 0;  // kMisread: the sector that the next read gives
   };
 
   // The bytes of a file; layers share them until one of them changes.
@@ -123,7 +123,7 @@ class Disk final : public storage::Env {
    public:
     const std::string& operator*() const { return *bytes_; }
     const std::string* operator->() const { return bytes_.get(); }
-    std::string& Change() {
+    std::string& Mutable() {
       if (bytes_.use_count() > 1) bytes_ = std::make_shared<std::string>(*bytes_);
       return *bytes_;
     }
@@ -137,11 +137,11 @@ class Disk final : public storage::Env {
   struct Layer {
     std::map<std::string, FileNumber> names;
     std::map<FileNumber, Content> contents;
-    std::map<Sector, FlawedSector> flaws;  // since the sector was last written
-    std::set<FileNumber> torn;             // whose last write is there in part
+    std::map<Sector, FaultySector> faults;  // since the sector was last written
+    std::set<FileNumber> torn;              // whose last write is there in part
 
     void Write(const Operation& write);
-    bool IsFlawed(FileNumber file) const;
+    bool HasFaults(FileNumber file) const;
   };
 
   static std::string DirectoryOf(const std::string& path);
@@ -153,41 +153,41 @@ class Disk final : public storage::Env {
   // Crash point: absorbs a random prefix of the journal and forgets the rest.
   void StopAtRandomPoint();
   // Applies or loses each uncovered operation; power is gone.
-  void DrawFates();
+  void ResolveUnsyncedWrites();
   void Restart();
 
-  static void Forsake(FileNumber file, std::vector<Operation>& operations);
-  void Touch(const Operation& write);
-  absl::Status Refuse(const Operation& operation);
+  static void MarkSyncFailed(FileNumber file, std::vector<Operation>& operations);
+  void MarkDirty(const Operation& write);
+  absl::Status InjectError(const Operation& operation);
   absl::StatusOr<std::string> Read(FileNumber file, uint64_t offset, size_t size);
 
   // disk_damage.cc
   std::string PickFile(Damage damage, const std::string& dir, Random& random) const;
-  bool MayStrike(const std::string& path, uint64_t sector) const;
+  bool MayCorrupt(const std::string& path, uint64_t sector) const;
   // The device has a copy of the manifest there, written once and not damaged since.
   bool HoldsManifest(const std::string& path) const;
   // Of the two copies only this one is left.
   bool IsLastCopy(FileNumber file) const;
   bool IsPending(FileNumber file) const;
-  static bool IsBelow(const std::string& name, const std::string& path);
-  std::vector<std::string> PathsBelow(const std::string& path) const;
-  bool StrikeSector(Damage damage, const Sector& sector, Random& random);
-  void StrikeFile(Damage damage, const std::string& path, Random& random);
+  static bool IsUnder(const std::string& name, const std::string& path);
+  std::vector<std::string> PathsUnder(const std::string& path) const;
+  bool CorruptSector(Damage damage, const Sector& sector, Random& random);
+  void CorruptFile(Damage damage, const std::string& path, Random& random);
 
   Random random_;
   Coverage& coverage_;
   bool ignores_file_syncs_ = false;
   bool ignores_directory_syncs_ = false;
-  Trouble trouble_ = Trouble::kNone;
+  ErrorMode error_mode_ = ErrorMode::kNone;
   bool in_use_ = true;
-  bool forsook_ = false;  // ever
+  bool any_sync_failed_ = false;  // ever
   FileNumber next_file_ = 1;
   Layer visible_;
   Layer durable_;
   // Made durable at once: a node creates its few on first start.
   std::set<std::string> directories_;
   std::vector<Operation> journal_;                      // issued, not settled
-  std::vector<Operation> uncovered_;                    // settled, covered by no sync
+  std::vector<Operation> unsynced_;                     // settled, covered by no sync
   std::map<FileNumber, std::array<Extent, 2>> recent_;  // the newest writes, the newest first
 };
 

@@ -38,7 +38,7 @@ std::string Disk::PickFile(Damage damage, const std::string& dir, Random& random
     return manifests[random.Below(manifests.size())];
   }
   // The newest segment's files are needed whole: an empty one looks like one never written.
-  if (damage >= Damage::kCutShort && !segments.empty()) {
+  if (damage >= Damage::kTruncated && !segments.empty()) {
     const std::string newest = segments.back().substr(0, segments.back().rfind('.'));
     std::erase_if(segments,
                   [&](const std::string& path) { return absl::StartsWith(path, newest); });
@@ -48,7 +48,7 @@ std::string Disk::PickFile(Damage damage, const std::string& dir, Random& random
 
 bool Disk::HoldsManifest(const std::string& path) const {
   const auto found = durable_.names.find(path);
-  if (found == durable_.names.end() || durable_.IsFlawed(found->second)) return false;
+  if (found == durable_.names.end() || durable_.HasFaults(found->second)) return false;
   // One that has been made and not written yet begins with zeros.
   const auto content = durable_.contents.find(found->second);
   return content != durable_.contents.end() && !content->second->empty() &&
@@ -69,11 +69,11 @@ bool Disk::IsPending(FileNumber file) const {
   const auto writes = [file](const Operation& operation) {
     return operation.kind == Operation::Kind::kWrite && operation.file == file;
   };
-  return std::any_of(uncovered_.begin(), uncovered_.end(), writes) ||
+  return std::any_of(unsynced_.begin(), unsynced_.end(), writes) ||
          std::any_of(journal_.begin(), journal_.end(), writes);
 }
 
-bool Disk::MayStrike(const std::string& path, uint64_t sector) const {
+bool Disk::MayCorrupt(const std::string& path, uint64_t sector) const {
   const FileNumber file = visible_.names.at(path);
   if (IsManifest(path)) {
     const auto other = visible_.names.find(OtherManifest(path));
@@ -87,11 +87,11 @@ bool Disk::MayStrike(const std::string& path, uint64_t sector) const {
   });
 }
 
-bool Disk::StrikeSector(Damage damage, const Sector& sector, Random& random) {
+bool Disk::CorruptSector(Damage damage, const Sector& sector, Random& random) {
   const auto [file, number] = sector;
   const uint64_t offset = number * kDiskSector;
   // What has not reached the device cannot be damaged there.
-  for (const auto* operations : {&uncovered_, &journal_}) {
+  for (const auto* operations : {&unsynced_, &journal_}) {
     for (const Operation& operation : *operations) {
       if (operation.kind == Operation::Kind::kWrite && operation.file == file &&
           operation.offset < offset + kDiskSector &&
@@ -104,8 +104,8 @@ bool Disk::StrikeSector(Damage damage, const Sector& sector, Random& random) {
   std::string bytes = content.substr(offset, kDiskSector);
   const std::string before = bytes;
   if (std::all_of(bytes.begin(), bytes.end(), [](char c) { return c == '\0'; })) return false;
-  const uint64_t elsewhere = random.Below(content.size() / kDiskSector + 1);
-  FlawedSector flawed;
+  const uint64_t other_sector = random.Below(content.size() / kDiskSector + 1);
+  FaultySector faulty;
   switch (damage) {
     case Damage::kBitRot:
       bytes[random.Below(bytes.size())] ^= static_cast<char>(1 << random.Below(8));
@@ -114,74 +114,74 @@ bool Disk::StrikeSector(Damage damage, const Sector& sector, Random& random) {
       bytes.assign(bytes.size(), '\0');
       break;
     case Damage::kMisdirected:
-      bytes.replace(0, bytes.size(), content.substr(elsewhere * kDiskSector, bytes.size()));
+      bytes.replace(0, bytes.size(), content.substr(other_sector * kDiskSector, bytes.size()));
       break;
     case Damage::kMisread:
       // It could give the right bytes by chance and hide the earlier damage from the scan. The node
       // would then stop at its second read, as it must when bytes change in the middle of a start.
-      if (visible_.flaws.contains(sector)) return false;
-      flawed = {Flaw::kMisread, elsewhere};
+      if (visible_.faults.contains(sector)) return false;
+      faulty = {SectorFault::kMisread, other_sector};
       break;
     default:
-      flawed.flaw = Flaw::kUnreadable;
+      faulty.fault = SectorFault::kUnreadable;
   }
   for (Layer* layer : {&visible_, &durable_}) {
-    layer->flaws[sector] = flawed;
+    layer->faults[sector] = faulty;
     const auto found = layer->contents.find(file);
     if (bytes == before || found == layer->contents.end()) continue;
     if (found->second->size() >= offset + bytes.size()) {
-      found->second.Change().replace(offset, bytes.size(), bytes);
+      found->second.Mutable().replace(offset, bytes.size(), bytes);
     }
   }
   return true;
 }
 
-void Disk::StrikeFile(Damage damage, const std::string& path, Random& random) {
+void Disk::CorruptFile(Damage damage, const std::string& path, Random& random) {
   const FileNumber file = visible_.names.at(path);
   for (Layer* layer : {&visible_, &durable_}) {
-    layer->flaws[{file, 0}] = FlawedSector();
+    layer->faults[{file, 0}] = FaultySector();
     if (damage == Damage::kMissing) {
       layer->names.erase(path);
     } else if (const auto found = layer->contents.find(file);
                found != layer->contents.end() && !found->second->empty()) {
-      found->second.Change().resize(random.Below(found->second->size()));
+      found->second.Mutable().resize(random.Below(found->second->size()));
     }
   }
 }
 
-std::string Disk::StrikeBelow(Damage damage, const std::string& path, Random random) {
-  const std::vector<std::string> paths = PathsBelow(path);
+std::string Disk::CorruptUnder(Damage damage, const std::string& path, Random random) {
+  const std::vector<std::string> paths = PathsUnder(path);
   for (int i = 0; i < kDamageAttempts && !paths.empty(); ++i) {
-    const std::string& struck = paths[random.Below(paths.size())];
-    const FileNumber file = visible_.names.at(struck);
+    const std::string& target = paths[random.Below(paths.size())];
+    const FileNumber file = visible_.names.at(target);
     const uint64_t size = visible_.contents[file]->size();
     if (size == 0) continue;
-    if (damage >= Damage::kCutShort) {
-      StrikeFile(damage, struck, random);
-      return struck;
+    if (damage >= Damage::kTruncated) {
+      CorruptFile(damage, target, random);
+      return target;
     }
     const uint64_t sector = random.Below((size + kDiskSector - 1) / kDiskSector);
-    if (StrikeSector(damage, {file, sector}, random)) {
-      return absl::StrCat(struck, "@", sector * kDiskSector);
+    if (CorruptSector(damage, {file, sector}, random)) {
+      return absl::StrCat(target, "@", sector * kDiskSector);
     }
   }
   return "";
 }
 
-std::string Disk::Strike(Damage damage, const std::string& dir, Random random) {
+std::string Disk::CorruptLog(Damage damage, const std::string& dir, Random random) {
   for (int i = 0; i < kDamageAttempts; ++i) {
     const std::string path = PickFile(damage, dir, random);
     if (path.empty()) continue;
     const FileNumber file = visible_.names.at(path);
     const uint64_t size = visible_.contents[file]->size();
     if (size == 0) continue;
-    if (damage >= Damage::kCutShort) {
-      if (IsManifest(path) && !MayStrike(path, 0)) continue;
-      StrikeFile(damage, path, random);
+    if (damage >= Damage::kTruncated) {
+      if (IsManifest(path) && !MayCorrupt(path, 0)) continue;
+      CorruptFile(damage, path, random);
       return path;
     }
     const uint64_t sector = random.Below((size + kDiskSector - 1) / kDiskSector);
-    if (MayStrike(path, sector) && StrikeSector(damage, {file, sector}, random)) {
+    if (MayCorrupt(path, sector) && CorruptSector(damage, {file, sector}, random)) {
       return absl::StrCat(path, "@", sector * kDiskSector);
     }
   }

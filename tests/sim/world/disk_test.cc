@@ -13,7 +13,7 @@ using testing::IsEmpty;
 using testing::Not;
 
 // A write that was synced survives every crash; one that was not, some.
-TEST(DiskTest, LosesOnlyWhatNoSyncCovers) {
+TEST(DiskTest, PowerLossDropsOnlyUnsyncedWrites) {
   int kept = 0;
   for (uint64_t seed = 1; seed <= 100; ++seed) {
     Coverage coverage;
@@ -35,7 +35,7 @@ TEST(DiskTest, LosesOnlyWhatNoSyncCovers) {
   EXPECT_LT(kept, 100);
 }
 
-TEST(DiskTest, AKilledProcessLosesNothingThatSettled) {
+TEST(DiskTest, KillKeepsSettledWrites) {
   Coverage coverage;
   Disk disk(Random(1), coverage);
   ASSERT_TRUE(disk.CreateDirs("d").ok());
@@ -45,7 +45,7 @@ TEST(DiskTest, AKilledProcessLosesNothingThatSettled) {
   EXPECT_EQ(disk.Open("d/f").value()->ReadAt(0, 4).value(), "kept");
 }
 
-TEST(DiskTest, ASyncThatHasNotSettledPromisesNothing) {
+TEST(DiskTest, UnsettledSyncIsNotDurable) {
   int lost = 0;
   for (uint64_t seed = 1; seed <= 50; ++seed) {
     Coverage coverage;
@@ -82,80 +82,84 @@ class DamageTest : public testing::Test {
     return std::string(kDiskSector, static_cast<char>('a' + sector));
   }
   // Sectors of the file that are not as written; -1 when it is gone.
-  int Wrong(const std::string& path) { return Wrong(disk_, path); }
-  static int Wrong(Disk& disk, const std::string& path) {
+  int CountCorruptSectors(const std::string& path) { return CountCorruptSectors(disk_, path); }
+  static int CountCorruptSectors(Disk& disk, const std::string& path) {
     auto file = disk.Open(path);
     if (!file.ok()) return -1;
-    int wrong = 0;
+    int corrupt = 0;
     for (int i = 0; i < 16; ++i) {
       const auto bytes = (*file)->ReadAt(i * kDiskSector, kDiskSector);
-      wrong += bytes.ok() && *bytes == Written(i) ? 0 : 1;
+      corrupt += bytes.ok() && *bytes == Written(i) ? 0 : 1;
     }
-    return wrong;
+    return corrupt;
   }
 
   Coverage coverage_;
   Disk disk_{Random(1), coverage_};
 };
 
-TEST_F(DamageTest, EveryKindHitsSomethingThatACrashDoesNotHeal) {
-  for (int kind = 0; kind < kDamages; ++kind) {
+TEST_F(DamageTest, EveryKindSurvivesPowerLoss) {
+  for (int kind = 0; kind < kNumDamageKinds; ++kind) {
     const auto damage = static_cast<Damage>(kind);
     Disk disk(Random(1), coverage_);
     Fill(disk);
-    const std::string where = disk.Strike(damage, "log", Random(7));
+    const std::string where = disk.CorruptLog(damage, "log", Random(7));
     ASSERT_THAT(where, Not(IsEmpty())) << kind;
     disk.LosePower();
     const std::string path = where.substr(0, where.find('@'));
-    EXPECT_NE(Wrong(disk, path), 0) << kind << " at " << where;
+    EXPECT_NE(CountCorruptSectors(disk, path), 0) << kind << " at " << where;
     // The first read of a misread sector was wrong; the next is right.
     if (damage == Damage::kMisread) {
-      EXPECT_EQ(Wrong(disk, path), 0);
+      EXPECT_EQ(CountCorruptSectors(disk, path), 0);
     }
   }
 }
 
-TEST_F(DamageTest, SparesTheNewestWritesAndOneManifest) {
+TEST_F(DamageTest, SparesNewestWritesAndOneManifest) {
   for (uint64_t seed = 1; seed <= 500; ++seed) {
-    disk_.Strike(static_cast<Damage>(seed % kDamages), "log", Random(seed));
+    disk_.CorruptLog(static_cast<Damage>(seed % kNumDamageKinds), "log", Random(seed));
   }
-  EXPECT_TRUE(Wrong("log/manifest-a") == 0 || Wrong("log/manifest-b") == 0);
+  EXPECT_TRUE(CountCorruptSectors("log/manifest-a") == 0 ||
+              CountCorruptSectors("log/manifest-b") == 0);
   const auto newest = disk_.Open("log/segment-2.log").value();
   EXPECT_EQ(newest->ReadAt(14 * kDiskSector, kDiskSector).value(), Written(14));
   EXPECT_EQ(newest->ReadAt(15 * kDiskSector, kDiskSector).value(), Written(15));
-  EXPECT_NE(Wrong("log/segment-1.log"), 0);
+  EXPECT_NE(CountCorruptSectors("log/segment-1.log"), 0);
 }
 
 // A node mends a copy of its manifest and dies before that has reached the device: then the copy is
 // as damaged as before, and the other one is the only one left.
-TEST_F(DamageTest, SparesTheOtherManifestWhenACrashTakesAMendingWriteBack) {
-  int taken_back = 0;
+TEST_F(DamageTest, SparesLastManifestWhenCrashUndoesRepair) {
+  int rolled_back = 0;
   for (uint64_t seed = 1; seed <= 100; ++seed) {
     Disk disk(Random(seed), coverage_);
     Fill(disk);
-    const auto strike = [&](uint64_t number) {
-      disk.Strike(static_cast<Damage>(number % kDamages), "log", Random(1000 * seed + number));
+    const auto corrupt_log = [&](uint64_t number) {
+      disk.CorruptLog(static_cast<Damage>(number % kNumDamageKinds), "log",
+                      Random(1000 * seed + number));
     };
-    for (uint64_t i = 1; i <= 50; ++i) strike(i);
-    const std::string mended =
-        Wrong(disk, "log/manifest-a") == 0 ? "log/manifest-b" : "log/manifest-a";
-    if (auto file = disk.Open(mended); file.ok()) {
+    for (uint64_t i = 1; i <= 50; ++i) corrupt_log(i);
+    const std::string repaired =
+        CountCorruptSectors(disk, "log/manifest-a") == 0 ? "log/manifest-b" : "log/manifest-a";
+    if (auto file = disk.Open(repaired); file.ok()) {
       for (int i = 0; i < 16; ++i) {
         ASSERT_TRUE((*file)->WriteAt(i * kDiskSector, Written(i)).ok());
       }
       ASSERT_TRUE((*file)->Sync().ok());
     }
     disk.LosePower();
-    taken_back += Wrong(disk, mended) == 0 ? 0 : 1;
+    rolled_back += CountCorruptSectors(disk, repaired) == 0 ? 0 : 1;
     disk.StartProcess();
-    for (uint64_t i = 51; i <= 150; ++i) strike(i);
-    EXPECT_TRUE(Wrong(disk, "log/manifest-a") == 0 || Wrong(disk, "log/manifest-b") == 0) << seed;
+    for (uint64_t i = 51; i <= 150; ++i) corrupt_log(i);
+    EXPECT_TRUE(CountCorruptSectors(disk, "log/manifest-a") == 0 ||
+                CountCorruptSectors(disk, "log/manifest-b") == 0)
+        << seed;
   }
-  EXPECT_GT(taken_back, 0);
+  EXPECT_GT(rolled_back, 0);
 }
 
-TEST_F(DamageTest, WritingASectorMakesItReadableAgain) {
-  const std::string where = disk_.Strike(Damage::kUnreadable, "log", Random(3));
+TEST_F(DamageTest, WriteRepairsUnreadableSector) {
+  const std::string where = disk_.CorruptLog(Damage::kUnreadable, "log", Random(3));
   ASSERT_THAT(where, Not(IsEmpty()));
   const size_t at = where.find('@');
   auto file = disk_.Open(where.substr(0, at)).value();
@@ -165,7 +169,7 @@ TEST_F(DamageTest, WritingASectorMakesItReadableAgain) {
   EXPECT_TRUE(file->ReadAt(0, 16 * kDiskSector).ok());
 }
 
-TEST(DiskTest, WhatAFailedSyncShouldHaveCoveredNoLaterSyncCovers) {
+TEST(DiskTest, LaterSyncDoesNotCoverWritesOfFailedSync) {
   int lost = 0;
   for (uint64_t seed = 1; seed <= 50; ++seed) {
     Coverage coverage;
@@ -175,9 +179,9 @@ TEST(DiskTest, WhatAFailedSyncShouldHaveCoveredNoLaterSyncCovers) {
     ASSERT_TRUE(file->Sync().ok());
     ASSERT_TRUE(disk.SyncDir("d").ok());
     ASSERT_TRUE(file->WriteAt(0, "new").ok());
-    disk.SetTrouble(Disk::Trouble::kSyncsFail);
+    disk.SetErrorMode(Disk::ErrorMode::kSyncsFail);
     EXPECT_FALSE(file->Sync().ok());
-    disk.SetTrouble(Disk::Trouble::kNone);
+    disk.SetErrorMode(Disk::ErrorMode::kNone);
     EXPECT_TRUE(file->Sync().ok());
     disk.Settle();
     disk.KillProcess();
@@ -188,12 +192,12 @@ TEST(DiskTest, WhatAFailedSyncShouldHaveCoveredNoLaterSyncCovers) {
   EXPECT_GT(lost, 0);
 }
 
-TEST(DiskTest, AFullDiskTakesNothingNewAndLetsTheOldBeChanged) {
+TEST(DiskTest, FullDiskRejectsGrowthButAllowsOverwrites) {
   Coverage coverage;
   Disk disk(Random(1), coverage);
   ASSERT_TRUE(disk.CreateDirs("d").ok());
   auto file = disk.CreateZeroed("d/f", 8).value();
-  disk.SetTrouble(Disk::Trouble::kFull);
+  disk.SetErrorMode(Disk::ErrorMode::kFull);
   EXPECT_TRUE(file->WriteAt(0, "12345678").ok());
   EXPECT_TRUE(absl::IsResourceExhausted(file->WriteAt(1, "12345678")));
   EXPECT_TRUE(absl::IsResourceExhausted(disk.CreateZeroed("d/g", 8).status()));

@@ -16,32 +16,32 @@ int64_t RoundUp(absl::Duration delay) {
 
 }  // namespace
 
-void EventLoop::Schedule(absl::Duration delay, Owner* owner, uint64_t life, Action& action) {
+void EventLoop::Schedule(absl::Duration delay, Owner* owner, uint64_t boot_id, Action& action) {
   SYNOD_CHECK(delay >= absl::ZeroDuration());
   if (free_.empty()) {
     free_.push_back(tasks_.size());
     tasks_.emplace_back();
   }
-  const size_t place = free_.back();
+  const size_t index = free_.back();
   free_.pop_back();
-  Task& task = tasks_[place];
+  Task& task = tasks_[index];
   task.action = std::move(action);
   task.owner = owner;
-  task.life = life;
+  task.boot_id = boot_id;
   if (delay == absl::ZeroDuration()) {
-    at_once_.push_back({now_, sequence_++, place});
+    immediate_.push_back({now_, sequence_++, index});
     return;
   }
-  heap_.push_back({now_ + RoundUp(delay), sequence_++, place});
+  heap_.push_back({now_ + RoundUp(delay), sequence_++, index});
   std::push_heap(heap_.begin(), heap_.end(), Later());
 }
 
 // Precondition: there is one.
-EventLoop::Due EventLoop::TakeNext() {
-  Due due;
-  if (!at_once_.empty() && (heap_.empty() || Later()(heap_.front(), at_once_.front()))) {
-    due = at_once_.front();
-    at_once_.pop_front();
+EventLoop::TimerEntry EventLoop::TakeNext() {
+  TimerEntry due;
+  if (!immediate_.empty() && (heap_.empty() || Later()(heap_.front(), immediate_.front()))) {
+    due = immediate_.front();
+    immediate_.pop_front();
   } else {
     std::pop_heap(heap_.begin(), heap_.end(), Later());
     due = heap_.back();
@@ -51,14 +51,14 @@ EventLoop::Due EventLoop::TakeNext() {
 }
 
 bool EventLoop::RunOne() {
-  if (heap_.empty() && at_once_.empty()) return false;
-  const Due due = TakeNext();
+  if (heap_.empty() && immediate_.empty()) return false;
+  const TimerEntry due = TakeNext();
   Task task = std::move(tasks_[due.task]);  // which schedules others while it runs
   free_.push_back(due.task);
   now_ = due.time;
   ++executed_;
   if (task.owner != nullptr) {
-    task.owner->Run(task.life, task.action);
+    task.owner->Run(task.boot_id, task.action);
   } else {
     task.action();
   }
@@ -67,7 +67,7 @@ bool EventLoop::RunOne() {
 
 void EventLoop::Clear() {
   heap_.clear();
-  at_once_.clear();
+  immediate_.clear();
   free_.clear();
   std::exchange(tasks_, {}).clear();
 }

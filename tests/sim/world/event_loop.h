@@ -21,7 +21,7 @@ class EventLoop {
   class Owner {
    public:
     // May move the action away.
-    virtual void Run(uint64_t life, Action& action) = 0;
+    virtual void Run(uint64_t boot_id, Action& action) = 0;
 
    protected:
     ~Owner() = default;
@@ -34,8 +34,8 @@ class EventLoop {
   // instant before.
   void After(absl::Duration delay, Action action) { Schedule(delay, nullptr, 0, action); }
   // ... by way of its owner, which outlives the run; `life` is the owner's word.
-  void After(absl::Duration delay, Owner& owner, uint64_t life, Action action) {
-    Schedule(delay, &owner, life, action);
+  void After(absl::Duration delay, Owner& owner, uint64_t boot_id, Action action) {
+    Schedule(delay, &owner, boot_id, action);
   }
 
   // Runs the next action; false when there is none.
@@ -50,29 +50,29 @@ class EventLoop {
   struct Task {
     Action action;
     Owner* owner = nullptr;  // may be null
-    uint64_t life = 0;
+    uint64_t boot_id = 0;
   };
   // Small and quick to compare: a heap does little else.
-  struct Due {
+  struct TimerEntry {
     int64_t time;  // in nanoseconds
     uint64_t sequence;
     size_t task;
   };
   // A max-heap of "later" is a min-heap of time.
   struct Later {
-    bool operator()(const Due& a, const Due& b) const {
+    bool operator()(const TimerEntry& a, const TimerEntry& b) const {
       return a.time != b.time ? a.time > b.time : a.sequence > b.sequence;
     }
   };
 
-  void Schedule(absl::Duration delay, Owner* owner, uint64_t life, Action& action);
-  Due TakeNext();
+  void Schedule(absl::Duration delay, Owner* owner, uint64_t boot_id, Action& action);
+  TimerEntry TakeNext();
 
-  std::vector<Due> heap_;
-  std::deque<Due> at_once_;   // what is due now and was scheduled now: needs no sorting
-  std::vector<Task> tasks_;   // by Due::task
-  std::vector<size_t> free_;  // places in tasks_
-  int64_t now_ = 0;           // in nanoseconds
+  std::vector<TimerEntry> heap_;
+  std::deque<TimerEntry> immediate_;  // what is due now and was scheduled now: needs no sorting
+  std::vector<Task> tasks_;           // by Due::task
+  std::vector<size_t> free_;          // places in tasks_
+  int64_t now_ = 0;                   // in nanoseconds
   uint64_t sequence_ = 0;
   uint64_t executed_ = 0;
 };

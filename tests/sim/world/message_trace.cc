@@ -42,21 +42,22 @@ Slot SlotOf(const MessageBody& body) {
 
 }  // namespace
 
-void NoteMessage(World& world, NodeId node, absl::string_view what, const paxos::Message& message) {
+void TraceMessage(World& world, NodeId node, absl::string_view event,
+                  const paxos::Message& message) {
   const Ballot ballot = BallotOf(message.body);
-  std::string words;
+  std::string text;
   if (world.trace.printed()) {
-    words =
-        Say("to ", scenarios::NodeName(message.to), ": ", scenarios::MessageWords(message.body));
+    text = Concat("to ", scenarios::NodeName(message.to), ": ",
+                  scenarios::FormatMessage(message.body));
   }
-  world.Note(node, what,
-             {{"kind", message.body.index(), scenarios::KindOf(message.body)},
-              {"from", message.from.value()},
-              {"to", message.to.value()},
-              {"round", ballot.round},
-              {"of", ballot.node.value()},
-              {"slot", SlotOf(message.body).value()}},
-             words);
+  world.Record(node, event,
+               {{"kind", message.body.index(), scenarios::KindOf(message.body)},
+                {"from", message.from.value()},
+                {"to", message.to.value()},
+                {"round", ballot.round},
+                {"of", ballot.node.value()},
+                {"slot", SlotOf(message.body).value()}},
+               text);
 }
 
 }  // namespace synod::sim

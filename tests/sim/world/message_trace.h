@@ -9,7 +9,8 @@
 namespace synod::sim {
 
 // `what` happened to it at `node`: its kind, ends, and the ballot and slot it is about, if any.
-void NoteMessage(World& world, NodeId node, absl::string_view what, const paxos::Message& message);
+void TraceMessage(World& world, NodeId node, absl::string_view event,
+                  const paxos::Message& message);
 
 }  // namespace synod::sim
 

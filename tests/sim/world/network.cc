@@ -17,7 +17,7 @@ namespace {
 
 constexpr double kStormLoss = 0.5;
 constexpr double kStormDuplication = 0.3;
-constexpr int kStormSlowness = 10;
+constexpr int kStormSlowdown = 10;
 
 // Its parts are on the stack, as far as they fit: runs send millions.
 class WireMessage {
@@ -62,7 +62,7 @@ void Network::Cut(NodeId from, NodeId to) {
   ++LinkOf(from, to).cuts;
 }
 
-void Network::Mend(NodeId from, NodeId to) {
+void Network::Restore(NodeId from, NodeId to) {
   int& cuts = LinkOf(from, to).cuts;
   cuts = std::max(0, cuts - 1);
 }
@@ -85,8 +85,8 @@ void Network::HealLinks() {
   }
 }
 
-void Network::Calm(absl::Duration slowest) {
-  slowest_ = slowest;
+void Network::StopFaults(absl::Duration max_delay) {
+  max_delay_ = max_delay;
   options_.loss = 0;
   options_.duplication = 0;
   options_.clog = 0;
@@ -97,18 +97,18 @@ void Network::Send(const paxos::Message& message) {
   Link& link = LinkOf(message.from, message.to);
   const bool stormy = link.stormy_until > world_.loop.now();
   const bool lost = link.cuts > 0 || random_.Chance(stormy ? kStormLoss : options_.loss);
-  const bool doubled = random_.Chance(stormy ? kStormDuplication : options_.duplication);
-  NoteMessage(world_, message.from, lost ? "lose" : "send", message);
-  if (lost || doubled) ++disturbed_;
+  const bool duplicated = random_.Chance(stormy ? kStormDuplication : options_.duplication);
+  TraceMessage(world_, message.from, lost ? "lose" : "send", message);
+  if (lost || duplicated) ++disturbed_;
   if (lost) return;
   Schedule(message, link);
-  if (doubled) Schedule(message, link);
+  if (duplicated) Schedule(message, link);
 }
 
 absl::Duration Network::DrawDelay(Link& link) {
   const absl::Duration now = world_.loop.now();
-  absl::Duration delay = std::min(DrawDuration(random_, link.latency), slowest_);
-  if (link.stormy_until > now) delay *= kStormSlowness;
+  absl::Duration delay = std::min(DrawDuration(random_, link.latency), max_delay_);
+  if (link.stormy_until > now) delay *= kStormSlowdown;
   if (random_.Chance(options_.clog)) {
     ++disturbed_;
     delay += DrawDuration(random_, options_.clog_time);
@@ -125,7 +125,7 @@ absl::Duration Network::DrawDelay(Link& link) {
   return delay;
 }
 
-bool Network::Carry(NodeId from, NodeId to, EventLoop::Action arrive) {
+bool Network::SendBulk(NodeId from, NodeId to, EventLoop::Action arrive) {
   Link& link = LinkOf(from, to);
   const absl::Duration now = world_.loop.now();
   const bool stormy = link.stormy_until > now;
@@ -134,7 +134,7 @@ bool Network::Carry(NodeId from, NodeId to, EventLoop::Action arrive) {
     return false;
   }
   absl::Duration delay = DrawDuration(bulk_random_, link.latency);
-  if (stormy) delay *= kStormSlowness;
+  if (stormy) delay *= kStormSlowdown;
   delay = std::max({delay, link.clogged_until - now, link.last_piece - now});
   link.last_piece = now + delay;
   world_.loop.After(delay, std::move(arrive));
@@ -154,8 +154,8 @@ void Network::Arrive(const std::string& bytes, NodeId from, NodeId to) {
   SYNOD_CHECK(wire->ParseFromString(bytes));
   auto message = peers::DecodeMessage(*wire, from, to);
   if (!message.ok()) {
-    world_.verdict.Fail(
-        Say("node ", to, " cannot read what node ", from, " sent: ", message.status().ToString()));
+    world_.verdict.Fail(Concat("node ", to, " cannot read what node ", from,
+                               " sent: ", message.status().ToString()));
     return;
   }
   receivers_[to.value() - 1](*std::move(message));

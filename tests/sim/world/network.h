@@ -42,11 +42,11 @@ class Network {
 
   // One piece of a bulk stream, which is a connection of its own: its pieces arrive in the order in
   // which they are sent. False when the connection breaks over it, and it does not arrive.
-  bool Carry(NodeId from, NodeId to, EventLoop::Action arrive);
+  bool SendBulk(NodeId from, NodeId to, EventLoop::Action arrive);
 
   // Cuts add up: a link works again when each is mended.
   void Cut(NodeId from, NodeId to);
-  void Mend(NodeId from, NodeId to);
+  void Restore(NodeId from, NodeId to);
   // What is sent from now on arrives when that time is over.
   void Clog(NodeId from, NodeId to, absl::Duration time);
   void Storm(NodeId from, NodeId to, absl::Duration time);
@@ -54,7 +54,7 @@ class Network {
   void HealLinks();
 
   // No more loss, doubling or clogging, and no message takes longer than `slowest`; cuts stay.
-  void Calm(absl::Duration slowest);
+  void StopFaults(absl::Duration max_delay);
   // When the last message sent so far arrives.
   absl::Duration busy_until() const { return busy_until_; }
 
@@ -78,7 +78,7 @@ class Network {
 
   World& world_;
   absl::Duration busy_until_;
-  absl::Duration slowest_ = absl::InfiniteDuration();
+  absl::Duration max_delay_ = absl::InfiniteDuration();
   NetworkOptions options_;
   Random random_;
   Random bulk_random_;

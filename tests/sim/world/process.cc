@@ -10,7 +10,7 @@ void Process::Start() {
   SYNOD_CHECK(!alive_);
   alive_ = true;
   paused_ = false;
-  ++life_;
+  ++boot_id_;
 }
 
 void Process::Kill() {
@@ -27,8 +27,8 @@ void Process::Resume() {
   for (EventLoop::Action& action : held) After(absl::ZeroDuration(), std::move(action));
 }
 
-void Process::Run(uint64_t life, EventLoop::Action& action) {
-  if (!alive_ || life != life_) return;
+void Process::Run(uint64_t boot_id, EventLoop::Action& action) {
+  if (!alive_ || boot_id != boot_id_) return;
   if (paused_) {
     held_.push_back(std::move(action));
   } else {

@@ -26,23 +26,23 @@ class Process final : private EventLoop::Owner {
 
   bool alive() const { return alive_; }
   bool paused() const { return paused_; }
-  uint64_t life() const { return life_; }
+  uint64_t boot_id() const { return boot_id_; }
 
   // Does what it is asked at once: runs, and is not paused.
   bool responsive() const { return alive_ && !paused_; }
 
   // Runs `action` within this life only.
   void After(absl::Duration delay, EventLoop::Action action) {
-    loop_.After(delay, *this, life_, std::move(action));
+    loop_.After(delay, *this, boot_id_, std::move(action));
   }
 
  private:
-  void Run(uint64_t life, EventLoop::Action& action) override;
+  void Run(uint64_t boot_id, EventLoop::Action& action) override;
 
   EventLoop& loop_;
   bool alive_ = false;
   bool paused_ = false;
-  uint64_t life_ = 0;
+  uint64_t boot_id_ = 0;
   std::deque<EventLoop::Action> held_;
 };
 

@@ -14,7 +14,7 @@ namespace synod::sim {
 
 // Everything that prints to a stream, one after the other.
 template <class... Parts>
-std::string Say(const Parts&... parts) {
+std::string Concat(const Parts&... parts) {
   std::ostringstream out;
   (out << ... << parts);
   return out.str();

@@ -16,19 +16,19 @@ void Trace::Mix(uint64_t word) {
   hash_ = std::rotl(hash_ ^ (word * 0xff51afd7ed558ccd), 29) * 0xc4ceb9fe1a85ec53;
 }
 
-void Trace::Note(absl::Duration now, NodeId node, absl::string_view what,
-                 std::initializer_list<Field> fields, absl::string_view words) {
+void Trace::Record(absl::Duration now, NodeId node, absl::string_view event,
+                   std::initializer_list<Field> fields, absl::string_view text) {
   ++events_;
   Mix(static_cast<uint64_t>(absl::ToInt64Nanoseconds(now)));
   Mix(node.value());
-  Mix(HashBytes(what));
+  Mix(HashBytes(event));
   for (const Field& field : fields) Mix(field.value);
   if (out_ == nullptr) return;
   *out_ << "t=" << std::fixed << std::setprecision(6) << absl::ToDoubleSeconds(now);
   if (node) *out_ << " node=" << node;
-  *out_ << " " << what;
-  if (!words.empty()) {
-    *out_ << " " << words << "\n";
+  *out_ << " " << event;
+  if (!text.empty()) {
+    *out_ << " " << text << "\n";
     return;
   }
   for (const Field& field : fields) {

@@ -30,8 +30,8 @@ class Trace {
   explicit Trace(std::ostream* out) : out_(out) {}
 
   // `words` are printed in place of the fields.
-  void Note(absl::Duration now, NodeId node, absl::string_view what,
-            std::initializer_list<Field> fields, absl::string_view words = "");
+  void Record(absl::Duration now, NodeId node, absl::string_view event,
+              std::initializer_list<Field> fields, absl::string_view text = "");
 
   // Whether anybody reads the words.
   bool printed() const { return out_ != nullptr; }

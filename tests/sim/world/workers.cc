@@ -9,16 +9,16 @@ class Workers::Worker final : public group::Worker {
  public:
   Worker(Workers& workers, group::Task task) : workers_(workers), task_(task) {}
 
-  void Start(group::Turn turn) override {
-    turn_ = std::move(turn);
+  void Start(group::RunOnceFn callback) override {
+    callback_ = std::move(callback);
     Schedule(absl::ZeroDuration());
   }
 
   void Wake() override {
-    if (turn_ != nullptr) Schedule(workers_.hooks_.delay(task_));
+    if (callback_ != nullptr) Schedule(workers_.hooks_.delay(task_));
   }
 
-  void Stop() override { turn_ = nullptr; }
+  void Stop() override { callback_ = nullptr; }
 
  private:
   // The earliest turn counts; what was scheduled for later finds that it has been overtaken. It is
@@ -40,17 +40,17 @@ class Workers::Worker final : public group::Worker {
     }
     workers_.process_.After(at - now, [this, event] {  // small enough to need no memory
       if (event == latest_event_) latest_ = -absl::InfiniteDuration();
-      if (event == next_event_) TakeTurn();
+      if (event == next_event_) RunCallback();
     });
   }
 
-  void TakeTurn() {
-    if (turn_ == nullptr) return;
+  void RunCallback() {
+    if (callback_ == nullptr) return;
     next_ = absl::InfiniteDuration();
     next_event_ = 0;
     workers_.hooks_.begin(task_);
 
-    const absl::Duration wait = turn_();
+    const absl::Duration wait = callback_();
     free_at_ = workers_.loop_.now() + workers_.hooks_.busy(task_);
     // The turn may have woken its own worker, which is busy for longer.
     const bool woken_too_early = next_ < free_at_;
@@ -64,7 +64,7 @@ class Workers::Worker final : public group::Worker {
 
   Workers& workers_;
   const group::Task task_;
-  group::Turn turn_;
+  group::RunOnceFn callback_;
   absl::Duration next_ = absl::InfiniteDuration();     // when the next turn begins
   absl::Duration latest_ = -absl::InfiniteDuration();  // of the turns scheduled, in vain or not
   uint32_t events_ = 0;                                // so many were scheduled

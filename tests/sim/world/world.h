@@ -19,8 +19,8 @@ namespace synod::sim {
 // The first broken rule of a run. The run stops there: what follows is only consequence.
 class Verdict {
  public:
-  void Fail(std::string what) {
-    if (failure_.empty()) failure_ = std::move(what);
+  void Fail(std::string message) {
+    if (failure_.empty()) failure_ = std::move(message);
   }
   bool failed() const { return !failure_.empty(); }
   const std::string& failure() const { return failure_; }
@@ -32,9 +32,9 @@ class Verdict {
 struct World {
   explicit World(std::ostream* trace_out) : trace(trace_out) {}
 
-  void Note(NodeId node, absl::string_view what, std::initializer_list<Trace::Field> fields,
-            absl::string_view words = "") {
-    trace.Note(loop.now(), node, what, fields, words);
+  void Record(NodeId node, absl::string_view event, std::initializer_list<Trace::Field> fields,
+              absl::string_view text = "") {
+    trace.Record(loop.now(), node, event, fields, text);
   }
 
   EventLoop loop;

@@ -34,7 +34,7 @@ std::string HeaderBlock(const std::vector<std::pair<std::string, std::string>>& 
   return block;
 }
 
-std::string Greeting() {
+std::string ClientPreface() {
   return absl::StrCat(NGHTTP2_CLIENT_MAGIC, Frame(NGHTTP2_SETTINGS, 0, 0, ""));
 }
 

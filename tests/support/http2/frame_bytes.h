@@ -20,7 +20,7 @@ std::string Frame(uint8_t type, uint8_t flags, uint32_t stream, absl::string_vie
 std::string HeaderBlock(const std::vector<std::pair<std::string, std::string>>& headers);
 
 // How a client begins: the preface and empty SETTINGS.
-std::string Greeting();
+std::string ClientPreface();
 
 // The HEADERS of a gRPC request.
 std::string GrpcRequest(uint32_t stream, const std::string& path);

@@ -60,10 +60,10 @@ class EchoReactor final : public grpc::ServerGenericBidiReactor {
   void OnReadDone(bool ok) override {
     absl::MutexLock lock(&mutex_);
     if (ok) {
-      Take(FromBuffer(incoming_));
+      HandleMessage(FromBuffer(incoming_));
       if (!Is("Hang") && !Is("Unary")) StartRead(&incoming_);
     } else {
-      if (Is("Sum")) owed_.push_back(absl::StrCat(sum_));
+      if (Is("Sum")) pending_.push_back(absl::StrCat(sum_));
       reads_done_ = !Is("Hang");
     }
     Proceed();
@@ -72,7 +72,7 @@ class EchoReactor final : public grpc::ServerGenericBidiReactor {
   void OnWriteDone(bool ok) override {
     absl::MutexLock lock(&mutex_);
     writing_ = false;
-    if (!ok) owed_.clear();
+    if (!ok) pending_.clear();
     Proceed();
   }
 
@@ -87,22 +87,22 @@ class EchoReactor final : public grpc::ServerGenericBidiReactor {
  private:
   bool Is(absl::string_view name) const { return absl::EndsWith(method_, absl::StrCat("/", name)); }
 
-  void Take(std::string message) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+  void HandleMessage(std::string message) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
     sum_ += message.size();
-    if (Is("Unary") || Is("Chat")) owed_.push_back(std::move(message));
+    if (Is("Unary") || Is("Chat")) pending_.push_back(std::move(message));
     if (Is("Unary")) reads_done_ = true;
     if (Is("Count")) {
       int count = 0;
       SYNOD_CHECK(absl::SimpleAtoi(message, &count));
-      for (int i = 0; i < count; ++i) owed_.push_back(absl::StrCat(i));
+      for (int i = 0; i < count; ++i) pending_.push_back(absl::StrCat(i));
     }
   }
 
   void Proceed() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
     if (writing_ || finished_) return;
-    if (!owed_.empty()) {
-      outgoing_ = ToBuffer(owed_.front());
-      owed_.pop_front();
+    if (!pending_.empty()) {
+      outgoing_ = ToBuffer(pending_.front());
+      pending_.pop_front();
       writing_ = true;
       StartWrite(&outgoing_);
     } else if (reads_done_) {
@@ -116,7 +116,7 @@ class EchoReactor final : public grpc::ServerGenericBidiReactor {
   grpc::ByteBuffer incoming_;
   grpc::ByteBuffer outgoing_;
   absl::Mutex mutex_;
-  std::deque<std::string> owed_ ABSL_GUARDED_BY(mutex_);
+  std::deque<std::string> pending_ ABSL_GUARDED_BY(mutex_);
   uint64_t sum_ ABSL_GUARDED_BY(mutex_) = 0;
   bool reads_done_ ABSL_GUARDED_BY(mutex_) = false;
   bool writing_ ABSL_GUARDED_BY(mutex_) = false;
@@ -176,19 +176,19 @@ EchoClient::EchoClient(uint16_t port)
 
 grpc::Status EchoClient::Unary(const std::string& method, absl::string_view request,
                                std::string* response, grpc::ClientContext* context) {
-  grpc::ClientContext own;
-  if (context == nullptr) context = &own;
+  grpc::ClientContext default_context;
+  if (context == nullptr) context = &default_context;
   grpc::CompletionQueue queue;
   const grpc::ByteBuffer message = ToBuffer(request);
   auto call = stub_.PrepareUnaryCall(context, method, message, &queue);
   call->StartCall();
-  grpc::ByteBuffer answer;
+  grpc::ByteBuffer response_buffer;
   grpc::Status status;
-  call->Finish(&answer, &status, this);
+  call->Finish(&response_buffer, &status, this);
   void* tag;
   bool ok;
   queue.Next(&tag, &ok);
-  if (status.ok()) *response = FromBuffer(answer);
+  if (status.ok()) *response = FromBuffer(response_buffer);
   return status;
 }
 

@@ -93,7 +93,7 @@ struct RawPeer::Callbacks {
         break;
       case NGHTTP2_PING:
         ++(ack ? self->ping_acks_ : self->pings_);
-        if (!ack && self->answer_pings) {
+        if (!ack && self->ack_pings) {
           nghttp2_submit_ping(self->session_, NGHTTP2_FLAG_ACK, frame->ping.opaque_data);
         }
         break;
@@ -303,7 +303,7 @@ bool RunUntil(const std::vector<RawPeer*>& peers, const std::function<bool()>& d
   return true;
 }
 
-bool TurnTwice(RawPeer& client) {
+bool SyncWithServer(RawPeer& client) {
   const int acks = client.ping_acks() + 2;
   while (client.ping_acks() < acks) {
     const int next = client.ping_acks() + 1;

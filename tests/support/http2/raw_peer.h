@@ -92,8 +92,8 @@ class RawPeer {
   int pings() const { return pings_; }
   int ping_acks() const { return ping_acks_; }
   bool settings_seen() const { return settings_seen_; }
-  bool answer_pings = true;
-  std::set<int32_t> answered;  // for the test's own bookkeeping
+  bool ack_pings = true;
+  std::set<int32_t> responded;  // for the test's own bookkeeping
   // What arrived on a connection that is not HTTP/2.
   const std::string& raw_text() const { return raw_text_; }
   bool parse = true;  // false: keep what arrives in raw_text
@@ -130,7 +130,7 @@ bool RunUntil(const std::vector<RawPeer*>& peers, const std::function<bool()>& d
 
 // Has the server's thread turn twice: what it could have done before this call is done after it, as
 // a turn handles all that is ready and answers at its end. For servers of one thread.
-bool TurnTwice(RawPeer& client);
+bool SyncWithServer(RawPeer& client);
 
 // A listening socket on a free loopback port.
 class RawListener {

@@ -41,7 +41,7 @@ class AbandonedReadsTest : public ::testing::Test {
   ClientServerOptions Options() {
     ClientServerOptions options;
     options.read_threads = 1;
-    options.longest_small_read = absl::Seconds(30);
+    options.max_small_read_duration = absl::Seconds(30);
     options.request_timeout = absl::Minutes(5);
     options.observer = &observer;
     return options;
@@ -88,17 +88,17 @@ class AbandonedReadsTest : public ::testing::Test {
   std::deque<pb::TxnRequest> txns;
 };
 
-TEST_F(AbandonedReadsTest, ACancelledWalkEnds) {
+TEST_F(AbandonedReadsTest, CancellationStopsScan) {
   served.node.HoldRanges(true);
   for (const bool txn : {false, true}) {
     Call& first = txn ? StartTxn() : StartRange(/*serializable=*/false);
     ASSERT_TRUE(served.node.AwaitHeldRanges(1));
-    const size_t begun = served.node.ranges_begun();
+    const size_t begun = served.node.ranges_started();
     Call& second = StartRange(/*serializable=*/false);  // has the only thread when the first ends
     first.context.TryCancel();
     EXPECT_EQ(first.done.get_future().get().error_code(), StatusCode::CANCELLED);
-    EXPECT_TRUE(
-        testing::Await(absl::Seconds(20), [&] { return served.node.ranges_begun() == begun + 1; }));
+    EXPECT_TRUE(testing::Await(absl::Seconds(20),
+                               [&] { return served.node.ranges_started() == begun + 1; }));
     second.context.TryCancel();
     second.done.get_future().wait();
     // The client hears of its own cancel before the server does.
@@ -107,14 +107,14 @@ TEST_F(AbandonedReadsTest, ACancelledWalkEnds) {
   }
 }
 
-TEST_F(AbandonedReadsTest, AWalkEndsAtItsDeadline) {
+TEST_F(AbandonedReadsTest, ScanStopsAtDeadline) {
   served.node.HoldRanges(true);
   EXPECT_EQ(Text(StartRange(/*serializable=*/false, absl::Seconds(1)).done.get_future().get()),
             "14 etcdserver: request timed out");
 }
 
 // The node's part is done by then; only the client can say that it waits no more.
-TEST_F(AbandonedReadsTest, AWalkOutlivesTheRequestTimeout) {
+TEST_F(AbandonedReadsTest, ScanOutlivesServerRequestTimeout) {
   served.node.HoldRanges(true);
   Call& held = StartRange(/*serializable=*/true, absl::Hours(1));
   ASSERT_TRUE(served.node.AwaitHeldRanges(1));
@@ -126,7 +126,7 @@ TEST_F(AbandonedReadsTest, AWalkOutlivesTheRequestTimeout) {
   EXPECT_EQ(Text(queued.done.get_future().get()), "OK");
 }
 
-TEST_F(AbandonedReadsTest, NoReadIsBegunAMinuteLate) {
+TEST_F(AbandonedReadsTest, QueuedReadExpiresAfterOneMinute) {
   served.node.HoldRanges(true);
   Call& held = StartRange(/*serializable=*/true, absl::Hours(1));
   ASSERT_TRUE(served.node.AwaitHeldRanges(1));
@@ -139,7 +139,7 @@ TEST_F(AbandonedReadsTest, NoReadIsBegunAMinuteLate) {
 }
 
 // R9: a hash of the whole store has a thread of its own, and a large store takes long.
-TEST_F(AbandonedReadsTest, AHashTakesAsLongAsItsClientWaits) {
+TEST_F(AbandonedReadsTest, HashRunsUntilClientDeadline) {
   auto maintenance = pb::Maintenance::NewStub(served.channel);
   const pb::HashKVRequest request;
   pb::HashKVResponse responses[2];
@@ -157,49 +157,49 @@ TEST_F(AbandonedReadsTest, AHashTakesAsLongAsItsClientWaits) {
   for (Call& call : calls) EXPECT_EQ(Text(call.done.get_future().get()), "OK");
 }
 
-TEST_F(AbandonedReadsTest, WhatWasAwaitedTooLongIsNeverRead) {
+TEST_F(AbandonedReadsTest, SkipsQueuedReadsPastDeadline) {
   constexpr int kLate = 50;
-  constexpr absl::Duration kPatience = absl::Seconds(1);
+  constexpr absl::Duration kShortTimeout = absl::Seconds(1);
   served.node.HoldRanges(true);
   Call& first = StartRange(/*serializable=*/false);
   ASSERT_TRUE(served.node.AwaitHeldRanges(1));
-  const absl::Duration patient = served.node.last_deadline();
-  for (int i = 0; i < kLate; ++i) StartRange(/*serializable=*/i % 2 == 0, kPatience);
+  const absl::Duration long_deadline = served.node.last_deadline();
+  for (int i = 0; i < kLate; ++i) StartRange(/*serializable=*/i % 2 == 0, kShortTimeout);
   for (int i = 1; i <= kLate; ++i) {
     EXPECT_FALSE(calls[static_cast<size_t>(i)].done.get_future().get().ok());
   }
   ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.started == 1 + kLate; }));
-  ASSERT_EQ(served.node.last_deadline(), patient);
-  const absl::Duration late = served.node.Now() + kPatience;
+  ASSERT_EQ(served.node.last_deadline(), long_deadline);
+  const absl::Duration late = served.node.Now() + kShortTimeout;
   ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return served.node.Now() > late; }));
   served.node.HoldRanges(false);
   EXPECT_EQ(Text(first.done.get_future().get()), "OK");
   EXPECT_EQ(Text(StartRange(/*serializable=*/false).done.get_future().get()), "OK");
-  EXPECT_EQ(served.node.ranges_begun(), 2u);
+  EXPECT_EQ(served.node.ranges_started(), 2u);
 }
 
-TEST_F(AbandonedReadsTest, ALongRangeMakesRoomForOthers) {
+TEST_F(AbandonedReadsTest, SlowRangeIsPreempted) {
   served.node.HoldRanges(true);
   StartRange(/*serializable=*/true, absl::Hours(1));
   ASSERT_TRUE(served.node.AwaitHeldRanges(1));
   StartRange(/*serializable=*/true, absl::Hours(1));
   ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.started == 2; }));
-  EXPECT_EQ(served.node.ranges_begun(), 1u);
+  EXPECT_EQ(served.node.ranges_started(), 1u);
   served.node.Advance(absl::Seconds(31));
-  EXPECT_TRUE(testing::Await(absl::Seconds(20), [&] { return served.node.ranges_begun() == 3; }))
+  EXPECT_TRUE(testing::Await(absl::Seconds(20), [&] { return served.node.ranges_started() == 3; }))
       << "the first one again, and the second";
   served.node.HoldRanges(false);
   for (Call& call : calls) EXPECT_EQ(Text(call.done.get_future().get()), "OK");
 }
 
-TEST_F(AbandonedReadsTest, SingleKeysPassRangesAndRangesAreFew) {
+TEST_F(AbandonedReadsTest, PointReadsBypassRangeConcurrencyLimit) {
   served.node.HoldRanges(true);
   for (const bool serializable : {true, false, true, true, false}) StartRange(serializable);
   ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.started == 5; }));
   EXPECT_EQ(GetOne(/*serializable=*/false), "OK");
   EXPECT_EQ(GetOne(/*serializable=*/true), "OK");
   ASSERT_TRUE(served.node.AwaitHeldRanges(1));
-  EXPECT_EQ(served.node.ranges_begun(), 1u);
+  EXPECT_EQ(served.node.ranges_started(), 1u);
   served.node.HoldRanges(false);
   for (Call& call : calls) EXPECT_EQ(Text(call.done.get_future().get()), "OK");
 }

@@ -29,13 +29,13 @@ class AuthFixture : public ::testing::Test {
   AuthFixture() {
     options_.listen = {"127.0.0.1:0"};
     options_.backups.dir = directory_.path();
-    options_.password_cost = kLeastPasswordCost;
-    options_.tokens = std::make_shared<const Tokens>(nullptr, kDefaultTokenTtl, &clock_);
-    const std::string hash = *HashPassword("pass", kLeastPasswordCost);
+    options_.password_cost = kMinPasswordCost;
+    options_.tokens = std::make_shared<const TokenProvider>(nullptr, kDefaultTokenTtl, &clock_);
+    const std::string hash = *HashPassword("pass", kMinPasswordCost);
     for (const char* user : {"root", "admin", "u"}) Change(kv::AddUser{user, hash});
     for (const char* user : {"root", "admin"}) Change(kv::GrantRole{user, "root"});
     Change(kv::AddRole{"all"});
-    Change(kv::GrantPermission{"all", {kv::Right::kReadWrite, {'\0'}, {'\0'}}});
+    Change(kv::GrantPermission{"all", {kv::PermissionType::kReadWrite, {'\0'}, {'\0'}}});
     Change(kv::GrantRole{"u", "all"});
   }
 
@@ -50,17 +50,17 @@ class AuthFixture : public ::testing::Test {
     Serve();
   }
 
-  static kv::RightsChange EnableAuth() { return kv::EnableAuth{"secret"}; }
-  void Change(kv::RightsChange change) { node_.Apply(kv::RightsRequest{std::move(change)}); }
+  static kv::AuthChange EnableAuth() { return kv::EnableAuth{"secret"}; }
+  void Change(kv::AuthChange change) { node_.Apply(kv::AuthRequest{std::move(change)}); }
   // Makes a change that the member applies only when it performs a linearizable read.
-  void ChangeElsewhere(kv::RightsChange change) {
-    node_.ApplyWhenAwaited(kv::RightsRequest{std::move(change)});
+  void ChangeElsewhere(kv::AuthChange change) {
+    node_.ApplyOnNextSync(kv::AuthRequest{std::move(change)});
   }
 
   // Opens a new connection, for an anonymous client if `user` is empty.
   RawClient Connect(const std::string& user = "", test::RawOptions raw = {}) {
     return RawClient(server_->ports().at(0),
-                     user.empty() ? "" : options_.tokens->Sign(user, node_.View()->rights()),
+                     user.empty() ? "" : options_.tokens->Sign(user, node_.View()->auth()),
                      std::move(raw));
   }
 

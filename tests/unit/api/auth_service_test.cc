@@ -25,31 +25,31 @@ namespace {
 namespace pb = etcdserverpb;
 using ::testing::HasSubstr;
 
-constexpr char kNobody[] = "3 etcdserver: user name is empty";
+constexpr char kUserEmpty[] = "3 etcdserver: user name is empty";
 constexpr char kDenied[] = "7 etcdserver: permission denied";
 constexpr char kInvalidToken[] = "16 etcdserver: invalid auth token";
 
 ClientServerOptions Options() {
   ClientServerOptions options;
-  options.password_cost = kLeastPasswordCost;
+  options.password_cost = kMinPasswordCost;
   return options;
 }
 
 // A served node with users root, who may do all, and u, who may read and write "k".
-class Guarded {
+class AuthEnabledNode {
  public:
-  Guarded() {
-    const std::string hash = *HashPassword("pass", kLeastPasswordCost);
+  AuthEnabledNode() {
+    const std::string hash = *HashPassword("pass", kMinPasswordCost);
     Change(kv::AddUser{"root", hash});
     Change(kv::GrantRole{"root", "root"});
     Change(kv::AddUser{"u", hash});
     Change(kv::AddRole{"r"});
     Change(kv::GrantRole{"u", "r"});
-    Change(kv::GrantPermission{"r", {kv::Right::kReadWrite, "k"}});
+    Change(kv::GrantPermission{"r", {kv::PermissionType::kReadWrite, "k"}});
     Change(kv::EnableAuth{"secret"});
   }
 
-  void Change(kv::RightsChange change) { served.node.Apply(kv::RightsRequest{std::move(change)}); }
+  void Change(kv::AuthChange change) { served.node.Apply(kv::AuthRequest{std::move(change)}); }
 
   std::string Authenticate(const std::string& user, const std::string& password,
                            std::string* token) {
@@ -94,24 +94,24 @@ class Guarded {
 };
 
 // Leaves authentication enabled without a token key, as a restore does.
-void RemoveTokenKey(Guarded& guarded) {
-  guarded.Change(kv::DisableAuth());
-  guarded.Change(kv::EnableAuth());
+void RemoveTokenKey(AuthEnabledNode& env) {
+  env.Change(kv::DisableAuth());
+  env.Change(kv::EnableAuth());
 }
 
-TEST(AuthServiceTest, RejectsEveryTokenUntilARestoredClusterHasAKey) {
-  Guarded guarded;
-  RemoveTokenKey(guarded);
+TEST(AuthServiceTest, RejectsTokensUntilRestoredClusterHasKey) {
+  AuthEnabledNode env;
+  RemoveTokenKey(env);
   const SystemClock clock;
-  const Tokens forger(SigningKey::OfSecret(""), absl::Hours(1), &clock);
-  const std::string forged = forger.Sign("root", guarded.served.node.View()->rights());
-  EXPECT_EQ(guarded.Put(forged, "k"), kInvalidToken);
-  EXPECT_EQ(guarded.Get(forged, "k"), kInvalidToken);
+  const TokenProvider forger(SigningKey::FromSecret(""), absl::Hours(1), &clock);
+  const std::string forged = forger.Sign("root", env.served.node.View()->auth());
+  EXPECT_EQ(env.Put(forged, "k"), kInvalidToken);
+  EXPECT_EQ(env.Get(forged, "k"), kInvalidToken);
 }
 
-TEST(AuthServiceTest, FirstLoginAfterARestoreChoosesARandomKey) {
-  Guarded first;
-  Guarded second;
+TEST(AuthServiceTest, FirstLoginAfterRestoreGeneratesRandomKey) {
+  AuthEnabledNode first;
+  AuthEnabledNode second;
   RemoveTokenKey(first);
   RemoveTokenKey(second);
   const std::string token = first.Token("root");
@@ -123,62 +123,61 @@ TEST(AuthServiceTest, FirstLoginAfterARestoreChoosesARandomKey) {
   EXPECT_EQ(first.Put(token, "k"), "OK");
 }
 
-TEST(AuthServiceTest, APasswordGetsATokenAndATokenGetsWhatTheRolesAllow) {
-  Guarded guarded;
+TEST(AuthServiceTest, TokenGrantsPermissionsOfUserRoles) {
+  AuthEnabledNode env;
   std::string token;
   for (const auto& [user, password] :
        {std::pair("u", "wrong"), std::pair("u", ""), std::pair("nobody", "pass")}) {
-    EXPECT_EQ(guarded.Authenticate(user, password, &token),
+    EXPECT_EQ(env.Authenticate(user, password, &token),
               "3 etcdserver: authentication failed, invalid user ID or password");
     EXPECT_EQ(token, "");
   }
-  token = guarded.Token("u");
-  EXPECT_EQ(guarded.Put(token, "k"), "OK");
-  EXPECT_EQ(guarded.Get(token, "k"), "OK");
-  EXPECT_EQ(guarded.Put(token, "l"), kDenied);
-  EXPECT_EQ(guarded.Get(token, "l"), kDenied);
-  EXPECT_EQ(guarded.Get(token, "l", /*serializable=*/true), kDenied);
-  EXPECT_EQ(guarded.Put("", "k"), kNobody);
-  EXPECT_EQ(guarded.Get("", "k"), kNobody);
-  EXPECT_EQ(guarded.Put("no token", "k"), kInvalidToken);
-  EXPECT_EQ(guarded.Get("no token", "k"), kInvalidToken);
-  EXPECT_EQ(guarded.Put(guarded.Token("root"), "l"), "OK");
+  token = env.Token("u");
+  EXPECT_EQ(env.Put(token, "k"), "OK");
+  EXPECT_EQ(env.Get(token, "k"), "OK");
+  EXPECT_EQ(env.Put(token, "l"), kDenied);
+  EXPECT_EQ(env.Get(token, "l"), kDenied);
+  EXPECT_EQ(env.Get(token, "l", /*serializable=*/true), kDenied);
+  EXPECT_EQ(env.Put("", "k"), kUserEmpty);
+  EXPECT_EQ(env.Get("", "k"), kUserEmpty);
+  EXPECT_EQ(env.Put("no token", "k"), kInvalidToken);
+  EXPECT_EQ(env.Get("no token", "k"), kInvalidToken);
+  EXPECT_EQ(env.Put(env.Token("root"), "l"), "OK");
 
-  guarded.Change(kv::ChangePassword{"u", "hash"});
-  EXPECT_EQ(guarded.Put(token, "k"), kInvalidToken);
-  guarded.Change(kv::DisableAuth());
-  EXPECT_EQ(guarded.Put("", "k"), "OK");
-  EXPECT_EQ(guarded.Put(token, "k"), "OK");
-  EXPECT_EQ(guarded.Authenticate("u", "pass", &token),
-            "9 etcdserver: authentication is not enabled");
+  env.Change(kv::ChangePassword{"u", "hash"});
+  EXPECT_EQ(env.Put(token, "k"), kInvalidToken);
+  env.Change(kv::DisableAuth());
+  EXPECT_EQ(env.Put("", "k"), "OK");
+  EXPECT_EQ(env.Put(token, "k"), "OK");
+  EXPECT_EQ(env.Authenticate("u", "pass", &token), "9 etcdserver: authentication is not enabled");
 }
 
-TEST(AuthServiceTest, ATokenHoldsAtAnotherMember) {
-  Guarded one;
-  Guarded other;
+TEST(AuthServiceTest, TokenIsValidOnOtherMembers) {
+  AuthEnabledNode one;
+  AuthEnabledNode other;
   EXPECT_EQ(other.Put(one.Token("u"), "k"), "OK");
 }
 
 // It was told of a grant by nobody but the log, and is behind there.
-TEST(AuthServiceTest, AMemberThatIsBehindRefusesNothingThatIsAllowed) {
-  Guarded guarded;
-  const std::string token = guarded.Token("u");
-  const auto missing = [&](kv::RightsChange change) {
-    guarded.served.node.ApplyWhenAwaited(kv::RightsRequest{std::move(change)});
+TEST(AuthServiceTest, LaggingMemberCatchesUpBeforeDenying) {
+  AuthEnabledNode env;
+  const std::string token = env.Token("u");
+  const auto apply_late = [&](kv::AuthChange change) {
+    env.served.node.ApplyOnNextSync(kv::AuthRequest{std::move(change)});
   };
-  const kv::GrantPermission grant{"r", {kv::Right::kRead, "l"}};
-  missing(grant);
-  EXPECT_EQ(guarded.Get(token, "l", /*serializable=*/true), "OK");
+  const kv::GrantPermission grant{"r", {kv::PermissionType::kRead, "l"}};
+  apply_late(grant);
+  EXPECT_EQ(env.Get(token, "l", /*serializable=*/true), "OK");
   // A user of whom it has not heard, with a token from a member that has.
-  Guarded ahead;
+  AuthEnabledNode ahead;
   ahead.Change(grant);
-  ahead.Change(kv::AddUser{"v", *HashPassword("pass", kLeastPasswordCost)});
-  missing(kv::AddUser{"v"});
-  EXPECT_EQ(guarded.Put(ahead.Token("v"), "k"), kDenied);
+  ahead.Change(kv::AddUser{"v", *HashPassword("pass", kMinPasswordCost)});
+  apply_late(kv::AddUser{"v"});
+  EXPECT_EQ(env.Put(ahead.Token("v"), "k"), kDenied);
 }
 
-TEST(AuthServiceTest, UsersAndRolesAreManagedByRoot) {
-  Guarded guarded;
+TEST(AuthServiceTest, UserManagementRequiresRoot) {
+  AuthEnabledNode env;
   const auto add = [&](const std::string& token, const std::string& name,
                        const std::string& password) {
     Context context;
@@ -187,23 +186,23 @@ TEST(AuthServiceTest, UsersAndRolesAreManagedByRoot) {
     request.set_name(name);
     request.set_password(password);
     pb::AuthUserAddResponse response;
-    return Text(guarded.auth->UserAdd(&context, request, &response));
+    return Text(env.auth->UserAdd(&context, request, &response));
   };
-  const std::string root = guarded.Token("root");
-  EXPECT_EQ(add(guarded.Token("u"), "v", "one"), kDenied);
+  const std::string root = env.Token("root");
+  EXPECT_EQ(add(env.Token("u"), "v", "one"), kDenied);
   EXPECT_EQ(add(root, "v", "one"), "OK");
   EXPECT_EQ(add(root, "v", "one"), "9 etcdserver: user name already exists");
   EXPECT_EQ(add(root, "w", std::string(73, 'x')), "2 bcrypt: password length exceeds 72 bytes");
   // The log has the hash alone.
-  const kv::User user = *guarded.served.node.View()->rights().FindUser("v");
-  EXPECT_TRUE(IsPassword("one", user.password_hash));
+  const kv::User user = *env.served.node.View()->auth().FindUser("v");
+  EXPECT_TRUE(VerifyPassword("one", user.password_hash));
 
   Context context;
   context.AddMetadata("authorization", "Bearer " + root);
   pb::AuthRoleGetRequest request;
   request.set_role("r");
   pb::AuthRoleGetResponse response;
-  ASSERT_EQ(Text(guarded.auth->RoleGet(&context, request, &response)), "OK");
+  ASSERT_EQ(Text(env.auth->RoleGet(&context, request, &response)), "OK");
   ASSERT_EQ(response.perm_size(), 1);
   EXPECT_EQ(response.perm(0).permtype(), authpb::Permission::READWRITE);
   EXPECT_EQ(response.perm(0).key(), "k");
@@ -212,13 +211,13 @@ TEST(AuthServiceTest, UsersAndRolesAreManagedByRoot) {
 
 // A stream's answer; "end" when there is none.
 template <class Stream, class Response>
-bool Ask(Stream& stream, const auto& request, Response* response) {
+bool RoundTrip(Stream& stream, const auto& request, Response* response) {
   return stream->Write(request) && stream->Read(response);
 }
 
-TEST(AuthServiceTest, AWatchLastsAsLongAsTheRight) {
-  Guarded guarded;
-  const auto stub = pb::Watch::NewStub(guarded.served.channel);
+TEST(AuthServiceTest, RevokingPermissionCancelsWatch) {
+  AuthEnabledNode env;
+  const auto stub = pb::Watch::NewStub(env.served.channel);
   const auto create = [](const std::string& key, const std::string& range_end) {
     pb::WatchRequest request;
     request.mutable_create_request()->set_key(key);
@@ -226,22 +225,22 @@ TEST(AuthServiceTest, AWatchLastsAsLongAsTheRight) {
     return request;
   };
   Context context;
-  context.AddMetadata("token", guarded.Token("u"));
+  context.AddMetadata("token", env.Token("u"));
   const auto stream = stub->Watch(&context);
   pb::WatchResponse response;
-  ASSERT_TRUE(Ask(stream, create("k", std::string(1, '\0')), &response));
+  ASSERT_TRUE(RoundTrip(stream, create("k", std::string(1, '\0')), &response));
   EXPECT_TRUE(response.created() && response.canceled());
   EXPECT_EQ(response.watch_id(), -1);
   EXPECT_EQ(response.cancel_reason(),
             "rpc error: code = PermissionDenied desc = etcdserver: permission denied");
-  ASSERT_TRUE(Ask(stream, create("k", ""), &response));
+  ASSERT_TRUE(RoundTrip(stream, create("k", ""), &response));
   EXPECT_TRUE(response.created() && !response.canceled());
-  guarded.served.node.Apply(kv::PutRequest{.key = "k", .value = "seen"});
+  env.served.node.Apply(kv::PutRequest{.key = "k", .value = "seen"});
   ASSERT_TRUE(stream->Read(&response));
   EXPECT_EQ(response.events(0).kv().value(), "seen");
 
-  guarded.Change(kv::RevokeRole{"u", "r"});
-  guarded.served.node.Apply(kv::PutRequest{.key = "k", .value = "not seen"});
+  env.Change(kv::RevokeRole{"u", "r"});
+  env.served.node.Apply(kv::PutRequest{.key = "k", .value = "not seen"});
   ASSERT_TRUE(stream->Read(&response));
   EXPECT_TRUE(response.canceled());
   EXPECT_EQ(response.events_size(), 0);
@@ -250,52 +249,52 @@ TEST(AuthServiceTest, AWatchLastsAsLongAsTheRight) {
   stream->Finish();
 }
 
-TEST(AuthServiceTest, WhoMayNotWriteItsKeysDoesNotKeepALeaseAlive) {
-  Guarded guarded;
-  guarded.served.node.Apply(kv::LeaseGrantRequest{7, 60});
-  guarded.served.node.Apply(kv::PutRequest{.key = "k", .lease = 7});
-  const auto stub = pb::Lease::NewStub(guarded.served.channel);
-  const std::string token = guarded.Token("u");
-  const auto renew = [&](const std::string& by) {
+TEST(AuthServiceTest, KeepAliveRequiresWritePermissionOnLeaseKeys) {
+  AuthEnabledNode env;
+  env.served.node.Apply(kv::LeaseGrantRequest{7, 60});
+  env.served.node.Apply(kv::PutRequest{.key = "k", .lease = 7});
+  const auto stub = pb::Lease::NewStub(env.served.channel);
+  const std::string token = env.Token("u");
+  const auto renew = [&](const std::string& caller_token) {
     Context context;
-    if (!by.empty()) context.AddMetadata("token", by);
+    if (!caller_token.empty()) context.AddMetadata("token", caller_token);
     const auto stream = stub->LeaseKeepAlive(&context);
     pb::LeaseKeepAliveRequest request;
     request.set_id(7);
     pb::LeaseKeepAliveResponse response;
-    if (!Ask(stream, request, &response)) return Text(stream->Finish());
+    if (!RoundTrip(stream, request, &response)) return Text(stream->Finish());
     stream->WritesDone();
     EXPECT_EQ(Text(stream->Finish()), "OK");
     return std::to_string(response.ttl());
   };
   EXPECT_EQ(renew(token), "60");
-  EXPECT_EQ(renew(""), kNobody);
-  guarded.served.node.Apply(kv::PutRequest{.key = "l", .lease = 7});
+  EXPECT_EQ(renew(""), kUserEmpty);
+  env.served.node.Apply(kv::PutRequest{.key = "l", .lease = 7});
   EXPECT_EQ(renew(token), kDenied);
-  EXPECT_EQ(guarded.Put(token, "k", 7), kDenied);
+  EXPECT_EQ(env.Put(token, "k", 7), kDenied);
 
   // The member has not applied the grant yet.
-  guarded.served.node.Apply(kv::LeaseRevokeRequest{7});
+  env.served.node.Apply(kv::LeaseRevokeRequest{7});
   EXPECT_EQ(renew(token), "0");
-  guarded.served.node.ApplyWhenAwaited(kv::LeaseGrantRequest{7, 90});
+  env.served.node.ApplyOnNextSync(kv::LeaseGrantRequest{7, 90});
   EXPECT_EQ(renew(token), "90");
 
   // With this many ranges the check does not run on the event loop.
   for (int i = 0; i < 12; ++i) {
-    guarded.Change(kv::GrantPermission{"r", {kv::Right::kWrite, absl::StrCat("range", i)}});
+    env.Change(kv::GrantPermission{"r", {kv::PermissionType::kWrite, absl::StrCat("range", i)}});
   }
   EXPECT_EQ(renew(token), "90");
-  guarded.served.node.Apply(kv::PutRequest{.key = "z", .lease = 7});
+  env.served.node.Apply(kv::PutRequest{.key = "z", .lease = 7});
   EXPECT_EQ(renew(token), kDenied);
 }
 
 // With a certificate that one authority has signed, as deploy/local makes them.
-class TlsFilesOf {
+class TestCertificates {
  public:
-  explicit TlsFilesOf(const std::vector<std::string>& names) {
+  explicit TestCertificates(const std::vector<std::string>& names) {
     testing::Command command{{SYNOD_SOURCE_DIR "/deploy/local/certificates.sh", directory_.path()}};
     command.argv.insert(command.argv.end(), names.begin(), names.end());
-    EXPECT_EQ(testing::RunToEnd(command, absl::Seconds(30)).exit_code, 0);
+    EXPECT_EQ(testing::RunToCompletion(command, absl::Seconds(30)).exit_code, 0);
   }
   TlsFiles operator[](const std::string& name) const {
     return {directory_ / (name + ".crt"), directory_ / (name + ".key"), directory_ / "ca.crt"};
@@ -305,17 +304,17 @@ class TlsFilesOf {
   testing::TempDir directory_;
 };
 
-TEST(AuthServiceTest, ACertificateNamesAUserUnlessAnotherProgramShowsIt) {
-  const TlsFilesOf files({"node", "root"});
+TEST(AuthServiceTest, CertificateIdentifiesUserUnlessForwarded) {
+  const TestCertificates files({"node", "root"});
   const SystemClock clock;
-  Log log({}, &clock, [](absl::string_view) {});
+  Logger log({}, &clock, [](absl::string_view) {});
   std::signal(SIGPIPE, SIG_IGN);  // as the node does
   ClientServerOptions options = Options();
   options.listen = {"https://127.0.0.1:0"};
   options.tls = *TlsContext::Load(TlsContext::Side::kServer, files["node"], &clock, &log);
-  options.certificates_name_users = true;
-  Guarded guarded;
-  const auto server = *ClientServer::Start(std::move(options), &guarded.served.node);
+  options.cert_common_name_auth = true;
+  AuthEnabledNode env;
+  const auto server = *ClientServer::Start(std::move(options), &env.served.node);
   const auto put = [&](const std::string& metadata) {
     const auto channel = grpc::CreateChannel(absl::StrCat("127.0.0.1:", server->ports().at(0)),
                                              ChannelCredentials(files["root"]));
@@ -327,7 +326,7 @@ TEST(AuthServiceTest, ACertificateNamesAUserUnlessAnotherProgramShowsIt) {
     return Text(pb::KV::NewStub(channel)->Put(&context, request, &response));
   };
   EXPECT_EQ(put(""), "OK");
-  EXPECT_EQ(put("synod-forwarded"), kNobody);
+  EXPECT_EQ(put("synod-forwarded"), kUserEmpty);
   EXPECT_EQ(put("token"), kInvalidToken) << "which counts before the name";
 }
 

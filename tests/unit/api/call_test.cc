@@ -19,7 +19,7 @@ using grpc::StatusCode;
 
 using CallTest = ServedKv;
 
-TEST_F(CallTest, FailuresOfTheNodeAreUnavailableWithTheReason) {
+TEST_F(CallTest, MapsNodeFailuresToEtcdErrors) {
   const std::pair<group::Failure, const char*> cases[] = {
       {group::Failure::kNoLeader, "14 etcdserver: no leader"},
       {group::Failure::kTimeout, "14 etcdserver: request timed out"},
@@ -40,13 +40,13 @@ TEST_F(CallTest, FailuresOfTheNodeAreUnavailableWithTheReason) {
             "14 etcdserver: request timed out, possibly due to connection lost");
 }
 
-TEST_F(CallTest, AnswersWithinItsOwnTimeout) {
+TEST_F(CallTest, RespondsWithinServerTimeout) {
   served.node.Stall(true);
   EXPECT_EQ(Text(Put("a", "1")), "14 etcdserver: request timed out");
-  EXPECT_LE(served.node.last_proposal_budget(), absl::Milliseconds(300));
+  EXPECT_LE(served.node.last_proposal_timeout(), absl::Milliseconds(300));
 }
 
-TEST(CallDeadlineTest, AnswersBeforeTheDeadlineOfTheClient) {
+TEST(CallDeadlineTest, RespondsBeforeClientDeadline) {
   ServedNode served;
   auto kv = pb::KV::NewStub(served.channel);
   served.node.Stall(true);
@@ -61,12 +61,12 @@ TEST(CallDeadlineTest, AnswersBeforeTheDeadlineOfTheClient) {
     EXPECT_EQ(Text(write ? kv->Put(&context, put, &put_response)
                          : kv->Range(&context, range, &range_response)),
               "14 etcdserver: request timed out");
-    EXPECT_LE(write ? served.node.last_proposal_budget() : served.node.last_budget(),
+    EXPECT_LE(write ? served.node.last_proposal_timeout() : served.node.last_timeout(),
               absl::Milliseconds(950));
   }
 }
 
-TEST_F(CallTest, HasLeaderMetadataFailsFastWithoutALeader) {
+TEST_F(CallTest, HasLeaderMetadataFailsFastWithoutLeader) {
   const auto put = [&](bool has_leader) {
     Context context;
     if (has_leader) context.AddMetadata("hasleader", "true");
@@ -82,7 +82,7 @@ TEST_F(CallTest, HasLeaderMetadataFailsFastWithoutALeader) {
   EXPECT_EQ(put(false), "OK");  // the node knows better by the time it proposes
 }
 
-TEST_F(CallTest, MinRevisionIsAwaitedOrRefused) {
+TEST_F(CallTest, WaitsForMinRevisionOrRejects) {
   const auto range = [&](const char* min_revision, bool serializable) {
     Context context;
     context.AddMetadata("synod-min-revision", min_revision);
@@ -99,14 +99,14 @@ TEST_F(CallTest, MinRevisionIsAwaitedOrRefused) {
   served.node.Stall(false);
   EXPECT_EQ(waiting.get(), "OK");
   // Not in the future of the whole cluster either.
-  const grpc::Status refused = range("4", true);
-  EXPECT_EQ(refused.error_code(), StatusCode::UNAVAILABLE);
-  EXPECT_NE(refused.error_message().find("this member's revision 3"), std::string::npos)
-      << refused.error_message();
+  const grpc::Status rejected = range("4", true);
+  EXPECT_EQ(rejected.error_code(), StatusCode::UNAVAILABLE);
+  EXPECT_NE(rejected.error_message().find("this member's revision 3"), std::string::npos)
+      << rejected.error_message();
   EXPECT_EQ(range("four", true).error_code(), StatusCode::INVALID_ARGUMENT);
 }
 
-TEST_F(CallTest, AWriteCarriesItsRequestId) {
+TEST_F(CallTest, WriteCarriesRequestId) {
   const auto put = [&](const std::string& id) {
     Context context;
     if (!id.empty()) context.AddMetadata("synod-request-id", id);
@@ -129,7 +129,7 @@ TEST_F(CallTest, AWriteCarriesItsRequestId) {
             "3 synod: metadata synod-request-id has 81 bytes; at most 80 are allowed");
 }
 
-TEST_F(CallTest, ACancelledCallDoesNoHarm) {
+TEST_F(CallTest, KeepsServingAfterCancelledCalls) {
   served.node.Stall(true);
   constexpr int kCalls = 50;
   {
@@ -173,7 +173,7 @@ class Counter final : public CallObserver {
   std::map<std::pair<Method, absl::StatusCode>, int> finished ABSL_GUARDED_BY(mutex);
 };
 
-TEST(CallObserverTest, CountsEveryCallWithItsCode) {
+TEST(CallObserverTest, CountsCallsByStatusCode) {
   Counter counter;
   ClientServerOptions options;
   options.observer = &counter;

@@ -17,11 +17,11 @@ namespace synod::api {
 
 // One call on a thread of its own.
 template <class Response>
-class Waiting {
+class AsyncCall {
  public:
   // `call` makes it: grpc::Status(grpc::ClientContext*, Response*).
   template <class Call>
-  explicit Waiting(Call call)
+  explicit AsyncCall(Call call)
       : status_(std::async(std::launch::async,
                            [this, call] { return Text(call(&context_, &response_)); })) {}
 
@@ -29,7 +29,7 @@ class Waiting {
     return status_.wait_for(std::chrono::seconds(0)) == std::future_status::ready;
   }
   // Waits for the end: "CODE text", or "OK".
-  std::string End() { return status_.get(); }
+  std::string Wait() { return status_.get(); }
   const Response& response() const { return response_; }
   void Cancel() { context_.TryCancel(); }
 
@@ -52,8 +52,8 @@ class CandidatesTest : public ::testing::Test {
     return served.node.View()->Range({.key = key}).response.count > 0;
   }
   // A candidate has taken its place when its key is there.
-  bool AwaitKey(const std::string& key, bool there = true) const {
-    return testing::Await(absl::Seconds(20), [&] { return Has(key) == there; });
+  bool AwaitKey(const std::string& key, bool exists = true) const {
+    return testing::Await(absl::Seconds(20), [&] { return Has(key) == exists; });
   }
 
   ServedNode served;

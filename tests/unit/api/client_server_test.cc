@@ -26,7 +26,7 @@ using grpc::health::v1::Health;
 using grpc::health::v1::HealthCheckRequest;
 using grpc::health::v1::HealthCheckResponse;
 
-TEST(ClusterServiceTest, MemberListIsLinearizableWhenAsked) {
+TEST(ClusterServiceTest, MemberListIsLinearizableOnRequest) {
   ServedNode served;
   auto cluster = pb::Cluster::NewStub(served.channel);
   const auto list = [&](bool linearizable, pb::MemberListResponse* response) {
@@ -56,10 +56,10 @@ class HealthTest : public testing::Test {
  protected:
   // Reads until the wanted status comes; false when the stream ends first.
   static bool ReadUntil(grpc::ClientReader<HealthCheckResponse>& stream,
-                        HealthCheckResponse::ServingStatus wanted) {
+                        HealthCheckResponse::ServingStatus expected) {
     HealthCheckResponse response;
     while (stream.Read(&response)) {
-      if (response.status() == wanted) return true;
+      if (response.status() == expected) return true;
     }
     return false;
   }
@@ -68,7 +68,7 @@ class HealthTest : public testing::Test {
   std::unique_ptr<Health::Stub> health = Health::NewStub(served.channel);
 };
 
-TEST_F(HealthTest, FollowsTheLeaderTheQuorumAndTheDisk) {
+TEST_F(HealthTest, ReflectsLeaderQuorumAndDiskState) {
   Context context;
   auto watch = health->Watch(&context, HealthCheckRequest());
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::SERVING));
@@ -88,7 +88,7 @@ TEST_F(HealthTest, FollowsTheLeaderTheQuorumAndTheDisk) {
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::SERVING));
 }
 
-TEST_F(HealthTest, EveryEtcdServiceHasAStateAndOthersHaveNone) {
+TEST_F(HealthTest, ReportsOnlyKnownServices) {
   Context watch_context;
   auto watch = health->Watch(&watch_context, HealthCheckRequest());
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::SERVING));
@@ -112,7 +112,7 @@ TEST_F(HealthTest, EveryEtcdServiceHasAStateAndOthersHaveNone) {
   EXPECT_TRUE(ReadUntil(*unknown_watch, HealthCheckResponse::SERVICE_UNKNOWN));
 }
 
-TEST_F(HealthTest, SaysNotServingBeforeTheServerStops) {
+TEST_F(HealthTest, ReportsNotServingBeforeShutdown) {
   Context context;
   auto watch = health->Watch(&context, HealthCheckRequest());
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::SERVING));
@@ -124,7 +124,7 @@ TEST_F(HealthTest, SaysNotServingBeforeTheServerStops) {
   stop.join();
 }
 
-TEST_F(HealthTest, ShutdownLetsCallsUnderWayFinish) {
+TEST_F(HealthTest, ShutdownDrainsInFlightCalls) {
   served.node.Stall(true);
   auto kv = pb::KV::NewStub(served.channel);
   grpc::Status put_status;
@@ -171,7 +171,7 @@ class ViewTest : public testing::Test {
   std::vector<std::unique_ptr<grpc::ClientReader<cluster::v1::View>>> streams;
 };
 
-TEST_F(ViewTest, SendsTheViewNowAtChangesAndAtIntervals) {
+TEST_F(ViewTest, SendsViewInitiallyOnChangeAndPeriodically) {
   served.node.Apply(kv::PutRequest{.key = "a"});
   Context context(absl::Hours(2));
   auto views = Watch(context, 3'600'000);
@@ -198,13 +198,13 @@ TEST_F(ViewTest, SendsTheViewNowAtChangesAndAtIntervals) {
   EXPECT_FALSE(view.leading());
 
   // Without any change, because the interval (raised to 20 ms) passes.
-  Context often_context;
-  auto often = Watch(often_context, 1);
-  for (int i = 0; i < 3; ++i) ASSERT_TRUE(often->Read(&view));
+  Context frequent_context;
+  auto frequent = Watch(frequent_context, 1);
+  for (int i = 0; i < 3; ++i) ASSERT_TRUE(frequent->Read(&view));
 }
 
 // Not of the wall clock, which may be set back.
-TEST_F(ViewTest, IntervalsAreOfTheNodesClock) {
+TEST_F(ViewTest, IntervalsUseNodeClock) {
   Context context(absl::Hours(2));
   auto views = Watch(context, 3'600'000);
   cluster::v1::View view;
@@ -213,7 +213,7 @@ TEST_F(ViewTest, IntervalsAreOfTheNodesClock) {
   ASSERT_TRUE(views->Read(&view));
 }
 
-TEST_F(ViewTest, ASlowReaderGetsTheNewestViewOnly) {
+TEST_F(ViewTest, SlowReaderGetsOnlyLatestView) {
   // Views of about 1 MB, so that the connection's buffers hold few.
   const std::string name(1 << 20, 'n');
   Context context(absl::Hours(2));
@@ -231,23 +231,23 @@ TEST_F(ViewTest, ASlowReaderGetsTheNewestViewOnly) {
   EXPECT_LT(reads, kChanges / 2);
 }
 
-TEST_F(ViewTest, TheStreamsOfAHostShareOneRate) {
+TEST_F(ViewTest, StreamsShareRateLimitPerHost) {
   ASSERT_NO_FATAL_FAILURE(OpenIdleStreams(199));
   cluster::v1::View view;
-  const absl::Duration began = served.node.Now();
+  const absl::Duration start = served.node.Now();
   Context context;
-  auto often = Watch(context, 1);
-  for (int i = 0; i < 3; ++i) ASSERT_TRUE(often->Read(&view));
-  EXPECT_GE(served.node.Now() - began, absl::Milliseconds(200)) << "200 streams, 2,000 a second";
+  auto frequent = Watch(context, 1);
+  for (int i = 0; i < 3; ++i) ASSERT_TRUE(frequent->Read(&view));
+  EXPECT_GE(served.node.Now() - start, absl::Milliseconds(200)) << "200 streams, 2,000 a second";
 }
 
-TEST_F(ViewTest, EndsWithTheServerAndRefusesTooManyStreams) {
+TEST_F(ViewTest, LimitsStreamsAndEndsThemOnShutdown) {
   ASSERT_NO_FATAL_FAILURE(OpenIdleStreams(256));
   cluster::v1::View view;
   Context context;
-  auto refused = Watch(context, 0);
-  EXPECT_FALSE(refused->Read(&view));
-  EXPECT_EQ(refused->Finish().error_code(), StatusCode::RESOURCE_EXHAUSTED);
+  auto rejected = Watch(context, 0);
+  EXPECT_FALSE(rejected->Read(&view));
+  EXPECT_EQ(rejected->Finish().error_code(), StatusCode::RESOURCE_EXHAUSTED);
 
   // A balancer that starts now.
   grpc::ChannelArguments own_connection;
@@ -285,7 +285,7 @@ TYPED_TEST(ReflectionTest, ListsAndDescribes) {
   ServedNode served;
   Context context;
   auto stream = TypeParam::Service::NewStub(served.channel)->ServerReflectionInfo(&context);
-  const auto ask = [&](auto&& set) {
+  const auto round_trip = [&](auto&& set) {
     Request request;
     set(request);
     typename TypeParam::Response response;
@@ -295,7 +295,7 @@ TYPED_TEST(ReflectionTest, ListsAndDescribes) {
   };
 
   std::set<std::string> services;
-  const auto listed = ask([](Request& r) { r.set_list_services(""); });
+  const auto listed = round_trip([](Request& r) { r.set_list_services(""); });
   for (const auto& one : listed.list_services_response().service()) services.insert(one.name());
   const std::set<std::string> expected = {"etcdserverpb.KV",
                                           "etcdserverpb.Cluster",
@@ -315,7 +315,7 @@ TYPED_TEST(ReflectionTest, ListsAndDescribes) {
   std::set<std::string> files;
   std::set<std::string> imports;
   for (const std::string& service : services) {
-    const auto response = ask([&](Request& r) { r.set_file_containing_symbol(service); });
+    const auto response = round_trip([&](Request& r) { r.set_file_containing_symbol(service); });
     EXPECT_GT(response.file_descriptor_response().file_descriptor_proto_size(), 0) << service;
     for (const std::string& bytes : response.file_descriptor_response().file_descriptor_proto()) {
       google::protobuf::FileDescriptorProto file;
@@ -328,20 +328,22 @@ TYPED_TEST(ReflectionTest, ListsAndDescribes) {
   for (const std::string& import : imports) EXPECT_TRUE(files.count(import)) << import;
 
   // A repeated question gets its file again; a method is a symbol too.
-  const auto again = ask([](Request& r) { r.set_file_containing_symbol("etcdserverpb.KV.Put"); });
+  const auto again =
+      round_trip([](Request& r) { r.set_file_containing_symbol("etcdserverpb.KV.Put"); });
   EXPECT_EQ(again.file_descriptor_response().file_descriptor_proto_size(), 1);
-  const auto by_name = ask([](Request& r) { r.set_file_by_filename("etcd/kv.proto"); });
+  const auto by_name = round_trip([](Request& r) { r.set_file_by_filename("etcd/kv.proto"); });
   EXPECT_EQ(by_name.file_descriptor_response().file_descriptor_proto(0),
             again.file_descriptor_response().file_descriptor_proto(0));
   EXPECT_TRUE(by_name.has_original_request());
 
-  EXPECT_EQ(ask([](Request& r) { r.set_file_containing_symbol("no.such"); })
+  EXPECT_EQ(round_trip([](Request& r) { r.set_file_containing_symbol("no.such"); })
                 .error_response()
                 .error_code(),
             StatusCode::NOT_FOUND);
-  EXPECT_EQ(ask([](Request&) {}).error_response().error_code(), StatusCode::INVALID_ARGUMENT);
-  const auto extensions =
-      ask([](Request& r) { r.set_all_extension_numbers_of_type("etcdserverpb.PutRequest"); });
+  EXPECT_EQ(round_trip([](Request&) {}).error_response().error_code(),
+            StatusCode::INVALID_ARGUMENT);
+  const auto extensions = round_trip(
+      [](Request& r) { r.set_all_extension_numbers_of_type("etcdserverpb.PutRequest"); });
   EXPECT_EQ(extensions.all_extension_numbers_response().base_type_name(),
             "etcdserverpb.PutRequest");
   EXPECT_EQ(extensions.all_extension_numbers_response().extension_number_size(), 0);
@@ -349,7 +351,7 @@ TYPED_TEST(ReflectionTest, ListsAndDescribes) {
   EXPECT_TRUE(stream->Finish().ok());
 }
 
-TEST(ClientServerTest, APortInUseIsAnErrorThatNamesTheAddress) {
+TEST(ClientServerTest, PortInUseErrorIncludesAddress) {
   ServedNode served;
   ClientServerOptions options;
   options.listen = {"127.0.0.1:0", served.address()};

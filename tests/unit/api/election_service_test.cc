@@ -14,10 +14,10 @@ namespace pb = v3electionpb;
 
 class ElectionServiceTest : public CandidatesTest {
  protected:
-  using Campaigning = Waiting<pb::CampaignResponse>;
+  using PendingCampaign = AsyncCall<pb::CampaignResponse>;
 
-  std::unique_ptr<Campaigning> Campaign(int64_t lease, const std::string& value) {
-    return std::make_unique<Campaigning>([=, this](auto* context, auto* response) {
+  std::unique_ptr<PendingCampaign> Campaign(int64_t lease, const std::string& value) {
+    return std::make_unique<PendingCampaign>([=, this](auto* context, auto* response) {
       pb::CampaignRequest request;
       request.set_name("e");
       request.set_lease(lease);
@@ -28,7 +28,7 @@ class ElectionServiceTest : public CandidatesTest {
   // Wins at once.
   pb::LeaderKey Win(int64_t lease, const std::string& value) {
     const auto campaign = Campaign(lease, value);
-    EXPECT_EQ(campaign->End(), "OK");
+    EXPECT_EQ(campaign->Wait(), "OK");
     return campaign->response().leader();
   }
   std::string Proclaim(const pb::LeaderKey& leader, const std::string& value) {
@@ -77,7 +77,7 @@ class ElectionServiceTest : public CandidatesTest {
   std::unique_ptr<pb::Election::Stub> election = pb::Election::NewStub(served.channel);
 };
 
-TEST_F(ElectionServiceTest, ALeaderIsElectedSpeaksAndResigns) {
+TEST_F(ElectionServiceTest, CampaignProclaimAndResign) {
   EXPECT_EQ(Leader(), "2 election: no leader");
   const pb::LeaderKey leader = Win(1, "one");
   EXPECT_EQ(leader.name(), "e");
@@ -93,7 +93,7 @@ TEST_F(ElectionServiceTest, ALeaderIsElectedSpeaksAndResigns) {
   EXPECT_EQ(Resign(leader), "OK");
 }
 
-TEST_F(ElectionServiceTest, AKeyThatWasMadeAnewIsAnotherLeaders) {
+TEST_F(ElectionServiceTest, StaleLeaderKeyCannotAffectRecreatedKey) {
   const pb::LeaderKey before = Win(1, "one");
   Resign(before);
   Win(1, "two");
@@ -102,40 +102,40 @@ TEST_F(ElectionServiceTest, AKeyThatWasMadeAnewIsAnotherLeaders) {
   EXPECT_EQ(Leader(), "two");
 }
 
-TEST_F(ElectionServiceTest, ASecondCampaignOfTheSameSessionChangesTheValue) {
+TEST_F(ElectionServiceTest, RepeatedCampaignUpdatesValue) {
   const pb::LeaderKey first = Win(1, "one");
   EXPECT_EQ(Win(1, "two").rev(), first.rev());
   EXPECT_EQ(Leader(), "two");
 }
 
-TEST_F(ElectionServiceTest, WhatEtcdRefuses) {
+TEST_F(ElectionServiceTest, RejectsInvalidRequests) {
   Context context;
   pb::ProclaimResponse response;
   EXPECT_EQ(Text(election->Proclaim(&context, pb::ProclaimRequest(), &response)),
             "2 \"leader\" field must be provided");
   EXPECT_EQ(Proclaim(pb::LeaderKey(), ""), "2 etcdserver: key is not provided");
   EXPECT_EQ(Resign(pb::LeaderKey()), "2 etcdserver: key is not provided");
-  EXPECT_EQ(Campaign(9, "")->End(), "2 etcdserver: requested lease not found");
+  EXPECT_EQ(Campaign(9, "")->Wait(), "2 etcdserver: requested lease not found");
 }
 
-TEST_F(ElectionServiceTest, IsNeverWonByASessionThatHasEnded) {
+TEST_F(ElectionServiceTest, ExpiredSessionCannotWin) {
   const pb::LeaderKey leader = Win(1, "one");
-  const auto waits = Campaign(2, "two");
+  const auto waiter = Campaign(2, "two");
   ASSERT_TRUE(AwaitKey("e/2"));
   Revoke(2);
-  EXPECT_EQ(waits->End(), "2 election: not leader");
+  EXPECT_EQ(waiter->Wait(), "2 election: not leader");
   EXPECT_EQ(Leader(), "one");
 }
 
-TEST_F(ElectionServiceTest, ACampaignThatIsCancelledLeavesNoKey) {
+TEST_F(ElectionServiceTest, CancelledCampaignDeletesKey) {
   Win(1, "one");
-  const auto waits = Campaign(2, "two");
+  const auto waiter = Campaign(2, "two");
   ASSERT_TRUE(AwaitKey("e/2"));
-  waits->Cancel();
+  waiter->Cancel();
   EXPECT_TRUE(AwaitKey("e/2", false));
 }
 
-TEST_F(ElectionServiceTest, ObserversHearEveryLeaderAndAllItSays) {
+TEST_F(ElectionServiceTest, ObserversReceiveEveryLeaderAndProclamation) {
   Observer early(*election);
   pb::LeaderKey leader = Win(1, "one");
   EXPECT_EQ(early.Read(), "e/1 one @2");
@@ -148,7 +148,7 @@ TEST_F(ElectionServiceTest, ObserversHearEveryLeaderAndAllItSays) {
   const auto next = Campaign(2, "four");
   ASSERT_TRUE(AwaitKey("e/2"));
   Resign(leader);
-  EXPECT_EQ(next->End(), "OK");
+  EXPECT_EQ(next->Wait(), "OK");
   EXPECT_EQ(early.Read(), "e/2 four @6");
   EXPECT_EQ(late.Read(), "e/2 four @6");
   served.server->Shutdown(absl::Hours(1));
@@ -156,7 +156,7 @@ TEST_F(ElectionServiceTest, ObserversHearEveryLeaderAndAllItSays) {
 }
 
 // What it has not read is not kept for it.
-TEST_F(ElectionServiceTest, AnObserverThatReadsLateMissesNothing) {
+TEST_F(ElectionServiceTest, SlowObserverMissesNoUpdates) {
   constexpr int kValues = 200;
   Observer observer(*election);
   const pb::LeaderKey leader = Win(1, "one");

@@ -8,10 +8,10 @@ namespace synod::api {
 namespace {
 
 // Written down from etcd's api/v3rpc/rpctypes/error.go.
-TEST(ErrorTableTest, HasEtcdsCodesAndTextsByteForByte) {
+TEST(ErrorTableTest, MatchesEtcdCodesAndMessages) {
   using enum kv::Error;
   using group::Failure;
-  using group::MemberRefusal;
+  using group::MemberRejection;
   const std::tuple<absl::Status, int, const char*> cases[] = {
       {ToStatus(kEmptyKey), 3, "etcdserver: key is not provided"},
       {ToStatus(kKeyNotFound), 3, "etcdserver: key not found"},
@@ -31,15 +31,15 @@ TEST(ErrorTableTest, HasEtcdsCodesAndTextsByteForByte) {
       {ToStatus(kLeaseExists), 9, "etcdserver: lease already exists"},
       {ToStatus(kLeaseTtlTooLarge), 11, "etcdserver: too large lease TTL"},
       {ToStatus(kLeaderChanged), 14, "etcdserver: leader changed"},
-      {ToStatus(MemberRefusal::kNotFound), 5, "etcdserver: member not found"},
-      {ToStatus(MemberRefusal::kPeerUrlExists), 9, "etcdserver: Peer URLs already exists"},
+      {ToStatus(MemberRejection::kNotFound), 5, "etcdserver: member not found"},
+      {ToStatus(MemberRejection::kPeerUrlExists), 9, "etcdserver: Peer URLs already exists"},
       // Its code is lost on the way to etcd's clients.
-      {ToStatus(MemberRefusal::kNotEnoughStarted), 2,
+      {ToStatus(MemberRejection::kNotEnoughStarted), 2,
        "etcdserver: re-configuration failed due to not enough started members"},
-      {ToStatus(MemberRefusal::kIsVoter), 9, "etcdserver: can only promote a learner member"},
-      {ToStatus(MemberRefusal::kNotReady), 9,
+      {ToStatus(MemberRejection::kIsVoter), 9, "etcdserver: can only promote a learner member"},
+      {ToStatus(MemberRejection::kNotReady), 9,
        "etcdserver: can only promote a learner member which is in sync with leader"},
-      {ToStatus(MemberRefusal::kTooManyNonVoting), 9,
+      {ToStatus(MemberRejection::kTooManyNonVoting), 9,
        "etcdserver: too many learner members in cluster"},
       {ToStatus(errors::kNotLeader), 9, "etcdserver: not leader"},
       {ToStatus(errors::kBadLeaderTransferee), 9, "etcdserver: bad leader transferee"},
@@ -53,7 +53,7 @@ TEST(ErrorTableTest, HasEtcdsCodesAndTextsByteForByte) {
        "etcdserver: request timed out, possibly due to connection lost"},
       {ToStatus(Failure::kTimeoutNotApplied), 14,
        "etcdserver: request timed out, waiting for the applied index took too long"},
-      {ToStatus(MemberRefusal::kUnhealthy), 14, "etcdserver: unhealthy cluster"},
+      {ToStatus(MemberRejection::kUnhealthy), 14, "etcdserver: unhealthy cluster"},
       {ToStatus(kRootUserNotFound), 9, "etcdserver: root user does not exist"},
       {ToStatus(kRootRoleNotGranted), 9, "etcdserver: root user does not have root role"},
       {ToStatus(kUserExists), 9, "etcdserver: user name already exists"},
@@ -73,7 +73,7 @@ TEST(ErrorTableTest, HasEtcdsCodesAndTextsByteForByte) {
       {ToStatus(errors::kInvalidAuthToken), 16, "etcdserver: invalid auth token"},
       {ToStatus(errors::kPermissionNotGiven), 3, "etcdserver: permission not given"},
       {ToStatus(kCorrupt), 15, "etcdserver: corrupt cluster"},
-      {ToStatus(kGivenUp), 1, "etcdserver: request canceled"},
+      {ToStatus(kCancelled), 1, "etcdserver: request canceled"},
   };
   for (const auto& [status, code, text] : cases) {
     EXPECT_EQ(status.raw_code(), code) << text;
@@ -81,14 +81,14 @@ TEST(ErrorTableTest, HasEtcdsCodesAndTextsByteForByte) {
   }
 }
 
-TEST(ErrorTableTest, HasNoErrorWhereNothingIsWrong) {
+TEST(ErrorTableTest, MapsNoneToOk) {
   EXPECT_TRUE(ToStatus(kv::Error::kNone).ok());
   EXPECT_TRUE(ToStatus(group::Failure::kNone).ok());
-  EXPECT_TRUE(ToStatus(group::MemberRefusal::kNone).ok());
+  EXPECT_TRUE(ToStatus(group::MemberRejection::kNone).ok());
 }
 
-TEST(ErrorTableTest, SaysWhatToDoWhereEtcdHasNoSuchError) {
-  EXPECT_EQ(ToStatus(kv::Error::kAnswerDropped).message(),
+TEST(ErrorTableTest, SynodErrorsSuggestRemedy) {
+  EXPECT_EQ(ToStatus(kv::Error::kResponseDropped).message(),
             "synod: the request was applied, but its answer is lost: this node has too many large "
             "ones on their way; read the keys to see what it did");
   EXPECT_EQ(ToStatus(kv::Error::kTooManyKeys).message(),

@@ -55,7 +55,7 @@ class FairLimitsTest : public AuthFixture {
   std::deque<RawClient> clients_;
 };
 
-TEST_F(FairLimitsTest, OneUserCannotUseUpTheWatcherMemory) {
+TEST_F(FairLimitsTest, OneUserCannotExhaustWatcherMemory) {
   node_.Apply(kv::LeaseGrantRequest{1, 60});
   node_.Apply(kv::PutRequest{.key = "lock/0"});
   ServeWithAuth();
@@ -109,7 +109,7 @@ TEST_F(FairLimitsTest, BackupSlotsAreSharedAndNeedAuthorization) {
   for (const char* user : {"", "u"}) {
     RawClient& unauthorized = NewClient(user);
     for (int i = 0; i < 4; ++i) unauthorized.Start(Method::kSnapshot, "", /*end=*/false);
-    ASSERT_TRUE(test::TurnTwice(unauthorized.peer()));
+    ASSERT_TRUE(test::SyncWithServer(unauthorized.peer()));
   }
   const test::RawOptions stalling{.auto_window = false};
   for (int i = 0; i < 3; ++i) EXPECT_EQ(StartBackup(NewClient("admin", stalling)), "started");
@@ -132,14 +132,14 @@ TEST_F(FairLimitsTest, AnonymousStreamsTakeNoSlotsFromUsers) {
   for (int i = 0; i < 30; ++i) ASSERT_EQ(Watch(NewClient("u"), "k"), "");
 }
 
-TEST_F(FairLimitsTest, InventedClientNamesDoNotEnlargeAShare) {
+TEST_F(FairLimitsTest, ForgedClientNamesDoNotIncreaseShare) {
   options_.max_long_lived_calls = 32;
   Serve();
   RawClient& forger = NewClient("");
   for (int i = 0; i < 32; ++i) {
     forger.Start(Method::kWatch, "", /*end=*/false, {{"synod-client", absl::StrCat(i, "/", i)}});
   }
-  ASSERT_TRUE(test::TurnTwice(forger.peer()));
+  ASSERT_TRUE(test::SyncWithServer(forger.peer()));
   EXPECT_EQ(Watch(NewClient(""), "k"), "");
 }
 
@@ -153,7 +153,7 @@ TEST_F(FairLimitsTest, RequestMemoryIsSharedByUser) {
       RawClient& client = NewClient("u");
       const int32_t id = client.Start(Method::kTxn, GrpcFrame(txn), /*end=*/false);
       ASSERT_TRUE(client.Await([&] { return client.peer().bytes_unsent(id) == 0; }));
-      ASSERT_TRUE(test::TurnTwice(client.peer()));
+      ASSERT_TRUE(test::SyncWithServer(client.peer()));
       rejected = client.stream(id).ended;
     }
   }

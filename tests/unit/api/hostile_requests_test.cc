@@ -45,7 +45,7 @@ class HostileRequestsTest : public AuthFixture {
   const std::string unknown_field_{"\x7a\x00", 2};
 };
 
-TEST_F(HostileRequestsTest, AMillionEmptyComparesAreRejectedBeforeTheyAreParsed) {
+TEST_F(HostileRequestsTest, RejectsMillionEmptyComparesBeforeParsing) {
   Serve();
   RawClient client = Connect();
   const std::string bomb = CompressedFrame(Repeat(empty_compare_, 1'000'000));
@@ -53,7 +53,7 @@ TEST_F(HostileRequestsTest, AMillionEmptyComparesAreRejectedBeforeTheyAreParsed)
             "3 etcdserver: too many operations in txn request");
 }
 
-TEST_F(HostileRequestsTest, UnknownFieldsAreBoundedInEveryKindOfCall) {
+TEST_F(HostileRequestsTest, LimitsUnknownFieldsInAllCallTypes) {
   Serve();
   RawClient client = Connect();
   const std::string bomb = CompressedFrame(Repeat(unknown_field_, 1'000'000));
@@ -68,7 +68,7 @@ TEST_F(HostileRequestsTest, UnknownFieldsAreBoundedInEveryKindOfCall) {
   }
 }
 
-TEST_F(HostileRequestsTest, OpenRequestsAreChargedByTheirDecodedSize) {
+TEST_F(HostileRequestsTest, ChargesOpenRequestsByDecodedSize) {
   Serve();
   RawClient client = Connect();
   const std::string request = CompressedFrame(Repeat(empty_compare_, 40'000));  // 80 KB
@@ -77,7 +77,7 @@ TEST_F(HostileRequestsTest, OpenRequestsAreChargedByTheirDecodedSize) {
   EXPECT_EQ(client.AwaitStatus(last), "8 etcdserver: too many requests");
 }
 
-TEST_F(HostileRequestsTest, AnAnonymousCallIsRejectedBeforeItsMessageIsRead) {
+TEST_F(HostileRequestsTest, RejectsAnonymousCallBeforeReadingMessage) {
   ServeWithAuth();
   RawClient client = Connect();
   const std::string not_deflate("\1\0\0\0\1x", 6);
@@ -85,7 +85,7 @@ TEST_F(HostileRequestsTest, AnAnonymousCallIsRejectedBeforeItsMessageIsRead) {
   EXPECT_EQ(client.AwaitStatus(client.StartJson(Method::kTxn, "not JSON")), kNoUserError);
 }
 
-TEST_F(HostileRequestsTest, ACallThatWaitsForAdmissionBuffersAtMostOneMessage) {
+TEST_F(HostileRequestsTest, BuffersAtMostOneMessageDuringAdmission) {
   options_.max_request_bytes = 1 << 10;
   options_.request_timeout = absl::Minutes(5);
   ServeWithAuth();
@@ -96,7 +96,7 @@ TEST_F(HostileRequestsTest, ACallThatWaitsForAdmissionBuffersAtMostOneMessage) {
   node_.Stall(false);
 }
 
-TEST_F(HostileRequestsTest, AWriteWithoutPermissionIsNotProposed) {
+TEST_F(HostileRequestsTest, DoesNotProposeUnauthorizedWrite) {
   Change(kv::AddUser{"nobody", "hash"});
   ServeWithAuth();
   etcdserverpb::DeleteRangeRequest request;
@@ -104,13 +104,13 @@ TEST_F(HostileRequestsTest, AWriteWithoutPermissionIsNotProposed) {
   RawClient client = Connect("nobody");
   EXPECT_EQ(client.AwaitStatus(client.Start(Method::kDeleteRange, GrpcFrame(request))),
             kDeniedError);
-  EXPECT_EQ(node_.last_header().asker.user, "");
+  EXPECT_EQ(node_.last_header().principal.user, "");
 
   ChangeElsewhere(kv::GrantRole{"nobody", "all"});
   EXPECT_EQ(client.AwaitStatus(client.Start(Method::kDeleteRange, GrpcFrame(request))), "OK");
 }
 
-TEST_F(HostileRequestsTest, AStreamOfHighlyCompressedMessagesIsEnded) {
+TEST_F(HostileRequestsTest, EndsStreamOfHighlyCompressedMessages) {
   Serve();
   RawClient client = Connect();
   etcdserverpb::RangeRequest padding;  // Its range_end is an unknown field of a keep-alive.
@@ -133,7 +133,7 @@ TEST_F(HostileRequestsTest, DeepAndWideJsonIsRejected) {
   }
 }
 
-TEST_F(HostileRequestsTest, AJsonStreamOfManySmallMessagesIsServedCompletely) {
+TEST_F(HostileRequestsTest, ServesJsonStreamOfManySmallMessages) {
   Serve();
   RawClient client = Connect();
   const int32_t id = client.StartJson(Method::kLeaseKeepAlive, Repeat("{}", 1'000));
@@ -141,7 +141,7 @@ TEST_F(HostileRequestsTest, AJsonStreamOfManySmallMessagesIsServedCompletely) {
   EXPECT_EQ(std::ranges::count(client.stream(id).data, '\n'), 1'000);
 }
 
-TEST_F(HostileRequestsTest, AWatchWithAnUnknownEncodingDoesNotBlockShutdown) {
+TEST_F(HostileRequestsTest, WatchWithUnknownEncodingDoesNotBlockShutdown) {
   Serve();
   RawClient client = Connect();
   const int32_t id = client.Start(Method::kWatch, "", /*end=*/false, {{"grpc-encoding", "lz4"}});

@@ -13,7 +13,7 @@ using grpc::StatusCode;
 
 using KvServiceTest = ServedKv;
 
-TEST_F(KvServiceTest, PutThenRangeWithEveryHeaderField) {
+TEST_F(KvServiceTest, PutAndRangeFillAllHeaderFields) {
   pb::PutResponse put;
   ASSERT_EQ(Text(Put("k", "v1", &put)), "OK");
   EXPECT_EQ(put.header().cluster_id(), 0xc1u);
@@ -45,7 +45,7 @@ TEST_F(KvServiceTest, PutThenRangeWithEveryHeaderField) {
   EXPECT_EQ(context.trailer("synod-revision"), "3");
 }
 
-TEST_F(KvServiceTest, RangeHonoursEveryOption) {
+TEST_F(KvServiceTest, RangeHonorsAllOptions) {
   for (const char* key : {"a", "b", "c", "d"}) ASSERT_TRUE(Put(key, key).ok());  // revisions 2..5
   pb::RangeRequest request = Key("a");
   request.set_range_end("z");
@@ -104,7 +104,7 @@ TEST_F(KvServiceTest, DeleteRangeAndCompact) {
   EXPECT_EQ(Text(Range(old)), "11 etcdserver: mvcc: required revision has been compacted");
 }
 
-TEST_F(KvServiceTest, TxnRunsABranchAndNumbersItsResponses) {
+TEST_F(KvServiceTest, TxnRunsBranchAndSetsResponseRevisions) {
   ASSERT_TRUE(Put("a", "1").ok());  // revision 2
   pb::TxnRequest request;
   auto* compare = request.add_compare();
@@ -133,7 +133,7 @@ TEST_F(KvServiceTest, TxnRunsABranchAndNumbersItsResponses) {
   EXPECT_EQ(response.responses(1).response_put().header().member_id(), 0u);
 }
 
-TEST_F(KvServiceTest, EveryCompareTargetReachesTheStateMachine) {
+TEST_F(KvServiceTest, SupportsAllCompareTargets) {
   ASSERT_TRUE(Put("a", "1").ok());
   ASSERT_TRUE(Put("a", "2").ok());  // create 2, mod 3, version 2
   const auto holds = [&](auto&& set) {
@@ -169,7 +169,7 @@ TEST_F(KvServiceTest, EveryCompareTargetReachesTheStateMachine) {
   }));
 }
 
-TEST_F(KvServiceTest, BadRequestsGetEtcdsWordsAndChangeNothing) {
+TEST_F(KvServiceTest, InvalidRequestsReturnEtcdErrorsWithoutEffect) {
   ASSERT_TRUE(Put("a", "1").ok());
   const auto put = [](auto&&... sets) {
     pb::PutRequest request;
@@ -187,15 +187,15 @@ TEST_F(KvServiceTest, BadRequestsGetEtcdsWordsAndChangeNothing) {
   EXPECT_EQ(Text(Put(put([](auto& r) { r.set_lease(99); }))),
             "5 etcdserver: requested lease not found");
   EXPECT_EQ(Text(Range(Key(""))), "3 etcdserver: key is not provided");
-  pb::RangeRequest odd = Key("a");
-  odd.set_sort_order(static_cast<pb::RangeRequest::SortOrder>(7));
-  EXPECT_EQ(Text(Range(odd)), "3 etcdserver: invalid sort option");
-  odd = Key("a");
-  odd.set_sort_target(static_cast<pb::RangeRequest::SortTarget>(-1));
-  EXPECT_EQ(Text(Range(odd)), "3 etcdserver: invalid sort option");
-  odd = Key("a");
-  odd.set_revision(50);
-  EXPECT_EQ(Text(Range(odd)), "11 etcdserver: mvcc: required revision is a future revision");
+  pb::RangeRequest invalid = Key("a");
+  invalid.set_sort_order(static_cast<pb::RangeRequest::SortOrder>(7));
+  EXPECT_EQ(Text(Range(invalid)), "3 etcdserver: invalid sort option");
+  invalid = Key("a");
+  invalid.set_sort_target(static_cast<pb::RangeRequest::SortTarget>(-1));
+  EXPECT_EQ(Text(Range(invalid)), "3 etcdserver: invalid sort option");
+  invalid = Key("a");
+  invalid.set_revision(50);
+  EXPECT_EQ(Text(Range(invalid)), "11 etcdserver: mvcc: required revision is a future revision");
 
   pb::TxnRequest txn;
   for (int i = 0; i < 129; ++i) *txn.add_success()->mutable_request_put() = put();
@@ -212,7 +212,7 @@ TEST_F(KvServiceTest, BadRequestsGetEtcdsWordsAndChangeNothing) {
   EXPECT_EQ(served.node.View()->revision(), 2);
 }
 
-TEST_F(KvServiceTest, OversizeRequestsAreRefusedByUsThenByGrpc) {
+TEST_F(KvServiceTest, EnforcesRequestAndMessageSizeLimits) {
   // The key takes 3 bytes, the value its length and 4, and 18 what etcd puts around a request.
   EXPECT_EQ(Text(Put("a", std::string(100'000 - 25, 'x'))), "OK");
   EXPECT_EQ(Text(Put("a", std::string(100'000 - 24, 'x'))), "3 etcdserver: request is too large");
@@ -221,7 +221,7 @@ TEST_F(KvServiceTest, OversizeRequestsAreRefusedByUsThenByGrpc) {
 }
 
 // Deleting 150 keys of a megabyte took a node past a gigabyte, and again at each restart.
-TEST_F(KvServiceTest, AKeyIsBoundedInBytes) {
+TEST_F(KvServiceTest, RejectsOversizedKey) {
   EXPECT_EQ(Text(Put(std::string(8192, 'k'), "v")), "OK");
   EXPECT_EQ(Text(Put(std::string(8193, 'k'), "v")),
             "3 synod: a key has 8193 bytes; at most 8192 are allowed: put the rest into its value");
@@ -240,7 +240,7 @@ TEST_F(KvServiceTest, ReadOnlyTxnsAreLinearizableUnlessAllRangesAreSerializable)
 
 // Of several things wrong etcd names the one it looks at first; size comes last, and only for what
 // would be proposed.
-TEST_F(KvServiceTest, RefusesInEtcdsOrder) {
+TEST_F(KvServiceTest, ValidatesInSameOrderAsEtcd) {
   const std::string large(150'000, 'x');
   EXPECT_EQ(Text(Put("", large)), "3 etcdserver: key is not provided");
   EXPECT_EQ(Text(Put("a", large)), "3 etcdserver: request is too large");

@@ -15,12 +15,12 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-constexpr char kRefused[] =
+constexpr char kTooLargeError[] =
     "8 synod: the answer would take more than 128 MiB: ask for less at a time, with a limit";
 
-class LargeAnswersTest : public ::testing::Test {
+class LargeResponsesTest : public ::testing::Test {
  protected:
-  LargeAnswersTest() {
+  LargeResponsesTest() {
     grpc::ChannelArguments arguments;
     arguments.SetMaxReceiveMessageSize(-1);
     kv = pb::KV::NewStub(
@@ -43,13 +43,13 @@ class LargeAnswersTest : public ::testing::Test {
 };
 
 // R1: 2 KB of request, 2.3 GB of answer.
-TEST_F(LargeAnswersTest, ATransactionThatAsksForGigabytesIsRefused) {
+TEST_F(LargeResponsesTest, RejectsTxnWithOversizedResponse) {
   pb::TxnRequest txn;
   for (int i = 0; i < 128; ++i) *txn.add_success()->mutable_request_range() = Big();
   for (int i = 0; i < 2; ++i) {
     Context context;
     pb::TxnResponse response;
-    EXPECT_EQ(Text(kv->Txn(&context, txn, &response)), kRefused);
+    EXPECT_EQ(Text(kv->Txn(&context, txn, &response)), kTooLargeError);
   }
   txn.add_failure()->mutable_request_put()->set_key("a");  // through the log
   Context context;
@@ -59,7 +59,7 @@ TEST_F(LargeAnswersTest, ATransactionThatAsksForGigabytesIsRefused) {
       "8 synod: the answer would take more than 16 MiB: ask for less at a time, with a limit");
 }
 
-TEST_F(LargeAnswersTest, ManyAtOnceAreGivenInTurn) {
+TEST_F(LargeResponsesTest, ServesConcurrentLargeReads) {
   struct Call {
     Context context;
     pb::RangeResponse response;

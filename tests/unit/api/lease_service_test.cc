@@ -61,13 +61,13 @@ class LeaseServiceTest : public ::testing::Test {
   struct KeepAlive {
     explicit KeepAlive(pb::Lease::Stub& stub) : stream(stub.LeaseKeepAlive(&context)) {}
 
-    void Ask(int64_t id) {
+    void Send(int64_t id) {
       pb::LeaseKeepAliveRequest request;
       request.set_id(id);
       EXPECT_TRUE(stream->Write(request));
     }
     // "id ttl", or how the stream has ended.
-    std::string Answer() {
+    std::string Receive() {
       pb::LeaseKeepAliveResponse response;
       if (!stream->Read(&response)) return Text(stream->Finish());
       revision = response.header().revision();
@@ -84,7 +84,7 @@ class LeaseServiceTest : public ::testing::Test {
   std::unique_ptr<pb::Lease::Stub> lease = pb::Lease::NewStub(served.channel);
 };
 
-TEST_F(LeaseServiceTest, GrantGivesWhatWasAskedWithAHeader) {
+TEST_F(LeaseServiceTest, GrantReturnsIdTtlAndHeader) {
   pb::LeaseGrantResponse response;
   ASSERT_EQ(Text(Grant(7, 60, &response)), "OK");
   EXPECT_EQ(response.id(), 7);
@@ -94,7 +94,7 @@ TEST_F(LeaseServiceTest, GrantGivesWhatWasAskedWithAHeader) {
   EXPECT_EQ(response.header().revision(), 1);
 }
 
-TEST_F(LeaseServiceTest, TheServerChoosesAPositiveIdForZero) {
+TEST_F(LeaseServiceTest, GeneratesPositiveIdForZero) {
   pb::LeaseGrantResponse first;
   pb::LeaseGrantResponse second;
   ASSERT_EQ(Text(Grant(0, 60, &first)), "OK");
@@ -104,7 +104,7 @@ TEST_F(LeaseServiceTest, TheServerChoosesAPositiveIdForZero) {
   EXPECT_NE(first.id(), second.id());
 }
 
-TEST_F(LeaseServiceTest, TtlsHaveLimits) {
+TEST_F(LeaseServiceTest, EnforcesTtlLimits) {
   for (const int64_t shorter : {int64_t{1}, int64_t{0}, std::numeric_limits<int64_t>::min()}) {
     pb::LeaseGrantResponse response;
     EXPECT_EQ(Text(Grant(0, shorter, &response)), "OK");
@@ -114,14 +114,14 @@ TEST_F(LeaseServiceTest, TtlsHaveLimits) {
   EXPECT_EQ(Grant(2, 9'000'000'001), "11 etcdserver: too large lease TTL");
 }
 
-TEST_F(LeaseServiceTest, AnIdIsTakenUntilItsLeaseEnds) {
+TEST_F(LeaseServiceTest, IdIsReusableOnlyAfterRevoke) {
   EXPECT_EQ(Grant(7, 60), "OK");
   EXPECT_EQ(Grant(7, 60), "9 etcdserver: lease already exists");
   EXPECT_EQ(Revoke(7), "OK");
   EXPECT_EQ(Grant(7, 60), "OK");
 }
 
-TEST_F(LeaseServiceTest, RevokingDeletesTheKeysAtOneRevision) {
+TEST_F(LeaseServiceTest, RevokeDeletesKeysInOneRevision) {
   Grant(7, 60);
   EXPECT_EQ(Put("a", 7), "OK");
   EXPECT_EQ(Put("b", 7), "OK");
@@ -133,7 +133,7 @@ TEST_F(LeaseServiceTest, RevokingDeletesTheKeysAtOneRevision) {
   EXPECT_EQ(Put("a", 7), "5 etcdserver: requested lease not found");
 }
 
-TEST_F(LeaseServiceTest, RetriedRevocationOfALargeLeaseSparesALeaseThatReusesTheId) {
+TEST_F(LeaseServiceTest, RetriedLargeRevokeIgnoresReusedId) {
   const auto revoke_with_request_id = [this] {
     Context context;
     context.AddMetadata("synod-request-id", "1/revoke");
@@ -155,7 +155,7 @@ TEST_F(LeaseServiceTest, RetriedRevocationOfALargeLeaseSparesALeaseThatReusesThe
   EXPECT_THAT(TimeToLive(7, /*keys=*/true).keys(), ElementsAre("new"));
 }
 
-TEST_F(LeaseServiceTest, TimeToLiveTellsWhatIsLeftAndTheKeysIfWanted) {
+TEST_F(LeaseServiceTest, TimeToLiveReturnsRemainingTtlAndKeys) {
   Grant(7, 60);
   Put("b", 7);
   Put("a", 7);
@@ -184,59 +184,59 @@ TEST_F(LeaseServiceTest, AllLeasesAreListed) {
   EXPECT_EQ(response.leases(1).id(), 9);
 }
 
-TEST_F(LeaseServiceTest, RenewalsAreAnsweredInTheirOrder) {
+TEST_F(LeaseServiceTest, KeepAliveRespondsInOrder) {
   Grant(7, 60);
   Grant(8, 90);
   KeepAlive stream(*lease);
   for (int i = 0; i < 100; ++i) {
-    stream.Ask(7);
-    stream.Ask(99);
-    stream.Ask(8);
+    stream.Send(7);
+    stream.Send(99);
+    stream.Send(8);
   }
   for (int i = 0; i < 100; ++i) {
-    ASSERT_EQ(stream.Answer(), "7 60");
-    ASSERT_EQ(stream.Answer(), "99 0") << "an unknown lease is no error";
-    ASSERT_EQ(stream.Answer(), "8 90");
+    ASSERT_EQ(stream.Receive(), "7 60");
+    ASSERT_EQ(stream.Receive(), "99 0") << "an unknown lease is no error";
+    ASSERT_EQ(stream.Receive(), "8 90");
   }
   stream.stream->WritesDone();
-  EXPECT_EQ(stream.Answer(), "OK");
+  EXPECT_EQ(stream.Receive(), "OK");
 }
 
-TEST_F(LeaseServiceTest, WhatWasAskedBeforeTheClientsEndIsAnswered) {
+TEST_F(LeaseServiceTest, KeepAliveCompletesPendingRenewalsAfterHalfClose) {
   Grant(7, 60);
   served.node.Stall(true);
   KeepAlive stream(*lease);
-  stream.Ask(7);
+  stream.Send(7);
   stream.stream->WritesDone();
   ASSERT_TRUE(served.node.AwaitStalled(1));
   served.node.Stall(false);
-  EXPECT_EQ(stream.Answer(), "7 60");
-  EXPECT_EQ(stream.Answer(), "OK");
+  EXPECT_EQ(stream.Receive(), "7 60");
+  EXPECT_EQ(stream.Receive(), "OK");
 }
 
-TEST_F(LeaseServiceTest, ARenewalSpeaksOfTheRevisionBeforeIt) {
+TEST_F(LeaseServiceTest, KeepAliveReportsRevisionBeforeRenewal) {
   Grant(7, 60);
   served.node.Stall(true);
   KeepAlive stream(*lease);
-  stream.Ask(7);
+  stream.Send(7);
   ASSERT_TRUE(served.node.AwaitStalled(1));
   served.node.Apply(kv::PutRequest{.key = "a"});
   served.node.Stall(false);
-  EXPECT_EQ(stream.Answer(), "7 60");
+  EXPECT_EQ(stream.Receive(), "7 60");
   EXPECT_EQ(stream.revision, 1);
 }
 
-TEST_F(LeaseServiceTest, AStreamEndsWithTheReasonWhyNobodyRenews) {
+TEST_F(LeaseServiceTest, KeepAliveEndsWithRenewalError) {
   Grant(7, 60);
   KeepAlive stream(*lease);
-  stream.Ask(7);
-  EXPECT_EQ(stream.Answer(), "7 60");
+  stream.Send(7);
+  EXPECT_EQ(stream.Receive(), "7 60");
   served.node.FailWith(group::Failure::kNoLeader);
-  stream.Ask(7);
-  EXPECT_EQ(stream.Answer(), "14 etcdserver: no leader");
+  stream.Send(7);
+  EXPECT_EQ(stream.Receive(), "14 etcdserver: no leader");
 }
 
-TEST_F(LeaseServiceTest, AStreamThatWantsALeaderIsRefusedWithoutOne) {
+TEST_F(LeaseServiceTest, KeepAliveWithHasLeaderFailsWithoutLeader) {
   served.node.SetLeader(NodeId());
   Context context;
   context.AddMetadata("hasleader", "true");
@@ -247,13 +247,13 @@ TEST_F(LeaseServiceTest, AStreamThatWantsALeaderIsRefusedWithoutOne) {
 }
 
 // It has no end of its own, and would hold up the server's for as long as that waits.
-TEST_F(LeaseServiceTest, AnOpenStreamEndsWhenTheServerStops) {
+TEST_F(LeaseServiceTest, KeepAliveEndsOnShutdown) {
   Grant(7, 60);
   KeepAlive stream(*lease);
-  stream.Ask(7);
-  EXPECT_EQ(stream.Answer(), "7 60");
+  stream.Send(7);
+  EXPECT_EQ(stream.Receive(), "7 60");
   served.server->Shutdown(absl::Hours(1));
-  EXPECT_EQ(stream.Answer(), "14 etcdserver: server stopped");
+  EXPECT_EQ(stream.Receive(), "14 etcdserver: server stopped");
 }
 
 }  // namespace

@@ -59,7 +59,7 @@ class MaintenanceServiceTest : public ServedKv {
   std::unique_ptr<pb::Maintenance::Stub> maintenance = pb::Maintenance::NewStub(served.channel);
 };
 
-TEST_F(MaintenanceServiceTest, StatusSpeaksOfThisMember) {
+TEST_F(MaintenanceServiceTest, StatusDescribesLocalMember) {
   served.node.Apply(kv::PutRequest{.key = "a"});
   pb::StatusResponse response = Status();
   EXPECT_EQ(response.version(), "3.7.0");
@@ -106,12 +106,12 @@ TEST_F(MaintenanceServiceTest, AlarmsAreRaisedListedAndDisarmed) {
             "3 etcdserver: the action or the kind of the alarm is unknown");
 }
 
-TEST_F(MaintenanceServiceTest, AskingForAlarmsIsALinearizableRead) {
+TEST_F(MaintenanceServiceTest, AlarmListIsLinearizable) {
   served.node.FailWith(group::Failure::kNoLeader);
   EXPECT_EQ(List(), "14 etcdserver: no leader");
 }
 
-TEST_F(MaintenanceServiceTest, WhatAnAlarmForbidsIsRefusedBeforeItIsProposed) {
+TEST_F(MaintenanceServiceTest, AlarmRejectsWritesBeforeProposal) {
   ASSERT_TRUE(Put("a", "1").ok());
   Raise(0xa2, pb::NOSPACE);
   const Slot applied = served.node.Status().applied;
@@ -127,21 +127,21 @@ TEST_F(MaintenanceServiceTest, WhatAnAlarmForbidsIsRefusedBeforeItIsProposed) {
   EXPECT_EQ(Text(Put("a", "2")), "14 etcdserver: no leader");
 }
 
-TEST_F(MaintenanceServiceTest, AMemberThatIsBehindRefusesNothingThatIsAllowedAgain) {
+TEST_F(MaintenanceServiceTest, LaggingMemberAcceptsWriteAfterDisarm) {
   Raise(0xa2, pb::NOSPACE);
-  served.node.ApplyWhenAwaited(kv::AlarmRequest{.action = kv::AlarmAction::kDeactivate,
-                                                .alarm = {NodeId(0xa2), kv::AlarmType::kNoSpace}});
+  served.node.ApplyOnNextSync(kv::AlarmRequest{.action = kv::AlarmAction::kDeactivate,
+                                               .alarm = {NodeId(0xa2), kv::AlarmType::kNoSpace}});
   EXPECT_EQ(Text(Put("a", "1")), "OK");
 }
 
-TEST_F(MaintenanceServiceTest, DefragmentAnswersWhenItIsDone) {
+TEST_F(MaintenanceServiceTest, DefragmentReturnsBackendResult) {
   const auto defragment = [&] {
     Context context;
     pb::DefragmentResponse response;
     return Text(maintenance->Defragment(&context, pb::DefragmentRequest(), &response));
   };
   EXPECT_EQ(defragment(), "OK");
-  served.node.DefragmentWith(absl::FailedPreconditionError("busy"));
+  served.node.SetDefragmentStatus(absl::FailedPreconditionError("busy"));
   EXPECT_EQ(defragment(), "9 synod: busy");
   served.node.FailWith(group::Failure::kNoLeader);  // The caller cannot be authorized.
   EXPECT_EQ(defragment(), "14 etcdserver: no leader");
@@ -165,7 +165,7 @@ TEST_F(MaintenanceServiceTest, DefragmentIsCancelledWithItsCall) {
   served.node.Stall(false);
 }
 
-TEST_F(MaintenanceServiceTest, CorruptDataStopsAllWrites) {
+TEST_F(MaintenanceServiceTest, CorruptAlarmBlocksAllWrites) {
   ASSERT_TRUE(Put("a", "1").ok());
   Raise(0xa2, pb::CORRUPT);
   EXPECT_EQ(Text(Put("a", "2")), "15 etcdserver: corrupt cluster");
@@ -177,7 +177,7 @@ TEST_F(MaintenanceServiceTest, CorruptDataStopsAllWrites) {
   EXPECT_EQ(Text(Range(Key("a"))), "OK");
 }
 
-TEST_F(MaintenanceServiceTest, HashKvIsOfThisMembersStoreAtARevision) {
+TEST_F(MaintenanceServiceTest, HashKvHashesLocalStoreAtRevision) {
   const auto hash = [&](int64_t revision, pb::HashKVResponse& response) {
     Context context;
     pb::HashKVRequest request;
@@ -186,28 +186,28 @@ TEST_F(MaintenanceServiceTest, HashKvIsOfThisMembersStoreAtARevision) {
   };
   served.node.FailWith(group::Failure::kNone);
   ASSERT_EQ(Text(Put("a", "1")), "OK");
-  pb::HashKVResponse then;
-  ASSERT_EQ(hash(0, then), "OK");
-  EXPECT_EQ(then.header().member_id(), 0xa1u);
-  EXPECT_EQ(then.header().revision(), 2);
-  EXPECT_EQ(then.hash_revision(), 2);
-  EXPECT_EQ(then.compact_revision(), -1);
+  pb::HashKVResponse before;
+  ASSERT_EQ(hash(0, before), "OK");
+  EXPECT_EQ(before.header().member_id(), 0xa1u);
+  EXPECT_EQ(before.header().revision(), 2);
+  EXPECT_EQ(before.hash_revision(), 2);
+  EXPECT_EQ(before.compact_revision(), -1);
 
   ASSERT_EQ(Text(Put("a", "2")), "OK");
   served.node.FailWith(group::Failure::kNoLeader);  // it is asked of nobody else
-  pb::HashKVResponse now;
+  pb::HashKVResponse after;
   pb::HashKVResponse again;
-  ASSERT_EQ(hash(0, now), "OK");
-  EXPECT_NE(now.hash(), then.hash());
+  ASSERT_EQ(hash(0, after), "OK");
+  EXPECT_NE(after.hash(), before.hash());
   ASSERT_EQ(hash(2, again), "OK");
-  EXPECT_EQ(again.hash(), then.hash());
+  EXPECT_EQ(again.hash(), before.hash());
   EXPECT_EQ(again.header().revision(), 3);
   EXPECT_EQ(hash(4, again), "11 etcdserver: mvcc: required revision is a future revision");
   served.node.Apply(kv::CompactRequest{.revision = 3});
   EXPECT_EQ(hash(2, again), "11 etcdserver: mvcc: required revision has been compacted");
 }
 
-TEST_F(MaintenanceServiceTest, HashIsThatOfTheNewestRevision) {
+TEST_F(MaintenanceServiceTest, HashCoversLatestRevision) {
   ASSERT_EQ(Text(Put("a", "1")), "OK");
   Context hash_context;
   Context hash_kv_context;
@@ -220,8 +220,9 @@ TEST_F(MaintenanceServiceTest, HashIsThatOfTheNewestRevision) {
 }
 
 // What etcd 3.7.4 answers, but for the one that could begin.
-TEST_F(MaintenanceServiceTest, DowngradeAnswers) {
-  const auto ask = [&](pb::DowngradeRequest::DowngradeAction action, const std::string& version) {
+TEST_F(MaintenanceServiceTest, DowngradeValidatesLikeEtcdButCannotBeEnabled) {
+  const auto downgrade = [&](pb::DowngradeRequest::DowngradeAction action,
+                             const std::string& version) {
     Context context;
     pb::DowngradeRequest request;
     request.set_action(action);
@@ -230,21 +231,21 @@ TEST_F(MaintenanceServiceTest, DowngradeAnswers) {
     const grpc::Status status = maintenance->Downgrade(&context, request, &response);
     return status.ok() ? response.version() : Text(status);
   };
-  const std::string wrong = "3 etcdserver: wrong downgrade target version format";
+  const std::string bad_format = "3 etcdserver: wrong downgrade target version format";
   const std::string invalid = "3 etcdserver: invalid downgrade target version";
   for (const char* version : {"3.6", "3.6.0", "3.6.5"}) {
-    EXPECT_EQ(ask(pb::DowngradeRequest::VALIDATE, version), "3.7") << version;
+    EXPECT_EQ(downgrade(pb::DowngradeRequest::VALIDATE, version), "3.7") << version;
   }
   for (const char* version : {"3.5", "3.7", "3.7.0", "3.8"}) {
-    EXPECT_EQ(ask(pb::DowngradeRequest::VALIDATE, version), invalid) << version;
+    EXPECT_EQ(downgrade(pb::DowngradeRequest::VALIDATE, version), invalid) << version;
   }
   for (const char* version : {"", "x", "3", "v3.6", "3.6.1.2"}) {
-    EXPECT_EQ(ask(pb::DowngradeRequest::VALIDATE, version), wrong) << version;
+    EXPECT_EQ(downgrade(pb::DowngradeRequest::VALIDATE, version), bad_format) << version;
   }
-  EXPECT_EQ(ask(pb::DowngradeRequest::CANCEL, ""), "3.7");
-  EXPECT_EQ(ask(pb::DowngradeRequest::ENABLE, "3.5"), invalid);
-  EXPECT_EQ(ask(pb::DowngradeRequest::ENABLE, "3.6").substr(0, 9), "9 synod: ");
-  EXPECT_EQ(ask(static_cast<pb::DowngradeRequest::DowngradeAction>(7), "3.6"),
+  EXPECT_EQ(downgrade(pb::DowngradeRequest::CANCEL, ""), "3.7");
+  EXPECT_EQ(downgrade(pb::DowngradeRequest::ENABLE, "3.5"), invalid);
+  EXPECT_EQ(downgrade(pb::DowngradeRequest::ENABLE, "3.6").substr(0, 9), "9 synod: ");
+  EXPECT_EQ(downgrade(static_cast<pb::DowngradeRequest::DowngradeAction>(7), "3.6"),
             "2 etcdserver: unknown method");
 }
 

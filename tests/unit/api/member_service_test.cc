@@ -50,10 +50,10 @@ class MemberServiceTest : public ::testing::Test {
   std::unique_ptr<etcdserverpb::Maintenance::Stub> maintenance_;
 };
 
-TEST_F(MemberServiceTest, AddAnswersWithTheNewMemberAndAll) {
+TEST_F(MemberServiceTest, AddReturnsNewMemberAndMemberList) {
   served_.node.SetMemberOutcome(
       {group::Failure::kNone,
-       group::MemberRefusal::kNone,
+       group::MemberRejection::kNone,
        NodeId(0xa3),
        {{NodeId(0xa1), "n1", {"http://n1:2380"}, {"http://n1:2379"}, false},
         {NodeId(0xa3), "", {"http://n3:2380", "http://n3:2381"}, {}, true}}});
@@ -62,9 +62,9 @@ TEST_F(MemberServiceTest, AddAnswersWithTheNewMemberAndAll) {
       Add({"http://n3:2381", "http://n3:2380", "http://n3:2381"}, true, &response);
   ASSERT_TRUE(status.ok()) << status.error_message();
 
-  const auto asked = std::get<group::AddMember>(served_.node.last_change());
-  EXPECT_THAT(asked.peer_urls, ElementsAre("http://n3:2380", "http://n3:2381"));
-  EXPECT_TRUE(asked.non_voting);
+  const auto change = std::get<group::AddMember>(served_.node.last_change());
+  EXPECT_THAT(change.peer_urls, ElementsAre("http://n3:2380", "http://n3:2381"));
+  EXPECT_TRUE(change.non_voting);
   EXPECT_EQ(response.header().cluster_id(), 0xc1u);
   EXPECT_EQ(response.member().id(), 0xa3u);
   EXPECT_TRUE(response.member().islearner());
@@ -88,9 +88,9 @@ TEST_F(MemberServiceTest, RemoveAndUpdateCarryTheirArguments) {
   request.add_peerurls("http://elsewhere:2380");
   etcdserverpb::MemberUpdateResponse response;
   ASSERT_TRUE(cluster_->MemberUpdate(&context, request, &response).ok());
-  const auto asked = std::get<group::UpdateMember>(served_.node.last_change());
-  EXPECT_EQ(asked.id, NodeId(0xa2));
-  EXPECT_THAT(asked.peer_urls, ElementsAre("http://elsewhere:2380"));
+  const auto change = std::get<group::UpdateMember>(served_.node.last_change());
+  EXPECT_EQ(change.id, NodeId(0xa2));
+  EXPECT_THAT(change.peer_urls, ElementsAre("http://elsewhere:2380"));
 }
 
 TEST_F(MemberServiceTest, AddAndUpdateAcceptHttpsPeerUrls) {
@@ -109,7 +109,7 @@ TEST_F(MemberServiceTest, AddAndUpdateAcceptHttpsPeerUrls) {
               ElementsAre("https://elsewhere:2380"));
 }
 
-TEST_F(MemberServiceTest, RefusesUrlsNoNodeCouldBeReachedAt) {
+TEST_F(MemberServiceTest, RejectsInvalidPeerUrls) {
   for (const std::vector<std::string>& urls : std::vector<std::vector<std::string>>{
            {}, {""}, {"n3:2380"}, {"ftp://n3:2380"}, {"http://n3"}, {"http://n3:0"}}) {
     etcdserverpb::MemberAddResponse response;
@@ -119,43 +119,43 @@ TEST_F(MemberServiceTest, RefusesUrlsNoNodeCouldBeReachedAt) {
   }
 }
 
-TEST_F(MemberServiceTest, RefusalsAreEtcdsWords) {
+TEST_F(MemberServiceTest, MapsRejectionsToEtcdErrors) {
   const struct {
-    group::MemberRefusal refusal;
+    group::MemberRejection rejection;
     grpc::StatusCode code;
     const char* text;
   } cases[] = {
-      {group::MemberRefusal::kNotFound, grpc::StatusCode::NOT_FOUND,
+      {group::MemberRejection::kNotFound, grpc::StatusCode::NOT_FOUND,
        "etcdserver: member not found"},
-      {group::MemberRefusal::kPeerUrlExists, grpc::StatusCode::FAILED_PRECONDITION,
+      {group::MemberRejection::kPeerUrlExists, grpc::StatusCode::FAILED_PRECONDITION,
        "etcdserver: Peer URLs already exists"},
-      {group::MemberRefusal::kIsVoter, grpc::StatusCode::FAILED_PRECONDITION,
+      {group::MemberRejection::kIsVoter, grpc::StatusCode::FAILED_PRECONDITION,
        "etcdserver: can only promote a learner member"},
-      {group::MemberRefusal::kNotReady, grpc::StatusCode::FAILED_PRECONDITION,
+      {group::MemberRejection::kNotReady, grpc::StatusCode::FAILED_PRECONDITION,
        "etcdserver: can only promote a learner member which is in sync with leader"},
-      {group::MemberRefusal::kTooManyNonVoting, grpc::StatusCode::FAILED_PRECONDITION,
+      {group::MemberRejection::kTooManyNonVoting, grpc::StatusCode::FAILED_PRECONDITION,
        "etcdserver: too many learner members in cluster"},
-      {group::MemberRefusal::kNotEnoughStarted, grpc::StatusCode::UNKNOWN,
+      {group::MemberRejection::kNotEnoughStarted, grpc::StatusCode::UNKNOWN,
        "etcdserver: re-configuration failed due to not enough started members"},
-      {group::MemberRefusal::kUnhealthy, grpc::StatusCode::UNAVAILABLE,
+      {group::MemberRejection::kUnhealthy, grpc::StatusCode::UNAVAILABLE,
        "etcdserver: unhealthy cluster"},
   };
   for (const auto& expected : cases) {
-    served_.node.SetMemberOutcome({group::Failure::kNone, expected.refusal, {}, {}});
+    served_.node.SetMemberOutcome({group::Failure::kNone, expected.rejection, {}, {}});
     const grpc::Status status = Promote(0xa2);
     EXPECT_EQ(status.error_code(), expected.code) << expected.text;
     EXPECT_EQ(status.error_message(), expected.text);
   }
 }
 
-TEST_F(MemberServiceTest, FailuresOfTheNodeAreToldApartFromRefusals) {
-  served_.node.SetMemberOutcome({group::Failure::kNoLeader, group::MemberRefusal::kNone, {}, {}});
+TEST_F(MemberServiceTest, DistinguishesNodeFailuresFromRejections) {
+  served_.node.SetMemberOutcome({group::Failure::kNoLeader, group::MemberRejection::kNone, {}, {}});
   const grpc::Status status = Promote(0xa2);
   EXPECT_EQ(status.error_code(), grpc::StatusCode::UNAVAILABLE);
   EXPECT_EQ(status.error_message(), "etcdserver: no leader");
 }
 
-TEST_F(MemberServiceTest, MoveLeaderAnswersAsEtcdDoes) {
+TEST_F(MemberServiceTest, MapsMoveLeaderOutcomesToEtcdErrors) {
   EXPECT_TRUE(MoveLeader(0xa2).ok());
   EXPECT_EQ(served_.node.last_transferee(), NodeId(0xa2));
 

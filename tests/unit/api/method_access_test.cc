@@ -104,12 +104,13 @@ constexpr AccessCase kCases[] = {
     {kReflectionV1Alpha, Effect::kNone, R"({"list_services":""})"},
 };
 
-std::string EncodeRequest(const AccessCase& one) {
+std::string EncodeRequest(const AccessCase& test_case) {
   const auto* method = protobuf::DescriptorPool::generated_pool()->FindMethodByName(
-      absl::StrReplaceAll(etcd::InfoOf(one.method).path.substr(1), {{"/", "."}}));
+      absl::StrReplaceAll(etcd::InfoOf(test_case.method).path.substr(1), {{"/", "."}}));
   const std::unique_ptr<protobuf::Message> request(
       protobuf::MessageFactory::generated_factory()->GetPrototype(method->input_type())->New());
-  EXPECT_TRUE(protobuf::util::JsonStringToMessage(one.request, request.get()).ok()) << one.request;
+  EXPECT_TRUE(protobuf::util::JsonStringToMessage(test_case.request, request.get()).ok())
+      << test_case.request;
   return GrpcFrame(*request);
 }
 
@@ -118,9 +119,9 @@ class MethodAccessTest : public AuthFixture {
   MethodAccessTest() { node_.Apply(kv::LeaseGrantRequest{7, 60}); }
 
   // Makes the call and returns "served", or the text of the error or of the denied watcher.
-  static std::string Result(RawClient& client, const AccessCase& one, bool json) {
-    const int32_t id = json ? client.StartJson(one.method, one.request)
-                            : client.Start(one.method, EncodeRequest(one));
+  static std::string Result(RawClient& client, const AccessCase& test_case, bool json) {
+    const int32_t id = json ? client.StartJson(test_case.method, test_case.request)
+                            : client.Start(test_case.method, EncodeRequest(test_case));
     const test::RawStream& stream = client.stream(id);
     EXPECT_TRUE(client.Await([&] { return stream.ended || !stream.data.empty(); }));
     if (json ? stream.Header(":status") != "200" : stream.data.empty()) {
@@ -135,17 +136,17 @@ class MethodAccessTest : public AuthFixture {
   // Runs `check(case, json)` for each method over each protocol that serves it.
   template <class Check>
   static void ForEachCase(Check check) {
-    for (const AccessCase& one : kCases) {
+    for (const AccessCase& test_case : kCases) {
       for (const bool json : {false, true}) {
-        if (json && etcd::InfoOf(one.method).gateway_path.empty()) continue;
-        SCOPED_TRACE(absl::StrCat(etcd::InfoOf(one.method).path, json ? " by JSON" : ""));
-        check(one, json);
+        if (json && etcd::InfoOf(test_case.method).gateway_path.empty()) continue;
+        SCOPED_TRACE(absl::StrCat(etcd::InfoOf(test_case.method).path, json ? " by JSON" : ""));
+        check(test_case, json);
       }
     }
   }
 };
 
-TEST_F(MethodAccessTest, TheTableHasEveryMethodOfEveryListedService) {
+TEST_F(MethodAccessTest, TableCoversAllServedMethods) {
   Serve();
   RawClient client = Connect();
   const int32_t id =
@@ -161,7 +162,7 @@ TEST_F(MethodAccessTest, TheTableHasEveryMethodOfEveryListedService) {
     }
   }
   std::set<std::string> covered;
-  for (const AccessCase& one : kCases) covered.emplace(etcd::InfoOf(one.method).path);
+  for (const AccessCase& test_case : kCases) covered.emplace(etcd::InfoOf(test_case.method).path);
   EXPECT_EQ(covered, served);
 }
 
@@ -169,55 +170,55 @@ TEST_F(MethodAccessTest, AnonymousClientsCanOnlyLogIn) {
   ServeWithAuth();
   const Slot applied = node_.View()->applied();
   RawClient client = Connect();
-  ForEachCase([&](const AccessCase& one, bool json) {
-    const bool open = one.effect == Effect::kNone || one.effect == Effect::kLogin;
-    EXPECT_THAT(Result(client, one, json), HasSubstr(open ? "served" : "user name is empty"));
+  ForEachCase([&](const AccessCase& test_case, bool json) {
+    const bool open = test_case.effect == Effect::kNone || test_case.effect == Effect::kLogin;
+    EXPECT_THAT(Result(client, test_case, json), HasSubstr(open ? "served" : "user name is empty"));
   });
   EXPECT_EQ(node_.View()->applied(), applied) << "nothing may enter the log";
 }
 
-TEST_F(MethodAccessTest, AMemberThatMissedAuthEnableChangesNothingForAnonymousClients) {
+TEST_F(MethodAccessTest, LaggingMemberRejectsAnonymousChangesAfterAuthEnable) {
   Serve();
   RawClient client = Connect();
-  ForEachCase([&](const AccessCase& one, bool json) {
-    if (one.effect != Effect::kChange) return;
+  ForEachCase([&](const AccessCase& test_case, bool json) {
+    if (test_case.effect != Effect::kChange) return;
     ChangeElsewhere(EnableAuth());
-    EXPECT_THAT(Result(client, one, json), HasSubstr("user name is empty"));
+    EXPECT_THAT(Result(client, test_case, json), HasSubstr("user name is empty"));
     Change(kv::DisableAuth());
   });
 }
 
-TEST_F(MethodAccessTest, AMemberThatMissedAUserDeletionChangesNothingForThatUser) {
+TEST_F(MethodAccessTest, LaggingMemberRejectsChangesByDeletedUser) {
   ServeWithAuth();
-  ForEachCase([&](const AccessCase& one, bool json) {
-    if (one.effect != Effect::kChange) return;
+  ForEachCase([&](const AccessCase& test_case, bool json) {
+    if (test_case.effect != Effect::kChange) return;
     RawClient client = Connect("admin");
     ChangeElsewhere(kv::DeleteUser{"admin"});
     EXPECT_THAT(
-        Result(client, one, json),
+        Result(client, test_case, json),
         ::testing::ContainsRegex("invalid auth token|permission denied|user name not found"));
     Change(kv::AddUser{"admin"});
     Change(kv::GrantRole{"admin", "root"});
   });
 }
 
-TEST_F(MethodAccessTest, LocalReadsContinueWithoutAQuorumAndStayAuthorized) {
+TEST_F(MethodAccessTest, AuthorizesLocalReadsWithoutQuorum) {
   ServeWithAuth();
   node_.FailWith(group::Failure::kNoLeader);
   RawClient root = Connect("root");
   RawClient anonymous = Connect();
   const std::set<etcd::Method> local = {kRange,  kRangeStream, kMemberList,
                                         kStatus, kHash,        kSnapshot};
-  ForEachCase([&](const AccessCase& one, bool json) {
-    if (!local.contains(one.method)) return;
-    EXPECT_EQ(Result(root, one, json), "served");
-    EXPECT_EQ(Result(anonymous, one, json), kNoUserError);
+  ForEachCase([&](const AccessCase& test_case, bool json) {
+    if (!local.contains(test_case.method)) return;
+    EXPECT_EQ(Result(root, test_case, json), "served");
+    EXPECT_EQ(Result(anonymous, test_case, json), kNoUserError);
   });
   RawClient user = Connect("u");
   EXPECT_EQ(Result(user, {kHash, Effect::kRead}, /*json=*/false), kDeniedError);
 }
 
-TEST_F(MethodAccessTest, TheViewShowsOtherMembersOnlyToAuthenticatedCallers) {
+TEST_F(MethodAccessTest, ViewListsMembersOnlyToAuthenticatedCallers) {
   using cluster::v1::View;
   node_.SetLeader(NodeId(0xa2));
   ServeWithAuth();
@@ -236,13 +237,13 @@ TEST_F(MethodAccessTest, TheViewShowsOtherMembersOnlyToAuthenticatedCallers) {
   EXPECT_TRUE(user.Await([&] { return user.AwaitMessages<View>(id, 0).back().has_restriction(); }));
 }
 
-TEST_F(MethodAccessTest, AStartingMemberServesOnlyHealthAndStatus) {
+TEST_F(MethodAccessTest, StartingMemberServesOnlyHealthAndStatus) {
   node_.FailWith(group::Failure::kTimeoutNotApplied);
   StartServer();
   RawClient client = Connect();
-  ForEachCase([&](const AccessCase& one, bool json) {
-    const bool open = one.effect == Effect::kNone || one.method == kStatus;
-    EXPECT_THAT(Result(client, one, json),
+  ForEachCase([&](const AccessCase& test_case, bool json) {
+    const bool open = test_case.effect == Effect::kNone || test_case.method == kStatus;
+    EXPECT_THAT(Result(client, test_case, json),
                 StartsWith(open ? "served" : "14 synod: this member has not caught up"));
   });
   const int32_t put = client.Start(kPut, EncodeRequest({kPut, Effect::kChange, kKey}));
@@ -250,7 +251,7 @@ TEST_F(MethodAccessTest, AStartingMemberServesOnlyHealthAndStatus) {
   EXPECT_THAT(client.Metadata(put, etcd::kOutcomeKey), StartsWith("not-executed"));
 }
 
-TEST_F(MethodAccessTest, AStartingMemberIsNotServingAndReportsAMinimalStatus) {
+TEST_F(MethodAccessTest, StartingMemberReportsNotServingAndMinimalStatus) {
   using grpc::health::v1::HealthCheckResponse;
   node_.Apply(kv::PutRequest{.key = "k"});
   node_.FailWith(group::Failure::kTimeoutNotApplied);
@@ -276,7 +277,7 @@ TEST_F(MethodAccessTest, AStartingMemberIsNotServingAndReportsAMinimalStatus) {
             HealthCheckResponse::SERVING);
 }
 
-TEST_F(MethodAccessTest, ACallThatWaitsForTheFirstReadIsAuthorizedAgainstItsResult) {
+TEST_F(MethodAccessTest, AuthorizesEarlyCallsAfterFirstRead) {
   options_.quorum_contact_limit = options_.request_timeout = absl::Minutes(1);
   node_.Stall(true);
   ChangeElsewhere(EnableAuth());
@@ -285,9 +286,9 @@ TEST_F(MethodAccessTest, ACallThatWaitsForTheFirstReadIsAuthorizedAgainstItsResu
   const int32_t range = client.Start(kRange, EncodeRequest({kRange, Effect::kRead, kLocalKey}));
   const int32_t status = client.StartJson(kAuthStatus, "{}");
   const int32_t cancelled = client.Start(kWatch, "", /*end=*/false);
-  ASSERT_TRUE(test::TurnTwice(client.peer()));
+  ASSERT_TRUE(test::SyncWithServer(client.peer()));
   client.peer().Reset(cancelled, NGHTTP2_CANCEL);
-  ASSERT_TRUE(test::TurnTwice(client.peer()));
+  ASSERT_TRUE(test::SyncWithServer(client.peer()));
   node_.Stall(false);
   EXPECT_EQ(client.AwaitStatus(range), kNoUserError);
   EXPECT_EQ(client.AwaitStatus(status), "OK");

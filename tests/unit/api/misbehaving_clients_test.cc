@@ -29,7 +29,7 @@ namespace {
 using test::Frame;
 using test::RawPeer;
 using test::RunUntil;
-using test::TurnTwice;
+using test::SyncWithServer;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
@@ -49,8 +49,8 @@ class MisbehavingClientsTest : public ::testing::Test {
     served_.emplace(options);
     served_->node.Apply(kv::PutRequest{.key = "a", .value = "small"});
     served_->node.Apply(kv::PutRequest{.key = "large", .value = std::string(1'000'000, 'v')});
-    neighbour_ = Connect();
-    EXPECT_TRUE(TurnTwice(*neighbour_));  // the server has heard of it before time passes
+    healthy_client_ = Connect();
+    EXPECT_TRUE(SyncWithServer(*healthy_client_));  // the server has heard of it before time passes
   }
 
   std::unique_ptr<RawPeer> Connect(test::RawOptions options = {}) {
@@ -72,23 +72,24 @@ class MisbehavingClientsTest : public ::testing::Test {
 
   // Lets so much time pass for the server. It has noticed that when this returns, and has answered
   // the other client within two turns.
-  void Pass(absl::Duration time) {
+  void AdvanceAndCheckServing(absl::Duration time) {
     served_->node.Advance(time);
-    const int32_t id = neighbour_->Request(Request(), Get("a"));
-    ASSERT_TRUE(TurnTwice(*neighbour_));
-    ASSERT_TRUE(neighbour_->stream(id).ended) << "an innocent call waits";
-    EXPECT_EQ(neighbour_->stream(id).Trailer("grpc-status"), "0");
+    const int32_t id = healthy_client_->Request(Request(), Get("a"));
+    ASSERT_TRUE(SyncWithServer(*healthy_client_));
+    ASSERT_TRUE(healthy_client_->stream(id).ended) << "an innocent call waits";
+    EXPECT_EQ(healthy_client_->stream(id).Trailer("grpc-status"), "0");
   }
 
   // Says `beginning`, and more and more until the server ends the connection; returns all that it
   // said on it.
-  std::string EndOfFlood(const std::string& beginning, const std::function<std::string()>& more) {
+  std::string FloodUntilClosed(const std::string& prefix,
+                               const std::function<std::string()>& more) {
     const auto client = ConnectRaw();
-    client->WriteRaw(test::Greeting() + beginning);
+    client->WriteRaw(test::ClientPreface() + prefix);
     for (int i = 0; i < 1000 && !client->closed(); ++i) {
       client->WriteRaw(more());
       client->Step(0);
-      Pass(absl::ZeroDuration());
+      AdvanceAndCheckServing(absl::ZeroDuration());
     }
     EXPECT_TRUE(client->closed());
     return client->raw_text();
@@ -98,53 +99,53 @@ class MisbehavingClientsTest : public ::testing::Test {
   std::string Log() {
     served_.reset();
     log_.reset();
-    return lines_;
+    return log_output_;
   }
 
   const SystemClock clock_;
-  std::string lines_;  // the log's until it has ended
-  std::unique_ptr<synod::Log> log_ = std::make_unique<synod::Log>(
+  std::string log_output_;  // the log's until it has ended
+  std::unique_ptr<synod::Logger> log_ = std::make_unique<synod::Logger>(
       LogOptions(), &clock_,
-      [this](absl::string_view line) { lines_.append(line.data(), line.size()); });
+      [this](absl::string_view line) { log_output_.append(line.data(), line.size()); });
   std::optional<ServedNode> served_;
-  std::unique_ptr<RawPeer> neighbour_;
+  std::unique_ptr<RawPeer> healthy_client_;
 };
 
-TEST_F(MisbehavingClientsTest, WhoSaysNothingIsHungUpOn) {
+TEST_F(MisbehavingClientsTest, ClosesConnectionWithoutPreface) {
   const auto silent = ConnectRaw();
-  const auto hesitant = ConnectRaw();
-  hesitant->WriteRaw("PRI * HTTP/2.0\r\n");
-  Pass(absl::ZeroDuration());  // they are accepted
-  Pass(absl::Seconds(9));
+  const auto partial = ConnectRaw();
+  partial->WriteRaw("PRI * HTTP/2.0\r\n");
+  AdvanceAndCheckServing(absl::ZeroDuration());  // they are accepted
+  AdvanceAndCheckServing(absl::Seconds(9));
   silent->Step(0);
   EXPECT_FALSE(silent->closed());
-  Pass(absl::Seconds(2));
-  EXPECT_TRUE(RunUntil({silent.get(), hesitant.get()},
-                       [&] { return silent->closed() && hesitant->closed(); }));
+  AdvanceAndCheckServing(absl::Seconds(2));
+  EXPECT_TRUE(RunUntil({silent.get(), partial.get()},
+                       [&] { return silent->closed() && partial->closed(); }));
   EXPECT_THAT(Log(), HasSubstr("no HTTP/2 preface and SETTINGS came in time"));
 }
 
-TEST_F(MisbehavingClientsTest, AFrozenClientIsAskedByAPingAndHungUpOn) {
+TEST_F(MisbehavingClientsTest, ClosesConnectionOnPingTimeout) {
   const auto idle = Connect();
   const auto frozen = Connect();
-  ASSERT_TRUE(TurnTwice(*idle) && TurnTwice(*frozen));
-  Pass(absl::Hours(2));
+  ASSERT_TRUE(SyncWithServer(*idle) && SyncWithServer(*frozen));
+  AdvanceAndCheckServing(absl::Hours(2));
   ASSERT_TRUE(RunUntil({idle.get()}, [&] { return idle->pings() == 1; }));
-  ASSERT_TRUE(TurnTwice(*idle));
-  Pass(absl::Seconds(21));
+  ASSERT_TRUE(SyncWithServer(*idle));
+  AdvanceAndCheckServing(absl::Seconds(21));
   EXPECT_TRUE(RunUntil({frozen.get()}, [&] { return frozen->closed(); }));
-  EXPECT_TRUE(TurnTwice(*idle));
+  EXPECT_TRUE(SyncWithServer(*idle));
   EXPECT_THAT(Log(), HasSubstr("does not answer a PING"));
 }
 
-TEST_F(MisbehavingClientsTest, WhoSendsHeadersByteByByteIsToldSo) {
+TEST_F(MisbehavingClientsTest, SlowHttp2HeadersGetGoaway) {
   const auto client = Connect();
-  ASSERT_TRUE(TurnTwice(*client));
+  ASSERT_TRUE(SyncWithServer(*client));
   const std::string request = test::GrpcRequest(1, "/etcdserverpb.KV/Range");
   int seconds = 0;
   for (; client->goaways() == 0 && seconds < 30; ++seconds) {
     client->WriteRaw(request.substr(static_cast<size_t>(seconds), 1));
-    Pass(absl::Seconds(1));
+    AdvanceAndCheckServing(absl::Seconds(1));
     client->Step(0);
   }
   EXPECT_LT(seconds, 30);
@@ -153,35 +154,35 @@ TEST_F(MisbehavingClientsTest, WhoSendsHeadersByteByByteIsToldSo) {
   EXPECT_THAT(Log(), HasSubstr("a header section did not come to its end"));
 }
 
-TEST_F(MisbehavingClientsTest, WhoSendsHttp1ByteByByteIsToldSo) {
+TEST_F(MisbehavingClientsTest, SlowHttp1HeadersGet408) {
   const auto client = ConnectRaw();
   client->WriteRaw("GET /health HTTP/1.1\r\n");
   for (int i = 0; i < 10; ++i) {
     client->WriteRaw("x");
-    Pass(absl::Seconds(5));
+    AdvanceAndCheckServing(absl::Seconds(5));
   }
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
   EXPECT_THAT(client->raw_text(), StartsWith("HTTP/1.1 408 "));
 }
 
-TEST_F(MisbehavingClientsTest, FloodsEndTheirConnection) {
+TEST_F(MisbehavingClientsTest, ClosesConnectionOnControlFrameFlood) {
   const std::string ping = Frame(NGHTTP2_PING, 0, 0, "12345678");
   const std::string settings = Frame(NGHTTP2_SETTINGS, 0, 0, "");
   for (const std::string& frame : {ping, settings}) {
-    const auto hundred = [&frame] {
+    const auto next_batch = [&frame] {
       std::string frames;
       for (int i = 0; i < 100; ++i) frames += frame;
       return frames;
     };
-    EXPECT_THAT(EndOfFlood("", hundred), HasSubstr("too many PING, SETTINGS"));
+    EXPECT_THAT(FloodUntilClosed("", next_batch), HasSubstr("too many PING, SETTINGS"));
   }
   EXPECT_THAT(Log(), HasSubstr("too many PING, SETTINGS"));
 }
 
 // CVE-2023-44487.
-TEST_F(MisbehavingClientsTest, RapidResetsEndTheirConnection) {
+TEST_F(MisbehavingClientsTest, ClosesConnectionOnRapidReset) {
   uint32_t id = 1;
-  const auto thousand = [&id] {
+  const auto next_batch = [&id] {
     std::string frames;
     for (int i = 0; i < 1000; ++i, id += 2) {
       absl::StrAppend(&frames, test::GrpcRequest(id, "/etcdserverpb.KV/Range"),
@@ -189,59 +190,60 @@ TEST_F(MisbehavingClientsTest, RapidResetsEndTheirConnection) {
     }
     return frames;
   };
-  EXPECT_THAT(EndOfFlood("", thousand), HasSubstr("too many calls reset at once"));
+  EXPECT_THAT(FloodUntilClosed("", next_batch), HasSubstr("too many calls reset at once"));
   EXPECT_THAT(Log(), HasSubstr("too many calls reset at once"));
 }
 
 // CVE-2024-28182.
-TEST_F(MisbehavingClientsTest, HeadersWithoutEndEndTheirConnection) {
+TEST_F(MisbehavingClientsTest, ClosesConnectionOnContinuationFlood) {
   const std::string block = test::HeaderBlock({{"name", "value"}});
   const auto more = [&block] { return Frame(NGHTTP2_CONTINUATION, 0, 1, block); };
-  EXPECT_THAT(EndOfFlood(Frame(NGHTTP2_HEADERS, 0, 1, block), more), HasSubstr("CONTINUATION"));
+  EXPECT_THAT(FloodUntilClosed(Frame(NGHTTP2_HEADERS, 0, 1, block), more),
+              HasSubstr("CONTINUATION"));
   EXPECT_THAT(Log(), HasSubstr("CONTINUATION"));
 }
 
 // It has opened all windows, and then its process is stopped.
-TEST_F(MisbehavingClientsTest, WhoNeverReadsLosesItsConnection) {
+TEST_F(MisbehavingClientsTest, ClosesConnectionThatNeverReads) {
   const auto client =
       Connect({.settings = {{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, (1u << 31) - 1}}});
   client->GrantConnection(1 << 30);
   // More than the system's buffers take.
   for (int i = 0; i < 50; ++i) client->Request(Request(), Get("large"));
   client->Step(0);
-  for (int i = 0; i < 5; ++i) Pass(absl::Seconds(11));
+  for (int i = 0; i < 5; ++i) AdvanceAndCheckServing(absl::Seconds(11));
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
   EXPECT_THAT(Log(), HasSubstr("the client does not read"));
 }
 
-TEST_F(MisbehavingClientsTest, WhoLeavesAnswersUnreadOrRequestsUnfinishedLosesThoseCalls) {
+TEST_F(MisbehavingClientsTest, TimesOutUnreadResponsesAndIncompleteRequests) {
   const auto client = Connect({.auto_window = false});
   const int32_t unread = client->Request(Request(), Get("large"));
   const int32_t unfinished =
       client->Request(Request(), std::string("\0\0\x10\0\0half", 9), /*end=*/false);
-  ASSERT_TRUE(TurnTwice(*client));
-  for (int i = 0; i < 6; ++i) Pass(absl::Seconds(11));
+  ASSERT_TRUE(SyncWithServer(*client));
+  for (int i = 0; i < 6; ++i) AdvanceAndCheckServing(absl::Seconds(11));
   ASSERT_TRUE(RunUntil({client.get()}, [&] {
     return client->stream(unread).reset_code && client->stream(unfinished).ended;
   }));
   EXPECT_EQ(client->stream(unfinished).Header("grpc-status"), "4");
-  EXPECT_TRUE(TurnTwice(*client)) << "the connection is not to blame";
+  EXPECT_TRUE(SyncWithServer(*client)) << "the connection is not to blame";
 }
 
-TEST_F(MisbehavingClientsTest, WhoVanishesLeavesNothingBehind) {
+TEST_F(MisbehavingClientsTest, CleansUpAfterAbruptDisconnect) {
   for (const bool abort : {false, true}) {
     const auto client = Connect();
     for (int i = 0; i < 100; ++i) client->Request(Request(), Get("large"), /*end=*/i % 2 == 0);
     client->Step(0);
     client->Close(abort);
-    Pass(absl::ZeroDuration());
+    AdvanceAndCheckServing(absl::ZeroDuration());
   }
 }
 
 // Sockets that say `words` and nothing more.
-class Crowd {
+class ConnectionGroup {
  public:
-  Crowd(uint16_t port, size_t size, absl::string_view words) {
+  ConnectionGroup(uint16_t port, size_t size, absl::string_view payload) {
     sockaddr_in address{};
     address.sin_family = AF_INET;
     address.sin_port = htons(port);
@@ -249,21 +251,21 @@ class Crowd {
     for (size_t i = 0; i < size; ++i) {
       const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
       EXPECT_EQ(connect(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address), 0);
-      EXPECT_EQ(send(fd, words.data(), words.size(), MSG_NOSIGNAL), words.size());
+      EXPECT_EQ(send(fd, payload.data(), payload.size(), MSG_NOSIGNAL), payload.size());
       sockets_.push_back(fd);
     }
   }
-  ~Crowd() {
+  ~ConnectionGroup() {
     for (const int fd : sockets_) close(fd);
   }
 
   // Waits until the server has said something to every one of them.
-  void AwaitAnswers() const {
+  void AwaitResponses() const {
     char byte;
     for (const int fd : sockets_) EXPECT_EQ(recv(fd, &byte, 1, 0), 1);
   }
   // ... has ended every one of them, to which it never said anything.
-  void AwaitEnd() const {
+  void AwaitClosed() const {
     char byte;
     for (const int fd : sockets_) EXPECT_EQ(recv(fd, &byte, 1, 0), 0);
   }
@@ -273,7 +275,7 @@ class Crowd {
 };
 
 // Thousands, or as many as the system lets one process have with both their ends.
-size_t ManyConnections() {
+size_t MaxTestConnections() {
   rlimit files{};
   getrlimit(RLIMIT_NOFILE, &files);
   files.rlim_cur = files.rlim_max;
@@ -281,21 +283,21 @@ size_t ManyConnections() {
   return std::min<size_t>(5000, files.rlim_max / 2 - 100);
 }
 
-TEST_F(MisbehavingClientsTest, ThousandsOfIdleConnectionsCostLittle) {
-  constexpr size_t kMostBytesEach = 32 << 10;
-  const size_t many = ManyConnections();
+TEST_F(MisbehavingClientsTest, IdleConnectionsUseLittleMemory) {
+  constexpr size_t kMaxBytesPerConnection = 32 << 10;
+  const size_t count = MaxTestConnections();
   const uint16_t port = served_->server->ports().at(0);
   const size_t before = mallinfo2().uordblks;
-  const Crowd idle(port, many, test::Greeting());
-  idle.AwaitAnswers();
-  EXPECT_LT(mallinfo2().uordblks - before, many * kMostBytesEach);
-  for (int i = 0; i < 3; ++i) Pass(absl::Minutes(1));
+  const ConnectionGroup idle(port, count, test::ClientPreface());
+  idle.AwaitResponses();
+  EXPECT_LT(mallinfo2().uordblks - before, count * kMaxBytesPerConnection);
+  for (int i = 0; i < 3; ++i) AdvanceAndCheckServing(absl::Minutes(1));
 
-  const Crowd silent(port, many / 2, "");
-  ASSERT_TRUE(TurnTwice(*Connect())) << "it is accepted after those";
-  Pass(absl::Seconds(11));
-  silent.AwaitEnd();
-  Pass(absl::ZeroDuration());
+  const ConnectionGroup silent(port, count / 2, "");
+  ASSERT_TRUE(SyncWithServer(*Connect())) << "it is accepted after those";
+  AdvanceAndCheckServing(absl::Seconds(11));
+  silent.AwaitClosed();
+  AdvanceAndCheckServing(absl::ZeroDuration());
 }
 
 }  // namespace

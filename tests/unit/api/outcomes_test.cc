@@ -45,7 +45,7 @@ class OutcomesTest : public ::testing::Test {
   const std::string key_a_ = "\n\001a";  // A put or range request.
 };
 
-TEST_F(OutcomesTest, FailuresOfTheGroupSayWhetherAWriteMayHaveRun) {
+TEST_F(OutcomesTest, GroupFailuresReportWhetherWriteMayHaveExecuted) {
   const std::pair<group::Failure, const char*> cases[] = {
       {group::Failure::kNoLeader, "not-executed;reason=no-leader;fault=cluster"},
       {group::Failure::kOverloaded, "not-executed;reason=limit;fault=client"},
@@ -60,14 +60,14 @@ TEST_F(OutcomesTest, FailuresOfTheGroupSayWhetherAWriteMayHaveRun) {
   }
 }
 
-TEST_F(OutcomesTest, AShortDeadlineIsNotTheNodesFault) {
+TEST_F(OutcomesTest, ShortDeadlineIsClientFault) {
   served_.node.FailWith(group::Failure::kTimeoutNotApplied);
   EXPECT_EQ(GrpcOutcome(etcd::Method::kRange, key_a_), "unknown;reason=lagging;fault=node");
   EXPECT_EQ(GrpcOutcome(etcd::Method::kRange, key_a_, {{"grpc-timeout", "1m"}}),
             "unknown;reason=deadline;fault=client");
 }
 
-TEST_F(OutcomesTest, EveryMethodIsServedAndBlamesAMalformedRequestOnTheClient) {
+TEST_F(OutcomesTest, MalformedRequestIsClientFaultForEveryMethod) {
   for (const etcd::MethodInfo& info : etcd::AllMethods()) {
     if (info.method == etcd::Method::kSnapshot) continue;  // It ignores its request.
     const test::RawStream response = Send(std::string(info.path), std::string("\0\0\0\0\1\xff", 6),
@@ -82,7 +82,7 @@ TEST_F(OutcomesTest, EveryMethodIsServedAndBlamesAMalformedRequestOnTheClient) {
   }
 }
 
-TEST_F(OutcomesTest, ACallThatFailsAfterAWriteIsNotReportedAsNotExecuted) {
+TEST_F(OutcomesTest, FailureAfterWriteReportsUnknownExecution) {
   // Lock writes its key and then reads, which fails because the revision does not exist.
   v3lockpb::LockRequest lock;
   lock.set_name("a");
@@ -91,7 +91,7 @@ TEST_F(OutcomesTest, ACallThatFailsAfterAWriteIsNotReportedAsNotExecuted) {
       "unknown;reason=rejected;fault=client");
 }
 
-TEST_F(OutcomesTest, MalformedHttpRequestsGetA4xx) {
+TEST_F(OutcomesTest, MalformedHttpRequestsGet4xx) {
   const std::pair<test::RawStream, const char*> cases[] = {
       {Send("/v3/kv/put", "{", {}), "400"},
       {Send("/v3/nothing", "{}", {}), "404"},
@@ -105,7 +105,7 @@ TEST_F(OutcomesTest, MalformedHttpRequestsGetA4xx) {
   }
 }
 
-TEST_F(OutcomesTest, MalformedHttp1RequestsGetA4xx) {
+TEST_F(OutcomesTest, MalformedHttp1RequestsGet4xx) {
   const std::pair<const char*, const char*> cases[] = {
       {"POST /etcdserverpb.KV/Put HTTP/1.1\r\ncontent-type: application/grpc\r\n\r\n", "415"},
       {"POST /v3/kv/put HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\nno chunk\r\n", "400"},

@@ -14,25 +14,25 @@ namespace pb = etcdserverpb;
 
 class RangeStreamTest : public ServedKv {
  protected:
-  struct Parts {
+  struct ChunkStream {
     Context context;
     std::unique_ptr<grpc::ClientReader<pb::RangeStreamResponse>> stream;
   };
-  std::unique_ptr<Parts> Ask(const pb::RangeRequest& request) {
-    auto parts = std::make_unique<Parts>();
-    parts->stream = kv->RangeStream(&parts->context, request);
-    return parts;
+  std::unique_ptr<ChunkStream> Open(const pb::RangeRequest& request) {
+    auto chunks = std::make_unique<ChunkStream>();
+    chunks->stream = kv->RangeStream(&chunks->context, request);
+    return chunks;
   }
 
   // All parts together, as etcd's clients merge them; `count` gets how many there were.
   std::string Merge(const pb::RangeRequest& request, pb::RangeResponse* all, int* count = nullptr) {
-    const auto parts = Ask(request);
-    pb::RangeStreamResponse part;
-    while (parts->stream->Read(&part)) {
-      all->MergeFrom(part.range_response());
+    const auto chunks = Open(request);
+    pb::RangeStreamResponse chunk;
+    while (chunks->stream->Read(&chunk)) {
+      all->MergeFrom(chunk.range_response());
       if (count != nullptr) ++*count;
     }
-    return Text(parts->stream->Finish());
+    return Text(chunks->stream->Finish());
   }
 
   static pb::RangeRequest All() {
@@ -49,7 +49,7 @@ class RangeStreamTest : public ServedKv {
   }
 };
 
-TEST_F(RangeStreamTest, TogetherThePartsAreTheRange) {
+TEST_F(RangeStreamTest, MergedChunksEqualRange) {
   Fill(300, 2'000);
   std::vector<pb::RangeRequest> requests(7, All());
   requests[1].set_limit(25);
@@ -69,45 +69,45 @@ TEST_F(RangeStreamTest, TogetherThePartsAreTheRange) {
   }
 }
 
-TEST_F(RangeStreamTest, PartsHaveTheSizeOfARequest) {
+TEST_F(RangeStreamTest, ChunkSizeTracksMaxRequestBytes) {
   Fill(200, 10'000);  // of requests with at most 100,000 bytes
   pb::RangeResponse all;
-  int parts = 0;
-  ASSERT_EQ(Merge(All(), &all, &parts), "OK");
+  int chunks = 0;
+  ASSERT_EQ(Merge(All(), &all, &chunks), "OK");
   EXPECT_EQ(all.kvs_size(), 200);
-  EXPECT_GE(parts, 10);
-  EXPECT_LE(parts, 40);
+  EXPECT_GE(chunks, 10);
+  EXPECT_LE(chunks, 40);
 }
 
 // What is written meanwhile does not show, and nothing is read before there is room for it.
-TEST_F(RangeStreamTest, IsOfOneRevisionHoweverSlowTheClient) {
+TEST_F(RangeStreamTest, SlowClientSeesSingleRevision) {
   Fill(400, 90'000);
-  const auto parts = Ask(All());
-  pb::RangeStreamResponse part;
-  ASSERT_TRUE(parts->stream->Read(&part));
+  const auto chunks = Open(All());
+  pb::RangeStreamResponse chunk;
+  ASSERT_TRUE(chunks->stream->Read(&chunk));
   served.node.Apply(kv::DeleteRangeRequest{.key = "a", .range_end = "b"});
-  int keys = part.range_response().kvs_size();
-  while (parts->stream->Read(&part)) keys += part.range_response().kvs_size();
-  EXPECT_EQ(Text(parts->stream->Finish()), "OK");
+  int keys = chunk.range_response().kvs_size();
+  while (chunks->stream->Read(&chunk)) keys += chunk.range_response().kvs_size();
+  EXPECT_EQ(Text(chunks->stream->Finish()), "OK");
   EXPECT_EQ(keys, 400);
-  EXPECT_EQ(part.range_response().count(), 400);
-  EXPECT_EQ(part.range_response().header().revision(), 401);
+  EXPECT_EQ(chunk.range_response().count(), 400);
+  EXPECT_EQ(chunk.range_response().header().revision(), 401);
 }
 
-TEST_F(RangeStreamTest, SaysWhenItsRevisionIsCompacted) {
+TEST_F(RangeStreamTest, FailsWhenRevisionIsCompacted) {
   Fill(400, 90'000);
-  const auto parts = Ask(All());
-  pb::RangeStreamResponse part;
-  ASSERT_TRUE(parts->stream->Read(&part));
+  const auto chunks = Open(All());
+  pb::RangeStreamResponse chunk;
+  ASSERT_TRUE(chunks->stream->Read(&chunk));
   served.node.Apply(kv::DeleteRangeRequest{.key = "a", .range_end = "b"});
   served.node.Apply(kv::CompactRequest{.revision = 402});
-  while (parts->stream->Read(&part)) {
+  while (chunks->stream->Read(&chunk)) {
   }
-  EXPECT_EQ(Text(parts->stream->Finish()),
+  EXPECT_EQ(Text(chunks->stream->Finish()),
             "11 etcdserver: mvcc: required revision has been compacted");
 }
 
-TEST_F(RangeStreamTest, WhatEtcdRefuses) {
+TEST_F(RangeStreamTest, RejectsInvalidAndUnsupportedRequests) {
   pb::RangeResponse none;
   EXPECT_EQ(Merge(Key(""), &none), "3 etcdserver: key is not provided");
   pb::RangeRequest sorted = All();

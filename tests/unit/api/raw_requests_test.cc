@@ -24,11 +24,11 @@ class RawRequestsTest : public ::testing::Test {
                              {"te", "trailers"}};
     headers.insert(headers.end(), more.begin(), more.end());
     const int32_t id = client->Request(headers, body);
-    const test::RawStream& answer = client->stream(id);
-    EXPECT_TRUE(test::RunUntil({client.get()}, [&] { return answer.ended || answer.closed; }));
-    const bool short_form = !answer.Header("grpc-status").empty();  // headers are the trailers
+    const test::RawStream& response = client->stream(id);
+    EXPECT_TRUE(test::RunUntil({client.get()}, [&] { return response.ended || response.closed; }));
+    const bool trailers_only = !response.Header("grpc-status").empty();  // headers are the trailers
     const auto trailer = [&](const char* name) {
-      return short_form ? answer.Header(name) : answer.Trailer(name);
+      return trailers_only ? response.Header(name) : response.Trailer(name);
     };
     return absl::StrCat(trailer("grpc-status"), " ", trailer("grpc-message"));
   }
@@ -48,15 +48,15 @@ const std::string& KeyA() {
   return request;
 }
 
-TEST_F(RawRequestsTest, WhatCannotBeParsedIsNotCalledUnserved) {
+TEST_F(RawRequestsTest, MalformedRequestIsInvalidArgument) {
   EXPECT_EQ(Range(Frame(KeyA())), "0 ");
-  const std::string refused = "3 synod: the request cannot be parsed";
-  EXPECT_EQ(Range(Frame("\xff\xff\xff")), refused);
-  EXPECT_EQ(Range(""), refused) << "no message";
-  EXPECT_EQ(Range(Frame(KeyA()) + Frame(KeyA())), refused) << "two messages";
+  const std::string parse_error = "3 synod: the request cannot be parsed";
+  EXPECT_EQ(Range(Frame("\xff\xff\xff")), parse_error);
+  EXPECT_EQ(Range(""), parse_error) << "no message";
+  EXPECT_EQ(Range(Frame(KeyA()) + Frame(KeyA())), parse_error) << "two messages";
 }
 
-TEST_F(RawRequestsTest, ARequestForAnotherClusterIsRejectedAsUnprocessed) {
+TEST_F(RawRequestsTest, RejectsRequestForOtherClusterAsUnprocessed) {
   const std::string own = served.node.Status().cluster_uuid.ToString();
   EXPECT_EQ(Range(Frame(KeyA()), {{"synod-cluster", own}}), "0 ");
   const auto client = test::RawPeer::Connect(served.server->ports().at(0));
@@ -73,7 +73,7 @@ TEST_F(RawRequestsTest, ARequestForAnotherClusterIsRejectedAsUnprocessed) {
   }
 }
 
-TEST_F(RawRequestsTest, TheClientsApiVersionIsText) {
+TEST_F(RawRequestsTest, ClientApiVersionMustBeUtf8) {
   EXPECT_EQ(Range(Frame(KeyA()), {{"client-api-version", "3.6.\xc3\xa4"}}), "0 ");
   EXPECT_EQ(Range(Frame(KeyA()), {{"client-api-version", "3.6.\xff"}}),
             "3 etcdserver: invalid client api version");

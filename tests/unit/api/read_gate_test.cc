@@ -9,7 +9,7 @@
 namespace synod::api {
 namespace {
 
-TEST(ReadGateTest, OneClientCannotUseUpTheWaitingReads) {
+TEST(ReadGateTest, OneClientCannotExhaustPendingReadLimit) {
   const SystemClock clock;
   EventLoop loop(&clock);
   TestNode node;

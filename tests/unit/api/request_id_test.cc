@@ -23,7 +23,7 @@ class ApiRequestIdTest : public ::testing::Test {
  protected:
   static ClientServerOptions Options() {
     ClientServerOptions options;
-    options.password_cost = kLeastPasswordCost;
+    options.password_cost = kMinPasswordCost;
     return options;
   }
 
@@ -47,10 +47,10 @@ class ApiRequestIdTest : public ::testing::Test {
 
   // Enables authentication, and stores root's token in token_.
   void LogInAsRoot() {
-    const std::string hash = *HashPassword("pass", kLeastPasswordCost);
-    served_.node.Apply(kv::RightsRequest{kv::AddUser{"root", hash}});
-    served_.node.Apply(kv::RightsRequest{kv::GrantRole{"root", "root"}});
-    served_.node.Apply(kv::RightsRequest{kv::EnableAuth{"secret"}});
+    const std::string hash = *HashPassword("pass", kMinPasswordCost);
+    served_.node.Apply(kv::AuthRequest{kv::AddUser{"root", hash}});
+    served_.node.Apply(kv::AuthRequest{kv::GrantRole{"root", "root"}});
+    served_.node.Apply(kv::AuthRequest{kv::EnableAuth{"secret"}});
     pb::AuthenticateRequest request;
     request.set_name("root");
     request.set_password("pass");
@@ -71,7 +71,7 @@ class ApiRequestIdTest : public ::testing::Test {
   std::string token_;
 };
 
-TEST_F(ApiRequestIdTest, RejectsAnotherPasswordUnderTheSameId) {
+TEST_F(ApiRequestIdTest, RejectsDifferentPasswordWithSameId) {
   const auto add = [&](const std::string& password) {
     pb::AuthUserAddRequest request;
     request.set_name("u");
@@ -98,7 +98,7 @@ TEST_F(ApiRequestIdTest, RejectsAnotherPasswordUnderTheSameId) {
   EXPECT_EQ(change("1/hashed", "", "another hash"), kIdInUse);
 }
 
-TEST_F(ApiRequestIdTest, RejectsAnotherLeaseIdButRepeatsAGeneratedOne) {
+TEST_F(ApiRequestIdTest, RejectsDifferentLeaseIdButReplaysGeneratedId) {
   pb::LeaseGrantResponse response;
   const auto grant = [&](const std::string& id, int64_t lease) {
     pb::LeaseGrantRequest request;
@@ -114,7 +114,7 @@ TEST_F(ApiRequestIdTest, RejectsAnotherLeaseIdButRepeatsAGeneratedOne) {
   EXPECT_EQ(response.id(), generated);
 }
 
-TEST_F(ApiRequestIdTest, NoPutEntersTheLogUnderTheNoSpaceAlarm) {
+TEST_F(ApiRequestIdTest, NoSpaceAlarmKeepsPutsOutOfLog) {
   EXPECT_EQ(Put("1/done"), "OK");
   RaiseNoSpace();
   const Slot before = last_slot();
@@ -123,7 +123,7 @@ TEST_F(ApiRequestIdTest, NoPutEntersTheLogUnderTheNoSpaceAlarm) {
   EXPECT_EQ(last_slot(), before);
 }
 
-TEST_F(ApiRequestIdTest, OnlyAnAuthenticatedRetryGetsItsResultUnderTheNoSpaceAlarm) {
+TEST_F(ApiRequestIdTest, NoSpaceAlarmReplaysOnlyAuthenticatedRetries) {
   LogInAsRoot();
   pb::PutResponse first;
   EXPECT_EQ(Put("1/done", &first), "OK");
@@ -141,7 +141,7 @@ TEST_F(ApiRequestIdTest, OnlyAnAuthenticatedRetryGetsItsResultUnderTheNoSpaceAla
   EXPECT_EQ(last_slot(), before);
 }
 
-TEST_F(ApiRequestIdTest, UnauthenticatedWriteDoesNotEnterTheLog) {
+TEST_F(ApiRequestIdTest, UnauthenticatedWriteDoesNotEnterLog) {
   LogInAsRoot();
   token_.clear();
   const Slot before = last_slot();

@@ -25,7 +25,7 @@ std::string CreateWatch(const std::string& key, int64_t id = 0) {
   return GrpcFrame(request);
 }
 
-class RevocationTest : public AuthFixture, public ::testing::WithParamInterface<kv::RightsChange> {
+class RevocationTest : public AuthFixture, public ::testing::WithParamInterface<kv::AuthChange> {
  protected:
   RevocationTest() {
     for (const int64_t id : {1, 2}) node_.Apply(kv::LeaseGrantRequest{id, 60});
@@ -40,7 +40,7 @@ class RevocationTest : public AuthFixture, public ::testing::WithParamInterface<
   }
 };
 
-TEST_P(RevocationTest, AWatchEndsWithoutAnotherEvent) {
+TEST_P(RevocationTest, EndsWatchBeforeNextEvent) {
   RawClient client = Connect("admin");
   const int32_t id = client.Start(Method::kWatch, CreateWatch("k"), /*end=*/false);
   ASSERT_FALSE(client.AwaitMessages<WatchResponse>(id, 1).at(0).canceled());
@@ -50,7 +50,7 @@ TEST_P(RevocationTest, AWatchEndsWithoutAnotherEvent) {
   EXPECT_THAT(client.stream(id).data, ::testing::Not(::testing::HasSubstr("secret")));
 }
 
-TEST_P(RevocationTest, IdleStreamsEndButThoseOfOtherUsersContinue) {
+TEST_P(RevocationTest, EndsIdleStreamsOfAffectedUserOnly) {
   v3electionpb::LeaderRequest observe;
   observe.set_name("lock");
   RawClient client = Connect("admin");
@@ -67,20 +67,20 @@ TEST_P(RevocationTest, IdleStreamsEndButThoseOfOtherUsersContinue) {
   EXPECT_EQ(other.AwaitMessages<WatchResponse>(unaffected, 2).at(1).events_size(), 1);
 }
 
-TEST_P(RevocationTest, ALockWaiterEndsAndLeavesTheQueue) {
+TEST_P(RevocationTest, EndsAndDequeuesLockWaiter) {
   v3lockpb::LockRequest lock;
   lock.set_name("lock");
   lock.set_lease(2);
   RawClient client = Connect("admin");
   const int32_t id = client.Start(Method::kLock, GrpcFrame(lock));
-  ASSERT_TRUE(test::TurnTwice(client.peer()));
+  ASSERT_TRUE(test::SyncWithServer(client.peer()));
   ASSERT_TRUE(AwaitKey("lock/2", true));
   Change(GetParam());
   EXPECT_THAT(client.AwaitStatus(id), ::testing::EndsWith("etcdserver: invalid auth token"));
   EXPECT_TRUE(AwaitKey("lock/2", false));
 }
 
-TEST_P(RevocationTest, ABackupEnds) {
+TEST_P(RevocationTest, EndsBackup) {
   node_.Apply(kv::PutRequest{.key = "large", .value = std::string(1'000'000, 'v')});
   RawClient client = Connect("admin", {.auto_window = false});
   const int32_t id = client.Start(Method::kSnapshot, Framed(""));
@@ -106,19 +106,19 @@ INSTANTIATE_TEST_SUITE_P(Changes, RevocationTest,
 
 using WatchOrderTest = AuthFixture;
 
-TEST_F(WatchOrderTest, ResponsesFollowTheRequestsWhenACreationIsDeniedAtFirst) {
+TEST_F(WatchOrderTest, PreservesResponseOrderWhenCreateIsRechecked) {
   Change(kv::AddUser{"v"});
   Change(kv::AddRole{"r"});
   Change(kv::GrantRole{"v", "r"});
-  Change(kv::GrantPermission{"r", {kv::Right::kRead, "allowed"}});
+  Change(kv::GrantPermission{"r", {kv::PermissionType::kRead, "allowed"}});
   ServeWithAuth();
-  ChangeElsewhere(kv::GrantPermission{"r", {kv::Right::kRead, "late"}});
+  ChangeElsewhere(kv::GrantPermission{"r", {kv::PermissionType::kRead, "late"}});
   node_.Stall(true);
   RawClient client = Connect("v");
   const std::string requests =
       CreateWatch("late", 1) + CreateWatch("denied", 2) + CreateWatch("allowed", 3);
   const int32_t id = client.Start(Method::kWatch, requests, /*end=*/false);
-  ASSERT_TRUE(test::TurnTwice(client.peer()));
+  ASSERT_TRUE(test::SyncWithServer(client.peer()));
   ASSERT_TRUE(node_.AwaitStalled(1));
   node_.Stall(false);
   std::vector<int64_t> watch_ids;

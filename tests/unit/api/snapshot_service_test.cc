@@ -20,7 +20,7 @@ constexpr size_t kHashBytes = 32;
 
 class SnapshotServiceTest : public ::testing::Test {
  protected:
-  struct Copy {
+  struct Download {
     Context context;
     std::unique_ptr<grpc::ClientReader<pb::SnapshotResponse>> reader;
   };
@@ -31,10 +31,10 @@ class SnapshotServiceTest : public ::testing::Test {
     return options;
   }
 
-  std::unique_ptr<Copy> Begin() {
-    auto copy = std::make_unique<Copy>();
-    copy->reader = maintenance_->Snapshot(&copy->context, {});
-    return copy;
+  std::unique_ptr<Download> Begin() {
+    auto download = std::make_unique<Download>();
+    download->reader = maintenance_->Snapshot(&download->context, {});
+    return download;
   }
 
   // More than lies between a client that does not read and the node.
@@ -50,53 +50,54 @@ class SnapshotServiceTest : public ::testing::Test {
   std::unique_ptr<pb::Maintenance::Stub> maintenance_ = pb::Maintenance::NewStub(served_.channel);
 };
 
-TEST_F(SnapshotServiceTest, SendsAFileThenItsHash) {
+TEST_F(SnapshotServiceTest, SendsFileFollowedByHash) {
   const kv::Revision revision = served_.node.Apply(kv::PutRequest{.key = "a", .value = "1"});
-  const auto copy = Begin();
+  const auto download = Begin();
   std::vector<pb::SnapshotResponse> responses;
-  for (pb::SnapshotResponse response; copy->reader->Read(&response);) responses.push_back(response);
-  EXPECT_EQ(Text(copy->reader->Finish()), "OK");
+  for (pb::SnapshotResponse response; download->reader->Read(&response);)
+    responses.push_back(response);
+  EXPECT_EQ(Text(download->reader->Finish()), "OK");
   ASSERT_GE(responses.size(), 2u);
-  uint64_t left = 0;
+  uint64_t remaining = 0;
   EXPECT_EQ(responses.back().blob().size(), kHashBytes);
   responses.pop_back();
   for (auto response = responses.rbegin(); response != responses.rend(); ++response) {
-    EXPECT_EQ(response->remaining_bytes(), left);
+    EXPECT_EQ(response->remaining_bytes(), remaining);
     EXPECT_EQ(response->version(), "3.6.0");
     EXPECT_EQ(response->header().revision(), revision);
-    left += response->blob().size();
+    remaining += response->blob().size();
   }
-  EXPECT_EQ(left % 4096, 0u);
+  EXPECT_EQ(remaining % 4096, 0u);
 }
 
-TEST_F(SnapshotServiceTest, HasWhatWasAcknowledgedBeforeIt) {
-  served_.node.ApplyWhenAwaited(kv::PutRequest{.key = "a", .value = "1"});
-  const auto copy = Begin();
+TEST_F(SnapshotServiceTest, IncludesAcknowledgedWrites) {
+  served_.node.ApplyOnNextSync(kv::PutRequest{.key = "a", .value = "1"});
+  const auto download = Begin();
   pb::SnapshotResponse response;
-  ASSERT_TRUE(copy->reader->Read(&response));
+  ASSERT_TRUE(download->reader->Read(&response));
   EXPECT_EQ(response.header().revision(), 2);
 }
 
-TEST_F(SnapshotServiceTest, IsGivenWithoutAQuorum) {
+TEST_F(SnapshotServiceTest, SucceedsWithoutQuorum) {
   served_.node.FailWith(group::Failure::kNoLeader);
-  const auto copy = Begin();
+  const auto download = Begin();
   pb::SnapshotResponse response;
-  EXPECT_TRUE(copy->reader->Read(&response));
+  EXPECT_TRUE(download->reader->Read(&response));
 }
 
 // Clients that do not read hold two backups, and no thread: reads go on. When one vanishes there is
 // room again.
-TEST_F(SnapshotServiceTest, AreMadeTwoAtOnce) {
+TEST_F(SnapshotServiceTest, LimitsConcurrentBackupsPerConnection) {
   Fill();
   pb::SnapshotResponse response;
-  std::vector<std::unique_ptr<Copy>> slow;
+  std::vector<std::unique_ptr<Download>> slow;
   for (int i = 0; i < 2; ++i) {
     slow.push_back(Begin());
     ASSERT_TRUE(slow.back()->reader->Read(&response));
   }
-  const auto refused = Begin();
-  EXPECT_FALSE(refused->reader->Read(&response));
-  EXPECT_EQ(refused->reader->Finish().error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED);
+  const auto rejected = Begin();
+  EXPECT_FALSE(rejected->reader->Read(&response));
+  EXPECT_EQ(rejected->reader->Finish().error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED);
 
   const auto kv = pb::KV::NewStub(served_.channel);
   Context context;
@@ -112,14 +113,14 @@ TEST_F(SnapshotServiceTest, AreMadeTwoAtOnce) {
   EXPECT_TRUE(testing::Await(absl::Seconds(20), [&] { return Begin()->reader->Read(&response); }));
 }
 
-TEST_F(SnapshotServiceTest, EndWithTheServer) {
+TEST_F(SnapshotServiceTest, EndsOnShutdown) {
   Fill();
-  const auto copy = Begin();
+  const auto download = Begin();
   pb::SnapshotResponse response;
-  ASSERT_TRUE(copy->reader->Read(&response));
+  ASSERT_TRUE(download->reader->Read(&response));
   served_.server->Shutdown(absl::ZeroDuration());
-  while (copy->reader->Read(&response)) continue;
-  EXPECT_FALSE(copy->reader->Finish().ok());
+  while (download->reader->Read(&response)) continue;
+  EXPECT_FALSE(download->reader->Finish().ok());
 }
 
 }  // namespace

@@ -13,7 +13,7 @@
 namespace synod::api {
 
 // Of commands that need no rights.
-const kv::CommandHeader kOfMember{.member = NodeId(0xa2)};
+const kv::CommandHeader kInternalHeader{.member = NodeId(0xa2)};
 
 // Holds ranges, as HoldRanges says.
 class TestNode::HeldView final : public kv::ReadView {
@@ -26,28 +26,31 @@ class TestNode::HeldView final : public kv::ReadView {
   kv::Revision compact_revision() const override { return view_->compact_revision(); }
 
   kv::ReadResult<kv::RangeResponse> Range(const kv::RangeRequest& request, kv::ReadLimits limits,
-                                          kv::TakePair take) const override {
-    if (!kv::IsPointRead(request) && !node_.Hold(limits.give_up)) return {kv::Error::kGivenUp, {}};
+                                          kv::KeyValueSink take) const override {
+    if (!kv::IsPointRead(request) && !node_.Hold(limits.cancelled))
+      return {kv::Error::kCancelled, {}};
     return view_->Range(request, limits, take);
   }
 
   kv::ReadResult<kv::TxnResponse> Txn(const kv::TxnRequest& request,
                                       kv::ReadLimits limits) const override {
-    if (!kv::IsPointRead(request) && !node_.Hold(limits.give_up)) return {kv::Error::kGivenUp, {}};
+    if (!kv::IsPointRead(request) && !node_.Hold(limits.cancelled))
+      return {kv::Error::kCancelled, {}};
     return view_->Txn(request, limits);
   }
 
-  kv::ReadResult<kv::HashResponse> Hash(kv::Revision revision, kv::GiveUp give_up) const override {
-    if (!node_.Hold(give_up)) return {kv::Error::kGivenUp, {}};
-    return view_->Hash(revision, give_up);
+  kv::ReadResult<kv::HashResponse> Hash(kv::Revision revision,
+                                        kv::IsCancelled is_cancelled) const override {
+    if (!node_.Hold(is_cancelled)) return {kv::Error::kCancelled, {}};
+    return view_->Hash(revision, is_cancelled);
   }
 
-  kv::Error Walk(VisitPair visit, kv::GiveUp give_up) const override {
-    return node_.Hold(give_up) ? view_->Walk(visit, give_up) : kv::Error::kGivenUp;
+  kv::Error Walk(KeyValueVisitor visit, kv::IsCancelled is_cancelled) const override {
+    return node_.Hold(is_cancelled) ? view_->Walk(visit, is_cancelled) : kv::Error::kCancelled;
   }
 
-  kv::ReadResult<kv::ChangePlace> Changes(const kv::ChangePlace& from,
-                                          kv::ChangeReader& reader) const override {
+  kv::ReadResult<kv::ChangeCursor> Changes(const kv::ChangeCursor& from,
+                                           kv::ChangeReader& reader) const override {
     return view_->Changes(from, reader);
   }
 
@@ -55,11 +58,11 @@ class TestNode::HeldView final : public kv::ReadView {
     return view_->Alarms(type);
   }
 
-  const kv::Rights& rights() const override { return view_->rights(); }
+  const kv::AuthStore& auth() const override { return view_->auth(); }
 
-  kv::Error Check(const kv::Asker& asker, const kv::Access& access,
-                  kv::GiveUp give_up) const override {
-    return view_->Check(asker, access, give_up);
+  kv::Error Authorize(const kv::Principal& principal, const kv::RequiredAccess& access,
+                      kv::IsCancelled is_cancelled) const override {
+    return view_->Authorize(principal, access, is_cancelled);
   }
 
   kv::ReadResult<std::optional<kv::Result>> FindRetryResult(
@@ -67,8 +70,8 @@ class TestNode::HeldView final : public kv::ReadView {
     return view_->FindRetryResult(command);
   }
 
-  kv::ReadResult<std::vector<kv::Lease>> Leases(int64_t after, size_t most) const override {
-    return view_->Leases(after, most);
+  kv::ReadResult<std::vector<kv::Lease>> Leases(int64_t after, size_t limit) const override {
+    return view_->Leases(after, limit);
   }
 
   kv::ReadResult<std::optional<kv::Lease>> FindLease(int64_t id) const override {
@@ -151,22 +154,23 @@ size_t TestNode::ranges_waiting() const {
   return ranges_waiting_;
 }
 
-size_t TestNode::ranges_begun() const {
+size_t TestNode::ranges_started() const {
   absl::MutexLock lock(&mutex_);
-  return ranges_begun_;
+  return ranges_started_;
 }
 
-bool TestNode::Hold(kv::GiveUp give_up) const {
+bool TestNode::Hold(kv::IsCancelled is_cancelled) const {
   absl::MutexLock lock(&mutex_);
-  ++ranges_begun_;
+  ++ranges_started_;
   ++ranges_waiting_;
   const auto released = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS { return !ranges_held_; };
-  bool given_up = false;
-  while (!given_up && !mutex_.AwaitWithTimeout(absl::Condition(&released), absl::Milliseconds(1))) {
-    given_up = give_up();
+  bool cancelled = false;
+  while (!cancelled &&
+         !mutex_.AwaitWithTimeout(absl::Condition(&released), absl::Milliseconds(1))) {
+    cancelled = is_cancelled();
   }
   --ranges_waiting_;
-  return !given_up;
+  return !cancelled;
 }
 
 absl::Duration TestNode::last_deadline() const {
@@ -229,18 +233,18 @@ kv::CommandHeader TestNode::last_header() const {
   return last_header_;
 }
 
-absl::Duration TestNode::last_budget() const {
+absl::Duration TestNode::last_timeout() const {
   absl::MutexLock lock(&mutex_);
-  return last_budget_;
+  return last_timeout_;
 }
 
-absl::Duration TestNode::last_proposal_budget() const {
+absl::Duration TestNode::last_proposal_timeout() const {
   absl::MutexLock lock(&mutex_);
-  return last_proposal_budget_;
+  return last_proposal_timeout_;
 }
 
 kv::Revision TestNode::Apply(const kv::Request& request) {
-  return ApplyNext({request, kOfMember}).revision;
+  return ApplyNext({request, kInternalHeader}).revision;
 }
 
 kv::Result TestNode::ApplyNext(const kv::Command& command) {
@@ -263,47 +267,47 @@ kv::Result TestNode::ApplyNext(const kv::Command& command) {
 void TestNode::Propose(kv::Command command, absl::Duration deadline, group::ProposeDone done) {
   {
     absl::MutexLock lock(&mutex_);
-    last_proposal_budget_ = deadline - Now();
+    last_proposal_timeout_ = deadline - Now();
   }
   Enqueue(deadline, [this, command = std::move(command),
                      done = std::move(done)](group::Failure failure) {
-    ApplyMissing();
+    ApplyDeferred();
     done(failure == group::Failure::kNone ? group::ProposeOutcome{failure, ApplyNext(command)}
                                           : group::ProposeOutcome{failure, {}});
   });
 }
 
-void TestNode::ApplyWhenAwaited(const kv::Request& request) {
+void TestNode::ApplyOnNextSync(const kv::Request& request) {
   absl::MutexLock lock(&mutex_);
-  missing_ = request;
+  deferred_ = request;
 }
 
-void TestNode::ApplyMissing() {
-  std::optional<kv::Request> missing;
+void TestNode::ApplyDeferred() {
+  std::optional<kv::Request> deferred;
   {
     absl::MutexLock lock(&mutex_);
-    missing.swap(missing_);
+    deferred.swap(deferred_);
   }
-  if (missing) ApplyNext({*missing, kOfMember});
+  if (deferred) ApplyNext({*deferred, kInternalHeader});
 }
 
 void TestNode::AwaitReadable(absl::Duration deadline, group::ReadableDone done) {
   Enqueue(deadline, [this, done = std::move(done)](group::Failure failure) {
-    ApplyMissing();
+    ApplyDeferred();
     done(failure);
   });
 }
 
 // A lease has a second less than its TTL until it is renewed.
-void TestNode::AskAboutLease(const group::LeaseQuestion& question, absl::Duration deadline,
-                             group::LeaseDone done) {
-  Enqueue(deadline, [this, question, done = std::move(done)](group::Failure failure) {
-    using Kind = group::LeaseAnswer::Kind;
-    const auto lease = machine_->View()->FindLease(question.id).response;
-    if (!lease || (question.grant != 0 && question.grant != lease->grant)) {
+void TestNode::QueryLease(const group::LeaseQuery& query, absl::Duration deadline,
+                          group::LeaseDone done) {
+  Enqueue(deadline, [this, query, done = std::move(done)](group::Failure failure) {
+    using Kind = group::LeaseResult::Kind;
+    const auto lease = machine_->View()->FindLease(query.id).response;
+    if (!lease || (query.grant != 0 && query.grant != lease->grant)) {
       return done({failure, {Kind::kNoLease, 0}});
     }
-    done({failure, {Kind::kSeconds, question.renew ? lease->ttl : lease->ttl - 1}});
+    done({failure, {Kind::kSeconds, query.renew ? lease->ttl : lease->ttl - 1}});
   });
 }
 
@@ -318,7 +322,7 @@ void TestNode::ChangeMembers(group::MemberChange change, absl::Duration deadline
   Enqueue(deadline, [outcome = std::move(outcome), done = std::move(done)](group::Failure failure) {
     done(failure == group::Failure::kNone
              ? outcome
-             : group::MemberOutcome{failure, group::MemberRefusal::kNone, {}, {}});
+             : group::MemberOutcome{failure, group::MemberRejection::kNone, {}, {}});
   });
 }
 
@@ -334,7 +338,7 @@ void TestNode::MoveLeader(NodeId to, absl::Duration deadline, TransferDone done)
 
 void TestNode::Enqueue(absl::Duration deadline, Work work) {
   absl::MutexLock lock(&mutex_);
-  last_budget_ = deadline - Now();
+  last_timeout_ = deadline - Now();
   last_deadline_ = std::max(last_deadline_, deadline);
   work_.emplace(deadline, std::move(work));
   wake_.SignalAll();
@@ -366,13 +370,14 @@ std::shared_ptr<const kv::ReadView> TestNode::View() const {
   return std::make_shared<HeldView>(*this, machine_->View());
 }
 
-kv::Error TestNode::Refuses(const kv::Request& request, const kv::CommandHeader& header) const {
-  return machine_->Refuses(request, header);
+kv::Error TestNode::CheckAdmission(const kv::Request& request,
+                                   const kv::CommandHeader& header) const {
+  return machine_->Precheck(request, header);
 }
 
-void TestNode::DefragmentWith(absl::Status status) {
+void TestNode::SetDefragmentStatus(absl::Status status) {
   absl::MutexLock lock(&mutex_);
-  defragmented_ = std::move(status);
+  defragment_status_ = std::move(status);
 }
 
 bool TestNode::defragment_cancelled() const {
@@ -386,7 +391,7 @@ void TestNode::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
   {
     absl::MutexLock lock(&mutex_);
     cancel_ = std::move(cancel);
-    status = defragmented_;
+    status = defragment_status_;
   }
   if (stall_at_defragment_.exchange(false)) Stall(true);
   Enqueue(Now() + absl::Seconds(10),

@@ -39,13 +39,13 @@ class TestNode final : public Backend {
 
   // From the next AwaitReadable on, its callers find this applied. Until then they do not: a member
   // that is behind.
-  void ApplyWhenAwaited(const kv::Request& request);
+  void ApplyOnNextSync(const kv::Request& request);
 
   // While held, a range from now on is read as a long one is: it asks whether to give up until the
   // answer is yes, or it is let go. Single keys pass.
   void HoldRanges(bool held);
   bool AwaitHeldRanges(size_t count);
-  size_t ranges_begun() const;
+  size_t ranges_started() const;
   size_t ranges_waiting() const;  // held now
 
   // No request had a later deadline.
@@ -65,11 +65,11 @@ class TestNode final : public Backend {
   kv::CommandHeader last_header() const;
 
   // The time that the last request, or the last proposal, had until its deadline.
-  absl::Duration last_budget() const;
-  absl::Duration last_proposal_budget() const;
+  absl::Duration last_timeout() const;
+  absl::Duration last_proposal_timeout() const;
 
   // How Defragment ends.
-  void DefragmentWith(absl::Status status);
+  void SetDefragmentStatus(absl::Status status);
   // Makes the next Defragment() call Stall(true), after its linearizable read has passed.
   void StallAtDefragment() { stall_at_defragment_ = true; }
   // Whether the last one has been cancelled.
@@ -80,13 +80,14 @@ class TestNode final : public Backend {
 
   void Propose(kv::Command command, absl::Duration deadline, group::ProposeDone done) override;
   void AwaitReadable(absl::Duration deadline, group::ReadableDone done) override;
-  void AskAboutLease(const group::LeaseQuestion& question, absl::Duration deadline,
-                     group::LeaseDone done) override;
+  void QueryLease(const group::LeaseQuery& query, absl::Duration deadline,
+                  group::LeaseDone done) override;
   void ChangeMembers(group::MemberChange change, absl::Duration deadline,
                      group::MembersDone done) override;
   void MoveLeader(NodeId to, absl::Duration deadline, TransferDone done) override;
   std::shared_ptr<const kv::ReadView> View() const override;
-  kv::Error Refuses(const kv::Request& request, const kv::CommandHeader& header) const override;
+  kv::Error CheckAdmission(const kv::Request& request,
+                           const kv::CommandHeader& header) const override;
   void Defragment(std::shared_ptr<std::atomic<bool>> cancel,
                   std::function<void(absl::Status)> done) override;
   NodeStatus Status() const override;
@@ -105,10 +106,10 @@ class TestNode final : public Backend {
   using Work = std::function<void(group::Failure)>;
 
   void Enqueue(absl::Duration deadline, Work work);
-  bool Hold(kv::GiveUp give_up) const;  // false when given up
+  bool Hold(kv::IsCancelled is_cancelled) const;  // false when given up
   void Run();
   void Change(const std::function<void()>& change);
-  void ApplyMissing();  // The request of ApplyWhenAwaited(), which also precedes any proposal.
+  void ApplyDeferred();  // The request of ApplyWhenAwaited(), which also precedes any proposal.
   kv::Result ApplyNext(const kv::Command& command);
 
   SystemClock clock_;
@@ -123,18 +124,18 @@ class TestNode final : public Backend {
   absl::CondVar wake_;
   std::multimap<absl::Duration, Work> work_ ABSL_GUARDED_BY(mutex_);  // by deadline
   group::Failure failure_ ABSL_GUARDED_BY(mutex_) = group::Failure::kNone;
-  absl::Status defragmented_ ABSL_GUARDED_BY(mutex_);
+  absl::Status defragment_status_ ABSL_GUARDED_BY(mutex_);
   std::shared_ptr<std::atomic<bool>> cancel_ ABSL_GUARDED_BY(mutex_);  // of the last Defragment
   bool stalled_ ABSL_GUARDED_BY(mutex_) = false;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   kv::CommandHeader last_header_ ABSL_GUARDED_BY(mutex_);
-  std::optional<kv::Request> missing_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration last_budget_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration last_proposal_budget_ ABSL_GUARDED_BY(mutex_);
+  std::optional<kv::Request> deferred_ ABSL_GUARDED_BY(mutex_);
+  absl::Duration last_timeout_ ABSL_GUARDED_BY(mutex_);
+  absl::Duration last_proposal_timeout_ ABSL_GUARDED_BY(mutex_);
   absl::Duration last_deadline_ ABSL_GUARDED_BY(mutex_);
   bool ranges_held_ ABSL_GUARDED_BY(mutex_) = false;
   mutable size_t ranges_waiting_ ABSL_GUARDED_BY(mutex_) = 0;
-  mutable size_t ranges_begun_ ABSL_GUARDED_BY(mutex_) = 0;
+  mutable size_t ranges_started_ ABSL_GUARDED_BY(mutex_) = 0;
   NodeStatus status_ ABSL_GUARDED_BY(mutex_);
   group::MemberOutcome member_outcome_ ABSL_GUARDED_BY(mutex_);
   TransferOutcome transfer_outcome_ ABSL_GUARDED_BY(mutex_) = TransferOutcome::kDone;

@@ -20,14 +20,14 @@ namespace {
 
 using ::testing::HasSubstr;
 
-kv::Rights SomeRights(const std::string& secret) {
-  kv::Rights rights;
-  for (const kv::RightsChange& change :
-       {kv::RightsChange(kv::AddUser{"root"}), kv::RightsChange(kv::GrantRole{"root", "root"}),
-        kv::RightsChange(kv::AddUser{"u"}), kv::RightsChange(kv::EnableAuth{secret})}) {
-    EXPECT_EQ(rights.Apply(change), kv::Error::kNone);
+kv::AuthStore MakeAuthStore(const std::string& secret) {
+  kv::AuthStore auth_store;
+  for (const kv::AuthChange& change :
+       {kv::AuthChange(kv::AddUser{"root"}), kv::AuthChange(kv::GrantRole{"root", "root"}),
+        kv::AuthChange(kv::AddUser{"u"}), kv::AuthChange(kv::EnableAuth{secret})}) {
+    EXPECT_EQ(auth_store.Apply(change), kv::Error::kNone);
   }
-  return rights;
+  return auth_store;
 }
 
 class TokensTest : public ::testing::Test {
@@ -48,8 +48,8 @@ class TokensTest : public ::testing::Test {
     EVP_PKEY_free(key);
     return {absl::StrCat(",priv-key=", name, ".priv"), absl::StrCat(",pub-key=", name, ".pub")};
   }
-  std::shared_ptr<const Tokens> Make(const std::string& option) {
-    auto tokens = Tokens::Make(option, absl::Minutes(5), &clock_);
+  std::shared_ptr<const TokenProvider> Make(const std::string& option) {
+    auto tokens = TokenProvider::Create(option, absl::Minutes(5), &clock_);
     EXPECT_TRUE(tokens.ok()) << tokens.status();
     return tokens.ok() ? *tokens : nullptr;
   }
@@ -57,65 +57,67 @@ class TokensTest : public ::testing::Test {
   testing::ManualClock clock_;
   testing::TempDir directory_;
   int keys_ = 0;
-  kv::Rights rights_ = SomeRights("secret");
+  kv::AuthStore auth_store_ = MakeAuthStore("secret");
 };
 
-TEST_F(TokensTest, HoldAtEveryMemberThatKnowsTheRights) {
-  const std::string token = Make("simple")->Sign("u", rights_);
-  const auto elsewhere = Make("simple");
-  EXPECT_EQ(elsewhere->Read(token, rights_), (kv::Asker{"u", rights_.revision()}));
-  EXPECT_FALSE(elsewhere->Read(token, SomeRights("another secret")));
+TEST_F(TokensTest, ValidOnMembersWithSameKey) {
+  const std::string token = Make("simple")->Sign("u", auth_store_);
+  const auto other_member = Make("simple");
+  EXPECT_EQ(other_member->Authenticate(token, auth_store_),
+            (kv::Principal{"u", auth_store_.revision()}));
+  EXPECT_FALSE(other_member->Authenticate(token, MakeAuthStore("another secret")));
   EXPECT_THAT(token, ::testing::Not(HasSubstr("secret")));
 }
 
-TEST_F(TokensTest, EndWithTheirTimeAndWithThePassword) {
+TEST_F(TokensTest, InvalidAfterExpiryOrPasswordChange) {
   const auto tokens = Make("simple");
-  const std::string token = tokens->Sign("u", rights_);
+  const std::string token = tokens->Sign("u", auth_store_);
   clock_.Advance(absl::Minutes(5) - absl::Seconds(1));
-  EXPECT_TRUE(tokens->Read(token, rights_));
-  EXPECT_EQ(rights_.Apply(kv::AddUser{"v"}), kv::Error::kNone);
-  EXPECT_TRUE(tokens->Read(token, rights_));
-  kv::Rights changed = rights_;
+  EXPECT_TRUE(tokens->Authenticate(token, auth_store_));
+  EXPECT_EQ(auth_store_.Apply(kv::AddUser{"v"}), kv::Error::kNone);
+  EXPECT_TRUE(tokens->Authenticate(token, auth_store_));
+  kv::AuthStore changed = auth_store_;
   EXPECT_EQ(changed.Apply(kv::ChangePassword{"u", "new"}), kv::Error::kNone);
-  EXPECT_FALSE(tokens->Read(token, changed));
-  EXPECT_TRUE(tokens->Read(tokens->Sign("u", changed), changed));
-  EXPECT_TRUE(tokens->Read(tokens->Sign("u", changed), rights_)) << "by a member that is behind";
-  changed = rights_;
+  EXPECT_FALSE(tokens->Authenticate(token, changed));
+  EXPECT_TRUE(tokens->Authenticate(tokens->Sign("u", changed), changed));
+  EXPECT_TRUE(tokens->Authenticate(tokens->Sign("u", changed), auth_store_))
+      << "by a member that is behind";
+  changed = auth_store_;
   EXPECT_EQ(changed.Apply(kv::DeleteUser{"u"}), kv::Error::kNone);
-  EXPECT_FALSE(tokens->Read(token, changed));
+  EXPECT_FALSE(tokens->Authenticate(token, changed));
   clock_.Advance(absl::Seconds(1));
-  EXPECT_FALSE(tokens->Read(token, rights_));
+  EXPECT_FALSE(tokens->Authenticate(token, auth_store_));
 }
 
-TEST_F(TokensTest, NothingElseIsAToken) {
+TEST_F(TokensTest, RejectsTamperedAndMalformedTokens) {
   const auto tokens = Make("simple");
-  const std::string token = tokens->Sign("u", rights_);
+  const std::string token = tokens->Sign("u", auth_store_);
   for (size_t i = 0; i < token.size(); ++i) {
     std::string other = token;
     other[i] = other[i] == 'A' ? 'B' : 'A';
     // The last letter of a part may have bits that do not count.
     if (other[i] != token[i] && i + 1 != token.size()) {
-      EXPECT_FALSE(tokens->Read(other, rights_)) << i;
+      EXPECT_FALSE(tokens->Authenticate(other, auth_store_)) << i;
     }
-    EXPECT_FALSE(tokens->Read(token.substr(0, i), rights_)) << i;
+    EXPECT_FALSE(tokens->Authenticate(token.substr(0, i), auth_store_)) << i;
   }
   const std::string unsigned_token = absl::StrCat(
       absl::WebSafeBase64Escape(R"({"alg":"none"})"), ".",
       absl::WebSafeBase64Escape(R"({"username":"root","revision":9,"exp":99999999999})"), ".");
   for (const std::string& other :
        {std::string(), std::string(".."), std::string("a.b"), unsigned_token, token + "."}) {
-    EXPECT_FALSE(tokens->Read(other, rights_)) << other;
+    EXPECT_FALSE(tokens->Authenticate(other, auth_store_)) << other;
   }
 }
 
-TEST_F(TokensTest, AnUnsignedHeaderIsNotParsed) {
+TEST_F(TokensTest, DoesNotParseUnsignedHeader) {
   constexpr size_t kDepth = 1'000'000;  // Enough to overflow the stack of a recursive copy.
   const std::string header =
       absl::StrCat("{\"alg\":", std::string(kDepth, '['), std::string(kDepth, ']'), "}");
-  EXPECT_FALSE(Make("simple")->Read(absl::WebSafeBase64Escape(header) + "..", rights_));
+  EXPECT_FALSE(Make("simple")->Authenticate(absl::WebSafeBase64Escape(header) + "..", auth_store_));
 }
 
-TEST_F(TokensTest, KeysOfTheOperatorsSignByEveryAlgorithm) {
+TEST_F(TokensTest, SupportsAllJwtAlgorithms) {
   const std::string secret = directory_ / "secret";
   testing::WriteFile(secret, "a secret of the operator's");
   struct Case {
@@ -129,23 +131,23 @@ TEST_F(TokensTest, KeysOfTheOperatorsSignByEveryAlgorithm) {
                         {"ES256", NewKeys(EVP_EC_gen("P-256"))},
                         {"ES512", NewKeys(EVP_EC_gen("P-521"))},
                         {"EdDSA", NewKeys(EVP_PKEY_Q_keygen(nullptr, nullptr, "ED25519"))}};
-  std::string of_another = Make("simple")->Sign("u", rights_);
+  std::string foreign_token = Make("simple")->Sign("u", auth_store_);
   for (const auto& [method, keys] : cases) {
     SCOPED_TRACE(method);
     const auto signer = Make(JwtOption(method, keys.first + keys.second + ",ttl=1m"));
     ASSERT_NE(signer, nullptr);
-    const std::string token = signer->Sign("u", rights_);
-    EXPECT_TRUE(signer->Read(token, rights_));
-    EXPECT_FALSE(signer->Read(of_another, rights_));
-    of_another = token;
+    const std::string token = signer->Sign("u", auth_store_);
+    EXPECT_TRUE(signer->Authenticate(token, auth_store_));
+    EXPECT_FALSE(signer->Authenticate(foreign_token, auth_store_));
+    foreign_token = token;
     if (keys.second.empty()) continue;
     const auto reader = Make(JwtOption(method, keys.second));
     EXPECT_FALSE(reader->can_sign());
-    EXPECT_TRUE(reader->Read(token, rights_));
+    EXPECT_TRUE(reader->Authenticate(token, auth_store_));
   }
 }
 
-TEST_F(TokensTest, OptionsThatCannotWorkAreRefused) {
+TEST_F(TokensTest, RejectsInvalidOptions) {
   const auto [private_key, public_key] = NewKeys(EVP_EC_gen("P-256"));
   const auto [other_private_key, other_public_key] = NewKeys(EVP_EC_gen("P-256"));
   const std::pair<std::string, const char*> table[] = {
@@ -162,34 +164,35 @@ TEST_F(TokensTest, OptionsThatCannotWorkAreRefused) {
       {"jwt,sign-method=ES256,ttl=1m,ttl=2m", "'ttl=2m' is not understood"},
       {"jwt,key=a", "'key=a' is not understood"},
   };
-  for (const auto& [option, problem] : table) {
-    const auto tokens = Tokens::Make(option, absl::Minutes(5), &clock_);
+  for (const auto& [option, error] : table) {
+    const auto tokens = TokenProvider::Create(option, absl::Minutes(5), &clock_);
     EXPECT_EQ(tokens.status().code(), absl::StatusCode::kInvalidArgument) << option;
-    EXPECT_THAT(std::string(tokens.status().message()), HasSubstr(problem)) << option;
+    EXPECT_THAT(std::string(tokens.status().message()), HasSubstr(error)) << option;
   }
 }
 
 TEST(PasswordsTest, OnlyBcryptHashesMatch) {
   // The MD5-crypt hash of "password".
-  EXPECT_FALSE(IsPassword("password", "$1$salt$qJH7.N4xYta3aEG/dfqo/0"));
+  EXPECT_FALSE(VerifyPassword("password", "$1$salt$qJH7.N4xYta3aEG/dfqo/0"));
 }
 
-TEST(PasswordsTest, AreHashedAsEtcdDoes) {
+TEST(PasswordsTest, HashesAreCompatibleWithEtcd) {
   // From the tests of Go's bcrypt, which etcd uses.
   EXPECT_TRUE(
-      IsPassword("allmine", "$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga"));
+      VerifyPassword("allmine", "$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga"));
   EXPECT_FALSE(
-      IsPassword("allmin", "$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga"));
-  const auto hash = HashPassword("pass", kLeastPasswordCost);
+      VerifyPassword("allmin", "$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga"));
+  const auto hash = HashPassword("pass", kMinPasswordCost);
   ASSERT_TRUE(hash.ok());
   EXPECT_THAT(*hash, ::testing::StartsWith("$2b$04$"));
-  EXPECT_NE(*HashPassword("pass", kLeastPasswordCost), *hash) << "the same salt";
-  EXPECT_TRUE(IsPassword("pass", *hash));
-  EXPECT_FALSE(IsPassword("", *hash));
-  EXPECT_FALSE(IsPassword("", ""));
-  EXPECT_FALSE(IsPassword("pass", "no hash"));
-  EXPECT_FALSE(IsPassword(std::string("pass\0word", 9), *hash)) << "bcrypt would stop at the zero";
-  EXPECT_EQ(HashPassword(std::string(73, 'x'), kLeastPasswordCost).status().message(),
+  EXPECT_NE(*HashPassword("pass", kMinPasswordCost), *hash) << "the same salt";
+  EXPECT_TRUE(VerifyPassword("pass", *hash));
+  EXPECT_FALSE(VerifyPassword("", *hash));
+  EXPECT_FALSE(VerifyPassword("", ""));
+  EXPECT_FALSE(VerifyPassword("pass", "no hash"));
+  EXPECT_FALSE(VerifyPassword(std::string("pass\0word", 9), *hash))
+      << "bcrypt would stop at the zero";
+  EXPECT_EQ(HashPassword(std::string(73, 'x'), kMinPasswordCost).status().message(),
             "bcrypt: password length exceeds 72 bytes");
 }
 

@@ -60,7 +60,7 @@ class Client {
     request.mutable_cancel_request()->set_watch_id(id);
     stream_->Write(request);
   }
-  void AskProgress() {
+  void RequestProgress() {
     pb::WatchRequest request;
     request.mutable_progress_request();
     stream_->Write(request);
@@ -77,7 +77,7 @@ class Client {
     finished_ = true;
     return api::Text(stream_->Finish());
   }
-  void StopAsking() { stream_->WritesDone(); }
+  void CloseSend() { stream_->WritesDone(); }
 
  private:
   Context context_{absl::Hours(1)};  // beyond the steps of the node's clock
@@ -86,15 +86,15 @@ class Client {
   std::unique_ptr<grpc::ClientReaderWriter<pb::WatchRequest, pb::WatchResponse>> stream_;
 };
 
-pb::WatchCreateRequest Of(const std::string& key, const std::string& range_end = "") {
+pb::WatchCreateRequest WatchOn(const std::string& key, const std::string& range_end = "") {
   pb::WatchCreateRequest create;
   create.set_key(key);
   create.set_range_end(range_end);
   return create;
 }
 
-pb::WatchCreateRequest From(kv::Revision start, const std::string& key) {
-  pb::WatchCreateRequest create = Of(key);
+pb::WatchCreateRequest WatchFrom(kv::Revision start, const std::string& key) {
+  pb::WatchCreateRequest create = WatchOn(key);
   create.set_start_revision(start);
   return create;
 }
@@ -109,9 +109,9 @@ class WatchServiceTest : public ServedKv {
   Client client{served.channel};
 };
 
-TEST_F(WatchServiceTest, TellsWhatComesNext) {
+TEST_F(WatchServiceTest, DeliversNewEvents) {
   Set("a", "0");
-  client.Create(Of("a"));
+  client.Create(WatchOn("a"));
   EXPECT_EQ(client.Read(), "0@2 created");
   Set("a", "1");
   EXPECT_EQ(client.Read(), "0@3 PUT a=1");
@@ -119,16 +119,16 @@ TEST_F(WatchServiceTest, TellsWhatComesNext) {
   EXPECT_EQ(client.Read(), "0@4 DELETE a");
 }
 
-TEST_F(WatchServiceTest, ReplaysFromAStartRevision) {
+TEST_F(WatchServiceTest, ReplaysFromStartRevision) {
   Set("a", "1");
   Set("a", "2");
-  client.Create(From(2, "a"));
+  client.Create(WatchFrom(2, "a"));
   EXPECT_EQ(client.Read(), "0@3 created");
   EXPECT_EQ(client.Read(), "0@3 PUT a=1 PUT a=2");
 }
 
-TEST_F(WatchServiceTest, PreviousPairsAndFilters) {
-  pb::WatchCreateRequest create = Of("a");
+TEST_F(WatchServiceTest, SupportsPrevKvAndFilters) {
+  pb::WatchCreateRequest create = WatchOn("a");
   create.set_prev_kv(true);
   create.add_filters(pb::WatchCreateRequest::NODELETE);
   client.Create(create);
@@ -142,8 +142,8 @@ TEST_F(WatchServiceTest, PreviousPairsAndFilters) {
   EXPECT_EQ(client.Read(), "0@5 PUT a=3 (was 2)");
 }
 
-TEST_F(WatchServiceTest, ARevisionComesInOneResponse) {
-  client.Create(Of("a", "z"));
+TEST_F(WatchServiceTest, DeliversRevisionInOneResponse) {
+  client.Create(WatchOn("a", "z"));
   client.Read();
   kv::TxnRequest txn;
   for (const char* key : {"b", "a", "c"}) {
@@ -153,8 +153,8 @@ TEST_F(WatchServiceTest, ARevisionComesInOneResponse) {
   EXPECT_EQ(client.Read(), "0@2 PUT b=1 PUT a=1 PUT c=1");
 }
 
-TEST_F(WatchServiceTest, ARevisionComesInPiecesIfAskedFor) {
-  pb::WatchCreateRequest create = Of("a", "z");
+TEST_F(WatchServiceTest, FragmentsLargeRevisionOnRequest) {
+  pb::WatchCreateRequest create = WatchOn("a", "z");
   create.set_fragment(true);
   client.Create(create);
   client.Read();
@@ -173,59 +173,59 @@ TEST_F(WatchServiceTest, ARevisionComesInPiecesIfAskedFor) {
   EXPECT_EQ(second.events_size(), 2);
 }
 
-TEST_F(WatchServiceTest, IdsOfTheClientAndOfTheServer) {
-  pb::WatchCreateRequest create = Of("a");
+TEST_F(WatchServiceTest, SupportsClientAndServerAssignedIds) {
+  pb::WatchCreateRequest create = WatchOn("a");
   create.set_watch_id(7);
   client.Create(create);
   EXPECT_EQ(client.Read(), "7@1 created");
   client.Create(create);
   EXPECT_EQ(client.Read(),
             "-1@1 created canceled: mvcc: duplicate watch ID provided on the WatchStream");
-  client.Create(Of("a"));
+  client.Create(WatchOn("a"));
   EXPECT_EQ(client.Read(), "0@1 created");
 }
 
-TEST_F(WatchServiceTest, RefusesWhatCannotBeWatched) {
-  client.Create(Of("b", "a"));
+TEST_F(WatchServiceTest, RejectsInvalidCreateRequests) {
+  client.Create(WatchOn("b", "a"));
   EXPECT_EQ(client.Read(), "-1@1 created canceled: mvcc: watcher range is empty");
-  client.Create(From(-1, "a"));
+  client.Create(WatchFrom(-1, "a"));
   EXPECT_EQ(client.Read(),
             "-1@1 created canceled: etcdserver: mvcc: required revision has been compacted");
 }
 
-TEST_F(WatchServiceTest, CancelsAndSaysNothingOfWhatThereIsNot) {
-  client.Create(Of("a"));
+TEST_F(WatchServiceTest, CancelsWatcherAndIgnoresUnknownId) {
+  client.Create(WatchOn("a"));
   client.Read();
   client.Cancel(5);
   client.Cancel(0);
   EXPECT_EQ(client.Read(), "0@1 canceled");
   Set("a", "1");
-  client.Create(Of("a"));
+  client.Create(WatchOn("a"));
   EXPECT_EQ(client.Read(), "1@2 created");
 }
 
-TEST_F(WatchServiceTest, SaysWhatIsCompacted) {
+TEST_F(WatchServiceTest, CancelsWatcherAtCompactedRevision) {
   for (const char* value : {"1", "2", "3"}) Set("a", value);
   Apply(kv::CompactRequest{.revision = 3});
-  client.Create(From(2, "a"));
+  client.Create(WatchFrom(2, "a"));
   EXPECT_EQ(client.Read(), "0@4 created");
   EXPECT_EQ(client.Read(), "0@0 canceled compacted 3");
-  client.Create(From(3, "a"));
+  client.Create(WatchFrom(3, "a"));
   EXPECT_EQ(client.Read(), "1@4 created");
   EXPECT_EQ(client.Read(), "1@4 PUT a=2 PUT a=3");
 }
 
-TEST_F(WatchServiceTest, ProgressOnRequest) {
-  client.AskProgress();  // without a watcher: no answer
-  client.Create(Of("a"));
+TEST_F(WatchServiceTest, SendsProgressOnRequest) {
+  client.RequestProgress();  // without a watcher: no answer
+  client.Create(WatchOn("a"));
   EXPECT_EQ(client.Read(), "0@1 created");
   Set("b", "1");
-  client.AskProgress();
+  client.RequestProgress();
   EXPECT_EQ(client.Read(), "-1@2");
 }
 
-TEST_F(WatchServiceTest, ProgressNowAndThen) {
-  pb::WatchCreateRequest create = Of("a");
+TEST_F(WatchServiceTest, SendsPeriodicProgress) {
+  pb::WatchCreateRequest create = WatchOn("a");
   create.set_progress_notify(true);
   client.Create(create);
   client.Read();
@@ -233,11 +233,11 @@ TEST_F(WatchServiceTest, ProgressNowAndThen) {
   EXPECT_EQ(client.Read(), "0@1");
 }
 
-TEST_F(WatchServiceTest, EveryStreamEndsWhenTheNodeHasLostTouch) {
+TEST_F(WatchServiceTest, EndsAllStreamsWhenNodeIsIsolated) {
   Client needs_leader(served.channel, /*needs_leader=*/true);
-  needs_leader.Create(Of("a"));
+  needs_leader.Create(WatchOn("a"));
   EXPECT_EQ(needs_leader.Read(), "0@1 created");
-  client.Create(Of("a"));
+  client.Create(WatchOn("a"));
   client.Read();
   served.node.SetLeader(NodeId());
   served.node.Advance(absl::Seconds(4));
@@ -248,28 +248,28 @@ TEST_F(WatchServiceTest, EveryStreamEndsWhenTheNodeHasLostTouch) {
             "14 synod: this node has lost touch with the cluster: go on watching at another one");
 }
 
-TEST_F(WatchServiceTest, GoesOnWhenTheClientHasNothingMoreToAsk) {
-  client.Create(Of("a"));
+TEST_F(WatchServiceTest, ContinuesAfterHalfClose) {
+  client.Create(WatchOn("a"));
   client.Read();
-  client.StopAsking();
+  client.CloseSend();
   Set("a", "1");
   EXPECT_EQ(client.Read(), "0@2 PUT a=1");
 }
 
-TEST_F(WatchServiceTest, EndsWithTheServer) {
-  client.Create(Of("a"));
+TEST_F(WatchServiceTest, EndsOnShutdown) {
+  client.Create(WatchOn("a"));
   client.Read();
   served.server->Shutdown(absl::Seconds(1));
   EXPECT_EQ(client.End(), "14 etcdserver: server stopped");
 }
 
 // What a client does not read stays in the history: far more than may be kept for it.
-TEST_F(WatchServiceTest, AClientThatReadsLateMissesNothing) {
+TEST_F(WatchServiceTest, SlowClientMissesNoEvents) {
   constexpr int kPuts = 400;
   Client slow(served.channel);
-  slow.Create(Of("a"));
+  slow.Create(WatchOn("a"));
   slow.Read();
-  client.Create(Of("a"));
+  client.Create(WatchOn("a"));
   client.Read();
   for (int i = 0; i < kPuts; ++i) Set("a", absl::StrCat(i, " ", std::string(90'000, 'x')));
   for (Client* reader : {&client, &slow}) {

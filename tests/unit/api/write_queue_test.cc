@@ -45,7 +45,7 @@ class WriteQueueTest : public ::testing::Test {
   absl::Duration now_ = absl::Hours(1);
 };
 
-TEST_F(WriteQueueTest, LimitsTheCostThatAClientHasInFlight) {
+TEST_F(WriteQueueTest, LimitsInFlightCostPerClient) {
   for (int i = 0; i < 10; ++i) {
     Add(1);
     Add(2, kv::kMaxApplyCost / 3);
@@ -58,7 +58,7 @@ TEST_F(WriteQueueTest, LimitsTheCostThatAClientHasInFlight) {
   EXPECT_THAT(Start(), ElementsAre(1));
 }
 
-TEST_F(WriteQueueTest, ClientsTakeTurnsWhenTheTotalIsReached) {
+TEST_F(WriteQueueTest, SchedulesClientsRoundRobinAtTotalLimit) {
   for (uint64_t principal = 1; principal <= 4; ++principal) {
     Add(principal);
     Add(principal);
@@ -71,21 +71,21 @@ TEST_F(WriteQueueTest, ClientsTakeTurnsWhenTheTotalIsReached) {
   EXPECT_THAT(Start(), AllOf(SizeIs(3), Contains(5), Contains(6)));
 }
 
-TEST_F(WriteQueueTest, InventedClientNamesGainNoTurns) {
-  const auto invented = [](uint64_t name) { return ClientId{1, 1, name, name}; };
-  for (uint64_t name = 1; name <= 4; ++name) Add(invented(name));
+TEST_F(WriteQueueTest, ForgedClientNamesDoNotIncreaseShare) {
+  const auto forged = [](uint64_t name) { return ClientId{1, 1, name, name}; };
+  for (uint64_t name = 1; name <= 4; ++name) Add(forged(name));
   EXPECT_THAT(Start(), SizeIs(4));
   for (uint64_t name = 5; name <= 40; ++name) {
-    Add(invented(name));
+    Add(forged(name));
     if (name == 20) Add(2);
   }
   for (uint64_t name = 1; name <= 2; ++name) {
-    queue_.Finish({invented(name), kv::kMaxApplyCost}, absl::ZeroDuration(), now_);
+    queue_.Finish({forged(name), kv::kMaxApplyCost}, absl::ZeroDuration(), now_);
   }
   EXPECT_THAT(Start(), UnorderedElementsAre(1, 2));
 }
 
-TEST_F(WriteQueueTest, CheaperWritesDoNotStarveAnExpensiveOne) {
+TEST_F(WriteQueueTest, CheapWritesDoNotStarveExpensiveWrite) {
   for (uint64_t principal = 1; principal <= 3; ++principal) Add(principal);
   Add(4, 100);
   EXPECT_THAT(Start(), SizeIs(4));
@@ -97,7 +97,7 @@ TEST_F(WriteQueueTest, CheaperWritesDoNotStarveAnExpensiveOne) {
   EXPECT_THAT(Start(), ElementsAre(5));
 }
 
-TEST_F(WriteQueueTest, PausesOnlyTheClientOfASlowWrite) {
+TEST_F(WriteQueueTest, PausesOnlyClientOfSlowWrite) {
   Add(1);
   Start();
   Finish(1, absl::Milliseconds(110));
@@ -109,7 +109,7 @@ TEST_F(WriteQueueTest, PausesOnlyTheClientOfASlowWrite) {
   EXPECT_THAT(Start(), ElementsAre(1));
 }
 
-TEST_F(WriteQueueTest, ExpiresWaitingWritesAndForgetsIdleClients) {
+TEST_F(WriteQueueTest, ExpiresWaitingWritesAndRemovesIdleClients) {
   for (int i = 0; i < 3; ++i) Add(1);
   Start();
   EXPECT_THAT(queue_.Poll(now_), IsEmpty());
@@ -121,7 +121,7 @@ TEST_F(WriteQueueTest, ExpiresWaitingWritesAndForgetsIdleClients) {
   EXPECT_TRUE(queue_.empty());
 }
 
-TEST_F(WriteQueueTest, OneClientCannotFillTheQueue) {
+TEST_F(WriteQueueTest, OneClientCannotFillQueue) {
   int added = 0;
   while (Add(1)) ++added;
   EXPECT_LT(added, 100);

@@ -9,7 +9,7 @@
 namespace synod::api {
 namespace {
 
-TEST(WriteSchedulerTest, WriteThatTimedOutIsInFlightUntilTheApplierCatchesUp) {
+TEST(WriteSchedulerTest, TimedOutWriteStaysInFlightUntilApplierCatchesUp) {
   absl::Notification first_started;
   absl::Notification second_started;
   TestNode node;
@@ -31,7 +31,7 @@ TEST(WriteSchedulerTest, WriteThatTimedOutIsInFlightUntilTheApplierCatchesUp) {
   scheduler.Finish(charge, {});
 }
 
-TEST(WriteSchedulerTest, LimitsTheCostOfUnqueuedWrites) {
+TEST(WriteSchedulerTest, LimitsCostOfUnqueuedWrites) {
   TestNode node;
   WriteScheduler scheduler(&node);
   EXPECT_FALSE(scheduler.TryStartUnqueued(WriteScheduler::kMaxCheapCost + 1));

@@ -26,14 +26,14 @@ class BackupTest : public ::testing::Test {
  protected:
   // Without the hash.
   std::string Save(kv::Store& store, size_t memory_bytes = 16 << 20) {
-    auto stream = BackupStream::Make(*store.machine().View(),
-                                     {.dir = dir_.path(), .memory_bytes = memory_bytes},
-                                     [] { return false; });
+    auto stream = BackupStream::Create(*store.machine().View(),
+                                       {.dir = dir_.path(), .memory_bytes = memory_bytes},
+                                       [] { return false; });
     SYNOD_CHECK(stream.ok()) << stream.status();
     const uint64_t bytes = (*stream)->bytes_left();
     std::string file;
     std::string last;
-    for (std::string piece; !(piece = (*stream)->Next().value()).empty(); last = piece) {
+    for (std::string chunk; !(chunk = (*stream)->Next().value()).empty(); last = chunk) {
       file += last;
     }
     EXPECT_EQ(file.size(), bytes);
@@ -47,15 +47,15 @@ class BackupTest : public ::testing::Test {
 };
 
 // The store that a backup becomes.
-class Restored {
+class RestoredStore {
  public:
-  explicit Restored(const std::string& file, kv::Revision raise = 1)
+  explicit RestoredStore(const std::string& file, kv::Revision revision_bump = 1)
       : disk_(std::make_shared<storage::MemoryDisk>()) {
     {
       const auto engine = storage::OpenMemoryEngine(disk_).value();
-      const auto backup = OpenText(file);
+      const auto backup = OpenInMemory(file);
       SYNOD_CHECK(backup.ok()) << backup.status();
-      status_ = Import(*backup, {raise, Slot(1), "members"}, engine.get());
+      status_ = Import(*backup, {revision_bump, Slot(1), "members"}, engine.get());
       if (!status_.ok()) return;
     }
     // What was not durable is gone.
@@ -74,7 +74,7 @@ class Restored {
   std::unique_ptr<kv::StateMachine> machine_;
 };
 
-std::string Everything(const kv::ReadView& view) {
+std::string DumpStore(const kv::ReadView& view) {
   std::string text = kv::Text(view.Range({.key = kv::FromKey(), .range_end = kv::FromKey()}));
   for (const kv::Lease& lease : view.Leases(0, 100).response) {
     absl::StrAppend(
@@ -84,7 +84,7 @@ std::string Everything(const kv::ReadView& view) {
   return text;
 }
 
-TEST_F(BackupTest, KeepsEveryKeyWithItsRevisionsAndLease) {
+TEST_F(BackupTest, PreservesKeysRevisionsAndLeases) {
   for (const uint64_t seed : {1, 2, 3}) {
     kv::Store store;
     kv::RandomRequests requests{Random(seed)};
@@ -93,53 +93,53 @@ TEST_F(BackupTest, KeepsEveryKeyWithItsRevisionsAndLease) {
       // An alarm would stop all others.
       if (!std::holds_alternative<kv::AlarmRequest>(request)) store.Apply(request);
     }
-    Restored restored(Save(store, 1000));
+    RestoredStore restored(Save(store, 1000));
     ASSERT_TRUE(restored.status().ok()) << restored.status();
-    EXPECT_EQ(Everything(*restored.View()), Everything(*store.machine().View()));
+    EXPECT_EQ(DumpStore(*restored.View()), DumpStore(*store.machine().View()));
     EXPECT_EQ(restored.View()->revision(), store.revision() + 1);
     EXPECT_EQ(restored.machine().applied(), Slot(1));
     EXPECT_EQ(restored.machine().configurations(), "members");
   }
 }
 
-TEST_F(BackupTest, KeepsWhoMayDoWhat) {
+TEST_F(BackupTest, PreservesUsersAndRoles) {
   kv::Store store;
-  for (const kv::RightsChange& change : std::initializer_list<kv::RightsChange>{
+  for (const kv::AuthChange& change : std::initializer_list<kv::AuthChange>{
            kv::AddUser{"root", "hash"}, kv::GrantRole{"root", "root"}, kv::AddRole{"reader"},
-           kv::GrantPermission{"reader", {kv::Right::kRead, "a", "c"}},
-           kv::GrantPermission{"reader", {kv::Right::kReadWrite, "d"}},
+           kv::GrantPermission{"reader", {kv::PermissionType::kRead, "a", "c"}},
+           kv::GrantPermission{"reader", {kv::PermissionType::kReadWrite, "d"}},
            kv::AddUser{"ann", "", /*no_password=*/true}, kv::GrantRole{"ann", "reader"},
            kv::EnableAuth{"key"}}) {
-    ASSERT_EQ(store.Apply(kv::RightsRequest{change}).error, kv::Error::kNone);
+    ASSERT_EQ(store.Apply(kv::AuthRequest{change}).error, kv::Error::kNone);
   }
   const std::string file = Save(store);
-  Restored restored(file);
+  RestoredStore restored(file);
   ASSERT_TRUE(restored.status().ok()) << restored.status();
   const auto view = restored.View();
-  const kv::Rights& rights = view->rights();
-  EXPECT_TRUE(rights.enabled());
-  EXPECT_EQ(rights.FindUser("root")->password_hash, "hash");
+  const kv::AuthStore& auth = view->auth();
+  EXPECT_TRUE(auth.enabled());
+  EXPECT_EQ(auth.FindUser("root")->password_hash, "hash");
   // Tokens of the old cluster do not count here.
-  EXPECT_GT(rights.FindUser("root")->since, store.machine().View()->rights().revision());
-  EXPECT_TRUE(rights.FindUser("ann")->no_password);
-  EXPECT_EQ(rights.FindUser("ann")->roles, std::vector<std::string>{"reader"});
-  EXPECT_EQ(rights.roles(), store.machine().View()->rights().roles());
-  EXPECT_EQ(rights.token_key(), "") << "the key must not be derivable from the backup";
+  EXPECT_GT(auth.FindUser("root")->credential_revision, store.machine().View()->auth().revision());
+  EXPECT_TRUE(auth.FindUser("ann")->no_password);
+  EXPECT_EQ(auth.FindUser("ann")->roles, std::vector<std::string>{"reader"});
+  EXPECT_EQ(auth.roles(), store.machine().View()->auth().roles());
+  EXPECT_EQ(auth.token_key(), "") << "the key must not be derivable from the backup";
 }
 
-TEST_F(BackupTest, HasTheStateOfItsView) {
+TEST_F(BackupTest, CapturesStateOfView) {
   kv::Store store;
   store.Put("a", std::string(10'000, 'x'));  // lies apart
   const std::string file = Save(store);
   store.Put("a", "later");
-  Restored restored(file);
+  RestoredStore restored(file);
   EXPECT_EQ(restored.View()->Range({.key = "a"}).response.kvs[0].value, std::string(10'000, 'x'));
 }
 
-TEST_F(BackupTest, RaisesRevisionsAndSaysThatWhatCameBeforeIsCompacted) {
+TEST_F(BackupTest, BumpsRevisionAndMarksHistoryCompacted) {
   kv::Store store;
   store.Put("a", "1");
-  Restored restored(Save(store), 1000);
+  RestoredStore restored(Save(store), 1000);
   const auto view = restored.View();
   EXPECT_EQ(view->revision(), 1002);
   EXPECT_EQ(view->Range({.key = "a", .revision = 1001}).error, kv::Error::kCompacted);
@@ -147,13 +147,13 @@ TEST_F(BackupTest, RaisesRevisionsAndSaysThatWhatCameBeforeIsCompacted) {
 }
 
 // The counts of keys, the index of leases and large values are as after ordinary writes.
-TEST_F(BackupTest, GoesOnLikeAnyOtherStore) {
+TEST_F(BackupTest, RestoredStoreAcceptsWrites) {
   kv::Store store;
   store.Apply(kv::LeaseGrantRequest{7, 60});
   for (int i = 0; i < 2000; ++i) {
     store.Apply(kv::PutRequest{.key = absl::StrCat("k", i), .value = "v", .lease = i % 2 * 7});
   }
-  Restored restored(Save(store));
+  RestoredStore restored(Save(store));
   const auto apply = [&](const kv::Request& request) {
     const std::string command = kv::EncodeCommand(request);
     const kv::SlotCommands slot{restored.machine().applied().next(), {command}};
@@ -168,11 +168,11 @@ TEST_F(BackupTest, GoesOnLikeAnyOtherStore) {
   EXPECT_EQ(restored.View()->Range({.key = "k2", .revision = 2003}).response.kvs[0].version, 1);
 }
 
-TEST_F(BackupTest, RejectsRequestIdsFromBeforeTheRestore) {
+TEST_F(BackupTest, RejectsRequestIdsFromBeforeRestore) {
   const kv::PutRequest put{.key = "k"};
   kv::Store store;
   store.Apply(put, {.request_id = "1/x"});
-  Restored restored(Save(store));
+  RestoredStore restored(Save(store));
   const auto write = [&](const std::string& request_id) {
     const std::string command = kv::EncodeCommand(put, {.request_id = request_id});
     const kv::SlotCommands slot{restored.machine().applied().next(), {command}};
@@ -182,23 +182,23 @@ TEST_F(BackupTest, RejectsRequestIdsFromBeforeTheRestore) {
   EXPECT_EQ(write(absl::StrCat(restored.View()->revision(), "/x")), kv::Error::kNone);
 }
 
-TEST_F(BackupTest, OfAnEmptyStoreIsEmpty) {
+TEST_F(BackupTest, RoundTripsEmptyStore) {
   kv::Store store;
   const std::string file = Save(store);
-  const auto found = Examine(OpenText(file).value());
+  const auto found = GetBackupStatus(OpenInMemory(file).value());
   ASSERT_TRUE(found.ok()) << found.status();
   EXPECT_EQ(found->revision, 1);
   EXPECT_EQ(found->keys, 0);
-  EXPECT_EQ(Restored(file).View()->revision(), 2);
+  EXPECT_EQ(RestoredStore(file).View()->revision(), 2);
 }
 
-TEST_F(BackupTest, SaysWhatIsInIt) {
+TEST_F(BackupTest, ReportsStatus) {
   kv::Store store;
   store.Put("a", "1");
   store.Put("b", "1");
   store.Delete("a");
   const std::string file = Save(store);
-  const auto found = Examine(OpenText(file).value());
+  const auto found = GetBackupStatus(OpenInMemory(file).value());
   ASSERT_TRUE(found.ok()) << found.status();
   EXPECT_EQ(found->revision, 4);
   EXPECT_EQ(found->keys, 1);
@@ -207,7 +207,7 @@ TEST_F(BackupTest, SaysWhatIsInIt) {
 }
 
 // etcdutl raises the last version's revision, so that must be the store's.
-TEST_F(BackupTest, EndsWithTheRevisionOfTheStore) {
+TEST_F(BackupTest, LastRecordHasStoreRevision) {
   kv::Store store;
   store.Put("a", "1");
   store.Put("b", "1");
@@ -215,7 +215,7 @@ TEST_F(BackupTest, EndsWithTheRevisionOfTheStore) {
   const std::string file = Save(store);
   RevisionKey last;
   const auto status =
-      OpenText(file)->Walk(kKeyBucket, [&](absl::string_view key, absl::string_view) {
+      OpenInMemory(file)->Walk(kKeyBucket, [&](absl::string_view key, absl::string_view) {
         EXPECT_TRUE(DecodeRevisionKey(key, &last));
         return absl::OkStatus();
       });
@@ -223,34 +223,34 @@ TEST_F(BackupTest, EndsWithTheRevisionOfTheStore) {
   EXPECT_EQ(last.revision, store.revision());
 }
 
-TEST_F(BackupTest, EndsWhenNobodyWaitsForIt) {
+TEST_F(BackupTest, StopsWhenCancelled) {
   kv::Store store;
   store.Put("a", "1");
   const auto stream =
-      BackupStream::Make(*store.machine().View(), {.dir = dir_.path()}, [] { return true; });
+      BackupStream::Create(*store.machine().View(), {.dir = dir_.path()}, [] { return true; });
   EXPECT_EQ(stream.status().code(), absl::StatusCode::kCancelled);
 }
 
-TEST_F(BackupTest, IsReadFromDiskOnlyWithTheRightHash) {
+TEST_F(BackupTest, VerifiesHashOnOpen) {
   kv::Store store;
   store.Put("a", "1");
   const std::string file = Save(store);
   Sha256 hash;
   hash.Add(file);
-  const std::string whole = file + hash.Finish();
+  const std::string intact = file + hash.Finish();
   const std::string path = dir_ / "backup";
   const auto open = [&](const std::string& bytes, HashCheck check) {
     testing::WriteFile(path, bytes);
     return OpenBackup(path, check, [](uint64_t) {}).status();
   };
-  EXPECT_TRUE(open(whole, HashCheck::kRequired).ok());
+  EXPECT_TRUE(open(intact, HashCheck::kRequired).ok());
   EXPECT_TRUE(open(file, HashCheck::kSkipped).ok());
-  EXPECT_TRUE(open(file, HashCheck::kIfThere).ok());
+  EXPECT_TRUE(open(file, HashCheck::kIfPresent).ok());
   EXPECT_THAT(open(file, HashCheck::kRequired).message(), HasSubstr("--skip-hash-check"));
-  std::string damaged = whole;
-  damaged[damaged.size() - 1000] ^= 1;  // in the padding of a page
-  EXPECT_THAT(open(damaged, HashCheck::kRequired).message(), HasSubstr("SHA-256"));
-  EXPECT_THAT(open(whole.substr(0, whole.size() / 2), HashCheck::kRequired).message(),
+  std::string corrupted = intact;
+  corrupted[corrupted.size() - 1000] ^= 1;  // in the padding of a page
+  EXPECT_THAT(open(corrupted, HashCheck::kRequired).message(), HasSubstr("SHA-256"));
+  EXPECT_THAT(open(intact.substr(0, intact.size() / 2), HashCheck::kRequired).message(),
               HasSubstr("cut off"));
 }
 

@@ -22,7 +22,7 @@ using Records = std::map<std::string, std::string>;
 using Buckets = std::map<std::string, Records>;
 
 constexpr size_t kPage = BoltWriter::kPageBytes;
-constexpr size_t kHead = 3 * kPage;
+constexpr size_t kHeaderBytes = 3 * kPage;
 
 std::string Write(const Buckets& buckets) {
   std::string pages;
@@ -32,11 +32,11 @@ std::string Write(const Buckets& buckets) {
     for (const auto& [key, value] : records) writer.Add(key, value);
   }
   writer.Finish();
-  return BoltWriter::Head(writer.pages()) + pages;
+  return BoltWriter::FileHeader(writer.pages()) + pages;
 }
 
 absl::StatusOr<Buckets> Read(const std::string& bytes) {
-  const auto file = OpenText(bytes);
+  const auto file = OpenInMemory(bytes);
   if (!file.ok()) return file.status();
   Buckets buckets;
   for (const auto& [name, root] : file->buckets()) {
@@ -58,7 +58,7 @@ Records ManyRecords(int count, size_t value_bytes) {
   return records;
 }
 
-TEST(BoltFileTest, ReadsBackWhatWasWritten) {
+TEST(BoltFileTest, RoundTripsWriterOutput) {
   const Buckets table[] = {
       {{"key", {}}},
       {{"key", {{"a", ""}}}, {"lease", {}}, {"meta", {{"b", "c"}}}},
@@ -76,42 +76,42 @@ TEST(BoltFileTest, ReadsBackWhatWasWritten) {
   }
 }
 
-TEST(BoltFileTest, GoesOnWithTheOtherCopyOfTheMetaPage) {
+TEST(BoltFileTest, FallsBackToOtherMetaPage) {
   const Buckets buckets{{"key", ManyRecords(10, 10)}};
-  const std::string whole = Write(buckets);
+  const std::string intact = Write(buckets);
   for (const size_t copy : {0, 1}) {
-    std::string damaged = whole;
-    damaged[copy * kPage + 40] ^= 1;
-    const auto read = Read(damaged);
+    std::string corrupted = intact;
+    corrupted[copy * kPage + 40] ^= 1;
+    const auto read = Read(corrupted);
     ASSERT_TRUE(read.ok()) << read.status();
     EXPECT_TRUE(*read == buckets);
   }
 }
 
-TEST(BoltFileTest, SaysWhatIsWrongWithAFile) {
-  const std::string whole = Write({{"key", ManyRecords(1000, 10)}});
-  const auto why = [](const std::string& bytes) {
+TEST(BoltFileTest, ReportsDescriptiveErrors) {
+  const std::string intact = Write({{"key", ManyRecords(1000, 10)}});
+  const auto error_of = [](const std::string& bytes) {
     return std::string(Read(bytes).status().message());
   };
-  EXPECT_THAT(why(""), HasSubstr("no etcd snapshot"));
-  EXPECT_THAT(why("{\"json\": 1}"), HasSubstr("no etcd snapshot"));
-  EXPECT_THAT(why(whole.substr(0, whole.size() - kPage)), HasSubstr("cut off"));
-  std::string other = whole;
-  other[kHead] ^= 1;  // the number of the first leaf
-  EXPECT_THAT(why(other), HasSubstr("page 3 has another one's number"));
+  EXPECT_THAT(error_of(""), HasSubstr("no etcd snapshot"));
+  EXPECT_THAT(error_of("{\"json\": 1}"), HasSubstr("no etcd snapshot"));
+  EXPECT_THAT(error_of(intact.substr(0, intact.size() - kPage)), HasSubstr("cut off"));
+  std::string other = intact;
+  other[kHeaderBytes] ^= 1;  // the number of the first leaf
+  EXPECT_THAT(error_of(other), HasSubstr("page 3 has another one's number"));
 }
 
 // Whatever is flipped, the reader says so or gives records in order; it never reads outside of a
 // page. (The sanitizers' runs of this test see that.)
 TEST(BoltFileTest, SurvivesEveryFlippedByte) {
-  const std::string whole = Write({{"key", ManyRecords(300, 10)}, {"lease", ManyRecords(3, 1)}});
-  int refused = 0;
-  for (size_t at = 0; at < whole.size(); at += 1 + at % 7) {
-    std::string damaged = whole;
-    damaged[at] = static_cast<char>(~damaged[at]);
-    refused += !Read(damaged).ok();
+  const std::string intact = Write({{"key", ManyRecords(300, 10)}, {"lease", ManyRecords(3, 1)}});
+  int rejected = 0;
+  for (size_t at = 0; at < intact.size(); at += 1 + at % 7) {
+    std::string corrupted = intact;
+    corrupted[at] = static_cast<char>(~corrupted[at]);
+    rejected += !Read(corrupted).ok();
   }
-  EXPECT_GT(refused, 100);
+  EXPECT_GT(rejected, 100);
 }
 
 // A page with one element, of which the number at `offset` is `value`.
@@ -121,7 +121,7 @@ std::string WithNumber(std::string file, size_t offset, uint64_t value, size_t b
   return file.replace(offset, bytes, number, 0, bytes);
 }
 
-TEST(BoltFileTest, RefusesPagesThatLeadNowhere) {
+TEST(BoltFileTest, RejectsInvalidPageReferences) {
   // The leaves 3 to 5, the branch 6 above them, and the bucket of buckets, 7.
   const std::string file = Write({{"key", ManyRecords(250, 10)}});
   ASSERT_EQ(file.size(), 8 * kPage);
@@ -132,29 +132,29 @@ TEST(BoltFileTest, RefusesPagesThatLeadNowhere) {
   EXPECT_THAT(Read(WithNumber(file, child, 1 << 20, 8)).status().message(),
               HasSubstr("does not exist"));
   EXPECT_THAT(Read(WithNumber(file, child, 4, 8)).status().message(), HasSubstr("out of order"));
-  EXPECT_THAT(Read(WithNumber(file, kHead + 12, 1 << 30, 4)).status().message(),
+  EXPECT_THAT(Read(WithNumber(file, kHeaderBytes + 12, 1 << 30, 4)).status().message(),
               HasSubstr("longer than can be"));
-  EXPECT_THAT(Read(WithNumber(file, kHead + 16 + 4, 1 << 30, 4)).status().message(),
+  EXPECT_THAT(Read(WithNumber(file, kHeaderBytes + 16 + 4, 1 << 30, 4)).status().message(),
               HasSubstr("outside"));
-  EXPECT_THAT(Read(WithNumber(file, kHead + 10, 0xffff, 2)).status().message(),
+  EXPECT_THAT(Read(WithNumber(file, kHeaderBytes + 10, 0xffff, 2)).status().message(),
               HasSubstr("page 3"));
 }
 
 // bbolt puts a small bucket's only page into the bucket of buckets.
-TEST(BoltFileTest, ReadsSmallBucketsWhereTheyLie) {
+TEST(BoltFileTest, ReadsInlineBuckets) {
   std::string inline_page(16, '\0');  // root 0, sequence
-  AppendPageHead({.kind = kLeafPage, .elements = 1}, inline_page);
+  AppendPageHeader({.kind = kLeafPage, .elements = 1}, inline_page);
   for (const uint32_t number : {0, 16, 3, 5}) AppendFixed(inline_page, number);
   inline_page += "keyvalue";
   // As the only record of what becomes the bucket of buckets.
   std::string file = Write({{"lease", {{"small", inline_page}}}});
-  const size_t leaf = kHead;
+  const size_t leaf = kHeaderBytes;
   file = WithNumber(file, leaf + 16, kBucketElement, 4);
-  Meta meta{.page_bytes = kPage, .root = 3, .free_pages = 2, .pages = file.size() / kPage};
+  Meta meta{.page_bytes = kPage, .root = 3, .freelist_page = 2, .pages = file.size() / kPage};
   for (const size_t copy : {0, 1}) {
     std::string bytes;
     AppendMeta(meta, bytes);
-    file.replace(copy * kPage + kPageHeadBytes, bytes.size(), bytes);
+    file.replace(copy * kPage + kPageHeaderBytes, bytes.size(), bytes);
   }
   const auto read = Read(file);
   ASSERT_TRUE(read.ok()) << read.status();

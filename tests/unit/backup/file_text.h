@@ -10,7 +10,7 @@
 namespace synod::backup {
 
 // `file` outlives the result.
-inline absl::StatusOr<BoltFile> OpenText(const std::string& file) {
+inline absl::StatusOr<BoltFile> OpenInMemory(const std::string& file) {
   const auto read = [&file](uint64_t offset, size_t bytes) -> absl::StatusOr<std::string> {
     return offset < file.size() ? file.substr(offset, bytes) : std::string();
   };

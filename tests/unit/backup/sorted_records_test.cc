@@ -45,7 +45,7 @@ void ExpectAll(const Records& records, SortedRecords::Reader& reader) {
   EXPECT_FALSE(reader.Next().value());
 }
 
-TEST(SortedRecordsTest, GivesThemInOrderWhateverFitsIntoMemory) {
+TEST(SortedRecordsTest, SortsWithAnyMemoryLimit) {
   const testing::TempDir dir;
   const Records records = RandomRecords(5000);
   for (const size_t memory : {1, 10'000, 100'000, 100'000'000}) {
@@ -58,21 +58,21 @@ TEST(SortedRecordsTest, GivesThemInOrderWhateverFitsIntoMemory) {
   }
 }
 
-TEST(SortedRecordsTest, OfNothingIsNothing) {
+TEST(SortedRecordsTest, HandlesEmptyInput) {
   const testing::TempDir dir;
   SortedRecords sorted({.dir = dir.path()});
   ASSERT_TRUE(sorted.Seal().ok());
   EXPECT_FALSE(SortedRecords::Reader(sorted).Next().value());
 }
 
-TEST(SortedRecordsTest, LeavesNoNameThatACrashCouldLeaveBehind) {
+TEST(SortedRecordsTest, UnlinksTemporaryFile) {
   const testing::TempDir dir;
   SortedRecords sorted({.dir = dir.path(), .memory_bytes = 1});
   ASSERT_TRUE(sorted.Add("key", "value").ok());
   EXPECT_TRUE(std::filesystem::is_empty(dir.path()));
 }
 
-TEST(SortedRecordsTest, LeavesTheDiskItsReserve) {
+TEST(SortedRecordsTest, RespectsDiskReserve) {
   const testing::TempDir dir;
   SortedRecords sorted({.dir = dir.path(), .reserve_bytes = uint64_t{1} << 60, .memory_bytes = 1});
   EXPECT_EQ(sorted.Add("key", "value").code(), absl::StatusCode::kResourceExhausted);

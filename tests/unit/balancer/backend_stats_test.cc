@@ -27,12 +27,12 @@ class ActiveCallTest : public ::testing::Test {
   std::shared_ptr<BackendStats> stats_ = std::make_shared<BackendStats>();
 };
 
-TEST_F(ActiveCallTest, CountsInAndOutByClass) {
+TEST_F(ActiveCallTest, TracksInFlightCallsByClass) {
   ActiveCall read = Call(kRead);
   ActiveCall stream = Call(kStream);
   EXPECT_EQ(stats_->in_flight(), 2);
   EXPECT_EQ(stats_->of(kRead).in_flight.Sum(), 1);
-  read.Finish(CallResult::kAnswered, kStart + absl::Milliseconds(2));
+  read.Finish(CallResult::kCompleted, kStart + absl::Milliseconds(2));
   read.Finish(CallResult::kFailed, kStart + absl::Milliseconds(3));  // Too late to count.
   EXPECT_EQ(stats_->in_flight(), 1);
   EXPECT_EQ(stats_->calls_total.Sum(), 2);
@@ -41,33 +41,33 @@ TEST_F(ActiveCallTest, CountsInAndOutByClass) {
   EXPECT_EQ(EstimateMs(kWrite, kStart), -1);
 }
 
-TEST_F(ActiveCallTest, LatencyEndsWithTheFirstResponseHeader) {
+TEST_F(ActiveCallTest, MeasuresLatencyToFirstResponseHeader) {
   ActiveCall call = Call();
   call.ResponseStarted(kStart + absl::Milliseconds(4));
-  call.Finish(CallResult::kAnswered, kStart + absl::Seconds(60));
+  call.Finish(CallResult::kCompleted, kStart + absl::Seconds(60));
   EXPECT_NEAR(EstimateMs(kRead, kStart + absl::Milliseconds(4)), 4, 1e-3);
   EXPECT_EQ(stats_->in_flight(), 0);
 }
 
-TEST_F(ActiveCallTest, FailuresAddUpUntilAnAnswer) {
+TEST_F(ActiveCallTest, SuccessResetsConsecutiveFailures) {
   for (int i = 0; i < 3; ++i) Call().Finish(CallResult::kFailed, kStart);
   EXPECT_EQ(stats_->consecutive_failures, 3);
   EXPECT_GT(EstimateMs(kRead, kStart), 1000);
   Call().Finish(CallResult::kCancelled, kStart);
   EXPECT_EQ(stats_->consecutive_failures, 3);
-  Call().Finish(CallResult::kAnswered, kStart);
+  Call().Finish(CallResult::kCompleted, kStart);
   EXPECT_EQ(stats_->consecutive_failures, 0);
   EXPECT_EQ(stats_->failures_total, 3);
 }
 
-TEST_F(ActiveCallTest, AnAbandonedHangRaisesTheEstimate) {
-  Call().Finish(CallResult::kAnswered, kStart + absl::Milliseconds(1));
+TEST_F(ActiveCallTest, CancelledSlowCallRaisesEstimate) {
+  Call().Finish(CallResult::kCompleted, kStart + absl::Milliseconds(1));
   Call().Finish(CallResult::kCancelled, kStart + absl::Seconds(1));
   EXPECT_NEAR(EstimateMs(kRead, kStart + absl::Seconds(1)), 1000, 1);
 }
 
 // A backend that takes connections and calls and never answers kept its share.
-TEST_F(ActiveCallTest, TheCallsOfAllWorkersAddUp) {
+TEST_F(ActiveCallTest, SumsCallsAcrossThreads) {
   std::vector<ActiveCall> calls(40);  // more than there are shards
   for (ActiveCall& call : calls) {
     std::thread([&] { call = ActiveCall(stats_, kRead, absl::Seconds(1)); }).join();
@@ -78,38 +78,39 @@ TEST_F(ActiveCallTest, TheCallsOfAllWorkersAddUp) {
   EXPECT_EQ(stats_->calls_total.Sum(), 40);
 }
 
-TEST_F(ActiveCallTest, DeadlinesThatNoBackendCouldMeetDoNotCount) {
+TEST_F(ActiveCallTest, IgnoresVeryShortDeadlines) {
   for (int ms = 0; ms < 3000; ms += 100) {
     const absl::Duration started = kStart + absl::Milliseconds(ms);
-    Call(kRead, started).Finish(CallResult::kOverdue, started + absl::Microseconds(100));
+    Call(kRead, started).Finish(CallResult::kDeadlineExceeded, started + absl::Microseconds(100));
   }
   EXPECT_EQ(stats_->consecutive_failures, 0);
 }
 
-TEST_F(ActiveCallTest, OverdueCallsCountOnceABackendAnswersNothingAtAll) {
-  const auto give_up = [this](MethodClass method_class, int at_ms,
-                              CallResult result = CallResult::kOverdue) {
+TEST_F(ActiveCallTest, CountsTimeoutsOnlyWhileBackendIsUnresponsive) {
+  const auto time_out = [this](MethodClass method_class, int at_ms,
+                               CallResult result = CallResult::kDeadlineExceeded) {
     const absl::Duration started = kStart + absl::Milliseconds(at_ms);
     Call(method_class, started).Finish(result, started + absl::Milliseconds(50));
   };
-  for (int ms = 0; ms < 900; ms += 100) give_up(kRead, ms);
+  for (int ms = 0; ms < 900; ms += 100) time_out(kRead, ms);
   EXPECT_EQ(stats_->consecutive_failures, 0) << "their clients may be impatient";
-  for (int ms = 1000; ms < 1500; ms += 100) give_up(kRead, ms);
+  for (int ms = 1000; ms < 1500; ms += 100) time_out(kRead, ms);
   EXPECT_EQ(stats_->consecutive_failures, 5);
 
-  Call().Finish(CallResult::kAnswered, kStart + absl::Milliseconds(1500));
-  for (int ms = 1500; ms < 2400; ms += 100) give_up(kRead, ms);
+  Call().Finish(CallResult::kCompleted, kStart + absl::Milliseconds(1500));
+  for (int ms = 1500; ms < 2400; ms += 100) time_out(kRead, ms);
   EXPECT_EQ(stats_->consecutive_failures, 0);
   Call().ResponseStarted(kStart + absl::Milliseconds(2400));
-  give_up(kRead, 2600);
+  time_out(kRead, 2600);
   for (int ms = 4000; ms < 5000; ms += 100) {
-    give_up(kStream, ms);
-    give_up(kRead, ms, CallResult::kGivenUp);  // a subscription, perhaps, that is not needed
+    time_out(kStream, ms);
+    time_out(kRead, ms,
+             CallResult::kClientCancelled);  // a subscription, perhaps, that is not needed
   }
   EXPECT_EQ(stats_->consecutive_failures, 0);
 }
 
-TEST_F(ActiveCallTest, ADroppedOrReplacedCallCountsOut) {
+TEST_F(ActiveCallTest, DestroyedOrReassignedCallIsFinished) {
   {
     ActiveCall first = Call();
     ActiveCall second = std::move(first);
@@ -121,7 +122,7 @@ TEST_F(ActiveCallTest, ADroppedOrReplacedCallCountsOut) {
   EXPECT_EQ(stats_->of(kWrite).waiting.Sum(), 0);
 }
 
-TEST_F(ActiveCallTest, MeanWaitShowsAHangBeforeAnyCallCompletes) {
+TEST_F(ActiveCallTest, MeanWaitDetectsHangBeforeCompletion) {
   const ClassStats& reads = stats_->of(kRead);
   EXPECT_EQ(reads.MeanWait(kStart), absl::ZeroDuration());
   ActiveCall first = Call(kRead, kStart);

@@ -11,13 +11,13 @@
 namespace synod::balancer {
 namespace {
 
-struct Answer {
-  absl::Duration after;
-  CallResult result = CallResult::kAnswered;
+struct Response {
+  absl::Duration latency;
+  CallResult result = CallResult::kCompleted;
 };
 
 // One server per backend: how it answers a call that starts now.
-using Server = std::function<Answer(absl::Duration now, Random& random)>;
+using Server = std::function<Response(absl::Duration now, Random& random)>;
 
 class Simulation {
  public:
@@ -66,9 +66,9 @@ class Simulation {
     Worker& worker = workers_[random_.Below(workers_.size())];
     const auto candidates = Pointers(backends_[worker.balancer]);
     const size_t index = worker.policy->Pick(candidates, {MethodClass::kRead, now_, &random_});
-    const Answer answer = options_.servers[index](now_, random_);
+    const Response response = options_.servers[index](now_, random_);
     pending_.push(
-        {now_ + answer.after, answer.result,
+        {now_ + response.latency, response.result,
          std::make_shared<ActiveCall>(candidates[index]->stats, MethodClass::kRead, now_)});
     return index;
   }
@@ -90,15 +90,15 @@ class Simulation {
 
 constexpr absl::Duration kStart = absl::Hours(1);
 
-Answer Healthy(absl::Duration, Random& random) {
+Response Healthy(absl::Duration, Random& random) {
   return {absl::Microseconds(400 + 200 * random.Unit())};
 }
 
-TEST(ConvergenceTest, AReplicaSlowedByTwentyMillisecondsIsLeftWithinTwoSecondsAndReturnsToLater) {
+TEST(ConvergenceTest, AvoidsSlowBackendUntilItRecovers) {
   const auto slow_for_ten_seconds = [](absl::Duration now, Random& random) {
     const bool slow = now >= kStart + absl::Seconds(5) && now < kStart + absl::Seconds(15);
-    return Answer{Healthy(now, random).after +
-                  (slow ? absl::Milliseconds(20) : absl::ZeroDuration())};
+    return Response{Healthy(now, random).latency +
+                    (slow ? absl::Milliseconds(20) : absl::ZeroDuration())};
   };
   for (const double rate : {100., 2000., 10'000.}) {
     SCOPED_TRACE(rate);
@@ -112,17 +112,17 @@ TEST(ConvergenceTest, AReplicaSlowedByTwentyMillisecondsIsLeftWithinTwoSecondsAn
   }
 }
 
-TEST(ConvergenceTest, ABackendThatFailsFastDoesNotAttract) {
+TEST(ConvergenceTest, AvoidsFastFailingBackend) {
   const auto black_hole = [](absl::Duration, Random&) {
-    return Answer{absl::Microseconds(50), CallResult::kFailed};
+    return Response{absl::Microseconds(50), CallResult::kFailed};
   };
   Simulation simulation({.servers = {Healthy, Healthy, black_hole}});
   EXPECT_LT(simulation.SharesUntil(kStart + absl::Seconds(20))[2], 0.002);
 }
 
-TEST(ConvergenceTest, ABackendThatHangsGetsLittleThoughItsCallsAreOnlyEverAbandoned) {
+TEST(ConvergenceTest, AvoidsHangingBackendWhoseCallsAreCancelled) {
   const auto hang = [](absl::Duration, Random&) {
-    return Answer{absl::Seconds(2), CallResult::kCancelled};
+    return Response{absl::Seconds(2), CallResult::kCancelled};
   };
   Simulation simulation({.servers = {Healthy, Healthy, hang}});
   EXPECT_LT(simulation.SharesUntil(kStart + absl::Seconds(20))[2], 0.005);
@@ -130,7 +130,7 @@ TEST(ConvergenceTest, ABackendThatHangsGetsLittleThoughItsCallsAreOnlyEverAbando
 
 // Eight balancers that do not know of one another in front of three single-file servers at 70 %
 // load.
-TEST(ConvergenceTest, IndependentBalancersDoNotRunToTheSameBackendTogether) {
+TEST(ConvergenceTest, IndependentBalancersDoNotHerd) {
   struct Queue {
     absl::Duration free_at = absl::ZeroDuration();
     absl::Duration longest = absl::ZeroDuration();
@@ -142,7 +142,7 @@ TEST(ConvergenceTest, IndependentBalancersDoNotRunToTheSameBackendTogether) {
       const absl::Duration service = absl::Microseconds(500 + 1000 * random.Unit());
       queue.free_at = std::max(queue.free_at, now) + service;
       queue.longest = std::max(queue.longest, queue.free_at - now);
-      return Answer{queue.free_at - now};
+      return Response{queue.free_at - now};
     });
   }
   Simulation simulation(

@@ -15,18 +15,18 @@ double Ms(std::optional<absl::Duration> estimate) {
   return estimate ? absl::ToDoubleMilliseconds(*estimate) : -1;
 }
 
-TEST(PeakEwmaTest, HasNoEstimateBeforeTheFirstSample) {
+TEST(PeakEwmaTest, HasNoEstimateBeforeFirstSample) {
   EXPECT_EQ(PeakEwma().Estimate(kFirstSampleTime), std::nullopt);
 }
 
-TEST(PeakEwmaTest, JumpsToAPeakAtOnceEvenWithinOneTick) {
+TEST(PeakEwmaTest, JumpsToPeakWithinOneTick) {
   PeakEwma latency;
   latency.Observe(absl::Milliseconds(1), kFirstSampleTime);
   latency.Observe(absl::Milliseconds(50), kFirstSampleTime);
   EXPECT_NEAR(Ms(latency.Estimate(kFirstSampleTime)), 50, 1e-3);
 }
 
-TEST(PeakEwmaTest, FollowsLowerSamplesByTheShareOfTheTimePassed) {
+TEST(PeakEwmaTest, WeightsLowerSamplesByElapsedTime) {
   PeakEwma latency(absl::Seconds(10));
   latency.Observe(absl::Milliseconds(100), kFirstSampleTime);
   latency.Observe(absl::Milliseconds(10), kFirstSampleTime + absl::Seconds(5));
@@ -36,13 +36,13 @@ TEST(PeakEwmaTest, FollowsLowerSamplesByTheShareOfTheTimePassed) {
 }
 
 // With tau = 10 s, a peak of 1 s is back at 30 ms after 35 idle seconds: 1000 e^(-3.5) = 30.2.
-TEST(PeakEwmaTest, APeakOfOneSecondReachesThirtyMillisecondsAfterThirtyFiveIdleSeconds) {
+TEST(PeakEwmaTest, DecaysExponentiallyWhileIdle) {
   PeakEwma latency(absl::Seconds(10));
   latency.Observe(absl::Seconds(1), kFirstSampleTime);
   EXPECT_NEAR(Ms(latency.Estimate(kFirstSampleTime + absl::Seconds(35))), 30.2, 0.1);
 }
 
-TEST(PeakEwmaTest, ReadingDoesNotStoreTheDecay) {
+TEST(PeakEwmaTest, EstimateDoesNotModifyState) {
   PeakEwma latency;
   latency.Observe(absl::Milliseconds(80), kFirstSampleTime);
   const auto once = latency.Estimate(kFirstSampleTime + absl::Seconds(2));
@@ -50,7 +50,7 @@ TEST(PeakEwmaTest, ReadingDoesNotStoreTheDecay) {
   EXPECT_NEAR(Ms(once), 80 * std::exp(-2), 1e-3);
 }
 
-TEST(PeakEwmaTest, AFailureCostsMoreThanAnySlowAnswerOfItsLength) {
+TEST(PeakEwmaTest, FailureAddsPenalty) {
   PeakEwma latency;
   latency.ObserveFailure(absl::Microseconds(50), kFirstSampleTime);
   EXPECT_NEAR(Ms(latency.Estimate(kFirstSampleTime)), 1030, 1e-3);
@@ -58,7 +58,7 @@ TEST(PeakEwmaTest, AFailureCostsMoreThanAnySlowAnswerOfItsLength) {
   EXPECT_NEAR(Ms(latency.Estimate(kFirstSampleTime + absl::Milliseconds(1))), 1500, 1e-3);
 }
 
-TEST(PeakEwmaTest, AnAbandonedCallOnlyRaisesTheEstimate) {
+TEST(PeakEwmaTest, CancelledCallOnlyRaisesEstimate) {
   PeakEwma latency;
   latency.ObserveAtLeast(absl::Milliseconds(5), kFirstSampleTime);
   EXPECT_NEAR(Ms(latency.Estimate(kFirstSampleTime)), 5, 1e-3);
@@ -68,14 +68,14 @@ TEST(PeakEwmaTest, AnAbandonedCallOnlyRaisesTheEstimate) {
   EXPECT_NEAR(Ms(latency.Estimate(kFirstSampleTime + absl::Milliseconds(200))), 1000, 1e-2);
 }
 
-TEST(PeakEwmaTest, ASampleFromAWorkerWithAnOlderClockReadingDoesNotDecay) {
+TEST(PeakEwmaTest, OutOfOrderSampleDoesNotDecay) {
   PeakEwma latency;
   latency.Observe(absl::Milliseconds(40), kFirstSampleTime);
   latency.Observe(absl::Milliseconds(1), kFirstSampleTime - absl::Milliseconds(3));
   EXPECT_NEAR(Ms(latency.Estimate(kFirstSampleTime - absl::Milliseconds(3))), 40, 1e-3);
 }
 
-TEST(PeakEwmaTest, ConcurrentSamplesNeverLoseThePeak) {
+TEST(PeakEwmaTest, ConcurrentSamplesKeepPeak) {
   PeakEwma latency;
   std::vector<std::thread> workers;
   for (int worker = 0; worker < 4; ++worker) {

@@ -61,20 +61,20 @@ MATCHER_P(Share, expected, "") {
   return std::abs(arg - expected) < 0.01;
 }
 
-TEST(PolicyTest, NamesAreThoseOfTheDocumentation) {
+TEST(PolicyTest, ListsDocumentedNames) {
   EXPECT_THAT(PolicyNames(),
               ElementsAre("round_robin", "random", "weighted", "performance", "least_request"));
   for (const std::string& name : PolicyNames()) EXPECT_TRUE(MakePolicy(name).ok()) << name;
 }
 
-TEST(PolicyTest, AnUnknownNameListsThoseThatExist) {
+TEST(PolicyTest, UnknownNameListsValidPolicies) {
   const auto policy = MakePolicy("fastest");
   EXPECT_EQ(policy.status().code(), absl::StatusCode::kInvalidArgument);
   EXPECT_THAT(std::string(policy.status().message()), HasSubstr("'fastest'"));
   EXPECT_THAT(std::string(policy.status().message()), HasSubstr("round_robin, random, weighted"));
 }
 
-TEST(RoundRobinTest, TakesEachInTurnAndIsExact) {
+TEST(RoundRobinTest, CyclesEvenly) {
   Worker worker("round_robin", 3);
   const std::string round = worker.Picks(3);
   EXPECT_EQ(worker.Picks(3), round);
@@ -89,7 +89,7 @@ TEST(RoundRobinTest, WorkersStartAtDifferentBackends) {
   EXPECT_EQ(first.size(), 3);
 }
 
-TEST(RoundRobinTest, ABackendThatGoesDoesNotRestartTheRound) {
+TEST(RoundRobinTest, RemovingBackendKeepsPosition) {
   Worker worker("round_robin", 4);
   const std::string first = worker.Pick();
   const std::string second = worker.Pick();
@@ -101,7 +101,7 @@ TEST(RoundRobinTest, ABackendThatGoesDoesNotRestartTheRound) {
   EXPECT_EQ(worker.PickAmong(candidates), second);
 }
 
-TEST(RoundRobinTest, ASingleRetryDoesNotGiveTheNextOneADoubleShare) {
+TEST(RoundRobinTest, RetriesDoNotSkewDistribution) {
   Worker worker("round_robin", 3);
   std::map<std::string, int> counts;
   for (int i = 0; i < 3000; ++i) {
@@ -115,7 +115,7 @@ TEST(RoundRobinTest, ASingleRetryDoesNotGiveTheNextOneADoubleShare) {
   EXPECT_NEAR(counts["b"], counts["c"], 2);
 }
 
-TEST(RoundRobinTest, ClassesTakeTurnsApart) {
+TEST(RoundRobinTest, RotatesPerMethodClass) {
   Worker worker("round_robin", 2);
   std::map<std::string, int> reads;
   for (int i = 0; i < 100; ++i) {
@@ -125,7 +125,7 @@ TEST(RoundRobinTest, ClassesTakeTurnsApart) {
   EXPECT_EQ(reads["a"], 50);
 }
 
-TEST(RandomPolicyTest, IsUniformAndForgetful) {
+TEST(RandomPolicyTest, IsUniformAndMemoryless) {
   Worker worker("random", 3);
   EXPECT_THAT(worker.Shares(), ElementsAre(Share(1 / 3.), Share(1 / 3.), Share(1 / 3.)));
   int repeats = 0;
@@ -139,7 +139,7 @@ TEST(RandomPolicyTest, IsUniformAndForgetful) {
 }
 
 // nginx: weights 5, 1, 1 give exactly this order.
-TEST(WeightedTest, FiveOneOneIsSmooth) {
+TEST(WeightedTest, MatchesNginxSmoothOrder) {
   Worker worker("weighted", 3);
   worker.backends[0].weight = 5;
   worker.backends[1].weight = 1;
@@ -148,7 +148,7 @@ TEST(WeightedTest, FiveOneOneIsSmooth) {
   EXPECT_EQ(worker.Picks(7), "a a b a c a a");
 }
 
-TEST(WeightedTest, EveryWindowAsLongAsTheSumOfWeightsIsExact) {
+TEST(WeightedTest, EveryFullWindowMatchesWeights) {
   Worker worker("weighted", 3);
   worker.backends[0].weight = 5;
   worker.backends[1].weight = 3;
@@ -163,7 +163,7 @@ TEST(WeightedTest, EveryWindowAsLongAsTheSumOfWeightsIsExact) {
   }
 }
 
-TEST(WeightedTest, SharesFollowTheWeights) {
+TEST(WeightedTest, SharesMatchWeights) {
   struct Case {
     std::vector<std::optional<uint32_t>> weights;
     std::vector<double> shares;
@@ -183,7 +183,7 @@ TEST(WeightedTest, SharesFollowTheWeights) {
   }
 }
 
-TEST(WeightedTest, AfterANewWeightOldCreditIsWorthOneWindowAtMost) {
+TEST(WeightedTest, ClampsCreditAfterWeightChange) {
   Worker worker("weighted", 2);
   worker.backends[0].weight = 100'000;
   worker.backends[1].weight = 1;
@@ -193,7 +193,7 @@ TEST(WeightedTest, AfterANewWeightOldCreditIsWorthOneWindowAtMost) {
 }
 
 // Weights from load move all the time; a worker with few calls picks once per change.
-TEST(WeightedTest, OnePickPerChangeOfTheWeightsStarvesNobody) {
+TEST(WeightedTest, FrequentWeightChangesDoNotStarveBackends) {
   Worker worker("weighted", 3);
   std::map<std::string, int> counts;
   for (uint32_t i = 0; i < 3000; ++i) {
@@ -205,7 +205,7 @@ TEST(WeightedTest, OnePickPerChangeOfTheWeightsStarvesNobody) {
   for (const char* name : {"a", "b", "c"}) EXPECT_NEAR(counts[name], 1000, 10) << name;
 }
 
-TEST(LeastRequestTest, TakesTheLeastLoadedAndBreaksTiesAtRandom) {
+TEST(LeastRequestTest, PicksLeastLoadedAndBreaksTiesRandomly) {
   Worker worker("least_request", 3);
   EXPECT_THAT(worker.Shares(), ElementsAre(Share(1 / 3.), Share(1 / 3.), Share(1 / 3.)));
   worker.SetInFlight(2, 1);
@@ -213,7 +213,7 @@ TEST(LeastRequestTest, TakesTheLeastLoadedAndBreaksTiesAtRandom) {
 }
 
 // Envoy's weighted least request: weight / (in flight + 1).
-TEST(LeastRequestTest, UnequalWeightsDrawInProportion) {
+TEST(LeastRequestTest, PicksProportionallyToUnequalWeights) {
   Worker worker("least_request", 2);
   worker.backends[0].weight = 2;
   worker.backends[1].weight = 1;
@@ -242,7 +242,7 @@ TEST(PerformanceTest, WeighsLatencyByCallsInFlight) {
   EXPECT_EQ(worker.Pick(), "b");
 }
 
-TEST(PerformanceTest, ClassesAreApart) {
+TEST(PerformanceTest, TracksLatencyPerMethodClass) {
   Worker worker("performance", 2);
   for (const MethodClass method_class : {MethodClass::kRead, MethodClass::kWrite}) {
     const bool read = method_class == MethodClass::kRead;
@@ -257,7 +257,7 @@ TEST(PerformanceTest, ClassesAreApart) {
   EXPECT_EQ(worker.Pick(MethodClass::kWrite), "a");
 }
 
-TEST(PerformanceTest, OpenStreamsAreSpreadAndDoNotWeighOnCalls) {
+TEST(PerformanceTest, BalancesStreamsIndependentlyOfCalls) {
   Worker worker("performance", 2);
   worker.backends[0].stats->of(MethodClass::kStream).in_flight.Add(1000);
   worker.backends[0].stats->of(MethodClass::kRead).latency.Observe(absl::Milliseconds(1), kNow);
@@ -266,7 +266,7 @@ TEST(PerformanceTest, OpenStreamsAreSpreadAndDoNotWeighOnCalls) {
   EXPECT_EQ(worker.Pick(MethodClass::kStream), "b");
 }
 
-TEST(PerformanceTest, MeasuresANewBackendWithOneCallAtATime) {
+TEST(PerformanceTest, ProbesNewBackendWithSingleCall) {
   Worker worker("performance", 3);
   for (const size_t i : {0, 1}) {
     worker.backends[i].stats->of(MethodClass::kRead).latency.Observe(absl::Milliseconds(1), kNow);
@@ -276,7 +276,7 @@ TEST(PerformanceTest, MeasuresANewBackendWithOneCallAtATime) {
   EXPECT_NE(worker.Pick(), "c");
 }
 
-TEST(PerformanceTest, AHangShowsBeforeAnyCallCompletes) {
+TEST(PerformanceTest, DetectsHangBeforeAnyCallCompletes) {
   Worker worker("performance", 2);
   for (const Backend& backend : worker.backends) {
     backend.stats->of(MethodClass::kRead).latency.Observe(absl::Milliseconds(1), kNow);

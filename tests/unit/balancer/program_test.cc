@@ -27,11 +27,11 @@ using ::synod::testing::FreePorts;
 using ::synod::testing::HttpGet;
 using ::synod::testing::Loopback;
 using ::synod::testing::Process;
-using ::synod::testing::RunToEnd;
+using ::synod::testing::RunToCompletion;
 using ::testing::HasSubstr;
 using ::testing::Not;
 
-constexpr absl::Duration kLimit = absl::Seconds(20);
+constexpr absl::Duration kTimeout = absl::Seconds(20);
 
 class ProgramTest : public ::testing::Test {
  protected:
@@ -51,7 +51,7 @@ class ProgramTest : public ::testing::Test {
                                      "--backends=" + Backends()};
     argv.insert(argv.end(), flags.begin(), flags.end());
     process_ = std::make_unique<Process>(synod::testing::Command{argv, {}, {}}, log_path());
-    ASSERT_TRUE(Await(kLimit, [this] {
+    ASSERT_TRUE(Await(kTimeout, [this] {
       const auto state = State();
       return state.is_object() && std::all_of(state["backends"].begin(), state["backends"].end(),
                                               [](const auto& b) { return b["state"] == "ready"; });
@@ -101,12 +101,12 @@ class ProgramTest : public ::testing::Test {
   std::unique_ptr<grpc::health::v1::Health::Stub> stub_;
 };
 
-TEST_F(ProgramTest, RoundRobinIsEqual) {
+TEST_F(ProgramTest, RoundRobinDistributesEvenly) {
   Start({"--policy=round_robin"});
   for (const double share : SharesOf(3000)) EXPECT_NEAR(share, 1 / 3., 0.005);
 }
 
-TEST_F(ProgramTest, RandomIsEqualWithinItsBound) {
+TEST_F(ProgramTest, RandomDistributesEvenlyWithinTolerance) {
   Start({"--policy=random"});
   // Four standard deviations at 3,000 calls.
   for (const double share : SharesOf(3000)) EXPECT_NEAR(share, 1 / 3., 0.035);
@@ -134,7 +134,7 @@ TEST_F(ProgramTest, LeastRequestSpreadsIdleBackendsEvenly) {
   for (const double share : SharesOf(1000)) EXPECT_NEAR(share, 1 / 3., 0.1);
 }
 
-TEST_F(ProgramTest, ReloadSwitchesThePolicyWithoutLosingACall) {
+TEST_F(ProgramTest, ReloadSwitchesPolicyWithoutFailingCalls) {
   const std::string file = directory_.path() + "/balancer.json";
   synod::testing::WriteFile(file, R"({"policy": "round_robin"})");
   Start({"--config-file=" + file});
@@ -147,12 +147,12 @@ TEST_F(ProgramTest, ReloadSwitchesThePolicyWithoutLosingACall) {
     for (const char* policy : {"random", "performance", "weighted", "round_robin"}) {
       synod::testing::WriteFile(file, absl::StrCat("{\"policy\": \"", policy, "\"}"));
       process_->Signal(SIGHUP);
-      EXPECT_TRUE(Await(kLimit, [&] { return State()["policy"] == policy; })) << policy;
+      EXPECT_TRUE(Await(kTimeout, [&] { return State()["policy"] == policy; })) << policy;
     }
   }
   synod::testing::WriteFile(file, R"({"policy": "fastest"})");
   process_->Signal(SIGHUP);
-  EXPECT_TRUE(Await(kLimit, [&] {
+  EXPECT_TRUE(Await(kTimeout, [&] {
     return synod::testing::ReadFile(log_path()).find("the old ones stay") != std::string::npos;
   }));
   EXPECT_EQ(State()["policy"], "round_robin");
@@ -161,42 +161,42 @@ TEST_F(ProgramTest, ReloadSwitchesThePolicyWithoutLosingACall) {
   EXPECT_EQ(failed, 0);
 }
 
-TEST_F(ProgramTest, ReloadSaysWhatNeedsARestart) {
+TEST_F(ProgramTest, ReloadWarnsAboutKeysRequiringRestart) {
   const std::string file = directory_.path() + "/balancer.json";
   synod::testing::WriteFile(file, R"({"policy": "random", "log-level": "info"})");
   Start({"--config-file=" + file});
   synod::testing::WriteFile(
       file, R"({"policy": "weighted", "log-level": "info", "drain-timeout": "1s"})");
   process_->Signal(SIGHUP);
-  EXPECT_TRUE(Await(kLimit, [&] { return State()["policy"] == "weighted"; }));
+  EXPECT_TRUE(Await(kTimeout, [&] { return State()["policy"] == "weighted"; }));
   const std::string log = synod::testing::ReadFile(log_path());
   EXPECT_THAT(log, HasSubstr("at the next start only key=drain-timeout"));
   EXPECT_THAT(log, Not(HasSubstr("key=log-level")));
 }
 
-TEST_F(ProgramTest, ReloadLeavesWhatAFlagGave) {
+TEST_F(ProgramTest, ReloadDoesNotOverrideFlags) {
   const std::string file = directory_.path() + "/balancer.json";
   synod::testing::WriteFile(file, R"({"policy": "weighted", "write-routing": "leader"})");
   Start({"--config-file=" + file, "--policy=random", "--drain-timeout=2s"});
   synod::testing::WriteFile(
       file, R"({"policy": "weighted", "write-routing": "policy", "drain-timeout": "1s"})");
   process_->Signal(SIGHUP);
-  EXPECT_TRUE(Await(kLimit, [&] { return State()["write_routing"] == "policy"; }));
+  EXPECT_TRUE(Await(kTimeout, [&] { return State()["write_routing"] == "policy"; }));
   EXPECT_EQ(State()["policy"], "random");
   const std::string log = synod::testing::ReadFile(log_path());
   EXPECT_THAT(log, HasSubstr("key of the file ignored"));
   EXPECT_THAT(log, Not(HasSubstr("at the next start only"))) << "nor then, with that flag";
 }
 
-TEST_F(ProgramTest, TerminationDrainsAndExitsWithZero) {
+TEST_F(ProgramTest, SigtermDrainsAndExitsWithZero) {
   Start({});
   EXPECT_EQ(State()["backends"][0]["role"], "") << "a generic backend votes on nothing";
   ASSERT_TRUE(CallOnce().ok());
   process_->Signal(SIGTERM);
-  EXPECT_EQ(process_->WaitForEnd(kLimit), 0);
+  EXPECT_EQ(process_->WaitForExit(kTimeout), 0);
 }
 
-TEST_F(ProgramTest, TerminationEndsAStartThatWaitsForNodes) {
+TEST_F(ProgramTest, SigtermInterruptsStartup) {
   process_ = std::make_unique<Process>(
       synod::testing::Command{
           {SYNOD_BALANCER_PROGRAM, "--listen=" + Loopback(ports_[0]),
@@ -206,13 +206,13 @@ TEST_F(ProgramTest, TerminationEndsAStartThatWaitsForNodes) {
           {}},
       log_path());
   const auto log = [this] { return synod::testing::ReadFile(log_path()); };
-  ASSERT_TRUE(Await(kLimit, [&] { return log().find("backend state") != std::string::npos; }));
+  ASSERT_TRUE(Await(kTimeout, [&] { return log().find("backend state") != std::string::npos; }));
   process_->Signal(SIGTERM);
-  EXPECT_EQ(process_->WaitForEnd(kLimit), 0);
+  EXPECT_EQ(process_->WaitForExit(kTimeout), 0);
   EXPECT_THAT(log(), Not(HasSubstr("serving")));
 }
 
-TEST_F(ProgramTest, ASecondTerminationExitsNow) {
+TEST_F(ProgramTest, SecondSigtermExitsImmediately) {
   Start({"--drain-timeout=60s"});
   // A stream that never ends keeps the drain waiting.
   grpc::ClientContext context;
@@ -220,18 +220,18 @@ TEST_F(ProgramTest, ASecondTerminationExitsNow) {
   grpc::health::v1::HealthCheckResponse response;
   ASSERT_TRUE(stream->Read(&response));
   process_->Signal(SIGTERM);
-  ASSERT_TRUE(Await(kLimit, [&] {
+  ASSERT_TRUE(Await(kTimeout, [&] {
     return synod::testing::ReadFile(log_path()).find("draining") != std::string::npos;
   }));
   EXPECT_TRUE(process_->Running());
   process_->Signal(SIGTERM);
-  const auto code = process_->WaitForEnd(kLimit);
+  const auto code = process_->WaitForExit(kTimeout);
   ASSERT_TRUE(code);
   EXPECT_NE(*code, 0);
   context.TryCancel();
 }
 
-TEST_F(ProgramTest, BadInputEndsWithOneLineAndAStatus) {
+TEST_F(ProgramTest, InvalidFlagsExitWithOneLineError) {
   struct Case {
     std::vector<std::string> flags;
     const char* text;
@@ -254,16 +254,16 @@ TEST_F(ProgramTest, BadInputEndsWithOneLineAndAStatus) {
   for (const Case& c : cases) {
     std::vector<std::string> argv = {SYNOD_BALANCER_PROGRAM, "--log-level=error"};
     argv.insert(argv.end(), c.flags.begin(), c.flags.end());
-    const auto finished = RunToEnd({argv, {}, {}}, kLimit);
+    const auto finished = RunToCompletion({argv, {}, {}}, kTimeout);
     EXPECT_EQ(finished.exit_code, 1) << c.text;
     EXPECT_THAT(finished.error, HasSubstr(c.text));
     EXPECT_EQ(std::count(finished.error.begin(), finished.error.end(), '\n'), 1) << finished.error;
   }
 }
 
-TEST_F(ProgramTest, CheckConfigValidatesAndStartsNothing) {
-  const auto finished =
-      RunToEnd({{SYNOD_BALANCER_PROGRAM, "--backends=a:1", "--check-config"}, {}, {}}, kLimit);
+TEST_F(ProgramTest, CheckConfigValidatesWithoutStarting) {
+  const auto finished = RunToCompletion(
+      {{SYNOD_BALANCER_PROGRAM, "--backends=a:1", "--check-config"}, {}, {}}, kTimeout);
   EXPECT_EQ(finished.exit_code, 0);
   EXPECT_THAT(finished.output, HasSubstr("valid"));
 }

@@ -9,7 +9,7 @@ namespace synod::balancer {
 namespace {
 
 // balancing.md, retry throttle: of ten tokens five failures stop retries.
-TEST(RetryBudgetTest, FiveFailuresStopRetriesAndSuccessesBringThemBack) {
+TEST(RetryBudgetTest, ThrottlesAfterFiveFailuresAndRecovers) {
   RetryBudget budget;
   for (int i = 0; i < 4; ++i) EXPECT_TRUE(budget.OnFailure()) << i;
   EXPECT_FALSE(budget.OnFailure());
@@ -43,17 +43,17 @@ class RetryStateTest : public ::testing::Test {
   RetryBudget budget_;
 };
 
-TEST_F(RetryStateTest, RepeatsWhatMayHaveRunOnlyIfItIsIdempotent) {
+TEST_F(RetryStateTest, RetriesPossiblyExecutedCallOnlyIfIdempotent) {
   for (const Kind kind : {Kind::kUnprocessed, Kind::kNotExecuted}) {
     EXPECT_EQ(FirstAttempt(/*idempotent=*/false, {kind}), Verdict::kRetry);
   }
   for (const Kind kind : {Kind::kUnknown, Kind::kConnectionLost}) {
-    EXPECT_EQ(FirstAttempt(/*idempotent=*/false, {kind}), Verdict::kGiveUp);
+    EXPECT_EQ(FirstAttempt(/*idempotent=*/false, {kind}), Verdict::kFail);
     EXPECT_EQ(FirstAttempt(/*idempotent=*/true, {kind}), Verdict::kRetry);
   }
 }
 
-TEST_F(RetryStateTest, NeverForgetsAnAttemptThatMayHaveRun) {
+TEST_F(RetryStateTest, MaybeExecutedIsSticky) {
   for (const Kind kind : {Kind::kUnknown, Kind::kConnectionLost}) {
     RetryState call(/*idempotent=*/true);
     Attempt(call, {Kind::kUnprocessed});
@@ -64,34 +64,35 @@ TEST_F(RetryStateTest, NeverForgetsAnAttemptThatMayHaveRun) {
   }
 }
 
-TEST_F(RetryStateTest, DoesNotRepeatWhatMayHaveKilledABackend) {
-  FailedAttempt failed{.kind = Kind::kConnectionLost, .at_dead = kMayHaveKilled};
-  EXPECT_EQ(FirstAttempt(/*idempotent=*/true, failed), Verdict::kSuspect);
-  failed.at_dead -= absl::Milliseconds(1);
+TEST_F(RetryStateTest, DoesNotRetryCallSuspectedOfCrashingBackend) {
+  FailedAttempt failed{.kind = Kind::kConnectionLost, .time_until_close = kCrashSuspectThreshold};
+  EXPECT_EQ(FirstAttempt(/*idempotent=*/true, failed), Verdict::kSuspectedCrash);
+  failed.time_until_close -= absl::Milliseconds(1);
   EXPECT_EQ(FirstAttempt(/*idempotent=*/true, failed), Verdict::kRetry);
 }
 
-TEST_F(RetryStateTest, NeedsTheWholeRequest) {
-  EXPECT_EQ(FirstAttempt(/*idempotent=*/true, {.kind = Kind::kUnprocessed, .request_kept = false}),
-            Verdict::kGiveUp);
+TEST_F(RetryStateTest, RequiresBufferedRequest) {
+  EXPECT_EQ(
+      FirstAttempt(/*idempotent=*/true, {.kind = Kind::kUnprocessed, .request_buffered = false}),
+      Verdict::kFail);
 }
 
-TEST_F(RetryStateTest, TriesEachBackendOnceAndOneMore) {
+TEST_F(RetryStateTest, AllowsOneAttemptPerBackendPlusOne) {
   RetryState call;
   for (int i = 0; i < 3; ++i) EXPECT_EQ(Attempt(call, {Kind::kUnprocessed}), Verdict::kRetry);
   EXPECT_FALSE(call.tried_all());
-  EXPECT_EQ(Attempt(call, {Kind::kUnprocessed}), Verdict::kGiveUp);
+  EXPECT_EQ(Attempt(call, {Kind::kUnprocessed}), Verdict::kFail);
   EXPECT_TRUE(call.tried_all());
 }
 
-TEST_F(RetryStateTest, TheBudgetExemptsUnprocessedAttemptsAndAFirstLoss) {
+TEST_F(RetryStateTest, BudgetExemptsUnprocessedAttemptsAndFirstConnectionLoss) {
   for (int i = 0; i < 4; ++i) EXPECT_EQ(FirstAttempt(true, {Kind::kUnknown}), Verdict::kRetry);
-  EXPECT_EQ(FirstAttempt(true, {Kind::kUnknown}), Verdict::kGiveUp);
-  EXPECT_EQ(FirstAttempt(true, {Kind::kNotExecuted}), Verdict::kGiveUp);
+  EXPECT_EQ(FirstAttempt(true, {Kind::kUnknown}), Verdict::kFail);
+  EXPECT_EQ(FirstAttempt(true, {Kind::kNotExecuted}), Verdict::kFail);
   EXPECT_EQ(FirstAttempt(true, {Kind::kUnprocessed}), Verdict::kRetry);
   RetryState call(/*idempotent=*/true);
   EXPECT_EQ(Attempt(call, {Kind::kConnectionLost}), Verdict::kRetry);
-  EXPECT_EQ(Attempt(call, {Kind::kConnectionLost}), Verdict::kGiveUp);
+  EXPECT_EQ(Attempt(call, {Kind::kConnectionLost}), Verdict::kFail);
 }
 
 }  // namespace

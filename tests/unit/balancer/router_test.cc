@@ -57,7 +57,7 @@ class RouterTest : public ::testing::Test {
   std::unique_ptr<Router> router_;
 };
 
-TEST(MethodTableTest, ClassesFollowTheMethods) {
+TEST(MethodTableTest, ClassifiesMethods) {
   struct Case {
     absl::string_view path;
     MethodClass method_class;
@@ -98,7 +98,7 @@ TEST(MethodTableTest, ClassesFollowTheMethods) {
   }
 }
 
-TEST_F(RouterTest, BackupsAreMadeByTheLeaderOnlyWhenNobodyElseCan) {
+TEST_F(RouterTest, SnapshotsUseLeaderOnlyAsLastResort) {
   const Attempt backup{"/etcdserverpb.Maintenance/Snapshot"};
   EXPECT_THAT(Picked(backup), UnorderedElementsAre("a", "c"));
   view_.backends = ReadyBackends(1);
@@ -106,7 +106,7 @@ TEST_F(RouterTest, BackupsAreMadeByTheLeaderOnlyWhenNobodyElseCan) {
   EXPECT_THAT(Picked(backup), UnorderedElementsAre("a"));
 }
 
-TEST_F(RouterTest, ReadsAndStreamsGoAnywhereWritesToTheLeader) {
+TEST_F(RouterTest, RoutesWritesToLeaderAndReadsAnywhere) {
   EXPECT_THAT(Picked({kRange}), UnorderedElementsAre("a", "b", "c"));
   EXPECT_THAT(Picked({kWatch}), UnorderedElementsAre("a", "b", "c"));
   EXPECT_THAT(Picked({kPut}), UnorderedElementsAre("b"));
@@ -115,7 +115,7 @@ TEST_F(RouterTest, ReadsAndStreamsGoAnywhereWritesToTheLeader) {
   EXPECT_THAT(Picked({kPut}), UnorderedElementsAre("a", "b", "c"));
 }
 
-TEST_F(RouterTest, WritesGoToAnyReadyBackendWhenTheLeaderIsUnknownOrNotReady) {
+TEST_F(RouterTest, RoutesWritesAnywhereWithoutReadyLeader) {
   view_.leader = std::nullopt;
   EXPECT_THAT(Picked({kPut}), UnorderedElementsAre("a", "b", "c"));
   view_.leader = 1;
@@ -123,7 +123,7 @@ TEST_F(RouterTest, WritesGoToAnyReadyBackendWhenTheLeaderIsUnknownOrNotReady) {
   EXPECT_THAT(Picked({kPut}), UnorderedElementsAre("a", "c"));
 }
 
-TEST_F(RouterTest, CallsAboutOneMemberStayWithTheLeaderOrElseWithTheFirst) {
+TEST_F(RouterTest, RoutesMemberCallsToLeaderOrFirstBackend) {
   EXPECT_THAT(Picked({kStatus}), UnorderedElementsAre("b"));
   view_.write_routing = WriteRouting::kPolicy;
   EXPECT_THAT(Picked({kStatus}), UnorderedElementsAre("b"));
@@ -131,7 +131,7 @@ TEST_F(RouterTest, CallsAboutOneMemberStayWithTheLeaderOrElseWithTheFirst) {
   EXPECT_THAT(Picked({kStatus}), UnorderedElementsAre("a"));
 }
 
-TEST_F(RouterTest, GenericModeKnowsNoMethodsAndNoLeader) {
+TEST_F(RouterTest, GenericModeIgnoresMethodClassAndLeader) {
   view_.generic = true;
   view_.leader = std::nullopt;
   EXPECT_THAT(Picked({kPut}), UnorderedElementsAre("a", "b", "c"));
@@ -144,13 +144,13 @@ TEST_F(RouterTest, OnlyReadyVotersAreEligible) {
     EXPECT_THAT(Picked({kRange}), UnorderedElementsAre("b", "c")) << BackendStateName(state);
   }
   SetStates(kReady, kReady, kReady);
-  for (const BackendRole role : {BackendRole::kNonVoting, BackendRole::kStranger}) {
+  for (const BackendRole role : {BackendRole::kNonVoting, BackendRole::kNonMember}) {
     view_.backends[0].role = role;
     EXPECT_THAT(Picked({kRange}), UnorderedElementsAre("b", "c")) << BackendRoleName(role);
   }
 }
 
-TEST_F(RouterTest, TriedBackendsAreNotTriedAgain) {
+TEST_F(RouterTest, SkipsTriedBackends) {
   const std::string& a = view_.backends[0].address;
   const std::string& b = view_.backends[1].address;
   const std::string& c = view_.backends[2].address;
@@ -160,7 +160,7 @@ TEST_F(RouterTest, TriedBackendsAreNotTriedAgain) {
   EXPECT_THAT(Pick({kRange, {a, b, c}}).error, HasSubstr("tried by this call"));
 }
 
-TEST_F(RouterTest, EjectedBackendsAreUsedAgainBelowAQuorum) {
+TEST_F(RouterTest, UsesEjectedBackendsBelowQuorum) {
   SetStates(kReady, kReady, kEjected);
   EXPECT_THAT(Picked({kRange}), UnorderedElementsAre("a", "b"));
   SetStates(kReady, kConnecting, kEjected);  // One of three is ready: below two.
@@ -170,13 +170,13 @@ TEST_F(RouterTest, EjectedBackendsAreUsedAgainBelowAQuorum) {
   EXPECT_THAT(Picked({kPut}), UnorderedElementsAre("b"));
 }
 
-TEST_F(RouterTest, ARetryTakesAnEjectedBackendBeforeItGivesUp) {
+TEST_F(RouterTest, RetryFallsBackToEjectedBackend) {
   SetStates(kReady, kReady, kEjected);
   EXPECT_THAT(Picked({kRange, {view_.backends[0].address, view_.backends[1].address}}),
               UnorderedElementsAre("c"));
 }
 
-TEST_F(RouterTest, WithoutAQuorumOnlyWritesAreRefused) {
+TEST_F(RouterTest, RejectsOnlyWritesWithoutQuorum) {
   SetStates(kConnecting, kUnhealthy, kConnecting);
   view_.backends[1].last_resort = true;
   EXPECT_THAT(Picked({kRange}), UnorderedElementsAre("b"));
@@ -186,7 +186,7 @@ TEST_F(RouterTest, WithoutAQuorumOnlyWritesAreRefused) {
 }
 
 // Health checks that took over a second shut the door to services that answered all calls at once.
-TEST_F(RouterTest, AServiceWhoseChecksAreLateIsUsedWhenNoOtherIsReady) {
+TEST_F(RouterTest, FallsBackToBackendWithTimedOutHealthChecks) {
   view_.generic = true;
   SetStates(kConnecting, kConnecting, kDraining);
   view_.backends[0].last_resort = true;
@@ -194,20 +194,20 @@ TEST_F(RouterTest, AServiceWhoseChecksAreLateIsUsedWhenNoOtherIsReady) {
 }
 
 // All run, but one deletes two million keys and answers nobody meanwhile.
-TEST_F(RouterTest, ARefusalDoesNotCallABusyNodeMissing) {
+TEST_F(RouterTest, ErrorDoesNotReportBusyNodeAsMissing) {
   SetStates(kUnhealthy, kConnecting, kUnhealthy);
   view_.backends[0].last_resort = view_.backends[2].last_resort = true;
   view_.backends[1].reason = "fell silent; connecting anew";
   EXPECT_THAT(Pick({kPut}).error, AllOf(HasSubstr("busy"), Not(HasSubstr("missing"))));
 }
 
-TEST_F(RouterTest, ARefusalMissesNobodyWhenAllNodesAnswer) {
+TEST_F(RouterTest, ErrorSuggestsDoctorWhenAllNodesAreReachable) {
   SetStates(kUnhealthy, kUnhealthy, kUnhealthy);
   for (Backend& backend : view_.backends) backend.last_resort = true;
   EXPECT_THAT(Pick({kPut}).error, AllOf(HasSubstr("doctor"), Not(HasSubstr("missing"))));
 }
 
-TEST_F(RouterTest, ARefusalNamesEachBackendItsStateAndReasonAndWhatToDo) {
+TEST_F(RouterTest, ErrorListsBackendStatesAndAdvice) {
   SetStates(kConnecting, kUnhealthy, kUnhealthy);
   view_.backends[0].reason = "connection refused";
   view_.backends[1].reason = "reports NOT_SERVING";
@@ -227,7 +227,7 @@ TEST_F(RouterTest, ARefusalNamesEachBackendItsStateAndReasonAndWhatToDo) {
   EXPECT_THAT(Pick({kRange}).error, AllOf(HasSubstr("none is known"), HasSubstr("--backends")));
 }
 
-TEST_F(RouterTest, AViewChangeKeepsThePolicysPlaceAndAPolicyChangeTakesEffectAtOnce) {
+TEST_F(RouterTest, KeepsPolicyStateAcrossViewsAndAppliesNewPolicy) {
   const Route first = Pick({kRange});
   auto next = std::make_shared<View>(view_);
   next->version = 2;
@@ -246,7 +246,7 @@ TEST_F(RouterTest, AViewChangeKeepsThePolicysPlaceAndAPolicyChangeTakesEffectAtO
   for (int i = 0; i < 5; ++i) EXPECT_EQ(Pick({kRange}).backend->name, "a");
 }
 
-TEST(MinimumInUseTest, IsAQuorumOfTheVotersOrHalfWhereAnyOneServes) {
+TEST(MinimumInUseTest, IsQuorumOfVotersOrHalfInGenericMode) {
   View view;
   const size_t quorum[] = {1, 2, 2, 3, 3};
   const size_t half[] = {1, 1, 2, 2, 3};
@@ -259,7 +259,7 @@ TEST(MinimumInUseTest, IsAQuorumOfTheVotersOrHalfWhereAnyOneServes) {
   }
   view.generic = false;
   view.backends[3].role = BackendRole::kNonVoting;
-  view.backends[4].role = BackendRole::kStranger;
+  view.backends[4].role = BackendRole::kNonMember;
   EXPECT_EQ(MinimumInUse(view), 2);
 }
 

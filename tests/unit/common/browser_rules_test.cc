@@ -39,7 +39,7 @@ TEST(AllowedHostsTest, ExemptsTlsAndGrpcClientsButNotBrowsers) {
       hosts.Allows(BrowserRequest({{"content-type", "application/grpc"}, {":method", "GET"}})));
 }
 
-TEST(AllowedOriginsTest, AllowsTheOwnOriginAndListedOnes) {
+TEST(AllowedOriginsTest, AllowsSameOriginAndListedOrigins) {
   const AllowedOrigins origins("https://ui.test/");
   EXPECT_TRUE(origins.Allows(BrowserRequest({})));
   for (const char* origin : {"http://localhost:2379", "https://ui.test"}) {

@@ -5,7 +5,7 @@
 namespace synod {
 namespace {
 
-TEST(CertificateExpiryTest, SoonIsTheLast30DaysOrTheLastQuarterOfTheLifetime) {
+TEST(CertificateExpiryTest, ExpiresSoonWithin30DaysAndLastQuarterOfLifetime) {
   using State = CertificateExpiry::State;
   constexpr absl::Duration kDay = absl::Hours(24);
   const absl::Time end = absl::FromUnixSeconds(2'000'000'000);
@@ -18,7 +18,7 @@ TEST(CertificateExpiryTest, SoonIsTheLast30DaysOrTheLastQuarterOfTheLifetime) {
   EXPECT_EQ(daily.StateAt(end - absl::Hours(5)), State::kExpiresSoon);
 }
 
-TEST(CertificateExpiryTest, ParsesWhatItFormatsAndSkipsOtherLines) {
+TEST(CertificateExpiryTest, RoundTripsAndSkipsOtherLines) {
   const std::vector<CertificateExpiry> expiries = {
       {"peer-cert-file", absl::UnixEpoch(), absl::FromUnixSeconds(86'400)}};
   const std::string text = FormatExpiries(expiries);

@@ -14,7 +14,7 @@ TEST(ClusterUuidTest, GeneratesDistinctVersion7Uuids) {
   EXPECT_NE(ClusterUuid::Generate(now), uuid);
 }
 
-TEST(ClusterUuidTest, ParsesOnlyTheCanonicalForm) {
+TEST(ClusterUuidTest, ParsesOnlyCanonicalForm) {
   const ClusterUuid uuid(0x017f22e279b07cc3, 0x98c4dc0c0c07398f);
   EXPECT_EQ(ClusterUuid::Parse("017f22e2-79b0-7cc3-98c4-dc0c0c07398f"), uuid);
   EXPECT_EQ(ClusterUuid::Parse("017F22E2-79B0-7CC3-98C4-DC0C0C07398F"), uuid);

@@ -27,7 +27,7 @@ void ExpectCovered(const Message& original) {
   EXPECT_GE(wire.size() + *overhead, parsed.SpaceUsedLong() - sizeof(Message));
 }
 
-TEST(DecodingOverheadTest, CoversTheMemoryOfTheParsedMessage) {
+TEST(DecodingOverheadTest, CoversParsedMessageMemory) {
   etcdserverpb::TxnRequest nested;
   etcdserverpb::TxnRequest unknown;
   etcdserverpb::WatchRequest packed;
@@ -44,14 +44,14 @@ TEST(DecodingOverheadTest, CoversTheMemoryOfTheParsedMessage) {
   ExpectCovered(packed);
 }
 
-TEST(DecodingOverheadTest, DoesNotDependOnTheSizeOfValues) {
+TEST(DecodingOverheadTest, IsIndependentOfValueSize) {
   etcdserverpb::TxnRequest txn;
   txn.add_success()->mutable_request_put()->set_value(std::string(1 << 20, '\n'));
   EXPECT_LT(TxnOverhead(txn.SerializeAsString()).value(), 1024u);
   EXPECT_EQ(TxnOverhead(""), 0u);
 }
 
-TEST(DecodingOverheadTest, StopsAtTheLimit) {
+TEST(DecodingOverheadTest, StopsAtLimit) {
   etcdserverpb::TxnRequest txn;
   for (int i = 0; i < 1000; ++i) txn.add_compare();
   const size_t overhead = TxnOverhead(txn.SerializeAsString(), 1000).value();

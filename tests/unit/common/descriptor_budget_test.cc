@@ -5,7 +5,7 @@
 namespace synod {
 namespace {
 
-TEST(DescriptorBudgetTest, AllSharesTogetherStayBelowTheLimit) {
+TEST(DescriptorBudgetTest, SharesSumToLessThanLimit) {
   for (const size_t limit : {512, 1024, 4096, 65'536, 1 << 20}) {
     for (const int threads : {1, 2, 16}) {
       const DescriptorBudget budget = DescriptorBudget::Divide(limit, threads);
@@ -18,7 +18,7 @@ TEST(DescriptorBudgetTest, AllSharesTogetherStayBelowTheLimit) {
   }
 }
 
-TEST(DescriptorBudgetTest, ATinyLimitStillAdmitsConnections) {
+TEST(DescriptorBudgetTest, TinyLimitStillAdmitsConnections) {
   const DescriptorBudget budget = DescriptorBudget::Divide(64, 256);
   EXPECT_GT(budget.client_connections, 0u);
   EXPECT_GT(budget.control_connections, 0u);

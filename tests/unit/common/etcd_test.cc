@@ -8,7 +8,7 @@
 namespace synod::etcd {
 namespace {
 
-TEST(MethodsTest, FindsEveryMethodByItsPaths) {
+TEST(MethodsTest, FindsEveryMethodByPath) {
   for (const MethodInfo& info : AllMethods()) {
     EXPECT_EQ(FindMethod(info.path), &info) << info.path;
     if (info.gateway_path.empty()) continue;
@@ -16,7 +16,7 @@ TEST(MethodsTest, FindsEveryMethodByItsPaths) {
   }
 }
 
-TEST(MethodsTest, KnowsTheGatewayPathsOfEtcd) {
+TEST(MethodsTest, ResolvesEtcdGatewayPaths) {
   EXPECT_EQ(FindMethod("/v3/kv/range"), &InfoOf(Method::kRange));
   EXPECT_EQ(FindMethod("/v3beta/watch?a=b"), &InfoOf(Method::kWatch));
   EXPECT_EQ(FindMethod("/v3/kv/lease/revoke"), &InfoOf(Method::kLeaseRevoke));
@@ -27,7 +27,7 @@ TEST(MethodsTest, KnowsTheGatewayPathsOfEtcd) {
   EXPECT_FALSE(IsGatewayPath("/v3lockpb.Lock/Lock"));
 }
 
-TEST(MethodsTest, ARequestIdMakesOnlyDeduplicatedWritesIdempotent) {
+TEST(MethodsTest, RequestIdMakesOnlyDeduplicatedWritesIdempotent) {
   EXPECT_TRUE(IsIdempotent(&InfoOf(Method::kRange), false));
   EXPECT_FALSE(IsIdempotent(&InfoOf(Method::kPut), false));
   EXPECT_TRUE(IsIdempotent(&InfoOf(Method::kPut), true));
@@ -39,7 +39,7 @@ TEST(MethodsTest, ARequestIdMakesOnlyDeduplicatedWritesIdempotent) {
   EXPECT_FALSE(IsIdempotent(nullptr, true));
 }
 
-TEST(OutcomeTest, TravelsWithAStatusAndAsText) {
+TEST(OutcomeTest, AttachesToStatusAndFormats) {
   const absl::Status status =
       WithOutcome(absl::UnavailableError("text"), Reason::kNoLeader, Execution::kNotExecuted);
   EXPECT_EQ(status.message(), "text");
@@ -48,7 +48,7 @@ TEST(OutcomeTest, TravelsWithAStatusAndAsText) {
             "unknown;reason=no-leader;fault=cluster");
 }
 
-TEST(OutcomeTest, FollowsFromTheStatusCodeOtherwise) {
+TEST(OutcomeTest, DefaultsFromStatusCode) {
   EXPECT_EQ(FormatOutcome(OutcomeOf(absl::NotFoundError(""))),
             "not-executed;reason=rejected;fault=client");
   EXPECT_EQ(FormatOutcome(OutcomeOf(absl::UnavailableError(""))),

@@ -20,33 +20,33 @@ size_t AcquireAll(FairShare& shares, ClientFor client_for) {
   return count;
 }
 
-TEST(FairShareTest, OneConnectionLeavesAQuarter) {
+TEST(FairShareTest, OneConnectionLeavesQuarterFree) {
   FairShare shares(1600);
   EXPECT_EQ(AcquireAll(shares, [](uint64_t) { return ClientId{1, 1}; }), 1200u);
   EXPECT_EQ(shares.HeldBy({1, 1}), 1200u);
   EXPECT_EQ(AcquireAll(shares, [](uint64_t) { return ClientId{1, 2}; }), 200u);
 }
 
-TEST(FairShareTest, OnePrincipalWithManyConnectionsLeavesRoomForOthers) {
+TEST(FairShareTest, OnePrincipalCannotStarveOthers) {
   FairShare shares(1600);
   EXPECT_EQ(AcquireAll(shares, [](uint64_t i) { return ClientId{1, i}; }), 1500u);
   EXPECT_EQ(AcquireAll(shares, [](uint64_t i) { return ClientId{2, i}; }), 50u);
   EXPECT_TRUE(shares.Acquire({3, 1}));
 }
 
-TEST(FairShareTest, ForgedProxyMetadataStaysWithinTheShareOfItsConnection) {
+TEST(FairShareTest, ForgedProxyMetadataStaysWithinConnectionShare) {
   FairShare shares(1600);
   EXPECT_EQ(AcquireAll(shares, [](uint64_t i) { return ClientId{1, 1, i + 1, i}; }), 1450u);
   EXPECT_TRUE(shares.Acquire({1, 2}));
 }
 
-TEST(FairShareTest, OneHostBehindAProxyLeavesRoomForOtherHosts) {
+TEST(FairShareTest, OneProxiedHostCannotStarveOthers) {
   FairShare shares(1600);
   EXPECT_EQ(AcquireAll(shares, [](uint64_t i) { return ClientId{1, i % 4, 7, i}; }), 1400u);
   EXPECT_TRUE(shares.Acquire({1, 0, 8, 1}));
 }
 
-TEST(FairShareTest, ReleasingRestoresTheShare) {
+TEST(FairShareTest, ReleaseRestoresShare) {
   FairShare shares(16);
   ASSERT_TRUE(shares.Acquire({1, 1}, 16));
   EXPECT_FALSE(shares.Acquire({2, 1}));
@@ -84,25 +84,25 @@ class FairPoolTest : public ::testing::Test {
   std::optional<FairPool> pool_{std::in_place, 1, 160};
 };
 
-TEST_F(FairPoolTest, RunsTheWorkOfOneClientInOrder) {
+TEST_F(FairPoolTest, RunsWorkOfOneClientInOrder) {
   for (const char name : {'a', 'b', 'c'}) ASSERT_TRUE(Post({1, 1}, name));
   EXPECT_EQ(RunAll(), "abc");
 }
 
-TEST_F(FairPoolTest, PrincipalsTakeTurnsRegardlessOfTheirConnections) {
+TEST_F(FairPoolTest, RoundRobinsAcrossPrincipals) {
   for (uint64_t connection = 0; connection < 4; ++connection) Post({1, connection}, 'a');
   for (int i = 0; i < 2; ++i) Post({2, 9}, 'b');
   EXPECT_EQ(RunAll(), "ababaa");
 }
 
-TEST_F(FairPoolTest, ANewConnectionDoesNotWaitForAnEarlierBurst) {
+TEST_F(FairPoolTest, NewConnectionDoesNotWaitForEarlierBurst) {
   for (uint64_t connection = 0; connection < 100; ++connection) Post({1, connection}, 'a');
   Post({1, 100}, 'b');
   for (uint64_t connection = 101; connection < 104; ++connection) Post({1, connection}, 'a');
   EXPECT_LE(RunAll().find('b'), 7u);
 }
 
-TEST_F(FairPoolTest, OneClientCannotFillTheQueue) {
+TEST_F(FairPoolTest, OneClientCannotFillQueue) {
   while (Post({1, 1}, 'a')) continue;
   EXPECT_TRUE(Post({1, 2}, 'b'));
   EXPECT_EQ(RunAll().size(), 121u);

@@ -56,13 +56,13 @@ class FlagsTest : public ::testing::Test {
                             ".json";
 };
 
-TEST_F(FlagsTest, DefaultsStayWithoutArguments) {
+TEST_F(FlagsTest, KeepsDefaultsWithoutArguments) {
   ASSERT_EQ(*Parse({}), FlagsOutcome::kRun);
   EXPECT_EQ(name_, "default");
   EXPECT_EQ(timeout_, absl::Seconds(1));
 }
 
-TEST_F(FlagsTest, BothSpellingsOfAFlag) {
+TEST_F(FlagsTest, AcceptsSpaceAndEqualsSyntax) {
   ASSERT_TRUE(Parse({"--name", "a", "--threads=4", "--verbose", "--quota-bytes=5000000000",
                      "--election-timeout=1500ms", "--policy=weighted"})
                   .ok());
@@ -74,7 +74,7 @@ TEST_F(FlagsTest, BothSpellingsOfAFlag) {
   EXPECT_EQ(policy_, "weighted");
 }
 
-TEST_F(FlagsTest, AFlagWithoutAValueDoesNotTakeTheNextOneForIt) {
+TEST_F(FlagsTest, MissingValueDoesNotConsumeNextFlag) {
   const std::string no_value = "--name: has no value; write --name=VALUE";
   EXPECT_EQ(Error({"--name=", "--check-config"}), no_value);
   EXPECT_EQ(Error({"--name", "--check-config"}), no_value);
@@ -86,23 +86,23 @@ TEST_F(FlagsTest, AFlagWithoutAValueDoesNotTakeTheNextOneForIt) {
   EXPECT_EQ(name_, "a=");
 }
 
-TEST_F(FlagsTest, SwitchTakesAValue) {
+TEST_F(FlagsTest, BooleanFlagAcceptsValue) {
   verbose_ = true;
   ASSERT_TRUE(Parse({"--verbose=false"}).ok());
   EXPECT_FALSE(verbose_);
 }
 
-TEST_F(FlagsTest, BareNumberOfADurationIsMilliseconds) {
+TEST_F(FlagsTest, UnitlessDurationIsMilliseconds) {
   ASSERT_TRUE(Parse({"--election-timeout=250"}).ok());
   EXPECT_EQ(timeout_, absl::Milliseconds(250));
 }
 
-TEST_F(FlagsTest, LastOfARepeatedFlagWins) {
+TEST_F(FlagsTest, LastRepeatedFlagWins) {
   ASSERT_TRUE(Parse({"--name=a", "--name=b"}).ok());
   EXPECT_EQ(name_, "b");
 }
 
-TEST_F(FlagsTest, FlagBeatsEnvironmentBeatsFileBeatsDefault) {
+TEST_F(FlagsTest, PrecedenceIsFlagEnvironmentFileDefault) {
   const char* file = File(R"({
     // Comments are allowed.
     "name": "file", "threads": 2, "quota-bytes": 7, "verbose": true
@@ -117,13 +117,13 @@ TEST_F(FlagsTest, FlagBeatsEnvironmentBeatsFileBeatsDefault) {
   EXPECT_EQ(policy_, "random");
 }
 
-TEST_F(FlagsTest, FileMayBeNamedByTheEnvironment) {
+TEST_F(FlagsTest, ReadsConfigFilePathFromEnvironment) {
   const char* file = File(R"({"election-timeout": "2s"})");
   ASSERT_TRUE(Parse({}, {{"SYNOD_TEST_CONFIG_FILE", file}}).ok());
   EXPECT_EQ(timeout_, absl::Seconds(2));
 }
 
-TEST_F(FlagsTest, ReloadReadsTheFileAgain) {
+TEST_F(FlagsTest, ReadFileReturnsCurrentContents) {
   ASSERT_TRUE(Parse({"--config-file", File(R"({"policy": "random"})")}).ok());
   File(R"({"policy": "weighted"})");
   const auto values = flags_.ReadFile();
@@ -131,7 +131,7 @@ TEST_F(FlagsTest, ReloadReadsTheFileAgain) {
   EXPECT_EQ(*values, (std::map<std::string, std::string>{{"policy", "weighted"}}));
 }
 
-TEST_F(FlagsTest, TellsWhatTheFileCannotChange) {
+TEST_F(FlagsTest, ReportsFlagsThatOverrideFile) {
   ASSERT_TRUE(Parse({"--name=line", "--config-file", File(R"({"policy": "random", "threads": 2})")},
                     {{"SYNOD_TEST_THREADS", "3"}})
                   .ok());
@@ -155,7 +155,7 @@ TEST_F(FlagsTest, HelpAndVersionExit) {
   EXPECT_THAT(printed, HasSubstr("synod-test "));
 }
 
-TEST_F(FlagsTest, UnknownNamesAreErrorsThatListWhatIsAllowed) {
+TEST_F(FlagsTest, RejectsUnknownNamesAndListsAllowedOnes) {
   EXPECT_THAT(Error({"--nmae=a"}), HasSubstr("unknown flag --nmae=a; allowed: --config-file, "));
   EXPECT_THAT(Error({"stray"}), HasSubstr("unexpected argument \"stray\""));
   EXPECT_THAT(Error({}, {{"SYNOD_TEST_NMAE", "a"}}),
@@ -164,11 +164,11 @@ TEST_F(FlagsTest, UnknownNamesAreErrorsThatListWhatIsAllowed) {
               HasSubstr("unknown key \"nmae\"; allowed: "));
 }
 
-TEST_F(FlagsTest, OtherProgramsVariablesAreNotOurs) {
+TEST_F(FlagsTest, IgnoresVariablesWithOtherPrefix) {
   EXPECT_TRUE(Parse({}, {{"SYNOD_TESTS", "5"}, {"SYNOD_OTHER_NAME", "a"}}).ok());
 }
 
-TEST_F(FlagsTest, BadValuesAreErrorsThatNameTheirSource) {
+TEST_F(FlagsTest, InvalidValueErrorNamesSource) {
   EXPECT_THAT(Error({"--threads=many"}), HasSubstr("--threads: \"many\" is not a whole number"));
   EXPECT_THAT(Error({"--threads=5000000000"}), HasSubstr("at most 32 bits"));
   EXPECT_THAT(Error({"--verbose=perhaps"}), HasSubstr("not true or false"));
@@ -186,7 +186,7 @@ TEST_F(FlagsTest, BadValuesAreErrorsThatNameTheirSource) {
   EXPECT_THAT(Error({"--config-file", "/no/such/file"}), HasSubstr("cannot be read"));
 }
 
-TEST_F(FlagsTest, BadFileValueIsAnErrorEvenWhereAFlagOverridesIt) {
+TEST_F(FlagsTest, RejectsInvalidFileValueEvenIfOverridden) {
   EXPECT_THAT(Error({"--threads=2", "--config-file", File(R"({"threads": "x"})")}),
               HasSubstr("key \"threads\""));
 }

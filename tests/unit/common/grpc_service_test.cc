@@ -25,8 +25,8 @@ using test::RawPeer;
 using test::RunUntil;
 using ::testing::HasSubstr;
 
-std::string Frame(absl::string_view message, char mark = 0) {
-  std::string framed(5, mark);
+std::string Frame(absl::string_view message, char compressed_flag = 0) {
+  std::string framed(5, compressed_flag);
   for (size_t i = 1; i < 5; ++i) framed[i] = static_cast<char>(message.size() >> (32 - 8 * i));
   return absl::StrCat(framed, message);
 }
@@ -72,7 +72,7 @@ class Greet final : public GrpcCall {
 };
 
 // Fails with details, once the whole request is there.
-class Refuse final : public GrpcCall {
+class FailWithDetails final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
 
@@ -90,20 +90,20 @@ class Refuse final : public GrpcCall {
 // Never answers; what ends it is a thread that hears of the cancelled call.
 class Hang final : public GrpcCall {
  public:
-  Hang(const GrpcStart& start, testing::EventCount* cancelled)
-      : GrpcCall(start), cancelled_(cancelled) {}
-  ~Hang() override { ender_.join(); }
+  Hang(const GrpcCallArgs& args, testing::EventCount* cancelled)
+      : GrpcCall(args), cancelled_(cancelled) {}
+  ~Hang() override { finisher_.join(); }
 
  private:
   void OnMessage(absl::string_view) override {}
   void OnHalfClose() override {}
   void OnCancel() override {
     cancelled_->Add();
-    ender_ = std::thread([this] { Finish(absl::CancelledError()); });
+    finisher_ = std::thread([this] { Finish(absl::CancelledError()); });
   }
 
   testing::EventCount* const cancelled_;
-  std::thread ender_;
+  std::thread finisher_;
 };
 
 // Answers with 64 MiB.
@@ -121,17 +121,23 @@ class GrpcServiceTest : public ::testing::Test {
  protected:
   GrpcServiceTest() {
     limits_.requests = &memory_;
-    limits_.answers = &memory_;
+    limits_.responses = &memory_;
     limits_.shut_down = absl::UnavailableError("shut down");
-    methods_["/test/Unary"] = [](const GrpcStart& start) { return std::make_unique<Unary>(start); };
-    methods_["/test/Chat"] = [](const GrpcStart& start) { return std::make_unique<Chat>(start); };
-    methods_["/test/Greet"] = [](const GrpcStart& start) { return std::make_unique<Greet>(start); };
-    methods_["/test/Large"] = [](const GrpcStart& start) { return std::make_unique<Large>(start); };
-    methods_["/test/Refuse"] = [](const GrpcStart& start) {
-      return std::make_unique<Refuse>(start);
+    methods_["/test/Unary"] = [](const GrpcCallArgs& args) {
+      return std::make_unique<Unary>(args);
     };
-    methods_["/test/Hang"] = [this](const GrpcStart& start) {
-      return std::make_unique<Hang>(start, &cancelled_);
+    methods_["/test/Chat"] = [](const GrpcCallArgs& args) { return std::make_unique<Chat>(args); };
+    methods_["/test/Greet"] = [](const GrpcCallArgs& args) {
+      return std::make_unique<Greet>(args);
+    };
+    methods_["/test/Large"] = [](const GrpcCallArgs& args) {
+      return std::make_unique<Large>(args);
+    };
+    methods_["/test/Refuse"] = [](const GrpcCallArgs& args) {
+      return std::make_unique<FailWithDetails>(args);
+    };
+    methods_["/test/Hang"] = [this](const GrpcCallArgs& args) {
+      return std::make_unique<Hang>(args, &cancelled_);
     };
     auto server = HttpServer::Start(
         {.program = "test", .listen = {"127.0.0.1:0"}}, &clock_,
@@ -142,26 +148,28 @@ class GrpcServiceTest : public ::testing::Test {
 
   uint16_t port() const { return server_->ports().front(); }
 
-  static test::Headers Request(const std::string& path, test::Headers more = {}) {
+  static test::Headers Request(const std::string& path, test::Headers extra_headers = {}) {
     test::Headers headers = {{":method", "POST"}, {":scheme", "http"},
                              {":path", path},     {":authority", "localhost"},
                              {"te", "trailers"},  {"content-type", "application/grpc"}};
-    headers.insert(headers.end(), more.begin(), more.end());
+    headers.insert(headers.end(), extra_headers.begin(), extra_headers.end());
     return headers;
   }
 
   // "CODE text" of the answer to one body.
-  std::string Answer(const std::string& path, const std::string& body, test::Headers more = {}) {
+  std::string CallStatus(const std::string& path, const std::string& body,
+                         test::Headers extra_headers = {}) {
     const auto client = RawPeer::Connect(port());
-    const test::RawStream& answer = client->stream(client->Request(Request(path, more), body));
-    EXPECT_TRUE(RunUntil({client.get()}, [&] { return answer.ended || answer.closed; }));
-    return StatusOf(answer);
+    const test::RawStream& response =
+        client->stream(client->Request(Request(path, extra_headers), body));
+    EXPECT_TRUE(RunUntil({client.get()}, [&] { return response.ended || response.closed; }));
+    return StatusOf(response);
   }
 
-  static std::string StatusOf(const test::RawStream& answer) {
-    const bool short_form = !answer.Header("grpc-status").empty();  // headers are the trailers
+  static std::string StatusOf(const test::RawStream& response) {
+    const bool trailers_only = !response.Header("grpc-status").empty();  // headers are the trailers
     const auto trailer = [&](const char* name) {
-      return short_form ? answer.Header(name) : answer.Trailer(name);
+      return trailers_only ? response.Header(name) : response.Trailer(name);
     };
     return absl::StrCat(trailer("grpc-status"), " ", trailer("grpc-message"));
   }
@@ -174,20 +182,20 @@ class GrpcServiceTest : public ::testing::Test {
   std::unique_ptr<HttpServer> server_;
 };
 
-TEST_F(GrpcServiceTest, AnswersGrpcsOwnClient) {
+TEST_F(GrpcServiceTest, ServesGrpcLibraryClient) {
   EchoClient client(port());
   for (const std::string& message : {std::string(), std::string("x"), std::string(900'000, 'y')}) {
-    std::string answer;
-    const grpc::Status status = client.Unary("/test/Unary", message, &answer);
+    std::string response;
+    const grpc::Status status = client.Unary("/test/Unary", message, &response);
     ASSERT_TRUE(status.ok()) << status.error_message();
-    EXPECT_EQ(answer, message);
+    EXPECT_EQ(response, message);
   }
   EchoClient::Chat chat(&client, "/test/Chat");
   for (const char* message : {"one", "two", "three"}) {
     ASSERT_TRUE(chat.Write(message));
-    std::string answer;
-    ASSERT_TRUE(chat.Read(&answer));
-    EXPECT_EQ(answer, message);
+    std::string response;
+    ASSERT_TRUE(chat.Read(&response));
+    EXPECT_EQ(response, message);
   }
   ASSERT_TRUE(chat.WritesDone());
   std::string none;
@@ -195,37 +203,37 @@ TEST_F(GrpcServiceTest, AnswersGrpcsOwnClient) {
   EXPECT_TRUE(chat.Finish().ok());
 }
 
-TEST_F(GrpcServiceTest, UnpacksWhatAClientCompresses) {
+TEST_F(GrpcServiceTest, DecompressesRequests) {
   EchoClient client(port());
   const std::string message(500'000, 'z');
   for (const auto algorithm : {GRPC_COMPRESS_GZIP, GRPC_COMPRESS_DEFLATE}) {
     grpc::ClientContext context;
     context.set_compression_algorithm(algorithm);
-    std::string answer;
-    const grpc::Status status = client.Unary("/test/Unary", message, &answer, &context);
+    std::string response;
+    const grpc::Status status = client.Unary("/test/Unary", message, &response, &context);
     ASSERT_TRUE(status.ok()) << status.error_message();
-    EXPECT_EQ(answer, message);
+    EXPECT_EQ(response, message);
   }
   const test::Headers gzip = {{"grpc-encoding", "gzip"}};
-  EXPECT_EQ(Answer("/test/Unary", Frame("no gzip", 1), gzip),
+  EXPECT_EQ(CallStatus("/test/Unary", Frame("no gzip", 1), gzip),
             "3 synod: the request cannot be parsed: its compression is damaged");
-  EXPECT_THAT(Answer("/test/Unary", Frame("x", 1)),
+  EXPECT_THAT(CallStatus("/test/Unary", Frame("x", 1)),
               HasSubstr("3 synod: the request cannot be parsed: it is marked"));
-  EXPECT_THAT(Answer("/test/Unary", Frame("x", 1), {{"grpc-encoding", "snappy"}}),
+  EXPECT_THAT(CallStatus("/test/Unary", Frame("x", 1), {{"grpc-encoding", "snappy"}}),
               HasSubstr("12 messages compressed by 'snappy'"));
   // 8 MiB of zeros in a few kilobytes.
-  std::string packed(64 << 10, '\0');
+  std::string compressed(64 << 10, '\0');
   const std::string zeros(8 << 20, '\0');
-  uLongf size = packed.size();
-  ASSERT_EQ(compress(reinterpret_cast<Bytef*>(packed.data()), &size,
+  uLongf size = compressed.size();
+  ASSERT_EQ(compress(reinterpret_cast<Bytef*>(compressed.data()), &size,
                      reinterpret_cast<const Bytef*>(zeros.data()), zeros.size()),
             Z_OK);
-  packed.resize(size);
-  EXPECT_THAT(Answer("/test/Unary", Frame(packed, 1), {{"grpc-encoding", "deflate"}}),
+  compressed.resize(size);
+  EXPECT_THAT(CallStatus("/test/Unary", Frame(compressed, 1), {{"grpc-encoding", "deflate"}}),
               HasSubstr("8 grpc: received message larger than max"));
 }
 
-TEST_F(GrpcServiceTest, TakesMessagesInAnyPieces) {
+TEST_F(GrpcServiceTest, ReassemblesFragmentedMessages) {
   const auto client = RawPeer::Connect(port());
   const std::string body = absl::StrCat(Frame("first"), Frame(""), Frame("third"));
   const int32_t id = client->Request(Request("/test/Chat"), "", /*end=*/false);
@@ -238,7 +246,7 @@ TEST_F(GrpcServiceTest, TakesMessagesInAnyPieces) {
   EXPECT_EQ(StatusOf(client->stream(id)), "0 ");
 }
 
-TEST_F(GrpcServiceTest, HeadersOfAMethodGoAhead) {
+TEST_F(GrpcServiceTest, SendsInitialMetadataEarly) {
   const auto client = RawPeer::Connect(port());
   const int32_t id = client->Request(Request("/test/Greet"), Frame("x"), /*end=*/false);
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(id).have_headers; }));
@@ -250,86 +258,86 @@ TEST_F(GrpcServiceTest, HeadersOfAMethodGoAhead) {
   EXPECT_EQ(client->stream(id).Trailer("grpc-message"), "nothing");
 }
 
-TEST_F(GrpcServiceTest, RefusesWhatItCannotServeByName) {
-  EXPECT_EQ(Answer("/test/Nothing", Frame("x")), "12 synod: /test/Nothing is not served");
-  EXPECT_EQ(Answer("/test/Unary", "\x7f\xff"),
+TEST_F(GrpcServiceTest, RejectsInvalidRequestsWithReason) {
+  EXPECT_EQ(CallStatus("/test/Nothing", Frame("x")), "12 synod: /test/Nothing is not served");
+  EXPECT_EQ(CallStatus("/test/Unary", "\x7f\xff"),
             "3 synod: the request cannot be parsed: it ends in the middle of a message");
-  EXPECT_EQ(Answer("/test/Unary", std::string("\0\x7f\xff\xff\xff", 5)),
+  EXPECT_EQ(CallStatus("/test/Unary", std::string("\0\x7f\xff\xff\xff", 5)),
             "8 grpc: received message larger than max (2147483647 vs. 4194304)");
-  EXPECT_THAT(Answer("/test/Unary", Frame("x"), {{"metadata", std::string(20'000, 'm')}}),
+  EXPECT_THAT(CallStatus("/test/Unary", Frame("x"), {{"metadata", std::string(20'000, 'm')}}),
               HasSubstr("8 the request's headers are too large"));
 
   const auto client = RawPeer::Connect(port());
   for (const auto& [path, status] : {std::pair("/test/Unary", "415"), {"/v2/keys/a", "404"}}) {
-    const test::RawStream& answer = client->stream(client->Request(
+    const test::RawStream& response = client->stream(client->Request(
         {{":method", "POST"}, {":scheme", "http"}, {":path", path}, {":authority", "localhost"}}));
-    ASSERT_TRUE(RunUntil({client.get()}, [&] { return answer.ended; }));
-    EXPECT_EQ(answer.Header(":status"), status);
-    EXPECT_THAT(answer.data, HasSubstr("speaks gRPC"));
+    ASSERT_TRUE(RunUntil({client.get()}, [&] { return response.ended; }));
+    EXPECT_EQ(response.Header(":status"), status);
+    EXPECT_THAT(response.data, HasSubstr("speaks gRPC"));
   }
 }
 
-TEST_F(GrpcServiceTest, AStatusCarriesItsDetails) {
-  std::string answer;
-  const grpc::Status status = EchoClient(port()).Unary("/test/Refuse", "x", &answer);
+TEST_F(GrpcServiceTest, SendsStatusDetails) {
+  std::string response;
+  const grpc::Status status = EchoClient(port()).Unary("/test/Refuse", "x", &response);
   EXPECT_EQ(status.error_code(), grpc::StatusCode::NOT_FOUND);
   // google.rpc.Status: one detail, the code, the text.
   EXPECT_EQ(status.error_details(), "\x1a\x0a\x0a\x05t/Why\x12\x01\xff\x08\x05\x12\x02no");
 }
 
 // These clients have no timer of their own.
-TEST_F(GrpcServiceTest, ACallEndsAtItsDeadline) {
+TEST_F(GrpcServiceTest, EndsCallAtDeadline) {
   const auto client = RawPeer::Connect(port());
   for (const auto& [path, noticed_after] : {std::pair("/test/Chat", 2), {"/test/Refuse", 11}}) {
     const test::RawStream& call =
         client->stream(client->Request(Request(path, {{"grpc-timeout", "2S"}}), "", /*end=*/false));
-    ASSERT_TRUE(test::TurnTwice(*client));
+    ASSERT_TRUE(test::SyncWithServer(*client));
     clock_.Advance(absl::Seconds(noticed_after));
-    ASSERT_TRUE(test::TurnTwice(*client));
+    ASSERT_TRUE(test::SyncWithServer(*client));
     EXPECT_EQ(StatusOf(call), "4 context deadline exceeded") << path;
   }
 }
 
 // Behind a balancer it holds a stream that all clients share.
-TEST_F(GrpcServiceTest, ARequestThatNeverBeginsIsEnded) {
+TEST_F(GrpcServiceTest, TimesOutUnaryCallWithoutRequest) {
   const auto client = RawPeer::Connect(port());
   const test::RawStream& unary =
       client->stream(client->Request(Request("/test/Refuse"), "", false));
   const test::RawStream& stream = client->stream(client->Request(Request("/test/Chat"), "", false));
-  ASSERT_TRUE(test::TurnTwice(*client));
+  ASSERT_TRUE(test::SyncWithServer(*client));
   clock_.Advance(absl::Seconds(31));
-  ASSERT_TRUE(test::TurnTwice(*client));
+  ASSERT_TRUE(test::SyncWithServer(*client));
   EXPECT_THAT(StatusOf(unary), HasSubstr("4 synod: the request did not come to its end"));
   EXPECT_FALSE(stream.ended);
 }
 
 // etcd's Go client 3.5.0 sends such a one.
-TEST_F(GrpcServiceTest, AnyAuthorityIsServed) {
+TEST_F(GrpcServiceTest, AcceptsAnyAuthority) {
   for (const char* authority : {"#initially=[127.0.0.1:2379]", "a b", "x/y", ""}) {
     const auto client = RawPeer::Connect(port());
     test::Headers headers = Request("/test/Unary");
     headers[3].second = authority;
-    const test::RawStream& answer = client->stream(client->Request(headers, Frame("x")));
-    ASSERT_TRUE(RunUntil({client.get()}, [&] { return answer.ended || answer.closed; }));
-    EXPECT_EQ(StatusOf(answer), "0 ") << authority;
+    const test::RawStream& response = client->stream(client->Request(headers, Frame("x")));
+    ASSERT_TRUE(RunUntil({client.get()}, [&] { return response.ended || response.closed; }));
+    EXPECT_EQ(StatusOf(response), "0 ") << authority;
   }
 }
 
-TEST_F(GrpcServiceTest, TheMemoryForRequestsIsSharedAndGivenBack) {
+TEST_F(GrpcServiceTest, SharesAndReleasesRequestMemory) {
   const auto client = RawPeer::Connect(port());
   const std::string large = Frame(std::string(600'000, 'x'));
   const int32_t half =
       client->Request(Request("/test/Unary"), large.substr(0, large.size() - 1), /*end=*/false);
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->bytes_unsent(half) == 0; }));
-  ASSERT_TRUE(test::TurnTwice(*client));
-  EXPECT_EQ(Answer("/test/Unary", large), "8 too many requests");
-  EXPECT_EQ(Answer("/test/Unary", Frame("small")), "0 ");
+  ASSERT_TRUE(test::SyncWithServer(*client));
+  EXPECT_EQ(CallStatus("/test/Unary", large), "8 too many requests");
+  EXPECT_EQ(CallStatus("/test/Unary", Frame("small")), "0 ");
   client->Send(half, "x", /*end=*/true);
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(half).ended; }));
-  EXPECT_EQ(Answer("/test/Unary", large), "0 ");
+  EXPECT_EQ(CallStatus("/test/Unary", large), "0 ");
 }
 
-TEST_F(GrpcServiceTest, AClientThatStopsHalfWayHoldsNothingForLong) {
+TEST_F(GrpcServiceTest, ReleasesMemoryOfStalledClients) {
   const auto sender = RawPeer::Connect(port());
   const std::string large = Frame(std::string(600'000, 'x'));
   const int32_t half = sender->Request(Request("/test/Unary"), large.substr(0, 500'000), false);
@@ -338,10 +346,10 @@ TEST_F(GrpcServiceTest, AClientThatStopsHalfWayHoldsNothingForLong) {
   const int32_t unread = reader->Request(Request("/test/Unary"), Frame(std::string(300'000, 'y')));
   ASSERT_TRUE(
       RunUntil({reader.get()}, [&] { return reader->stream(unread).data.size() > 60'000; }));
-  ASSERT_TRUE(test::TurnTwice(*sender) && test::TurnTwice(*reader));
+  ASSERT_TRUE(test::SyncWithServer(*sender) && test::SyncWithServer(*reader));
   for (int i = 0; i < 5; ++i) {
     clock_.Advance(absl::Seconds(11));
-    ASSERT_TRUE(test::TurnTwice(*sender) && test::TurnTwice(*reader));
+    ASSERT_TRUE(test::SyncWithServer(*sender) && test::SyncWithServer(*reader));
   }
   EXPECT_THAT(StatusOf(sender->stream(half)),
               HasSubstr("4 synod: the request did not come to its end"));
@@ -349,12 +357,12 @@ TEST_F(GrpcServiceTest, AClientThatStopsHalfWayHoldsNothingForLong) {
   EXPECT_TRUE(MemoryShare(&memory_, ClientId{}).Resize(1 << 20)) << "all of it is back";
 }
 
-TEST_F(GrpcServiceTest, AStreamOfMessagesIsNotTakenForOneThatNeverEnds) {
+TEST_F(GrpcServiceTest, ActiveStreamDoesNotTimeOut) {
   const auto client = RawPeer::Connect(port());
   const std::string message = Frame("message");
   const int32_t id = client->Request(Request("/test/Unary"), message.substr(0, 3), /*end=*/false);
   for (int i = 0; i < 6; ++i) {
-    ASSERT_TRUE(test::TurnTwice(*client));
+    ASSERT_TRUE(test::SyncWithServer(*client));
     clock_.Advance(absl::Seconds(11));
     client->Send(id, absl::StrCat(message.substr(3), message.substr(0, 3)), /*end=*/false);
   }
@@ -363,7 +371,7 @@ TEST_F(GrpcServiceTest, AStreamOfMessagesIsNotTakenForOneThatNeverEnds) {
   EXPECT_EQ(StatusOf(client->stream(id)), "0 ");
 }
 
-TEST_F(GrpcServiceTest, AClientIsHurriedWhileOthersFindNoMemory) {
+TEST_F(GrpcServiceTest, EvictsSlowClientsUnderMemoryPressure) {
   const auto sender = RawPeer::Connect(port());
   const std::string large = Frame(std::string(300'000, 'x'));
   const int32_t open =
@@ -375,7 +383,7 @@ TEST_F(GrpcServiceTest, AClientIsHurriedWhileOthersFindNoMemory) {
   }));
   const auto step = [&] {
     clock_.Advance(absl::Seconds(2));
-    return test::TurnTwice(*sender) && test::TurnTwice(*reader);
+    return test::SyncWithServer(*sender) && test::SyncWithServer(*reader);
   };
   ASSERT_TRUE(step() && step());
   EXPECT_FALSE(sender->stream(open).ended || reader->stream(unread).reset_code) << "nobody else";
@@ -385,46 +393,46 @@ TEST_F(GrpcServiceTest, AClientIsHurriedWhileOthersFindNoMemory) {
   EXPECT_TRUE(reader->stream(unread).reset_code.has_value());
 }
 
-TEST_F(GrpcServiceTest, AnAnswerThatNobodyReadsGetsNoTimeForItsSize) {
+TEST_F(GrpcServiceTest, UnreadResponseTimesOutRegardlessOfSize) {
   const auto reader = RawPeer::Connect(port(), {.auto_window = false});
   const int32_t id = reader->Request(Request("/test/Large"), Frame(""));
   ASSERT_TRUE(RunUntil({reader.get()}, [&] { return reader->stream(id).data.size() > 60'000; }));
   EXPECT_FALSE(MemoryShare(&memory_, ClientId{}).Resize(2 << 20));
   clock_.Advance(absl::Seconds(6));
-  ASSERT_TRUE(test::TurnTwice(*reader));
+  ASSERT_TRUE(test::SyncWithServer(*reader));
   EXPECT_EQ(reader->stream(id).reset_code, NGHTTP2_ENHANCE_YOUR_CALM);
 }
 
-TEST_F(GrpcServiceTest, ASlowClientIsNotBlamedForAnOldShortage) {
+TEST_F(GrpcServiceTest, IgnoresEarlierMemoryPressure) {
   EXPECT_FALSE(MemoryShare(&memory_, ClientId{}).Resize(2 << 20));
   const auto client = RawPeer::Connect(port());
   const std::string large = Frame(std::string(300'000, 'x'));
   const int32_t id = client->Request(Request("/test/Unary"), large.substr(0, 10'000), false);
-  ASSERT_TRUE(test::TurnTwice(*client));
+  ASSERT_TRUE(test::SyncWithServer(*client));
   clock_.Advance(absl::Seconds(5));
   client->Send(id, large.substr(10'000, 200'000), /*end=*/false);
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->bytes_unsent(id) == 0; }));
   clock_.Advance(absl::Seconds(5));
-  ASSERT_TRUE(test::TurnTwice(*client));
+  ASSERT_TRUE(test::SyncWithServer(*client));
   client->Send(id, large.substr(210'000), /*end=*/true);
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(id).ended; }));
   EXPECT_EQ(StatusOf(client->stream(id)), "0 ");
 }
 
-TEST_F(GrpcServiceTest, ACancelReachesTheMethodWhichStillFinishes) {
+TEST_F(GrpcServiceTest, PropagatesCancellationToHandler) {
   const auto client = RawPeer::Connect(port());
   const int32_t id = client->Request(Request("/test/Hang"), Frame("x"));
-  ASSERT_TRUE(test::TurnTwice(*client));
+  ASSERT_TRUE(test::SyncWithServer(*client));
   client->Reset(id, NGHTTP2_CANCEL);
   client->Step(0);
   EXPECT_TRUE(cancelled_.Await(1));
-  EXPECT_EQ(Answer("/test/Unary", Frame("x")), "0 ");
+  EXPECT_EQ(CallStatus("/test/Unary", Frame("x")), "0 ");
 }
 
-TEST_F(GrpcServiceTest, TheEndOfTheServerIsAnAnswer) {
+TEST_F(GrpcServiceTest, ShutdownFailsPendingCalls) {
   const auto client = RawPeer::Connect(port());
   const int32_t id = client->Request(Request("/test/Hang"), Frame("x"));
-  ASSERT_TRUE(test::TurnTwice(*client));
+  ASSERT_TRUE(test::SyncWithServer(*client));
   std::thread drain([this] { server_->Drain(absl::Milliseconds(50)); });
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->stream(id).ended; }));
   EXPECT_EQ(StatusOf(client->stream(id)), "14 shut down");

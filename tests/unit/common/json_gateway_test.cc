@@ -55,8 +55,8 @@ class Range final : public GrpcCall {
 // Answers each request at once, and ends when asked to cancel.
 class Watch final : public GrpcCall {
  public:
-  Watch(const GrpcStart& start, testing::EventCount* cancelled)
-      : GrpcCall(start), cancelled_(cancelled) {}
+  Watch(const GrpcCallArgs& args, testing::EventCount* cancelled)
+      : GrpcCall(args), cancelled_(cancelled) {}
 
  private:
   void OnMessage(absl::string_view bytes) override {
@@ -92,11 +92,11 @@ class JsonGatewayTest : public ::testing::Test {
   };
 
   JsonGatewayTest() {
-    methods_["/etcdserverpb.KV/Range"] = [](const GrpcStart& start) {
-      return std::make_unique<Range>(start);
+    methods_["/etcdserverpb.KV/Range"] = [](const GrpcCallArgs& args) {
+      return std::make_unique<Range>(args);
     };
-    methods_["/etcdserverpb.Watch/Watch"] = [this](const GrpcStart& start) {
-      return std::make_unique<Watch>(start, &cancelled_);
+    methods_["/etcdserverpb.Watch/Watch"] = [this](const GrpcCallArgs& args) {
+      return std::make_unique<Watch>(args, &cancelled_);
     };
     auto server = HttpServer::Start({.program = "test", .listen = {"127.0.0.1:0"}}, &clock_,
                                     [this](EventLoop*) { return std::make_unique<Service>(this); });
@@ -117,14 +117,15 @@ class JsonGatewayTest : public ::testing::Test {
   }
 
   // All that comes back; the connection ends behind it.
-  std::string Answer(const std::string& path, const std::string& body, std::string headers = "") {
+  std::string RoundTrip(const std::string& path, const std::string& body,
+                        std::string headers = "") {
     const auto client = Connect();
     client->WriteRaw(Post(path, body, headers + "connection: close\r\n"));
     EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
     return client->raw_text();
   }
 
-  static bool Hears(RawPeer& client, const std::string& text) {
+  static bool WaitForText(RawPeer& client, const std::string& text) {
     return RunUntil({&client},
                     [&] {
                       return client.closed() || client.raw_text().find(text) != std::string::npos;
@@ -134,38 +135,38 @@ class JsonGatewayTest : public ::testing::Test {
 
   testing::SteppedClock clock_;
   MemoryBudget requests_{2 << 20};
-  MemoryBudget answers_{4 << 20};
+  MemoryBudget responses_{4 << 20};
   const GrpcServerLimits limits_{
-      .max_message_bytes = 1 << 20, .requests = &requests_, .answers = &answers_};
+      .max_message_bytes = 1 << 20, .requests = &requests_, .responses = &responses_};
   testing::EventCount cancelled_;
   GrpcMethods methods_;
   JsonGateway gateway_{&limits_};
   std::unique_ptr<HttpServer> server_;
 };
 
-TEST_F(JsonGatewayTest, AnswersOneRequestAfterTheOther) {
+TEST_F(JsonGatewayTest, ServesSequentialAndPipelinedRequests) {
   const auto client = Connect();
   const std::string request = Post("/v3/kv/range", R"({"key":"Zm9v"})");
   std::string once;
   for (int i = 0; i < 3; ++i) {
-    const size_t heard = client->raw_text().size();
+    const size_t received = client->raw_text().size();
     client->WriteRaw(request);
     ASSERT_TRUE(RunUntil({client.get()}, [&] {
-      return client->raw_text().size() > heard && client->raw_text().ends_with("}]}");
+      return client->raw_text().size() > received && client->raw_text().ends_with("}]}");
     }));
     if (i == 0) once = client->raw_text();
-    EXPECT_EQ(client->raw_text().substr(heard), once);
+    EXPECT_EQ(client->raw_text().substr(received), once);
   }
   EXPECT_THAT(once, StartsWith("HTTP/1.1 200 OK\r\n"));
   EXPECT_THAT(once, EndsWith("\r\n\r\n{\"kvs\":[{\"key\":\"Zm9v\"}]}"));
   // Some ask again before they have read the answer.
   client->WriteRaw(request + request + request.substr(0, 20));
-  ASSERT_TRUE(Hears(*client, once + once + once + once + once));
+  ASSERT_TRUE(WaitForText(*client, once + once + once + once + once));
   client->WriteRaw(request.substr(20));
-  ASSERT_TRUE(Hears(*client, once + once + once + once + once + once));
+  ASSERT_TRUE(WaitForText(*client, once + once + once + once + once + once));
 }
 
-TEST_F(JsonGatewayTest, SpeaksHttp2) {
+TEST_F(JsonGatewayTest, ServesHttp2) {
   const auto client = RawPeer::Connect(server_->ports().front());
   const int32_t id = client->Request(
       {{":method", "POST"}, {":scheme", "http"}, {":path", "/v3beta/kv/range?pretty"}},
@@ -177,48 +178,49 @@ TEST_F(JsonGatewayTest, SpeaksHttp2) {
 }
 
 // It may ask another server then.
-TEST_F(JsonGatewayTest, AProxyHearsOfAFailureAhead) {
+TEST_F(JsonGatewayTest, ReportsFailureInResponseHeaders) {
   const auto client = RawPeer::Connect(server_->ports().front());
   const test::Headers headers = {
       {":method", "POST"}, {":scheme", "http"}, {":path", "/v3/kv/range"}};
-  const test::RawStream& answer = client->stream(client->Request(headers, "{}"));
-  ASSERT_TRUE(RunUntil({client.get()}, [&] { return answer.closed; }));
+  const test::RawStream& response = client->stream(client->Request(headers, "{}"));
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return response.closed; }));
   const test::Headers status = {{"grpc-status", "3"},
                                 {"synod-outcome", "unknown;reason=rejected;fault=client"},
                                 {"grpc-message", "no \"key\""}};
   test::Headers expected = {{":status", "400"}, {"content-type", "application/json"}};
   expected.insert(expected.end(), status.begin(), status.end());
-  EXPECT_EQ(answer.headers, expected);
-  EXPECT_EQ(answer.trailers, status);
+  EXPECT_EQ(response.headers, expected);
+  EXPECT_EQ(response.trailers, status);
 }
 
-TEST_F(JsonGatewayTest, TheFirstObjectIsTheRequest) {
-  const std::string answer = R"({"kvs":[{"key":"Zm9v"}]})";
-  EXPECT_THAT(Answer("/v3/kv/range", R"({"key":"Zm9v"} and more)"), EndsWith(answer));
-  EXPECT_THAT(Answer("/v3/kv/range", R"({"key":"Zm9v"}{"key":"Zg=="})"), EndsWith(answer));
+TEST_F(JsonGatewayTest, UsesFirstObjectAsRequest) {
+  const std::string expected = R"({"kvs":[{"key":"Zm9v"}]})";
+  EXPECT_THAT(RoundTrip("/v3/kv/range", R"({"key":"Zm9v"} and more)"), EndsWith(expected));
+  EXPECT_THAT(RoundTrip("/v3/kv/range", R"({"key":"Zm9v"}{"key":"Zg=="})"), EndsWith(expected));
 }
 
-TEST_F(JsonGatewayTest, TheTokenIsThatOfTheHeader) {
+TEST_F(JsonGatewayTest, ReadsTokenFromHeader) {
   const std::string key = R"({"key":"Zm9v"})";
-  const std::string answer = absl::StrCat("\"value\":\"", absl::Base64Escape("secret"), "\"}]}");
-  EXPECT_THAT(Answer("/v3/kv/range", key, "Authorization: secret\r\n"), EndsWith(answer));
-  EXPECT_THAT(Answer("/v3/kv/range", key, "Grpc-Metadata-Token: secret\r\n"), EndsWith(answer));
+  const std::string expected = absl::StrCat("\"value\":\"", absl::Base64Escape("secret"), "\"}]}");
+  EXPECT_THAT(RoundTrip("/v3/kv/range", key, "Authorization: secret\r\n"), EndsWith(expected));
+  EXPECT_THAT(RoundTrip("/v3/kv/range", key, "Grpc-Metadata-Token: secret\r\n"),
+              EndsWith(expected));
 }
 
 // The balancer sets the plain header, and would not see the one in disguise.
-TEST_F(JsonGatewayTest, AClientCannotNameItselfByMetadata) {
+TEST_F(JsonGatewayTest, IgnoresClientIdInPrefixedMetadata) {
   const std::string key = R"({"key":"Zm9v"})";
-  EXPECT_THAT(Answer("/v3/kv/range", key, "Synod-Client: 7\r\n"), HasSubstr("named"));
-  EXPECT_THAT(Answer("/v3/kv/range", key, "Grpc-Metadata-Synod-Client: 7\r\n"),
+  EXPECT_THAT(RoundTrip("/v3/kv/range", key, "Synod-Client: 7\r\n"), HasSubstr("named"));
+  EXPECT_THAT(RoundTrip("/v3/kv/range", key, "Grpc-Metadata-Synod-Client: 7\r\n"),
               StartsWith("HTTP/1.1 200"));
 }
 
-TEST_F(JsonGatewayTest, TellsErrorsAsEtcdDoes) {
+TEST_F(JsonGatewayTest, FormatsErrorsLikeEtcd) {
   const struct {
     const char* path;
     const char* body;
     const char* status;
-    const char* answer;
+    const char* response;
   } kCases[] = {
       {"/v3/kv/range", "", "400", R"({"error":"no \"key\"","code":3,"message":"no \"key\""})"},
       {"/v3/kv/range", R"({"key":)", "400", "it ends too soon\"}"},
@@ -230,22 +232,22 @@ TEST_F(JsonGatewayTest, TellsErrorsAsEtcdDoes) {
       {"/v3/watch", "[", "400", "{...}\"}}"},
   };
   for (const auto& c : kCases) {
-    const std::string answer = Answer(c.path, c.body);
-    EXPECT_THAT(answer, StartsWith(absl::StrCat("HTTP/1.1 ", c.status))) << c.body;
-    EXPECT_THAT(answer, HasSubstr("content-type: application/json\r\n"));
-    EXPECT_THAT(answer, HasSubstr(c.answer)) << c.body;
+    const std::string response = RoundTrip(c.path, c.body);
+    EXPECT_THAT(response, StartsWith(absl::StrCat("HTTP/1.1 ", c.status))) << c.body;
+    EXPECT_THAT(response, HasSubstr("content-type: application/json\r\n"));
+    EXPECT_THAT(response, HasSubstr(c.response)) << c.body;
   }
 }
 
-TEST_F(JsonGatewayTest, StreamsALineForEachAnswer) {
+TEST_F(JsonGatewayTest, StreamsOneLinePerResponse) {
   const auto client = Connect();
   client->WriteRaw("POST /v3/watch HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n");
   for (const char* id : {"1", "2"}) {
     const std::string request =
         absl::StrCat(R"({"createRequest":{"key":"eA==","watchId":")", id, "\"}}");
     client->WriteRaw(absl::StrCat(absl::Hex(request.size()), "\r\n", request, "\r\n"));
-    ASSERT_TRUE(Hears(*client, absl::StrCat(R"({"result":{"watch_id":")", id,
-                                            R"(","cancel_reason":"x"}})", "\n")));
+    ASSERT_TRUE(WaitForText(*client, absl::StrCat(R"({"result":{"watch_id":")", id,
+                                                  R"(","cancel_reason":"x"}})", "\n")));
   }
   EXPECT_THAT(client->raw_text(), HasSubstr("transfer-encoding: chunked\r\n"));
   EXPECT_EQ(cancelled_.value(), 0u);
@@ -253,59 +255,59 @@ TEST_F(JsonGatewayTest, StreamsALineForEachAnswer) {
   EXPECT_TRUE(cancelled_.Await(1));
 }
 
-TEST_F(JsonGatewayTest, LargeMessagesTakeMemoryAndGiveItBack) {
+TEST_F(JsonGatewayTest, ChargesAndReleasesMemoryForLargeMessages) {
   const std::string key(300'000, 'k');
   const std::string request =
       absl::StrCat(R"({"limit":1000000,"key":")", absl::Base64Escape(key), "\"}");
   for (int i = 0; i < 8; ++i) {  // more than the budgets have at once
-    const std::string answer = Answer("/v3/kv/range", request);
-    EXPECT_THAT(answer.substr(0, 17), "HTTP/1.1 200 OK\r\n");
-    EXPECT_GT(answer.size(), 1'600'000u);
+    const std::string response = RoundTrip("/v3/kv/range", request);
+    EXPECT_THAT(response.substr(0, 17), "HTTP/1.1 200 OK\r\n");
+    EXPECT_GT(response.size(), 1'600'000u);
   }
-  EXPECT_THAT(Answer("/v3/kv/range", R"({"limit":4000000,"key":"Zm9v"})").substr(0, 500),
+  EXPECT_THAT(RoundTrip("/v3/kv/range", R"({"limit":4000000,"key":"Zm9v"})").substr(0, 500),
               HasSubstr("no memory to write the answer as JSON"));
-  EXPECT_THAT(Answer("/v3/kv/range", std::string(1, '{') + std::string(1'700'000, ' ')),
+  EXPECT_THAT(RoundTrip("/v3/kv/range", std::string(1, '{') + std::string(1'700'000, ' ')),
               HasSubstr("received message larger than max"));
   server_.reset();
   EXPECT_TRUE(MemoryShare(&requests_, ClientId{}).Resize(2 << 20));
-  EXPECT_TRUE(MemoryShare(&answers_, ClientId{}).Resize(4 << 20));
+  EXPECT_TRUE(MemoryShare(&responses_, ClientId{}).Resize(4 << 20));
 }
 
-TEST_F(JsonGatewayTest, AnAnswerThatIsNotReadMakesRoomForOthers) {
-  const auto lazy = RawPeer::Connect(server_->ports().front(), {.auto_window = false});
+TEST_F(JsonGatewayTest, EvictsUnreadResponseUnderMemoryPressure) {
+  const auto slow_reader = RawPeer::Connect(server_->ports().front(), {.auto_window = false});
   const int32_t id =
-      lazy->Request({{":method", "POST"}, {":scheme", "http"}, {":path", "/v3/kv/range"}},
-                    R"({"limit":2500000,"key":"Zm9v"})");
-  ASSERT_TRUE(RunUntil({lazy.get()}, [&] { return lazy->stream(id).have_headers; }));
-  int refused = 0;
-  while (!absl::StartsWith(Answer("/v3/kv/range", R"({"limit":1000000,"key":"Zm9v"})"),
+      slow_reader->Request({{":method", "POST"}, {":scheme", "http"}, {":path", "/v3/kv/range"}},
+                           R"({"limit":2500000,"key":"Zm9v"})");
+  ASSERT_TRUE(RunUntil({slow_reader.get()}, [&] { return slow_reader->stream(id).have_headers; }));
+  int rejected = 0;
+  while (!absl::StartsWith(RoundTrip("/v3/kv/range", R"({"limit":1000000,"key":"Zm9v"})"),
                            "HTTP/1.1 200")) {
-    ASSERT_LT(++refused, 10);
+    ASSERT_LT(++rejected, 10);
     clock_.Advance(absl::Seconds(1));
   }
-  EXPECT_GT(refused, 1);
-  EXPECT_TRUE(RunUntil({lazy.get()}, [&] { return lazy->stream(id).closed; }));
-  EXPECT_EQ(lazy->stream(id).reset_code, NGHTTP2_ENHANCE_YOUR_CALM);
+  EXPECT_GT(rejected, 1);
+  EXPECT_TRUE(RunUntil({slow_reader.get()}, [&] { return slow_reader->stream(id).closed; }));
+  EXPECT_EQ(slow_reader->stream(id).reset_code, NGHTTP2_ENHANCE_YOUR_CALM);
 }
 
-TEST_F(JsonGatewayTest, UnfinishedRequestsLeaveRoomForThoseOfOthers) {
-  const auto hoarder = RawPeer::Connect(server_->ports().front());
+TEST_F(JsonGatewayTest, IncompleteRequestsDoNotStarveOtherClients) {
+  const auto hog = RawPeer::Connect(server_->ports().front());
   for (int i = 0; i < 50; ++i) {
     const int32_t id =
-        hoarder->Request({{":method", "POST"}, {":scheme", "http"}, {":path", "/v3/kv/range"}},
-                         '{' + std::string(50'000, ' '), /*end=*/false);
-    ASSERT_TRUE(RunUntil({hoarder.get()}, [&] { return hoarder->bytes_unsent(id) == 0; }));
+        hog->Request({{":method", "POST"}, {":scheme", "http"}, {":path", "/v3/kv/range"}},
+                     '{' + std::string(50'000, ' '), /*end=*/false);
+    ASSERT_TRUE(RunUntil({hog.get()}, [&] { return hog->bytes_unsent(id) == 0; }));
   }
-  ASSERT_TRUE(test::TurnTwice(*hoarder));
+  ASSERT_TRUE(test::SyncWithServer(*hog));
   const std::string request = absl::StrCat(R"({"key":")", std::string(100'000, 'k'), "\"}");
-  EXPECT_THAT(Answer("/v3/kv/range", request).substr(0, 100), StartsWith("HTTP/1.1 200 "));
+  EXPECT_THAT(RoundTrip("/v3/kv/range", request).substr(0, 100), StartsWith("HTTP/1.1 200 "));
 }
 
-TEST_F(JsonGatewayTest, ARequestThatDoesNotEndIsRefused) {
+TEST_F(JsonGatewayTest, TimesOutIncompleteRequest) {
   const auto client = Connect();
   client->WriteRaw("POST /v3/kv/range HTTP/1.1\r\nhost: a\r\ncontent-length: 99\r\n\r\n{");
   for (int i = 0; i < 6; ++i) {
-    ASSERT_TRUE(test::TurnTwice(*RawPeer::Connect(server_->ports().front())));
+    ASSERT_TRUE(test::SyncWithServer(*RawPeer::Connect(server_->ports().front())));
     clock_.Advance(absl::Seconds(11));
   }
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));

@@ -17,7 +17,7 @@ using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
 std::string Read(const std::string& json) {
-  const JsonMessages messages;
+  const JsonCodec messages;
   const auto bytes = messages.Parse(*etcdserverpb::RangeRequest::descriptor(), json);
   if (!bytes.ok()) return std::string(bytes.status().message());
   etcdserverpb::RangeRequest request;
@@ -75,7 +75,7 @@ TEST(JsonMessagesTest, AreWrittenAsEtcdWritesThem) {
   response.add_events()->set_type(mvccpb::Event::DELETE);
   MemoryShare memory(nullptr, ClientId{});
   std::string json = "before ";
-  EXPECT_TRUE(JsonMessages()
+  EXPECT_TRUE(JsonCodec()
                   .Print(*response.GetDescriptor(), response.SerializeAsString(), memory, json)
                   .ok());
   EXPECT_EQ(json, R"(before {"header":{"cluster_id":"11505248273306835029","revision":"7"},)"
@@ -86,7 +86,7 @@ TEST(JsonMessagesTest, AreNotWrittenBeyondTheMemoryForThem) {
   etcdserverpb::RangeResponse response;
   for (int i = 0; i < 10'000; ++i) response.add_kvs()->set_mod_revision(i + 1);
   const std::string bytes = response.SerializeAsString();
-  const JsonMessages messages;
+  const JsonCodec messages;
   MemoryBudget budget(300'000);
   for (const bool enough : {true, false}) {
     MemoryShare memory(&budget, ClientId{1}, 1'000);
@@ -106,26 +106,26 @@ TEST(JsonObjectsTest, AreCutWhereTheyEnd) {
   const std::string text = R"( {"a":"}\"{","b":[{}]} {}
       {"c":"\\"}  )";
   const std::vector<std::string> expected = {R"({"a":"}\"{","b":[{}]})", "{}", R"({"c":"\\"})"};
-  for (size_t piece = 1; piece <= text.size(); ++piece) {
-    JsonObjects objects;
-    std::vector<std::string> cut;
-    for (size_t at = 0; at < text.size(); at += piece) {
-      objects.Add(absl::string_view(text).substr(at, piece));
+  for (size_t chunk_size = 1; chunk_size <= text.size(); ++chunk_size) {
+    JsonObjectSplitter objects;
+    std::vector<std::string> actual;
+    for (size_t at = 0; at < text.size(); at += chunk_size) {
+      objects.Add(absl::string_view(text).substr(at, chunk_size));
       while (true) {
         const auto next = objects.Next();
         ASSERT_TRUE(next.ok()) << next.status();
         if (!next->has_value()) break;
-        cut.push_back(**next);
+        actual.push_back(**next);
       }
     }
-    EXPECT_EQ(cut, expected) << piece;
-    EXPECT_EQ(objects.held(), 0u);
+    EXPECT_EQ(actual, expected) << chunk_size;
+    EXPECT_EQ(objects.buffered_bytes(), 0u);
   }
 }
 
 TEST(JsonObjectsTest, NothingElseIsTaken) {
   for (const char* text : {"null", "[]", "\"x\"", " 1", "}"}) {
-    JsonObjects objects;
+    JsonObjectSplitter objects;
     objects.Add(text);
     EXPECT_EQ(objects.Next().status().code(), absl::StatusCode::kInvalidArgument) << text;
   }

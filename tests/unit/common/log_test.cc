@@ -25,7 +25,7 @@ class FakeClock final : public Clock {
 
 // Lines that reach the sink; complete once the log is destroyed.
 struct Collected {
-  Log::Sink sink() {
+  Logger::Sink sink() {
     return [this](absl::string_view line) { lines.emplace_back(line); };
   }
   std::vector<std::string> lines;
@@ -35,8 +35,8 @@ TEST(LogTest, TextLineHasTimeLevelEventAndFields) {
   FakeClock clock;
   Collected collected;
   {
-    Log log({}, &clock, collected.sink());
-    log.Info("became leader").With("node", NodeId(7)).With("error", "no space").With("ok", true);
+    Logger logger({}, &clock, collected.sink());
+    logger.Info("became leader").With("node", NodeId(7)).With("error", "no space").With("ok", true);
   }
   EXPECT_THAT(collected.lines,
               ElementsAre(MatchesRegex("[0-9-]+T[0-9:]+\\.[0-9]+Z INFO  became leader node=7 "
@@ -49,8 +49,8 @@ TEST(LogTest, JsonLineIsEscaped) {
   {
     LogOptions options;
     options.format = LogFormat::kJson;
-    Log log(options, &clock, collected.sink());
-    log.Warn("odd \"path\"").With("path", "a\nb\x01").With("key", "\xc3\xa9\xff");
+    Logger logger(options, &clock, collected.sink());
+    logger.Warn("odd \"path\"").With("path", "a\nb\x01").With("key", "\xc3\xa9\xff");
   }
   EXPECT_THAT(collected.lines,
               ElementsAre(MatchesRegex("\\{\"ts\":\"[^\"]+Z\",\"level\":\"warn\",\"msg\":\"odd "
@@ -58,20 +58,20 @@ TEST(LogTest, JsonLineIsEscaped) {
                                        "\"\xc3\xa9\xef\xbf\xbd\"\\}\n")));
 }
 
-TEST(LogTest, LinesBelowTheLevelAreLeftOut) {
+TEST(LogTest, DropsLinesBelowLevel) {
   FakeClock clock;
   Collected collected;
   {
     LogOptions options;
     options.level = LogLevel::kWarn;
-    Log log(options, &clock, collected.sink());
-    log.Info("quiet");
-    log.Error("loud");
+    Logger logger(options, &clock, collected.sink());
+    logger.Info("quiet");
+    logger.Error("loud");
   }
   EXPECT_THAT(collected.lines, ElementsAre(HasSubstr("ERROR loud")));
 }
 
-TEST(LogTest, BlockedSinkDropsLinesAndNeverBlocksTheWriter) {
+TEST(LogTest, BlockedSinkDropsLinesWithoutBlockingWriter) {
   FakeClock clock;
   absl::Notification release;
   std::vector<std::string> lines;
@@ -79,19 +79,19 @@ TEST(LogTest, BlockedSinkDropsLinesAndNeverBlocksTheWriter) {
   options.queue_lines = 16;
   options.repeat_lines = 1'000'000;
   {
-    Log log(options, &clock, [&](absl::string_view line) {
+    Logger logger(options, &clock, [&](absl::string_view line) {
       release.WaitForNotification();
       lines.emplace_back(line);
     });
-    for (int i = 0; i < 1000; ++i) log.Info("line").With("i", i);
-    EXPECT_GE(log.dropped_total(), 1000u - 16 - 2);
+    for (int i = 0; i < 1000; ++i) logger.Info("line").With("i", i);
+    EXPECT_GE(logger.dropped_total(), 1000u - 16 - 2);
     release.Notify();
   }
   EXPECT_LE(lines.size(), 18u);
   EXPECT_THAT(lines.back(), HasSubstr("i=999"));
 }
 
-TEST(RepeatLimiterTest, LeavesOutRepeatsAndTellsHowMany) {
+TEST(RepeatLimiterTest, SuppressesAndCountsRepeats) {
   RepeatLimiter limiter(2, absl::Seconds(10));
   EXPECT_EQ(limiter.Admit("a", absl::Seconds(1)), 0);
   EXPECT_EQ(limiter.Admit("a", absl::Seconds(2)), 0);

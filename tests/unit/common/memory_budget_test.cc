@@ -7,7 +7,7 @@
 namespace synod {
 namespace {
 
-TEST(MemoryBudgetTest, EachClientLeavesRoomForTheNext) {
+TEST(MemoryBudgetTest, EachClientLeavesMemoryForOthers) {
   MemoryBudget budget(800);
   std::deque<MemoryShare> calls;
   const auto take_all = [&](ClientId client) {
@@ -22,14 +22,14 @@ TEST(MemoryBudgetTest, EachClientLeavesRoomForTheNext) {
   EXPECT_EQ(take_all(ClientId{2}), 600u);
 }
 
-TEST(MemoryBudgetTest, OneLargeCallLeavesRoomForOthersOfItsClient) {
+TEST(MemoryBudgetTest, LargeCallDoesNotStarveSameClient) {
   MemoryBudget budget(192);
   MemoryShare list(&budget, ClientId{1});
   EXPECT_TRUE(list.Resize(128));
   EXPECT_TRUE(MemoryShare(&budget, ClientId{1}).Resize(16));
 }
 
-TEST(MemoryBudgetTest, ASingleCallMayGrowToAll) {
+TEST(MemoryBudgetTest, SingleCallMayUseWholeBudget) {
   MemoryBudget budget(800);
   MemoryShare call(&budget, ClientId{1});
   EXPECT_TRUE(call.Resize(700));

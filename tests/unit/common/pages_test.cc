@@ -26,10 +26,10 @@ using test::RunUntil;
 using ::testing::HasSubstr;
 using testing::HttpGet;
 
-class PagesTest : public ::testing::Test {
+class EndpointsTest : public ::testing::Test {
  protected:
-  PagesTest() {
-    const auto pages = std::make_shared<HttpPages>(
+  EndpointsTest() {
+    const auto endpoints = std::make_shared<HttpEndpoints>(
         std::map<std::string, HttpHandler>{
             {"/health",
              [](const HttpQuery& query) {
@@ -39,27 +39,27 @@ class PagesTest : public ::testing::Test {
              }},
             {"/large", [](const HttpQuery&) { return HttpResponse{.body = Large()}; }}},
         "It is a test.");
-    auto server =
-        HttpServer::Start({.program = "test", .listen = {"127.0.0.1:0"}, .pages = pages}, &clock_);
+    auto server = HttpServer::Start(
+        {.program = "test", .listen = {"127.0.0.1:0"}, .endpoints = endpoints}, &clock_);
     EXPECT_TRUE(server.ok()) << server.status();
     server_ = *std::move(server);
   }
 
   static std::string Large() { return std::string(20 << 20, 'l'); }
 
-  testing::HttpAnswer Get(const std::string& path) {
+  testing::HttpGetResult Get(const std::string& path) {
     return HttpGet(absl::StrCat("127.0.0.1:", server_->ports().front()), path);
   }
 
   // Everything that comes back until the server closes.
-  std::string Say(const std::string& bytes) {
-    const auto client = Silent();
+  std::string RoundTrip(const std::string& bytes) {
+    const auto client = ConnectRaw();
     client->WriteRaw(bytes);
     EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
     return client->raw_text();
   }
 
-  std::unique_ptr<RawPeer> Silent() {
+  std::unique_ptr<RawPeer> ConnectRaw() {
     auto client = RawPeer::Connect(server_->ports().front());
     client->parse = false;
     return client;
@@ -69,65 +69,65 @@ class PagesTest : public ::testing::Test {
   std::unique_ptr<HttpServer> server_;
 };
 
-TEST_F(PagesTest, AreServedByPath) {
+TEST_F(EndpointsTest, RoutesByPath) {
   EXPECT_EQ(Get("/health").body, "{}");
   const auto health = Get("/health?a=b&exclude=NO%53PACE+1");
   EXPECT_EQ(health.status, 503);
   EXPECT_EQ(health.body, "NOSPACE 1");
   EXPECT_TRUE(Get("/large").body == Large());  // too long to be printed
-  const auto nothing = Get("/nothing");
-  EXPECT_EQ(nothing.status, 404);
-  EXPECT_EQ(nothing.body, "no such page: /nothing\nIt is a test.\npages: /health /large\n");
+  const auto missing = Get("/nothing");
+  EXPECT_EQ(missing.status, 404);
+  EXPECT_EQ(missing.body, "no such page: /nothing\nIt is a test.\npages: /health /large\n");
 }
 
-TEST_F(PagesTest, AnswerWhateverIsSaidInsteadOfAGet) {
+TEST_F(EndpointsTest, HandlesOtherMethodsAndMalformedRequests) {
   const std::string last = " HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n";
-  EXPECT_THAT(Say("GET /health" + last),
+  EXPECT_THAT(RoundTrip("GET /health" + last),
               ::testing::StartsWith("HTTP/1.1 503 Service Unavailable\r\ncontent-type: "));
-  EXPECT_THAT(Say("GET /health HTTP/1.0\r\n\r\n"), ::testing::EndsWith("\r\n\r\n{}"));
-  EXPECT_THAT(Say("HEAD /health" + last), ::testing::EndsWith("\r\n\r\n"));
-  EXPECT_THAT(Say("DELETE /health" + last), HasSubstr("HTTP/1.1 405"));
-  EXPECT_THAT(
-      Say("POST /health HTTP/1.1\r\ncontent-length: 99999\r\n\r\n" + std::string(80'000, 'x')),
-      HasSubstr("HTTP/1.1 405"));
-  EXPECT_THAT(Say("\x16\x03\x01 a TLS client"), HasSubstr("HTTP/1.1 400"));
-  EXPECT_THAT(Say("GET /" + std::string(100'000, 'x')), HasSubstr("HTTP/1.1 431"));
+  EXPECT_THAT(RoundTrip("GET /health HTTP/1.0\r\n\r\n"), ::testing::EndsWith("\r\n\r\n{}"));
+  EXPECT_THAT(RoundTrip("HEAD /health" + last), ::testing::EndsWith("\r\n\r\n"));
+  EXPECT_THAT(RoundTrip("DELETE /health" + last), HasSubstr("HTTP/1.1 405"));
+  EXPECT_THAT(RoundTrip("POST /health HTTP/1.1\r\ncontent-length: 99999\r\n\r\n" +
+                        std::string(80'000, 'x')),
+              HasSubstr("HTTP/1.1 405"));
+  EXPECT_THAT(RoundTrip("\x16\x03\x01 a TLS client"), HasSubstr("HTTP/1.1 400"));
+  EXPECT_THAT(RoundTrip("GET /" + std::string(100'000, 'x')), HasSubstr("HTTP/1.1 431"));
 }
 
-TEST_F(PagesTest, AreServedOneAfterTheOtherByOneConnection) {
+TEST_F(EndpointsTest, ServesPipelinedRequests) {
   const std::string get = "GET /health HTTP/1.1\r\nhost: a\r\n\r\n";
   const std::string post =
       "POST / HTTP/1.1\r\nexpect: 100-continue\r\ntransfer-encoding: chunked\r\n\r\n"
       "3\r\nabc\r\n0\r\ntrailer: x\r\n\r\n";
-  const std::string heard = Say(get + post + get + "nonsense\r\n\r\n");
-  EXPECT_THAT(heard,
+  const std::string received = RoundTrip(get + post + get + "nonsense\r\n\r\n");
+  EXPECT_THAT(received,
               ::testing::ContainsRegex("HTTP/1.1 503[^{]*\\{\\}HTTP/1.1 100 Continue\r\n\r\n"
                                        "HTTP/1.1 405[^}]*HTTP/1.1 503[^{]*\\{\\}HTTP/1.1 400"));
 }
 
 // curl loses an answer that a reset follows.
-TEST_F(PagesTest, AnswerByHttp2AheadOfTheRequestsEnd) {
+TEST_F(EndpointsTest, RespondsOverHttp2BeforeRequestEnds) {
   const auto client = RawPeer::Connect(server_->ports().front());
   const test::Headers headers = {
       {":method", "POST"}, {":scheme", "http"}, {":path", "/"}, {":authority", "localhost"}};
   const int32_t id = client->Request(headers, "half", /*end=*/false);
   const int32_t endless = client->Request(headers, "half", /*end=*/false);
-  const test::RawStream& answer = client->stream(id);
-  ASSERT_TRUE(RunUntil({client.get()}, [&] { return answer.ended; }));
-  ASSERT_TRUE(test::TurnTwice(*client));
-  EXPECT_EQ(answer.Header(":status"), "405");
+  const test::RawStream& response = client->stream(id);
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return response.ended; }));
+  ASSERT_TRUE(test::SyncWithServer(*client));
+  EXPECT_EQ(response.Header(":status"), "405");
   client->Send(id, "the other half", /*end=*/true);
-  ASSERT_TRUE(RunUntil({client.get()}, [&] { return answer.closed; }));
-  EXPECT_FALSE(answer.reset_code.has_value());
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return response.closed; }));
+  EXPECT_FALSE(response.reset_code.has_value());
 
   for (int i = 0; i < 4; ++i) {
     clock_.Advance(absl::Seconds(11));
-    ASSERT_TRUE(test::TurnTwice(*client));
+    ASSERT_TRUE(test::SyncWithServer(*client));
   }
   EXPECT_TRUE(client->stream(endless).reset_code.has_value());
 }
 
-TEST_F(PagesTest, AreOneAnswerWhateverFollowsTheRequest) {
+TEST_F(EndpointsTest, RespondsOnceDespiteOversizedTrailers) {
   const auto client = RawPeer::Connect(server_->ports().front());
   const int32_t id = client->Request({{":method", "POST"}, {":scheme", "http"}, {":path", "/"}}, "",
                                      /*end=*/false);
@@ -137,10 +137,10 @@ TEST_F(PagesTest, AreOneAnswerWhateverFollowsTheRequest) {
   EXPECT_TRUE(client->stream(id).trailers.empty());
 }
 
-TEST_F(PagesTest, AreServedBesideConnectionsThatSayNothing) {
+TEST_F(EndpointsTest, IdleConnectionsDoNotBlockRequests) {
   std::vector<std::unique_ptr<RawPeer>> idle;
   for (int i = 0; i < 50; ++i) {
-    idle.push_back(Silent());
+    idle.push_back(ConnectRaw());
     if (i % 2 == 0) idle.back()->WriteRaw("GET /he");
   }
   EXPECT_EQ(Get("/health").status, 503);
@@ -148,11 +148,12 @@ TEST_F(PagesTest, AreServedBesideConnectionsThatSayNothing) {
     clock_.Advance(absl::Seconds(11));
     EXPECT_EQ(Get("/health").status, 503);
   }
-  for (const auto& one : idle) EXPECT_TRUE(RunUntil({one.get()}, [&] { return one->closed(); }));
+  for (const auto& client : idle)
+    EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
 }
 
 // With the times that would end it otherwise out of reach: else the test hangs.
-TEST(HttpServerTest, AConnectionThatSaysNothingDoesNotHoldUpTheEnd) {
+TEST(HttpServerTest, IdleConnectionDoesNotDelayDrain) {
   const SystemClock clock;
   const auto server =
       HttpServer::Start({.listen = {"127.0.0.1:0"}, .header_timeout = absl::Hours(1)}, &clock);
@@ -164,7 +165,7 @@ TEST(HttpServerTest, AConnectionThatSaysNothingDoesNotHoldUpTheEnd) {
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
 }
 
-TEST(HttpServerTest, APortInUseIsAnErrorThatNamesIt) {
+TEST(HttpServerTest, ReportsAddressInUse) {
   const SystemClock clock;
   const auto first = HttpServer::Start({.listen = {"127.0.0.1:0"}}, &clock);
   ASSERT_TRUE(first.ok()) << first.status();
@@ -179,9 +180,9 @@ TEST(HttpServerTest, APortInUseIsAnErrorThatNamesIt) {
 TEST(MetricsPageTest, IsAsPrometheusReadsIt) {
   prometheus::Registry registry;
   prometheus::BuildCounter().Name("synod_puts_total").Register(registry).Add({}).Increment(3);
-  const HttpResponse page = MetricsPage(registry.Collect());
-  EXPECT_EQ(page.content_type, "text/plain; version=0.0.4; charset=utf-8");
-  EXPECT_THAT(page.body, HasSubstr("synod_puts_total 3"));
+  const HttpResponse response = MakeMetricsResponse(registry.Collect());
+  EXPECT_EQ(response.content_type, "text/plain; version=0.0.4; charset=utf-8");
+  EXPECT_THAT(response.body, HasSubstr("synod_puts_total 3"));
 }
 
 }  // namespace

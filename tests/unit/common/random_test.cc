@@ -11,14 +11,14 @@ TEST(RandomTest, SameSeedGivesSameNumbers) {
   for (int i = 0; i < 100; ++i) EXPECT_EQ(a.Next(), b.Next());
 }
 
-TEST(RandomTest, BelowStaysBelowAndReachesEveryValue) {
+TEST(RandomTest, BelowIsUniform) {
   Random random(1);
   std::array<int, 5> counts{};
   for (int i = 0; i < 50'000; ++i) ++counts.at(random.Below(5));
   for (const int count : counts) EXPECT_NEAR(count, 10'000, 500);
 }
 
-TEST(RandomTest, ForkIsIndependentOfTheParentsLaterOutput) {
+TEST(RandomTest, ForkIsIndependentOfParent) {
   Random a(3);
   Random b(3);
   Random fork_a = a.Fork();

@@ -28,9 +28,9 @@ HeaderList RequestWith(const std::string& name, const std::string& value) {
 TEST(RequestRulesTest, AllowAnyTextAsAuthority) {
   for (const char* authority :
        {"#initially=[127.0.0.1:2379]", "a b", "x/y", "", " ", "h:1,h:2", "\xc3\xa9", "%2Fsocket"}) {
-    EXPECT_TRUE(AreRequestHeaders(RequestWith(":authority", authority))) << authority;
+    EXPECT_TRUE(AreValidRequestHeaders(RequestWith(":authority", authority))) << authority;
   }
-  EXPECT_TRUE(AreRequestHeaders(Section(kRequest))) << "none";
+  EXPECT_TRUE(AreValidRequestHeaders(Section(kRequest))) << "none";
 }
 
 TEST(RequestRulesTest, AllowWhatMetadataMayBe) {
@@ -38,13 +38,13 @@ TEST(RequestRulesTest, AllowWhatMetadataMayBe) {
                           {"x", "\xc3\xa9"}, {"te", "trailers"},   {"te", "Trailers"},
                           {"host", "a b"},   {"x-data-bin", "/w"}, {"content-length", "0"}};
   for (const auto& [name, value] : allowed) {
-    EXPECT_TRUE(AreRequestHeaders(RequestWith(name, value))) << name << ": " << value;
-    EXPECT_TRUE(AreRequestTrailers(Section({{name, value}}))) << name << ": " << value;
+    EXPECT_TRUE(AreValidRequestHeaders(RequestWith(name, value))) << name << ": " << value;
+    EXPECT_TRUE(AreValidRequestTrailers(Section({{name, value}}))) << name << ": " << value;
   }
 }
 
 TEST(RequestRulesTest, RefuseWhatWouldHarmOthers) {
-  const Fields refused = {{"x", "a\nb"},
+  const Fields invalid = {{"x", "a\nb"},
                           {"x", "a\r"},
                           {"x", std::string("a\0b", 3)},
                           {"x", "\x1b[2J"},
@@ -64,34 +64,34 @@ TEST(RequestRulesTest, RefuseWhatWouldHarmOthers) {
                           {":status", "200"},
                           {":protocol", "websocket"},
                           {":", "a"}};
-  for (const auto& [name, value] : refused) {
-    EXPECT_FALSE(AreRequestHeaders(RequestWith(name, value))) << name << ": " << value;
-    EXPECT_FALSE(AreRequestTrailers(Section({{name, value}}))) << name << ": " << value;
+  for (const auto& [name, value] : invalid) {
+    EXPECT_FALSE(AreValidRequestHeaders(RequestWith(name, value))) << name << ": " << value;
+    EXPECT_FALSE(AreValidRequestTrailers(Section({{name, value}}))) << name << ": " << value;
   }
-  EXPECT_FALSE(AreRequestHeaders(RequestWith(":authority", "a\nb")));
-  EXPECT_FALSE(AreRequestTrailers(Section({{":authority", "a"}})));
+  EXPECT_FALSE(AreValidRequestHeaders(RequestWith(":authority", "a\nb")));
+  EXPECT_FALSE(AreValidRequestTrailers(Section({{":authority", "a"}})));
 }
 
 TEST(RequestRulesTest, AskForEachPseudoHeaderOnceAndFirst) {
-  EXPECT_FALSE(AreRequestHeaders(HeaderList()));
+  EXPECT_FALSE(AreValidRequestHeaders(HeaderList()));
   for (size_t i = 0; i < kRequest.size(); ++i) {
     Fields fields = kRequest;
     fields.push_back(kRequest[i]);
-    EXPECT_FALSE(AreRequestHeaders(Section(fields))) << kRequest[i].first << " twice";
+    EXPECT_FALSE(AreValidRequestHeaders(Section(fields))) << kRequest[i].first << " twice";
     fields = kRequest;
     fields.erase(fields.begin() + static_cast<ptrdiff_t>(i));
-    EXPECT_FALSE(AreRequestHeaders(Section(fields))) << "without " << kRequest[i].first;
+    EXPECT_FALSE(AreValidRequestHeaders(Section(fields))) << "without " << kRequest[i].first;
     fields.emplace_back("x", "a");
     fields.push_back(kRequest[i]);
-    EXPECT_FALSE(AreRequestHeaders(Section(fields))) << kRequest[i].first << " after others";
+    EXPECT_FALSE(AreValidRequestHeaders(Section(fields))) << kRequest[i].first << " after others";
   }
   for (const char* path : {"", "a", "/a b", "/a\n"}) {
-    EXPECT_FALSE(
-        AreRequestHeaders(Section({{":method", "POST"}, {":scheme", "http"}, {":path", path}})))
+    EXPECT_FALSE(AreValidRequestHeaders(
+        Section({{":method", "POST"}, {":scheme", "http"}, {":path", path}})))
         << path;
   }
-  EXPECT_TRUE(AreRequestHeaders(Section({{":method", "CONNECT"}, {":authority", "a:1"}})));
-  EXPECT_FALSE(AreRequestHeaders(Section({{":method", "CONNECT"}, {":path", "/"}})));
+  EXPECT_TRUE(AreValidRequestHeaders(Section({{":method", "CONNECT"}, {":authority", "a:1"}})));
+  EXPECT_FALSE(AreValidRequestHeaders(Section({{":method", "CONNECT"}, {":path", "/"}})));
 }
 
 }  // namespace

@@ -17,11 +17,11 @@ namespace {
 class ServerLimitsTest : public ::testing::Test {
  protected:
   void Start(HttpServerOptions options) {
-    const auto page = [](const HttpQuery&) {
+    const auto handler = [](const HttpQuery&) {
       return HttpResponse{.body = std::string(20'000, 'p')};
     };
-    options.pages =
-        std::make_shared<HttpPages>(std::map<std::string, HttpHandler>{{"/", page}}, "test");
+    options.endpoints =
+        std::make_shared<HttpEndpoints>(std::map<std::string, HttpHandler>{{"/", handler}}, "test");
     options.listen = {"127.0.0.1:0"};
     server_ = HttpServer::Start(std::move(options), &clock_).value();
   }
@@ -31,10 +31,10 @@ class ServerLimitsTest : public ::testing::Test {
   }
 
   // Returns the status of the response, or an empty string if the request was refused.
-  static std::string Get(test::RawPeer& client, const test::Headers& more = {}) {
+  static std::string Get(test::RawPeer& client, const test::Headers& extra_headers = {}) {
     test::Headers headers = {
         {":method", "GET"}, {":scheme", "http"}, {":path", "/"}, {":authority", "a"}};
-    headers.insert(headers.end(), more.begin(), more.end());
+    headers.insert(headers.end(), extra_headers.begin(), extra_headers.end());
     const test::RawStream& stream = client.stream(client.Request(headers));
     EXPECT_TRUE(test::RunUntil(
         {&client}, [&] { return stream.have_headers || stream.closed || client.closed(); }));
@@ -50,7 +50,7 @@ class ServerLimitsTest : public ::testing::Test {
   std::unique_ptr<HttpServer> server_;
 };
 
-TEST_F(ServerLimitsTest, AFullControlListenerEvictsTheLeastRecentlyUsedConnection) {
+TEST_F(ServerLimitsTest, FullControlListenerEvictsLeastRecentlyUsedConnection) {
   Start({.max_connections = 2});
   const auto first = Connect(NotReading());
   ASSERT_EQ(Get(*first), "200");
@@ -61,7 +61,7 @@ TEST_F(ServerLimitsTest, AFullControlListenerEvictsTheLeastRecentlyUsedConnectio
   EXPECT_EQ(Get(*second), "200");
 }
 
-TEST_F(ServerLimitsTest, AHostCannotEvictTheConnectionsOfASmallerOne) {
+TEST_F(ServerLimitsTest, HostCannotEvictHostWithFewerConnections) {
   Start({.max_connections = 3});
   const auto other = Connect({.host = 2});
   ASSERT_EQ(Get(*other), "200");
@@ -70,7 +70,7 @@ TEST_F(ServerLimitsTest, AHostCannotEvictTheConnectionsOfASmallerOne) {
   EXPECT_EQ(Get(*other), "200");
 }
 
-TEST_F(ServerLimitsTest, AFullClientListenerEvictsOnlyConnectionsThatDoNotSpeakHttp2) {
+TEST_F(ServerLimitsTest, FullClientListenerEvictsOnlyNonHttp2Connections) {
   Start({.role = ListenerRole::kClients, .max_connections = 2});
   const auto first = Connect();
   ASSERT_EQ(Get(*first), "200");
@@ -81,7 +81,7 @@ TEST_F(ServerLimitsTest, AFullClientListenerEvictsOnlyConnectionsThatDoNotSpeakH
   EXPECT_EQ(Get(*first), "200");
 }
 
-TEST_F(ServerLimitsTest, UnreadPagesAndLargeHeadersAreBoundedAndSpareOtherClients) {
+TEST_F(ServerLimitsTest, BoundsUnreadResponsesAndLargeHeadersPerClient) {
   Start({.exchange_memory_bytes = 200'000});
   const auto hog = Connect(NotReading());
   std::vector<std::string> statuses;
@@ -91,7 +91,7 @@ TEST_F(ServerLimitsTest, UnreadPagesAndLargeHeadersAreBoundedAndSpareOtherClient
   EXPECT_EQ(Get(*Connect()), "200");
 }
 
-TEST_F(ServerLimitsTest, ManyConnectionsOfOneHostLeaveExchangeMemoryForOtherHosts) {
+TEST_F(ServerLimitsTest, OneHostCannotExhaustExchangeMemory) {
   Start({.exchange_memory_bytes = 2'000'000});
   std::vector<std::unique_ptr<test::RawPeer>> hogs;
   for (int i = 0; i < 40; ++i) {

@@ -11,7 +11,7 @@ namespace {
 
 constexpr absl::Duration kShort = absl::Milliseconds(20);
 
-TEST(SteadyCondVarTest, WaitsAtLeastAsLongAsItWasTold) {
+TEST(SteadyCondVarTest, WaitsAtLeastForTimeout) {
   const SystemClock clock;
   absl::Mutex mutex;
   SteadyCondVar never;
@@ -23,7 +23,7 @@ TEST(SteadyCondVarTest, WaitsAtLeastAsLongAsItWasTold) {
   mutex.AssertHeld();
 }
 
-TEST(SteadyCondVarTest, TakesEveryTimeout) {
+TEST(SteadyCondVarTest, AcceptsZeroNegativeAndInfiniteTimeouts) {
   absl::Mutex mutex;
   SteadyCondVar changed;
   for (const absl::Duration none : {absl::ZeroDuration(), -absl::InfiniteDuration()}) {
@@ -43,7 +43,7 @@ TEST(SteadyCondVarTest, TakesEveryTimeout) {
   other.join();
 }
 
-TEST(EventTest, WakesAllWhoWaitAndStays) {
+TEST(EventTest, WakesAllWaitersAndStaysNotified) {
   Event event;
   EXPECT_FALSE(event.HasBeenNotified());
   const auto start = std::chrono::steady_clock::now();

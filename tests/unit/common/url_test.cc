@@ -19,7 +19,7 @@ TEST(HostPortTest, RoundTrips) {
   EXPECT_EQ(ParseHostPort("[::1]:2380")->host, "::1");
 }
 
-TEST(HostPortTest, SaysWhatIsWrong) {
+TEST(HostPortTest, DescribesParseErrors) {
   const std::pair<const char*, const char*> cases[] = {
       {"localhost", "has no port"},
       {":2379", "has no host"},
@@ -48,7 +48,7 @@ TEST(UrlTest, ParsesLists) {
   EXPECT_THAT(*urls, ElementsAre(Url{"http", {"127.0.0.1", 2379}}, Url{"https", {"n1", 1}}));
 }
 
-TEST(UrlTest, SaysWhatIsWrong) {
+TEST(UrlTest, DescribesParseErrors) {
   const std::pair<const char*, const char*> cases[] = {
       {"127.0.0.1:2379", "is not a URL; write http://host:port"},
       {"unix://a:1", "scheme other than http and https"},
@@ -65,7 +65,7 @@ TEST(UrlTest, SaysWhatIsWrong) {
   }
 }
 
-TEST(UrlTest, NormalizesPeerUrlsAndBoundsThem) {
+TEST(UrlTest, NormalizesAndLimitsPeerUrls) {
   EXPECT_EQ(*NormalizePeerUrls({"https://b:1", "http://a:01", "https://b:1"}),
             (std::vector<std::string>{"http://a:1", "https://b:1"}));
   EXPECT_FALSE(NormalizePeerUrls({}).ok());
@@ -74,33 +74,35 @@ TEST(UrlTest, NormalizesPeerUrlsAndBoundsThem) {
   EXPECT_FALSE(NormalizePeerUrls(std::vector<std::string>(17, "http://a:1")).ok());
 }
 
-TEST(ListenerTest, NoTwoMayBeInEachOthersWay) {
+TEST(ListenerTest, RejectsConflictingAddresses) {
   const struct {
     HostPort first, second;
-    bool apart;
+    bool compatible;
   } cases[] = {
       {{"127.0.0.1", 1}, {"127.0.0.1", 2}, true}, {{"127.0.0.1", 1}, {"127.0.0.2", 1}, true},
       {{"127.0.0.1", 0}, {"127.0.0.1", 0}, true}, {{"127.0.0.1", 1}, {"127.0.0.1", 1}, false},
       {{"0.0.0.0", 1}, {"127.0.0.1", 1}, false},  {{"127.0.0.1", 1}, {"::", 1}, false},
       {{"0.0.0.0", 1}, {"127.0.0.1", 2}, true},
   };
-  for (const auto& [first, second, apart] : cases) {
-    EXPECT_EQ(CheckApart({{"listen", first}, {"other", {"127.0.0.1", 9}}, {"admin", second}}).ok(),
-              apart)
+  for (const auto& [first, second, compatible] : cases) {
+    EXPECT_EQ(
+        CheckNoAddressConflicts({{"listen", first}, {"other", {"127.0.0.1", 9}}, {"admin", second}})
+            .ok(),
+        compatible)
         << first.ToString() << " " << second.ToString();
   }
-  EXPECT_EQ(CheckApart({{"listen", {"a", 1}}, {"admin", {"a", 1}}}).message(),
+  EXPECT_EQ(CheckNoAddressConflicts({{"listen", {"a", 1}}, {"admin", {"a", 1}}}).message(),
             "--admin: a:1 is taken by --listen, a:1; give each listener a port of its own");
 }
 
-TEST(ClusterTest, GroupsUrlsByNameInOrderOfMention) {
+TEST(ClusterTest, GroupsUrlsByNameInInputOrder) {
   const auto members = ParseCluster("n2=http://b:1,n1=http://a:1,n2=http://c:1");
   ASSERT_TRUE(members.ok()) << members.status();
   EXPECT_THAT(*members, ElementsAre(ClusterMember{"n2", {{"http", {"b", 1}}, {"http", {"c", 1}}}},
                                     ClusterMember{"n1", {{"http", {"a", 1}}}}));
 }
 
-TEST(ClusterTest, SaysWhatIsWrong) {
+TEST(ClusterTest, DescribesParseErrors) {
   const std::pair<const char*, const char*> cases[] = {
       {"http://a:1", "is not a member; write name=http://host:port"},
       {"=http://a:1", "is not a member"},

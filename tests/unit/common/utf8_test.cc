@@ -7,7 +7,7 @@
 namespace synod {
 namespace {
 
-TEST(Utf8Test, TakesText) {
+TEST(Utf8Test, AcceptsValidSequences) {
   const std::string texts[] = {
       "",
       "3.6.0",
@@ -26,8 +26,8 @@ TEST(Utf8Test, TakesText) {
   for (const std::string& text : texts) EXPECT_TRUE(IsUtf8(text)) << text;
 }
 
-TEST(Utf8Test, RefusesOtherBytes) {
-  const std::string others[] = {
+TEST(Utf8Test, RejectsInvalidSequences) {
+  const std::string invalid[] = {
       "\x80",  // no lead
       "\xff",
       "\xf5\x80\x80\x80",
@@ -45,7 +45,7 @@ TEST(Utf8Test, RefusesOtherBytes) {
       "\xc3\xc3",
       "ok\xfe",
   };
-  for (const std::string& other : others) EXPECT_FALSE(IsUtf8(other));
+  for (const std::string& bytes : invalid) EXPECT_FALSE(IsUtf8(bytes));
 }
 
 }  // namespace

@@ -8,7 +8,7 @@
 namespace synod::ctl {
 namespace {
 
-TEST(JsonTest, LooksLikeEtcdctls) {
+TEST(JsonTest, MatchesEtcdctlFormat) {
   etcdserverpb::RangeResponse response;
   response.mutable_header()->set_cluster_id(14841639068965178418u);
   response.mutable_header()->set_revision(2);
@@ -21,7 +21,7 @@ TEST(JsonTest, LooksLikeEtcdctls) {
                               R"("kvs":[{"key":"YQ==","version":1,"value":"/wA="}],"count":1})");
 }
 
-TEST(JsonTest, ChoicesAreWrappedAsInGo) {
+TEST(JsonTest, WrapsOneofFieldsLikeGo) {
   etcdserverpb::TxnResponse response;
   response.set_succeeded(true);
   response.add_responses()->mutable_response_delete_range()->set_deleted(2);
@@ -30,7 +30,7 @@ TEST(JsonTest, ChoicesAreWrappedAsInGo) {
       R"({"succeeded":true,"responses":[{"Response":{"response_delete_range":{"deleted":2}}}]})");
 }
 
-TEST(JsonTest, NumbersTextsAndTruthsKeepTheirTypes) {
+TEST(JsonTest, PreservesScalarTypes) {
   synod::balancer::v1::Backend backend;
   backend.set_name("n1");
   backend.set_leader(true);

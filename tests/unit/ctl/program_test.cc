@@ -44,9 +44,9 @@ class FakeNode final : public pb::KV::Service,
     absl::MutexLock lock(&mutex_);
     view_ = std::move(view);
   }
-  void AnswerRangesWith(grpc::Status status) {
+  void SetRangeStatus(grpc::Status status) {
     absl::MutexLock lock(&mutex_);
-    range_answer_ = std::move(status);
+    range_status_ = std::move(status);
   }
   pb::RangeRequest last_range() {
     absl::MutexLock lock(&mutex_);
@@ -62,7 +62,7 @@ class FakeNode final : public pb::KV::Service,
                      pb::RangeResponse*) override {
     absl::MutexLock lock(&mutex_);
     last_range_ = *request;
-    return range_answer_;
+    return range_status_;
   }
   grpc::Status DeleteRange(grpc::ServerContext*, const pb::DeleteRangeRequest*,
                            pb::DeleteRangeResponse*) override {
@@ -92,7 +92,7 @@ class FakeNode final : public pb::KV::Service,
   absl::Mutex mutex_;
   cluster::v1::View view_ ABSL_GUARDED_BY(mutex_);
   pb::RangeRequest last_range_ ABSL_GUARDED_BY(mutex_);
-  grpc::Status range_answer_ ABSL_GUARDED_BY(mutex_);
+  grpc::Status range_status_ ABSL_GUARDED_BY(mutex_);
   int deletes_ ABSL_GUARDED_BY(mutex_) = 0;
   int port_ = 0;
   std::unique_ptr<grpc::Server> server_;
@@ -139,43 +139,43 @@ class ProgramTest : public ::testing::Test {
     return {code,
             ::testing::internal::GetCapturedStdout() + ::testing::internal::GetCapturedStderr()};
   }
-  Outcome RunHere(const std::vector<std::string>& arguments) {
+  Outcome RunOnNode(const std::vector<std::string>& arguments) {
     return RunAt(node.address(), arguments);
   }
 
   FakeNode node;
 };
 
-TEST_F(ProgramTest, APrefixHasNoEnd) {
+TEST_F(ProgramTest, RejectsRangeEndWithPrefixOrFromKey) {
   for (const char* flag : {"--prefix", "--from-key"}) {
-    EXPECT_EQ(RunHere({"del", "p1", "p2", flag}).code, kBadArguments);
-    EXPECT_EQ(RunHere({"get", "p1", "p2", flag}).code, kBadArguments);
+    EXPECT_EQ(RunOnNode({"del", "p1", "p2", flag}).code, kBadArguments);
+    EXPECT_EQ(RunOnNode({"get", "p1", "p2", flag}).code, kBadArguments);
   }
-  EXPECT_EQ(RunHere({"get", "p1", "--prefix", "--from-key"}).code, kBadArguments);
+  EXPECT_EQ(RunOnNode({"get", "p1", "--prefix", "--from-key"}).code, kBadArguments);
   EXPECT_EQ(node.deletes(), 0);
-  EXPECT_EQ(RunHere({"del", "p1", "--prefix"}).code, kOk);
+  EXPECT_EQ(RunOnNode({"del", "p1", "--prefix"}).code, kOk);
   EXPECT_EQ(node.deletes(), 1);
 }
 
-TEST_F(ProgramTest, OrdersAreTakenInAnyCase) {
-  EXPECT_EQ(RunHere({"get", "a", "--order=descend", "--sort-by=Modify"}).code, kOk);
+TEST_F(ProgramTest, SortFlagsAreCaseInsensitive) {
+  EXPECT_EQ(RunOnNode({"get", "a", "--order=descend", "--sort-by=Modify"}).code, kOk);
   EXPECT_EQ(node.last_range().sort_order(), pb::RangeRequest::DESCEND);
   EXPECT_EQ(node.last_range().sort_target(), pb::RangeRequest::MOD);
-  EXPECT_EQ(RunHere({"get", "a", "--order=ASCEND", "--sort-by=VALUE"}).code, kOk);
+  EXPECT_EQ(RunOnNode({"get", "a", "--order=ASCEND", "--sort-by=VALUE"}).code, kOk);
   EXPECT_EQ(node.last_range().sort_order(), pb::RangeRequest::ASCEND);
   EXPECT_EQ(node.last_range().sort_target(), pb::RangeRequest::VALUE);
-  EXPECT_EQ(RunHere({"get", "a", "--order=up"}).code, kBadArguments);
+  EXPECT_EQ(RunOnNode({"get", "a", "--order=up"}).code, kBadArguments);
 }
 
-TEST_F(ProgramTest, RefusesAFormItDoesNotHaveBeforeItWrites) {
-  const Outcome outcome = RunHere({"del", "a", "-w", "table"});
+TEST_F(ProgramTest, RejectsUnsupportedOutputFormatBeforeWriting) {
+  const Outcome outcome = RunOnNode({"del", "a", "-w", "table"});
   EXPECT_EQ(outcome.code, kInvalidInput);
   EXPECT_THAT(outcome.output, HasSubstr("simple and json"));
   EXPECT_EQ(node.deletes(), 0);
 }
 
 // As etcdctl, which ends with 1 for whatever the server refuses.
-TEST_F(ProgramTest, ExitCodesAreEtcdctls) {
+TEST_F(ProgramTest, ExitCodesMatchEtcdctl) {
   const std::pair<grpc::StatusCode, ExitCode> cases[] = {
       {grpc::StatusCode::OK, kOk},
       {grpc::StatusCode::INVALID_ARGUMENT, kError},
@@ -191,17 +191,17 @@ TEST_F(ProgramTest, ExitCodesAreEtcdctls) {
       {grpc::StatusCode::UNIMPLEMENTED, kServerError},
   };
   for (const auto& [status, code] : cases) {
-    node.AnswerRangesWith({status, "why"});
-    EXPECT_EQ(RunHere({"get", "a"}).code, code) << status;
+    node.SetRangeStatus({status, "why"});
+    EXPECT_EQ(RunOnNode({"get", "a"}).code, code) << status;
   }
-  EXPECT_EQ(RunHere({"member", "remove", "nobody"}).code, kInvalidInput) << "never sent";
-  EXPECT_EQ(RunHere({"get"}).code, kBadArguments);
+  EXPECT_EQ(RunOnNode({"member", "remove", "nobody"}).code, kInvalidInput) << "never sent";
+  EXPECT_EQ(RunOnNode({"get"}).code, kBadArguments);
   EXPECT_EQ(RunAt("127.0.0.1:1", {"get", "a", "--dial-timeout=100ms"}).code, kBadConnection);
 }
 
-TEST_F(ProgramTest, NamesACommandThatDoesNotExist) {
+TEST_F(ProgramTest, ReportsUnknownCommand) {
   const auto error = [this](const std::vector<std::string>& arguments) {
-    const Outcome outcome = RunHere(arguments);
+    const Outcome outcome = RunOnNode(arguments);
     EXPECT_EQ(outcome.code, kBadArguments);
     return outcome.output;
   };
@@ -217,37 +217,37 @@ TEST_F(ProgramTest, NamesACommandThatDoesNotExist) {
   EXPECT_THAT(error({"put"}), HasSubstr("key is required"));
 }
 
-TEST_F(ProgramTest, HelpExplainsACommand) {
-  const Outcome help = RunHere({"help", "member", "add"});
+TEST_F(ProgramTest, HelpCommandMatchesHelpFlag) {
+  const Outcome help = RunOnNode({"help", "member", "add"});
   EXPECT_EQ(help.code, kOk);
-  EXPECT_EQ(help.output, RunHere({"member", "add", "--help"}).output);
+  EXPECT_EQ(help.output, RunOnNode({"member", "add", "--help"}).output);
   EXPECT_THAT(help.output, HasSubstr("--peer-urls"));
-  EXPECT_THAT(RunHere({"help"}).output, HasSubstr("doctor"));
-  EXPECT_EQ(RunHere({"help", "member", "ad"}).code, kInvalidInput);
+  EXPECT_THAT(RunOnNode({"help"}).output, HasSubstr("doctor"));
+  EXPECT_EQ(RunOnNode({"help", "member", "ad"}).code, kInvalidInput);
 }
 
-TEST_F(ProgramTest, EndpointStatusIsOneListWithEndpoints) {
+TEST_F(ProgramTest, EndpointStatusPrintsJsonArray) {
   const Outcome outcome = RunAt(absl::StrCat(node.address(), ",", node.address()),
                                 {"endpoint", "status", "-w", "json"});
   EXPECT_EQ(outcome.code, kOk);
-  const std::string one =
+  const std::string entry =
       absl::StrCat("{\"Endpoint\":\"", node.address(), "\",\"Status\":{\"version\":\"3.6\"}}");
-  EXPECT_EQ(outcome.output, absl::StrCat("[", one, ",", one, "]\n"));
+  EXPECT_EQ(outcome.output, absl::StrCat("[", entry, ",", entry, "]\n"));
 }
 
-TEST_F(ProgramTest, EndpointHashKvAsksEachEndpointAtOneRevision) {
+TEST_F(ProgramTest, EndpointHashKvQueriesEachEndpointAtRevision) {
   const std::string endpoints = absl::StrCat(node.address(), ",127.0.0.1:1");
   const Outcome rows = RunAt(endpoints, {"endpoint", "hashkv", "--rev=5", "--dial-timeout=100ms"});
   EXPECT_EQ(rows.code, kBadConnection);
   EXPECT_THAT(rows.output, StartsWith(absl::StrCat(node.address(), ", 77, 5\n")));
   EXPECT_THAT(rows.output, HasSubstr("Failed to get the hashkv of endpoint 127.0.0.1:1 ("));
-  EXPECT_EQ(RunHere({"endpoint", "hashkv", "--rev=5", "-w", "json"}).output,
+  EXPECT_EQ(RunOnNode({"endpoint", "hashkv", "--rev=5", "-w", "json"}).output,
             absl::StrCat("[{\"Endpoint\":\"", node.address(),
                          "\",\"HashKV\":{\"hash\":77,\"compact_revision\":2,"
                          "\"hash_revision\":5}}]\n"));
 }
 
-TEST_F(ProgramTest, StatusOfTheBalancerSaysOnlyWhatThereIs) {
+TEST_F(ProgramTest, BalancerStatusOmitsInapplicableFields) {
   FakeBalancer balancer;
   const std::string admin = "--admin=" + balancer.address();
   balancer.state.set_policy("random");
@@ -256,7 +256,7 @@ TEST_F(ProgramTest, StatusOfTheBalancerSaysOnlyWhatThereIs) {
   backend->set_name("n1");
   backend->set_read_latency_us(0);
   backend->set_write_latency_us(1500);
-  const std::string status = RunHere({"lb", "status", admin}).output;
+  const std::string status = RunOnNode({"lb", "status", admin}).output;
   EXPECT_THAT(status, HasSubstr("policy random, writes to leader, leader unknown\n"));
   EXPECT_THAT(status, Not(HasSubstr("0.00 ms")));
   EXPECT_THAT(status, HasSubstr("1.50 ms"));
@@ -264,31 +264,31 @@ TEST_F(ProgramTest, StatusOfTheBalancerSaysOnlyWhatThereIs) {
   EXPECT_THAT(status, Not(HasSubstr("weights")));
   backend->set_state("ready");
   backend->set_weight(5);
-  const std::string weighted = RunHere({"lb", "status", admin}).output;
+  const std::string weighted = RunOnNode({"lb", "status", admin}).output;
   EXPECT_THAT(weighted, HasSubstr("1 of 1 backends ready\nthe weights have no effect now"));
   balancer.state.set_policy("weighted");
-  EXPECT_THAT(RunHere({"lb", "status", admin}).output, Not(HasSubstr("no effect")));
+  EXPECT_THAT(RunOnNode({"lb", "status", admin}).output, Not(HasSubstr("no effect")));
   balancer.state.set_policy("random");
   balancer.state.set_generic(true);
-  EXPECT_THAT(RunHere({"lb", "status", admin}).output,
+  EXPECT_THAT(RunOnNode({"lb", "status", admin}).output,
               HasSubstr("policy random, generic: every call goes by the policy\n"));
 }
 
-TEST_F(ProgramTest, EndpointsAddUp) {
+TEST_F(ProgramTest, RepeatedEndpointsFlagsAccumulate) {
   EXPECT_EQ(RunAt("127.0.0.1:1", {"del", "a", "--endpoints", node.address()}).code, kOk);
-  EXPECT_EQ(RunHere({"del", "a", "--endpoints=127.0.0.1:1"}).code, kOk);
+  EXPECT_EQ(RunOnNode({"del", "a", "--endpoints=127.0.0.1:1"}).code, kOk);
   EXPECT_EQ(node.deletes(), 2);
 }
 
-TEST_F(ProgramTest, ReachesNodesDirectlyWhateverProxyTheEnvironmentNames) {
+TEST_F(ProgramTest, IgnoresHttpProxyEnvironment) {
   setenv("http_proxy", "http://127.0.0.1:9", 1);
-  const Outcome outcome = RunHere({"del", "a", "--dial-timeout=5s"});
+  const Outcome outcome = RunOnNode({"del", "a", "--dial-timeout=5s"});
   unsetenv("http_proxy");
   EXPECT_EQ(outcome.code, kOk) << outcome.output;
 }
 
-TEST_F(ProgramTest, ANodeHasOneWeight) {
-  const Outcome outcome = RunHere({"lb", "weights", "n1=1,n1=2"});
+TEST_F(ProgramTest, RejectsDuplicateWeight) {
+  const Outcome outcome = RunOnNode({"lb", "weights", "n1=1,n1=2"});
   EXPECT_EQ(outcome.code, kInvalidInput);
   EXPECT_THAT(outcome.output, HasSubstr("\"n1\" has two weights"));
 }
@@ -297,7 +297,7 @@ class DoctorTest : public ProgramTest {
  protected:
   // Two healthy members, each of which knows both.
   DoctorTest() {
-    for (FakeNode* one : {&node, &other}) one->SetView(ViewOf(one));
+    for (FakeNode* fake : {&node, &other}) fake->SetView(ViewOf(fake));
   }
 
   cluster::v1::View ViewOf(FakeNode* self) const {
@@ -319,18 +319,18 @@ class DoctorTest : public ProgramTest {
     if (!address.empty()) member->add_client_urls("http://" + address);
   }
 
-  Outcome Doctor() { return RunHere({"doctor"}); }
+  Outcome Doctor() { return RunOnNode({"doctor"}); }
 
   FakeNode other;
 };
 
-TEST_F(DoctorTest, CountsMembersThatAgree) {
+TEST_F(DoctorTest, ReportsHealthyCluster) {
   const Outcome outcome = Doctor();
   EXPECT_EQ(outcome.code, kOk) << outcome.output;
   EXPECT_EQ(outcome.output, "healthy: 2 of 2 members answer and agree\n");
 }
 
-TEST_F(DoctorTest, MissesAMemberThatNobodyHasHeardOf) {
+TEST_F(DoctorTest, ReportsMemberWithoutClientUrls) {
   cluster::v1::View view = ViewOf(&node);
   AddMember(view, 3, "n3", "");
   node.SetView(view);
@@ -339,15 +339,15 @@ TEST_F(DoctorTest, MissesAMemberThatNobodyHasHeardOf) {
   EXPECT_THAT(outcome.output, HasSubstr("n3 has not told the others its client URLs"));
 }
 
-TEST_F(DoctorTest, AsksEachMemberByWhatAnyEndpointKnows) {
+TEST_F(DoctorTest, MergesClientUrlsFromAllEndpoints) {
   cluster::v1::View view = ViewOf(&node);
   view.mutable_members(1)->clear_client_urls();
   node.SetView(view);
   EXPECT_EQ(RunAt(absl::StrCat(node.address(), ",", other.address()), {"doctor"}).code, kOk);
 }
 
-TEST_F(DoctorTest, SaysWhatIsWrong) {
-  const auto complaint = [&](auto&& change) {
+TEST_F(DoctorTest, ReportsEachProblem) {
+  const auto diagnose = [&](auto&& change) {
     cluster::v1::View view = ViewOf(&other);
     change(view);
     other.SetView(view);
@@ -355,16 +355,16 @@ TEST_F(DoctorTest, SaysWhatIsWrong) {
     EXPECT_EQ(outcome.code, kUnhealthy);
     return outcome.output;
   };
-  EXPECT_THAT(complaint([](auto& view) { view.set_leader_id(0); }), HasSubstr("knows no leader"));
-  EXPECT_THAT(complaint([](auto& view) { view.set_quorum_contact_age_ms(9000); }),
+  EXPECT_THAT(diagnose([](auto& view) { view.set_leader_id(0); }), HasSubstr("knows no leader"));
+  EXPECT_THAT(diagnose([](auto& view) { view.set_quorum_contact_age_ms(9000); }),
               HasSubstr("has not heard a quorum for 9000 ms"));
-  EXPECT_THAT(complaint([](auto& view) { view.set_cluster_uuid("second"); }),
+  EXPECT_THAT(diagnose([](auto& view) { view.set_cluster_uuid("second"); }),
               HasSubstr("different clusters (split brain): cluster first has n1 (" +
                         node.address() + "); cluster second has n2"));
-  EXPECT_THAT(complaint([](auto& view) { view.clear_cluster_uuid(); }),
+  EXPECT_THAT(diagnose([](auto& view) { view.clear_cluster_uuid(); }),
               HasSubstr("has no cluster UUID yet"));
-  EXPECT_THAT(complaint([](auto& view) { view.set_chosen_slot(5000); }), HasSubstr("slots late"));
-  EXPECT_THAT(complaint([](auto& view) {
+  EXPECT_THAT(diagnose([](auto& view) { view.set_chosen_slot(5000); }), HasSubstr("slots late"));
+  EXPECT_THAT(diagnose([](auto& view) {
                 view.set_chosen_slot(5000);
                 view.set_applied_slot(5000);
               }),

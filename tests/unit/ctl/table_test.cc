@@ -5,8 +5,8 @@
 namespace synod::ctl {
 namespace {
 
-TEST(TableTest, CentresHeadingsAndFlushesCellsRight) {
-  EXPECT_EQ(Table({"ID", "NAME"}, {{"8e9e05", "n1"}, {"1", "other"}}),
+TEST(TableTest, CentersHeadersAndRightAlignsCells) {
+  EXPECT_EQ(FormatTable({"ID", "NAME"}, {{"8e9e05", "n1"}, {"1", "other"}}),
             "+--------+-------+\n"
             "|   ID   | NAME  |\n"
             "+--------+-------+\n"

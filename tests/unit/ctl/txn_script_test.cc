@@ -18,7 +18,7 @@ absl::StatusOr<etcdserverpb::TxnRequest> Read(const std::string& text) {
   return ReadTxn(input);
 }
 
-TEST(TxnScriptTest, ReadsComparesThenBothBranches) {
+TEST(TxnScriptTest, ParsesComparesAndBothBranches) {
   const auto txn = Read(
       "mod(\"a\") > \"0\"\nvalue(b) = \"two words\"\n\nput a 1\nget a --prefix\n\ndel a b\n\n");
   ASSERT_TRUE(txn.ok()) << txn.status();
@@ -33,7 +33,7 @@ TEST(TxnScriptTest, ReadsComparesThenBothBranches) {
   EXPECT_EQ(txn->failure(0).request_delete_range().range_end(), "b");
 }
 
-TEST(TxnScriptTest, ParenthesesMayStandInKeysAndOperands) {
+TEST(TxnScriptTest, AllowsParenthesesInKeysAndOperands) {
   const auto txn = Read("value(\"k\") = \"f(x)\"\nvalue( \"a\\\")b\" ) = \"1\"\nmod(k) > 1\n");
   ASSERT_TRUE(txn.ok()) << txn.status();
   EXPECT_EQ(txn->compare(0).key(), "k");
@@ -43,14 +43,14 @@ TEST(TxnScriptTest, ParenthesesMayStandInKeysAndOperands) {
   EXPECT_EQ(txn->compare(2).key(), "k");
 }
 
-TEST(TxnScriptTest, LeasesAreHexadecimal) {
+TEST(TxnScriptTest, ParsesLeaseIdAsHex) {
   const auto txn = Read("lease(\"k\") = \"1f\"\n");
   ASSERT_TRUE(txn.ok()) << txn.status();
   EXPECT_EQ(txn->compare(0).lease(), 0x1f);
   EXPECT_FALSE(Read("lease(\"k\") = \"1g\"\n").ok());
 }
 
-TEST(TxnScriptTest, TheEmptyPrefixIsEveryKey) {
+TEST(TxnScriptTest, EmptyPrefixMatchesAllKeys) {
   const auto txn = Read("\nget \"\" --prefix\ndel \"\" --prefix\n");
   ASSERT_TRUE(txn.ok()) << txn.status();
   const std::string zero(1, '\0');
@@ -59,13 +59,13 @@ TEST(TxnScriptTest, TheEmptyPrefixIsEveryKey) {
   EXPECT_EQ(txn->success(1).request_delete_range().key(), zero);
 }
 
-TEST(TxnScriptTest, TheEndOfInputEndsEveryPart) {
+TEST(TxnScriptTest, EofTerminatesAllSections) {
   const auto txn = Read("\nput a 1");
   ASSERT_TRUE(txn.ok());
   EXPECT_EQ(txn->success_size(), 1);
 }
 
-TEST(TxnScriptTest, WhatItDoesNotUnderstandIsQuoted) {
+TEST(TxnScriptTest, ErrorQuotesInvalidLine) {
   for (const std::string line : {"mod(a) ~ 1", "size(a) = 1", "mod(a) = x", "mod a = 1"}) {
     const auto txn = Read(line);
     EXPECT_EQ(txn.status().code(), absl::StatusCode::kInvalidArgument) << line;
@@ -81,13 +81,13 @@ TEST(TxnScriptTest, WhatItDoesNotUnderstandIsQuoted) {
   }
 }
 
-TEST(TxnScriptTest, QuotesHoldWordsTogetherAndTakeEscapes) {
+TEST(TxnScriptTest, SplitWordsHandlesQuotesAndEscapes) {
   const auto words = SplitWords(R"(put "a b" "\x41\n\"" plain)");
   ASSERT_TRUE(words.ok());
   EXPECT_THAT(*words, ElementsAre("put", "a b", "A\n\"", "plain"));
 }
 
-TEST(PrefixEndTest, IsTheNextKeyThatDoesNotBeginWithThePrefix) {
+TEST(PrefixEndTest, ReturnsFirstKeyAfterPrefix) {
   EXPECT_EQ(PrefixEnd("a"), "b");
   EXPECT_EQ(PrefixEnd("a\xff"), "b");
   EXPECT_EQ(PrefixEnd("\xff\xff"), std::string(1, '\0'));

@@ -21,8 +21,8 @@ using ::testing::Contains;
 using ::testing::HasSubstr;
 using ::testing::SizeIs;
 
-testing::Finished RunKubectl(std::vector<std::string> argv, std::string input = "") {
-  return testing::RunToEnd(
+testing::ProcessResult RunKubectl(std::vector<std::string> argv, std::string input = "") {
+  return testing::RunToCompletion(
       {.argv = std::move(argv), .environment = {{"KUBECONFIG", "/dev/null"}}, .input = input},
       absl::Seconds(30));
 }
@@ -88,7 +88,7 @@ std::string ArgumentOf(const json& container, const std::string& flag) {
   return "";
 }
 
-TEST_F(KubernetesTest, EveryObjectIsInTheNamespaceThatEnforcesRestrictedPods) {
+TEST_F(KubernetesTest, AllObjectsAreInRestrictedNamespace) {
   EXPECT_EQ(Object("Namespace/synod")["metadata"]["labels"]["pod-security.kubernetes.io/enforce"],
             "restricted");
   for (const auto& [name, object] : objects_) {
@@ -97,7 +97,7 @@ TEST_F(KubernetesTest, EveryObjectIsInTheNamespaceThatEnforcesRestrictedPods) {
   }
 }
 
-TEST_F(KubernetesTest, PodsMeetTheRestrictedStandardAndHaveNoWritableRoot) {
+TEST_F(KubernetesTest, PodsAreRestrictedWithReadOnlyRoot) {
   for (const char* workload : kWorkloads) {
     const json& pod = PodOf(workload);
     EXPECT_EQ(pod["securityContext"]["runAsNonRoot"], true) << workload;
@@ -122,7 +122,7 @@ TEST_F(KubernetesTest, ServiceLinksAreOff) {
   }
 }
 
-TEST_F(KubernetesTest, EveryContainerHasThreeProbesOnItsHttpPort) {
+TEST_F(KubernetesTest, ContainersHaveThreeHttpProbes) {
   for (const char* workload : kWorkloads) {
     for (const json& container : PodOf(workload)["containers"]) {
       for (const char* probe : {"startupProbe", "livenessProbe", "readinessProbe"}) {
@@ -147,7 +147,7 @@ TEST_F(KubernetesTest, BalancersOutliveTheirEndpoints) {
       << "no time is left to drain";
 }
 
-TEST_F(KubernetesTest, NodesFindEachOtherBeforeTheyAreReady) {
+TEST_F(KubernetesTest, NodesAreDiscoverableBeforeReady) {
   const json& set = Object("StatefulSet/synod-node")["spec"];
   const json& service = Object("Service/" + set["serviceName"].get<std::string>())["spec"];
   EXPECT_EQ(service["clusterIP"], "None");
@@ -156,7 +156,7 @@ TEST_F(KubernetesTest, NodesFindEachOtherBeforeTheyAreReady) {
   EXPECT_THAT(set["volumeClaimTemplates"], SizeIs(1));
 }
 
-TEST_F(KubernetesTest, InitialClusterNamesExactlyTheReplicas) {
+TEST_F(KubernetesTest, InitialClusterMatchesReplicas) {
   const json& set = Object("StatefulSet/synod-node")["spec"];
   std::vector<std::string> expected;
   for (int i = 0; i < set["replicas"].get<int>(); ++i) {
@@ -170,7 +170,7 @@ TEST_F(KubernetesTest, InitialClusterNamesExactlyTheReplicas) {
               ::testing::ElementsAreArray(expected));
 }
 
-TEST_F(KubernetesTest, NoTwoNodesShareAMachine) {
+TEST_F(KubernetesTest, NodesHaveHostAntiAffinity) {
   const json& terms =
       PodOf("StatefulSet/synod-node")["affinity"]["podAntiAffinity"]
                                      ["requiredDuringSchedulingIgnoredDuringExecution"];
@@ -180,7 +180,7 @@ TEST_F(KubernetesTest, NoTwoNodesShareAMachine) {
             Object("StatefulSet/synod-node")["spec"]["selector"]["matchLabels"]);
 }
 
-TEST_F(KubernetesTest, DisruptionsLeaveAQuorumAndABalancer) {
+TEST_F(KubernetesTest, DisruptionBudgetsPreserveQuorumAndOneBalancer) {
   const json& nodes = Object("PodDisruptionBudget/synod-node")["spec"];
   const json& set = Object("StatefulSet/synod-node")["spec"];
   EXPECT_LE(nodes["maxUnavailable"], (set["replicas"].get<int>() - 1) / 2);
@@ -193,7 +193,7 @@ TEST_F(KubernetesTest, DisruptionsLeaveAQuorumAndABalancer) {
 }
 
 // Selectors that match no pod are silent: the set, the service or the policy just does nothing.
-TEST_F(KubernetesTest, SelectorsMatchThePodsTheyMean) {
+TEST_F(KubernetesTest, SelectorsMatchIntendedPods) {
   const std::map<std::string, std::string> selected_by = {
       {"Service/synod-node", "StatefulSet/synod-node"},
       {"Service/synod", "Deployment/synod-balancer"},
@@ -210,7 +210,7 @@ TEST_F(KubernetesTest, SelectorsMatchThePodsTheyMean) {
   }
 }
 
-TEST_F(KubernetesTest, OnlyNodesReachThePeerPort) {
+TEST_F(KubernetesTest, OnlyNodesReachPeerPort) {
   const json& deny = Object("NetworkPolicy/synod-default-deny")["spec"];
   EXPECT_TRUE(deny["podSelector"].empty());
   EXPECT_THAT(deny["policyTypes"], Contains("Ingress"));

@@ -30,15 +30,16 @@ class LocalScriptsTest : public ::testing::Test {
     }
   }
 
-  testing::Finished Run(const std::string& script, std::vector<std::string> arguments = {}) const {
+  testing::ProcessResult Run(const std::string& script,
+                             std::vector<std::string> arguments = {}) const {
     arguments.insert(arguments.begin(), directory_.path() + "/deploy/local/" + script);
-    return testing::RunToEnd({.argv = std::move(arguments)}, absl::Seconds(60));
+    return testing::RunToCompletion({.argv = std::move(arguments)}, absl::Seconds(60));
   }
 
   const testing::TempDir directory_;
 };
 
-TEST_F(LocalScriptsTest, HelpIsPrintedAndNothingElseDone) {
+TEST_F(LocalScriptsTest, HelpHasNoSideEffects) {
   for (const char* script : {"up.sh", "down.sh"}) {
     const auto finished = Run(script, {"--help"});
     EXPECT_EQ(finished.exit_code, 0) << finished.error;
@@ -48,7 +49,7 @@ TEST_F(LocalScriptsTest, HelpIsPrintedAndNothingElseDone) {
   EXPECT_FALSE(std::filesystem::exists(directory_.path() + "/build"));
 }
 
-TEST_F(LocalScriptsTest, UnknownArgumentsAreRefused) {
+TEST_F(LocalScriptsTest, RejectsUnknownArguments) {
   for (const char* script : {"up.sh", "down.sh"}) {
     const auto finished = Run(script, {"--fast"});
     EXPECT_EQ(finished.exit_code, 1);
@@ -58,7 +59,7 @@ TEST_F(LocalScriptsTest, UnknownArgumentsAreRefused) {
 }
 
 // The balancer would be the last to start.
-TEST_F(LocalScriptsTest, ATakenPortIsNoticedBeforeAnythingStarts) {
+TEST_F(LocalScriptsTest, DetectsPortInUseBeforeStarting) {
   const int fd = socket(AF_INET, SOCK_STREAM, 0);
   const int on = 1;
   setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
@@ -77,12 +78,12 @@ TEST_F(LocalScriptsTest, ATakenPortIsNoticedBeforeAnythingStarts) {
   EXPECT_FALSE(std::filesystem::exists(directory_.path() + "/build/local/nodes"));
 }
 
-TEST_F(LocalScriptsTest, PortsThatCannotBeAreRefused) {
+TEST_F(LocalScriptsTest, RejectsInvalidPorts) {
   for (const char* port : {"80", "60000", "http"}) {
     const auto finished =
-        testing::RunToEnd({.argv = {"/usr/bin/env", std::string("SYNOD_PORT=") + port,
-                                    directory_.path() + "/deploy/local/up.sh"}},
-                          absl::Seconds(60));
+        testing::RunToCompletion({.argv = {"/usr/bin/env", std::string("SYNOD_PORT=") + port,
+                                           directory_.path() + "/deploy/local/up.sh"}},
+                                 absl::Seconds(60));
     EXPECT_EQ(finished.exit_code, 1);
     EXPECT_THAT(finished.error, HasSubstr(std::string("SYNOD_PORT is '") + port + "'; say"));
   }

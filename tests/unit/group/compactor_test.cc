@@ -16,7 +16,9 @@ namespace {
 // One member, which leads, and writes one revision after another.
 class CompactorTest : public ::testing::Test {
  protected:
-  void Keep(const Compactor::Kept& kept) { compactor_.emplace(kept, &*group_); }
+  void StartCompactor(const Compactor::Retention& retention) {
+    compactor_.emplace(retention, &*group_);
+  }
 
   void Write(const kv::Request& request) {
     group_->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(request),
@@ -25,69 +27,69 @@ class CompactorTest : public ::testing::Test {
   }
   void Put() { Write(kv::PutRequest{.key = "k"}); }
   // Each minute a revision.
-  void PassMinutes(int minutes) {
+  void AdvanceMinutes(int minutes) {
     for (int i = 0; i < minutes; ++i) {
       Put();
-      group_.Pass(absl::Minutes(1));
+      group_.AdvanceTime(absl::Minutes(1));
     }
   }
-  kv::Revision floor() const { return state_.View()->compact_revision(); }
+  kv::Revision compact_revision() const { return state_.View()->compact_revision(); }
   kv::Revision revision() const { return state_.View()->revision(); }
 
   AppliedState state_{EmptyState()};
-  LoneGroup group_{&state_, 32 << 20, 128 << 20,
-                   paxos::Configuration({{LoneGroup::kSelf, true, 0, {}}})};
+  GroupHarness group_{&state_, 32 << 20, 128 << 20,
+                      paxos::Configuration({{GroupHarness::kSelf, true, 0, {}}})};
   std::optional<Compactor> compactor_;
 };
 
-TEST_F(CompactorTest, KeepsATime) {
-  Keep({.time = absl::Minutes(10)});
-  PassMinutes(9);
-  EXPECT_EQ(floor(), -1);
-  PassMinutes(2);
-  EXPECT_GT(floor(), 0);
+TEST_F(CompactorTest, RetainsConfiguredPeriod) {
+  StartCompactor({.time = absl::Minutes(10)});
+  AdvanceMinutes(9);
+  EXPECT_EQ(compact_revision(), -1);
+  AdvanceMinutes(2);
+  EXPECT_GT(compact_revision(), 0);
   for (int round = 0; round < 5; ++round) {
-    const kv::Revision before = floor();
-    PassMinutes(11);
-    EXPECT_GT(floor(), before);
-    EXPECT_LE(floor(), revision() - 10) << "ten minutes can be read";
+    const kv::Revision before = compact_revision();
+    AdvanceMinutes(11);
+    EXPECT_GT(compact_revision(), before);
+    EXPECT_LE(compact_revision(), revision() - 10) << "ten minutes can be read";
   }
 }
 
-TEST_F(CompactorTest, ALongTimeIsCompactedEachHour) {
-  Keep({.time = absl::Hours(5)});
-  PassMinutes(5 * 60 - 1);
-  EXPECT_EQ(floor(), -1);
-  PassMinutes(10);
-  const kv::Revision first = floor();
+TEST_F(CompactorTest, CompactsHourlyWithLongRetention) {
+  StartCompactor({.time = absl::Hours(5)});
+  AdvanceMinutes(5 * 60 - 1);
+  EXPECT_EQ(compact_revision(), -1);
+  AdvanceMinutes(10);
+  const kv::Revision first = compact_revision();
   EXPECT_GT(first, 0);
-  PassMinutes(50);
-  EXPECT_EQ(floor(), first);
-  PassMinutes(20);
-  EXPECT_GT(floor(), first);
-  EXPECT_LE(floor(), revision() - 5 * 60);
+  AdvanceMinutes(50);
+  EXPECT_EQ(compact_revision(), first);
+  AdvanceMinutes(20);
+  EXPECT_GT(compact_revision(), first);
+  EXPECT_LE(compact_revision(), revision() - 5 * 60);
 }
 
-TEST_F(CompactorTest, KeepsRevisions) {
-  Keep({.revisions = 100});
-  PassMinutes(90);
-  EXPECT_EQ(floor(), -1);
-  PassMinutes(30);
-  EXPECT_GT(floor(), 0);
-  EXPECT_LE(floor(), revision() - 100);
+TEST_F(CompactorTest, RetainsConfiguredRevisions) {
+  StartCompactor({.revisions = 100});
+  AdvanceMinutes(90);
+  EXPECT_EQ(compact_revision(), -1);
+  AdvanceMinutes(30);
+  EXPECT_GT(compact_revision(), 0);
+  EXPECT_LE(compact_revision(), revision() - 100);
 }
 
-TEST_F(CompactorTest, NeedsNoUserWhereClientsMustSignIn) {
-  Keep({.revisions = 10});
-  PassMinutes(5);
+TEST_F(CompactorTest, CompactsWithAuthEnabled) {
+  StartCompactor({.revisions = 10});
+  AdvanceMinutes(5);
   for (int i = 0; i < 30; ++i) Put();
-  Write(kv::RightsRequest{kv::AddUser{"root"}});
-  Write(kv::RightsRequest{kv::GrantRole{"root", "root"}});
-  Write(kv::RightsRequest{kv::EnableAuth{"secret"}});
-  ASSERT_TRUE(state_.View()->rights().enabled());
-  ASSERT_EQ(floor(), -1);
-  group_.Pass(absl::Minutes(10));
-  EXPECT_GT(floor(), 0);
+  Write(kv::AuthRequest{kv::AddUser{"root"}});
+  Write(kv::AuthRequest{kv::GrantRole{"root", "root"}});
+  Write(kv::AuthRequest{kv::EnableAuth{"secret"}});
+  ASSERT_TRUE(state_.View()->auth().enabled());
+  ASSERT_EQ(compact_revision(), -1);
+  group_.AdvanceTime(absl::Minutes(10));
+  EXPECT_GT(compact_revision(), 0);
 }
 
 }  // namespace

@@ -15,7 +15,7 @@ namespace synod::group {
 namespace {
 
 constexpr NodeId kLeader(2);
-constexpr size_t kRefuseAbove = 5'000;
+constexpr size_t kRejectAbove = 5'000;
 constexpr size_t kDropAbove = 12'000;
 
 paxos::Ballot BallotOf(uint64_t round, NodeId node) {
@@ -36,7 +36,7 @@ class DriverTest : public ::testing::Test {
   }
 
   // The log stands still with so much to write.
-  void FallBehind(size_t bytes) {
+  void BuildLogBacklog(size_t bytes) {
     Follow(ballot_);
     group_.Hold(Task::kLog);
     group_.Receive(kLeader, {paxos::Accept{ballot_, Slot(1),
@@ -48,7 +48,7 @@ class DriverTest : public ::testing::Test {
   void ReceiveOneOfEach() {
     group_.Receive(
         kLeader,
-        {paxos::Probe{ballot_, Slot()}, paxos::Accept{ballot_, Slot(2), paxos::Value(), Slot()},
+        {paxos::PreVote{ballot_, Slot()}, paxos::Accept{ballot_, Slot(2), paxos::Value(), Slot()},
          paxos::Learned{{}, Slot()}, paxos::Forward{ballot_, 1, 1, {CommandOf(1)}},
          paxos::Heartbeat{ballot_, Slot(), 2, Slot()}});
     group_.Run();
@@ -63,75 +63,75 @@ class DriverTest : public ::testing::Test {
   }
 
   const paxos::Ballot ballot_ = BallotOf(5, kLeader);
-  LoneGroup group_{nullptr, kRefuseAbove, kDropAbove};
+  GroupHarness group_{nullptr, kRejectAbove, kDropAbove};
 };
 
-TEST_F(DriverTest, NothingIsPromisedBeforeTheLogHasIt) {
+TEST_F(DriverTest, RepliesOnlyAfterLogSync) {
   group_.Hold(Task::kLog);
   group_.Receive(kLeader, {paxos::Prepare{ballot_, Slot()},
                            paxos::Accept{ballot_, Slot(1), paxos::Value(), Slot()}});
   group_.Run();
   EXPECT_TRUE(group_.TakeSent<paxos::Promise>().empty());
   EXPECT_TRUE(group_.TakeSent<paxos::Accepted>().empty());
-  group_.LetGo(Task::kLog);
+  group_.Release(Task::kLog);
   group_.Run();
   EXPECT_EQ(group_.TakeSent<paxos::Promise>().size(), 1u);
   EXPECT_EQ(group_.TakeSent<paxos::Accepted>().size(), 1u);
 }
 
-TEST_F(DriverTest, WithoutABacklogEverythingGetsThrough) {
+TEST_F(DriverTest, DropsNothingWithoutBacklog) {
   Follow(ballot_);
   ReceiveOneOfEach();
   EXPECT_EQ(group_.TakeSent<paxos::Accepted>().size(), 1u);
   EXPECT_EQ(group_.dropped(), 0u);
 }
 
-TEST_F(DriverTest, ABacklogRefusesCommands) {
-  FallBehind(kRefuseAbove);
+TEST_F(DriverTest, RejectsCommandsUnderBacklog) {
+  BuildLogBacklog(kRejectAbove);
   ReceiveOneOfEach();
   EXPECT_EQ(group_.TakeSent<paxos::HeartbeatReply>().size(), 1u);
   EXPECT_EQ(group_.dropped(), 0u);
-  const auto refused = Propose();
+  const auto rejected = Propose();
   group_.Run();
-  EXPECT_EQ(*refused, Failure::kOverloaded);
+  EXPECT_EQ(*rejected, Failure::kOverloaded);
 
-  group_.LetGo(Task::kLog);
+  group_.Release(Task::kLog);
   group_.Run();
   EXPECT_EQ(group_.TakeSent<paxos::Accepted>().size(), 2u);
-  const auto taken = Propose();
+  const auto admitted = Propose();
   group_.Run();
-  EXPECT_EQ(*taken, std::nullopt);
+  EXPECT_EQ(*admitted, std::nullopt);
   EXPECT_EQ(group_.TakeSent<paxos::Forward>().size(), 1u);
 }
 
 // Without heartbeats and votes overload would become an outage.
-TEST_F(DriverTest, AGreatBacklogDropsValuesToo) {
-  FallBehind(kDropAbove);
+TEST_F(DriverTest, DropsPeerValuesUnderLargeBacklog) {
+  BuildLogBacklog(kDropAbove);
   ReceiveOneOfEach();
-  EXPECT_EQ(group_.TakeSent<paxos::ProbeReply>().size(), 1u);
+  EXPECT_EQ(group_.TakeSent<paxos::PreVoteReply>().size(), 1u);
   EXPECT_EQ(group_.TakeSent<paxos::HeartbeatReply>().size(), 1u);
   EXPECT_EQ(group_.dropped(), 2u);
-  group_.LetGo(Task::kLog);
+  group_.Release(Task::kLog);
   group_.Run();
   EXPECT_EQ(group_.TakeSent<paxos::Accepted>().size(), 1u) << "for the one before";
 }
 
 // Its client would wait for its deadline otherwise.
-TEST_F(DriverTest, WhatTheLeaderRefusesIsRefusedAtOnce) {
+TEST_F(DriverTest, FailsCommandRejectedByLeaderImmediately) {
   Follow(ballot_);
-  const auto refused = Propose();
-  const auto taken = Propose();
+  const auto rejected = Propose();
+  const auto admitted = Propose();
   group_.Run();
   const auto forwards = group_.TakeSent<paxos::Forward>();
   ASSERT_EQ(forwards.size(), 1u);
-  group_.Receive(kLeader, {paxos::Refusal{{forwards[0].commands[0].id.sequence}}});
+  group_.Receive(kLeader, {paxos::Rejection{{forwards[0].commands[0].id.sequence}}});
   group_.Run();
-  EXPECT_EQ(*refused, Failure::kOverloaded);
-  EXPECT_EQ(*taken, std::nullopt);
+  EXPECT_EQ(*rejected, Failure::kOverloaded);
+  EXPECT_EQ(*admitted, std::nullopt);
 }
 
 // A command that went to the new leader is not lost because the old one is.
-TEST_F(DriverTest, ANewLeaderFailsWhatWentToTheOldOneAlone) {
+TEST_F(DriverTest, LeaderChangeFailsOnlyCommandsSentToOldLeader) {
   const NodeId new_leader(3);
   const paxos::Ballot newer = BallotOf(6, new_leader);
   Follow(ballot_);
@@ -143,33 +143,33 @@ TEST_F(DriverTest, ANewLeaderFailsWhatWentToTheOldOneAlone) {
   group_.Receive(new_leader, {paxos::Heartbeat{newer, Slot(), 1, Slot()}});
   const auto kept = Propose();
   group_.Run();
-  const auto questions = group_.TakeSent<paxos::ReadRequest>();
-  ASSERT_EQ(questions.size(), 1u);
-  EXPECT_EQ(questions[0].ballot, newer);
-  group_.Receive(new_leader, {paxos::ReadReply{questions[0].read_id, Slot()}});
+  const auto read_requests = group_.TakeSent<paxos::ReadRequest>();
+  ASSERT_EQ(read_requests.size(), 1u);
+  EXPECT_EQ(read_requests[0].ballot, newer);
+  group_.Receive(new_leader, {paxos::ReadReply{read_requests[0].read_id, Slot()}});
   group_.Run();
   EXPECT_EQ(*lost, Failure::kTimeoutLeaderFailed);
   EXPECT_EQ(*kept, std::nullopt);
 }
 
-TEST_F(DriverTest, ALostCommandFailsEvenIfTheNewLeaderConfirmsNoRead) {
+TEST_F(DriverTest, FailsLostCommandWhenBarrierReadTimesOut) {
   Follow(ballot_);
   const auto lost = Propose();
   group_.Run();
   for (int i = 0; i < 150; ++i) {
     Follow(BallotOf(6, NodeId(3)));
-    group_.Pass(absl::Milliseconds(100));
+    group_.AdvanceTime(absl::Milliseconds(100));
   }
   EXPECT_EQ(*lost, Failure::kTimeoutLeaderFailed);
 }
 
-TEST_F(DriverTest, WithoutALeaderCallsWaitAWhileAndAreThenRefused) {
+TEST_F(DriverTest, RejectsCallsAfterNoLeaderTimeout) {
   const auto write = Propose();
   std::optional<Failure> read;
   group_->AwaitReadable(absl::InfiniteDuration(), [&read](Failure failure) { read = failure; });
   group_.Run();
   EXPECT_EQ(*write, std::nullopt);
-  group_.Pass(absl::Seconds(4));
+  group_.AdvanceTime(absl::Seconds(4));
   EXPECT_EQ(*write, Failure::kNoLeader);
   EXPECT_EQ(read, Failure::kNoLeader);
   const auto next = Propose();
@@ -177,21 +177,21 @@ TEST_F(DriverTest, WithoutALeaderCallsWaitAWhileAndAreThenRefused) {
   EXPECT_EQ(*next, Failure::kNoLeader) << "at once";
 }
 
-TEST_F(DriverTest, ReadsThatFailAreAnsweredByAnotherWorker) {
+TEST_F(DriverTest, CompletesFailedReadsOnCompletionWorker) {
   constexpr int kReads = 20'000;
-  int answered = 0;
-  group_.Hold(Task::kAnswer);
+  int completed = 0;
+  group_.Hold(Task::kComplete);
   for (int i = 0; i < kReads; ++i) {
-    group_->AwaitReadable(absl::InfiniteDuration(), [&answered](Failure) { ++answered; });
+    group_->AwaitReadable(absl::InfiniteDuration(), [&completed](Failure) { ++completed; });
   }
-  group_.Pass(absl::Seconds(4));
-  EXPECT_EQ(answered, 0);
-  group_.LetGo(Task::kAnswer);
+  group_.AdvanceTime(absl::Seconds(4));
+  EXPECT_EQ(completed, 0);
+  group_.Release(Task::kComplete);
   group_.Run();
-  EXPECT_EQ(answered, kReads);
+  EXPECT_EQ(completed, kReads);
 }
 
-TEST_F(DriverTest, StoppingFailsWhatWaits) {
+TEST_F(DriverTest, StopFailsPendingCalls) {
   const auto write = Propose();
   group_.Run();
   group_->Stop();

@@ -25,7 +25,7 @@ class InboxTest : public ::testing::Test {
   const std::unique_ptr<Worker> driver_ = workers_.New(Task::kDrive);
 };
 
-TEST_F(InboxTest, TakesEverythingAtOnce) {
+TEST_F(InboxTest, TakeDrainsAllInputs) {
   Inbox inbox({}, driver_.get());
   Inputs inputs;
   EXPECT_TRUE(inbox.PostCommand(CommandWithBytes(1)));
@@ -43,7 +43,7 @@ TEST_F(InboxTest, TakesEverythingAtOnce) {
   EXPECT_TRUE(inputs.empty());
 }
 
-TEST_F(InboxTest, RefusesCommandsBeyondItsBound) {
+TEST_F(InboxTest, RejectsCommandsOverLimit) {
   Inbox inbox({.command_bytes = 1000, .message_bytes = 1000}, driver_.get());
   EXPECT_TRUE(inbox.PostCommand(CommandWithBytes(700)));
   EXPECT_FALSE(inbox.PostCommand(CommandWithBytes(700)));
@@ -52,7 +52,7 @@ TEST_F(InboxTest, RefusesCommandsBeyondItsBound) {
   EXPECT_TRUE(inbox.PostCommand(CommandWithBytes(700))) << "room again";
 }
 
-TEST_F(InboxTest, DropsAndCountsMessagesBeyondItsBound) {
+TEST_F(InboxTest, DropsAndCountsMessagesOverLimit) {
   Inbox inbox({.command_bytes = 1000, .message_bytes = 1000}, driver_.get());
   inbox.PostMessages({AcceptOf(700)});
   inbox.PostMessages({AcceptOf(700), AcceptOf(1)});
@@ -62,7 +62,7 @@ TEST_F(InboxTest, DropsAndCountsMessagesBeyondItsBound) {
   EXPECT_EQ(inputs.messages.size(), 1u);
 }
 
-TEST_F(InboxTest, MessageLargerThanTheBoundGetsThroughAlone) {
+TEST_F(InboxTest, AcceptsOversizedMessageWhenEmpty) {
   Inbox inbox({.command_bytes = 1000, .message_bytes = 1000}, driver_.get());
   inbox.PostMessages({AcceptOf(5000)});
   inbox.PostMessages({AcceptOf(1)});
@@ -72,21 +72,21 @@ TEST_F(InboxTest, MessageLargerThanTheBoundGetsThroughAlone) {
   EXPECT_EQ(inputs.messages.size(), 1u);
 }
 
-TEST_F(InboxTest, WakesTheDriverForAllButWhatNobodyWaitsFor) {
+TEST_F(InboxTest, PostPersistedWakesDriverButPostDurableDoesNot) {
   Inbox inbox({}, driver_.get());
-  int turns = 0;
-  driver_->Start([&turns] {
-    ++turns;
+  int runs = 0;
+  driver_->Start([&runs] {
+    ++runs;
     return absl::InfiniteDuration();
   });
   workers_.Run();
-  turns = 0;
+  runs = 0;
   inbox.PostDurable(Slot(1));
   workers_.Run();
-  EXPECT_EQ(turns, 0);
+  EXPECT_EQ(runs, 0);
   inbox.PostPersisted(1);
   workers_.Run();
-  EXPECT_EQ(turns, 1);
+  EXPECT_EQ(runs, 1);
 }
 
 }  // namespace

@@ -21,73 +21,73 @@ constexpr absl::Duration kInterval = absl::Seconds(1);
 constexpr Ballot kFirst{1, NodeId(1)};
 constexpr Ballot kLater{3, NodeId(1)};
 
-class LeaderDutiesTest : public ::testing::Test {
+class LeaderTasksTest : public ::testing::Test {
  protected:
-  LeaderDutiesTest() {
-    duties_.Every(kInterval,
-                  [this](const paxos::ReplicaStatus& status, std::function<void()> done) {
-                    led_at_.push_back(status.leader_ballot);
-                    done_ = std::move(done);
-                  });
-    duties_.Start();
+  LeaderTasksTest() {
+    tasks_.RunEvery(kInterval,
+                    [this](const paxos::ReplicaStatus& status, std::function<void()> done) {
+                      run_ballots_.push_back(status.leader_ballot);
+                      done_ = std::move(done);
+                    });
+    tasks_.Start();
   }
 
-  void Lead(Ballot ballot, bool serves = true) {
+  void BecomeLeader(Ballot ballot, bool serves = true) {
     paxos::ReplicaStatus status;
     status.leader_ballot = ballot;
-    status.leader_serves = serves;
-    duties_.OnStatus(status);
+    status.leader_serving = serves;
+    tasks_.OnStatus(status);
   }
 
-  void Pass(absl::Duration time) {
+  void AdvanceTime(absl::Duration time) {
     clock_.Advance(time);
-    duties_.After(absl::ZeroDuration(), [] {});  // wakes the worker
+    tasks_.RunAfter(absl::ZeroDuration(), [] {});  // wakes the worker
     workers_.Run();
   }
 
   testing::ManualClock clock_;
   testing::ManualWorkers workers_;
-  LeaderDuties duties_{&clock_, workers_.New(Task::kLead)};
-  std::vector<Ballot> led_at_;
+  LeaderTasks tasks_{&clock_, workers_.New(Task::kLead)};
+  std::vector<Ballot> run_ballots_;
   std::function<void()> done_;
 };
 
-TEST_F(LeaderDutiesTest, AreTheLeadersAndKnowItsBallot) {
-  Lead(kFirst, /*serves=*/false);
-  Pass(kInterval);
-  EXPECT_THAT(led_at_, IsEmpty());
-  EXPECT_FALSE(duties_.Leads(kFirst));
-  Lead(kFirst);
-  Pass(kInterval);
-  EXPECT_THAT(led_at_, ElementsAre(kFirst));
-  EXPECT_TRUE(duties_.Leads(kFirst));
-  Lead(kLater);
-  EXPECT_FALSE(duties_.Leads(kFirst)) << "what was begun then is void, though it leads again";
+TEST_F(LeaderTasksTest, RunsOnlyOnServingLeader) {
+  BecomeLeader(kFirst, /*serves=*/false);
+  AdvanceTime(kInterval);
+  EXPECT_THAT(run_ballots_, IsEmpty());
+  EXPECT_FALSE(tasks_.IsLeaderAt(kFirst));
+  BecomeLeader(kFirst);
+  AdvanceTime(kInterval);
+  EXPECT_THAT(run_ballots_, ElementsAre(kFirst));
+  EXPECT_TRUE(tasks_.IsLeaderAt(kFirst));
+  BecomeLeader(kLater);
+  EXPECT_FALSE(tasks_.IsLeaderAt(kFirst)) << "what was begun then is void, though it leads again";
 }
 
-TEST_F(LeaderDutiesTest, OneBeginsAgainAnIntervalAfterItHasEnded) {
-  Lead(kFirst);
-  Pass(kInterval);
-  Pass(5 * kInterval);
-  EXPECT_EQ(led_at_.size(), 1u);
+TEST_F(LeaderTasksTest, ReschedulesOneIntervalAfterCompletion) {
+  BecomeLeader(kFirst);
+  AdvanceTime(kInterval);
+  AdvanceTime(5 * kInterval);
+  EXPECT_EQ(run_ballots_.size(), 1u);
   done_();
-  Pass(kInterval - absl::Nanoseconds(1));
-  EXPECT_EQ(led_at_.size(), 1u);
-  Pass(absl::Nanoseconds(1));
-  EXPECT_EQ(led_at_.size(), 2u);
+  AdvanceTime(kInterval - absl::Nanoseconds(1));
+  EXPECT_EQ(run_ballots_.size(), 1u);
+  AdvanceTime(absl::Nanoseconds(1));
+  EXPECT_EQ(run_ballots_.size(), 2u);
 }
 
-TEST_F(LeaderDutiesTest, RefusingRunsWhatWaitsAndTakesNothingMore) {
-  Lead(kFirst);
+TEST_F(LeaderTasksTest, ShutdownRunsScheduledWorkAndRejectsNewWork) {
+  BecomeLeader(kFirst);
   int runs = 0;
-  EXPECT_TRUE(duties_.After(absl::Hours(1), [&] { ++runs; }));
-  duties_.Refuse();
+  EXPECT_TRUE(tasks_.RunAfter(absl::Hours(1), [&] { ++runs; }));
+  tasks_.Shutdown();
   EXPECT_EQ(runs, 1);
-  EXPECT_FALSE(duties_.After(absl::ZeroDuration(), [&] { ++runs; }));
-  EXPECT_FALSE(duties_.Leads(kFirst));
-  Pass(2 * kInterval);
+  EXPECT_FALSE(tasks_.RunAfter(absl::ZeroDuration(), [&] { ++runs; }));
+  EXPECT_FALSE(tasks_.IsLeaderAt(kFirst));
+  AdvanceTime(2 * kInterval);
   EXPECT_EQ(runs, 1);
-  EXPECT_THAT(led_at_, IsEmpty());
+  EXPECT_THAT(run_ballots_, IsEmpty());
 }
 
 }  // namespace

@@ -19,94 +19,94 @@ GrantRef Ref(int64_t id) {
   return {.id = id, .grant = id};
 }
 
-TEST(LeaseClockTest, LeasesEndInTheOrderOfTheirTimes) {
-  LeaseClock clock;
-  clock.Grant(Ref(1), 30, kNow);
-  clock.Grant(Ref(2), 10, kNow);
-  clock.Grant(Ref(3), 20, kNow);
-  EXPECT_THAT(clock.TakeEnded(kNow + absl::Seconds(10) - absl::Nanoseconds(1), 9), IsEmpty());
-  EXPECT_THAT(clock.TakeEnded(kNow + absl::Seconds(10), 9), ElementsAre(Ref(2)));
-  EXPECT_TRUE(clock.Find(2)->ending);
-  EXPECT_THAT(clock.TakeEnded(kNow + absl::Seconds(10), 9), IsEmpty()) << "each once";
-  EXPECT_THAT(clock.TakeEnded(kNow + absl::Hours(1), 1), ElementsAre(Ref(3)))
+TEST(LeaseExpiryQueueTest, ExpiresLeasesInDeadlineOrder) {
+  LeaseExpiryQueue queue;
+  queue.Grant(Ref(1), 30, kNow);
+  queue.Grant(Ref(2), 10, kNow);
+  queue.Grant(Ref(3), 20, kNow);
+  EXPECT_THAT(queue.TakeExpired(kNow + absl::Seconds(10) - absl::Nanoseconds(1), 9), IsEmpty());
+  EXPECT_THAT(queue.TakeExpired(kNow + absl::Seconds(10), 9), ElementsAre(Ref(2)));
+  EXPECT_TRUE(queue.Find(2)->revoking);
+  EXPECT_THAT(queue.TakeExpired(kNow + absl::Seconds(10), 9), IsEmpty()) << "each once";
+  EXPECT_THAT(queue.TakeExpired(kNow + absl::Hours(1), 1), ElementsAre(Ref(3)))
       << "no more than asked";
-  EXPECT_THAT(clock.TakeEnded(kNow + absl::Hours(1), 1), ElementsAre(Ref(1)));
+  EXPECT_THAT(queue.TakeExpired(kNow + absl::Hours(1), 1), ElementsAre(Ref(1)));
 }
 
-TEST(LeaseClockTest, ARenewalGivesAllOfTheTtlAgain) {
-  LeaseClock clock;
-  clock.Grant(Ref(1), 10, kNow);
-  clock.Renew(1, kNow + absl::Seconds(9));
-  EXPECT_EQ(clock.Find(1)->end, kNow + absl::Seconds(19));
-  EXPECT_THAT(clock.TakeEnded(kNow + absl::Seconds(18), 9), IsEmpty());
-  EXPECT_THAT(clock.TakeEnded(kNow + absl::Seconds(19), 9), ElementsAre(Ref(1)));
+TEST(LeaseExpiryQueueTest, RenewRestoresFullTtl) {
+  LeaseExpiryQueue queue;
+  queue.Grant(Ref(1), 10, kNow);
+  queue.Renew(1, kNow + absl::Seconds(9));
+  EXPECT_EQ(queue.Find(1)->expiry, kNow + absl::Seconds(19));
+  EXPECT_THAT(queue.TakeExpired(kNow + absl::Seconds(18), 9), IsEmpty());
+  EXPECT_THAT(queue.TakeExpired(kNow + absl::Seconds(19), 9), ElementsAre(Ref(1)));
 }
 
-TEST(LeaseClockTest, AnEndThatFailedComesAgain) {
-  LeaseClock clock;
-  clock.Grant(Ref(1), 10, kNow);
-  const absl::Duration end = kNow + absl::Seconds(10);
-  EXPECT_THAT(clock.TakeEnded(end, 9), ElementsAre(Ref(1)));
-  clock.EndAgain(Ref(1), end + absl::Seconds(1));
-  EXPECT_THAT(clock.TakeEnded(end, 9), IsEmpty());
-  EXPECT_THAT(clock.TakeEnded(end + absl::Seconds(1), 9), ElementsAre(Ref(1)));
-  clock.Forget(Ref(1));
-  clock.EndAgain(Ref(1), end);
-  EXPECT_THAT(clock.TakeEnded(end, 9), IsEmpty()) << "it is gone";
+TEST(LeaseExpiryQueueTest, RetryExpiryRequeuesLease) {
+  LeaseExpiryQueue queue;
+  queue.Grant(Ref(1), 10, kNow);
+  const absl::Duration expiry = kNow + absl::Seconds(10);
+  EXPECT_THAT(queue.TakeExpired(expiry, 9), ElementsAre(Ref(1)));
+  queue.RetryExpiry(Ref(1), expiry + absl::Seconds(1));
+  EXPECT_THAT(queue.TakeExpired(expiry, 9), IsEmpty());
+  EXPECT_THAT(queue.TakeExpired(expiry + absl::Seconds(1), 9), ElementsAre(Ref(1)));
+  queue.Remove(Ref(1));
+  queue.RetryExpiry(Ref(1), expiry);
+  EXPECT_THAT(queue.TakeExpired(expiry, 9), IsEmpty()) << "it is gone";
 }
 
-TEST(LeaseClockTest, ALeaseTakenOverHasWhatItHadLeftAndMore) {
-  LeaseClock clock;
-  clock.TakeOver({.id = 1, .ttl = 60, .grant = 1}, kNow, absl::Seconds(1));
-  clock.TakeOver({.id = 2, .ttl = 60, .remaining = 25, .grant = 2}, kNow, absl::Seconds(1));
-  EXPECT_EQ(clock.Find(1)->end, kNow + absl::Seconds(61));
-  EXPECT_EQ(clock.Find(2)->end, kNow + absl::Seconds(26));
-  clock.Renew(1, kNow + absl::Seconds(30));
-  clock.TakeOver({.id = 1, .ttl = 60, .grant = 1}, kNow, absl::Seconds(1));
-  EXPECT_EQ(clock.Find(1)->end, kNow + absl::Seconds(90)) << "known already";
+TEST(LeaseExpiryQueueTest, TakeOverExtendsRemainingTtl) {
+  LeaseExpiryQueue queue;
+  queue.TakeOver({.id = 1, .ttl = 60, .grant = 1}, kNow, absl::Seconds(1));
+  queue.TakeOver({.id = 2, .ttl = 60, .remaining = 25, .grant = 2}, kNow, absl::Seconds(1));
+  EXPECT_EQ(queue.Find(1)->expiry, kNow + absl::Seconds(61));
+  EXPECT_EQ(queue.Find(2)->expiry, kNow + absl::Seconds(26));
+  queue.Renew(1, kNow + absl::Seconds(30));
+  queue.TakeOver({.id = 1, .ttl = 60, .grant = 1}, kNow, absl::Seconds(1));
+  EXPECT_EQ(queue.Find(1)->expiry, kNow + absl::Seconds(90)) << "known already";
 }
 
-TEST(LeaseClockTest, IgnoresReferencesToAnEndedGrant) {
-  LeaseClock clock;
-  clock.Grant({.id = 1, .grant = 1}, 10, kNow);
-  clock.Grant({.id = 1, .grant = 2}, 60, kNow);
-  clock.Note({.id = 1, .grant = 1}, LeaseClock::Noted::kLess);
-  clock.Forget({.id = 1, .grant = 1});
-  EXPECT_EQ(clock.Find(1)->noted, LeaseClock::Noted::kWhole);
-  EXPECT_THAT(clock.TakeEnded(kNow + absl::Seconds(59), 9), IsEmpty());
-  EXPECT_THAT(clock.TakeEnded(kNow + absl::Seconds(60), 9), ElementsAre(GrantRef{1, 2}));
+TEST(LeaseExpiryQueueTest, IgnoresStaleGrantRef) {
+  LeaseExpiryQueue queue;
+  queue.Grant({.id = 1, .grant = 1}, 10, kNow);
+  queue.Grant({.id = 1, .grant = 2}, 60, kNow);
+  queue.SetCheckpointState({.id = 1, .grant = 1}, LeaseExpiryQueue::CheckpointState::kStored);
+  queue.Remove({.id = 1, .grant = 1});
+  EXPECT_EQ(queue.Find(1)->checkpoint_state, LeaseExpiryQueue::CheckpointState::kNone);
+  EXPECT_THAT(queue.TakeExpired(kNow + absl::Seconds(59), 9), IsEmpty());
+  EXPECT_THAT(queue.TakeExpired(kNow + absl::Seconds(60), 9), ElementsAre(GrantRef{1, 2}));
 }
 
-TEST(LeaseClockTest, CheckpointIsDueOnceWhenALeaseIsNotRenewed) {
-  LeaseClock clock;
+TEST(LeaseExpiryQueueTest, CheckpointsUnrenewedLeaseOnce) {
+  LeaseExpiryQueue queue;
   const auto due_after = [&](int seconds) {
     std::vector<GrantRef> refs;
     for (const auto& due :
-         clock.TakeCheckpoints(kLowestLeaseId, kNow + absl::Seconds(seconds)).due) {
+         queue.TakeCheckpoints(kLowestLeaseId, kNow + absl::Seconds(seconds)).due) {
       refs.push_back(due.ref);
-      clock.Note(due.ref, LeaseClock::Noted::kLess);
+      queue.SetCheckpointState(due.ref, LeaseExpiryQueue::CheckpointState::kStored);
     }
     return refs;
   };
-  clock.TakeOver({.id = 1, .ttl = 300, .grant = 1}, kNow, absl::Seconds(1));
-  clock.Grant(Ref(2), 300, kNow);
-  clock.Grant(Ref(3), 300, kNow);
-  clock.Renew(3, kNow);
+  queue.TakeOver({.id = 1, .ttl = 300, .grant = 1}, kNow, absl::Seconds(1));
+  queue.Grant(Ref(2), 300, kNow);
+  queue.Grant(Ref(3), 300, kNow);
+  queue.Renew(3, kNow);
   EXPECT_THAT(due_after(0), ElementsAre(Ref(1)));
   EXPECT_THAT(due_after(2), ElementsAre(Ref(2)));
   EXPECT_THAT(due_after(149), IsEmpty());
   EXPECT_THAT(due_after(150), ElementsAre(Ref(3)));
   EXPECT_THAT(due_after(299), IsEmpty());
-  EXPECT_EQ(clock.TakeCheckpoints(kLowestLeaseId, kNow).earliest_end, kNow + absl::Seconds(300));
+  EXPECT_EQ(queue.TakeCheckpoints(kLowestLeaseId, kNow).earliest_expiry, kNow + absl::Seconds(300));
 }
 
-TEST(LeaseClockTest, CheckpointsComeInPages) {
-  LeaseClock clock;
-  for (int64_t id = 1; id <= 2500; ++id) clock.Grant(Ref(id), 3600, kNow);
+TEST(LeaseExpiryQueueTest, PaginatesCheckpoints) {
+  LeaseExpiryQueue queue;
+  for (int64_t id = 1; id <= 2500; ++id) queue.Grant(Ref(id), 3600, kNow);
   std::optional<int64_t> from = kLowestLeaseId;
   for (const size_t size : {1000, 1000, 500}) {
     ASSERT_TRUE(from.has_value());
-    const auto page = clock.TakeCheckpoints(*from, kNow + absl::Minutes(5));
+    const auto page = queue.TakeCheckpoints(*from, kNow + absl::Minutes(5));
     EXPECT_THAT(page.due, SizeIs(size));
     from = page.next;
   }

@@ -64,7 +64,7 @@ class LogWriterTest : public ::testing::Test, private LogWriter::Client {
   storage::FaultEnv env_;
   std::unique_ptr<storage::AcceptorLog> log_ = Open();
   testing::ManualClock clock_;
-  Log lines_{LogOptions(), &clock_, [](absl::string_view) {}};
+  Logger logger_{LogOptions(), &clock_, [](absl::string_view) {}};
   prometheus::Registry registry_;
   GroupMetrics metrics_{registry_};
   testing::ManualWorkers workers_;
@@ -72,9 +72,9 @@ class LogWriterTest : public ::testing::Test, private LogWriter::Client {
   uint64_t persisted_ = 0;
   size_t sent_ = 0;
   std::unique_ptr<LogWriter> writer_ = std::make_unique<LogWriter>(
-      LogWriter::Surroundings{log_.get(), &metrics_, &lines_, &clock_}, workers_.New(Task::kLog),
-      [](absl::string_view doing, const absl::Status& why) {
-        ADD_FAILURE() << doing << ": " << why;
+      LogWriter::Deps{log_.get(), &metrics_, &logger_, &clock_}, workers_.New(Task::kLog),
+      [](absl::string_view operation, const absl::Status& error) {
+        ADD_FAILURE() << operation << ": " << error;
       },
       kRetry);
 
@@ -85,7 +85,7 @@ class LogWriterTest : public ::testing::Test, private LogWriter::Client {
   }
 };
 
-TEST_F(LogWriterTest, ReleasesTogetherWhatOneSyncCovers) {
+TEST_F(LogWriterTest, ReleasesBatchAfterSingleSync) {
   Vote(1, 3);
   workers_.Run();
   EXPECT_EQ(persisted_, 3u);
@@ -94,7 +94,7 @@ TEST_F(LogWriterTest, ReleasesTogetherWhatOneSyncCovers) {
   EXPECT_EQ(Reopen()->ReadAbove(kGroup, Slot()).value().size(), 3u);
 }
 
-TEST_F(LogWriterTest, HoldsBackWhatDoesNotFitUntilThereIsSpace) {
+TEST_F(LogWriterTest, HoldsRecordsUntilSpaceIsAvailable) {
   env_.SetFull(true);
   Vote(1, 20);
   workers_.Run();
@@ -113,7 +113,7 @@ TEST_F(LogWriterTest, HoldsBackWhatDoesNotFitUntilThereIsSpace) {
   EXPECT_EQ(Reopen()->ReadAbove(kGroup, Slot()).value().size(), 26u);
 }
 
-TEST_F(LogWriterTest, PromisesNothingWhenThereNeverIsSpace) {
+TEST_F(LogWriterTest, AcknowledgesNothingWhileDiskIsFull) {
   env_.SetFull(true);
   Vote(1, 20);
   workers_.Run();
@@ -124,7 +124,7 @@ TEST_F(LogWriterTest, PromisesNothingWhenThereNeverIsSpace) {
 }
 
 // The state that is installed then may be what makes space.
-TEST_F(LogWriterTest, TruncatesDurablyWhileTheDiskIsFull) {
+TEST_F(LogWriterTest, TruncatesDurablyWhileDiskIsFull) {
   env_.SetFull(true);
   Vote(1, 20);
   workers_.Run();
@@ -137,7 +137,7 @@ TEST_F(LogWriterTest, TruncatesDurablyWhileTheDiskIsFull) {
 }
 
 // The driver must see what the last truncation has made of the log before it truncates again.
-TEST_F(LogWriterTest, TellsNoSizeWhileATruncationIsUnderWay) {
+TEST_F(LogWriterTest, ReportsNoSettledSizeDuringTruncation) {
   Vote(1, 30);
   workers_.Run();
   const std::optional<uint64_t> before = writer_->settled_bytes();

@@ -18,19 +18,19 @@
 
 namespace synod::group {
 
-class LoneGroup final {
+class GroupHarness final {
  public:
   static constexpr NodeId kSelf{1};
 
   // `state`, when given, outlives the group. The bounds are Driver::Options'.
-  explicit LoneGroup(
-      AppliedState* state = nullptr, size_t refuse_above = 32 << 20, size_t drop_above = 128 << 20,
+  explicit GroupHarness(
+      AppliedState* state = nullptr, size_t reject_above = 32 << 20, size_t drop_above = 128 << 20,
       const paxos::Configuration& members = testing::ConfigurationOf({kSelf, NodeId(2), NodeId(3)}))
       : node_({.id = kSelf,
-               .first = paxos::ConfigurationHistory(members),
+               .initial_configuration = paxos::ConfigurationHistory(members),
                .may_vote = true,
                .window = 128,
-               .refuse_commands_above = refuse_above,
+               .reject_commands_above = reject_above,
                .drop_messages_above = drop_above,
                .state = state},
               {transcript_, network_, others_}) {
@@ -39,8 +39,8 @@ class LoneGroup final {
 
   void Run() { node_.workers().Run(); }
   void Hold(Task task) { node_.workers().Hold(task); }
-  void LetGo(Task task) { node_.workers().LetGo(task); }
-  void Pass(absl::Duration time) {
+  void Release(Task task) { node_.workers().Release(task); }
+  void AdvanceTime(absl::Duration time) {
     node_.clock().Advance(time);
     Run();
   }
@@ -66,15 +66,16 @@ class LoneGroup final {
     return found;
   }
 
-  void HearResults(std::function<void(absl::Span<const kv::Result>)> hear) {
-    node_.HearResults(std::move(hear));
+  void SetResultObserver(std::function<void(absl::Span<const kv::Result>)> observer) {
+    node_.SetResultsCallback(std::move(observer));
   }
 
   Group& operator*() { return node_.group(); }
   Group* operator->() { return &node_.group(); }
   uint64_t dropped() {
     node_.group().UpdateMetrics();
-    return static_cast<uint64_t>(testing::Unread::OfThisThread().metrics.messages_dropped.Value());
+    return static_cast<uint64_t>(
+        testing::NullTelemetry::ForThisThread().metrics.messages_dropped.Value());
   }
 
  private:

@@ -26,17 +26,17 @@ class PendingTableTest : public ::testing::Test {
 
   void Run() { workers_.Run(); }
 
-  void SetUp() override { answers_.Start(); }
+  void SetUp() override { completions_.Start(); }
   Failure FailureOf(uint64_t sequence) { return outcomes_.at(sequence).failure; }
 
   uint64_t next_ = 100;
   testing::ManualWorkers workers_;
-  Answers answers_{workers_, 1};
-  PendingTable table_{NodeId(7), 100, /*max_pending=*/3, &answers_};
+  CompletionPool completions_{workers_, 1};
+  PendingTable table_{NodeId(7), 100, /*max_pending=*/3, &completions_};
   std::map<uint64_t, ProposeOutcome> outcomes_;
 };
 
-TEST_F(PendingTableTest, ResolvesWithTheResult) {
+TEST_F(PendingTableTest, ResolveDeliversResult) {
   const uint64_t first = Add(absl::Seconds(1));
   const uint64_t second = Add(absl::Seconds(1));
   kv::Result result;
@@ -55,30 +55,30 @@ TEST_F(PendingTableTest, ResolvesWithTheResult) {
   EXPECT_EQ(FailureOf(first), Failure::kOverloaded);
 }
 
-TEST_F(PendingTableTest, AnswersUnderWayAreBoundedTogether) {
-  constexpr size_t kMost = PendingTable::kMaxMemory;
+TEST_F(PendingTableTest, LimitsMemoryOfUndeliveredResults) {
+  constexpr size_t kLimit = PendingTable::kMaxMemory;
   const uint64_t pending = Add(absl::Seconds(1));
-  EXPECT_TRUE(table_.TakeMemory(kMost));
-  EXPECT_FALSE(table_.TakeMemory(1));
-  table_.Resolve({{pending, {}, kMost}});
-  EXPECT_FALSE(table_.TakeMemory(1)) << "nobody has been told";
+  EXPECT_TRUE(table_.ReserveMemory(kLimit));
+  EXPECT_FALSE(table_.ReserveMemory(1));
+  table_.Resolve({{pending, {}, kLimit}});
+  EXPECT_FALSE(table_.ReserveMemory(1)) << "nobody has been told";
   Run();
-  EXPECT_TRUE(table_.TakeMemory(kMost));
-  table_.Resolve({{pending, {}, kMost}});
-  EXPECT_TRUE(table_.TakeMemory(kMost)) << "nobody waited any more";
+  EXPECT_TRUE(table_.ReserveMemory(kLimit));
+  table_.Resolve({{pending, {}, kLimit}});
+  EXPECT_TRUE(table_.ReserveMemory(kLimit)) << "nobody waited any more";
 }
 
-TEST_F(PendingTableTest, RefusesBeyondItsBound) {
+TEST_F(PendingTableTest, RejectsProposalsOverLimit) {
   ProposeDone done = [](const ProposeOutcome&) {};
-  const auto refuse = [](paxos::CommandId) { return false; };
-  EXPECT_EQ(table_.Add(absl::Seconds(1), done, refuse), std::nullopt);
+  const auto reject = [](paxos::CommandId) { return false; };
+  EXPECT_EQ(table_.Add(absl::Seconds(1), done, reject), std::nullopt);
   for (int i = 0; i < 3; ++i) EXPECT_NE(Add(absl::Seconds(1)), 0u);
   EXPECT_EQ(table_.Add(absl::Seconds(1), done, [](paxos::CommandId) { return true; }),
             std::nullopt);
   EXPECT_TRUE(done) << "left to the caller";
 }
 
-TEST_F(PendingTableTest, ExpiresAtTheDeadlineAndNotBefore) {
+TEST_F(PendingTableTest, ExpiresExactlyAtDeadline) {
   const uint64_t late = Add(absl::Seconds(3));
   const uint64_t early = Add(absl::Seconds(1));
   table_.Expire(absl::Seconds(1) - absl::Nanoseconds(1));
@@ -94,7 +94,7 @@ TEST_F(PendingTableTest, ExpiresAtTheDeadlineAndNotBefore) {
   EXPECT_EQ(table_.failed_total(), 2u);
 }
 
-TEST_F(PendingTableTest, LaterDeadlinesAreFoundAfterAnExpiry) {
+TEST_F(PendingTableTest, TracksNewDeadlinesAfterExpiry) {
   Add(absl::Seconds(1));
   table_.Expire(absl::Seconds(1));
   const uint64_t next = Add(absl::Seconds(2));
@@ -103,7 +103,7 @@ TEST_F(PendingTableTest, LaterDeadlinesAreFoundAfterAnExpiry) {
   EXPECT_EQ(FailureOf(next), Failure::kTimeout);
 }
 
-TEST_F(PendingTableTest, FailThroughSparesWhatCameLater) {
+TEST_F(PendingTableTest, FailThroughKeepsLaterProposals) {
   const uint64_t first = Add(absl::Seconds(1));
   const uint64_t second = Add(absl::Seconds(1));
   const uint64_t third = Add(absl::Seconds(1));

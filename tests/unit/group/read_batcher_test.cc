@@ -14,89 +14,89 @@ using Added = ReadBatcher::Added;
 
 class ReadBatcherTest : public ::testing::Test {
  protected:
-  Added Add(int name, absl::Duration deadline = absl::Seconds(10)) {
-    ReadableDone done = [this, name](Failure failure) {
-      EXPECT_TRUE(told_.emplace(name, failure).second) << name << " answered twice";
+  Added Add(int id, absl::Duration deadline = absl::Seconds(10)) {
+    ReadableDone done = [this, id](Failure failure) {
+      EXPECT_TRUE(completed_.emplace(id, failure).second) << id << " answered twice";
     };
     return reads_.Add(deadline, done);
   }
 
-  void SetUp() override { answers_.Start(); }
+  void SetUp() override { completions_.Start(); }
 
   // Since it was last asked.
-  std::map<int, Failure> Told() {
+  std::map<int, Failure> TakeCompleted() {
     workers_.Run();
-    return std::exchange(told_, {});
+    return std::exchange(completed_, {});
   }
 
   testing::ManualWorkers workers_;
-  Answers answers_{workers_, 1};
-  ReadBatcher reads_{/*max_reads=*/4, /*applied=*/Slot(10), &answers_};
-  std::map<int, Failure> told_;
+  CompletionPool completions_{workers_, 1};
+  ReadBatcher reads_{/*max_reads=*/4, /*applied=*/Slot(10), &completions_};
+  std::map<int, Failure> completed_;
 };
 
 using Map = std::map<int, Failure>;
 constexpr auto kOk = Failure::kNone;
 
-TEST_F(ReadBatcherTest, ManyReadsShareARound) {
+TEST_F(ReadBatcherTest, BatchesReadsIntoOneRound) {
   EXPECT_EQ(Add(1), Added::kFirst);
   EXPECT_EQ(Add(2), Added::kJoined);
   const auto round = reads_.StartRound();
   ASSERT_TRUE(round);
   reads_.Confirmed(*round, Slot(10));
-  EXPECT_EQ(Told(), (Map{{1, kOk}, {2, kOk}}));
+  EXPECT_EQ(TakeCompleted(), (Map{{1, kOk}, {2, kOk}}));
   EXPECT_EQ(reads_.size(), 0u);
 }
 
 // Ongaro 2014, section 6.4: the confirming round starts after the read arrives.
-TEST_F(ReadBatcherTest, ReadThatArrivesDuringARoundWaitsForTheNext) {
+TEST_F(ReadBatcherTest, DefersReadArrivingMidRoundToNextRound) {
   Add(1);
   const auto first = reads_.StartRound();
   EXPECT_EQ(Add(2), Added::kJoined);
   EXPECT_EQ(reads_.StartRound(), std::nullopt) << "one round at a time";
   reads_.Confirmed(*first, Slot(10));
-  EXPECT_EQ(Told(), (Map{{1, kOk}}));
+  EXPECT_EQ(TakeCompleted(), (Map{{1, kOk}}));
   const auto second = reads_.StartRound();
   ASSERT_TRUE(second);
   EXPECT_NE(*second, *first);
   reads_.Confirmed(*second, Slot(10));
-  EXPECT_EQ(Told(), (Map{{2, kOk}}));
+  EXPECT_EQ(TakeCompleted(), (Map{{2, kOk}}));
 }
 
-TEST_F(ReadBatcherTest, ReadWaitsUntilItsSlotIsApplied) {
+TEST_F(ReadBatcherTest, WaitsUntilSlotIsApplied) {
   Add(1);
   reads_.Confirmed(*reads_.StartRound(), Slot(12));
-  EXPECT_EQ(Told(), Map{});
+  EXPECT_EQ(TakeCompleted(), Map{});
   reads_.Applied(Slot(11));
-  EXPECT_EQ(Told(), Map{});
+  EXPECT_EQ(TakeCompleted(), Map{});
   reads_.Applied(Slot(13));
-  EXPECT_EQ(Told(), (Map{{1, kOk}}));
+  EXPECT_EQ(TakeCompleted(), (Map{{1, kOk}}));
 }
 
-TEST_F(ReadBatcherTest, OldRoundsAreIgnored) {
+TEST_F(ReadBatcherTest, IgnoresStaleRounds) {
   Add(1);
-  const auto given_up = reads_.StartRound();
+  const auto failed_round = reads_.StartRound();
   reads_.FailUnconfirmed(Failure::kNoLeader);
-  EXPECT_EQ(Told(), (Map{{1, Failure::kNoLeader}}));
+  EXPECT_EQ(TakeCompleted(), (Map{{1, Failure::kNoLeader}}));
   Add(2);
-  reads_.Confirmed(*given_up, Slot(1));
-  EXPECT_EQ(Told(), Map{});
+  reads_.Confirmed(*failed_round, Slot(1));
+  EXPECT_EQ(TakeCompleted(), Map{});
   const auto round = reads_.StartRound();
-  reads_.Confirmed(*given_up, Slot(1));
-  EXPECT_EQ(Told(), Map{}) << "confirmed for a read that had not arrived";
+  reads_.Confirmed(*failed_round, Slot(1));
+  EXPECT_EQ(TakeCompleted(), Map{}) << "confirmed for a read that had not arrived";
   reads_.Confirmed(*round, Slot(1));
-  EXPECT_EQ(Told(), (Map{{2, kOk}}));
+  EXPECT_EQ(TakeCompleted(), (Map{{2, kOk}}));
 }
 
-TEST_F(ReadBatcherTest, AbandonedRoundIsStartedAgainWithEveryone) {
+TEST_F(ReadBatcherTest, RestartsAbandonedRoundWithAllReads) {
   Add(1);
   reads_.Abandon(*reads_.StartRound());
   EXPECT_EQ(Add(2), Added::kJoined);
   reads_.Confirmed(*reads_.StartRound(), Slot(1));
-  EXPECT_EQ(Told(), (Map{{1, kOk}, {2, kOk}}));
+  EXPECT_EQ(TakeCompleted(), (Map{{1, kOk}, {2, kOk}}));
 }
 
-TEST_F(ReadBatcherTest, DeadlinesHoldInEveryState) {
+TEST_F(ReadBatcherTest, EnforcesDeadlinesInEveryState) {
   Add(1, absl::Seconds(1));
   reads_.Confirmed(*reads_.StartRound(), Slot(99));
   Add(2, absl::Seconds(1));
@@ -104,20 +104,20 @@ TEST_F(ReadBatcherTest, DeadlinesHoldInEveryState) {
   Add(3, absl::Seconds(1));
   Add(4, absl::Seconds(2));
   reads_.Expire(absl::Milliseconds(999));
-  EXPECT_EQ(Told(), Map{});
+  EXPECT_EQ(TakeCompleted(), Map{});
   reads_.Expire(absl::Seconds(1));
   EXPECT_EQ(
-      Told(),
+      TakeCompleted(),
       (Map{{1, Failure::kTimeoutNotApplied}, {2, Failure::kTimeout}, {3, Failure::kTimeout}}));
   EXPECT_EQ(reads_.size(), 1u);
   reads_.Confirmed(*round, Slot(1));
   reads_.Applied(Slot(99));
-  EXPECT_EQ(Told(), Map{});
+  EXPECT_EQ(TakeCompleted(), Map{});
   reads_.Expire(absl::Seconds(2));
-  EXPECT_EQ(Told(), (Map{{4, Failure::kTimeout}}));
+  EXPECT_EQ(TakeCompleted(), (Map{{4, Failure::kTimeout}}));
 }
 
-TEST_F(ReadBatcherTest, RefusesBeyondItsBoundAndFailsEverythingAtTheEnd) {
+TEST_F(ReadBatcherTest, RejectsReadsOverLimitAndFailsPendingReads) {
   Add(1);
   reads_.Confirmed(*reads_.StartRound(), Slot(99));
   Add(2);
@@ -126,9 +126,9 @@ TEST_F(ReadBatcherTest, RefusesBeyondItsBoundAndFailsEverythingAtTheEnd) {
   Add(4);
   EXPECT_EQ(Add(5), Added::kFull);
   reads_.FailUnconfirmed(Failure::kNoLeader);
-  EXPECT_EQ(Told().size(), 3u) << "a confirmed read only waits for the applier";
+  EXPECT_EQ(TakeCompleted().size(), 3u) << "a confirmed read only waits for the applier";
   reads_.FailAll(Failure::kStopped);
-  EXPECT_EQ(Told(), (Map{{1, Failure::kStopped}}));
+  EXPECT_EQ(TakeCompleted(), (Map{{1, Failure::kStopped}}));
   EXPECT_EQ(reads_.size(), 0u);
 }
 

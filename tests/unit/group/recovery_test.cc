@@ -49,7 +49,7 @@ std::vector<uint64_t> AcceptedSlots(const paxos::RecoveredState& state) {
 
 using Slots = std::vector<uint64_t>;
 
-TEST(RecoveryTest, EmptyLogGivesAFreshReplica) {
+TEST(RecoveryTest, EmptyLogYieldsFreshReplica) {
   const auto state = Recovered(LogOf(Ballot(), Slot()), Slot(), {});
   EXPECT_TRUE(state.chosen.empty());
   EXPECT_EQ(state.incarnation, 7u);
@@ -57,7 +57,7 @@ TEST(RecoveryTest, EmptyLogGivesAFreshReplica) {
   EXPECT_FALSE(state.promised);
 }
 
-TEST(RecoveryTest, ValuesThroughTheHintAreChosenAndTheRestAccepted) {
+TEST(RecoveryTest, SplitsChosenAndAcceptedAtHint) {
   const auto state = Recovered(LogOf(kNew, /*chosen_hint=*/Slot(5), Slot()), Slot(3),
                                {At(4, kOld), At(5, kNew), At(6, kNew), At(8, kOld)});
   EXPECT_EQ(state.applied, Slot(3));
@@ -66,7 +66,7 @@ TEST(RecoveryTest, ValuesThroughTheHintAreChosenAndTheRestAccepted) {
   EXPECT_EQ(state.accepted[0].ballot, kNew);
 }
 
-TEST(RecoveryTest, AVoteInAReopenedSlotIsAVote) {
+TEST(RecoveryTest, TreatsValueInReopenedSlotAsAccepted) {
   storage::GroupLogState log = LogOf(kNew, /*chosen_hint=*/Slot(4));
   log.reopened = {Slot(2)};
   const auto state = Recovered(log, Slot(), {At(1, kOld), At(2, kNew), At(3, kLearned)});
@@ -75,26 +75,26 @@ TEST(RecoveryTest, AVoteInAReopenedSlotIsAVote) {
   EXPECT_TRUE(state.unknown.empty());
 }
 
-TEST(RecoveryTest, EngineMayBeAheadOfTheHint) {
+TEST(RecoveryTest, AllowsEngineAheadOfHint) {
   const auto state =
       Recovered(LogOf(kNew, /*chosen_hint=*/Slot(2), Slot()), Slot(7), {At(8, kNew)});
   EXPECT_THAT(state.chosen, ::testing::IsEmpty());
   EXPECT_EQ(AcceptedSlots(state), (Slots{8}));
 }
 
-TEST(RecoveryTest, LearnedValuesAreChosenBecauseTheyRaiseTheHint) {
+TEST(RecoveryTest, TreatsLearnedValuesAsChosen) {
   const auto state = Recovered(LogOf(kNew, /*chosen_hint=*/Slot(2), Slot()), Slot(),
                                {At(1, kOld), At(2, kLearned)});
   EXPECT_EQ(ChosenSlots(state), (Slots{1, 2}));
 }
 
-TEST(RecoveryTest, VoteImpliesAPromise) {
+TEST(RecoveryTest, VoteImpliesPromise) {
   const auto state = Recovered(LogOf(kOld, Slot(), Slot()), Slot(), {At(1, kNew)});
   EXPECT_EQ(state.promised, kNew);
 }
 
 // The engine was lost: what the log still holds is chosen, the rest must come as a snapshot.
-TEST(RecoveryTest, LogTruncatedAboveTheEngineWaitsForASnapshot) {
+TEST(RecoveryTest, WaitsForSnapshotIfLogIsTruncatedAboveEngine) {
   const auto state =
       Recovered(LogOf(kNew, Slot(6), /*truncated=*/Slot(5)), Slot(4), {At(6, kNew), At(7, kNew)});
   EXPECT_EQ(state.vote_floor, Slot(5));
@@ -102,7 +102,7 @@ TEST(RecoveryTest, LogTruncatedAboveTheEngineWaitsForASnapshot) {
   EXPECT_EQ(AcceptedSlots(state), (Slots{7}));
 }
 
-TEST(RecoveryTest, ASlotWhoseNewestVoteIsLostIsNotChosenByAnOlderOne) {
+TEST(RecoveryTest, DoesNotChooseOlderVoteIfNewestIsLost) {
   storage::GroupLogState log = LogOf(kNew, Slot(3));
   log.unknown = {{Slot(2), kNew}};
   const auto state = Recovered(log, Slot(), {At(1, kNew), At(2, kOld), At(3, kNew)});
@@ -112,14 +112,14 @@ TEST(RecoveryTest, ASlotWhoseNewestVoteIsLostIsNotChosenByAnOlderOne) {
   EXPECT_EQ(state.unknown[0].slot, Slot(2));
 }
 
-TEST(RecoveryTest, WhatTheEngineHoldsIsNotUnknown) {
+TEST(RecoveryTest, IgnoresUnknownVotesInAppliedSlots) {
   storage::GroupLogState log = LogOf(kNew, Slot(3));
   log.unknown = {{Slot(2), kNew}};
   const auto state = Recovered(log, Slot(2), {At(3, kNew)});
   EXPECT_TRUE(state.unknown.empty());
 }
 
-TEST(RecoveryTest, WithLostVotesOnlyTheNewestAndTheLearnedAreChosen) {
+TEST(RecoveryTest, ChoosesOnlyNewestAndLearnedValuesAfterVoteLoss) {
   storage::GroupLogState log = LogOf(kNew, Slot(5));
   log.lost_through = kNew;
   const auto state = Recovered(log, Slot(), {At(1, kOld), At(2, kLearned), At(5, kNew)});

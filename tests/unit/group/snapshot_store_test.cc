@@ -17,12 +17,12 @@ constexpr Slot kSlot(5);
 // A store of a state of one file.
 class SnapshotStoreTest : public ::testing::Test {
  protected:
-  bool HoldsNothing() const {
+  bool IsEmptyOnDisk() const {
     return std::filesystem::is_empty(std::filesystem::path(directory_.path()) / "snapshots");
   }
 
   // As the node does every few seconds.
-  void Pass(absl::Duration time) {
+  void AdvanceTime(absl::Duration time) {
     clock_.Advance(time);
     store_.RemoveIdle();
   }
@@ -39,7 +39,7 @@ class SnapshotStoreTest : public ::testing::Test {
                        &clock_};
 };
 
-TEST_F(SnapshotStoreTest, ThoseWhoAskShareOne) {
+TEST_F(SnapshotStoreTest, SharesSnapshotBetweenCallers) {
   const auto first = store_.Open(Slot(4), 0);
   ASSERT_TRUE(first.ok()) << first.status();
   EXPECT_EQ(*(*first)->Read(0, 0), "state");
@@ -47,35 +47,35 @@ TEST_F(SnapshotStoreTest, ThoseWhoAskShareOne) {
   EXPECT_EQ(store_.Open(kSlot, 1234).status().code(), absl::StatusCode::kNotFound);
 }
 
-TEST_F(SnapshotStoreTest, AStateThatIsNotThereYetLeavesNothing) {
+TEST_F(SnapshotStoreTest, LeavesNoFilesIfSlotIsNotApplied) {
   EXPECT_EQ(store_.Open(Slot(6), 0).status().code(), absl::StatusCode::kFailedPrecondition);
-  EXPECT_TRUE(HoldsNothing());
+  EXPECT_TRUE(IsEmptyOnDisk());
 }
 
-TEST_F(SnapshotStoreTest, NoneIsReadWhenTheNodeStops) {
+TEST_F(SnapshotStoreTest, OpenIsCancelledAfterStop) {
   store_.Stop();
   EXPECT_EQ(store_.Open(kSlot, 0).status().code(), absl::StatusCode::kCancelled);
-  EXPECT_TRUE(HoldsNothing());
+  EXPECT_TRUE(IsEmptyOnDisk());
 }
 
 // The member that asked may have given up while it was made, and asks the others first.
-TEST_F(SnapshotStoreTest, OneThatNobodyReadsIsKeptForMinutes) {
+TEST_F(SnapshotStoreTest, RetainsUnreadSnapshotLonger) {
   ASSERT_TRUE(store_.Open(kSlot, 0).ok());
-  Pass(absl::Minutes(9));
-  EXPECT_FALSE(HoldsNothing());
-  Pass(absl::Minutes(2));
-  EXPECT_TRUE(HoldsNothing());
+  AdvanceTime(absl::Minutes(9));
+  EXPECT_FALSE(IsEmptyOnDisk());
+  AdvanceTime(absl::Minutes(2));
+  EXPECT_TRUE(IsEmptyOnDisk());
 }
 
-TEST_F(SnapshotStoreTest, OneThatWasReadGoesSoonAfterItsLastUse) {
+TEST_F(SnapshotStoreTest, RemovesReadSnapshotAfterIdleTimeout) {
   auto reader = store_.Open(kSlot, 0);
   ASSERT_TRUE(reader.ok() && (*reader)->Read(0, 0).ok());
-  for (int minute = 0; minute < 40; ++minute) Pass(absl::Minutes(1));
+  for (int minute = 0; minute < 40; ++minute) AdvanceTime(absl::Minutes(1));
   reader = absl::UnavailableError("the connection broke after a long time");
-  Pass(absl::Seconds(25));
-  EXPECT_FALSE(HoldsNothing());
-  Pass(absl::Seconds(10));
-  EXPECT_TRUE(HoldsNothing());
+  AdvanceTime(absl::Seconds(25));
+  EXPECT_FALSE(IsEmptyOnDisk());
+  AdvanceTime(absl::Seconds(10));
+  EXPECT_TRUE(IsEmptyOnDisk());
 }
 
 }  // namespace

@@ -5,7 +5,7 @@
 namespace synod::group {
 namespace {
 
-TEST(TicksTest, ElectionTimeoutIsTheLongestWait) {
+TEST(TicksTest, ElectionTimeoutIsUpperBound) {
   const Ticks ticks(absl::Milliseconds(100), absl::Seconds(1));
   EXPECT_EQ(ticks.tick(), absl::Milliseconds(25));
   // Patience is at most one and a half times election_ticks, rounded up (replica.h).
@@ -14,12 +14,12 @@ TEST(TicksTest, ElectionTimeoutIsTheLongestWait) {
   EXPECT_GE(ticks.election_ticks() * ticks.tick(), absl::Milliseconds(600));
 }
 
-TEST(TicksTest, SmallestAllowedTimeoutsLeaveRoomForLostHeartbeats) {
+TEST(TicksTest, MinimumTimeoutsTolerateLostHeartbeats) {
   const Ticks ticks(absl::Milliseconds(1), absl::Milliseconds(5));
   EXPECT_GE(ticks.election_ticks(), 3 * Ticks::kPerHeartbeat);
 }
 
-TEST(TicksTest, FractionsOfATickAreKept) {
+TEST(TicksTest, CarriesOverPartialTicks) {
   const Ticks ticks(absl::Milliseconds(100), absl::Seconds(1));
   absl::Duration last = absl::Seconds(10);
   EXPECT_EQ(ticks.TakeDue(absl::Milliseconds(10'024), last), 0);

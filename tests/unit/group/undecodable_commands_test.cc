@@ -16,7 +16,7 @@ namespace {
 class UndecodableCommandsTest : public ::testing::Test {
  protected:
   UndecodableCommandsTest() {
-    for (int i = 0; i < 30; ++i) group_.Pass(absl::Milliseconds(100));
+    for (int i = 0; i < 30; ++i) group_.AdvanceTime(absl::Milliseconds(100));
   }
 
   static std::shared_ptr<State> NewState() {
@@ -37,10 +37,11 @@ class UndecodableCommandsTest : public ::testing::Test {
   }
 
   AppliedState state_{NewState()};
-  LoneGroup group_{&state_, 32 << 20, 128 << 20, testing::ConfigurationOf({LoneGroup::kSelf})};
+  GroupHarness group_{&state_, 32 << 20, 128 << 20,
+                      testing::ConfigurationOf({GroupHarness::kSelf})};
 };
 
-TEST_F(UndecodableCommandsTest, RejectsALocalRequestBeforeItEntersTheLog) {
+TEST_F(UndecodableCommandsTest, RejectsLocalRequestBeforeProposing) {
   ASSERT_EQ(Propose(kv::PutRequest{.key = "k"}), kv::Error::kNone);
   const Slot applied = state_.View()->applied();
 
@@ -53,13 +54,14 @@ TEST_F(UndecodableCommandsTest, RejectsALocalRequestBeforeItEntersTheLog) {
   EXPECT_EQ(state_.View()->applied(), applied);
 }
 
-TEST_F(UndecodableCommandsTest, LeaderProposesOnlyTheDecodableCommandsOfAForward) {
+TEST_F(UndecodableCommandsTest, DropsUndecodableForwardedCommands) {
   ASSERT_EQ(Propose(kv::PutRequest{.key = "k"}), kv::Error::kNone);
   size_t results = 0;
-  group_.HearResults([&](absl::Span<const kv::Result> applied) { results += applied.size(); });
+  group_.SetResultObserver(
+      [&](absl::Span<const kv::Result> applied) { results += applied.size(); });
 
   const NodeId follower(2);
-  const paxos::Ballot first_ballot{1, LoneGroup::kSelf};
+  const paxos::Ballot first_ballot{1, GroupHarness::kSelf};
   const paxos::Command undecodable{{follower, 1}, "nonsense"};
   const paxos::Command put{{follower, 2}, kv::EncodeCommand(kv::PutRequest{.key = "k"})};
   group_.Receive(follower, {paxos::Forward{first_ballot, 1, 1, {undecodable, put}}});

@@ -36,16 +36,16 @@ std::set<std::string> WordsOf(const std::string& text) {
   return words;
 }
 
-std::set<std::string> WordsBelow(const char* folder) {
+std::set<std::string> WordsInDirectory(const char* directory) {
   std::set<std::string> words;
   for (const auto& file :
-       std::filesystem::directory_iterator(std::filesystem::path(SYNOD_SOURCE_DIR) / folder)) {
+       std::filesystem::directory_iterator(std::filesystem::path(SYNOD_SOURCE_DIR) / directory)) {
     words.merge(WordsOf(Read(file.path())));
   }
   return words;
 }
 
-TEST(DocumentNamesTest, RulesNameFunctionsAndTestsThatExist) {
+TEST(DocumentNamesTest, RulesReferToExistingFunctionsAndTests) {
   const std::string document = Read(std::string(SYNOD_SOURCE_DIR) + "/docs/protocol.md");
   const size_t appendix = document.find("\n## Appendix");
   ASSERT_NE(appendix, std::string::npos);
@@ -61,8 +61,8 @@ TEST(DocumentNamesTest, RulesNameFunctionsAndTestsThatExist) {
     tests.merge(WordsOf(cells[4]));
   }
   EXPECT_THAT(tests, SizeIs(::testing::Gt(20u)));
-  EXPECT_THAT(WordsBelow("services/paxos"), IsSupersetOf(functions));
-  std::set<std::string> known = WordsBelow("tests/unit/paxos");
+  EXPECT_THAT(WordsInDirectory("services/paxos"), IsSupersetOf(functions));
+  std::set<std::string> known = WordsInDirectory("tests/unit/paxos");
   for (const auto& file : std::filesystem::recursive_directory_iterator(
            std::filesystem::path(SYNOD_SOURCE_DIR) / "tests/scenarios")) {
     if (file.path().extension() == ".txt") known.merge(WordsOf(file.path().filename()));

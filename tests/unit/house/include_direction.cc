@@ -8,15 +8,15 @@
 namespace synod::house {
 namespace {
 
-struct Row {
-  std::string folder;
+struct Rule {
+  std::string directory;
   // Besides itself: a folder with everything below it, or one header.
   std::vector<std::string> may_include;
 };
 
 // docs/ARCHITECTURE.md draws this picture. A folder takes the row of the longest prefix it has.
-const std::vector<Row>& Rows() {
-  static const auto& rows = *new std::vector<Row>{
+const std::vector<Rule>& Rules() {
+  static const auto& rules = *new std::vector<Rule>{
       {"common", {}},
       {"services/paxos", {"common"}},
       {"services/kv", {"common", "services/storage/engine.h"}},
@@ -37,16 +37,16 @@ const std::vector<Row>& Rows() {
       {"balancer/control", {"common", "protos", "balancer"}},
       {"balancer", {"common"}},
   };
-  return rows;
+  return rules;
 }
 
 struct Library {
   // An include of exactly this header, or of anything below it when it ends in a slash.
   std::string header;
-  std::vector<std::string> folders;
+  std::vector<std::string> directories;
 };
 
-const std::vector<Library>& WalledLibraries() {
+const std::vector<Library>& RestrictedLibraries() {
   static const auto& libraries = *new std::vector<Library>{
       {"grpc/", {"common/grpc", "services/api", "services/ctl", "balancer/control"}},
       {"grpcpp/", {"common/grpc", "services/ctl", "balancer/control"}},
@@ -61,11 +61,11 @@ const std::vector<Library>& WalledLibraries() {
 }
 
 // Folders that are functions of their inputs: the simulator replays them from a seed.
-const std::vector<std::string>& PureFolders() {
-  static const auto& folders =
+const std::vector<std::string>& PureDirectories() {
+  static const auto& directories =
       *new std::vector<std::string>{"services/paxos", "services/kv",   "services/watch",
                                     "services/group", "balancer/view", "balancer/policies"};
-  return folders;
+  return directories;
 }
 
 const std::vector<std::string>& ImpureHeaders() {
@@ -77,21 +77,22 @@ const std::vector<std::string>& ImpureHeaders() {
   return headers;
 }
 
-bool IsAt(const std::string& path, const std::string& place) {
-  return path == place ||
-         (path.starts_with(place) && (place.ends_with('/') || path[place.size()] == '/'));
+bool IsUnder(const std::string& path, const std::string& location) {
+  return path == location ||
+         (path.starts_with(location) && (location.ends_with('/') || path[location.size()] == '/'));
 }
 
-bool IsAtAny(const std::string& path, const std::vector<std::string>& places) {
-  return std::any_of(places.begin(), places.end(),
-                     [&](const std::string& place) { return IsAt(path, place); });
+bool IsUnderAny(const std::string& path, const std::vector<std::string>& locations) {
+  return std::any_of(locations.begin(), locations.end(),
+                     [&](const std::string& location) { return IsUnder(path, location); });
 }
 
-const Row* RowOf(const std::string& path) {
-  const Row* best = nullptr;
-  for (const Row& row : Rows()) {
-    if (IsAt(path, row.folder) && (best == nullptr || best->folder.size() < row.folder.size())) {
-      best = &row;
+const Rule* RuleFor(const std::string& path) {
+  const Rule* best = nullptr;
+  for (const Rule& rule : Rules()) {
+    if (IsUnder(path, rule.directory) &&
+        (best == nullptr || best->directory.size() < rule.directory.size())) {
+      best = &rule;
     }
   }
   return best;
@@ -111,31 +112,32 @@ std::string IncludedHeader(const std::string& line) {
 }
 
 // Generated headers are named as protoc names them, not by the folder protos/.
-std::string PlaceOf(const std::string& header) {
+std::string LocationOf(const std::string& header) {
   return header.ends_with(".pb.h") ? "protos/" + header : header;
 }
 
-bool IsOurs(const std::string& place) {
-  return IsAtAny(place, {"common", "protos", "services", "balancer", "tests"});
+bool IsProjectPath(const std::string& location) {
+  return IsUnderAny(location, {"common", "protos", "services", "balancer", "tests"});
 }
 
 // Why `row`'s folder must not include `header`; empty when it may.
-std::string Objection(const Row& row, const std::string& path, const std::string& header) {
-  const std::string place = PlaceOf(header);
-  if (IsOurs(place) && !IsAt(place, row.folder) && !IsAtAny(place, row.may_include)) {
-    std::string allowed = row.folder;
-    for (const std::string& folder : row.may_include) allowed += ", " + folder;
+std::string Violation(const Rule& rule, const std::string& path, const std::string& header) {
+  const std::string location = LocationOf(header);
+  if (IsProjectPath(location) && !IsUnder(location, rule.directory) &&
+      !IsUnderAny(location, rule.may_include)) {
+    std::string allowed = rule.directory;
+    for (const std::string& directory : rule.may_include) allowed += ", " + directory;
     return "it may include only " + allowed;
   }
-  for (const Library& library : WalledLibraries()) {
-    if (IsAt(header, library.header) && !IsAtAny(path, library.folders)) {
+  for (const Library& library : RestrictedLibraries()) {
+    if (IsUnder(header, library.header) && !IsUnderAny(path, library.directories)) {
       std::string allowed;
-      for (const std::string& folder : library.folders)
-        allowed += (allowed.empty() ? "" : ", ") + folder;
+      for (const std::string& directory : library.directories)
+        allowed += (allowed.empty() ? "" : ", ") + directory;
       return library.header + " stays in " + allowed;
     }
   }
-  if (IsAtAny(path, PureFolders()) && IsAtAny(header, ImpureHeaders())) {
+  if (IsUnderAny(path, PureDirectories()) && IsUnderAny(header, ImpureHeaders())) {
     return "the folder is pure: no clock, thread, file or hidden randomness";
   }
   return "";
@@ -161,8 +163,8 @@ SourceTree ReadSourceTree(const std::string& root) {
 std::vector<std::string> ForbiddenIncludes(const SourceTree& tree) {
   std::vector<std::string> found;
   for (const auto& [path, text] : tree) {
-    const Row* row = RowOf(path);
-    if (row == nullptr) {
+    const Rule* rule = RuleFor(path);
+    if (rule == nullptr) {
       found.push_back(path + ": its folder has no row in tests/unit/house/include_direction.cc");
       continue;
     }
@@ -170,10 +172,10 @@ std::vector<std::string> ForbiddenIncludes(const SourceTree& tree) {
     std::string line;
     for (int number = 1; std::getline(lines, line); ++number) {
       const std::string header = IncludedHeader(line);
-      const std::string objection = header.empty() ? "" : Objection(*row, path, header);
-      if (objection.empty()) continue;
-      found.push_back(path + ":" + std::to_string(number) + ": " + row->folder +
-                      " must not include " + header + " (" + objection + ")");
+      const std::string violation = header.empty() ? "" : Violation(*rule, path, header);
+      if (violation.empty()) continue;
+      found.push_back(path + ":" + std::to_string(number) + ": " + rule->directory +
+                      " must not include " + header + " (" + violation + ")");
     }
   }
   return found;

@@ -19,7 +19,7 @@ TEST(IncludeDirectionTest, TreeHasNoForbiddenInclude) {
   EXPECT_THAT(ForbiddenIncludes(tree), IsEmpty());
 }
 
-TEST(IncludeDirectionTest, AllowsWhatTheTableAllows) {
+TEST(IncludeDirectionTest, AcceptsAllowedIncludes) {
   EXPECT_THAT(ForbiddenIncludes({
                   {"services/paxos/a.cc", "#include \"services/paxos/a.h\"\n#include <vector>\n"},
                   {"services/kv/a.cc", "#include \"services/storage/engine.h\"\n"},
@@ -66,7 +66,7 @@ TEST(IncludeDirectionTest, CatchesEachForbiddenInclude) {
   }
 }
 
-TEST(IncludeDirectionTest, EveryFolderNeedsARow) {
+TEST(IncludeDirectionTest, RequiresRuleForEveryDirectory) {
   EXPECT_THAT(ForbiddenIncludes({{"services/gossip/a.cc", ""}}), ElementsAre(HasSubstr("no row")));
 }
 

@@ -7,32 +7,32 @@
 namespace synod::house {
 namespace {
 
-struct Way {
+struct Pattern {
   const char* text;  // as it stands in a line
-  const char* what;
+  const char* description;
 };
 
 // Abseil of Debian 12 waits until a point of the wall clock (common/steady_wait.h).
-constexpr std::array kWays = {
-    Way{"absl::Now(", "reads it"},
-    Way{"GetCurrentTimeNanos", "reads it"},
-    Way{"Wall(", "reads it"},
-    Way{"system_clock", "reads it"},
-    Way{"high_resolution_clock", "reads it"},
-    Way{"CLOCK_REALTIME", "reads it"},
-    Way{"gettimeofday", "reads it"},
-    Way{"std::time(", "reads it"},
-    Way{"time(nullptr", "reads it"},
-    Way{"AwaitWithTimeout(", "waits by it"},
-    Way{"AwaitWithDeadline(", "waits by it"},
-    Way{"WhenWithTimeout(", "waits by it"},
-    Way{"WhenWithDeadline(", "waits by it"},
-    Way{"NotificationWithTimeout(", "waits by it"},
-    Way{"NotificationWithDeadline(", "waits by it"},
+constexpr std::array kPatterns = {
+    Pattern{"absl::Now(", "reads it"},
+    Pattern{"GetCurrentTimeNanos", "reads it"},
+    Pattern{"Wall(", "reads it"},
+    Pattern{"system_clock", "reads it"},
+    Pattern{"high_resolution_clock", "reads it"},
+    Pattern{"CLOCK_REALTIME", "reads it"},
+    Pattern{"gettimeofday", "reads it"},
+    Pattern{"std::time(", "reads it"},
+    Pattern{"time(nullptr", "reads it"},
+    Pattern{"AwaitWithTimeout(", "waits by it"},
+    Pattern{"AwaitWithDeadline(", "waits by it"},
+    Pattern{"WhenWithTimeout(", "waits by it"},
+    Pattern{"WhenWithDeadline(", "waits by it"},
+    Pattern{"NotificationWithTimeout(", "waits by it"},
+    Pattern{"NotificationWithDeadline(", "waits by it"},
 };
 
 // Files or folders that may, and why.
-constexpr std::array kUsers = {
+constexpr std::array kAllowedPaths = {
     "common/clock.h",                    // the seam itself
     "services/api/",                     // gRPC's deadlines are points of that clock
     "services/ctl/",                     // likewise
@@ -47,9 +47,9 @@ constexpr std::array kUsers = {
     "services/node/main.cc",
 };
 
-bool MayUse(const std::string& path) {
-  return std::any_of(kUsers.begin(), kUsers.end(),
-                     [&path](const char* user) { return path.starts_with(user); });
+bool IsAllowed(const std::string& path) {
+  return std::any_of(kAllowedPaths.begin(), kAllowedPaths.end(),
+                     [&path](const char* prefix) { return path.starts_with(prefix); });
 }
 
 }  // namespace
@@ -57,14 +57,15 @@ bool MayUse(const std::string& path) {
 std::vector<std::string> WallClockUses(const SourceTree& tree) {
   std::vector<std::string> found;
   for (const auto& [path, text] : tree) {
-    if (MayUse(path)) continue;
+    if (IsAllowed(path)) continue;
     std::istringstream lines(text);
     std::string line;
     for (int number = 1; std::getline(lines, line); ++number) {
       const std::string code = line.substr(0, line.find("//"));
-      for (const Way& way : kWays) {
-        if (code.find(way.text) == std::string::npos) continue;
-        found.push_back(path + ":" + std::to_string(number) + ": " + way.text + " " + way.what);
+      for (const Pattern& pattern : kPatterns) {
+        if (code.find(pattern.text) == std::string::npos) continue;
+        found.push_back(path + ":" + std::to_string(number) + ": " + pattern.text + " " +
+                        pattern.description);
       }
     }
   }

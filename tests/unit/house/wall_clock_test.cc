@@ -10,7 +10,7 @@ using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 using ::testing::StartsWith;
 
-TEST(WallClockTest, NobodyUsesItWhoHasToBeRight) {
+TEST(WallClockTest, TreeHasNoForbiddenUse) {
   const SourceTree tree = ReadSourceTree(SYNOD_SOURCE_DIR);
   ASSERT_TRUE(tree.contains("common/clock.h")) << "the sources were not found";
   EXPECT_THAT(WallClockUses(tree), IsEmpty());
@@ -27,14 +27,14 @@ TEST(WallClockTest, CatchesEachForbiddenUse) {
   }
 }
 
-TEST(WallClockTest, LeavesItToThoseWhoTalkToGrpc) {
+TEST(WallClockTest, AllowsUseInListedPaths) {
   const std::string read = "context.set_deadline(std::chrono::system_clock::now() + timeout);\n";
   EXPECT_THAT(WallClockUses({{"services/api/a.cc", read}}), IsEmpty());
   EXPECT_THAT(WallClockUses({{"services/node/a.cc", read}}),
               ElementsAre("services/node/a.cc:1: system_clock reads it"));
 }
 
-TEST(WallClockTest, LetsCommentsNameIt) {
+TEST(WallClockTest, IgnoresComments) {
   EXPECT_THAT(WallClockUses({{"services/kv/a.cc", "// not absl::Now()\n"}}), IsEmpty());
 }
 

@@ -7,7 +7,7 @@ synod_test(kv_test
     twin_test.cc txn_test.cc validate_test.cc version_cache_test.cc random_requests.cc text.cc
     twin.cc
   DEPS synod::kv synod::memory_engine Threads::Threads
-  SLOW KeyAllowanceTest.*:LargeRangesTest.*:Seeds/TwinTest.*)
+  SLOW KeyAllowanceTest.*:LargeRangesTest.*:Seeds/ReferenceModelTest.*)
 
 # The only one with threads: tests/tsan.sh runs it.
 synod_test(kv_concurrent_test

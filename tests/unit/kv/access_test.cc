@@ -20,113 +20,123 @@
 namespace synod::kv {
 namespace {
 
-constexpr uint64_t kNow = 1'000'000;  // no rights come so far
+constexpr uint64_t kFutureAuthRevision = 1'000'000;  // no rights come so far
 
 // A store with authentication on, where root grants what a test says.
-class GuardedStore {
+class AuthEnabledStore {
  public:
-  GuardedStore() {
+  AuthEnabledStore() {
     Change(AddUser{"root", "hash"});
     Change(GrantRole{"root", "root"});
     Change(EnableAuth{"secret"});
   }
 
-  Error Change(RightsChange change) { return As("root", RightsRequest{std::move(change)}); }
-  Error As(const std::string& user, const Request& request) {
-    return store.Apply(request, {.asker = {user, kNow}}).error;
+  Error Change(AuthChange change) { return ApplyAs("root", AuthRequest{std::move(change)}); }
+  Error ApplyAs(const std::string& user, const Request& request) {
+    return store.Apply(request, {.principal = {user, kFutureAuthRevision}}).error;
   }
   // Reads and the like.
-  Error MayAs(const std::string& user, const Access& access) {
-    return store.machine().View()->Check({user, kNow}, access, [] { return false; });
+  Error AuthorizeAs(const std::string& user, const RequiredAccess& access) {
+    return store.machine().View()->Authorize({user, kFutureAuthRevision}, access,
+                                             [] { return false; });
   }
   // A user with a role of the same name.
   void AddUserWith(const std::string& name, const std::vector<Permission>& permissions) {
     Change(AddUser{name, "hash"});
     Change(AddRole{name});
     Change(GrantRole{name, name});
-    for (const Permission& one : permissions) Change(GrantPermission{name, one});
+    for (const Permission& item : permissions) Change(GrantPermission{name, item});
   }
 
   Store store;
 };
 
-TEST(AccessTest, WhoAsksMustHaveSignedInSinceItsPassword) {
-  GuardedStore guarded;
-  guarded.AddUserWith("u", {{Right::kReadWrite, "k"}});
+TEST(AccessTest, RequiresAuthenticationAfterPasswordChange) {
+  AuthEnabledStore fixture;
+  fixture.AddUserWith("u", {{PermissionType::kReadWrite, "k"}});
   const PutRequest put{.key = "k"};
-  const uint64_t since = guarded.store.machine().View()->rights().FindUser("u")->since;
-  EXPECT_EQ(guarded.store.Apply(put).error, Error::kUserEmpty);
-  EXPECT_EQ(guarded.store.Apply(put, {.asker = {"u", since - 1}}).error, Error::kAuthOldRevision);
-  EXPECT_EQ(guarded.store.Apply(put, {.asker = {"u", since}}).error, Error::kNone);
+  const uint64_t credential_revision =
+      fixture.store.machine().View()->auth().FindUser("u")->credential_revision;
+  EXPECT_EQ(fixture.store.Apply(put).error, Error::kUserEmpty);
+  EXPECT_EQ(fixture.store.Apply(put, {.principal = {"u", credential_revision - 1}}).error,
+            Error::kAuthOldRevision);
+  EXPECT_EQ(fixture.store.Apply(put, {.principal = {"u", credential_revision}}).error,
+            Error::kNone);
   // Other users' affairs are no reason to sign in again.
-  guarded.AddUserWith("v", {});
-  EXPECT_EQ(guarded.store.Apply(put, {.asker = {"u", since}}).error, Error::kNone);
-  guarded.Change(ChangePassword{"u", "new"});
-  EXPECT_EQ(guarded.store.Apply(put, {.asker = {"u", since}}).error, Error::kAuthOldRevision);
-  guarded.Change(DeleteUser{"u"});
-  EXPECT_EQ(guarded.As("u", put), Error::kPermissionDenied);
-  EXPECT_EQ(guarded.As("u", CompactRequest{1}), Error::kUserNotFound);
+  fixture.AddUserWith("v", {});
+  EXPECT_EQ(fixture.store.Apply(put, {.principal = {"u", credential_revision}}).error,
+            Error::kNone);
+  fixture.Change(ChangePassword{"u", "new"});
+  EXPECT_EQ(fixture.store.Apply(put, {.principal = {"u", credential_revision}}).error,
+            Error::kAuthOldRevision);
+  fixture.Change(DeleteUser{"u"});
+  EXPECT_EQ(fixture.ApplyAs("u", put), Error::kPermissionDenied);
+  EXPECT_EQ(fixture.ApplyAs("u", CompactRequest{1}), Error::kUserNotFound);
 }
 
-TEST(AccessTest, TheClusterItselfNeedsNoRights) {
-  GuardedStore guarded;
+TEST(AccessTest, InternalCommandsBypassAuthorization) {
+  AuthEnabledStore fixture;
   const AlarmRequest alarm{.alarm = {NodeId(1), AlarmType::kNoSpace}};
-  EXPECT_EQ(guarded.store.Apply(alarm).error, Error::kUserEmpty);
-  EXPECT_EQ(guarded.store.Apply(alarm, {.member = NodeId(1)}).error, Error::kNone);
+  EXPECT_EQ(fixture.store.Apply(alarm).error, Error::kUserEmpty);
+  EXPECT_EQ(fixture.store.Apply(alarm, {.member = NodeId(1)}).error, Error::kNone);
   const CommandHeader leader{.ballot_round = 1, .ballot_node = NodeId(1)};
-  EXPECT_EQ(guarded.store.Apply(LeaseCheckpointRequest(), leader).error, Error::kNone);
+  EXPECT_EQ(fixture.store.Apply(LeaseCheckpointRequest(), leader).error, Error::kNone);
 }
 
 // What a lease has goes with it: who may not delete that must neither end nor use the lease.
-TEST(AccessTest, ALeaseIsAsMuchAsItsKeys) {
-  GuardedStore guarded;
-  guarded.AddUserWith("u", {{Right::kReadWrite, "a", "b"}, {Right::kRead, "b"}});
-  guarded.As("root", LeaseGrantRequest{1, 60});
-  EXPECT_EQ(guarded.As("u", LeaseGrantRequest{2, 60}), Error::kNone);
-  EXPECT_EQ(guarded.As("u", PutRequest{.key = "a1", .lease = 1}), Error::kNone);
-  EXPECT_EQ(guarded.MayAs("u", AccessOf(RenewLease{1})), Error::kNone);
-  guarded.As("root", PutRequest{.key = "b", .lease = 1});
-  EXPECT_EQ(guarded.As("u", PutRequest{.key = "a2", .lease = 1}), Error::kPermissionDenied);
-  EXPECT_EQ(guarded.As("u", LeaseRevokeRequest{1}), Error::kPermissionDenied);
-  EXPECT_EQ(guarded.MayAs("u", AccessOf(RenewLease{1})), Error::kPermissionDenied);
-  EXPECT_EQ(guarded.MayAs("u", AccessOf(ShowLease{1, /*keys=*/true})), Error::kNone);
-  guarded.As("root", PutRequest{.key = "c", .lease = 2});
-  EXPECT_EQ(guarded.MayAs("u", AccessOf(ShowLease{2, /*keys=*/true})), Error::kPermissionDenied);
-  EXPECT_EQ(guarded.MayAs("u", AccessOf(ShowLease{2, /*keys=*/false})), Error::kNone);
-  EXPECT_EQ(guarded.MayAs("u", AccessOf(ShowLeases())), Error::kPermissionDenied);
+TEST(AccessTest, LeaseAccessRequiresAccessToAttachedKeys) {
+  AuthEnabledStore fixture;
+  fixture.AddUserWith("u", {{PermissionType::kReadWrite, "a", "b"}, {PermissionType::kRead, "b"}});
+  fixture.ApplyAs("root", LeaseGrantRequest{1, 60});
+  EXPECT_EQ(fixture.ApplyAs("u", LeaseGrantRequest{2, 60}), Error::kNone);
+  EXPECT_EQ(fixture.ApplyAs("u", PutRequest{.key = "a1", .lease = 1}), Error::kNone);
+  EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(RenewLease{1})), Error::kNone);
+  fixture.ApplyAs("root", PutRequest{.key = "b", .lease = 1});
+  EXPECT_EQ(fixture.ApplyAs("u", PutRequest{.key = "a2", .lease = 1}), Error::kPermissionDenied);
+  EXPECT_EQ(fixture.ApplyAs("u", LeaseRevokeRequest{1}), Error::kPermissionDenied);
+  EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(RenewLease{1})), Error::kPermissionDenied);
+  EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(ShowLease{1, /*keys=*/true})), Error::kNone);
+  fixture.ApplyAs("root", PutRequest{.key = "c", .lease = 2});
+  EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(ShowLease{2, /*keys=*/true})),
+            Error::kPermissionDenied);
+  EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(ShowLease{2, /*keys=*/false})),
+            Error::kNone);
+  EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(ShowLeases())), Error::kPermissionDenied);
   // A key that is gone does not count, though a large delete leaves it in the index.
-  guarded.As("root", DeleteRangeRequest{.key = "b", .range_end = FromKey()});
-  EXPECT_EQ(guarded.As("u", LeaseRevokeRequest{1}), Error::kNone);
+  fixture.ApplyAs("root", DeleteRangeRequest{.key = "b", .range_end = FromKey()});
+  EXPECT_EQ(fixture.ApplyAs("u", LeaseRevokeRequest{1}), Error::kNone);
 }
 
-TEST(AccessTest, AWatchOfWhatFollowsAKeyIsNoWatchOfTheKey) {
-  GuardedStore guarded;
-  guarded.AddUserWith("u", {{Right::kRead, "k"}});
-  guarded.AddUserWith("all", {{Right::kRead, FromKey(), FromKey()}});
-  const auto may = [&](const char* user, const WatchKeys& keys) {
-    return guarded.MayAs(user, AccessOf(keys)) == Error::kNone;
+TEST(AccessTest, RangeWatchRequiresRangePermission) {
+  AuthEnabledStore fixture;
+  fixture.AddUserWith("u", {{PermissionType::kRead, "k"}});
+  fixture.AddUserWith("all", {{PermissionType::kRead, FromKey(), FromKey()}});
+  const auto may_watch = [&](const char* user, const WatchKeys& keys) {
+    return fixture.AuthorizeAs(user, RequiredAccessFor(keys)) == Error::kNone;
   };
-  EXPECT_TRUE(may("u", {"k", ""}));
-  EXPECT_FALSE(may("u", {"k", FromKey()}));
-  EXPECT_FALSE(may("u", {"k", "l"}));
-  EXPECT_FALSE(may("u", {"", ""}));
-  EXPECT_TRUE(may("all", {"k", FromKey()}));
-  EXPECT_TRUE(may("all", {"", FromKey()}));
+  EXPECT_TRUE(may_watch("u", {"k", ""}));
+  EXPECT_FALSE(may_watch("u", {"k", FromKey()}));
+  EXPECT_FALSE(may_watch("u", {"k", "l"}));
+  EXPECT_FALSE(may_watch("u", {"", ""}));
+  EXPECT_TRUE(may_watch("all", {"k", FromKey()}));
+  EXPECT_TRUE(may_watch("all", {"", FromKey()}));
 }
 
-TEST(AccessTest, UsersSeeThemselvesAndTheirRoles) {
-  GuardedStore guarded;
-  guarded.AddUserWith("u", {});
-  guarded.AddUserWith("v", {});
-  const std::pair<Access, std::string> table[] = {
-      {AccessOf(ShowUser{"u"}), "u root"},   {AccessOf(ShowRole{"v"}), "v root"},
-      {AccessOf(ShowMembers()), "u v root"}, {AccessOf(ShowAuth()), "nobody u v root"},
-      {AccessOf(Administer()), "root"},
+TEST(AccessTest, UsersCanViewOwnUserAndRoles) {
+  AuthEnabledStore fixture;
+  fixture.AddUserWith("u", {});
+  fixture.AddUserWith("v", {});
+  const std::pair<RequiredAccess, std::string> table[] = {
+      {RequiredAccessFor(ShowUser{"u"}), "u root"},
+      {RequiredAccessFor(ShowRole{"v"}), "v root"},
+      {RequiredAccessFor(ShowMembers()), "u v root"},
+      {RequiredAccessFor(ShowAuthStatus()), "nobody u v root"},
+      {RequiredAccessFor(AdminAction()), "root"},
   };
   for (const auto& [access, expected] : table) {
     std::vector<std::string> allowed;
     for (const char* user : {"nobody", "u", "v", "root"}) {
-      if (guarded.MayAs(user, access) == Error::kNone) allowed.emplace_back(user);
+      if (fixture.AuthorizeAs(user, access) == Error::kNone) allowed.emplace_back(user);
     }
     EXPECT_EQ(absl::StrJoin(allowed, " "), expected);
   }
@@ -135,77 +145,78 @@ TEST(AccessTest, UsersSeeThemselvesAndTheirRoles) {
 // --- random ------------------------------------------------------------------------------------
 
 // What a request touches, key range by key range; and whether it is root's alone.
-struct Touched {
+struct AccessedKeys {
   bool root_only = false;
   std::vector<Permission> ranges;  // never kReadWrite
 
-  void Add(Right right, const std::string& key, const std::string& range_end = "") {
-    ranges.push_back({right, key, range_end});
+  void Add(PermissionType type, const std::string& key, const std::string& range_end = "") {
+    ranges.push_back({type, key, range_end});
   }
 };
 
-class Judge {
+class ReferenceAuthorizer {
  public:
-  explicit Judge(const ReadView& view) : view_(view) {}
+  explicit ReferenceAuthorizer(const ReadView& view) : view_(view) {}
 
-  Error Decide(const std::string& user, const Touched& touched) const {
+  Error Authorize(const std::string& user, const AccessedKeys& accessed) const {
     if (user.empty()) return Error::kUserEmpty;
-    const auto found = view_.rights().users().find(user);
-    if (found == view_.rights().users().end()) {
-      return touched.root_only ? Error::kUserNotFound : Error::kPermissionDenied;
+    const auto found = view_.auth().users().find(user);
+    if (found == view_.auth().users().end()) {
+      return accessed.root_only ? Error::kUserNotFound : Error::kPermissionDenied;
     }
     const std::vector<std::string>& roles = found->second.roles;
     if (std::count(roles.begin(), roles.end(), "root") > 0) return Error::kNone;
-    if (touched.root_only) return Error::kPermissionDenied;
-    for (const Permission& range : touched.ranges) {
+    if (accessed.root_only) return Error::kPermissionDenied;
+    for (const Permission& range : accessed.ranges) {
       for (const std::string& key : KeysIn(range)) {
-        if (!Allows(roles, range.right, key)) return Error::kPermissionDenied;
+        if (!Allows(roles, range.type, key)) return Error::kPermissionDenied;
       }
     }
     return Error::kNone;
   }
 
-  Touched Of(const Request& request) const {
-    Touched touched;
+  AccessedKeys KeysAccessedBy(const Request& request) const {
+    AccessedKeys accessed;
     if (const auto* put = std::get_if<PutRequest>(&request)) {
-      Touch(*put, touched);
+      Collect(*put, accessed);
     } else if (const auto* erase = std::get_if<DeleteRangeRequest>(&request)) {
-      Touch(*erase, touched);
+      Collect(*erase, accessed);
     } else if (const auto* txn = std::get_if<TxnRequest>(&request)) {
-      Touch(*txn, touched);
+      Collect(*txn, accessed);
     } else if (const auto* revoke = std::get_if<LeaseRevokeRequest>(&request)) {
-      TouchLease(revoke->id, touched);
+      CollectLease(revoke->id, accessed);
     } else {
-      touched.root_only = !std::holds_alternative<LeaseGrantRequest>(request);
+      accessed.root_only = !std::holds_alternative<LeaseGrantRequest>(request);
     }
-    return touched;
+    return accessed;
   }
 
-  void Touch(const RangeRequest& range, Touched& touched) const {
-    touched.Add(Right::kRead, range.key, range.range_end);
+  void Collect(const RangeRequest& range, AccessedKeys& accessed) const {
+    accessed.Add(PermissionType::kRead, range.key, range.range_end);
   }
-  void Touch(const TxnRequest& txn, Touched& touched) const {
-    for (const Compare& one : txn.compare) touched.Add(Right::kRead, one.key, one.range_end);
+  void Collect(const TxnRequest& txn, AccessedKeys& accessed) const {
+    for (const Compare& item : txn.compare)
+      accessed.Add(PermissionType::kRead, item.key, item.range_end);
     for (const auto& branch : {txn.success, txn.failure}) {
-      for (const Operation& one : branch) {
-        std::visit([&](const auto& inner) { Touch(inner, touched); }, one);
+      for (const Operation& item : branch) {
+        std::visit([&](const auto& inner) { Collect(inner, accessed); }, item);
       }
     }
   }
 
  private:
-  void Touch(const PutRequest& put, Touched& touched) const {
-    touched.Add(Right::kWrite, put.key);
-    if (put.prev_kv) touched.Add(Right::kRead, put.key);
-    if (put.lease != 0) TouchLease(put.lease, touched);
+  void Collect(const PutRequest& put, AccessedKeys& accessed) const {
+    accessed.Add(PermissionType::kWrite, put.key);
+    if (put.prev_kv) accessed.Add(PermissionType::kRead, put.key);
+    if (put.lease != 0) CollectLease(put.lease, accessed);
   }
-  void Touch(const DeleteRangeRequest& erase, Touched& touched) const {
-    touched.Add(Right::kWrite, erase.key, erase.range_end);
-    if (erase.prev_kv) touched.Add(Right::kRead, erase.key, erase.range_end);
+  void Collect(const DeleteRangeRequest& erase, AccessedKeys& accessed) const {
+    accessed.Add(PermissionType::kWrite, erase.key, erase.range_end);
+    if (erase.prev_kv) accessed.Add(PermissionType::kRead, erase.key, erase.range_end);
   }
-  void TouchLease(int64_t id, Touched& touched) const {
+  void CollectLease(int64_t id, AccessedKeys& accessed) const {
     const auto keys = view_.KeysOfLease(id, {[] { return false; }});
-    for (const std::string& key : keys.response) touched.Add(Right::kWrite, key);
+    for (const std::string& key : keys.response) accessed.Add(PermissionType::kWrite, key);
   }
 
   static bool IsIn(const std::string& key, const Permission& range) {
@@ -217,9 +228,9 @@ class Judge {
   // stretch will do: the first.
   std::vector<std::string> KeysIn(const Permission& range) const {
     std::vector<std::string> keys = {range.key};
-    for (const auto& [name, role] : view_.rights().roles()) {
-      for (const Permission& one : role) {
-        for (const std::string& bound : {one.key, one.key + '\0', one.range_end}) {
+    for (const auto& [name, role] : view_.auth().roles()) {
+      for (const Permission& item : role) {
+        for (const std::string& bound : {item.key, item.key + '\0', item.range_end}) {
           if (!bound.empty() && IsIn(bound, range)) keys.push_back(bound);
         }
       }
@@ -227,10 +238,12 @@ class Judge {
     return keys;
   }
 
-  bool Allows(const std::vector<std::string>& roles, Right right, const std::string& key) const {
+  bool Allows(const std::vector<std::string>& roles, PermissionType type,
+              const std::string& key) const {
     for (const std::string& name : roles) {
-      for (const Permission& one : view_.rights().roles().at(name)) {
-        if ((one.right == right || one.right == Right::kReadWrite) && IsIn(key, one)) return true;
+      for (const Permission& item : view_.auth().roles().at(name)) {
+        if ((item.type == type || item.type == PermissionType::kReadWrite) && IsIn(key, item))
+          return true;
       }
     }
     return false;
@@ -239,18 +252,18 @@ class Judge {
   const ReadView& view_;
 };
 
-class RandomRights {
+class RandomAuthChanges {
  public:
-  explicit RandomRights(Random random) : random_(random) {}
+  explicit RandomAuthChanges(Random random) : random_(random) {}
 
   std::string User() {
     const char* const users[] = {"", "nobody", "root", "u0", "u1", "u2"};
     return users[random_.Below(std::size(users))];
   }
-  RightsChange Change() {
+  AuthChange Change() {
     const std::string role = absl::StrCat("r", random_.Below(3));
     const std::string user = absl::StrCat("u", random_.Below(3));
-    if (random_.Chance(0.6)) return GrantPermission{role, DrawPermission()};
+    if (random_.Chance(0.6)) return GrantPermission{role, RandomPermission()};
     if (random_.Chance(0.3)) return RevokePermission{role, Key(), RangeEnd()};
     if (random_.Chance(0.5)) return GrantRole{user, role};
     if (random_.Chance(0.3)) return RevokeRole{user, role};
@@ -259,7 +272,9 @@ class RandomRights {
   }
 
  private:
-  Permission DrawPermission() { return {static_cast<Right>(random_.Below(3)), Key(), RangeEnd()}; }
+  Permission RandomPermission() {
+    return {static_cast<PermissionType>(random_.Below(3)), Key(), RangeEnd()};
+  }
   std::string Key() {
     if (random_.Chance(0.1)) return FromKey();
     std::string key(1, static_cast<char>('a' + random_.Below(6)));
@@ -274,43 +289,45 @@ class RandomRights {
   Random random_;
 };
 
-bool IsOfRights(Error error) {
+bool IsAuthError(Error error) {
   return error == Error::kUserEmpty || error == Error::kUserNotFound ||
          error == Error::kPermissionDenied || error == Error::kAuthOldRevision;
 }
 
-TEST(AccessTest, RandomRequestsAreJudgedAsKeyByKey) {
+TEST(AccessTest, RandomRequestsMatchReferenceAuthorizer) {
   int allowed = 0;
   int denied = 0;
   for (uint64_t seed = 1; seed <= 40; ++seed) {
     Random random(seed);
-    RandomRights rights(random.Fork());
+    RandomAuthChanges auth_changes(random.Fork());
     RandomRequests requests(random.Fork());
-    GuardedStore guarded;
-    for (const char* user : {"u0", "u1", "u2"}) guarded.Change(AddUser{user});
+    AuthEnabledStore fixture;
+    for (const char* user : {"u0", "u1", "u2"}) fixture.Change(AddUser{user});
     for (int step = 0; step < 150; ++step) {
-      if (random.Chance(0.4)) guarded.Change(rights.Change());
-      const auto view = guarded.store.machine().View();
-      const Judge judge(*view);
-      const std::string user = rights.User();
+      if (random.Chance(0.4)) fixture.Change(auth_changes.Change());
+      const auto view = fixture.store.machine().View();
+      const ReferenceAuthorizer reference(*view);
+      const std::string user = auth_changes.User();
       SCOPED_TRACE(absl::StrCat("seed ", seed, " step ", step, " user ", user));
 
       Request request = requests.Command(view->revision());
       if (std::holds_alternative<AlarmRequest>(request)) request = AlarmRequest();  // no type
-      const Error expected = judge.Decide(user, judge.Of(request));
-      const Error error = guarded.As(user, request);
-      EXPECT_EQ(IsOfRights(error) ? error : Error::kNone, expected) << request.index();
+      const Error expected = reference.Authorize(user, reference.KeysAccessedBy(request));
+      const Error error = fixture.ApplyAs(user, request);
+      EXPECT_EQ(IsAuthError(error) ? error : Error::kNone, expected) << request.index();
       ++(expected == Error::kNone ? allowed : denied);
 
-      Touched touched;
+      AccessedKeys accessed;
       const RangeRequest range = requests.Range(view->revision());
-      judge.Touch(range, touched);
-      EXPECT_EQ(view->Check({user, kNow}, AccessOf(range), [] { return false; }),
-                judge.Decide(user, touched));
+      reference.Collect(range, accessed);
+      EXPECT_EQ(view->Authorize({user, kFutureAuthRevision}, RequiredAccessFor(range),
+                                [] { return false; }),
+                reference.Authorize(user, accessed));
       const TxnRequest txn = requests.ReadOnlyTxn(view->revision());
-      judge.Touch(txn, touched = {});
-      EXPECT_EQ(view->Check({user, kNow}, AccessOf(txn), [] { return false; }),
-                judge.Decide(user, touched));
+      reference.Collect(txn, accessed = {});
+      EXPECT_EQ(view->Authorize({user, kFutureAuthRevision}, RequiredAccessFor(txn),
+                                [] { return false; }),
+                reference.Authorize(user, accessed));
     }
   }
   // Else the rights drawn are no test.

@@ -24,14 +24,14 @@ AlarmRequest Deactivate(Alarm alarm) {
   return {.action = AlarmAction::kDeactivate, .alarm = alarm};
 }
 
-std::vector<Alarm> Answer(Store& store, const AlarmRequest& request) {
+std::vector<Alarm> ApplyAlarm(Store& store, const AlarmRequest& request) {
   const Result result = store.Apply(request);
   EXPECT_EQ(result.error, Error::kNone);
   EXPECT_EQ(result.revision, store.revision());
   return std::get<AlarmResponse>(result.response).alarms;
 }
 
-std::vector<Alarm> Raised(Store& store, AlarmType type = AlarmType::kNone) {
+std::vector<Alarm> ListAlarms(Store& store, AlarmType type = AlarmType::kNone) {
   const auto alarms = store.machine().View()->Alarms(type);
   EXPECT_EQ(alarms.error, Error::kNone);
   return alarms.response.alarms;
@@ -47,88 +47,88 @@ TxnRequest Nested(Operation operation, int depth = 1) {
   return txn;
 }
 
-TEST(AlarmsTest, AnswersWithTheAlarmRaisedOrDisarmed) {
+TEST(AlarmsTest, ReturnsActivatedOrDeactivatedAlarm) {
   Store store;
-  EXPECT_THAT(Answer(store, Deactivate(kNoSpace1)), IsEmpty());
-  EXPECT_THAT(Answer(store, Activate(kNoSpace1)), ElementsAre(kNoSpace1));
-  EXPECT_THAT(Answer(store, Activate(kNoSpace1)), ElementsAre(kNoSpace1)) << "again";
-  EXPECT_THAT(Answer(store, Activate({NodeId(1), AlarmType::kNone})), IsEmpty());
-  EXPECT_THAT(Answer(store, Deactivate({NodeId(1), AlarmType::kNone})), IsEmpty());
-  EXPECT_THAT(Answer(store, Deactivate(kNoSpace2)), IsEmpty()) << "another member's";
-  EXPECT_THAT(Answer(store, Deactivate(kNoSpace1)), ElementsAre(kNoSpace1));
-  EXPECT_THAT(Answer(store, Deactivate(kNoSpace1)), IsEmpty()) << "again";
+  EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpace1)), IsEmpty());
+  EXPECT_THAT(ApplyAlarm(store, Activate(kNoSpace1)), ElementsAre(kNoSpace1));
+  EXPECT_THAT(ApplyAlarm(store, Activate(kNoSpace1)), ElementsAre(kNoSpace1)) << "again";
+  EXPECT_THAT(ApplyAlarm(store, Activate({NodeId(1), AlarmType::kNone})), IsEmpty());
+  EXPECT_THAT(ApplyAlarm(store, Deactivate({NodeId(1), AlarmType::kNone})), IsEmpty());
+  EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpace2)), IsEmpty()) << "another member's";
+  EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpace1)), ElementsAre(kNoSpace1));
+  EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpace1)), IsEmpty()) << "again";
   EXPECT_EQ(store.revision(), 1);
 }
 
-TEST(AlarmsTest, AreListedByMemberAndKind) {
+TEST(AlarmsTest, ListsByMemberAndType) {
   Store store;
-  EXPECT_THAT(Raised(store), IsEmpty());
+  EXPECT_THAT(ListAlarms(store), IsEmpty());
   for (const Alarm alarm : {kNoSpace2, kCorrupt1, kNoSpace1}) store.Apply(Activate(alarm));
-  EXPECT_THAT(Raised(store), ElementsAre(kNoSpace1, kCorrupt1, kNoSpace2));
-  EXPECT_THAT(Raised(store, AlarmType::kNoSpace), ElementsAre(kNoSpace1, kNoSpace2));
-  EXPECT_THAT(Raised(store, AlarmType::kCorrupt), ElementsAre(kCorrupt1));
+  EXPECT_THAT(ListAlarms(store), ElementsAre(kNoSpace1, kCorrupt1, kNoSpace2));
+  EXPECT_THAT(ListAlarms(store, AlarmType::kNoSpace), ElementsAre(kNoSpace1, kNoSpace2));
+  EXPECT_THAT(ListAlarms(store, AlarmType::kCorrupt), ElementsAre(kCorrupt1));
 }
 
-TEST(AlarmsTest, WithoutSpaceNothingIsPutAndTheRestRuns) {
+TEST(AlarmsTest, NoSpaceAlarmRejectsOnlyPuts) {
   Store store;
   store.Put("a", "0");
   store.Put("b", "0");
   store.Apply(Activate(kNoSpace1));
   store.Apply(Activate(kNoSpace2));
 
-  TxnRequest otherwise;
-  otherwise.failure.emplace_back(kPut);
-  for (const Request& grows :
-       {Request(kPut), Request(Nested(kPut)), Request(Nested(kPut, 3)), Request(otherwise)}) {
-    const Result result = store.Apply(grows);
-    EXPECT_EQ(result.error, Error::kNoSpace) << grows.index();
+  TxnRequest failure_branch;
+  failure_branch.failure.emplace_back(kPut);
+  for (const Request& request :
+       {Request(kPut), Request(Nested(kPut)), Request(Nested(kPut, 3)), Request(failure_branch)}) {
+    const Result result = store.Apply(request);
+    EXPECT_EQ(result.error, Error::kNoSpace) << request.index();
     EXPECT_EQ(result.revision, 3);
-    EXPECT_EQ(store.machine().Refuses(grows, {}), Error::kNoSpace);
+    EXPECT_EQ(store.machine().Precheck(request, {}), Error::kNoSpace);
   }
   EXPECT_EQ(store.Get("a")[0].value, "0");
   EXPECT_EQ(store.Delete("a").deleted, 1);
   EXPECT_EQ(store.Apply(Nested(DeleteRangeRequest{.key = "b"})).revision, 5);
   EXPECT_EQ(store.Apply(Nested(RangeRequest{.key = "b"})).error, Error::kNone);
   EXPECT_EQ(store.Compact(4), Error::kNone);
-  EXPECT_EQ(store.machine().Refuses(DeleteRangeRequest{.key = "a"}, {}), Error::kNone);
+  EXPECT_EQ(store.machine().Precheck(DeleteRangeRequest{.key = "a"}, {}), Error::kNone);
 
   // Every member has to be well again.
   store.Apply(Deactivate(kNoSpace1));
   EXPECT_EQ(store.Apply(kPut).error, Error::kNoSpace);
   store.Apply(Deactivate(kNoSpace2));
   EXPECT_EQ(store.Apply(kPut).error, Error::kNone);
-  EXPECT_EQ(store.machine().Refuses(kPut, {}), Error::kNone);
+  EXPECT_EQ(store.machine().Precheck(kPut, {}), Error::kNone);
 }
 
-TEST(AlarmsTest, WithCorruptDataNothingIsWritten) {
+TEST(AlarmsTest, CorruptAlarmRejectsAllWrites) {
   Store store;
   store.Put("a", "0");
   store.Apply(Activate(kNoSpace1));
   store.Apply(Activate(kCorrupt1));
-  for (const Request& writes :
+  for (const Request& request :
        {Request(kPut), Request(DeleteRangeRequest{.key = "a"}), Request(Nested(kPut)),
         Request(Nested(DeleteRangeRequest{.key = "a"})), Request(CompactRequest{.revision = 2})}) {
-    EXPECT_EQ(store.Apply(writes).error, Error::kCorrupt) << writes.index();
-    EXPECT_EQ(store.machine().Refuses(writes, {}), Error::kCorrupt);
+    EXPECT_EQ(store.Apply(request).error, Error::kCorrupt) << request.index();
+    EXPECT_EQ(store.machine().Precheck(request, {}), Error::kCorrupt);
   }
   EXPECT_EQ(store.Get("a")[0].value, "0");
-  EXPECT_THAT(Answer(store, Deactivate(kCorrupt1)), ElementsAre(kCorrupt1));
+  EXPECT_THAT(ApplyAlarm(store, Deactivate(kCorrupt1)), ElementsAre(kCorrupt1));
   EXPECT_EQ(store.Apply(kPut).error, Error::kNoSpace);
 }
 
-TEST(AlarmsTest, TakeEffectWithinTheSlot) {
+TEST(AlarmsTest, TakesEffectWithinSlot) {
   Store store;
   const std::string put = EncodeCommand(kPut);
-  const std::string raise = EncodeCommand(Activate(kNoSpace1));
+  const std::string activate = EncodeCommand(Activate(kNoSpace1));
   const std::string disarm = EncodeCommand(Deactivate(kNoSpace1));
-  const auto results = store.ApplyBytes({put, raise, put, disarm, put});
+  const auto results = store.ApplyBytes({put, activate, put, disarm, put});
   EXPECT_EQ(results[0].error, Error::kNone);
   EXPECT_EQ(results[2].error, Error::kNoSpace);
   EXPECT_EQ(results[4].error, Error::kNone);
   EXPECT_EQ(store.revision(), 3);
 }
 
-TEST(AlarmsTest, LastAsLongAsTheSlotThatRaisedThem) {
+TEST(AlarmsTest, RecoversToLastFlushedSlot) {
   Store store;
   store.Put("a", "0");
   store.Apply(Activate(kNoSpace2));
@@ -136,12 +136,12 @@ TEST(AlarmsTest, LastAsLongAsTheSlotThatRaisedThem) {
   store.Apply(Deactivate(kNoSpace2));
   store.Apply(Activate(kCorrupt1));
   store.Reopen();  // at the flush
-  EXPECT_THAT(Raised(store), ElementsAre(kNoSpace2));
-  EXPECT_EQ(store.machine().Refuses(kPut, {}), Error::kNoSpace);
+  EXPECT_THAT(ListAlarms(store), ElementsAre(kNoSpace2));
+  EXPECT_EQ(store.machine().Precheck(kPut, {}), Error::kNoSpace);
   EXPECT_EQ(store.Apply(kPut).error, Error::kNoSpace);
 }
 
-TEST(AlarmsTest, AreNoPartOfTheHashNorOfAnOlderView) {
+TEST(AlarmsTest, DoesNotAffectHashOrOlderViews) {
   Store store;
   store.Put("a", "0");
   const auto hash = store.machine().Hash();
@@ -151,23 +151,23 @@ TEST(AlarmsTest, AreNoPartOfTheHashNorOfAnOlderView) {
   EXPECT_THAT(view->Alarms(AlarmType::kNone).response.alarms, IsEmpty());
 }
 
-TEST(AlarmsTest, AreBounded) {
+TEST(AlarmsTest, LimitsNumberOfAlarms) {
   Store store;
-  for (uint64_t member = 1; member <= Alarms::kMost; ++member) {
+  for (uint64_t member = 1; member <= Alarms::kMaxAlarms; ++member) {
     store.Apply(Activate({NodeId(member), AlarmType::kCorrupt}));
   }
-  EXPECT_THAT(Answer(store, Activate({NodeId(9999), AlarmType::kCorrupt})), IsEmpty());
-  EXPECT_THAT(Answer(store, Activate(kCorrupt1)), ElementsAre(kCorrupt1)) << "raised already";
-  EXPECT_EQ(Raised(store).size(), Alarms::kMost);
+  EXPECT_THAT(ApplyAlarm(store, Activate({NodeId(9999), AlarmType::kCorrupt})), IsEmpty());
+  EXPECT_THAT(ApplyAlarm(store, Activate(kCorrupt1)), ElementsAre(kCorrupt1)) << "raised already";
+  EXPECT_EQ(ListAlarms(store).size(), Alarms::kMaxAlarms);
   store.Apply(Deactivate(kCorrupt1));
-  EXPECT_THAT(Answer(store, Activate({NodeId(9999), AlarmType::kCorrupt})),
+  EXPECT_THAT(ApplyAlarm(store, Activate({NodeId(9999), AlarmType::kCorrupt})),
               ElementsAre(Alarm{NodeId(9999), AlarmType::kCorrupt}));
   ASSERT_TRUE(store.engine().Flush().ok());
   store.Reopen();
-  EXPECT_EQ(Raised(store).size(), Alarms::kMost);
+  EXPECT_EQ(ListAlarms(store).size(), Alarms::kMaxAlarms);
 }
 
-TEST(AlarmsTest, DamagedBytesAreDataLoss) {
+TEST(AlarmsTest, CorruptRecordReturnsDataLoss) {
   const Alarms empty;
   Alarms one;
   one.Activate(kNoSpace1);

@@ -32,17 +32,17 @@ ReadLimits Bytes(size_t bytes) {
   return {kNever, bytes};
 }
 
-TEST(AnswerSizeTest, AReadEndsWhenItsAnswerIsTooLarge) {
+TEST(ResponseSizeTest, ReadFailsWhenResponseIsTooLarge) {
   Store store;
   Fill(store);
   const auto view = store.machine().View();
-  EXPECT_EQ(view->Range(kBig, Bytes(kValues * kValueBytes)).error, Error::kAnswerTooLarge);
+  EXPECT_EQ(view->Range(kBig, Bytes(kValues * kValueBytes)).error, Error::kResponseTooLarge);
   EXPECT_EQ(view->Range(kBig, Bytes(kValues * (kValueBytes + 200))).error, Error::kNone);
   TxnRequest twice{.success = {kBig, kBig}};
-  EXPECT_EQ(view->Txn(twice, Bytes(kValues * (kValueBytes + 200))).error, Error::kAnswerTooLarge);
+  EXPECT_EQ(view->Txn(twice, Bytes(kValues * (kValueBytes + 200))).error, Error::kResponseTooLarge);
 }
 
-TEST(AnswerSizeTest, KeysWithoutValuesAndCountsTakeLittle) {
+TEST(ResponseSizeTest, KeysOnlyAndCountOnlyFitSmallLimit) {
   Store store;
   Fill(store);
   const auto view = store.machine().View();
@@ -55,7 +55,7 @@ TEST(AnswerSizeTest, KeysWithoutValuesAndCountsTakeLittle) {
 }
 
 // All are looked at, few are kept.
-TEST(AnswerSizeTest, TheFirstOfASortedRangeNeedNoMoreRoomThanTheyTake) {
+TEST(ResponseSizeTest, SortedRangeIsChargedOnlyForReturnedKeys) {
   Store store;
   Fill(store);
   const auto view = store.machine().View();
@@ -73,7 +73,7 @@ TEST(AnswerSizeTest, TheFirstOfASortedRangeNeedNoMoreRoomThanTheyTake) {
 }
 
 // R1, inside the log: a transaction that also writes.
-TEST(AnswerSizeTest, AWriteWithTooLargeAnAnswerHasNoEffect) {
+TEST(ResponseSizeTest, WriteWithOversizedResponseHasNoEffect) {
   Store store;
   Fill(store);
   const Revision before = store.revision();
@@ -82,12 +82,12 @@ TEST(AnswerSizeTest, AWriteWithTooLargeAnAnswerHasNoEffect) {
                              DeleteRangeRequest{.key = "big/10"}}};
   txn.success.insert(txn.success.end(), 125, kBig);
   const std::string first = EncodeCommand(PutRequest{.key = "a", .value = "first"});
-  const std::string refused = EncodeCommand(txn);
+  const std::string rejected = EncodeCommand(txn);
   const std::string last = EncodeCommand(PutRequest{.key = "a", .value = "last", .prev_kv = true});
-  const auto results = store.ApplyBytes({refused, first, refused, last});
-  EXPECT_EQ(results[0].error, Error::kAnswerTooLarge);
+  const auto results = store.ApplyBytes({rejected, first, rejected, last});
+  EXPECT_EQ(results[0].error, Error::kResponseTooLarge);
   EXPECT_EQ(results[0].revision, before);
-  EXPECT_EQ(results[2].error, Error::kAnswerTooLarge);
+  EXPECT_EQ(results[2].error, Error::kResponseTooLarge);
   EXPECT_EQ(results[2].revision, before + 1);
   EXPECT_EQ(std::get<PutResponse>(results[3].response).prev_kv->value, "first");
   EXPECT_THAT(store.Get("new"), IsEmpty());
@@ -100,7 +100,7 @@ TEST(AnswerSizeTest, AWriteWithTooLargeAnAnswerHasNoEffect) {
   EXPECT_EQ(*other.machine().Hash(), *store.machine().Hash());
 }
 
-TEST(AnswerSizeTest, NothingIsDeletedWhenThePreviousPairsAreTooMany) {
+TEST(ResponseSizeTest, DeleteWithOversizedPrevKvsHasNoEffect) {
   Store store;
   for (int i = 0; i < 10; ++i) Fill(store);
   TxnRequest fill;
@@ -113,12 +113,12 @@ TEST(AnswerSizeTest, NothingIsDeletedWhenThePreviousPairsAreTooMany) {
     return store.Apply(
         DeleteRangeRequest{.key = kBig.key, .range_end = kBig.range_end, .prev_kv = prev_kv});
   };
-  EXPECT_EQ(erase(true).error, Error::kAnswerTooLarge);
+  EXPECT_EQ(erase(true).error, Error::kResponseTooLarge);
   EXPECT_EQ(store.Range(kBig).count, 200 + kValues);
   EXPECT_EQ(std::get<DeleteRangeResponse>(erase(false).response).deleted, 200 + kValues);
 }
 
-TEST(AnswerSizeTest, OnlyResponsesWithAUseAreKept) {
+TEST(ResponseSizeTest, DropsResponsesThatCallerDoesNotKeep) {
   Store store;
   store.Put("a", "1");
   const std::string put = EncodeCommand(PutRequest{.key = "a", .value = "2", .prev_kv = true});
@@ -130,7 +130,7 @@ TEST(AnswerSizeTest, OnlyResponsesWithAUseAreKept) {
   });
   ASSERT_TRUE(results.ok());
   EXPECT_THAT(sizes, ElementsAre(Gt(2), Gt(2)));
-  EXPECT_EQ((*results)[0].error, Error::kAnswerDropped);
+  EXPECT_EQ((*results)[0].error, Error::kResponseDropped);
   EXPECT_EQ((*results)[0].revision, store.revision() - 1);
   EXPECT_EQ(std::get<PutResponse>((*results)[0].response).prev_kv, std::nullopt);
   EXPECT_EQ(std::get<PutResponse>((*results)[1].response).prev_kv->version, 2);

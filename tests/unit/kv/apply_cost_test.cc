@@ -27,14 +27,14 @@ TEST(ApplyCostTest, GrowsWithOperationsAndBytes) {
   EXPECT_EQ(EstimateApplyCost(DeleteRangeRequest{.key = "a", .range_end = "b"}), kMaxApplyCost / 4);
 }
 
-TEST(ApplyCostTest, IsTheMaximumWhenItDependsOnTheStore) {
+TEST(ApplyCostTest, IsMaximalWhenWorkDependsOnStore) {
   const Request requests[] = {
       Repeated(1, Repeated(1, RangeRequest{.key = "a", .range_end = "b", .count_only = true})),
       Repeated(5, RangeRequest{.key = "a"}),
       TxnRequest{.compare = {{.key = "a", .range_end = "b"}}},
       DeleteRangeRequest{.key = "a", .range_end = "b", .prev_kv = true},
       LeaseRevokeRequest{.id = 1, .large = true},
-      RightsRequest{AddRole{"r"}},
+      AuthRequest{AddRole{"r"}},
   };
   for (const Request& request : requests) {
     EXPECT_EQ(EstimateApplyCost(request), kMaxApplyCost) << &request - requests;

@@ -14,23 +14,23 @@
 namespace synod::kv {
 
 struct ChangeList final : public ChangeReader {
-  Interest Ask(Revision, absl::string_view key) override {
+  Interest InterestIn(Revision, absl::string_view key) override {
     if (!absl::StartsWith(key, prefix)) return Interest::kNone;
-    if (left == 0) return Interest::kEnd;
-    --left;
+    if (remaining == 0) return Interest::kStop;
+    --remaining;
     return previous ? Interest::kWithPrevious : Interest::kChange;
   }
-  bool AskMany(Revision, absl::string_view, absl::string_view) override {
-    ++large_deletes;
-    return many;
+  bool WantsBulkDelete(Revision, absl::string_view, absl::string_view) override {
+    ++bulk_deletes;
+    return wants_bulk_deletes;
   }
-  void Take(Change change) override { changes.push_back(Text(change)); }
+  void OnChange(Change change) override { changes.push_back(Text(change)); }
 
   std::string prefix{};
   bool previous = true;
-  bool many = true;
-  uint64_t left = std::numeric_limits<uint64_t>::max();
-  int large_deletes = 0;
+  bool wants_bulk_deletes = true;
+  uint64_t remaining = std::numeric_limits<uint64_t>::max();
+  int bulk_deletes = 0;
   std::vector<std::string> changes{};
 };
 

@@ -30,7 +30,7 @@ class ChangesTest : public ::testing::Test {
     return list.changes;
   }
 
-  void LoseDroppedHistory() {
+  void PurgeCompactedHistory() {
     ASSERT_TRUE(store_.engine().Flush().ok());
     ASSERT_TRUE(store_.machine().DurableApplied().ok());
     store_.SweepAll();
@@ -40,19 +40,19 @@ class ChangesTest : public ::testing::Test {
   Error error_ = Error::kNone;
 };
 
-TEST_F(ChangesTest, TellsWhatEachCommandDid) {
+TEST_F(ChangesTest, ReportsPutsAndDeletes) {
   store_.Put("a", "1");
   store_.Put("a", "2");
   store_.Delete("a");
   EXPECT_THAT(From(2), ElementsAre("put a=1@2/c2/v1/l0", "put a=2@3/c2/v2/l0 was a=1@2/c2/v1/l0",
                                    "delete a=@4/c0/v0/l0 was a=2@3/c2/v2/l0"));
-  ChangeList brief;
-  brief.previous = false;
-  EXPECT_THAT(From(3, brief), ElementsAre("put a=2@3/c2/v2/l0", "delete a=@4/c0/v0/l0"));
+  ChangeList without_previous;
+  without_previous.previous = false;
+  EXPECT_THAT(From(3, without_previous), ElementsAre("put a=2@3/c2/v2/l0", "delete a=@4/c0/v0/l0"));
   EXPECT_THAT(From(5), IsEmpty());
 }
 
-TEST_F(ChangesTest, ALargeDeleteIsToldKeyByKeyOrPassedOver) {
+TEST_F(ChangesTest, BulkDeleteIsExpandedOrSkipped) {
   TxnRequest puts;
   for (char key = 'a'; key <= 'z'; ++key) {
     puts.success.emplace_back(PutRequest{.key = std::string(1, key), .value = "v"});
@@ -65,20 +65,20 @@ TEST_F(ChangesTest, ALargeDeleteIsToldKeyByKeyOrPassedOver) {
   ASSERT_EQ(deletes.size(), 23u);
   EXPECT_EQ(deletes.front(), "delete b=@3/c0/v0/l0");
   EXPECT_EQ(deletes.back(), "delete x=@3/c0/v0/l0");
-  ChangeList few;
-  few.many = false;
-  EXPECT_LT(From(3, few).size(), 10u) << "those beside whole buckets";
+  ChangeList without_bulk_deletes;
+  without_bulk_deletes.wants_bulk_deletes = false;
+  EXPECT_LT(From(3, without_bulk_deletes).size(), 10u) << "those beside whole buckets";
 }
 
 // etcd#18089 (R31): the delete at the floor comes before the put behind it.
-TEST_F(ChangesTest, TheFloorsOwnChangesStay) {
+TEST_F(ChangesTest, KeepsChangesAtCompactRevision) {
   store_.Put("k", "1");
   store_.Put("k", "2");
   store_.Put("k", "3");
   store_.Delete("k");  // revision 5
   store_.Put("k", "4");
   ASSERT_EQ(store_.Compact(5), Error::kNone);
-  LoseDroppedHistory();
+  PurgeCompactedHistory();
   EXPECT_THAT(From(5), ElementsAre("delete k=@5/c0/v0/l0", "put k=4@6/c6/v1/l0"));
   From(4);
   EXPECT_EQ(error_, Error::kCompacted);
@@ -89,7 +89,7 @@ TEST_F(ChangesTest, TheFloorsOwnChangesStay) {
   EXPECT_EQ(error_, Error::kCompacted);
 }
 
-TEST_F(ChangesTest, ThereIsNoPreviousVersionBelowTheFloor) {
+TEST_F(ChangesTest, OmitsPreviousVersionBelowCompactRevision) {
   store_.Put("k", "1");
   store_.Put("k", "2");
   store_.Put("k", "3");
@@ -97,14 +97,14 @@ TEST_F(ChangesTest, ThereIsNoPreviousVersionBelowTheFloor) {
   EXPECT_THAT(From(3), ElementsAre("put k=2@3/c2/v2/l0", "put k=3@4/c2/v3/l0 was k=2@3/c2/v2/l0"));
 }
 
-TEST_F(ChangesTest, ACompactionTakesNothingFromWhoIsAboutToRead) {
+TEST_F(ChangesTest, CompactedHistoryIsReadableUntilDropped) {
   store_.Put("k", "1");
   store_.Put("k", "2");
   ASSERT_EQ(store_.Compact(3), Error::kNone);
   EXPECT_THAT(From(2), ElementsAre("put k=1@2/c2/v1/l0", "put k=2@3/c2/v2/l0"));
 }
 
-TEST_F(ChangesTest, WhatASweepHasTakenIsSaidToBeCompacted) {
+TEST_F(ChangesTest, SweptHistoryReturnsCompacted) {
   store_.Put("k", "1");
   store_.Delete("k");
   ASSERT_EQ(store_.Compact(3), Error::kNone);
@@ -113,7 +113,7 @@ TEST_F(ChangesTest, WhatASweepHasTakenIsSaidToBeCompacted) {
   EXPECT_EQ(error_, Error::kCompacted);
 }
 
-TEST_F(ChangesTest, LargeValuesComeWithThem) {
+TEST_F(ChangesTest, IncludesLargeValues) {
   const std::string large(10'000, 'x');
   store_.Put("k", large);
   store_.Put("k", "small");

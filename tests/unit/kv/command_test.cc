@@ -33,7 +33,7 @@ std::vector<std::string> RandomCommands(uint64_t seed, int count) {
   return commands;
 }
 
-TEST(CommandTest, TheBytesOfAPutAreFixed) {
+TEST(CommandTest, PutEncodingIsStable) {
   // A change of these bytes is a change of the log's format: it needs a new first byte.
   const PutRequest put{.key = "k", .value = "vw", .lease = 300, .ignore_lease = true};
   EXPECT_EQ(EncodeCommand(put), std::string("\x04\x01"      // format, kind
@@ -44,9 +44,9 @@ TEST(CommandTest, TheBytesOfAPutAreFixed) {
                                             18));
 }
 
-TEST(CommandTest, EveryFieldSurvives) {
-  const std::string odd("\0\xff\n", 3);
-  const RangeRequest range{.key = odd,
+TEST(CommandTest, AllFieldsRoundTrip) {
+  const std::string binary("\0\xff\n", 3);
+  const RangeRequest range{.key = binary,
                            .range_end = "e",
                            .limit = -1,
                            .revision = INT64_MAX,
@@ -62,21 +62,21 @@ TEST(CommandTest, EveryFieldSurvives) {
   TxnRequest txn;
   txn.compare.push_back({.result = CompareResult::kNotEqual,
                          .target = CompareTarget::kLease,
-                         .key = odd,
-                         .range_end = odd,
+                         .key = binary,
+                         .range_end = binary,
                          .number = -7,
-                         .value = odd});
-  txn.success = {range, PutRequest{.key = "p", .value = odd, .prev_kv = true}};
+                         .value = binary});
+  txn.success = {range, PutRequest{.key = "p", .value = binary, .prev_kv = true}};
   txn.failure = {DeleteRangeRequest{.key = "d", .range_end = "e", .prev_kv = true}, TxnRequest()};
 
   const auto decoded = DecodeCommand(EncodeCommand(txn));
   ASSERT_TRUE(decoded.ok());
   const auto& copy = std::get<TxnRequest>(decoded->request);
   EXPECT_EQ(copy.compare[0].number, -7);
-  EXPECT_EQ(copy.compare[0].value, odd);
+  EXPECT_EQ(copy.compare[0].value, binary);
   EXPECT_EQ(copy.compare[0].target, CompareTarget::kLease);
   const auto& got = std::get<RangeRequest>(copy.success[0]);
-  EXPECT_EQ(got.key, odd);
+  EXPECT_EQ(got.key, binary);
   EXPECT_EQ(got.limit, -1);
   EXPECT_EQ(got.revision, INT64_MAX);
   EXPECT_EQ(got.min_create_revision, INT64_MIN);
@@ -88,53 +88,54 @@ TEST(CommandTest, EveryFieldSurvives) {
   EXPECT_TRUE(std::holds_alternative<TxnRequest>(copy.failure[1]));
 }
 
-TEST(CommandTest, AHeaderStandsBeforeTheRequest) {
+TEST(CommandTest, HeaderPrecedesRequest) {
   const PutRequest put{.key = "k"};
   const std::string plain = EncodeCommand(put);
-  const std::string named = EncodeCommand(put, {.request_id = "id"});
-  EXPECT_EQ(named, "\x04" + std::string("\x81\x02\0\0\0id", 7) + plain.substr(1));
-  EXPECT_EQ(DecodeCommand(named)->header.request_id, "id");
+  const std::string with_id = EncodeCommand(put, {.request_id = "id"});
+  EXPECT_EQ(with_id, "\x04" + std::string("\x81\x02\0\0\0id", 7) + plain.substr(1));
+  EXPECT_EQ(DecodeCommand(with_id)->header.request_id, "id");
   const CommandHeader full{.request_id = "id",
                            .ballot_round = 5,
                            .ballot_node = NodeId(3),
-                           .asker = {"somebody", 7},
+                           .principal = {"somebody", 7},
                            .member = NodeId(4),
                            .session = SessionWrite{1, -2, 4, 3},
                            .client_hash = 200};
   EXPECT_EQ(DecodeCommand(EncodeCommand(put, full))->header, full);
 
   // A field of a later release, which may change nothing.
-  const std::string later("\xff\x01\0\0\0x", 6);
-  const auto decoded = DecodeCommand(named.substr(0, 8) + later + plain.substr(1));
+  const std::string unknown_field("\xff\x01\0\0\0x", 6);
+  const auto decoded = DecodeCommand(with_id.substr(0, 8) + unknown_field + plain.substr(1));
   ASSERT_TRUE(decoded.ok());
-  EXPECT_EQ(EncodeCommand(decoded->request, decoded->header), named);
+  EXPECT_EQ(EncodeCommand(decoded->request, decoded->header), with_id);
 
-  const std::string field = named.substr(1, 7);
+  const std::string field = with_id.substr(1, 7);
   EXPECT_FALSE(DecodeCommand("\x04" + field + field + plain.substr(1)).ok()) << "twice";
-  EXPECT_FALSE(DecodeCommand("\x04" + later + field + plain.substr(1)).ok()) << "not in order";
+  EXPECT_FALSE(DecodeCommand("\x04" + unknown_field + field + plain.substr(1)).ok())
+      << "not in order";
   EXPECT_FALSE(DecodeCommand("\x04" + std::string("\x81\0\0\0\0", 5) + plain.substr(1)).ok())
       << "empty";
 }
 
-TEST(CommandTest, EveryChangeOfRightsSurvives) {
-  const std::string odd("\0\xff\n", 3);
-  const RightsChange changes[] = {EnableAuth{odd},
-                                  DisableAuth(),
-                                  AddUser{"u", odd, true},
-                                  DeleteUser{odd},
-                                  ChangePassword{"u", odd},
-                                  GrantRole{"u", odd},
-                                  RevokeRole{"u", odd},
-                                  AddRole{odd},
-                                  DeleteRole{odd},
-                                  GrantPermission{"r", {Right::kReadWrite, odd, "e"}},
-                                  RevokePermission{"r", odd, "e"},
-                                  InitTokenKey{odd}};
-  static_assert(std::size(changes) == std::variant_size_v<RightsChange>);
-  for (const RightsChange& change : changes) {
-    ExpectRoundTrip(RightsRequest{change});
-    const auto decoded = DecodeCommand(EncodeCommand(RightsRequest{change}));
-    EXPECT_EQ(std::get<RightsRequest>(decoded->request).change.index(), change.index());
+TEST(CommandTest, AllAuthChangesRoundTrip) {
+  const std::string binary("\0\xff\n", 3);
+  const AuthChange changes[] = {EnableAuth{binary},
+                                DisableAuth(),
+                                AddUser{"u", binary, true},
+                                DeleteUser{binary},
+                                ChangePassword{"u", binary},
+                                GrantRole{"u", binary},
+                                RevokeRole{"u", binary},
+                                AddRole{binary},
+                                DeleteRole{binary},
+                                GrantPermission{"r", {PermissionType::kReadWrite, binary, "e"}},
+                                RevokePermission{"r", binary, "e"},
+                                InitTokenKey{binary}};
+  static_assert(std::size(changes) == std::variant_size_v<AuthChange>);
+  for (const AuthChange& change : changes) {
+    ExpectRoundTrip(AuthRequest{change});
+    const auto decoded = DecodeCommand(EncodeCommand(AuthRequest{change}));
+    EXPECT_EQ(std::get<AuthRequest>(decoded->request).change.index(), change.index());
   }
 }
 
@@ -143,13 +144,13 @@ TEST(CommandTest, RandomRequestsRoundTrip) {
   for (int i = 0; i < 2000; ++i) ExpectRoundTrip(requests.Command(1000));
 }
 
-TEST(CommandTest, TransactionsNestToTheLimitOnly) {
+TEST(CommandTest, LimitsTxnNestingDepth) {
   EXPECT_TRUE(DecodeCommand(EncodeCommand(Nested(kMaxTxnDepth))).ok());
   EXPECT_FALSE(DecodeCommand(EncodeCommand(Nested(kMaxTxnDepth + 1))).ok());
   EXPECT_FALSE(DecodeCommand(EncodeCommand(Nested(5000))).ok());
 }
 
-TEST(CommandTest, AnythingCutOrContinuedIsRefused) {
+TEST(CommandTest, RejectsTruncatedOrTrailingBytes) {
   for (const std::string& command : RandomCommands(2, 100)) {
     for (size_t size = 0; size < command.size(); ++size) {
       EXPECT_FALSE(DecodeCommand(absl::string_view(command).substr(0, size)).ok());
@@ -158,22 +159,22 @@ TEST(CommandTest, AnythingCutOrContinuedIsRefused) {
   }
 }
 
-TEST(CommandTest, RefusesWhatNoEncoderWrites) {
+TEST(CommandTest, RejectsNonCanonicalEncodings) {
   const std::string put = EncodeCommand(PutRequest{.key = "k"});
-  const auto with = [&](size_t at, char byte) {
+  const auto decodes_with = [&](size_t at, char byte) {
     std::string bytes = put;
     bytes[at] = byte;
     return DecodeCommand(bytes).ok();
   };
-  EXPECT_TRUE(with(0, 4));
-  EXPECT_FALSE(with(0, 3)) << "an earlier format";
-  EXPECT_FALSE(with(0, 5)) << "a later format";
-  EXPECT_FALSE(with(1, 0)) << "no kind";
-  EXPECT_FALSE(with(1, 5)) << "a range never travels alone";
-  EXPECT_FALSE(with(1, 11)) << "a change of rights never travels alone";
-  EXPECT_FALSE(with(1, 99)) << "a later kind";
-  EXPECT_FALSE(with(put.size() - 1, 2)) << "not a boolean";
-  EXPECT_FALSE(with(2, '\x7f')) << "a length beyond the end";
+  EXPECT_TRUE(decodes_with(0, 4));
+  EXPECT_FALSE(decodes_with(0, 3)) << "an earlier format";
+  EXPECT_FALSE(decodes_with(0, 5)) << "a later format";
+  EXPECT_FALSE(decodes_with(1, 0)) << "no kind";
+  EXPECT_FALSE(decodes_with(1, 5)) << "a range never travels alone";
+  EXPECT_FALSE(decodes_with(1, 11)) << "a change of rights never travels alone";
+  EXPECT_FALSE(decodes_with(1, 99)) << "a later kind";
+  EXPECT_FALSE(decodes_with(put.size() - 1, 2)) << "not a boolean";
+  EXPECT_FALSE(decodes_with(2, '\x7f')) << "a length beyond the end";
   const std::string compact("\x04\x04", 2);
   EXPECT_TRUE(DecodeCommand(compact + std::string("\x05\0", 2)).ok());
   EXPECT_FALSE(DecodeCommand(compact + std::string("\x85\0\0", 3)).ok()) << "a longer five";
@@ -181,7 +182,7 @@ TEST(CommandTest, RefusesWhatNoEncoderWrites) {
       << "more than 64 bits";
 }
 
-TEST(CommandTest, RandomDamageIsRefusedOrIsAnotherRequestsOnlyEncoding) {
+TEST(CommandTest, CorruptedCommandIsRejectedOrCanonical) {
   Random random(3);
   for (const std::string& command : RandomCommands(4, 3000)) {
     std::string bytes = command;
@@ -196,7 +197,7 @@ TEST(CommandTest, RandomDamageIsRefusedOrIsAnotherRequestsOnlyEncoding) {
   }
 }
 
-TEST(CommandTest, RandomBytesAreRefusedOrRoundTrip) {
+TEST(CommandTest, RandomBytesAreRejectedOrRoundTrip) {
   Random random(5);
   for (int i = 0; i < 20000; ++i) {
     std::string bytes("\x04", 1);

@@ -18,7 +18,7 @@ namespace {
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
-TEST(CompactionTest, RevisionsAreCheckedAsInEtcd) {
+TEST(CompactionTest, ValidatesRevisionLikeEtcd) {
   Store store;
   store.Put("a", "1");
   store.Put("a", "2");
@@ -32,7 +32,7 @@ TEST(CompactionTest, RevisionsAreCheckedAsInEtcd) {
   EXPECT_EQ(store.machine().View()->compact_revision(), 3);
 }
 
-TEST(CompactionTest, MakesNoRevision) {
+TEST(CompactionTest, DoesNotAdvanceRevision) {
   Store store;
   store.Put("a", "1");
   const Result result = store.Apply(CompactRequest{.revision = 2, .physical = true});
@@ -40,7 +40,7 @@ TEST(CompactionTest, MakesNoRevision) {
   EXPECT_EQ(store.Put("a", "2").revision, 3);
 }
 
-TEST(CompactionTest, TheFloorAndAllAboveStayReadable) {
+TEST(CompactionTest, CompactRevisionAndLaterStayReadable) {
   Store store;
   for (int i = 2; i <= 9; ++i) store.Put("a", absl::StrCat(i));
   store.Put("gone", "x");
@@ -53,7 +53,7 @@ TEST(CompactionTest, TheFloorAndAllAboveStayReadable) {
   EXPECT_THAT(store.Get("gone", 11), IsEmpty());
 }
 
-TEST(CompactionTest, HistoryGoesOnlyWhenTheFloorWouldSurviveACrash) {
+TEST(CompactionTest, DropsHistoryOnlyAfterCompactionIsDurable) {
   Store store;
   for (int i = 2; i <= 9; ++i) store.Put("a", absl::StrCat(i));
   const auto history = [&] { return store.RecordsIn(storage::Column::kHistory); };
@@ -71,7 +71,7 @@ TEST(CompactionTest, HistoryGoesOnlyWhenTheFloorWouldSurviveACrash) {
   for (Revision at = 5; at <= 9; ++at) EXPECT_EQ(store.Get("a", at)[0].value, absl::StrCat(at));
 }
 
-TEST(CompactionTest, AllHistoryButTheFloorsMayGo) {
+TEST(CompactionTest, KeepsOnlyHistoryAtCompactRevision) {
   Store store;
   store.Put("a", "1");
   store.Put("a", "2");
@@ -85,7 +85,7 @@ TEST(CompactionTest, AllHistoryButTheFloorsMayGo) {
   EXPECT_EQ(Text(store.Get("a", 3)[0]), "a=2@3/c2/v2/l0");
 }
 
-TEST(CompactionTest, DeletedKeysGoInPiecesAndNobodySees) {
+TEST(CompactionTest, SweepsDeletedKeysIncrementallyAndInvisibly) {
   constexpr int kKeys = 5000;
   Store store;
   TxnRequest puts;
@@ -113,7 +113,7 @@ TEST(CompactionTest, DeletedKeysGoInPiecesAndNobodySees) {
   EXPECT_NE(view, store.machine().View()) << "it would keep what was erased from going";
 }
 
-TEST(CompactionTest, AKeyPutAgainIsNotSwept) {
+TEST(CompactionTest, DoesNotSweepRecreatedKey) {
   Store store;
   store.Put("a", "1");
   store.Delete("a");
@@ -123,7 +123,7 @@ TEST(CompactionTest, AKeyPutAgainIsNotSwept) {
   EXPECT_EQ(Text(store.Get("a")[0]), "a=2@4/c4/v1/l0");
 }
 
-TEST(CompactionTest, WhatOneApplyPutsDeletesAndCompactsGoes) {
+TEST(CompactionTest, SweepsKeyPutDeletedAndCompactedInOneApply) {
   Store store;
   const std::string put = EncodeCommand(PutRequest{.key = "a", .value = "1"});
   const std::string del = EncodeCommand(DeleteRangeRequest{.key = "a"});
@@ -133,7 +133,7 @@ TEST(CompactionTest, WhatOneApplyPutsDeletesAndCompactsGoes) {
   EXPECT_EQ(store.RecordsIn(storage::Column::kCurrent), 0u);
 }
 
-TEST(CompactionTest, AViewHeldOverACompactionSaysSoWhenItsHistoryIsGone) {
+TEST(CompactionTest, OldViewReturnsCompactedAfterHistoryIsDropped) {
   Store store;
   for (int i = 2; i <= 9; ++i) store.Put("a", absl::StrCat(i));
   // What dropping files does to RocksDB's snapshots, the in-memory engine does not do.

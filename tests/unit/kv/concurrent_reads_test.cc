@@ -14,7 +14,7 @@ namespace {
 
 // One slot in each Apply puts the same value to two keys by two commands, so that any view between
 // them would show.
-TEST(ConcurrentReadsTest, ViewsAreWholeAppliesInOrder) {
+TEST(ConcurrentReadsTest, ViewsAreAtomicAndMonotonic) {
   constexpr int kApplies = 2000;
   Store store;
   std::atomic<uint64_t> acknowledged{0};
@@ -28,14 +28,14 @@ TEST(ConcurrentReadsTest, ViewsAreWholeAppliesInOrder) {
       ASSERT_GE(view->applied().value(), at_least);
       last = view->applied();
       ASSERT_EQ(view->revision(), 1 + 2 * static_cast<Revision>(last.value()));
-      const auto pair = view->Range({.key = "a", .range_end = "c"});
-      ASSERT_EQ(pair.error, Error::kNone);
+      const auto both = view->Range({.key = "a", .range_end = "c"});
+      ASSERT_EQ(both.error, Error::kNone);
       if (!last) continue;
-      ASSERT_EQ(pair.response.count, 2);
-      ASSERT_EQ(pair.response.kvs[0].value, pair.response.kvs[1].value);
-      ASSERT_EQ(pair.response.kvs[0].value, std::to_string(last.value()));
+      ASSERT_EQ(both.response.count, 2);
+      ASSERT_EQ(both.response.kvs[0].value, both.response.kvs[1].value);
+      ASSERT_EQ(both.response.kvs[0].value, std::to_string(last.value()));
       // One key comes from the cache, which may be ahead of the view.
-      ASSERT_EQ(view->Range({.key = "a"}).response.kvs.at(0).value, pair.response.kvs[0].value);
+      ASSERT_EQ(view->Range({.key = "a"}).response.kvs.at(0).value, both.response.kvs[0].value);
     } while (!done);
   };
   std::vector<std::thread> readers;

@@ -19,7 +19,7 @@ class DedupEvictionTest : public ::testing::Test {
   DedupStore store_;
 };
 
-TEST_F(DedupEvictionTest, RejectsAnEvictedIdInsteadOfExecutingItAgain) {
+TEST_F(DedupEvictionTest, RejectsEvictedIdInsteadOfReexecuting) {
   store_.Write(anonymous_, "1/old", put_);
   store_.Flood(anonymous_, 100, put_);
   EXPECT_EQ(store_.Records("id"), 39u);
@@ -30,26 +30,26 @@ TEST_F(DedupEvictionTest, RejectsAnEvictedIdInsteadOfExecutingItAgain) {
 TEST_F(DedupEvictionTest, LargeResponsesDoNotEvictIds) {
   DedupStore store((DedupLimits()));
   store.Put("large", std::string(65'000, 'x'));
-  store.Write(anonymous_, "2/first", ReadInAWrite("large"));
+  store.Write(anonymous_, "2/first", ReadInWriteTxn("large"));
   store.Write(anonymous_, "2/small", DeleteMissingKey());
-  store.Flood(anonymous_, 1100, ReadInAWrite("large"));
+  store.Flood(anonymous_, 1100, ReadInWriteTxn("large"));
   EXPECT_EQ(store.revision(), 2);
   EXPECT_LE(store.Records("response"), 1032u);
 
-  EXPECT_EQ(store.Write(anonymous_, "2/first", ReadInAWrite("large")).error,
+  EXPECT_EQ(store.Write(anonymous_, "2/first", ReadInWriteTxn("large")).error,
             Error::kResponseNotStored);
   EXPECT_EQ(store.Write(anonymous_, "2/small", DeleteMissingKey()).error, Error::kNone);
   EXPECT_EQ(store.Write(anonymous_, "2/next", put_).error, Error::kNone);
 }
 
-TEST_F(DedupEvictionTest, WriteWithAnOversizedResponseStillExecutesOnce) {
+TEST_F(DedupEvictionTest, WriteWithOversizedResponseExecutesOnce) {
   store_.Put("a", std::string(1001, 'x'));
   EXPECT_EQ(store_.Write(anonymous_, "2/x", put_).error, Error::kNone);
   EXPECT_EQ(store_.Write(anonymous_, "2/x", put_).error, Error::kResponseNotStored);
   EXPECT_EQ(store_.Get("a")[0].version, 2);
 }
 
-TEST_F(DedupEvictionTest, AcceptsCurrentIdsWhenTheTableTurnsOverWithoutAKeyChange) {
+TEST_F(DedupEvictionTest, AcceptsCurrentIdsWhenTableTurnsOverWithoutKeyChange) {
   Revision seen = 1;
   for (int i = 0; i < 300; ++i) {
     const Result result = store_.Write(anonymous_, store_.NewId(seen), DeleteMissingKey());
@@ -60,7 +60,7 @@ TEST_F(DedupEvictionTest, AcceptsCurrentIdsWhenTheTableTurnsOverWithoutAKeyChang
   EXPECT_LE(store_.Records("id"), 40u);
 }
 
-TEST_F(DedupEvictionTest, StoreWorksAtAnEmptyRevision) {
+TEST_F(DedupEvictionTest, StoreWorksAtEmptyRevision) {
   store_.Put("a", "old");
   store_.Flood(anonymous_, 3, DeleteMissingKey());
   ASSERT_EQ(store_.revision(), 3);
@@ -72,7 +72,7 @@ TEST_F(DedupEvictionTest, StoreWorksAtAnEmptyRevision) {
   EXPECT_TRUE(store_.machine().Hash().ok());
 }
 
-TEST_F(DedupEvictionTest, FloodEvictsOnlyTheEntriesOfTheLargestAccount) {
+TEST_F(DedupEvictionTest, FloodEvictsOnlyFromLargestAccount) {
   store_.EnableAuthentication();
   for (int i = 0; i < 15; ++i) store_.Write("alice", absl::StrCat("1/", i), put_);
   store_.Flood("bob", 200, put_);
@@ -83,7 +83,7 @@ TEST_F(DedupEvictionTest, FloodEvictsOnlyTheEntriesOfTheLargestAccount) {
   EXPECT_EQ(store_.Write("bob", "1/unused", put_).error, Error::kRequestIdTooOld);
 }
 
-TEST_F(DedupEvictionTest, OtherUsersCannotInvalidateTheRevisionOfTheLatestResponse) {
+TEST_F(DedupEvictionTest, OtherUsersCannotInvalidateLatestRevision) {
   store_.EnableAuthentication();
   store_.Flood("alice", 100, DeleteMissingKey());
   const Revision seen = store_.revision();
@@ -99,8 +99,8 @@ TEST_F(DedupEvictionTest, OtherUsersCannotInvalidateTheRevisionOfTheLatestRespon
 TEST_F(DedupEvictionTest, DeletedUsersAreEvictedFirstAndCompletely) {
   store_.Put("large", std::string(200, 'x'));
   store_.EnableAuthentication();
-  store_.Flood("alice", 5, ReadInAWrite("large"));
-  store_.Apply(OpenSessionRequest(), {.asker = DedupStore::As("alice")});
+  store_.Flood("alice", 5, ReadInWriteTxn("large"));
+  store_.Apply(OpenSessionRequest(), {.principal = DedupStore::As("alice")});
   store_.ChangeAuth(DeleteUser{"alice"});
   store_.Flood("bob", 40, DeleteMissingKey());
   EXPECT_EQ(store_.Records("id"), 40u);
@@ -108,19 +108,19 @@ TEST_F(DedupEvictionTest, DeletedUsersAreEvictedFirstAndCompletely) {
   for (const char* kind : {"session", "response", "share"}) EXPECT_EQ(store_.Records(kind), 0u);
 }
 
-TEST_F(DedupEvictionTest, UserKeepsItsLargeResponseDuringAFloodOfAnother) {
+TEST_F(DedupEvictionTest, UserKeepsLargeResponseWhenAnotherFloods) {
   store_.Put("large", std::string(900, 'x'));
   store_.EnableAuthentication();
-  const std::string first = Text(store_.Write("alice", "2/x", ReadInAWrite("large")));
-  store_.Flood("bob", 20, ReadInAWrite("large"));
+  const std::string first = Text(store_.Write("alice", "2/x", ReadInWriteTxn("large")));
+  store_.Flood("bob", 20, ReadInWriteTxn("large"));
   EXPECT_EQ(store_.Records("response"), 4u);
-  EXPECT_EQ(Text(store_.Write("alice", "2/x", ReadInAWrite("large"))), first);
+  EXPECT_EQ(Text(store_.Write("alice", "2/x", ReadInWriteTxn("large"))), first);
 }
 
-TEST_F(DedupEvictionTest, AnonymousClientKeepsItsLargeResponseDuringAFloodOfAnother) {
+TEST_F(DedupEvictionTest, AnonymousClientKeepsLargeResponseWhenAnotherFloods) {
   store_.Put("large", std::string(900, 'x'));
   const auto write = [&](uint8_t client, const std::string& id) {
-    return store_.Apply(ReadInAWrite("large"), {.request_id = id, .client_hash = client});
+    return store_.Apply(ReadInWriteTxn("large"), {.request_id = id, .client_hash = client});
   };
   const std::string first = Text(write(1, "2/x"));
   for (int i = 0; i < 20; ++i) write(255, store_.NewId(2));
@@ -144,10 +144,10 @@ TEST_F(DedupEvictionTest, RandomRetriesExecuteOnceAndDoNotDependOnBatching) {
     const std::string& user = users[random.Below(users.size())];
     const bool retry = i > 0 && random.Chance(0.3);
     const Request request =
-        random.Chance(0.2) ? Request(PutRequest{.key = absl::StrCat(i)}) : ReadInAWrite("large");
+        random.Chance(0.2) ? Request(PutRequest{.key = absl::StrCat(i)}) : ReadInWriteTxn("large");
     commands.push_back(retry ? commands[random.Below(commands.size())]
                              : EncodeCommand(request, {.request_id = store_.NewId(seen[user]),
-                                                       .asker = DedupStore::As(user)}));
+                                                       .principal = DedupStore::As(user)}));
     const Result result = store_.ApplyBytes({commands.back()})[0];
     results.push_back(Text(result));
     if (retry) {
@@ -157,8 +157,8 @@ TEST_F(DedupEvictionTest, RandomRetriesExecuteOnceAndDoNotDependOnBatching) {
       seen[user] = result.revision;
     }
   }
-  const std::vector<Result> at_once = batched.ApplyBytes({commands.begin(), commands.end()});
-  for (size_t i = 0; i < results.size(); ++i) ASSERT_EQ(Text(at_once[i]), results[i]) << i;
+  const std::vector<Result> batch_results = batched.ApplyBytes({commands.begin(), commands.end()});
+  for (size_t i = 0; i < results.size(); ++i) ASSERT_EQ(Text(batch_results[i]), results[i]) << i;
 }
 
 }  // namespace

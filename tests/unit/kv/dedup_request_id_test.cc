@@ -22,7 +22,7 @@ class RequestIdTest : public ::testing::Test {
   DedupStore store_;
 };
 
-TEST_F(RequestIdTest, RetryGetsTheFirstResultWithoutExecuting) {
+TEST_F(RequestIdTest, RetryReturnsFirstResultWithoutExecuting) {
   store_.Put("a", "0");
   const std::string first = Text(Write("1/x", put_));
   store_.Put("b", "later");
@@ -46,7 +46,7 @@ TEST_F(RequestIdTest, StoresEveryKindOfResponse) {
       LeaseRevokeRequest{.id = 5},
       AlarmRequest{.alarm = {NodeId(1), AlarmType::kNoSpace}},
       CompactRequest{.revision = 2},
-      RightsRequest{AddRole{"role"}},
+      AuthRequest{AddRole{"role"}},
       OpenSessionRequest{.secret = 1},
   };
   for (const Request& request : requests) {
@@ -59,7 +59,7 @@ TEST_F(RequestIdTest, StoresEveryKindOfResponse) {
   }
 }
 
-TEST_F(RequestIdTest, DeduplicatesWithinOneSlotAndAcrossARestart) {
+TEST_F(RequestIdTest, DeduplicatesWithinSlotAndAcrossRestart) {
   const std::string command = EncodeCommand(put_, {.request_id = "1/x"});
   const std::vector<Result> both = store_.ApplyBytes({command, command});
   EXPECT_EQ(Text(both[0]), Text(both[1]));
@@ -76,12 +76,12 @@ TEST_F(RequestIdTest, RejectedWriteCanBeRetried) {
   EXPECT_EQ(Write("1/x", leased).error, Error::kNone);
 }
 
-TEST_F(RequestIdTest, RejectsAFutureRevision) {
+TEST_F(RequestIdTest, RejectsFutureRevision) {
   EXPECT_EQ(Write("2/x", put_).error, Error::kFutureRevision);
 }
 
 // In command format 3, these two requests had the same 64-bit XXH3 hash.
-TEST_F(RequestIdTest, RejectsReusedIdWhenRequestsCollideUnderAWeakHash) {
+TEST_F(RequestIdTest, RejectsReusedIdDespiteWeakHashCollision) {
   std::string key;
   ASSERT_TRUE(absl::Base64Unescape("YS98AYEs9yGtHN7UbemDkJfb", &key));
   EXPECT_EQ(Write("1/x", PutRequest{.key = key}).error, Error::kNone);
@@ -89,7 +89,7 @@ TEST_F(RequestIdTest, RejectsReusedIdWhenRequestsCollideUnderAWeakHash) {
             Error::kRequestIdInUse);
 }
 
-TEST_F(RequestIdTest, ComparesLeaseIdsOnlyIfTheClientChoseThem) {
+TEST_F(RequestIdTest, ComparesOnlyClientChosenLeaseIds) {
   EXPECT_EQ(Write("1/x", LeaseGrantRequest{.id = 666, .ttl = 60}).error, Error::kNone);
   EXPECT_EQ(Write("1/x", LeaseGrantRequest{.id = 777, .ttl = 60}).error, Error::kRequestIdInUse);
 
@@ -113,7 +113,7 @@ TEST_F(RequestIdTest, UsersDoNotShareIds) {
   EXPECT_EQ(Text(store_.Write("alice", "1/x", put_)), first);
 }
 
-TEST_F(RequestIdTest, NewUserDoesNotInheritTheIdsOfADeletedOne) {
+TEST_F(RequestIdTest, RecreatedUserDoesNotInheritIds) {
   store_.EnableAuthentication();
   store_.Write("alice", "1/x", put_);
   store_.ChangeAuth(DeleteUser{"alice"});
@@ -123,7 +123,7 @@ TEST_F(RequestIdTest, NewUserDoesNotInheritTheIdsOfADeletedOne) {
   EXPECT_FALSE(result.repeated);
 }
 
-TEST_F(RequestIdTest, StoredResultRequiresPermissionForTheRequest) {
+TEST_F(RequestIdTest, StoredResultRequiresPermission) {
   Write("1/anonymous", put_);
   store_.EnableAuthentication();
   store_.Write("alice", "1/x", put_);
@@ -146,23 +146,23 @@ TEST_F(RequestIdTest, RetryIsRecognizedAfterAuthenticationIsEnabledOrDisabled) {
   EXPECT_EQ(store_.Get("a")[0].version, 3);
 }
 
-TEST_F(RequestIdTest, RetryReportsTheSizeOfALargeResponse) {
+TEST_F(RequestIdTest, RetryReportsSizeOfLargeResponse) {
   store_.Put("a", std::string(500, 'x'));
-  const std::string command = EncodeCommand(ReadInAWrite("a"), {.request_id = "1/x"});
+  const std::string command = EncodeCommand(ReadInWriteTxn("a"), {.request_id = "1/x"});
   store_.ApplyBytes({command});
   const SlotCommands slot{store_.machine().applied().next(), {command}};
   const auto results =
       store_.machine().Apply({&slot, 1}, [](size_t, size_t bytes) { return bytes < 500; });
-  EXPECT_EQ(results->front().error, Error::kAnswerDropped);
+  EXPECT_EQ(results->front().error, Error::kResponseDropped);
 }
 
-TEST(ResponseCodecTest, NeverDecodesAResponseOfAnotherKind) {
+TEST(ResponseCodecTest, RejectsResponseOfAnotherKind) {
   const std::string bytes = EncodeResponse(PutResponse());
   EXPECT_TRUE(DecodeResponseTo(PutRequest(), bytes).has_value());
   EXPECT_FALSE(DecodeResponseTo(DeleteRangeRequest(), bytes).has_value());
 }
 
-TEST(ParseRequestIdTest, SplitsAtTheFirstSlash) {
+TEST(ParseRequestIdTest, SplitsAtFirstSlash) {
   EXPECT_EQ(ParseRequestId("17/a/b")->revision, 17);
   EXPECT_EQ(ParseRequestId("17/a/b")->name, "a/b");
   for (const char* text : {"", "/", "order", "17", "17/", "/order", "x/order", "0/order", "-1/o"}) {

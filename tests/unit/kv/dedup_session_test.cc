@@ -20,14 +20,14 @@ class SessionTest : public ::testing::Test {
   Session Open(const std::string& user = DedupStore::kAnonymous) {
     constexpr int64_t kSecret = 0x5ec7e7;
     const Result result =
-        store_.Apply(OpenSessionRequest{kSecret}, {.asker = DedupStore::As(user)});
+        store_.Apply(OpenSessionRequest{kSecret}, {.principal = DedupStore::As(user)});
     return {user, std::get<OpenSessionResponse>(result.response).id, kSecret};
   }
 
   Result Write(const Session& session, int64_t sequence, int64_t first_needed,
                const Request& request = PutWithPrevious("a")) {
     return store_.Apply(
-        request, {.asker = DedupStore::As(session.user),
+        request, {.principal = DedupStore::As(session.user),
                   .session = SessionWrite{session.id, session.secret, sequence, first_needed}});
   }
 
@@ -46,7 +46,7 @@ TEST_F(SessionTest, WritesInAnyOrderExecuteOnce) {
   EXPECT_EQ(store_.Get("a")[0].version, 2);
 }
 
-TEST_F(SessionTest, RejectsADelayedAttemptBelowTheFirstNeededSequence) {
+TEST_F(SessionTest, RejectsDelayedAttemptBelowFirstNeededSequence) {
   const Session session = Open();
   Write(session, 0, 0);
   Write(session, 2, 2);
@@ -59,7 +59,7 @@ TEST_F(SessionTest, ReleasedResultsTakeNoSpace) {
   store_.Put("large", std::string(500, 'x'));
   const Session session = Open();
   for (int i = 0; i < 200; ++i) {
-    ASSERT_EQ(Write(session, i, i, ReadInAWrite("large")).error, Error::kNone) << i;
+    ASSERT_EQ(Write(session, i, i, ReadInWriteTxn("large")).error, Error::kNone) << i;
   }
   EXPECT_EQ(store_.Records("session"), 1u);
   EXPECT_EQ(store_.Records("response"), 1u);
@@ -67,14 +67,14 @@ TEST_F(SessionTest, ReleasedResultsTakeNoSpace) {
   EXPECT_EQ(store_.revision(), 2) << "sessions need no empty revisions";
 }
 
-TEST_F(SessionTest, RejectsASequenceBeyondTheWindow) {
+TEST_F(SessionTest, RejectsSequenceBeyondWindow) {
   const Session session = Open();
   EXPECT_EQ(Write(session, kSessionWindow, 0).error, Error::kSessionWindowFull);
   EXPECT_EQ(Write(session, INT64_MAX, INT64_MIN).error, Error::kSessionWindowFull);
   EXPECT_EQ(Write(session, kSessionWindow, 1).error, Error::kNone);
 }
 
-TEST_F(SessionTest, DelayedAttemptOfARejectedWriteDoesNotExecute) {
+TEST_F(SessionTest, DelayedAttemptOfRejectedWriteDoesNotExecute) {
   const Session session = Open();
   const PutRequest leased{.key = "a", .lease = 9};
   EXPECT_EQ(Write(session, 0, 0, leased).error, Error::kLeaseNotFound);
@@ -83,7 +83,7 @@ TEST_F(SessionTest, DelayedAttemptOfARejectedWriteDoesNotExecute) {
   EXPECT_TRUE(store_.Get("a").empty());
 }
 
-TEST_F(SessionTest, RequiresThePrincipalAndTheSecret) {
+TEST_F(SessionTest, RequiresPrincipalAndSecret) {
   store_.EnableAuthentication();
   const Session alice = Open("alice");
   Open("bob");
@@ -93,7 +93,7 @@ TEST_F(SessionTest, RequiresThePrincipalAndTheSecret) {
   EXPECT_EQ(store_.revision(), 1);
 }
 
-TEST_F(SessionTest, AuthorizesAWriteWhenItExecutes) {
+TEST_F(SessionTest, AuthorizesWriteAtExecution) {
   store_.EnableAuthentication();
   const Session session = Open("alice");
   const std::string first = Text(Write(session, 0, 0));
@@ -102,7 +102,7 @@ TEST_F(SessionTest, AuthorizesAWriteWhenItExecutes) {
   EXPECT_EQ(Text(Write(session, 0, 0)), first);
 }
 
-TEST_F(SessionTest, EvictsTheLeastRecentlyUsedSessionAndNeverReopensIt) {
+TEST_F(SessionTest, EvictsLeastRecentlyUsedSessionPermanently) {
   const Session active = Open();
   const Session idle = Open();
   Write(idle, 0, 0);

@@ -26,10 +26,10 @@ class DedupStore : public Store {
   explicit DedupStore(const DedupLimits& limits = kSmallDedupLimits) : Store({.dedup = limits}) {}
 
   // Identifies `user` with credentials that are always current.
-  static Asker As(const std::string& user) { return {user, 1'000'000}; }
+  static Principal As(const std::string& user) { return {user, 1'000'000}; }
 
   Result Write(const std::string& user, const std::string& request_id, const Request& request) {
-    return Apply(request, {.request_id = request_id, .asker = As(user)});
+    return Apply(request, {.request_id = request_id, .principal = As(user)});
   }
 
   // Returns a request ID that was not used before, built from `seen`.
@@ -42,8 +42,8 @@ class DedupStore : public Store {
     }
   }
 
-  void ChangeAuth(const RightsChange& change) {
-    ASSERT_EQ(Apply(RightsRequest{change}, {.asker = As("root")}).error, Error::kNone);
+  void ChangeAuth(const AuthChange& change) {
+    ASSERT_EQ(Apply(AuthRequest{change}, {.principal = As("root")}).error, Error::kNone);
   }
   void AddAdmin(const std::string& user) {
     ChangeAuth(AddUser{user, "hash"});
@@ -73,7 +73,7 @@ inline DeleteRangeRequest DeleteMissingKey() {
 }
 
 // Returns the value of `key`, and does not advance the revision.
-inline TxnRequest ReadInAWrite(const std::string& key) {
+inline TxnRequest ReadInWriteTxn(const std::string& key) {
   return {.success = {RangeRequest{.key = key}, DeleteMissingKey()}};
 }
 

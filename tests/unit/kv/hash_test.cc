@@ -15,12 +15,12 @@
 namespace synod::kv {
 namespace {
 
-bool Never() {
+bool NeverCancelled() {
   return false;
 }
 
 ReadResult<HashResponse> TryHash(Store& store, Revision revision = 0) {
-  return store.machine().View()->Hash(revision, Never);
+  return store.machine().View()->Hash(revision, NeverCancelled);
 }
 
 uint32_t HashOf(Store& store, Revision revision = 0) {
@@ -38,7 +38,7 @@ void WriteHistory(Store& store) {
   store.Put("c", "1");
 }
 
-TEST(HashTest, SaysOfWhatItIs) {
+TEST(HashTest, ReportsRevisionAndCompactRevision) {
   Store store;
   WriteHistory(store);
   ASSERT_EQ(store.Compact(3), Error::kNone);
@@ -52,7 +52,7 @@ TEST(HashTest, SaysOfWhatItIs) {
 }
 
 // Members are never asked at the same moment: what has come since must not show.
-TEST(HashTest, OfARevisionIsTheSameWhateverCameLater) {
+TEST(HashTest, IsUnaffectedByLaterRevisions) {
   Store early;
   WriteHistory(early);
   Store late;
@@ -94,7 +94,7 @@ class PacedReplica {
 };
 
 // Else the comparison of members would find differences where there are none.
-TEST(HashTest, ReplicasOfOneLogNeverDiffer) {
+TEST(HashTest, MatchesAcrossReplicasOfSameLog) {
   constexpr int kLogs = 20;
   constexpr int kCommands = 500;
   int compared = 0;
@@ -111,8 +111,8 @@ TEST(HashTest, ReplicasOfOneLogNeverDiffer) {
     PacedReplica b(log, seed + kLogs);
     Random random(seed);
     while (!a.done() || !b.done()) {
-      PacedReplica& behind = random.Below(2) == 0 ? a : b;
-      (behind.done() ? a.done() ? b : a : behind).Step();
+      PacedReplica& chosen = random.Below(2) == 0 ? a : b;
+      (chosen.done() ? a.done() ? b : a : chosen).Step();
       const Revision revision = std::min(a.store().revision(), b.store().revision());
       const ReadResult<HashResponse> ours = TryHash(a.store(), revision);
       const ReadResult<HashResponse> theirs = TryHash(b.store(), revision);
@@ -125,7 +125,7 @@ TEST(HashTest, ReplicasOfOneLogNeverDiffer) {
   EXPECT_GT(compared, 10 * kLogs);
 }
 
-TEST(HashTest, SeesEveryDifferenceThatCanBeRead) {
+TEST(HashTest, DetectsEveryObservableDifference) {
   const auto hash = [](const std::function<void(Store&)>& fill) {
     Store store;
     fill(store);
@@ -170,10 +170,10 @@ TEST(HashTest, SeesEveryDifferenceThatCanBeRead) {
 }
 
 // One bit of one version that nobody has read since.
-TEST(HashTest, SeesAVersionThatRotted) {
+TEST(HashTest, DetectsCorruptedVersion) {
   Store store;
   WriteHistory(store);
-  const uint32_t sound = HashOf(store);
+  const uint32_t intact = HashOf(store);
   std::string bytes;
   const std::string key = HistoryKey({4, 0}, "a");  // has the version that was replaced
   ASSERT_TRUE(*store.engine().Get(storage::Column::kHistory, key, &bytes));
@@ -184,28 +184,28 @@ TEST(HashTest, SeesAVersionThatRotted) {
   batch->Put(storage::Column::kHistory, key, bytes);
   ASSERT_TRUE(store.engine().Write(*batch).ok());
   store.ApplyBytes({});  // a new view
-  EXPECT_NE(HashOf(store), sound);
+  EXPECT_NE(HashOf(store), intact);
 }
 
-TEST(HashTest, OfAViewThatACompactionOvertookIsNone) {
+TEST(HashTest, ReturnsCompactedAfterConcurrentCompaction) {
   Store store;
   WriteHistory(store);
   const auto view = store.machine().View();
   ASSERT_EQ(store.Compact(5), Error::kNone);
-  EXPECT_EQ(view->Hash(0, Never).error, Error::kNone) << "nothing is gone yet";
+  EXPECT_EQ(view->Hash(0, NeverCancelled).error, Error::kNone) << "nothing is gone yet";
   ASSERT_TRUE(store.engine().Flush().ok());
   ASSERT_TRUE(store.machine().DurableApplied().ok());
-  EXPECT_EQ(view->Hash(0, Never).error, Error::kCompacted);
+  EXPECT_EQ(view->Hash(0, NeverCancelled).error, Error::kCompacted);
   EXPECT_EQ(TryHash(store).error, Error::kNone);
 }
 
-TEST(HashTest, EndsWhenNobodyWaitsForIt) {
+TEST(HashTest, StopsWhenCancelled) {
   Store keys;
   for (int i = 0; i < 300; ++i) keys.Put(absl::StrCat("k", i), "v");
   Store history;
   for (int i = 0; i < 300; ++i) history.Put("k", absl::StrCat(i));
   for (Store* store : {&keys, &history}) {
-    EXPECT_EQ(store->machine().View()->Hash(0, [] { return true; }).error, Error::kGivenUp);
+    EXPECT_EQ(store->machine().View()->Hash(0, [] { return true; }).error, Error::kCancelled);
   }
 }
 

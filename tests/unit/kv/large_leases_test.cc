@@ -53,11 +53,12 @@ class LargeLeasesTest : public ::testing::Test {
 
   // Adds the user "u", who may write `ranges`.
   void AddWriter(const std::vector<Span>& ranges) {
-    store_.Apply(RightsRequest{AddUser{"u", "hash"}});
-    store_.Apply(RightsRequest{AddRole{"r"}});
-    store_.Apply(RightsRequest{GrantRole{"u", "r"}});
+    store_.Apply(AuthRequest{AddUser{"u", "hash"}});
+    store_.Apply(AuthRequest{AddRole{"r"}});
+    store_.Apply(AuthRequest{GrantRole{"u", "r"}});
     for (const Span& range : ranges) {
-      store_.Apply(RightsRequest{GrantPermission{"r", {Right::kWrite, range.lower, range.upper}}});
+      store_.Apply(
+          AuthRequest{GrantPermission{"r", {PermissionType::kWrite, range.lower, range.upper}}});
     }
   }
   // Returns whether "u" may renew the lease, and counts the seeks in `seeks_`.
@@ -65,8 +66,8 @@ class LargeLeasesTest : public ::testing::Test {
     seeks_ = 0;
     const auto count_seek = [this] { return ++seeks_ < 0; };
     const auto view = store_.machine().View();
-    const Asker user{"u", view->rights().revision()};
-    return view->Check(user, AccessOf(RenewLease{lease}), count_seek) == Error::kNone;
+    const Principal user{"u", view->auth().revision()};
+    return view->Authorize(user, RequiredAccessFor(RenewLease{lease}), count_seek) == Error::kNone;
   }
 
   Store store_;
@@ -107,7 +108,7 @@ TEST_F(LargeLeasesTest, PermissionCheckSkipsDeletedKeys) {
   EXPECT_LE(seeks_, 3) << "the keys of a deleted range";
 }
 
-TEST_F(LargeLeasesTest, PlainRevocationOnlyReportsTheGrant) {
+TEST_F(LargeLeasesTest, PlainRevocationOnlyReportsGrant) {
   const Revision before = store_.revision();
   const LeaseRevokeResponse response = Revoke({.id = 2});
   EXPECT_TRUE(response.more);
@@ -142,11 +143,11 @@ TEST_F(LargeLeasesTest, WatchersSeeEveryDeletedKeyOnce) {
   }
   const auto expect_changes = [&] {
     ChangeList list;
-    for (ChangePlace place{{revision, 0}, {}}; place.position.revision == revision;) {
-      list.left = 700;
-      const auto end = store_.machine().View()->Changes(place, list);
+    for (ChangeCursor cursor{{revision, 0}, {}}; cursor.position.revision == revision;) {
+      list.remaining = 700;
+      const auto end = store_.machine().View()->Changes(cursor, list);
       ASSERT_EQ(end.error, Error::kNone);
-      place = end.response;
+      cursor = end.response;
     }
     ASSERT_THAT(list.changes, SizeIs(expected.size()));
     for (size_t i = 0; i < expected.size(); ++i) ASSERT_EQ(list.changes[i], Text(expected[i]));
@@ -161,7 +162,7 @@ TEST_F(LargeLeasesTest, WatchersSeeEveryDeletedKeyOnce) {
   expect_changes();
 }
 
-TEST_F(LargeLeasesTest, LeaseAboveTheLimitsIsRevokedInPieces) {
+TEST_F(LargeLeasesTest, LeaseAboveLimitsIsRevokedInBatches) {
   const std::atomic<Revision> dropped{-1};
   Buckets buckets = *Buckets::Load(store_.engine());
   const EngineVersions stored(store_.engine(), buckets, dropped, {});
@@ -171,15 +172,15 @@ TEST_F(LargeLeasesTest, LeaseAboveTheLimitsIsRevokedInPieces) {
     Mutation mutation(writes, {.revision = revision++});
     return **RevokeLease(writes, mutation, {.id = 1, .large = true}, limits);
   };
-  Allowance allowance(kMaxResultBytes);
-  const auto count = [&] { return *CountLive(writes, {"k/", "k0"}, kNewest, allowance); };
+  RequestBudget budget(kMaxResultBytes);
+  const auto count = [&] { return *CountLive(writes, {"k/", "k0"}, kNewest, budget); };
 
   EXPECT_TRUE(revoke({.keys = 1111}).more);
   EXPECT_EQ(count(), 2 * kKeysPerLease - 1111);
   EXPECT_EQ(revoke({.key_bytes = 10 * NumberedKey(0).size()}).keys, 10);
   // A key that is attached between two pieces may sort before the remaining ones.
   Mutation put(writes, {.revision = revision++});
-  ASSERT_TRUE(put.Put({.key = NumberedKey(0), .lease = 1}, allowance).ok());
+  ASSERT_TRUE(put.Put({.key = NumberedKey(0), .lease = 1}, budget).ok());
   EXPECT_FALSE(revoke({}).more);
   EXPECT_EQ(count(), kKeysPerLease);
   EXPECT_FALSE(FindLease(writes, 1)->has_value());
@@ -187,13 +188,13 @@ TEST_F(LargeLeasesTest, LeaseAboveTheLimitsIsRevokedInPieces) {
 
 // Small buckets and a `large_value` of zero make one replica delete every lease in bulk, while the
 // other one writes tombstones.
-TEST(BulkRevocationTest, MatchesRevocationKeyByKey) {
+TEST(BulkRevocationTest, MatchesPerKeyRevocation) {
   Store bulk({.bucket_keys = 8, .large_value = 0});
   Store plain;
   Random random(1);
   const auto key = [&] { return NumberedKey(static_cast<int>(random.Below(100))); };
   const auto lease = [&] { return static_cast<int64_t>(random.Between(1, 3)); };
-  const auto draw = [&]() -> Request {
+  const auto random_request = [&]() -> Request {
     if (random.Chance(0.8)) return PutRequest{.key = key(), .lease = lease()};
     if (random.Chance(0.6)) return LeaseGrantRequest{lease(), 60};
     if (random.Chance(0.6)) return LeaseRevokeRequest{.id = lease(), .large = true};
@@ -201,7 +202,7 @@ TEST(BulkRevocationTest, MatchesRevocationKeyByKey) {
     return CompactRequest{plain.revision() - 10};
   };
   for (int step = 0; step < 2000; ++step) {
-    const Request request = draw();
+    const Request request = random_request();
     ASSERT_EQ(Text(bulk.Apply(request)), Text(plain.Apply(request))) << "step " << step;
     if (step % 20 != 0) continue;
     bulk.SweepAll();

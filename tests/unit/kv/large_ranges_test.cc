@@ -20,7 +20,7 @@ using ::testing::IsEmpty;
 constexpr int kKeys = 20'000;
 constexpr uint32_t kBucketKeys = 64;
 // Of some hundred keys each: what is looked at one by one.
-constexpr int kEdges = 2 * kBucketKeys;
+constexpr int kEdgeKeys = 2 * kBucketKeys;
 
 std::string KeyOf(int i) {
   return absl::StrFormat("k/%05d", i);
@@ -47,39 +47,39 @@ class LargeRangesTest : public ::testing::Test {
 };
 
 // A read asks whether to give up every 256 records that it looks at.
-TEST_F(LargeRangesTest, APageAndACountLookAtFewKeys) {
+TEST_F(LargeRangesTest, PageAndCountScanFewKeys) {
   const auto view = store_.machine().View();
-  int asked = 0;
-  const auto count_questions = [&] { return ++asked > 2; };
+  int checks = 0;
+  const auto count_checks = [&] { return ++checks > 2; };
   const RangeRequest page{.key = KeyOf(100), .range_end = "k0", .limit = 100};
-  const auto result = view->Range(page, {count_questions});
+  const auto result = view->Range(page, {count_checks});
   ASSERT_EQ(result.error, Error::kNone);
   EXPECT_EQ(result.response.count, kKeys - 100);
   EXPECT_EQ(result.response.kvs.size(), 100u);
   EXPECT_TRUE(result.response.more);
-  asked = 0;
+  checks = 0;
   const RangeRequest count{.key = KeyOf(1), .range_end = KeyOf(kKeys - 1), .count_only = true};
-  EXPECT_EQ(view->Range(count, {count_questions}).response.count, kKeys - 2);
+  EXPECT_EQ(view->Range(count, {count_checks}).response.count, kKeys - 2);
 }
 
 // The pages of a long list are read at the revision of the first one while others write.
-TEST_F(LargeRangesTest, SoDoesAPageOfARecentRevision) {
+TEST_F(LargeRangesTest, PageAtRecentRevisionScansFewKeys) {
   store_.Delete(KeyOf(1));
   store_.Put(KeyOf(2), "new");
   store_.Put("k/new", "new");
   store_.Delete(KeyOf(500), KeyOf(700));
-  int asked = 0;
+  int checks = 0;
   const RangeRequest page{.key = KeyOf(3), .range_end = "k0", .limit = 10, .revision = 2};
-  const auto result = store_.machine().View()->Range(page, {[&] { return ++asked > 5; }});
+  const auto result = store_.machine().View()->Range(page, {[&] { return ++checks > 5; }});
   ASSERT_EQ(result.error, Error::kNone);
   EXPECT_EQ(result.response.count, kKeys - 3);
 }
 
-TEST_F(LargeRangesTest, ADeleteIsOneRevisionAndWritesLittle) {
+TEST_F(LargeRangesTest, DeleteUsesOneRevisionAndFewRecords) {
   const size_t history = store_.RecordsIn(Column::kHistory);
   EXPECT_EQ(store_.Delete(KeyOf(1), KeyOf(kKeys - 1)).deleted, kKeys - 2);
   EXPECT_EQ(store_.revision(), 3);
-  EXPECT_LE(store_.RecordsIn(Column::kHistory) - history, kEdges + 1);
+  EXPECT_LE(store_.RecordsIn(Column::kHistory) - history, kEdgeKeys + 1);
   EXPECT_EQ(All().count, 2);
   EXPECT_EQ(All(2).count, kKeys);
   EXPECT_EQ(All(2).kvs[77].value, "old");
@@ -87,7 +87,7 @@ TEST_F(LargeRangesTest, ADeleteIsOneRevisionAndWritesLittle) {
   EXPECT_EQ(store_.revision(), 3);
 }
 
-TEST_F(LargeRangesTest, AKeyPutAgainBeginsAnewAndTheRestStaysDeleted) {
+TEST_F(LargeRangesTest, RecreatingKeyLeavesOthersDeleted) {
   store_.Delete("k/", "k0");
   store_.Put(KeyOf(500), "new");  // revision 4
   EXPECT_EQ(Text(store_.Get(KeyOf(500))[0]), KeyOf(500) + "=new@4/c4/v1/l0");
@@ -99,7 +99,7 @@ TEST_F(LargeRangesTest, AKeyPutAgainBeginsAnewAndTheRestStaysDeleted) {
 }
 
 // R2, and what follows it: deleted, filled and deleted again without a compaction.
-TEST_F(LargeRangesTest, EachRevisionOfManyDeletesIsWhatItWas) {
+TEST_F(LargeRangesTest, RepeatedDeletesPreserveEveryRevision) {
   for (int round = 0; round < 4; ++round) {
     EXPECT_EQ(store_.Delete("k/", "k0").deleted, round == 0 ? kKeys : round);
     for (int i = 0; i <= round; ++i) store_.Put(KeyOf(100 * i), absl::StrCat(round));
@@ -111,7 +111,7 @@ TEST_F(LargeRangesTest, EachRevisionOfManyDeletesIsWhatItWas) {
   }
 }
 
-TEST_F(LargeRangesTest, ATransactionSeesItsOwnLargeDelete) {
+TEST_F(LargeRangesTest, TxnSeesOwnBulkDelete) {
   const TxnRequest txn{
       .success = {DeleteRangeRequest{.key = "k/", .range_end = FromKey()},
                   PutRequest{.key = KeyOf(7), .value = "new"},
@@ -125,17 +125,17 @@ TEST_F(LargeRangesTest, ATransactionSeesItsOwnLargeDelete) {
   EXPECT_EQ(std::get<RangeResponse>(responses[3]).count, kKeys);
 }
 
-TEST_F(LargeRangesTest, ARefusedTransactionLeavesNothingOfItsLargeDelete) {
+TEST_F(LargeRangesTest, RejectedTxnRollsBackBulkDelete) {
   const uint32_t hash = *store_.machine().Hash();
   TxnRequest txn{.success = {DeleteRangeRequest{.key = "k/", .range_end = "k0"},
                              PutRequest{.key = "a", .value = std::string(1'000'000, 'x')}}};
   txn.success.insert(txn.success.end(), 20, RangeRequest{.key = "a"});
-  EXPECT_EQ(store_.Apply(txn).error, Error::kAnswerTooLarge);
+  EXPECT_EQ(store_.Apply(txn).error, Error::kResponseTooLarge);
   EXPECT_EQ(*store_.machine().Hash(), hash);
   EXPECT_EQ(store_.Delete("k/", "k0").deleted, kKeys);
 }
 
-TEST_F(LargeRangesTest, ComparesThatFailAreChargedForTheValuesTheyRead) {
+TEST_F(LargeRangesTest, FailedComparesAreChargedForValuesRead) {
   store_.Put("large", std::string(1'400'000, 'x'));
   const TxnRequest fails{.compare = {{.target = CompareTarget::kValue, .key = "large"}}};
   TxnRequest txn{.success = {PutRequest{.key = "a"}}};
@@ -144,7 +144,7 @@ TEST_F(LargeRangesTest, ComparesThatFailAreChargedForTheValuesTheyRead) {
 }
 
 // 130 bytes that would hold up all writes for minutes, on every replica and at each restart.
-TEST_F(LargeRangesTest, ACommandLooksAtSoManyKeysAndNoMore) {
+TEST_F(LargeRangesTest, LimitsKeysScannedPerCommand) {
   const RangeRequest none{.key = "k/", .range_end = "k0", .min_mod_revision = 1'000'000};
   const Compare always{.result = CompareResult::kGreater, .key = "k/", .range_end = "k0"};
   TxnRequest filters{.success = {PutRequest{.key = "a"}, none, none}};
@@ -172,7 +172,7 @@ TEST_F(LargeRangesTest, ACommandLooksAtSoManyKeysAndNoMore) {
       << "a read harms nobody";
 }
 
-TEST_F(LargeRangesTest, ACompactionFreesTheKeysAndTheirBuckets) {
+TEST_F(LargeRangesTest, CompactionFreesKeysAndBuckets) {
   store_.Delete("k/", "k0");
   store_.Put(KeyOf(5), "new");
   EXPECT_GT(store_.RecordsIn(Column::kMeta, "kv.bucket."), kKeys / kBucketKeys);
@@ -188,7 +188,7 @@ TEST_F(LargeRangesTest, ACompactionFreesTheKeysAndTheirBuckets) {
   EXPECT_EQ(All().count, 1);
 }
 
-TEST_F(LargeRangesTest, ARestartKnowsWhatWasDeleted) {
+TEST_F(LargeRangesTest, BulkDeleteSurvivesRestart) {
   ASSERT_TRUE(store_.engine().Flush().ok());
   store_.Delete("k/", "k0");
   store_.Reopen();  // before the delete
@@ -201,39 +201,40 @@ TEST_F(LargeRangesTest, ARestartKnowsWhatWasDeleted) {
 }
 
 // 120 deletes that are each smaller than a bucket took half a gigabyte.
-TEST(ManyDeletesTest, CopyFewValuesAndCanBeUndone) {
+TEST(ManyDeletesTest, CopiesFewValuesAndRollsBack) {
   constexpr int kRanges = 120;
-  constexpr int kEach = 50;
+  constexpr int kKeysPerRange = 50;
   const std::string value(4000, 'v');
   Store store;
-  for (int i = 0; i < kRanges * kEach; ++i) store.Put(KeyOf(i), value);
+  for (int i = 0; i < kRanges * kKeysPerRange; ++i) store.Put(KeyOf(i), value);
   const Revision before = store.revision();
   TxnRequest deletes;
-  for (int i = 0; i < kRanges * kEach; i += kEach) {
+  for (int i = 0; i < kRanges * kKeysPerRange; i += kKeysPerRange) {
     deletes.success.emplace_back(
-        DeleteRangeRequest{.key = KeyOf(i + 1), .range_end = KeyOf(i + kEach)});
+        DeleteRangeRequest{.key = KeyOf(i + 1), .range_end = KeyOf(i + kKeysPerRange)});
   }
   RangeRequest all{.key = "k/", .range_end = "k0"};
-  TxnRequest refused = deletes;
+  TxnRequest rejected = deletes;
   all.revision = before;
-  refused.success.emplace_back(all);
-  ASSERT_EQ(store.Apply(refused).error, Error::kAnswerTooLarge);
-  EXPECT_EQ(store.Range({.key = "k/", .range_end = "k0", .limit = 1}).count, kRanges * kEach);
+  rejected.success.emplace_back(all);
+  ASSERT_EQ(store.Apply(rejected).error, Error::kResponseTooLarge);
+  EXPECT_EQ(store.Range({.key = "k/", .range_end = "k0", .limit = 1}).count,
+            kRanges * kKeysPerRange);
 
   ASSERT_EQ(store.Apply(deletes).error, Error::kNone);
-  const size_t records = store.RecordsIn(Column::kHistory) - kRanges * kEach;
+  const size_t records = store.RecordsIn(Column::kHistory) - kRanges * kKeysPerRange;
   EXPECT_LT(records * value.size(), 5u << 20);
   ASSERT_TRUE(store.engine().Flush().ok());
   store.Reopen();
-  EXPECT_EQ(std::ssize(store.Range(all).kvs), kRanges * kEach);
+  EXPECT_EQ(std::ssize(store.Range(all).kvs), kRanges * kKeysPerRange);
   all.revision = 0;
   EXPECT_EQ(std::ssize(store.Range(all).kvs), kRanges);
 }
 
 // What a command may look at must not depend on how a replica has stored its keys, or states
 // diverge.
-TEST(KeyAllowanceTest, ReplicasRefuseAtTheSamePoint) {
-  constexpr int kFew = 3000;
+TEST(KeyBudgetTest, ReplicasRejectAtSameThreshold) {
+  constexpr int kKeysPerFill = 3000;
   Store replicas[] = {Store({.bucket_keys = 64}),
                       Store({.cache_bytes = 0, .bucket_keys = 1000, .large_value = 0})};
   const auto apply = [&](const Request& request) {
@@ -249,33 +250,33 @@ TEST(KeyAllowanceTest, ReplicasRefuseAtTheSamePoint) {
     }
     SYNOD_CHECK(apply(txn).error == Error::kNone);
   };
-  fill(0, kFew);
+  fill(0, kKeysPerFill);
   apply(DeleteRangeRequest{.key = KeyOf(100), .range_end = KeyOf(900)});
   apply(CompactRequest{.revision = replicas[0].revision()});
   replicas[1].SweepAll();
   const Revision old = replicas[0].revision();
   fill(500, 700);
   apply(DeleteRangeRequest{.key = KeyOf(650), .range_end = KeyOf(1501)});
-  fill(kFew, 2 * kFew);
-  for (int i = 0; i < 50; ++i) apply(DeleteRangeRequest{.key = KeyOf(kFew + 7 * i)});
+  fill(kKeysPerFill, 2 * kKeysPerFill);
+  for (int i = 0; i < 50; ++i) apply(DeleteRangeRequest{.key = KeyOf(kKeysPerFill + 7 * i)});
 
   const RangeRequest all{.key = "k/", .range_end = "k0", .limit = 1};
   RangeRequest filtered = all;
   filtered.min_create_revision = 1'000'000;
-  RangeRequest then = all;
-  then.revision = old;
-  RangeRequest count_then = then;
-  count_then.count_only = true;
-  for (const RangeRequest& shape : {filtered, then, count_then}) {
-    size_t taken = 0;
-    size_t refused = 0;
-    while (refused != taken + 1) {
-      const size_t middle = refused == 0 ? 2 * taken + 1 : (taken + refused) / 2;
+  RangeRequest historical = all;
+  historical.revision = old;
+  RangeRequest historical_count = historical;
+  historical_count.count_only = true;
+  for (const RangeRequest& shape : {filtered, historical, historical_count}) {
+    size_t accepted = 0;
+    size_t rejected = 0;
+    while (rejected != accepted + 1) {
+      const size_t middle = rejected == 0 ? 2 * accepted + 1 : (accepted + rejected) / 2;
       TxnRequest txn{.success = {PutRequest{.key = "a"}}};
       txn.success.insert(txn.success.end(), middle, shape);
       const Error error = apply(txn).error;
       ASSERT_TRUE(error == Error::kNone || error == Error::kTooManyKeys);
-      (error == Error::kNone ? taken : refused) = middle;
+      (error == Error::kNone ? accepted : rejected) = middle;
     }
   }
   EXPECT_EQ(*replicas[0].machine().Hash(), *replicas[1].machine().Hash());

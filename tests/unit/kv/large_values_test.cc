@@ -37,7 +37,7 @@ size_t OtherBytes(Store& store) {
 }
 
 // A command of twenty bytes would else move a megabyte, on every replica and at each restart.
-TEST(LargeValuesTest, ReplacingDeletingAndKeepingThemCopiesNothing) {
+TEST(LargeValuesTest, OverwriteDeleteAndIgnoreValueDoNotCopy) {
   Store store;
   for (int i = 0; i < 10; ++i) store.Put(absl::StrCat("big/", i), Large('x'));  // revision 11
   for (int i = 0; i < 20; ++i) {
@@ -55,7 +55,7 @@ TEST(LargeValuesTest, ReplacingDeletingAndKeepingThemCopiesNothing) {
   EXPECT_THAT(store.Get("big/3"), IsEmpty());
 }
 
-TEST(LargeValuesTest, TheyAreReadLikeOthers) {
+TEST(LargeValuesTest, AreReadLikeInlineValues) {
   Store store;
   store.Put("a", Large('a'));
   store.Put("b", Large('b'));
@@ -80,7 +80,7 @@ TEST(LargeValuesTest, TheyAreReadLikeOthers) {
   EXPECT_EQ(erased.prev_kvs[1].value, Large('b'));
 }
 
-TEST(LargeValuesTest, OneGoesWhenTheFloorPassesWhatReplacedIt) {
+TEST(LargeValuesTest, ReplacedValueIsSweptAfterCompaction) {
   Store store;
   store.Put("a", Large('1'));  // revision 2
   store.Apply(PutRequest{.key = "a", .ignore_value = true});
@@ -96,12 +96,12 @@ TEST(LargeValuesTest, OneGoesWhenTheFloorPassesWhatReplacedIt) {
   EXPECT_EQ(view->Range({.key = "a", .revision = 3}).response.kvs[0].value, Large('1'));
 }
 
-TEST(LargeValuesTest, ARefusedCommandLeavesNone) {
+TEST(LargeValuesTest, RejectedCommandLeavesNoValue) {
   Store store;
   store.Put("a", Large('1'));
   TxnRequest txn{.success = {PutRequest{.key = "a", .value = Large('2')}}};
   txn.success.insert(txn.success.end(), 20, RangeRequest{.key = "a"});
-  ASSERT_EQ(store.Apply(txn).error, Error::kAnswerTooLarge);
+  ASSERT_EQ(store.Apply(txn).error, Error::kResponseTooLarge);
   EXPECT_EQ(Values(store), 1u);
   ASSERT_EQ(store.Compact(2), Error::kNone);
   store.SweepAll();
@@ -109,7 +109,7 @@ TEST(LargeValuesTest, ARefusedCommandLeavesNone) {
 }
 
 // After any history, crashes included, exactly those are left that a reader can ask for.
-TEST(LargeValuesTest, NoneIsLostAndNoneIsForgotten) {
+TEST(LargeValuesTest, RandomHistoriesNeitherLoseNorLeakValues) {
   for (uint64_t seed = 1; seed <= 100; ++seed) {
     Store store({.cache_bytes = 500, .bucket_keys = 3, .large_value = 0});
     Random random(seed);

@@ -30,7 +30,7 @@ class LeasesTest : public ::testing::Test {
   Result Revoke(int64_t id) { return store_.Apply(LeaseRevokeRequest{.id = id, .large = true}); }
 
   // What a leader decides.
-  Result Decide(const CommandHeader& leader, const Request& request) {
+  Result ApplyAsLeader(const CommandHeader& leader, const Request& request) {
     const std::string command = EncodeCommand(request, leader);
     return store_.ApplyBytes({command})[0];
   }
@@ -46,7 +46,7 @@ class LeasesTest : public ::testing::Test {
   Store store_;
 };
 
-TEST_F(LeasesTest, AnIdIsGrantedOnce) {
+TEST_F(LeasesTest, RejectsDuplicateId) {
   EXPECT_EQ(Grant(7, 60), Error::kNone);
   EXPECT_EQ(Grant(7, 90), Error::kLeaseExists);
   EXPECT_EQ(Grant(-1), Error::kNone);
@@ -58,7 +58,7 @@ TEST_F(LeasesTest, AnIdIsGrantedOnce) {
   EXPECT_EQ(store_.revision(), 1) << "leases make no revision";
 }
 
-TEST_F(LeasesTest, EndWithAllTheirKeysAtOneRevision) {
+TEST_F(LeasesTest, RevokeDeletesAllKeysInOneRevision) {
   Grant(7);
   Grant(8);
   for (const char* key : {"c", "a", "b"}) EXPECT_EQ(Put(key, 7), Error::kNone);
@@ -82,7 +82,7 @@ TEST_F(LeasesTest, EndWithAllTheirKeysAtOneRevision) {
 }
 
 // etcd issue 9294.
-TEST_F(LeasesTest, AHundredThousandKeysEndAtOneRevision) {
+TEST_F(LeasesTest, RevokeDeletesHundredThousandKeysInOneRevision) {
   constexpr int kLeasedKeys = 100'000;
   Grant(7);
   store_.Put("free", "v");
@@ -100,14 +100,14 @@ TEST_F(LeasesTest, AHundredThousandKeysEndAtOneRevision) {
   EXPECT_EQ(store_.Range({.key = FromKey(), .range_end = FromKey()}).count, 1);
 }
 
-TEST_F(LeasesTest, ManyKeysLeaveAStrangerBetweenThem) {
+TEST_F(LeasesTest, RevokeKeepsInterleavedUnleasedKey) {
   Grant(7);
   for (int i = 0; i < 2000; ++i) Put(absl::StrCat("k", i), i == 500 ? 0 : 7);
   EXPECT_EQ(std::get<LeaseRevokeResponse>(Revoke(7).response).keys, 1999);
   EXPECT_EQ(store_.Range({.key = FromKey(), .range_end = FromKey()}).count, 1);
 }
 
-TEST_F(LeasesTest, AKeyHasTheLeaseOfItsNewestVersion) {
+TEST_F(LeasesTest, KeyBelongsToLeaseOfNewestVersion) {
   Grant(7);
   Grant(8);
   for (const char* key : {"moved", "freed", "deleted", "kept"}) Put(key, 7);
@@ -122,21 +122,21 @@ TEST_F(LeasesTest, AKeyHasTheLeaseOfItsNewestVersion) {
   EXPECT_EQ(store_.Get("moved")[0].lease, 8);
 }
 
-TEST_F(LeasesTest, ATransactionThatIsUndoneAttachesNothing) {
+TEST_F(LeasesTest, RolledBackTxnAttachesNoKeys) {
   Grant(7);
   const std::string half(kMaxResultBytes / 2, 'v');
   for (const char* key : {"x", "y"}) store_.Put(key, half);
   TxnRequest txn;
   txn.success = {PutRequest{.key = "a", .lease = 7}, RangeRequest{.key = "x"},
                  RangeRequest{.key = "y"}};
-  EXPECT_EQ(store_.Apply(txn).error, Error::kAnswerTooLarge);
+  EXPECT_EQ(store_.Apply(txn).error, Error::kResponseTooLarge);
   EXPECT_THAT(KeysOf(7), IsEmpty());
   EXPECT_EQ(IndexRecords(7), 0u);
 }
 
 // A large delete looks at no key: what the index still names is not live, and a lease of the same
 // id must not get it.
-TEST_F(LeasesTest, KeysTakenByALargeDeleteAreNotTheirs) {
+TEST_F(LeasesTest, BulkDeletedKeysAreDetached) {
   Grant(7);
   for (int i = 0; i < 3000; ++i) Put(absl::StrCat("k", i), 7);
   store_.Delete("k", "l");
@@ -152,7 +152,7 @@ TEST_F(LeasesTest, KeysTakenByALargeDeleteAreNotTheirs) {
   EXPECT_EQ(store_.Range({.key = FromKey(), .range_end = FromKey()}).count, 1);
 }
 
-TEST_F(LeasesTest, WhatALargeDeleteLeavesInTheIndexIsSweptWithTheKeys) {
+TEST_F(LeasesTest, SweepRemovesIndexRecordsOfBulkDeletedKeys) {
   Grant(7);
   for (int i = 0; i < 3000; ++i) Put(absl::StrCat("k", i), 7);
   store_.Delete("k", "l");
@@ -161,7 +161,7 @@ TEST_F(LeasesTest, WhatALargeDeleteLeavesInTheIndexIsSweptWithTheKeys) {
   EXPECT_EQ(IndexRecords(7), 0u);
 }
 
-TEST_F(LeasesTest, LastAsLongAsTheSlotThatGrantedThem) {
+TEST_F(LeasesTest, RecoversToLastFlushedSlot) {
   Grant(7);
   Put("a", 7);
   ASSERT_TRUE(store_.engine().Flush().ok());
@@ -174,18 +174,18 @@ TEST_F(LeasesTest, LastAsLongAsTheSlotThatGrantedThem) {
   EXPECT_THAT(store_.Get("a"), IsEmpty());
 }
 
-TEST_F(LeasesTest, ALeaderTakesThemOverFromThoseBeforeIt) {
+TEST_F(LeasesTest, NewLeaderFencesOffPreviousLeader) {
   Grant(7);
   Grant(8);
-  EXPECT_EQ(Decide(kFirstLeader, LeaseRevokeRequest{7}).error, Error::kLeaderChanged)
+  EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseRevokeRequest{7}).error, Error::kLeaderChanged)
       << "it has not taken them over";
-  EXPECT_EQ(Decide(kFirstLeader, LeaseCheckpointRequest()).error, Error::kNone);
-  EXPECT_EQ(Decide(kFirstLeader, LeaseRevokeRequest{7}).error, Error::kNone);
+  EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseCheckpointRequest()).error, Error::kNone);
+  EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseRevokeRequest{7}).error, Error::kNone);
 
   // What the first one decided comes late: a client may have renewed the lease at the next one.
-  EXPECT_EQ(Decide(kNextLeader, LeaseCheckpointRequest()).error, Error::kNone);
-  EXPECT_EQ(Decide(kFirstLeader, LeaseRevokeRequest{8}).error, Error::kLeaderChanged);
-  EXPECT_EQ(Decide(kFirstLeader, LeaseCheckpointRequest{{{8, 2, 5000}}}).error,
+  EXPECT_EQ(ApplyAsLeader(kNextLeader, LeaseCheckpointRequest()).error, Error::kNone);
+  EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseRevokeRequest{8}).error, Error::kLeaderChanged);
+  EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseCheckpointRequest{{{8, 2, 5000}}}).error,
             Error::kLeaderChanged);
   EXPECT_THAT(Leases(), ElementsAre(Lease{8, 60, 0, 2}));
   EXPECT_EQ(Revoke(8).error, Error::kNone) << "a client's counts always";
@@ -194,31 +194,32 @@ TEST_F(LeasesTest, ALeaderTakesThemOverFromThoseBeforeIt) {
 TEST_F(LeasesTest, CheckpointedLeasesLoseTtlAsLeaseTimeAdvances) {
   Grant(7);
   Grant(8);
-  Decide(kFirstLeader, LeaseCheckpointRequest{{{7, 1, 25'000}, {9, 3, 5'000}}});
+  ApplyAsLeader(kFirstLeader, LeaseCheckpointRequest{{{7, 1, 25'000}, {9, 3, 5'000}}});
   EXPECT_THAT(Leases(), ElementsAre(Lease{7, 60, 25, 1}, Lease{8, 60, 0, 2}));
-  Decide(kFirstLeader, LeaseCheckpointRequest{.time_ms = 10'900});
+  ApplyAsLeader(kFirstLeader, LeaseCheckpointRequest{.time_ms = 10'900});
   EXPECT_EQ(Leases()[0].remaining, 15) << "rounded up";
-  const Result takeover = Decide(kNextLeader, LeaseCheckpointRequest());
+  const Result takeover = ApplyAsLeader(kNextLeader, LeaseCheckpointRequest());
   EXPECT_EQ(std::get<LeaseCheckpointResponse>(takeover.response).time_ms, 10'900);
-  Decide(kNextLeader, LeaseCheckpointRequest{.time_ms = 99'000});
+  ApplyAsLeader(kNextLeader, LeaseCheckpointRequest{.time_ms = 99'000});
   EXPECT_EQ(Leases()[0].remaining, 1) << "zero would mean the full TTL";
-  Decide(kNextLeader, LeaseCheckpointRequest{{{7, 1, 0}}});
+  ApplyAsLeader(kNextLeader, LeaseCheckpointRequest{{{7, 1, 0}}});
   EXPECT_THAT(Leases(), ElementsAre(Lease{7, 60, 0, 1}, Lease{8, 60, 0, 2}));
 }
 
-TEST_F(LeasesTest, ExpiryAndCheckpointOfAnEndedGrantSpareALeaseWithTheSameId) {
-  Decide(kFirstLeader, LeaseCheckpointRequest());
+TEST_F(LeasesTest, StaleGrantCommandsDoNotAffectReusedId) {
+  ApplyAsLeader(kFirstLeader, LeaseCheckpointRequest());
   Grant(500, 2);
   Revoke(500);
   Grant(500, 600);
   Put("a", 500);
-  Decide(kFirstLeader, LeaseCheckpointRequest{{{.id = 500, .grant = 1, .time_ms = 1000}}});
-  EXPECT_EQ(Decide(kFirstLeader, LeaseRevokeRequest{.id = 500, .grant = 1}).error, Error::kNone);
+  ApplyAsLeader(kFirstLeader, LeaseCheckpointRequest{{{.id = 500, .grant = 1, .time_ms = 1000}}});
+  EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseRevokeRequest{.id = 500, .grant = 1}).error,
+            Error::kNone);
   EXPECT_THAT(Leases(), ElementsAre(Lease{500, 600, 0, 2}));
   EXPECT_THAT(KeysOf(500), ElementsAre("a"));
 }
 
-TEST_F(LeasesTest, WithoutSpaceNoneIsGranted) {
+TEST_F(LeasesTest, NoSpaceAlarmRejectsGrant) {
   Grant(7);
   Put("a", 7);
   store_.Apply(

@@ -68,7 +68,7 @@ DeleteRangeRequest RandomRequests::DeleteRange() {
   return {.key = Key(), .range_end = RangeEnd(), .prev_kv = random_.Chance(0.3)};
 }
 
-Compare RandomRequests::OneCompare(Revision newest) {
+Compare RandomRequests::RandomCompare(Revision newest) {
   Compare compare{.result = static_cast<CompareResult>(random_.Below(4)),
                   .target = static_cast<CompareTarget>(random_.Below(5)),
                   .key = Key(),
@@ -80,7 +80,7 @@ Compare RandomRequests::OneCompare(Revision newest) {
   return compare;
 }
 
-Operation RandomRequests::OneOperation(Revision newest, int depth, bool writes) {
+Operation RandomRequests::RandomOperation(Revision newest, int depth, bool writes) {
   if (depth < 3 && random_.Chance(0.2)) return Txn(newest, depth + 1, writes);
   if (writes && random_.Chance(0.5)) return Put();
   if (writes && random_.Chance(0.4)) return DeleteRange();
@@ -91,10 +91,10 @@ Operation RandomRequests::OneOperation(Revision newest, int depth, bool writes) 
 
 TxnRequest RandomRequests::Txn(Revision newest, int depth, bool writes) {
   TxnRequest txn;
-  for (uint64_t i = random_.Below(3); i > 0; --i) txn.compare.push_back(OneCompare(newest));
+  for (uint64_t i = random_.Below(3); i > 0; --i) txn.compare.push_back(RandomCompare(newest));
   for (auto* branch : {&txn.success, &txn.failure}) {
     for (uint64_t i = random_.Below(4); i > 0; --i) {
-      branch->push_back(OneOperation(newest, depth, writes));
+      branch->push_back(RandomOperation(newest, depth, writes));
     }
   }
   return txn;

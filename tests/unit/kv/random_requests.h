@@ -30,8 +30,8 @@ class RandomRequests {
   DeleteRangeRequest DeleteRange();
   AlarmRequest Alarm();
   Request LeaseChange();
-  Compare OneCompare(Revision newest);
-  Operation OneOperation(Revision newest, int depth, bool writes);
+  Compare RandomCompare(Revision newest);
+  Operation RandomOperation(Revision newest, int depth, bool writes);
   TxnRequest Txn(Revision newest, int depth, bool writes);
 
   Random random_;

@@ -46,7 +46,7 @@ class RangeTest : public ::testing::Test {
   Store store_;
 };
 
-TEST_F(RangeTest, NamesKeysAsEtcdDoes) {
+TEST_F(RangeTest, InterpretsRangeEndLikeEtcd) {
   const auto keys = [&](const std::string& key, const std::string& range_end) {
     return Keys(store_.Range({.key = key, .range_end = range_end}));
   };
@@ -59,7 +59,7 @@ TEST_F(RangeTest, NamesKeysAsEtcdDoes) {
   EXPECT_THAT(keys("c", "a"), IsEmpty());
 }
 
-TEST_F(RangeTest, LimitCutsAndCountDoesNot) {
+TEST_F(RangeTest, LimitDoesNotAffectCount) {
   RangeRequest range = All();
   range.limit = 2;
   const RangeResponse two = store_.Range(range);
@@ -75,7 +75,7 @@ TEST_F(RangeTest, LimitCutsAndCountDoesNot) {
   }
 }
 
-TEST_F(RangeTest, CountOnlyReturnsNoPairsAndNeverMore) {
+TEST_F(RangeTest, CountOnlyReturnsOnlyCount) {
   RangeRequest range = All();
   range.count_only = true;
   range.limit = 1;
@@ -85,7 +85,7 @@ TEST_F(RangeTest, CountOnlyReturnsNoPairsAndNeverMore) {
   EXPECT_EQ(response.count, 3);
 }
 
-TEST_F(RangeTest, KeysOnlyKeepsTheMetadata) {
+TEST_F(RangeTest, KeysOnlyKeepsMetadata) {
   const RangeResponse response = store_.Range({.key = "a", .keys_only = true});
   EXPECT_THAT(response.kvs,
               ElementsAre(KeyValue{
@@ -122,7 +122,7 @@ TEST_F(RangeTest, SortsByEveryTarget) {
   EXPECT_THAT(keys(T::kMod, SortOrder::kNone), ElementsAre("b", "a", "c"));
 }
 
-TEST_F(RangeTest, ASortComesBeforeTheLimit) {
+TEST_F(RangeTest, SortsBeforeApplyingLimit) {
   RangeRequest range = All();
   range.limit = 1;
   range.sort_target = SortTarget::kMod;
@@ -133,7 +133,7 @@ TEST_F(RangeTest, ASortComesBeforeTheLimit) {
   EXPECT_EQ(response.count, 3);
 }
 
-TEST_F(RangeTest, ATargetWithoutAnOrderSortsWhatTheLimitLeft) {
+TEST_F(RangeTest, SortTargetWithoutOrderSortsAfterLimit) {
   // etcd's oddity: limit + 1 pairs are fetched in key order, sorted, and cut to the limit.
   RangeRequest range = All();
   range.limit = 1;
@@ -143,7 +143,7 @@ TEST_F(RangeTest, ATargetWithoutAnOrderSortsWhatTheLimitLeft) {
   EXPECT_TRUE(response.more);
 }
 
-TEST_F(RangeTest, RevisionFiltersComeBeforeTheLimitAndNotIntoTheCount) {
+TEST_F(RangeTest, RevisionFiltersPrecedeLimitAndDoNotAffectCount) {
   struct Case {
     RangeRequest range;
     std::vector<std::string> keys;
@@ -159,10 +159,10 @@ TEST_F(RangeTest, RevisionFiltersComeBeforeTheLimitAndNotIntoTheCount) {
       {{.key = z, .range_end = z, .limit = 1, .min_mod_revision = 7}, {"a"}, true},
       {{.key = z, .range_end = z, .limit = 2, .min_mod_revision = 7}, {"a", "c"}, false},
   };
-  for (const Case& one : cases) {
-    const RangeResponse response = store_.Range(one.range);
-    EXPECT_EQ(Keys(response), one.keys);
-    EXPECT_EQ(response.more, one.more);
+  for (const Case& test_case : cases) {
+    const RangeResponse response = store_.Range(test_case.range);
+    EXPECT_EQ(Keys(response), test_case.keys);
+    EXPECT_EQ(response.more, test_case.more);
     EXPECT_EQ(response.count, 3);
   }
 }
@@ -183,7 +183,7 @@ TEST_F(RangeTest, EveryRevisionIsReadable) {
   EXPECT_EQ(store_.Get("d", 8)[0].mod_revision, 5);
 }
 
-TEST_F(RangeTest, RevisionsOutOfReach) {
+TEST_F(RangeTest, RejectsCompactedAndFutureRevisions) {
   RangeRequest range = All();
   range.revision = 10;
   EXPECT_EQ(store_.TryRange(range).error, Error::kFutureRevision);
@@ -201,44 +201,44 @@ TEST_F(RangeTest, RevisionsOutOfReach) {
 // Counts what a read asks of the layer below.
 class CountingVersions final : public Versions {
  public:
-  explicit CountingVersions(const Versions& below) : below_(below) {}
+  explicit CountingVersions(const Versions& base) : base_(base) {}
 
   absl::StatusOr<bool> GetNewest(absl::string_view key, std::string* bytes) const override {
-    return below_.GetNewest(key, bytes);
+    return base_.GetNewest(key, bytes);
   }
   absl::Status WalkNewest(absl::string_view lower, absl::string_view upper,
-                          VisitBytes visit) const override {
-    return below_.WalkNewest(lower, upper, visit);
+                          BytesVisitor visit) const override {
+    return base_.WalkNewest(lower, upper, visit);
   }
   absl::Status GetHistory(Position position, absl::string_view key,
                           std::string* bytes) const override {
     ++history_reads_;
-    return below_.GetHistory(position, key, bytes);
+    return base_.GetHistory(position, key, bytes);
   }
   absl::Status GetValue(Position position, absl::string_view key,
                         std::string* value) const override {
-    return below_.GetValue(position, key, value);
+    return base_.GetValue(position, key, value);
   }
-  absl::Status WalkHistory(Position from, Position to, VisitHistory visit) const override {
-    return below_.WalkHistory(from, to, visit);
+  absl::Status WalkHistory(Position from, Position to, HistoryVisitor visit) const override {
+    return base_.WalkHistory(from, to, visit);
   }
   absl::StatusOr<bool> GetMeta(absl::string_view key, std::string* bytes) const override {
-    return below_.GetMeta(key, bytes);
+    return base_.GetMeta(key, bytes);
   }
   absl::Status WalkMeta(absl::string_view lower, absl::string_view upper,
-                        VisitBytes visit) const override {
-    return below_.WalkMeta(lower, upper, visit);
+                        BytesVisitor visit) const override {
+    return base_.WalkMeta(lower, upper, visit);
   }
-  const Buckets& buckets() const override { return below_.buckets(); }
+  const Buckets& buckets() const override { return base_.buckets(); }
 
   int TakeHistoryReads() const { return std::exchange(history_reads_, 0); }
 
  private:
-  const Versions& below_;
+  const Versions& base_;
   mutable int history_reads_ = 0;
 };
 
-TEST(RangeCostTest, NewestReadsTouchNoHistoryAndOldOnesOfAHotKeyLittle) {
+TEST(RangeCostTest, HistoryReadsOfHotKeyAreLogarithmic) {
   constexpr Revision kVersions = 20000;
   Store store;
   const std::string put = EncodeCommand(PutRequest{.key = "hot", .value = "v"});
@@ -250,26 +250,26 @@ TEST(RangeCostTest, NewestReadsTouchNoHistoryAndOldOnesOfAHotKeyLittle) {
   const EngineVersions stored(store.engine(), buckets, dropped, {});
   const CountingVersions counting(stored);
   const Revision newest = store.revision();
-  Allowance allowance(1 << 20);
+  RequestBudget budget(1 << 20);
   int worst = 0;
   for (Revision at = 1; at <= newest; at += 97) {
-    const auto response = ExecuteRange(counting, {.key = "hot", .revision = at}, newest, allowance);
+    const auto response = ExecuteRange(counting, {.key = "hot", .revision = at}, newest, budget);
     ASSERT_TRUE(response.ok());
     ASSERT_EQ(response->count, at == 1 ? 0 : 1);
     ASSERT_EQ(at == 1 ? at : response->kvs[0].mod_revision, at);
     worst = std::max(worst, counting.TakeHistoryReads());
   }
   EXPECT_LE(worst, 45) << "of " << kVersions;
-  ASSERT_TRUE(ExecuteRange(counting, {.key = "a", .range_end = FromKey()}, newest, allowance).ok());
+  ASSERT_TRUE(ExecuteRange(counting, {.key = "a", .range_end = FromKey()}, newest, budget).ok());
   EXPECT_EQ(counting.TakeHistoryReads(), 0);
 }
 
 // Reads that nobody waits for: asked now and then, over all that one read walks.
-class GivenUpReadTest : public ::testing::Test {
+class CancelledReadTest : public ::testing::Test {
  protected:
   static constexpr int kKeys = 5000;
 
-  GivenUpReadTest() {
+  CancelledReadTest() {
     std::vector<std::string> puts;
     for (int i = 0; i < kKeys; ++i) {
       puts.push_back(EncodeCommand(PutRequest{.key = absl::StrCat("k", i), .value = "v"}));
@@ -279,44 +279,44 @@ class GivenUpReadTest : public ::testing::Test {
   }
 
   // Says so when asked for the given time, counted from 1.
-  auto GiveUpWhenAskedFor(int time) {
-    return [this, time] { return ++asked_ == time; };
+  auto CancelOnCheck(int n) {
+    return [this, n] { return ++checks_ == n; };
   }
 
   Store store_;
-  int asked_ = 0;
+  int checks_ = 0;
 };
 
-TEST_F(GivenUpReadTest, EndsAtOnceAndIsAskedOftenEnough) {
+TEST_F(CancelledReadTest, ChecksPeriodicallyAndStopsImmediately) {
   const auto view = store_.machine().View();
   RangeRequest first{.key = "k", .range_end = "l"};
-  EXPECT_EQ(view->Range(first, {GiveUpWhenAskedFor(2)}).error, Error::kGivenUp);
-  EXPECT_EQ(asked_, 2);
+  EXPECT_EQ(view->Range(first, {CancelOnCheck(2)}).error, Error::kCancelled);
+  EXPECT_EQ(checks_, 2);
 
-  asked_ = 0;
+  checks_ = 0;
   first.limit = 1;
   first.revision = 1 + kKeys;  // every key by its history
-  EXPECT_EQ(view->Range(first, {GiveUpWhenAskedFor(3)}).error, Error::kGivenUp);
-  EXPECT_EQ(asked_, 3);
+  EXPECT_EQ(view->Range(first, {CancelOnCheck(3)}).error, Error::kCancelled);
+  EXPECT_EQ(checks_, 3);
 
-  asked_ = 0;
-  const auto whole = view->Range(first, {GiveUpWhenAskedFor(kKeys)});
-  EXPECT_EQ(whole.error, Error::kNone);
-  EXPECT_EQ(whole.response.count, kKeys);
-  EXPECT_GE(asked_, kKeys / 500);
+  checks_ = 0;
+  const auto complete = view->Range(first, {CancelOnCheck(kKeys)});
+  EXPECT_EQ(complete.error, Error::kNone);
+  EXPECT_EQ(complete.response.count, kKeys);
+  EXPECT_GE(checks_, kKeys / 500);
 }
 
-TEST_F(GivenUpReadTest, TheRangesOfATransactionCountTogether) {
+TEST_F(CancelledReadTest, CountsKeysAcrossTxnRanges) {
   const auto view = store_.machine().View();
   TxnRequest txn;
   const Operation range = RangeRequest{.key = "k1", .range_end = "k11"};
   txn.success.assign(50, range);
-  EXPECT_EQ(view->Txn(txn, {GiveUpWhenAskedFor(2)}).error, Error::kGivenUp);
+  EXPECT_EQ(view->Txn(txn, {CancelOnCheck(2)}).error, Error::kCancelled);
 
-  asked_ = 0;
+  checks_ = 0;
   const TxnRequest compares{
       .compare = {{.target = CompareTarget::kVersion, .key = "k", .range_end = "l", .number = 2}}};
-  EXPECT_EQ(view->Txn(compares, {GiveUpWhenAskedFor(1)}).error, Error::kGivenUp);
+  EXPECT_EQ(view->Txn(compares, {CancelOnCheck(1)}).error, Error::kCancelled);
   EXPECT_TRUE(view->Txn(compares).response.succeeded);
 }
 

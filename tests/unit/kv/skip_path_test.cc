@@ -37,7 +37,7 @@ TEST(SkipPathTest, FirstJumps) {
   EXPECT_EQ(JumpsOf(11), (std::vector<Revision>{0, 0, 1, 0, 3, 4, 3, 0, 7, 8, 7, 10}));
 }
 
-TEST(SkipPathTest, StepsGrowWithTheLogarithm) {
+TEST(SkipPathTest, StepsGrowLogarithmically) {
   for (const Revision records : {1, 2, 10, 100, 1000, 100000}) {
     const std::vector<Revision> jumps = JumpsOf(records);
     int worst = 0;
@@ -58,7 +58,7 @@ TEST(SkipPathTest, StaysShort) {
   EXPECT_LE(bytes.size(), 17u * 13u);
 }
 
-TEST(SkipPathTest, ForgetsWhatIsAtOrBelowTheFloor) {
+TEST(SkipPathTest, DropsRootsAtOrBelowFloor) {
   SkipPath path;
   for (Revision revision = 1; revision <= 8; ++revision) path.Push({revision, 0}, kNoFloor);
   EXPECT_EQ(path.jump().revision, 7);
@@ -68,7 +68,7 @@ TEST(SkipPathTest, ForgetsWhatIsAtOrBelowTheFloor) {
   EXPECT_EQ(path.jump(), Position());
 }
 
-TEST(SkipPathTest, BytesRoundTripAndPartsAreRefused) {
+TEST(SkipPathTest, RoundTripsAndRejectsPartialEncoding) {
   SkipPath path;
   for (uint32_t sub = 0; sub < 9; ++sub) path.Push({5, sub}, kNoFloor);
   std::string bytes;

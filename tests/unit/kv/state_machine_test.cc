@@ -21,7 +21,7 @@ TEST(StateMachineTest, EmptyStoreHasRevisionOneAndNothingCompacted) {
   EXPECT_EQ(store.Range({.key = "a", .range_end = FromKey()}).count, 0);
 }
 
-TEST(StateMachineTest, PutsCountVersionsAndKeepTheCreateRevision) {
+TEST(StateMachineTest, PutIncrementsVersionAndKeepsCreateRevision) {
   Store store;
   EXPECT_EQ(store.Put("a", "1").revision, 2);
   EXPECT_EQ(store.Put("a", "2").revision, 3);
@@ -44,7 +44,7 @@ TEST(StateMachineTest, VersionAndCreateRevisionRestartAfterDelete) {
           .key = "a", .value = "3", .create_revision = 5, .mod_revision = 5, .version = 1}));
 }
 
-TEST(StateMachineTest, DeleteOfNothingMakesNoRevision) {
+TEST(StateMachineTest, EmptyDeleteDoesNotAdvanceRevision) {
   Store store;
   store.Put("a", "1");
   const Result result = store.Apply(DeleteRangeRequest{.key = "b", .range_end = "c"});
@@ -54,7 +54,7 @@ TEST(StateMachineTest, DeleteOfNothingMakesNoRevision) {
   EXPECT_EQ(store.machine().applied(), Slot(2));
 }
 
-TEST(StateMachineTest, DeleteRangeIsOneRevisionAndReturnsThePreviousPairs) {
+TEST(StateMachineTest, DeleteRangeUsesOneRevisionAndReturnsPrevKvs) {
   Store store;
   store.Put("a", "1");
   store.Put("b", "2");
@@ -70,7 +70,7 @@ TEST(StateMachineTest, DeleteRangeIsOneRevisionAndReturnsThePreviousPairs) {
   EXPECT_EQ(store.Range({.key = "a", .range_end = FromKey()}).count, 1);
 }
 
-TEST(StateMachineTest, PutReturnsThePreviousPairOnlyWhenAsked) {
+TEST(StateMachineTest, PutReturnsPrevKvOnlyWhenRequested) {
   Store store;
   const auto put = [&](bool prev_kv) {
     return std::get<PutResponse>(
@@ -81,7 +81,7 @@ TEST(StateMachineTest, PutReturnsThePreviousPairOnlyWhenAsked) {
   EXPECT_EQ(put(true).prev_kv->version, 2);
 }
 
-TEST(StateMachineTest, IgnoreValueKeepsTheValueAndNeedsTheKey) {
+TEST(StateMachineTest, IgnoreValueKeepsValueAndRequiresKey) {
   Store store;
   const PutRequest touch{.key = "a", .ignore_value = true};
   EXPECT_EQ(store.Apply(touch).error, Error::kKeyNotFound);
@@ -94,7 +94,7 @@ TEST(StateMachineTest, IgnoreValueKeepsTheValueAndNeedsTheKey) {
   EXPECT_EQ(store.Apply(PutRequest{.key = "a", .ignore_lease = true}).error, Error::kKeyNotFound);
 }
 
-TEST(StateMachineTest, AnUnknownLeaseIsSeenBeforeAMissingKey) {
+TEST(StateMachineTest, ReportsUnknownLeaseBeforeMissingKey) {
   Store store;
   // As in etcd.
   const PutRequest put{.key = "a", .lease = 7, .ignore_value = true};
@@ -102,7 +102,7 @@ TEST(StateMachineTest, AnUnknownLeaseIsSeenBeforeAMissingKey) {
   EXPECT_EQ(store.revision(), 1);
 }
 
-TEST(StateMachineTest, FailsOnAnUndecodableCommandWithoutApplyingItsSlot) {
+TEST(StateMachineTest, FailsOnUndecodableCommandWithoutApplyingSlot) {
   Store store;
   const std::string put = EncodeCommand(PutRequest{.key = "a", .value = "1"});
   const SlotCommands slot{Slot(1), {put, "nonsense"}};
@@ -115,7 +115,7 @@ TEST(StateMachineTest, FailsOnAnUndecodableCommandWithoutApplyingItsSlot) {
   EXPECT_EQ(store.revision(), 1);
 }
 
-TEST(StateMachineTest, CommandsOfOneApplySeeEachOther) {
+TEST(StateMachineTest, CommandsSeeEarlierCommandsInSameApply) {
   Store store;
   const std::string one = EncodeCommand(PutRequest{.key = "a", .value = "1"});
   const std::string two = EncodeCommand(PutRequest{.key = "a", .value = "2", .prev_kv = true});
@@ -128,7 +128,7 @@ TEST(StateMachineTest, CommandsOfOneApplySeeEachOther) {
   EXPECT_EQ(store.Get("a", 3)[0].value, "2");
 }
 
-TEST(StateMachineTest, ReplayedSlotsChangeNothingAndHaveNoResults) {
+TEST(StateMachineTest, SkipsReplayedSlots) {
   Store store;
   store.Put("a", "1");
   const std::string put = EncodeCommand(PutRequest{.key = "a", .value = "2"});
@@ -140,7 +140,7 @@ TEST(StateMachineTest, ReplayedSlotsChangeNothingAndHaveNoResults) {
   EXPECT_EQ(store.revision(), 3);
 }
 
-TEST(StateMachineTest, AViewStaysWhatItWas) {
+TEST(StateMachineTest, ViewIsImmutable) {
   Store store;
   store.Put("a", "1");
   const auto view = store.machine().View();
@@ -153,22 +153,22 @@ TEST(StateMachineTest, AViewStaysWhatItWas) {
   EXPECT_EQ(store.machine().View()->applied(), Slot(3));
 }
 
-TEST(StateMachineTest, SlotsWithLargeEffectsAreWrittenOneByOne) {
+TEST(StateMachineTest, LargeSlotsAreWrittenInSeparateBatches) {
   Store store;
   const std::string put = EncodeCommand(PutRequest{.key = "a", .value = std::string(9 << 20, 'v')});
   const std::string get = EncodeCommand(TxnRequest{.success = {RangeRequest{.key = "a"}}});
   const SlotCommands slots[] = {{Slot(1), {put}}, {Slot(2), {get}}};
-  Slot shown;
+  Slot visible;
   const auto results = store.machine().Apply(slots, [&](size_t result, size_t) {
     EXPECT_EQ(result, 1u);
-    shown = store.machine().View()->applied();
+    visible = store.machine().View()->applied();
     return true;
   });
   EXPECT_EQ(results->size(), 2u);
-  EXPECT_EQ(shown, Slot(1)) << "while the second one ran";
+  EXPECT_EQ(visible, Slot(1)) << "while the second one ran";
 }
 
-TEST(StateMachineTest, ACrashGoesBackToTheFlushedSlot) {
+TEST(StateMachineTest, CrashRecoversToFlushedSlot) {
   Store store;
   store.Put("a", "1");
   EXPECT_EQ(*store.machine().DurableApplied(), Slot());
@@ -180,7 +180,7 @@ TEST(StateMachineTest, ACrashGoesBackToTheFlushedSlot) {
   EXPECT_EQ(store.Get("a")[0].value, "1");
 }
 
-TEST(StateMachineTest, ConfigurationsAreKeptWithTheSlotThatBroughtThem) {
+TEST(StateMachineTest, PersistsConfigurationsAtomicallyWithSlot) {
   Store store;
   EXPECT_EQ(store.machine().configurations(), "");
   const std::vector<SlotCommands> first = {{Slot(1), {}, "one"}, {Slot(2), {}}};
@@ -197,7 +197,7 @@ TEST(StateMachineTest, ConfigurationsAreKeptWithTheSlotThatBroughtThem) {
   EXPECT_EQ(store.machine().configurations(), "one");
 }
 
-TEST(StateMachineTest, OpenRefusesAnotherFormat) {
+TEST(StateMachineTest, OpenRejectsOtherFormat) {
   Store store;
   auto batch = store.engine().NewBatch();
   batch->Put(storage::Column::kMeta, kFormatKey, std::string("\1\0\0\0", 4));
@@ -207,7 +207,7 @@ TEST(StateMachineTest, OpenRefusesAnotherFormat) {
                                           "start the older release that wrote it"));
 }
 
-TEST(StateMachineTest, OpenRefusesAStateWithoutItsHistory) {
+TEST(StateMachineTest, OpenRejectsStateWithMissingHistory) {
   Store store;
   store.Put("a", "1");
   store.Put("a", "2");
@@ -217,7 +217,7 @@ TEST(StateMachineTest, OpenRefusesAStateWithoutItsHistory) {
   EXPECT_EQ(StateMachine::Open(&store.engine()).status().code(), absl::StatusCode::kDataLoss);
 }
 
-TEST(StateMachineTest, OpenRefusesMissingOrDamagedMeta) {
+TEST(StateMachineTest, OpenRejectsMissingOrCorruptMetadata) {
   for (const char* key : {kFormatKey, kStateKey}) {
     for (const bool remove : {true, false}) {
       Store store;

@@ -52,12 +52,12 @@ class Store {
   }
   // All that a compaction has left; the number of pieces.
   int SweepAll() {
-    int pieces = 0;
-    for (absl::StatusOr<bool> more = true; *more; ++pieces) {
+    int batches = 0;
+    for (absl::StatusOr<bool> more = true; *more; ++batches) {
       more = machine_->Sweep();
       SYNOD_CHECK(more.ok()) << more.status();
     }
-    return pieces;
+    return batches;
   }
   Error Compact(Revision revision) { return Apply(CompactRequest{.revision = revision}).error; }
 

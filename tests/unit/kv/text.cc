@@ -34,8 +34,9 @@ std::string Text(const DeleteRangeResponse& response) {
 std::string Text(const TxnResponse& response) {
   return absl::StrCat(response.succeeded ? "then {" : "else {",
                       absl::StrJoin(response.responses, "; ",
-                                    [](std::string* out, const OperationResponse& one) {
-                                      std::visit([out](const auto& r) { *out += Text(r); }, one);
+                                    [](std::string* out, const OperationResponse& operation) {
+                                      std::visit([out](const auto& r) { *out += Text(r); },
+                                                 operation);
                                     }),
                       "}");
 }
@@ -67,7 +68,7 @@ std::string Text(const LeaseCheckpointResponse&) {
   return "noted";
 }
 
-std::string Text(const RightsResponse&) {
+std::string Text(const AuthResponse&) {
   return "rights changed";
 }
 

@@ -20,7 +20,7 @@ std::string Text(const AlarmResponse& response);
 std::string Text(const LeaseGrantResponse& response);
 std::string Text(const LeaseRevokeResponse& response);
 std::string Text(const LeaseCheckpointResponse& response);
-std::string Text(const RightsResponse& response);
+std::string Text(const AuthResponse& response);
 std::string Text(const OpenSessionResponse& response);
 std::string Text(const Result& result);
 std::string Text(const Change& change);

@@ -27,8 +27,8 @@ bool HasPut(const Request& request) {
 
 }  // namespace
 
-std::vector<KeyValue> Twin::Select(const State& state, const std::string& key,
-                                   const std::string& range_end) {
+std::vector<KeyValue> ReferenceModel::Select(const State& state, const std::string& key,
+                                             const std::string& range_end) {
   std::vector<KeyValue> selected;
   for (const auto& [name, kv] : state) {
     const bool inside =
@@ -39,7 +39,7 @@ std::vector<KeyValue> Twin::Select(const State& state, const std::string& key,
   return selected;
 }
 
-bool Twin::Holds(const State& state, const Compare& compare) {
+bool ReferenceModel::Holds(const State& state, const Compare& compare) {
   std::vector<KeyValue> kvs = Select(state, compare.key, compare.range_end);
   if (kvs.empty() && compare.target == CompareTarget::kValue) return false;
   if (kvs.empty()) kvs.emplace_back();
@@ -59,7 +59,8 @@ bool Twin::Holds(const State& state, const Compare& compare) {
   });
 }
 
-RangeResponse Twin::Read(const RangeRequest& request, const State& newest, bool changed) const {
+RangeResponse ReferenceModel::Read(const RangeRequest& request, const State& newest,
+                                   bool changed) const {
   const bool old = request.revision > 0 && (changed || request.revision < revision());
   const State& state = old ? states_[static_cast<size_t>(request.revision - 1)] : newest;
   std::vector<KeyValue> kvs = Select(state, request.key, request.range_end);
@@ -67,12 +68,12 @@ RangeResponse Twin::Read(const RangeRequest& request, const State& newest, bool 
   if (request.count_only) return response;
 
   const auto limit = static_cast<size_t>(std::max<int64_t>(request.limit, 0));
-  const auto cut = [&](size_t size) {
+  const auto limit_to = [&](size_t size) {
     if (limit > 0 && kvs.size() > size) kvs.resize(size);
   };
   const bool filters = request.min_mod_revision != 0 || request.max_mod_revision != 0 ||
                        request.min_create_revision != 0 || request.max_create_revision != 0;
-  if (request.sort_order == SortOrder::kNone && !filters) cut(limit + 1);
+  if (request.sort_order == SortOrder::kNone && !filters) limit_to(limit + 1);
   std::erase_if(kvs, [&](const KeyValue& kv) {
     const auto outside = [](Revision revision, Revision min, Revision max) {
       return revision < min || (max != 0 && revision > max);
@@ -103,7 +104,7 @@ RangeResponse Twin::Read(const RangeRequest& request, const State& newest, bool 
       break;
   }
   response.more = limit > 0 && kvs.size() > limit;
-  cut(limit);
+  limit_to(limit);
   for (KeyValue& kv : kvs) {
     if (request.keys_only) kv.value.clear();
   }
@@ -111,24 +112,24 @@ RangeResponse Twin::Read(const RangeRequest& request, const State& newest, bool 
   return response;
 }
 
-ReadResult<RangeResponse> Twin::Range(const RangeRequest& request) const {
+ReadResult<RangeResponse> ReferenceModel::Range(const RangeRequest& request) const {
   if (request.revision > revision()) return {Error::kFutureRevision, {}};
   if (request.revision > 0 && request.revision < floor_) return {Error::kCompacted, {}};
   return {Error::kNone, Read(request, before(), false)};
 }
 
-ReadResult<TxnResponse> Twin::ReadOnlyTxn(const TxnRequest& request) const {
+ReadResult<TxnResponse> ReferenceModel::ReadOnlyTxn(const TxnRequest& request) const {
   Attempt attempt{.state = before()};
   TxnResponse response = Txn(request, attempt);
   return {attempt.error, std::move(response)};
 }
 
-std::optional<KeyValue> Twin::Previous(const std::string& key) const {
+std::optional<KeyValue> ReferenceModel::Previous(const std::string& key) const {
   const auto found = before().find(key);
   return found == before().end() ? std::nullopt : std::optional(found->second);
 }
 
-PutResponse Twin::Put(const PutRequest& request, Attempt& attempt) const {
+PutResponse ReferenceModel::Put(const PutRequest& request, Attempt& attempt) const {
   const auto old = attempt.state.find(request.key);
   const bool exists = old != attempt.state.end() && before().count(request.key) > 0;
   if (request.lease != 0 && leases_.count(request.lease) == 0) {
@@ -157,7 +158,8 @@ PutResponse Twin::Put(const PutRequest& request, Attempt& attempt) const {
   return response;
 }
 
-DeleteRangeResponse Twin::DeleteRange(const DeleteRangeRequest& request, Attempt& attempt) const {
+DeleteRangeResponse ReferenceModel::DeleteRange(const DeleteRangeRequest& request,
+                                                Attempt& attempt) const {
   const std::vector<KeyValue> kvs = Select(attempt.state, request.key, request.range_end);
   for (const KeyValue& kv : kvs) {
     attempt.changes.push_back(
@@ -169,14 +171,14 @@ DeleteRangeResponse Twin::DeleteRange(const DeleteRangeRequest& request, Attempt
           .prev_kvs = request.prev_kv ? kvs : std::vector<KeyValue>()};
 }
 
-RangeResponse Twin::RangeInTxn(const RangeRequest& request, Attempt& attempt) const {
+RangeResponse ReferenceModel::RangeInTxn(const RangeRequest& request, Attempt& attempt) const {
   if (request.revision > revision()) attempt.error = Error::kFutureRevision;
   if (request.revision != 0 && request.revision < floor_) attempt.error = Error::kCompacted;
   if (attempt.error != Error::kNone) return {};
   return Read(request, attempt.state, attempt.changed);
 }
 
-TxnResponse Twin::Txn(const TxnRequest& request, Attempt& attempt) const {
+TxnResponse ReferenceModel::Txn(const TxnRequest& request, Attempt& attempt) const {
   TxnResponse response;
   response.succeeded = std::all_of(request.compare.begin(), request.compare.end(),
                                    [&](const Compare& c) { return Holds(before(), c); });
@@ -195,13 +197,13 @@ TxnResponse Twin::Txn(const TxnRequest& request, Attempt& attempt) const {
   return response;
 }
 
-AlarmResponse Twin::AllAlarms() const {
+AlarmResponse ReferenceModel::AllAlarms() const {
   AlarmResponse all{alarms_};
   std::sort(all.alarms.begin(), all.alarms.end());
   return all;
 }
 
-AlarmResponse Twin::ApplyAlarm(const AlarmRequest& request) {
+AlarmResponse ReferenceModel::ApplyAlarm(const AlarmRequest& request) {
   if (request.alarm.type == AlarmType::kNone) return {};
   const auto erased = std::erase(alarms_, request.alarm);
   if (request.action == AlarmAction::kDeactivate && erased == 0) return {};
@@ -209,13 +211,13 @@ AlarmResponse Twin::ApplyAlarm(const AlarmRequest& request) {
   return {{request.alarm}};
 }
 
-std::vector<Lease> Twin::Leases() const {
+std::vector<Lease> ReferenceModel::Leases() const {
   std::vector<Lease> leases;
   for (const auto& [id, lease] : leases_) leases.push_back(lease);
   return leases;
 }
 
-std::vector<std::string> Twin::KeysOfLease(int64_t id) const {
+std::vector<std::string> ReferenceModel::KeysOfLease(int64_t id) const {
   std::vector<std::string> keys;
   for (const auto& [key, kv] : before()) {
     if (kv.lease == id) keys.push_back(key);
@@ -223,23 +225,23 @@ std::vector<std::string> Twin::KeysOfLease(int64_t id) const {
   return keys;
 }
 
-Result Twin::ApplyGrant(const LeaseGrantRequest& request) {
+Result ReferenceModel::ApplyGrant(const LeaseGrantRequest& request) {
   if (leases_.contains(request.id)) return {Error::kLeaseExists, {}, revision()};
   leases_[request.id] = {.id = request.id, .ttl = request.ttl, .grant = ++grants_};
   return {Error::kNone, LeaseGrantResponse{request.id, request.ttl, grants_}, revision()};
 }
 
-Result Twin::ApplyRevoke(const LeaseRevokeRequest& request) {
+Result ReferenceModel::ApplyRevoke(const LeaseRevokeRequest& request) {
   if (leases_.erase(request.id) == 0) return {Error::kLeaseNotFound, {}, revision()};
   Attempt attempt{.state = before()};
   const std::vector<std::string> keys = KeysOfLease(request.id);
   for (const std::string& key : keys) DeleteRange({.key = key}, attempt);
-  Keep(std::move(attempt));
+  Commit(std::move(attempt));
   return {Error::kNone, LeaseRevokeResponse{request.id, static_cast<int64_t>(keys.size())},
           revision()};
 }
 
-Error Twin::Forbidden(const Request& request) const {
+Error ReferenceModel::AlarmError(const Request& request) const {
   Error error = Error::kNone;
   for (const Alarm& alarm : alarms_) {
     if (alarm.type == AlarmType::kCorrupt) return Error::kCorrupt;
@@ -248,11 +250,12 @@ Error Twin::Forbidden(const Request& request) const {
   return error;
 }
 
-Result Twin::Apply(const Request& request) {
+Result ReferenceModel::Apply(const Request& request) {
   if (const auto* alarm = std::get_if<AlarmRequest>(&request)) {
     return {Error::kNone, ApplyAlarm(*alarm), revision()};
   }
-  if (const Error error = Forbidden(request); error != Error::kNone) return {error, {}, revision()};
+  if (const Error error = AlarmError(request); error != Error::kNone)
+    return {error, {}, revision()};
   if (const auto* compact = std::get_if<CompactRequest>(&request)) {
     if (compact->revision <= floor_) return {Error::kCompacted, {}, revision()};
     if (compact->revision > revision()) return {Error::kFutureRevision, {}, revision()};
@@ -271,12 +274,12 @@ Result Twin::Apply(const Request& request) {
     result.response = Txn(std::get<TxnRequest>(request), attempt);
   }
   result.error = attempt.error;
-  Keep(std::move(attempt));
+  Commit(std::move(attempt));
   result.revision = revision();
   return result;
 }
 
-void Twin::Keep(Attempt attempt) {
+void ReferenceModel::Commit(Attempt attempt) {
   if (attempt.error != Error::kNone || !attempt.changed) return;
   states_.push_back(std::move(attempt.state));
   changes_.push_back(std::move(attempt.changes));

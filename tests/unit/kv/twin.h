@@ -14,7 +14,7 @@
 
 namespace synod::kv {
 
-class Twin {
+class ReferenceModel {
  public:
   Result Apply(const Request& request);
   ReadResult<RangeResponse> Range(const RangeRequest& request) const;
@@ -54,8 +54,8 @@ class Twin {
   Result ApplyGrant(const LeaseGrantRequest& request);
   Result ApplyRevoke(const LeaseRevokeRequest& request);
   // Its outcome is the next revision, if it has changed anything.
-  void Keep(Attempt attempt);
-  Error Forbidden(const Request& request) const;
+  void Commit(Attempt attempt);
+  Error AlarmError(const Request& request) const;
 
   const State& before() const { return states_.back(); }
 

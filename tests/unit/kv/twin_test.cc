@@ -51,7 +51,7 @@ class Replica {
     }
   }
 
-  void Misbehave() {
+  void InjectRandomEvents() {
     if (random_.Chance(0.2)) {
       ASSERT_TRUE(store_.engine().Flush().ok());
     }
@@ -73,96 +73,97 @@ class Replica {
   Random random_;
 };
 
-class TwinTest : public ::testing::TestWithParam<uint64_t> {
+class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
  protected:
-  void Decide() {
+  void AppendRandomSlot() {
     auto& commands = log_.slots.emplace_back();
     auto& results = log_.results.emplace_back();
     for (uint64_t i = random_.Below(4); i > 0; --i) {
-      const Request request = requests_.Command(twin_.revision());
+      const Request request = requests_.Command(model_.revision());
       commands.push_back(EncodeCommand(request));
-      results.push_back(Text(twin_.Apply(request)));
+      results.push_back(Text(model_.Apply(request)));
     }
   }
 
   void CompareReads(const ReadView& view) {
-    ASSERT_EQ(view.revision(), twin_.revision());
-    ASSERT_EQ(view.compact_revision(), twin_.floor());
+    ASSERT_EQ(view.revision(), model_.revision());
+    ASSERT_EQ(view.compact_revision(), model_.floor());
     ASSERT_EQ(view.applied().value(), log_.slots.size());
     for (int i = 0; i < 6; ++i) {
-      const RangeRequest range = requests_.Range(twin_.revision());
-      ASSERT_EQ(Text(view.Range(range)), Text(twin_.Range(range)));
+      const RangeRequest range = requests_.Range(model_.revision());
+      ASSERT_EQ(Text(view.Range(range)), Text(model_.Range(range)));
     }
-    ASSERT_EQ(Text(view.Alarms(AlarmType::kNone)), Text(twin_.AllAlarms()));
-    ASSERT_EQ(view.Leases(0, 100).response, twin_.Leases());
+    ASSERT_EQ(Text(view.Alarms(AlarmType::kNone)), Text(model_.AllAlarms()));
+    ASSERT_EQ(view.Leases(0, 100).response, model_.Leases());
     for (int64_t lease = 1; lease <= RandomRequests::kLeases; ++lease) {
-      ASSERT_EQ(view.KeysOfLease(lease, {[] { return false; }}).response, twin_.KeysOfLease(lease));
+      ASSERT_EQ(view.KeysOfLease(lease, {[] { return false; }}).response,
+                model_.KeysOfLease(lease));
     }
-    const TxnRequest txn = requests_.ReadOnlyTxn(twin_.revision());
-    ASSERT_EQ(Text(view.Txn(txn)), Text(twin_.ReadOnlyTxn(txn)));
+    const TxnRequest txn = requests_.ReadOnlyTxn(model_.revision());
+    ASSERT_EQ(Text(view.Txn(txn)), Text(model_.ReadOnlyTxn(txn)));
   }
 
   // Every revision that can be read, whole.
   void CompareAll(const ReadView& view) {
-    for (Revision at = std::max<Revision>(1, twin_.floor()); at <= twin_.revision(); ++at) {
+    for (Revision at = std::max<Revision>(1, model_.floor()); at <= model_.revision(); ++at) {
       const RangeRequest all{.key = FromKey(), .range_end = FromKey(), .revision = at};
-      ASSERT_EQ(Text(view.Range(all)), Text(twin_.Range(all))) << "at revision " << at;
+      ASSERT_EQ(Text(view.Range(all)), Text(model_.Range(all))) << "at revision " << at;
     }
   }
 
   // Every change that a watch may ask for, read in pieces of random size.
   void CompareChanges(const ReadView& view) {
     std::vector<std::string> expected;
-    const Revision first = std::max<Revision>(1, twin_.floor() + 1);
-    for (Revision at = first; at <= twin_.revision(); ++at) {
-      for (const Change& change : twin_.ChangesOf(at)) expected.push_back(Text(change));
+    const Revision first = std::max<Revision>(1, model_.floor() + 1);
+    for (Revision at = first; at <= model_.revision(); ++at) {
+      for (const Change& change : model_.ChangesOf(at)) expected.push_back(Text(change));
     }
     ChangeList list;
-    ChangePlace place{{first, 0}, {}};
-    while (place.position.revision <= twin_.revision()) {
-      list.left = 1 + random_.Below(8);
-      const auto end = view.Changes(place, list);
+    ChangeCursor cursor{{first, 0}, {}};
+    while (cursor.position.revision <= model_.revision()) {
+      list.remaining = 1 + random_.Below(8);
+      const auto end = view.Changes(cursor, list);
       ASSERT_EQ(end.error, Error::kNone);
-      place = end.response;
+      cursor = end.response;
     }
     ASSERT_EQ(list.changes, expected);
   }
 
   // A view may outlive a compaction: it then answers as before, or that it no longer can.
-  void CompareOldView(const ReadView& view, const Twin& twin) {
-    for (Revision at = std::max<Revision>(1, twin.floor()); at <= twin.revision(); ++at) {
+  void CompareOldView(const ReadView& view, const ReferenceModel& model) {
+    for (Revision at = std::max<Revision>(1, model.floor()); at <= model.revision(); ++at) {
       const RangeRequest all{.key = FromKey(), .range_end = FromKey(), .revision = at};
       const auto result = view.Range(all);
       if (result.error == Error::kCompacted) continue;
-      ASSERT_EQ(Text(result), Text(twin.Range(all))) << "at revision " << at;
+      ASSERT_EQ(Text(result), Text(model.Range(all))) << "at revision " << at;
     }
   }
 
   Random random_{GetParam()};
   RandomRequests requests_{random_.Fork()};
-  Twin twin_;
+  ReferenceModel model_;
   Log log_;
 };
 
-TEST_P(TwinTest, EveryResultAndReadIsTheTwins) {
+TEST_P(ReferenceModelTest, ResultsAndReadsMatchModel) {
   Replica replicas[] = {
       Replica({.cache_bytes = 0, .bucket_keys = 1, .large_value = 0}, random_.Fork()),
       Replica({.cache_bytes = 700, .bucket_keys = 4, .large_value = 1}, random_.Fork()),
       Replica({.cache_bytes = 1 << 20}, random_.Fork()),
   };
   std::shared_ptr<const ReadView> old_view = replicas[0].machine().View();
-  Twin old_twin = twin_;
+  ReferenceModel old_model = model_;
   for (int step = 0; step < 120; ++step) {
-    for (uint64_t i = random_.Below(4); i > 0; --i) ASSERT_NO_FATAL_FAILURE(Decide());
+    for (uint64_t i = random_.Below(4); i > 0; --i) ASSERT_NO_FATAL_FAILURE(AppendRandomSlot());
     for (Replica& replica : replicas) {
-      ASSERT_NO_FATAL_FAILURE(replica.Misbehave());
+      ASSERT_NO_FATAL_FAILURE(replica.InjectRandomEvents());
       ASSERT_NO_FATAL_FAILURE(replica.CatchUp(log_)) << "step " << step;
       ASSERT_NO_FATAL_FAILURE(CompareReads(*replica.machine().View())) << "step " << step;
     }
     if (random_.Chance(0.1)) {
-      ASSERT_NO_FATAL_FAILURE(CompareOldView(*old_view, old_twin));
+      ASSERT_NO_FATAL_FAILURE(CompareOldView(*old_view, old_model));
       old_view = replicas[step % 3].machine().View();
-      old_twin = twin_;
+      old_model = model_;
     }
     const auto hash = replicas[0].machine().Hash();
     ASSERT_TRUE(hash.ok()) << hash.status();
@@ -175,7 +176,7 @@ TEST_P(TwinTest, EveryResultAndReadIsTheTwins) {
   }
 }
 
-INSTANTIATE_TEST_SUITE_P(Seeds, TwinTest, ::testing::Range<uint64_t>(1, 61));
+INSTANTIATE_TEST_SUITE_P(Seeds, ReferenceModelTest, ::testing::Range<uint64_t>(1, 61));
 
 }  // namespace
 }  // namespace synod::kv

@@ -57,7 +57,7 @@ class TxnTest : public ::testing::Test {
   Store store_;
 };
 
-TEST_F(TxnTest, ComparesEveryTargetEveryWay) {
+TEST_F(TxnTest, ComparesAllTargetsAndOperators) {
   struct Case {
     Compare compare;
     bool holds;
@@ -123,20 +123,20 @@ TEST_F(TxnTest, OneRevisionForAllWrites) {
   EXPECT_EQ(store_.Get("a", 4).size(), 1u);
 }
 
-TEST_F(TxnTest, NoRevisionWithoutAnEffectiveWrite) {
+TEST_F(TxnTest, NoRevisionWithoutEffectiveWrite) {
   EXPECT_EQ(Run(Then({Del("q", "z"), Get("b")})),
             "then {deleted 0 []; range [b=m@3/c3/v1/l0] count 1} at 4");
   EXPECT_EQ(Run(If(Value("a", kEqual, "no"), {Put("k", "1")}, {})), "else {} at 4");
   EXPECT_EQ(store_.revision(), 4);
 }
 
-TEST_F(TxnTest, ReadsSeeTheWritesBeforeThem) {
+TEST_F(TxnTest, ReadsSeeEarlierWrites) {
   EXPECT_EQ(Run(Then({Get("k"), Put("k", "1"), Get("k"), Del("a"), Get("a", "l")})),
             "then {range [] count 0; put prev none; range [k=1@5/c5/v1/l0] count 1; deleted 1 []; "
             "range [b=m@3/c3/v1/l0 k=1@5/c5/v1/l0] count 2} at 5");
 }
 
-TEST_F(TxnTest, APutThenADeleteOfAllFromItLeavesNothing) {
+TEST_F(TxnTest, OpenEndedDeleteRemovesEarlierPut) {
   EXPECT_EQ(Run(Then({Put("k", "1"), Del("k", FromKey())})),
             "then {put prev none; deleted 1 []} at 5");
   EXPECT_TRUE(store_.Get("k").empty());
@@ -146,14 +146,14 @@ TEST_F(TxnTest, APutThenADeleteOfAllFromItLeavesNothing) {
   EXPECT_TRUE(store_.Get("k", 5).empty());
 }
 
-TEST_F(TxnTest, ADeleteOfAllFromItThenAPutStartsTheKeyAnew) {
+TEST_F(TxnTest, PutAfterOpenEndedDeleteRecreatesKey) {
   EXPECT_EQ(Run(Then({Del("a", FromKey()), Put("a", "new")})),
             "then {deleted 2 []; put prev none} at 5");
   EXPECT_EQ(Text(store_.Get("a")[0]), "a=new@5/c5/v1/l0");
   EXPECT_EQ(Text(store_.Get("a", 4)[0]), "a=y@4/c2/v2/l0");
 }
 
-TEST_F(TxnTest, NestedComparesLookAtTheStateBeforeTheWholeTransaction) {
+TEST_F(TxnTest, NestedComparesUseStateBeforeTxn) {
   const TxnRequest txn = Then({Put("k", "1"),
                                If(Number(CompareTarget::kVersion, "k", kEqual, 0),
                                   {Put("nested", "then")}, {Put("nested", "else")}),
@@ -163,7 +163,7 @@ TEST_F(TxnTest, NestedComparesLookAtTheStateBeforeTheWholeTransaction) {
             "at 5");
 }
 
-TEST_F(TxnTest, EachNestedTransactionTakesItsOwnBranch) {
+TEST_F(TxnTest, NestedTxnsChooseBranchesIndependently) {
   const auto pick = [](const std::string& key) {
     return If(Number(CompareTarget::kVersion, key, kGreater, 0), {Get("a")}, {Get("b")});
   };
@@ -173,7 +173,7 @@ TEST_F(TxnTest, EachNestedTransactionTakesItsOwnBranch) {
             "[a=y@4/c2/v2/l0] count 1}} at 5");
 }
 
-TEST_F(TxnTest, OldRevisionsAreReadAsTheyWere) {
+TEST_F(TxnTest, ReadsHistoricalRevisions) {
   RangeRequest old = Get("a");
   old.revision = 2;
   RangeRequest newest = Get("a");
@@ -183,7 +183,7 @@ TEST_F(TxnTest, OldRevisionsAreReadAsTheyWere) {
             "range [a=z@5/c2/v3/l0] count 1} at 5");
 }
 
-TEST_F(TxnTest, ARefusedOperationUndoesTheWholeTransaction) {
+TEST_F(TxnTest, RejectedOperationAbortsWholeTxn) {
   ASSERT_EQ(store_.Compact(3), Error::kNone);
   RangeRequest compacted = Get("a");
   compacted.revision = 2;
@@ -204,17 +204,19 @@ TEST_F(TxnTest, ARefusedOperationUndoesTheWholeTransaction) {
       {PutRequest{.key = "q", .ignore_lease = true}, Error::kKeyNotFound},
   };
   const uint32_t before = *store_.machine().Hash();
-  for (const Case& one : cases) {
-    EXPECT_EQ(store_.Apply(Then({Put("k", "1"), Del("b"), one.operation})).error, one.error);
-    EXPECT_EQ(store_.Apply(Then({Put("k", "1"), Then({one.operation})})).error, one.error);
+  for (const Case& test_case : cases) {
+    EXPECT_EQ(store_.Apply(Then({Put("k", "1"), Del("b"), test_case.operation})).error,
+              test_case.error);
+    EXPECT_EQ(store_.Apply(Then({Put("k", "1"), Then({test_case.operation})})).error,
+              test_case.error);
     EXPECT_EQ(store_.revision(), 4);
     EXPECT_EQ(*store_.machine().Hash(), before);
     // Not chosen, not checked.
-    EXPECT_EQ(store_.Apply(TxnRequest{.failure = {one.operation}}).error, Error::kNone);
+    EXPECT_EQ(store_.Apply(TxnRequest{.failure = {test_case.operation}}).error, Error::kNone);
   }
 }
 
-TEST_F(TxnTest, TheFirstRefusalIsReported) {
+TEST_F(TxnTest, ReportsFirstError) {
   RangeRequest future = Get("a");
   future.revision = 50;
   EXPECT_EQ(store_.Apply(Then({PutRequest{.key = "q", .lease = 9}, future})).error,
@@ -223,7 +225,7 @@ TEST_F(TxnTest, TheFirstRefusalIsReported) {
             Error::kFutureRevision);
 }
 
-TEST_F(TxnTest, KeepingAValueThatTheTransactionDeletedIsRefused) {
+TEST_F(TxnTest, RejectsIgnoreValueOnKeyDeletedInTxn) {
   const PutRequest keep{.key = "b", .ignore_value = true};
   EXPECT_EQ(store_.Apply(Then({Del("a", FromKey()), keep})).error, Error::kKeyNotFound);
   EXPECT_EQ(store_.Apply(Then({Then({Del("a", FromKey())}), keep})).error, Error::kKeyNotFound);
@@ -231,7 +233,7 @@ TEST_F(TxnTest, KeepingAValueThatTheTransactionDeletedIsRefused) {
   EXPECT_EQ(store_.Apply(Then({keep, Del("a", FromKey())})).error, Error::kNone);
 }
 
-TEST_F(TxnTest, ReadOnlyTransactionsRunOnAView) {
+TEST_F(TxnTest, ReadOnlyTxnRunsOnView) {
   const TxnRequest txn =
       If(Value("a", kEqual, "y"), {Get("b"), If(Value("q", kEqual, ""), {}, {Get("a")})}, {});
   const auto view = store_.machine().View();

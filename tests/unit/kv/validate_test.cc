@@ -74,11 +74,11 @@ TEST(ValidateTest, TxnChecksEveryPart) {
             Error::kValueProvided);
 }
 
-TEST(ValidateTest, TxnFieldsComeBeforeOverlaps) {
+TEST(ValidateTest, ChecksTxnFieldsBeforeOverlaps) {
   EXPECT_EQ(Validate(ThenElse({Put("a"), Put("a")}, {Put("")}), kMaxOps), Error::kEmptyKey);
 }
 
-TEST(ValidateTest, EachPartMayHoldMaxOps) {
+TEST(ValidateTest, MaxOpsAppliesToEachPart) {
   const auto gets = [](int count) {
     return std::vector<Operation>(static_cast<size_t>(count), GetOf("a"));
   };
@@ -91,7 +91,7 @@ TEST(ValidateTest, EachPartMayHoldMaxOps) {
   EXPECT_EQ(Validate(full, kMaxOps), Error::kTooManyOps);
 }
 
-TEST(ValidateTest, NestedTxnsDrawOnWhatTheLongestPartLeaves) {
+TEST(ValidateTest, NestedTxnsShareRemainingOps) {
   const auto nested = [](size_t inner, size_t compares) {
     TxnRequest txn = TxnOf({TxnOf(std::vector<Operation>(inner, GetOf("a")))});
     txn.compare.resize(compares, Compare{.key = "a"});
@@ -103,7 +103,7 @@ TEST(ValidateTest, NestedTxnsDrawOnWhatTheLongestPartLeaves) {
   EXPECT_EQ(Validate(nested(29, 100), 128), Error::kTooManyOps);
 }
 
-TEST(ValidateTest, NestingDeeperThanACommandCanHoldIsTooMuch) {
+TEST(ValidateTest, RejectsExcessiveNesting) {
   TxnRequest txn;
   for (int depth = 1; depth < kMaxTxnDepth; ++depth) txn = TxnOf({std::move(txn)});
   EXPECT_EQ(Validate(txn, kMaxOps), Error::kNone);
@@ -150,13 +150,14 @@ TEST(ValidateTest, Overlaps) {
       {"two levels down", TxnOf({TxnOf({TxnOf({Put("a")})}), Put("a")}), true},
       {"inside a nested branch", TxnOf({ThenElse({}, {Put("a"), Put("a")})}), true},
   };
-  for (const Overlap& one : cases) {
-    EXPECT_EQ(Validate(one.txn, kMaxOps), one.duplicate ? Error::kDuplicateKey : Error::kNone)
-        << one.name;
+  for (const Overlap& test_case : cases) {
+    EXPECT_EQ(Validate(test_case.txn, kMaxOps),
+              test_case.duplicate ? Error::kDuplicateKey : Error::kNone)
+        << test_case.name;
   }
 }
 
-TEST(ValidateTest, ReadOnlyLooksIntoBothBranchesAtAnyDepth) {
+TEST(ValidateTest, ReadOnlyChecksBothBranchesAtAnyDepth) {
   EXPECT_TRUE(IsReadOnly(TxnRequest()));
   EXPECT_TRUE(IsReadOnly(ThenElse({GetOf("a"), TxnOf({GetOf("b")})}, {GetOf("c")})));
   EXPECT_FALSE(IsReadOnly(ThenElse({}, {Put("a")})));
@@ -164,17 +165,17 @@ TEST(ValidateTest, ReadOnlyLooksIntoBothBranchesAtAnyDepth) {
   EXPECT_FALSE(IsReadOnly(TxnOf({ThenElse({}, {Put("a")})})));
 }
 
-TEST(ValidateTest, SerializableNeedsEveryRangeToBe) {
-  RangeRequest loose = GetOf("a");
-  loose.serializable = true;
+TEST(ValidateTest, SerializableRequiresAllRangesSerializable) {
+  RangeRequest serializable = GetOf("a");
+  serializable.serializable = true;
   EXPECT_TRUE(IsSerializable(TxnRequest()));
-  EXPECT_TRUE(IsSerializable(ThenElse({loose, TxnOf({loose})}, {loose})));
-  EXPECT_FALSE(IsSerializable(ThenElse({loose}, {GetOf("a")})));
-  EXPECT_FALSE(IsSerializable(TxnOf({loose, TxnOf({GetOf("a")})})));
+  EXPECT_TRUE(IsSerializable(ThenElse({serializable, TxnOf({serializable})}, {serializable})));
+  EXPECT_FALSE(IsSerializable(ThenElse({serializable}, {GetOf("a")})));
+  EXPECT_FALSE(IsSerializable(TxnOf({serializable, TxnOf({GetOf("a")})})));
   EXPECT_FALSE(IsSerializable(TxnOf({Put("a")})));
 }
 
-TEST(ValidateTest, APointReadNamesNoRangeAnywhere) {
+TEST(ValidateTest, PointReadHasNoRangeEnd) {
   RangeRequest range = GetOf("a");
   EXPECT_TRUE(IsPointRead(range));
   range.range_end = "b";

@@ -18,7 +18,7 @@ std::optional<std::string> Find(const VersionCache& cache, absl::string_view key
   return cache.Find(key, batch, &bytes) ? std::optional(bytes) : std::nullopt;
 }
 
-TEST(VersionCacheTest, KeepsTheLatestBytes) {
+TEST(VersionCacheTest, ReturnsLatestValue) {
   VersionCache cache(10000);
   cache.Insert("a", 1, "1");
   cache.Insert("a", 2, "2");
@@ -30,13 +30,13 @@ TEST(VersionCacheTest, KeepsTheLatestBytes) {
   EXPECT_EQ(cache.size_bytes(), 0u);
 }
 
-TEST(VersionCacheTest, ShowsAnOlderStateNothingOfALaterBatch) {
+TEST(VersionCacheTest, HidesEntriesOfLaterBatches) {
   VersionCache cache(10000);
   cache.Insert("a", 2, "2");
   EXPECT_EQ(Find(cache, "a", 1), std::nullopt);
 }
 
-TEST(VersionCacheTest, AKeyThatIsWrittenOftenOutlivesTheOthers) {
+TEST(VersionCacheTest, RetainsFrequentlyWrittenKey) {
   VersionCache cache(2000);
   cache.Insert("once", 1, "v");
   for (int i = 0; i < 100; ++i) {
@@ -48,7 +48,7 @@ TEST(VersionCacheTest, AKeyThatIsWrittenOftenOutlivesTheOthers) {
 }
 
 // Some values are larger than the cache.
-TEST(VersionCacheTest, StaysWithinItsBytesAndNeverShowsWhatWasReplaced) {
+TEST(VersionCacheTest, StaysWithinCapacityAndNeverReturnsStaleValue) {
   Random random(1);
   VersionCache cache(5000);
   std::map<std::string, std::optional<std::string>> written;
@@ -62,9 +62,9 @@ TEST(VersionCacheTest, StaysWithinItsBytesAndNeverShowsWhatWasReplaced) {
       cache.Insert(key, batch, *written[key]);
     }
     ASSERT_LE(cache.size_bytes(), 5000u);
-    for (const auto& [each, bytes] : written) {
-      const std::optional<std::string> found = Find(cache, each, batch);
-      ASSERT_TRUE(!found || found == bytes) << each << " after batch " << batch;
+    for (const auto& [written_key, bytes] : written) {
+      const std::optional<std::string> found = Find(cache, written_key, batch);
+      ASSERT_TRUE(!found || found == bytes) << written_key << " after batch " << batch;
     }
   }
 }

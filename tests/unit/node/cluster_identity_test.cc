@@ -31,13 +31,13 @@ class ClusterIdentityTest : public ::testing::Test {
   const peers::PeerIdentity foreign_{ClusterUuid::Generate(clock_.Wall()), 102, 101};
 };
 
-TEST_F(ClusterIdentityTest, FoundersAcceptEachOtherBeforeTheyKnowTheUuid) {
+TEST_F(ClusterIdentityTest, FoundersAcceptEachOtherBeforeUuidIsKnown) {
   const ClusterIdentity identity(Founder(3), &clock_);
   EXPECT_EQ(identity.Check(NodeId(2), {{}, 2, 0}), Verdict::kSameCluster);
   EXPECT_EQ(identity.Check(NodeId(2), {uuid_, 2, 1}), Verdict::kSameCluster);
 }
 
-TEST_F(ClusterIdentityTest, APeerWithoutAUuidMustHaveTheLogThatTheClusterLists) {
+TEST_F(ClusterIdentityTest, PeerWithoutUuidMustMatchListedIncarnation) {
   ClusterIdentity identity(Founder(3), &clock_);
   ASSERT_TRUE(identity.Update(Members(3, uuid_)).ok());
   EXPECT_EQ(identity.Check(NodeId(2), {{}, 2, 0}), Verdict::kSameCluster);
@@ -45,13 +45,13 @@ TEST_F(ClusterIdentityTest, APeerWithoutAUuidMustHaveTheLogThatTheClusterLists) 
   EXPECT_EQ(identity.Check(NodeId(2), {{}, 102, 101}), Verdict::kOtherCluster);
 }
 
-TEST_F(ClusterIdentityTest, AWipedFounderStops) {
+TEST_F(ClusterIdentityTest, WipedFounderStops) {
   EXPECT_EQ(ClusterIdentity(Founder(3), &clock_).Check(NodeId(2), foreign_), Verdict::kWiped);
   EXPECT_EQ(ClusterIdentity(Founder(1), &clock_).Check(NodeId(2), foreign_),
             Verdict::kDuplicateCluster);
 }
 
-TEST_F(ClusterIdentityTest, OnlyANewClusterStopsForOneThatListsItsFounder) {
+TEST_F(ClusterIdentityTest, OnlyNewClusterStopsOnDuplicateFounder) {
   ClusterIdentity identity(Founder(1), &clock_);
   ASSERT_TRUE(identity.Update(Members(1, uuid_)).ok());
   EXPECT_EQ(identity.Check(NodeId(2), foreign_), Verdict::kDuplicateCluster);
@@ -61,7 +61,7 @@ TEST_F(ClusterIdentityTest, OnlyANewClusterStopsForOneThatListsItsFounder) {
   EXPECT_EQ(identity.Check(NodeId(2), foreign_), Verdict::kOtherCluster);
 }
 
-TEST_F(ClusterIdentityTest, AStaleDiskDoesNotStopANewCluster) {
+TEST_F(ClusterIdentityTest, StaleDiskDoesNotStopNewCluster) {
   ClusterIdentity same_members(Founder(3), &clock_);
   ASSERT_TRUE(same_members.Update(Members(3, uuid_)).ok());
   EXPECT_EQ(same_members.Check(NodeId(2), foreign_), Verdict::kOtherCluster);
@@ -71,7 +71,7 @@ TEST_F(ClusterIdentityTest, AStaleDiskDoesNotStopANewCluster) {
   EXPECT_EQ(grown.Check(NodeId(4), foreign_), Verdict::kOtherCluster);
 }
 
-TEST_F(ClusterIdentityTest, ARestoredMemberNeverStops) {
+TEST_F(ClusterIdentityTest, RestoredMemberNeverStops) {
   ClusterIdentity::Options options = Founder(1);
   options.restored = true;
   ClusterIdentity identity(options, &clock_);
@@ -82,7 +82,7 @@ TEST_F(ClusterIdentityTest, ARestoredMemberNeverStops) {
   EXPECT_TRUE(identity.AcceptsRemoval());
 }
 
-TEST_F(ClusterIdentityTest, DoesNotListARemovedMember) {
+TEST_F(ClusterIdentityTest, DoesNotListRemovedMember) {
   ClusterIdentity identity(Founder(3), &clock_);
   ASSERT_TRUE(identity.Update(Members(3, uuid_)).ok());
   EXPECT_EQ(identity.IdentityFor(NodeId(3)).receiver_incarnation, 3u);
@@ -90,7 +90,7 @@ TEST_F(ClusterIdentityTest, DoesNotListARemovedMember) {
   EXPECT_EQ(identity.IdentityFor(NodeId(3)).receiver_incarnation, 0u);
 }
 
-TEST_F(ClusterIdentityTest, TheUuidNeverChanges) {
+TEST_F(ClusterIdentityTest, UuidIsImmutable) {
   ClusterIdentity identity({.uuid = uuid_}, &clock_);
   EXPECT_TRUE(identity.Update(Members(3, {})).ok()) << "the log is replayed from its start";
   EXPECT_TRUE(absl::IsDataLoss(identity.Update(Members(3, foreign_.cluster_uuid))));

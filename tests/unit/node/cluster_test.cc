@@ -21,7 +21,7 @@
 namespace synod::node {
 namespace {
 
-TEST_F(ClusterTest, EveryNodeTakesWritesAndServesLinearizableReads) {
+TEST_F(ClusterTest, EveryNodeServesWritesAndLinearizableReads) {
   Define(3);
   StartAll();
   kv::Revision last = 1;
@@ -33,21 +33,22 @@ TEST_F(ClusterTest, EveryNodeTakesWritesAndServesLinearizableReads) {
   }
 }
 
-TEST_F(ClusterTest, AWriteTakesItsRequestIdIntoEveryLog) {
+TEST_F(ClusterTest, ReplicatesRequestIdToEveryLog) {
   Define(3);
   StartAll();
   const kv::Command put{kv::PutRequest{.key = "key"}, {.request_id = "order-17"}};
   group::Failure failure = group::Failure::kNone;
   do {
     absl::Notification done;
-    nodes_[0]->Propose({put}, nodes_[0]->Now() + kLong, [&](const group::ProposeOutcome& outcome) {
-      failure = outcome.failure;
-      done.Notify();
-    });
+    nodes_[0]->Propose({put}, nodes_[0]->Now() + kLongTimeout,
+                       [&](const group::ProposeOutcome& outcome) {
+                         failure = outcome.failure;
+                         done.Notify();
+                       });
     done.WaitForNotification();
   } while (failure != group::Failure::kNone);
   for (size_t i = 0; i < 3; ++i) {
-    AwaitReader(i);  // what is applied is in the own log
+    AwaitServing(i);  // what is applied is in the own log
     std::ifstream segment(options_[i].data_dir + "/log/segment-0000000000000001.log");
     std::string log(1 << 20, '\0');  // the rest is zeros
     segment.read(log.data(), std::ssize(log));
@@ -55,7 +56,7 @@ TEST_F(ClusterTest, AWriteTakesItsRequestIdIntoEveryLog) {
   }
 }
 
-TEST_F(ClusterTest, MembersLearnWhereTheOthersServeClients) {
+TEST_F(ClusterTest, MembersLearnPeerClientUrls) {
   Define(3);
   for (size_t i = 0; i < 3; ++i) {
     options_[i].advertise_client_urls = *ParseUrlList(absl::StrCat("http://clients-of-n", i, ":1"));
@@ -71,20 +72,20 @@ TEST_F(ClusterTest, MembersLearnWhereTheOthersServeClients) {
   }
 }
 
-TEST_F(ClusterTest, SingleNodeIsAClusterToo) {
+TEST_F(ClusterTest, SingleNodeClusterServesRequests) {
   Define(1);
   StartAll();
   EXPECT_EQ(MustPut(0, "key", "value"), 2);
   EXPECT_EQ(Get(0, "key"), "value");
 }
 
-TEST_F(ClusterTest, WritesGoOnWhenTheLeaderStops) {
+TEST_F(ClusterTest, WritesContinueAfterLeaderStops) {
   Define(3);
   StartAll();
   const size_t leader = Leader();
   MustPut(leader, "before", "1");
   nodes_[leader].reset();
-  const size_t survivor = FirstUp();
+  const size_t survivor = FirstRunning();
   MustPut(survivor, "after", "2");
   for (size_t i = 0; i < 3; ++i) {
     if (nodes_[i] == nullptr) continue;
@@ -97,17 +98,17 @@ TEST_F(ClusterTest, StoppedNodeCatchesUp) {
   Define(3);
   StartAll();
   const size_t leader = Leader();
-  const size_t away = (leader + 1) % 3;
-  nodes_[away].reset();
+  const size_t stopped = (leader + 1) % 3;
+  nodes_[stopped].reset();
   for (int i = 0; i < 50; ++i) {
     MustPut(leader, absl::StrCat("k", i), "v");
   }
-  Start(away);
-  EXPECT_EQ(Get(away, "k49"), "v");
-  EXPECT_EQ(Get(away, "k0"), "v");
+  Start(stopped);
+  EXPECT_EQ(Get(stopped, "k49"), "v");
+  EXPECT_EQ(Get(stopped, "k0"), "v");
 }
 
-TEST_F(ClusterTest, RestartOfAllKeepsEverythingAcknowledged) {
+TEST_F(ClusterTest, FullRestartPreservesAcknowledgedWrites) {
   Define(3);
   StartAll();
   for (int i = 0; i < 20; ++i) {
@@ -122,7 +123,7 @@ TEST_F(ClusterTest, RestartOfAllKeepsEverythingAcknowledged) {
   EXPECT_GT(MustPut(1, "more", "x"), revision);
 }
 
-TEST_F(ClusterTest, WithoutAQuorumWritesAndLinearizableReadsFailAndLocalReadsAnswer) {
+TEST_F(ClusterTest, OnlyLocalReadsSucceedWithoutQuorum) {
   Define(3);
   StartAll();
   MustPut(0, "key", "value");
@@ -139,12 +140,12 @@ TEST_F(ClusterTest, WithoutAQuorumWritesAndLinearizableReadsFailAndLocalReadsAns
   EXPECT_FALSE(nodes_[2]->Status().leader);
 }
 
-TEST_F(ClusterTest, ALeaderThatResignsLeavesNoGap) {
+TEST_F(ClusterTest, ResignTransfersLeadership) {
   Define(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   const size_t leader = Leader();
   // It passes on to nobody it has not heard, and on a busy machine an attempt may run out of time.
-  const absl::Duration until = clock_.Monotonic() + kLong;
+  const absl::Duration until = clock_.Monotonic() + kLongTimeout;
   while (nodes_[leader]->Status().leading && clock_.Monotonic() < until) nodes_[leader]->Resign();
   EXPECT_TRUE(AwaitStatus(leader, [](const api::NodeStatus& status) {
     return !status.leading && status.leader && status.leader != status.self;
@@ -152,24 +153,24 @@ TEST_F(ClusterTest, ALeaderThatResignsLeavesNoGap) {
   MustPut(leader, "k", "v");
 }
 
-TEST_F(ClusterTest, WhoWaitsIsToldWhenTheNodeStops) {
+TEST_F(ClusterTest, ShutdownFailsPendingRequests) {
   Define(3);
   ASSERT_NO_FATAL_FAILURE(Start(0));  // alone: nothing is ever chosen
   group::Failure failure = group::Failure::kNone;
   absl::Notification done;
-  nodes_[0]->Propose({kv::PutRequest{}}, nodes_[0]->Now() + kLong,
+  nodes_[0]->Propose({kv::PutRequest{}}, nodes_[0]->Now() + kLongTimeout,
                      [&](const group::ProposeOutcome& outcome) {
                        failure = outcome.failure;
                        done.Notify();
                      });
-  nodes_[0]->RefuseClients();
+  nodes_[0]->RejectClients();
   done.WaitForNotification();
   EXPECT_EQ(failure, group::Failure::kStopped);
   EXPECT_EQ(Put(0, "k", "v").failure, group::Failure::kStopped);
   EXPECT_EQ(AwaitReadable(0), group::Failure::kStopped);
 }
 
-TEST_F(ClusterTest, DeadlineIsKeptWhileThereIsNoLeader) {
+TEST_F(ClusterTest, HonorsDeadlineWithoutLeader) {
   Define(3);
   options_[0].election_timeout = absl::Seconds(40);
   ASSERT_NO_FATAL_FAILURE(Start(0));
@@ -177,42 +178,42 @@ TEST_F(ClusterTest, DeadlineIsKeptWhileThereIsNoLeader) {
   EXPECT_EQ(AwaitReadable(0, absl::Milliseconds(50)), group::Failure::kTimeout);
 }
 
-TEST_F(ClusterTest, TellsOfTheLeaderUntilItIsToldNotTo) {
+TEST_F(ClusterTest, OnChangeNotifiesUntilCleared) {
   Define(1);
   ASSERT_NO_FATAL_FAILURE(Start(0));
-  auto heard = std::make_shared<absl::Notification>();
-  nodes_[0]->OnChange([heard, node = nodes_[0].get()] {
-    if (node->Status().leading && !heard->HasBeenNotified()) heard->Notify();
+  auto notified = std::make_shared<absl::Notification>();
+  nodes_[0]->OnChange([notified, node = nodes_[0].get()] {
+    if (node->Status().leading && !notified->HasBeenNotified()) notified->Notify();
   });
   if (!nodes_[0]->Status().leading) {
-    EXPECT_TRUE(heard->WaitForNotificationWithTimeout(kLong));
+    EXPECT_TRUE(notified->WaitForNotificationWithTimeout(kLongTimeout));
   }
   nodes_[0]->OnChange(nullptr);
-  EXPECT_EQ(heard.use_count(), 1) << "the callback is gone";
+  EXPECT_EQ(notified.use_count(), 1) << "the callback is gone";
 }
 
-TEST_F(ClusterTest, DefragmentingRightAfterACompactionGivesTheSpaceBack) {
-  constexpr size_t kValue = 1 << 20;
+TEST_F(ClusterTest, DefragmentAfterCompactionReclaimsSpace) {
+  constexpr size_t kValueBytes = 1 << 20;
   Define(1);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   Random random(7);
   kv::Revision newest = 0;
   for (int i = 0; i < 4; ++i) {
-    std::string incompressible(kValue, '\0');
+    std::string incompressible(kValueBytes, '\0');
     for (char& byte : incompressible) byte = static_cast<char>(random.Next());
     newest = MustPut(0, "k", incompressible);
   }
-  ASSERT_GT(nodes_[0]->Size().bytes, 4 * kValue);
+  ASSERT_GT(nodes_[0]->Size().bytes, 4 * kValueBytes);
 
   EXPECT_EQ(Propose(0, kv::CompactRequest{newest}).failure, group::Failure::kNone);
   const auto defragmented = AwaitResult<absl::Status>(
       [&](auto done) { nodes_[0]->Defragment(std::make_shared<std::atomic<bool>>(false), done); });
   EXPECT_TRUE(defragmented.ok()) << defragmented;
-  EXPECT_LT(nodes_[0]->Size().bytes, 2 * kValue);
+  EXPECT_LT(nodes_[0]->Size().bytes, 2 * kValueBytes);
 }
 
 // RocksDB opens with damaged blocks: they are met when the log is applied, at every start.
-TEST_F(ClusterTest, RotMetWhileApplyingIsMendedByTheNextStart) {
+TEST_F(ClusterTest, RestartRepairsCorruptionFoundDuringApply) {
   Define(3);
   StartAll();
   const std::string long_name(1000, 'k');  // of names, too, there are whole blocks
@@ -220,13 +221,13 @@ TEST_F(ClusterTest, RotMetWhileApplyingIsMendedByTheNextStart) {
     for (int i = 0; i < 10; ++i) MustPut(0, absl::StrCat(i, long_name), value);
   };
   put_all(std::string(2000, 'v'));
-  AwaitReader(2);
+  AwaitServing(2);
   nodes_[2].reset();
-  RotTables(options_[2].data_dir + "/state");
+  CorruptTables(options_[2].data_dir + "/state");
   put_all("new");
   Start(2);
-  ASSERT_TRUE(AwaitEnd(2));
-  EXPECT_TRUE(absl::IsDataLoss(TakeEnd(2)));
+  ASSERT_TRUE(AwaitExit(2));
+  EXPECT_TRUE(absl::IsDataLoss(TakeExitStatus(2)));
   nodes_[2].reset();
   Start(2);
   EXPECT_EQ(Get(2, "0" + long_name), "new");
@@ -234,7 +235,7 @@ TEST_F(ClusterTest, RotMetWhileApplyingIsMendedByTheNextStart) {
   EXPECT_TRUE(std::filesystem::exists(options_[2].data_dir + "/state.damaged-1"));
 }
 
-TEST_F(ClusterTest, DirectoryOfAnotherMemberIsRefused) {
+TEST_F(ClusterTest, RejectsDataDirOfAnotherMember) {
   Define(3);
   ASSERT_NO_FATAL_FAILURE(Start(0));
   const auto in_use = Node::Start(options_[0], &log_, &clock_, {});
@@ -244,14 +245,14 @@ TEST_F(ClusterTest, DirectoryOfAnotherMemberIsRefused) {
   other.data_dir = options_[0].data_dir;
   EXPECT_EQ(Node::Start(other, &log_, &clock_, {}).status().code(),
             absl::StatusCode::kFailedPrecondition);
-  NodeOptions elsewhere = options_[0];
-  elsewhere.initial_cluster_token = "another";
-  EXPECT_EQ(Node::Start(elsewhere, &log_, &clock_, {}).status().code(),
+  NodeOptions other_cluster = options_[0];
+  other_cluster.initial_cluster_token = "another";
+  EXPECT_EQ(Node::Start(other_cluster, &log_, &clock_, {}).status().code(),
             absl::StatusCode::kFailedPrecondition);
   Start(0);
 }
 
-TEST_F(ClusterTest, ExistingMemberNeedsItsData) {
+TEST_F(ClusterTest, ExistingMemberRequiresDataDir) {
   Define(1);
   options_[0].join_existing = true;
   EXPECT_EQ(Node::Start(options_[0], &log_, &clock_, {}).status().code(),
@@ -264,7 +265,7 @@ TEST_F(ClusterTest, ExistingMemberNeedsItsData) {
   Start(0);
 }
 
-TEST_F(ClusterTest, PeerPortInUseIsAnErrorThatNamesIt) {
+TEST_F(ClusterTest, ReportsPeerPortInUse) {
   Define(1);
   ASSERT_NO_FATAL_FAILURE(Start(0));
   NodeOptions second = options_[0];

@@ -20,24 +20,24 @@ class CorruptionTest : public ClusterTest {
   std::string StateDir(size_t i) const { return options_[i].data_dir + "/state"; }
 
   std::vector<kv::Alarm> Alarms() {
-    AwaitReader(0);
+    AwaitServing(0);
     return nodes_[0]->View()->Alarms(kv::AlarmType::kNone).response.alarms;
   }
 };
 
-TEST_F(CorruptionTest, AMemberThatHoldsAnotherValueIsNamedAndMended) {
+TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
   Define(3);
   for (NodeOptions& options : options_) options.corrupt_check_time = absl::Milliseconds(100);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   MustPut(0, "k", "right");
   ASSERT_EQ(Get(2, "k"), "right");
   nodes_[2].reset();
-  ASSERT_NO_FATAL_FAILURE(testing::WriteWrongValue(StateDir(2), "k"));
+  ASSERT_NO_FATAL_FAILURE(testing::CorruptStoredValue(StateDir(2), "k"));
   ASSERT_NO_FATAL_FAILURE(Start(2));
   ASSERT_EQ(Get(2, "k"), "wrong") << "nothing that it reads tells it";
 
   const kv::Alarm alarm{nodes_[2]->Status().self, kv::AlarmType::kCorrupt};
-  ASSERT_TRUE(testing::Await(kLong, [&] { return !Alarms().empty(); }));
+  ASSERT_TRUE(testing::Await(kLongTimeout, [&] { return !Alarms().empty(); }));
   EXPECT_THAT(Alarms(), ElementsAre(alarm));
   EXPECT_EQ(Put(0, "x", "y").result.error, kv::Error::kCorrupt);
   EXPECT_EQ(Get(0, "k"), "right") << "as in etcd, what is read is not refused";

@@ -48,7 +48,7 @@ class DataDirTest : public ::testing::Test {
     return DataDir::Open({dir_.path(), kOwnCluster, kOwner, std::nullopt, 7});
   }
   // A snapshot of slot 10 that has come in and waits to be installed; says where.
-  std::string TakeInSnapshot() {
+  std::string ReceiveSnapshot() {
     {
       const auto state = *OpenState(dir_ / "giver");
       Fill(*state);
@@ -69,29 +69,29 @@ class DataDirTest : public ::testing::Test {
   const testing::TempDir dir_;
 };
 
-TEST_F(DataDirTest, AStateMarkedAsDamagedIsPutAsideOnce) {
+TEST_F(DataDirTest, QuarantinesCorruptStateOnce) {
   {
     const auto opened = Open();
     ASSERT_TRUE(opened.ok()) << opened.status();
     Fill(*(*opened)->state()->Get());
-    ASSERT_TRUE(MarkDamaged(*(*opened)->state()->Get(), "block 7 is rotten").ok());
+    ASSERT_TRUE(MarkCorrupt(*(*opened)->state()->Get(), "block 7 is rotten").ok());
   }
   {
     const auto opened = Open();
     ASSERT_TRUE(opened.ok()) << opened.status();
-    EXPECT_THAT((*opened)->remarks(), ElementsAre(HasSubstr("block 7 is rotten")));
+    EXPECT_THAT((*opened)->warnings(), ElementsAre(HasSubstr("block 7 is rotten")));
     EXPECT_EQ(AppliedOf(**opened), Slot());
     EXPECT_TRUE(fs::exists(dir_ / "state.damaged-1/CURRENT"));
     Fill(*(*opened)->state()->Get());
   }
   const auto opened = Open();
   ASSERT_TRUE(opened.ok()) << opened.status();
-  EXPECT_THAT((*opened)->remarks(), IsEmpty());
+  EXPECT_THAT((*opened)->warnings(), IsEmpty());
   EXPECT_EQ(AppliedOf(**opened), Slot(10));
 }
 
 // A disk that fails again and again must not fill itself; and what may be the only copy stays.
-TEST_F(DataDirTest, OfManyDamagedStatesTheNewestTwoAreKeptOnceTheStateIsWhole) {
+TEST_F(DataDirTest, KeepsTwoNewestQuarantinedStatesAfterRecovery) {
   const auto damaged = [&] {
     std::vector<std::string> names;
     for (const auto& entry : fs::directory_iterator(dir_.path())) {
@@ -108,7 +108,7 @@ TEST_F(DataDirTest, OfManyDamagedStatesTheNewestTwoAreKeptOnceTheStateIsWhole) {
       storage::AcceptorLog* const log = (*opened)->log();
       ASSERT_TRUE(log->TruncateThrough(kGroup, Slot(10), storage::TruncationKind::kDurable).ok());
     }
-    ASSERT_TRUE(MarkDamaged(*(*opened)->state()->Get(), "a block is rotten").ok());
+    ASSERT_TRUE(MarkCorrupt(*(*opened)->state()->Get(), "a block is rotten").ok());
   };
   for (int i = 0; i < 3; ++i) ASSERT_NO_FATAL_FAILURE(damage(/*log_is_truncated=*/false));
   EXPECT_THAT(damaged(), ElementsAre("state.damaged-1", "state.damaged-2"));
@@ -119,16 +119,16 @@ TEST_F(DataDirTest, OfManyDamagedStatesTheNewestTwoAreKeptOnceTheStateIsWhole) {
   ASSERT_TRUE(Open().ok());
   EXPECT_THAT(damaged(), ElementsAre("state.damaged-2", "state.damaged-3", "state.damaged-4",
                                      "state.damaged-5"));
-  TakeInSnapshot();
+  ReceiveSnapshot();
   const auto opened = Open();
   ASSERT_TRUE(opened.ok()) << opened.status();
   EXPECT_EQ(AppliedOf(**opened), Slot(10));
   EXPECT_THAT(damaged(), ElementsAre("state.damaged-4", "state.damaged-5"));
-  EXPECT_THAT((*opened)->remarks(), Contains(HasSubstr("state.damaged-2 removed")));
+  EXPECT_THAT((*opened)->warnings(), Contains(HasSubstr("state.damaged-2 removed")));
 }
 
 // Empty is not new: the member has voted.
-TEST_F(DataDirTest, AStateWhoseLogIsGoneIsRefused) {
+TEST_F(DataDirTest, RejectsStateWithoutLog) {
   ASSERT_TRUE(Open().ok());
   fs::rename(dir_ / "log", dir_ / "log-moved");
   for (int i = 0; i < 2; ++i) {
@@ -142,13 +142,13 @@ TEST_F(DataDirTest, AStateWhoseLogIsGoneIsRefused) {
 }
 
 // Nobody but its owner's group reads values; made the way the log is, each entry synced.
-TEST_F(DataDirTest, StateIsForNoOtherUsers) {
+TEST_F(DataDirTest, StateIsNotWorldAccessible) {
   ASSERT_TRUE(Open().ok());
   EXPECT_EQ(fs::status(dir_ / "state").permissions() & fs::perms::others_all, fs::perms::none);
   EXPECT_EQ(fs::status(dir_ / "log").permissions(), fs::status(dir_ / "state").permissions());
 }
 
-TEST_F(DataDirTest, AStateThatIsGoneIsBuiltAgain) {
+TEST_F(DataDirTest, RebuildsMissingState) {
   ASSERT_TRUE(Open().ok());
   fs::remove_all(dir_ / "state");
   EXPECT_TRUE(Open().ok());
@@ -156,28 +156,28 @@ TEST_F(DataDirTest, AStateThatIsGoneIsBuiltAgain) {
 
 // Whole and complete when it was declared so; what became of it then is seen before the log is
 // truncated.
-TEST_F(DataDirTest, ASnapshotThatRottedBeforeItWasInstalledIsNot) {
+TEST_F(DataDirTest, DiscardsSnapshotCorruptedBeforeInstall) {
   ASSERT_TRUE(Open().ok());
-  RotTables(TakeInSnapshot());
+  CorruptTables(ReceiveSnapshot());
 
   const auto opened = Open();
   ASSERT_TRUE(opened.ok()) << opened.status();
-  EXPECT_THAT((*opened)->remarks(), ElementsAre(HasSubstr("snapshot damaged")));
+  EXPECT_THAT((*opened)->warnings(), ElementsAre(HasSubstr("snapshot damaged")));
   EXPECT_EQ(AppliedOf(**opened), Slot());
   EXPECT_EQ((*opened)->log()->State(kGroup).truncated_through, Slot());
   EXPECT_FALSE((*opened)->state_directories()->incoming());
 }
 
 // To read all of it may take minutes.
-TEST_F(DataDirTest, WhoIsToldToStopLeavesASnapshotToTheNextStart) {
+TEST_F(DataDirTest, CancelledOpenDefersSnapshotInstall) {
   ASSERT_TRUE(Open().ok());
-  TakeInSnapshot();
+  ReceiveSnapshot();
   const auto stopped =
       DataDir::Open({dir_.path(), kOwnCluster, kOwner, std::nullopt, 7, [] { return true; }});
   EXPECT_TRUE(absl::IsCancelled(stopped.status())) << stopped.status();
   const auto opened = Open();
   ASSERT_TRUE(opened.ok()) << opened.status();
-  EXPECT_THAT((*opened)->remarks(), ElementsAre(HasSubstr("snapshot of slot 10 installed")));
+  EXPECT_THAT((*opened)->warnings(), ElementsAre(HasSubstr("snapshot of slot 10 installed")));
   EXPECT_EQ(AppliedOf(**opened), Slot(10));
 }
 

@@ -10,14 +10,14 @@ std::vector<ClusterMember> Members(const char* text) {
 }
 
 // The ids that every etcd started without flags has shown since 2015.
-TEST(IdentityTest, DerivesEtcdsIds) {
+TEST(IdentityTest, DerivesSameIdsAsEtcd) {
   const Identity identity =
       DeriveIdentity("default", Members("default=http://localhost:2380"), "etcd-cluster");
   EXPECT_EQ(HexId(identity.self), "8e9e05c52164694d");
   EXPECT_EQ(HexId(identity.cluster), "cdf818194e3a8c32");
 }
 
-TEST(IdentityTest, MembersAgreeWhateverTheOrderOfTheFlag) {
+TEST(IdentityTest, IdsAreIndependentOfMemberOrder) {
   const Identity one =
       DeriveIdentity("n1", Members("n1=http://a:1,n2=http://b:1,n3=http://c:1,n3=http://d:1"), "t");
   const Identity other =
@@ -34,7 +34,7 @@ TEST(IdentityTest, MembersAgreeWhateverTheOrderOfTheFlag) {
   EXPECT_NE(one.self, other.self);
 }
 
-TEST(IdentityTest, TokenAndUrlsTellClustersApart) {
+TEST(IdentityTest, ClusterIdDependsOnTokenAndUrls) {
   const auto members = Members("n1=http://a:1,n2=http://b:1");
   const ClusterId cluster = DeriveIdentity("n1", members, "t").cluster;
   EXPECT_NE(cluster, DeriveIdentity("n1", members, "u").cluster);

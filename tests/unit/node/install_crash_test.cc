@@ -47,21 +47,21 @@ constexpr Slot kApplied(5);
 constexpr Slot kLastVote(8);
 constexpr Slot kStaleVote(7);
 constexpr Slot kSnapshot(10);
-const std::vector<uint64_t> kVotesBehind = {11, 12};
+const std::vector<uint64_t> kVotesAfterSnapshot = {11, 12};
 
 // The operating system's files, never synced: no power is lost here. Calls `before_change` before
 // everything that changes one, or would sync it.
-class WatchedEnv final : public storage::Env {
+class HookedEnv final : public storage::Env {
  public:
   std::function<void()> before_change = [] {};
 
   absl::StatusOr<std::unique_ptr<storage::File>> Open(const std::string& path) override {
-    return Watched(posix_->Open(path));
+    return WrapFile(posix_->Open(path));
   }
   absl::StatusOr<std::unique_ptr<storage::File>> CreateZeroed(const std::string& path,
                                                               uint64_t size) override {
     before_change();
-    return Watched(posix_->CreateZeroed(path, size));
+    return WrapFile(posix_->CreateZeroed(path, size));
   }
   absl::Status Rename(const std::string& from, const std::string& to) override {
     return Change([&] { return posix_->Rename(from, to); });
@@ -80,9 +80,9 @@ class WatchedEnv final : public storage::Env {
   }
 
  private:
-  class WatchedFile final : public storage::File {
+  class HookedFile final : public storage::File {
    public:
-    WatchedFile(WatchedEnv* env, std::unique_ptr<storage::File> file)
+    HookedFile(HookedEnv* env, std::unique_ptr<storage::File> file)
         : env_(env), file_(std::move(file)) {}
     absl::Status WriteAt(uint64_t offset, absl::string_view data) override {
       return env_->Change([&] { return file_->WriteAt(offset, data); });
@@ -96,7 +96,7 @@ class WatchedEnv final : public storage::Env {
     absl::StatusOr<uint64_t> Size() const override { return file_->Size(); }
 
    private:
-    WatchedEnv* const env_;
+    HookedEnv* const env_;
     const std::unique_ptr<storage::File> file_;
   };
 
@@ -104,10 +104,10 @@ class WatchedEnv final : public storage::Env {
     before_change();
     return change();
   }
-  absl::StatusOr<std::unique_ptr<storage::File>> Watched(
+  absl::StatusOr<std::unique_ptr<storage::File>> WrapFile(
       absl::StatusOr<std::unique_ptr<storage::File>> file) {
     if (!file.ok()) return file.status();
-    return std::make_unique<WatchedFile>(this, *std::move(file));
+    return std::make_unique<HookedFile>(this, *std::move(file));
   }
 
   storage::Env* const posix_ = storage::Env::Posix();
@@ -118,11 +118,11 @@ void CopyTree(const fs::path& from, const fs::path& to) {
   fs::create_directory(to);
   for (const auto& entry : fs::directory_iterator(from)) {
     const fs::path copy = to / entry.path().filename();
-    std::error_code gone;
+    std::error_code ignored;
     if (entry.is_directory()) {
       CopyTree(entry.path(), copy);
     } else {
-      fs::copy_file(entry.path(), copy, gone);
+      fs::copy_file(entry.path(), copy, ignored);
     }
   }
 }
@@ -143,7 +143,7 @@ void Apply(group::State& state, Slot through) {
 }
 
 // The slots through `applied`, and nothing else.
-void ExpectWhole(const group::State& state, Slot applied) {
+void ExpectStateAt(const group::State& state, Slot applied) {
   const auto view = state.machine->View();
   kv::RangeRequest all;
   all.key = "key";
@@ -171,17 +171,17 @@ std::vector<uint64_t> SlotsOf(const std::vector<paxos::AcceptedValue>& values) {
 class InstallCrashTest : public ::testing::Test {
  protected:
   // Copies `dir` as it is before every change from now on.
-  void DieBeforeEveryChangeOf(const std::string& dir) {
-    env_.before_change = [this, dir] { Die(dir); };
+  void CaptureBeforeEveryChange(const std::string& dir) {
+    env_.before_change = [this, dir] { CaptureCrashImage(dir); };
   }
-  void Die(const std::string& dir) {
-    deaths_.push_back(dir_ / absl::StrCat("death-", ++died_));
-    CopyTree(dir, deaths_.back());
+  void CaptureCrashImage(const std::string& dir) {
+    crash_images_.push_back(dir_ / absl::StrCat("death-", ++image_count_));
+    CopyTree(dir, crash_images_.back());
   }
-  std::vector<std::string> EndOfDying(const std::string& dir) {
+  std::vector<std::string> FinishCapturing(const std::string& dir) {
     env_.before_change = [] {};
-    Die(dir);
-    return std::exchange(deaths_, {});
+    CaptureCrashImage(dir);
+    return std::exchange(crash_images_, {});
   }
 
   void MakeOldState(DataDir& node) {
@@ -199,18 +199,18 @@ class InstallCrashTest : public ::testing::Test {
                                                        std::min(slot, kApplied)}});
     };
     for (Slot slot(1); slot <= kLastVote; ++slot) vote(slot, kOldBallot);
-    for (const uint64_t slot : kVotesBehind) vote(Slot(slot), kBallot);
+    for (const uint64_t slot : kVotesAfterSnapshot) vote(Slot(slot), kBallot);
     ASSERT_TRUE(node.log()->Append(records).ok());
     ASSERT_TRUE(node.log()->Sync().ok());
   }
 
   // Another member's state, whole, where the node's snapshots come in.
-  void BringSnapshot(storage::StateDirectories& directories) {
+  void ReceiveSnapshot(storage::StateDirectories& directories) {
     {
-      const auto giver = *OpenState(dir_ / "giver");
-      Apply(*giver, kSnapshot);
-      ASSERT_TRUE(giver->engine->Flush().ok());
-      ASSERT_TRUE(giver->engine->Checkpoint(dir_ / "snapshot").ok());
+      const auto sender = *OpenState(dir_ / "giver");
+      Apply(*sender, kSnapshot);
+      ASSERT_TRUE(sender->engine->Flush().ok());
+      ASSERT_TRUE(sender->engine->Checkpoint(dir_ / "snapshot").ok());
     }
     descriptor_ = *storage::DescribeSnapshot(&env_, dir_ / "snapshot", kCluster, kSnapshot);
     ASSERT_TRUE(directories.Begin(descriptor_).ok());
@@ -220,15 +220,15 @@ class InstallCrashTest : public ::testing::Test {
 
   // What Node does with it.
   void FinishAndInstall(DataDir& node) {
-    const auto fatal = [](absl::string_view what, const absl::Status& why) {
-      ADD_FAILURE() << what << ": " << why;
+    const auto fatal = [](absl::string_view what, const absl::Status& status) {
+      ADD_FAILURE() << what << ": " << status;
     };
-    group::LoneGroup group(node.state());
+    group::GroupHarness group(node.state());
     testing::ManualWorkers workers;
     group::LogWriter log({node.log(), &metrics_, &log_, &clock_}, workers.New(group::Task::kLog),
                          fatal);
     log.Start();
-    SnapshotFetch fetch(
+    SnapshotReceiver fetch(
         kCluster, {node.state_directories(), node.state(), &group->applier(), &log_, &clock_},
         [&](Slot slot) {
           bool truncated = false;
@@ -249,27 +249,27 @@ class InstallCrashTest : public ::testing::Test {
   }
 
   // The node's start out of what a death left, and one more. The slot of its state.
-  Slot StartAfter(const std::string& death, bool* finished_installing) {
-    Slot applied = Start(death, finished_installing);
+  Slot RecoverTwice(const std::string& image, bool* finished_installing) {
+    Slot applied = Start(image, finished_installing);
     bool again = false;
-    EXPECT_EQ(Start(death, &again), applied);
+    EXPECT_EQ(Start(image, &again), applied);
     EXPECT_FALSE(again);
     return applied;
   }
 
-  Slot Start(const std::string& death, bool* finished_installing) {
-    const auto opened = DataDir::Open(OptionsFor(death, &env_));
+  Slot Start(const std::string& image, bool* finished_installing) {
+    const auto opened = DataDir::Open(OptionsFor(image, &env_));
     if (!opened.ok()) {
       ADD_FAILURE() << opened.status();
       return Slot();
     }
     DataDir& node = **opened;
-    *finished_installing = !node.remarks().empty();
+    *finished_installing = !node.warnings().empty();
     if (*finished_installing) {
-      EXPECT_THAT(node.remarks(), ElementsAre(HasSubstr("installed: the last stop came in")));
+      EXPECT_THAT(node.warnings(), ElementsAre(HasSubstr("installed: the last stop came in")));
     }
     const Slot applied = node.state()->Get()->machine->applied();
-    ExpectWhole(*node.state()->Get(), applied);
+    ExpectStateAt(*node.state()->Get(), applied);
     const paxos::RecoveredState recovered = node.TakeRecovered();
     EXPECT_EQ(recovered.promised, kBallot);
     EXPECT_TRUE(recovered.may_vote);
@@ -279,7 +279,7 @@ class InstallCrashTest : public ::testing::Test {
       EXPECT_FALSE(fs::exists(node.state_directories()->incoming_dir()));
       EXPECT_EQ(recovered.vote_floor, kSnapshot);
       EXPECT_THAT(recovered.chosen, IsEmpty());
-      EXPECT_EQ(SlotsOf(recovered.accepted), kVotesBehind);
+      EXPECT_EQ(SlotsOf(recovered.accepted), kVotesAfterSnapshot);
       EXPECT_TRUE(
           absl::IsOutOfRange(node.log()->ReadValues(kGroup, kStaleVote, kStaleVote, 1000).status()))
           << "the stale vote can be taught";
@@ -294,36 +294,36 @@ class InstallCrashTest : public ::testing::Test {
 
   const testing::TempDir dir_;
   const testing::ManualClock clock_;
-  Log log_{{}, &clock_, [](absl::string_view) {}};
+  Logger log_{{}, &clock_, [](absl::string_view) {}};
   prometheus::Registry registry_;
   group::GroupMetrics metrics_{registry_};
-  WatchedEnv env_;
+  HookedEnv env_;
   storage::SnapshotDescriptor descriptor_;
-  std::vector<std::string> deaths_;
-  int died_ = 0;
+  std::vector<std::string> crash_images_;
+  int image_count_ = 0;
 };
 
-TEST_F(InstallCrashTest, LeavesTheOldStateOrTheNewOneAndEveryVote) {
-  std::vector<std::string> deaths;
+TEST_F(InstallCrashTest, RecoversOldOrNewStateWithAllVotes) {
+  std::vector<std::string> crash_images;
   {
     const auto node = *DataDir::Open(OptionsFor(dir_ / "node", &env_));
     MakeOldState(*node);
-    BringSnapshot(*node->state_directories());
-    DieBeforeEveryChangeOf(dir_ / "node");
+    ReceiveSnapshot(*node->state_directories());
+    CaptureBeforeEveryChange(dir_ / "node");
     FinishAndInstall(*node);
-    deaths = EndOfDying(dir_ / "node");
+    crash_images = FinishCapturing(dir_ / "node");
   }
   ASSERT_FALSE(HasFatalFailure());
 
   Slot reached = kDurable;
   std::vector<std::string> finished;  // copies of the deaths after which a start had to finish
   int kept = 0;
-  for (const std::string& death : deaths) {
-    SCOPED_TRACE(death);
-    const std::string copy = death + "-again";
-    CopyTree(death, copy);
+  for (const std::string& image : crash_images) {
+    SCOPED_TRACE(image);
+    const std::string copy = image + "-again";
+    CopyTree(image, copy);
     bool finishes = false;
-    const Slot applied = StartAfter(death, &finishes);
+    const Slot applied = RecoverTwice(image, &finishes);
     EXPECT_GE(applied, reached) << "back to the old state";
     reached = applied;
     kept += applied == kDurable;
@@ -335,13 +335,13 @@ TEST_F(InstallCrashTest, LeavesTheOldStateOrTheNewOneAndEveryVote) {
   ASSERT_GE(finished.size(), 5) << "nobody died between completion and exchange";
 
   // Complete but the log not truncated; truncated but the directories not exchanged.
-  for (const std::string& left : {finished.front(), finished.back()}) {
-    DieBeforeEveryChangeOf(left);
-    { const auto node = *DataDir::Open(OptionsFor(left, &env_)); }
-    for (const std::string& death : EndOfDying(left)) {
-      SCOPED_TRACE(death);
+  for (const std::string& interrupted : {finished.front(), finished.back()}) {
+    CaptureBeforeEveryChange(interrupted);
+    { const auto node = *DataDir::Open(OptionsFor(interrupted, &env_)); }
+    for (const std::string& image : FinishCapturing(interrupted)) {
+      SCOPED_TRACE(image);
       bool finishes = false;
-      EXPECT_EQ(Start(death, &finishes), kSnapshot);
+      EXPECT_EQ(Start(image, &finishes), kSnapshot);
       if (HasFailure()) return;
     }
   }

@@ -24,20 +24,20 @@ using ::testing::IsEmpty;
 using ::testing::Pair;
 using ::testing::UnorderedElementsAre;
 
-using Answer = absl::StatusOr<peers::JoinAnswer>;
+using JoinResponseOr = absl::StatusOr<peers::JoinResult>;
 
-const absl::Status kNobodyThere = absl::UnavailableError("connection refused");
-const absl::Status kStranger = absl::NotFoundError("no member has these peer URLs");
+const absl::Status kUnreachableError = absl::UnavailableError("connection refused");
+const absl::Status kNotMemberError = absl::NotFoundError("no member has these peer URLs");
 
-Answer Knows(uint64_t member, uint64_t version) {
-  peers::JoinAnswer answer;
-  answer.cluster = ClusterId(0xc1);
-  answer.member = NodeId(member);
-  answer.configuration_version = version;
-  answer.members = {{NodeId(1), "a", {"http://a:1"}, {}, false},
-                    {NodeId(2), "b", {"http://b:1", "http://b:2"}, {}, false},
-                    {NodeId(member), "", {"http://c:1"}, {}, true}};
-  return answer;
+JoinResponseOr MakeJoinResponse(uint64_t member, uint64_t version) {
+  peers::JoinResult response;
+  response.cluster = ClusterId(0xc1);
+  response.member = NodeId(member);
+  response.configuration_version = version;
+  response.members = {{NodeId(1), "a", {"http://a:1"}, {}, false},
+                      {NodeId(2), "b", {"http://b:1", "http://b:2"}, {}, false},
+                      {NodeId(member), "", {"http://c:1"}, {}, true}};
+  return response;
 }
 
 // Node c of a, b and c; a and b answer what the test says.
@@ -50,24 +50,26 @@ class JoiningTest : public ::testing::Test {
     options_.join_existing = true;
   }
 
-  Asking MakeAsking() {
+  JoinCallbacks MakeJoinDeps() {
     return {[this](const Url& url, const std::vector<std::string>& peer_urls) {
               const std::string address = url.address.ToString();
               absl::MutexLock lock(&mutex_);
-              asked_.push_back(address);
+              contacted_.push_back(address);
               own_urls_ = peer_urls;
-              return answers_.at(address);
+              return responses_.at(address);
             },
             [this] {
-              on_pause_();
-              return pauses_left_-- > 0;
+              on_retry_();
+              return retries_left_-- > 0;
             },
             [this] { return stopped_; }};
   }
-  absl::StatusOr<RunningCluster> Ask() { return AskRunningCluster(options_, MakeAsking()); }
-  absl::StatusOr<WhoIAm> FindOut() { return FindOutWhoIAm(options_, MakeAsking()); }
+  absl::StatusOr<RunningCluster> QueryCluster() {
+    return DiscoverCluster(options_, MakeJoinDeps());
+  }
+  absl::StatusOr<NodeIdentity> RunBootstrap() { return Bootstrap(options_, MakeJoinDeps()); }
 
-  void OwnDirectory(ClusterId cluster, NodeId node) {
+  void WriteDataDirIdentity(ClusterId cluster, NodeId node) {
     storage::Env* const env = storage::Env::Posix();
     ASSERT_TRUE(env->CreateDirs(options_.data_dir + "/log").ok());
     ASSERT_TRUE(storage::WriteIdentity(env, options_.data_dir + "/log", {cluster, node}).ok());
@@ -78,164 +80,165 @@ class JoiningTest : public ::testing::Test {
 
   const testing::TempDir dir_;
   NodeOptions options_;
-  std::map<std::string, Answer> answers_ = {{"a:1", kNobodyThere}, {"b:1", kNobodyThere}};
-  int pauses_left_ = 3;
+  std::map<std::string, JoinResponseOr> responses_ = {{"a:1", kUnreachableError},
+                                                      {"b:1", kUnreachableError}};
+  int retries_left_ = 3;
   bool stopped_ = false;
-  std::function<void()> on_pause_ = [] {};
+  std::function<void()> on_retry_ = [] {};
   absl::Mutex mutex_;  // for the two below, while members are being asked
-  std::vector<std::string> asked_;
+  std::vector<std::string> contacted_;
   std::vector<std::string> own_urls_;
 };
 
-TEST_F(JoiningTest, IsWhoTheOthersSayItIs) {
-  answers_["a:1"] = Knows(7, 3);
-  const auto running = Ask();
+TEST_F(JoiningTest, AdoptsIdentityReportedByPeers) {
+  responses_["a:1"] = MakeJoinResponse(7, 3);
+  const auto running = QueryCluster();
   ASSERT_TRUE(running.ok()) << running.status();
   EXPECT_EQ(running->cluster, ClusterId(0xc1));
   EXPECT_EQ(running->self, NodeId(7));
   EXPECT_EQ(running->configuration_version, 3u);
   EXPECT_THAT(running->peers, ElementsAre(Pair(NodeId(1), *ParseUrlList("http://a:1")),
                                           Pair(NodeId(2), *ParseUrlList("http://b:1,http://b:2"))));
-  EXPECT_THAT(asked_, UnorderedElementsAre("a:1", "b:1")) << "all the others, and not itself";
+  EXPECT_THAT(contacted_, UnorderedElementsAre("a:1", "b:1")) << "all the others, and not itself";
   EXPECT_THAT(own_urls_, ElementsAre("http://c:1", "http://c:2"));
 }
 
-TEST_F(JoiningTest, ASlowMemberDoesNotDelayTheCallToAnother) {
+TEST_F(JoiningTest, QueriesMembersConcurrently) {
   Event second_called;
-  Asking asking = MakeAsking();
-  asking.ask = [&](const Url& url, const std::vector<std::string>&) -> Answer {
+  JoinCallbacks deps = MakeJoinDeps();
+  deps.request_join = [&](const Url& url, const std::vector<std::string>&) -> JoinResponseOr {
     if (url.address.host == "b") second_called.Notify();
     EXPECT_TRUE(second_called.WaitWithTimeout(absl::Seconds(20)));
-    return Knows(7, 3);
+    return MakeJoinResponse(7, 3);
   };
-  EXPECT_TRUE(AskRunningCluster(options_, asking).ok());
+  EXPECT_TRUE(DiscoverCluster(options_, deps).ok());
 }
 
-TEST_F(JoiningTest, BelievesWhoKnowsTheNewestConfiguration) {
+TEST_F(JoiningTest, PrefersNewestConfiguration) {
   for (const bool first : {true, false}) {
-    answers_["a:1"] = first ? Knows(8, 5) : Knows(7, 3);
-    answers_["b:1"] = first ? Knows(7, 3) : Knows(8, 5);
-    const auto running = Ask();
+    responses_["a:1"] = first ? MakeJoinResponse(8, 5) : MakeJoinResponse(7, 3);
+    responses_["b:1"] = first ? MakeJoinResponse(7, 3) : MakeJoinResponse(8, 5);
+    const auto running = QueryCluster();
     ASSERT_TRUE(running.ok()) << running.status();
     EXPECT_EQ(running->self, NodeId(8));
   }
 }
 
-TEST_F(JoiningTest, DoesNotChooseBetweenTwoClusters) {
+TEST_F(JoiningTest, RejectsResponsesFromTwoClusters) {
   const ClusterUuid own(1, 1);
-  answers_["a:1"] = Knows(7, 3);
-  answers_["a:1"]->cluster_uuid = own;
-  answers_["b:1"] = Knows(8, 5);
-  answers_["b:1"]->cluster_uuid = ClusterUuid(2, 2);
-  EXPECT_THAT(std::string(Ask().status().message()), HasSubstr("different clusters"));
+  responses_["a:1"] = MakeJoinResponse(7, 3);
+  responses_["a:1"]->cluster_uuid = own;
+  responses_["b:1"] = MakeJoinResponse(8, 5);
+  responses_["b:1"]->cluster_uuid = ClusterUuid(2, 2);
+  EXPECT_THAT(std::string(QueryCluster().status().message()), HasSubstr("different clusters"));
 
-  const auto running = AskRunningCluster(options_, MakeAsking(), own);
+  const auto running = DiscoverCluster(options_, MakeJoinDeps(), own);
   ASSERT_TRUE(running.ok()) << running.status();
   EXPECT_EQ(running->self, NodeId(7));
   EXPECT_EQ(running->cluster_uuid, own);
 }
 
-TEST_F(JoiningTest, OneThatKnowsItCountsMoreThanOneThatIsBehind) {
-  answers_["a:1"] = kStranger;
-  answers_["b:1"] = Knows(7, 3);
-  EXPECT_TRUE(Ask().ok());
+TEST_F(JoiningTest, IgnoresNotFoundFromLaggingMember) {
+  responses_["a:1"] = kNotMemberError;
+  responses_["b:1"] = MakeJoinResponse(7, 3);
+  EXPECT_TRUE(QueryCluster().ok());
 }
 
-TEST_F(JoiningTest, WhoIsNoMemberIsToldHowToBecomeOne) {
-  answers_["b:1"] = kStranger;
-  const absl::Status status = Ask().status();
+TEST_F(JoiningTest, NonMemberErrorSuggestsMemberAdd) {
+  responses_["b:1"] = kNotMemberError;
+  const absl::Status status = QueryCluster().status();
   EXPECT_EQ(status.code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_THAT(std::string(status.message()),
               HasSubstr("member add c --peer-urls=http://c:1,http://c:2"));
-  EXPECT_EQ(pauses_left_, 3) << "waiting would not make it one";
+  EXPECT_EQ(retries_left_, 3) << "waiting would not make it one";
 }
 
-TEST_F(JoiningTest, AsksAgainUntilSomebodyIsThere) {
-  on_pause_ = [this] {
-    if (pauses_left_ == 2) answers_["b:1"] = Knows(7, 3);
+TEST_F(JoiningTest, RetriesUntilMemberResponds) {
+  on_retry_ = [this] {
+    if (retries_left_ == 2) responses_["b:1"] = MakeJoinResponse(7, 3);
   };
-  EXPECT_TRUE(Ask().ok());
-  EXPECT_EQ(asked_.size(), 6u);
+  EXPECT_TRUE(QueryCluster().ok());
+  EXPECT_EQ(contacted_.size(), 6u);
 }
 
-TEST_F(JoiningTest, GivesUpInTheEnd) {
-  const absl::Status status = Ask().status();
+TEST_F(JoiningTest, FailsAfterMaxRetries) {
+  const absl::Status status = QueryCluster().status();
   EXPECT_EQ(status.code(), absl::StatusCode::kUnavailable);
   EXPECT_THAT(std::string(status.message()), HasSubstr("b at http://b:1: connection refused"));
-  EXPECT_EQ(asked_.size(), 8u) << "once, and after each of three pauses";
+  EXPECT_EQ(contacted_.size(), 8u) << "once, and after each of three pauses";
 }
 
-TEST_F(JoiningTest, StopsWhenToldTo) {
-  on_pause_ = [this] { stopped_ = true; };
-  EXPECT_EQ(Ask().status().code(), absl::StatusCode::kCancelled);
-  EXPECT_THAT(asked_, UnorderedElementsAre("a:1", "b:1")) << "once";
+TEST_F(JoiningTest, StopsWhenCancelled) {
+  on_retry_ = [this] { stopped_ = true; };
+  EXPECT_EQ(QueryCluster().status().code(), absl::StatusCode::kCancelled);
+  EXPECT_THAT(contacted_, UnorderedElementsAre("a:1", "b:1")) << "once";
 }
 
-TEST_F(JoiningTest, AnotherReleaseIsNotWaitedFor) {
-  answers_["b:1"] = absl::FailedPreconditionError("peer protocol 3");
-  const absl::Status status = Ask().status();
+TEST_F(JoiningTest, DoesNotRetryOnProtocolMismatch) {
+  responses_["b:1"] = absl::FailedPreconditionError("peer protocol 3");
+  const absl::Status status = QueryCluster().status();
   EXPECT_EQ(status.code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_THAT(std::string(status.message()), HasSubstr("b at http://b:1: peer protocol 3"));
-  EXPECT_EQ(pauses_left_, 3);
+  EXPECT_EQ(retries_left_, 3);
 }
 
-TEST_F(JoiningTest, NeedsSomebodyToAsk) {
+TEST_F(JoiningTest, RequiresAnotherMemberInInitialCluster) {
   options_.initial_cluster = *ParseCluster("c=http://c:1");
-  const absl::Status status = Ask().status();
+  const absl::Status status = QueryCluster().status();
   EXPECT_EQ(status.code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_THAT(std::string(status.message()), HasSubstr("--initial-cluster-state=new"));
 }
 
-TEST_F(JoiningTest, AFounderIsWhoTheFlagsMakeIt) {
+TEST_F(JoiningTest, FounderDerivesIdentityFromFlags) {
   options_.join_existing = false;
-  const auto self = FindOut();
+  const auto self = RunBootstrap();
   ASSERT_TRUE(self.ok()) << self.status();
   EXPECT_EQ(self->cluster, Founder().cluster);
   EXPECT_EQ(self->self, Founder().self);
-  ASSERT_TRUE(self->first);
-  EXPECT_EQ(self->first->voters().size(), 3u);
-  EXPECT_THAT(asked_, IsEmpty());
+  ASSERT_TRUE(self->initial_configuration);
+  EXPECT_EQ(self->initial_configuration->voters().size(), 3u);
+  EXPECT_THAT(contacted_, IsEmpty());
 }
 
-TEST_F(JoiningTest, AnEmptyDirectoryJoinsByAsking) {
-  answers_["a:1"] = Knows(7, 3);
-  const auto self = FindOut();
+TEST_F(JoiningTest, EmptyDataDirQueriesPeers) {
+  responses_["a:1"] = MakeJoinResponse(7, 3);
+  const auto self = RunBootstrap();
   ASSERT_TRUE(self.ok()) << self.status();
   EXPECT_EQ(self->cluster, ClusterId(0xc1));
   EXPECT_EQ(self->self, NodeId(7));
-  EXPECT_FALSE(self->first) << "it was not there when the cluster was founded";
+  EXPECT_FALSE(self->initial_configuration) << "it was not there when the cluster was founded";
   ASSERT_TRUE(self->running);
   EXPECT_EQ(self->running->configuration_version, 3u);
 }
 
-TEST_F(JoiningTest, AStateWhoseLogIsGoneIsToldAtOnce) {
+TEST_F(JoiningTest, FailsImmediatelyOnStateWithoutLog) {
   ASSERT_TRUE(storage::Env::Posix()->CreateDirs(options_.data_dir + "/state").ok());
-  EXPECT_TRUE(absl::IsDataLoss(FindOut().status()));
-  EXPECT_THAT(asked_, IsEmpty());
+  EXPECT_TRUE(absl::IsDataLoss(RunBootstrap().status()));
+  EXPECT_THAT(contacted_, IsEmpty());
 }
 
-TEST_F(JoiningTest, ADirectoryKnowsWhoseItIs) {
-  OwnDirectory(ClusterId(0xc1), NodeId(7));
-  const auto self = FindOut();
+TEST_F(JoiningTest, UsesIdentityStoredInDataDir) {
+  WriteDataDirIdentity(ClusterId(0xc1), NodeId(7));
+  const auto self = RunBootstrap();
   ASSERT_TRUE(self.ok()) << self.status();
   EXPECT_EQ(self->cluster, ClusterId(0xc1));
   EXPECT_EQ(self->self, NodeId(7));
-  EXPECT_FALSE(self->first);
-  EXPECT_THAT(asked_, IsEmpty());
+  EXPECT_FALSE(self->initial_configuration);
+  EXPECT_THAT(contacted_, IsEmpty());
 }
 
-TEST_F(JoiningTest, AFounderStaysOneWhateverTheFlagSays) {
-  OwnDirectory(Founder().cluster, Founder().self);
-  const auto self = FindOut();
+TEST_F(JoiningTest, FounderIgnoresClusterStateFlagOnRestart) {
+  WriteDataDirIdentity(Founder().cluster, Founder().self);
+  const auto self = RunBootstrap();
   ASSERT_TRUE(self.ok()) << self.status();
-  EXPECT_TRUE(self->first);
+  EXPECT_TRUE(self->initial_configuration);
 }
 
 // The flags found another cluster than the directory is of: opening it says so.
-TEST_F(JoiningTest, ANewClusterIsNotFoundedInSomebodysDirectory) {
-  OwnDirectory(ClusterId(0xc1), NodeId(7));
+TEST_F(JoiningTest, NewClusterDoesNotAdoptForeignDataDirIdentity) {
+  WriteDataDirIdentity(ClusterId(0xc1), NodeId(7));
   options_.join_existing = false;
-  const auto self = FindOut();
+  const auto self = RunBootstrap();
   ASSERT_TRUE(self.ok()) << self.status();
   EXPECT_EQ(self->cluster, Founder().cluster);
 }

@@ -6,18 +6,18 @@
 namespace synod::node {
 namespace {
 
-using Kind = group::LeaseAnswer::Kind;
+using Kind = group::LeaseResult::Kind;
 
 class LeasesTest : public ClusterTest {
  protected:
-  group::LeaseOutcome Ask(size_t i, int64_t id, bool renew) {
+  group::LeaseOutcome QueryLease(size_t i, int64_t id, bool renew) {
     return AwaitResult<group::LeaseOutcome>([&](auto done) {
-      nodes_[i]->AskAboutLease({id, renew}, nodes_[i]->Now() + kLong, done);
+      nodes_[i]->QueryLease({id, renew}, nodes_[i]->Now() + kLongTimeout, done);
     });
   }
   // A grant whose answer an election has swallowed may have taken the id.
   void MustGrant(size_t i, int64_t id, int64_t ttl) {
-    ASSERT_TRUE(testing::Await(kLong, [&] {
+    ASSERT_TRUE(testing::Await(kLongTimeout, [&] {
       const group::ProposeOutcome outcome = Propose(i, kv::LeaseGrantRequest{id, ttl});
       return outcome.failure == group::Failure::kNone;
     }));
@@ -25,38 +25,38 @@ class LeasesTest : public ClusterTest {
 };
 
 // etcd issue 13675: a follower that has not heard of a lease said that it had expired.
-TEST_F(LeasesTest, ALeaseThatWasGrantedIsKnownEverywhereAtOnce) {
+TEST_F(LeasesTest, GrantedLeaseIsImmediatelyVisibleOnAllMembers) {
   Define(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   for (int64_t id = 1; id <= 60; ++id) {
     const size_t granted_at = static_cast<size_t>(id) % 3;
     const size_t renewed_at = static_cast<size_t>(id / 3) % 3;
     ASSERT_NO_FATAL_FAILURE(MustGrant(granted_at, id, 60));
-    const group::LeaseOutcome renewed = Ask(renewed_at, id, /*renew=*/true);
+    const group::LeaseOutcome renewed = QueryLease(renewed_at, id, /*renew=*/true);
     ASSERT_EQ(renewed.failure, group::Failure::kNone);
-    ASSERT_EQ(renewed.answer, (group::LeaseAnswer{Kind::kSeconds, 60})) << id;
+    ASSERT_EQ(renewed.result, (group::LeaseResult{Kind::kSeconds, 60})) << id;
   }
   for (size_t i = 0; i < 3; ++i) {
-    EXPECT_EQ(Ask(i, 4711, /*renew=*/true).answer.kind, Kind::kNoLease);
-    const group::LeaseAnswer left = Ask(i, 1, /*renew=*/false).answer;
-    EXPECT_EQ(left.kind, Kind::kSeconds);
-    EXPECT_LE(left.seconds, 60);
+    EXPECT_EQ(QueryLease(i, 4711, /*renew=*/true).result.kind, Kind::kNoLease);
+    const group::LeaseResult remaining = QueryLease(i, 1, /*renew=*/false).result;
+    EXPECT_EQ(remaining.kind, Kind::kSeconds);
+    EXPECT_LE(remaining.seconds, 60);
   }
 }
 
-TEST_F(LeasesTest, RenewalsGoOnWhenTheLeaderIsGone) {
+TEST_F(LeasesTest, RenewalsContinueAfterLeaderFailure) {
   Define(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   const size_t leader = Leader();
   const size_t other = (leader + 1) % 3;
   ASSERT_NO_FATAL_FAILURE(MustGrant(other, 1, 60));
-  EXPECT_EQ(Ask(other, 1, /*renew=*/true).answer, (group::LeaseAnswer{Kind::kSeconds, 60}));
+  EXPECT_EQ(QueryLease(other, 1, /*renew=*/true).result, (group::LeaseResult{Kind::kSeconds, 60}));
   nodes_[leader].reset();
   // It waits for the next one.
-  EXPECT_EQ(Ask(other, 1, /*renew=*/true).answer, (group::LeaseAnswer{Kind::kSeconds, 60}));
+  EXPECT_EQ(QueryLease(other, 1, /*renew=*/true).result, (group::LeaseResult{Kind::kSeconds, 60}));
 }
 
-TEST_F(LeasesTest, ALeaseEndsAlsoWhenItsLeaderIsGone) {
+TEST_F(LeasesTest, LeaseExpiresAfterLeaderFailure) {
   Define(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   const size_t leader = Leader();
@@ -65,8 +65,8 @@ TEST_F(LeasesTest, ALeaseEndsAlsoWhenItsLeaderIsGone) {
   const kv::PutRequest put{.key = "k", .value = "v", .lease = 1};
   ASSERT_EQ(Propose(leader, put).result.error, kv::Error::kNone);
   nodes_[leader].reset();
-  EXPECT_TRUE(testing::Await(kLong, [&] { return Get(other, "k") == "<absent>"; }));
-  EXPECT_EQ(Ask(other, 1, /*renew=*/true).answer.kind, Kind::kNoLease);
+  EXPECT_TRUE(testing::Await(kLongTimeout, [&] { return Get(other, "k") == "<absent>"; }));
+  EXPECT_EQ(QueryLease(other, 1, /*renew=*/true).result.kind, Kind::kNoLease);
 }
 
 }  // namespace

@@ -5,7 +5,7 @@
 namespace synod::node {
 namespace {
 
-TEST(LoadMeterTest, RatesAreOverTheLastFullInterval) {
+TEST(LoadMeterTest, ReportsRatesOverLastFullInterval) {
   LoadMeter meter(2);
   EXPECT_LT(meter.Report(absl::Seconds(100), {}).cpu_utilization, 0) << "nothing known yet";
   const LoadMeter::Totals totals{absl::Seconds(2), 3000, 20};

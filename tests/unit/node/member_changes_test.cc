@@ -22,7 +22,7 @@ using group::AddMember;
 using group::Failure;
 using group::MemberChange;
 using group::MemberOutcome;
-using group::MemberRefusal;
+using group::MemberRejection;
 using group::RemoveMember;
 using paxos::ConfigMember;
 using paxos::Configuration;
@@ -32,28 +32,28 @@ using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
 constexpr uint64_t kWindow = 4;
-constexpr absl::Duration kElection = absl::Seconds(1);
-constexpr absl::Duration kPatience = absl::Seconds(60);
+constexpr absl::Duration kTestElectionTimeout = absl::Seconds(1);
+constexpr absl::Duration kTestRequestTimeout = absl::Seconds(60);
 const NodeId kSelf(1);
 
 class MemberChangesTest : public ::testing::Test {
  protected:
   MemberChangesTest() {
-    duties_.Start();
-    Lead(kSelf);
-    board_.PublishProgress({{NodeId(2), 72, Slot(90), 0}, {NodeId(3), 73, Slot(95), 0}});
-    for (const uint64_t id : {2, 3}) board_.SetLink(NodeId(id), true, absl::ZeroDuration());
+    tasks_.Start();
+    SetLeader(kSelf);
+    status_cache_.PublishProgress({{NodeId(2), 72, Slot(90), 0}, {NodeId(3), 73, Slot(95), 0}});
+    for (const uint64_t id : {2, 3}) status_cache_.SetLink(NodeId(id), true, absl::ZeroDuration());
   }
 
   // From now on this one leads and serves; nobody does for NodeId().
-  void Lead(NodeId leader) {
+  void SetLeader(NodeId leader) {
     paxos::ReplicaStatus status;
     status.leader = leader;
     status.leader_ballot = {++round_, leader};
-    status.leader_serves = leader == kSelf;
+    status.leader_serving = leader == kSelf;
     status.chosen_through = chosen_;
-    board_.Publish(status, clock_.Monotonic());
-    duties_.OnStatus(status);
+    status_cache_.Publish(status, clock_.Monotonic());
+    tasks_.OnStatus(status);
   }
 
   // The change that was proposed last is chosen and applied, and in force.
@@ -67,12 +67,12 @@ class MemberChangesTest : public ::testing::Test {
                                kWindow));
     members_.Set(std::move(history));
     chosen_ = chosen_ + kWindow;
-    Lead(kSelf);
+    SetLeader(kSelf);
   }
 
-  void Pass(absl::Duration time) {
+  void AdvanceTime(absl::Duration time) {
     clock_.Advance(time);
-    duties_.After(absl::ZeroDuration(), [] {});  // wakes them
+    tasks_.RunAfter(absl::ZeroDuration(), [] {});  // wakes them
     workers_.Run();
   }
 
@@ -80,14 +80,14 @@ class MemberChangesTest : public ::testing::Test {
   template <class Result, class Begin>
   Result Await(Begin begin) {
     std::optional<Result> result;
-    begin([&result](Result ended) { result = std::move(ended); });
-    while (!result) Pass(absl::Milliseconds(10));
+    begin([&result](Result value) { result = std::move(value); });
+    while (!result) AdvanceTime(absl::Milliseconds(10));
     return *std::move(result);
   }
 
-  MemberOutcome Change(const MemberChange& change, bool handed_on = false) {
+  MemberOutcome Change(const MemberChange& change, bool forwarded = false) {
     return Await<MemberOutcome>(
-        [&](auto done) { changes_.Change(change, Deadline(), handed_on, done); });
+        [&](auto done) { changes_.Change(change, Deadline(), forwarded, done); });
   }
   TransferOutcome MoveLeader(NodeId to) {
     return Await<TransferOutcome>([&](auto done) { changes_.MoveLeader(to, Deadline(), done); });
@@ -96,15 +96,15 @@ class MemberChangesTest : public ::testing::Test {
     Await<bool>([&](auto done) { changes_.Resign(Deadline(), [done] { done(true); }); });
   }
 
-  absl::Duration Deadline() const { return clock_.Monotonic() + kPatience; }
+  absl::Duration Deadline() const { return clock_.Monotonic() + kTestRequestTimeout; }
 
   testing::ManualClock clock_;
-  Log log_{{}, &clock_, [](absl::string_view) {}};
+  Logger log_{{}, &clock_, [](absl::string_view) {}};
   testing::ManualWorkers workers_;
-  group::LeaderDuties duties_{&clock_, workers_.New(group::Task::kLead)};
+  group::LeaderTasks tasks_{&clock_, workers_.New(group::Task::kLead)};
   Slot chosen_{100};
   uint64_t round_ = 0;
-  StatusBoard board_{api::NodeStatus()};
+  StatusCache status_cache_{api::NodeStatus()};
   group::AppliedMembers members_{
       kSelf, ConfigurationHistory(Configuration({Voter(1), Voter(2), Voter(3)})), 0};
 
@@ -115,116 +115,116 @@ class MemberChangesTest : public ::testing::Test {
     Apply();
     return Failure::kNone;
   };
-  std::function<void(NodeId)> on_transfer_ = [this](NodeId to) { Lead(to); };
-  std::function<absl::StatusOr<MemberOutcome>()> on_ask_ = [] { return MemberOutcome(); };
+  std::function<void(NodeId)> on_transfer_ = [this](NodeId to) { SetLeader(to); };
+  std::function<absl::StatusOr<MemberOutcome>()> on_forward_ = [] { return MemberOutcome(); };
   std::vector<ConfigurationChange> proposed_;
-  std::vector<NodeId> handed_to_;
-  std::vector<NodeId> asked_;
+  std::vector<NodeId> transferred_to_;
+  std::vector<NodeId> forwarded_to_;
   MemberChanges changes_{
-      {kSelf, kElection, 10},
-      {&duties_, &members_, &board_, &log_, &clock_},
+      {kSelf, kTestElectionTimeout, 10},
+      {&tasks_, &members_, &status_cache_, &log_, &clock_},
       {[this](absl::Duration, const group::ReadableDone& done) { on_read_(done); },
        [this](const std::string& payload, absl::Duration, const group::ProposeDone& done) {
          proposed_.push_back(*ConfigurationChange::Parse(payload));
          done({on_propose_(), {}});
        },
        [this](NodeId to) {
-         handed_to_.push_back(to);
+         transferred_to_.push_back(to);
          on_transfer_(to);
        },
        [this](NodeId leader, const MemberChange&, absl::Duration, const auto& done) {
-         asked_.push_back(leader);
-         done(on_ask_());
+         forwarded_to_.push_back(leader);
+         done(on_forward_());
        }}};
 };
 
-TEST_F(MemberChangesTest, TheLeaderProposesWhatFollowsFromTheNewestConfiguration) {
+TEST_F(MemberChangesTest, LeaderProposesChangeBasedOnLatestConfiguration) {
   const MemberOutcome outcome = Change(AddMember{{UrlOf(4)}, false});
   EXPECT_EQ(outcome.failure, Failure::kNone);
-  EXPECT_EQ(outcome.refusal, MemberRefusal::kNone);
+  EXPECT_EQ(outcome.rejection, MemberRejection::kNone);
   ASSERT_EQ(proposed_.size(), 1u);
   EXPECT_EQ(proposed_[0].based_on, Slot());
   EXPECT_TRUE(proposed_[0].next.Contains(outcome.added));
   EXPECT_FALSE(proposed_[0].next.IsVoter(outcome.added));
-  EXPECT_THAT(asked_, IsEmpty());
+  EXPECT_THAT(forwarded_to_, IsEmpty());
 }
 
-TEST_F(MemberChangesTest, RefusesWithoutProposing) {
-  EXPECT_EQ(Change(RemoveMember{NodeId(9)}).refusal, MemberRefusal::kNotFound);
+TEST_F(MemberChangesTest, RejectsInvalidChangeWithoutProposing) {
+  EXPECT_EQ(Change(RemoveMember{NodeId(9)}).rejection, MemberRejection::kNotFound);
   EXPECT_THAT(proposed_, IsEmpty());
 }
 
 // As etcd, which wants to see a connection for five seconds.
-TEST_F(MemberChangesTest, AVoterThatHasJustComeBackDoesNotCountYet) {
-  board_.SetLink(NodeId(2), false, clock_.Monotonic());
-  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).refusal, MemberRefusal::kUnhealthy);
-  board_.SetLink(NodeId(2), true, clock_.Monotonic());
-  board_.SetLink(NodeId(2), true, clock_.Monotonic() + absl::Seconds(4));  // still the same
-  clock_.Advance(5 * kElection - absl::Nanoseconds(1));
-  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).refusal, MemberRefusal::kUnhealthy);
+TEST_F(MemberChangesTest, RecentlyReconnectedVoterCountsAsUnhealthy) {
+  status_cache_.SetLink(NodeId(2), false, clock_.Monotonic());
+  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).rejection, MemberRejection::kUnhealthy);
+  status_cache_.SetLink(NodeId(2), true, clock_.Monotonic());
+  status_cache_.SetLink(NodeId(2), true, clock_.Monotonic() + absl::Seconds(4));  // still the same
+  clock_.Advance(5 * kTestElectionTimeout - absl::Nanoseconds(1));
+  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).rejection, MemberRejection::kUnhealthy);
   clock_.Advance(absl::Nanoseconds(1));
-  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).refusal, MemberRefusal::kNone);
+  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).rejection, MemberRejection::kNone);
 }
 
 // Of one that it has not heard yet a new leader's progress says that it is silent since the
 // election. etcd, too, removes a member without a connection.
-TEST_F(MemberChangesTest, ADeadVoterMayGoRightAfterAnElection) {
-  board_.PublishProgress({{NodeId(2), 0, Slot(), 3}, {NodeId(3), 73, Slot(95), 0}});
-  board_.SetLink(NodeId(2), false, clock_.Monotonic());
-  EXPECT_EQ(Change(RemoveMember{NodeId(2)}).refusal, MemberRefusal::kNone);
+TEST_F(MemberChangesTest, AllowsRemovingDeadVoterRightAfterElection) {
+  status_cache_.PublishProgress({{NodeId(2), 0, Slot(), 3}, {NodeId(3), 73, Slot(95), 0}});
+  status_cache_.SetLink(NodeId(2), false, clock_.Monotonic());
+  EXPECT_EQ(Change(RemoveMember{NodeId(2)}).rejection, MemberRejection::kNone);
 }
 
 // Refusals, too, must not come from a state that others know to be old.
-TEST_F(MemberChangesTest, DecidesNothingWithoutAFreshRead) {
+TEST_F(MemberChangesTest, RequiresLinearizableReadBeforeDeciding) {
   on_read_ = [](const group::ReadableDone& done) { done(Failure::kTimeout); };
   EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).failure, Failure::kTimeout);
   EXPECT_EQ(Change(RemoveMember{NodeId(9)}).failure, Failure::kTimeout);
   EXPECT_THAT(proposed_, IsEmpty());
 }
 
-TEST_F(MemberChangesTest, AFollowerHandsTheChangeToItsLeaderOnce) {
-  Lead(NodeId(3));
-  on_ask_ = [] { return MemberOutcome{{}, MemberRefusal::kUnhealthy, {}, {}}; };
-  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).refusal, MemberRefusal::kUnhealthy);
-  EXPECT_THAT(asked_, ElementsAre(NodeId(3)));
+TEST_F(MemberChangesTest, FollowerForwardsChangeAtMostOneHop) {
+  SetLeader(NodeId(3));
+  on_forward_ = [] { return MemberOutcome{{}, MemberRejection::kUnhealthy, {}, {}}; };
+  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).rejection, MemberRejection::kUnhealthy);
+  EXPECT_THAT(forwarded_to_, ElementsAre(NodeId(3)));
   // The node that took this one for the leader finds the right one by itself: no chains.
   EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}, /*handed_on=*/true).failure, Failure::kNoLeader);
-  EXPECT_EQ(asked_.size(), 1u);
+  EXPECT_EQ(forwarded_to_.size(), 1u);
   EXPECT_THAT(proposed_, IsEmpty());
 }
 
-TEST_F(MemberChangesTest, AsksAgainWhenTheLeaderTurnsOutToBeNone) {
-  Lead(NodeId(3));
-  on_ask_ = [this]() -> absl::StatusOr<MemberOutcome> {
-    if (asked_.size() == 1) return absl::FailedPreconditionError("it does not lead");
-    if (asked_.size() == 2) return MemberOutcome{Failure::kNoLeader, {}, {}, {}};
+TEST_F(MemberChangesTest, RetriesWhenForwardedToNonLeader) {
+  SetLeader(NodeId(3));
+  on_forward_ = [this]() -> absl::StatusOr<MemberOutcome> {
+    if (forwarded_to_.size() == 1) return absl::FailedPreconditionError("it does not lead");
+    if (forwarded_to_.size() == 2) return MemberOutcome{Failure::kNoLeader, {}, {}, {}};
     return MemberOutcome();
   };
   EXPECT_EQ(Change(RemoveMember{NodeId(2)}).failure, Failure::kNone);
-  EXPECT_EQ(asked_.size(), 3u);
+  EXPECT_EQ(forwarded_to_.size(), 3u);
 }
 
-TEST_F(MemberChangesTest, AChangeWhoseAnswerIsLostIsNotMadeTwice) {
-  Lead(NodeId(3));
-  on_ask_ = [] { return absl::UnavailableError("the connection broke"); };
+TEST_F(MemberChangesTest, DoesNotRetryAfterLostResponse) {
+  SetLeader(NodeId(3));
+  on_forward_ = [] { return absl::UnavailableError("the connection broke"); };
   EXPECT_EQ(Change(RemoveMember{NodeId(2)}).failure, Failure::kTimeoutLeaderFailed);
-  EXPECT_EQ(asked_.size(), 1u);
+  EXPECT_EQ(forwarded_to_.size(), 1u);
 }
 
-TEST_F(MemberChangesTest, AChangeThatTheNodesStopCutsOffSaysSo) {
-  Lead(NodeId(3));
-  on_ask_ = [] { return absl::CancelledError("the node stops"); };
+TEST_F(MemberChangesTest, ReportsStoppedWhenShutdownCancelsForwarding) {
+  SetLeader(NodeId(3));
+  on_forward_ = [] { return absl::CancelledError("the node stops"); };
   EXPECT_EQ(Change(RemoveMember{NodeId(2)}).failure, Failure::kStopped);
 }
 
-TEST_F(MemberChangesTest, WaitsForALeaderUntilTheDeadline) {
-  Lead(NodeId());
+TEST_F(MemberChangesTest, WaitsForLeaderUntilDeadline) {
+  SetLeader(NodeId());
   const absl::Duration deadline = Deadline();
   EXPECT_EQ(Change(RemoveMember{NodeId(2)}).failure, Failure::kNoLeader);
   EXPECT_EQ(clock_.Monotonic(), deadline);
 }
 
-TEST_F(MemberChangesTest, ComputesAnewWhenAnotherChangeCameFirst) {
+TEST_F(MemberChangesTest, RecomputesSupersededChange) {
   on_propose_ = [this] {
     if (proposed_.size() == 1) {
       const ConfigurationChange ours = proposed_[0];
@@ -242,19 +242,19 @@ TEST_F(MemberChangesTest, ComputesAnewWhenAnotherChangeCameFirst) {
   EXPECT_FALSE(proposed_[1].next.Contains(NodeId(2))) << "the other change is kept";
 }
 
-TEST_F(MemberChangesTest, OneChangeAtATime) {
+TEST_F(MemberChangesTest, WaitsForPreviousChangeToTakeEffect) {
   // The change before is chosen at 101 and in force from 105 on.
   proposed_ = {{Slot(), Configuration({Voter(1), Voter(3)})}};
   Apply();
   proposed_.clear();
   chosen_ = Slot(103);
-  Lead(kSelf);
+  SetLeader(kSelf);
   int reads = 0;
   on_read_ = [&](const group::ReadableDone& done) {
     if (++reads == 3) {
       EXPECT_THAT(proposed_, IsEmpty());
       chosen_ = Slot(104);
-      Lead(kSelf);
+      SetLeader(kSelf);
     }
     done(Failure::kNone);
   };
@@ -262,89 +262,89 @@ TEST_F(MemberChangesTest, OneChangeAtATime) {
   EXPECT_EQ(proposed_.size(), 1u);
 }
 
-TEST_F(MemberChangesTest, ALeaderToBeRemovedTransfersAndGoesThroughTheNewOne) {
+TEST_F(MemberChangesTest, LeaderTransfersLeadershipBeforeOwnRemoval) {
   EXPECT_EQ(Change(RemoveMember{kSelf}).failure, Failure::kNone);
-  EXPECT_THAT(handed_to_, ElementsAre(NodeId(3))) << "who has least to catch up";
-  EXPECT_THAT(asked_, ElementsAre(NodeId(3)));
+  EXPECT_THAT(transferred_to_, ElementsAre(NodeId(3))) << "who has least to catch up";
+  EXPECT_THAT(forwarded_to_, ElementsAre(NodeId(3)));
   EXPECT_THAT(proposed_, IsEmpty());
 }
 
-TEST_F(MemberChangesTest, NoLeadershipGoesToAMemberThatIsNotThere) {
-  board_.PublishProgress({{NodeId(2), 72, Slot(90), 0}, {NodeId(3), 73, Slot(95), 11}});
+TEST_F(MemberChangesTest, DoesNotTransferToUnresponsiveMember) {
+  status_cache_.PublishProgress({{NodeId(2), 72, Slot(90), 0}, {NodeId(3), 73, Slot(95), 11}});
   Resign();
-  EXPECT_THAT(handed_to_, ElementsAre(NodeId(2)));
+  EXPECT_THAT(transferred_to_, ElementsAre(NodeId(2)));
 }
 
-TEST_F(MemberChangesTest, ResignsWithoutWaitingForThoseWhoAreGone) {
-  board_.PublishProgress({{NodeId(2), 72, Slot(90), 11}, {NodeId(3), 73, Slot(95), 11}});
+TEST_F(MemberChangesTest, ResignSkipsTransferWithoutResponsiveVoter) {
+  status_cache_.PublishProgress({{NodeId(2), 72, Slot(90), 11}, {NodeId(3), 73, Slot(95), 11}});
   Resign();
-  Lead(NodeId(2));
+  SetLeader(NodeId(2));
   Resign();
-  EXPECT_THAT(handed_to_, IsEmpty());
+  EXPECT_THAT(transferred_to_, IsEmpty());
 }
 
-TEST_F(MemberChangesTest, ALeaderThatNobodyReplacesGoesByItself) {
-  on_transfer_ = [this](NodeId) { clock_.Advance(kElection); };
+TEST_F(MemberChangesTest, LeaderRemovesItselfWhenTransferFails) {
+  on_transfer_ = [this](NodeId) { clock_.Advance(kTestElectionTimeout); };
   EXPECT_EQ(Change(RemoveMember{kSelf}).failure, Failure::kNone);
-  EXPECT_EQ(handed_to_.size(), 1u);
+  EXPECT_EQ(transferred_to_.size(), 1u);
   ASSERT_EQ(proposed_.size(), 1u);
   EXPECT_FALSE(proposed_[0].next.Contains(kSelf));
 }
 
-TEST_F(MemberChangesTest, GivesWhoWaitsForItsVoteTheVoteOnceItHasCaughtUp) {
+TEST_F(MemberChangesTest, AutoPromotesCaughtUpLearner) {
   proposed_ = {{Slot(), Configuration({Voter(1), Voter(2), Voter(3),
                                        NonVoting(4, /*votes_when_ready=*/true)})}};
   Apply();
   proposed_.clear();
-  board_.Introduce(NodeId(4), {"n4", {}});
-  board_.SetLink(NodeId(4), true, clock_.Monotonic());
-  board_.PublishProgress({{NodeId(4), 74, chosen_, 0}});
-  Pass(kElection / 4);
+  status_cache_.SetIntroduction(NodeId(4), {"n4", {}});
+  status_cache_.SetLink(NodeId(4), true, clock_.Monotonic());
+  status_cache_.PublishProgress({{NodeId(4), 74, chosen_, 0}});
+  AdvanceTime(kTestElectionTimeout / 4);
   ASSERT_EQ(proposed_.size(), 1u);
   EXPECT_TRUE(proposed_[0].next.IsVoter(NodeId(4)));
   EXPECT_EQ(proposed_[0].next.Find(NodeId(4))->incarnation, 74u);
 }
 
-TEST_F(MemberChangesTest, MovesTheLeader) {
+TEST_F(MemberChangesTest, MovesLeader) {
   EXPECT_EQ(MoveLeader(NodeId(9)), TransferOutcome::kBadTransferee);
   EXPECT_EQ(MoveLeader(kSelf), TransferOutcome::kDone);
-  EXPECT_THAT(handed_to_, IsEmpty());
+  EXPECT_THAT(transferred_to_, IsEmpty());
   EXPECT_EQ(MoveLeader(NodeId(2)), TransferOutcome::kDone);
-  EXPECT_THAT(handed_to_, ElementsAre(NodeId(2)));
+  EXPECT_THAT(transferred_to_, ElementsAre(NodeId(2)));
   EXPECT_EQ(MoveLeader(NodeId(3)), TransferOutcome::kNotLeader);
 }
 
-TEST_F(MemberChangesTest, SaysWhenNobodyTakesOver) {
-  on_transfer_ = [this](NodeId) { clock_.Advance(kElection); };
+TEST_F(MemberChangesTest, MoveLeaderTimesOutWithoutNewLeader) {
+  on_transfer_ = [this](NodeId) { clock_.Advance(kTestElectionTimeout); };
   EXPECT_EQ(MoveLeader(NodeId(2)), TransferOutcome::kTimeout);
 }
 
-TEST_F(MemberChangesTest, StoppingFailsWhatWaitsAndWhatComesLater) {
-  Lead(NodeId());
+TEST_F(MemberChangesTest, ShutdownFailsPendingAndLaterChanges) {
+  SetLeader(NodeId());
   std::vector<Failure> failures;
-  const auto note = [&](const MemberOutcome& outcome) { failures.push_back(outcome.failure); };
-  changes_.Change(RemoveMember{NodeId(2)}, Deadline(), false, note);
+  const auto record = [&](const MemberOutcome& outcome) { failures.push_back(outcome.failure); };
+  changes_.Change(RemoveMember{NodeId(2)}, Deadline(), false, record);
   EXPECT_THAT(failures, IsEmpty());
-  duties_.Refuse();
-  changes_.Change(RemoveMember{NodeId(3)}, Deadline(), false, note);
+  tasks_.Shutdown();
+  changes_.Change(RemoveMember{NodeId(3)}, Deadline(), false, record);
   EXPECT_THAT(failures, ElementsAre(Failure::kStopped, Failure::kStopped));
 }
 
 // Each of them looks again and again, on the one worker that the leader's duties have.
-TEST_F(MemberChangesTest, TooManyThatWaitAreRefused) {
-  Lead(NodeId());
-  std::vector<Failure> answers;
+TEST_F(MemberChangesTest, RejectsTooManyPendingChanges) {
+  SetLeader(NodeId());
+  std::vector<Failure> results;
   const auto change = [&] {
     changes_.Change(RemoveMember{NodeId(2)}, Deadline(), /*handed_on=*/false,
-                    [&](const MemberOutcome& outcome) { answers.push_back(outcome.failure); });
+                    [&](const MemberOutcome& outcome) { results.push_back(outcome.failure); });
   };
   for (int i = 0; i < 257; ++i) change();
-  EXPECT_THAT(answers, ElementsAre(Failure::kOverloaded));
-  Pass(kPatience);
-  EXPECT_EQ(answers.size(), 257);
+  EXPECT_THAT(results, ElementsAre(Failure::kOverloaded));
+  AdvanceTime(kTestRequestTimeout);
+  EXPECT_EQ(results.size(), 257);
   change();
-  EXPECT_EQ(answers.size(), 257) << "there is room again";
-  Pass(kPatience);
+  EXPECT_EQ(results.size(), 257) << "there is room again";
+  AdvanceTime(kTestRequestTimeout);
 }
 
 }  // namespace

@@ -11,7 +11,7 @@ namespace synod::node {
 namespace {
 
 using group::AddMember;
-using group::MemberRefusal;
+using group::MemberRejection;
 using group::PromoteMember;
 using group::RemoveMember;
 using group::UpdateMember;
@@ -20,7 +20,7 @@ using paxos::Configuration;
 using ::testing::ElementsAre;
 using ::testing::Pair;
 
-constexpr uint64_t kFresh = 0xf00d;
+constexpr uint64_t kNewMemberId = 0xf00d;
 
 Configuration Voters(const std::vector<uint64_t>& ids) {
   std::vector<ConfigMember> members;
@@ -29,7 +29,7 @@ Configuration Voters(const std::vector<uint64_t>& ids) {
 }
 
 // Node 1 leads, everybody is connected and has been heard of.
-ObservedMembers AllWell(const Configuration& configuration) {
+ObservedMembers AllHealthy(const Configuration& configuration) {
   ObservedMembers observed;
   observed.self = NodeId(1);
   observed.chosen_through = Slot(10'000);
@@ -49,24 +49,24 @@ MemberAttributes AttributesOf(const Configuration& configuration, uint64_t id) {
   return member == nullptr ? MemberAttributes() : *MemberAttributes::Parse(member->attributes);
 }
 
-TEST(MembershipTest, AttributesRoundTripAndRefuseOtherBytes) {
+TEST(MembershipTest, AttributesRoundTripAndRejectMalformedInput) {
   const MemberAttributes attributes{"n1", {"http://a:1", "http://b:1"}, true};
   const std::string bytes = attributes.Encode();
   const auto parsed = MemberAttributes::Parse(bytes);
   ASSERT_TRUE(parsed.ok());
   EXPECT_EQ(parsed->name, "n1");
   EXPECT_THAT(parsed->peer_urls, ElementsAre("http://a:1", "http://b:1"));
-  EXPECT_TRUE(parsed->votes_when_ready);
+  EXPECT_TRUE(parsed->auto_promote);
   for (size_t size = 0; size < bytes.size(); ++size) {
     EXPECT_FALSE(MemberAttributes::Parse(bytes.substr(0, size)).ok()) << size;
   }
   EXPECT_FALSE(MemberAttributes::Parse(bytes + "x").ok());
 }
 
-TEST(MembershipTest, EverybodyOfTheFlagsVotesAtFirst) {
+TEST(MembershipTest, AllInitialMembersAreVoters) {
   const Identity identity =
       DeriveIdentity("a", *ParseCluster("a=http://a:2,a=http://a:1,b=http://b:1"), "token");
-  const Configuration first = FirstConfiguration(identity);
+  const Configuration first = InitialConfiguration(identity);
   EXPECT_EQ(first.voters().size(), 2u);
   EXPECT_EQ(FindByPeerUrls(first, {"http://a:2", "http://a:1"}), identity.self);
   EXPECT_EQ(FindByPeerUrls(first, {"http://a:1"}), NodeId());
@@ -75,149 +75,156 @@ TEST(MembershipTest, EverybodyOfTheFlagsVotesAtFirst) {
               ::testing::Contains(Pair(identity.self, *ParseUrlList("http://a:1,http://a:2"))));
 }
 
-TEST(MembershipTest, AMemberIsAddedWithoutAVoteUntilItIsReady) {
-  const Configuration now = Voters({1, 2, 3});
+TEST(MembershipTest, AddedMemberIsLearnerUntilCaughtUp) {
+  const Configuration current = Voters({1, 2, 3});
   const NextConfiguration next =
-      ApplyChange(now, AddMember{{UrlOf(4)}, false}, AllWell(now), kFresh);
+      ApplyChange(current, AddMember{{UrlOf(4)}, false}, AllHealthy(current), kNewMemberId);
   ASSERT_TRUE(next.configuration);
-  EXPECT_EQ(next.added, NodeId(kFresh));
+  EXPECT_EQ(next.added, NodeId(kNewMemberId));
   EXPECT_FALSE(next.configuration->IsVoter(next.added));
-  EXPECT_TRUE(AttributesOf(*next.configuration, kFresh).votes_when_ready);
+  EXPECT_TRUE(AttributesOf(*next.configuration, kNewMemberId).auto_promote);
 
-  ObservedMembers observed = AllWell(*next.configuration);
-  EXPECT_EQ(ReadyForVote(*next.configuration, observed), next.added);
+  ObservedMembers observed = AllHealthy(*next.configuration);
+  EXPECT_EQ(FindPromotableMember(*next.configuration, observed), next.added);
   observed.non_voting[next.added].chosen_through = Slot(5'000);
-  EXPECT_EQ(ReadyForVote(*next.configuration, observed), NodeId()) << "far behind";
-  observed = AllWell(*next.configuration);
+  EXPECT_EQ(FindPromotableMember(*next.configuration, observed), NodeId()) << "far behind";
+  observed = AllHealthy(*next.configuration);
   observed.connected.erase(next.added);
-  EXPECT_EQ(ReadyForVote(*next.configuration, observed), NodeId()) << "not connected";
-  observed = AllWell(*next.configuration);
+  EXPECT_EQ(FindPromotableMember(*next.configuration, observed), NodeId()) << "not connected";
+  observed = AllHealthy(*next.configuration);
   observed.non_voting[next.added].incarnation = 0;
-  EXPECT_EQ(ReadyForVote(*next.configuration, observed), NodeId()) << "nobody knows its log";
+  EXPECT_EQ(FindPromotableMember(*next.configuration, observed), NodeId())
+      << "nobody knows its log";
 }
 
-TEST(MembershipTest, AMemberThatIsToStayWithoutAVoteGetsNoneByItself) {
-  const Configuration now = Voters({1, 2, 3});
+TEST(MembershipTest, ExplicitLearnerIsNotAutoPromoted) {
+  const Configuration current = Voters({1, 2, 3});
   const NextConfiguration next =
-      ApplyChange(now, AddMember{{UrlOf(4)}, true}, AllWell(now), kFresh);
+      ApplyChange(current, AddMember{{UrlOf(4)}, true}, AllHealthy(current), kNewMemberId);
   ASSERT_TRUE(next.configuration);
-  EXPECT_EQ(ReadyForVote(*next.configuration, AllWell(*next.configuration)), NodeId());
+  EXPECT_EQ(FindPromotableMember(*next.configuration, AllHealthy(*next.configuration)), NodeId());
 }
 
-TEST(MembershipTest, PromotionRecordsWhichLogMayVote) {
-  const Configuration now({Voter(1), NonVoting(2, true)});
-  const NextConfiguration next = ApplyChange(now, PromoteMember{NodeId(2)}, AllWell(now), kFresh);
+TEST(MembershipTest, PromotionRecordsIncarnation) {
+  const Configuration current({Voter(1), NonVoting(2, true)});
+  const NextConfiguration next =
+      ApplyChange(current, PromoteMember{NodeId(2)}, AllHealthy(current), kNewMemberId);
   ASSERT_TRUE(next.configuration);
   EXPECT_TRUE(next.configuration->IsVoter(NodeId(2)));
   EXPECT_EQ(next.configuration->Find(NodeId(2))->incarnation, 77u);
   EXPECT_EQ(AttributesOf(*next.configuration, 2).name, "n2");
-  EXPECT_FALSE(AttributesOf(*next.configuration, 2).votes_when_ready);
+  EXPECT_FALSE(AttributesOf(*next.configuration, 2).auto_promote);
 }
 
-TEST(MembershipTest, UpdateMovesAMemberAndNothingElse) {
-  const Configuration now({Voter(1), Voter(2), NonVoting(3, true)});
-  const NextConfiguration next =
-      ApplyChange(now, UpdateMember{NodeId(3), {"http://new:1"}}, AllWell(now), kFresh);
+TEST(MembershipTest, UpdateChangesOnlyPeerUrls) {
+  const Configuration current({Voter(1), Voter(2), NonVoting(3, true)});
+  const NextConfiguration next = ApplyChange(current, UpdateMember{NodeId(3), {"http://new:1"}},
+                                             AllHealthy(current), kNewMemberId);
   ASSERT_TRUE(next.configuration);
   EXPECT_THAT(AttributesOf(*next.configuration, 3).peer_urls, ElementsAre("http://new:1"));
-  EXPECT_TRUE(AttributesOf(*next.configuration, 3).votes_when_ready);
-  EXPECT_EQ(*next.configuration->Find(NodeId(1)), *now.Find(NodeId(1)));
+  EXPECT_TRUE(AttributesOf(*next.configuration, 3).auto_promote);
+  EXPECT_EQ(*next.configuration->Find(NodeId(1)), *current.Find(NodeId(1)));
   // Its own old address is no obstacle.
-  EXPECT_TRUE(ApplyChange(now, UpdateMember{NodeId(3), {UrlOf(3)}}, AllWell(now), 0).configuration);
+  EXPECT_TRUE(ApplyChange(current, UpdateMember{NodeId(3), {UrlOf(3)}}, AllHealthy(current), 0)
+                  .configuration);
 }
 
-TEST(MembershipTest, RemovedMembersAreGone) {
-  const Configuration now = Voters({1, 2, 3});
-  const NextConfiguration next = ApplyChange(now, RemoveMember{NodeId(2)}, AllWell(now), kFresh);
+TEST(MembershipTest, RemoveDropsMember) {
+  const Configuration current = Voters({1, 2, 3});
+  const NextConfiguration next =
+      ApplyChange(current, RemoveMember{NodeId(2)}, AllHealthy(current), kNewMemberId);
   ASSERT_TRUE(next.configuration);
   EXPECT_THAT(next.configuration->voters(), ElementsAre(NodeId(1), NodeId(3)));
 }
 
-struct RefusalCase {
+struct RejectionCase {
   const char* name;
-  Configuration now;
+  Configuration current;
   group::MemberChange change;
-  MemberRefusal refusal;
-  void (*spoil)(ObservedMembers&) = [](ObservedMembers&) {};
+  MemberRejection rejection;
+  void (*inject_fault)(ObservedMembers&) = [](ObservedMembers&) {};
 };
 
-TEST(MembershipTest, RefusesAsEtcdDoes) {
+TEST(MembershipTest, RejectsSameChangesAsEtcd) {
   const auto down2 = [](ObservedMembers& observed) {
     observed.connected.erase(NodeId(2));
     observed.steady.erase(NodeId(2));
   };
-  const auto just_back2 = [](ObservedMembers& observed) { observed.steady.erase(NodeId(2)); };
-  const auto never_heard_of_others = [](ObservedMembers& observed) {
+  const auto reconnected2 = [](ObservedMembers& observed) { observed.steady.erase(NodeId(2)); };
+  const auto others_never_started = [](ObservedMembers& observed) {
     observed.names = {{NodeId(1), "n1"}};
   };
   const Configuration three = Voters({1, 2, 3});
   const Configuration unstarted({Voter(1), Voter(2, ""), Voter(3, "")});
-  const Configuration learning({Voter(1), Voter(2), NonVoting(3, false)});
-  const RefusalCase cases[] = {
+  const Configuration with_learner({Voter(1), Voter(2), NonVoting(3, false)});
+  const RejectionCase cases[] = {
       {"add a URL that is taken", three, AddMember{{"http://x:1", UrlOf(2)}, false},
-       MemberRefusal::kPeerUrlExists},
-      {"add while a voter is down", three, AddMember{{UrlOf(4)}, false}, MemberRefusal::kUnhealthy,
-       down2},
+       MemberRejection::kPeerUrlExists},
+      {"add while a voter is down", three, AddMember{{UrlOf(4)}, false},
+       MemberRejection::kUnhealthy, down2},
       {"add a non-voting member while a voter is down", three, AddMember{{UrlOf(4)}, true},
-       MemberRefusal::kUnhealthy, down2},
+       MemberRejection::kUnhealthy, down2},
       {"add while a voter has just come back", three, AddMember{{UrlOf(4)}, false},
-       MemberRefusal::kUnhealthy, just_back2},
-      {"add a second non-voting member", learning, AddMember{{UrlOf(4)}, true},
-       MemberRefusal::kTooManyNonVoting},
+       MemberRejection::kUnhealthy, reconnected2},
+      {"add a second non-voting member", with_learner, AddMember{{UrlOf(4)}, true},
+       MemberRejection::kTooManyNonVoting},
       {"add to voters that never started", unstarted, AddMember{{UrlOf(4)}, false},
-       MemberRefusal::kNotEnoughStarted, never_heard_of_others},
+       MemberRejection::kNotEnoughStarted, others_never_started},
       {"add a third while the second has not started",
        Configuration({Voter(1), NonVoting(2, true)}), AddMember{{UrlOf(3)}, false},
-       MemberRefusal::kNotEnoughStarted, never_heard_of_others},
-      {"remove a stranger", three, RemoveMember{NodeId(9)}, MemberRefusal::kNotFound},
+       MemberRejection::kNotEnoughStarted, others_never_started},
+      {"remove a stranger", three, RemoveMember{NodeId(9)}, MemberRejection::kNotFound},
       {"remove the last voter", Voters({1}), RemoveMember{NodeId(1)},
-       MemberRefusal::kNotEnoughStarted},
+       MemberRejection::kNotEnoughStarted},
       {"remove the last voter beside a non-voting member",
        Configuration({Voter(1), NonVoting(2, false)}), RemoveMember{NodeId(1)},
-       MemberRefusal::kNotEnoughStarted},
+       MemberRejection::kNotEnoughStarted},
       {"remove a working voter while another is down", three, RemoveMember{NodeId(3)},
-       MemberRefusal::kUnhealthy, down2},
+       MemberRejection::kUnhealthy, down2},
       {"remove a working voter while another has just come back", three, RemoveMember{NodeId(3)},
-       MemberRefusal::kUnhealthy, just_back2},
+       MemberRejection::kUnhealthy, reconnected2},
       {"remove one that has just come back", three, RemoveMember{NodeId(2)},
-       MemberRefusal::kUnhealthy, just_back2},
+       MemberRejection::kUnhealthy, reconnected2},
       {"remove one of voters that never started", unstarted, RemoveMember{NodeId(3)},
-       MemberRefusal::kNotEnoughStarted, never_heard_of_others},
-      {"update a stranger", three, UpdateMember{NodeId(9), {UrlOf(9)}}, MemberRefusal::kNotFound},
+       MemberRejection::kNotEnoughStarted, others_never_started},
+      {"update a stranger", three, UpdateMember{NodeId(9), {UrlOf(9)}}, MemberRejection::kNotFound},
       {"update to a URL that is taken", three, UpdateMember{NodeId(2), {UrlOf(3)}},
-       MemberRefusal::kPeerUrlExists},
-      {"promote a stranger", three, PromoteMember{NodeId(9)}, MemberRefusal::kNotFound},
-      {"promote a voter", three, PromoteMember{NodeId(2)}, MemberRefusal::kIsVoter},
-      {"promote a non-voting member far behind", learning, PromoteMember{NodeId(3)},
-       MemberRefusal::kNotReady,
+       MemberRejection::kPeerUrlExists},
+      {"promote a stranger", three, PromoteMember{NodeId(9)}, MemberRejection::kNotFound},
+      {"promote a voter", three, PromoteMember{NodeId(2)}, MemberRejection::kIsVoter},
+      {"promote a non-voting member far behind", with_learner, PromoteMember{NodeId(3)},
+       MemberRejection::kNotReady,
        [](ObservedMembers& observed) {
          observed.non_voting[NodeId(3)].chosen_through = Slot(8'999);
        }},
-      {"promote a non-voting member never heard of", learning, PromoteMember{NodeId(3)},
-       MemberRefusal::kNotReady, [](ObservedMembers& observed) { observed.non_voting.clear(); }},
+      {"promote a non-voting member never heard of", with_learner, PromoteMember{NodeId(3)},
+       MemberRejection::kNotReady, [](ObservedMembers& observed) { observed.non_voting.clear(); }},
   };
-  for (const RefusalCase& one : cases) {
-    ObservedMembers observed = AllWell(one.now);
-    one.spoil(observed);
-    const NextConfiguration next = ApplyChange(one.now, one.change, observed, kFresh);
-    EXPECT_EQ(next.refusal, one.refusal) << one.name;
-    EXPECT_FALSE(next.configuration) << one.name;
+  for (const RejectionCase& test_case : cases) {
+    ObservedMembers observed = AllHealthy(test_case.current);
+    test_case.inject_fault(observed);
+    const NextConfiguration next =
+        ApplyChange(test_case.current, test_case.change, observed, kNewMemberId);
+    EXPECT_EQ(next.rejection, test_case.rejection) << test_case.name;
+    EXPECT_FALSE(next.configuration) << test_case.name;
   }
 }
 
-TEST(MembershipTest, ADeadMemberMayBeRemovedAndAClusterOfOneMayGrow) {
+TEST(MembershipTest, AllowsRemovingDeadMemberAndGrowingSingleNode) {
   const Configuration three = Voters({1, 2, 3});
-  ObservedMembers observed = AllWell(three);
+  ObservedMembers observed = AllHealthy(three);
   observed.connected.erase(NodeId(2));
   observed.steady.erase(NodeId(2));
   EXPECT_TRUE(ApplyChange(three, RemoveMember{NodeId(2)}, observed, 0).configuration);
   const Configuration one = Voters({1});
-  EXPECT_TRUE(ApplyChange(one, AddMember{{UrlOf(2)}, false}, AllWell(one), kFresh).configuration);
+  EXPECT_TRUE(
+      ApplyChange(one, AddMember{{UrlOf(2)}, false}, AllHealthy(one), kNewMemberId).configuration);
 }
 
-TEST(MembershipTest, ANewIdIsNobodysAndNeverZero) {
-  const Configuration now = Voters({1, 2, 3});
-  EXPECT_EQ(ApplyChange(now, AddMember{{UrlOf(4)}, false}, AllWell(now), 0).added, NodeId(4));
+TEST(MembershipTest, NewIdIsUniqueAndNonZero) {
+  const Configuration current = Voters({1, 2, 3});
+  EXPECT_EQ(ApplyChange(current, AddMember{{UrlOf(4)}, false}, AllHealthy(current), 0).added,
+            NodeId(4));
 }
 
 }  // namespace

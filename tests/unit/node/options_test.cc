@@ -13,7 +13,7 @@ absl::StatusOr<ParsedOptions> Parse(std::vector<const char*> arguments) {
   return ParseNodeOptions(static_cast<int>(arguments.size()), arguments.data(), {});
 }
 
-TEST(NodeOptionsTest, DefaultsAreEtcds) {
+TEST(NodeOptionsTest, DefaultsMatchEtcd) {
   const auto parsed = Parse({});
   ASSERT_TRUE(parsed.ok()) << parsed.status();
   const NodeOptions& options = parsed->options;
@@ -40,7 +40,7 @@ TEST(NodeOptionsTest, PeerUrlsMayMixHttpAndHttps) {
   EXPECT_FALSE(Parse({})->options.may_dial_tls);
 }
 
-TEST(NodeOptionsTest, TakesEtcdsCommandLine) {
+TEST(NodeOptionsTest, AcceptsEtcdFlags) {
   const auto parsed =
       Parse({"--name=n2", "--data-dir=/tmp/n2", "--listen-client-urls=http://127.0.0.1:22379",
              "--advertise-client-urls", "http://n2:22379", "--listen-peer-urls=http://0.0.0.0:1",
@@ -65,11 +65,11 @@ TEST(NodeOptionsTest, TakesEtcdsCommandLine) {
   EXPECT_EQ(options.log.level, LogLevel::kDebug);
 }
 
-TEST(NodeOptionsTest, ANegativeQuotaIsNone) {
+TEST(NodeOptionsTest, NegativeQuotaDisablesQuota) {
   EXPECT_EQ(Parse({"--quota-backend-bytes=-1"})->options.quota_backend_bytes, 0u);
 }
 
-TEST(NodeOptionsTest, RetentionIsReadAsEtcdDoes) {
+TEST(NodeOptionsTest, ParsesRetentionLikeEtcd) {
   const struct {
     std::vector<const char*> arguments;
     absl::Duration time;
@@ -84,18 +84,18 @@ TEST(NodeOptionsTest, RetentionIsReadAsEtcdDoes) {
        absl::ZeroDuration(),
        1000},
   };
-  for (const auto& one : cases) {
-    const auto parsed = Parse(one.arguments);
+  for (const auto& test_case : cases) {
+    const auto parsed = Parse(test_case.arguments);
     ASSERT_TRUE(parsed.ok()) << parsed.status();
-    EXPECT_EQ(parsed->options.kept_time, one.time);
-    EXPECT_EQ(parsed->options.kept_revisions, one.revisions);
+    EXPECT_EQ(parsed->options.retention_period, test_case.time);
+    EXPECT_EQ(parsed->options.retention_revisions, test_case.revisions);
   }
 }
 
-TEST(NodeOptionsTest, BadInputIsAnErrorThatNamesTheFlag) {
+TEST(NodeOptionsTest, ErrorNamesInvalidFlag) {
   const struct {
     std::vector<const char*> arguments;
-    const char* problem;
+    const char* expected_error;
   } cases[] = {
       {{"--name", ""}, "--name: must not be empty"},
       {{"--disk-reserve-bytes=-1"}, "--disk-reserve-bytes: must not be negative"},
@@ -136,10 +136,11 @@ TEST(NodeOptionsTest, BadInputIsAnErrorThatNamesTheFlag) {
       {{"--log-level=loud"}, "--log-level: \"loud\" is not one of"},
       {{"--proxy=on"}, "unknown flag --proxy=on"},
   };
-  for (const auto& one : cases) {
-    const auto parsed = Parse(one.arguments);
-    EXPECT_EQ(parsed.status().code(), absl::StatusCode::kInvalidArgument) << one.problem;
-    EXPECT_THAT(std::string(parsed.status().message()), HasSubstr(one.problem));
+  for (const auto& test_case : cases) {
+    const auto parsed = Parse(test_case.arguments);
+    EXPECT_EQ(parsed.status().code(), absl::StatusCode::kInvalidArgument)
+        << test_case.expected_error;
+    EXPECT_THAT(std::string(parsed.status().message()), HasSubstr(test_case.expected_error));
   }
 }
 

@@ -15,25 +15,25 @@ namespace {
 
 using group::AddMember;
 using group::Failure;
-using group::MemberRefusal;
+using group::MemberRejection;
 using group::RemoveMember;
 using ::testing::HasSubstr;
 
 class ReconfigurationTest : public ClusterTest {
  protected:
-  void Remove(size_t asked, NodeId id) {
-    const group::MemberOutcome outcome = ChangeWhenHealthy(asked, RemoveMember{id});
+  void Remove(size_t via, NodeId id) {
+    const group::MemberOutcome outcome = ChangeWhenHealthy(via, RemoveMember{id});
     ASSERT_EQ(outcome.failure, Failure::kNone);
-    ASSERT_EQ(outcome.refusal, MemberRefusal::kNone);
+    ASSERT_EQ(outcome.rejection, MemberRejection::kNone);
   }
 
-  api::TransferOutcome Move(size_t asked, NodeId to) {
+  api::TransferOutcome Move(size_t via, NodeId to) {
     return AwaitResult<api::TransferOutcome>(
-        [&](auto done) { nodes_[asked]->MoveLeader(to, nodes_[asked]->Now() + kLong, done); });
+        [&](auto done) { nodes_[via]->MoveLeader(to, nodes_[via]->Now() + kLongTimeout, done); });
   }
 };
 
-TEST_F(ReconfigurationTest, GrowsFromOneToThreeAndBackKeepingEverything) {
+TEST_F(ReconfigurationTest, GrowsAndShrinksWithoutDataLoss) {
   Define(1);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   MustPut(0, "first", "1");
@@ -51,62 +51,62 @@ TEST_F(ReconfigurationTest, GrowsFromOneToThreeAndBackKeepingEverything) {
   }
 
   ASSERT_NO_FATAL_FAILURE(Remove(0, nodes_[2]->Status().self));
-  ASSERT_TRUE(AwaitEnd(2));
-  EXPECT_TRUE(TakeEnd(2).ok()) << "being removed is no failure";
+  ASSERT_TRUE(AwaitExit(2));
+  EXPECT_TRUE(TakeExitStatus(2).ok()) << "being removed is no failure";
   nodes_[2].reset();
   MustPut(1, "fourth", "4");
   EXPECT_EQ(Get(0, "fourth"), "4");
 }
 
-TEST_F(ReconfigurationTest, ALeaderThatIsRemovedTransfersFirst) {
+TEST_F(ReconfigurationTest, RemovedLeaderTransfersLeadershipFirst) {
   Define(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   MustPut(0, "k", "v");
   const size_t leader = Leader();
   ASSERT_NO_FATAL_FAILURE(Remove(leader, nodes_[leader]->Status().self));
-  ASSERT_TRUE(AwaitEnd(leader));
-  EXPECT_TRUE(TakeEnd(leader).ok());
+  ASSERT_TRUE(AwaitExit(leader));
+  EXPECT_TRUE(TakeExitStatus(leader).ok());
   nodes_[leader].reset();
   const size_t other = (leader + 1) % 3;
   MustPut(other, "k", "w");
   EXPECT_EQ(Get(other, "k"), "w");
 }
 
-TEST_F(ReconfigurationTest, ARemovedMemberThatWasAwayIsToldWhenItReturns) {
+TEST_F(ReconfigurationTest, MemberRemovedWhileOfflineStopsOnRestart) {
   Define(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
-  const size_t away = (Leader() + 1) % 3;
-  const NodeId id = nodes_[away]->Status().self;
-  nodes_[away].reset();
-  ASSERT_NO_FATAL_FAILURE(Remove(FirstUp(), id));
-  ASSERT_NO_FATAL_FAILURE(Start(away));
-  ASSERT_TRUE(AwaitEnd(away));
-  EXPECT_TRUE(TakeEnd(away).ok());
+  const size_t offline = (Leader() + 1) % 3;
+  const NodeId id = nodes_[offline]->Status().self;
+  nodes_[offline].reset();
+  ASSERT_NO_FATAL_FAILURE(Remove(FirstRunning(), id));
+  ASSERT_NO_FATAL_FAILURE(Start(offline));
+  ASSERT_TRUE(AwaitExit(offline));
+  EXPECT_TRUE(TakeExitStatus(offline).ok());
 }
 
-TEST_F(ReconfigurationTest, WhoIsNoMemberYetIsToldHowToBecomeOne) {
+TEST_F(ReconfigurationTest, NonMemberErrorSuggestsMemberAdd) {
   Define(1);
   ASSERT_NO_FATAL_FAILURE(StartAll());
-  const size_t stranger = DefineJoining();
-  const auto started = Node::Start(options_[stranger], &log_, &clock_, {});
+  const size_t non_member = DefineJoining();
+  const auto started = Node::Start(options_[non_member], &log_, &clock_, {});
   EXPECT_EQ(started.status().code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_THAT(std::string(started.status().message()), HasSubstr("etcdctl member add n1"));
-  EXPECT_FALSE(std::filesystem::exists(options_[stranger].data_dir)) << "nothing is touched";
+  EXPECT_FALSE(std::filesystem::exists(options_[non_member].data_dir)) << "nothing is touched";
 }
 
-TEST_F(ReconfigurationTest, AWipedDiskDoesNotVote) {
+TEST_F(ReconfigurationTest, WipedMemberDoesNotVote) {
   Define(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   MustPut(0, "k", "v");
   nodes_[1].reset();
   std::filesystem::remove_all(options_[1].data_dir);
   ASSERT_NO_FATAL_FAILURE(Start(1));
-  ASSERT_TRUE(AwaitEnd(1));
-  EXPECT_THAT(std::string(TakeEnd(1).message()), HasSubstr("member remove"));
+  ASSERT_TRUE(AwaitExit(1));
+  EXPECT_THAT(std::string(TakeExitStatus(1).message()), HasSubstr("member remove"));
   MustPut(0, "k", "w");
 }
 
-TEST_F(ReconfigurationTest, TheClusterUuidIsKnownAtStartupEvenWithoutTheState) {
+TEST_F(ReconfigurationTest, ClusterUuidSurvivesStateLoss) {
   Define(1);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   const ClusterUuid uuid = AwaitClusterUuid(0);
@@ -119,7 +119,7 @@ TEST_F(ReconfigurationTest, TheClusterUuidIsKnownAtStartupEvenWithoutTheState) {
   EXPECT_EQ(nodes_[1]->Status().cluster_uuid, uuid);
 }
 
-TEST_F(ReconfigurationTest, AStateFromAnotherClusterWithTheSameFlagsIsRejected) {
+TEST_F(ReconfigurationTest, RejectsStateFromAnotherClusterWithSameFlags) {
   Define(1);
   const std::string data_dir = options_[0].data_dir;
   for (const char* copy : {"/first", "/second"}) {
@@ -135,7 +135,7 @@ TEST_F(ReconfigurationTest, AStateFromAnotherClusterWithTheSameFlagsIsRejected) 
   EXPECT_THAT(std::string(node.status().message()), HasSubstr("the log belongs to cluster"));
 }
 
-TEST_F(ReconfigurationTest, ALostStateComesBackOutOfTheLog) {
+TEST_F(ReconfigurationTest, RebuildsLostStateFromLog) {
   Define(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   MustPut(0, "k", "v");
@@ -146,37 +146,37 @@ TEST_F(ReconfigurationTest, ALostStateComesBackOutOfTheLog) {
   EXPECT_EQ(Get(1, "k"), "v");
 }
 
-TEST_F(ReconfigurationTest, AMemberThatWasAwayWhileTheLogWasTruncatedGetsASnapshot) {
+TEST_F(ReconfigurationTest, LaggingMemberReceivesSnapshotAfterLogTruncation) {
   Define(3);
   for (NodeOptions& options : options_) {
     options.snapshot_count = 5;
     options.max_log_bytes = 1;  // everything durable is truncated
   }
   ASSERT_NO_FATAL_FAILURE(StartAll());
-  const size_t away = (Leader() + 1) % 3;
+  const size_t offline = (Leader() + 1) % 3;
   // Written when a snapshot comes in; the others look about once a second what they may truncate.
-  const std::string control = options_[away].data_dir + "/state-control";
+  const std::string control = options_[offline].data_dir + "/state-control";
   int round = 0;
   do {
-    nodes_[away].reset();
+    nodes_[offline].reset();
     ++round;
     const absl::Duration until = clock_.Monotonic() + absl::Seconds(4);
-    while (clock_.Monotonic() < until) MustPut(FirstUp(), "k0", absl::StrCat(round));
-    ASSERT_NO_FATAL_FAILURE(Start(away));
-    EXPECT_EQ(Get(away, "k0"), absl::StrCat(round));
+    while (clock_.Monotonic() < until) MustPut(FirstRunning(), "k0", absl::StrCat(round));
+    ASSERT_NO_FATAL_FAILURE(Start(offline));
+    EXPECT_EQ(Get(offline, "k0"), absl::StrCat(round));
     ASSERT_LT(round, 5) << "nobody truncates its log";
   } while (!std::filesystem::exists(control));
-  EXPECT_EQ(Get(away, "k0"), absl::StrCat(round));
-  MustPut(away, "k0", "after");
-  EXPECT_EQ(LocalGet(away, "k0"), "after");
+  EXPECT_EQ(Get(offline, "k0"), absl::StrCat(round));
+  MustPut(offline, "k0", "after");
+  EXPECT_EQ(LocalGet(offline, "k0"), "after");
 
   // What it installed is what it starts from.
-  nodes_[away].reset();
-  ASSERT_NO_FATAL_FAILURE(Start(away));
-  EXPECT_EQ(Get(away, "k0"), "after");
+  nodes_[offline].reset();
+  ASSERT_NO_FATAL_FAILURE(Start(offline));
+  EXPECT_EQ(Get(offline, "k0"), "after");
 }
 
-TEST_F(ReconfigurationTest, LeadershipMovesOnRequestAndOnlyFromTheLeader) {
+TEST_F(ReconfigurationTest, OnlyLeaderAcceptsMoveLeader) {
   Define(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   const size_t leader = Leader();
@@ -187,7 +187,7 @@ TEST_F(ReconfigurationTest, LeadershipMovesOnRequestAndOnlyFromTheLeader) {
   EXPECT_TRUE(AwaitStatus(other, [](const api::NodeStatus& status) { return status.leading; }));
 }
 
-TEST_F(ReconfigurationTest, MovingTheLeaderCostsNoWriteItsAnswer) {
+TEST_F(ReconfigurationTest, LeadershipTransferFailsNoWrites) {
   constexpr size_t kWritersPerNode = 8;
   Define(3);
   // A busy machine must not add elections of its own.
@@ -201,22 +201,22 @@ TEST_F(ReconfigurationTest, MovingTheLeaderCostsNoWriteItsAnswer) {
   for (size_t i = 0; i < 3 * kWritersPerNode; ++i) {
     writers.emplace_back([&, i] {
       while (!stop) {
-        const bool answered = Put(i % 3, absl::StrCat(i), "v").failure == Failure::kNone;
-        ++(answered ? acknowledged : failed);
+        const bool succeeded = Put(i % 3, absl::StrCat(i), "v").failure == Failure::kNone;
+        ++(succeeded ? acknowledged : failed);
       }
     });
   }
   for (int moves = 0; moves < 20; ++moves) {
     const int before = acknowledged;
-    EXPECT_TRUE(testing::Await(kLong, [&] { return acknowledged > before + 200; }));
+    EXPECT_TRUE(testing::Await(kLongTimeout, [&] { return acknowledged > before + 200; }));
     const NodeId next = nodes_[(leader + 1) % 3]->Status().self;
     if (moves % 2 == 0) {
       EXPECT_EQ(Move(leader, next), api::TransferOutcome::kDone);
     } else {
       nodes_[leader]->Resign();
     }
-    const size_t before_that = std::exchange(leader, Leader());
-    EXPECT_NE(leader, before_that);
+    const size_t previous_leader = std::exchange(leader, Leader());
+    EXPECT_NE(leader, previous_leader);
   }
   stop = true;
   for (std::thread& writer : writers) writer.join();

@@ -29,7 +29,7 @@ class RestoreTest : public ClusterTest {
     kv::Store store;
     store.Put("k", value);
     auto stream =
-        backup::BackupStream::Make(*store.machine().View(), {.dir = dir_}, [] { return false; });
+        backup::BackupStream::Create(*store.machine().View(), {.dir = dir_}, [] { return false; });
     SYNOD_CHECK(stream.ok()) << stream.status();
     while ((*stream)->bytes_left() > 0) backup_ += (*stream)->Next().value();
   }
@@ -41,7 +41,7 @@ class RestoreTest : public ClusterTest {
           absl::StrAppend(out, member.name, "=", member.peer_urls[0].ToString());
         });
     return RestoreDataDir(
-               backup::OpenText(backup_).value(),
+               backup::OpenInMemory(backup_).value(),
                {{"--name=" + node.name, "--data-dir=" + node.data_dir,
                  "--initial-cluster=" + cluster, "--initial-advertise-peer-urls=" + PeerUrl(i)},
                 1000})
@@ -51,7 +51,7 @@ class RestoreTest : public ClusterTest {
   std::string backup_;
 };
 
-TEST_F(RestoreTest, AClusterGoesOnFromABackup) {
+TEST_F(RestoreTest, RestoredClusterServesAndRecoversMembers) {
   Define(3);
   for (size_t i = 0; i < 3; ++i) ASSERT_TRUE(Restore(i).ok());
   ASSERT_NO_FATAL_FAILURE(StartAll());
@@ -71,7 +71,7 @@ TEST_F(RestoreTest, AClusterGoesOnFromABackup) {
   EXPECT_EQ(Get(0, "new"), "1");
 }
 
-TEST_F(RestoreTest, AMemberWithoutTheBackupBelongsToAnotherCluster) {
+TEST_F(RestoreTest, MemberWithoutBackupGetsDifferentClusterId) {
   Define(2);
   ASSERT_TRUE(Restore(0).ok());
   ASSERT_NO_FATAL_FAILURE(Start(0));
@@ -79,7 +79,7 @@ TEST_F(RestoreTest, AMemberWithoutTheBackupBelongsToAnotherCluster) {
   EXPECT_NE(nodes_[0]->Status().cluster, nodes_[1]->Status().cluster);
 }
 
-TEST_F(RestoreTest, AMemberWithAnotherBackupBelongsToAnotherCluster) {
+TEST_F(RestoreTest, MemberWithDifferentBackupGetsDifferentClusterId) {
   Define(2);
   ASSERT_TRUE(Restore(0).ok());
   Save("other");
@@ -89,7 +89,7 @@ TEST_F(RestoreTest, AMemberWithAnotherBackupBelongsToAnotherCluster) {
   EXPECT_NE(nodes_[0]->Status().cluster, nodes_[1]->Status().cluster);
 }
 
-TEST_F(RestoreTest, EachRestoreChoosesANewClusterUuid) {
+TEST_F(RestoreTest, EachRestoreGeneratesNewClusterUuid) {
   Define(2);
   std::set<ClusterUuid> uuids;
   for (size_t restores = 1; restores <= 2; ++restores) {
@@ -104,13 +104,13 @@ TEST_F(RestoreTest, EachRestoreChoosesANewClusterUuid) {
   }
 }
 
-TEST_F(RestoreTest, TakesAnEmptyDirectoryAlone) {
+TEST_F(RestoreTest, RequiresEmptyDataDir) {
   Define(1);
   ASSERT_TRUE(Restore(0).ok());
   EXPECT_THAT(Restore(0).message(), HasSubstr("is not empty"));
 }
 
-TEST_F(RestoreTest, LeavesNothingOfABackupThatIsDamaged) {
+TEST_F(RestoreTest, CorruptBackupLeavesDataDirEmpty) {
   Define(1);
   const size_t leaf = size_t{6} * 4096;  // behind the pages of users and roles
   backup_[leaf + 16 + 4] ^= 1;           // where the first key lies

@@ -12,21 +12,21 @@ namespace synod::node {
 
 // Flips a bit of the first data block of each table in `dir`, but of those too small to hold a
 // value of some kilobytes: the directory can still be opened.
-inline void RotTables(const std::string& dir) {
-  constexpr uint64_t kSmall = 4096;
-  constexpr std::streamoff kInFirstBlock = 40;
-  int rotten = 0;
+inline void CorruptTables(const std::string& dir) {
+  constexpr uint64_t kMinTableBytes = 4096;
+  constexpr std::streamoff kFirstBlockOffset = 40;
+  int corrupted = 0;
   for (const auto& entry : std::filesystem::directory_iterator(dir)) {
-    if (entry.path().extension() != ".sst" || entry.file_size() < kSmall) continue;
+    if (entry.path().extension() != ".sst" || entry.file_size() < kMinTableBytes) continue;
     std::fstream table(entry.path(), std::ios::in | std::ios::out | std::ios::binary);
-    table.seekg(kInFirstBlock);
-    const char was = static_cast<char>(table.get());
-    table.seekp(kInFirstBlock);
-    table.put(static_cast<char>(was ^ 1));
+    table.seekg(kFirstBlockOffset);
+    const char original = static_cast<char>(table.get());
+    table.seekp(kFirstBlockOffset);
+    table.put(static_cast<char>(original ^ 1));
     ASSERT_TRUE(table.good());
-    ++rotten;
+    ++corrupted;
   }
-  ASSERT_GT(rotten, 0) << "no table to be damaged";
+  ASSERT_GT(corrupted, 0) << "no table to be damaged";
 }
 
 }  // namespace synod::node

@@ -37,9 +37,9 @@ using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
 constexpr ClusterId kCluster(0xc1);
-constexpr NodeId kGiver(1);
-constexpr NodeId kTaker(2);
-constexpr Slot kTaken(10);  // the slot of the giver's snapshot
+constexpr NodeId kSenderId(1);
+constexpr NodeId kReceiverId(2);
+constexpr Slot kSnapshotSlot(10);  // the slot of the giver's snapshot
 
 const paxos::ConfigurationHistory kMembers(testing::ConfigurationOf({NodeId(1), NodeId(2),
                                                                      NodeId(3)}));
@@ -47,7 +47,7 @@ const paxos::ConfigurationHistory kMembers(testing::ConfigurationOf({NodeId(1), 
 // Puts one key in each slot through kTaken.
 void Fill(group::State& state, size_t value_bytes) {
   const std::string members = kMembers.Encode();
-  for (Slot slot = state.machine->applied().next(); slot <= kTaken; ++slot) {
+  for (Slot slot = state.machine->applied().next(); slot <= kSnapshotSlot; ++slot) {
     kv::PutRequest put;
     put.key = absl::StrCat("key", slot.value());
     put.value = std::string(value_bytes, 'v');
@@ -57,10 +57,10 @@ void Fill(group::State& state, size_t value_bytes) {
 }
 
 // Calls on_read before each read; an error of its is the read's.
-class WatchedSource final : public group::SnapshotSource {
+class HookedSource final : public group::SnapshotSource {
  public:
   using OnRead = std::function<absl::Status(uint32_t file, uint64_t offset)>;
-  WatchedSource(std::shared_ptr<const SnapshotSource> source, OnRead on_read)
+  HookedSource(std::shared_ptr<const SnapshotSource> source, OnRead on_read)
       : source_(std::move(source)), on_read_(std::move(on_read)) {}
   std::string descriptor() const override { return source_->descriptor(); }
   uint32_t files() const override { return source_->files(); }
@@ -76,12 +76,12 @@ class WatchedSource final : public group::SnapshotSource {
 };
 
 // What a giver gives; as it should be unless a test wants it otherwise.
-struct Gift {
+struct TestSenderOptions {
   ClusterId cluster = kCluster;
-  Slot said_slot = kTaken;
+  Slot reported_slot = kSnapshotSlot;
   size_t value_bytes = 1000;
-  std::function<void(const std::string& dir)> on_made = [](const std::string&) {};
-  WatchedSource::OnRead on_read = [](uint32_t, uint64_t) { return absl::OkStatus(); };
+  std::function<void(const std::string& dir)> on_created = [](const std::string&) {};
+  HookedSource::OnRead on_read = [](uint32_t, uint64_t) { return absl::OkStatus(); };
 };
 
 peers::PeerTransportOptions TransportOptions(NodeId self) {
@@ -95,29 +95,29 @@ peers::PeerTransportOptions TransportOptions(NodeId self) {
   return options;
 }
 
-class Giver {
+class TestSender {
  public:
-  Giver(std::string dir, const Gift& gift, const Clock* clock)
+  TestSender(std::string dir, const TestSenderOptions& config, const Clock* clock)
       : state_(*OpenState(dir + "/state")),
         store_(
-            {dir + "/snapshots", gift.cluster}, storage::Env::Posix(),
-            [this, gift](const std::string& to) -> absl::StatusOr<Slot> {
+            {dir + "/snapshots", config.cluster}, storage::Env::Posix(),
+            [this, config](const std::string& to) -> absl::StatusOr<Slot> {
               if (auto status = state_->engine->Flush(); !status.ok()) return status;
               if (auto status = state_->engine->Checkpoint(to); !status.ok()) return status;
-              gift.on_made(to);
-              return gift.said_slot;
+              config.on_created(to);
+              return config.reported_slot;
             },
             clock) {
-    Fill(*state_, gift.value_bytes);
-    peers::PeerTransportOptions options = TransportOptions(kGiver);
-    options.open_snapshot = [this, on_read = gift.on_read](Slot at_least, uint64_t id)
+    Fill(*state_, config.value_bytes);
+    peers::PeerTransportOptions options = TransportOptions(kSenderId);
+    options.open_snapshot = [this, on_read = config.on_read](Slot at_least, uint64_t id)
         -> absl::StatusOr<std::shared_ptr<const group::SnapshotSource>> {
       auto source = store_.Open(at_least, id);
       if (!source.ok()) return source.status();
-      return std::make_shared<WatchedSource>(*std::move(source), on_read);
+      return std::make_shared<HookedSource>(*std::move(source), on_read);
     };
     transport_ = *peers::PeerTransport::Start(options, [](std::vector<paxos::Message>) {});
-    transport_->SetPeers({{kTaker, *ParseUrlList("http://127.0.0.1:1")}}, 1);
+    transport_->SetPeers({{kReceiverId, *ParseUrlList("http://127.0.0.1:1")}}, 1);
   }
 
   Url url() const { return {"http", {"127.0.0.1", transport_->port()}}; }
@@ -129,26 +129,26 @@ class Giver {
 };
 
 // Waiting with it lets time pass.
-class WaitedClock final : public Clock {
+class CallbackClock final : public Clock {
  public:
-  absl::Duration Monotonic() const override { return on_look_(); }
+  absl::Duration Monotonic() const override { return callback_(); }
   absl::Time Wall() const override { return absl::UnixEpoch(); }
-  void OnLook(std::function<absl::Duration()> on_look) { on_look_ = std::move(on_look); }
+  void SetCallback(std::function<absl::Duration()> callback) { callback_ = std::move(callback); }
 
  private:
-  std::function<absl::Duration()> on_look_ = [] { return absl::ZeroDuration(); };
+  std::function<absl::Duration()> callback_ = [] { return absl::ZeroDuration(); };
 };
 
 class SnapshotFetchTest : public ::testing::Test {
  protected:
-  void StartGiver(const Gift& gift = {}) {
-    giver_ = std::make_unique<Giver>(dir_ / "giver", gift, &giver_clock_);
-    transport_->SetPeers({{kGiver, {giver_->url()}}}, 1);
+  void StartSender(const TestSenderOptions& config = {}) {
+    sender_ = std::make_unique<TestSender>(dir_ / "giver", config, &sender_clock_);
+    transport_->SetPeers({{kSenderId, {sender_->url()}}}, 1);
     ASSERT_TRUE(connected_.WaitWithTimeout(absl::Seconds(20)));
   }
 
   std::unique_ptr<peers::PeerTransport> StartTransport() {
-    peers::PeerTransportOptions options = TransportOptions(kTaker);
+    peers::PeerTransportOptions options = TransportOptions(kReceiverId);
     options.link_changed = [this](NodeId, const absl::Status& status) {
       if (status.ok()) connected_.Notify();
     };
@@ -156,17 +156,17 @@ class SnapshotFetchTest : public ::testing::Test {
   }
 
   absl::StatusOr<Slot> Fetch(Slot at_least = Slot(1)) {
-    return fetch_.Fetch({transport_.get(), kGiver}, at_least);
+    return fetch_.Fetch({transport_.get(), kSenderId}, at_least);
   }
 
   Slot applied() { return state_.Get()->machine->applied(); }
   bool incoming() const { return directories_->incoming().has_value(); }
 
   const testing::TempDir dir_;
-  const testing::ManualClock giver_clock_;
-  WaitedClock clock_;
-  Log log_{{}, &clock_, [](absl::string_view) {}};
-  std::unique_ptr<Giver> giver_;
+  const testing::ManualClock sender_clock_;
+  CallbackClock clock_;
+  Logger log_{{}, &clock_, [](absl::string_view) {}};
+  std::unique_ptr<TestSender> sender_;
   Event connected_;
   const std::unique_ptr<peers::PeerTransport> transport_ = StartTransport();
 
@@ -174,84 +174,86 @@ class SnapshotFetchTest : public ::testing::Test {
       *storage::StateDirectories::Open(storage::Env::Posix(), dir_ / "taker");
   const std::string first_dir_ = directories_->current();
   group::AppliedState state_{*OpenState(first_dir_)};
-  group::LoneGroup group_{&state_};
+  group::GroupHarness group_{&state_};
 
   std::vector<std::string> steps_;
-  absl::Status truncation_;
-  SnapshotFetch fetch_{kCluster,
-                       {directories_.get(), &state_, &group_->applier(), &log_, &clock_},
-                       [this](Slot slot) {
-                         steps_.push_back(absl::StrCat("truncate ", slot.value()));
-                         return truncation_;
-                       },
-                       [this](absl::string_view what, const absl::Status& why) {
-                         steps_.push_back(absl::StrCat("fatal: ", what, ": ", why.ToString()));
-                       }};
+  absl::Status truncate_status_;
+  SnapshotReceiver fetch_{
+      kCluster,
+      {directories_.get(), &state_, &group_->applier(), &log_, &clock_},
+      [this](Slot slot) {
+        steps_.push_back(absl::StrCat("truncate ", slot.value()));
+        return truncate_status_;
+      },
+      [this](absl::string_view what, const absl::Status& status) {
+        steps_.push_back(absl::StrCat("fatal: ", what, ": ", status.ToString()));
+      }};
 };
 
-TEST_F(SnapshotFetchTest, TruncatesTheLogReplacesTheStateThenTheDirectory) {
-  StartGiver();
+TEST_F(SnapshotFetchTest, TruncatesLogThenReplacesStateAndDirectory) {
+  StartSender();
   const auto slot = Fetch();
   ASSERT_TRUE(slot.ok()) << slot.status();
-  EXPECT_EQ(*slot, kTaken);
+  EXPECT_EQ(*slot, kSnapshotSlot);
   EXPECT_THAT(steps_, ElementsAre("truncate 10"));
-  EXPECT_EQ(applied(), kTaken);
-  EXPECT_EQ(group_->applier().applied(), kTaken);
+  EXPECT_EQ(applied(), kSnapshotSlot);
+  EXPECT_EQ(group_->applier().applied(), kSnapshotSlot);
   EXPECT_NE(directories_->current(), first_dir_);
   EXPECT_FALSE(incoming());
 }
 
-TEST_F(SnapshotFetchTest, NothingChangesWhenNobodyGivesOne) {
+TEST_F(SnapshotFetchTest, ChangesNothingWhenNoSnapshotIsAvailable) {
   EXPECT_TRUE(absl::IsFailedPrecondition(Fetch().status())) << "no connection";
-  StartGiver();
-  EXPECT_TRUE(absl::IsFailedPrecondition(Fetch(kTaken.next()).status())) << "it has none so new";
+  StartSender();
+  EXPECT_TRUE(absl::IsFailedPrecondition(Fetch(kSnapshotSlot.next()).status()))
+      << "it has none so new";
   EXPECT_THAT(steps_, IsEmpty());
   EXPECT_EQ(applied(), Slot());
   EXPECT_FALSE(incoming());
 }
 
-TEST_F(SnapshotFetchTest, AnotherClustersSnapshotIsRefused) {
-  StartGiver({.cluster = ClusterId(0xbad)});
+TEST_F(SnapshotFetchTest, RejectsSnapshotFromAnotherCluster) {
+  StartSender({.cluster = ClusterId(0xbad)});
   EXPECT_TRUE(absl::IsInvalidArgument(Fetch().status()));
   EXPECT_THAT(steps_, IsEmpty());
   EXPECT_FALSE(incoming());
 }
 
 // The log may have lost what was chosen below the slot; without the truncation it would teach it.
-TEST_F(SnapshotFetchTest, WithoutTheTruncationTheStateStays) {
-  StartGiver();
-  truncation_ = absl::CancelledError("the node stops");
+TEST_F(SnapshotFetchTest, KeepsStateWhenTruncationFails) {
+  StartSender();
+  truncate_status_ = absl::CancelledError("the node stops");
   EXPECT_TRUE(absl::IsCancelled(Fetch().status()));
   EXPECT_THAT(steps_, ElementsAre("truncate 10"));
   EXPECT_EQ(applied(), Slot());
   EXPECT_EQ(directories_->current(), first_dir_);
   // What has come in is kept: the next try needs nobody.
   ASSERT_TRUE(directories_->incoming()->complete);
-  giver_.reset();
-  truncation_ = absl::OkStatus();
+  sender_.reset();
+  truncate_status_ = absl::OkStatus();
   EXPECT_TRUE(Fetch().ok());
-  EXPECT_EQ(applied(), kTaken);
+  EXPECT_EQ(applied(), kSnapshotSlot);
 }
 
-TEST_F(SnapshotFetchTest, WhatCameInAndIsTooOldIsFetchedAnew) {
-  StartGiver();
-  truncation_ = absl::CancelledError("the node stops");
+TEST_F(SnapshotFetchTest, DiscardsOutdatedDownload) {
+  StartSender();
+  truncate_status_ = absl::CancelledError("the node stops");
   EXPECT_FALSE(Fetch().ok());
   ASSERT_TRUE(incoming());
-  truncation_ = absl::OkStatus();
-  EXPECT_TRUE(absl::IsFailedPrecondition(Fetch(kTaken.next()).status()));
+  truncate_status_ = absl::OkStatus();
+  EXPECT_TRUE(absl::IsFailedPrecondition(Fetch(kSnapshotSlot.next()).status()));
   EXPECT_FALSE(incoming());
 }
 
 // What the state has applied beyond the snapshot is in memory tables; only the log has it for good.
-TEST_F(SnapshotFetchTest, AStateThatCaughtUpMeanwhileStaysAndSoDoesTheLog) {
-  StartGiver();
-  truncation_ = absl::CancelledError("the node stops");
+TEST_F(SnapshotFetchTest, SkipsInstallWhenStateHasCaughtUp) {
+  StartSender();
+  truncate_status_ = absl::CancelledError("the node stops");
   EXPECT_FALSE(Fetch().ok());
   ASSERT_TRUE(directories_->incoming()->complete);
   steps_.clear();
   std::vector<paxos::ChosenValue> chosen;
-  for (Slot slot(1); slot <= kTaken; ++slot) chosen.push_back({slot, paxos::Value()});
+  for (Slot slot(1); slot <= kSnapshotSlot; ++slot) chosen.push_back({slot, paxos::Value()});
   group_->applier().Post(std::move(chosen));
   group_.Run();
   EXPECT_TRUE(absl::IsFailedPrecondition(Fetch().status()));
@@ -260,8 +262,8 @@ TEST_F(SnapshotFetchTest, AStateThatCaughtUpMeanwhileStaysAndSoDoesTheLog) {
   EXPECT_EQ(directories_->current(), first_dir_);
 }
 
-TEST_F(SnapshotFetchTest, ASnapshotThatCannotBeOpenedLeavesStateAndLog) {
-  StartGiver({.on_made = [](const std::string& dir) {
+TEST_F(SnapshotFetchTest, UnreadableSnapshotLeavesStateAndLogIntact) {
+  StartSender({.on_created = [](const std::string& dir) {
     std::filesystem::resize_file(dir + "/CURRENT", 3);
   }});
   EXPECT_TRUE(absl::IsDataLoss(Fetch().status()));
@@ -271,116 +273,116 @@ TEST_F(SnapshotFetchTest, ASnapshotThatCannotBeOpenedLeavesStateAndLog) {
 }
 
 // Its files are what they are said to be, but the giver's disk had spoilt one before.
-TEST_F(SnapshotFetchTest, RotDoesNotSpread) {
-  StartGiver({.on_made = RotTables});
+TEST_F(SnapshotFetchTest, RejectsSnapshotCorruptedOnSender) {
+  StartSender({.on_created = CorruptTables});
   EXPECT_TRUE(absl::IsDataLoss(Fetch().status()));
   EXPECT_THAT(steps_, IsEmpty());
   EXPECT_FALSE(incoming());
 }
 
 // The log would be truncated, and slots asked for, by the one slot while the state is of the other.
-TEST_F(SnapshotFetchTest, AStateOfAnotherSlotThanDescribedIsRefused) {
-  StartGiver({.said_slot = kTaken.next()});
+TEST_F(SnapshotFetchTest, RejectsSnapshotWithMismatchedSlot) {
+  StartSender({.reported_slot = kSnapshotSlot.next()});
   EXPECT_TRUE(absl::IsDataLoss(Fetch().status()));
   EXPECT_THAT(steps_, IsEmpty());
   EXPECT_FALSE(incoming());
 }
 
-TEST_F(SnapshotFetchTest, TheOldStateIsRemovedWhenItsReadersAreDone) {
-  StartGiver();
+TEST_F(SnapshotFetchTest, RemovesOldStateAfterReadersFinish) {
+  StartSender();
   std::shared_ptr<const kv::ReadView> reader = state_.View();
-  int looks = 0;
-  clock_.OnLook([&] {
-    if (applied() == kTaken && ++looks == 4) {  // the new state serves meanwhile
+  int polls = 0;
+  clock_.SetCallback([&] {
+    if (applied() == kSnapshotSlot && ++polls == 4) {  // the new state serves meanwhile
       EXPECT_EQ(directories_->current(), first_dir_);
       reader.reset();
     }
     return absl::ZeroDuration();
   });
   EXPECT_TRUE(Fetch().ok());
-  EXPECT_GE(looks, 4);
+  EXPECT_GE(polls, 4);
   EXPECT_NE(directories_->current(), first_dir_);
 }
 
-TEST_F(SnapshotFetchTest, AReaderThatNeverEndsDoesNotHoldItUp) {
-  StartGiver();
+TEST_F(SnapshotFetchTest, StuckReaderDoesNotBlockInstall) {
+  StartSender();
   const std::shared_ptr<const kv::ReadView> reader = state_.View();
   absl::Duration now;
-  clock_.OnLook([&] { return applied() == kTaken ? now += absl::Seconds(20) : now; });
+  clock_.SetCallback([&] { return applied() == kSnapshotSlot ? now += absl::Seconds(20) : now; });
   EXPECT_TRUE(Fetch().ok());
   EXPECT_NE(directories_->current(), first_dir_);
 }
 
 // A byte that has come is not fetched again, and no whole file is read again to see that it is.
-TEST_F(SnapshotFetchTest, ABrokenConnectionCostsNothingThatHasCome) {
-  using Place = std::pair<uint32_t, uint64_t>;
-  std::optional<Place> broken_at;
-  std::optional<Place> went_on_at;
-  StartGiver({.value_bytes = 300'000,  // some chunks in a file
-              .on_read = [&](uint32_t file, uint64_t offset) {
-                if (broken_at && !went_on_at) went_on_at = {file, offset};
-                if (broken_at || offset == 0) return absl::OkStatus();
-                broken_at = {file, offset};
-                return absl::UnavailableError("the connection breaks");
-              }});
+TEST_F(SnapshotFetchTest, ResumesAfterConnectionFailure) {
+  using Position = std::pair<uint32_t, uint64_t>;
+  std::optional<Position> broken_at;
+  std::optional<Position> resumed_at;
+  StartSender({.value_bytes = 300'000,  // some chunks in a file
+               .on_read = [&](uint32_t file, uint64_t offset) {
+                 if (broken_at && !resumed_at) resumed_at = {file, offset};
+                 if (broken_at || offset == 0) return absl::OkStatus();
+                 broken_at = {file, offset};
+                 return absl::UnavailableError("the connection breaks");
+               }});
   const auto slot = Fetch();
   ASSERT_TRUE(slot.ok()) << slot.status();
   EXPECT_TRUE(broken_at);
-  EXPECT_EQ(went_on_at, broken_at);
+  EXPECT_EQ(resumed_at, broken_at);
 }
 
 // Another member may have a disk that answers.
-TEST_F(SnapshotFetchTest, AGiverThatSendsNothingMoreIsGivenUp) {
-  absl::Notification asked;
-  absl::Notification answer;
+TEST_F(SnapshotFetchTest, TimesOutOnStalledSender) {
+  absl::Notification read_started;
+  absl::Notification unblock_read;
   std::atomic<int64_t> seconds = 0;
-  clock_.OnLook([&] { return absl::Seconds(seconds.load()); });
-  StartGiver({.on_read = [&](uint32_t, uint64_t) {
-    asked.Notify();
-    answer.WaitForNotification();
+  clock_.SetCallback([&] { return absl::Seconds(seconds.load()); });
+  StartSender({.on_read = [&](uint32_t, uint64_t) {
+    read_started.Notify();
+    unblock_read.WaitForNotification();
     return absl::UnavailableError("the disk hangs");
   }});
   absl::Status status;
-  absl::Notification ended;
-  std::thread fetching([&] {
+  absl::Notification finished;
+  std::thread fetch_thread([&] {
     status = Fetch().status();
-    ended.Notify();
+    finished.Notify();
   });
-  asked.WaitForNotification();
+  read_started.WaitForNotification();
   EXPECT_TRUE(testing::Await(absl::Seconds(20), [&] {
     seconds += 60;
-    return ended.HasBeenNotified();
+    return finished.HasBeenNotified();
   }));
-  answer.Notify();
-  fetching.join();
-  giver_.reset();
+  unblock_read.Notify();
+  fetch_thread.join();
+  sender_.reset();
   EXPECT_TRUE(absl::IsDeadlineExceeded(status)) << status;
 }
 
-TEST_F(SnapshotFetchTest, ASlowGiverIsWaitedFor) {
+TEST_F(SnapshotFetchTest, WaitsForSlowSender) {
   std::atomic<int64_t> seconds = 0;
-  clock_.OnLook([&] { return absl::Seconds(seconds.load()); });
-  StartGiver({.on_read = [&](uint32_t, uint64_t) {
+  clock_.SetCallback([&] { return absl::Seconds(seconds.load()); });
+  StartSender({.on_read = [&](uint32_t, uint64_t) {
     seconds = 29;
     return absl::OkStatus();
   }});
   EXPECT_TRUE(Fetch().ok());
 }
 
-TEST_F(SnapshotFetchTest, CancelEndsAllLaterOnes) {
-  StartGiver();
+TEST_F(SnapshotFetchTest, CancelFailsSubsequentFetches) {
+  StartSender();
   fetch_.Cancel();
   EXPECT_TRUE(absl::IsCancelled(Fetch().status()));
   EXPECT_THAT(steps_, IsEmpty());
 }
 
 // A whole database would be read first.
-TEST_F(SnapshotFetchTest, CancelledItInstallsNothing) {
-  StartGiver();
-  truncation_ = absl::CancelledError("the node stops");
+TEST_F(SnapshotFetchTest, CancelPreventsInstall) {
+  StartSender();
+  truncate_status_ = absl::CancelledError("the node stops");
   EXPECT_FALSE(Fetch().ok());
   ASSERT_TRUE(directories_->incoming()->complete);
-  truncation_ = absl::OkStatus();
+  truncate_status_ = absl::OkStatus();
   fetch_.Cancel();
   EXPECT_TRUE(absl::IsCancelled(Fetch().status()));
   EXPECT_EQ(applied(), Slot());

@@ -16,127 +16,127 @@ using ::testing::HasSubstr;
 using ::testing::IsEmpty;
 using ::testing::SizeIs;
 
-class SpaceWatchTest : public ::testing::Test {
+class DiskSpaceMonitorTest : public ::testing::Test {
  protected:
   // The node's database has 4096 bytes.
-  SpaceWatch Watch(SpaceWatch::Limits limits) {
-    return {limits, {[this] { return free_; }, [this] { return log_is_short_; }}, &node_, &log_};
+  DiskSpaceMonitor MakeMonitor(DiskSpaceMonitor::Limits limits) {
+    return {limits, {[this] { return free_; }, [this] { return log_space_low_; }}, &node_, &log_};
   }
 
-  std::vector<kv::Alarm> Raised() {
+  std::vector<kv::Alarm> ActiveAlarms() {
     return node_.View()->Alarms(kv::AlarmType::kNone).response.alarms;
   }
   Slot applied() { return node_.Status().applied; }
 
   void Disarm() {
-    node_.Apply(kv::AlarmRequest{.action = kv::AlarmAction::kDeactivate, .alarm = kOurs});
+    node_.Apply(kv::AlarmRequest{.action = kv::AlarmAction::kDeactivate, .alarm = kOwnAlarm});
   }
 
-  static constexpr kv::Alarm kOurs{NodeId(0xa1), kv::AlarmType::kNoSpace};
+  static constexpr kv::Alarm kOwnAlarm{NodeId(0xa1), kv::AlarmType::kNoSpace};
 
   SystemClock clock_;
   absl::StatusOr<uint64_t> free_ = 100;
-  bool log_is_short_ = false;
+  bool log_space_low_ = false;
   api::TestNode node_;
-  Log log_{{}, &clock_, [](absl::string_view) {}};
+  Logger log_{{}, &clock_, [](absl::string_view) {}};
 };
 
-TEST_F(SpaceWatchTest, RaisesTheAlarmBelowTheReserve) {
-  SpaceWatch watch = Watch({.reserve_bytes = 100});
-  watch.Look();
-  EXPECT_THAT(Raised(), IsEmpty());
+TEST_F(DiskSpaceMonitorTest, RaisesAlarmBelowReserve) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 100});
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
   free_ = 99;
-  watch.Look();
-  EXPECT_THAT(Raised(), ElementsAre(kOurs));
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
 }
 
-TEST_F(SpaceWatchTest, RaisesTheAlarmAtTheQuota) {
-  SpaceWatch below = Watch({.quota_bytes = 4097});
-  below.Look();
-  EXPECT_THAT(Raised(), IsEmpty());
-  SpaceWatch at = Watch({.quota_bytes = 4096});
-  at.Look();
-  EXPECT_THAT(Raised(), ElementsAre(kOurs));
+TEST_F(DiskSpaceMonitorTest, RaisesAlarmAtQuota) {
+  DiskSpaceMonitor below = MakeMonitor({.quota_bytes = 4097});
+  below.Poll();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+  DiskSpaceMonitor at = MakeMonitor({.quota_bytes = 4096});
+  at.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
 }
 
-TEST_F(SpaceWatchTest, RaisesTheAlarmWhenTheLogIsShort) {
-  SpaceWatch watch = Watch({});
-  log_is_short_ = true;
-  watch.Look();
-  EXPECT_THAT(Raised(), ElementsAre(kOurs));
+TEST_F(DiskSpaceMonitorTest, RaisesAlarmWhenLogSpaceIsLow) {
+  DiskSpaceMonitor monitor = MakeMonitor({});
+  log_space_low_ = true;
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
 }
 
-TEST_F(SpaceWatchTest, WithoutLimitsNothingIsEverShort) {
-  SpaceWatch watch = Watch({});
+TEST_F(DiskSpaceMonitorTest, NeverRaisesAlarmWithoutLimits) {
+  DiskSpaceMonitor monitor = MakeMonitor({});
   free_ = 0;
-  watch.Look();
-  EXPECT_THAT(Raised(), IsEmpty());
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
 }
 
-TEST_F(SpaceWatchTest, RaisesItOnceAndAgainWhenDisarmedTooEarly) {
-  SpaceWatch watch = Watch({.reserve_bytes = 1000});
-  for (int i = 0; i < 5; ++i) watch.Look();
-  EXPECT_THAT(Raised(), ElementsAre(kOurs));
+TEST_F(DiskSpaceMonitorTest, RaisesAlarmOnceAndAgainAfterEarlyDisarm) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
+  for (int i = 0; i < 5; ++i) monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
   EXPECT_EQ(applied(), Slot(1));
   Disarm();
-  watch.Look();
-  EXPECT_THAT(Raised(), ElementsAre(kOurs));
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
 }
 
-TEST_F(SpaceWatchTest, AMemberThatIsBehindDoesNotRaiseItAgain) {
-  SpaceWatch watch = Watch({.reserve_bytes = 1000});
-  node_.ApplyWhenAwaited(kv::AlarmRequest{.alarm = kOurs});
-  watch.Look();
+TEST_F(DiskSpaceMonitorTest, LaggingMemberDoesNotRaiseDuplicateAlarm) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
+  node_.ApplyOnNextSync(kv::AlarmRequest{.alarm = kOwnAlarm});
+  monitor.Poll();
   EXPECT_EQ(applied(), Slot(1));
 }
 
-TEST_F(SpaceWatchTest, RoomMadeBeforeTheAlarmWasDisarmedCounts) {
+TEST_F(DiskSpaceMonitorTest, RechecksFreeSpaceBeforeRaisingAlarm) {
   // The first probe is older than the disarming, the second is not.
   int probes = 0;
   const auto free = [&] { return ++probes == 1 ? 100 : 5000; };
-  SpaceWatch watch({.reserve_bytes = 1000}, {free, [] { return false; }}, &node_, &log_);
-  watch.Look();
+  DiskSpaceMonitor monitor({.reserve_bytes = 1000}, {free, [] { return false; }}, &node_, &log_);
+  monitor.Poll();
   EXPECT_EQ(probes, 2);
-  EXPECT_THAT(Raised(), IsEmpty());
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
 }
 
-TEST_F(SpaceWatchTest, ClearsNothingByItself) {
-  SpaceWatch watch = Watch({.reserve_bytes = 1000});
-  watch.Look();
-  EXPECT_THAT(Raised(), ElementsAre(kOurs));
+TEST_F(DiskSpaceMonitorTest, NeverClearsAlarm) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
   free_ = 5000;
-  watch.Look();
-  EXPECT_THAT(Raised(), ElementsAre(kOurs));
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
   Disarm();
-  watch.Look();
-  EXPECT_THAT(Raised(), IsEmpty());
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
 }
 
-TEST_F(SpaceWatchTest, AnotherMembersAlarmIsNotItsOwn) {
+TEST_F(DiskSpaceMonitorTest, RaisesOwnAlarmDespiteOtherMembersAlarm) {
   node_.Apply(kv::AlarmRequest{.alarm = {NodeId(0xa2), kv::AlarmType::kNoSpace}});
-  SpaceWatch watch = Watch({.reserve_bytes = 1000});
-  watch.Look();
-  EXPECT_THAT(Raised(), SizeIs(2));
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), SizeIs(2));
 }
 
-TEST_F(SpaceWatchTest, TriesAgainAfterAFailure) {
-  SpaceWatch watch = Watch({.reserve_bytes = 1000});
+TEST_F(DiskSpaceMonitorTest, RetriesAfterFailure) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
   node_.FailWith(group::Failure::kNoLeader);
-  watch.Look();
-  EXPECT_THAT(Raised(), IsEmpty());
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
   node_.FailWith(group::Failure::kNone);
-  watch.Look();
-  EXPECT_THAT(Raised(), ElementsAre(kOurs));
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
 }
 
-TEST_F(SpaceWatchTest, ADiskThatCannotBeAskedRaisesNothing) {
-  SpaceWatch watch = Watch({.reserve_bytes = 1000});
+TEST_F(DiskSpaceMonitorTest, RaisesNoAlarmWhenFreeSpaceQueryFails) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
   free_ = absl::InternalError("free space of /x: no answer");
-  watch.Look();
-  EXPECT_THAT(Raised(), IsEmpty());
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
 }
 
-TEST(FreeBytesTest, KnowsTheFileSystemOfAPath) {
+TEST(FreeBytesTest, ReportsFreeSpaceOrNotFound) {
   const auto free = FreeBytes("/");
   ASSERT_TRUE(free.ok()) << free.status();
   EXPECT_GT(*free, 0u);

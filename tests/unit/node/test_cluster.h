@@ -22,7 +22,7 @@
 
 namespace synod::node {
 
-inline constexpr absl::Duration kLong = absl::Seconds(20);
+inline constexpr absl::Duration kLongTimeout = absl::Seconds(20);
 
 // Nobody else takes it while this process runs.
 inline int FreePort() {
@@ -40,8 +40,9 @@ class ClusterTest : public ::testing::Test {
   ~ClusterTest() override {
     nodes_.clear();
     std::filesystem::remove_all(dir_);
-    absl::MutexLock lock(&ended_mutex_);
-    for (const auto& [i, why] : ended_) ADD_FAILURE() << "node " << i << " ended: " << why;
+    absl::MutexLock lock(&exit_mutex_);
+    for (const auto& [i, status] : exit_statuses_)
+      ADD_FAILURE() << "node " << i << " ended: " << status;
   }
 
   void Define(size_t size) {
@@ -79,7 +80,7 @@ class ClusterTest : public ::testing::Test {
   std::string PeerUrl(size_t i) const { return options_[i].listen_peer_url.ToString(); }
 
   group::MemberOutcome Change(size_t i, group::MemberChange change,
-                              absl::Duration timeout = kLong) {
+                              absl::Duration timeout = kLongTimeout) {
     return AwaitResult<group::MemberOutcome>([&](auto done) {
       nodes_[i]->ChangeMembers(std::move(change), nodes_[i]->Now() + timeout, done);
     });
@@ -88,25 +89,25 @@ class ClusterTest : public ::testing::Test {
   // As clients do: again while the leader cannot be sure of the members, as after an election.
   group::MemberOutcome ChangeWhenHealthy(size_t i, const group::MemberChange& change) {
     group::MemberOutcome outcome;
-    testing::Await(kLong, [&] {
+    testing::Await(kLongTimeout, [&] {
       outcome = Change(i, change);
-      return outcome.refusal != group::MemberRefusal::kUnhealthy;
+      return outcome.rejection != group::MemberRejection::kUnhealthy;
     });
     return outcome;
   }
 
   // Adds, starts and waits for the vote of one more.
   void Grow() {
-    const size_t asked = FirstUp();
+    const size_t via = FirstRunning();
     const size_t joining = DefineJoining();
     const group::MemberOutcome outcome =
-        ChangeWhenHealthy(asked, group::AddMember{{PeerUrl(joining)}, false});
+        ChangeWhenHealthy(via, group::AddMember{{PeerUrl(joining)}, false});
     ASSERT_EQ(outcome.failure, group::Failure::kNone);
-    ASSERT_EQ(outcome.refusal, group::MemberRefusal::kNone);
+    ASSERT_EQ(outcome.rejection, group::MemberRejection::kNone);
     ASSERT_NO_FATAL_FAILURE(Start(joining));
     ASSERT_TRUE(AwaitStatus(
-        asked, [&](const api::NodeStatus& status) { return IsVoter(status, outcome.added); }));
-    AwaitReader(joining);
+        via, [&](const api::NodeStatus& status) { return IsVoter(status, outcome.added); }));
+    AwaitServing(joining);
   }
 
   static bool IsVoter(const api::NodeStatus& status, NodeId id) {
@@ -127,12 +128,13 @@ class ClusterTest : public ::testing::Test {
       absl::MutexLock lock(&changes->mutex);
       ++changes->count;
     });
-    const absl::Duration until = clock_.Monotonic() + kLong;
+    const absl::Duration deadline = clock_.Monotonic() + kLongTimeout;
     uint64_t seen = 0;
     while (!condition(nodes_[i]->Status())) {
       const auto changed = [&] { return changes->count != seen; };
       absl::MutexLock lock(&changes->mutex);
-      if (!changes->mutex.AwaitWithTimeout(absl::Condition(&changed), until - clock_.Monotonic())) {
+      if (!changes->mutex.AwaitWithTimeout(absl::Condition(&changed),
+                                           deadline - clock_.Monotonic())) {
         return false;
       }
       seen = changes->count;
@@ -146,28 +148,28 @@ class ClusterTest : public ::testing::Test {
     return nodes_[i]->Status().cluster_uuid;
   }
 
-  void Ended(size_t i, const absl::Status& why) {
-    absl::MutexLock lock(&ended_mutex_);
-    ended_[i] = why;
+  void RecordExit(size_t i, const absl::Status& status) {
+    absl::MutexLock lock(&exit_mutex_);
+    exit_statuses_[i] = status;
   }
-  bool AwaitEnd(size_t i) {
-    const auto has_ended = [&] { return ended_.contains(i); };
-    absl::MutexLock lock(&ended_mutex_);
-    return ended_mutex_.AwaitWithTimeout(absl::Condition(&has_ended), kLong);
+  bool AwaitExit(size_t i) {
+    const auto has_exited = [&] { return exit_statuses_.contains(i); };
+    absl::MutexLock lock(&exit_mutex_);
+    return exit_mutex_.AwaitWithTimeout(absl::Condition(&has_exited), kLongTimeout);
   }
   // Why it ended, and that is expected.
-  absl::Status TakeEnd(size_t i) {
-    absl::MutexLock lock(&ended_mutex_);
-    const absl::Status why = ended_[i];
-    ended_.erase(i);
-    return why;
+  absl::Status TakeExitStatus(size_t i) {
+    absl::MutexLock lock(&exit_mutex_);
+    const absl::Status status = exit_statuses_[i];
+    exit_statuses_.erase(i);
+    return status;
   }
 
   void Start(size_t i) {
-    auto node =
-        Node::Start(options_[i], &log_, &clock_,
-                    {[this, i](absl::string_view, const absl::Status& why) { Ended(i, why); },
-                     [this, i] { Ended(i, absl::OkStatus()); }});
+    auto node = Node::Start(
+        options_[i], &log_, &clock_,
+        {[this, i](absl::string_view, const absl::Status& status) { RecordExit(i, status); },
+         [this, i] { RecordExit(i, absl::OkStatus()); }});
     ASSERT_TRUE(node.ok()) << node.status();
     nodes_[i] = *std::move(node);
   }
@@ -175,42 +177,42 @@ class ClusterTest : public ::testing::Test {
   // Returns when every node can be read through.
   void StartAll() {
     for (size_t i = 0; i < nodes_.size(); ++i) ASSERT_NO_FATAL_FAILURE(Start(i));
-    for (size_t i = 0; i < nodes_.size(); ++i) AwaitReader(i);
+    for (size_t i = 0; i < nodes_.size(); ++i) AwaitServing(i);
   }
 
   // On a busy machine the last node may start after the first has lost patience.
-  void AwaitReader(size_t i) {
-    const absl::Duration until = clock_.Monotonic() + kLong;
+  void AwaitServing(size_t i) {
+    const absl::Duration deadline = clock_.Monotonic() + kLongTimeout;
     group::Failure failure = group::Failure::kNoLeader;
-    while (failure != group::Failure::kNone && clock_.Monotonic() < until) {
+    while (failure != group::Failure::kNone && clock_.Monotonic() < deadline) {
       failure = AwaitReadable(i);
     }
     EXPECT_EQ(failure, group::Failure::kNone);
   }
 
   group::ProposeOutcome Propose(size_t i, const kv::Request& request,
-                                absl::Duration timeout = kLong) {
+                                absl::Duration timeout = kLongTimeout) {
     return AwaitResult<group::ProposeOutcome>(
         [&](auto done) { nodes_[i]->Propose({request}, nodes_[i]->Now() + timeout, done); });
   }
   group::ProposeOutcome Put(size_t i, const std::string& key, const std::string& value,
-                            absl::Duration timeout = kLong) {
+                            absl::Duration timeout = kLongTimeout) {
     return Propose(i, kv::PutRequest{.key = key, .value = value}, timeout);
   }
 
   // As clients do: until it is known to have happened. An election on a busy machine may get in the
   // way of any one try.
   kv::Revision MustPut(size_t i, const std::string& key, const std::string& value) {
-    const absl::Duration until = clock_.Monotonic() + kLong;
+    const absl::Duration deadline = clock_.Monotonic() + kLongTimeout;
     group::ProposeOutcome write;
     do {
       write = Put(i, key, value);
-    } while (write.failure != group::Failure::kNone && clock_.Monotonic() < until);
+    } while (write.failure != group::Failure::kNone && clock_.Monotonic() < deadline);
     EXPECT_EQ(write.failure, group::Failure::kNone);
     return write.result.revision;
   }
 
-  group::Failure AwaitReadable(size_t i, absl::Duration timeout = kLong) {
+  group::Failure AwaitReadable(size_t i, absl::Duration timeout = kLongTimeout) {
     return AwaitResult<group::Failure>(
         [&](auto done) { nodes_[i]->AwaitReadable(nodes_[i]->Now() + timeout, done); });
   }
@@ -225,21 +227,21 @@ class ClusterTest : public ::testing::Test {
   }
 
   std::string Get(size_t i, const std::string& key) {
-    AwaitReader(i);
+    AwaitServing(i);
     return LocalGet(i, key);
   }
 
   // Waits for a leader that serves, as the node itself sees it.
   size_t Leader() {
     for (;;) {
-      MustPut(FirstUp(), "leader-probe", "x");
+      MustPut(FirstRunning(), "leader-probe", "x");
       for (size_t i = 0; i < nodes_.size(); ++i) {
         if (nodes_[i] != nullptr && nodes_[i]->Status().leading) return i;
       }
     }
   }
 
-  size_t FirstUp() {
+  size_t FirstRunning() {
     for (size_t i = 0; i < nodes_.size(); ++i) {
       if (nodes_[i] != nullptr) return i;
     }
@@ -253,11 +255,11 @@ class ClusterTest : public ::testing::Test {
   }
 
   SystemClock clock_;
-  Log log_;
+  Logger log_;
   std::string dir_;
   std::vector<NodeOptions> options_;
-  absl::Mutex ended_mutex_;
-  std::map<size_t, absl::Status> ended_ ABSL_GUARDED_BY(ended_mutex_);
+  absl::Mutex exit_mutex_;
+  std::map<size_t, absl::Status> exit_statuses_ ABSL_GUARDED_BY(exit_mutex_);
   std::vector<std::unique_ptr<Node>> nodes_;
 };
 

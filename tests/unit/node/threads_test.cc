@@ -15,7 +15,7 @@
 namespace synod::node {
 namespace {
 
-constexpr absl::Duration kLimit = absl::Seconds(20);
+constexpr absl::Duration kWorkerTestTimeout = absl::Seconds(20);
 
 // Workers with a thread of their own, and those on an event loop.
 class ThreadsTest : public ::testing::TestWithParam<bool> {
@@ -35,13 +35,13 @@ class ThreadsTest : public ::testing::TestWithParam<bool> {
   EventLoop loop_{&clock_};
   std::thread runner_;
 };
-std::string WhereItWorks(const ::testing::TestParamInfo<bool>& on_a_loop) {
-  return on_a_loop.param ? "OnALoop" : "OnAThreadOfItsOwn";
+std::string WorkerKindName(const ::testing::TestParamInfo<bool>& param_info) {
+  return param_info.param ? "OnALoop" : "OnAThreadOfItsOwn";
 }
-INSTANTIATE_TEST_SUITE_P(, ThreadsTest, ::testing::Bool(), WhereItWorks);
+INSTANTIATE_TEST_SUITE_P(, ThreadsTest, ::testing::Bool(), WorkerKindName);
 
 // A wake-up that gets lost leaves the last items in the box.
-TEST_P(ThreadsTest, WhateverIsPostedIsTaken) {
+TEST_P(ThreadsTest, DeliversAllPostedItems) {
   constexpr int kPosters = 3;
   constexpr int kItems = 20'000;
   const auto worker = NewWorker();
@@ -61,65 +61,67 @@ TEST_P(ThreadsTest, WhateverIsPostedIsTaken) {
     });
   }
   for (std::thread& poster : posters) poster.join();
-  EXPECT_TRUE(all.WaitForNotificationWithTimeout(kLimit)) << "taken: " << taken;
+  EXPECT_TRUE(all.WaitForNotificationWithTimeout(kWorkerTestTimeout)) << "taken: " << taken;
   worker->Stop();
 }
 
 // Says what the backlog was when it went into the box.
-struct Witness {
-  Witness(const group::Mailbox<Witness>* to, size_t* seen) : box(to), backlog(seen) {}
-  Witness(Witness&& other) : Witness(other.box, other.backlog) { *backlog = box->backlog(); }
-  const group::Mailbox<Witness>* box;
+struct BacklogProbe {
+  BacklogProbe(const group::Mailbox<BacklogProbe>* to, size_t* seen) : box(to), backlog(seen) {}
+  BacklogProbe(BacklogProbe&& other) : BacklogProbe(other.box, other.backlog) {
+    *backlog = box->backlog();
+  }
+  const group::Mailbox<BacklogProbe>* box;
   size_t* backlog;
 };
 
 // The worker may be done with it at once, and the backlog must not wrap around.
-TEST_P(ThreadsTest, WhatIsPostedCountsBeforeItCanBeTaken) {
+TEST_P(ThreadsTest, BacklogCountsItemBeforeItIsVisible) {
   const auto worker = NewWorker();
-  group::Mailbox<Witness> box(worker.get());
+  group::Mailbox<BacklogProbe> box(worker.get());
   size_t backlog = 0;
-  box.Post(Witness(&box, &backlog), 7);
+  box.Post(BacklogProbe(&box, &backlog), 7);
   EXPECT_EQ(backlog, 7u);
 }
 
-TEST_P(ThreadsTest, TheNextTurnComesByItselfWhenItIsDue) {
+TEST_P(ThreadsTest, RunsAgainAfterReturnedDelay) {
   const auto worker = NewWorker();
-  int turns = 0;
+  int runs = 0;
   absl::Notification third;
   worker->Start([&] {
-    if (++turns == 3) third.Notify();
-    return turns < 3 ? absl::Milliseconds(turns) : absl::InfiniteDuration();
+    if (++runs == 3) third.Notify();
+    return runs < 3 ? absl::Milliseconds(runs) : absl::InfiniteDuration();
   });
-  EXPECT_TRUE(third.WaitForNotificationWithTimeout(kLimit));
+  EXPECT_TRUE(third.WaitForNotificationWithTimeout(kWorkerTestTimeout));
   worker->Stop();
-  EXPECT_EQ(turns, 3);
+  EXPECT_EQ(runs, 3);
 }
 
-TEST_P(ThreadsTest, AWorkerThatAlwaysWakesItselfCanBeStopped) {
+TEST_P(ThreadsTest, StopsSelfWakingWorker) {
   const auto worker = NewWorker();
   absl::Notification third;
-  int turns = 0;
+  int runs = 0;
   worker->Start([&] {
     worker->Wake();
-    if (++turns == 3) third.Notify();
+    if (++runs == 3) third.Notify();
     return absl::InfiniteDuration();
   });
-  EXPECT_TRUE(third.WaitForNotificationWithTimeout(kLimit));
+  EXPECT_TRUE(third.WaitForNotificationWithTimeout(kWorkerTestTimeout));
   worker->Stop();
 }
 
-TEST_P(ThreadsTest, StopEndsASleepWithoutAnotherTurn) {
+TEST_P(ThreadsTest, StopInterruptsSleepWithoutRunningAgain) {
   const auto worker = NewWorker();
-  std::atomic<int> turns{0};
+  std::atomic<int> runs{0};
   absl::Notification first;
   worker->Start([&] {
-    if (++turns == 1) first.Notify();
+    if (++runs == 1) first.Notify();
     return absl::InfiniteDuration();
   });
   first.WaitForNotification();
   worker->Stop();
   worker->Wake();
-  EXPECT_EQ(turns, 1);
+  EXPECT_EQ(runs, 1);
 }
 
 }  // namespace

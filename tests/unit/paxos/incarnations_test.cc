@@ -12,39 +12,39 @@ namespace {
 
 // While a snapshot came the node learned the same slots, and more; its log was too slow to hand
 // them out before.
-TEST(SnapshotTest, WhatItCoversIsNotHandedOutAfterIt) {
-  LoneReplica replica(1);
+TEST(SnapshotTest, SkipsChosenValuesCoveredBySnapshot) {
+  ReplicaHarness replica(1);
   for (uint64_t slot = 1; slot <= 4; ++slot) {
-    replica.Hear(2, Learned{{{Slot(slot), ValueOf("v")}}, Slot(slot)});
+    replica.Receive(2, Learned{{{Slot(slot), ValueOf("v")}}, Slot(slot)});
   }
   const Ready ready = replica->TakeReady();
   ASSERT_TRUE(ready.chosen.empty());
-  replica->Installed(Slot(3), ConfigurationHistory(kThree));
+  replica->Installed(Slot(3), ConfigurationHistory(kThreeVoters));
   replica->Persisted(ready.token);
   const std::vector<ChosenValue> chosen = replica->TakeReady().chosen;
   ASSERT_EQ(chosen.size(), 1u);
   EXPECT_EQ(chosen[0].slot, Slot(4));
 }
 
-TEST(IncarnationsTest, ALogKnownByAnotherIncarnationIsAWipedReplicas) {
+TEST(IncarnationsTest, DetectsWipedLogByIncarnationMismatch) {
   const ConfigurationHistory first(testing::ConfigurationOf({NodeId(1), NodeId(2)}));
   Incarnations incarnations(NodeId(1), /*incarnation=*/7, /*may_vote=*/false, {});
   incarnations.OnGreeting(NodeId(2), {20, /*may_vote=*/true, /*your_incarnation=*/6, false});
   EXPECT_TRUE(incarnations.wiped());
-  EXPECT_FALSE(incarnations.GainVote(first));
+  EXPECT_FALSE(incarnations.TryEnableVoting(first));
   Incarnations known(NodeId(1), /*incarnation=*/7, /*may_vote=*/false, {});
   known.OnGreeting(NodeId(2), {20, /*may_vote=*/true, /*your_incarnation=*/7, false});
   EXPECT_FALSE(known.wiped());
-  EXPECT_TRUE(known.GainVote(first));
+  EXPECT_TRUE(known.TryEnableVoting(first));
 }
 
-TEST(IncarnationsTest, ALogThatMayNotVoteConfirmsNoRead) {
-  RecoveredState recovered = MayVote();
+TEST(IncarnationsTest, NonVotingLogDoesNotConfirmReads) {
+  RecoveredState recovered = VoterState();
   recovered.may_vote = false;
   recovered.incarnation = 7;
-  LoneReplica replica(1, std::move(recovered));
-  replica.Hear(2, Heartbeat{{5, NodeId(2)}, Slot(), /*read_round=*/3, Slot(), false});
-  const std::vector<Message> sent = replica.Drive();
+  ReplicaHarness replica(1, std::move(recovered));
+  replica.Receive(2, Heartbeat{{5, NodeId(2)}, Slot(), /*read_round=*/3, Slot(), false});
+  const std::vector<Message> sent = replica.ProcessReady();
   ASSERT_EQ(sent.size(), 1u);
   const auto& reply = std::get<HeartbeatReply>(sent[0].body);
   EXPECT_EQ(reply.read_round, 0u);

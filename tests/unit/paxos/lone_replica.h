@@ -13,28 +13,28 @@
 namespace synod::paxos {
 
 // Of one of the voters 1, 2 and 3, whose log may vote.
-inline RecoveredState MayVote(Ballot promised = Ballot()) {
+inline RecoveredState VoterState(Ballot promised = Ballot()) {
   RecoveredState recovered;
   recovered.may_vote = true;
   recovered.promised = promised;
-  recovered.configurations = ConfigurationHistory(kThree);
+  recovered.configurations = ConfigurationHistory(kThreeVoters);
   return recovered;
 }
 
-class LoneReplica {
+class ReplicaHarness {
  public:
-  explicit LoneReplica(uint64_t self, RecoveredState recovered = MayVote(),
-                       ReplicaOptions options = {}) {
+  explicit ReplicaHarness(uint64_t self, RecoveredState recovered = VoterState(),
+                          ReplicaOptions options = {}) {
     options.self = self_ = NodeId(self);
     replica_ = Replica::New(std::move(options), std::move(recovered));
   }
 
-  void Hear(uint64_t from, MessageBody body) {
+  void Receive(uint64_t from, MessageBody body) {
     replica_->Step({GroupId(1), NodeId(from), self_, std::move(body)});
   }
 
   // Carries out all that is ready, and returns the messages.
-  std::vector<Message> Drive() {
+  std::vector<Message> ProcessReady() {
     std::vector<Message> sent;
     while (replica_->HasReady()) {
       Ready ready = replica_->TakeReady();
@@ -47,12 +47,12 @@ class LoneReplica {
   }
 
   // It runs for leader, and `voter` welcomes and promises as told; returns its ballot.
-  Ballot LeadWith(uint64_t voter, Promise promise) {
-    while (replica_->status().role != Role::kProbing) replica_->Tick();
-    Hear(voter, ProbeReply{{replica_->status().promised.round + 1, self_}, true, {}, {}});
-    Drive();
+  Ballot BecomeLeader(uint64_t voter, Promise promise) {
+    while (replica_->status().role != Role::kPreVoting) replica_->Tick();
+    Receive(voter, PreVoteReply{{replica_->status().promised.round + 1, self_}, true, {}, {}});
+    ProcessReady();
     promise.ballot = replica_->status().promised;
-    Hear(voter, std::move(promise));
+    Receive(voter, std::move(promise));
     return replica_->status().promised;
   }
 

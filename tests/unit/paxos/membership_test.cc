@@ -19,7 +19,7 @@ Value ChangeOf(Slot based_on, const std::vector<NodeId>& voters) {
         CommandKind::kConfiguration}});
 }
 
-TEST(ConfigurationTest, ParsesWhatItEncodesAndNothingElse) {
+TEST(ConfigurationTest, RoundTripsAndRejectsMalformedInput) {
   const Configuration configuration({{NodeId(3), true, 7, "c"}, {NodeId(1), false, 0, ""}});
   const std::string bytes = configuration.Encode();
   const auto parsed = Configuration::Parse(bytes);
@@ -32,7 +32,7 @@ TEST(ConfigurationTest, ParsesWhatItEncodesAndNothingElse) {
   EXPECT_FALSE(Configuration::Parse(bytes + "x").ok());
 }
 
-TEST(ConfigurationHistoryTest, KeepsTheFirstClusterUuidThatIsChosen) {
+TEST(ConfigurationHistoryTest, KeepsFirstChosenClusterUuid) {
   const Configuration first = testing::ConfigurationOf({NodeId(1)});
   const auto change = [&](Slot based_on, ClusterUuid uuid) {
     const ConfigurationChange next{based_on, Configuration(first.members(), uuid)};
@@ -48,7 +48,7 @@ TEST(ConfigurationHistoryTest, KeepsTheFirstClusterUuidThatIsChosen) {
   EXPECT_EQ(parsed->latest().configuration->cluster_uuid(), ClusterUuid(1, 2));
 }
 
-TEST(ConfigurationHistoryTest, AChangeGovernsOneWindowAfterItsSlot) {
+TEST(ConfigurationHistoryTest, ChangeTakesEffectAfterOneWindow) {
   ConfigurationHistory history(testing::ConfigurationOf({NodeId(1)}));
   EXPECT_TRUE(history.Choose(Slot(5), ChangeOf(Slot(), {NodeId(1), NodeId(2)}), 8));
   EXPECT_EQ(history.At(Slot(12)).voters().size(), 1u);
@@ -64,7 +64,7 @@ TEST(ConfigurationHistoryTest, AChangeGovernsOneWindowAfterItsSlot) {
   EXPECT_EQ(history.size(), 2u);
 }
 
-TEST(ConfigurationHistoryTest, TheOldConfigurationDecidesUntilTheNewOneIsInForce) {
+TEST(ConfigurationHistoryTest, RequiresOldQuorumUntilChangeTakesEffect) {
   ConfigurationHistory history(testing::ConfigurationOf({NodeId(1), NodeId(2), NodeId(3)}));
   ASSERT_TRUE(history.Choose(Slot(5), ChangeOf(Slot(), {NodeId(1)}), 8));
   Tally one;
@@ -73,21 +73,21 @@ TEST(ConfigurationHistoryTest, TheOldConfigurationDecidesUntilTheNewOneIsInForce
   EXPECT_TRUE(history.IsQuorumOfAll(one, Slot(12)));
 }
 
-TEST(ConfigurationHistoryTest, AChangeThatWasComputedFromAnotherConfigurationIsVoid) {
+TEST(ConfigurationHistoryTest, IgnoresChangeBasedOnStaleConfiguration) {
   ConfigurationHistory history(testing::ConfigurationOf({NodeId(1)}));
   ASSERT_TRUE(history.Choose(Slot(5), ChangeOf(Slot(), {NodeId(1), NodeId(2)}), 8));
   EXPECT_FALSE(history.Choose(Slot(20), ChangeOf(Slot(), {NodeId(1), NodeId(3)}), 8));
   EXPECT_TRUE(history.Choose(Slot(21), ChangeOf(Slot(5), {NodeId(1), NodeId(3)}), 8));
 }
 
-TEST(ConfigurationHistoryTest, AChangeWaitsForTheOneBeforeToBeInForce) {
+TEST(ConfigurationHistoryTest, IgnoresChangeWhilePreviousIsPending) {
   ConfigurationHistory history(testing::ConfigurationOf({NodeId(1)}));
   ASSERT_TRUE(history.Choose(Slot(5), ChangeOf(Slot(), {NodeId(1), NodeId(2)}), 8));
   EXPECT_FALSE(history.Choose(Slot(12), ChangeOf(Slot(5), {NodeId(1)}), 8));
   EXPECT_TRUE(history.Choose(Slot(13), ChangeOf(Slot(5), {NodeId(1)}), 8));
 }
 
-TEST(ConfigurationHistoryTest, ParsesWhatItEncodes) {
+TEST(ConfigurationHistoryTest, EncodingRoundTrips) {
   ConfigurationHistory history(testing::ConfigurationOf({NodeId(1)}));
   ASSERT_TRUE(history.Choose(Slot(5), ChangeOf(Slot(), {NodeId(1), NodeId(2)}), 8));
   const auto parsed = ConfigurationHistory::Parse(history.Encode());
@@ -96,7 +96,7 @@ TEST(ConfigurationHistoryTest, ParsesWhatItEncodes) {
   EXPECT_FALSE(ConfigurationHistory::Parse(history.Encode() + "x").ok());
 }
 
-TEST(ConfigurationTest, OnlyVotersMakeAQuorum) {
+TEST(ConfigurationTest, QuorumCountsOnlyVoters) {
   const Configuration configuration(
       {{NodeId(1), true, 0, ""}, {NodeId(2), true, 0, ""}, {NodeId(3), false, 0, ""}});
   Tally tally;
@@ -108,36 +108,36 @@ TEST(ConfigurationTest, OnlyVotersMakeAQuorum) {
 }
 
 // A leader of the old configuration alone does not know what was chosen in the new one.
-TEST(ProposerTest, IsSettledOnlyWithPromisesOfEveryConfiguration) {
+TEST(ProposerTest, RecoveryRequiresQuorumInEveryConfiguration) {
   ConfigurationHistory history(testing::ConfigurationOf({NodeId(1), NodeId(2), NodeId(3)}));
   const Ballot ballot{9, NodeId(1)};
   Proposer proposer(&history, ballot, 8, 1000);
   proposer.OnPromise(NodeId(1), {ballot, Slot(4), {}}, Slot(4));
   ASSERT_TRUE(proposer.OnPromise(NodeId(2), {ballot, Slot(4), {}}, Slot(4)));
   proposer.Repropose(Slot(4), 0);  // its barrier
-  proposer.ForgetThrough(Slot(5));
-  ASSERT_TRUE(proposer.Settled(Slot(5)));
+  proposer.DiscardThrough(Slot(5));
+  ASSERT_TRUE(proposer.RecoveryComplete(Slot(5)));
   proposer.Propose(Value(), Slot(5), 0);
   ASSERT_TRUE(history.Choose(Slot(6), ChangeOf(Slot(), {NodeId(3), NodeId(4), NodeId(5)}), 8));
-  proposer.ForgetThrough(Slot(6));
-  EXPECT_FALSE(proposer.Settled(Slot(6)));
-  EXPECT_THAT(proposer.Unpromised(Slot(6)), ElementsAre(NodeId(3), NodeId(4), NodeId(5)));
+  proposer.DiscardThrough(Slot(6));
+  EXPECT_FALSE(proposer.RecoveryComplete(Slot(6)));
+  EXPECT_THAT(proposer.VotersToPrepare(Slot(6)), ElementsAre(NodeId(3), NodeId(4), NodeId(5)));
   proposer.OnPromise(NodeId(3), {ballot, Slot(4), {}}, Slot(6));
-  EXPECT_FALSE(proposer.Settled(Slot(6)));
+  EXPECT_FALSE(proposer.RecoveryComplete(Slot(6)));
   proposer.OnPromise(NodeId(4), {ballot, Slot(4), {}}, Slot(6));
-  EXPECT_TRUE(proposer.Settled(Slot(6)));
+  EXPECT_TRUE(proposer.RecoveryComplete(Slot(6)));
 }
 
 // Simulator, seed 4216: a new member restarted with a state from before it was added, heard that
 // the configuration with itself in it needs no former member, and left for good.
-TEST(MembershipTest, AMemberThatIsBehindDoesNotTakeItselfForRemoved) {
-  LoneReplica replica(4);
+TEST(MembershipTest, LaggingMemberDoesNotReportRemoved) {
+  ReplicaHarness replica(4);
   EXPECT_FALSE(replica->status().removed) << "it has heard nothing yet";
   Heartbeat heartbeat;
   heartbeat.ballot = {5, NodeId(1)};
   heartbeat.chosen_through = Slot(9);
   heartbeat.sealed = Slot(7);
-  replica.Hear(1, heartbeat);
+  replica.Receive(1, heartbeat);
   EXPECT_EQ(replica->status().sealed, Slot(7));
   EXPECT_FALSE(replica->status().removed);
 }

@@ -21,7 +21,7 @@ namespace {
 using ::testing::IsEmpty;
 using ::testing::SizeIs;
 
-TEST(TallyTest, QuorumIsAMajorityAndNobodyCountsTwice) {
+TEST(TallyTest, RequiresMajorityOfDistinctVoters) {
   for (uint64_t voters = 1; voters <= 7; ++voters) {
     std::vector<NodeId> ids;
     for (uint64_t id = 1; id <= voters; ++id) ids.push_back(NodeId(id));
@@ -38,60 +38,61 @@ TEST(TallyTest, QuorumIsAMajorityAndNobodyCountsTwice) {
 // After a restart the log's value of a slot at or below the recorded watermark counts as chosen.
 // Only the acceptor's own watermark says so; the leader's may cover a slot where this node accepted
 // a value that lost.
-TEST(AcceptorTest, RecordsItsOwnWatermarkAndNotTheLeaders) {
+TEST(AcceptorTest, RecordsLocalWatermark) {
   Acceptor acceptor(Ballot(), {}, 100);
-  const auto answer =
+  const auto result =
       acceptor.OnAccept({{1, NodeId(1)}, Slot(9), Value(), /*chosen_through=*/Slot(8)}, Slot(3));
-  ASSERT_TRUE(answer && answer->record);
-  EXPECT_EQ(answer->record->chosen_through, Slot(3));
+  ASSERT_TRUE(result && result->record);
+  EXPECT_EQ(result->record->chosen_through, Slot(3));
 }
 
-TEST(AcceptorTest, IsSilentBelowTheWatermarkAndBeyondTheHorizon) {
+TEST(AcceptorTest, IgnoresAcceptBelowWatermarkOrBeyondHorizon) {
   Acceptor acceptor(Ballot(), {}, 100);
   EXPECT_FALSE(acceptor.OnAccept({{1, NodeId(1)}, Slot(3), Value(), Slot()}, Slot(3)));
   EXPECT_FALSE(acceptor.OnAccept({{1, NodeId(1)}, Slot(104), Value(), Slot()}, Slot(3)));
   EXPECT_TRUE(acceptor.OnAccept({{1, NodeId(1)}, Slot(103), Value(), Slot()}, Slot(3)));
 }
 
-TEST(ElectionTest, PreparesAboveEveryPromiseThatAProbeMet) {
-  const ConfigurationHistory configurations(kThree);
+TEST(ElectionTest, PreparesAbovePromisesSeenInPreVote) {
+  const ConfigurationHistory configurations(kThreeVoters);
   Election election(&configurations, NodeId(1), 10, Ballot(), Random(1));
-  const Probe probe = election.StartProbe(Slot());
-  EXPECT_FALSE(election.OnProbeReply(NodeId(1), {probe.ballot, true, Ballot(), Slot()}, Slot()));
+  const PreVote pre_vote = election.StartPreVote(Slot());
+  EXPECT_FALSE(
+      election.OnPreVoteReply(NodeId(1), {pre_vote.ballot, true, Ballot(), Slot()}, Slot()));
   EXPECT_TRUE(
-      election.OnProbeReply(NodeId(2), {probe.ballot, true, {7, NodeId(3)}, Slot()}, Slot()));
+      election.OnPreVoteReply(NodeId(2), {pre_vote.ballot, true, {7, NodeId(3)}, Slot()}, Slot()));
   EXPECT_GT(election.StartPrepare(), (Ballot{7, NodeId(3)}));
 }
 
-TEST(CatchUpTest, AsksTheFurthestAheadAndOneAtATime) {
+TEST(CatchUpTest, SendsOneRequestAtATimeToFurthestPeer) {
   CatchUp catch_up(2);
   catch_up.SetPeers({NodeId(1), NodeId(2)});
-  EXPECT_FALSE(catch_up.Due(Slot(), 0));
-  catch_up.Saw(NodeId(2), Slot(9));
-  catch_up.Saw(NodeId(1), Slot(5));
-  EXPECT_EQ(catch_up.Due(Slot(), 0), NodeId(2));
-  EXPECT_FALSE(catch_up.Due(Slot(), 1));
-  catch_up.Answered();
-  EXPECT_EQ(catch_up.Due(Slot(4), 1), NodeId(2));
-  EXPECT_FALSE(catch_up.Due(Slot(9), 9));
+  EXPECT_FALSE(catch_up.PeerToQuery(Slot(), 0));
+  catch_up.ObservePeer(NodeId(2), Slot(9));
+  catch_up.ObservePeer(NodeId(1), Slot(5));
+  EXPECT_EQ(catch_up.PeerToQuery(Slot(), 0), NodeId(2));
+  EXPECT_FALSE(catch_up.PeerToQuery(Slot(), 1));
+  catch_up.OnResponse();
+  EXPECT_EQ(catch_up.PeerToQuery(Slot(4), 1), NodeId(2));
+  EXPECT_FALSE(catch_up.PeerToQuery(Slot(9), 9));
 }
 
-TEST(CatchUpTest, WhenTheFurthestIsSilentTheOthersAreAskedInTurn) {
+TEST(CatchUpTest, RotatesThroughPeersOnTimeout) {
   CatchUp catch_up(2);
   catch_up.SetPeers({NodeId(1), NodeId(2), NodeId(3)});
-  catch_up.Saw(NodeId(2), Slot(9));
-  EXPECT_EQ(catch_up.Due(Slot(), 0), NodeId(2));
-  std::set<NodeId> asked;
+  catch_up.ObservePeer(NodeId(2), Slot(9));
+  EXPECT_EQ(catch_up.PeerToQuery(Slot(), 0), NodeId(2));
+  std::set<NodeId> queried;
   for (uint64_t now = 2; now <= 6; now += 2) {
-    catch_up.Saw(NodeId(2), Slot(9));  // it speaks, but does not teach
-    asked.insert(*catch_up.Due(Slot(), now));
+    catch_up.ObservePeer(NodeId(2), Slot(9));  // it speaks, but does not teach
+    queried.insert(*catch_up.PeerToQuery(Slot(), now));
   }
-  EXPECT_EQ(asked, (std::set<NodeId>{NodeId(1), NodeId(2), NodeId(3)}));
-  catch_up.Answered();
-  EXPECT_EQ(catch_up.Due(Slot(3), 7), NodeId(2));
+  EXPECT_EQ(queried, (std::set<NodeId>{NodeId(1), NodeId(2), NodeId(3)}));
+  catch_up.OnResponse();
+  EXPECT_EQ(catch_up.PeerToQuery(Slot(3), 7), NodeId(2));
 }
 
-TEST(CommandQueueTest, TakesWholeCommandsUpToTheBatchSize) {
+TEST(CommandQueueTest, TakesWholeCommandsUpToBatchSize) {
   CommandQueue queue(10'000);
   for (uint64_t i = 0; i < 3; ++i) ASSERT_TRUE(queue.Push({{NodeId(1), i}, std::string(100, 'x')}));
   EXPECT_THAT(queue.Take(400), SizeIs(2));
@@ -100,7 +101,7 @@ TEST(CommandQueueTest, TakesWholeCommandsUpToTheBatchSize) {
   EXPECT_EQ(queue.bytes(), 0u);
 }
 
-TEST(CommandQueueTest, KeepsOnlyItsOwnNodesCommands) {
+TEST(CommandQueueTest, KeepOnlyFromDropsOtherOrigins) {
   CommandQueue queue(10'000);
   queue.Push({{NodeId(1), 1}, "a"});
   queue.Push({{NodeId(2), 1}, "b"});
@@ -111,7 +112,7 @@ TEST(CommandQueueTest, KeepsOnlyItsOwnNodesCommands) {
   EXPECT_EQ(queue.bytes(), 0u);
 }
 
-TEST(OutboxTest, AMessageToItselfComesBackOnlyWhenItsRecordIsDurable) {
+TEST(OutboxTest, DeliversSelfMessageAfterSync) {
   Outbox outbox(GroupId(1), NodeId(1));
   outbox.Persist(PromiseRecord{{1, NodeId(1)}});
   outbox.SendAfterSync(NodeId(1), Accepted{{1, NodeId(1)}, Slot(1)});
@@ -123,7 +124,7 @@ TEST(OutboxTest, AMessageToItselfComesBackOnlyWhenItsRecordIsDurable) {
   EXPECT_FALSE(outbox.TakeDelivered());
 }
 
-TEST(OutboxTest, ARepeatedAnswerWaitsForTheRecordOfTheFirst) {
+TEST(OutboxTest, RepeatedResponseWaitsForPendingSync) {
   Outbox outbox(GroupId(1), NodeId(1));
   outbox.Persist(PromiseRecord{{1, NodeId(2)}});
   outbox.SendAfterSync(NodeId(2), Promise{});
@@ -138,8 +139,8 @@ TEST(OutboxTest, ARepeatedAnswerWaitsForTheRecordOfTheFirst) {
   EXPECT_THAT(outbox.Take(0).messages, SizeIs(1));
 }
 
-TEST(ProposerTest, BytesInFlightAreBoundedButNeverBelowOneValue) {
-  const ConfigurationHistory configurations(kThree);
+TEST(ProposerTest, LimitsBytesInFlightButAllowsOneValue) {
+  const ConfigurationHistory configurations(kThreeVoters);
   Proposer proposer(&configurations, {1, NodeId(1)}, 100, /*window_bytes=*/10);
   proposer.OnPromise(NodeId(1), {{1, NodeId(1)}, Slot(), {}}, Slot());
   proposer.OnPromise(NodeId(2), {{1, NodeId(1)}, Slot(), {}}, Slot());
@@ -152,7 +153,7 @@ TEST(ProposerTest, BytesInFlightAreBoundedButNeverBelowOneValue) {
   EXPECT_TRUE(proposer.CanPropose(Slot()));
 }
 
-TEST(OutboxTest, KnowsSinceWhenTheLogIsBusy) {
+TEST(OutboxTest, TracksOldestPendingSync) {
   Outbox outbox(GroupId(1), NodeId(1));
   EXPECT_FALSE(outbox.SyncingSince());
   outbox.Persist(PromiseRecord{});
@@ -166,25 +167,25 @@ TEST(OutboxTest, KnowsSinceWhenTheLogIsBusy) {
   EXPECT_FALSE(outbox.Syncing());
 }
 
-TEST(ReadRoundsTest, ReadsThatComeDuringARoundWaitForTheNext) {
-  const auto configuration = std::make_shared<const Configuration>(kThree);
+TEST(ReadRoundsTest, DefersNewReadsToNextRound) {
+  const auto configuration = std::make_shared<const Configuration>(kThreeVoters);
   ReadRounds rounds(10);
   rounds.Add({NodeId(1), 1});
   rounds.Start(Slot(4), configuration);
   const uint64_t first = rounds.round();
   rounds.Add({NodeId(1), 2});
-  EXPECT_FALSE(rounds.OnAnswer(NodeId(1), first));
-  const auto confirmed = rounds.OnAnswer(NodeId(2), first);
+  EXPECT_FALSE(rounds.OnAck(NodeId(1), first));
+  const auto confirmed = rounds.OnAck(NodeId(2), first);
   ASSERT_TRUE(confirmed);
   EXPECT_EQ(confirmed->slot, Slot(4));
   ASSERT_THAT(confirmed->readers, SizeIs(1));
-  ASSERT_TRUE(rounds.Due());
+  ASSERT_TRUE(rounds.ShouldStart());
   rounds.Start(Slot(6), configuration);
-  EXPECT_FALSE(rounds.OnAnswer(NodeId(1), first));
-  EXPECT_FALSE(rounds.OnAnswer(NodeId(2), first));  // late, and about the first round
+  EXPECT_FALSE(rounds.OnAck(NodeId(1), first));
+  EXPECT_FALSE(rounds.OnAck(NodeId(2), first));  // late, and about the first round
 }
 
-TEST(ReadRequestsTest, AnAnswerIsTakenOnce) {
+TEST(ReadRequestsTest, ClosesEachRequestOnce) {
   ReadRequests requests(1000, 2);
   const auto id = requests.Open(7);
   ASSERT_TRUE(id);

@@ -17,7 +17,7 @@ using ::testing::SizeIs;
 
 constexpr uint64_t kHorizon = 100;
 constexpr size_t kWindowBytes = 1 << 20;
-constexpr size_t kRoom = 1 << 20;
+constexpr size_t kMaxPromiseBytes = 1 << 20;
 
 Accept AcceptOf(Ballot ballot, uint64_t slot, const std::string& payload) {
   return {ballot, Slot(slot), ValueOf(payload), Slot()};
@@ -33,17 +33,17 @@ Acceptor NewAcceptor() {
 }
 
 // PMS 2.2, P1: "An acceptor must accept the first proposal that it receives."
-TEST(PaxosPaperTest, P1AnAcceptorAcceptsTheFirstProposal) {
+TEST(PaxosPaperTest, P1AcceptsFirstProposal) {
   Acceptor acceptor = NewAcceptor();
-  const auto answer = acceptor.OnAccept(AcceptOf(At(1), 1, "a"), Slot());
-  ASSERT_TRUE(answer);
-  EXPECT_TRUE(std::holds_alternative<Accepted>(answer->reply));
+  const auto result = acceptor.OnAccept(AcceptOf(At(1), 1, "a"), Slot());
+  ASSERT_TRUE(result);
+  EXPECT_TRUE(std::holds_alternative<Accepted>(result->reply));
 }
 
 // PMS 2.2, P1a: a proposal is accepted iff no prepare with a higher number was answered.
-TEST(PaxosPaperTest, P1aNothingBelowAPromiseIsAccepted) {
+TEST(PaxosPaperTest, P1aRejectsAcceptBelowPromise) {
   Acceptor acceptor = NewAcceptor();
-  acceptor.OnPrepare({At(5), Slot()}, Slot(), {}, kRoom);
+  acceptor.OnPrepare({At(5), Slot()}, Slot(), {}, kMaxPromiseBytes);
   const auto below = acceptor.OnAccept(AcceptOf(At(4), 1, "a"), Slot());
   ASSERT_TRUE(below);
   EXPECT_EQ(std::get<Reject>(below->reply).promised, At(5));
@@ -55,13 +55,13 @@ TEST(PaxosPaperTest, P1aNothingBelowAPromiseIsAccepted) {
 
 // PMS 2.2, phase 1b: "a promise not to accept any more proposals numbered less than n and with the
 // highest-numbered proposal (if any) that it has accepted."
-TEST(PaxosPaperTest, Phase1bAPromiseReportsTheHighestAcceptedProposalOfEverySlot) {
+TEST(PaxosPaperTest, Phase1bReportsHighestAcceptedProposalPerSlot) {
   Acceptor acceptor = NewAcceptor();
   acceptor.OnAccept(AcceptOf(At(1), 1, "old"), Slot());
   acceptor.OnAccept(AcceptOf(At(2), 1, "new"), Slot());
   acceptor.OnAccept(AcceptOf(At(2), 4, "later"), Slot());
-  const auto answer = acceptor.OnPrepare({At(3), Slot()}, Slot(), {}, kRoom);
-  const auto& promise = std::get<Promise>(answer.reply);
+  const auto result = acceptor.OnPrepare({At(3), Slot()}, Slot(), {}, kMaxPromiseBytes);
+  const auto& promise = std::get<Promise>(result.reply);
   ASSERT_THAT(promise.accepted, SizeIs(2));
   EXPECT_EQ(promise.accepted[0].ballot, At(2));
   EXPECT_EQ(promise.accepted[0].value, ValueOf("new"));
@@ -69,17 +69,17 @@ TEST(PaxosPaperTest, Phase1bAPromiseReportsTheHighestAcceptedProposalOfEverySlot
 }
 
 // PMS 2.2, phase 1b: a prepare below the promise is not answered with a promise.
-TEST(PaxosPaperTest, Phase1bALowerPrepareIsRefused) {
+TEST(PaxosPaperTest, Phase1bRejectsPrepareBelowPromise) {
   Acceptor acceptor = NewAcceptor();
-  acceptor.OnPrepare({At(5), Slot()}, Slot(), {}, kRoom);
-  const auto answer = acceptor.OnPrepare({At(5, 0), Slot()}, Slot(), {}, kRoom);
-  EXPECT_EQ(std::get<Reject>(answer.reply).promised, At(5));
+  acceptor.OnPrepare({At(5), Slot()}, Slot(), {}, kMaxPromiseBytes);
+  const auto result = acceptor.OnPrepare({At(5, 0), Slot()}, Slot(), {}, kMaxPromiseBytes);
+  EXPECT_EQ(std::get<Reject>(result.reply).promised, At(5));
   EXPECT_EQ(acceptor.promised(), At(5));
 }
 
 // PMS 2.2, P2c: the value of the highest-numbered proposal among the answers of a majority.
-TEST(PaxosPaperTest, P2cTheProposerTakesTheHighestNumberedValueReported) {
-  const ConfigurationHistory configurations(kThree);
+TEST(PaxosPaperTest, P2cProposesHighestNumberedValue) {
+  const ConfigurationHistory configurations(kThreeVoters);
   Proposer proposer(&configurations, At(9), 10, kWindowBytes);
   EXPECT_FALSE(
       proposer.OnPromise(NodeId(1), PromiseOf(At(9), 0, {{Slot(1), At(7), ValueOf("b")}}), Slot()));
@@ -89,7 +89,7 @@ TEST(PaxosPaperTest, P2cTheProposerTakesTheHighestNumberedValueReported) {
 }
 
 // PMS 2.2: "a majority": no proposal before that, and no acceptor counts twice.
-TEST(PaxosPaperTest, Phase2StartsOnlyWithPromisesOfAMajority) {
+TEST(PaxosPaperTest, Phase2RequiresMajorityOfPromises) {
   const ConfigurationHistory configurations(
       testing::ConfigurationOf({NodeId(1), NodeId(2), NodeId(3), NodeId(4), NodeId(5)}));
   Proposer proposer(&configurations, At(1), 10, kWindowBytes);
@@ -102,8 +102,8 @@ TEST(PaxosPaperTest, Phase2StartsOnlyWithPromisesOfAMajority) {
 }
 
 // PMS 2.3: "a learner must find out that a proposal has been accepted by a majority of acceptors."
-TEST(PaxosPaperTest, AValueIsChosenByAMajorityAndNotBefore) {
-  const ConfigurationHistory configurations(kThree);
+TEST(PaxosPaperTest, ChoosingRequiresMajority) {
+  const ConfigurationHistory configurations(kThreeVoters);
   Proposer proposer(&configurations, At(1), 10, kWindowBytes);
   proposer.OnPromise(NodeId(1), PromiseOf(At(1), 0), Slot());
   proposer.OnPromise(NodeId(2), PromiseOf(At(1), 0), Slot());
@@ -115,7 +115,7 @@ TEST(PaxosPaperTest, AValueIsChosenByAMajorityAndNotBefore) {
 
 // PMS 2.3 and P2b: the watermark of a ballot makes a value chosen only where it was accepted at
 // that very ballot.
-TEST(PaxosPaperTest, AWatermarkProvesNothingAboutAnotherBallotsValue) {
+TEST(PaxosPaperTest, WatermarkDoesNotChooseValueFromOtherBallot) {
   Acceptor acceptor = NewAcceptor();
   acceptor.OnAccept(AcceptOf(At(1), 1, "stale"), Slot());
   acceptor.OnAccept(AcceptOf(At(2), 2, "fresh"), Slot());
@@ -128,15 +128,15 @@ TEST(PaxosPaperTest, AWatermarkProvesNothingAboutAnotherBallotsValue) {
 }
 
 // PMS 2.5: "different proposers choose their numbers from disjoint sets".
-TEST(PaxosPaperTest, BallotsOfDifferentNodesNeverTie) {
+TEST(PaxosPaperTest, BallotsAreUniquePerNode) {
   EXPECT_NE(At(3, 1), At(3, 2));
   EXPECT_LT(At(3, 1), At(3, 2));
   EXPECT_LT(At(3, 9), At(4, 1));
 }
 
 // PMS 3: a new leader fills the gaps below what it found "with no-op commands".
-TEST(PaxosPaperTest, GapsAreFilledWithNoOps) {
-  const ConfigurationHistory configurations(kThree);
+TEST(PaxosPaperTest, FillsGapsWithNoOps) {
+  const ConfigurationHistory configurations(kThreeVoters);
   Proposer proposer(&configurations, At(9), 10, kWindowBytes);
   proposer.OnPromise(NodeId(1), PromiseOf(At(9), 2, {{Slot(5), At(1), ValueOf("e")}}), Slot());
   proposer.OnPromise(NodeId(2), PromiseOf(At(9), 1, {{Slot(3), At(1), ValueOf("c")}}), Slot());
@@ -152,8 +152,8 @@ TEST(PaxosPaperTest, GapsAreFilledWithNoOps) {
 }
 
 // What one acceptor knows to be chosen is not proposed anew because another had it only accepted.
-TEST(PaxosPaperTest, SlotsKnownToBeChosenAreNotReproposed) {
-  const ConfigurationHistory configurations(kThree);
+TEST(PaxosPaperTest, DoesNotReproposeChosenSlots) {
+  const ConfigurationHistory configurations(kThreeVoters);
   Proposer proposer(&configurations, At(9), 10, kWindowBytes);
   proposer.OnPromise(NodeId(1), PromiseOf(At(9), 0, {{Slot(1), At(1), ValueOf("stale")}}), Slot());
   proposer.OnPromise(NodeId(2), PromiseOf(At(9), 1), Slot());
@@ -161,7 +161,7 @@ TEST(PaxosPaperTest, SlotsKnownToBeChosenAreNotReproposed) {
 }
 
 // PMS 3: "a leader can get α commands ahead": slot s only when all through s-α are chosen.
-TEST(PaxosPaperTest, ALeaderGetsAtMostAlphaSlotsAhead) {
+TEST(PaxosPaperTest, LeaderProposesAtMostAlphaSlotsAhead) {
   const ConfigurationHistory configurations(testing::ConfigurationOf({NodeId(1)}));
   Proposer proposer(&configurations, At(1), 3, kWindowBytes);
   proposer.OnPromise(NodeId(1), PromiseOf(At(1), 0), Slot());
@@ -173,7 +173,7 @@ TEST(PaxosPaperTest, ALeaderGetsAtMostAlphaSlotsAhead) {
 }
 
 // PMS 3: phase 2 of different slots may complete in any order; application is in slot order.
-TEST(PaxosPaperTest, VotesInAnyOrderAreAppliedInSlotOrder) {
+TEST(PaxosPaperTest, DeliversChosenValuesInSlotOrder) {
   Learner learner{Slot()};
   learner.Choose(Slot(2), ValueOf("b"));
   EXPECT_THAT(learner.TakeChosen(), IsEmpty());

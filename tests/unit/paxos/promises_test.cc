@@ -15,78 +15,78 @@
 namespace synod::paxos {
 namespace {
 
-Promise Forgetful(WithheldVotes votes) {
+Promise PromiseWithholding(WithheldVotes votes) {
   return {At(9), Slot(), {}, Slot(), {votes}, {}};
 }
 
-TEST(PromisesTest, AnUnknownVoteIsNotSilence) {
+TEST(PromisesTest, WithheldVoteDoesNotCountTowardQuorum) {
   Promises promises;
-  promises.Add(NodeId(1), Forgetful({Slot(1), Slot(1), At(3)}));
+  promises.Add(NodeId(1), PromiseWithholding({Slot(1), Slot(1), At(3)}));
   promises.Add(NodeId(2), {At(9), Slot(), {}});
-  EXPECT_FALSE(promises.Know(kThree, Slot(1)));
-  EXPECT_TRUE(promises.Know(kThree, Slot(2)));
+  EXPECT_FALSE(promises.HasCompleteQuorum(kThreeVoters, Slot(1)));
+  EXPECT_TRUE(promises.HasCompleteQuorum(kThreeVoters, Slot(2)));
   promises.Add(NodeId(3), {At(9), Slot(), {}});
-  EXPECT_TRUE(promises.Know(kThree, Slot(1)));
-  EXPECT_EQ(promises.Bound(Slot(1)), nullptr);
+  EXPECT_TRUE(promises.HasCompleteQuorum(kThreeVoters, Slot(1)));
+  EXPECT_EQ(promises.ValueToPropose(Slot(1)), nullptr);
 }
 
-TEST(PromisesTest, AVoteOfTheSameOrAHigherBallotMakesUpForIt) {
+TEST(PromisesTest, EqualOrHigherVoteSupersedesWithheldVote) {
   for (const uint64_t round : {2, 3, 4}) {
     Promises promises;
-    promises.Add(NodeId(1), Forgetful({Slot(1), Slot(1), At(3)}));
+    promises.Add(NodeId(1), PromiseWithholding({Slot(1), Slot(1), At(3)}));
     promises.Add(NodeId(2), {At(9), Slot(), {{Slot(1), At(round), ValueOf("a")}}});
-    EXPECT_EQ(promises.Know(kThree, Slot(1)), round >= 3) << round;
+    EXPECT_EQ(promises.HasCompleteQuorum(kThreeVoters, Slot(1)), round >= 3) << round;
   }
 }
 
-TEST(PromisesTest, AForgottenChosenValueIsWaitedFor) {
+TEST(PromisesTest, WaitsForWithheldChosenValue) {
   Promises promises;
-  promises.Add(NodeId(1), Forgetful({Slot(1), Slot(1), Ballot::Max()}));
+  promises.Add(NodeId(1), PromiseWithholding({Slot(1), Slot(1), Ballot::Max()}));
   promises.Add(NodeId(2), {At(9), Slot(), {{Slot(1), At(8), ValueOf("a")}}});
-  EXPECT_FALSE(promises.Know(kThree, Slot(1)));
+  EXPECT_FALSE(promises.HasCompleteQuorum(kThreeVoters, Slot(1)));
 }
 
-TEST(PromisesTest, LostVotesMayBeAnywhere) {
+TEST(PromisesTest, LostVotesAffectEverySlot) {
   Promises promises;
   promises.Add(NodeId(1), {At(9), Slot(), {}, Slot(), {}, At(3)});
   promises.Add(NodeId(2), {At(9), Slot(), {{Slot(5), At(3), ValueOf("a")}}});
-  EXPECT_FALSE(promises.Know(kThree, Slot(1)));
-  EXPECT_TRUE(promises.Know(kThree, Slot(5)));
-  EXPECT_FALSE(promises.Know(kThree, Slot(6)));
+  EXPECT_FALSE(promises.HasCompleteQuorum(kThreeVoters, Slot(1)));
+  EXPECT_TRUE(promises.HasCompleteQuorum(kThreeVoters, Slot(5)));
+  EXPECT_FALSE(promises.HasCompleteQuorum(kThreeVoters, Slot(6)));
 }
 
-TEST(PromisesTest, AskedAgainAnAcceptorTellsTheRest) {
+TEST(PromisesTest, RepeatedPrepareReportsRemainingVotes) {
   Acceptor acceptor(At(3), {}, 100);
   for (const uint64_t slot : {2, 3, 4, 6}) {
     ASSERT_TRUE(acceptor.OnAccept({At(4), Slot(slot), ValueOf("a"), Slot()}, Slot()));
   }
   Promises promises;
   promises.Add(NodeId(2), {At(9), Slot(), {}});
-  const auto ask = [&](Slot watermark) {
-    const auto answer = acceptor.OnPrepare({At(9), watermark}, Slot(), {}, /*max_bytes=*/1);
-    promises.Add(NodeId(1), std::get<Promise>(answer.reply));
+  const auto prepare = [&](Slot watermark) {
+    const auto result = acceptor.OnPrepare({At(9), watermark}, Slot(), {}, /*max_bytes=*/1);
+    promises.Add(NodeId(1), std::get<Promise>(result.reply));
   };
-  ask(Slot());
-  EXPECT_EQ(promises.last_touched(), Slot(6));
+  prepare(Slot());
+  EXPECT_EQ(promises.last_voted_slot(), Slot(6));
   for (uint64_t slot = 1; slot <= 7; ++slot) {
-    const bool told = slot != 3 && slot != 4 && slot != 6;
-    EXPECT_EQ(promises.Know(kThree, Slot(slot)), told) << slot;
-    EXPECT_EQ(promises.Hides(NodeId(1), Slot(slot)), !told) << slot;
+    const bool reported = slot != 3 && slot != 4 && slot != 6;
+    EXPECT_EQ(promises.HasCompleteQuorum(kThreeVoters, Slot(slot)), reported) << slot;
+    EXPECT_EQ(promises.HasUnreportedVotes(NodeId(1), Slot(slot)), !reported) << slot;
   }
-  ask(Slot(2));
-  EXPECT_TRUE(promises.Know(kThree, Slot(3)));
-  EXPECT_FALSE(promises.Know(kThree, Slot(4)));
-  ask(Slot(4));
-  EXPECT_TRUE(promises.Intact());
-  EXPECT_NE(promises.Bound(Slot(6)), nullptr);
+  prepare(Slot(2));
+  EXPECT_TRUE(promises.HasCompleteQuorum(kThreeVoters, Slot(3)));
+  EXPECT_FALSE(promises.HasCompleteQuorum(kThreeVoters, Slot(4)));
+  prepare(Slot(4));
+  EXPECT_TRUE(promises.AllComplete());
+  EXPECT_NE(promises.ValueToPropose(Slot(6)), nullptr);
 }
 
-TEST(PromisesTest, AChosenValueWithoutAVoteIsLeftOutOfAPromise) {
+TEST(PromisesTest, WithholdsChosenSlotWithoutLocalVote) {
   Acceptor acceptor(At(3), {}, 100);
   ASSERT_TRUE(acceptor.OnAccept({At(4), Slot(2), ValueOf("a"), Slot()}, Slot()));
   const std::map<Slot, Value> known = {{Slot(2), ValueOf("a")}, {Slot(3), ValueOf("b")}};
-  const auto answer = acceptor.OnPrepare({At(9), Slot()}, Slot(), known, 100);
-  const auto& promise = std::get<Promise>(answer.reply);
+  const auto result = acceptor.OnPrepare({At(9), Slot()}, Slot(), known, 100);
+  const auto& promise = std::get<Promise>(result.reply);
   ASSERT_EQ(promise.withheld.size(), 1u);
   EXPECT_EQ(promise.withheld[0].first, Slot(3));
   EXPECT_EQ(promise.withheld[0].last, Slot(3));
@@ -94,7 +94,7 @@ TEST(PromisesTest, AChosenValueWithoutAVoteIsLeftOutOfAPromise) {
 }
 
 // However a log is riddled, and however much of it is known: a promise stays small.
-TEST(PromisesTest, APromiseIsBounded) {
+TEST(PromisesTest, LimitsNumberOfWithheldRanges) {
   Acceptor acceptor(At(3), {}, 100);
   std::vector<UnknownVote> unknown;
   std::map<Slot, Value> known;
@@ -102,17 +102,17 @@ TEST(PromisesTest, APromiseIsBounded) {
     if (slot % 2 == 0) unknown.push_back({Slot(slot), At(3)});
     if (slot % 2 == 1) known.emplace(slot, ValueOf("a"));
   }
-  acceptor.Forgot(std::move(unknown), Ballot());
-  const auto answer = acceptor.OnPrepare({At(9), Slot()}, Slot(), known, 100);
-  const auto& promise = std::get<Promise>(answer.reply);
+  acceptor.SetLostVotes(std::move(unknown), Ballot());
+  const auto result = acceptor.OnPrepare({At(9), Slot()}, Slot(), known, 100);
+  const auto& promise = std::get<Promise>(result.reply);
   EXPECT_LE(promise.withheld.size(), 1024u);
   EXPECT_EQ(promise.withheld.back().last, Slot(20'000));
   EXPECT_EQ(promise.withheld.back().bound, Ballot::Max());
 }
 
 // A later promise tells of a vote that the first quorum hid: it is proposed again, not overwritten.
-TEST(PromisesTest, AVoteThatALaterPromiseTellsMovesTheBarrier) {
-  const ConfigurationHistory three(kThree);
+TEST(PromisesTest, VoteInLatePromiseAdvancesBarrier) {
+  const ConfigurationHistory three(kThreeVoters);
   Proposer proposer(&three, At(9), 128, 1 << 20);
   proposer.OnPromise(NodeId(1), {At(9), Slot(), {}, Slot(), {}, At(3)}, Slot());
   ASSERT_TRUE(proposer.OnPromise(NodeId(2), {At(9), Slot(), {}}, Slot()));
@@ -125,66 +125,66 @@ TEST(PromisesTest, AVoteThatALaterPromiseTellsMovesTheBarrier) {
 }
 
 // Of what lies between, nobody would have said anything.
-TEST(PromisesTest, APromiseToldFromAboveWhatIsKnownDoesNotCount) {
-  const ConfigurationHistory three(kThree);
+TEST(PromisesTest, IgnoresPromiseThatSkipsUnknownSlots) {
+  const ConfigurationHistory three(kThreeVoters);
   Proposer proposer(&three, At(9), 128, 1 << 20);
   const Promise skipping{At(9), Slot(3), {}, Slot(5), {}, {}};
   proposer.OnPromise(NodeId(1), skipping, Slot(4));
   proposer.OnPromise(NodeId(2), skipping, Slot(4));
-  EXPECT_FALSE(proposer.leads());
+  EXPECT_FALSE(proposer.is_leader());
   proposer.OnPromise(NodeId(1), skipping, Slot(5));
   proposer.OnPromise(NodeId(2), skipping, Slot(5));
-  EXPECT_TRUE(proposer.leads());
+  EXPECT_TRUE(proposer.is_leader());
   EXPECT_EQ(proposer.next_slot(), Slot(6));
 }
 
 // Something was learned between Prepare and the last promise of the quorum, which had forgotten.
-TEST(PromisesTest, TakesNothingForItsBarrierThatItLearnedSincePrepare) {
-  const ConfigurationHistory history(kThree);
+TEST(PromisesTest, PlacesBarrierAboveSlotsLearnedSincePrepare) {
+  const ConfigurationHistory history(kThreeVoters);
   const Ballot ballot{9, NodeId(1)};
   Proposer proposer(&history, ballot, 8, 1000);
   proposer.OnPromise(NodeId(1), {ballot, Slot(1), {}}, Slot(1));
-  proposer.ForgetThrough(Slot(3));
-  Promise forgetful{ballot, Slot(1), {}};
-  forgetful.lost_through = {5, NodeId(2)};
-  ASSERT_TRUE(proposer.OnPromise(NodeId(2), forgetful, Slot(3)));
+  proposer.DiscardThrough(Slot(3));
+  Promise lossy{ballot, Slot(1), {}};
+  lossy.lost_through = {5, NodeId(2)};
+  ASSERT_TRUE(proposer.OnPromise(NodeId(2), lossy, Slot(3)));
   EXPECT_EQ(proposer.barrier(), Slot(4));
-  EXPECT_FALSE(proposer.Settled(Slot(3)));
+  EXPECT_FALSE(proposer.RecoveryComplete(Slot(3)));
 }
 
 // Nobody in reach knew in which slots something was chosen; then one comes who teaches a part of
 // it.
-TEST(PromisesTest, ABarrierThatOthersHaveChosenIsNone) {
-  const ConfigurationHistory three(kThree);
+TEST(PromisesTest, AdvancesBarrierChosenByAnotherBallot) {
+  const ConfigurationHistory three(kThreeVoters);
   Proposer proposer(&three, At(9), 8, 1000);
   proposer.OnPromise(NodeId(1), {At(9), Slot(), {}}, Slot());
   ASSERT_TRUE(proposer.OnPromise(NodeId(2), {At(9), Slot(), {}, Slot(), {}, At(5)}, Slot()));
   EXPECT_EQ(proposer.barrier(), Slot(1));
-  proposer.ForgetThrough(Slot(2));
+  proposer.DiscardThrough(Slot(2));
   EXPECT_EQ(proposer.barrier(), Slot(3));
 }
 
 // The votes of the one who answers do not fit in a promise: the leader asks for more as it goes,
 // without waiting for a tick.
-TEST(PromisesTest, ALeaderAsksForWhatAPromiseLeftOut) {
+TEST(PromisesTest, LeaderRequestsWithheldVotes) {
   constexpr int kVotes = 50;
-  RecoveredState voted = MayVote(At(1, 3));
+  RecoveredState voted = VoterState(At(1, 3));
   for (uint64_t slot = 1; slot <= kVotes; ++slot) {
     voted.accepted.push_back({Slot(slot), At(1, 3), ValueOf("a")});
   }
-  ReplicaOptions one_vote_a_promise;
-  one_vote_a_promise.max_promise_bytes = 1;
-  LoneReplica voter(2, std::move(voted), one_vote_a_promise);
-  LoneReplica leader(1, MayVote(At(1, 3)));
-  while (leader->status().role != Role::kProbing) leader->Tick();
+  ReplicaOptions one_vote_per_promise;
+  one_vote_per_promise.max_promise_bytes = 1;
+  ReplicaHarness voter(2, std::move(voted), one_vote_per_promise);
+  ReplicaHarness leader(1, VoterState(At(1, 3)));
+  while (leader->status().role != Role::kPreVoting) leader->Tick();
 
   // One round trip for the probe, two for each part; the barrier goes with the last.
   for (int trip = 0; trip < 1 + 2 * kVotes; ++trip) {
-    ASSERT_FALSE(leader->status().leader_serves) << trip;
-    for (Message& message : leader.Drive()) voter->Step(std::move(message));
-    for (Message& message : voter.Drive()) leader->Step(std::move(message));
+    ASSERT_FALSE(leader->status().leader_serving) << trip;
+    for (Message& message : leader.ProcessReady()) voter->Step(std::move(message));
+    for (Message& message : voter.ProcessReady()) leader->Step(std::move(message));
   }
-  EXPECT_TRUE(leader->status().leader_serves);
+  EXPECT_TRUE(leader->status().leader_serving);
   EXPECT_EQ(leader->status().chosen_through, Slot(kVotes + 1));
 }
 

@@ -14,80 +14,80 @@ namespace {
 
 // What is chosen above a gap stays what the log holds there: a late Accept of a replaced leader
 // must not take its place.
-TEST(RepairTest, WhatWaitsAboveAGapGetsNoVoteForAnotherValue) {
+TEST(RepairTest, IgnoresConflictingAcceptForChosenSlotAboveGap) {
   for (const bool same : {true, false}) {
-    RecoveredState recovered = MayVote(At(3));
+    RecoveredState recovered = VoterState(At(3));
     recovered.unknown = {{Slot(1), Ballot()}};
     recovered.chosen = {{Slot(2), ValueOf("x")}};
-    LoneReplica replica(1, std::move(recovered));
-    replica.Hear(2, Accept{{7, NodeId(2)}, Slot(2), ValueOf(same ? "x" : "y"), Slot()});
+    ReplicaHarness replica(1, std::move(recovered));
+    replica.Receive(2, Accept{{7, NodeId(2)}, Slot(2), ValueOf(same ? "x" : "y"), Slot()});
     EXPECT_EQ(replica->TakeReady().records.empty(), !same);
   }
 }
 
 // The watermark proves the value, but the log still takes the slot for lost: it would be unknown
 // again after the next restart, and could not be taught.
-TEST(RepairTest, ADoubtfulSlotIsLearnedIntoTheLog) {
-  for (const bool doubtful : {false, true}) {
-    RecoveredState recovered = MayVote(At(3));
+TEST(RepairTest, RelearnsSuspectSlotDespiteWatermark) {
+  for (const bool suspect : {false, true}) {
+    RecoveredState recovered = VoterState(At(3));
     recovered.accepted = {{Slot(1), At(3), ValueOf("x")}};
-    if (doubtful) recovered.unknown = {{Slot(1), Ballot()}};
-    LoneReplica replica(2, std::move(recovered));
-    replica.Hear(1, Heartbeat{At(3), Slot(1), 0, Slot(), false});
-    EXPECT_EQ(replica->status().chosen_through, doubtful ? Slot() : Slot(1));
-    if (!doubtful) continue;
-    replica.Hear(1, Learned{{{Slot(1), ValueOf("x")}}, Slot(1)});
+    if (suspect) recovered.unknown = {{Slot(1), Ballot()}};
+    ReplicaHarness replica(2, std::move(recovered));
+    replica.Receive(1, Heartbeat{At(3), Slot(1), 0, Slot(), false});
+    EXPECT_EQ(replica->status().chosen_through, suspect ? Slot() : Slot(1));
+    if (!suspect) continue;
+    replica.Receive(1, Learned{{{Slot(1), ValueOf("x")}}, Slot(1)});
     const Ready ready = replica->TakeReady();
     ASSERT_EQ(ready.records.size(), 1u);
     EXPECT_TRUE(std::holds_alternative<LearnedRecord>(ready.records[0].body));
   }
 }
 
-TEST(RepairTest, ALaterVoteTakesThePlaceOfALostOne) {
+TEST(RepairTest, NewVoteReplacesLostVote) {
   Acceptor acceptor(At(3), {}, 100);
-  acceptor.Forgot({{Slot(1), At(3)}, {Slot(2), At(3)}}, Ballot());
+  acceptor.SetLostVotes({{Slot(1), At(3)}, {Slot(2), At(3)}}, Ballot());
   ASSERT_TRUE(acceptor.OnAccept({At(5), Slot(1), ValueOf("a"), Slot()}, Slot()));
-  const auto answer = acceptor.OnPrepare({At(9), Slot()}, Slot(), {}, 100);
-  const auto& promise = std::get<Promise>(answer.reply);
+  const auto response = acceptor.OnPrepare({At(9), Slot()}, Slot(), {}, 100);
+  const auto& promise = std::get<Promise>(response.reply);
   ASSERT_EQ(promise.withheld.size(), 1u);
   EXPECT_EQ(promise.withheld[0].first, Slot(2));
 }
 
 // Lost votes may have helped to choose what only the leader knows by now; were it to vanish,
 // silence would erase that.
-TEST(RepairTest, LostVotesAreForgivenOnlyWhenTheLeadersSlotsAreKnown) {
-  RecoveredState recovered = MayVote(At(3));
+TEST(RepairTest, ClearsLostVotesOnlyAfterCatchingUp) {
+  RecoveredState recovered = VoterState(At(3));
   recovered.lost_through = At(3);
-  LoneReplica replica(1, std::move(recovered));
+  ReplicaHarness replica(1, std::move(recovered));
   uint64_t round = 5;
   const auto lost_through = [&] {
-    replica.Hear(3, Prepare{{++round, NodeId(3)}, Slot()});
-    return std::get<Promise>(replica.Drive().back().body).lost_through;
+    replica.Receive(3, Prepare{{++round, NodeId(3)}, Slot()});
+    return std::get<Promise>(replica.ProcessReady().back().body).lost_through;
   };
-  replica.Hear(2, Heartbeat{{5, NodeId(2)}, Slot(2), 1, Slot(), /*serves=*/true});
+  replica.Receive(2, Heartbeat{{5, NodeId(2)}, Slot(2), 1, Slot(), /*serves=*/true});
   EXPECT_EQ(lost_through(), At(3));
   // What is chosen later does not matter: under load it would never be caught up with.
-  replica.Hear(3, Heartbeat{{round, NodeId(3)}, Slot(9), 1, Slot(), /*serves=*/true});
-  replica.Hear(2, Learned{{{Slot(1), ValueOf("a")}, {Slot(2), ValueOf("b")}}, Slot(2)});
+  replica.Receive(3, Heartbeat{{round, NodeId(3)}, Slot(9), 1, Slot(), /*serves=*/true});
+  replica.Receive(2, Learned{{{Slot(1), ValueOf("a")}, {Slot(2), ValueOf("b")}}, Slot(2)});
   EXPECT_EQ(lost_through(), Ballot());
 }
 
 // The leader of the very ballot has not asked again since the votes were lost.
-TEST(RepairTest, TheLeaderOfTheirBallotForgivesNoLostVotes) {
-  RecoveredState recovered = MayVote(At(3));
+TEST(RepairTest, LeaderAtSameBallotDoesNotClearLostVotes) {
+  RecoveredState recovered = VoterState(At(3));
   recovered.lost_through = At(3);
-  LoneReplica replica(2, std::move(recovered));
-  replica.Hear(1, Heartbeat{At(3), Slot(), 1, Slot(), /*serves=*/true});
-  EXPECT_EQ(std::get<HeartbeatReply>(replica.Drive().back().body).lost_through, At(3));
+  ReplicaHarness replica(2, std::move(recovered));
+  replica.Receive(1, Heartbeat{At(3), Slot(), 1, Slot(), /*serves=*/true});
+  EXPECT_EQ(std::get<HeartbeatReply>(replica.ProcessReady().back().body).lost_through, At(3));
 }
 
 // Else the log would still hold the older vote, and teach it after the next restart.
-TEST(RepairTest, WhatIsLearnedInADoubtfulSlotIsLogged) {
-  RecoveredState recovered = MayVote(At(3));
+TEST(RepairTest, LogsValueLearnedInSuspectSlot) {
+  RecoveredState recovered = VoterState(At(3));
   recovered.accepted = {{Slot(1), At(1), ValueOf("a")}};
   recovered.unknown = {{Slot(1), At(3)}};
-  LoneReplica replica(1, std::move(recovered));
-  replica.Hear(2, Learned{{{Slot(1), ValueOf("a")}}, Slot(1)});
+  ReplicaHarness replica(1, std::move(recovered));
+  replica.Receive(2, Learned{{{Slot(1), ValueOf("a")}}, Slot(1)});
   const Ready ready = replica->TakeReady();
   ASSERT_EQ(ready.records.size(), 1u);
   EXPECT_TRUE(std::holds_alternative<LearnedRecord>(ready.records[0].body));
@@ -95,12 +95,12 @@ TEST(RepairTest, WhatIsLearnedInADoubtfulSlotIsLogged) {
 
 // The state engine is gone, the log is whole but truncated: the node votes, says how far the slots
 // it has forgotten are chosen, and waits for a snapshot.
-TEST(RepairTest, ALogTruncatedBelowItsLostStateStillSaysWhatIsChosen) {
-  RecoveredState recovered = MayVote();
+TEST(RepairTest, PromiseReportsVoteFloorAfterStateLoss) {
+  RecoveredState recovered = VoterState();
   recovered.vote_floor = Slot(10);
-  LoneReplica replica(1, std::move(recovered));
-  replica.Hear(2, Prepare{{5, NodeId(2)}, Slot(3)});
-  const std::vector<Message> sent = replica.Drive();
+  ReplicaHarness replica(1, std::move(recovered));
+  replica.Receive(2, Prepare{{5, NodeId(2)}, Slot(3)});
+  const std::vector<Message> sent = replica.ProcessReady();
   ASSERT_EQ(sent.size(), 1u);
   EXPECT_EQ(std::get<Promise>(sent[0].body).chosen_through, Slot(10));
   for (int tick = 0; tick < 100; ++tick) replica->Tick();

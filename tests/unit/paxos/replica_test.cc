@@ -24,102 +24,103 @@ std::vector<Body> Sent(const std::vector<Message>& messages, NodeId to) {
   return found;
 }
 
-TEST(ReplicaTest, WithoutALeaderNothingIsAdmitted) {
-  LoneReplica replica(1);
+TEST(ReplicaTest, RejectsRequestsWithoutLeader) {
+  ReplicaHarness replica(1);
   EXPECT_EQ(replica->Propose({{NodeId(1), 1}, "a"}), Admission::kNoLeader);
   EXPECT_EQ(replica->Read(1), Admission::kNoLeader);
 }
 
-TEST(ReplicaTest, BoundsAreRefusals) {
+TEST(ReplicaTest, RejectsRequestsOverLimits) {
   ReplicaOptions options;
   options.max_pending_bytes = 1000;
   options.max_pending_reads = 2;
-  LoneReplica replica(1, MayVote(), std::move(options));
-  replica.LeadWith(2, Promise());
+  ReplicaHarness replica(1, VoterState(), std::move(options));
+  replica.BecomeLeader(2, Promise());
   EXPECT_EQ(replica->Propose({{NodeId(1), 1}, std::string(2000, 'x')}), Admission::kOverloaded);
   EXPECT_EQ(replica->Read(1), Admission::kAdmitted);
   EXPECT_EQ(replica->Read(2), Admission::kAdmitted);
   EXPECT_EQ(replica->Read(3), Admission::kOverloaded);
 }
 
-TEST(ReplicaTest, WhoSpeaksInAnothersNameIsNotHeard) {
-  LoneReplica replica(1);
+TEST(ReplicaTest, IgnoresBallotThatDoesNotMatchSender) {
+  ReplicaHarness replica(1);
   const Ballot own{1000, NodeId(1)};
-  replica.Hear(2, Prepare{own, Slot()});
-  replica.Hear(2, Accept{own, Slot(9), Value(), Slot(8)});
-  replica.Hear(2, Heartbeat{own, Slot(9), 0, Slot(), false});
+  replica.Receive(2, Prepare{own, Slot()});
+  replica.Receive(2, Accept{own, Slot(9), Value(), Slot(8)});
+  replica.Receive(2, Heartbeat{own, Slot(9), 0, Slot(), false});
   EXPECT_EQ(replica->status().promised, Ballot());
   EXPECT_EQ(replica->status().leader_ballot, Ballot());
 }
 
 // Simulator seed 740554597762: the state was lost when all members that the flags name had gone.
-TEST(ReplicaTest, WithoutAStateItAsksAMemberThatSpeaksToo) {
+TEST(ReplicaTest, AddsSenderToContactsWhenStateIsMissing) {
   RecoveredState lost;
   lost.contacts = {NodeId(2)};
-  LoneReplica replica(1, std::move(lost));
-  replica.Hear(5, Heartbeat{{2, NodeId(5)}, Slot(9), 0, Slot(), false});
-  std::set<NodeId> asked;
+  ReplicaHarness replica(1, std::move(lost));
+  replica.Receive(5, Heartbeat{{2, NodeId(5)}, Slot(9), 0, Slot(), false});
+  std::set<NodeId> queried;
   for (int tick = 0; tick < 20; ++tick) {
     replica->Tick();
-    for (const Message& message : replica.Drive()) {
-      if (std::holds_alternative<LearnRequest>(message.body)) asked.insert(message.to);
+    for (const Message& message : replica.ProcessReady()) {
+      if (std::holds_alternative<LearnRequest>(message.body)) queried.insert(message.to);
     }
   }
-  EXPECT_EQ(asked, (std::set{NodeId(2), NodeId(5)}));
+  EXPECT_EQ(queried, (std::set{NodeId(2), NodeId(5)}));
 }
 
-TEST(ReplicaTest, MessagesOfOtherGroupsAreDropped) {
-  LoneReplica replica(1);
+TEST(ReplicaTest, DropsMessagesForOtherGroups) {
+  ReplicaHarness replica(1);
   replica->Step({GroupId(2), NodeId(2), NodeId(1), Prepare{{1000, NodeId(2)}, Slot()}});
   EXPECT_EQ(replica->status().promised, Ballot());
 }
 
-TEST(ReplicaTest, ALeaderSaysWhichForwardedCommandsItRefusesAndNeverProposesThem) {
-  LoneReplica replica(1);
-  const Ballot ballot = replica.LeadWith(2, Promise());
-  replica.Drive();
-  replica.Hear(2, Accepted{ballot, Slot(1)});
-  const Forward refused{ballot, 1, 1, {{{NodeId(2), 7}, "a"}, {{NodeId(2), 8}, "b"}}};
-  replica->RefuseCommands(true);
-  replica.Hear(2, refused);
-  const std::vector<Refusal> refusals = Sent<Refusal>(replica.Drive(), NodeId(2));
-  ASSERT_EQ(refusals.size(), 1u);
-  EXPECT_EQ(refusals[0].sequences, (std::vector<uint64_t>{7, 8}));
+TEST(ReplicaTest, ReportsAndNeverProposesRejectedForwards) {
+  ReplicaHarness replica(1);
+  const Ballot ballot = replica.BecomeLeader(2, Promise());
+  replica.ProcessReady();
+  replica.Receive(2, Accepted{ballot, Slot(1)});
+  const Forward forward{ballot, 1, 1, {{{NodeId(2), 7}, "a"}, {{NodeId(2), 8}, "b"}}};
+  replica->SetRejectCommands(true);
+  replica.Receive(2, forward);
+  const std::vector<Rejection> rejections = Sent<Rejection>(replica.ProcessReady(), NodeId(2));
+  ASSERT_EQ(rejections.size(), 1u);
+  EXPECT_EQ(rejections[0].sequences, (std::vector<uint64_t>{7, 8}));
 
-  replica->RefuseCommands(false);
-  replica.Hear(2, refused);
-  replica.Hear(2, Forward{ballot, 1, 2, {{{NodeId(2), 9}, "c"}}});
-  const std::vector<Accept> accepts = Sent<Accept>(replica.Drive(), NodeId(2));
+  replica->SetRejectCommands(false);
+  replica.Receive(2, forward);
+  replica.Receive(2, Forward{ballot, 1, 2, {{{NodeId(2), 9}, "c"}}});
+  const std::vector<Accept> accepts = Sent<Accept>(replica.ProcessReady(), NodeId(2));
   ASSERT_EQ(accepts.size(), 1u);
   EXPECT_EQ(accepts[0].value, Value::OfCommands({{{NodeId(2), 9}, "c"}}));
 }
 
-TEST(ReplicaTest, AFollowersQuestionConfirmsItsReadsWhileItStandsByTheLeader) {
-  LoneReplica replica(1);
-  const Ballot ballot = replica.LeadWith(2, Promise());
-  replica.Drive();
-  replica.Hear(2, Accepted{ballot, Slot(1)});
-  const auto answers = [&](uint64_t from, const ReadRequest& request) {
-    replica.Hear(from, request);
-    return Sent<ReadReply>(replica.Drive(), NodeId(from)).size();
+TEST(ReplicaTest, FollowerReadRequestConfirmsLeadership) {
+  ReplicaHarness replica(1);
+  const Ballot ballot = replica.BecomeLeader(2, Promise());
+  replica.ProcessReady();
+  replica.Receive(2, Accepted{ballot, Slot(1)});
+  const auto count_replies = [&](uint64_t from, const ReadRequest& request) {
+    replica.Receive(from, request);
+    return Sent<ReadReply>(replica.ProcessReady(), NodeId(from)).size();
   };
-  EXPECT_EQ(answers(2, {ballot, 1, true}), 1u);
-  EXPECT_EQ(answers(2, {ballot, 2, false}), 0u) << "it may have forgotten a promise";
-  EXPECT_EQ(answers(2, {At(ballot.round + 1, 3), 3, true}), 0u) << "it stands by another leader";
-  EXPECT_EQ(answers(4, {ballot, 4, true}), 0u) << "it is no voter";
+  EXPECT_EQ(count_replies(2, {ballot, 1, true}), 1u);
+  EXPECT_EQ(count_replies(2, {ballot, 2, false}), 0u) << "it may have forgotten a promise";
+  EXPECT_EQ(count_replies(2, {At(ballot.round + 1, 3), 3, true}), 0u)
+      << "it stands by another leader";
+  EXPECT_EQ(count_replies(4, {ballot, 4, true}), 0u) << "it is no voter";
 }
 
 // Simulator seed 2432: a promise says that slots are chosen, and who knew them vanishes. A quorum
 // answers all the while, and nothing was ever served again.
-TEST(ReplicaTest, ALeaderThatNobodyCanTeachStepsDown) {
-  LoneReplica replica(1);
+TEST(ReplicaTest, LeaderStepsDownWhenCatchUpStalls) {
+  ReplicaHarness replica(1);
   const Ballot ballot =
-      replica.LeadWith(2, {.ballot = {}, .chosen_through = Slot(5), .accepted = {}});
+      replica.BecomeLeader(2, {.ballot = {}, .chosen_through = Slot(5), .accepted = {}});
   ASSERT_EQ(replica->status().role, Role::kLeader);
   for (int tick = 0; tick < 20 && replica->status().role == Role::kLeader; ++tick) {
     replica->Tick();
-    replica.Drive();
-    replica.Hear(3, HeartbeatReply{ballot, 1, Slot(), Slot()});
+    replica.ProcessReady();
+    replica.Receive(3, HeartbeatReply{ballot, 1, Slot(), Slot()});
   }
   EXPECT_NE(replica->status().role, Role::kLeader);
 }

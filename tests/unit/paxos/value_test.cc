@@ -8,7 +8,7 @@
 namespace synod::paxos {
 namespace {
 
-TEST(ValueTest, CommandsComeBackAsTheyWent) {
+TEST(ValueTest, CommandsRoundTrip) {
   const Value value = Value::OfCommands({{{NodeId(1), 7}, "a"}, {{NodeId(2), 8}, ""}});
   const auto parsed = Value::Parse(std::string(value.bytes().data(), value.bytes().size()));
   ASSERT_TRUE(parsed.ok());
@@ -20,19 +20,19 @@ TEST(ValueTest, CommandsComeBackAsTheyWent) {
   EXPECT_EQ(*parsed, value);
 }
 
-TEST(ValueTest, NoOpIsTheDefault) {
+TEST(ValueTest, DefaultsToNoOp) {
   EXPECT_TRUE(Value().is_no_op());
   EXPECT_TRUE(Value().Commands().empty());
 }
 
-TEST(ValueTest, MalformedBytesAreRefused) {
+TEST(ValueTest, RejectsMalformedInput) {
   for (const std::string& bytes : {std::string(), std::string("\0x", 2), std::string("\1", 1),
                                    std::string("\1abc", 4), std::string("\x09", 1)}) {
     EXPECT_EQ(Value::Parse(bytes).status().code(), absl::StatusCode::kInvalidArgument);
   }
 }
 
-TEST(ValueTest, EveryCutOfAValueIsRefused) {
+TEST(ValueTest, RejectsTruncatedInput) {
   const Value value = Value::OfCommands({{{NodeId(1), 7}, "abc"}, {{NodeId(2), 8}, "de"}});
   const std::string bytes(value.bytes().data(), value.bytes().size());
   for (size_t size = 1; size < bytes.size(); ++size) {
@@ -43,7 +43,7 @@ TEST(ValueTest, EveryCutOfAValueIsRefused) {
   }
 }
 
-TEST(ValueTest, RandomBytesNeverCrash) {
+TEST(ValueTest, RandomInputDoesNotCrash) {
   Random random(1);
   for (int i = 0; i < 10'000; ++i) {
     std::string bytes(random.Below(64), '\0');

@@ -12,7 +12,8 @@
 
 namespace synod::paxos {
 
-inline const Configuration kThree = testing::ConfigurationOf({NodeId(1), NodeId(2), NodeId(3)});
+inline const Configuration kThreeVoters =
+    testing::ConfigurationOf({NodeId(1), NodeId(2), NodeId(3)});
 
 inline Ballot At(uint64_t round, uint64_t node = 1) {
   return {round, NodeId(node)};

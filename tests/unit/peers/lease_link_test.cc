@@ -12,71 +12,71 @@
 namespace synod::peers {
 namespace {
 
-using group::LeaseAnswer;
-using Kind = LeaseAnswer::Kind;
+using group::LeaseResult;
+using Kind = LeaseResult::Kind;
 
-std::future<LeaseAnswer> Ask(LeaseLink& link, NodeId leader, int64_t id) {
-  const auto answer = std::make_shared<std::promise<LeaseAnswer>>();
-  link.Ask(leader, {.id = id, .renew = true, .grant = 3},
-           [answer](LeaseAnswer given) { answer->set_value(given); });
-  return answer->get_future();
+std::future<LeaseResult> Query(LeaseLink& link, NodeId leader, int64_t id) {
+  const auto result = std::make_shared<std::promise<LeaseResult>>();
+  link.Query(leader, {.id = id, .renew = true, .grant = 3},
+             [result](LeaseResult received) { result->set_value(received); });
+  return result->get_future();
 }
 
-TEST(LeaseLinkTest, WhatGathersDuringACallGoesTogetherInTheNext) {
+TEST(LeaseLinkTest, BatchesQueriesQueuedDuringCall) {
   PeerNode leader(1), follower(2);
   ASSERT_TRUE(ConnectOneWay(leader, follower));
-  LeaseLink link(&follower.transport(), kPatience);
-  auto first = Ask(link, leader.id(), -7);
+  LeaseLink link(&follower.transport(), kPeerTestTimeout);
+  auto first = Query(link, leader.id(), -7);
   const PeerNode::LeaseCall call = leader.TakeLeaseCall();
-  ASSERT_EQ(call.questions.size(), 1u);
-  EXPECT_EQ(call.questions[0].id, -7);
-  EXPECT_TRUE(call.questions[0].renew);
-  EXPECT_EQ(call.questions[0].grant, 3);
-  auto second = Ask(link, leader.id(), 8);
-  auto third = Ask(link, leader.id(), 9);
+  ASSERT_EQ(call.queries.size(), 1u);
+  EXPECT_EQ(call.queries[0].id, -7);
+  EXPECT_TRUE(call.queries[0].renew);
+  EXPECT_EQ(call.queries[0].grant, 3);
+  auto second = Query(link, leader.id(), 8);
+  auto third = Query(link, leader.id(), 9);
   call.done({{Kind::kSeconds, 60}});
-  EXPECT_EQ(first.get(), (LeaseAnswer{Kind::kSeconds, 60}));
+  EXPECT_EQ(first.get(), (LeaseResult{Kind::kSeconds, 60}));
 
   const PeerNode::LeaseCall next = leader.TakeLeaseCall();
-  ASSERT_EQ(next.questions.size(), 2u);
-  EXPECT_EQ(next.questions[1].id, 9);
-  next.done({{Kind::kNoLease, 0}, {Kind::kAskAgain, 0}});
-  EXPECT_EQ(second.get(), (LeaseAnswer{Kind::kNoLease, 0}));
-  EXPECT_EQ(third.get(), LeaseAnswer());
+  ASSERT_EQ(next.queries.size(), 2u);
+  EXPECT_EQ(next.queries[1].id, 9);
+  next.done({{Kind::kNoLease, 0}, {Kind::kRetry, 0}});
+  EXPECT_EQ(second.get(), (LeaseResult{Kind::kNoLease, 0}));
+  EXPECT_EQ(third.get(), LeaseResult());
 }
 
-TEST(LeaseLinkTest, AFailedCallMeansAskAgain) {
+TEST(LeaseLinkTest, ReturnsRetryOnFailedCall) {
   PeerNode follower(2);
   LeaseLink link(&follower.transport(), absl::Hours(1));
-  EXPECT_EQ(Ask(link, NodeId(1), 7).get(), LeaseAnswer()) << "no connection";
+  EXPECT_EQ(Query(link, NodeId(1), 7).get(), LeaseResult()) << "no connection";
 
   auto leader = std::make_unique<PeerNode>(1);
   ASSERT_TRUE(ConnectOneWay(follower, *leader));
-  auto answer = Ask(link, NodeId(1), 7);
+  auto result = Query(link, NodeId(1), 7);
   const PeerNode::LeaseCall call = leader->TakeLeaseCall();
   leader.reset();
-  EXPECT_EQ(answer.get(), LeaseAnswer()) << "the connection ended";
+  EXPECT_EQ(result.get(), LeaseResult()) << "the connection ended";
   call.done({{Kind::kSeconds, 60}});  // harmless after the transport is gone
 }
 
-TEST(LeaseLinkTest, ALeaderThatDoesNotRespondInTimeMeansAskAgain) {
+TEST(LeaseLinkTest, ReturnsRetryOnTimeout) {
   PeerNode leader(1), follower(2);
   ASSERT_TRUE(ConnectOneWay(follower, leader));
   LeaseLink link(&follower.transport(), absl::Milliseconds(10));
-  EXPECT_EQ(Ask(link, leader.id(), 7).get(), LeaseAnswer());
+  EXPECT_EQ(Query(link, leader.id(), 7).get(), LeaseResult());
 }
 
-TEST(LeaseLinkTest, ItsEndAnswersWhatWaits) {
+TEST(LeaseLinkTest, DestructorCompletesPendingQueries) {
   PeerNode leader(1), follower(2);
   ASSERT_TRUE(ConnectOneWay(follower, leader));
-  auto link = std::make_unique<LeaseLink>(&follower.transport(), kPatience);
-  auto first = Ask(*link, leader.id(), 7);
+  auto link = std::make_unique<LeaseLink>(&follower.transport(), kPeerTestTimeout);
+  auto first = Query(*link, leader.id(), 7);
   const PeerNode::LeaseCall call = leader.TakeLeaseCall();
-  auto second = Ask(*link, leader.id(), 8);
+  auto second = Query(*link, leader.id(), 8);
   link.reset();
-  EXPECT_EQ(first.get(), LeaseAnswer());
-  EXPECT_EQ(second.get(), LeaseAnswer());
-  call.done({LeaseAnswer()});
+  EXPECT_EQ(first.get(), LeaseResult());
+  EXPECT_EQ(second.get(), LeaseResult());
+  call.done({LeaseResult()});
 }
 
 }  // namespace

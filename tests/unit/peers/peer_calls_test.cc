@@ -22,24 +22,24 @@ namespace {
 const auto kNeverCancelled = [] { return false; };
 const group::MemberChange kAddMember = group::AddMember{{"http://new:1"}, false};
 
-TEST(JoinCallTest, ReturnsTheIdsOfAKnownMember) {
+TEST(JoinCallTest, ReturnsIdsOfKnownMember) {
   PeerNode a(1);
-  const auto known = AskWhoIAm(a.url(), nullptr, {"http://known:1"}, kPatience);
+  const auto known = RequestJoin(a.url(), nullptr, {"http://known:1"}, kPeerTestTimeout);
   ASSERT_TRUE(known.ok()) << known.status();
   EXPECT_EQ(known->cluster, kCluster);
   EXPECT_EQ(known->member, NodeId(77));
   EXPECT_EQ(known->configuration_version, 5u);
   ASSERT_EQ(known->members.size(), 1u);
   EXPECT_EQ(known->members[0].peer_urls, std::vector<std::string>{"http://a:1"});
-  EXPECT_TRUE(
-      absl::IsNotFound(AskWhoIAm(a.url(), nullptr, {"http://other:1"}, kPatience).status()));
+  EXPECT_TRUE(absl::IsNotFound(
+      RequestJoin(a.url(), nullptr, {"http://other:1"}, kPeerTestTimeout).status()));
 }
 
-TEST(JoinCallTest, ResolvesNamesAndReportsWhyAMemberIsUnreachable) {
+TEST(JoinCallTest, ResolvesNamesAndReportsConnectErrors) {
   PeerNode a(1);
   const Url by_name{"http", {"localhost", a.transport().port()}};
-  EXPECT_TRUE(AskWhoIAm(by_name, nullptr, {"http://known:1"}, kPatience).ok());
-  EXPECT_EQ(AskWhoIAm(kDeadUrl, nullptr, {"http://known:1"}, kPatience).status(),
+  EXPECT_TRUE(RequestJoin(by_name, nullptr, {"http://known:1"}, kPeerTestTimeout).ok());
+  EXPECT_EQ(RequestJoin(kDeadUrl, nullptr, {"http://known:1"}, kPeerTestTimeout).status(),
             absl::UnavailableError("Connection refused"));
 }
 
@@ -59,9 +59,9 @@ class PeerCallsTest : public ::testing::TestWithParam<bool> {
 INSTANTIATE_TEST_SUITE_P(, PeerCallsTest, ::testing::Bool(),
                          [](const auto& dials) { return dials.param ? "Dialed" : "Accepted"; });
 
-TEST_P(PeerCallsTest, SendsASnapshotFromAnyPosition) {
+TEST_P(PeerCallsTest, SendsSnapshotFromAnyPosition) {
   std::string files;
-  const auto fetch = [&](group::SnapshotPlace from) {
+  const auto fetch = [&](group::SnapshotPosition from) {
     files.clear();
     bool begun = false;
     return FetchSnapshot(callee(), {Slot(3), from},
@@ -88,7 +88,7 @@ TEST_P(PeerCallsTest, SendsASnapshotFromAnyPosition) {
   EXPECT_TRUE(absl::IsOutOfRange(fetch({5, 0, 7})));
 }
 
-TEST_P(PeerCallsTest, AStalledSnapshotReceiverThrottlesTheSenderButNotHeartbeats) {
+TEST_P(PeerCallsTest, StalledSnapshotReceiverThrottlesSenderButNotHeartbeats) {
   const auto snapshot = std::make_shared<const HugeSnapshot>();
   PeerNode sender(3, [&](PeerTransportOptions& options) {
     options.open_snapshot = [&](Slot, uint64_t) { return snapshot; };
@@ -106,23 +106,24 @@ TEST_P(PeerCallsTest, AStalledSnapshotReceiverThrottlesTheSenderButNotHeartbeats
       FetchSnapshot(caller_.callee(sender), {Slot(3), {}},
                     {[](absl::string_view) { return absl::OkStatus(); }, stall}, kNeverCancelled);
   EXPECT_TRUE(absl::IsResourceExhausted(status)) << status;
-  EXPECT_TRUE(testing::Await(kPatience, [&] { return snapshot.use_count() == 1; }))
+  EXPECT_TRUE(testing::Await(kPeerTestTimeout, [&] { return snapshot.use_count() == 1; }))
       << "the sender still holds the snapshot";
 }
 
-TEST_P(PeerCallsTest, HashesTheStore) {
-  const auto hash = AskForHash(callee(), kHashed.revision, kPatience, kNeverCancelled);
+TEST_P(PeerCallsTest, HashesStore) {
+  const auto hash = FetchHash(callee(), kHashed.revision, kPeerTestTimeout, kNeverCancelled);
   ASSERT_TRUE(hash.ok()) << hash.status();
   EXPECT_EQ(hash->hash, kHashed.hash);
   EXPECT_EQ(hash->compact_revision, kHashed.compact_revision);
   EXPECT_EQ(hash->revision, kHashed.revision);
-  EXPECT_TRUE(absl::IsOutOfRange(AskForHash(callee(), 9, kPatience, kNeverCancelled).status()));
+  EXPECT_TRUE(
+      absl::IsOutOfRange(FetchHash(callee(), 9, kPeerTestTimeout, kNeverCancelled).status()));
 }
 
-TEST_P(PeerCallsTest, RejectsAHashOfAnotherForm) {
+TEST_P(PeerCallsTest, RejectsHashFormatMismatch) {
   paxos::v1::Request request;
   request.mutable_hash_store()->set_revision(kHashed.revision);
-  request.mutable_hash_store()->set_form(kv::kHashForm + 1);
+  request.mutable_hash_store()->set_form(kv::kHashVersion + 1);
   const auto result = std::make_shared<std::promise<absl::Status>>();
   caller_.transport().Call(callee_.id(), request, [result](const auto& response) {
     result->set_value(response.status());
@@ -132,59 +133,62 @@ TEST_P(PeerCallsTest, RejectsAHashOfAnotherForm) {
   EXPECT_TRUE(absl::StrContains(status.message(), "run the same release"));
 }
 
-TEST_P(PeerCallsTest, CancellingAHashStopsTheWork) {
-  const auto hash = AskForHash(callee(), 11, kPatience, [&] { return callee_.AwaitHashing(); });
+TEST_P(PeerCallsTest, CancellationStopsHashing) {
+  const auto hash =
+      FetchHash(callee(), 11, kPeerTestTimeout, [&] { return callee_.AwaitHashing(); });
   EXPECT_TRUE(absl::IsCancelled(hash.status())) << hash.status();
-  EXPECT_TRUE(callee_.AwaitHashGivenUp());
+  EXPECT_TRUE(callee_.AwaitHashCancelled());
 }
 
-TEST_P(PeerCallsTest, OnlyTheLeaderAcceptsAMembershipChange) {
+TEST_P(PeerCallsTest, OnlyLeaderAcceptsMembershipChange) {
   EXPECT_TRUE(absl::IsFailedPrecondition(
-      AskForChange(callee(), kAddMember, kPatience, kNeverCancelled).status()));
-  callee_.Lead();
-  const auto outcome = AskForChange(callee(), kAddMember, kPatience, kNeverCancelled);
+      ForwardMemberChange(callee(), kAddMember, kPeerTestTimeout, kNeverCancelled).status()));
+  callee_.BecomeLeader();
+  const auto outcome = ForwardMemberChange(callee(), kAddMember, kPeerTestTimeout, kNeverCancelled);
   ASSERT_TRUE(outcome.ok()) << outcome.status();
   EXPECT_EQ(outcome->added, NodeId(9));
   ASSERT_EQ(outcome->members.size(), 1u);
   EXPECT_EQ(outcome->members[0].peer_urls, std::vector<std::string>{"http://new:1"});
   EXPECT_TRUE(outcome->members[0].non_voting);
-  EXPECT_EQ(callee_.change_timeout(), kPatience);
+  EXPECT_EQ(callee_.change_timeout(), kPeerTestTimeout);
 }
 
-TEST_P(PeerCallsTest, TheLeaderValidatesTheUrlsOfAForwardedChange) {
-  callee_.Lead();
+TEST_P(PeerCallsTest, LeaderValidatesUrlsOfForwardedChange) {
+  callee_.BecomeLeader();
   EXPECT_TRUE(absl::IsInvalidArgument(
-      AskForChange(callee(), group::AddMember{{}, false}, kPatience, kNeverCancelled).status()));
+      ForwardMemberChange(callee(), group::AddMember{{}, false}, kPeerTestTimeout, kNeverCancelled)
+          .status()));
 }
 
-TEST_P(PeerCallsTest, AChangeThatWasNotSentIsKnownNotToHaveHappened) {
+TEST_P(PeerCallsTest, UnsentChangeFailsWithFailedPrecondition) {
   const Callee unknown{&caller_.transport(), NodeId(7)};
   EXPECT_TRUE(absl::IsFailedPrecondition(
-      AskForChange(unknown, kAddMember, kPatience, kNeverCancelled).status()));
+      ForwardMemberChange(unknown, kAddMember, kPeerTestTimeout, kNeverCancelled).status()));
 }
 
 // A node that stops does not wait for a leader that hangs.
-TEST_P(PeerCallsTest, AMembershipChangeCanBeCancelled) {
-  callee_.Lead();
+TEST_P(PeerCallsTest, CancelsMembershipChange) {
+  callee_.BecomeLeader();
   callee_.HoldChanges();
   int polls = 0;
   const auto outcome =
-      AskForChange(callee(), kAddMember, absl::Hours(1), [&] { return ++polls == 2; });
+      ForwardMemberChange(callee(), kAddMember, absl::Hours(1), [&] { return ++polls == 2; });
   EXPECT_TRUE(absl::IsCancelled(outcome.status())) << outcome.status();
 }
 
-TEST_P(PeerCallsTest, AMemberReceivesTheResponseToItsOwnRemoval) {
-  callee_.Lead();
+TEST_P(PeerCallsTest, RemovedMemberReceivesRemovalResponse) {
+  callee_.BecomeLeader();
   callee_.HoldChanges();
   auto outcome = std::async(std::launch::async, [&] {
-    return AskForChange(callee(), group::RemoveMember{caller_.id()}, kPatience, kNeverCancelled);
+    return ForwardMemberChange(callee(), group::RemoveMember{caller_.id()}, kPeerTestTimeout,
+                               kNeverCancelled);
   });
   const group::MembersDone respond = callee_.TakeHeldChange();
   ASSERT_TRUE(respond);
   callee_.transport().SetPeers({}, 2);
   respond({});
   EXPECT_TRUE(outcome.get().ok());
-  EXPECT_TRUE(testing::Await(kPatience, [&] { return !caller_.link(callee_.id()).ok(); }));
+  EXPECT_TRUE(testing::Await(kPeerTestTimeout, [&] { return !caller_.link(callee_.id()).ok(); }));
 }
 
 }  // namespace

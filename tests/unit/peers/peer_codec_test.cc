@@ -28,9 +28,9 @@ Value Batch() {
 // One of each kind, every field set.
 std::vector<MessageBody> AllKinds() {
   return {
-      paxos::Probe{kBallot, Slot(3)},
-      paxos::ProbeReply{kBallot, true, Ballot{6, NodeId(22)}, Slot(4)},
-      paxos::ProbeReply{kBallot, false, Ballot(), Slot()},
+      paxos::PreVote{kBallot, Slot(3)},
+      paxos::PreVoteReply{kBallot, true, Ballot{6, NodeId(22)}, Slot(4)},
+      paxos::PreVoteReply{kBallot, false, Ballot(), Slot()},
       paxos::Prepare{kBallot, Slot(5)},
       paxos::Promise{kBallot, Slot(6), {}, Slot(6)},
       paxos::Promise{kBallot,
@@ -56,7 +56,7 @@ std::vector<MessageBody> AllKinds() {
       paxos::Forward{kBallot, ~uint64_t{0}, 3, {Command{{NodeId(5), 8}, "payload"}}},
       paxos::Forward{
           kBallot, 1, 4, {Command{{NodeId(5), 9}, "change", CommandKind::kConfiguration}}},
-      paxos::Refusal{{8, ~uint64_t{0}}},
+      paxos::Rejection{{8, ~uint64_t{0}}},
       paxos::LearnRequest{Slot(1)},
       paxos::LearnRequest{Slot()},
       paxos::SnapshotOffer{Slot(9)},
@@ -99,7 +99,7 @@ TEST(PeerCodecTest, EveryKindRoundTrips) {
   EXPECT_EQ(seen, std::vector<bool>(seen.size(), true)) << "a kind has no example above";
 }
 
-TEST(PeerCodecTest, KeepsTheFieldsOfAnAccept) {
+TEST(PeerCodecTest, PreservesAcceptFields) {
   const auto decoded = Parse(Serialize(With(paxos::Accept{kBallot, Slot(8), Batch(), Slot(7)})));
   ASSERT_TRUE(decoded.ok());
   const auto& accept = std::get<paxos::Accept>(decoded->body);
@@ -111,11 +111,11 @@ TEST(PeerCodecTest, KeepsTheFieldsOfAnAccept) {
 
 struct BadCase {
   const char* name;
-  MessageBody body;                                // valid
-  std::function<void(paxos::v1::Message&)> spoil;  // what makes it bad
+  MessageBody body;                                  // valid
+  std::function<void(paxos::v1::Message&)> corrupt;  // what makes it bad
 };
 
-TEST(PeerCodecTest, RefusesWhatNoCorrectPeerSends) {
+TEST(PeerCodecTest, RejectsInvalidMessages) {
   constexpr uint64_t kHuge = uint64_t{1} << 62;
   const MessageBody accept = paxos::Accept{kBallot, Slot(8), Batch(), Slot(7)};
   const MessageBody promise = paxos::Promise{
@@ -138,14 +138,14 @@ TEST(PeerCodecTest, RefusesWhatNoCorrectPeerSends) {
       {"no value", accept, [](auto& m) { m.mutable_accept()->clear_value(); }},
       {"bad value kind", accept, [](auto& m) { m.mutable_accept()->set_value("\x7f"); }},
       {"cut value", accept, [](auto& m) { m.mutable_accept()->mutable_value()->pop_back(); }},
-      {"half a promised ballot", paxos::ProbeReply{kBallot, true, kBallot, Slot(4)},
-       [](auto& m) { m.mutable_probe_reply()->mutable_promised()->set_node(0); }},
+      {"half a promised ballot", paxos::PreVoteReply{kBallot, true, kBallot, Slot(4)},
+       [](auto& m) { m.mutable_pre_vote_reply()->mutable_promised()->set_node(0); }},
       {"reject without promise", paxos::Reject{kBallot, kBallot},
        [](auto& m) { m.mutable_reject()->clear_promised(); }},
       {"promise of a vote that needs no telling", promise,
-       [](auto& m) { m.mutable_promise()->set_told_above(8); }},
+       [](auto& m) { m.mutable_promise()->set_reported_above(8); }},
       {"promise told from below its watermark", promise,
-       [](auto& m) { m.mutable_promise()->set_told_above(5); }},
+       [](auto& m) { m.mutable_promise()->set_reported_above(5); }},
       {"promise out of order", promise,
        [](auto& m) { m.mutable_promise()->mutable_accepted(1)->set_slot(8); }},
       {"promise without ballot", promise,
@@ -176,18 +176,18 @@ TEST(PeerCodecTest, RefusesWhatNoCorrectPeerSends) {
     EncodeMessage(With(bad.body), encoded);
     paxos::v1::Message intact = encoded;
     EXPECT_TRUE(DecodeMessage(intact, kFrom, kTo).ok()) << bad.name;
-    bad.spoil(encoded);
+    bad.corrupt(encoded);
     EXPECT_EQ(DecodeMessage(encoded, kFrom, kTo).status().code(),
               absl::StatusCode::kInvalidArgument)
         << bad.name;
   }
 }
 
-TEST(PeerCodecTest, RefusesCutAndForeignBytes) {
+TEST(PeerCodecTest, RejectsTruncatedAndUnknownMessages) {
   // A cut is refused wherever it falls inside the body.
-  const std::string whole = Serialize(With(paxos::Accept{kBallot, Slot(8), Batch(), Slot(7)}));
-  for (size_t size = 0; size < whole.size(); size += 7) {
-    EXPECT_EQ(Parse(whole.substr(0, size)).status().code(), absl::StatusCode::kInvalidArgument)
+  const std::string encoded = Serialize(With(paxos::Accept{kBallot, Slot(8), Batch(), Slot(7)}));
+  for (size_t size = 0; size < encoded.size(); size += 7) {
+    EXPECT_EQ(Parse(encoded.substr(0, size)).status().code(), absl::StatusCode::kInvalidArgument)
         << size;
   }
   // A body of a later release: field 99, length 1.
@@ -197,12 +197,12 @@ TEST(PeerCodecTest, RefusesCutAndForeignBytes) {
   EXPECT_NE(status.message().find("unknown kind"), absl::string_view::npos) << status;
 }
 
-TEST(PeerCodecTest, SizeOfAMessageIsNearThatOfItsWireForm) {
+TEST(PeerCodecTest, SizeOfApproximatesWireSize) {
   for (const MessageBody& body : AllKinds()) {
     const size_t exact = Serialize(With(body)).size();
-    const size_t guess = SizeOf(With(body));
-    EXPECT_GE(guess, exact) << body.index();
-    EXPECT_LE(guess, exact + 200) << body.index();
+    const size_t estimate = SizeOf(With(body));
+    EXPECT_GE(estimate, exact) << body.index();
+    EXPECT_LE(estimate, exact + 200) << body.index();
   }
 }
 

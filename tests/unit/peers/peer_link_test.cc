@@ -19,11 +19,11 @@
 namespace synod::peers {
 namespace {
 
-TEST(PeerLinkTest, ReachesARestartedPeerWithinASecondOrSo) {
+TEST(PeerLinkTest, ReconnectsToRestartedPeerPromptly) {
   PeerNode a(1);
   auto b = std::make_unique<PeerNode>(2);
   const std::string address = b->address();
-  Introduce(a, *b);
+  ConnectBothWays(a, *b);
   ASSERT_TRUE(a.AwaitLink(NodeId(2), absl::StatusCode::kOk));
 
   b.reset();
@@ -41,9 +41,9 @@ TEST(PeerLinkTest, ReachesARestartedPeerWithinASecondOrSo) {
   EXPECT_EQ(RoundOf(b->received()[0]), 2u);
 }
 
-TEST(PeerLinkTest, RefusesAnotherCluster) {
+TEST(PeerLinkTest, RejectsClusterIdMismatch) {
   PeerNode a(1), b(2, [](auto& options) { options.cluster = ClusterId(0xbad); });
-  Introduce(a, b);
+  ConnectBothWays(a, b);
   ASSERT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kFailedPrecondition));
   ASSERT_TRUE(b.AwaitLink(a.id(), absl::StatusCode::kFailedPrecondition));
   EXPECT_TRUE(absl::StrContains(a.link(b.id()).message(), "cluster c1")) << a.link(b.id());
@@ -52,7 +52,7 @@ TEST(PeerLinkTest, RefusesAnotherCluster) {
   EXPECT_TRUE(b.received().empty());
 }
 
-TEST(PeerLinkTest, RefusesStrangersAndMisdirectedStreams) {
+TEST(PeerLinkTest, RejectsUnknownPeersAndMisdirectedStreams) {
   PeerNode a(1), b(2), c(3);
   // c is no member for b; a takes b's address for node 9's.
   a.transport().SetPeers({{NodeId(9), {b.url()}}}, 1);
@@ -64,9 +64,9 @@ TEST(PeerLinkTest, RefusesStrangersAndMisdirectedStreams) {
   EXPECT_TRUE(absl::StrContains(a.link(NodeId(9)).message(), "meant for node 9"));
 }
 
-TEST(PeerLinkTest, EndsTheStreamsOfRemovedMembers) {
+TEST(PeerLinkTest, ClosesStreamsOfRemovedMembers) {
   PeerNode a(1), b(2);
-  Introduce(a, b);
+  ConnectBothWays(a, b);
   ASSERT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kOk));
   b.transport().SetPeers({}, 2);
   ASSERT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kNotFound));
@@ -74,7 +74,7 @@ TEST(PeerLinkTest, EndsTheStreamsOfRemovedMembers) {
 }
 
 // A node that is behind cannot know whether a stranger has been removed or is yet to come.
-TEST(PeerLinkTest, TellsAMemberItDoesNotKnowYetToComeAgain) {
+TEST(PeerLinkTest, AcceptsUnknownPeerOnceAdded) {
   PeerNode a(1), b(2);
   b.transport().SetPeers({}, 1);
   a.transport().SetPeers({{b.id(), {b.url()}}}, 1);
@@ -83,7 +83,7 @@ TEST(PeerLinkTest, TellsAMemberItDoesNotKnowYetToComeAgain) {
   ASSERT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kOk));
 }
 
-TEST(PeerLinkTest, IntroducesItselfToThosePeersItConnectsTo) {
+TEST(PeerLinkTest, ExchangesIntroductionsOnConnect) {
   PeerNode a(1), b(2);
   ASSERT_TRUE(ConnectOneWay(a, b));
   EXPECT_EQ(a.introduction(b.id()).name, "n2");
@@ -91,7 +91,7 @@ TEST(PeerLinkTest, IntroducesItselfToThosePeersItConnectsTo) {
   EXPECT_EQ(b.introduction(a.id()).client_urls, std::vector<std::string>{"http://n1:2379"});
 }
 
-TEST(PeerLinkTest, StopsWhileItIsDialing) {
+TEST(PeerLinkTest, StopsWhileDialing) {
   for (int round = 0; round < 200; ++round) {
     PeerNode a(1);
     a.transport().SetPeers({{NodeId(2), {a.url()}}}, 1);
@@ -100,7 +100,7 @@ TEST(PeerLinkTest, StopsWhileItIsDialing) {
 
 // Sends heartbeats until each of the two has received one from the other.
 bool ExchangeHeartbeats(PeerNode& a, PeerNode& b) {
-  return testing::Await(kPatience, [&] {
+  return testing::Await(kPeerTestTimeout, [&] {
     a.transport().Send({Heartbeat(a.id(), b.id(), 1)});
     b.transport().Send({Heartbeat(b.id(), a.id(), 1)});
     return !a.received().empty() && !b.received().empty();
@@ -108,7 +108,7 @@ bool ExchangeHeartbeats(PeerNode& a, PeerNode& b) {
 }
 
 bool AwaitReason(PeerNode& node, NodeId peer, absl::string_view text) {
-  return testing::Await(kPatience, [&] {
+  return testing::Await(kPeerTestTimeout, [&] {
     for (const absl::Status& report : node.link_reports(peer)) {
       if (absl::StrContains(report.message(), text)) return true;
     }
@@ -116,7 +116,7 @@ bool AwaitReason(PeerNode& node, NodeId peer, absl::string_view text) {
   });
 }
 
-TEST(PeerLinkTest, ConnectsWhenBothMembersDialAtOnce) {
+TEST(PeerLinkTest, ConnectsOnSimultaneousDial) {
   for (int round = 0; round < 50; ++round) {
     PeerNode a(1), b(2);
     std::thread other([&] { b.transport().SetPeers({{a.id(), {a.url()}}}, 1); });
@@ -127,20 +127,20 @@ TEST(PeerLinkTest, ConnectsWhenBothMembersDialAtOnce) {
 }
 
 // The old process stands for one that vanished without closing its socket.
-TEST(PeerLinkTest, AMemberAtANewAddressReplacesItsStaleConnectionByDialingOut) {
+TEST(PeerLinkTest, MovedMemberReplacesStaleConnection) {
   for (const uint64_t moved_id : {1, 3}) {
-    PeerNode stays(2), stale(moved_id), moved(moved_id);
-    stale.transport().SetPeers({{stays.id(), {kDeadUrl}}}, 1);
-    stays.transport().SetPeers({{stale.id(), {stale.url()}}}, 1);
-    ASSERT_TRUE(stays.AwaitLink(stale.id(), absl::StatusCode::kOk));
+    PeerNode stationary(2), stale(moved_id), moved(moved_id);
+    stale.transport().SetPeers({{stationary.id(), {kDeadUrl}}}, 1);
+    stationary.transport().SetPeers({{stale.id(), {stale.url()}}}, 1);
+    ASSERT_TRUE(stationary.AwaitLink(stale.id(), absl::StatusCode::kOk));
 
-    moved.transport().SetPeers({{stays.id(), {stays.url()}}}, 1);
-    EXPECT_TRUE(ExchangeHeartbeats(stays, moved));
-    EXPECT_TRUE(AwaitReason(stays, moved.id(), "replaced"));
+    moved.transport().SetPeers({{stationary.id(), {stationary.url()}}}, 1);
+    EXPECT_TRUE(ExchangeHeartbeats(stationary, moved));
+    EXPECT_TRUE(AwaitReason(stationary, moved.id(), "replaced"));
   }
 }
 
-TEST(PeerLinkTest, BothSidesDetectASilentConnection) {
+TEST(PeerLinkTest, BothSidesDetectSilentConnection) {
   PeerNode dialer(1), acceptor(2);
   const int port = testing::FreePorts(1)[0];
   testing::DelayProxy proxy(port, acceptor.transport().port());
@@ -155,28 +155,28 @@ TEST(PeerLinkTest, BothSidesDetectASilentConnection) {
   EXPECT_TRUE(AwaitReason(acceptor, dialer.id(), "PING"));
 }
 
-TEST(PeerLinkTest, KeepsTheConnectionWhenThePeersUrlChanges) {
+TEST(PeerLinkTest, KeepsConnectionWhenPeerUrlChanges) {
   PeerNode a(1), b(2);
   ASSERT_TRUE(ConnectOneWay(a, b));
   a.transport().SetPeers({{b.id(), {kDeadUrl}}}, 2);
   EXPECT_TRUE(ExchangeHeartbeats(a, b));
 }
 
-TEST(PeerLinkTest, TriesEveryUrlOfAPeer) {
+TEST(PeerLinkTest, TriesEveryPeerUrl) {
   PeerNode a(1), b(2);
   b.transport().SetPeers({{a.id(), {kDeadUrl}}}, 1);
   a.transport().SetPeers({{b.id(), {kDeadUrl, b.url()}}}, 1);
   EXPECT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kOk));
 }
 
-TEST(PeerLinkTest, NeverDialsAnHttpsUrlInPlaintext) {
+TEST(PeerLinkTest, NeverDialsHttpsUrlInPlaintext) {
   PeerNode a(1), b(2);
   b.transport().SetPeers({{a.id(), {kDeadUrl}}}, 1);
   a.transport().SetPeers({{b.id(), {Url{"https", b.url().address}}}}, 1);
   EXPECT_TRUE(AwaitReason(a, b.id(), "--peer-trusted-ca-file"));
 }
 
-TEST(PeerLinkTest, AHungNameLookupDelaysNeitherAnotherPeerNorShutdown) {
+TEST(PeerLinkTest, HungLookupDoesNotBlockOtherPeersOrShutdown) {
   const auto release = std::make_shared<Event>();
   const auto hung_lookups = std::make_shared<std::atomic<int>>(0);
   PeerNode c(3);
@@ -199,7 +199,7 @@ TEST(PeerLinkTest, AHungNameLookupDelaysNeitherAnotherPeerNorShutdown) {
   release->Notify();
 }
 
-TEST(PeerLinkTest, ReportsANewReasonWithTheSameCode) {
+TEST(PeerLinkTest, ReportsNewReasonWithSameCode) {
   const auto resolves = std::make_shared<std::atomic<bool>>(true);
   PeerNode a(1, [&](PeerTransportOptions& options) {
     options.resolver = [=](const std::string&) -> NameLookup::Result {
@@ -216,17 +216,18 @@ TEST(PeerLinkTest, ReportsANewReasonWithTheSameCode) {
 
 TEST(LinkReporterTest, ReportsEveryTransitionButLimitsAlternatingReasons) {
   const absl::Status up;
-  const absl::Status refused = absl::UnavailableError("refused");
+  const absl::Status unreachable = absl::UnavailableError("refused");
   const absl::Status expired = absl::UnavailableError("expired");
   std::vector<absl::Status> reports;
   LinkReporter reporter([&](const absl::Status& status) { reports.push_back(status); });
-  for (const absl::Status& status : {refused, refused, up, refused, expired, refused, expired}) {
+  for (const absl::Status& status :
+       {unreachable, unreachable, up, unreachable, expired, unreachable, expired}) {
     reporter.Update(status, absl::ZeroDuration());
   }
-  EXPECT_EQ(reports, (std::vector{refused, up, refused, expired}));
+  EXPECT_EQ(reports, (std::vector{unreachable, up, unreachable, expired}));
   reporter.Update(expired, LinkReporter::kRepeatInterval);
-  reporter.Update(refused, LinkReporter::kRepeatInterval);
-  EXPECT_EQ(reports, (std::vector{refused, up, refused, expired, refused}));
+  reporter.Update(unreachable, LinkReporter::kRepeatInterval);
+  EXPECT_EQ(reports, (std::vector{unreachable, up, unreachable, expired, unreachable}));
 }
 
 }  // namespace

@@ -54,9 +54,9 @@ PeerNode::PeerNode(uint64_t id, const std::function<void(PeerTransportOptions&)>
     absl::MutexLock lock(&mutex_);
     introductions_[peer] = std::move(introduction);
   };
-  options.join = [](const std::vector<std::string>& peer_urls) -> absl::StatusOr<JoinAnswer> {
+  options.join = [](const std::vector<std::string>& peer_urls) -> absl::StatusOr<JoinResult> {
     if (peer_urls == std::vector<std::string>{"http://known:1"}) {
-      return JoinAnswer{kCluster, NodeId(77), 5, {{NodeId(8), "n8", {"http://a:1"}, {}, false}}};
+      return JoinResult{kCluster, NodeId(77), 5, {{NodeId(8), "n8", {"http://a:1"}, {}, false}}};
     }
     return absl::NotFoundError("nobody");
   };
@@ -68,12 +68,12 @@ PeerNode::PeerNode(uint64_t id, const std::function<void(PeerTransportOptions&)>
     return std::make_shared<const Snapshot>();
   };
   options.hash_store = [this](kv::Revision revision,
-                              kv::GiveUp give_up) -> absl::StatusOr<kv::HashResponse> {
+                              kv::IsCancelled is_cancelled) -> absl::StatusOr<kv::HashResponse> {
     if (revision > kHashed.revision) {
       hashing_.Notify();
       const Event never;
-      while (!give_up()) never.WaitWithTimeout(absl::Milliseconds(1));
-      hash_given_up_.Notify();
+      while (!is_cancelled()) never.WaitWithTimeout(absl::Milliseconds(1));
+      hash_cancelled_.Notify();
       return absl::CancelledError("given up");
     }
     if (revision < kHashed.revision) return absl::OutOfRangeError("compacted");
@@ -82,7 +82,7 @@ PeerNode::PeerNode(uint64_t id, const std::function<void(PeerTransportOptions&)>
   options.change_members = [this](group::MemberChange change, absl::Duration timeout,
                                   group::MembersDone done) {
     absl::MutexLock lock(&mutex_);
-    if (!leads_) return false;
+    if (!is_leader_) return false;
     change_timeout_ = timeout;
     if (holds_changes_) {
       held_changes_.push_back(std::move(done));
@@ -94,10 +94,10 @@ PeerNode::PeerNode(uint64_t id, const std::function<void(PeerTransportOptions&)>
     done(outcome);
     return true;
   };
-  options.ask_about_leases = [this](std::vector<group::LeaseQuestion> questions, absl::Duration,
-                                    group::LeaseAnswersDone done) {
+  options.query_leases = [this](std::vector<group::LeaseQuery> queries, absl::Duration,
+                                group::LeaseResultsDone done) {
     absl::MutexLock lock(&mutex_);
-    lease_calls_.push_back({std::move(questions), std::move(done)});
+    lease_calls_.push_back({std::move(queries), std::move(done)});
   };
   options.link_changed = [this](NodeId peer, const absl::Status& status) {
     absl::MutexLock lock(&mutex_);
@@ -125,7 +125,7 @@ PeerNode::~PeerNode() {
   for (const group::MembersDone& done : held) done({});
 }
 
-void Introduce(PeerNode& a, PeerNode& b) {
+void ConnectBothWays(PeerNode& a, PeerNode& b) {
   a.transport().SetPeers({{b.id(), {b.url()}}}, 1);
   b.transport().SetPeers({{a.id(), {a.url()}}}, 1);
 }

@@ -20,7 +20,7 @@
 
 namespace synod::peers {
 
-constexpr absl::Duration kPatience = absl::Seconds(20);
+constexpr absl::Duration kPeerTestTimeout = absl::Seconds(20);
 constexpr ClusterId kCluster(0xc1);
 
 // Connections to this URL are refused.
@@ -78,22 +78,22 @@ class PeerNode {
       const auto found = links_.find(peer);
       return found != links_.end() && found->second.back().code() == code;
     };
-    return mutex_.AwaitWithTimeout(absl::Condition(&reached), kPatience);
+    return mutex_.AwaitWithTimeout(absl::Condition(&reached), kPeerTestTimeout);
   }
 
   bool AwaitReceived(size_t count) {
     absl::MutexLock lock(&mutex_);
     const auto reached = [&] { return received_.size() >= count; };
-    return mutex_.AwaitWithTimeout(absl::Condition(&reached), kPatience);
+    return mutex_.AwaitWithTimeout(absl::Condition(&reached), kPeerTestTimeout);
   }
 
   // Hashes that take for ever: one is being made; one has been given up.
-  bool AwaitHashing() const { return hashing_.WaitWithTimeout(kPatience); }
-  bool AwaitHashGivenUp() const { return hash_given_up_.WaitWithTimeout(kPatience); }
+  bool AwaitHashing() const { return hashing_.WaitWithTimeout(kPeerTestTimeout); }
+  bool AwaitHashCancelled() const { return hash_cancelled_.WaitWithTimeout(kPeerTestTimeout); }
 
-  void Lead() {
+  void BecomeLeader() {
     absl::MutexLock lock(&mutex_);
-    leads_ = true;
+    is_leader_ = true;
   }
   // From now on changes are taken, and not answered as long as this lives.
   void HoldChanges() {
@@ -102,13 +102,13 @@ class PeerNode {
   }
   // What it was asked about leases in one call. The test must answer each.
   struct LeaseCall {
-    std::vector<group::LeaseQuestion> questions;
-    group::LeaseAnswersDone done;
+    std::vector<group::LeaseQuery> queries;
+    group::LeaseResultsDone done;
   };
   LeaseCall TakeLeaseCall() {
     absl::MutexLock lock(&mutex_);
-    const auto asked = [this] { return !lease_calls_.empty(); };
-    if (!mutex_.AwaitWithTimeout(absl::Condition(&asked), kPatience)) return {};
+    const auto has_call = [this] { return !lease_calls_.empty(); };
+    if (!mutex_.AwaitWithTimeout(absl::Condition(&has_call), kPeerTestTimeout)) return {};
     LeaseCall call = std::move(lease_calls_.front());
     lease_calls_.pop_front();
     return call;
@@ -125,7 +125,7 @@ class PeerNode {
   group::MembersDone TakeHeldChange() {
     absl::MutexLock lock(&mutex_);
     const auto held = [this] { return !held_changes_.empty(); };
-    if (!mutex_.AwaitWithTimeout(absl::Condition(&held), kPatience)) return nullptr;
+    if (!mutex_.AwaitWithTimeout(absl::Condition(&held), kPeerTestTimeout)) return nullptr;
     return std::exchange(held_changes_, {}).front();
   }
   absl::Status link(NodeId peer) { return link_reports(peer).back(); }
@@ -141,13 +141,13 @@ class PeerNode {
  private:
   const NodeId id_;
   Event hashing_;
-  Event hash_given_up_;
+  Event hash_cancelled_;
   absl::Mutex mutex_;
   std::map<NodeId, std::vector<absl::Status>> links_;
   std::vector<paxos::Message> received_;
   std::map<NodeId, PeerIntroduction> introductions_;
   bool blocked_ = false;
-  bool leads_ = false;
+  bool is_leader_ = false;
   bool holds_changes_ = false;
   std::vector<group::MembersDone> held_changes_;
   std::deque<LeaseCall> lease_calls_;
@@ -156,7 +156,7 @@ class PeerNode {
 };
 
 // Has the two connect to one another.
-void Introduce(PeerNode& a, PeerNode& b);
+void ConnectBothWays(PeerNode& a, PeerNode& b);
 
 // Connects the two over a connection that `dialer` dials; `acceptor` has a stale URL for it.
 // Returns whether both report the link as up.

@@ -52,7 +52,7 @@ class PeerPortTest : public ::testing::Test {
     const int32_t exchange = Open(kExchangePath, GrpcFrame(Hello()));
     EXPECT_TRUE(RunUntil([&] { return !raw_->stream(exchange).data.empty(); }));
     snapshots_ = Open(kSnapshotsPath, "");
-    EXPECT_TRUE(test::TurnTwice(*raw_));
+    EXPECT_TRUE(test::SyncWithServer(*raw_));
     EXPECT_TRUE(node_.AwaitLink(kCaller, absl::StatusCode::kOk));
     return exchange;
   }
@@ -65,7 +65,7 @@ class PeerPortTest : public ::testing::Test {
   }
 
   bool RunUntil(const std::function<bool()>& done) {
-    return test::RunUntil({raw_.get()}, done, kPatience);
+    return test::RunUntil({raw_.get()}, done, kPeerTestTimeout);
   }
 
   static constexpr NodeId kCaller{1};
@@ -77,7 +77,7 @@ class PeerPortTest : public ::testing::Test {
   const std::unique_ptr<test::RawPeer> raw_ = test::RawPeer::Connect(node_.transport().port());
 };
 
-TEST_F(PeerPortTest, RejectsALargeMessageBeforeTheHelloByItsLengthPrefix) {
+TEST_F(PeerPortTest, RejectsOversizedMessageBeforeHello) {
   std::string prefix;
   AddGrpcPrefix(kMaxHelloBytes + 1, prefix);
   EXPECT_TRUE(absl::IsResourceExhausted(AwaitStatus(Open(kExchangePath, prefix))));
@@ -85,16 +85,16 @@ TEST_F(PeerPortTest, RejectsALargeMessageBeforeTheHelloByItsLengthPrefix) {
   EXPECT_TRUE(absl::IsFailedPrecondition(AwaitStatus(Open(kSnapshotsPath, prefix))));
 }
 
-TEST_F(PeerPortTest, ClosesConnectionsThatDoNotCompleteTheHandshakeAndKeepsTheOthers) {
+TEST_F(PeerPortTest, ClosesOnlyConnectionsWithIncompleteHandshake) {
   Handshake();
   const auto idle = test::RawPeer::Connect(node_.transport().port());
   EXPECT_TRUE(test::RunUntil(
-      {raw_.get(), idle.get()}, [&] { return idle->closed(); }, kPatience));
-  EXPECT_TRUE(test::TurnTwice(*raw_));
+      {raw_.get(), idle.get()}, [&] { return idle->closed(); }, kPeerTestTimeout));
+  EXPECT_TRUE(test::SyncWithServer(*raw_));
   EXPECT_TRUE(node_.link(kCaller).ok());
 }
 
-TEST_F(PeerPortTest, AHelloAloneDoesNotReplaceAnOpenConnection) {
+TEST_F(PeerPortTest, HelloAloneDoesNotReplaceOpenConnection) {
   PeerNode member(kCaller.value());
   ASSERT_TRUE(ConnectOneWay(member, node_));
   const int32_t exchange = Open(kExchangePath, GrpcFrame(Hello()));
@@ -103,8 +103,8 @@ TEST_F(PeerPortTest, AHelloAloneDoesNotReplaceAnOpenConnection) {
   EXPECT_TRUE(member.AwaitReceived(1));
 }
 
-TEST_F(PeerPortTest, ExecutesNoRequestBeforeTheHandshake) {
-  node_.Lead();
+TEST_F(PeerPortTest, RejectsRequestsBeforeHandshake) {
+  node_.BecomeLeader();
   paxos::v1::Envelope request = AddMemberRequest(1);
   request.mutable_request()->set_timeout_ms(1000);
   EXPECT_FALSE(AwaitStatus(Open(kExchangePath, GrpcFrame(request))).ok());
@@ -113,7 +113,7 @@ TEST_F(PeerPortTest, ExecutesNoRequestBeforeTheHandshake) {
   EXPECT_EQ(node_.change_timeout(), absl::ZeroDuration());
 }
 
-TEST_F(PeerPortTest, RejectsAnotherProtocolVersionAndNamesBoth) {
+TEST_F(PeerPortTest, RejectsProtocolVersionMismatch) {
   const absl::Status expected = absl::FailedPreconditionError(
       absl::StrCat("peer protocol mismatch: node 2 uses version ", kPeerProtocolVersion,
                    " and its peer uses version 3; upgrade the older member"));
@@ -125,7 +125,7 @@ TEST_F(PeerPortTest, RejectsAnotherProtocolVersionAndNamesBoth) {
   EXPECT_EQ(AwaitStatus(Open(kJoinPath, GrpcFrame(join), /*end=*/true)), expected);
 }
 
-TEST_F(PeerPortTest, DeliversNothingOfAnInvalidEnvelope) {
+TEST_F(PeerPortTest, DiscardsEntireInvalidEnvelope) {
   const int32_t exchange = Handshake();
   paxos::v1::Envelope bad;
   EncodeMessage(Heartbeat(kCaller, node_.id(), 1), *bad.add_messages());
@@ -136,7 +136,7 @@ TEST_F(PeerPortTest, DeliversNothingOfAnInvalidEnvelope) {
 }
 
 // A caller that does not read stands for a slow network.
-TEST_F(PeerPortTest, AHeartbeatOvertakesQueuedSnapshotData) {
+TEST_F(PeerPortTest, HeartbeatOvertakesQueuedSnapshotData) {
   constexpr uint64_t kChunks = 8;
   raw_->Settings({{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 64 << 20}});
   raw_->GrantConnection(64 << 20);
@@ -150,7 +150,8 @@ TEST_F(PeerPortTest, AHeartbeatOvertakesQueuedSnapshotData) {
     envelope.mutable_request()->mutable_read_snapshot();
   }
   raw_->Step(/*timeout_ms=*/0);
-  ASSERT_TRUE(testing::Await(kPatience, [&] { return snapshot_->reads.load() == int{kChunks}; }));
+  ASSERT_TRUE(
+      testing::Await(kPeerTestTimeout, [&] { return snapshot_->reads.load() == int{kChunks}; }));
   // SetPeers waits for the loop, which by then has queued the chunks, and later the heartbeat.
   node_.transport().SetPeers({{kCaller, {kDeadUrl}}}, 1);
   node_.transport().Send({Heartbeat(node_.id(), kCaller, 1)});
@@ -166,8 +167,8 @@ TEST_F(PeerPortTest, AHeartbeatOvertakesQueuedSnapshotData) {
   EXPECT_LT(ahead, size_t{1} << 20);
 }
 
-TEST_F(PeerPortTest, BoundsTheCallsOfOnePeer) {
-  node_.Lead();
+TEST_F(PeerPortTest, LimitsCallsPerPeer) {
+  node_.BecomeLeader();
   node_.HoldChanges();
   const int32_t exchange = Handshake();
   for (uint64_t id = 1; id <= 100; ++id) {
@@ -178,13 +179,13 @@ TEST_F(PeerPortTest, BoundsTheCallsOfOnePeer) {
   }));
 }
 
-TEST_F(PeerPortTest, BoundsTheTimeoutOfACall) {
-  node_.Lead();
+TEST_F(PeerPortTest, CapsCallTimeout) {
+  node_.BecomeLeader();
   const int32_t exchange = Handshake();
   paxos::v1::Envelope request = AddMemberRequest(1);
   request.mutable_request()->set_timeout_ms(~uint64_t{0});
   raw_->Send(exchange, GrpcFrame(request), /*end=*/false);
-  ASSERT_TRUE(test::TurnTwice(*raw_));
+  ASSERT_TRUE(test::SyncWithServer(*raw_));
   EXPECT_EQ(node_.change_timeout(), absl::Minutes(5));
 }
 

@@ -15,7 +15,7 @@ namespace {
 
 using paxos::Message;
 
-TEST(PeerTransportTest, CarriesMessagesBothWaysInOrder) {
+TEST(PeerTransportTest, DeliversMessagesBothWaysInOrder) {
   PeerNode a(1), b(2);
   ASSERT_TRUE(ConnectOneWay(a, b));
 
@@ -36,7 +36,7 @@ TEST(PeerTransportTest, CarriesMessagesBothWaysInOrder) {
   }
 }
 
-TEST(PeerTransportTest, CarriesMessagesLargerThanGrpcsDefaultLimit) {
+TEST(PeerTransportTest, DeliversMessagesAboveDefaultGrpcLimit) {
   PeerNode a(1), b(2);
   ASSERT_TRUE(ConnectOneWay(a, b));
   a.transport().Send({Accept(a.id(), b.id(), 20 << 20)});
@@ -56,7 +56,7 @@ TEST(PeerTransportTest, DropsMessagesToUnknownPeers) {
   EXPECT_EQ(RoundOf(b.received()[0]), 2u);
 }
 
-TEST(PeerTransportTest, BoundsTheQueueOfASlowPeer) {
+TEST(PeerTransportTest, BoundsQueueOfSlowPeer) {
   constexpr size_t kQueue = 1 << 20;
   constexpr size_t kMessage = 64 << 10;
   PeerNode a(1, [](PeerTransportOptions& options) { options.max_queue_bytes = kQueue; }), b(2);
@@ -83,7 +83,7 @@ TEST(PeerTransportTest, BoundsTheQueueOfASlowPeer) {
   EXPECT_LT(kept, kCount / 2) << "nothing was dropped";
 }
 
-TEST(PeerTransportTest, APortInUseIsAnErrorThatNamesTheAddress) {
+TEST(PeerTransportTest, ReportsAddressWhenPortIsInUse) {
   PeerNode a(1);
   PeerTransportOptions options;
   options.cluster = kCluster;
@@ -95,10 +95,10 @@ TEST(PeerTransportTest, APortInUseIsAnErrorThatNamesTheAddress) {
   EXPECT_TRUE(absl::StrContains(second.status().message(), "in use")) << second.status();
 }
 
-TEST(PeerTransportTest, StopsWhileMessagesAreOnTheirWay) {
+TEST(PeerTransportTest, StopsWithMessagesInFlight) {
   auto a = std::make_unique<PeerNode>(1);
   auto b = std::make_unique<PeerNode>(2);
-  Introduce(*a, *b);
+  ConnectBothWays(*a, *b);
   ASSERT_TRUE(a->AwaitLink(b->id(), absl::StatusCode::kOk));
   for (int i = 0; i < 100; ++i) a->transport().Send({Accept(a->id(), b->id(), 100'000)});
   a.reset();

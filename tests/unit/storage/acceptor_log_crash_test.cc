@@ -25,9 +25,9 @@ class CrashingLog {
   explicit CrashingLog(uint64_t seed) : random_(seed) {}
 
   // Random work until `failing_operation` fails, then a crash and a restart.
-  void LiveAndCrash(uint64_t failing_operation) {
+  void RunAndCrash(uint64_t failing_operation) {
     env_.FailFrom(failing_operation);
-    Work();
+    RunWorkload();
     log_.reset();
     if (random_.Chance(0.3)) {
       env_.KillProcess();
@@ -53,7 +53,7 @@ class CrashingLog {
   }
 
   // Ends at the first error or after a bounded number of steps.
-  void Work() {
+  void RunWorkload() {
     absl::Status status = Open();
     for (int step = 0; step < 60 && status.ok(); ++step) status = Step();
     failures_ += !status.ok();
@@ -69,11 +69,11 @@ class CrashingLog {
     }
     std::vector<paxos::Record> records;
     for (uint64_t i = random_.Below(5); i > 0; --i) records.push_back(RandomRecord());
-    twin_.records.insert(twin_.records.end(), records.begin(), records.end());
+    model_.records.insert(model_.records.end(), records.begin(), records.end());
     if (absl::Status status = log_->Append(records); !status.ok()) return status;
     if (random_.Chance(0.3)) return absl::OkStatus();
     if (absl::Status status = log_->Sync(); !status.ok()) return status;
-    acknowledged_ = twin_.records.size();
+    acknowledged_ = model_.records.size();
     return absl::OkStatus();
   }
 
@@ -95,43 +95,43 @@ class CrashingLog {
     const absl::Status status = Open();
     ASSERT_TRUE(status.ok()) << status;
     size_t survived = acknowledged_;
-    while (survived <= twin_.records.size() && !MatchesThrough(survived)) ++survived;
-    ASSERT_LE(survived, twin_.records.size()) << "not a prefix with everything acknowledged";
+    while (survived <= model_.records.size() && !MatchesThrough(survived)) ++survived;
+    ASSERT_LE(survived, model_.records.size()) << "not a prefix with everything acknowledged";
     for (uint64_t id = 1; id <= kGroups; ++id) {
       const GroupLogState state = log_->State(GroupId(id));
-      EXPECT_GE(state.promised, twin_.Replay(GroupId(id), acknowledged_).promised);
-      EXPECT_LE(state.promised, twin_.Replay(GroupId(id), twin_.records.size()).promised);
+      EXPECT_GE(state.promised, model_.Replay(GroupId(id), acknowledged_).promised);
+      EXPECT_LE(state.promised, model_.Replay(GroupId(id), model_.records.size()).promised);
       EXPECT_LE(state.truncated_through, requested_truncation_[GroupId(id)]);
       EXPECT_THAT(state.unknown, ::testing::IsEmpty());
       EXPECT_EQ(state.lost_through, paxos::Ballot());
-      EXPECT_TRUE(state.may_vote || !twin_.Replay(GroupId(id), acknowledged_).may_vote);
-      EXPECT_TRUE(HasBeenTold(GroupId(id), state))
+      EXPECT_TRUE(state.may_vote || !model_.Replay(GroupId(id), acknowledged_).may_vote);
+      EXPECT_TRUE(HasValidIncarnations(GroupId(id), state))
           << "incarnations of no record since the last sync";
     }
     EXPECT_THAT(log_->damage(), ::testing::IsEmpty());
     // What was lost was never acknowledged; promises that survived on their own stay promised.
-    twin_.records.resize(survived);
+    model_.records.resize(survived);
     for (uint64_t id = 1; id <= kGroups; ++id) {
-      twin_.records.push_back(
+      model_.records.push_back(
           {GroupId(id), paxos::PromiseRecord{log_->State(GroupId(id)).promised}});
       const GroupLogState state = log_->State(GroupId(id));
-      if (state.may_vote) twin_.records.push_back(MayVote(id, state.incarnations));
+      if (state.may_vote) model_.records.push_back(MayVote(id, state.incarnations));
     }
-    acknowledged_ = twin_.records.size();
+    acknowledged_ = model_.records.size();
     log_.reset();
   }
 
   // Whether the incarnations are the last acknowledged ones or some that were appended after them.
-  bool HasBeenTold(GroupId group, const GroupLogState& state) const {
-    for (size_t count = acknowledged_; count <= twin_.records.size(); ++count) {
-      if (twin_.Replay(group, count).incarnations == state.incarnations) return true;
+  bool HasValidIncarnations(GroupId group, const GroupLogState& state) const {
+    for (size_t count = acknowledged_; count <= model_.records.size(); ++count) {
+      if (model_.Replay(group, count).incarnations == state.incarnations) return true;
     }
     return false;
   }
 
   bool MatchesThrough(size_t count) const {
     for (uint64_t id = 1; id <= kGroups; ++id) {
-      if (!twin_.Matches(*log_, GroupId(id), count)) return false;
+      if (!model_.Matches(*log_, GroupId(id), count)) return false;
     }
     return true;
   }
@@ -139,7 +139,7 @@ class CrashingLog {
   Random random_;
   FaultEnv env_;
   std::unique_ptr<AcceptorLog> log_;
-  LogTwin twin_;
+  LogModel model_;
   size_t acknowledged_ = 0;
   std::map<GroupId, uint64_t> next_slot_;
   std::map<GroupId, Slot> requested_truncation_;
@@ -148,24 +148,24 @@ class CrashingLog {
   uint64_t failures_ = 0;
 };
 
-TEST(AcceptorLogCrashTest, EverythingAcknowledgedSurvivesACrashAtEveryPoint) {
+TEST(AcceptorLogCrashTest, AcknowledgedRecordsSurviveCrashAtEveryOperation) {
   // The same life, crashed at its first operation, its second, ...; creation included.
   for (uint64_t point = 1; point <= 300; ++point) {
     SCOPED_TRACE(point);
     CrashingLog log(11);
-    log.LiveAndCrash(point);
+    log.RunAndCrash(point);
     if (::testing::Test::HasFatalFailure()) return;
   }
 }
 
-TEST(AcceptorLogCrashTest, EverythingAcknowledgedSurvivesManyLives) {
+TEST(AcceptorLogCrashTest, AcknowledgedRecordsSurviveRepeatedCrashes) {
   uint64_t failures = 0;
   for (uint64_t seed = 1; seed <= 40; ++seed) {
     SCOPED_TRACE(seed);
     CrashingLog log(seed);
-    Random when(seed);
-    for (int life = 0; life < 20; ++life) {
-      log.LiveAndCrash(1 + when.Below(250));
+    Random crash_points(seed);
+    for (int boot = 0; boot < 20; ++boot) {
+      log.RunAndCrash(1 + crash_points.Below(250));
       if (::testing::Test::HasFatalFailure()) return;
     }
     failures += log.failures();
@@ -189,7 +189,7 @@ absl::Status PromiseRound(Env& env, uint64_t round) {
 // A process is killed at any point, and the next one loses power at any point: the copy of the
 // promises that the first left in the page cache and the one that the second was at may both be
 // torn.
-TEST(AcceptorLogCrashTest, TwoCrashesInARowSpoilOneCopyOfThePromisesAtMost) {
+TEST(AcceptorLogCrashTest, ConsecutiveCrashesCorruptAtMostOneManifestCopy) {
   bool first_finished = false;
   for (uint64_t first = 1; !first_finished; ++first) {
     bool second_finished = false;

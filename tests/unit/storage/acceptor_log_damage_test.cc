@@ -23,13 +23,13 @@ using ::testing::Not;
 
 using AcceptorLogDamageTest = DamagedLogTest;
 
-TEST_F(AcceptorLogDamageTest, EveryFlippedByteIsHarmlessOrReported) {
+TEST_F(AcceptorLogDamageTest, EveryBitFlipIsHarmlessOrReported) {
   // Without the blank ends and the reserve it is quick enough for every byte there is.
   for (const char copy : {'a', 'b'}) env_.Contents(ManifestPath("log", copy)).resize(512);
   ASSERT_TRUE(env_.Remove(Records(4)).ok());
   ASSERT_TRUE(env_.Remove(Identifiers(4)).ok());
-  int missed = 0;
-  int refused = 0;
+  int reported = 0;
+  int rejected = 0;
   for (const std::string& path : env_.Paths()) {
     const std::string& contents = env_.Contents(path);
     for (size_t at = 0; at < contents.size(); ++at) {
@@ -41,20 +41,20 @@ TEST_F(AcceptorLogDamageTest, EveryFlippedByteIsHarmlessOrReported) {
       image->Contents(path)[at] ^= static_cast<char>(1 << (at % 8));
       const auto outcome = Inspect(*image, path + " byte " + std::to_string(at));
       if (!outcome) {
-        ++refused;
+        ++rejected;
         EXPECT_EQ(path, IdentityPath("log")) << at;
       } else {
-        missed += !outcome->intact;
+        reported += !outcome->intact;
         EXPECT_TRUE(outcome->intact || outcome->unknown > 0) << path << " byte " << at;
       }
       if (HasFailure()) return;
     }
   }
-  EXPECT_GT(missed, 16000) << "every byte of every value must be missed";
-  EXPECT_GT(refused, 50);
+  EXPECT_GT(reported, 16000) << "every byte of every value must be missed";
+  EXPECT_GT(rejected, 50);
 }
 
-TEST_F(AcceptorLogDamageTest, TheReportNamesFileOffsetSlotAndBallot) {
+TEST_F(AcceptorLogDamageTest, ReportIncludesFileOffsetSlotAndBallot) {
   std::string& records = env_.Contents(Records(1));
   const size_t at = records.find("5....");
   ASSERT_NE(at, std::string::npos);
@@ -74,7 +74,7 @@ TEST_F(AcceptorLogDamageTest, TheReportNamesFileOffsetSlotAndBallot) {
   EXPECT_EQ(log->ReadValues(kGroup, Slot(1), Slot(16), 1 << 20).value().size(), 4);
 }
 
-TEST_F(AcceptorLogDamageTest, ADamagedHeadIsReportedWithItsSlotFromTheIdentifiers) {
+TEST_F(AcceptorLogDamageTest, IdentifiesSlotOfCorruptBatchHeader) {
   env_.Contents(Records(1))[kSegmentHeaderBytes + 10] ^= 1;
   const auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
   EXPECT_THAT(log->damage(), Contains(HasSubstr("slot 1 of group 1")));
@@ -83,7 +83,7 @@ TEST_F(AcceptorLogDamageTest, ADamagedHeadIsReportedWithItsSlotFromTheIdentifier
 }
 
 // Learning is no vote: what the node voted for in the slot has records of its own.
-TEST_F(AcceptorLogDamageTest, ALostLearnedRecordHidesNoVote) {
+TEST_F(AcceptorLogDamageTest, LostLearnedRecordImpliesNoLostVote) {
   std::string& records = env_.Contents(Records(2));
   const size_t at = records.find("212....");
   ASSERT_NE(at, std::string::npos);
@@ -98,7 +98,7 @@ TEST_F(AcceptorLogDamageTest, ALostLearnedRecordHidesNoVote) {
 }
 
 // The lost batch may have held a vote in the slot that was learned later.
-TEST_F(AcceptorLogDamageTest, ALostLearnedRecordBehindLostBatchesMayHideAVote) {
+TEST_F(AcceptorLogDamageTest, LostLearnedRecordAfterLostBatchesMayHideVote) {
   ASSERT_TRUE(env_.Remove(Records(1)).ok());
   ASSERT_TRUE(env_.Remove(Identifiers(1)).ok());
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
@@ -119,7 +119,7 @@ TEST_F(AcceptorLogDamageTest, ALostLearnedRecordBehindLostBatchesMayHideAVote) {
   EXPECT_EQ(lost->bound, (paxos::Ballot{6, NodeId(1)}));
 }
 
-TEST_F(AcceptorLogDamageTest, WhatANewerRecordReplacedIsNotMissed) {
+TEST_F(AcceptorLogDamageTest, SupersededRecordIsNotReportedLost) {
   // Slot 9 was accepted twice and then learned.
   for (const char* value : {"9....", "109....", "209...."}) {
     const auto image = env_.Clone();
@@ -141,10 +141,10 @@ TEST_F(AcceptorLogDamageTest, WhatANewerRecordReplacedIsNotMissed) {
 
 // A power loss may take identifiers that were never synced; the batches then vouch for one another,
 // and only the last one cannot be told from a torn tail.
-TEST_F(AcceptorLogDamageTest, WithoutIdentifiersOnlyTheLastBatchMayGoUnnoticed) {
+TEST_F(AcceptorLogDamageTest, WithoutIdentifiersOnlyLastBatchLossIsUndetected) {
   std::string& identifiers = env_.Contents(Identifiers(3));
   identifiers.assign(identifiers.size(), '\0');
-  LogTwin without_last = twin_;
+  LogModel without_last = model_;
   without_last.records.pop_back();
   int torn = 0;
   for (size_t at = kSegmentHeaderBytes; at < env_.Contents(Records(3)).size(); at += 7) {
@@ -161,7 +161,7 @@ TEST_F(AcceptorLogDamageTest, WithoutIdentifiersOnlyTheLastBatchMayGoUnnoticed) 
   EXPECT_GT(torn, 0);
 }
 
-TEST_F(AcceptorLogDamageTest, ATornTailIsDroppedAndWrittenOverThereafter) {
+TEST_F(AcceptorLogDamageTest, DropsAndOverwritesTornTail) {
   {
     auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
     env_.FailFrom(2);  // written, not synced
@@ -174,17 +174,17 @@ TEST_F(AcceptorLogDamageTest, ATornTailIsDroppedAndWrittenOverThereafter) {
   ASSERT_NE(at, std::string::npos);
   records.replace(at + 1000, 512, std::string(512, '\0'));  // a sector that never arrived
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  EXPECT_TRUE(twin_.Matches(*log, kGroup, twin_.records.size()));
+  EXPECT_TRUE(model_.Matches(*log, kGroup, model_.records.size()));
   EXPECT_THAT(log->damage(), IsEmpty());
   Write(*log, {Accepted(1, 22, 7, ValueOf(23, 40))});
   log.reset();
   log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  EXPECT_TRUE(twin_.Matches(*log, kGroup, twin_.records.size()));
+  EXPECT_TRUE(model_.Matches(*log, kGroup, model_.records.size()));
 }
 
 // The same torn tail in a segment that is damaged as well: nothing may be written there any more,
 // and the torn batch must not come back to life when its number is used again.
-TEST_F(AcceptorLogDamageTest, ATornTailBehindDamageStaysDropped) {
+TEST_F(AcceptorLogDamageTest, TornTailInDamagedSegmentStaysDropped) {
   {
     auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
     env_.FailFrom(2);
@@ -207,15 +207,15 @@ TEST_F(AcceptorLogDamageTest, ATornTailBehindDamageStaysDropped) {
   EXPECT_EQ(env_.Contents(Records(3)), before) << "evidence";
 }
 
-TEST_F(AcceptorLogDamageTest, MisplacedSegmentsAreReported) {
+TEST_F(AcceptorLogDamageTest, ReportsSwappedSegments) {
   std::swap(env_.Contents(Records(1)), env_.Contents(Records(2)));
   const auto outcome = Inspect(env_, "swapped segments");
   ASSERT_TRUE(outcome);
   EXPECT_FALSE(outcome->intact);
-  Heal(env_, "swapped segments");
+  RepairAndVerify(env_, "swapped segments");
 }
 
-TEST_F(AcceptorLogDamageTest, AMisdirectedWriteIsReported) {
+TEST_F(AcceptorLogDamageTest, ReportsMisdirectedWrite) {
   // A batch of the log that landed, whole, where another one belongs.
   std::string& records = env_.Contents(Records(1));
   const std::string batch = records.substr(kSegmentHeaderBytes, 1024);

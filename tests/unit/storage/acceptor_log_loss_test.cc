@@ -24,7 +24,7 @@ struct FileDamage {
   std::optional<uint64_t> truncate;  // else removed
 };
 
-TEST_F(AcceptorLogLossTest, FilesThatAreGoneOrShortAreReportedAndTheLogGoesOn) {
+TEST_F(AcceptorLogLossTest, RecoversFromMissingOrTruncatedFiles) {
   const FileDamage cases[] = {
       {"records gone", true, std::nullopt},  {"records empty", true, 0},
       {"records short", true, 8 << 10},      {"records cut in the middle", true, 5000},
@@ -33,7 +33,7 @@ TEST_F(AcceptorLogLossTest, FilesThatAreGoneOrShortAreReportedAndTheLogGoesOn) {
   };
   for (const uint64_t id : {1, 2, 3}) {
     for (const FileDamage& damage : cases) {
-      const std::string what = std::string(damage.name) + " of segment " + std::to_string(id);
+      const std::string label = std::string(damage.name) + " of segment " + std::to_string(id);
       const auto image = env_.Clone();
       const std::string path = damage.records ? Records(id) : Identifiers(id);
       if (damage.truncate) {
@@ -41,34 +41,34 @@ TEST_F(AcceptorLogLossTest, FilesThatAreGoneOrShortAreReportedAndTheLogGoesOn) {
       } else {
         ASSERT_TRUE(image->Remove(path).ok());
       }
-      const auto outcome = Inspect(*image, what);
-      ASSERT_TRUE(outcome) << what;
-      const bool traceless = id == 3;  // further batches may have stood in the last segment
-      EXPECT_EQ(outcome->lost_through != paxos::Ballot(), traceless) << what;
+      const auto outcome = Inspect(*image, label);
+      ASSERT_TRUE(outcome) << label;
+      const bool unidentified_loss = id == 3;  // further batches may have stood in the last segment
+      EXPECT_EQ(outcome->lost_through != paxos::Ballot(), unidentified_loss) << label;
       if (!damage.records) {
-        EXPECT_TRUE(outcome->intact) << what << ": every batch is there";
+        EXPECT_TRUE(outcome->intact) << label << ": every batch is there";
       }
-      Heal(*image, what);
+      RepairAndVerify(*image, label);
       if (HasFailure()) return;
     }
   }
 }
 
-TEST_F(AcceptorLogLossTest, ASegmentThatIsGoneWithItsIdentifiersIsLostWithoutATrace) {
+TEST_F(AcceptorLogLossTest, MissingSegmentAndIdentifiersSetLostThrough) {
   for (const uint64_t id : {1, 2, 3}) {
-    const std::string what = "segment " + std::to_string(id);
+    const std::string label = "segment " + std::to_string(id);
     const auto image = env_.Clone();
     ASSERT_TRUE(image->Remove(Records(id)).ok());
     ASSERT_TRUE(image->Remove(Identifiers(id)).ok());
-    const auto outcome = Inspect(*image, what);
-    ASSERT_TRUE(outcome) << what;
-    EXPECT_EQ(outcome->lost_through, (paxos::Ballot{6, NodeId(1)})) << what;
-    Heal(*image, what);
+    const auto outcome = Inspect(*image, label);
+    ASSERT_TRUE(outcome) << label;
+    EXPECT_EQ(outcome->lost_through, (paxos::Ballot{6, NodeId(1)})) << label;
+    RepairAndVerify(*image, label);
     if (HasFailure()) return;
   }
 }
 
-TEST_F(AcceptorLogLossTest, RepairsHoldUntilSomethingElseIsLost) {
+TEST_F(AcceptorLogLossTest, RepairPersistsUntilNextLoss) {
   ASSERT_TRUE(env_.Remove(Records(1)).ok());
   ASSERT_TRUE(env_.Remove(Identifiers(1)).ok());
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
@@ -91,7 +91,7 @@ TEST_F(AcceptorLogLossTest, RepairsHoldUntilSomethingElseIsLost) {
 
 // Nothing is known of what it held, so it may go with the first truncation; not what is missed of
 // it.
-TEST_F(AcceptorLogLossTest, ATruncationThatFreesALostSegmentForgetsNoSlotAboveIt) {
+TEST_F(AcceptorLogLossTest, TruncatingLostSegmentKeepsHigherSlotsUnknown) {
   ASSERT_TRUE(env_.Remove(Records(1)).ok());
   ASSERT_TRUE(env_.Remove(Identifiers(1)).ok());
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
@@ -114,20 +114,20 @@ TEST_F(AcceptorLogLossTest, ATruncationThatFreesALostSegmentForgetsNoSlotAboveIt
   EXPECT_THAT(unknown, ::testing::ElementsAreArray(missing));
 }
 
-TEST_F(AcceptorLogLossTest, SectorsThatCannotBeReadAreDamageOfTheirBatchesOnly) {
+TEST_F(AcceptorLogLossTest, UnreadableSectorAffectsOnlyItsBatches) {
   for (const uint64_t id : {1, 2, 3}) {
     const uint64_t size = env_.Contents(Records(id)).size();
     for (uint64_t at = 0; at < size; at += 512) {
       const auto image = env_.Clone();
       image->MakeUnreadable(Records(id), at, 512);
-      const std::string what = Records(id) + " sector at " + std::to_string(at);
-      const auto outcome = Inspect(*image, what);
-      ASSERT_TRUE(outcome) << what;
-      EXPECT_TRUE(outcome->unknown <= 3 || outcome->lost_through) << what;
+      const std::string label = Records(id) + " sector at " + std::to_string(at);
+      const auto outcome = Inspect(*image, label);
+      ASSERT_TRUE(outcome) << label;
+      EXPECT_TRUE(outcome->unknown <= 3 || outcome->lost_through) << label;
       if (id < 3) {
-        EXPECT_EQ(outcome->lost_through, paxos::Ballot()) << what;
+        EXPECT_EQ(outcome->lost_through, paxos::Ballot()) << label;
       }
-      if (at % 4096 == 0) Heal(*image, what);
+      if (at % 4096 == 0) RepairAndVerify(*image, label);
       if (HasFailure()) return;
     }
   }
@@ -135,7 +135,7 @@ TEST_F(AcceptorLogLossTest, SectorsThatCannotBeReadAreDamageOfTheirBatchesOnly) 
 
 // The scan takes zeros for what it cannot read, and so does a later read of the value:
 // where the checksum agrees, zeros stood there.
-TEST_F(AcceptorLogLossTest, AValueOfZerosIsReadThoughItsSectorCannotBe) {
+TEST_F(AcceptorLogLossTest, ReadsAllZeroValueFromUnreadableSector) {
   {
     const auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
     Write(*log, {Accepted(1, 22, 6, ValueOf(22)),
@@ -152,7 +152,7 @@ TEST_F(AcceptorLogLossTest, AValueOfZerosIsReadThoughItsSectorCannotBe) {
 
 // The last batch can be read, but may never have reached the disk, and its segment is not written
 // again. If it vanishes it is missed.
-TEST_F(AcceptorLogLossTest, TheLastBatchOfADamagedSegmentIsMissedWhenItVanishes) {
+TEST_F(AcceptorLogLossTest, DetectsLossOfLastBatchInDamagedSegment) {
   std::string& records = env_.Contents(Records(3));
   records[records.find("18....") + 10] ^= 1;
   EXPECT_EQ(Inspect(env_, "damaged")->lost_through, paxos::Ballot());
@@ -166,7 +166,7 @@ TEST_F(AcceptorLogLossTest, TheLastBatchOfADamagedSegmentIsMissedWhenItVanishes)
 }
 
 // The recovery itself writes: losses into the manifest, and the next segment.
-TEST_F(AcceptorLogLossTest, ACrashAnywhereInTheRecoveryHidesNothing) {
+TEST_F(AcceptorLogLossTest, CrashDuringRecoveryPreservesLossReport) {
   const auto damage = [](FaultEnv& env, int kind) {
     switch (kind) {
       case 0:  // lost without a trace
@@ -188,12 +188,12 @@ TEST_F(AcceptorLogLossTest, ACrashAnywhereInTheRecoveryHidesNothing) {
   for (int kind = 0; kind < 4; ++kind) {
     const auto image = env_.Clone();
     damage(*image, kind);
-    const Outcome whole = *Inspect(*image->Clone(), "no crash");
+    const Outcome baseline = *Inspect(*image->Clone(), "no crash");
     bool finished = false;
     for (uint64_t point = 1; !finished; ++point) {
       for (uint64_t seed = 0; seed < 4; ++seed) {
-        const std::string what = "damage " + std::to_string(kind) + ", operation " +
-                                 std::to_string(point) + ", seed " + std::to_string(seed);
+        const std::string label = "damage " + std::to_string(kind) + ", operation " +
+                                  std::to_string(point) + ", seed " + std::to_string(seed);
         const auto env = image->Clone();
         Random random(seed);
         env->FailFrom(point);
@@ -204,11 +204,11 @@ TEST_F(AcceptorLogLossTest, ACrashAnywhereInTheRecoveryHidesNothing) {
         } else {
           env->LosePower(random);
         }
-        const auto outcome = Inspect(*env, what);
-        ASSERT_TRUE(outcome) << what;
-        EXPECT_EQ(outcome->lost_through, whole.lost_through) << what;
-        EXPECT_EQ(outcome->unknown, whole.unknown) << what;
-        Heal(*env, what);
+        const auto outcome = Inspect(*env, label);
+        ASSERT_TRUE(outcome) << label;
+        EXPECT_EQ(outcome->lost_through, baseline.lost_through) << label;
+        EXPECT_EQ(outcome->unknown, baseline.unknown) << label;
+        RepairAndVerify(*env, label);
         if (HasFailure()) return;
       }
     }
@@ -216,7 +216,7 @@ TEST_F(AcceptorLogLossTest, ACrashAnywhereInTheRecoveryHidesNothing) {
   EXPECT_GT(interrupted, 100);
 }
 
-TEST_F(AcceptorLogLossTest, WhatRotsAfterTheStartIsNotTaught) {
+TEST_F(AcceptorLogLossTest, DoesNotReturnValuesCorruptedAfterOpen) {
   const auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
   const auto read = [&](uint64_t first) {
     return log->ReadValues(kGroup, Slot(first), Slot(8), 1 << 20);
@@ -230,14 +230,14 @@ TEST_F(AcceptorLogLossTest, WhatRotsAfterTheStartIsNotTaught) {
 
 // What stood before the lost batches may have been outvoted in them. That is so at every start
 // until a repair, whatever has been promised since.
-TEST_F(AcceptorLogLossTest, AVoteInDoubtIsInDoubtAtTheNextStart) {
+TEST_F(AcceptorLogLossTest, SuspectVoteStaysSuspectAfterRestart) {
   ASSERT_TRUE(env_.Remove(Records(3)).ok());
   ASSERT_TRUE(env_.Remove(Identifiers(3)).ok());
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
   const auto bounds = [&] {
-    std::map<Slot, paxos::Ballot> told;
-    for (const auto& vote : log->State(kGroup).unknown) told[vote.slot] = vote.bound;
-    return told;
+    std::map<Slot, paxos::Ballot> by_slot;
+    for (const auto& vote : log->State(kGroup).unknown) by_slot[vote.slot] = vote.bound;
+    return by_slot;
   };
   const auto first = bounds();
   EXPECT_EQ(first.at(Slot(16)), (paxos::Ballot{6, NodeId(1)})) << "voted for at ballot 3";
@@ -249,7 +249,7 @@ TEST_F(AcceptorLogLossTest, AVoteInDoubtIsInDoubtAtTheNextStart) {
 
 // A repair counts on what was learned before it. Were it durable first, a crash in between would
 // leave a log that has forgotten votes and no longer says so.
-TEST_F(AcceptorLogLossTest, ARepairIsNotDurableBeforeWhatItRestsOn) {
+TEST_F(AcceptorLogLossTest, RepairIsDurableOnlyAfterPrecedingRecords) {
   ASSERT_TRUE(env_.Remove(Records(3)).ok());
   ASSERT_TRUE(env_.Remove(Identifiers(3)).ok());
   bool finished = false;
@@ -266,11 +266,11 @@ TEST_F(AcceptorLogLossTest, ARepairIsNotDurableBeforeWhatItRestsOn) {
     log->reset();
     Random random(operation);
     image->LosePower(random);
-    const auto again = AcceptorLog::Open(image.get(), DamagedLogOptions());
-    ASSERT_TRUE(again.ok()) << again.status();
-    if ((*again)->State(kGroup).lost_through) continue;
+    const auto reopened = AcceptorLog::Open(image.get(), DamagedLogOptions());
+    ASSERT_TRUE(reopened.ok()) << reopened.status();
+    if ((*reopened)->State(kGroup).lost_through) continue;
     was_repaired = true;
-    const auto values = (*again)->ReadAbove(kGroup, Slot(16));
+    const auto values = (*reopened)->ReadAbove(kGroup, Slot(16));
     ASSERT_TRUE(values.ok());
     EXPECT_THAT(*values, ::testing::Contains(testing::Field(&paxos::AcceptedValue::slot, Slot(17))))
         << "crash at operation " << operation;

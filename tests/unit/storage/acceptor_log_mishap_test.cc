@@ -23,16 +23,16 @@ constexpr uint64_t kSector = 512;
 
 // An acceptor as the consensus makes it: ballots never fall, slots are learned one after the other
 // and not voted for again, and every slot has one chosen value.
-class Mishap {
+class RandomDamageScenario {
  public:
-  explicit Mishap(uint64_t seed) : random_(seed) {}
+  explicit RandomDamageScenario(uint64_t seed) : random_(seed) {}
 
   void Run() {
-    Live();
-    std::string what;
+    WriteRandomRecords();
+    std::string faults;
     for (int start = 0; start < 3; ++start) {
-      for (uint64_t i = start + random_.Below(3); i > 0; --i) what += Damage() + "; ";
-      SCOPED_TRACE(what);
+      for (uint64_t i = start + random_.Below(3); i > 0; --i) faults += InjectDamage() + "; ";
+      SCOPED_TRACE(faults);
       ASSERT_TRUE(env_.SyncDir("log").ok());
       Check();
     }
@@ -60,7 +60,7 @@ class Mishap {
     return log.ok() ? *std::move(log) : nullptr;
   }
 
-  void Live() {
+  void WriteRandomRecords() {
     const auto log = Open(env_);
     for (uint64_t batch = 40 + random_.Below(80); batch > 0; --batch) {
       std::vector<paxos::Record> records;
@@ -79,8 +79,8 @@ class Mishap {
       // Sometimes the node's own vote turns out to be the chosen value, and nothing is written.
       const auto vote = votes_.find(chosen_);
       const bool own = vote != votes_.end() && random_.Chance(0.5);
-      final_[chosen_] = own ? vote->second.value : ++value_;
-      if (!own) return Learned(1, chosen_, ValueOf(final_[chosen_], random_.Below(700)));
+      chosen_values_[chosen_] = own ? vote->second.value : ++value_;
+      if (!own) return Learned(1, chosen_, ValueOf(chosen_values_[chosen_], random_.Below(700)));
     }
     const uint64_t slot = chosen_ + 1 + random_.Below(12);
     // One value per slot and ballot.
@@ -89,7 +89,7 @@ class Mishap {
     return Accepted(1, slot, round_, ValueOf(vote.value, vote.bytes), chosen_);
   }
 
-  std::string Damage() {
+  std::string InjectDamage() {
     std::vector<std::string> files;
     for (const std::string& path : env_.Paths()) {
       if (path.find("segment-") != std::string::npos) files.push_back(path);
@@ -154,11 +154,11 @@ class Mishap {
       // What recovery takes for chosen is.
       const bool trusted = slot <= state.chosen_hint.value() && !unknown.contains(slot);
       if (trusted) {
-        EXPECT_EQ(value.value.Commands()[0].id.sequence, final_[slot])
+        EXPECT_EQ(value.value.Commands()[0].id.sequence, chosen_values_[slot])
             << "slot " << slot << ", hint " << state.chosen_hint;
       }
-      stale_ += !trusted && final_.contains(slot) &&
-                value.value.Commands()[0].id.sequence != final_[slot];
+      stale_ += !trusted && chosen_values_.contains(slot) &&
+                value.value.Commands()[0].id.sequence != chosen_values_[slot];
     }
     EXPECT_LE(state.chosen_hint.value(), chosen_);
     // What is known to be chosen can be read, or it is known that it cannot, repaired or not.
@@ -191,8 +191,8 @@ class Mishap {
   FaultEnv env_;
   std::vector<paxos::Record> all_;
   std::vector<paxos::Record> last_batch_;
-  std::map<uint64_t, Vote> votes_;      // slot -> the last one
-  std::map<uint64_t, uint64_t> final_;  // slot -> number of the chosen value
+  std::map<uint64_t, Vote> votes_;              // slot -> the last one
+  std::map<uint64_t, uint64_t> chosen_values_;  // slot -> number of the chosen value
   uint64_t chosen_ = 0;
   uint64_t round_ = 1;
   uint64_t value_ = 0;
@@ -200,15 +200,15 @@ class Mishap {
   int stale_ = 0;
 };
 
-TEST(AcceptorLogMishapTest, SeveralDamagesAtOnceHideNothing) {
+TEST(AcceptorLogRandomDamageTest, ReportsAllLossesUnderCombinedFaults) {
   int lost = 0;
   int stale = 0;
   for (uint64_t seed = 1; seed <= 600; ++seed) {
     SCOPED_TRACE(seed);
-    Mishap mishap(seed);
-    mishap.Run();
-    lost += mishap.lost();
-    stale += mishap.stale();
+    RandomDamageScenario scenario(seed);
+    scenario.Run();
+    lost += scenario.lost();
+    stale += scenario.stale();
     if (::testing::Test::HasFailure()) return;
   }
   EXPECT_GT(lost, 5000);

@@ -18,7 +18,7 @@ using ::testing::IsEmpty;
 
 using AcceptorLogOpenTest = AcceptorLogTest;
 
-TEST_F(AcceptorLogOpenTest, AnotherClustersOrNodesDirectoryIsRefusedAndUntouched) {
+TEST_F(AcceptorLogOpenTest, RejectsForeignDirectoryWithoutModifyingIt) {
   Open();
   Write({Accepted(1, 1, 1, ValueOf(1))});
   log_.reset();
@@ -36,7 +36,7 @@ TEST_F(AcceptorLogOpenTest, AnotherClustersOrNodesDirectoryIsRefusedAndUntouched
   EXPECT_EQ(env_.operations(), 0);
 }
 
-TEST_F(AcceptorLogOpenTest, MissingFilesAreNeverTakenForANewLog) {
+TEST_F(AcceptorLogOpenTest, DoesNotTreatMissingFilesAsNewLog) {
   Open();
   WriteSlots(1, 20);
   log_.reset();
@@ -56,7 +56,7 @@ TEST_F(AcceptorLogOpenTest, MissingFilesAreNeverTakenForANewLog) {
   }
 }
 
-TEST_F(AcceptorLogOpenTest, ABadCopyOfThePromisesIsSurvivedAndRepaired) {
+TEST_F(AcceptorLogOpenTest, RepairsCorruptManifestCopy) {
   Open();
   Write({Promise(1, 9)});
   log_.reset();
@@ -72,7 +72,7 @@ TEST_F(AcceptorLogOpenTest, ABadCopyOfThePromisesIsSurvivedAndRepaired) {
   EXPECT_THAT(std::string(status.message()), HasSubstr("must not vote again"));
 }
 
-TEST_F(AcceptorLogOpenTest, AnOldManifestUnderANewLogIsDataLoss) {
+TEST_F(AcceptorLogOpenTest, StaleManifestIsDataLoss) {
   Open();
   Write({Promise(1, 1)});
   log_.reset();
@@ -86,11 +86,11 @@ TEST_F(AcceptorLogOpenTest, AnOldManifestUnderANewLogIsDataLoss) {
   EXPECT_EQ(OpenStatus(Options()).code(), absl::StatusCode::kDataLoss);
 }
 
-TEST_F(AcceptorLogOpenTest, ALogThatMayVoteKnowsTheOthersIncarnationsForEver) {
+TEST_F(AcceptorLogOpenTest, PersistsMayVoteAndIncarnations) {
   Open();
   EXPECT_EQ(log_->incarnation(), 0x1257);
   EXPECT_FALSE(log_->State(kGroup).may_vote);
-  Write({{kGroup, paxos::MetRecord{{{NodeId(8), 17}}}}});
+  Write({{kGroup, paxos::PeerIncarnationsRecord{{{NodeId(8), 17}}}}});
   Open();
   EXPECT_FALSE(log_->State(kGroup).may_vote);
   EXPECT_EQ(log_->State(kGroup).incarnations, (std::map<NodeId, uint64_t>{{NodeId(8), 17}}));
@@ -100,20 +100,20 @@ TEST_F(AcceptorLogOpenTest, ALogThatMayVoteKnowsTheOthersIncarnationsForEver) {
   const std::map<NodeId, uint64_t> incarnations = {{NodeId(8), 17}, {NodeId(9), 18}};
   EXPECT_EQ(log_->State(kGroup).incarnations, incarnations) << "the newest record's";
   log_.reset();
-  AcceptorLogOptions other_life = Options();
-  other_life.new_incarnation = 99;
-  log_ = AcceptorLog::Open(&env_, other_life).value();
+  AcceptorLogOptions restart_options = Options();
+  restart_options.new_incarnation = 99;
+  log_ = AcceptorLog::Open(&env_, restart_options).value();
   EXPECT_EQ(log_->incarnation(), 0x1257) << "drawn once, when the directory was made";
   EXPECT_TRUE(log_->State(kGroup).may_vote);
   EXPECT_EQ(log_->State(kGroup).incarnations, incarnations);
   EXPECT_FALSE(log_->State(GroupId(2)).may_vote);
 }
 
-TEST_F(AcceptorLogOpenTest, EveryFileOfAnotherReleaseIsRefusedByName) {
+TEST_F(AcceptorLogOpenTest, RejectsOtherFormatVersionsAndNamesFile) {
   Open();
   WriteSlots(1, 3);
   log_.reset();
-  const auto refusal = [&](const std::string& path, auto change) {
+  const auto open_error = [&](const std::string& path, auto change) {
     const auto image = env_.Clone();
     change(image->Contents(path));
     const absl::Status status = AcceptorLog::Open(image.get(), Options()).status();
@@ -123,27 +123,27 @@ TEST_F(AcceptorLogOpenTest, EveryFileOfAnotherReleaseIsRefusedByName) {
   const auto format = [](const char* other) {
     return [other](std::string& text) { WriteFormat(text, other); };
   };
-  EXPECT_EQ(refusal(IdentityPath("log"), format("format 10")),
+  EXPECT_EQ(open_error(IdentityPath("log"), format("format 10")),
             "log/identity: it has format 10, this program reads format 6: start the newer release "
             "that wrote it");
-  EXPECT_EQ(refusal(IdentityPath("log"), format("format 2")),
+  EXPECT_EQ(open_error(IdentityPath("log"), format("format 2")),
             "log/identity: it has format 2, this program reads format 6: start the older release "
             "that wrote it");
-  EXPECT_EQ(refusal(ManifestPath("log", 'b'),
-                    [](std::string& file) {
-                      RaiseFormat(file, {0xc1, 7, 1});
-                    }),
+  EXPECT_EQ(open_error(ManifestPath("log", 'b'),
+                       [](std::string& file) {
+                         BumpFormatVersion(file, {0xc1, 7, 1});
+                       }),
             "log/manifest-b: it has format 4, this program reads format 3: start the newer release "
             "that wrote it");
-  EXPECT_EQ(refusal(RecordsPath("log", 1),
-                    [](std::string& file) {
-                      RaiseFormat(file, {1, 0xc1, 7, 1, 0});
-                    }),
+  EXPECT_EQ(open_error(RecordsPath("log", 1),
+                       [](std::string& file) {
+                         BumpFormatVersion(file, {1, 0xc1, 7, 1, 0});
+                       }),
             "log/segment-0000000000000001.log: it has format 3, this program reads format 2: start "
             "the newer release that wrote it");
 }
 
-TEST_F(AcceptorLogOpenTest, ADamagedFormatIsNotTakenForAnother) {
+TEST_F(AcceptorLogOpenTest, CorruptFormatVersionIsDataLoss) {
   Open();
   log_.reset();
   std::string& identity = env_.Contents(IdentityPath("log"));
@@ -151,10 +151,10 @@ TEST_F(AcceptorLogOpenTest, ADamagedFormatIsNotTakenForAnother) {
   EXPECT_TRUE(absl::IsDataLoss(OpenStatus(Options())));
 }
 
-TEST_F(AcceptorLogOpenTest, AFullDiskIsReportedWithAWholeSegmentInReserve) {
+TEST_F(AcceptorLogOpenTest, ReportsFullDiskWithOneSegmentInReserve) {
   Open();
   WriteSlots(1, 20);
-  EXPECT_FALSE(log_->short_of_space());
+  EXPECT_FALSE(log_->low_on_space());
   env_.SetFull(true);
   uint64_t slot = 20;
   const auto write = [&] {
@@ -165,7 +165,7 @@ TEST_F(AcceptorLogOpenTest, AFullDiskIsReportedWithAWholeSegmentInReserve) {
     }
     return log_->Sync();
   };
-  while (!log_->short_of_space()) ASSERT_TRUE(write().ok());
+  while (!log_->low_on_space()) ASSERT_TRUE(write().ok());
   const uint64_t first_of_reserve = slot;
   absl::Status status;
   while (status.ok()) status = write();
@@ -177,16 +177,16 @@ TEST_F(AcceptorLogOpenTest, AFullDiskIsReportedWithAWholeSegmentInReserve) {
   EXPECT_TRUE(absl::IsResourceExhausted(log_->Sync())) << "still full";
   EXPECT_EQ(SlotsOf(log_->ReadAbove(kGroup, Slot())).size(), slot - 1) << "it can be read";
   env_.SetFull(false);
-  EXPECT_TRUE(log_->short_of_space());
+  EXPECT_TRUE(log_->low_on_space());
   ASSERT_TRUE(log_->Sync().ok());
-  EXPECT_FALSE(log_->short_of_space());
+  EXPECT_FALSE(log_->low_on_space());
   ASSERT_TRUE(write().ok());
   Open();
   EXPECT_EQ(SlotsOf(log_->ReadAbove(kGroup, Slot())).size(), slot);
   EXPECT_THAT(log_->damage(), IsEmpty());
 }
 
-TEST_F(AcceptorLogOpenTest, OnAFullDiskTheSpaceOfFreedSegmentsIsUsedAgain) {
+TEST_F(AcceptorLogOpenTest, ReusesFreedSegmentsOnFullDisk) {
   Open();
   WriteSlots(1, 60);
   env_.SetFull(true);
@@ -194,12 +194,12 @@ TEST_F(AcceptorLogOpenTest, OnAFullDiskTheSpaceOfFreedSegmentsIsUsedAgain) {
     WriteSlots(slot, slot);
     ASSERT_TRUE(log_->TruncateThrough(kGroup, Slot(slot - 30)).ok());
   }
-  EXPECT_FALSE(log_->short_of_space());
+  EXPECT_FALSE(log_->low_on_space());
 }
 
 // Its room was allocated beforehand, and damage has taken it. Of what was asked for nothing may be
 // believed, so this is no failure that passes: only a restart writes the manifest anew.
-TEST_F(AcceptorLogOpenTest, AManifestWithoutRoomOnAFullDiskEndsTheLog) {
+TEST_F(AcceptorLogOpenTest, ManifestWriteFailureOnFullDiskIsFatal) {
   Open();
   env_.SetFull(true);
   env_.Contents(ManifestPath("log", 'b')).clear();
@@ -211,13 +211,13 @@ TEST_F(AcceptorLogOpenTest, AManifestWithoutRoomOnAFullDiskEndsTheLog) {
   EXPECT_TRUE(log_->Sync().ok());
 }
 
-TEST_F(AcceptorLogOpenTest, ALogOpensOnAFullDiskAndOneThatMustWriteSaysSo) {
+TEST_F(AcceptorLogOpenTest, OpensOnFullDiskUnlessNewSegmentIsNeeded) {
   Open();
   WriteSlots(1, 20);
   log_.reset();
   env_.SetFull(true);
   Open();
-  EXPECT_TRUE(log_->short_of_space());
+  EXPECT_TRUE(log_->low_on_space());
   WriteSlots(21, 22);
   log_.reset();
   // Behind a damaged segment a new one has to begin before anything is promised.
@@ -229,7 +229,7 @@ TEST_F(AcceptorLogOpenTest, ALogOpensOnAFullDiskAndOneThatMustWriteSaysSo) {
   EXPECT_EQ(log_->State(kGroup).unknown.size(), 1);
 }
 
-TEST_F(AcceptorLogOpenTest, BadOptionsAreRefused) {
+TEST_F(AcceptorLogOpenTest, RejectsInvalidOptions) {
   AcceptorLogOptions options = Options();
   options.segment_bytes = 1000;
   EXPECT_EQ(OpenStatus(options).code(), absl::StatusCode::kInvalidArgument);

@@ -18,10 +18,10 @@ namespace {
 constexpr uint64_t kSeeds = 30;
 
 // For good: a loss of power does not bring the old byte back.
-void Rot(FaultEnv& env, const std::string& path, size_t at) {
+void CorruptByte(FaultEnv& env, const std::string& path, size_t at) {
   const auto file = env.Open(path).value();
-  const char rotten = static_cast<char>(env.Contents(path)[at] ^ 1);
-  ASSERT_TRUE(file->WriteAt(at, absl::string_view(&rotten, 1)).ok());
+  const char flipped = static_cast<char>(env.Contents(path)[at] ^ 1);
+  ASSERT_TRUE(file->WriteAt(at, absl::string_view(&flipped, 1)).ok());
   ASSERT_TRUE(file->Sync().ok());
 }
 
@@ -33,7 +33,7 @@ paxos::Ballot Promised(FaultEnv& env) {
 
 // The newer copy may have come from the page cache, after a sync that failed. A promise that was
 // read once, and perhaps told, must not hang on the other copy alone.
-TEST(AcceptorLogOrderTest, BothCopiesOfTheManifestHoldWhatAStartFound) {
+TEST(AcceptorLogOrderTest, OpenSyncsBothManifestCopies) {
   for (uint64_t seed = 0; seed < kSeeds; ++seed) {
     FaultEnv env;
     auto log = AcceptorLog::Open(&env, Options()).value();
@@ -50,14 +50,14 @@ TEST(AcceptorLogOrderTest, BothCopiesOfTheManifestHoldWhatAStartFound) {
     env.LosePower(random);
     for (const char copy : {'a', 'b'}) {
       const auto image = env.Clone();
-      Rot(*image, ManifestPath("log", copy), 10);
+      CorruptByte(*image, ManifestPath("log", copy), 10);
       EXPECT_EQ(Promised(*image), promised) << "without copy " << copy << ", seed " << seed;
     }
   }
 }
 
 // Whatever happens to the disk while a bad copy is made anew: the good one is there.
-TEST(AcceptorLogOrderTest, TheGoodCopyOfTheManifestIsNotTouchedBeforeTheOtherIsMended) {
+TEST(AcceptorLogOrderTest, RepairsCorruptManifestCopyBeforeRewritingIntactCopy) {
   FaultEnv env;
   auto log = AcceptorLog::Open(&env, Options()).value();
   ASSERT_TRUE(log->Append({{Promise(1, 5)}}).ok());
@@ -70,14 +70,14 @@ TEST(AcceptorLogOrderTest, TheGoodCopyOfTheManifestIsNotTouchedBeforeTheOtherIsM
     for (uint64_t operation = 1; !opened; ++operation) {
       const auto image = env.Clone();
       const std::string before = image->Contents(good_path);
-      Rot(*image, ManifestPath("log", bad), 10);
+      CorruptByte(*image, ManifestPath("log", bad), 10);
       image->FailFrom(operation);
       opened = AcceptorLog::Open(image.get(), Options()).ok();
       if (image->Contents(good_path) == before) continue;
       ++touched;
       Random random(operation);
       image->LosePower(random);
-      Rot(*image, good_path, 10);
+      CorruptByte(*image, good_path, 10);
       EXPECT_EQ(Promised(*image).round, 5u) << "operation " << operation;
     }
     EXPECT_GT(touched, 1) << "while it failed, too";
@@ -86,7 +86,7 @@ TEST(AcceptorLogOrderTest, TheGoodCopyOfTheManifestIsNotTouchedBeforeTheOtherIsM
 
 // Identifiers are synced when their segment is full; from then on a record that cannot be read has
 // a slot and a ballot.
-TEST(AcceptorLogOrderTest, IdentifiersOfAFullSegmentSurviveAPowerLoss) {
+TEST(AcceptorLogOrderTest, FullSegmentIdentifiersSurvivePowerLoss) {
   for (uint64_t seed = 0; seed < kSeeds; ++seed) {
     FaultEnv env;
     auto log = AcceptorLog::Open(&env, Options()).value();
@@ -99,7 +99,7 @@ TEST(AcceptorLogOrderTest, IdentifiersOfAFullSegmentSurviveAPowerLoss) {
     log.reset();
     Random random(seed);
     env.LosePower(random);
-    Rot(env, RecordsPath("log", 1), kSegmentHeaderBytes + 10);
+    CorruptByte(env, RecordsPath("log", 1), kSegmentHeaderBytes + 10);
     log = AcceptorLog::Open(&env, Options()).value();
     const GroupLogState state = log->State(kGroup);
     EXPECT_EQ(state.lost_through, paxos::Ballot()) << "seed " << seed;

@@ -17,16 +17,16 @@ using ::testing::IsEmpty;
 
 class ReopenedSlotTest : public AcceptorLogTest {
  protected:
-  static paxos::Value Named(const std::string& name) {
+  static paxos::Value ValueNamed(const std::string& name) {
     return paxos::Value::OfCommands({{{NodeId(3), 1}, name}});
   }
 
   // Slots 1 to 4 are known to be chosen; the value of 2 rots, and with `head` all that names it.
-  void LearnAndLose(bool head) {
+  void LearnAndCorrupt(bool head) {
     Open();
     Write({Promise(1, 3)});
     for (uint64_t slot = 1; slot <= 4; ++slot) {
-      Write({Learned(1, slot, Named("X" + std::to_string(slot)))});
+      Write({Learned(1, slot, ValueNamed("X" + std::to_string(slot)))});
     }
     log_.reset();
     std::string& records = env_.Contents(RecordsPath("log", 1));
@@ -44,7 +44,7 @@ class ReopenedSlotTest : public AcceptorLogTest {
   }
 
   void VoteAgain() {
-    Write({Accepted(1, 2, 7, Named("other"))});
+    Write({Accepted(1, 2, 7, ValueNamed("other"))});
     for (int restart = 0; restart < 2; ++restart) {
       EXPECT_EQ(log_->State(kGroup).chosen_hint, Slot(4));
       EXPECT_THAT(log_->State(kGroup).unknown, IsEmpty());
@@ -54,42 +54,42 @@ class ReopenedSlotTest : public AcceptorLogTest {
   }
 };
 
-TEST_F(ReopenedSlotTest, AVoteThereDoesNotPassForChosen) {
-  LearnAndLose(/*head=*/false);
+TEST_F(ReopenedSlotTest, NewVoteIsNotTreatedAsChosen) {
+  LearnAndCorrupt(/*head=*/false);
   VoteAgain();
 }
 
-TEST_F(ReopenedSlotTest, NorWhereEveryTraceWasLost) {
-  LearnAndLose(/*head=*/true);
+TEST_F(ReopenedSlotTest, NewVoteIsNotTreatedAsChosenAfterUnidentifiedLoss) {
+  LearnAndCorrupt(/*head=*/true);
   VoteAgain();
 }
 
-TEST_F(ReopenedSlotTest, ALaterRecordThatCoversItClosesIt) {
-  LearnAndLose(/*head=*/false);
+TEST_F(ReopenedSlotTest, LaterHintClosesSlot) {
+  LearnAndCorrupt(/*head=*/false);
   VoteAgain();
-  Write({Accepted(1, 5, 9, Named("X5"), /*chosen_through=*/1)});
+  Write({Accepted(1, 5, 9, ValueNamed("X5"), /*chosen_through=*/1)});
   EXPECT_THAT(log_->State(kGroup).reopened, ElementsAre(Slot(2)));
-  Write({Accepted(1, 6, 9, Named("X6"), /*chosen_through=*/4)});
+  Write({Accepted(1, 6, 9, ValueNamed("X6"), /*chosen_through=*/4)});
   EXPECT_THAT(log_->State(kGroup).reopened, IsEmpty());
   Open();
   EXPECT_THAT(log_->State(kGroup).reopened, IsEmpty());
 }
 
-TEST_F(ReopenedSlotTest, LearningItClosesIt) {
-  LearnAndLose(/*head=*/false);
+TEST_F(ReopenedSlotTest, LearnedRecordClosesSlot) {
+  LearnAndCorrupt(/*head=*/false);
   VoteAgain();
-  Write({Learned(1, 2, Named("X2"))});
+  Write({Learned(1, 2, ValueNamed("X2"))});
   EXPECT_THAT(log_->State(kGroup).reopened, IsEmpty());
   Open();
   EXPECT_THAT(log_->State(kGroup).reopened, IsEmpty());
 }
 
 // The value learned is still held; a vote does not take its place.
-TEST_F(ReopenedSlotTest, AVoteInASlotThatIsStillHeldOpensNothing) {
-  LearnAndLose(/*head=*/false);
-  Write({Accepted(1, 3, 7, Named("other"))});
+TEST_F(ReopenedSlotTest, VoteDoesNotReopenIntactSlot) {
+  LearnAndCorrupt(/*head=*/false);
+  Write({Accepted(1, 3, 7, ValueNamed("other"))});
   EXPECT_THAT(log_->State(kGroup).reopened, IsEmpty());
-  EXPECT_EQ(log_->ReadValues(kGroup, Slot(3), Slot(3), 1).value()[0].value, Named("X3"));
+  EXPECT_EQ(log_->ReadValues(kGroup, Slot(3), Slot(3), 1).value()[0].value, ValueNamed("X3"));
 }
 
 }  // namespace

@@ -16,7 +16,7 @@ namespace {
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
-TEST_F(AcceptorLogTest, ANewLogIsEmpty) {
+TEST_F(AcceptorLogTest, NewLogIsEmpty) {
   Open();
   EXPECT_EQ(log_->State(kGroup).promised, paxos::Ballot());
   EXPECT_EQ(log_->State(kGroup).truncated_through, Slot());
@@ -24,7 +24,7 @@ TEST_F(AcceptorLogTest, ANewLogIsEmpty) {
   EXPECT_TRUE(absl::IsOutOfRange(log_->ReadValues(kGroup, Slot(1), Slot(9), 1000).status()));
 }
 
-TEST_F(AcceptorLogTest, ReopeningFindsEverythingSynced) {
+TEST_F(AcceptorLogTest, ReopenRecoversSyncedRecords) {
   Open();
   Write({Promise(1, 5), Accepted(1, 1, 5, ValueOf(10)), Learned(1, 2, ValueOf(20)),
          Accepted(2, 4, 3, ValueOf(30), 1)});
@@ -41,7 +41,7 @@ TEST_F(AcceptorLogTest, ReopeningFindsEverythingSynced) {
   EXPECT_EQ(values[1].ballot, paxos::Ballot());
 }
 
-TEST_F(AcceptorLogTest, HighestBallotThenNewestThenLearnedWins) {
+TEST_F(AcceptorLogTest, PrefersLearnedThenHighestBallotThenNewest) {
   Open();
   const auto value = [&] { return log_->ReadValues(kGroup, Slot(1), Slot(1), 1).value()[0].value; };
   Write({Accepted(1, 1, 5, ValueOf(50))});
@@ -56,7 +56,7 @@ TEST_F(AcceptorLogTest, HighestBallotThenNewestThenLearnedWins) {
   EXPECT_EQ(value(), ValueOf(60));
 }
 
-TEST_F(AcceptorLogTest, ALearnedRecordProvesThatItsPrefixIsChosen) {
+TEST_F(AcceptorLogTest, LearnedRecordAdvancesChosenHint) {
   Open();
   Write(
       {Accepted(1, 1, 5, ValueOf(10)), Learned(1, 2, ValueOf(20)), Accepted(1, 3, 5, ValueOf(30))});
@@ -65,7 +65,7 @@ TEST_F(AcceptorLogTest, ALearnedRecordProvesThatItsPrefixIsChosen) {
   EXPECT_EQ(log_->State(kGroup).chosen_hint, Slot(2));
 }
 
-TEST_F(AcceptorLogTest, AnAcceptedRecordPromisesItsBallot) {
+TEST_F(AcceptorLogTest, AcceptedRecordImpliesPromise) {
   Open();
   Write({Accepted(1, 1, 8, ValueOf(1))});
   EXPECT_EQ(log_->State(kGroup).promised, (paxos::Ballot{8, NodeId(1)}));
@@ -74,7 +74,7 @@ TEST_F(AcceptorLogTest, AnAcceptedRecordPromisesItsBallot) {
   EXPECT_EQ(log_->State(kGroup).promised, (paxos::Ballot{8, NodeId(1)}));
 }
 
-TEST_F(AcceptorLogTest, OneSyncHoweverManyRecordsAndGroups) {
+TEST_F(AcceptorLogTest, BatchesRecordsAndGroupsIntoOneSync) {
   Open();
   Write({Promise(1, 1), Promise(2, 1)});
   const uint64_t before = env_.file_syncs();
@@ -90,7 +90,7 @@ TEST_F(AcceptorLogTest, OneSyncHoweverManyRecordsAndGroups) {
   EXPECT_EQ(env_.file_syncs(), before + 1) << "nothing to do";
 }
 
-TEST_F(AcceptorLogTest, ReadValuesStopsAtGapsLimitsAndTheLastSlot) {
+TEST_F(AcceptorLogTest, ReadValuesStopsAtGapLimitOrLastSlot) {
   Open();
   for (const uint64_t slot : {1, 2, 3, 5, 6}) Write({Accepted(1, slot, 1, ValueOf(slot, 1000))});
   EXPECT_THAT(SlotsOf(log_->ReadValues(kGroup, Slot(1), Slot(9), 1 << 20)), ElementsAre(1, 2, 3));
@@ -102,7 +102,7 @@ TEST_F(AcceptorLogTest, ReadValuesStopsAtGapsLimitsAndTheLastSlot) {
   EXPECT_THAT(SlotsOf(log_->ReadAbove(kGroup, Slot(2))), ElementsAre(3, 5, 6));
 }
 
-TEST_F(AcceptorLogTest, TruncateThroughRecyclesWholeSegmentsAndKeepsTheRest) {
+TEST_F(AcceptorLogTest, TruncateRecyclesOnlyObsoleteSegments) {
   Open();
   WriteSlots(1, 60);
   const uint64_t full = log_->SizeBytes();
@@ -118,7 +118,7 @@ TEST_F(AcceptorLogTest, TruncateThroughRecyclesWholeSegmentsAndKeepsTheRest) {
   EXPECT_EQ(SlotsOf(log_->ReadAbove(kGroup, Slot(40))).size(), 20);
 }
 
-TEST_F(AcceptorLogTest, ASlowGroupKeepsItsSegments) {
+TEST_F(AcceptorLogTest, LaggingGroupRetainsSegments) {
   Open();
   Write({Accepted(2, 1, 1, ValueOf(1))});
   WriteSlots(1, 60);
@@ -129,7 +129,7 @@ TEST_F(AcceptorLogTest, ASlowGroupKeepsItsSegments) {
   EXPECT_LT(log_->SizeBytes(), full);
 }
 
-TEST_F(AcceptorLogTest, RecycledSegmentsNeverShowTheirOldRecords) {
+TEST_F(AcceptorLogTest, RecycledSegmentsDoNotExposeOldRecords) {
   Open();
   for (uint64_t round = 0; round < 8; ++round) {
     WriteSlots(round * 30 + 1, round * 30 + 30);
@@ -142,7 +142,7 @@ TEST_F(AcceptorLogTest, RecycledSegmentsNeverShowTheirOldRecords) {
   EXPECT_LE(env_.Paths().size(), 4 + 2 * 4);
 }
 
-TEST_F(AcceptorLogTest, ARecycledSegmentUnderAReadIsATruncatedSlotNotDamage) {
+TEST_F(AcceptorLogTest, RecyclingDuringReadReturnsOutOfRange) {
   Open();
   WriteSlots(1, 60);
   env_.during_read = [&] {
@@ -153,14 +153,14 @@ TEST_F(AcceptorLogTest, ARecycledSegmentUnderAReadIsATruncatedSlotNotDamage) {
             absl::StatusCode::kOutOfRange);
 }
 
-TEST_F(AcceptorLogTest, AnOversizedValueIsRefusedAndHarmsNothing) {
+TEST_F(AcceptorLogTest, RejectsOversizedValueAndStaysUsable) {
   Open();
   EXPECT_EQ(log_->Append({{Accepted(1, 1, 1, ValueOf(1, 64 << 10))}}).code(),
             absl::StatusCode::kInvalidArgument);
   Write({Accepted(1, 1, 1, ValueOf(2))});
 }
 
-TEST_F(AcceptorLogTest, AfterAFailedSyncEverythingIsRefusedWithTheFirstError) {
+TEST_F(AcceptorLogTest, SyncErrorIsSticky) {
   Open();
   Write({Accepted(1, 1, 1, ValueOf(1))});
   env_.FailFrom(2);  // the write succeeds, the sync does not
@@ -175,7 +175,7 @@ TEST_F(AcceptorLogTest, AfterAFailedSyncEverythingIsRefusedWithTheFirstError) {
   EXPECT_EQ(log_->ReadAbove(kGroup, Slot()).status(), first);
 }
 
-TEST_F(AcceptorLogTest, ADurableTruncationIsRememberedEvenIfItFreesNothing) {
+TEST_F(AcceptorLogTest, PersistsDurableTruncationThatFreesNoSegment) {
   Open();
   WriteSlots(1, 5);
   ASSERT_TRUE(log_->TruncateThrough(kGroup, Slot(3)).ok());
@@ -205,7 +205,7 @@ TEST_F(AcceptorLogTest, SegmentSizeMayChangeBetweenRuns) {
 }
 
 // On the real filesystem, with the thread that prepares spares.
-TEST(AcceptorLogPosixTest, ReadersRunBesideWritingTruncatingAndRecycling) {
+TEST(AcceptorLogPosixTest, ReadsConcurrentlyWithWritesAndTruncation) {
   testing::TempDir dir;
   AcceptorLogOptions options = Options(dir / "log");
   options.spare_segments = 2;

@@ -71,14 +71,14 @@ class DamagedLogTest : public testing::Test {
   }
 
   void Write(AcceptorLog& log, const std::vector<paxos::Record>& records) {
-    twin_.records.insert(twin_.records.end(), records.begin(), records.end());
+    model_.records.insert(model_.records.end(), records.begin(), records.end());
     EXPECT_TRUE(log.Append(records).ok());
     EXPECT_TRUE(log.Sync().ok());
   }
 
   // Opens the image and checks that it loses nothing silently. Nothing when it refuses to open.
-  std::optional<Outcome> Inspect(FaultEnv& env, const std::string& what) {
-    SCOPED_TRACE(what);
+  std::optional<Outcome> Inspect(FaultEnv& env, const std::string& label) {
+    SCOPED_TRACE(label);
     const auto log = AcceptorLog::Open(&env, DamagedLogOptions());
     if (!log.ok()) {
       EXPECT_TRUE(absl::IsDataLoss(log.status()) || absl::IsFailedPrecondition(log.status()))
@@ -89,7 +89,7 @@ class DamagedLogTest : public testing::Test {
   }
 
   Outcome Inspect(const AcceptorLog& log) {
-    const TwinGroup expected = twin_.Replay(kGroup, twin_.records.size());
+    const ModelGroup expected = model_.Replay(kGroup, model_.records.size());
     const GroupLogState state = log.State(kGroup);
     EXPECT_EQ(state.promised, expected.promised);
     std::map<Slot, paxos::Ballot> unknown;
@@ -107,9 +107,10 @@ class DamagedLogTest : public testing::Test {
       if (read) continue;
       outcome.intact = false;
       const paxos::Ballot voted = HighestVote(slot);
-      const bool votes_told = (it != found.end() && it->second.ballot == voted) ||
-                              (unknown.contains(slot) && unknown[slot] >= voted);
-      EXPECT_TRUE((unknown.contains(slot) && votes_told) || state.lost_through == expected.promised)
+      const bool votes_reported = (it != found.end() && it->second.ballot == voted) ||
+                                  (unknown.contains(slot) && unknown[slot] >= voted);
+      EXPECT_TRUE((unknown.contains(slot) && votes_reported) ||
+                  state.lost_through == expected.promised)
           << "slot " << slot << " is gone";
       if (it != found.end()) {
         EXPECT_TRUE(unknown.contains(slot) || slot > state.chosen_hint)
@@ -126,7 +127,7 @@ class DamagedLogTest : public testing::Test {
 
   paxos::Ballot HighestVote(Slot slot) const {
     paxos::Ballot highest;
-    for (const paxos::Record& record : twin_.records) {
+    for (const paxos::Record& record : model_.records) {
       const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body);
       if (accepted && accepted->slot == slot) highest = std::max(highest, accepted->ballot);
     }
@@ -134,7 +135,7 @@ class DamagedLogTest : public testing::Test {
   }
 
   bool WasWritten(const paxos::AcceptedValue& value) const {
-    for (const paxos::Record& record : twin_.records) {
+    for (const paxos::Record& record : model_.records) {
       const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body);
       if (accepted && accepted->slot == value.slot && accepted->ballot == value.ballot) return true;
       const auto* learned = std::get_if<paxos::LearnedRecord>(&record.body);
@@ -145,18 +146,18 @@ class DamagedLogTest : public testing::Test {
 
   // The life after the damage: what is unknown is voted for or learned again, what is lost without
   // a trace is repaired, and the log goes on. Restarts then find nothing wrong any more.
-  void Heal(FaultEnv& env, const std::string& what) {
-    SCOPED_TRACE(what);
-    LogTwin twin = twin_;
+  void RepairAndVerify(FaultEnv& env, const std::string& label) {
+    SCOPED_TRACE(label);
+    LogModel model = model_;
     auto log = AcceptorLog::Open(&env, DamagedLogOptions()).value();
-    std::vector<paxos::Record> healing = {Promise(1, 9)};
+    std::vector<paxos::Record> repairs = {Promise(1, 9)};
     for (const auto& vote : log->State(kGroup).unknown) {
       const uint64_t slot = vote.slot.value();
-      healing.push_back(slot % 2 ? Accepted(1, slot, 9, ValueOf(900 + slot))
+      repairs.push_back(slot % 2 ? Accepted(1, slot, 9, ValueOf(900 + slot))
                                  : Learned(1, slot, ValueOf(900 + slot)));
     }
-    healing.push_back(Repaired(1));
-    ASSERT_TRUE(log->Append(healing).ok());
+    repairs.push_back(Repaired(1));
+    ASSERT_TRUE(log->Append(repairs).ok());
     ASSERT_TRUE(log->Sync().ok());
     for (int restart = 0; restart < 2; ++restart) {
       EXPECT_THAT(log->State(kGroup).unknown, testing::IsEmpty());
@@ -180,7 +181,7 @@ class DamagedLogTest : public testing::Test {
   }
 
   FaultEnv env_;
-  LogTwin twin_;
+  LogModel model_;
 };
 
 }  // namespace synod::storage

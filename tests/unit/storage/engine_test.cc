@@ -31,7 +31,7 @@ std::string Key(uint64_t number) {
 }
 
 // Does not compress, so that sizes mean something.
-std::string Noise(Random& random, size_t bytes) {
+std::string RandomBytes(Random& random, size_t bytes) {
   std::string noise;
   while (noise.size() < bytes) noise.push_back(static_cast<char>(random.Next()));
   return noise;
@@ -71,7 +71,7 @@ class EngineTest : public ::testing::TestWithParam<EngineKind> {
   std::unique_ptr<EngineUnderTest> under_test_;
 };
 
-TEST_P(EngineTest, ReadsBackWhatWasWrittenPerColumn) {
+TEST_P(EngineTest, ReadsBackWritesPerColumn) {
   Put(Column::kMeta, "k", "meta");
   Put(Column::kCurrent, "k", "current");
   EXPECT_EQ(GetOr(engine(), Column::kMeta, "k", "-"), "meta");
@@ -87,7 +87,7 @@ TEST_P(EngineTest, EmptyAndBinaryKeysAndValues) {
   EXPECT_EQ(GetOr(engine(), Column::kCurrent, "a", "-"), binary);
 }
 
-TEST_P(EngineTest, LaterChangesInABatchWin) {
+TEST_P(EngineTest, LastWriteInBatchWins) {
   const auto batch = engine().NewBatch();
   batch->Put(Column::kCurrent, "a", "1");
   batch->Delete(Column::kCurrent, "a");
@@ -98,7 +98,7 @@ TEST_P(EngineTest, LaterChangesInABatchWin) {
   EXPECT_THAT(Collect(engine(), Column::kCurrent), ElementsAre(std::pair("b", "2")));
 }
 
-TEST_P(EngineTest, IteratorStaysWithinItsBounds) {
+TEST_P(EngineTest, IteratorRespectsBounds) {
   for (const char* key : {"a", "b", "c", "d", "e"}) Put(Column::kCurrent, key, "");
   const auto it = engine().NewIterator(Column::kCurrent, "b", "d");
   it->SeekToFirst();
@@ -111,7 +111,7 @@ TEST_P(EngineTest, IteratorStaysWithinItsBounds) {
   EXPECT_FALSE(it->Valid());
 }
 
-TEST_P(EngineTest, EmptyUpperBoundReachesTheEnd) {
+TEST_P(EngineTest, EmptyUpperBoundIsUnbounded) {
   Put(Column::kHistory, "a", "1");
   Put(Column::kHistory, "\xff\xff", "2");
   const auto it = engine().NewIterator(Column::kHistory, "a", "");
@@ -120,7 +120,7 @@ TEST_P(EngineTest, EmptyUpperBoundReachesTheEnd) {
   EXPECT_EQ(it->key(), "\xff\xff");
 }
 
-TEST_P(EngineTest, ASnapshotSeesNoLaterWriteInAnyColumn) {
+TEST_P(EngineTest, SnapshotIgnoresLaterWrites) {
   Put(Column::kCurrent, "a", "old");
   Put(Column::kMeta, "m", "old");
   const auto snapshot = engine().Snapshot();
@@ -137,7 +137,7 @@ TEST_P(EngineTest, ASnapshotSeesNoLaterWriteInAnyColumn) {
   EXPECT_EQ(GetOr(engine(), Column::kCurrent, "a", "-"), "new");
 }
 
-TEST_P(EngineTest, ACrashLosesExactlyWhatWasNotFlushed) {
+TEST_P(EngineTest, CrashLosesOnlyUnflushedWrites) {
   Put(Column::kMeta, "applied", "1");
   Put(Column::kCurrent, "a", "1");
   ASSERT_TRUE(engine().Flush().ok());
@@ -149,7 +149,7 @@ TEST_P(EngineTest, ACrashLosesExactlyWhatWasNotFlushed) {
   EXPECT_EQ(GetOr(engine(), Column::kHistory, "h", "-"), "-");
 }
 
-TEST_P(EngineTest, DurableMetaIsWhatACrashWouldLeave) {
+TEST_P(EngineTest, DurableMetaMatchesStateAfterCrash) {
   std::string value;
   EXPECT_FALSE(engine().GetDurableMeta("applied", &value).value());
   Put(Column::kMeta, "applied", "1");
@@ -164,9 +164,9 @@ TEST_P(EngineTest, DurableMetaIsWhatACrashWouldLeave) {
   EXPECT_EQ(GetOr(engine(), Column::kMeta, "applied", "-"), "1");
 }
 
-TEST_P(EngineTest, DropRangeFreesSpaceAndTouchesNothingElse) {
+TEST_P(EngineTest, DropRangeFreesSpaceAndKeepsOtherKeys) {
   Random random(1);
-  for (uint64_t i = 0; i < 3000; ++i) Put(Column::kHistory, Key(i), Noise(random, 1000));
+  for (uint64_t i = 0; i < 3000; ++i) Put(Column::kHistory, Key(i), RandomBytes(random, 1000));
   Put(Column::kCurrent, Key(10), "kept");
   ASSERT_TRUE(engine().Flush().ok());
   // Files become droppable as they sink below the top level, which happens in the background.
@@ -181,7 +181,7 @@ TEST_P(EngineTest, DropRangeFreesSpaceAndTouchesNothingElse) {
   EXPECT_EQ(Collect(engine(), Column::kHistory, Key(2500)).size(), 500);
 }
 
-TEST_P(EngineTest, DropRangeOfNothingIsHarmless) {
+TEST_P(EngineTest, DropEmptyRangeIsNoOp) {
   for (uint64_t i = 0; i < 10; ++i) Put(Column::kHistory, Key(i), "v");
   ASSERT_TRUE(engine().DropRange(Column::kHistory, Key(4), Key(4)).ok());
   ASSERT_TRUE(engine().DropRange(Column::kHistory, Key(5), Key(4)).ok());
@@ -189,9 +189,9 @@ TEST_P(EngineTest, DropRangeOfNothingIsHarmless) {
   EXPECT_EQ(Collect(engine(), Column::kHistory).size(), 10);
 }
 
-TEST_P(EngineTest, DefragmentGivesBackTheRoomOfWhatWasErased) {
+TEST_P(EngineTest, DefragmentReclaimsDeletedSpace) {
   Random random(2);
-  for (uint64_t i = 0; i < 3000; ++i) Put(Column::kCurrent, Key(i), Noise(random, 1000));
+  for (uint64_t i = 0; i < 3000; ++i) Put(Column::kCurrent, Key(i), RandomBytes(random, 1000));
   ASSERT_TRUE(engine().Flush().ok());
   EXPECT_GT(engine().SizeBytes(), 3'000'000);
   const auto batch = engine().NewBatch();
@@ -205,7 +205,7 @@ TEST_P(EngineTest, DefragmentGivesBackTheRoomOfWhatWasErased) {
   EXPECT_GE(Collect(engine(), Column::kCurrent, "").size(), 100);
 }
 
-TEST_P(EngineTest, ACheckpointIsAnEngineOfItsOwn) {
+TEST_P(EngineTest, CheckpointOpensAsIndependentEngine) {
   Put(Column::kCurrent, "a", "1");
   Put(Column::kMeta, "applied", "1");
   ASSERT_TRUE(under_test_->Checkpoint("copy").ok());
@@ -217,10 +217,10 @@ TEST_P(EngineTest, ACheckpointIsAnEngineOfItsOwn) {
   EXPECT_EQ(GetOr(engine(), Column::kMeta, "applied", "-"), "1");
 }
 
-TEST_P(EngineTest, SizesGrowWithTheData) {
+TEST_P(EngineTest, SizesGrowWithData) {
   const uint64_t before = engine().SizeBytes();
   Random random(1);
-  for (uint64_t i = 0; i < 1000; ++i) Put(Column::kCurrent, Key(i), Noise(random, 1000));
+  for (uint64_t i = 0; i < 1000; ++i) Put(Column::kCurrent, Key(i), RandomBytes(random, 1000));
   EXPECT_GE(engine().SizeBytes(), before + 900'000);
   EXPECT_GT(engine().SizeInUseBytes(), 900'000);
   EXPECT_LE(engine().SizeInUseBytes(), engine().SizeBytes());
@@ -228,7 +228,7 @@ TEST_P(EngineTest, SizesGrowWithTheData) {
 
 // Against a std::map: random batches, flushes and crashes. An engine may flush by itself, so a
 // crash leaves the state after some batch since the last Flush.
-TEST_P(EngineTest, AgreesWithAMap) {
+TEST_P(EngineTest, MatchesReferenceModel) {
   Random random(20);
   using State = std::map<std::string, std::string>;
   State live;
@@ -264,7 +264,7 @@ TEST_P(EngineTest, AgreesWithAMap) {
   }
 }
 
-TEST_P(EngineTest, ReadersRunBesideTheWriter) {
+TEST_P(EngineTest, ConcurrentReadsSeeAtomicBatches) {
   std::atomic<bool> stop = false;
   std::thread reader([&] {
     while (!stop) {

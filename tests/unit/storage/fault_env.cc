@@ -19,7 +19,7 @@ class FaultEnv::OpenFile final : public File {
 
   absl::Status WriteAt(uint64_t offset, absl::string_view data) override {
     // A write that fails may still have reached the page cache.
-    const absl::Status status = env_->Count();
+    const absl::Status status = env_->CountOperation();
     if (env_->full_ && inode_->data.size() < offset + data.size()) {
       return absl::ResourceExhaustedError("write: no space left");
     }
@@ -42,7 +42,7 @@ class FaultEnv::OpenFile final : public File {
   }
 
   absl::Status Sync() override {
-    if (absl::Status status = env_->Count(); !status.ok()) return status;
+    if (absl::Status status = env_->CountOperation(); !status.ok()) return status;
     ++env_->file_syncs_;
     inode_->durable.resize(inode_->data.size());
     for (const uint64_t sector : inode_->dirty) {
@@ -86,7 +86,7 @@ void FaultEnv::MakeUnreadable(const std::string& path, uint64_t offset, uint64_t
   }
 }
 
-absl::Status FaultEnv::Count() {
+absl::Status FaultEnv::CountOperation() {
   ++operations_;
   if (fail_from_ && operations_ >= *fail_from_) return absl::InternalError("injected failure");
   return absl::OkStatus();
@@ -135,7 +135,7 @@ absl::StatusOr<std::unique_ptr<File>> FaultEnv::Open(const std::string& path) {
 
 absl::StatusOr<std::unique_ptr<File>> FaultEnv::CreateZeroed(const std::string& path,
                                                              uint64_t size) {
-  if (absl::Status status = Count(); !status.ok()) return status;
+  if (absl::Status status = CountOperation(); !status.ok()) return status;
   if (names_.contains(path)) return absl::AlreadyExistsError(absl::StrCat("create ", path));
   if (full_) return absl::ResourceExhaustedError(absl::StrCat("create ", path, ": no space left"));
   auto inode = std::make_shared<Inode>();
@@ -145,7 +145,7 @@ absl::StatusOr<std::unique_ptr<File>> FaultEnv::CreateZeroed(const std::string& 
 }
 
 absl::Status FaultEnv::Rename(const std::string& from, const std::string& to) {
-  if (absl::Status status = Count(); !status.ok()) return status;
+  if (absl::Status status = CountOperation(); !status.ok()) return status;
   const auto found = names_.find(from);
   if (found == names_.end()) return absl::NotFoundError(absl::StrCat("rename ", from));
   ChangeNames({{to, found->second}, {from, nullptr}});
@@ -153,14 +153,14 @@ absl::Status FaultEnv::Rename(const std::string& from, const std::string& to) {
 }
 
 absl::Status FaultEnv::Remove(const std::string& path) {
-  if (absl::Status status = Count(); !status.ok()) return status;
+  if (absl::Status status = CountOperation(); !status.ok()) return status;
   if (!names_.contains(path)) return absl::NotFoundError(absl::StrCat("remove ", path));
   ChangeNames({{path, nullptr}});
   return absl::OkStatus();
 }
 
 absl::Status FaultEnv::SyncDir(const std::string& dir) {
-  if (absl::Status status = Count(); !status.ok()) return status;
+  if (absl::Status status = CountOperation(); !status.ok()) return status;
   std::vector<NameChange> others;
   for (NameChange& change : name_changes_) {
     const std::string& path = change.front().first;

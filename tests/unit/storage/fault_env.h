@@ -70,7 +70,7 @@ class FaultEnv final : public Env {
   };
   using Names = std::map<std::string, std::shared_ptr<Inode>>;
 
-  absl::Status Count();
+  absl::Status CountOperation();
   // One change of directories: names that come (with a file) and go (without).
   using NameChange = std::vector<std::pair<std::string, std::shared_ptr<Inode>>>;
   void ChangeNames(NameChange change);

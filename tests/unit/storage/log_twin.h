@@ -46,20 +46,20 @@ inline paxos::Record Repaired(uint64_t group) {
   return {GroupId(group), paxos::RepairedRecord{}};
 }
 
-struct TwinGroup {
+struct ModelGroup {
   paxos::Ballot promised;
   bool may_vote = false;
   std::map<NodeId, uint64_t> incarnations;
   std::map<Slot, paxos::AcceptedValue> slots;
 };
 
-class LogTwin {
+class LogModel {
  public:
   std::vector<paxos::Record> records;
 
   // What the first `count` records add up to.
-  TwinGroup Replay(GroupId group, size_t count) const {
-    TwinGroup state;
+  ModelGroup Replay(GroupId group, size_t count) const {
+    ModelGroup state;
     for (size_t i = 0; i < count; ++i) {
       if (records[i].group != group) continue;
       if (const auto* promise = std::get_if<paxos::PromiseRecord>(&records[i].body)) {
@@ -73,8 +73,8 @@ class LogTwin {
         state.slots[accepted->slot] = {accepted->slot, accepted->ballot, accepted->value};
       } else if (const auto* chosen = std::get_if<paxos::LearnedRecord>(&records[i].body)) {
         state.slots[chosen->slot] = {chosen->slot, paxos::Ballot(), chosen->value};
-      } else if (const auto* met = std::get_if<paxos::MetRecord>(&records[i].body)) {
-        state.incarnations = met->incarnations;
+      } else if (const auto* peers = std::get_if<paxos::PeerIncarnationsRecord>(&records[i].body)) {
+        state.incarnations = peers->incarnations;
       } else if (const auto* may_vote = std::get_if<paxos::MayVoteRecord>(&records[i].body)) {
         state.may_vote = true;
         state.incarnations = may_vote->incarnations;
@@ -86,7 +86,7 @@ class LogTwin {
   // Whether the log holds, for this group, exactly what the first `count` records add up to, as far
   // as it is not truncated.
   bool Matches(const AcceptorLog& log, GroupId group, size_t count) const {
-    const TwinGroup expected = Replay(group, count);
+    const ModelGroup expected = Replay(group, count);
     const Slot truncated = log.State(group).truncated_through;
     const auto values = log.ReadAbove(group, truncated);
     if (!values.ok()) return false;

@@ -20,7 +20,7 @@ class PosixEnvTest : public ::testing::Test {
   Env& env_ = *Env::Posix();
 };
 
-TEST_F(PosixEnvTest, CreateZeroedAllocatesItsBlocksAndReadsAsZero) {
+TEST_F(PosixEnvTest, CreateZeroedAllocatesZeroFilledBlocks) {
   const uint64_t size = (3 << 20) + 5;
   const auto file = env_.CreateZeroed(dir_ / "f", size).value();
   EXPECT_EQ(file->Size().value(), size);
@@ -31,17 +31,17 @@ TEST_F(PosixEnvTest, CreateZeroedAllocatesItsBlocksAndReadsAsZero) {
   EXPECT_GE(static_cast<uint64_t>(info.st_blocks) * 512, size) << "sparse: writes would allocate";
 }
 
-TEST_F(PosixEnvTest, CreateZeroedRefusesATakenPath) {
+TEST_F(PosixEnvTest, CreateZeroedRejectsExistingPath) {
   ASSERT_TRUE(env_.CreateZeroed(dir_ / "f", 1).ok());
   EXPECT_EQ(env_.CreateZeroed(dir_ / "f", 1).status().code(), absl::StatusCode::kAlreadyExists);
 }
 
-TEST_F(PosixEnvTest, AFileTooLargeForTheDiskIsRefusedAtOnceAndLeavesNothing) {
+TEST_F(PosixEnvTest, CreateZeroedCleansUpOversizedFile) {
   EXPECT_FALSE(env_.CreateZeroed(dir_ / "f", uint64_t{1} << 50).ok());
   EXPECT_TRUE(absl::IsNotFound(env_.Open(dir_ / "f").status()));
 }
 
-TEST_F(PosixEnvTest, EmptyDirectoriesAreRemovedAndOthersAreNot) {
+TEST_F(PosixEnvTest, RemovesOnlyEmptyDirectories) {
   ASSERT_TRUE(env_.CreateDirs(dir_ / "d").ok());
   ASSERT_TRUE(env_.CreateZeroed(dir_ / "d/f", 1).ok());
   EXPECT_FALSE(env_.Remove(dir_ / "d").ok());
@@ -62,7 +62,7 @@ TEST_F(PosixEnvTest, WritesReadBackAfterReopening) {
   EXPECT_EQ(file->ReadAt(50, 1).value(), "");
 }
 
-TEST_F(PosixEnvTest, ErrorsNameThePathAndTheReason) {
+TEST_F(PosixEnvTest, ErrorsIncludePathAndReason) {
   const absl::Status status = env_.Open(dir_ / "absent").status();
   EXPECT_EQ(status.code(), absl::StatusCode::kNotFound);
   EXPECT_THAT(std::string(status.message()), HasSubstr(dir_ / "absent"));

@@ -25,13 +25,13 @@ class RocksdbEngineTest : public ::testing::Test {
   testing::TempDir dir_;
 };
 
-TEST_F(RocksdbEngineTest, DefragmentEndsWhenItIsCancelled) {
+TEST_F(RocksdbEngineTest, DefragmentCanBeCancelled) {
   const auto engine = OpenRocksdbEngine(Options()).value();
   std::atomic<bool> cancel{true};
   EXPECT_EQ(engine->Defragment(&cancel).code(), absl::StatusCode::kCancelled);
 }
 
-TEST_F(RocksdbEngineTest, AVerificationReadsEveryTableUnlessItIsCancelled) {
+TEST_F(RocksdbEngineTest, VerifyReadsEveryTableUnlessCancelled) {
   constexpr int kTables = 3;
   for (int i = 0; i < kTables; ++i) {
     const auto engine = OpenRocksdbEngine(Options()).value();
@@ -41,16 +41,16 @@ TEST_F(RocksdbEngineTest, AVerificationReadsEveryTableUnlessItIsCancelled) {
   }
   RocksdbEngineOptions options = Options();
   options.verify = true;
-  int asked = 0;
-  options.cancelled = [&asked] { return ++asked > kTables; };
+  int polls = 0;
+  options.cancelled = [&polls] { return ++polls > kTables; };
   EXPECT_TRUE(OpenRocksdbEngine(options).ok());
-  EXPECT_EQ(asked, kTables);
-  asked = kTables - 1;
+  EXPECT_EQ(polls, kTables);
+  polls = kTables - 1;
   EXPECT_EQ(OpenRocksdbEngine(options).status().code(), absl::StatusCode::kCancelled);
-  EXPECT_EQ(asked, kTables + 1);
+  EXPECT_EQ(polls, kTables + 1);
 }
 
-TEST_F(RocksdbEngineTest, TwoOwnersOfOneDirectoryAreRefused) {
+TEST_F(RocksdbEngineTest, RejectsSecondOpenOfDirectory) {
   const auto engine = OpenRocksdbEngine(Options());
   ASSERT_TRUE(engine.ok()) << engine.status();
   const absl::Status second = OpenRocksdbEngine(Options()).status();
@@ -58,14 +58,14 @@ TEST_F(RocksdbEngineTest, TwoOwnersOfOneDirectoryAreRefused) {
   EXPECT_THAT(std::string(second.message()), HasSubstr(Options().dir));
 }
 
-TEST_F(RocksdbEngineTest, AFileInTheWayIsAClearError) {
+TEST_F(RocksdbEngineTest, FailsWhenPathIsNotDirectory) {
   std::ofstream(dir_ / "engine") << "not a directory";
   const absl::Status status = OpenRocksdbEngine(Options()).status();
   EXPECT_FALSE(status.ok());
   EXPECT_THAT(std::string(status.message()), HasSubstr(Options().dir));
 }
 
-TEST_F(RocksdbEngineTest, DamagedDataIsDataLossNotAWrongAnswer) {
+TEST_F(RocksdbEngineTest, CorruptionReturnsDataLoss) {
   {
     const auto engine = OpenRocksdbEngine(Options()).value();
     const auto batch = engine->NewBatch();

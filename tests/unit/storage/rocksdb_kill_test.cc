@@ -34,9 +34,9 @@ std::string CurrentKeyOf(uint64_t applied) {
 }
 
 // Children report by their exit code alone; what went wrong is on stderr.
-void Require(bool condition, absl::string_view what) {
+void Require(bool condition, absl::string_view message) {
   if (condition) return;
-  std::cerr << what << std::endl;
+  std::cerr << message << std::endl;
   ::_exit(1);
 }
 
@@ -64,7 +64,7 @@ uint64_t DurableApplied(Engine& engine) {
 }
 
 // Exactly the state after batch number `applied`, in every column.
-void RequireWhole(const Engine& engine) {
+void RequireConsistent(const Engine& engine) {
   const uint64_t applied = Applied(engine);
   uint64_t expected = 0;
   const auto history = engine.NewIterator(Column::kHistory, "", "");
@@ -81,7 +81,7 @@ void RequireWhole(const Engine& engine) {
 }
 
 // Writes for ever, flushing by itself, and reports on `out` what GetDurableMeta says.
-void WriteForEver(const std::string& dir, int out) {
+void WriteForever(const std::string& dir, int out) {
   const auto engine = OpenOrDie(dir);
   for (uint64_t applied = Applied(*engine) + 1;; ++applied) {
     const auto batch = engine->NewBatch();
@@ -107,15 +107,15 @@ pid_t Fork(const std::function<void()>& work) {
   return child;
 }
 
-TEST(RocksdbKillTest, AKilledProcessLeavesAWholeStateNoOlderThanItsDurableMeta) {
+TEST(RocksdbKillTest, RecoversConsistentDurableStateAfterKill) {
   testing::TempDir temp;
   const std::string dir = temp / "engine";
   Random random(3);
   uint64_t advances = 0;
-  for (int life = 0; life < 8; ++life) {
+  for (int boot = 0; boot < 8; ++boot) {
     int pipe[2];
     ASSERT_EQ(::pipe(pipe), 0);
-    const pid_t writer = Fork([&] { WriteForEver(dir, pipe[1]); });
+    const pid_t writer = Fork([&] { WriteForever(dir, pipe[1]); });
     ::close(pipe[1]);
     uint64_t durable = 0;
     for (uint64_t reports = random.Between(10, 150); reports > 0; --reports) {
@@ -132,12 +132,12 @@ TEST(RocksdbKillTest, AKilledProcessLeavesAWholeStateNoOlderThanItsDurableMeta) 
 
     const pid_t reader = Fork([&] {
       const auto engine = OpenOrDie(dir);
-      RequireWhole(*engine);
+      RequireConsistent(*engine);
       Require(Applied(*engine) >= durable, "lost what was said to be durable");
       Require(DurableApplied(*engine) == Applied(*engine), "what was found is not durable");
     });
     ASSERT_EQ(::waitpid(reader, &status, 0), reader);
-    ASSERT_TRUE(WIFEXITED(status) && WEXITSTATUS(status) == 0) << "life " << life;
+    ASSERT_TRUE(WIFEXITED(status) && WEXITSTATUS(status) == 0) << "life " << boot;
   }
   EXPECT_GT(advances, 8) << "no background flush took part";
 }

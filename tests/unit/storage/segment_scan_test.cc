@@ -17,7 +17,7 @@ using ::testing::IsEmpty;
 
 const GroupId kScannedGroup(1);
 
-TEST(SegmentScanTest, ABatchThatSkipsASequenceIsDamageEvenAtTheEnd) {
+TEST(SegmentScanTest, ReportsSequenceGapInLastSegment) {
   const SegmentIdentity segment{ClusterId(1), NodeId(1), 1};
   const LogRecord record{
       {RecordKind::kAccepted, kScannedGroup, Slot(1), {1, NodeId(1)}}, Slot(), ValueOf(1)};
@@ -35,7 +35,7 @@ TEST(SegmentScanTest, ABatchThatSkipsASequenceIsDamageEvenAtTheEnd) {
 }
 
 // Which identifiers are missing decides between votes that are known by name and lost ones.
-TEST(SegmentScanTest, ABatchWithoutHeadIsCompleteOnlyWithAllItsIdentifiers) {
+TEST(SegmentScanTest, BatchWithoutHeaderNeedsAllIdentifiers) {
   const SegmentIdentity segment{ClusterId(1), NodeId(1), 1};
   std::vector<LogRecord> batch;
   for (uint64_t slot = 1; slot <= 3; ++slot) {

@@ -13,7 +13,7 @@ namespace {
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
-TEST(SequenceRangesTest, NeighboursAndOverlapsBecomeOne) {
+TEST(SequenceRangesTest, MergesAdjacentAndOverlappingRanges) {
   SequenceRanges ranges;
   ranges.Add({10, 12});
   ranges.Add({20, 21});
@@ -31,24 +31,24 @@ TEST(SequenceRangesTest, NeighboursAndOverlapsBecomeOne) {
   EXPECT_THAT(ranges.ranges(), IsEmpty());
 }
 
-TEST(SequenceRangesTest, HoldsWhatASetWouldHold) {
+TEST(SequenceRangesTest, MatchesReferenceModel) {
   Random random(1);
   for (int run = 0; run < 200; ++run) {
     SequenceRanges ranges;
-    std::set<uint64_t> twin;
+    std::set<uint64_t> model;
     for (int step = 0; step < 12; ++step) {
       const uint64_t first = random.Below(40);
       if (random.Chance(0.2)) {
         ranges.EraseBelow(first / 2);
-        twin.erase(twin.begin(), twin.lower_bound(first / 2));
+        model.erase(model.begin(), model.lower_bound(first / 2));
         continue;
       }
       const uint64_t end = first + random.Below(5);
       ranges.Add({first, end});
-      for (uint64_t sequence = first; sequence < end; ++sequence) twin.insert(sequence);
+      for (uint64_t sequence = first; sequence < end; ++sequence) model.insert(sequence);
     }
     for (uint64_t sequence = 0; sequence < 50; ++sequence) {
-      EXPECT_EQ(ranges.Contains({sequence, sequence + 1}), twin.contains(sequence)) << sequence;
+      EXPECT_EQ(ranges.Contains({sequence, sequence + 1}), model.contains(sequence)) << sequence;
     }
   }
 }

@@ -50,12 +50,12 @@ void Transfer(Env& from, const std::string& dir, Env& to, StateDirectories& dirs
   ASSERT_TRUE(download->Finish().ok());
 }
 
-TEST(SnapshotEngineTest, RocksdbStartsFromAFetchedSnapshot) {
+TEST(SnapshotEngineTest, RocksdbOpensDownloadedSnapshot) {
   testing::TempDir dir;
-  auto giver = OpenRocksdbEngine({dir / "giver"}).value();
-  Fill(*giver, 1, 200);
-  ASSERT_TRUE(giver->Checkpoint(dir / "checkpoint").ok());
-  Fill(*giver, 201, 250);  // not in it
+  auto sender = OpenRocksdbEngine({dir / "giver"}).value();
+  Fill(*sender, 1, 200);
+  ASSERT_TRUE(sender->Checkpoint(dir / "checkpoint").ok());
+  Fill(*sender, 201, 250);  // not in it
 
   const std::string root = dir / "taker";
   auto dirs = StateDirectories::Open(Env::Posix(), root).value();
@@ -78,12 +78,12 @@ TEST(SnapshotEngineTest, RocksdbStartsFromAFetchedSnapshot) {
   EXPECT_TRUE(absl::IsNotFound(Env::Posix()->List(dir / "checkpoint").status()));
 }
 
-TEST(SnapshotEngineTest, TheMemoryEngineTakesTheSameWay) {
+TEST(SnapshotEngineTest, MemoryEngineOpensDownloadedSnapshot) {
   FaultEnv from;
-  auto giver = OpenMemoryEngine(std::make_shared<MemoryDisk>(&from), "state").value();
-  Fill(*giver, 1, 30);
-  ASSERT_TRUE(giver->Checkpoint("out").ok());
-  EXPECT_TRUE(absl::IsAlreadyExists(giver->Checkpoint("out")));
+  auto sender = OpenMemoryEngine(std::make_shared<MemoryDisk>(&from), "state").value();
+  Fill(*sender, 1, 30);
+  ASSERT_TRUE(sender->Checkpoint("out").ok());
+  EXPECT_TRUE(absl::IsAlreadyExists(sender->Checkpoint("out")));
 
   FaultEnv env;
   const auto disk = std::make_shared<MemoryDisk>(&env);
@@ -107,8 +107,8 @@ TEST(SnapshotEngineTest, TheMemoryEngineTakesTheSameWay) {
   EXPECT_EQ(durable, "key40");
 
   // Back into the directory that was used first, and there over what it held once.
-  Fill(*giver, 31, 60);
-  ASSERT_TRUE(giver->Checkpoint("out2").ok());
+  Fill(*sender, 31, 60);
+  ASSERT_TRUE(sender->Checkpoint("out2").ok());
   Transfer(from, "out2", env, *dirs, Slot(60));
   ASSERT_TRUE(dirs->Install().ok());
   EXPECT_EQ(dirs->current(), "data/state");
@@ -118,11 +118,11 @@ TEST(SnapshotEngineTest, TheMemoryEngineTakesTheSameWay) {
 }
 
 // A download's files are the right ones; what damages them later must not become a state.
-TEST(SnapshotEngineTest, TheMemoryEngineRefusesDamagedFiles) {
+TEST(SnapshotEngineTest, MemoryEngineRejectsCorruptFiles) {
   FaultEnv env;
-  auto giver = OpenMemoryEngine(std::make_shared<MemoryDisk>(&env), "state").value();
-  Fill(*giver, 1, 30);
-  ASSERT_TRUE(giver->Checkpoint("whole").ok());
+  auto sender = OpenMemoryEngine(std::make_shared<MemoryDisk>(&env), "state").value();
+  Fill(*sender, 1, 30);
+  ASSERT_TRUE(sender->Checkpoint("whole").ok());
   EXPECT_TRUE(OpenMemoryEngine(std::make_shared<MemoryDisk>(&env), "whole").ok());
   const std::vector<std::string> names = env.List("whole").value();
   ASSERT_GT(names.size(), 2u) << "a checkpoint is of several files";
@@ -132,16 +132,16 @@ TEST(SnapshotEngineTest, TheMemoryEngineRefusesDamagedFiles) {
       return OpenMemoryEngine(std::make_shared<MemoryDisk>(&env), "whole").status();
     };
     std::string& contents = env.Contents(absl::StrCat("whole/", name));
-    const std::string right = contents;
-    contents[right.size() / 2] ^= 1;
+    const std::string original = contents;
+    contents[original.size() / 2] ^= 1;
     EXPECT_TRUE(absl::IsDataLoss(open())) << name << ", a bit of it";
-    contents = right.substr(0, right.size() / 2);
+    contents = original.substr(0, original.size() / 2);
     EXPECT_TRUE(absl::IsDataLoss(open())) << name << ", its end";
-    contents = right;
+    contents = original;
     ASSERT_TRUE(env.Remove(absl::StrCat("whole/", name)).ok());
     EXPECT_TRUE(absl::IsDataLoss(open())) << name << ", the file";
-    auto again = env.CreateZeroed(absl::StrCat("whole/", name), 0).value();
-    ASSERT_TRUE(again->WriteAt(0, right).ok());
+    auto recreated = env.CreateZeroed(absl::StrCat("whole/", name), 0).value();
+    ASSERT_TRUE(recreated->WriteAt(0, original).ok());
     EXPECT_TRUE(open().ok());
   }
 }

@@ -57,13 +57,13 @@ std::string Bytes(uint64_t seed, size_t size) {
 class SnapshotTest : public ::testing::Test {
  protected:
   SnapshotTest() {
-    WriteFiles(giver_, "out", files_);
-    snapshot_ = DescribeSnapshot(&giver_, "out", kCluster, Slot(90)).value();
+    WriteFiles(sender_, "out", files_);
+    snapshot_ = DescribeSnapshot(&sender_, "out", kCluster, Slot(90)).value();
     WriteFiles(env_, "data/state", old_);
   }
 
   std::string Chunk(const SnapshotPosition& at) {
-    return ReadSnapshotChunk(&giver_, "out", snapshot_, at.file, at.offset, kChunk).value();
+    return ReadSnapshotChunk(&sender_, "out", snapshot_, at.file, at.offset, kChunk).value();
   }
 
   // Takes in at most `chunks`.
@@ -85,7 +85,7 @@ class SnapshotTest : public ::testing::Test {
     const Files state = ReadFiles(env, dirs.current());
     EXPECT_TRUE(state == old_ || state == files_) << "neither the one state nor the other";
     if (state == files_) return absl::OkStatus();
-    if (WhatToDo(dirs.incoming(), kCluster, Slot(5)) != IncomingAction::kInstall) {
+    if (ChooseIncomingAction(dirs.incoming(), kCluster, Slot(5)) != IncomingAction::kInstall) {
       auto download = SnapshotDownload::Start(&env, &dirs, snapshot_);
       if (!download.ok()) return download.status();
       if (absl::Status status = Fetch(**download); !status.ok()) return status;
@@ -100,12 +100,12 @@ class SnapshotTest : public ::testing::Test {
                         {"EMPTY", ""},
                         {"MANIFEST-000005", Bytes(3, 600)}};
   const Files old_ = {{"000004.sst", Bytes(4, 1500)}, {"CURRENT", "MANIFEST-000001\n"}};
-  FaultEnv giver_;
+  FaultEnv sender_;
   FaultEnv env_;
   SnapshotDescriptor snapshot_;
 };
 
-TEST_F(SnapshotTest, ADescriptorIsReadBackAndNothingElseIs) {
+TEST_F(SnapshotTest, DescriptorRoundTripsAndRejectsMalformedInput) {
   const std::string bytes = snapshot_.Encode();
   EXPECT_EQ(SnapshotDescriptor::Parse(bytes).value(), snapshot_);
   EXPECT_EQ(snapshot_.TotalBytes(), 2000 + 901 + 16 + 600);
@@ -116,42 +116,42 @@ TEST_F(SnapshotTest, ADescriptorIsReadBackAndNothingElseIs) {
     EXPECT_FALSE(SnapshotDescriptor::Parse(bytes.substr(0, at)).ok()) << at;
   }
   for (const char* name : {"", ".", "..", "../state", "a/b", "a b", ".hidden"}) {
-    SnapshotDescriptor hostile = snapshot_;
-    hostile.files = {{name, 1, 1}};
-    EXPECT_FALSE(SnapshotDescriptor::Parse(hostile.Encode()).ok()) << name;
+    SnapshotDescriptor malicious = snapshot_;
+    malicious.files = {{name, 1, 1}};
+    EXPECT_FALSE(SnapshotDescriptor::Parse(malicious.Encode()).ok()) << name;
   }
-  SnapshotDescriptor twice = snapshot_;
-  twice.files = {{"a", 1, 1}, {"a", 1, 1}};
-  EXPECT_FALSE(SnapshotDescriptor::Parse(twice.Encode()).ok());
+  SnapshotDescriptor duplicate = snapshot_;
+  duplicate.files = {{"a", 1, 1}, {"a", 1, 1}};
+  EXPECT_FALSE(SnapshotDescriptor::Parse(duplicate.Encode()).ok());
 }
 
-TEST_F(SnapshotTest, AnotherReleasesAreRefusedByName) {
+TEST_F(SnapshotTest, RejectsNewerFormatVersion) {
   std::string descriptor = snapshot_.Encode();
-  RaiseFormat(descriptor);
+  BumpFormatVersion(descriptor);
   EXPECT_EQ(SnapshotDescriptor::Parse(descriptor).status().message(),
             "snapshot descriptor: it has format 3, this program reads format 2: start the newer "
             "release that wrote it");
   ASSERT_TRUE(StartAndInstall(env_).ok());
-  RaiseFormat(env_.Contents("data/state-control"));
+  BumpFormatVersion(env_.Contents("data/state-control"));
   EXPECT_EQ(StateDirectories::Open(&env_, "data").status().message(),
             "data/state-control: it has format 3, this program reads format 2: start the newer "
             "release that wrote it");
 }
 
-TEST_F(SnapshotTest, ChunksAreBoundedAndEndWithTheFile) {
+TEST_F(SnapshotTest, ChunksRespectSizeLimitAndEndOfFile) {
   const auto read = [&](size_t file, uint64_t offset, size_t max_bytes) {
-    return ReadSnapshotChunk(&giver_, "out", snapshot_, file, offset, max_bytes);
+    return ReadSnapshotChunk(&sender_, "out", snapshot_, file, offset, max_bytes);
   };
   EXPECT_EQ(read(0, 0, 300)->size(), 300);
   EXPECT_EQ(read(0, 1900, 300)->size(), 100);
   EXPECT_EQ(read(0, 0, 0)->size(), 1) << "never none";
   EXPECT_TRUE(absl::IsOutOfRange(read(0, 2000, 300).status()));
   EXPECT_TRUE(absl::IsOutOfRange(read(9, 0, 300).status()));
-  giver_.Contents("out/000012.sst").resize(100);
+  sender_.Contents("out/000012.sst").resize(100);
   EXPECT_TRUE(absl::IsDataLoss(read(0, 0, 300).status()));
 }
 
-TEST_F(SnapshotTest, ASnapshotTakesTheStatesPlace) {
+TEST_F(SnapshotTest, InstallReplacesState) {
   auto dirs = StateDirectories::Open(&env_, "data").value();
   EXPECT_EQ(dirs->current(), "data/state");
   {
@@ -178,28 +178,28 @@ TEST_F(SnapshotTest, ASnapshotTakesTheStatesPlace) {
   EXPECT_EQ(ReadFiles(env_, dirs->current()), files_);
 }
 
-TEST_F(SnapshotTest, OnlyTheBytesThatAreWantedAreTaken) {
+TEST_F(SnapshotTest, RejectsUnexpectedChunks) {
   auto dirs = StateDirectories::Open(&env_, "data").value();
   auto download = SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value();
   ASSERT_TRUE(Fetch(*download, 2).ok());
   const SnapshotPosition at = *download->next();
   EXPECT_EQ(at, (SnapshotPosition{0, 2 * kChunk}));
-  const auto refused = [&](uint64_t id, SnapshotPosition where, const std::string& bytes) {
+  const auto rejected = [&](uint64_t id, SnapshotPosition where, const std::string& bytes) {
     const absl::Status status = download->Write(id, where, bytes);
     EXPECT_EQ(*download->next(), at);
     return absl::IsInvalidArgument(status);
   };
-  EXPECT_TRUE(refused(snapshot_.id() + 1, at, Chunk(at))) << "another snapshot's";
-  EXPECT_TRUE(refused(snapshot_.id(), {0, kChunk}, Chunk({0, kChunk}))) << "had them before";
-  EXPECT_TRUE(refused(snapshot_.id(), {0, 3 * kChunk}, Chunk({0, 3 * kChunk}))) << "too early";
-  EXPECT_TRUE(refused(snapshot_.id(), {1, 0}, Chunk({1, 0}))) << "another file's";
-  EXPECT_TRUE(refused(snapshot_.id(), at, "")) << "none";
-  EXPECT_TRUE(refused(snapshot_.id(), at, std::string(1401, 'x'))) << "too many";
+  EXPECT_TRUE(rejected(snapshot_.id() + 1, at, Chunk(at))) << "another snapshot's";
+  EXPECT_TRUE(rejected(snapshot_.id(), {0, kChunk}, Chunk({0, kChunk}))) << "had them before";
+  EXPECT_TRUE(rejected(snapshot_.id(), {0, 3 * kChunk}, Chunk({0, 3 * kChunk}))) << "too early";
+  EXPECT_TRUE(rejected(snapshot_.id(), {1, 0}, Chunk({1, 0}))) << "another file's";
+  EXPECT_TRUE(rejected(snapshot_.id(), at, "")) << "none";
+  EXPECT_TRUE(rejected(snapshot_.id(), at, std::string(1401, 'x'))) << "too many";
   ASSERT_TRUE(Fetch(*download).ok());
   ASSERT_TRUE(download->Finish().ok());
 }
 
-TEST_F(SnapshotTest, AFileWithAWrongByteIsFetchedAgain) {
+TEST_F(SnapshotTest, RefetchesFileOnChecksumMismatch) {
   auto dirs = StateDirectories::Open(&env_, "data").value();
   auto download = SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value();
   std::string chunk = Chunk({0, 0});
@@ -215,7 +215,7 @@ TEST_F(SnapshotTest, AFileWithAWrongByteIsFetchedAgain) {
   EXPECT_EQ(ReadFiles(env_, dirs->current()), files_);
 }
 
-TEST_F(SnapshotTest, AnInterruptedDownloadGoesOnWithTheFilesItHas) {
+TEST_F(SnapshotTest, ResumesInterruptedDownload) {
   {
     auto dirs = StateDirectories::Open(&env_, "data").value();
     auto download = SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value();
@@ -223,7 +223,7 @@ TEST_F(SnapshotTest, AnInterruptedDownloadGoesOnWithTheFilesItHas) {
     EXPECT_EQ(*download->next(), (SnapshotPosition{1, kChunk}));
   }
   auto dirs = StateDirectories::Open(&env_, "data").value();
-  ASSERT_EQ(WhatToDo(dirs->incoming(), kCluster, Slot(5)), IncomingAction::kResume);
+  ASSERT_EQ(ChooseIncomingAction(dirs->incoming(), kCluster, Slot(5)), IncomingAction::kResume);
   auto download = SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value();
   EXPECT_EQ(*download->next(), (SnapshotPosition{1, 0}));
   ASSERT_TRUE(Fetch(*download).ok());
@@ -239,18 +239,18 @@ TEST_F(SnapshotTest, AnInterruptedDownloadGoesOnWithTheFilesItHas) {
   EXPECT_EQ(ReadFiles(env_, dirs->current()), files_);
 }
 
-TEST_F(SnapshotTest, AReadingOfTheFilesThatAreThereEndsWhenItIsCancelled) {
+TEST_F(SnapshotTest, VerifyingExistingFilesCanBeCancelled) {
   auto dirs = StateDirectories::Open(&env_, "data").value();
   ASSERT_TRUE(Fetch(*SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value()).ok());
-  int asked = 0;
-  const auto cancelled = [&asked] { return ++asked == 2; };
+  int polls = 0;
+  const auto cancelled = [&polls] { return ++polls == 2; };
   EXPECT_TRUE(
       absl::IsCancelled(SnapshotDownload::Start(&env_, dirs.get(), snapshot_, cancelled).status()));
-  EXPECT_EQ(asked, 2);
+  EXPECT_EQ(polls, 2);
   EXPECT_EQ(SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value()->next(), std::nullopt);
 }
 
-TEST_F(SnapshotTest, AnotherSnapshotTakesAnUnfinishedOnesPlace) {
+TEST_F(SnapshotTest, NewSnapshotReplacesPartialDownload) {
   auto dirs = StateDirectories::Open(&env_, "data").value();
   ASSERT_TRUE(Fetch(*SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value(), 8).ok());
   SnapshotDescriptor newer = snapshot_;
@@ -261,7 +261,7 @@ TEST_F(SnapshotTest, AnotherSnapshotTakesAnUnfinishedOnesPlace) {
   EXPECT_TRUE(ReadFiles(env_, dirs->incoming_dir()).empty());
 }
 
-TEST_F(SnapshotTest, ACompleteSnapshotThatIsBegunAgainCountsNoMore) {
+TEST_F(SnapshotTest, RestartingDownloadClearsCompleteFlag) {
   auto dirs = StateDirectories::Open(&env_, "data").value();
   auto download = SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value();
   ASSERT_TRUE(Fetch(*download).ok());
@@ -272,14 +272,14 @@ TEST_F(SnapshotTest, ACompleteSnapshotThatIsBegunAgainCountsNoMore) {
   EXPECT_EQ(*download->next(), (SnapshotPosition{0, 0}));
   download.reset();
   dirs = StateDirectories::Open(&env_, "data").value();
-  EXPECT_EQ(WhatToDo(dirs->incoming(), kCluster, Slot(5)), IncomingAction::kResume);
+  EXPECT_EQ(ChooseIncomingAction(dirs->incoming(), kCluster, Slot(5)), IncomingAction::kResume);
 }
 
-TEST_F(SnapshotTest, WhatAStartDoes) {
+TEST_F(SnapshotTest, ChoosesStartupAction) {
   const auto action = [&](bool complete, uint64_t applied, ClusterId cluster = kCluster) {
-    return WhatToDo(IncomingSnapshot{snapshot_, complete}, cluster, Slot(applied));
+    return ChooseIncomingAction(IncomingSnapshot{snapshot_, complete}, cluster, Slot(applied));
   };
-  EXPECT_EQ(WhatToDo(std::nullopt, kCluster, Slot(5)), IncomingAction::kNothing);
+  EXPECT_EQ(ChooseIncomingAction(std::nullopt, kCluster, Slot(5)), IncomingAction::kNone);
   EXPECT_EQ(action(false, 89), IncomingAction::kResume);
   EXPECT_EQ(action(true, 89), IncomingAction::kInstall);
   EXPECT_EQ(action(true, 90), IncomingAction::kDiscard) << "never back in time";
@@ -287,7 +287,7 @@ TEST_F(SnapshotTest, WhatAStartDoes) {
   EXPECT_EQ(action(true, 5, ClusterId(8)), IncomingAction::kDiscard);
 }
 
-TEST_F(SnapshotTest, ADamagedOrMissingControlFileIsRefused) {
+TEST_F(SnapshotTest, RejectsCorruptOrMissingControlFile) {
   ASSERT_TRUE(StartAndInstall(env_).ok());
   std::string& control = env_.Contents("data/state-control");
   for (size_t at = 0; at < control.size(); ++at) {
@@ -302,7 +302,7 @@ TEST_F(SnapshotTest, ADamagedOrMissingControlFileIsRefused) {
   EXPECT_EQ(ReadFiles(env_, "data/state-2"), files_) << "nothing was removed";
 }
 
-TEST_F(SnapshotTest, AFullDiskInterruptsAndLosesNothing) {
+TEST_F(SnapshotTest, ResumesAfterFullDisk) {
   auto dirs = StateDirectories::Open(&env_, "data").value();
   auto download = SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value();
   ASSERT_TRUE(Fetch(*download, 7).ok());
@@ -317,7 +317,7 @@ TEST_F(SnapshotTest, AFullDiskInterruptsAndLosesNothing) {
 }
 
 // Crashed at every operation of download and installation, and the restart at every one of its own.
-TEST_F(SnapshotTest, ACrashAnywhereLeavesTheOldStateOrTheNewOne) {
+TEST_F(SnapshotTest, InstallIsAtomicAcrossCrashes) {
   int interrupted = 0;
   bool finished = false;
   for (uint64_t point = 1; !finished; ++point) {

@@ -3,4 +3,4 @@ synod_test(watch_test
     hub_test.cc hub_twin_test.cc range_index_test.cc ../kv/random_requests.cc ../kv/text.cc
     ../kv/twin.cc
   DEPS synod::watch synod::memory_engine
-  SLOW Seeds/HubTwinTest.*)
+  SLOW Seeds/HubModelTest.*)

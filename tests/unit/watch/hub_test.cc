@@ -23,109 +23,112 @@ using ::testing::UnorderedElementsAre;
 class HubTest : public ::testing::Test {
  protected:
   int64_t Watch(const WatchRequest& request) { return Watch(stream_, request); }
-  int64_t Watch(Listener& stream, const WatchRequest& request) {
+  int64_t Watch(RecordingStream& stream, const WatchRequest& request) {
     return hub_.Create(&stream, request, store_.revision()).id;
   }
 
   // Until there is nothing more to read; the number of turns.
   int Run() {
-    int turns = 1;
-    while (hub_.Turn(*store_.machine().View()) == Hub::Next::kMore) ++turns;
-    return turns;
+    int iterations = 1;
+    while (hub_.RunOnce(*store_.machine().View()) == Hub::RunResult::kMore) ++iterations;
+    return iterations;
   }
-  std::vector<std::string> Heard() {
+  std::vector<std::string> RunAndReceive() {
     Run();
     return stream_.Take();
   }
 
   kv::Store store_{{.bucket_keys = 4}};
   Hub hub_{EncodeText};
-  Listener stream_;
+  RecordingStream stream_;
 };
 
-TEST_F(HubTest, TellsThoseWhomAChangeConcerns) {
+TEST_F(HubTest, NotifiesMatchingWatchers) {
   Watch({.id = 1, .key = "a"});
   Watch({.id = 2, .key = "a", .range_end = "b"});
   Watch({.id = 3, .key = "b", .range_end = std::string(1, '\0')});
   Watch({.id = 4});  // etcd: the least key
   store_.Put("a", "1");
   store_.Put("aa", "2");
-  EXPECT_THAT(Heard(), UnorderedElementsAre("1: put a=1@2/c2/v1/l0",
-                                            "2: put a=1@2/c2/v1/l0, put aa=2@3/c3/v1/l0"));
+  EXPECT_THAT(RunAndReceive(), UnorderedElementsAre("1: put a=1@2/c2/v1/l0",
+                                                    "2: put a=1@2/c2/v1/l0, put aa=2@3/c3/v1/l0"));
   store_.Put("c", "3");
-  EXPECT_THAT(Heard(), ElementsAre("3: put c=3@4/c4/v1/l0"));
+  EXPECT_THAT(RunAndReceive(), ElementsAre("3: put c=3@4/c4/v1/l0"));
 }
 
-TEST_F(HubTest, FiltersAndPreviousPairs) {
+TEST_F(HubTest, AppliesFiltersAndPrevKv) {
   store_.Put("a", "1");
   Watch({.id = 1, .key = "a", .previous = true, .puts = false});
   Watch({.id = 2, .key = "a", .deletes = false});
   store_.Put("a", "2");
   store_.Delete("a");
-  EXPECT_THAT(Heard(), UnorderedElementsAre("1: delete a=@4/c0/v0/l0 was a=2@3/c2/v2/l0",
-                                            "2: put a=2@3/c2/v2/l0"));
+  EXPECT_THAT(RunAndReceive(), UnorderedElementsAre("1: delete a=@4/c0/v0/l0 was a=2@3/c2/v2/l0",
+                                                    "2: put a=2@3/c2/v2/l0"));
 }
 
-TEST_F(HubTest, BeginsInThePastAndInTheFuture) {
+TEST_F(HubTest, StartsAtPastAndFutureRevisions) {
   store_.Put("a", "1");
   store_.Put("a", "2");
   Watch({.id = 1, .key = "a", .start = 2});
   Watch({.id = 2, .key = "a", .start = 3});
   Watch({.id = 3, .key = "a", .start = 5});
-  EXPECT_THAT(Heard(), UnorderedElementsAre("1: put a=1@2/c2/v1/l0, put a=2@3/c2/v2/l0",
-                                            "2: put a=2@3/c2/v2/l0"));
+  EXPECT_THAT(RunAndReceive(), UnorderedElementsAre("1: put a=1@2/c2/v1/l0, put a=2@3/c2/v2/l0",
+                                                    "2: put a=2@3/c2/v2/l0"));
   store_.Put("a", "3");
-  EXPECT_THAT(Heard(), SizeIs(2));
+  EXPECT_THAT(RunAndReceive(), SizeIs(2));
   store_.Put("a", "4");
-  EXPECT_THAT(Heard(), SizeIs(3));
+  EXPECT_THAT(RunAndReceive(), SizeIs(3));
 }
 
-TEST_F(HubTest, ChoosesIdsThatAreFree) {
+TEST_F(HubTest, AssignsUnusedIds) {
   EXPECT_EQ(Watch({.key = "a"}), 0);
   EXPECT_EQ(Watch({.id = 1, .key = "a"}), 1);
   EXPECT_EQ(Watch({.key = "a"}), 2);
-  EXPECT_EQ(hub_.Create(&stream_, {.id = 2, .key = "a"}, 1).refusal, Hub::Refusal::kDuplicateId);
-  EXPECT_EQ(hub_.Create(&stream_, {.key = "b", .range_end = "b"}, 1).refusal,
-            Hub::Refusal::kEmptyRange);
+  EXPECT_EQ(hub_.Create(&stream_, {.id = 2, .key = "a"}, 1).rejection,
+            Hub::Rejection::kDuplicateId);
+  EXPECT_EQ(hub_.Create(&stream_, {.key = "b", .range_end = "b"}, 1).rejection,
+            Hub::Rejection::kEmptyRange);
   EXPECT_TRUE(hub_.Cancel(&stream_, 1));
   EXPECT_FALSE(hub_.Cancel(&stream_, 1));
   store_.Put("a", "1");
-  EXPECT_THAT(Heard(), SizeIs(2));
+  EXPECT_THAT(RunAndReceive(), SizeIs(2));
 }
 
-TEST_F(HubTest, ProgressIsToldBehindEventsAndToAllTogether) {
-  hub_.AskProgress(&stream_);
-  EXPECT_THAT(Heard(), IsEmpty()) << "nobody watches";
+TEST_F(HubTest, RequestedProgressFollowsEventsAndCoversStream) {
+  hub_.RequestProgress(&stream_);
+  EXPECT_THAT(RunAndReceive(), IsEmpty()) << "nobody watches";
   Watch({.id = 1, .key = "a"});
-  hub_.AskProgress(&stream_);
-  EXPECT_THAT(Heard(), ElementsAre("-1: progress 1")) << "a quiet key is answered for, too (R32)";
+  hub_.RequestProgress(&stream_);
+  EXPECT_THAT(RunAndReceive(), ElementsAre("-1: progress 1"))
+      << "a quiet key is answered for, too (R32)";
   store_.Put("a", "1");
-  hub_.AskProgress(&stream_);
-  EXPECT_THAT(Heard(), ElementsAre("1: put a=1@2/c2/v1/l0", "-1: progress 2"));
+  hub_.RequestProgress(&stream_);
+  EXPECT_THAT(RunAndReceive(), ElementsAre("1: put a=1@2/c2/v1/l0", "-1: progress 2"));
 
   Watch({.id = 2, .key = "a", .start = 2});
-  hub_.AskProgress(&stream_);
-  EXPECT_THAT(Heard(), ElementsAre("2: put a=1@2/c2/v1/l0", "-1: progress 2"));
+  hub_.RequestProgress(&stream_);
+  EXPECT_THAT(RunAndReceive(), ElementsAre("2: put a=1@2/c2/v1/l0", "-1: progress 2"));
   Watch({.id = 3, .key = "a", .start = 9});
-  hub_.AskProgress(&stream_);
-  EXPECT_THAT(Heard(), IsEmpty()) << "that would be below where the last one begins (etcd#20221)";
+  hub_.RequestProgress(&stream_);
+  EXPECT_THAT(RunAndReceive(), IsEmpty())
+      << "that would be below where the last one begins (etcd#20221)";
 }
 
-TEST_F(HubTest, ProgressIsDueWhereNothingWasHeard) {
+TEST_F(HubTest, SendsPeriodicProgressOnlyToIdleWatchers) {
   Watch({.id = 1, .key = "a", .progress = true});
   Watch({.id = 2, .key = "b", .progress = true});
   Watch({.id = 3, .key = "c"});
   store_.Put("a", "1");
-  Heard();
-  hub_.ProgressIsDue(&stream_);
-  EXPECT_THAT(Heard(), ElementsAre("2: progress 2"));
-  hub_.ProgressIsDue(&stream_);
-  EXPECT_THAT(Heard(), ElementsAre("1: progress 2", "2: progress 2"));
+  RunAndReceive();
+  hub_.OnProgressTimer(&stream_);
+  EXPECT_THAT(RunAndReceive(), ElementsAre("2: progress 2"));
+  hub_.OnProgressTimer(&stream_);
+  EXPECT_THAT(RunAndReceive(), ElementsAre("1: progress 2", "2: progress 2"));
 }
 
-TEST_F(HubTest, ManyFilteredWatchersOfOnePrincipalDelayNoOther) {
+TEST_F(HubTest, FilteredWatchersOfOnePrincipalDoNotDelayOthers) {
   Hub hub(EncodeText, {.page_visits = 200});
-  Listener expensive;
+  RecordingStream expensive;
   expensive.client.principal = 1;
   kv::TxnRequest txn;
   for (int i = 0; i < 100; ++i) {
@@ -136,74 +139,75 @@ TEST_F(HubTest, ManyFilteredWatchersOfOnePrincipalDelayNoOther) {
   hub.Create(&stream_, {.key = "a", .range_end = "c"}, store_.revision());
   store_.Apply(txn);
   store_.Delete("a7");
-  const auto turn = [&] { return hub.Turn(*store_.machine().View()); };
-  for (int i = 0; i < 4; ++i) turn();
+  const auto run_once = [&] { return hub.RunOnce(*store_.machine().View()); };
+  for (int i = 0; i < 4; ++i) run_once();
   EXPECT_THAT(stream_.events_of[0], SizeIs(101));
   EXPECT_THAT(expensive.Take(), IsEmpty()) << "a turn exceeded its limit";
 
-  Listener late;
+  RecordingStream late;
   hub.Create(&late, {.key = "a7", .start = 1}, store_.revision());
-  for (int i = 0; i < 3; ++i) turn();
+  for (int i = 0; i < 3; ++i) run_once();
   EXPECT_THAT(late.events_of[0], SizeIs(2));
 
-  while (turn() == Hub::Next::kMore) continue;
+  while (run_once() == Hub::RunResult::kMore) continue;
   EXPECT_THAT(expensive.Take(), SizeIs(100));
 }
 
-TEST_F(HubTest, AStreamWithoutRoomHoldsUpNobody) {
-  Listener quick;
+TEST_F(HubTest, FullStreamDoesNotBlockOthers) {
+  RecordingStream fast;
   Watch({.id = 1, .key = "a"});
   Watch({.id = 2, .key = "a"});
-  Watch(quick, {.id = 1, .key = "a"});
-  stream_.room = 1;
+  Watch(fast, {.id = 1, .key = "a"});
+  stream_.capacity = 1;
   store_.Put("a", "1");
   Run();
   EXPECT_THAT(stream_.Take(), ElementsAre("1: put a=1@2/c2/v1/l0"));
-  EXPECT_THAT(quick.Take(), SizeIs(1));
+  EXPECT_THAT(fast.Take(), SizeIs(1));
   store_.Put("a", "2");
   Run();
   EXPECT_THAT(stream_.Take(), IsEmpty()) << "the first one waits for the second";
-  EXPECT_THAT(quick.Take(), SizeIs(1));
+  EXPECT_THAT(fast.Take(), SizeIs(1));
 
-  stream_.room = 100;
+  stream_.capacity = 100;
   hub_.Resume(&stream_);
-  EXPECT_THAT(Heard(), UnorderedElementsAre("1: put a=2@3/c2/v2/l0",
-                                            "2: put a=1@2/c2/v1/l0, put a=2@3/c2/v2/l0"));
-  hub_.Close(&quick);
+  EXPECT_THAT(RunAndReceive(), UnorderedElementsAre("1: put a=2@3/c2/v2/l0",
+                                                    "2: put a=1@2/c2/v1/l0, put a=2@3/c2/v2/l0"));
+  hub_.Close(&fast);
 }
 
 // etcd#17529 (R35): a stream that is always a little late has room for 40 responses at a time. So
 // each of its 300 watchers is served every eighth time, and none waits for longer.
-TEST_F(HubTest, AllWatchersOfAStreamAreEquallyLate) {
+TEST_F(HubTest, ServesWatchersOfSlowStreamFairly) {
   constexpr int kWatchers = 300;
-  constexpr int kRoom = 40;
-  constexpr int kTurn = (kWatchers + kRoom - 1) / kRoom;
+  constexpr int kCapacity = 40;
+  constexpr int kRoundsPerCycle = (kWatchers + kCapacity - 1) / kCapacity;
   for (int i = 1; i <= kWatchers; ++i) {
     Watch({.id = i, .key = "a", .range_end = "b", .previous = true});
   }
   for (int round = 1; round < 60; ++round) {
     store_.Put(absl::StrCat("a", round % 7), "v");
-    stream_.room = kRoom;
+    stream_.capacity = kCapacity;
     hub_.Resume(&stream_);
     Run();
-    if (round <= kTurn) continue;
+    if (round <= kRoundsPerCycle) continue;
     ASSERT_EQ(stream_.last_delivered.size(), size_t{kWatchers});
     for (const auto& [id, revision] : stream_.last_delivered) {
-      ASSERT_GE(revision, store_.revision() - kTurn) << "watcher " << id << " in round " << round;
+      ASSERT_GE(revision, store_.revision() - kRoundsPerCycle)
+          << "watcher " << id << " in round " << round;
     }
   }
 }
 
-TEST_F(HubTest, WhoComesTooLateIsTold) {
+TEST_F(HubTest, CancelsWatchersBelowCompactRevision) {
   store_.Put("a", "1");
   store_.Put("a", "2");
   store_.Put("a", "3");
   Watch({.id = 1, .key = "a"});
-  stream_.room = 0;
+  stream_.capacity = 0;
   store_.Put("a", "4");
   Run();
   ASSERT_EQ(store_.Compact(4), kv::Error::kNone);
-  Listener late;
+  RecordingStream late;
   Watch(late, {.id = 1, .key = "a", .start = 3});
   Watch(late, {.id = 2, .key = "a", .start = 4});
   Run();
@@ -211,28 +215,28 @@ TEST_F(HubTest, WhoComesTooLateIsTold) {
               ElementsAre("1: compacted 4", "2: put a=3@4/c2/v3/l0, put a=4@5/c2/v4/l0"));
   store_.Put("a", "5");
   ASSERT_EQ(store_.Compact(6), kv::Error::kNone);
-  stream_.room = 100;
+  stream_.capacity = 100;
   hub_.Resume(&stream_);
-  EXPECT_THAT(Heard(), ElementsAre("1: compacted 6"));
+  EXPECT_THAT(RunAndReceive(), ElementsAre("1: compacted 6"));
   hub_.Close(&late);
 }
 
 // Many pages of one revision, whose keys may be swept once the floor has reached it.
-TEST_F(HubTest, ALargeDeleteComesWholeAndHoldsUpNobody) {
+TEST_F(HubTest, BulkDeleteIsAtomicAndDoesNotBlockOthers) {
   constexpr int kKeys = 10'000;
   kv::TxnRequest puts;
   for (int i = 0; i < kKeys; ++i) {
     puts.success.emplace_back(kv::PutRequest{.key = absl::StrCat("k", i), .value = "v"});
   }
   store_.Apply(puts);
-  Listener other;
+  RecordingStream other;
   Watch({.id = 1, .key = "k", .range_end = "l"});
   Watch(other, {.id = 1, .key = "o"});
   store_.Delete("k", "l");
   store_.Put("o", "1");
-  hub_.Turn(*store_.machine().View());
+  hub_.RunOnce(*store_.machine().View());
   EXPECT_THAT(other.Take(), SizeIs(1)) << "in the first turn";
-  EXPECT_THAT(stream_.heard, IsEmpty());
+  EXPECT_THAT(stream_.received, IsEmpty());
   EXPECT_GT(Run(), 1);
   EXPECT_THAT(stream_.Take(), SizeIs(1)) << "one revision is never split";
   EXPECT_THAT(stream_.events_of[1], SizeIs(kKeys));
@@ -240,13 +244,13 @@ TEST_F(HubTest, ALargeDeleteComesWholeAndHoldsUpNobody) {
   ASSERT_EQ(store_.Compact(3), kv::Error::kNone);
   Watch({.id = 2, .key = "k", .range_end = "l", .start = 3});
   Watch({.id = 3, .key = "o", .start = 3});
-  EXPECT_THAT(Heard(), UnorderedElementsAre("2: compacted 4", "3: put o=1@4/c4/v1/l0"));
+  EXPECT_THAT(RunAndReceive(), UnorderedElementsAre("2: compacted 4", "3: put o=1@4/c4/v1/l0"));
   hub_.Close(&other);
 }
 
 // One revision that is too much for the memory ends the watcher that wants all of it, and no other.
-TEST_F(HubTest, ARevisionMayBeTooLargeForOne) {
-  Hub hub(EncodeText, {.live_revision_bytes = 1000, .revision_bytes = 3000});
+TEST_F(HubTest, OversizedRevisionCancelsOnlyAffectedWatcher) {
+  Hub hub(EncodeText, {.synced_revision_bytes = 1000, .revision_bytes = 3000});
   hub.Create(&stream_, {.id = 1, .key = "k", .range_end = "l"}, 1);
   hub.Create(&stream_, {.id = 2, .key = "k07"}, 1);
   hub.Create(&stream_, {.id = 3, .key = "k", .range_end = "k05"}, 1);
@@ -256,7 +260,7 @@ TEST_F(HubTest, ARevisionMayBeTooLargeForOne) {
         .key = absl::StrCat("k", absl::Dec(i, absl::kZeroPad2)), .value = std::string(100, 'x')});
   }
   store_.Apply(puts);
-  while (hub.Turn(*store_.machine().View()) == Hub::Next::kMore) {
+  while (hub.RunOnce(*store_.machine().View()) == Hub::RunResult::kMore) {
   }
   EXPECT_THAT(stream_.events_of[1], IsEmpty());
   EXPECT_THAT(stream_.events_of[2], SizeIs(1));
@@ -266,11 +270,11 @@ TEST_F(HubTest, ARevisionMayBeTooLargeForOne) {
 }
 
 // R34: what catches up must not get more than clients take, 4 MiB, unless one revision has it.
-TEST_F(HubTest, LargeRevisionsTravelApart) {
+TEST_F(HubTest, SendsLargeRevisionsSeparately) {
   store_.Put("a", "0");
   for (int i = 0; i < 4; ++i) store_.Put("a", std::string(1'200'000, 'x'));
   Watch({.id = 1, .key = "a", .start = 2});
-  EXPECT_THAT(Heard(), SizeIs(4));
+  EXPECT_THAT(RunAndReceive(), SizeIs(4));
   EXPECT_THAT(stream_.events_of[1], SizeIs(5));
 }
 

@@ -21,12 +21,12 @@ inline std::string EncodeText(const kv::Change& change, bool with_previous) {
   return kv::Text(shown);
 }
 
-class Listener final : public Stream {
+class RecordingStream final : public Stream {
  public:
   ClientId share() const override { return client; }
   bool Deliver(const Watcher& watcher, absl::Span<const Event* const> events) override {
-    if (room == 0) return false;
-    --room;
+    if (capacity == 0) return false;
+    --capacity;
     // All of one revision come together.
     SYNOD_CHECK(events.front()->revision > last_delivered[watcher.request.id]);
     std::vector<std::string> texts;
@@ -35,33 +35,33 @@ class Listener final : public Stream {
       events_of[watcher.request.id].push_back({event->revision, texts.back()});
     }
     last_delivered[watcher.request.id] = events.back()->revision;
-    heard.push_back(absl::StrCat(watcher.request.id, ": ", absl::StrJoin(texts, ", ")));
+    received.push_back(absl::StrCat(watcher.request.id, ": ", absl::StrJoin(texts, ", ")));
     return true;
   }
-  void TellProgress(const Watcher* watcher, kv::Revision revision) override {
-    heard.push_back(
+  void OnProgress(const Watcher* watcher, kv::Revision revision) override {
+    received.push_back(
         absl::StrCat(watcher == nullptr ? -1 : watcher->request.id, ": progress ", revision));
   }
-  void TellCompacted(const Watcher& watcher, kv::Revision readable) override {
-    compacted[watcher.request.id] = readable;
-    heard.push_back(absl::StrCat(watcher.request.id, ": compacted ", readable));
+  void OnCompacted(const Watcher& watcher, kv::Revision compact_revision) override {
+    compacted[watcher.request.id] = compact_revision;
+    received.push_back(absl::StrCat(watcher.request.id, ": compacted ", compact_revision));
   }
-  void TellTooLarge(const Watcher& watcher, kv::Revision revision) override {
-    heard.push_back(absl::StrCat(watcher.request.id, ": too large ", revision));
+  void OnRevisionTooLarge(const Watcher& watcher, kv::Revision revision) override {
+    received.push_back(absl::StrCat(watcher.request.id, ": too large ", revision));
   }
 
   // What was heard since the last time.
-  std::vector<std::string> Take() { return std::exchange(heard, {}); }
+  std::vector<std::string> Take() { return std::exchange(received, {}); }
 
-  struct Heard {
+  struct ReceivedEvent {
     kv::Revision revision;
     std::string text;
   };
 
   ClientId client;
-  int room = 1 << 30;  // for so many deliveries
-  std::vector<std::string> heard;
-  std::map<int64_t, std::vector<Heard>> events_of;
+  int capacity = 1 << 30;  // for so many deliveries
+  std::vector<std::string> received;
+  std::map<int64_t, std::vector<ReceivedEvent>> events_of;
   std::map<int64_t, kv::Revision> last_delivered;
   std::map<int64_t, kv::Revision> compacted;
 };

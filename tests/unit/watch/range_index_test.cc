@@ -21,7 +21,7 @@ std::string RandomKey(Random& random) {
   return key;
 }
 
-struct Known {
+struct ModelRange {
   std::string lower;
   std::string upper;
   std::unique_ptr<IndexedRange> range;
@@ -33,7 +33,7 @@ struct Known {
 
 // Against a look at each of them.
 // With predictable priorities these keys form a chain, and every operation recurses through it.
-TEST(RangeIndexTest, StaysBalancedWhenKeysFollowAFixedRandomSequence) {
+TEST(RangeIndexTest, StaysBalancedWithAdversarialKeys) {
   Random predicted(0);
   std::deque<IndexedRange> ranges;
   RangeIndex index;
@@ -45,15 +45,15 @@ TEST(RangeIndexTest, StaysBalancedWhenKeysFollowAFixedRandomSequence) {
   EXPECT_EQ(index.size(), 0u);
 }
 
-TEST(RangeIndexTest, FindsWhatALookAtAllFinds) {
+TEST(RangeIndexTest, MatchesLinearScan) {
   Random random(7);
   RangeIndex index;
-  std::vector<Known> all;
+  std::vector<ModelRange> all;
   for (int step = 0; step < 20'000; ++step) {
     if (all.size() > 200 || (!all.empty() && random.Chance(0.3))) {
-      const size_t gone = random.Below(all.size());
-      index.Remove(all[gone].range.get());
-      all.erase(all.begin() + static_cast<int64_t>(gone));
+      const size_t victim = random.Below(all.size());
+      index.Remove(all[victim].range.get());
+      all.erase(all.begin() + static_cast<int64_t>(victim));
     } else {
       std::string lower = RandomKey(random);
       std::string upper = random.Chance(0.1)   ? ""
@@ -66,8 +66,8 @@ TEST(RangeIndexTest, FindsWhatALookAtAllFinds) {
     const std::string from = RandomKey(random);
     const std::string to = random.Chance(0.2) ? "" : from + '\0' + RandomKey(random);
     std::set<const IndexedRange*> expected;
-    for (const Known& known : all) {
-      if (known.Overlaps(from, to)) expected.insert(known.range.get());
+    for (const ModelRange& model_range : all) {
+      if (model_range.Overlaps(from, to)) expected.insert(model_range.range.get());
     }
     std::set<const IndexedRange*> found;
     index.VisitOverlapping(from, to, [&](IndexedRange* range) {

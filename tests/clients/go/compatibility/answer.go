@@ -19,29 +19,29 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// ask makes one call. The messages of a stream are merged: where one ends is the server's choice.
-func ask(server *grpc.ClientConn, token string, m method, request proto.Message) (proto.Message, error) {
+// invoke makes one call. The messages of a stream are merged: where one ends is the server's choice.
+func invoke(server *grpc.ClientConn, token string, m method, request proto.Message) (proto.Message, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	if token != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, "token", token)
 	}
 	stream := Must(server.NewStream(ctx, anyStream, m.path()))
-	if request, watches := request.(*pb.WatchRequest); watches {
+	if request, isWatch := request.(*pb.WatchRequest); isWatch {
 		return watch(stream, request)
 	}
 	stream.SendMsg(request)
 	stream.CloseSend()
-	whole, part := newMessage(m.Output()), newMessage(m.Output())
+	merged, chunk := newMessage(m.Output()), newMessage(m.Output())
 	for {
-		if err := stream.RecvMsg(part); err == io.EOF {
-			return whole, nil
+		if err := stream.RecvMsg(chunk); err == io.EOF {
+			return merged, nil
 		} else if err != nil {
 			return nil, err
 		}
-		proto.Merge(whole, part)
+		proto.Merge(merged, chunk)
 		if m.name() == "Observe" { // which never ends
-			return whole, nil
+			return merged, nil
 		}
 	}
 }
@@ -51,15 +51,15 @@ func watch(stream grpc.ClientStream, request *pb.WatchRequest) (proto.Message, e
 	create := cmp.Or(request.GetCreateRequest(),
 		&pb.WatchCreateRequest{Key: []byte("a"), WatchId: request.GetCancelRequest().GetWatchId()})
 	stream.SendMsg(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
-	whole, part := &pb.WatchResponse{}, &pb.WatchResponse{}
-	if err := stream.RecvMsg(whole); err != nil {
+	merged, chunk := &pb.WatchResponse{}, &pb.WatchResponse{}
+	if err := stream.RecvMsg(merged); err != nil {
 		return nil, err
 	}
 	if request.GetCreateRequest() == nil {
 		stream.SendMsg(request)
 	}
-	if create.StartRevision > whole.Header.Revision {
-		return whole, nil
+	if create.StartRevision > merged.Header.Revision {
+		return merged, nil
 	}
 	go func() { // etcd drops the question while the watcher is behind
 		progress := &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}
@@ -67,25 +67,25 @@ func watch(stream grpc.ClientStream, request *pb.WatchRequest) (proto.Message, e
 			time.Sleep(10 * time.Millisecond)
 		}
 	}()
-	for !whole.Canceled {
-		if err := stream.RecvMsg(part); err != nil {
+	for !merged.Canceled {
+		if err := stream.RecvMsg(chunk); err != nil {
 			return nil, err
 		}
-		if len(part.Events) == 0 && !part.Canceled {
-			whole.Header = part.Header
+		if len(chunk.Events) == 0 && !chunk.Canceled {
+			merged.Header = chunk.Header
 			break
 		}
-		proto.Merge(whole, part)
+		proto.Merge(merged, chunk)
 	}
-	return whole, nil
+	return merged, nil
 }
 
 // Fields that say who a server is.
-var ownFields = []protoreflect.Name{"cluster_id", "member_id", "raft_term", "members", "token"}
+var identityFields = []protoreflect.Name{"cluster_id", "member_id", "raft_term", "members", "token"}
 
-// withoutOwn removes from a response what two clusters of etcd would not share either, and the
+// normalize removes from a response what two clusters of etcd would not share either, and the
 // deviations.
-func withoutOwn(request, response proto.Message) proto.Message {
+func normalize(request, response proto.Message) proto.Message {
 	switch r := response.(type) {
 	case nil:
 		return nil
@@ -101,7 +101,7 @@ func withoutOwn(request, response proto.Message) proto.Message {
 	}
 	eachMessage(response, func(message proto.Message) {
 		hideDeviations(request, message)
-		for _, name := range ownFields {
+		for _, name := range identityFields {
 			if field := message.ProtoReflect().Descriptor().Fields().ByName(name); field != nil {
 				message.ProtoReflect().Clear(field)
 			}

@@ -16,7 +16,7 @@ import (
 )
 
 // Who calls while authentication is on. The guest's rights change at random.
-const root, guest, nobody = "root", "guest", ""
+const root, guest, anonymous = "root", "guest", ""
 
 // side is a cluster with the tokens of its users.
 type side struct {
@@ -26,46 +26,46 @@ type side struct {
 
 type comparison struct {
 	etcd, synod side
-	draw        drawing
-	alike       tally
+	gen         generator
+	matched     tally
 	differences int
 }
 
 // call asks both sides and returns etcd's answer, nil when it refuses.
 func (c *comparison) call(user, name string, request proto.Message) proto.Message {
 	m := methodNamed(name)
-	theirs, theirError := ask(c.etcd.servers[0], c.etcd.tokens[user], m, request)
-	ours, ourError := ask(pick(&c.draw, c.synod.servers...), c.synod.tokens[user], m, request)
+	etcdResp, etcdErr := invoke(c.etcd.servers[0], c.etcd.tokens[user], m, request)
+	synodResp, synodErr := invoke(pick(&c.gen, c.synod.servers...), c.synod.tokens[user], m, request)
 	for _, server := range c.synod.servers { // etcd's only member is its leader
-		if errors.Is(ourError, rpctypes.ErrGRPCNotLeader) {
-			ours, ourError = ask(server, c.synod.tokens[user], m, request)
+		if errors.Is(synodErr, rpctypes.ErrGRPCNotLeader) {
+			synodResp, synodErr = invoke(server, c.synod.tokens[user], m, request)
 		}
 	}
-	if user == nobody && c.synod.tokens[root] != "" && theirError != nil && isUserEmpty(ourError) {
-		ourError = theirError
+	if user == anonymous && c.synod.tokens[root] != "" && etcdErr != nil && isUserEmpty(synodErr) {
+		synodErr = etcdErr
 	}
-	theirs, ours = withoutOwn(request, theirs), withoutOwn(request, ours)
-	if proto.Equal(ours, theirs) && fmt.Sprint(ourError) == fmt.Sprint(theirError) {
-		c.alike.add(m, request, theirError == nil)
+	etcdResp, synodResp = normalize(request, etcdResp), normalize(request, synodResp)
+	if proto.Equal(synodResp, etcdResp) && fmt.Sprint(synodErr) == fmt.Sprint(etcdErr) {
+		c.matched.add(m, request, etcdErr == nil)
 	} else {
 		log.Printf("%s by %q: %v\n  etcd:  %v %v\n  Synod: %v %v", name, user, request,
-			theirs, theirError, ours, ourError)
+			etcdResp, etcdErr, synodResp, synodErr)
 		c.differences++
 	}
 	c.catchUp()
-	return theirs
+	return etcdResp
 }
 
 // catchUp makes every member apply all writes, so that serializable reads have one right answer.
 func (c *comparison) catchUp() {
 	revisionAt := func(server *grpc.ClientConn, token string) int64 {
-		response, _ := ask(server, token, methodNamed("Range"), &pb.RangeRequest{Key: []byte("a")})
+		response, _ := invoke(server, token, methodNamed("Range"), &pb.RangeRequest{Key: []byte("a")})
 		found, _ := response.(*pb.RangeResponse)
 		return found.GetHeader().GetRevision()
 	}
-	c.draw.revision = revisionAt(c.etcd.servers[0], c.etcd.tokens[root])
+	c.gen.revision = revisionAt(c.etcd.servers[0], c.etcd.tokens[root])
 	for _, server := range c.synod.servers {
-		if revisionAt(server, c.synod.tokens[root]) != c.draw.revision {
+		if revisionAt(server, c.synod.tokens[root]) != c.gen.revision {
 			log.Fatal("the stores differ from here on")
 		}
 	}
@@ -73,21 +73,21 @@ func (c *comparison) catchUp() {
 
 func (c *comparison) callAtRandom(calls int, users ...string) {
 	for range calls {
-		m, user := c.draw.method(), pick(&c.draw, users...)
-		request := c.draw.request(m)
+		m, user := c.gen.method(), pick(&c.gen, users...)
+		request := c.gen.request(m)
 		c.avoidDeviations(m, request)
-		if isVoid(request) {
+		if isDegenerate(request) {
 			user = root
 		}
 		if m.name() == "Observe" && c.call(user, "Leader", request) == nil {
 			continue // it would wait for one
 		}
 		if elected, is := c.call(user, m.name(), request).(*v3electionpb.CampaignResponse); is {
-			c.draw.leader = elected.Leader
+			c.gen.leader = elected.Leader
 		}
 		if alarm, is := request.(*pb.AlarmRequest); is && alarm.Action == pb.AlarmRequest_ACTIVATE {
 			for _, name := range []string{"Put", "Txn", "DeleteRange", "LeaseGrant", "Range"} {
-				c.call(root, name, c.draw.request(methodNamed(name)))
+				c.call(root, name, c.gen.request(methodNamed(name)))
 			}
 			alarm.Action = pb.AlarmRequest_DEACTIVATE
 			c.call(root, "Alarm", alarm)
@@ -96,16 +96,16 @@ func (c *comparison) callAtRandom(calls int, users ...string) {
 }
 
 func (c *comparison) enableAuthentication() {
-	c.call(nobody, "AuthEnable", &pb.AuthEnableRequest{})
+	c.call(anonymous, "AuthEnable", &pb.AuthEnableRequest{})
 	for _, user := range []string{root, guest} {
-		c.call(nobody, "UserAdd", &pb.AuthUserAddRequest{Name: user, Password: "secret"})
+		c.call(anonymous, "UserAdd", &pb.AuthUserAddRequest{Name: user, Password: "secret"})
 	}
-	c.call(nobody, "UserGrantRole", &pb.AuthUserGrantRoleRequest{User: root, Role: root})
-	c.call(nobody, "AuthEnable", &pb.AuthEnableRequest{})
+	c.call(anonymous, "UserGrantRole", &pb.AuthUserGrantRoleRequest{User: root, Role: root})
+	c.call(anonymous, "AuthEnable", &pb.AuthEnableRequest{})
 	for _, one := range []side{c.etcd, c.synod} {
 		for _, user := range []string{root, guest} {
 			request := &pb.AuthenticateRequest{Name: user, Password: "secret"}
-			response := Must(ask(one.servers[0], "", methodNamed("Authenticate"), request))
+			response := Must(invoke(one.servers[0], "", methodNamed("Authenticate"), request))
 			one.tokens[user] = response.(*pb.AuthenticateResponse).Token
 		}
 	}
@@ -114,21 +114,21 @@ func (c *comparison) enableAuthentication() {
 // compare ends the program when an answer differs. Both clusters are new.
 func compare(seed uint64, calls int, etcd string, synod []string) tally {
 	c := comparison{
-		etcd:  side{[]*grpc.ClientConn{dial(etcd)}, map[string]string{}},
-		synod: side{nil, map[string]string{}},
-		draw:  drawing{Rand: rand.New(rand.NewPCG(seed, 0))},
-		alike: tally{},
+		etcd:    side{[]*grpc.ClientConn{dial(etcd)}, map[string]string{}},
+		synod:   side{nil, map[string]string{}},
+		gen:     generator{Rand: rand.New(rand.NewPCG(seed, 0))},
+		matched: tally{},
 	}
 	for _, address := range synod {
 		c.synod.servers = append(c.synod.servers, dial(address))
 	}
-	c.callAtRandom(calls/2, nobody)
+	c.callAtRandom(calls/2, anonymous)
 	c.enableAuthentication()
-	c.callAtRandom(calls/2, root, root, root, guest, guest, nobody)
+	c.callAtRandom(calls/2, root, root, root, guest, guest, anonymous)
 	c.call(guest, "AuthDisable", &pb.AuthDisableRequest{})
 	c.call(root, "AuthDisable", &pb.AuthDisableRequest{})
 	if c.differences > 0 {
 		log.Fatalf("%d answers differ with seed %d", c.differences, seed)
 	}
-	return c.alike
+	return c.matched
 }

@@ -36,7 +36,7 @@ func (c *comparison) avoidDeviations(m method, request proto.Message) {
 		r.Revision = cmp.Or(r.Revision, 1)
 	case *pb.HashKVRequest: // 6
 		if r.Revision != 0 {
-			r.Revision = c.draw.revision + c.draw.Int64N(2)
+			r.Revision = c.gen.revision + c.gen.Int64N(2)
 		}
 	case *pb.AuthRoleGrantPermissionRequest: // 8
 		c.call(root, "RoleRevokePermission", &pb.AuthRoleRevokePermissionRequest{
@@ -48,22 +48,22 @@ func (c *comparison) avoidDeviations(m method, request proto.Message) {
 	}
 }
 
-// isVoid says whether a part of the request is about nothing, or is wrong whoever asks (9).
-func isVoid(request proto.Message) (void bool) {
+// isDegenerate says whether a part of the request is about nothing, or is wrong whoever asks (9).
+func isDegenerate(request proto.Message) (degenerate bool) {
 	eachMessage(request, func(message proto.Message) {
 		switch m := message.(type) {
 		case *pb.LeaseGrantRequest:
-			void = m.TTL > 9_000_000_000
+			degenerate = m.TTL > 9_000_000_000
 		case *pb.AuthRoleGrantPermissionRequest:
-			void = m.Perm == nil
+			degenerate = m.Perm == nil
 		case *pb.TxnRequest:
-			void = void || proto.Size(m) == 0
+			degenerate = degenerate || proto.Size(m) == 0
 		case interface {
 			GetKey() []byte
 			GetRangeEnd() []byte
 		}:
 			end := string(m.GetRangeEnd())
-			void = void || end > "\x00" && end <= string(m.GetKey())
+			degenerate = degenerate || end > "\x00" && end <= string(m.GetKey())
 		}
 	})
 	return

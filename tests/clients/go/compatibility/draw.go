@@ -22,7 +22,7 @@ var weights = map[string]int{
 }
 
 // How often a field is set; the others in one of three requests.
-var chances = map[string]float64{
+var fieldProbabilities = map[string]float64{
 	"key": 0.99, "value": 0.8, "name": 0.95, "user": 0.95, "role": 0.95, "perm": 0.95, "ID": 1,
 	"TTL": 1, "compare": 0.7, "success": 0.9, "failure": 0.7, "range_end": 0.5, "lease": 0.2,
 	"start_revision": 0.9, "ignore_value": 0.05, "ignore_lease": 0.05, "count_only": 0.1,
@@ -38,111 +38,111 @@ var keys = []string{"\x00", "a", "a\x00", "a/1", "a0", "b", "\xff", "\xff\xff"}
 // Of the password "secret", at bcrypt's lowest cost, in base64.
 const hashedSecret = "JDJhJDA0JE9WNU9zM0VablppYVRNWjVmbHBTMy5OeWdzRnR1T2lDY3Rndk03TVdsaWNDcmpFL3NnN1F5"
 
-// drawing makes requests at random, right ones and wrong ones.
-type drawing struct {
+// generator makes requests at random, right ones and wrong ones.
+type generator struct {
 	*rand.Rand
 	revision int64                   // of the store
 	leader   *v3electionpb.LeaderKey // who was elected last
 }
 
-func pick[T any](d *drawing, choices ...T) T { return choices[d.IntN(len(choices))] }
+func pick[T any](g *generator, choices ...T) T { return choices[g.IntN(len(choices))] }
 
-func (d *drawing) method() method {
+func (g *generator) method() method {
 	for {
-		if m := pick(d, methods...); d.IntN(weights["Put"]) < cmp.Or(weights[m.name()], 2) {
+		if m := pick(g, methods...); g.IntN(weights["Put"]) < cmp.Or(weights[m.name()], 2) {
 			return m
 		}
 	}
 }
 
-func (d *drawing) request(m method) proto.Message {
+func (g *generator) request(m method) proto.Message {
 	request := newMessage(m.Input())
-	d.fill(request.ProtoReflect(), 0)
+	g.fill(request.ProtoReflect(), 0)
 	switch r := request.(type) {
 	case *v3lockpb.LockRequest: // one lease for each name, so that nobody waits
 		r.Name, r.Lease = []byte("lock"), 1
 	case *v3lockpb.UnlockRequest:
-		r.Key = pick(d, r.Key, []byte("lock/1"))
+		r.Key = pick(g, r.Key, []byte("lock/1"))
 	case *v3electionpb.CampaignRequest:
 		r.Name, r.Lease = []byte("election"), 2
 	case *v3electionpb.LeaderRequest:
 		r.Name = []byte("election")
 	case *pb.AuthUserGrantRoleRequest:
-		r.User = pick(d, r.User, guest)
+		r.User = pick(g, r.User, guest)
 	case *pb.AuthUserRevokeRoleRequest:
-		r.Name = pick(d, r.Name, guest)
+		r.Name = pick(g, r.Name, guest)
 	}
 	return request
 }
 
-func (d *drawing) fill(message protoreflect.Message, depth int) {
-	if d.leader != nil && message.Descriptor().Name() == "LeaderKey" {
-		proto.Merge(message.Interface(), d.leader)
+func (g *generator) fill(message protoreflect.Message, depth int) {
+	if g.leader != nil && message.Descriptor().Name() == "LeaderKey" {
+		proto.Merge(message.Interface(), g.leader)
 		return
 	}
 	for _, choice := range all(message.Descriptor().Oneofs()) {
 		fields := all(choice.Fields())
-		field := pick(d, append(fields, fields[0], fields[0])...)
-		message.Set(field, d.value(field, message.NewField(field), depth))
+		field := pick(g, append(fields, fields[0], fields[0])...)
+		message.Set(field, g.value(field, message.NewField(field), depth))
 	}
 	for _, field := range all(message.Descriptor().Fields()) {
-		if field.ContainingOneof() != nil || d.Float64() >= cmp.Or(chances[field.TextName()], 1.0/3) {
+		if field.ContainingOneof() != nil || g.Float64() >= cmp.Or(fieldProbabilities[field.TextName()], 1.0/3) {
 			continue
 		}
 		if !field.IsList() {
-			message.Set(field, d.value(field, message.NewField(field), depth))
+			message.Set(field, g.value(field, message.NewField(field), depth))
 			continue
 		}
 		list := message.Mutable(field).List()
-		for range 1 + d.IntN(3) - depth/2 {
-			list.Append(d.value(field, list.NewElement(), depth))
+		for range 1 + g.IntN(3) - depth/2 {
+			list.Append(g.value(field, list.NewElement(), depth))
 		}
 	}
 }
 
-func (d *drawing) value(field protoreflect.FieldDescriptor, empty protoreflect.Value, depth int) protoreflect.Value {
+func (g *generator) value(field protoreflect.FieldDescriptor, empty protoreflect.Value, depth int) protoreflect.Value {
 	switch field.Kind() {
 	case protoreflect.MessageKind:
-		d.fill(empty.Message(), depth+1)
+		g.fill(empty.Message(), depth+1)
 		return empty
 	case protoreflect.EnumKind:
-		return protoreflect.ValueOf(pick(d, all(field.Enum().Values())...).Number())
+		return protoreflect.ValueOf(pick(g, all(field.Enum().Values())...).Number())
 	case protoreflect.BoolKind:
 		return protoreflect.ValueOf(true)
 	case protoreflect.Uint64Kind:
 		return protoreflect.ValueOf(uint64(4711)) // no member's id
 	case protoreflect.Int64Kind:
-		return protoreflect.ValueOf(d.number(field.TextName()))
+		return protoreflect.ValueOf(g.number(field.TextName()))
 	case protoreflect.BytesKind:
-		return protoreflect.ValueOf([]byte(d.text(field.TextName())))
+		return protoreflect.ValueOf([]byte(g.text(field.TextName())))
 	}
-	return protoreflect.ValueOf(d.text(field.TextName()))
+	return protoreflect.ValueOf(g.text(field.TextName()))
 }
 
-func (d *drawing) number(field string) int64 {
+func (g *generator) number(field string) int64 {
 	switch {
 	case field == "TTL":
-		return pick[int64](d, 100_000, 9_000_000_000, 9_000_000_001)
+		return pick[int64](g, 100_000, 9_000_000_000, 9_000_000_001)
 	case field == "ID" || field == "lease":
-		return pick[int64](d, 1, 2, 3, -4)
-	case strings.HasSuffix(field, "revision") && d.IntN(20) > 0:
-		return max(1, d.revision+1-d.Int64N(20))
+		return pick[int64](g, 1, 2, 3, -4)
+	case strings.HasSuffix(field, "revision") && g.IntN(20) > 0:
+		return max(1, g.revision+1-g.Int64N(20))
 	}
-	return d.Int64N(6) - 1
+	return g.Int64N(6) - 1
 }
 
-func (d *drawing) text(field string) string {
+func (g *generator) text(field string) string {
 	switch field {
 	case "key", "range_end":
-		return pick(d, keys...)
+		return pick(g, keys...)
 	case "name", "user", "role":
-		return pick(d, "ann", "bob")
+		return pick(g, "ann", "bob")
 	case "password":
 		return "secret"
 	case "hashedPassword":
 		return hashedSecret
 	case "version":
-		return pick(d, "3.4", "3.6", "3.7.0", "3.9", "next")
+		return pick(g, "3.4", "3.6", "3.7.0", "3.9", "next")
 	}
-	return fmt.Sprint(d.IntN(4))
+	return fmt.Sprint(g.IntN(4))
 }

@@ -21,7 +21,7 @@ type recorder struct {
 	seen   tally
 }
 
-func (r *recorder) passOn(_ any, client grpc.ServerStream) error {
+func (r *recorder) forward(_ any, client grpc.ServerStream) error {
 	name, _ := grpc.MethodFromServerStream(client)
 	m := methodNamed(path.Base(name))
 	headers, _ := metadata.FromIncomingContext(client.Context())
@@ -50,7 +50,7 @@ func (r *recorder) passOn(_ any, client grpc.ServerStream) error {
 func record(target string, client []string) tally {
 	r := recorder{target: dial(target), seen: tally{}}
 	listener := Must(net.Listen("tcp", "127.0.0.1:0"))
-	go grpc.NewServer(grpc.UnknownServiceHandler(r.passOn)).Serve(listener)
+	go grpc.NewServer(grpc.UnknownServiceHandler(r.forward)).Serve(listener)
 	command := exec.Command(client[0], append(client[1:], "http://"+listener.Addr().String(), "")...)
 	command.Stdout, command.Stderr = os.Stderr, os.Stderr
 	Expect(command.Run(), nil)

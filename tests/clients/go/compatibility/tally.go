@@ -14,15 +14,15 @@ import (
 )
 
 // tally counts requests by method, "Put", and by option, "Put prev_kv".
-type tally map[string]struct{ Answered, Refused int }
+type tally map[string]struct{ Succeeded, Rejected int }
 
-func (t tally) add(m method, request proto.Message, answered bool) {
+func (t tally) add(m method, request proto.Message, succeeded bool) {
 	for _, row := range append(optionsIn(request.ProtoReflect(), m.name()+" "), m.name()) {
 		count := t[row]
-		if answered {
-			count.Answered++
+		if succeeded {
+			count.Succeeded++
 		} else {
-			count.Refused++
+			count.Rejected++
 		}
 		t[row] = count
 	}
@@ -48,13 +48,13 @@ func printTable(comparison string, recordings []string) {
 		if !found {
 			log.Fatalf("%s was never compared", row)
 		}
-		fmt.Printf("| %s | %d | %d | %s |\n", title, count.Answered, count.Refused,
+		fmt.Printf("| %s | %d | %d | %s |\n", title, count.Succeeded, count.Rejected,
 			strings.Join(clients[row], ", "))
 	}
 	for _, m := range methods {
 		if m.Index() == 0 {
 			fmt.Printf("\n### %s\n\n", m.Parent().Name())
-			fmt.Println("| method, option | answered alike | refused alike | clients |\n|---|--:|--:|---|")
+			fmt.Println("| method, option | succeeded alike | refused alike | clients |\n|---|--:|--:|---|")
 		}
 		printRow("**"+m.name()+"**", m.name())
 		for _, option := range optionsOf(m.Input(), "") {

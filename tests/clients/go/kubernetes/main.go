@@ -53,7 +53,7 @@ func define(definitions clientset.Interface, client dynamic.Interface) resource 
 		version.WithKind(spec.Names.Kind)}
 }
 
-func byAllWriters(work func(writer int)) {
+func runWriters(work func(writer int)) {
 	var all sync.WaitGroup
 	for writer := range writers {
 		all.Go(func() { work(writer) })
@@ -64,7 +64,7 @@ func byAllWriters(work func(writer int)) {
 func nameOf(number int) string { return fmt.Sprintf("object-%04d", number) }
 
 func (r resource) createAll(ctx context.Context) {
-	byAllWriters(func(writer int) {
+	runWriters(func(writer int) {
 		for number := writer; number < objects; number += writers {
 			object := &unstructured.Unstructured{Object: map[string]any{"count": int64(0)}}
 			object.SetGroupVersionKind(r.kind)
@@ -76,7 +76,7 @@ func (r resource) createAll(ctx context.Context) {
 
 // listInPages returns the version that all pages were of.
 func (r resource) listInPages(ctx context.Context) (version string) {
-	Persist(ctx, func() error {
+	Retry(ctx, func() error {
 		options := meta.ListOptions{Limit: pageSize}
 		for seen := 0; seen < objects; {
 			page, err := r.List(ctx, options)
@@ -100,12 +100,12 @@ func (r resource) listInPages(ctx context.Context) (version string) {
 	return
 }
 
-// countTogether lets each writer add one to the first object. A writer notes its round there, to
+// incrementConcurrently lets each writer add one to the first object. A writer notes its round there, to
 // know after a failure whether it has done so.
-func (r resource) countTogether(ctx context.Context, round int64) {
-	byAllWriters(func(writer int) {
+func (r resource) incrementConcurrently(ctx context.Context, round int64) {
+	runWriters(func(writer int) {
 		note := fmt.Sprint("writer", writer)
-		Persist(ctx, func() error {
+		Retry(ctx, func() error {
 			object, err := r.Get(ctx, nameOf(0), meta.GetOptions{})
 			if err != nil || object.Object[note] == round {
 				return err
@@ -121,7 +121,7 @@ func (r resource) countTogether(ctx context.Context, round int64) {
 // follow expects each count of the round once and in order, and then a bookmark.
 func (r resource) follow(ctx context.Context, version string, round int64) {
 	seconds := int64(4) // a bookmark comes some two seconds before the end
-	Persist(ctx, func() error {
+	Retry(ctx, func() error {
 		count := (round - 1) * writers
 		watcher, err := r.Watch(ctx, meta.ListOptions{
 			ResourceVersion: version, AllowWatchBookmarks: true, TimeoutSeconds: &seconds})
@@ -155,7 +155,7 @@ func (r resource) follow(ctx context.Context, version string, round int64) {
 }
 
 func (r resource) awaitCompaction(ctx context.Context, version string) {
-	Persist(ctx, func() error {
+	Retry(ctx, func() error {
 		_, err := r.List(ctx, meta.ListOptions{
 			ResourceVersion: version, ResourceVersionMatch: meta.ResourceVersionMatchExact, Limit: 1})
 		if errors.IsResourceExpired(err) {
@@ -170,21 +170,21 @@ func main() {
 	defer cancel()
 	os.Setenv("KUBE_INTEGRATION_ETCD_URL", Endpoint())
 	stop, definitions, client, err := fixtures.StartDefaultServerWithClients(logger{},
-		"--etcd-cafile="+Authority(), "--etcd-compaction-interval=2s")
+		"--etcd-cafile="+CAFile(), "--etcd-compaction-interval=2s")
 	Expect(err, nil)
 	defer stop()
-	things := define(definitions, client)
-	things.createAll(ctx)
-	first := things.listInPages(ctx)
+	resources := define(definitions, client)
+	resources.createAll(ctx)
+	first := resources.listInPages(ctx)
 	var round int64
 	Rounds(func() {
 		round++
-		version := things.listInPages(ctx)
+		version := resources.listInPages(ctx)
 		var follower sync.WaitGroup
-		follower.Go(func() { things.follow(ctx, version, round) })
-		things.countTogether(ctx, round)
+		follower.Go(func() { resources.follow(ctx, version, round) })
+		resources.incrementConcurrently(ctx, round)
 		follower.Wait()
 	})
-	Expect(Must(things.Get(ctx, nameOf(0), meta.GetOptions{})).Object["count"], round*writers)
-	things.awaitCompaction(ctx, first)
+	Expect(Must(resources.Get(ctx, nameOf(0), meta.GetOptions{})).Object["count"], round*writers)
+	resources.awaitCompaction(ctx, first)
 }

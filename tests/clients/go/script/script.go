@@ -26,8 +26,8 @@ func Expect(got, want any) {
 	}
 }
 
-// Persist repeats what fails, since a node may have died, until the program's time is over.
-func Persist(ctx context.Context, do func() error) {
+// Retry repeats what fails, since a node may have died, until the program's time is over.
+func Retry(ctx context.Context, do func() error) {
 	for err := do(); err != nil; err = do() {
 		if ctx.Err() != nil {
 			log.Panic(err)
@@ -36,13 +36,13 @@ func Persist(ctx context.Context, do func() error) {
 	}
 }
 
-func Endpoint() string  { return os.Args[1] }
-func Authority() string { return os.Args[2] }
-func AmongFaults() bool { return len(os.Args) > 3 }
+func Endpoint() string    { return os.Args[1] }
+func CAFile() string      { return os.Args[2] }
+func FaultsEnabled() bool { return len(os.Args) > 3 }
 
 // Rounds runs one round, or among faults as many as the test asks for.
 func Rounds(round func()) {
-	for round(); AmongFaults(); round() {
+	for round(); FaultsEnabled(); round() {
 		fmt.Println("round done")
 		if _, err := os.Stat(os.Args[3]); err == nil {
 			return

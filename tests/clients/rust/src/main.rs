@@ -5,28 +5,28 @@ use std::time::{Duration, Instant};
 /// The keys of one round.
 struct Store {
     client: Client,
-    home: String,
+    prefix: String,
 }
 
 impl Store {
     fn key(&self, name: &str) -> String {
-        format!("{}/{name}", self.home)
+        format!("{}/{name}", self.prefix)
     }
 
     /// Repeats what fails, since a node may have died.
-    async fn persist<T>(&self, mut work: impl AsyncFnMut(&mut Client) -> Result<T, Error>) -> T {
-        let begun = Instant::now();
+    async fn retry<T>(&self, mut work: impl AsyncFnMut(&mut Client) -> Result<T, Error>) -> T {
+        let start = Instant::now();
         loop {
             match work(&mut self.client.clone()).await {
                 Ok(result) => return result,
-                Err(error) => assert!(begun.elapsed().as_secs() < 60, "{error}"),
+                Err(error) => assert!(start.elapsed().as_secs() < 60, "{error}"),
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
     async fn get(&self, name: &str) -> GetResponse {
-        self.persist(async |c| c.get(self.key(name), None).await).await
+        self.retry(async |c| c.get(self.key(name), None).await).await
     }
 
     async fn version(&self, name: &str) -> i64 {
@@ -40,7 +40,7 @@ impl Store {
         let txn = Txn::new()
             .when([Compare::version(self.key(pairs[0].0), CompareOp::Equal, version)])
             .and_then(puts.collect::<Vec<_>>());
-        self.persist(async |c| c.txn(txn.clone()).await).await;
+        self.retry(async |c| c.txn(txn.clone()).await).await;
     }
 
     /// One of two steps is lost when they are taken at once.
@@ -49,9 +49,9 @@ impl Store {
     }
 
     async fn with_lease(&self, work: impl AsyncFn(i64)) {
-        let lease = self.persist(async |c| c.lease_grant(60, None).await).await.id();
+        let lease = self.retry(async |c| c.lease_grant(60, None).await).await.id();
         work(lease).await;
-        self.persist(async |c| {
+        self.retry(async |c| {
             if c.lease_time_to_live(lease, None).await?.ttl() >= 0 {
                 c.lease_revoke(lease).await?;
             }
@@ -63,15 +63,15 @@ impl Store {
     /// A watcher hears of each version once and in order.
     async fn configuration(&self) {
         let mut next = self.get("configuration").await.header().unwrap().revision() + 1;
-        let mut heard = vec![];
-        let listen = self.persist(async |c| {
+        let mut received = vec![];
+        let listen = self.retry(async |c| {
             let options = WatchOptions::new().with_start_revision(next);
             let mut changes = c.watch(self.key("configuration"), Some(options)).await?;
-            while heard.len() < 3 {
+            while received.len() < 3 {
                 let response = changes.message().await?.ok_or(Error::WatchError("ended".into()))?;
                 for kv in response.events().iter().filter_map(Event::kv) {
                     next = kv.mod_revision() + 1;
-                    heard.push(kv.version());
+                    received.push(kv.version());
                 }
             }
             Ok(())
@@ -82,13 +82,13 @@ impl Store {
             }
         };
         tokio::join!(listen, change);
-        assert_eq!(heard, [1, 2, 3]);
+        assert_eq!(received, [1, 2, 3]);
     }
 
     /// A service is listed as long as its lease lasts.
     async fn registration(&self) {
         self.with_lease(async |lease| {
-            self.persist(async |c| {
+            self.retry(async |c| {
                 c.put(self.key("service"), "", Some(PutOptions::new().with_lease(lease))).await?;
                 c.lease_keep_alive(lease).await
             })
@@ -100,27 +100,27 @@ impl Store {
     }
 
     async fn lock(&self) {
-        let turn = async |lease| {
+        let contend = async |lease| {
             let options = Some(LockOptions::new().with_lease(lease));
             let held =
-                self.persist(async |c| c.lock(self.key("lock"), options.clone()).await).await;
+                self.retry(async |c| c.lock(self.key("lock"), options.clone()).await).await;
             self.step("locked").await;
-            self.persist(async |c| c.unlock(held.key()).await).await;
+            self.retry(async |c| c.unlock(held.key()).await).await;
         };
-        tokio::join!(self.with_lease(turn), self.with_lease(turn));
+        tokio::join!(self.with_lease(contend), self.with_lease(contend));
         assert_eq!(self.version("locked").await, 2);
     }
 
     async fn election(&self) {
-        let turn = async |lease| {
-            self.persist(async |c| c.campaign(self.key("election"), "me", lease).await).await;
+        let contend = async |lease| {
+            self.retry(async |c| c.campaign(self.key("election"), "me", lease).await).await;
             let seen = self
-                .persist(async |c| c.observe(self.key("election")).await?.message().await)
+                .retry(async |c| c.observe(self.key("election")).await?.message().await)
                 .await;
             assert_eq!(seen.unwrap().kv().unwrap().lease(), lease);
             self.step("led").await;
         };
-        tokio::join!(self.with_lease(turn), self.with_lease(turn));
+        tokio::join!(self.with_lease(contend), self.with_lease(contend));
         assert_eq!(self.version("led").await, 2);
     }
 
@@ -146,23 +146,23 @@ impl Store {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Error> {
     let arguments: Vec<String> = std::env::args().collect();
-    let (endpoint, authority, enough) = (&arguments[1], &arguments[2], arguments.get(3));
+    let (endpoint, ca_file, stop_file) = (&arguments[1], &arguments[2], arguments.get(3));
     let mut options = ConnectOptions::new();
-    if !authority.is_empty() {
-        let trusted = Certificate::from_pem(std::fs::read(authority)?);
+    if !ca_file.is_empty() {
+        let trusted = Certificate::from_pem(std::fs::read(ca_file)?);
         options = options.with_tls(TlsOptions::new().ca_certificate(trusted));
     }
     let client = Client::connect([endpoint], Some(options)).await?;
     for round in 0.. {
-        let home = format!("rust/{}/{round}", std::process::id());
-        let store = Store { client: client.clone(), home };
+        let prefix = format!("rust/{}/{round}", std::process::id());
+        let store = Store { client: client.clone(), prefix };
         store.configuration().await;
         store.registration().await;
         store.lock().await;
         store.election().await;
         store.transfers().await;
         println!("round done");
-        if enough.is_none_or(|file| std::path::Path::new(file).exists()) {
+        if stop_file.is_none_or(|file| std::path::Path::new(file).exists()) {
             break;
         }
     }

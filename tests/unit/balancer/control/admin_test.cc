@@ -36,15 +36,15 @@ class AdminTest : public ::testing::Test {
     admin_ = *std::move(admin);
     const StateSource source{[this] { return control_->view(); },
                              [] {
-                               return ProxyCounters{.connections = {.refused_total = 3},
+                               return ProxyCounters{.connections = {.rejected_total = 3},
                                                     .calls = {.total = 42, .retries_total = 7}};
                              }};
-    const auto pages =
-        std::make_shared<HttpPages>(StatusPages(
-                                        source, [this] { return draining_.load(); }, &clock_),
-                                    "for tests");
-    auto http =
-        HttpServer::Start({.program = "test", .listen = {"127.0.0.1:0"}, .pages = pages}, &clock_);
+    const auto endpoints =
+        std::make_shared<HttpEndpoints>(StatusHandlers(
+                                            source, [this] { return draining_.load(); }, &clock_),
+                                        "for tests");
+    auto http = HttpServer::Start(
+        {.program = "test", .listen = {"127.0.0.1:0"}, .endpoints = endpoints}, &clock_);
     EXPECT_TRUE(http.ok()) << http.status();
     http_ = *std::move(http);
     channel_ = grpc::CreateChannel(absl::StrCat("127.0.0.1:", admin_->port()),
@@ -57,12 +57,12 @@ class AdminTest : public ::testing::Test {
     }));
   }
 
-  synod::testing::HttpAnswer Get(const std::string& path) {
+  synod::testing::HttpGetResult Get(const std::string& path) {
     return HttpGet(absl::StrCat("127.0.0.1:", http_->ports().front()), path);
   }
 
   SystemClock clock_;
-  Log log_{LogOptions{.level = LogLevel::kError}, &clock_};
+  Logger log_{LogOptions{.level = LogLevel::kError}, &clock_};
   std::vector<std::unique_ptr<FakeNode>> nodes_;
   std::atomic<bool> draining_{false};
   std::unique_ptr<Control> control_;
@@ -72,7 +72,7 @@ class AdminTest : public ::testing::Test {
   std::unique_ptr<v1::Admin::Stub> stub_;
 };
 
-TEST_F(AdminTest, TellsTheStateAndChangesIt) {
+TEST_F(AdminTest, GetsAndUpdatesState) {
   v1::State state;
   {
     grpc::ClientContext context;
@@ -118,7 +118,7 @@ TEST_F(AdminTest, TellsTheStateAndChangesIt) {
   }
 }
 
-TEST_F(AdminTest, NamesNoLeaderThatNoNodeNames) {
+TEST_F(AdminTest, OmitsUnconfirmedLeader) {
   const std::string metric =
       absl::StrCat("backend_leader{backend=\"n2\",address=\"", nodes_[1]->address(), "\"} ");
   EXPECT_THAT(Get("/metrics").body, HasSubstr(metric + "1"));
@@ -135,21 +135,21 @@ TEST_F(AdminTest, NamesNoLeaderThatNoNodeNames) {
   EXPECT_THAT(Get("/metrics").body, HasSubstr(metric + "0"));
 }
 
-TEST_F(AdminTest, RefusesWhatDoesNotExistByName) {
+TEST_F(AdminTest, RejectsUnknownPolicyAndBackend) {
   v1::State state;
   v1::SetPolicyRequest policy;
   policy.set_policy("fastest");
   grpc::ClientContext first;
-  const auto refused = stub_->SetPolicy(&first, policy, &state);
-  EXPECT_EQ(refused.error_code(), grpc::StatusCode::INVALID_ARGUMENT);
-  EXPECT_THAT(refused.error_message(), HasSubstr("least_request"));
+  const auto rejected = stub_->SetPolicy(&first, policy, &state);
+  EXPECT_EQ(rejected.error_code(), grpc::StatusCode::INVALID_ARGUMENT);
+  EXPECT_THAT(rejected.error_message(), HasSubstr("least_request"));
   v1::DrainRequest drain;
   drain.set_backend("n9");
   grpc::ClientContext second;
   EXPECT_EQ(stub_->Drain(&second, drain, &state).error_code(), grpc::StatusCode::NOT_FOUND);
 }
 
-TEST_F(AdminTest, HealthFollowsTheDrain) {
+TEST_F(AdminTest, HealthReflectsServingStatus) {
   const auto health = grpc::health::v1::Health::NewStub(channel_);
   grpc::health::v1::HealthCheckResponse response;
   for (const bool serving : {true, false}) {
@@ -161,7 +161,7 @@ TEST_F(AdminTest, HealthFollowsTheDrain) {
 }
 
 // Raw bytes, because a second copy of reflection's message types cannot be linked in.
-TEST_F(AdminTest, ReflectionAndChannelzListTheServices) {
+TEST_F(AdminTest, ReflectionListsAdminAndChannelz) {
   grpc::GenericStub stub(channel_);
   grpc::CompletionQueue queue;
   grpc::ClientContext context;
@@ -177,11 +177,11 @@ TEST_F(AdminTest, ReflectionAndChannelzListTheServices) {
   const grpc::Slice list_services(std::string("\x3a\x00", 2));
   call->Write(grpc::ByteBuffer(&list_services, 1), nullptr);
   ASSERT_TRUE(next());
-  grpc::ByteBuffer answer;
-  call->Read(&answer, nullptr);
+  grpc::ByteBuffer response;
+  call->Read(&response, nullptr);
   ASSERT_TRUE(next());
   std::vector<grpc::Slice> slices;
-  ASSERT_TRUE(answer.Dump(&slices).ok());
+  ASSERT_TRUE(response.Dump(&slices).ok());
   std::string text;
   for (const grpc::Slice& slice : slices) {
     text.append(reinterpret_cast<const char*>(slice.begin()), slice.size());
@@ -195,7 +195,7 @@ TEST_F(AdminTest, ReflectionAndChannelzListTheServices) {
   queue.Shutdown();
 }
 
-TEST_F(AdminTest, APortInUseIsNamed) {
+TEST_F(AdminTest, ReportsPortInUse) {
   const auto second =
       AdminServer::Start({"127.0.0.1", admin_->port()}, nullptr, control_.get(), &log_, &clock_);
   EXPECT_EQ(second.status().code(), absl::StatusCode::kFailedPrecondition);
@@ -203,10 +203,10 @@ TEST_F(AdminTest, APortInUseIsNamed) {
               HasSubstr(absl::StrCat("127.0.0.1:", admin_->port())));
 }
 
-TEST_F(AdminTest, StateIsJsonOfAFixedShape) {
-  const auto answer = Get("/state");
-  ASSERT_EQ(answer.status, 200);
-  const auto state = nlohmann::json::parse(answer.body);
+TEST_F(AdminTest, StateJsonHasExpectedFields) {
+  const auto response = Get("/state");
+  ASSERT_EQ(response.status, 200);
+  const auto state = nlohmann::json::parse(response.body);
   for (const char* key : {"version", "policy", "policies", "write_routing", "generic", "cluster_id",
                           "leader", "leader_ballot_round", "minimum_in_use", "proxy", "backends"}) {
     EXPECT_TRUE(state.contains(key)) << key;
@@ -228,8 +228,8 @@ TEST_F(AdminTest, StateIsJsonOfAFixedShape) {
 }
 
 // Estimates decay while nothing is measured, and "0.00 ms" is nobody's latency.
-TEST(StateTest, AnIdleBackendHasNoLatency) {
-  constexpr absl::Duration kThen = absl::Seconds(100);
+TEST(StateTest, IdleBackendHasNoLatency) {
+  constexpr absl::Duration kSampleTime = absl::Seconds(100);
   View view;
   view.backends.emplace_back().stats = std::make_shared<BackendStats>();
   const auto latency = [&](absl::Duration now) {
@@ -239,11 +239,13 @@ TEST(StateTest, AnIdleBackendHasNoLatency) {
     EXPECT_EQ(json["read_latency_us"].is_null(), state.backends(0).read_latency_us() == 0);
     return state.backends(0).read_latency_us();
   };
-  EXPECT_EQ(latency(kThen), 0) << "before the first";
-  view.backends[0].stats->of(MethodClass::kRead).latency.Observe(absl::Milliseconds(1), kThen);
-  EXPECT_NEAR(latency(kThen), 1000, 1);
-  EXPECT_GT(latency(kThen + absl::Seconds(4)), 0);
-  EXPECT_EQ(latency(kThen + absl::Seconds(6)), 0);
+  EXPECT_EQ(latency(kSampleTime), 0) << "before the first";
+  view.backends[0]
+      .stats->of(MethodClass::kRead)
+      .latency.Observe(absl::Milliseconds(1), kSampleTime);
+  EXPECT_NEAR(latency(kSampleTime), 1000, 1);
+  EXPECT_GT(latency(kSampleTime + absl::Seconds(4)), 0);
+  EXPECT_EQ(latency(kSampleTime + absl::Seconds(6)), 0);
 }
 
 TEST_F(AdminTest, MetricsHealthAndReadiness) {
@@ -255,9 +257,9 @@ TEST_F(AdminTest, MetricsHealthAndReadiness) {
   EXPECT_EQ(Get("/healthz").status, 200);
   EXPECT_EQ(Get("/readyz").status, 200);
   for (const char* name : {"n1", "n2", "n3"}) ASSERT_TRUE(control_->SetDrained(name, true).ok());
-  const auto refused = Get("/readyz");
-  EXPECT_EQ(refused.status, 503);
-  EXPECT_THAT(refused.body, HasSubstr("n1 draining: drained by the administrator"));
+  const auto rejected = Get("/readyz");
+  EXPECT_EQ(rejected.status, 503);
+  EXPECT_THAT(rejected.body, HasSubstr("n1 draining: drained by the administrator"));
   ASSERT_TRUE(control_->SetDrained("n1", false).ok());
   EXPECT_EQ(Get("/readyz").body, "ok: 1 backend answers\n");
   draining_ = true;

@@ -18,7 +18,7 @@ TEST(ClusterMapTest, LearnsClusterMembersAndLeaderFromOneNode) {
   EXPECT_EQ(map.leader_id(), 2);
 }
 
-TEST(ClusterMapTest, TheHighestBallotWinsWhoeverClaimsIt) {
+TEST(ClusterMapTest, HighestBallotWins) {
   ClusterMap map;
   ObservedBackends observed = ThreeNodes();
   observed[AddressOfNode(3)].view->leader_id = 1;
@@ -33,7 +33,7 @@ TEST(ClusterMapTest, TheHighestBallotWinsWhoeverClaimsIt) {
   EXPECT_EQ(map.leader_ballot().round, 8);
 }
 
-TEST(ClusterMapTest, EqualRoundsAreOrderedByNodeAndNoLeaderClaimsNothing) {
+TEST(ClusterMapTest, BreaksTiesByNodeAndIgnoresLeaderlessViews) {
   ClusterMap map;
   ObservedBackends observed = ThreeNodes();
   observed[AddressOfNode(1)].view->leader_id = 3;
@@ -44,7 +44,7 @@ TEST(ClusterMapTest, EqualRoundsAreOrderedByNodeAndNoLeaderClaimsNothing) {
   EXPECT_EQ(map.leader_id(), 3);
 }
 
-TEST(ClusterMapTest, MembersFollowTheHighestConfigurationOnly) {
+TEST(ClusterMapTest, UsesMembersOfHighestConfigurationVersion) {
   ClusterMap map;
   ObservedBackends observed = ThreeNodes();
   observed[AddressOfNode(2)].view->configuration_version = 2;
@@ -97,7 +97,7 @@ TEST(ClusterMapTest, KeepsDiscoveredMembersWhenViewsBecomeRestricted) {
   map.Update(observed, seeds);
   for (uint64_t id = 1; id <= 3; ++id) observed[AddressOfNode(id)] = RestrictedNode(id, 4, 2);
   map.Update(observed, seeds);
-  EXPECT_THAT(AddressesToFollow(map, observed, seeds), SizeIs(3));
+  EXPECT_THAT(AddressesToMonitor(map, observed, seeds), SizeIs(3));
 
   for (uint64_t id = 1; id <= 2; ++id) observed[AddressOfNode(id)] = RestrictedNode(id, 2, 4);
   observed[AddressOfNode(3)] = Unreachable();
@@ -105,13 +105,13 @@ TEST(ClusterMapTest, KeepsDiscoveredMembersWhenViewsBecomeRestricted) {
   EXPECT_THAT(MemberIds(map), ElementsAre(1, 2));
 }
 
-TEST(ClusterMapTest, AListWithoutVotersIsNeverApplied) {
+TEST(ClusterMapTest, IgnoresMemberListWithoutVoters) {
   ClusterMap map;
   ObservedBackends observed = ThreeNodes();
   map.Update(observed, ThreeSeeds());
-  for (auto& [address, about] : observed) {
-    about.view->configuration_version = 9;
-    about.view->members.clear();
+  for (auto& [address, backend] : observed) {
+    backend.view->configuration_version = 9;
+    backend.view->members.clear();
   }
   map.Update(observed, ThreeSeeds());
   EXPECT_THAT(map.members(), SizeIs(3));
@@ -121,7 +121,7 @@ TEST(ClusterMapTest, AListWithoutVotersIsNeverApplied) {
   EXPECT_THAT(map.members(), SizeIs(3));
 }
 
-TEST(ClusterMapTest, ANodeThatLagsDoesNotHideAddressesOthersKnow) {
+TEST(ClusterMapTest, LaggingNodeDoesNotEraseKnownAddresses) {
   ClusterMap map;
   ObservedBackends observed = ThreeNodes();
   for (Member& member : observed[AddressOfNode(3)].view->members) {
@@ -153,7 +153,7 @@ class ClusterSelectionTest : public ::testing::Test {
   std::vector<std::string> seeds_ = ThreeSeeds();
 };
 
-TEST_F(ClusterSelectionTest, DoesNotServeTheFirstSeedThatResponds) {
+TEST_F(ClusterSelectionTest, DoesNotServeFirstRespondingSeed) {
   Report(1, kOtherUuid);
   EXPECT_FALSE(Served());
   Report(2, kUuid);
@@ -162,7 +162,7 @@ TEST_F(ClusterSelectionTest, DoesNotServeTheFirstSeedThatResponds) {
   EXPECT_EQ(Served(), kUuid);
 }
 
-TEST_F(ClusterSelectionTest, ServesAMinorityOfSeedsOnlyUntilAnotherClusterAppears) {
+TEST_F(ClusterSelectionTest, ServesMinorityUntilAnotherClusterAppears) {
   Report(1, kOtherUuid);
   Fail(2);
   Fail(3);
@@ -175,7 +175,7 @@ TEST_F(ClusterSelectionTest, ServesAMinorityOfSeedsOnlyUntilAnotherClusterAppear
   EXPECT_EQ(Served(), kOtherUuid);
 }
 
-TEST_F(ClusterSelectionTest, DoesNotFollowTheOnlyRunningSeedToAnotherCluster) {
+TEST_F(ClusterSelectionTest, DoesNotFollowSoleSeedToAnotherCluster) {
   Report(1, kUuid);
   Fail(2);
   Fail(3);
@@ -184,7 +184,7 @@ TEST_F(ClusterSelectionTest, DoesNotFollowTheOnlyRunningSeedToAnotherCluster) {
   EXPECT_FALSE(Served());
 }
 
-TEST_F(ClusterSelectionTest, KeepsThePinnedClusterWhenAMinorityIsReplaced) {
+TEST_F(ClusterSelectionTest, KeepsPinnedClusterWhenMinorityIsReplaced) {
   observed_ = ThreeNodes();
   EXPECT_EQ(Served(), kUuid);
   Report(1, kOtherUuid);
@@ -200,7 +200,7 @@ TEST_F(ClusterSelectionTest, KeepsThePinnedClusterWhenAMinorityIsReplaced) {
   EXPECT_THAT(map_.members(), SizeIs(3));
 }
 
-TEST_F(ClusterSelectionTest, CountsMembersAndNotSeedsOncePinned) {
+TEST_F(ClusterSelectionTest, CountsMembersNotSeedsOncePinned) {
   seeds_ = {AddressOfNode(1)};
   observed_ = ThreeNodes();
   EXPECT_EQ(Served(), kUuid);
@@ -208,7 +208,7 @@ TEST_F(ClusterSelectionTest, CountsMembersAndNotSeedsOncePinned) {
   EXPECT_EQ(Served(), kUuid);
 }
 
-TEST_F(ClusterSelectionTest, AdoptsAClusterAtAMajorityOfTheMembersAddresses) {
+TEST_F(ClusterSelectionTest, AdoptsClusterAtMajorityOfMemberAddresses) {
   observed_ = ThreeNodes();
   EXPECT_EQ(Served(), kUuid);
   for (const uint64_t node : {1, 2}) {
@@ -220,20 +220,20 @@ TEST_F(ClusterSelectionTest, AdoptsAClusterAtAMajorityOfTheMembersAddresses) {
   EXPECT_EQ(map_.leader_id(), 1) << "the higher ballot of the previous cluster is discarded";
 }
 
-TEST_F(ClusterSelectionTest, AdoptsAClusterAtSeedsThatMembersDoNotAdvertise) {
+TEST_F(ClusterSelectionTest, AdoptsClusterAtUnadvertisedSeeds) {
   seeds_ = {"a:1", "b:1"};
   observed_ = {{"a:1", Reachable(ViewOf(1))}, {"b:1", Reachable(ViewOf(2))}};
   EXPECT_EQ(Served(), kUuid);
-  for (auto& [address, about] : observed_) about.view->cluster_uuid = kOtherUuid;
+  for (auto& [address, backend] : observed_) backend.view->cluster_uuid = kOtherUuid;
   EXPECT_EQ(Served(), kOtherUuid);
 }
 
-TEST_F(ClusterSelectionTest, AnOldRestrictedViewDoesNotLowerTheMajority) {
+TEST_F(ClusterSelectionTest, StaleRestrictedViewDoesNotLowerMajority) {
   observed_ = ThreeNodes();
-  for (auto& [address, about] : observed_) {
-    about.view->members.clear();
-    about.view->configuration_version = 9;
-    about.view->restriction = {.non_voting = false, .member_count = 3};
+  for (auto& [address, backend] : observed_) {
+    backend.view->members.clear();
+    backend.view->configuration_version = 9;
+    backend.view->restriction = {.non_voting = false, .member_count = 3};
   }
   EXPECT_EQ(Served(), kUuid);
   Fail(2);
@@ -246,10 +246,10 @@ TEST_F(ClusterSelectionTest, AnOldRestrictedViewDoesNotLowerTheMajority) {
   EXPECT_EQ(Served(), kUuid);
 }
 
-TEST_F(ClusterSelectionTest, CountsAnAddressThatAllMembersAdvertiseOnce) {
+TEST_F(ClusterSelectionTest, CountsSharedAddressOnce) {
   observed_ = ThreeNodes();
-  for (auto& [address, about] : observed_) {
-    for (Member& member : about.view->members) member.client_addresses = {AddressOfNode(1)};
+  for (auto& [address, backend] : observed_) {
+    for (Member& member : backend.view->members) member.client_addresses = {AddressOfNode(1)};
   }
   EXPECT_EQ(Served(), kUuid);
   Report(1, kOtherUuid);
@@ -269,21 +269,21 @@ class AddressOfTest : public ::testing::Test {
   ObservedBackends observed_{{"seed:1", Reachable(ViewOf(1))}};
 };
 
-TEST_F(AddressOfTest, ASeedThatSpeaksForTheMemberBeatsWhatItAdvertises) {
+TEST_F(AddressOfTest, PrefersSeedOverAdvertisedAddress) {
   EXPECT_EQ(Address(MemberOf(1)), "seed:1");
   EXPECT_EQ(Address(MemberOf(2)), AddressOfNode(2));
-  Member silent = MemberOf(3);
-  silent.client_addresses.clear();
-  EXPECT_EQ(Address(silent), std::nullopt);
+  Member unadvertised = MemberOf(3);
+  unadvertised.client_addresses.clear();
+  EXPECT_EQ(Address(unadvertised), std::nullopt);
 }
 
-TEST_F(AddressOfTest, ASeedOfAnotherClusterSpeaksForNoOne) {
+TEST_F(AddressOfTest, IgnoresSeedOfAnotherCluster) {
   Address(MemberOf(1));
   observed_["seed:1"].view->cluster_uuid = kOtherUuid;
   EXPECT_EQ(Address(MemberOf(1)), AddressOfNode(1));
 }
 
-TEST_F(AddressOfTest, AConnectedAddressBeatsASeedThatWasLost) {
+TEST_F(AddressOfTest, PrefersConnectedAddressOverDisconnectedSeed) {
   Address(MemberOf(1));
   observed_["seed:1"].connected = false;
   EXPECT_EQ(Address(MemberOf(1)), "seed:1");
@@ -291,15 +291,15 @@ TEST_F(AddressOfTest, AConnectedAddressBeatsASeedThatWasLost) {
   EXPECT_EQ(Address(MemberOf(1)), AddressOfNode(1));
 }
 
-TEST(AddressesToFollowTest, AreTheSeedsAndTheMembersNoConnectedSeedSpeaksFor) {
+TEST(AddressesToMonitorTest, IncludesSeedsAndMembersWithoutConnectedSeed) {
   ClusterMap map;
   ObservedBackends observed;
   observed["seed:1"] = Reachable(ViewOf(1));
   map.Update(observed, {"seed:1"});
-  EXPECT_THAT(AddressesToFollow(map, observed, {"seed:1"}),
+  EXPECT_THAT(AddressesToMonitor(map, observed, {"seed:1"}),
               ElementsAre(AddressOfNode(2), AddressOfNode(3), "seed:1"));
   observed["seed:1"].connected = false;
-  EXPECT_THAT(AddressesToFollow(map, observed, {"seed:1"}),
+  EXPECT_THAT(AddressesToMonitor(map, observed, {"seed:1"}),
               ElementsAre(AddressOfNode(1), AddressOfNode(2), AddressOfNode(3), "seed:1"));
 }
 

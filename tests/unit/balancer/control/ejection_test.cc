@@ -29,14 +29,14 @@ class EjectionTest : public ::testing::Test {
   Ejection ejection_;
 };
 
-TEST_F(EjectionTest, FiveFailuresInARowEject) {
+TEST_F(EjectionTest, EjectsAfterFiveConsecutiveFailures) {
   Fail(1, 4);
   EXPECT_EQ(Sweep(absl::Seconds(1)), "");
   Fail(1, 1);
   EXPECT_EQ(Sweep(absl::Seconds(2)), "1");
 }
 
-TEST_F(EjectionTest, NeverBelowTheMinimumAndTheWorstFirst) {
+TEST_F(EjectionTest, EjectsWorstFirstAndKeepsMinimum) {
   Fail(0, 5);
   Fail(1, 9);
   Fail(2, 7);
@@ -46,7 +46,7 @@ TEST_F(EjectionTest, NeverBelowTheMinimumAndTheWorstFirst) {
   EXPECT_EQ(Sweep(absl::Seconds(3), 1), "12");
 }
 
-TEST_F(EjectionTest, ComesBackAfterItsTimeWithoutItsOldFailures) {
+TEST_F(EjectionTest, UnejectsAfterTimeoutAndResetsFailures) {
   Fail(0, 5);
   EXPECT_EQ(Sweep(absl::Seconds(10)), "0");
   EXPECT_EQ(Sweep(absl::Seconds(14.9)), "0");
@@ -54,7 +54,7 @@ TEST_F(EjectionTest, ComesBackAfterItsTimeWithoutItsOldFailures) {
   EXPECT_EQ(Sweep(absl::Seconds(15.1)), "");
 }
 
-TEST_F(EjectionTest, TheTimeGrowsWithEachEjectionAndShrinksInHealth) {
+TEST_F(EjectionTest, DurationGrowsPerEjectionAndDecaysWhileHealthy) {
   Fail(0, 5);
   EXPECT_EQ(Sweep(absl::Seconds(0)), "0");
   EXPECT_EQ(Sweep(absl::Seconds(5)), "");
@@ -69,7 +69,7 @@ TEST_F(EjectionTest, TheTimeGrowsWithEachEjectionAndShrinksInHealth) {
   EXPECT_EQ(Sweep(absl::Seconds(45)), "");
 }
 
-TEST_F(EjectionTest, TheTimeIsCapped) {
+TEST_F(EjectionTest, DurationIsCapped) {
   absl::Duration now;
   for (int i = 0; i < 100; ++i) {
     Fail(0, 5);
@@ -79,7 +79,7 @@ TEST_F(EjectionTest, TheTimeIsCapped) {
   }
 }
 
-TEST_F(EjectionTest, ABackendThatIsNoCandidateIsForgotten) {
+TEST_F(EjectionTest, DropsStateOfRemovedBackend) {
   Fail(0, 5);
   EXPECT_EQ(Sweep(absl::Seconds(1)), "0");
   const auto first = candidates_.front();

@@ -26,7 +26,7 @@ class LoadWeightsTest : public ::testing::Test {
   std::map<std::string, uint32_t> After(int seconds) {
     for (int i = 0; i < seconds; ++i) {
       now_ += absl::Seconds(1);
-      for (auto& [address, observed] : observed_) observed.heard_at = now_;
+      for (auto& [address, observed] : observed_) observed.received_at = now_;
       weights_.Update(observed_, now_);
     }
     return weights_.weights();
@@ -37,7 +37,7 @@ class LoadWeightsTest : public ::testing::Test {
   absl::Duration now_ = absl::Hours(1);
 };
 
-TEST_F(LoadWeightsTest, AreUnusableForTenSeconds) {
+TEST_F(LoadWeightsTest, EmptyDuringBlackout) {
   Report("a", 100, 0.5);
   Report("b", 100, 0.5);
   EXPECT_THAT(After(10), IsEmpty());
@@ -45,7 +45,7 @@ TEST_F(LoadWeightsTest, AreUnusableForTenSeconds) {
 }
 
 // A58: requests per second over utilization; errors count as if they took utilization.
-TEST_F(LoadWeightsTest, FollowTheFormula) {
+TEST_F(LoadWeightsTest, MatchesA58Formula) {
   Report("a", 100, 0.25);
   Report("b", 100, 0.75);
   EXPECT_THAT(After(11), ElementsAre(Pair("a", 1500), Pair("b", 500)));
@@ -54,10 +54,10 @@ TEST_F(LoadWeightsTest, FollowTheFormula) {
 }
 
 // What one node says must not take the others' weights away.
-TEST_F(LoadWeightsTest, ReportsThatMakeNoSenseAreNoReports) {
+TEST_F(LoadWeightsTest, IgnoresNonFiniteReports) {
   constexpr double kInfinity = std::numeric_limits<double>::infinity();
-  constexpr double kNothing = std::numeric_limits<double>::quiet_NaN();
-  for (const double bad : {kInfinity, kNothing, -kInfinity}) {
+  constexpr double kNan = std::numeric_limits<double>::quiet_NaN();
+  for (const double bad : {kInfinity, kNan, -kInfinity}) {
     Report("a", 100, 0.25);
     Report("b", 100, 0.75);
     Report("c", bad, 0.5, bad);
@@ -65,7 +65,7 @@ TEST_F(LoadWeightsTest, ReportsThatMakeNoSenseAreNoReports) {
   }
 }
 
-TEST_F(LoadWeightsTest, StayUntilOneMovesByMoreThanFivePercent) {
+TEST_F(LoadWeightsTest, IgnoresChangesUpToFivePercent) {
   Report("a", 100, 0.5);
   Report("b", 100, 0.5);
   After(11);
@@ -75,7 +75,7 @@ TEST_F(LoadWeightsTest, StayUntilOneMovesByMoreThanFivePercent) {
   EXPECT_THAT(After(1), ElementsAre(Pair("a", 1091), Pair("b", 909)));
 }
 
-TEST_F(LoadWeightsTest, ReportsWithoutRequestsOrUtilizationSayNothing) {
+TEST_F(LoadWeightsTest, IgnoresReportsWithoutRequestsOrUtilization) {
   Report("a", 100, 0.5);
   Report("b", 100, 0.25);
   Report("c", 0, 0.5);
@@ -83,13 +83,13 @@ TEST_F(LoadWeightsTest, ReportsWithoutRequestsOrUtilizationSayNothing) {
   EXPECT_THAT(After(11), ElementsAre(Pair("a", 667), Pair("b", 1333)));
 }
 
-TEST_F(LoadWeightsTest, OneKnownWeightIsNone) {
+TEST_F(LoadWeightsTest, RequiresAtLeastTwoWeights) {
   Report("a", 100, 0.5);
   Report("b", 0, 0);
   EXPECT_THAT(After(20), IsEmpty());
 }
 
-TEST_F(LoadWeightsTest, ANodeThatReturnsIsMeasuredAnew) {
+TEST_F(LoadWeightsTest, RestartsBlackoutAfterReconnect) {
   Report("a", 100, 0.5);
   Report("b", 100, 0.5);
   After(20);
@@ -100,7 +100,7 @@ TEST_F(LoadWeightsTest, ANodeThatReturnsIsMeasuredAnew) {
   EXPECT_THAT(After(3), ElementsAre(Pair("a", 1000), Pair("b", 1000)));
 }
 
-TEST_F(LoadWeightsTest, AreKeptBetweenOnePercentAndTenTimesTheMean) {
+TEST_F(LoadWeightsTest, ClampsToOnePercentAndTenTimesMean) {
   for (int i = 0; i < 19; ++i) Report(std::string(1, static_cast<char>('a' + i)), 1, 1);
   Report("z", 1e6, 1);
   const auto weights = After(11);
@@ -108,7 +108,7 @@ TEST_F(LoadWeightsTest, AreKeptBetweenOnePercentAndTenTimesTheMean) {
   EXPECT_EQ(weights.at("z"), 10'000);
 }
 
-TEST_F(LoadWeightsTest, ExpireAfterThreeMinutesOfSilence) {
+TEST_F(LoadWeightsTest, ExpiresAfterThreeMinutesWithoutReports) {
   Report("a", 100, 0.5);
   Report("b", 100, 0.5);
   After(20);

@@ -49,13 +49,13 @@ inline ObservedBackend Reachable(NodeView view) {
   observed.connected = true;
   observed.health = Health::kServing;
   observed.view = std::move(view);
-  observed.heard_at = kNow;
+  observed.received_at = kNow;
   return observed;
 }
 
 inline ObservedBackend Unreachable() {
   ObservedBackend observed;
-  observed.problem = "cannot be reached: Connection refused";
+  observed.error = "cannot be reached: Connection refused";
   return observed;
 }
 

@@ -16,7 +16,7 @@ std::string Error(const absl::Status& status) {
   return std::string(status.message());
 }
 
-TEST(SettingsTest, SeedsAreAddressesOrADnsName) {
+TEST(SettingsTest, ParsesSeedAddressesAndDnsName) {
   const auto list = ParseSeeds("b:2379, 10.0.0.1:2379,[::1]:1");
   ASSERT_TRUE(list.ok()) << list.status();
   EXPECT_THAT(list->addresses, ElementsAre("10.0.0.1:2379", "[::1]:1", "b:2379"));
@@ -28,7 +28,7 @@ TEST(SettingsTest, SeedsAreAddressesOrADnsName) {
   EXPECT_EQ(dns->dns->ToString(), "nodes.example:2379");
 }
 
-TEST(SettingsTest, BadSeedsAreNamed) {
+TEST(SettingsTest, RejectsInvalidSeeds) {
   EXPECT_THAT(Error(ParseSeeds("a:1,b").status()), HasSubstr("\"b\""));
   EXPECT_THAT(Error(ParseSeeds("a:1,,b:1").status()), HasSubstr("dns:///name:port"));
   EXPECT_THAT(Error(ParseSeeds("a:0").status()), HasSubstr("port above 0"));
@@ -37,7 +37,7 @@ TEST(SettingsTest, BadSeedsAreNamed) {
   EXPECT_FALSE(ParseSeeds("").ok());
 }
 
-TEST(SettingsTest, WeightsAreNamesAndNumbers) {
+TEST(SettingsTest, ParsesWeights) {
   EXPECT_THAT(*ParseWeights("n1=5, 10.0.0.1:2379=0"),
               ElementsAre(Pair("10.0.0.1:2379", 0), Pair("n1", 5)));
   EXPECT_THAT(*ParseWeights(""), IsEmpty());
@@ -48,13 +48,13 @@ TEST(SettingsTest, WeightsAreNamesAndNumbers) {
   EXPECT_THAT(Error(ParseWeights("n1=1,n1=2").status()), HasSubstr("two weights"));
 }
 
-TEST(SettingsTest, AWeightForNobodyListsWhoThereIs) {
+TEST(SettingsTest, UnknownWeightNameListsValidBackends) {
   EXPECT_TRUE(CheckWeightNames({{"n1", 1}}, {"n1", "n2"}).ok());
   EXPECT_THAT(Error(CheckWeightNames({{"n1", 1}, {"n9", 1}}, {"n1", "n2"})),
               HasSubstr("\"n9\"; leave it out, or name one of: n1, n2"));
 }
 
-TEST(SettingsTest, TheFileChangesOnlyWhatItNames) {
+TEST(SettingsTest, FileOverridesOnlyItsOwnKeys) {
   Settings current{"performance", WriteRouting::kPolicy, {{"n1", 2}}};
   const auto policy = WithFileValues(current, {{"policy", "random"}, {"listen", "elsewhere:1"}});
   ASSERT_TRUE(policy.ok());
@@ -69,7 +69,7 @@ TEST(SettingsTest, TheFileChangesOnlyWhatItNames) {
   EXPECT_THAT(rest->weights, ElementsAre(Pair("n2", 7)));
 }
 
-TEST(SettingsTest, AFileWithAnErrorChangesNothing) {
+TEST(SettingsTest, RejectsInvalidFileValues) {
   const Settings current;
   EXPECT_THAT(Error(WithFileValues(current, {{"policy", "fastest"}}).status()),
               HasSubstr("round_robin"));

@@ -43,7 +43,7 @@ class ViewBuilderTest : public ::testing::Test {
   ViewInputs inputs_;
 };
 
-TEST_F(ViewBuilderTest, AHealthyClusterIsReadyAndHasItsLeader) {
+TEST_F(ViewBuilderTest, HealthyClusterIsReadyWithLeader) {
   const View view = Build();
   EXPECT_THAT(NamesOf(view), ElementsAre("n1", "n2", "n3"));
   for (const Backend& backend : view.backends) {
@@ -58,7 +58,7 @@ TEST_F(ViewBuilderTest, AHealthyClusterIsReadyAndHasItsLeader) {
 }
 
 // Writes still go there; but who asks who leads is not told a name.
-TEST_F(ViewBuilderTest, WithoutAQuorumTheLastLeaderIsOnlyAHint) {
+TEST_F(ViewBuilderTest, LeaderIsUnconfirmedWithoutQuorum) {
   EXPECT_EQ(Build().ConfirmedLeader()->name, "n2");
   observed(2).connected = observed(3).connected = false;
   EXPECT_EQ(Build().ConfirmedLeader()->name, "n2") << "n1 may still hear it";
@@ -72,7 +72,7 @@ TEST_F(ViewBuilderTest, WithoutAQuorumTheLastLeaderIsOnlyAHint) {
   EXPECT_EQ(view.backends[*view.leader].name, "n2");
 }
 
-TEST_F(ViewBuilderTest, AlarmsAreThoseOfTheNodeThatHasAppliedTheMost) {
+TEST_F(ViewBuilderTest, TakesAlarmsFromMostUpToDateNode) {
   observed(2).view->alarms = {"NOSPACE"};
   observed(2).view->applied_slot = 101;
   EXPECT_THAT(Build().alarms, ElementsAre("NOSPACE"));
@@ -82,7 +82,7 @@ TEST_F(ViewBuilderTest, AlarmsAreThoseOfTheNodeThatHasAppliedTheMost) {
 
 TEST_F(ViewBuilderTest, StatesAndReasons) {
   struct Case {
-    const char* what;
+    const char* name;
     std::function<void(ViewInputs&, ObservedBackend&)> change;
     BackendState state;
     const char* reason;
@@ -92,7 +92,7 @@ TEST_F(ViewBuilderTest, StatesAndReasons) {
       {"lost",
        [](auto&, auto& f) {
          f.connected = false;
-         f.problem = "cannot be reached: X";
+         f.error = "cannot be reached: X";
        },
        kConnecting, "cannot be reached: X", false},
       {"unhealthy", [](auto&, auto& f) { f.health = Health::kNotServing; }, kUnhealthy,
@@ -100,7 +100,7 @@ TEST_F(ViewBuilderTest, StatesAndReasons) {
       {"health unknown", [](auto&, auto& f) { f.health = Health::kUnknown; }, kReady, "", false},
       {"cut off", [](auto&, auto& f) { f.view->quorum_contact_age = absl::Seconds(4); }, kUnhealthy,
        "no quorum", true},
-      {"silent", [](auto&, auto& f) { f.heard_at = kNow - absl::Seconds(4); }, kUnhealthy,
+      {"silent", [](auto&, auto& f) { f.received_at = kNow - absl::Seconds(4); }, kUnhealthy,
        "no quorum", true},
       {"an election long", [](auto&, auto& f) { f.view->quorum_contact_age = absl::Seconds(2); },
        kReady, "", false},
@@ -118,7 +118,7 @@ TEST_F(ViewBuilderTest, StatesAndReasons) {
        kConnecting, "not connected", false},
   };
   for (const Case& c : cases) {
-    SCOPED_TRACE(c.what);
+    SCOPED_TRACE(c.name);
     inputs_ = ViewInputs();
     inputs_.desired.seeds = ThreeSeeds();
     inputs_.observed = ThreeNodes();
@@ -134,11 +134,11 @@ TEST_F(ViewBuilderTest, StatesAndReasons) {
   }
 }
 
-TEST_F(ViewBuilderTest, BeforeAnyViewEverySeedIsABackendThatConnects) {
+TEST_F(ViewBuilderTest, ListsSeedsBeforeFirstView) {
   for (uint64_t id = 1; id <= 3; ++id) observed(id) = ObservedBackend();
   observed(2) = Unreachable();
   observed(3).connected = true;
-  observed(3).speaks_cluster = false;
+  observed(3).has_cluster_service = false;
   const View view = Build();
   EXPECT_THAT(NamesOf(view), ElementsAre(AddressOfNode(1), AddressOfNode(2), AddressOfNode(3)));
   EXPECT_EQ(view.backends[0].state, kConnecting);
@@ -148,7 +148,7 @@ TEST_F(ViewBuilderTest, BeforeAnyViewEverySeedIsABackendThatConnects) {
   EXPECT_FALSE(view.leader);
 }
 
-TEST_F(ViewBuilderTest, MembersBeyondTheSeedsAppearAndThoseRemovedGo) {
+TEST_F(ViewBuilderTest, AddsDiscoveredAndDropsRemovedMembers) {
   inputs_.desired.seeds = {AddressOfNode(1)};
   inputs_.observed = {{AddressOfNode(1), Reachable(ViewOf(1))}};
   EXPECT_THAT(NamesOf(Build()), ElementsAre("n1", "n2", "n3"));
@@ -159,7 +159,7 @@ TEST_F(ViewBuilderTest, MembersBeyondTheSeedsAppearAndThoseRemovedGo) {
   EXPECT_FALSE(view.leader);  // n2 is gone and no new leader is known.
 }
 
-TEST_F(ViewBuilderTest, NonVotingMembersAreShownWithTheirRole) {
+TEST_F(ViewBuilderTest, ReportsNonVotingRole) {
   Member non_voting = MemberOf(4);
   non_voting.non_voting = true;
   observed(1).view->configuration_version = 2;
@@ -170,25 +170,25 @@ TEST_F(ViewBuilderTest, NonVotingMembersAreShownWithTheirRole) {
   EXPECT_EQ(MinimumInUse(view), 2);
 }
 
-TEST_F(ViewBuilderTest, ANodeOfAnotherClusterIsKeptOutAndSaysWhy) {
+TEST_F(ViewBuilderTest, ExcludesNodeOfAnotherClusterWithReason) {
   observed(3).view->cluster_uuid = kOtherUuid;
   observed(3).view->members = {MemberOf(3)};
   inputs_.desired.drained = {AddressOfNode(3)};
   const View view = Build();
-  const Backend& stranger = Find(view, AddressOfNode(3));
-  EXPECT_EQ(stranger.state, kUnhealthy);
-  EXPECT_THAT(stranger.reason, HasSubstr(absl::StrCat("belongs to cluster ", kOtherUuid.ToString(),
+  const Backend& outsider = Find(view, AddressOfNode(3));
+  EXPECT_EQ(outsider.state, kUnhealthy);
+  EXPECT_THAT(outsider.reason, HasSubstr(absl::StrCat("belongs to cluster ", kOtherUuid.ToString(),
                                                       ", not to ", kUuid.ToString())));
-  EXPECT_FALSE(stranger.last_resort);
+  EXPECT_FALSE(outsider.last_resort);
 
   inputs_.desired.seeds.push_back("10.9.9.9:2379");
   inputs_.observed["10.9.9.9:2379"] = observed(3);
   const View wider = Build();
-  EXPECT_EQ(Find(wider, "10.9.9.9:2379").role, BackendRole::kStranger);
+  EXPECT_EQ(Find(wider, "10.9.9.9:2379").role, BackendRole::kNonMember);
   EXPECT_EQ(MinimumInUse(wider), 2);
 }
 
-TEST_F(ViewBuilderTest, NoBackendIsUsedWhileTheSeedsDisagree) {
+TEST_F(ViewBuilderTest, UsesNoBackendWhileSeedsDisagree) {
   observed(1).view->cluster_uuid = kOtherUuid;
   observed(3).view->cluster_uuid = ClusterUuid();
   const View view = Build();
@@ -201,7 +201,7 @@ TEST_F(ViewBuilderTest, NoBackendIsUsedWhileTheSeedsDisagree) {
   }
 }
 
-TEST_F(ViewBuilderTest, ASecondAddressOfAMemberIsNotASecondBackend) {
+TEST_F(ViewBuilderTest, DeduplicatesAddressesOfOneMember) {
   inputs_.desired.seeds = {"localhost:1", "localhost:2", "localhost:3"};
   inputs_.observed.clear();
   inputs_.observed["localhost:1"] = Reachable(ViewOf(1));
@@ -210,13 +210,13 @@ TEST_F(ViewBuilderTest, ASecondAddressOfAMemberIsNotASecondBackend) {
   const View view = Build();
   EXPECT_EQ(Find(view, "n1").address, "localhost:1");
   EXPECT_EQ(Find(view, "n3").address, AddressOfNode(3));
-  EXPECT_EQ(Find(view, "localhost:3").role, BackendRole::kStranger);
+  EXPECT_EQ(Find(view, "localhost:3").role, BackendRole::kNonMember);
   EXPECT_EQ(MinimumInUse(view), 2);
   inputs_.observed["localhost:3"] = Reachable(ViewOf(3));
   EXPECT_THAT(Build().backends, SizeIs(3));
 }
 
-TEST_F(ViewBuilderTest, ASilentSeedCountsForAVoterWhoseAddressNobodyKnows) {
+TEST_F(ViewBuilderTest, UnreachableSeedStandsInForVoterWithoutAddress) {
   observed(3) = Unreachable();
   for (const uint64_t id : {1, 2}) observed(id).view->members[2].client_addresses.clear();
   const View view = Build();
@@ -224,10 +224,10 @@ TEST_F(ViewBuilderTest, ASilentSeedCountsForAVoterWhoseAddressNobodyKnows) {
   EXPECT_EQ(Find(view, AddressOfNode(3)).state, kConnecting);
   EXPECT_EQ(MinimumInUse(view), 2);
   inputs_.desired.seeds.push_back("10.9.9.9:2379");
-  EXPECT_EQ(Find(Build(), "10.9.9.9:2379").role, BackendRole::kStranger);
+  EXPECT_EQ(Find(Build(), "10.9.9.9:2379").role, BackendRole::kNonMember);
 }
 
-TEST_F(ViewBuilderTest, WeightsAreStaticOrForWeightedAloneFromLoad) {
+TEST_F(ViewBuilderTest, UsesLoadWeightsOnlyForWeightedPolicy) {
   inputs_.load_weights = {{AddressOfNode(1), 500}, {AddressOfNode(2), 1500}};
   EXPECT_EQ(Find(Build(), "n1").weight, std::nullopt);
   inputs_.desired.settings.policy = "weighted";
@@ -241,7 +241,7 @@ TEST_F(ViewBuilderTest, WeightsAreStaticOrForWeightedAloneFromLoad) {
   EXPECT_EQ(Find(Build(), "n1").weight, 5);
 }
 
-TEST_F(ViewBuilderTest, AWeightForOneNodeAloneHasAnEffect) {
+TEST_F(ViewBuilderTest, UnlistedBackendsDefaultToWeightOne) {
   inputs_.desired.settings.policy = "weighted";
   for (const uint32_t weight : {0, 5}) {
     inputs_.desired.settings.weights = {{"n1", weight}};
@@ -252,7 +252,7 @@ TEST_F(ViewBuilderTest, AWeightForOneNodeAloneHasAnEffect) {
   }
 }
 
-TEST_F(ViewBuilderTest, GenericModeTakesEverySeedThatAnswers) {
+TEST_F(ViewBuilderTest, GenericModeUsesEveryReachableSeed) {
   inputs_.generic = true;
   inputs_.observed.clear();
   observed(1).connected = true;  // No health service, or not heard yet.
@@ -265,11 +265,11 @@ TEST_F(ViewBuilderTest, GenericModeTakesEverySeedThatAnswers) {
   EXPECT_EQ(view.backends[2].state, kConnecting);
   EXPECT_FALSE(view.backends[2].last_resort);
   EXPECT_TRUE(view.generic);
-  observed(3).late = true;
+  observed(3).timed_out = true;
   EXPECT_TRUE(BuildView(inputs_).backends[2].last_resort) << "its checks are late, perhaps no more";
 }
 
-TEST_F(ViewBuilderTest, OnlySlotsAndAgesLeaveRoutingTheSame) {
+TEST_F(ViewBuilderTest, SameForRoutingIgnoresSlotsAndAges) {
   inputs_.stats = {{AddressOfNode(1), std::make_shared<BackendStats>()},
                    {AddressOfNode(2), std::make_shared<BackendStats>()},
                    {AddressOfNode(3), std::make_shared<BackendStats>()}};
@@ -284,7 +284,7 @@ TEST_F(ViewBuilderTest, OnlySlotsAndAgesLeaveRoutingTheSame) {
   EXPECT_FALSE(SameForRouting(before, Build()));
 }
 
-TEST_F(ViewBuilderTest, BackendsAreNamedByNameAndAddress) {
+TEST_F(ViewBuilderTest, BackendNamesIncludeNamesAndAddresses) {
   inputs_.desired.seeds = {AddressOfNode(1)};
   inputs_.observed = {{AddressOfNode(1), Reachable(ViewOf(1))}};
   EXPECT_THAT(BackendNames(Build()),
@@ -292,7 +292,7 @@ TEST_F(ViewBuilderTest, BackendsAreNamedByNameAndAddress) {
 }
 
 // One dead node must not keep the balancer from starting with weights that are right.
-TEST_F(ViewBuilderTest, WeightsMayNameAMemberThatNeverToldItsAddress) {
+TEST_F(ViewBuilderTest, AllowsWeightForMemberWithoutAddress) {
   observed(3) = Unreachable();
   for (const uint64_t id : {1, 2}) observed(id).view->members[2].client_addresses.clear();
   const View view = Build();

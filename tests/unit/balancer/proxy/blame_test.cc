@@ -11,7 +11,7 @@
 namespace synod::balancer {
 namespace {
 
-class BlameTest : public ::testing::Test {
+class FaultAttributionTest : public ::testing::Test {
  protected:
   // Sends a request and waits until the backend has its headers. Returns the stream's ID.
   int32_t Send(const test::Headers& headers, bool end = true) {
@@ -30,7 +30,7 @@ class BlameTest : public ::testing::Test {
   }
   void Advance(absl::Duration time) {
     proxy_.Advance(time);
-    ASSERT_TRUE(test::TurnTwice(*client_));
+    ASSERT_TRUE(test::SyncWithServer(*client_));
   }
 
   BackendStats& stats() { return proxy_.stats(listener_.address()); }
@@ -44,7 +44,7 @@ class BlameTest : public ::testing::Test {
   std::unique_ptr<test::RawPeer> backend_;
 };
 
-TEST_F(BlameTest, TheOutcomeDecidesAndNotTheText) {
+TEST_F(FaultAttributionTest, UsesOutcomeNotMessageText) {
   test::Headers response = GrpcResponse();
   response.insert(response.end(), {{"grpc-status", "14"},
                                    {"grpc-message", "etcdserver: server stopped"},
@@ -55,7 +55,7 @@ TEST_F(BlameTest, TheOutcomeDecidesAndNotTheText) {
   EXPECT_EQ(stats().failures_total.load(), 0u);
 }
 
-TEST_F(BlameTest, HttpErrorsThatARequestCanCauseDoNotCount) {
+TEST_F(FaultAttributionTest, IgnoresHttpErrorsCausedByRequest) {
   for (const char* status : {"405", "500", "501"}) {
     const int32_t id = Send(GrpcRequest(kRead));
     backend_->Respond(id, {{":status", status}}, /*end=*/true);
@@ -65,7 +65,7 @@ TEST_F(BlameTest, HttpErrorsThatARequestCanCauseDoNotCount) {
   EXPECT_FALSE(HasReadLatency());
 }
 
-TEST_F(BlameTest, ResetsOfSlowReadersDoNotCount) {
+TEST_F(FaultAttributionTest, IgnoresResetsOfSlowReaders) {
   for (const uint32_t code : {NGHTTP2_CANCEL, NGHTTP2_ENHANCE_YOUR_CALM}) {
     const int32_t id = Send(GrpcRequest(kRead));
     backend_->Respond(id, GrpcResponse(), /*end=*/false);
@@ -76,7 +76,7 @@ TEST_F(BlameTest, ResetsOfSlowReadersDoNotCount) {
   EXPECT_EQ(stats().failures_total.load(), 0u);
 }
 
-TEST_F(BlameTest, AnUnfinishedRequestIsNeitherSlowNorOverdue) {
+TEST_F(FaultAttributionTest, IncompleteRequestCountsAsNeitherLatencyNorTimeout) {
   for (int i = 0; i < 6; ++i) {
     const int32_t id = Send(GrpcRequest(kRead, {{"grpc-timeout", "2S"}}), /*end=*/false);
     EXPECT_EQ(stats().of(MethodClass::kRead).waiting.Sum(), 0u);
@@ -88,10 +88,10 @@ TEST_F(BlameTest, AnUnfinishedRequestIsNeitherSlowNorOverdue) {
   EXPECT_FALSE(HasReadLatency());
 }
 
-TEST_F(BlameTest, PasswordChecksAreNotMeasuredAsReads) {
+TEST_F(FaultAttributionTest, ExcludesAuthenticateFromReadLatency) {
   Send(GrpcRequest("/etcdserverpb.Auth/Authenticate"));
   ASSERT_TRUE(Run([&] {
-    AnswerAll(*backend_, "token");
+    RespondToAll(*backend_, "token");
     return client_->stream(1).ended;
   }));
   EXPECT_FALSE(HasReadLatency());

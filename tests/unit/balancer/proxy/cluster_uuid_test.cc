@@ -7,7 +7,7 @@
 namespace synod::balancer {
 namespace {
 
-TEST(ProxyClusterUuidTest, RequestsNameTheServedClusterAndEndWhenItChanges) {
+TEST(ProxyClusterUuidTest, TagsRequestsWithUuidAndAbortsOnClusterChange) {
   test::RawListener listener;
   TestProxy proxy({listener.address()}, {}, kCluster);
   proxy.SetCluster("first", {listener.address()});
@@ -31,7 +31,7 @@ TEST(ProxyClusterUuidTest, RequestsNameTheServedClusterAndEndWhenItChanges) {
               ::testing::HasSubstr("no longer serves this cluster"));
 }
 
-TEST(ProxyClusterUuidTest, ACallInFlightIsNotReplayedInAnotherCluster) {
+TEST(ProxyClusterUuidTest, DoesNotRetryInAnotherCluster) {
   test::RawListener old_member;
   test::RawListener new_member;
   TestProxy proxy({old_member.address()}, {}, kCluster);

@@ -18,7 +18,7 @@ using test::RunUntil;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-TEST(ConnectFailureTest, AReplayNeverGoesToTheConnectionThatIsDying) {
+TEST(ConnectFailureTest, RetryAvoidsClosingConnection) {
   RawListener only;
   TestProxy proxy({only.address()}, {}, kCluster);
   auto client = RawPeer::Connect(proxy.port());
@@ -27,16 +27,16 @@ TEST(ConnectFailureTest, AReplayNeverGoesToTheConnectionThatIsDying) {
   auto backend = only.Accept();
   ASSERT_TRUE(RunUntil({client.get(), backend.get()}, [&] { return backend->stream(1).ended; }));
   backend->Close(/*abort=*/true);
-  auto again = only.Accept();
-  ASSERT_NE(again, nullptr);
-  ASSERT_TRUE(RunUntil({client.get(), again.get()}, [&] {
-    AnswerAll(*again, "answer");
+  auto reconnected = only.Accept();
+  ASSERT_NE(reconnected, nullptr);
+  ASSERT_TRUE(RunUntil({client.get(), reconnected.get()}, [&] {
+    RespondToAll(*reconnected, "answer");
     return client->stream(1).ended;
   }));
   EXPECT_EQ(client->stream(1).data, "answer");
 }
 
-TEST(ConnectFailureTest, ABackendThatRefusesConnectionsCostsNoCall) {
+TEST(ConnectFailureTest, RetriesWhenBackendIsDown) {
   uint16_t dead_port = 0;
   {
     RawListener closed;
@@ -51,7 +51,7 @@ TEST(ConnectFailureTest, ABackendThatRefusesConnectionsCostsNoCall) {
   auto backend = live.Accept();
   ASSERT_NE(backend, nullptr);
   ASSERT_TRUE(RunUntil({client.get(), backend.get()}, [&] {
-    AnswerAll(*backend, "ok");
+    RespondToAll(*backend, "ok");
     return client->stream(7).ended && client->stream(1).ended;
   }));
   for (int id = 1; id <= 7; id += 2) EXPECT_EQ(client->stream(id).data, "ok");
@@ -60,7 +60,7 @@ TEST(ConnectFailureTest, ABackendThatRefusesConnectionsCostsNoCall) {
 }
 
 // Where localhost is ::1 first, nobody listens there.
-TEST(ConnectFailureTest, ANameIsTriedAtEachOfItsAddresses) {
+TEST(ConnectFailureTest, TriesEveryResolvedAddress) {
   RawListener listener;
   ProxyOptions options;
   options.resolve =
@@ -76,14 +76,14 @@ TEST(ConnectFailureTest, ANameIsTriedAtEachOfItsAddresses) {
   auto backend = listener.Accept();
   ASSERT_NE(backend, nullptr);
   ASSERT_TRUE(RunUntil({client.get(), backend.get()}, [&] {
-    AnswerAll(*backend, "answer");
+    RespondToAll(*backend, "answer");
     return client->stream(1).ended;
   }));
   EXPECT_EQ(client->stream(1).data, "answer");
   EXPECT_EQ(proxy.stats("backend:1").failures_total.load(), 0u);
 }
 
-TEST(ConnectFailureTest, WithoutAnyBackendTheErrorSaysWhichAndWhy) {
+TEST(ConnectFailureTest, ErrorNamesUnreachableBackendAndCause) {
   uint16_t dead_port = 0;
   {
     RawListener closed;
@@ -107,7 +107,7 @@ TEST(ConnectFailureTest, WithoutAnyBackendTheErrorSaysWhichAndWhy) {
   EXPECT_THAT(client->stream(3).data, HasSubstr(dead));
 }
 
-TEST(ConnectFailureTest, WithoutBackendsToNameTheErrorSaysSo) {
+TEST(ConnectFailureTest, ReportsEmptyBackendList) {
   TestProxy proxy({});
   auto client = RawPeer::Connect(proxy.port());
   client->Request(GrpcRequest("/a.B/C"), "x");
@@ -117,7 +117,7 @@ TEST(ConnectFailureTest, WithoutBackendsToNameTheErrorSaysSo) {
   EXPECT_THAT(message, HasSubstr("was not executed: call again"));
 }
 
-TEST(ConnectFailureTest, ABackendThatNeverSpeaksHttp2TimesOut) {
+TEST(ConnectFailureTest, TimesOutWithoutHttp2Settings) {
   RawListener silent;
   ProxyOptions options;
   options.connect_timeout = absl::Milliseconds(100);
@@ -130,7 +130,7 @@ TEST(ConnectFailureTest, ABackendThatNeverSpeaksHttp2TimesOut) {
   EXPECT_THAT(client->stream(1).Header("grpc-message"), HasSubstr("was not executed: call again"));
 }
 
-TEST(ConnectFailureTest, ADeadlineThatPassedMeanwhileSaysSo) {
+TEST(ConnectFailureTest, ReportsDeadlineExceededWhileConnecting) {
   RawListener slow;
   TestProxy proxy({slow.address()});
   auto client = RawPeer::Connect(proxy.port());
@@ -146,7 +146,7 @@ TEST(ConnectFailureTest, ADeadlineThatPassedMeanwhileSaysSo) {
   EXPECT_THAT(client->stream(1).Header("grpc-message"), HasSubstr("was not executed: call again"));
 }
 
-TEST(ConnectFailureTest, TheDeadlineIsWhatRemainsAfterWaiting) {
+TEST(ConnectFailureTest, ForwardsRemainingDeadline) {
   RawListener slow;
   TestProxy proxy({slow.address()});
   auto client = RawPeer::Connect(proxy.port());
@@ -161,7 +161,7 @@ TEST(ConnectFailureTest, TheDeadlineIsWhatRemainsAfterWaiting) {
   EXPECT_THAT(backend->stream(1).Header("grpc-timeout"), ::testing::MatchesRegex("3[56].....m"));
 }
 
-TEST(StreamLimitTest, MoreConnectionsWhenStreamsRunOutAndThenARefusal) {
+TEST(StreamLimitTest, OpensConnectionsUpToLimitThenRejects) {
   RawListener listener;
   ProxyOptions options;
   options.max_connections_per_backend = 3;
@@ -190,7 +190,7 @@ TEST(StreamLimitTest, MoreConnectionsWhenStreamsRunOutAndThenARefusal) {
   for (auto& backend : backends) EXPECT_EQ(backend->streams().size(), 2u);
   // A place that becomes free is used again.
   ASSERT_TRUE(RunUntil({client.get(), backends[0].get()}, [&] {
-    AnswerAll(*backends[0], "ok");
+    RespondToAll(*backends[0], "ok");
     return proxy->counters().calls.open == 4;
   }));
   client->Request(GrpcRequest("/a.B/C"), "x");
@@ -210,11 +210,11 @@ class StreamSharesTest : public ::testing::Test {
   }
 
   bool Run(const std::function<bool()>& done) {
-    return RunUntil({greedy_.get(), modest_.get(), backend_.get()}, done);
+    return RunUntil({greedy_.get(), light_.get(), backend_.get()}, done);
   }
 
   // Whether one more call of the client reaches the backend, or is refused.
-  bool GetsAStream(RawPeer& client) {
+  bool GetsStream(RawPeer& client) {
     const size_t before = backend_->streams().size();
     const int32_t id = client.Request(GrpcRequest("/a.B/C"), "y");
     const auto arrived = [&] { return backend_->streams().size() > before; };
@@ -226,76 +226,76 @@ class StreamSharesTest : public ::testing::Test {
   RawListener listener_;
   TestProxy proxy_{{listener_.address()}, {.max_connections_per_backend = 1}};
   const std::unique_ptr<RawPeer> greedy_ = RawPeer::Connect(proxy_.port());
-  const std::unique_ptr<RawPeer> modest_ = RawPeer::Connect(proxy_.port());
+  const std::unique_ptr<RawPeer> light_ = RawPeer::Connect(proxy_.port());
   std::unique_ptr<RawPeer> backend_;
 };
 
-TEST_F(StreamSharesTest, TheClientThatHoldsTheMostGivesUpItsLatest) {
-  ASSERT_TRUE(GetsAStream(*modest_));
+TEST_F(StreamSharesTest, PreemptsNewestCallOfLargestClient) {
+  ASSERT_TRUE(GetsStream(*light_));
   EXPECT_EQ(backend_->stream(11).reset_code, NGHTTP2_CANCEL);
   ASSERT_TRUE(Run([&] { return greedy_->stream(11).ended; }));
   EXPECT_EQ(greedy_->stream(11).Header("grpc-status"), "14");
   EXPECT_THAT(greedy_->stream(11).Header("grpc-message"),
               HasSubstr("gave way to another client's; the call may or may not have been"));
   EXPECT_FALSE(greedy_->stream(9).ended);
-  EXPECT_EQ(proxy_->counters().calls.yields_total, 1u);
-  EXPECT_FALSE(GetsAStream(*greedy_)) << "it cannot take it back";
+  EXPECT_EQ(proxy_->counters().calls.preemptions_total, 1u);
+  EXPECT_FALSE(GetsStream(*greedy_)) << "it cannot take it back";
   ASSERT_TRUE(Run([&] {
-    AnswerAll(*backend_, "ok");
-    return modest_->stream(1).ended;
+    RespondToAll(*backend_, "ok");
+    return light_->stream(1).ended;
   }));
-  EXPECT_EQ(modest_->stream(1).data, "ok");
+  EXPECT_EQ(light_->stream(1).data, "ok");
 }
 
-TEST_F(StreamSharesTest, NobodyYieldsToAClientThatHoldsHalfAsMany) {
-  EXPECT_TRUE(GetsAStream(*modest_));  // 5 and 1
-  EXPECT_TRUE(GetsAStream(*modest_));  // 4 and 2
-  EXPECT_FALSE(GetsAStream(*modest_));
+TEST_F(StreamSharesTest, DoesNotPreemptForClientWithHalfAsManyStreams) {
+  EXPECT_TRUE(GetsStream(*light_));  // 5 and 1
+  EXPECT_TRUE(GetsStream(*light_));  // 4 and 2
+  EXPECT_FALSE(GetsStream(*light_));
 }
 
-TEST_F(StreamSharesTest, MoreConnectionsWinAHostNothing) {
+TEST_F(StreamSharesTest, ExtraConnectionsDoNotIncreaseHostShare) {
   std::vector<std::unique_ptr<RawPeer>> many;
   for (int i = 0; i < 3; ++i) many.push_back(RawPeer::Connect(proxy_.port(), {.host = 2}));
-  EXPECT_TRUE(GetsAStream(*many[0]));
-  EXPECT_TRUE(GetsAStream(*many[1]));
-  EXPECT_FALSE(GetsAStream(*many[2]));
+  EXPECT_TRUE(GetsStream(*many[0]));
+  EXPECT_TRUE(GetsStream(*many[1]));
+  EXPECT_FALSE(GetsStream(*many[2]));
 }
 
-TEST_F(StreamSharesTest, CallsThatHaveEndedDoNotCount) {
+TEST_F(StreamSharesTest, FinishedCallsDoNotCount) {
   for (int i = 0; i < 5; ++i) {
-    ASSERT_TRUE(GetsAStream(*modest_)) << i;
+    ASSERT_TRUE(GetsStream(*light_)) << i;
     ASSERT_TRUE(Run([&] {
-      AnswerAll(*backend_, "ok");
+      RespondToAll(*backend_, "ok");
       return proxy_->counters().calls.open == 5;
     }));
-    ASSERT_TRUE(Run([&] { return modest_->stream(2 * i + 1).ended; }));
+    ASSERT_TRUE(Run([&] { return light_->stream(2 * i + 1).ended; }));
     const size_t before = backend_->streams().size();
     greedy_->Request(GrpcRequest("/a.B/C"), "x", /*end=*/false);
     ASSERT_TRUE(Run([&] { return backend_->streams().size() > before; }));
   }
 }
 
-TEST_F(StreamSharesTest, TheStreamOfACancelledCallIsFreeAtOnce) {
-  ASSERT_TRUE(Run([&] { return modest_->settings_seen(); }));
-  std::string in_one_turn;
+TEST_F(StreamSharesTest, CancelledCallFreesStreamImmediately) {
+  ASSERT_TRUE(Run([&] { return light_->settings_seen(); }));
+  std::string batch;
   for (const uint32_t id : {1, 3, 5}) {
-    in_one_turn += test::GrpcRequest(id, "/a.B/C");
-    in_one_turn += test::Frame(NGHTTP2_RST_STREAM, 0, id, std::string{0, 0, 0, NGHTTP2_CANCEL});
+    batch += test::GrpcRequest(id, "/a.B/C");
+    batch += test::Frame(NGHTTP2_RST_STREAM, 0, id, std::string{0, 0, 0, NGHTTP2_CANCEL});
   }
-  modest_->WriteRaw(in_one_turn);
-  ASSERT_TRUE(test::TurnTwice(*modest_));
-  EXPECT_EQ(proxy_->counters().calls.yields_total, 1u);
+  light_->WriteRaw(batch);
+  ASSERT_TRUE(test::SyncWithServer(*light_));
+  EXPECT_EQ(proxy_->counters().calls.preemptions_total, 1u);
 }
 
-TEST_F(StreamSharesTest, AnAnswerThatIsCompleteStaysSo) {
+TEST_F(StreamSharesTest, PreemptionPreservesCompleteResponse) {
   backend_->Respond(11, {{":status", "200"}, {"grpc-status", "0"}}, /*end=*/true);
   ASSERT_TRUE(Run([&] { return greedy_->stream(11).ended; }));
-  ASSERT_TRUE(GetsAStream(*modest_));
+  ASSERT_TRUE(GetsStream(*light_));
   ASSERT_TRUE(Run([&] { return greedy_->stream(11).reset_code.has_value(); }));
   EXPECT_EQ(greedy_->stream(11).reset_code, NGHTTP2_NO_ERROR);
 }
 
-TEST(StreamLimitTest, NobodyYieldsWhileAnotherBackendHasRoom) {
+TEST(StreamLimitTest, DoesNotPreemptWhileAnotherBackendHasCapacity) {
   RawListener listeners[2];
   TestProxy proxy({listeners[0].address(), listeners[1].address()},
                   {.max_connections_per_backend = 1});
@@ -304,10 +304,10 @@ TEST(StreamLimitTest, NobodyYieldsWhileAnotherBackendHasRoom) {
   greedy->Step(0);
   const auto full =
       listeners[0].Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 2}}});
-  const auto roomy = listeners[1].Accept();
+  const auto spare = listeners[1].Accept();
   const auto arrived = [&](size_t calls) {
-    return RunUntil({greedy.get(), full.get(), roomy.get()},
-                    [&] { return full->streams().size() + roomy->streams().size() == calls; });
+    return RunUntil({greedy.get(), full.get(), spare.get()},
+                    [&] { return full->streams().size() + spare->streams().size() == calls; });
   };
   ASSERT_TRUE(arrived(4));
   for (int i = 0; i < 2; ++i) {  // one of them is for the full one first
@@ -317,10 +317,10 @@ TEST(StreamLimitTest, NobodyYieldsWhileAnotherBackendHasRoom) {
     ASSERT_TRUE(arrived(5 + i));
   }
   EXPECT_EQ(full->streams().size(), 2u);
-  EXPECT_EQ(proxy->counters().calls.yields_total, 0u);
+  EXPECT_EQ(proxy->counters().calls.preemptions_total, 0u);
 }
 
-TEST(StreamLimitTest, NobodyYieldsAStreamOfAConnectionThatTakesNoMore) {
+TEST(StreamLimitTest, DoesNotPreemptOnDrainingConnection) {
   RawListener listener;
   TestProxy proxy({listener.address()}, {.max_connections_per_backend = 1}, kCluster);
   const auto reader = RawPeer::Connect(proxy.port());

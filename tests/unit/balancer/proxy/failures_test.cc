@@ -42,11 +42,11 @@ class FailuresTest : public ::testing::Test {
     client_->Step(0);
     backend_ = first_.Accept({}, absl::Milliseconds(300));
     other_listener_ = &second_;
-    hit_ = &first_;
+    picked_ = &first_;
     if (backend_ == nullptr) {
       backend_ = second_.Accept();
       other_listener_ = &first_;
-      hit_ = &second_;
+      picked_ = &second_;
     }
     ASSERT_NE(backend_, nullptr);
     ASSERT_TRUE(RunUntil({client_.get(), backend_.get()},
@@ -69,7 +69,7 @@ class FailuresTest : public ::testing::Test {
     const std::unique_ptr<RawPeer> other = AcceptReplay();
     ASSERT_NE(other, nullptr);
     ASSERT_TRUE(RunUntil({client_.get(), backend_.get(), other.get()}, [&] {
-      AnswerAll(*other, "answer");
+      RespondToAll(*other, "answer");
       return client_->stream(1).ended;
     }));
     EXPECT_EQ(other->stream(1).data, "the request");
@@ -87,41 +87,41 @@ class FailuresTest : public ::testing::Test {
         trailers_only ? stream.Header("grpc-message") : stream.Trailer("grpc-message");
     EXPECT_THAT(message, StartsWith("synod-balancer: "));
     EXPECT_THAT(message, HasSubstr(text));
-    EXPECT_THAT(message, HasSubstr(hit_->address()));
+    EXPECT_THAT(message, HasSubstr(picked_->address()));
   }
 
-  BackendStats& hit_stats() { return proxy_->stats(hit_->address()); }
+  BackendStats& picked_stats() { return proxy_->stats(picked_->address()); }
 
   std::string request_id_;  // of the call
   RawListener first_;
   RawListener second_;
-  RawListener* hit_ = nullptr;
+  RawListener* picked_ = nullptr;
   RawListener* other_listener_ = nullptr;
   std::unique_ptr<TestProxy> proxy_;
   std::unique_ptr<RawPeer> client_;
   std::unique_ptr<RawPeer> backend_;
 };
 
-TEST_F(FailuresTest, RefusedStreamIsReplayedEvenAWrite) {
+TEST_F(FailuresTest, RetriesWriteAfterRefusedStream) {
   StartCall(kWrite, kCluster);
   backend_->Reset(1, NGHTTP2_REFUSED_STREAM);
   ExpectReplay();
   EXPECT_EQ((*proxy_)->counters().calls.replays_total, 1u);
-  EXPECT_EQ(hit_stats().failures_total.load(), 0u);
+  EXPECT_EQ(picked_stats().failures_total.load(), 0u);
 }
 
-TEST_F(FailuresTest, StreamsAboveGoawaysIdAreReplayed) {
+TEST_F(FailuresTest, RetriesStreamsAboveGoawayId) {
   StartCall(kWrite, kCluster);
   backend_->Goaway(0, NGHTTP2_NO_ERROR);
   ExpectReplay();
   EXPECT_EQ((*proxy_)->counters().calls.replays_total, 1u);
 }
 
-TEST_F(FailuresTest, StreamsBelowGoawaysIdFinish) {
+TEST_F(FailuresTest, FinishesStreamsUpToGoawayId) {
   StartCall(kWrite, kCluster);
   backend_->Goaway(1, NGHTTP2_NO_ERROR);
   ASSERT_TRUE(RunUntil({client_.get(), backend_.get()}, [&] {
-    AnswerAll(*backend_, "late answer");
+    RespondToAll(*backend_, "late answer");
     return client_->stream(1).ended;
   }));
   EXPECT_EQ(client_->stream(1).data, "late answer");
@@ -130,28 +130,28 @@ TEST_F(FailuresTest, StreamsBelowGoawaysIdFinish) {
   EXPECT_TRUE(RunUntil({backend_.get()}, [&] { return backend_->closed(); }));
 }
 
-TEST_F(FailuresTest, AWatchThatIsCutOffIsNotTakenForAWrite) {
+TEST_F(FailuresTest, ReportsInterruptedWatchAsRetryable) {
   StartCall("/etcdserverpb.Watch/Watch", kCluster);
   backend_->Close(/*abort=*/true);
   ExpectUnavailable("executed: call again");
 }
 
-TEST_F(FailuresTest, AWriteThatMayHaveRunIsNeverReplayed) {
+TEST_F(FailuresTest, DoesNotRetryPossiblyExecutedWrite) {
   StartCall(kWrite, kCluster);
   backend_->Close(/*abort=*/true);
   ExpectUnavailable("may or may not have been executed: read back before writing again");
   EXPECT_EQ(other_listener_->Accept({}, absl::Milliseconds(50)), nullptr);
-  EXPECT_EQ(hit_stats().consecutive_failures.load(), 1u);
+  EXPECT_EQ(picked_stats().consecutive_failures.load(), 1u);
 }
 
-TEST_F(FailuresTest, AWriteWithARequestIdIsReplayed) {
+TEST_F(FailuresTest, RetriesWriteWithRequestId) {
   request_id_ = "1/order-17";
   StartCall(kWrite, kCluster);
   backend_->Close(/*abort=*/true);
   ExpectReplay();
 }
 
-TEST_F(FailuresTest, AMemberChangeIsNotReplayedEvenWithARequestId) {
+TEST_F(FailuresTest, DoesNotRetryMemberChangeWithRequestId) {
   request_id_ = "1/order-17";
   StartCall("/etcdserverpb.Cluster/MemberAdd", kCluster);
   backend_->Close(/*abort=*/true);
@@ -159,13 +159,13 @@ TEST_F(FailuresTest, AMemberChangeIsNotReplayedEvenWithARequestId) {
   EXPECT_THAT(client_->stream(1).Header("synod-outcome"), StartsWith("unknown;"));
 }
 
-TEST_F(FailuresTest, AWriteThatANodeDidNotExecuteIsTriedElsewhere) {
+TEST_F(FailuresTest, RetriesUnexecutedWrite) {
   StartCall(kWrite, kCluster);
   backend_->Respond(1, Unavailable("not-executed;reason=stopping;fault=node"), /*end=*/true);
   ExpectReplay();
 }
 
-TEST_F(FailuresTest, AWriteThatMayHaveRunStaysUnknownWhenNoBackendIsLeft) {
+TEST_F(FailuresTest, OutcomeStaysUnknownWhenNoBackendRemains) {
   request_id_ = "1/order-17";
   StartCall(kWrite, kCluster);
   proxy_->SetBackends({}, kCluster);
@@ -174,7 +174,7 @@ TEST_F(FailuresTest, AWriteThatMayHaveRunStaysUnknownWhenNoBackendIsLeft) {
   ExpectUnavailable("may or may not have been executed");
 }
 
-TEST_F(FailuresTest, AWriteThatMayHaveRunStaysUnknownWhenItsRetryIsRejected) {
+TEST_F(FailuresTest, OutcomeStaysUnknownWhenRetryIsRejected) {
   request_id_ = "1/order-17";
   StartCall(kWrite, kCluster);
   backend_->Respond(1, Unavailable(kStopping), /*end=*/true);
@@ -186,15 +186,15 @@ TEST_F(FailuresTest, AWriteThatMayHaveRunStaysUnknownWhenItsRetryIsRejected) {
   EXPECT_EQ(client_->stream(1).Header("synod-outcome"), "unknown;reason=no-leader;fault=cluster");
 }
 
-TEST_F(FailuresTest, AReadThatMayHaveRunIsReplayed) {
+TEST_F(FailuresTest, RetriesPossiblyExecutedRead) {
   StartCall(kRead, kCluster);
   backend_->Close(/*abort=*/true);
   ExpectReplay();
   EXPECT_EQ((*proxy_)->counters().calls.retries_total, 1u);
-  EXPECT_EQ(hit_stats().consecutive_failures.load(), 1u);
+  EXPECT_EQ(picked_stats().consecutive_failures.load(), 1u);
 }
 
-TEST_F(FailuresTest, AllReadsOfABackendThatDiesAreReplayed) {
+TEST_F(FailuresTest, RetriesAllReadsOfCrashedBackend) {
   StartCall(kRead, kCluster);
   constexpr int kCalls = 60;
   for (int i = 1; i < kCalls; ++i) client_->Request(GrpcRequest(kRead), "the request");
@@ -212,14 +212,14 @@ TEST_F(FailuresTest, AllReadsOfABackendThatDiesAreReplayed) {
   ASSERT_GE(backend_->streams().size(), 20u);
   backend_->Close(/*abort=*/true);
   ASSERT_TRUE(RunUntil({client_.get(), other.get()}, [&] {
-    AnswerAll(*other, "answer");
+    RespondToAll(*other, "answer");
     return (*proxy_)->counters().calls.open == 0;
   }));
   for (const auto& [id, stream] : client_->streams()) EXPECT_EQ(stream.data, "answer") << id;
 }
 
 // A list that ended the leader ended the next node, too.
-TEST_F(FailuresTest, AReadThatMayHaveKilledItsBackendIsNotGivenToTheNext) {
+TEST_F(FailuresTest, DoesNotRetryReadSuspectedOfCrashingBackend) {
   StartCall(kRead, kCluster);
   proxy_->Advance(absl::Seconds(1));
   backend_->Close(/*abort=*/true);
@@ -230,13 +230,13 @@ TEST_F(FailuresTest, AReadThatMayHaveKilledItsBackendIsNotGivenToTheNext) {
   EXPECT_EQ(other_listener_->Accept({}, absl::Milliseconds(50)), nullptr);
 }
 
-TEST_F(FailuresTest, GenericModeKnowsNoMethodThatMayBeReplayed) {
+TEST_F(FailuresTest, GenericModeDoesNotRetryAfterConnectionLoss) {
   StartCall(kRead, /*generic=*/true);
   backend_->Close(/*abort=*/true);
   ExpectUnavailable("lost");
 }
 
-TEST_F(FailuresTest, AfterResponseHeadersTheCallIsCommitted) {
+TEST_F(FailuresTest, DoesNotRetryAfterResponseHeaders) {
   StartCall(kRead, kCluster);
   backend_->Respond(1, GrpcResponse(), /*end=*/false);
   backend_->Send(1, "some", /*end=*/false);
@@ -247,10 +247,10 @@ TEST_F(FailuresTest, AfterResponseHeadersTheCallIsCommitted) {
   EXPECT_THAT(client_->stream(1).Trailer("grpc-message"), HasSubstr("lost"));
   EXPECT_EQ(client_->stream(1).data, "some");
   Settle(*proxy_);
-  EXPECT_EQ(hit_stats().in_flight(), 0u);
+  EXPECT_EQ(picked_stats().in_flight(), 0u);
 }
 
-TEST_F(FailuresTest, ARequestLargerThanTheReplayBufferIsNotReplayed) {
+TEST_F(FailuresTest, DoesNotRetryRequestLargerThanReplayBuffer) {
   ProxyOptions options;
   options.replay_buffer_bytes = 8;
   StartCall(kWrite, kCluster, options);
@@ -258,17 +258,17 @@ TEST_F(FailuresTest, ARequestLargerThanTheReplayBufferIsNotReplayed) {
   ExpectUnavailable("was not executed: call again");
 }
 
-TEST_F(FailuresTest, ASilentBackendIsFoundByPing) {
+TEST_F(FailuresTest, PingDetectsUnresponsiveBackend) {
   ProxyOptions options;
   options.backend_ping_interval = absl::Milliseconds(100);
   options.backend_ping_timeout = absl::Milliseconds(100);
   StartCall(kWrite, kCluster, options);
-  backend_->answer_pings = false;
+  backend_->ack_pings = false;
   ExpectUnavailable("PING");
   EXPECT_GE(backend_->pings(), 1);
 }
 
-TEST_F(FailuresTest, AnAnsweredPingKeepsASilentCallAlive) {
+TEST_F(FailuresTest, PingAckKeepsIdleCallAlive) {
   ProxyOptions options;
   options.backend_ping_interval = absl::Milliseconds(20);
   options.backend_ping_timeout = absl::Milliseconds(500);
@@ -277,57 +277,57 @@ TEST_F(FailuresTest, AnAnsweredPingKeepsASilentCallAlive) {
   EXPECT_FALSE(client_->stream(1).ended);
 }
 
-TEST_F(FailuresTest, AReadThatANodeCannotServeIsTriedElsewhere) {
+TEST_F(FailuresTest, RetriesReadAfterNodeFault) {
   StartCall(kRead, kCluster);
   backend_->Respond(1, Unavailable(kStopping), /*end=*/true);
   ExpectReplay();
   EXPECT_EQ((*proxy_)->counters().calls.retries_total, 1u);
-  EXPECT_EQ(hit_stats().consecutive_failures.load(), 1u);
+  EXPECT_EQ(picked_stats().consecutive_failures.load(), 1u);
   Settle(*proxy_);
-  EXPECT_EQ(hit_stats().in_flight(), 0u);
+  EXPECT_EQ(picked_stats().in_flight(), 0u);
 }
 
 // Another node would say the same, or the node has said something that may have been executed.
-TEST_F(FailuresTest, OtherAnswersArePassedOn) {
+TEST_F(FailuresTest, ForwardsNonRetryableErrors) {
   const test::Headers no_leader = Unavailable(kNoLeader);
   const test::Headers stopped = Unavailable(kStopping);
-  for (const auto& [path, answer] : {std::pair(kRead, &no_leader), std::pair(kWrite, &stopped)}) {
+  for (const auto& [path, response] : {std::pair(kRead, &no_leader), std::pair(kWrite, &stopped)}) {
     StartCall(path, kCluster);
-    backend_->Respond(1, *answer, /*end=*/true);
+    backend_->Respond(1, *response, /*end=*/true);
     ASSERT_TRUE(
         RunUntil({client_.get(), backend_.get()}, [&] { return client_->stream(1).ended; }));
-    EXPECT_EQ(client_->stream(1).headers, *answer);
+    EXPECT_EQ(client_->stream(1).headers, *response);
     EXPECT_EQ((*proxy_)->counters().calls.retries_total, 0u);
   }
 }
 
 // A process that was stopped held its calls for fifteen seconds.
-TEST_F(FailuresTest, AReadGoesOnElsewhereOnceItsNodeIsGivenUp) {
+TEST_F(FailuresTest, RetriesReadWhenNodeBecomesUnreachable) {
   StartCall(kRead, kCluster);
-  backend_->answer_pings = false;
-  proxy_->LoseSightOf(hit_->address(), {first_.address(), second_.address()});
+  backend_->ack_pings = false;
+  proxy_->MarkUnreachable(picked_->address(), {first_.address(), second_.address()});
   ExpectReplay();
   EXPECT_EQ(backend_->pings(), 1);
 }
 
-TEST_F(FailuresTest, AWriteIsToldWhenItsNodeIsGivenUp) {
+TEST_F(FailuresTest, FailsWriteWhenNodeBecomesUnreachable) {
   StartCall(kWrite, kCluster);
-  backend_->answer_pings = false;
-  proxy_->LoseSightOf(hit_->address(), {first_.address(), second_.address()});
+  backend_->ack_pings = false;
+  proxy_->MarkUnreachable(picked_->address(), {first_.address(), second_.address()});
   ExpectUnavailable("may or may not have been executed: read back before writing again");
 }
 
 // Its calls may end in order, as those of a node that restarts do.
-TEST_F(FailuresTest, ANodeThatOnlyTheControlPlaneMissesKeepsItsCalls) {
+TEST_F(FailuresTest, KeepsCallsWhenOnlyControlPlaneLosesNode) {
   ProxyOptions options;
   options.suspect_ping_timeout = absl::Seconds(30);
   StartCall(kWrite, kCluster, options);
-  proxy_->LoseSightOf(hit_->address(), {first_.address(), second_.address()});
+  proxy_->MarkUnreachable(picked_->address(), {first_.address(), second_.address()});
   ASSERT_TRUE(RunUntil({client_.get(), backend_.get()}, [&] { return backend_->pings() == 1; }));
   Settle(*proxy_);
   proxy_->Advance(absl::Seconds(31));
   Settle(*proxy_);
-  AnswerAll(*backend_, "answer");
+  RespondToAll(*backend_, "answer");
   ASSERT_TRUE(RunUntil({client_.get(), backend_.get()}, [&] { return client_->stream(1).ended; }));
   EXPECT_EQ(client_->stream(1).data, "answer");
 }

@@ -44,7 +44,7 @@ class FramesTest : public ::testing::Test {
   test::RawOptions backend_options_;
 };
 
-TEST_F(FramesTest, RequestHeadersAreForwardedAsTheyCame) {
+TEST_F(FramesTest, ForwardsRequestHeadersUnchanged) {
   Connect();
   const test::Headers headers = GrpcRequest(
       "/a.B/C", {{"x-one", "1"}, {"x-data-bin", "AAEC/w"}, {"x-one", "2"}, {"grpc-timeout", "5S"}});
@@ -61,7 +61,7 @@ TEST_F(FramesTest, RequestHeadersAreForwardedAsTheyCame) {
 }
 
 // etcd's Go client 3.5.0 sends the first; others were seen, too.
-TEST_F(FramesTest, AnyAuthorityIsForwardedAsItCame) {
+TEST_F(FramesTest, ForwardsAnyAuthorityUnchanged) {
   Connect();
   int32_t id = 1;
   for (const std::string authority :
@@ -78,7 +78,7 @@ TEST_F(FramesTest, AnyAuthorityIsForwardedAsItCame) {
   }
 }
 
-TEST_F(FramesTest, SpacesAroundMetadataPass) {
+TEST_F(FramesTest, PreservesWhitespaceInMetadata) {
   Connect();
   const test::Headers spaced = {{"x-first", " a"}, {"x-last", "b "}, {"x-only", " "}};
   client_->Request(GrpcRequest("/a.B/C", spaced));
@@ -156,7 +156,7 @@ TEST_F(FramesTest, RequestTrailersAreForwarded) {
   EXPECT_EQ(backend_->stream(1).Trailer("x-checksum"), "7");
 }
 
-TEST_F(FramesTest, AnEarlyAnswerThatStopsTheRequestIsNoError) {
+TEST_F(FramesTest, EarlyResponseResetsRequestWithoutError) {
   Connect();
   client_->Request(GrpcRequest("/a.B/C"), "part", /*end=*/false);
   AwaitRequest(1);
@@ -169,7 +169,7 @@ TEST_F(FramesTest, AnEarlyAnswerThatStopsTheRequestIsNoError) {
   EXPECT_EQ(client_->stream(1).Trailer("grpc-status"), "0");
 }
 
-TEST_F(FramesTest, ResetsPassBothWays) {
+TEST_F(FramesTest, ForwardsResetsInBothDirections) {
   Connect();
   client_->Request(GrpcRequest("/a.B/C"), "x", /*end=*/false);
   AwaitRequest(1);
@@ -187,7 +187,7 @@ TEST_F(FramesTest, ResetsPassBothWays) {
 }
 
 // As a backend does with an :authority that it does not like.
-TEST_F(FramesTest, ABackendIsNotBlamedForRefusingAMalformedRequest) {
+TEST_F(FramesTest, MalformedRequestIsNotBackendFailure) {
   Connect();
   client_->Request(GrpcRequest("/a.B/C"));
   client_->Request(GrpcRequest("/a.B/C"));
@@ -201,7 +201,7 @@ TEST_F(FramesTest, ABackendIsNotBlamedForRefusingAMalformedRequest) {
 }
 
 // Some clients cancel by the code 0, which is no order while the answer is unfinished.
-TEST_F(FramesTest, AResetWithoutErrorCancelsAnUnfinishedAnswer) {
+TEST_F(FramesTest, NoErrorResetCancelsIncompleteResponse) {
   Connect();
   client_->Request(GrpcRequest("/a.B/Watch"), "x");
   AwaitRequest(1);
@@ -216,7 +216,7 @@ TEST_F(FramesTest, AResetWithoutErrorCancelsAnUnfinishedAnswer) {
   EXPECT_EQ((*proxy_)->counters().calls.open, 0u);
 }
 
-TEST_F(FramesTest, AClientThatVanishesResetsItsCalls) {
+TEST_F(FramesTest, ClientDisconnectResetsBackendStreams) {
   Connect();
   client_->Request(GrpcRequest("/a.B/C"), "x", /*end=*/false);
   client_->Request(GrpcRequest("/a.B/C"), "x", /*end=*/false);
@@ -226,12 +226,12 @@ TEST_F(FramesTest, AClientThatVanishesResetsItsCalls) {
   ASSERT_TRUE(RunUntil({backend_.get()}, [&] {
     return backend_->stream(1).reset_code.has_value() && backend_->stream(3).reset_code.has_value();
   }));
-  const auto witness = Settle(*proxy_);
+  const auto probe = Settle(*proxy_);
   EXPECT_EQ(proxy_->stats(listener_.address()).in_flight(), 0u);
   EXPECT_EQ((*proxy_)->counters().connections.open, 1u) << "the witness alone";
 }
 
-TEST_F(FramesTest, LargeTrailersPassAndTooLargeOnesAreNamed) {
+TEST_F(FramesTest, ForwardsLargeTrailersAndReportsOversizedOnes) {
   Connect();
   const std::string large(15'000, 'd');
   client_->Request(GrpcRequest("/a.B/C"));
@@ -251,7 +251,7 @@ TEST_F(FramesTest, LargeTrailersPassAndTooLargeOnesAreNamed) {
             std::string::npos);
 }
 
-TEST_F(FramesTest, TooLargeRequestHeadersAreRefused) {
+TEST_F(FramesTest, RejectsOversizedRequestHeaders) {
   Connect();
   client_->Request(GrpcRequest("/a.B/C", {{"x-large", std::string(20'000, 'h')}}));
   ASSERT_TRUE(RunUntil({client_.get()}, [&] { return client_->stream(1).ended; }));
@@ -259,11 +259,11 @@ TEST_F(FramesTest, TooLargeRequestHeadersAreRefused) {
   EXPECT_EQ(client_->stream(1).Header("grpc-message"),
             "synod-balancer: the request's headers exceed 16384 bytes; the call was not executed: "
             "send less metadata");
-  EXPECT_EQ((*proxy_)->counters().calls.refusals_total, 1u);
+  EXPECT_EQ((*proxy_)->counters().calls.rejections_total, 1u);
 }
 
 // A reader that stops holds up to its own windows, and nobody else.
-TEST_F(FramesTest, ASlowReaderSlowsItsOwnStreamOnly) {
+TEST_F(FramesTest, SlowReaderBlocksOnlyItsOwnStream) {
   Connect({}, {.auto_window = false});
   constexpr size_t kBody = 10 << 20;
   client_->Request(GrpcRequest("/a.B/Slow"));
@@ -290,7 +290,7 @@ TEST_F(FramesTest, ASlowReaderSlowsItsOwnStreamOnly) {
   EXPECT_EQ(client_->stream(1).data.size(), kWindow);
 }
 
-TEST_F(FramesTest, ManySlowReadersDoNotStallTheBackendsConnection) {
+TEST_F(FramesTest, SlowReadersDoNotStallBackendConnection) {
   Connect({.connection_buffer_bytes = 256 << 10}, {.auto_window = false});
   // Sixteen streams hold 1 MiB, four times the connection's window.
   for (int i = 0; i < 16; ++i) client_->Request(GrpcRequest("/a.B/Slow"));
@@ -314,7 +314,7 @@ TEST_F(FramesTest, ManySlowReadersDoNotStallTheBackendsConnection) {
       RunUntil({other.get(), backend_.get()}, [&] { return other->stream(1).data == "quick"; }));
 }
 
-TEST_F(FramesTest, AStalledCallDoesNotStallTheClientsOthers) {
+TEST_F(FramesTest, StalledCallDoesNotBlockOtherCalls) {
   Connect({.connection_buffer_bytes = 64 << 10}, {}, {.auto_window = false});
   client_->Request(GrpcRequest("/a.B/Stalled"), std::string(1 << 20, 'r'));
   AwaitRequest(1);
@@ -326,7 +326,7 @@ TEST_F(FramesTest, AStalledCallDoesNotStallTheClientsOthers) {
   EXPECT_EQ(backend_->stream(3).data, "quick");
 }
 
-TEST_F(FramesTest, WhatOneClientsCallsHoldTogetherIsBounded) {
+TEST_F(FramesTest, BoundsBufferedBytesPerClient) {
   Connect({.connection_buffer_bytes = 64 << 10}, {}, {.auto_window = false});
   constexpr int kCalls = 100;
   for (int i = 0; i < kCalls; ++i) {
@@ -349,7 +349,7 @@ TEST_F(FramesTest, WhatOneClientsCallsHoldTogetherIsBounded) {
   EXPECT_GE(unsent(), kSent - kHeld);
 }
 
-TEST_F(FramesTest, ASlowBackendHoldsTheClientBack) {
+TEST_F(FramesTest, SlowBackendAppliesBackpressure) {
   Connect({}, {}, {.auto_window = false});
   constexpr size_t kBody = 10 << 20;
   client_->Request(GrpcRequest("/a.B/C"), std::string(kBody, 'r'));

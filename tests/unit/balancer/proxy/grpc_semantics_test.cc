@@ -32,7 +32,7 @@ TEST(GrpcSemanticsTest, Unary) {
   EXPECT_EQ(proxy.stats(server.address()).failures_total.load(), 0u);
 }
 
-TEST(GrpcSemanticsTest, MetadataPassesUntouched) {
+TEST(GrpcSemanticsTest, ForwardsMetadataUnchanged) {
   EchoServer server;
   TestProxy proxy({server.address()});
   EchoClient client(proxy.port());
@@ -54,7 +54,7 @@ TEST(GrpcSemanticsTest, MetadataPassesUntouched) {
   }
 }
 
-TEST(GrpcSemanticsTest, TrailersOnlyStatusPassesUnchanged) {
+TEST(GrpcSemanticsTest, ForwardsTrailersOnlyStatusUnchanged) {
   EchoServer server;
   TestProxy proxy({server.address()});
   EchoClient client(proxy.port());
@@ -123,7 +123,7 @@ TEST(GrpcSemanticsTest, LargeMessagesBothWays) {
   EXPECT_TRUE(response == request);
 }
 
-TEST(GrpcSemanticsTest, CancelReachesTheBackend) {
+TEST(GrpcSemanticsTest, PropagatesCancellation) {
   EchoServer server;
   TestProxy proxy({server.address()});
   EchoClient client(proxy.port());
@@ -140,7 +140,7 @@ TEST(GrpcSemanticsTest, CancelReachesTheBackend) {
   EXPECT_EQ(proxy.stats(server.address()).failures_total.load(), 0u);
 }
 
-TEST(GrpcSemanticsTest, DeadlineEndsTheCallOnBothSides) {
+TEST(GrpcSemanticsTest, DeadlineEndsCallOnBothSides) {
   EchoServer server;
   TestProxy proxy({server.address()});
   EchoClient client(proxy.port());
@@ -163,7 +163,7 @@ TEST(GrpcSemanticsTest, CallsOfOneConnectionSpreadOverBackends) {
   EXPECT_EQ(b.calls().value(), 10u);
 }
 
-TEST(GrpcSemanticsTest, AThousandStreamsAtOnce) {
+TEST(GrpcSemanticsTest, HandlesThousandConcurrentStreams) {
   EchoServer server;
   TestProxy proxy({server.address()});
   EchoClient client(proxy.port());
@@ -219,7 +219,7 @@ TEST(GrpcSemanticsTest, ViewSwapUnderLoadLosesNoCall) {
   EXPECT_GT(b.calls().value(), 0u);
 }
 
-TEST(GrpcSemanticsTest, GracefulEndOfABackendLosesNoCall) {
+TEST(GrpcSemanticsTest, GracefulBackendShutdownLosesNoCall) {
   auto a = std::make_unique<EchoServer>();
   EchoServer b;
   TestProxy proxy({a->address(), b.address()});

@@ -27,7 +27,7 @@ std::unique_ptr<RawPeer> Post(const TestProxy& proxy, const std::string& path) {
   return client;
 }
 
-TEST(Http1ClientsTest, ReachABackendByHttp2) {
+TEST(Http1ClientsTest, ForwardsToBackendOverHttp2) {
   RawListener listener;
   TestProxy proxy({listener.address()}, {}, kCluster);
   const auto client = Post(proxy, "/v3/kv/range");
@@ -60,7 +60,7 @@ TEST(Http1ClientsTest, ReachABackendByHttp2) {
   EXPECT_FALSE(client->closed());
 }
 
-TEST(Http1ClientsTest, AReadThatANodeCannotServeIsTriedElsewhere) {
+TEST(Http1ClientsTest, RetriesReadOnUnavailableNode) {
   RawListener listeners[2];
   TestProxy proxy({listeners[0].address(), listeners[1].address()}, {}, kCluster);
   const auto client = Post(proxy, "/v3/kv/range");
@@ -86,7 +86,7 @@ TEST(Http1ClientsTest, AReadThatANodeCannotServeIsTriedElsewhere) {
   EXPECT_THAT(client->raw_text(), StartsWith("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n"));
 }
 
-TEST(Http1ClientsTest, AStreamIsGivenUpWithItsClient) {
+TEST(Http1ClientsTest, ClientDisconnectCancelsStream) {
   RawListener listener;
   TestProxy proxy({listener.address()}, {}, kCluster);
   const auto client = Post(proxy, "/v3/watch");
@@ -97,7 +97,7 @@ TEST(Http1ClientsTest, AStreamIsGivenUpWithItsClient) {
   EXPECT_TRUE(RunUntil({backend.get()}, [&] { return backend->stream(1).reset_code.has_value(); }));
 }
 
-TEST(Http1ClientsTest, AStreamThatBreaksEndsTheConnection) {
+TEST(Http1ClientsTest, BrokenStreamClosesConnection) {
   RawListener listener;
   TestProxy proxy({listener.address()}, {}, kCluster);
   const auto client = Post(proxy, "/v3/watch");
@@ -113,7 +113,7 @@ TEST(Http1ClientsTest, AStreamThatBreaksEndsTheConnection) {
   EXPECT_THAT(client->raw_text(), EndsWith("x\r\n"));  // not as if the answer were complete
 }
 
-TEST(Http1ClientsTest, MalformedRequestsGetA4xx) {
+TEST(Http1ClientsTest, RejectsMalformedRequestsWith4xx) {
   TestProxy proxy({}, {}, kCluster);
   std::string many_fields;
   for (int i = 0; i < 1000; ++i) many_fields += "a: b\r\n";
@@ -128,7 +128,7 @@ TEST(Http1ClientsTest, MalformedRequestsGetA4xx) {
   }
 }
 
-TEST(HttpClientsTest, TooLargeHeadersAreRejectedInTheClientsProtocol) {
+TEST(HttpClientsTest, RejectsOversizedHeadersInClientProtocol) {
   TestProxy proxy({}, {}, kCluster);
   const auto client = RawPeer::Connect(proxy.port());
   for (const auto& [type, status] :
@@ -144,7 +144,7 @@ TEST(HttpClientsTest, TooLargeHeadersAreRejectedInTheClientsProtocol) {
   }
 }
 
-TEST(Http1ClientsTest, HearTheProxysErrorsAsJson) {
+TEST(Http1ClientsTest, ReturnsProxyErrorsAsJson) {
   TestProxy proxy({}, {}, kCluster);
   const auto client = Post(proxy, "/v3/kv/put");
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->raw_text().ends_with("}"); }));

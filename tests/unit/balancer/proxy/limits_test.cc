@@ -18,20 +18,20 @@ namespace {
 using test::RawListener;
 using test::RawPeer;
 using test::RunUntil;
-using test::TurnTwice;
+using test::SyncWithServer;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
 // No backend is needed: the calls never get that far.
-const std::vector<std::string> kNobody = {"127.0.0.1:1"};
+const std::vector<std::string> kUnusedBackends = {"127.0.0.1:1"};
 
 const absl::Duration kBeyondHeaderTimeout = ProxyOptions().header_timeout + absl::Seconds(1);
 
-TEST(LimitsTest, RapidResetEndsTheConnection) {
+TEST(LimitsTest, RapidResetClosesConnection) {
   const SystemClock clock;
-  std::string lines;  // of the log's thread until the log has ended
-  auto log = std::make_unique<Log>(LogOptions(), &clock, [&lines](absl::string_view line) {
-    lines.append(line.data(), line.size());
+  std::string log_output;  // of the log's thread until the log has ended
+  auto log = std::make_unique<Logger>(LogOptions(), &clock, [&log_output](absl::string_view line) {
+    log_output.append(line.data(), line.size());
   });
   RawListener silent;
   TestProxy proxy({silent.address()}, {.log = log.get()});
@@ -49,20 +49,20 @@ TEST(LimitsTest, RapidResetEndsTheConnection) {
   EXPECT_EQ(client->goaways(), 1) << "a second one hides the reason";
   Settle(proxy);
   EXPECT_EQ(proxy->counters().calls.open, 0u);
-  EXPECT_EQ(proxy->counters().connections.punished_total, 1u);
+  EXPECT_EQ(proxy->counters().connections.closed_for_abuse_total, 1u);
   proxy.Stop();
   log.reset();
-  EXPECT_THAT(lines, HasSubstr("client's connection ended"));
-  EXPECT_THAT(lines, HasSubstr("127.0.0.1:"));
+  EXPECT_THAT(log_output, HasSubstr("client's connection ended"));
+  EXPECT_THAT(log_output, HasSubstr("127.0.0.1:"));
 }
 
 // Each client stays below its own limit. A node would end the connection that carries them all.
-TEST(LimitsTest, TheResetsOfManyClientsDoNotAddUpAtABackend) {
+TEST(LimitsTest, ResetsFromManyClientsDoNotExceedBackendLimit) {
   RawListener listener;
   TestProxy proxy({listener.address()});
-  auto innocent = RawPeer::Connect(proxy.port());
-  const int32_t watch = innocent->Request(GrpcRequest("/a.B/C"), "an innocent one");
-  innocent->Step(0);
+  auto bystander = RawPeer::Connect(proxy.port());
+  const int32_t watch = bystander->Request(GrpcRequest("/a.B/C"), "an innocent one");
+  bystander->Step(0);
   auto backend = listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
   ASSERT_TRUE(RunUntil({backend.get()}, [&] { return backend->stream(1).ended; }));
   // The limit refills with time: on a slow machine more get through.
@@ -72,39 +72,38 @@ TEST(LimitsTest, TheResetsOfManyClientsDoNotAddUpAtABackend) {
     auto client = RawPeer::Connect(proxy.port());
     std::vector<int32_t> ids;
     for (int i = 0; i < 200; ++i) ids.push_back(client->Request(GrpcRequest("/a.B/C"), "x"));
-    ASSERT_TRUE(TurnTwice(*client));
+    ASSERT_TRUE(SyncWithServer(*client));
     for (const int32_t id : ids) client->Reset(id, NGHTTP2_CANCEL);
-    ASSERT_TRUE(TurnTwice(*client) && TurnTwice(*backend));
+    ASSERT_TRUE(SyncWithServer(*client) && SyncWithServer(*backend));
   }
-  AnswerAll(*backend, "still there");
+  RespondToAll(*backend, "still there");
   ASSERT_TRUE(
-      RunUntil({innocent.get(), backend.get()}, [&] { return innocent->stream(watch).ended; }));
-  EXPECT_EQ(innocent->stream(watch).data, "still there");
+      RunUntil({bystander.get(), backend.get()}, [&] { return bystander->stream(watch).ended; }));
+  EXPECT_EQ(bystander->stream(watch).data, "still there");
 }
 
-TEST(LimitsTest, ResetsDoNotPileUpForABackendThatReadsNothing) {
+TEST(LimitsTest, BoundsQueuedResetsForStalledBackend) {
   RawListener listener;
   TestProxy proxy({listener.address()});
   auto client = RawPeer::Connect(proxy.port());
   client->Request(GrpcRequest("/a.B/C"), "x");
   client->Step(0);
-  auto deaf = listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
-  ASSERT_TRUE(RunUntil({deaf.get()}, [&] { return deaf->stream(1).ended; }));
+  auto stalled = listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
+  ASSERT_TRUE(RunUntil({stalled.get()}, [&] { return stalled->stream(1).ended; }));
   const auto large = GrpcRequest("/a.B/C", {{"fills-the-socket", std::string(7000, '~')}});
   for (uint64_t calls = 1; calls < 9000;) {
     std::vector<int32_t> ids;
     for (; ids.size() < 100; ++calls) ids.push_back(client->Request(large, "x"));
-    ASSERT_TRUE(
-        RunUntil({client.get()}, [&] { return proxy->counters().calls.total == calls; }));
+    ASSERT_TRUE(RunUntil({client.get()}, [&] { return proxy->counters().calls.total == calls; }));
     proxy.Advance(absl::Milliseconds(50));  // so that no reset is early
-    ASSERT_TRUE(TurnTwice(*client));
+    ASSERT_TRUE(SyncWithServer(*client));
     for (const int32_t id : ids) client->Reset(id, NGHTTP2_CANCEL);
   }
   EXPECT_NE(listener.Accept(), nullptr) << "the first connection still takes calls";
 }
 
 // 2,000 gets a second with deadlines of 50 ms, while the node that has them is paused.
-TEST(LimitsTest, ShortDeadlinesThatPassAreFine) {
+TEST(LimitsTest, AllowsResetsAfterShortDeadlines) {
   RawListener listener;
   TestProxy proxy({listener.address()});
   auto client = RawPeer::Connect(proxy.port());
@@ -119,7 +118,7 @@ TEST(LimitsTest, ShortDeadlinesThatPassAreFine) {
     }
     ASSERT_TRUE(RunUntil(both, [&] { return proxy->counters().calls.open == 101; })) << round;
     proxy.Advance(absl::Milliseconds(50));
-    ASSERT_TRUE(TurnTwice(*client));
+    ASSERT_TRUE(SyncWithServer(*client));
     for (const int32_t id : ids) client->Reset(id, NGHTTP2_CANCEL);
     ASSERT_TRUE(RunUntil(both, [&] { return proxy->counters().calls.open == 1; })) << round;
   }
@@ -129,7 +128,7 @@ TEST(LimitsTest, ShortDeadlinesThatPassAreFine) {
 }
 
 // What a server that was paused itself finds when it goes on: calls and their cancels at once.
-TEST(LimitsTest, CallsThatWereGivenUpDuringAPauseAreFine) {
+TEST(LimitsTest, AllowsBurstOfCancelsAfterPause) {
   RawListener silent;
   TestProxy proxy({silent.address()});
   auto client = RawPeer::Connect(proxy.port());
@@ -139,12 +138,12 @@ TEST(LimitsTest, CallsThatWereGivenUpDuringAPauseAreFine) {
     client->Step(0);
     client->Reset(id, NGHTTP2_CANCEL);
   }
-  ASSERT_TRUE(TurnTwice(*client));
+  ASSERT_TRUE(SyncWithServer(*client));
   EXPECT_EQ(client->goaways(), 0);
 }
 
 // What many calls do together when their deadline passes in an outage.
-TEST(LimitsTest, CancelsOfAgedCallsAreFine) {
+TEST(LimitsTest, AllowsMassCancelOfOlderCalls) {
   RawListener silent;
   TestProxy proxy({silent.address()}, {.max_streams_per_client_connection = 2000});
   auto client = RawPeer::Connect(proxy.port());
@@ -152,15 +151,15 @@ TEST(LimitsTest, CancelsOfAgedCallsAreFine) {
   for (int i = 0; i < 1500; ++i) client->Request(GrpcRequest("/a.B/C"), "x", /*end=*/false);
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return proxy->counters().calls.open == 1500; }));
   proxy.Advance(absl::Milliseconds(150));
-  ASSERT_TRUE(TurnTwice(*client));
+  ASSERT_TRUE(SyncWithServer(*client));
   for (int32_t id = 1; id < 3000; id += 2) client->Reset(id, NGHTTP2_CANCEL);
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return proxy->counters().calls.open == 0; }));
-  ASSERT_TRUE(TurnTwice(*client));
+  ASSERT_TRUE(SyncWithServer(*client));
   EXPECT_EQ(client->goaways(), 0);
 }
 
-TEST(LimitsTest, APingFloodEndsTheConnection) {
-  TestProxy proxy(kNobody);
+TEST(LimitsTest, PingFloodClosesConnection) {
+  TestProxy proxy(kUnusedBackends);
   auto client = RawPeer::Connect(proxy.port());
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->settings_seen(); }));
   for (int i = 0; i < 20'000 && client->goaways() == 0 && !client->closed(); ++i) {
@@ -172,8 +171,8 @@ TEST(LimitsTest, APingFloodEndsTheConnection) {
   EXPECT_THAT(client->goaway_text(), HasSubstr("PING"));
 }
 
-TEST(LimitsTest, KeepalivePingsAreAnsweredWithoutCalls) {
-  TestProxy proxy(kNobody);
+TEST(LimitsTest, AcksKeepalivePingsWithoutCalls) {
+  TestProxy proxy(kUnusedBackends);
   auto client = RawPeer::Connect(proxy.port());
   for (int i = 1; i <= 100; ++i) {
     client->Ping();
@@ -182,8 +181,8 @@ TEST(LimitsTest, KeepalivePingsAreAnsweredWithoutCalls) {
   EXPECT_EQ(client->goaways(), 0);
 }
 
-TEST(LimitsTest, SilenceInsteadOfAPrefaceIsClosed) {
-  TestProxy proxy(kNobody);
+TEST(LimitsTest, IncompletePrefaceTimesOut) {
+  TestProxy proxy(kUnusedBackends);
   auto client = RawPeer::Connect(proxy.port());
   client->parse = false;
   client->WriteRaw("PRI * HTTP/2.0\r\n\r\nS");
@@ -191,14 +190,14 @@ TEST(LimitsTest, SilenceInsteadOfAPrefaceIsClosed) {
   proxy.Advance(kBeyondHeaderTimeout);
   Settle(proxy);
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
-  const auto witness = Settle(proxy);
+  const auto probe = Settle(proxy);
   EXPECT_EQ(proxy->counters().connections.open, 1u) << "the witness alone";
 }
 
-TEST(LimitsTest, HeadersThatNeverEndAreClosed) {
-  TestProxy proxy(kNobody);
+TEST(LimitsTest, IncompleteHeadersTimeOut) {
+  TestProxy proxy(kUnusedBackends);
   auto client = RawPeer::Connect(proxy.port());
-  ASSERT_TRUE(TurnTwice(*client));
+  ASSERT_TRUE(SyncWithServer(*client));
   // HEADERS of stream 1 without END_HEADERS, with one indexed field; CONTINUATION never comes.
   client->WriteRaw(absl::string_view("\x00\x00\x01\x01\x00\x00\x00\x00\x01\x83", 10));
   Settle(proxy);
@@ -207,7 +206,7 @@ TEST(LimitsTest, HeadersThatNeverEndAreClosed) {
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
 }
 
-TEST(LimitsTest, MalformedRequestsEndTheirStreamOnly) {
+TEST(LimitsTest, MalformedRequestResetsOnlyItsStream) {
   RawListener silent;
   TestProxy proxy({silent.address()});
   auto client = RawPeer::Connect(proxy.port());
@@ -228,25 +227,25 @@ TEST(LimitsTest, MalformedRequestsEndTheirStreamOnly) {
     EXPECT_EQ(client->stream(id).reset_code, NGHTTP2_PROTOCOL_ERROR) << id;
   }
   const int32_t good = client->Request(GrpcRequest("/a.B/C", {{"content-length", "4"}}), "body");
-  ASSERT_TRUE(TurnTwice(*client));
+  ASSERT_TRUE(SyncWithServer(*client));
   EXPECT_FALSE(client->stream(good).closed);
   EXPECT_EQ(proxy->counters().calls.open, 1u) << "the good one";
   proxy.Advance(kBeyondHeaderTimeout);
-  EXPECT_TRUE(TurnTwice(*client));
+  EXPECT_TRUE(SyncWithServer(*client));
 }
 
-TEST(LimitsTest, AnIdleConnectionOutlivesTheHeaderTimeout) {
-  TestProxy proxy(kNobody);
+TEST(LimitsTest, IdleConnectionOutlivesHeaderTimeout) {
+  TestProxy proxy(kUnusedBackends);
   auto client = RawPeer::Connect(proxy.port());
-  ASSERT_TRUE(TurnTwice(*client));
+  ASSERT_TRUE(SyncWithServer(*client));
   for (int i = 0; i < 3; ++i) {
     proxy.Advance(kBeyondHeaderTimeout);
-    EXPECT_TRUE(TurnTwice(*client));
+    EXPECT_TRUE(SyncWithServer(*client));
   }
 }
 
-TEST(LimitsTest, AnHttp1ClientIsToldWhatThisPortSpeaks) {
-  TestProxy proxy(kNobody);
+TEST(LimitsTest, Http1NotFoundResponseMentionsGrpc) {
+  TestProxy proxy(kUnusedBackends);
   auto client = RawPeer::Connect(proxy.port());
   client->parse = false;
   client->WriteRaw("GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n");
@@ -257,9 +256,9 @@ TEST(LimitsTest, AnHttp1ClientIsToldWhatThisPortSpeaks) {
 }
 
 // One client, whose calls have answers of a full window each that it does not read.
-class UnreadAnswersTest : public ::testing::Test {
+class UnreadResponsesTest : public ::testing::Test {
  protected:
-  void Answer(int calls) {
+  void SendResponses(int calls) {
     client_ = RawPeer::Connect(proxy_.port(), {.auto_window = false});
     for (int i = 0; i < calls; ++i) client_->Request(GrpcRequest("/a.B/C"));
     client_->Step(0);
@@ -276,7 +275,7 @@ class UnreadAnswersTest : public ::testing::Test {
     Settle(proxy_);
   }
 
-  void Pass(absl::Duration time) {
+  void AdvanceTime(absl::Duration time) {
     proxy_.Advance(time);
     Settle(proxy_);
     client_->Step(0);
@@ -293,34 +292,34 @@ class UnreadAnswersTest : public ::testing::Test {
   int32_t last_ = 0;
 };
 
-TEST_F(UnreadAnswersTest, AreNotHeldForEver) {
-  Answer(2);
-  Pass(absl::Seconds(15));
+TEST_F(UnreadResponsesTest, ResetAfterStallTimeout) {
+  SendResponses(2);
+  AdvanceTime(absl::Seconds(15));
   EXPECT_EQ(proxy_->counters().calls.open, 2u);
-  Pass(absl::Seconds(20));
+  AdvanceTime(absl::Seconds(20));
   ASSERT_TRUE(Run([&] { return client_->stream(last_).reset_code.has_value(); }));
   EXPECT_EQ(client_->stream(last_).reset_code, NGHTTP2_ENHANCE_YOUR_CALM);
   ASSERT_TRUE(Run([&] { return proxy_->counters().calls.open == 0; }));
 }
 
 // Four such clients filled 512 MiB.
-TEST_F(UnreadAnswersTest, AreHeldForAMomentWhenThereAreMany) {
-  Answer(600);
-  Pass(absl::Seconds(11));
+TEST_F(UnreadResponsesTest, ResetSoonerUnderMemoryPressure) {
+  SendResponses(600);
+  AdvanceTime(absl::Seconds(11));
   EXPECT_TRUE(Run([&] { return proxy_->counters().calls.open <= 512; }));
 }
 
-TEST(LimitsTest, ConnectionsBeyondTheMostAreToldSo) {
-  TestProxy proxy(kNobody, {.max_client_connections = 2});
+TEST(LimitsTest, RejectsConnectionsOverLimit) {
+  TestProxy proxy(kUnusedBackends, {.max_client_connections = 2});
   auto one = RawPeer::Connect(proxy.port());
   auto two = RawPeer::Connect(proxy.port());
-  ASSERT_TRUE(TurnTwice(*one) && TurnTwice(*two));
+  ASSERT_TRUE(SyncWithServer(*one) && SyncWithServer(*two));
   ASSERT_EQ(proxy->counters().connections.open, 2u);
   auto three = RawPeer::Connect(proxy.port());
   ASSERT_TRUE(RunUntil({three.get()}, [&] { return three->goaways() == 1; }));
   EXPECT_EQ(three->goaway_code(), NGHTTP2_ENHANCE_YOUR_CALM);
   EXPECT_THAT(three->goaway_text(), HasSubstr("the limit is 2,"));
-  EXPECT_EQ(proxy->counters().connections.refused_total, 1u);
+  EXPECT_EQ(proxy->counters().connections.rejected_total, 1u);
   auto curl = RawPeer::Connect(proxy.port());
   curl->parse = false;
   curl->WriteRaw("GET /health HTTP/1.1\r\nHost: a\r\n\r\n");
@@ -328,15 +327,15 @@ TEST(LimitsTest, ConnectionsBeyondTheMostAreToldSo) {
   EXPECT_THAT(curl->raw_text(), ::testing::StartsWith("HTTP/1.0 503 "));
   EXPECT_THAT(curl->raw_text(), HasSubstr("the limit is 2,"));
   one->Close();
-  ASSERT_TRUE(TurnTwice(*two));
+  ASSERT_TRUE(SyncWithServer(*two));
   ASSERT_EQ(proxy->counters().connections.open, 1u);
   auto four = RawPeer::Connect(proxy.port());
   four->Ping();
   EXPECT_TRUE(RunUntil({four.get()}, [&] { return four->ping_acks() == 1; }));
 }
 
-TEST(LimitsTest, OneHostLeavesATenthOfTheConnectionsToOthers) {
-  TestProxy proxy(kNobody, {.max_client_connections = 10});
+TEST(LimitsTest, ReservesTenthOfConnectionsForOtherHosts) {
+  TestProxy proxy(kUnusedBackends, {.max_client_connections = 10});
   std::vector<std::unique_ptr<RawPeer>> clients;
   const auto admitted = [&](uint8_t host) {
     RawPeer* client = clients.emplace_back(RawPeer::Connect(proxy.port(), {.host = host})).get();
@@ -350,12 +349,12 @@ TEST(LimitsTest, OneHostLeavesATenthOfTheConnectionsToOthers) {
   EXPECT_FALSE(admitted(3));
 }
 
-TEST(StartTest, APortInUseIsRefusedByName) {
+TEST(StartTest, ReportsAddressInUse) {
   const SystemClock clock;
   auto view = std::make_shared<View>();
   view->policy = "round_robin";
   RawListener taken;
-  TestProxy running(kNobody, {.threads = 2});
+  TestProxy running(kUnusedBackends, {.threads = 2});
   for (const std::string& address : {taken.address(), absl::StrCat("127.0.0.1:", running.port())}) {
     for (int threads : {1, 2}) {
       const auto proxy = Proxy::Start({.listen = address, .threads = threads}, view, &clock);
@@ -365,7 +364,7 @@ TEST(StartTest, APortInUseIsRefusedByName) {
   }
 }
 
-TEST(StartTest, BadAddressesAreRefused) {
+TEST(StartTest, RejectsInvalidAddresses) {
   const SystemClock clock;
   auto view = std::make_shared<View>();
   view->policy = "round_robin";
@@ -402,7 +401,7 @@ class DrainTest : public ::testing::Test {
   std::thread drain_;
 };
 
-TEST_F(DrainTest, CallsUnderWayFinish) {
+TEST_F(DrainTest, FinishesInFlightCalls) {
   StartCall(absl::Seconds(30));
   backend_->Respond(1, GrpcResponse(), /*end=*/false);
   backend_->Send(1, "answer", /*end=*/true);
@@ -412,7 +411,7 @@ TEST_F(DrainTest, CallsUnderWayFinish) {
   EXPECT_TRUE(client_->stream(1).ended);
 }
 
-TEST_F(DrainTest, CallsThatOutliveTheTimeoutAreTold) {
+TEST_F(DrainTest, AbortsCallsAfterTimeout) {
   StartCall(absl::Milliseconds(100));
   ASSERT_TRUE(RunUntil({client_.get(), backend_.get()}, [&] { return client_->closed(); }));
   drain_.join();

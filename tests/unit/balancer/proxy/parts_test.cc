@@ -18,7 +18,7 @@
 namespace synod::balancer {
 namespace {
 
-TEST(ByteQueueTest, AgreesWithAString) {
+TEST(ByteQueueTest, MatchesStringModel) {
   for (uint64_t seed = 1; seed <= 20; ++seed) {
     Random random(seed);
     ByteQueue queue;
@@ -40,7 +40,7 @@ TEST(ByteQueueTest, AgreesWithAString) {
 }
 
 // A watch that was once sent a large message must not hold its memory for good.
-TEST(ByteQueueTest, AnEmptyQueueKeepsOnlyASmallBlock) {
+TEST(ByteQueueTest, EmptyQueueRetainsOnlySmallBlock) {
   for (const size_t bytes : {100, 1 << 20}) {
     ByteQueue queue;
     queue.Append(std::string(bytes, 'x'));
@@ -50,7 +50,7 @@ TEST(ByteQueueTest, AnEmptyQueueKeepsOnlyASmallBlock) {
   }
 }
 
-TEST(GrpcTimeoutTest, ParsesTheSixUnitsAndNothingElse) {
+TEST(GrpcTimeoutTest, ParsesOnlyValidUnits) {
   EXPECT_EQ(ParseGrpcTimeout("1H"), absl::Hours(1));
   EXPECT_EQ(ParseGrpcTimeout("2M"), absl::Minutes(2));
   EXPECT_EQ(ParseGrpcTimeout("99999999S"), absl::Seconds(99'999'999));
@@ -62,7 +62,7 @@ TEST(GrpcTimeoutTest, ParsesTheSixUnitsAndNothingElse) {
   }
 }
 
-TEST(GrpcTimeoutTest, FormatsTheFinestUnitThatFits) {
+TEST(GrpcTimeoutTest, FormatsFinestUnitThatFits) {
   EXPECT_EQ(FormatGrpcTimeout(absl::Nanoseconds(99'999'999)), "99999999n");
   EXPECT_EQ(FormatGrpcTimeout(absl::Nanoseconds(100'000'000)), "100000u");
   EXPECT_EQ(FormatGrpcTimeout(absl::Seconds(5)), "5000000u");
@@ -76,14 +76,14 @@ TEST(PercentEncodeTest, KeepsPrintableAsciiBytes) {
   EXPECT_EQ(PercentEncode("50%\n\xc3\xa9"), "50%25%0A%C3%A9");
 }
 
-TEST(PercentEncodeTest, CanBeUndone) {
+TEST(PercentEncodeTest, RoundTrips) {
   EXPECT_EQ(PercentDecode("50%25%0A%C3%A9"), "50%\n\xc3\xa9");
   for (const char* plain : {"", "%", "100 %", "%4", "%zz", "%%"}) {
     EXPECT_EQ(PercentDecode(plain), plain);
   }
 }
 
-TEST(GrpcContentTypeTest, AcceptsTheFamilyOnly) {
+TEST(GrpcContentTypeTest, AcceptsOnlyGrpcTypes) {
   for (const char* yes : {"application/grpc", "application/grpc+proto", "application/grpc;v=1"}) {
     EXPECT_TRUE(IsGrpcContentType(yes)) << yes;
   }
@@ -92,7 +92,7 @@ TEST(GrpcContentTypeTest, AcceptsTheFamilyOnly) {
   }
 }
 
-TEST(CallResultTest, BlamesNoNodeForItsClusterOrItsClient) {
+TEST(CallResultTest, DoesNotAttributeClientOrClusterFaultsToNode) {
   struct Case {
     const char* status;
     const char* outcome;
@@ -100,8 +100,8 @@ TEST(CallResultTest, BlamesNoNodeForItsClusterOrItsClient) {
   };
   using enum CallResult;
   const Case cases[] = {
-      {"0", "", kAnswered},
-      {"5", "", kAnswered},
+      {"0", "", kCompleted},
+      {"5", "", kCompleted},
       {"13", "", kClientError},
       {"14", "", kFailed},
       {"x", "", kFailed},
@@ -118,12 +118,12 @@ TEST(CallResultTest, BlamesNoNodeForItsClusterOrItsClient) {
     EXPECT_EQ(ResultOf(last), c.result) << c.status << " " << c.outcome;
   }
   HeaderList http;
-  EXPECT_EQ(ResultOf(http), kAnswered);
+  EXPECT_EQ(ResultOf(http), kCompleted);
   http.Add(":status", "503");
   EXPECT_EQ(ResultOf(http), kFailed);
 }
 
-TEST(HeaderListTest, KeepsOrderAndReplacesTheFirst) {
+TEST(HeaderListTest, KeepsOrderAndReplacesFirstMatch) {
   HeaderList headers;
   headers.Add("a", "1");
   headers.Add("b", "");
@@ -138,18 +138,18 @@ TEST(HeaderListTest, KeepsOrderAndReplacesTheFirst) {
   EXPECT_EQ(nv[2].flags, NGHTTP2_NV_FLAG_NO_INDEX);
 }
 
-TEST(TokenBucketTest, AllowsTheBurstThenTheRate) {
+TEST(TokenBucketTest, AllowsBurstThenSteadyRate) {
   TokenBucket bucket(10, 2, absl::Seconds(100));
   for (int i = 0; i < 10; ++i) EXPECT_TRUE(bucket.Take(absl::Seconds(100)));
   EXPECT_FALSE(bucket.Take(absl::Seconds(100)));
   EXPECT_TRUE(bucket.Take(absl::Seconds(101)));
   EXPECT_TRUE(bucket.Take(absl::Seconds(101)));
   EXPECT_FALSE(bucket.Take(absl::Seconds(101)));
-  bucket.Earn(1);
+  bucket.Refund(1);
   EXPECT_TRUE(bucket.Take(absl::Seconds(101)));
 }
 
-TEST(EventLoopTest, RunsTimersInOrderAndTasksOfOtherThreads) {
+TEST(EventLoopTest, RunsTimersInOrderAndPostedTasks) {
   const SystemClock clock;
   EventLoop loop(&clock);
   std::vector<int> order;

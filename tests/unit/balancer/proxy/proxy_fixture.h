@@ -48,7 +48,7 @@ class TestProxy {
   }
 
   // As when the control plane hears nothing of `lost`.
-  void LoseSightOf(const std::string& lost, std::vector<std::string> addresses) {
+  void MarkUnreachable(const std::string& lost, std::vector<std::string> addresses) {
     auto view = MakeView(std::move(addresses), /*generic=*/false);
     for (Backend& backend : view->backends) {
       if (backend.address == lost) backend.state = BackendState::kConnecting;
@@ -95,19 +95,19 @@ class TestProxy {
 // What the proxy's worker could have done before this call is done after it, as of TurnTwice; by a
 // connection that is open as long as the result lives.
 inline std::unique_ptr<test::RawPeer> Settle(TestProxy& proxy) {
-  auto witness = test::RawPeer::Connect(proxy.port());
-  SYNOD_CHECK(test::TurnTwice(*witness)) << "the proxy answers no ping";
-  return witness;
+  auto probe = test::RawPeer::Connect(proxy.port());
+  SYNOD_CHECK(test::SyncWithServer(*probe)) << "the proxy answers no ping";
+  return probe;
 }
 
-inline test::Headers GrpcRequest(const std::string& path, test::Headers more = {}) {
+inline test::Headers GrpcRequest(const std::string& path, test::Headers extra = {}) {
   test::Headers headers = {{":method", "POST"},
                            {":scheme", "http"},
                            {":path", path},
                            {":authority", "front.door"},
                            {"content-type", "application/grpc"},
                            {"te", "trailers"}};
-  headers.insert(headers.end(), more.begin(), more.end());
+  headers.insert(headers.end(), extra.begin(), extra.end());
   return headers;
 }
 
@@ -116,10 +116,10 @@ inline test::Headers GrpcResponse() {
 }
 
 // Answers every request that comes to `backend` with `body`.
-inline void AnswerAll(test::RawPeer& backend, const std::string& body) {
+inline void RespondToAll(test::RawPeer& backend, const std::string& body) {
   for (const auto& [id, stream] : backend.streams()) {
-    if (!stream.ended || backend.answered.contains(id) || stream.closed) continue;
-    backend.answered.insert(id);
+    if (!stream.ended || backend.responded.contains(id) || stream.closed) continue;
+    backend.responded.insert(id);
     backend.Respond(id, GrpcResponse(), /*end=*/false);
     backend.Send(id, body, /*end=*/false);
     backend.SendTrailers(id, {{"grpc-status", "0"}});
