@@ -162,7 +162,7 @@ class Balancer {
     options.log = &log_;
     options.endpoints = std::make_shared<HttpEndpoints>(
         ClientPortHandlers(handlers),
-        "This port is the way to the cluster by gRPC: call it with etcdctl.");
+        "This port serves the etcd v3 gRPC API. Use a client such as etcdctl.");
     auto proxy = Proxy::Start(std::move(options), control_->view(), &clock_);
     if (!proxy.ok()) return proxy.status();
     proxy_ = *std::move(proxy);
@@ -218,12 +218,12 @@ class Balancer {
     if (status.ok()) {
       for (const std::string& key : KeysRequiringRestart(file_at_start_, *values)) {
         if (flags_->OverridesFile(key)) continue;
-        log_.Warn("key of the file takes effect at the next start only").With("key", key);
+        log_.Warn("config file change requires a restart").With("key", key);
       }
       std::erase_if(*values, [this](const auto& value) {
         const bool overridden = flags_->OverridesFile(value.first);
         if (overridden) {
-          log_.Warn("key of the file ignored: a flag or the environment gives it")
+          log_.Warn("config file key ignored; overridden by a flag or environment variable")
               .With("key", value.first);
         }
         return overridden;
@@ -232,9 +232,10 @@ class Balancer {
       status = settings.ok() ? control_->Apply(*settings) : settings.status();
     }
     if (status.ok()) {
-      log_.Info("settings read again").With("policy", control_->settings().policy);
+      log_.Info("configuration reloaded").With("policy", control_->settings().policy);
     } else {
-      log_.Error("settings not read again; the old ones stay").With("error", status.message());
+      log_.Error("failed to reload configuration; keeping the previous settings")
+          .With("error", status.message());
     }
   }
 
@@ -255,9 +256,8 @@ class Balancer {
 
 int Main(int argc, const char* const* argv) {
   FlagValues values;
-  Flags flags(
-      "synod-balancer", "SYNOD_BALANCER",
-      "Front door of a Synod cluster, or of any gRPC service: balances calls, not connections.");
+  Flags flags("synod-balancer", "SYNOD_BALANCER",
+              "Per-call load balancer for a Synod cluster or any other gRPC service.");
   AddFlags(flags, &values);
   const auto outcome = flags.Parse(argc, argv, ProcessEnvironment());
   if (!outcome.ok()) return Fail(outcome.status());

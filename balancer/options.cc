@@ -32,16 +32,16 @@ absl::Status CheckTls(const FlagValues& values) {
   for (const ServerTlsFlags* tls : {&values.client_tls, &values.admin_tls}) {
     const bool has_ca = !tls->files.trusted_ca.empty();
     const auto status =
-        tls->Check(has_ca ? absl::StrCat("--", tls->prefix, "trusted-ca-file asks for TLS") : "");
+        tls->Check(has_ca ? absl::StrCat("--", tls->prefix, "trusted-ca-file requires TLS") : "");
     if (!status.ok()) return status;
   }
   const TlsFiles& backends = values.backend_tls;
   if (backends.certificate.empty() != backends.key.empty()) {
     return absl::InvalidArgumentError(
-        "--backend-cert-file and --backend-key-file go together: give both");
+        "--backend-cert-file and --backend-key-file must be set together");
   }
   if (!backends.empty() && backends.trusted_ca.empty()) {
-    return absl::InvalidArgumentError("--backend-cert-file needs --backend-trusted-ca-file");
+    return absl::InvalidArgumentError("--backend-cert-file requires --backend-trusted-ca-file");
   }
   return absl::OkStatus();
 }
@@ -50,26 +50,28 @@ absl::Status CheckTls(const FlagValues& values) {
 
 void AddFlags(Flags& flags, FlagValues* values) {
   flags.Add("listen", &values->listen, "host:port to serve clients on");
-  flags.Add(
-      "backends", &values->backends,
-      "host:port,host:port or dns:///name:port; the cluster's members are followed from these");
-  flags.AddChoice("policy", &values->policy, PolicyNames(), "How calls are spread");
+  flags.Add("backends", &values->backends,
+            "Seed addresses for member discovery: host:port,host:port or dns:///name:port");
+  flags.AddChoice("policy", &values->policy, PolicyNames(), "Load balancing policy");
   flags.Add("weights", &values->weights,
-            "n1=5,n2=3: static weights by node name or address, for weighted and least_request");
+            "Static weights by node name or address (n1=5,n2=3), for the weighted and "
+            "least_request policies");
   flags.AddChoice("write-routing", &values->write_routing, {"leader", "policy"},
-                  "Where writes go: to the leader, or wherever the policy says");
-  flags.Add("generic", &values->generic,
-            "Balance any gRPC service: follow no cluster, route every call by the policy");
+                  "Route writes to the leader or by the load balancing policy");
+  flags.Add(
+      "generic", &values->generic,
+      "Balance any gRPC service: disable member discovery and route every call by the policy");
   flags.Add("admin-listen", &values->admin_listen,
-            "HTTP: status page, /metrics, /healthz, /readyz, /state");
-  flags.Add("admin-grpc-listen", &values->admin_grpc_listen, "gRPC: synod.balancer.v1.Admin");
+            "host:port for the HTTP status page, /metrics, /healthz, /readyz and /state");
+  flags.Add("admin-grpc-listen", &values->admin_grpc_listen,
+            "host:port for the gRPC admin service (synod.balancer.v1.Admin)");
   flags.Add("host-whitelist", &values->host_whitelist,
-            "Host names that HTTP requests without TLS may use, separated by commas; * allows all");
-  flags.Add("threads", &values->threads, "Data-plane workers; 0: one per core");
+            "Comma-separated host names allowed in HTTP requests without TLS; * allows all");
+  flags.Add("threads", &values->threads, "Number of data plane threads; 0 means one per core");
   flags.Add("drain-timeout", &values->drain_timeout,
-            "Longest time for calls under way to end after SIGTERM");
+            "Maximum time to wait for in-flight calls after SIGTERM");
   flags.AddChoice("log-level", &values->log_level, {"debug", "info", "warn", "error"},
-                  "Lowest level that is logged; nothing is at debug");
+                  "Minimum log level; debug currently logs the same as info");
   flags.AddChoice("log-format", &values->log_format, {"text", "json"}, "Format of log lines");
   values->client_tls.AddTo(flags, "clients");
   values->admin_tls.AddTo(flags, "administrators");
@@ -77,11 +79,11 @@ void AddFlags(Flags& flags, FlagValues* values) {
             "NAME:PASSWORD of any user, to discover members while authentication is enabled; not "
             "needed if the nodes verify --backend-cert-file");
   flags.Add("backend-trusted-ca-file", &values->backend_tls.trusted_ca,
-            "PEM file with the authority that signs the nodes' certificates; with it the nodes are "
-            "called by TLS");
+            "PEM file with the CA that signs the nodes' certificates; enables TLS to the nodes");
   flags.Add("backend-cert-file", &values->backend_tls.certificate,
-            "PEM file with the certificate that the nodes are shown");
-  flags.Add("backend-key-file", &values->backend_tls.key, "PEM file with that certificate's key");
+            "PEM file with the client certificate to present to the nodes");
+  flags.Add("backend-key-file", &values->backend_tls.key,
+            "PEM file with the private key for --backend-cert-file");
   values->tls_policy.AddTo(flags);
 }
 
@@ -90,7 +92,7 @@ absl::StatusOr<Options> CheckFlags(const FlagValues& values) {
   absl::Status status;
   if (values.backends.empty()) {
     return absl::InvalidArgumentError(
-        "--backends is needed: host:port,host:port or dns:///name:port");
+        "--backends is required: host:port,host:port or dns:///name:port");
   }
   HostPort listen;
   AssignOrKeepError("listen", ParseHostPort(values.listen), listen, status);
@@ -116,8 +118,8 @@ absl::StatusOr<Options> CheckFlags(const FlagValues& values) {
     if (!status.ok()) return WithFlagName("weights", status);
   }
   if (values.threads < 0 || values.threads > kMaxThreads) {
-    return absl::InvalidArgumentError(
-        absl::StrCat("--threads: ", values.threads, " is not from 0 to ", kMaxThreads));
+    return absl::InvalidArgumentError(absl::StrCat(
+        "--threads: ", values.threads, " is out of range; must be between 0 and ", kMaxThreads));
   }
   if (status = CheckTls(values); !status.ok()) return status;
   options.client_tls = values.client_tls.files;

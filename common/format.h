@@ -15,9 +15,9 @@ namespace synod {
 // program to start.
 inline absl::Status CheckFormat(absl::string_view what, uint64_t found, uint64_t supported) {
   if (found == supported) return absl::OkStatus();
-  return absl::FailedPreconditionError(absl::StrCat(
-      what, ": it has format ", found, ", this program reads format ", supported, ": start the ",
-      found > supported ? "newer" : "older", " release that wrote it"));
+  return absl::FailedPreconditionError(
+      absl::StrCat(what, ": unsupported format version ", found, " (expected ", supported,
+                   "); use the ", found > supported ? "newer" : "older", " release that wrote it"));
 }
 
 }  // namespace synod

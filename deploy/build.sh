@@ -44,12 +44,12 @@ if [ ! -e "build/$preset/build.ninja" ] ||
   echo "configuring build/$preset"
   if ! cmake --preset "$preset" "${options[@]}" >> "$log" 2>&1; then
     grep -m 3 -A 3 -E 'CMake Error|No such preset' "$log" >&2 || true
-    fail "configuring failed; the whole story is in $log"
+    fail "configuring failed; see $log"
   fi
 fi
 
 jobs=${SYNOD_JOBS:-$(jobs_allowed)}
 if ! ninja -C "build/$preset" -j "$jobs" "$@" 2>&1 | tee -a "$log" | show_progress; then
   grep -m 10 -E 'error:|FAILED:|undefined reference|Killed|fatal' "$log" >&2 || true
-  fail "building failed; the whole story is in $log (out of memory? try SYNOD_JOBS=1)"
+  fail "build failed; see $log (out of memory? try SYNOD_JOBS=1)"
 fi

@@ -14,56 +14,56 @@ build_packages=(
   # package                    reason
   "g++                         C++20 compiler"
   "cmake                       configures the build"
-  "ninja-build                 runs it"
+  "ninja-build                 runs the build"
   "ccache                      makes rebuilds and builds of other clones fast"
-  "pkg-config                  finds jemalloc, nghttp2 and xxhash, which bring no CMake files"
+  "pkg-config                  finds jemalloc, nghttp2 and xxhash, which ship no CMake files"
   "protobuf-compiler           generates the messages of protos/"
   "protobuf-compiler-grpc      generates the services of protos/"
-  "libprotobuf-dev             runtime of the messages"
+  "libprotobuf-dev             protobuf runtime"
   "libgrpc++-dev               synodctl, and the balancer's control plane and admin service"
   "libabsl-dev                 Status, strings, time, hash maps, mutexes with annotations"
-  "librocksdb-dev              the state engine: snapshots by hard link, no stop for defragmentation"
-  "libssl-dev                  TLS, and SHA-1 of what makes a cluster id"
-  "libcrypt-dev                bcrypt for the passwords of users"
-  "openssl                     makes the certificates of trials and tests"
-  "libnghttp2-dev              HTTP/2 framing of the front door"
-  "zlib1g-dev                  unpacks messages that gRPC clients compress"
+  "librocksdb-dev              storage engine: hard-link snapshots, no defragmentation pauses"
+  "libssl-dev                  TLS, and SHA-1 for cluster IDs"
+  "libcrypt-dev                bcrypt for user passwords"
+  "openssl                     generates certificates for local clusters and tests"
+  "libnghttp2-dev              HTTP/2 framing"
+  "zlib1g-dev                  decompresses gRPC messages"
   "libxxhash-dev               checksums of log records"
   "nlohmann-json3-dev          configuration files and JSON output"
-  "libcli11-dev                command lines of all programs"
+  "libcli11-dev                command-line parsing"
   "libspdlog-dev               logging off the request path"
   "prometheus-cpp-dev          /metrics"
-  "libhttp-parser-dev          reads what curl, a kubelet and Prometheus ask"
+  "libhttp-parser-dev          parses HTTP/1.1 requests"
   "libgtest-dev                unit tests"
-  "libgmock-dev                matchers in them"
-  "libjemalloc-dev             the allocator: glibc's took a fifth of the time of writes"
-  "curl                        health checks of the local cluster's scripts and of the tests"
-  "etcd-client                 etcdctl, the first client of the tour and of the tests"
+  "libgmock-dev                test matchers"
+  "libjemalloc-dev             memory allocator; glibc malloc took 20 % of write time"
+  "curl                        health checks in the local cluster scripts and tests"
+  "etcd-client                 etcdctl, used by the tutorial and the tests"
 )
 
 test_packages=(
-  "clang-16                    checks that fields are used under their mutex; g++ cannot"
+  "clang-16                    thread-safety analysis, which g++ lacks"
   "libclang-rt-16-dev          libFuzzer and its sanitizers, for tests/fuzz.sh"
-  "fish                        tries the completion of synodctl"
-  "zsh                         likewise"
+  "fish                        tests synodctl shell completion"
+  "zsh                         tests synodctl shell completion"
 )
 
 # Other programs of tests are unpacked under build/peers, not installed: installing etcd-server,
 # for one, starts a daemon on port 2379, the front door's. The second word is the program.
 unpacked_packages=(
-  "etcd-server etcd            answers the same commands beside us; the outputs must be equal"
+  "etcd-server etcd            reference server for compatibility tests"
   "kubernetes-client kubectl   renders deploy/kubernetes"
 )
 
 bench_packages=(
-  "jq                          medians and ratios of the comparison"
+  "jq                          medians and ratios in the benchmark report"
 )
 unpacked_bench_packages=(
-  "haproxy haproxy             etcd's proxy in the comparison"
-  "liblua5.3-0 -               which it loads"
-  "libopentracing-c-wrapper0 - likewise"
-  "libopentracing1 -           likewise"
-  "nginx nginx                 the other one"
+  "haproxy haproxy             proxy for etcd in the benchmarks"
+  "liblua5.3-0 -               HAProxy dependency"
+  "libopentracing-c-wrapper0 - HAProxy dependency"
+  "libopentracing1 -           HAProxy dependency"
+  "nginx nginx                 proxy for etcd in the benchmarks"
 )
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
@@ -96,7 +96,7 @@ install_missing() {
   done
   [ ${#missing[@]} -gt 0 ] || return 0
   command -v apt-get > /dev/null ||
-    fail "no apt-get here; install the equivalents of: ${missing[*]}"
+    fail "apt-get not found; install the equivalents of: ${missing[*]}"
   echo "installing ${#missing[@]} Debian packages: ${missing[*]}"
   log=$(mktemp)
   if ! { apt update && apt install -y --no-install-recommends "${missing[@]}"; } > "$log" 2>&1; then
@@ -145,5 +145,5 @@ case "${1:-}" in
     printf '%s\n' "${build_packages[@]}" "${test_packages[@]}" "${unpacked_packages[@]}" \
       "${bench_packages[@]}" "${unpacked_bench_packages[@]}"
     ;;
-  *) fail "say one of: build, test, bench, list" ;;
+  *) fail "expected one of: build, test, bench, list" ;;
 esac

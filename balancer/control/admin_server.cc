@@ -125,7 +125,8 @@ absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(const HostPort& 
   builder.SetMaxReceiveMessageSize(kMaxRequestBytes);
   builder.AddChannelArgument(GRPC_ARG_MAX_CONCURRENT_STREAMS, kMaxConcurrentCalls);
   admin->server_ = builder.BuildAndStart();
-  if (admin->server_ == nullptr) return absl::InternalError("gRPC did not start the admin service");
+  if (admin->server_ == nullptr)
+    return absl::InternalError("failed to start the gRPC admin service");
   ProxyOptions options;
   options.listen = listen.ToString();
   options.tls = std::move(tls);

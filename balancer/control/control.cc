@@ -151,7 +151,7 @@ class LoopControl final : public Control {
     for (const Backend& backend : current->backends) {
       if (backend.name == name || backend.address == name) return backend;
     }
-    return absl::NotFoundError(absl::StrCat("unknown backend \"", name, "\"; there are: ",
+    return absl::NotFoundError(absl::StrCat("unknown backend \"", name, "\"; valid backends: ",
                                             absl::StrJoin(BackendNames(*current), ", ")));
   }
 
@@ -175,7 +175,7 @@ class LoopControl final : public Control {
       found = absl::UnavailableError(absl::StrCat(options_.seeds.dns->host, " has no addresses"));
     }
     if (!found.ok()) {
-      log_->Warn("backends not resolved").With("error", found.status().message());
+      log_->Warn("failed to resolve backends").With("error", found.status().message());
       return;
     }
     const std::set<std::string> sorted(found->begin(), found->end());

@@ -218,7 +218,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
   }
 
   std::string DisconnectReason(const grpc::Status& status) const {
-    return reconnecting_ ? "fell silent; connecting anew" : DescribeError(status);
+    return reconnecting_ ? "not responding; reconnecting" : DescribeError(status);
   }
 
   const std::string address_;

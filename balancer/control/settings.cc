@@ -41,7 +41,7 @@ absl::StatusOr<Seeds> ParseSeeds(absl::string_view text) {
     auto address = ParseBackendAddress(absl::StripAsciiWhitespace(item));
     if (!address.ok()) {
       return absl::InvalidArgumentError(absl::StrCat(
-          address.status().message(), "; backends are host:port,host:port or dns:///name:port"));
+          address.status().message(), "; expected host:port,host:port or dns:///name:port"));
     }
     seeds.addresses.push_back(address->ToString());
   }
@@ -64,11 +64,11 @@ absl::StatusOr<WeightMap> ParseWeights(absl::string_view text) {
     if (equals == absl::string_view::npos || name.empty() ||
         !absl::SimpleAtoi(item.substr(equals + 1), &weight) || weight > kMaxWeight) {
       return absl::InvalidArgumentError(absl::StrCat(
-          "\"", item, "\" is not a weight; weights are name=N,name=N with N from 0 to ",
+          "\"", item, "\" is not a valid weight; expected name=N,name=N with N from 0 to ",
           kMaxWeight));
     }
     if (!weights.emplace(std::string(name), weight).second) {
-      return absl::InvalidArgumentError(absl::StrCat("\"", name, "\" has two weights"));
+      return absl::InvalidArgumentError(absl::StrCat("duplicate weight for \"", name, "\""));
     }
   }
   return weights;
@@ -78,7 +78,7 @@ absl::StatusOr<WriteRouting> ParseWriteRouting(absl::string_view text) {
   if (text == "leader") return WriteRouting::kLeader;
   if (text == "policy") return WriteRouting::kPolicy;
   return absl::InvalidArgumentError(
-      absl::StrCat("unknown write routing \"", text, "\"; there are: leader, policy"));
+      absl::StrCat("unknown write routing \"", text, "\"; valid values: leader, policy"));
 }
 
 absl::string_view WriteRoutingName(WriteRouting routing) {
@@ -88,9 +88,8 @@ absl::string_view WriteRoutingName(WriteRouting routing) {
 absl::Status CheckWeightNames(const WeightMap& weights, const std::vector<std::string>& known) {
   for (const auto& [name, weight] : weights) {
     if (std::find(known.begin(), known.end(), name) != known.end()) continue;
-    return absl::InvalidArgumentError(
-        absl::StrCat("weight for unknown backend \"", name,
-                     "\"; leave it out, or name one of: ", absl::StrJoin(known, ", ")));
+    return absl::InvalidArgumentError(absl::StrCat(
+        "weight for unknown backend \"", name, "\"; valid backends: ", absl::StrJoin(known, ", ")));
   }
   return absl::OkStatus();
 }
@@ -98,8 +97,8 @@ absl::Status CheckWeightNames(const WeightMap& weights, const std::vector<std::s
 absl::Status CheckSettings(const Settings& settings) {
   for (const auto& [name, weight] : settings.weights) {
     if (weight > kMaxWeight) {
-      return absl::InvalidArgumentError(
-          absl::StrCat("weight ", weight, " of \"", name, "\" is above ", kMaxWeight));
+      return absl::InvalidArgumentError(absl::StrCat("weight ", weight, " of \"", name,
+                                                     "\" exceeds the maximum of ", kMaxWeight));
     }
   }
   return MakePolicy(settings.policy).status();

@@ -45,14 +45,14 @@ constexpr absl::string_view kStatusPageHtml = R"html(<!doctype html>
 <div class="scroll"><table>
 <thead><tr><th>backend<th>state<th class="n">calls/s<th class="n">in flight<th class="n">calls
 <th class="n">failures<th class="n">read<th class="n">write<th class="n">weight
-<th class="n">applied slot<th class="n">quorum heard</tr></thead>
+<th class="n">applied slot<th class="n">last quorum contact</tr></thead>
 <tbody id="backends"></tbody>
 </table></div>
 <p id="error"></p>
-<footer>read and write: the wait for an answer that the policy performance reckons with; it shrinks
-while nobody calls. weight: for the policies weighted and least_request alone.
-Also here: <a href="/state">/state</a> <a href="/metrics">/metrics</a> <a href="/readyz">/readyz</a></footer>
-<noscript>This page needs JavaScript; the same facts are at <a href="/state">/state</a>.</noscript>
+<footer>read, write: latency estimates used by the performance policy; they decay while a backend is
+idle. weight: used only by the weighted and least_request policies.
+See also: <a href="/state">/state</a> <a href="/metrics">/metrics</a> <a href="/readyz">/readyz</a></footer>
+<noscript>This page requires JavaScript. The same data is available at <a href="/state">/state</a>.</noscript>
 <script>
 const byId = id => document.getElementById(id);
 const count = n => Number(n).toLocaleString("en");
@@ -111,9 +111,9 @@ function show(state, at) {
     fact("cluster", state.generic ? "generic: any gRPC service"
       : (state.cluster_uuid || "none selected") + ", ballot round " + state.leader_ballot_round),
     fact("calls/s", rate(state.proxy.calls_total, last ? last.state.proxy.calls_total : undefined, seconds)),
-    fact("calls under way", count(state.proxy.streams_open)),
+    fact("calls in flight", count(state.proxy.streams_open)),
     fact("client connections", count(state.proxy.client_connections)),
-    fact("refused here", count(state.proxy.refusals_total)),
+    fact("rejected", count(state.proxy.rejections_total)),
     fact("replayed", count(state.proxy.replays_total)));
   byId("backends").replaceChildren(
     ...state.backends.map(backend => row(backend, before[backend.address], seconds)));
@@ -126,7 +126,7 @@ async function refresh() {
     show(await response.json(), performance.now());
     byId("error").textContent = "";
   } catch (error) {
-    byId("error").textContent = "The balancer does not answer (" + error.message + "); what is above is old.";
+    byId("error").textContent = "The balancer is not responding (" + error.message + "); the data above is stale.";
   }
   setTimeout(refresh, 1000);
 }
@@ -141,13 +141,13 @@ bool CanServe(const Backend& backend) {
 }
 
 HttpResponse Ready(const View& view, bool draining) {
-  if (draining) return {.status = 503, .body = "draining: the balancer is about to stop\n"};
+  if (draining) return {.status = 503, .body = "draining: the balancer is shutting down\n"};
   const auto ready = std::count_if(view.backends.begin(), view.backends.end(), CanServe);
   if (ready > 0) {
     return {.body = absl::StrCat("ok: ", ready,
-                                 ready == 1 ? " backend answers\n" : " backends answer\n")};
+                                 ready == 1 ? " backend available\n" : " backends available\n")};
   }
-  HttpResponse response{.status = 503, .body = "no backend answers\n"};
+  HttpResponse response{.status = 503, .body = "no backend available\n"};
   for (const Backend& backend : view.backends) {
     absl::StrAppend(&response.body, backend.name, " ", BackendStateName(backend.state), ": ",
                     backend.reason, "\n");
@@ -160,7 +160,7 @@ HttpResponse Ready(const View& view, bool draining) {
 HttpResponse ClusterHealth(const View& view, const HttpQuery& query) {
   return MakeHealthResponse(query, view.alarms, [&](bool serializable) -> std::string {
     if (std::none_of(view.backends.begin(), view.backends.end(), CanServe)) {
-      return "NO NODE ANSWERS";
+      return "NO NODE AVAILABLE";
     }
     return serializable || view.generic || view.ConfirmedLeader() != nullptr ? "" : "NO LEADER";
   });

@@ -43,7 +43,7 @@ void LogTransitions(const View* before, const View& after, Logger& log) {
   if (before == nullptr) return;
   for (const Backend& backend : before->backends) {
     if (Find(&after, backend.address) == nullptr) {
-      log.Info("backend gone").With("backend", backend.name).With("address", backend.address);
+      log.Info("backend removed").With("backend", backend.name).With("address", backend.address);
     }
   }
   if (LeaderName(before) != LeaderName(&after)) {

@@ -65,7 +65,7 @@ class Builder {
       backend.role = BackendRole::kNonMember;
       if (backend.state == BackendState::kReady) {
         backend.state = BackendState::kUnhealthy;
-        backend.reason = "is no member of the cluster";
+        backend.reason = "is not a member of the cluster";
       }
       backend.last_resort = false;
       view.backends.push_back(std::move(backend));
@@ -143,16 +143,16 @@ class Builder {
     }
     if (!in_.generic && !observed.has_cluster_service) {
       return {kUnhealthy,
-              "is not a Synod node (no synod.cluster.v1); for other services there is --generic"};
+              "is not a Synod node (no synod.cluster.v1); use --generic for other services"};
     }
     if (observed.health == Health::kNotServing) return {kUnhealthy, "reports NOT_SERVING"};
-    if (!in_.generic && !observed.view) return {kConnecting, "has not told its view yet"};
+    if (!in_.generic && !observed.view) return {kConnecting, "has not reported its view yet"};
     if (!in_.generic && backend.quorum_contact_age > kQuorumContactTimeout) {
-      return {kUnhealthy, absl::StrCat("has heard from no quorum for more than ",
+      return {kUnhealthy, absl::StrCat("no quorum contact for more than ",
                                        absl::FormatDuration(kQuorumContactTimeout))};
     }
     if (in_.ejected.count(backend.address) != 0) {
-      return {kEjected, "failed too many calls in a row; gets calls again after a while"};
+      return {kEjected, "temporarily ejected after too many consecutive failures"};
     }
     return {kReady, ""};
   }

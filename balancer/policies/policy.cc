@@ -24,8 +24,8 @@ absl::StatusOr<std::unique_ptr<Policy>> MakePolicy(absl::string_view name) {
   for (const Entry& entry : kPolicies) {
     if (entry.name == name) return entry.make();
   }
-  return absl::InvalidArgumentError(
-      absl::StrCat("unknown policy '", name, "'; there are: ", absl::StrJoin(PolicyNames(), ", ")));
+  return absl::InvalidArgumentError(absl::StrCat(
+      "unknown policy '", name, "'; valid policies: ", absl::StrJoin(PolicyNames(), ", ")));
 }
 
 std::vector<std::string> PolicyNames() {

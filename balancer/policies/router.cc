@@ -22,12 +22,12 @@ std::string Describe(const Backend& backend, const Attempt& attempt) {
     absl::StrAppend(&text, " ", BackendRoleName(backend.role));
   }
   if (!backend.reason.empty()) absl::StrAppend(&text, ": ", backend.reason);
-  if (Tried(attempt, backend)) absl::StrAppend(&text, ", tried by this call");
+  if (Tried(attempt, backend)) absl::StrAppend(&text, ", already tried");
   return text;
 }
 
 absl::string_view Advice(const View& view, MethodClass method_class) {
-  if (view.backends.empty()) return "check --backends, and that its name resolves";
+  if (view.backends.empty()) return "check --backends and its DNS resolution";
   const auto any = [&view](auto matches) {
     return std::any_of(view.backends.begin(), view.backends.end(), matches);
   };
@@ -35,23 +35,24 @@ absl::string_view Advice(const View& view, MethodClass method_class) {
                        any([](const auto& b) { return b.state == BackendState::kConnecting; });
   if (method_class == MethodClass::kWrite && any([](const auto& b) { return b.last_resort; })) {
     return missing
-               ? "too few nodes are in contact to agree on a write; start those that do not run, "
-                 "and wait for those that are busy"
-               : "the nodes answer and take no writes now; ask them why: synodctl doctor";
+               ? "no quorum for writes; start the nodes that are down, or wait for busy nodes to "
+                 "recover"
+               : "the nodes are reachable but not accepting writes; run synodctl doctor";
   }
   if (any([](const auto& b) { return b.state == BackendState::kDraining; })) {
-    return missing ? "start the nodes that do not run, or undrain one: synodctl lb undrain NAME"
+    return missing ? "start the nodes that are down, or undrain one: synodctl lb undrain NAME"
                    : "undrain a node: synodctl lb undrain NAME";
   }
-  return "check that the nodes run and that the balancer reaches them";
+  return "check that the nodes are running and reachable from the balancer";
 }
 
 std::string NoBackendError(const View& view, const Attempt& attempt, MethodClass method_class) {
   std::vector<std::string> descriptions;
   for (const Backend& backend : view.backends) descriptions.push_back(Describe(backend, attempt));
-  return absl::StrCat("no backend can take ", attempt.path, ": ",
-                      descriptions.empty() ? "none is known" : absl::StrJoin(descriptions, "; "),
-                      "; ", Advice(view, method_class));
+  return absl::StrCat(
+      "no backend available for ", attempt.path, ": ",
+      descriptions.empty() ? "no known backends" : absl::StrJoin(descriptions, "; "), "; ",
+      Advice(view, method_class));
 }
 
 // A backup is long work that any member does as well as the leader.

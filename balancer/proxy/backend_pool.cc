@@ -94,8 +94,7 @@ void BackendPool::Group::Request(Waiter* waiter) {
   }
   if (waiting_.size() >= kMaxWaiting) {
     return waiter->OnNoConnection(
-        /*failed=*/false,
-        absl::StrCat(kMaxWaiting, " calls wait already while connections to it are made"));
+        /*failed=*/false, absl::StrCat(kMaxWaiting, " calls are already waiting for a connection"));
   }
   waiting_.push_back(waiter);
 }
@@ -128,7 +127,7 @@ void BackendPool::Group::Cancel(Waiter* waiter) {
 
 void BackendPool::Group::Retire() {
   for (auto& connection : connections_) connection->Retire();
-  FailWaiting(/*failed=*/false, "it left the set of backends");
+  FailWaiting(/*failed=*/false, "backend was removed");
 }
 
 void BackendPool::Group::Suspect() {
@@ -204,7 +203,7 @@ void BackendPool::Group::StartOpening() {
       OnResolved(resolved);
     });
   });
-  if (!posted) return OnOpenFailed("too many names wait to be resolved");
+  if (!posted) return OnOpenFailed("too many pending DNS lookups");
   ++resolving_;
 }
 
@@ -264,7 +263,7 @@ void BackendPool::Group::FailWaiting(bool failed, const std::string& reason) {
 }
 
 std::string BackendPool::Group::StreamsExhaustedMessage() const {
-  return absl::StrCat("all ", Live(), " connections have all their streams in use (at most ",
+  return absl::StrCat("all ", Live(), " connections are at their stream limit (at most ",
                       pool_->options_.max_connections_per_backend,
                       " connections per worker); raise the backend's MAX_CONCURRENT_STREAMS or add "
                       "backends");

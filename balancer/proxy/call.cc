@@ -76,10 +76,11 @@ void Call::StartAttempt() {
   }
   route_ = retry_.Pick(worker_->router, request_headers_.Get(":path"), worker_->loop.now());
   if (route_.backend == nullptr) {
-    return Reject(absl::StatusCode::kUnavailable,
-                  FormatError(last_failure_.empty()
-                                  ? route_.error
-                                  : absl::StrCat(route_.error, "; before: ", last_failure_)));
+    return Reject(
+        absl::StatusCode::kUnavailable,
+        FormatError(last_failure_.empty()
+                        ? route_.error
+                        : absl::StrCat(route_.error, "; previous attempt: ", last_failure_)));
   }
   SetExpectedCluster(route_.view->cluster_uuid, request_headers_);
   // Kept alive by the view, whose references only this worker counts.
@@ -104,7 +105,7 @@ void Call::OnConnection(ClientConnection* connection) {
     if (elapsed >= timeout_) {
       return Reject(
           absl::StatusCode::kDeadlineExceeded,
-          FormatError(absl::StrCat("the call's time was over before backend ",
+          FormatError(absl::StrCat("deadline exceeded before backend ",
                                    route_.backend->NameAndAddress(), " could be reached")));
     }
     request_headers_.Set("grpc-timeout", FormatGrpcTimeout(timeout_ - elapsed));
@@ -116,9 +117,9 @@ void Call::OnConnection(ClientConnection* connection) {
   if (!attempt_open_) {
     Leave();
     active_.Finish(CallResult::kCancelled, worker_->loop.now());
-    AttemptFailed(
-        {.kind = FailedAttempt::Kind::kUnprocessed},
-        absl::StrCat("backend ", route_.backend->NameAndAddress(), " takes no more streams"));
+    AttemptFailed({.kind = FailedAttempt::Kind::kUnprocessed},
+                  absl::StrCat("backend ", route_.backend->NameAndAddress(),
+                               " is not accepting new streams"));
   }
 }
 
@@ -133,7 +134,7 @@ void Call::OnNoConnection(bool failed, absl::string_view reason) {
 void Call::Preempt() {
   ++worker_->counters.preemptions_total;
   if (worker_->options.log != nullptr) {
-    worker_->options.log->Warn("all streams to a backend are in use; a call gives way")
+    worker_->options.log->Warn("backend stream limit reached; preempting a call")
         .With("backend", route_.backend->address)
         .With("client", connection_->host());
   }
@@ -144,8 +145,7 @@ void Call::Preempt() {
   }
   Fail(absl::StatusCode::kUnavailable,
        absl::StrCat("all streams to backend ", route_.backend->NameAndAddress(),
-                    " are in use and this client holds the most, so the call gave way to "
-                    "another client's"));
+                    " are in use and this client holds the most, so the call was preempted"));
 }
 
 bool Call::MaybeRetry(const HeaderList& response) {
@@ -181,7 +181,7 @@ void Call::AttemptFailed(FailedAttempt failed, const std::string& reason) {
                  absl::FormatDuration(absl::Trunc(failed.time_until_close, absl::Milliseconds(1))),
                  " of work on this read; it may have caused the failure and was not "
                  "retried"),
-             "read less at a time, in pages"));
+             "paginate the read"));
 }
 
 void Call::Replay(const FailedAttempt& failed, const std::string& reason) {
@@ -203,7 +203,7 @@ std::string Call::FormatError(absl::string_view reason, absl::string_view advice
   if (advice.empty()) {
     const bool retryable =
         !maybe_executed || retry_.idempotent() || route_.method_class == MethodClass::kStream;
-    advice = retryable ? "call again" : "read back before writing again";
+    advice = retryable ? "safe to retry" : "check whether it took effect before retrying";
   }
   return absl::StrCat("synod-balancer: ", reason,
                       responding_      ? "; the call was executed, at least in part: "

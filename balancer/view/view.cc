@@ -13,7 +13,7 @@ absl::string_view BackendStateName(BackendState state) {
 }
 
 absl::string_view BackendRoleName(BackendRole role) {
-  constexpr absl::string_view kNames[] = {"voter", "non-voting", "stranger"};
+  constexpr absl::string_view kNames[] = {"voter", "non-voting", "non-member"};
   return kNames[static_cast<size_t>(role)];
 }
 

@@ -30,7 +30,7 @@ absl::Status Parse(absl::string_view text, Integer* value) {
   Integer parsed = 0;
   if (!absl::SimpleAtoi(text, &parsed)) {
     return absl::InvalidArgumentError(
-        absl::StrCat("is not a whole number of at most ", sizeof(Integer) * 8, " bits"));
+        absl::StrCat("is not a valid ", sizeof(Integer) * 8, "-bit integer"));
   }
   *value = parsed;
   return absl::OkStatus();
@@ -42,7 +42,7 @@ absl::Status Parse(absl::string_view text, absl::Duration* value) {
     parsed = absl::Milliseconds(milliseconds);
   } else if (!absl::ParseDuration(text, &parsed)) {
     return absl::InvalidArgumentError(
-        "is not a duration; write 1.5s, 100ms, or a number of milliseconds");
+        "is not a duration; use 1.5s, 100ms, or a number of milliseconds");
   }
   if (parsed < absl::ZeroDuration()) {
     return absl::InvalidArgumentError("is a negative duration");

@@ -29,7 +29,7 @@ absl::StatusOr<std::string> ReadWholeFile(const std::string& path) {
   std::error_code error;
   if (std::filesystem::is_directory(path, error)) {
     return absl::InvalidArgumentError(
-        absl::StrCat("--config-file ", path, ": is a directory; name the file in it"));
+        absl::StrCat("--config-file ", path, ": is a directory; expected a file"));
   }
   std::ifstream file(path, std::ios::binary);
   std::ostringstream text;
@@ -122,7 +122,7 @@ absl::StatusOr<Flags::Values> Flags::ReadFile() const {
   }
   if (!document.is_object()) return FileError("is not a JSON object of flag names and values");
   if (!duplicate_key.empty())
-    return FileError(absl::StrCat("key \"", duplicate_key, "\" twice; keep one"));
+    return FileError(absl::StrCat("duplicate key \"", duplicate_key, "\""));
   Values values;
   for (const auto& [key, value] : document.items()) {
     if (flags_.count(key) == 0 || key == "config-file") {
@@ -130,7 +130,7 @@ absl::StatusOr<Flags::Values> Flags::ReadFile() const {
     }
     auto scalar = ScalarText(value);
     if (!scalar) {
-      return FileError(absl::StrCat("key \"", key, "\" needs a string, a number, true or false"));
+      return FileError(absl::StrCat("key \"", key, "\" must be a string, number, or boolean"));
     }
     values[key] = *std::move(scalar);
   }
@@ -149,7 +149,7 @@ absl::Status Flags::CheckValues(int argc, const char* const* argv) const {
     const bool has_value = i + 1 < argc && !absl::StartsWith(argv[i + 1], "--");
     if (empty_value || (!is_switch && !has_value)) {
       return absl::InvalidArgumentError(
-          absl::StrCat("--", name, ": has no value; write --", name, "=VALUE"));
+          absl::StrCat("--", name, ": missing value; use --", name, "=VALUE"));
     }
     if (!is_switch) ++i;  // its value
   }
@@ -191,7 +191,7 @@ absl::StatusOr<FlagsOutcome> Flags::ParseCommandLine(int argc, const char* const
         absl::StartsWith(extras.front(), "-")
             ? absl::StrCat("unknown flag ", extras.front(), "; allowed: ", AllowedNames("--"))
             : absl::StrCat("unexpected argument \"", extras.front(),
-                           "\"; flags are written --name=value"));
+                           "\"; flags have the form --name=value"));
   }
   for (const auto& [name, option] : options) {
     if (option.first->count() > 0) values[name] = option.second;

@@ -10,7 +10,7 @@ namespace {
 
 absl::Status StatusFromTrailers(const HeaderList& trailers) {
   const auto code = ParseGrpcStatus(trailers.Get("grpc-status"));
-  if (!code) return absl::UnknownError("the server ended the call without a status");
+  if (!code) return absl::UnknownError("server closed the stream without grpc-status");
   return {*code, PercentDecode(trailers.Get("grpc-message"))};
 }
 
@@ -50,12 +50,12 @@ void GrpcClientCall::End(absl::Status status) {
 void GrpcClientCall::OnHeaders(HeaderList&& headers, bool end_stream) {
   const absl::string_view http_status = headers.Get(":status");
   if (http_status != "200") {
-    return End(absl::UnavailableError(
-        absl::StrCat("the server answers by HTTP status ", http_status, " instead of gRPC")));
+    return End(absl::UnavailableError(absl::StrCat("unexpected HTTP status ", http_status,
+                                                   " from server; expected a gRPC response")));
   }
   if (end_stream) return End(StatusFromTrailers(headers));
   if (!reader_.SetEncoding(headers.Get("grpc-encoding"))) {
-    End(absl::InternalError("the server compresses its answers in a way that nobody asked for"));
+    End(absl::InternalError("response uses an unsupported grpc-encoding"));
   }
 }
 
@@ -73,14 +73,14 @@ void GrpcClientCall::OnEnd(HeaderList&& trailers) {
 }
 
 void GrpcClientCall::OnHeadersTooLarge() {
-  End(absl::ResourceExhaustedError("the headers of the server's answer are too large"));
+  End(absl::ResourceExhaustedError("response headers are too large"));
 }
 
 void GrpcClientCall::OnClose(const StreamEnd& end) {
   if (!status_) {
     status_ = absl::UnavailableError(
         end.connection_lost ? absl::StrCat("connection lost: ", end.reason)
-                            : absl::StrCat("the server reset the stream, code ", end.code));
+                            : absl::StrCat("stream reset by server with error code ", end.code));
   }
   const absl::Status status = *status_;
   OnDone(status);

@@ -157,7 +157,7 @@ void JsonCall::DeliverMessage() {
 
 void JsonCall::EndRequest() {
   if (!message_delivered_ && objects_.buffered_bytes() > 0) {
-    return Finish(absl::InvalidArgumentError("the JSON cannot be read: it ends too soon"));
+    return Finish(absl::InvalidArgumentError("invalid JSON: unexpected end of input"));
   }
   if (!message_delivered_ && !method_.client_streaming()) {  // nothing is an empty message
     message_ = std::string();

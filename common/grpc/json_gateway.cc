@@ -60,7 +60,7 @@ std::unique_ptr<Exchange> JsonGateway::Begin(const HeaderList& headers,
   const auto factory = methods.find(path);
   if (method == nullptr || factory == methods.end()) {
     return Reject(connection, 501,
-                  absl::UnimplementedError(absl::StrCat("synod: ", path, " is not served")));
+                  absl::UnimplementedError(absl::StrCat("synod: ", path, " is not implemented")));
   }
   return std::make_unique<JsonCall>(&environment_, *method, factory->second,
                                     GrpcCallArgs{headers, connection, environment_.limits});

@@ -71,9 +71,8 @@ absl::StatusOr<std::string> JsonCodec::Parse(const protobuf::Descriptor& type,
   if (status.ok()) return message;
   // Its text goes on with the place, drawn on lines of their own.
   const absl::string_view text(status.message().data(), status.message().size());
-  return absl::InvalidArgumentError(
-      absl::StrCat("the JSON cannot be read: ",
-                   absl::StripLeadingAsciiWhitespace(text.substr(0, text.find('\n')))));
+  return absl::InvalidArgumentError(absl::StrCat(
+      "invalid JSON: ", absl::StripLeadingAsciiWhitespace(text.substr(0, text.find('\n')))));
 }
 
 absl::Status JsonCodec::Print(const protobuf::Descriptor& type, absl::string_view message,
@@ -86,11 +85,11 @@ absl::Status JsonCodec::Print(const protobuf::Descriptor& type, absl::string_vie
       protobuf::util::BinaryToJsonStream(types_.get(), TypeUrl(type), &input, &output, options);
   if (output.full()) {
     return absl::ResourceExhaustedError(
-        "synod: there is no memory to write the answer as JSON: read less at a time, or by gRPC");
+        "synod: not enough memory to encode the response as JSON; request less data or use gRPC");
   }
   memory.Resize(out.size());
   return status.ok() ? absl::OkStatus()
-                     : absl::InternalError("synod: the answer cannot be written as JSON");
+                     : absl::InternalError("synod: failed to encode the response as JSON");
 }
 
 absl::StatusOr<std::optional<std::string>> JsonObjectSplitter::Next() {
@@ -99,7 +98,7 @@ absl::StatusOr<std::optional<std::string>> JsonObjectSplitter::Next() {
     if (depth_ == 0 && absl::ascii_isspace(static_cast<unsigned char>(c))) {
       ++begin_;
     } else if (depth_ == 0 && c != '{') {
-      return absl::InvalidArgumentError("the JSON cannot be read: a message is an object: {...}");
+      return absl::InvalidArgumentError("invalid JSON: expected an object");
     } else if (quoted_) {
       quoted_ = escaped_ || c != '"';
       escaped_ = !escaped_ && c == '\\';
@@ -107,12 +106,12 @@ absl::StatusOr<std::optional<std::string>> JsonObjectSplitter::Next() {
       quoted_ = true;
     } else if (c == '{' || c == '[' || c == ',') {
       if (c != ',' && ++depth_ > kMaxJsonDepth) {
-        return absl::InvalidArgumentError(absl::StrCat(
-            "the JSON cannot be read: it is nested more than ", kMaxJsonDepth, " levels deep"));
+        return absl::InvalidArgumentError(
+            absl::StrCat("invalid JSON: nested more than ", kMaxJsonDepth, " levels deep"));
       }
       if (++values_ > max_values_) {
         return absl::InvalidArgumentError(
-            absl::StrCat("the JSON cannot be read: it has more than ", max_values_, " values"));
+            absl::StrCat("invalid JSON: more than ", max_values_, " values"));
       }
     } else if ((c == '}' || c == ']') && --depth_ == 0) {
       std::string object = text_.substr(begin_, ++scanned_ - begin_);

@@ -48,8 +48,7 @@ absl::Status Decompress(absl::string_view compressed, size_t max_bytes, std::str
     if (out.size() > max_bytes) return TooLarge(out.size(), max_bytes);
   }
   if (result == Z_STREAM_END && stream.avail_in == 0) return absl::OkStatus();
-  return absl::InvalidArgumentError(
-      "synod: the request cannot be parsed: its compression is damaged");
+  return absl::InvalidArgumentError("synod: failed to decompress the request");
 }
 
 }  // namespace
@@ -115,14 +114,13 @@ absl::Status GrpcMessageReader::Deliver(absl::string_view framed,
   }
   if (compressed_flag != 1 || !compressed_) {
     return absl::InvalidArgumentError(
-        "synod: the request cannot be parsed: it is marked as compressed, and grpc-encoding does "
-        "not say how");
+        "synod: invalid compressed flag, or compressed message without grpc-encoding");
   }
   if (decompressed_bytes_ >
       max_message_bytes_ + kMaxSustainedCompressionRatio * compressed_bytes_) {
     return absl::ResourceExhaustedError(
-        absl::StrCat("synod: the messages of this stream expand more than ",
-                     kMaxSustainedCompressionRatio, " times; send them uncompressed"));
+        absl::StrCat("synod: compression ratio of this stream exceeds ",
+                     kMaxSustainedCompressionRatio, ":1; disable compression"));
   }
   std::string decompressed;
   if (absl::Status status = Decompress(message, max_message_bytes_, decompressed); !status.ok())

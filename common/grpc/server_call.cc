@@ -266,10 +266,9 @@ void GrpcCall::OnHeaders(HeaderList&& headers, bool end_stream) {
   if (!reader_.SetEncoding(encoding)) {
     HeaderList accepted;
     accepted.Add("grpc-accept-encoding", "identity,gzip,deflate");
-    return AbortWithStatus(
-        absl::UnimplementedError(
-            absl::StrCat("messages compressed by '", encoding, "' are not understood: use gzip")),
-        std::move(accepted));
+    return AbortWithStatus(absl::UnimplementedError(absl::StrCat(
+                               "unsupported grpc-encoding '", encoding, "'; use gzip or deflate")),
+                           std::move(accepted));
   }
   if (timeout_ < absl::InfiniteDuration() && !AwaitsWholeRequest()) {
     deadline_timer_ =
@@ -315,8 +314,8 @@ void GrpcCall::OnEnd(HeaderList&&) {
   half_closed_ = true;
   if (paused_ || !wants_messages()) return;
   if (reader_.buffered_bytes() > 0) {
-    return AbortWithStatus(absl::InvalidArgumentError(
-        "synod: the request cannot be parsed: it ends in the middle of a message"));
+    return AbortWithStatus(
+        absl::InvalidArgumentError("synod: the request cannot be parsed: truncated message"));
   }
   dispatched_.store(true, std::memory_order_relaxed);
   OnHalfClose();
@@ -324,7 +323,7 @@ void GrpcCall::OnEnd(HeaderList&&) {
 
 void GrpcCall::OnHeadersTooLarge() {
   AbortWithStatus(
-      absl::ResourceExhaustedError("the request's headers are too large: send less metadata"));
+      absl::ResourceExhaustedError("request headers are too large; send less metadata"));
 }
 
 void GrpcCall::OnSent(size_t) {

@@ -17,7 +17,8 @@ class UnimplementedCall final : public GrpcCall {
 
  private:
   void OnStart() override {
-    Finish(absl::UnimplementedError(absl::StrCat("synod: ", Metadata(":path"), " is not served")));
+    Finish(absl::UnimplementedError(
+        absl::StrCat("synod: ", Metadata(":path"), " is not implemented")));
   }
   void OnMessage(absl::string_view) override {}
   void OnHalfClose() override {}
@@ -38,10 +39,10 @@ std::unique_ptr<Exchange> GrpcService::Begin(const HeaderList& headers,
                                              ServerConnection* connection) {
   const auto method = methods_.find(headers.Get(":path"));
   if (!IsGrpcContentType(headers.Get("content-type"))) {
-    return RejectRequest(connection,
-                         {.status = method == methods_.end() ? 404 : 415,
-                          .body = "This port speaks gRPC: the path must be a method's, and the "
-                                  "content-type application/grpc. GET / lists its pages.\n"});
+    return RejectRequest(
+        connection, {.status = method == methods_.end() ? 404 : 415,
+                     .body = "This port serves gRPC. Requests need a method path and content-type "
+                             "application/grpc. GET / lists the HTTP endpoints.\n"});
   }
   // HTTP/1.1 responses have no trailers here, so a failure would look like a success.
   if (connection->uses_http1()) {

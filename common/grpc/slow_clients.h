@@ -36,8 +36,8 @@ inline constexpr size_t kCountedRequestBytes = 4 << 10;
 inline constexpr size_t kCountedResponseBytes = 64 << 10;
 
 inline absl::Status RequestTooSlow(absl::Duration timeout) {
-  return absl::DeadlineExceededError(absl::StrCat(
-      "synod: the request did not come to its end within ", absl::FormatDuration(timeout)));
+  return absl::DeadlineExceededError(
+      absl::StrCat("synod: request was not fully received within ", absl::FormatDuration(timeout)));
 }
 
 }  // namespace synod

@@ -87,7 +87,7 @@ void ClientConnection::OnSessionClosed(absl::string_view reason) {
 
 void ClientConnection::OnFlush() {
   if (state() != State::kRetired || streams_ > 0) return;
-  if (!established_) return session_->Close("no longer wanted");
+  if (!established_) return session_->Close("connection no longer needed");
   session_->SubmitGoaway();
   session_->CloseWhenWritten();
 }
@@ -121,7 +121,7 @@ void ClientConnection::StartPingTimer(absl::Duration delay) {
 void ClientConnection::OnPingTimer() {
   if (pinged_at_ && session_->last_read() <= *pinged_at_) {
     return session_->Close(
-        absl::StrCat("no answer to a PING within ", absl::FormatDuration(ping_limit_)));
+        absl::StrCat("no PING response within ", absl::FormatDuration(ping_limit_)));
   }
   pinged_at_.reset();
   const absl::Duration idle = loop_->now() - session_->last_read();

@@ -117,9 +117,9 @@ void Http1Session::Parse() {
       http_parser_pause(&parser_, 0);
     } else if (error != HPE_OK) {
       if (request_.header_bytes > options_.max_header_bytes) {
-        SendError(431, "the request's headers are too large");
+        SendError(431, "request headers are too large");
       }
-      SendError(400, "this is neither HTTP/1.1 nor HTTP/2");
+      SendError(400, "malformed request; expected HTTP/1.1 or HTTP/2");
       break;
     }
     input_.erase(0, parsed);
@@ -158,7 +158,7 @@ bool Http1Session::BeginRequest() {
     return false;
   request.stream = owner_->OnNewStream(headers);
   if (request.stream == nullptr) {
-    SendError(503, "the server takes no more requests on this connection");
+    SendError(503, "server is not accepting new requests on this connection");
     return false;
   }
   if (request.expects_continue) {
@@ -274,7 +274,7 @@ bool Http1Session::WriteSome() {
 
 void Http1Session::OnFlush() {
   if (closed()) return;
-  if (reset_) return End("the answer was given up", /*by_peer=*/false);
+  if (reset_) return End("response aborted", /*by_peer=*/false);
   bool more = true;
   while (more && !write_blocked_) {
     BufferResponse();
@@ -289,7 +289,7 @@ void Http1Session::EndRequest() {
   Http2Stream* const stream = std::exchange(request_.stream, nullptr);
   if (stream != nullptr) stream->OnClose({});
   if (close_after_response_ && request_.complete)
-    return End("its last request is answered", /*by_peer=*/false);
+    return End("last response sent", /*by_peer=*/false);
   if (close_after_response_) {
     // What the client still sends is read and thrown away: a reset would take the answer from it.
     lingering_ = true;
@@ -324,7 +324,7 @@ void Http1Session::Drain() {
   if (closed()) return;
   close_after_response_ = true;
   const bool idle = !request_.headers_complete && !request_.response_complete;
-  if (idle || lingering_) End("the server shuts down", /*by_peer=*/false);
+  if (idle || lingering_) End("server is shutting down", /*by_peer=*/false);
 }
 
 void Http1Session::CheckTimeouts(absl::Duration header_timeout, absl::Duration stall_timeout) {
@@ -333,9 +333,9 @@ void Http1Session::CheckTimeouts(absl::Duration header_timeout, absl::Duration s
   const bool reading_headers =
       !request_.headers_complete && !request_.response_complete && request_.header_bytes > 0;
   if ((write_blocked_ || lingering_) && now - last_write_ >= stall_timeout) {
-    End("the client does not read", /*by_peer=*/false);
+    End("client is not reading", /*by_peer=*/false);
   } else if (reading_headers && now - request_start_ >= header_timeout) {
-    SendError(408, "the request's headers did not come to their end in time");
+    SendError(408, "timed out reading request headers");
   }
 }
 

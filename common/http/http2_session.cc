@@ -266,7 +266,7 @@ void Http2Session::OnFlush() {
     if (!WriteSome()) return;
   }
   if (close_when_written_ && output_.empty() && nghttp2_session_want_write(session_) == 0) {
-    Close("the session has ended");
+    Close("session closed");
   }
 }
 

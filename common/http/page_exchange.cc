@@ -12,9 +12,9 @@ void EndpointExchange::OnHeaders(HeaderList&& request, bool) {
   head_ = request.Get(":method") == "HEAD";
   if (endpoints_ == nullptr) return Respond();
   waiting_ = true;
-  endpoints_->Get(request.Get(":path"), [this, loop = &connection_->loop()](HttpResponse page) {
-    loop->Post([this, page = std::move(page)] {
-      response_ = page;
+  endpoints_->Get(request.Get(":path"), [this, loop = &connection_->loop()](HttpResponse response) {
+    loop->Post([this, response = std::move(response)] {
+      response_ = response;
       waiting_ = false;
       if (closed_) return connection_->End(this);  // deletes the exchange
       Respond();
@@ -25,7 +25,7 @@ void EndpointExchange::OnHeaders(HeaderList&& request, bool) {
 void EndpointExchange::Respond() {
   responded_at_ = connection_->loop().now();
   if (!connection_->ChargeBuffer(this, response_.body.size())) {
-    response_ = {.status = 429, .body = "too many responses on this connection are unread\n"};
+    response_ = {.status = 429, .body = "too many unread responses on this connection\n"};
     response_.body.shrink_to_fit();
   }
   HeaderList headers;
@@ -44,7 +44,7 @@ void EndpointExchange::OnData(absl::string_view bytes) {
 
 void EndpointExchange::OnHeadersTooLarge() {
   if (waiting_ || body.ended()) return;  // they are trailers, which say nothing about a page
-  response_ = {.status = 431, .body = "the headers are too large\n"};
+  response_ = {.status = 431, .body = "request headers are too large\n"};
   Respond();
 }
 

@@ -55,12 +55,12 @@ void HttpEndpoints::Get(absl::string_view target, std::function<void(HttpRespons
     std::string known;
     for (const auto& [path, handler] : handlers_) absl::StrAppend(&known, " ", path);
     return done({.status = 404,
-                 .body = absl::StrCat("no such page: ", parts.first, "\n", description_,
-                                      "\npages:", known.empty() ? " none" : known, "\n")});
+                 .body = absl::StrCat("not found: ", parts.first, "\n", description_,
+                                      "\nendpoints:", known.empty() ? " none" : known, "\n")});
   }
   const bool queued = pool_.Post([&handler = endpoint->second, query = ParseQuery(parts.second),
                                   done] { done(handler(query)); });
-  if (!queued) done({.status = 503, .body = "too many requests for pages at once\n"});
+  if (!queued) done({.status = 503, .body = "too many concurrent HTTP requests\n"});
 }
 
 }  // namespace synod

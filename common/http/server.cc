@@ -22,7 +22,7 @@ class GetOnlyService final : public HttpService {
  public:
   std::unique_ptr<Exchange> Begin(const HeaderList&, ServerConnection* connection) override {
     return std::make_unique<EndpointExchange>(
-        connection, HttpResponse{.status = 405, .body = "this port has pages to GET\n"});
+        connection, HttpResponse{.status = 405, .body = "method not allowed; use GET\n"});
   }
 };
 
@@ -47,7 +47,7 @@ absl::StatusOr<std::unique_ptr<HttpServer>> HttpServer::Start(HttpServerOptions 
   if (options.listen.empty()) return absl::InvalidArgumentError("no address to listen on");
   if (options.endpoints == nullptr) {
     options.endpoints = std::make_shared<HttpEndpoints>(std::map<std::string, HttpHandler>(),
-                                                        "This port speaks gRPC, over HTTP/2.");
+                                                        "This port serves gRPC over HTTP/2.");
   }
   const DescriptorBudget budget = DescriptorBudget::ForProcess(options.threads);
   options.max_connections = std::min(options.max_connections, options.role == ListenerRole::kClients

@@ -61,7 +61,7 @@ bool IsControlFrame(const nghttp2_frame& frame) {
 }
 
 std::string RateLimitMessage(absl::string_view what, double per_second) {
-  return absl::StrCat("too many ", what, "; the limit is ", per_second, " a second over time");
+  return absl::StrCat("too many ", what, "; the limit is ", per_second, " per second");
 }
 
 }  // namespace
@@ -127,8 +127,7 @@ void ServerConnection::Drain() {
 void ServerConnection::FinishDrain() {
   if (drain_state_ != DrainState::kAnnounced) return;
   drain_state_ = DrainState::kFinal;
-  if (session_->awaiting_preface())
-    return session_->Close("it asked for nothing before the server's end");
+  if (session_->awaiting_preface()) return session_->Close("server is shutting down");
   session_->SubmitGoaway();
   // From the back, as in Abort.
   for (size_t i = exchanges_.size(); i > 0; --i) exchanges_[i - 1]->OnDrain();
@@ -198,15 +197,15 @@ void ServerConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
 
 void ServerConnection::OnMisuse() {
   if (misuses_.Take(loop_->now())) return;
-  TerminateForAbuse(RateLimitMessage("calls reset at once or frames that break HTTP/2's rules",
-                                     kMisusesPerSecond));
+  TerminateForAbuse(
+      RateLimitMessage("rapid stream resets or invalid HTTP/2 frames", kMisusesPerSecond));
 }
 
 void ServerConnection::RecordAbuse(absl::string_view reason) {
   if (std::exchange(abusive_, true)) return;
   owner_->OnClosedForAbuse();
   if (options_.logger == nullptr) return;
-  options_.logger->Warn("client's connection ended")
+  options_.logger->Warn("closed client connection")
       .With("client", PeerAddress(fd_))
       .With("reason", reason);
 }
@@ -236,12 +235,13 @@ void ServerConnection::CheckTimeouts() {
 }
 
 void ServerConnection::CheckClient(absl::Duration headers_open) {
-  if (!settings_received_) return CloseForAbuse("no HTTP/2 preface and SETTINGS came in time");
+  if (!settings_received_)
+    return CloseForAbuse("timed out waiting for HTTP/2 preface and SETTINGS");
   if (abusive_ || session_->BlockedFor(loop_->now()) >= options_.stall_timeout) {
-    return CloseForAbuse("the client does not read");
+    return CloseForAbuse("client is not reading");
   }
   if (headers_open < options_.header_timeout) return CheckAlive();
-  TerminateForAbuse("a header section did not come to its end in time");
+  TerminateForAbuse("timed out reading request headers");
 }
 
 void ServerConnection::CheckAlive() {
@@ -251,7 +251,7 @@ void ServerConnection::CheckAlive() {
     pinged_at_ = now;
     session_->Ping();
   } else if (now - pinged_at_ >= options_.ping_timeout) {
-    CloseForAbuse("the client does not answer a PING");
+    CloseForAbuse("keepalive PING timed out");
   }
 }
 

@@ -27,9 +27,8 @@ constexpr absl::Duration kAcceptPause = absl::Milliseconds(100);
 constexpr absl::Duration kFinalWriteTimeout = absl::Milliseconds(500);
 
 std::string RejectionMessage(const HttpServerOptions& options) {
-  return absl::StrCat(
-      options.program, ": too many connections, the limit is ", options.max_connections,
-      ", nine tenths of them for one host; share one among many calls, or connect elsewhere");
+  return absl::StrCat(options.program, ": too many connections (limit ", options.max_connections,
+                      ", at most 90% per host); reuse connections or use another endpoint");
 }
 
 size_t MaxWaitingRejections(const HttpServerOptions& options) {
@@ -102,7 +101,7 @@ void HttpServerThread::Accept(const Listener& listener) {
     if (!limit_->Admit(host) && !(EvictFor(host) && limit_->Admit(host))) {
       ++counters_.rejected_total;
       if (options_.logger != nullptr) {
-        options_.logger->Warn("too many connections; a new one is refused")
+        options_.logger->Warn("too many connections; rejecting new connection")
             .With("client", host)
             .With("limit", options_.max_connections);
       }
@@ -141,11 +140,11 @@ bool HttpServerThread::EvictFor(const std::string& host) {
   }
   if (victim == nullptr) return false;
   if (options_.logger != nullptr) {
-    options_.logger->Warn("too many connections; closing an idle one")
+    options_.logger->Warn("too many connections; closing idle connection")
         .With("client", victim->host())
         .With("limit", options_.max_connections);
   }
-  victim->Close("it was idle and the connection limit was reached");
+  victim->Close("idle connection evicted at the connection limit");
   return true;
 }
 
@@ -227,7 +226,7 @@ void HttpServerThread::BeginDrain(absl::Duration grace) {
 
 void HttpServerThread::EndDrain() {
   for (size_t i = connections_.size(); i > 0; --i) {
-    connections_[i - 1]->Abort("it is shutting down and the call outlived its drain time");
+    connections_[i - 1]->Abort("server is shutting down and the drain timeout expired");
   }
   loop_.AddTimer(kFinalWriteTimeout, [this] { CloseRemaining(); });
 }

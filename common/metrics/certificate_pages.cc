@@ -11,10 +11,11 @@ namespace synod {
 namespace {
 
 prometheus::MetricFamily ExpiryGauges(const CertificateMonitor& monitor) {
-  prometheus::MetricFamily family{"synod_certificate_expiry_timestamp_seconds",
-                                  "When the first certificate in the file of a flag expires",
-                                  prometheus::MetricType::Gauge,
-                                  {}};
+  prometheus::MetricFamily family{
+      "synod_certificate_expiry_timestamp_seconds",
+      "Earliest certificate expiry in the file named by the flag, in Unix seconds",
+      prometheus::MetricType::Gauge,
+      {}};
   for (const CertificateExpiry& expiry : monitor.expiries()) {
     prometheus::ClientMetric& metric = family.metric.emplace_back();
     metric.label = {{"flag", expiry.flag}};

@@ -40,7 +40,7 @@ std::string TlsError(const SSL* tls) {
     return "TLS: the peer's certificate has none of the allowed names";
   }
   if (verified != X509_V_OK) {
-    return absl::StrCat("TLS: the peer's certificate is refused: ",
+    return absl::StrCat("TLS: peer certificate verification failed: ",
                         X509_verify_cert_error_string(verified));
   }
   const char* const reason = ERR_reason_error_string(error);
@@ -145,7 +145,7 @@ Transport::OpenResult Transport::Handshake() {
 void Transport::RejectPlainHttp() {
   constexpr absl::string_view kResponse =
       "HTTP/1.0 400 Bad Request\r\ncontent-type: text/plain\r\n\r\n"
-      "This port speaks TLS: use https://\n";
+      "This port requires TLS; use https://\n";
   send(fd_, kResponse.data(), kResponse.size(), MSG_NOSIGNAL);
 }
 

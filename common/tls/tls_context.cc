@@ -65,18 +65,19 @@ absl::Status ApplyPolicy(SSL_CTX* context, const TlsPolicy& policy) {
     if (cipher == "(NONE)") {
       return absl::InvalidArgumentError(absl::StrCat(
           "--cipher-suites: '", suite,
-          "' is not known; 'openssl ciphers -stdname' lists the names in its first column"));
+          "' is not a known cipher suite; list valid names with 'openssl ciphers -stdname'"));
     }
     if (absl::StrContains(suite, "_anon_") || absl::StrContains(suite, "_NULL_")) {
       return absl::InvalidArgumentError(absl::StrCat(
-          "--cipher-suites: '", suite, "' lacks encryption or certificates; leave it out"));
+          "--cipher-suites: '", suite, "' provides no encryption or no authentication; remove it"));
     }
     absl::StrAppend(&ciphers, cipher, ":");
   }
   if (ciphers.empty()) ciphers = "ECDHE+AESGCM:ECDHE+CHACHA20";
   if (SSL_CTX_set_cipher_list(context, ciphers.c_str()) == 1) return absl::OkStatus();
   return absl::InvalidArgumentError(
-      "--cipher-suites: none of them is for TLS 1.2; for 1.3, give only --tls-min-version");
+      "--cipher-suites: no TLS 1.2 cipher suite listed; to require TLS 1.3, set --tls-min-version "
+      "instead");
 }
 
 absl::Status LoadFiles(SSL_CTX* context, TlsContext::Side side, const TlsFiles& files) {
@@ -85,17 +86,19 @@ absl::Status LoadFiles(SSL_CTX* context, TlsContext::Side side, const TlsFiles& 
   }
   if (!files.certificate.empty()) {
     if (SSL_CTX_use_certificate_chain_file(context, files.certificate.c_str()) != 1) {
-      return FileError(files.certificate, absl::StrCat("no certificate in PEM: ", LatestError()));
+      return FileError(files.certificate,
+                       absl::StrCat("no PEM certificate found: ", LatestError()));
     }
     if (SSL_CTX_use_PrivateKey_file(context, files.key.c_str(), SSL_FILETYPE_PEM) != 1 ||
         SSL_CTX_check_private_key(context) != 1) {
-      return FileError(files.key,
-                       absl::StrCat("not the key of ", files.certificate, ": ", LatestError()));
+      return FileError(files.key, absl::StrCat("not a valid private key for ", files.certificate,
+                                               ": ", LatestError()));
     }
   }
   if (!files.trusted_ca.empty()) {
     if (SSL_CTX_load_verify_file(context, files.trusted_ca.c_str()) != 1) {
-      return FileError(files.trusted_ca, absl::StrCat("no authorities in PEM: ", LatestError()));
+      return FileError(files.trusted_ca,
+                       absl::StrCat("no PEM CA certificate found: ", LatestError()));
     }
   } else if (side == TlsContext::Side::kClient) {
     SSL_CTX_set_default_verify_paths(context);
@@ -207,9 +210,9 @@ class FileContext final : public TlsContext {
     auto reloaded = MakeContext(side_, files_);
     if (reloaded.ok()) {
       context_ = *std::move(reloaded);
-      logger_->Info("certificates read again").With("file", files_.certificate);
+      logger_->Info("reloaded certificates").With("file", files_.certificate);
     } else {
-      logger_->Error("certificates not read again; the old ones stay")
+      logger_->Error("failed to reload certificates; keeping the previous ones")
           .With("error", reloaded.status().message());
     }
     return context_;

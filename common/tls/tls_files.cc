@@ -14,29 +14,29 @@ std::string RulePrefix(const std::string& prefix) {
 }  // namespace
 
 void TlsPolicy::AddTo(Flags& flags) {
-  flags.AddChoice("tls-min-version", &min_version, {"TLS1.2", "TLS1.3"},
-                  "Oldest TLS that is spoken");
+  flags.AddChoice("tls-min-version", &min_version, {"TLS1.2", "TLS1.3"}, "Minimum TLS version");
   flags.Add("cipher-suites", &cipher_suites,
-            "IANA names of the cipher suites for TLS 1.2, with commas between them");
+            "Comma-separated list of TLS 1.2 cipher suites (IANA names)");
 }
 
 void ServerTlsFlags::AddTo(Flags& flags, absl::string_view clients) {
+  flags.Add(absl::StrCat(prefix, "cert-file"), &files.certificate,
+            absl::StrCat("Path to the TLS certificate (PEM) presented to ", clients,
+                         "; reloaded on change"));
+  flags.Add(absl::StrCat(prefix, "key-file"), &files.key, "Path to the TLS private key (PEM)");
   flags.Add(
-      absl::StrCat(prefix, "cert-file"), &files.certificate,
-      absl::StrCat("PEM file with the certificate for ", clients, "; read again when it changes"));
-  flags.Add(absl::StrCat(prefix, "key-file"), &files.key, "PEM file with that certificate's key");
-  flags.Add(absl::StrCat(prefix, "client-cert-auth"), &client_cert_auth,
-            absl::StrCat("Let in only ", clients, " with a certificate of the trusted authority"));
+      absl::StrCat(prefix, "client-cert-auth"), &client_cert_auth,
+      absl::StrCat("Require ", clients, " to present a certificate signed by the trusted CA"));
   flags.Add(absl::StrCat(prefix, "trusted-ca-file"), &files.trusted_ca,
-            absl::StrCat("PEM file with the authority that signs the certificates of ", clients,
-                         "; with it they must have one"));
+            absl::StrCat("Path to the CA certificate (PEM) used to verify ", clients,
+                         "; if set, a certificate is required"));
   const std::string rule = RulePrefix(prefix);
   flags.Add(rule + "crl-file", &files.crl,
             absl::StrCat("Certificate revocation list (PEM or DER) for ", clients,
-                         "; read again when it changes"));
+                         "; reloaded on change"));
   flags.Add(rule + "cert-allowed-cn", &files.allowed_common_names,
             absl::StrCat("Comma-separated common names; the certificates of ", clients,
-                         " must have one of them"));
+                         " must match one of them"));
   flags.Add(rule + "cert-allowed-hostname", &files.allowed_hostnames,
             absl::StrCat("Comma-separated host names or IP addresses; the certificates of ",
                          clients, " must be valid for one of them"));
@@ -46,15 +46,15 @@ absl::Status ServerTlsFlags::Check(absl::string_view required_by) const {
   const auto flag = [this](absl::string_view name) { return absl::StrCat("--", prefix, name); };
   if (files.certificate.empty() != files.key.empty()) {
     return absl::InvalidArgumentError(
-        absl::StrCat(flag("cert-file"), " and ", flag("key-file"), " go together: give both"));
+        absl::StrCat(flag("cert-file"), " and ", flag("key-file"), " must be set together"));
   }
   if (!required_by.empty() && files.certificate.empty()) {
-    return absl::InvalidArgumentError(
-        absl::StrCat(required_by, ", which needs ", flag("cert-file"), " and ", flag("key-file")));
+    return absl::InvalidArgumentError(absl::StrCat(required_by, ", which requires ",
+                                                   flag("cert-file"), " and ", flag("key-file")));
   }
   if (client_cert_auth && files.trusted_ca.empty()) {
     return absl::InvalidArgumentError(
-        absl::StrCat(flag("client-cert-auth"), " needs ", flag("trusted-ca-file")));
+        absl::StrCat(flag("client-cert-auth"), " requires ", flag("trusted-ca-file")));
   }
   const std::string rule = "--" + RulePrefix(prefix);
   if (!files.allowed_common_names.empty() && !files.allowed_hostnames.empty()) {
@@ -68,10 +68,10 @@ absl::Status ServerTlsFlags::Check(absl::string_view required_by) const {
     if (value->empty()) continue;
     if (files.trusted_ca.empty()) {
       return absl::InvalidArgumentError(
-          absl::StrCat(rule, name, " needs ", flag("trusted-ca-file")));
+          absl::StrCat(rule, name, " requires ", flag("trusted-ca-file")));
     }
     if (value->find_first_not_of(',') == std::string::npos) {
-      return absl::InvalidArgumentError(absl::StrCat(rule, name, " lists no name"));
+      return absl::InvalidArgumentError(absl::StrCat(rule, name, " must list at least one name"));
     }
   }
   return absl::OkStatus();

@@ -53,9 +53,10 @@ std::string HostPort::ToString() const {
 }
 
 absl::StatusOr<HostPort> ParseHostPort(absl::string_view text) {
-  if (absl::StrContains(text, "://")) return InvalidAddress(text, "is a URL; write host:port");
+  if (absl::StrContains(text, "://")) return InvalidAddress(text, "is a URL; expected host:port");
   const size_t colon = text.rfind(':');
-  if (colon == absl::string_view::npos) return InvalidAddress(text, "has no port; write host:port");
+  if (colon == absl::string_view::npos)
+    return InvalidAddress(text, "has no port; expected host:port");
   absl::string_view host = text.substr(0, colon);
   const absl::string_view port_text = text.substr(colon + 1);
 
@@ -64,11 +65,11 @@ absl::StatusOr<HostPort> ParseHostPort(absl::string_view text) {
     if (!IsIpv6Address(host))
       return InvalidAddress(text, "has no IPv6 address between its brackets");
   } else if (absl::StrContains(host, ":")) {
-    return InvalidAddress(text, "has an IPv6 address without brackets; write [host]:port");
+    return InvalidAddress(text, "has an IPv6 address without brackets; expected [host]:port");
   } else if (!std::all_of(host.begin(), host.end(), IsHostCharacter)) {
-    return InvalidAddress(text, "has a host with a character that no host name has");
+    return InvalidAddress(text, "has an invalid character in the host name");
   }
-  if (host.empty()) return InvalidAddress(text, "has no host; write host:port");
+  if (host.empty()) return InvalidAddress(text, "has no host; expected host:port");
 
   uint32_t port = 0;
   if (port_text.empty() || !std::all_of(port_text.begin(), port_text.end(), absl::ascii_isdigit) ||
@@ -85,15 +86,15 @@ absl::Status CheckNoAddressConflicts(const std::vector<Listener>& listeners) {
     });
     if (first == second) continue;
     return absl::InvalidArgumentError(absl::StrCat(
-        "--", second->flag, ": ", second->address.ToString(), " is taken by --", first->flag, ", ",
-        first->address.ToString(), "; give each listener a port of its own"));
+        "--", second->flag, ": ", second->address.ToString(), " conflicts with --", first->flag,
+        " (", first->address.ToString(), "); use a different port for each listener"));
   }
   return absl::OkStatus();
 }
 
 absl::Status CannotListen(absl::string_view address, absl::string_view reason) {
-  return absl::FailedPreconditionError(absl::StrCat(
-      "cannot listen on ", address, ": ", reason, "; stop what uses it, or give another address"));
+  return absl::FailedPreconditionError(absl::StrCat("cannot listen on ", address, ": ", reason,
+                                                    "; free the port or use another address"));
 }
 
 std::string Url::ToString() const {
@@ -103,7 +104,7 @@ std::string Url::ToString() const {
 absl::StatusOr<Url> ParseUrl(absl::string_view text) {
   const size_t separator = text.find("://");
   if (separator == absl::string_view::npos) {
-    return InvalidAddress(text, "is not a URL; write http://host:port");
+    return InvalidAddress(text, "is not a URL; expected http://host:port");
   }
   Url url;
   url.scheme = std::string(text.substr(0, separator));
@@ -112,7 +113,8 @@ absl::StatusOr<Url> ParseUrl(absl::string_view text) {
   }
   const absl::string_view rest = text.substr(separator + 3);
   if (rest.find_first_of("/?#@") != absl::string_view::npos) {
-    return InvalidAddress(text, "has more than a host and a port; write http://host:port");
+    return InvalidAddress(text,
+                          "must not contain a path, query, or user; expected http://host:port");
   }
   auto address = ParseHostPort(rest);
   if (!address.ok())
@@ -160,12 +162,12 @@ absl::StatusOr<std::vector<ClusterMember>> ParseCluster(absl::string_view text) 
         absl::StrSplit(part, absl::MaxSplits('=', 1));
     const auto& [name, address] = pair;
     if (name.empty() || address.empty()) {
-      return InvalidAddress(part, "is not a member; write name=http://host:port");
+      return InvalidAddress(part, "is not a valid member; expected name=http://host:port");
     }
     auto url = ParseUrl(address);
     if (!url.ok()) return url.status();
     if (!seen.insert(url->ToString()).second)
-      return InvalidAddress(address, "is given to two members");
+      return InvalidAddress(address, "is listed more than once");
     auto member = std::find_if(members.begin(), members.end(),
                                [n = name](const ClusterMember& m) { return m.name == n; });
     if (member == members.end()) {

@@ -14,9 +14,9 @@ fail() {
 # The front door's port: what was asked for, that of the cluster that is here, or etcd's.
 port=${SYNOD_PORT:-$(cat "$state/port" 2> /dev/null || echo 2379)}
 unset SYNOD_PORT # Ours alone.
-case $port in *[!0-9]* | "" | ??????*) fail "SYNOD_PORT is '$port'; say a number from 1024 to 15000" ;; esac
+case $port in *[!0-9]* | "" | ??????*) fail "SYNOD_PORT is '$port'; expected a number from 1024 to 15000" ;; esac
 [ "$port" -ge 1024 ] && [ "$port" -le 15000 ] ||
-  fail "SYNOD_PORT is '$port'; say a number from 1024 to 15000"
+  fail "SYNOD_PORT is '$port'; expected a number from 1024 to 15000"
 
 # There when the cluster speaks TLS: its throw-away authority and the certificates.
 tls=$state/tls
@@ -38,7 +38,7 @@ usage() {
 take_lock() {
   mkdir -p "$state"
   exec 9> "$state/lock"
-  flock -n 9 || fail "another up.sh or down.sh is at work in $state; wait for it to end"
+  flock -n 9 || fail "another up.sh or down.sh is running in $state; wait for it to finish"
 }
 
 # How many nodes the data directories were made for; empty when there are none.

@@ -38,7 +38,7 @@ require_free_addresses() {
     running_pid "$name" > /dev/null && continue
     for address in $(addresses_of "$name"); do
       is_open "$address" &&
-        fail "$address, which $name needs, is taken by another program; stop that one, or choose other ports: SYNOD_PORT=2479 $0"
+        fail "$address, needed by $name, is already in use; stop the program that uses it or choose other ports: SYNOD_PORT=2479 $0"
     done
   done
   return 0
@@ -50,7 +50,7 @@ start() {
   shift
   if pid=$(running_pid "$name"); then
     case $(readlink "/proc/$pid/exe") in
-      *"(deleted)") echo "$name runs an older build (pid $pid); down.sh and up.sh take the new one" ;;
+      *"(deleted)") echo "$name is running an older build (pid $pid); run down.sh and up.sh to upgrade" ;;
       *) echo "$name is running (pid $pid)" ;;
     esac
     return
@@ -111,10 +111,10 @@ await() {
     sleep 0.1
     for each in "${names[@]}" balancer; do
       kill -0 "$(cat "$state/$each.pid")" 2> /dev/null ||
-        fail "$each has stopped: $(tail -n 1 "$state/$each.log") (all of it: $state/$each.log)"
+        fail "$each has stopped: $(tail -n 1 "$state/$each.log") (full log: $state/$each.log)"
     done
     [ $SECONDS -lt $deadline ] ||
-      fail "$name does not get ready; see $state/$name.log, or start over: down.sh --wipe, up.sh"
+      fail "$name did not become ready; see $state/$name.log, or start over: down.sh --wipe, up.sh"
   done
 }
 
@@ -126,9 +126,9 @@ write_and_read_one_key() {
   local value read
   value="written $(date -u +%Y-%m-%dT%H:%M:%SZ) by up.sh"
   client put synod/hello "$value" > /dev/null ||
-    fail "the cluster runs but a write through $balancer_address fails; see $state/*.log"
+    fail "the cluster is running but a write through $balancer_address failed; see $state/*.log"
   read=$(client get synod/hello --print-value-only) ||
-    fail "the cluster runs but a read through $balancer_address fails; see $state/*.log"
+    fail "the cluster is running but a read through $balancer_address failed; see $state/*.log"
   [ "$read" = "$value" ] || fail "wrote '$value', read '$read'; see $state/*.log"
   echo "wrote and read the key synod/hello through $balancer_address"
 }
@@ -138,27 +138,27 @@ print_summary() {
   leader=$(sed -n 's/.*leader changed leader=\(n[0-9]\).*/\1/p' "$state/balancer.log" | tail -n 1)
   echo
   echo "Synod is up."
-  printf '  %-10s %-16s etcd v3 API, the front door\n' balancer "$balancer_address"
+  printf '  %-10s %-16s etcd v3 API (client endpoint)\n' balancer "$balancer_address"
   printf '  %-10s %-16s status page: %s://%s/\n' "" "$admin" "$scheme" "$admin"
   printf '  %-10s %-16s admin, gRPC\n' "" "$admin_grpc"
   for ((i = 1; i <= nodes; i++)); do
     printf '  %-10s %-16s metrics: %s://%s/metrics\n' "n$i" "$(client_address "$i")" \
       "$scheme" "$(metrics_address "$i")"
   done
-  echo "  data, logs and process ids: $state"
+  echo "  data, logs and PID files: $state"
   echo
   echo "Try next:"
   if [ "$scheme" = https ]; then
     echo "  export ETCDCTL_CACERT=${tls#"$PWD"/}/ca.crt ETCDCTL_ENDPOINTS=https://$balancer_address"
-    authority=" --cacert=${tls#"$PWD"/}/ca.crt"
+    ca_flag=" --cacert=${tls#"$PWD"/}/ca.crt"
   elif [ "$port" != 2379 ]; then
     echo "  export ETCDCTL_ENDPOINTS=$balancer_address"
   fi
   cat << TRY
   etcdctl put greeting hello && etcdctl get greeting
   ETCDCTL_ENDPOINTS=$scheme://$(client_address 1) etcdctl endpoint status -w table
-  ${bin#"$PWD"/}/synodctl${authority:-} --endpoints=$backends paxos status
-  ${bin#"$PWD"/}/synodctl${authority:-} --admin=$admin_grpc lb policy performance
+  ${bin#"$PWD"/}/synodctl${ca_flag:-} --endpoints=$backends paxos status
+  ${bin#"$PWD"/}/synodctl${ca_flag:-} --admin=$admin_grpc lb policy performance
   kill -9 \$(cat ${state#"$PWD"/}/${leader:-n1}.pid); etcdctl put greeting again; deploy/local/up.sh
   deploy/local/down.sh            (--wipe removes the data too)
 TRY
@@ -171,7 +171,7 @@ case "$#:${1:-}" in
   1:--help | 1:-h) usage && exit 0 ;;
   *) fail "unknown argument '$*'; allowed: --help, --tls, or nothing (SYNOD_NODES=5 gives five nodes)" ;;
 esac
-case $nodes in 1 | 3 | 5) ;; *) fail "SYNOD_NODES is '$nodes'; say 1, 3 or 5" ;; esac
+case $nodes in 1 | 3 | 5) ;; *) fail "SYNOD_NODES is '$nodes'; expected 1, 3 or 5" ;; esac
 take_lock
 [ "$(recorded_nodes)" = "" ] || [ "$(recorded_nodes)" = "$nodes" ] ||
   fail "$state holds a cluster of $(recorded_nodes) nodes; to start one of $nodes, first run deploy/local/down.sh --wipe"

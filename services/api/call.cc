@@ -144,21 +144,20 @@ absl::Status Call::ParseMetadata() {
   }
   const absl::string_view min_revision = Metadata(etcd::kMinRevisionKey);
   if (!min_revision.empty() && !absl::SimpleAtoi(min_revision, &min_revision_)) {
-    return absl::InvalidArgumentError(absl::StrCat("synod: metadata synod-min-revision is '",
-                                                   min_revision,
-                                                   "'; it must be a revision in decimal"));
+    return absl::InvalidArgumentError(absl::StrCat("synod: invalid synod-min-revision '",
+                                                   min_revision, "'; must be a decimal revision"));
   }
   const absl::string_view request_id = Metadata(etcd::kRequestIdKey);
   if (request_id.size() > kMaxRequestIdBytes) {
-    return absl::InvalidArgumentError(absl::StrCat("synod: metadata synod-request-id has ",
-                                                   request_id.size(), " bytes; at most ",
-                                                   kMaxRequestIdBytes, " are allowed"));
+    return absl::InvalidArgumentError(absl::StrCat("synod: synod-request-id is too long (",
+                                                   request_id.size(), " bytes, limit ",
+                                                   kMaxRequestIdBytes, ")"));
   }
   if (request_id.data() != nullptr && !kv::ParseRequestId(request_id).has_value()) {
     return absl::InvalidArgumentError(absl::StrCat(
-        "synod: metadata synod-request-id is '", request_id,
-        "'; it must be REVISION/TEXT: a revision of the store that you had seen before "
-        "the first try, and what tells this write from your others"));
+        "synod: invalid synod-request-id '", request_id,
+        "'; must be REVISION/TEXT, where REVISION is a store revision observed before the first "
+        "attempt and TEXT is unique to this write"));
   }
   header_.request_id = std::string(request_id);
   return absl::OkStatus();

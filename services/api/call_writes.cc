@@ -60,9 +60,9 @@ absl::Status Call::PrecheckWrite(const kv::Request& request) {
 
 void Call::ScheduleProposal(kv::Request request) {
   if (const size_t key_bytes = kv::LongestKeyPut(request); key_bytes > kv::kMaxKeyBytes) {
-    return Fail(absl::InvalidArgumentError(
-        absl::StrCat("synod: a key has ", key_bytes, " bytes; at most ", kv::kMaxKeyBytes,
-                     " are allowed: put the rest into its value")));
+    return Fail(absl::InvalidArgumentError(absl::StrCat("synod: key is too long (", key_bytes,
+                                                        " bytes, limit ", kv::kMaxKeyBytes,
+                                                        "); move the excess data into the value")));
   }
   const int64_t cost = kv::EstimateApplyCost(request);
   if (environment_.writes.TryStartUnqueued(cost)) {

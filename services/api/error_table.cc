@@ -51,8 +51,9 @@ absl::Status AuthErrorToStatus(kv::Error error) {
       return {kInvalidArgument, "etcdserver: revision of auth store is old"};
     case kv::Error::kAuthStoreTooLarge:
       return {kResourceExhausted,
-              absl::StrCat("synod: all users and roles together would take more than ",
-                           kv::AuthStore::kMaxEncodedBytes >> 20, " MiB: delete some")};
+              absl::StrCat("synod: users and roles would exceed the size limit of ",
+                           kv::AuthStore::kMaxEncodedBytes >> 20,
+                           " MiB; delete unused users or roles")};
     default:
       return {kDataLoss, "etcdserver: corrupt cluster"};
   }
@@ -99,19 +100,18 @@ absl::Status ToStatus(kv::Error error) {
     case kv::Error::kResponseTooLarge:
       return ResponseTooLarge(kv::kMaxResultBytes);
     case kv::Error::kTooManyKeys:
-      return {
-          kResourceExhausted,
-          absl::StrCat("synod: the request would look at more than ", kv::kMaxKeys,
-                       " keys, or 128 MiB of values, while all writes wait for it: name fewer at a "
-                       "time, or read them in a transaction that writes nothing")};
+      return {kResourceExhausted,
+              absl::StrCat(
+                  "synod: write would scan more than ", kv::kMaxKeys,
+                  " keys or 128 MiB of values; use a smaller range or a read-only transaction")};
     case kv::Error::kResponseDropped:
-      return {
-          kUnknown,
-          "synod: the request was applied, but its answer is lost: this node has too many large "
-          "ones on their way; read the keys to see what it did"};
+      return {kUnknown,
+              "synod: write was applied, but its response was dropped because response memory is "
+              "exhausted; read the keys to see its effect"};
     case kv::Error::kRequestIdInUse:
       return {kInvalidArgument,
-              "synod: another write has this synod-request-id; give each write its own"};
+              "synod: synod-request-id is already used by a different write; use a unique ID per "
+              "write"};
     case kv::Error::kResponseNotStored:
       return {kUnknown,
               "synod: an earlier attempt of this write was applied, but its response was too large "
@@ -191,9 +191,8 @@ absl::Status ToStatus(const EtcdError& error) {
 }
 
 absl::Status ResponseTooLarge(size_t max_bytes) {
-  return {kResourceExhausted,
-          absl::StrCat("synod: the answer would take more than ", max_bytes >> 20,
-                       " MiB: ask for less at a time, with a limit")};
+  return {kResourceExhausted, absl::StrCat("synod: response would exceed ", max_bytes >> 20,
+                                           " MiB; request a smaller range or set a limit")};
 }
 
 }  // namespace synod::api

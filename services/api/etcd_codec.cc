@@ -55,7 +55,7 @@ absl::Status Translate(const pb::Compare& in, kv::Compare& out) {
   if (!pb::Compare::CompareResult_IsValid(in.result()) ||
       !pb::Compare::CompareTarget_IsValid(in.target())) {
     return {absl::StatusCode::kInvalidArgument,
-            "etcdserver: a compare of the txn has an unknown result or target"};
+            "etcdserver: unknown compare result or target in txn request"};
   }
   out.result = static_cast<kv::CompareResult>(in.result());
   out.target = static_cast<kv::CompareTarget>(in.target());

@@ -93,8 +93,7 @@ class AlarmCall final : public UnaryCall<pb::AlarmRequest, pb::AlarmResponse> {
     if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     if (!pb::AlarmRequest::AlarmAction_IsValid(request_.action()) ||
         !pb::AlarmType_IsValid(request_.alarm())) {
-      return Fail({absl::StatusCode::kInvalidArgument,
-                   "etcdserver: the action or the kind of the alarm is unknown"});
+      return Fail({absl::StatusCode::kInvalidArgument, "etcdserver: unknown alarm action or type"});
     }
     // etcd sends even this through its log.
     if (request_.action() == pb::AlarmRequest::GET) return BeginRead(/*linearizable=*/true);
@@ -249,8 +248,9 @@ class DowngradeCall final : public UnaryCall<pb::DowngradeRequest, pb::Downgrade
     const absl::Status target = cancels ? absl::OkStatus() : CheckTarget();
     if (!target.ok()) return Fail(target);
     if (!cancels && !validates) {
-      return Fail(absl::FailedPreconditionError(
-          "synod: this cluster cannot become one of an earlier etcd: copy its keys to one"));
+      return Fail(
+          absl::FailedPreconditionError("synod: downgrade is not supported; copy the keys to an "
+                                        "etcd cluster of the target version"));
     }
     response_.set_version(absl::StrCat(kEtcdMajor, ".", kEtcdMinor));
     Reply(view.revision());

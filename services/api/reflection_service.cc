@@ -40,7 +40,8 @@ class ReflectionStream final : public GrpcCall {
       return End(absl::InvalidArgumentError("synod: the request cannot be parsed"));
     }
     if (unsent() > kMaxUnsentBytes) {
-      return End(absl::ResourceExhaustedError("reflection: read the answers before asking more"));
+      return End(absl::ResourceExhaustedError(
+          "reflection: too many unread responses; read them before sending more requests"));
     }
     response_.set_valid_host(request_.host());
     *response_.mutable_original_request() = request_;
@@ -78,8 +79,7 @@ class ReflectionStream final : public GrpcCall {
       case Request::MESSAGE_REQUEST_NOT_SET:
         break;
     }
-    RespondWithError(absl::StatusCode::kInvalidArgument,
-                     "reflection: the request asks for nothing");
+    RespondWithError(absl::StatusCode::kInvalidArgument, "reflection: message_request is not set");
   }
 
   void ListServices() {

@@ -44,7 +44,7 @@ class SnapshotCall final : public AdmittedCall {
       return End(ToStatus(errors::kInvalidClientApiVersion));
     }
     if (options.backups.dir.empty()) {
-      return End(absl::UnimplementedError("synod: this member has no place to make backups in"));
+      return End(absl::UnimplementedError("synod: this member has no backup directory configured"));
     }
     if (!StartWork()) return;
     gate_.Await(client(), environment_.backend->Now() + kBackupReadTimeout,
@@ -121,11 +121,11 @@ class SnapshotCall final : public AdmittedCall {
   }
 
   static absl::Status ClientCancelled() {
-    return absl::CancelledError("synod: the client went away");
+    return absl::CancelledError("synod: backup canceled by the client");
   }
 
   void Fail(const absl::Status& status) {
-    End({status.code(), absl::StrCat("synod: no backup: ", status.message())});
+    End({status.code(), absl::StrCat("synod: backup failed: ", status.message())});
   }
 
   // Last of all: the call may be gone when it returns.

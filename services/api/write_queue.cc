@@ -82,7 +82,7 @@ std::vector<WriteQueue::Write> WriteQueue::Poll(absl::Duration now) {
 
 void WriteQueue::Finish(const Charge& charge, absl::Duration apply_time, absl::Duration now) {
   const auto entry = accounts_.find(charge.client);
-  SYNOD_CHECK(entry != accounts_.end()) << "a write finished that was not started";
+  SYNOD_CHECK(entry != accounts_.end()) << "Finish() called for a write that was not started";
   Account& account = entry->second;
   cost_in_flight_ -= charge.cost;
   account.cost_in_flight -= charge.cost;

@@ -33,7 +33,7 @@ constexpr size_t kReadBytes = 1 << 20;
 constexpr kv::Revision kMaxRevision = kv::Revision{1} << 60;
 
 absl::Status CorruptionError(absl::string_view what) {
-  return absl::DataLossError(absl::StrCat("damaged: ", what));
+  return absl::DataLossError(absl::StrCat("corrupt snapshot: ", what));
 }
 
 class OpenFile {
@@ -50,7 +50,7 @@ class OpenFile {
       const ssize_t n =
           pread(descriptor_, read.data() + done, bytes - done, static_cast<off_t>(offset + done));
       if (n < 0 && errno == EINTR) continue;
-      if (n < 0) return absl::ErrnoToStatus(errno, "cannot be read");
+      if (n < 0) return absl::ErrnoToStatus(errno, "cannot read file");
       if (n == 0) break;
       done += static_cast<size_t>(n);
     }
@@ -68,15 +68,14 @@ absl::Status CheckHash(const BoltFile::ReadAt& read, uint64_t bytes) {
   for (uint64_t at = 0; at < bytes;) {
     const auto chunk = read(at, static_cast<size_t>(std::min<uint64_t>(kReadBytes, bytes - at)));
     if (!chunk.ok()) return chunk.status();
-    if (chunk->empty()) return CorruptionError("it becomes shorter while it is read");
+    if (chunk->empty()) return CorruptionError("file was truncated while being read");
     hash.Add(*chunk);
     at += chunk->size();
   }
   const auto expected = read(bytes, Sha256::kBytes);
   if (!expected.ok()) return expected.status();
   if (hash.Finish() == *expected) return absl::OkStatus();
-  return CorruptionError(
-      "it does not have the SHA-256 that it ends with; copy or save it once more");
+  return CorruptionError("SHA-256 mismatch; copy or save the snapshot again");
 }
 
 class Crc32c {
@@ -123,8 +122,7 @@ absl::StatusOr<kv::Revision> CompactedRevision(const BoltFile& backup) {
     if (!bytes.ok()) return bytes.status();
     if (bytes->empty()) continue;
     RevisionKey key;
-    if (!DecodeRevisionKey(*bytes, &key))
-      return CorruptionError("the revision of its last compaction");
+    if (!DecodeRevisionKey(*bytes, &key)) return CorruptionError("invalid compaction revision");
     newest = std::max(newest, key.revision);
   }
   return newest;
@@ -141,7 +139,7 @@ absl::Status WalkVersions(
     if (!DecodeRevisionKey(key, &at) || at.revision > kMaxRevision ||
         value.size() > std::numeric_limits<int>::max() ||
         !kv.ParseFromArray(value.data(), static_cast<int>(value.size()))) {
-      return CorruptionError(absl::StrCat("a version at revision ", at.revision));
+      return CorruptionError(absl::StrCat("invalid key-value record at revision ", at.revision));
     }
     return visit(at, kv);
   });
@@ -154,7 +152,7 @@ absl::Status ImportVersion(const RevisionKey& at, const mvccpb::KeyValue& kv,
   if (kv.mod_revision() != at.revision || kv.create_revision() < 1 ||
       kv.create_revision() > at.revision || kv.version() < 1 ||
       at.sub > std::numeric_limits<uint32_t>::max()) {
-    return CorruptionError(absl::StrCat("the numbers of a version at revision ", at.revision));
+    return CorruptionError(absl::StrCat("inconsistent key metadata at revision ", at.revision));
   }
   return store.Put({.key = kv.key(),
                     .value = kv.value(),
@@ -171,7 +169,7 @@ absl::Status ImportLeases(const BoltFile& backup, kv::StoreImport& store) {
     if (!lease.ParseFromArray(value.data(), static_cast<int>(value.size())) || lease.id() == 0 ||
         key != LeaseIdKey(lease.id()) || lease.ttl() < 1 || lease.ttl() > kv::kMaxLeaseTtl ||
         lease.remainingttl() < 0 || lease.remainingttl() > lease.ttl()) {
-      return CorruptionError("a lease");
+      return CorruptionError("invalid lease record");
     }
     return store.AddLease({lease.id(), lease.ttl(), lease.remainingttl()});
   });
@@ -198,10 +196,10 @@ absl::Status ImportAuthStore(const BoltFile& backup, kv::StoreImport& store) {
 
 absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check, OnRead on_read) {
   const int descriptor = open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (descriptor < 0) return absl::ErrnoToStatus(errno, "cannot be opened");
+  if (descriptor < 0) return absl::ErrnoToStatus(errno, "cannot open file");
   const auto file = std::make_shared<const OpenFile>(descriptor);
   struct stat file_stat;
-  if (fstat(descriptor, &file_stat) != 0) return absl::ErrnoToStatus(errno, "cannot be looked at");
+  if (fstat(descriptor, &file_stat) != 0) return absl::ErrnoToStatus(errno, "cannot stat file");
   const BoltFile::ReadAt read = [file, on_read](uint64_t offset, size_t bytes) {
     absl::StatusOr<std::string> chunk = file->ReadAt(offset, bytes);
     if (chunk.ok()) on_read(chunk->size());
@@ -215,8 +213,8 @@ absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check, On
   if (!backup.ok() || check == HashCheck::kSkipped) return backup;
   if (!has_hash && check == HashCheck::kRequired) {
     return absl::FailedPreconditionError(
-        "it does not end with a SHA-256: either it is cut off, or a copy of a member's database, "
-        "which --skip-hash-check takes as it is");
+        "snapshot has no SHA-256 trailer: it is truncated or was copied from a data directory; "
+        "use --skip-hash-check to accept such a copy");
   }
   if (has_hash) {
     if (absl::Status status = CheckHash(read, bytes); !status.ok()) return status;
@@ -279,7 +277,7 @@ absl::Status Import(const BoltFile& backup, const ImportOptions& options, storag
   if (status.ok()) status = ImportAuthStore(backup, store);
   if (!status.ok()) return status;
   if (options.revision_bump < 1 || options.revision_bump > kMaxRevision) {
-    return absl::InvalidArgumentError("the revision cannot be raised by so much");
+    return absl::InvalidArgumentError("revision bump must be between 1 and 2^60");
   }
   return store.Finish({newest + options.revision_bump, options.applied, options.configurations});
 }

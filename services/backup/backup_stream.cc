@@ -25,8 +25,8 @@ enum Bucket : char { kAuth, kRoles, kUsers, kKeys, kLeases, kMetas };
 
 absl::Status ToStatus(kv::Error error) {
   if (error == kv::Error::kNone) return absl::OkStatus();
-  if (error == kv::Error::kCancelled) return absl::CancelledError("nobody waits for this backup");
-  return absl::DataLossError("this member cannot read its own store");
+  if (error == kv::Error::kCancelled) return absl::CancelledError("snapshot canceled");
+  return absl::DataLossError("cannot read the local store");
 }
 
 class RecordCopier {

@@ -22,7 +22,7 @@ constexpr int kMaxTreeDepth = 64;
 constexpr size_t kMaxBuckets = 1 << 10;
 
 absl::Status CorruptPageError(uint64_t page, absl::string_view what) {
-  return absl::DataLossError(absl::StrCat("damaged: page ", page, " ", what));
+  return absl::DataLossError(absl::StrCat("corrupt snapshot: page ", page, " ", what));
 }
 
 bool IsPageSize(uint32_t bytes) {
@@ -62,18 +62,19 @@ absl::StatusOr<BoltFile> BoltFile::Open(ReadAt read, uint64_t bytes) {
   const absl::StatusOr<std::optional<Meta>> meta = FindMeta(read);
   if (!meta.ok()) return meta.status();
   if (!*meta) {
-    return absl::InvalidArgumentError(
-        "no etcd snapshot: it does not begin as one, or its beginning is damaged");
+    return absl::InvalidArgumentError("not an etcd snapshot: no valid bbolt meta page found");
   }
   BoltFile file(std::move(read), **meta);
   const uint64_t pages = bytes / file.meta_.page_bytes;
   if (file.meta_.pages > pages) {
-    return absl::DataLossError(absl::StrCat("cut off: it has ", pages, " of ", file.meta_.pages,
-                                            " pages; copy or save it once more"));
+    return absl::DataLossError(absl::StrCat("truncated snapshot: found ", pages, " of ",
+                                            file.meta_.pages,
+                                            " pages; copy or save the snapshot again"));
   }
   const auto add_bucket = [&file](uint32_t flags, absl::string_view name, absl::string_view value) {
     if (flags != kBucketElement || file.buckets_.size() == kMaxBuckets) {
-      return absl::DataLossError("damaged: it has more than buckets at its root");
+      return absl::DataLossError(
+          "corrupt snapshot: root has a non-bucket entry or too many buckets");
     }
     file.buckets_.emplace(name, value);
     return absl::OkStatus();
@@ -89,7 +90,7 @@ absl::Status BoltFile::Walk(const std::string& bucket, Visit visit) const {
   const auto visit_record = [&visit](uint32_t flags, absl::string_view key,
                                      absl::string_view value) {
     if (flags == 0) return visit(key, value);
-    return absl::Status(absl::DataLossError("damaged: a bucket within a bucket"));
+    return absl::Status(absl::DataLossError("corrupt snapshot: unexpected nested bucket"));
   };
   WalkState state{visit_record};
   return WalkTree(found->second, state);
@@ -99,10 +100,10 @@ absl::Status BoltFile::WalkTree(absl::string_view bucket, WalkState& state) cons
   ByteReader header(bucket);
   const auto root = header.Fixed<uint64_t>();
   header.Fixed<uint64_t>();
-  if (!header.ok()) return absl::DataLossError("damaged: a bucket without a root");
+  if (!header.ok()) return absl::DataLossError("corrupt snapshot: bucket has no root page");
   if (root != 0) return WalkPage(root, 0, state);
   if (header.remaining().size() < kPageHeaderBytes)
-    return CorruptPageError(0, "of a small bucket is too short");
+    return CorruptPageError(0, "of an inline bucket is too short");
   return WalkElements(header.remaining(), 0, 0, state);
 }
 
@@ -112,26 +113,25 @@ absl::Status BoltFile::WalkPage(uint64_t id, int depth, WalkState& state) const 
   // Each page has one place in the tree.
   state.bytes += page->size();
   if (state.bytes > bytes() || depth > kMaxTreeDepth)
-    return CorruptPageError(id, "leads in a circle");
+    return CorruptPageError(id, "is part of a cycle");
   return WalkElements(*page, id, depth, state);
 }
 
 absl::StatusOr<std::string> BoltFile::ReadPage(uint64_t id) const {
-  if (id < 2 || id >= meta_.pages)
-    return CorruptPageError(id, "does not exist, but is referred to");
+  if (id < 2 || id >= meta_.pages) return CorruptPageError(id, "is referenced but does not exist");
   const uint64_t offset = id * meta_.page_bytes;
   absl::StatusOr<std::string> page = read_(offset, meta_.page_bytes);
   if (!page.ok()) return page;
-  if (page->size() < meta_.page_bytes) return CorruptPageError(id, "is cut off");
+  if (page->size() < meta_.page_bytes) return CorruptPageError(id, "is truncated");
   const PageHeader header = ReadPageHeader(*page);
-  if (header.id != id) return CorruptPageError(id, "has another one's number");
+  if (header.id != id) return CorruptPageError(id, "has a mismatched page ID");
   if (header.overflow == 0) return page;
   const uint64_t bytes = (uint64_t{header.overflow} + 1) * meta_.page_bytes;
   if (header.overflow >= meta_.pages - id || bytes > kMaxNodeBytes) {
-    return CorruptPageError(id, "is longer than can be");
+    return CorruptPageError(id, "has an invalid overflow count");
   }
   page = read_(offset, bytes);
-  if (page.ok() && page->size() < bytes) return CorruptPageError(id, "is cut off");
+  if (page.ok() && page->size() < bytes) return CorruptPageError(id, "is truncated");
   return page;
 }
 
@@ -153,7 +153,7 @@ absl::Status BoltFile::WalkElements(absl::string_view page, uint64_t id, int dep
     used += key_bytes + value_bytes;
     if (!elements.ok() || key_bytes == 0 || begin + key_bytes + value_bytes > page.size() ||
         used > page.size()) {
-      return CorruptPageError(id, "has elements that lie outside of it");
+      return CorruptPageError(id, "has out-of-bounds elements");
     }
     absl::Status status;
     if (leaf) {

@@ -30,7 +30,7 @@ absl::Status TempFileError(absl::string_view what, absl::string_view dir) {
 absl::StatusOr<int> CreateTempFile(const std::string& dir) {
   std::string path = dir + "/backup-XXXXXX";
   const int file = mkostemp(path.data(), O_CLOEXEC);
-  if (file < 0) return TempFileError("cannot make", dir);
+  if (file < 0) return TempFileError("cannot create", dir);
   unlink(path.c_str());
   return file;
 }
@@ -64,10 +64,12 @@ absl::Status SortedRecords::SpillRun() {
     file_ = *file;
   }
   struct statvfs disk;
-  if (fstatvfs(file_, &disk) != 0) return TempFileError("cannot look at", options_.dir);
+  if (fstatvfs(file_, &disk) != 0)
+    return TempFileError("cannot query free space for", options_.dir);
   if (disk.f_bavail * disk.f_frsize < options_.reserve_bytes + buffer_.size()) {
-    return absl::ResourceExhaustedError(absl::StrCat(
-        "the disk of ", options_.dir, " has no room for a copy of the data: free some"));
+    return absl::ResourceExhaustedError(
+        absl::StrCat("not enough disk space in ", options_.dir,
+                     " for a temporary copy of the data; free up space"));
   }
   const uint64_t begin = written_;
   std::string out;
@@ -135,7 +137,7 @@ class SortedRecords::Reader::RunReader {
       const ssize_t n =
           pread(file_, buffer_.data() + size, buffer_.size() - size, static_cast<off_t>(next_));
       if (n < 0 && errno == EINTR) continue;
-      if (n <= 0) return absl::DataLossError("a temporary file cannot be read back");
+      if (n <= 0) return absl::DataLossError("cannot read back a temporary file");
       size += static_cast<size_t>(n);
       next_ += static_cast<uint64_t>(n);
     }

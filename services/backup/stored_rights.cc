@@ -27,7 +27,7 @@ uint64_t DecodeRevision(absl::string_view bytes) {
 }
 
 absl::Status InvalidRecordError(absl::string_view what, absl::string_view name) {
-  return absl::DataLossError(absl::StrCat("damaged: the ", what, " '", name, "'"));
+  return absl::DataLossError(absl::StrCat("corrupt snapshot: invalid ", what, " '", name, "'"));
 }
 
 // Makes the changes that lead to what is stored.
@@ -105,7 +105,7 @@ absl::StatusOr<kv::AuthStore> FromStored(const StoredAuth& stored) {
   if (revision != stored.auth.end()) {
     const uint64_t auth_revision = DecodeRevision(revision->second);
     if (auth_revision > uint64_t{1} << 60)
-      return absl::DataLossError("damaged: the rights' revision");
+      return absl::DataLossError("corrupt snapshot: invalid auth revision");
     builder.SetRevision(auth_revision);
   }
   for (const auto& [name, bytes] : stored.roles) {
@@ -118,7 +118,8 @@ absl::StatusOr<kv::AuthStore> FromStored(const StoredAuth& stored) {
   if (enabled != stored.auth.end() && enabled->second == kEnabledValue &&
       !builder.Apply(kv::EnableAuth())) {
     return absl::DataLossError(
-        "damaged: authentication is enabled, and there is no user root with the role root");
+        "corrupt snapshot: authentication is enabled, but there is no root user with the root "
+        "role");
   }
   return std::move(builder).Finish();
 }

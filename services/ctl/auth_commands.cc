@@ -61,13 +61,16 @@ ExitCode Status(const Session& session) {
 }  // namespace
 
 void AddAuthCommands(CLI::App& app, Action& action) {
-  auto* auth = app.add_subcommand("auth", "Whether users must sign in")->require_subcommand(1);
-  auth->add_subcommand("enable", "From now on they must; there must be a user root")
+  auto* auth =
+      app.add_subcommand("auth", "Enables or disables authentication")->require_subcommand(1);
+  auth->add_subcommand("enable", "Enables authentication (requires the root user)")
       ->callback([&action] { action = Enable; });
-  auth->add_subcommand("disable", "Everybody may do everything again")->callback([&action] {
+  auth->add_subcommand("disable", "Disables authentication")->callback([&action] {
     action = Disable;
   });
-  auth->add_subcommand("status", "Says which")->callback([&action] { action = Status; });
+  auth->add_subcommand("status", "Prints whether authentication is enabled")->callback([&action] {
+    action = Status;
+  });
 }
 
 }  // namespace synod::ctl

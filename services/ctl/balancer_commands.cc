@@ -28,7 +28,7 @@ std::string FormatLatency(double microseconds) {
 void PrintState(const State& state) {
   std::cout << "policy " << state.policy() << ", ";
   if (state.generic()) {
-    std::cout << "generic: every call goes by the policy\n";
+    std::cout << "generic mode (all requests are routed by the policy)\n";
   } else {
     std::cout << "writes to " << state.write_routing() << ", leader "
               << (state.leader().empty() ? "unknown" : state.leader()) << "\n";
@@ -50,8 +50,7 @@ void PrintState(const State& state) {
   }
   std::cout << ready << " of " << state.backends_size() << " backends ready\n";
   if (weighted && state.policy() != "weighted" && state.policy() != "least_request") {
-    std::cout << "the weights have no effect now: only the policies weighted and least_request "
-                 "read them\n";
+    std::cout << "weights have no effect: only the weighted and least_request policies use them\n";
   }
   std::cout << FormatTable({"BACKEND", "ADDRESS", "STATE", "WEIGHT", "IN FLIGHT", "CALLS",
                             "FAILURES", "READ", "WRITE", "REASON"},
@@ -66,7 +65,7 @@ ExitCode CallAdmin(const Session& session, UnaryMethod<Admin, Request, State> me
   if (!channel.ok()) {
     channel = absl::UnavailableError(
         absl::StrCat(session.admin(), ": ", channel.status().message(),
-                     "; --admin must be the balancer's gRPC admin listener, not its front door"));
+                     "; --admin must be the balancer's gRPC admin listener, not its client port"));
   }
   return PrintResponse(session, Call<Admin>(session, channel, method, request), PrintState);
 }
@@ -78,10 +77,10 @@ absl::StatusOr<balancer::v1::SetWeightsRequest> ParseWeights(const std::string& 
     uint32_t weight = 0;
     if (fields.size() != 2 || fields[0].empty() || !absl::SimpleAtoi(fields[1], &weight)) {
       return absl::InvalidArgumentError(
-          absl::StrCat("\"", part, "\" is not NAME=WEIGHT, such as n1=5"));
+          absl::StrCat("invalid weight \"", part, "\"; expected NAME=WEIGHT, such as n1=5"));
     }
     if (!request.mutable_weights()->insert({fields[0], weight}).second) {
-      return absl::InvalidArgumentError(absl::StrCat("\"", fields[0], "\" has two weights"));
+      return absl::InvalidArgumentError(absl::StrCat("duplicate weight for \"", fields[0], "\""));
     }
   }
   return request;
@@ -103,7 +102,7 @@ void AddDrain(CLI::App& lb, Action& action, const std::string& name, const std::
 
 void AddAdopt(CLI::App& lb, Action& action) {
   const auto uuid = std::make_shared<std::string>();
-  auto* command = lb.add_subcommand("adopt", "Makes the balancer serve another cluster");
+  auto* command = lb.add_subcommand("adopt", "Switches the balancer to a different cluster");
   command->add_option("uuid", *uuid, "Cluster UUID, as shown by 'lb status'")->required();
   command->callback([uuid, &action] {
     action = [uuid](const Session& session) {
@@ -117,17 +116,22 @@ void AddAdopt(CLI::App& lb, Action& action) {
 }  // namespace
 
 void AddBalancerCommands(CLI::App& app, Action& action) {
-  auto* lb =
-      app.add_subcommand("lb", "Shows and steers the balancer at --admin")->require_subcommand(1);
-  lb->add_subcommand("status", "Shows the policy and the backends")->callback([&action] {
-    action = [](const Session& session) {
-      return CallAdmin(session, &Admin::Stub::GetState, balancer::v1::GetStateRequest());
-    };
-  });
+  auto* lb = app.add_subcommand("lb", "Inspects and configures the balancer (see --admin)")
+                 ->require_subcommand(1);
+  lb->add_subcommand("status", "Prints the balancing policy and backend status")
+      ->callback([&action] {
+        action = [](const Session& session) {
+          return CallAdmin(session, &Admin::Stub::GetState, balancer::v1::GetStateRequest());
+        };
+      });
 
   const auto policy = std::make_shared<std::string>();
-  auto* set_policy = lb->add_subcommand("policy", "Switches the policy; no call is lost");
-  set_policy->add_option("name", *policy, "round_robin, random, weighted, performance, ...")
+  auto* set_policy =
+      lb->add_subcommand("policy", "Changes the balancing policy without dropping requests");
+  set_policy
+      ->add_option(
+          "name", *policy,
+          "Policy name: round_robin, random, weighted, performance, least_request or ring_hash")
       ->required();
   set_policy->callback([policy, &action] {
     action = [policy](const Session& session) {
@@ -139,8 +143,10 @@ void AddBalancerCommands(CLI::App& app, Action& action) {
 
   const auto weights = std::make_shared<std::string>();
   auto* set_weights = lb->add_subcommand(
-      "weights", "Sets static weights, for the policies weighted and least_request");
-  set_weights->add_option("weights", *weights, "n1=5,n2=3,n3=1")->required();
+      "weights", "Sets static weights for the weighted and least_request policies");
+  set_weights
+      ->add_option("weights", *weights, "Comma-separated NAME=WEIGHT pairs, such as n1=5,n2=3,n3=1")
+      ->required();
   set_weights->callback([weights, &action] {
     action = [weights](const Session& session) {
       const auto request = ParseWeights(*weights);
@@ -149,8 +155,9 @@ void AddBalancerCommands(CLI::App& app, Action& action) {
     };
   });
 
-  AddDrain(*lb, action, "drain", "Sends a backend no new calls", &Admin::Stub::Drain);
-  AddDrain(*lb, action, "undrain", "Takes a drained backend back", &Admin::Stub::Undrain);
+  AddDrain(*lb, action, "drain", "Stops sending new requests to a backend", &Admin::Stub::Drain);
+  AddDrain(*lb, action, "undrain", "Resumes sending requests to a drained backend",
+           &Admin::Stub::Undrain);
   AddAdopt(*lb, action);
 }
 

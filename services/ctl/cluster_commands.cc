@@ -167,7 +167,7 @@ ExitCode EndpointHashKv(const Session& session, int64_t revision) {
 
 std::function<Action(Action)> AddClusterFlag(CLI::App& command) {
   const CLI::Option* flag =
-      command.add_flag("--cluster")->description("All members, not only --endpoints");
+      command.add_flag("--cluster")->description("Use all endpoints from the cluster member list");
   return [flag](Action action) -> Action {
     if (!flag->as<bool>()) return action;
     return [action](const Session& session) {
@@ -178,12 +178,11 @@ std::function<Action(Action)> AddClusterFlag(CLI::App& command) {
 }
 
 void AddClusterCommands(CLI::App& app, Action& action) {
-  auto* member = app.add_subcommand("member", "Lists and changes the members of the cluster")
-                     ->require_subcommand(1);
-  auto* list = member->add_subcommand("list", "Lists the members");
+  auto* member = app.add_subcommand("member", "Manages cluster membership")->require_subcommand(1);
+  auto* list = member->add_subcommand("list", "Lists all members of the cluster");
   const CLI::Option* consistency =
       list->add_option("--consistency")
-          ->description("l: linearizable, s: serializable, also without a quorum")
+          ->description("Linearizable (l) or serializable (s); s works without a quorum")
           ->check(CLI::IsMember({"l", "s"}));
   list->callback([consistency, &action] {
     action = [consistency](const Session& session) {
@@ -192,15 +191,18 @@ void AddClusterCommands(CLI::App& app, Action& action) {
   });
   AddMemberCommands(app, *member, action);
   auto* endpoint =
-      app.add_subcommand("endpoint", "Asks each endpoint for its own state")->require_subcommand(1);
+      app.add_subcommand("endpoint", "Reports the status, health or hash of each endpoint")
+          ->require_subcommand(1);
   const auto with_cluster_flag = AddClusterFlag(*endpoint);
-  endpoint->add_subcommand("status", "Shows version, size, role and progress of each member")
+  endpoint
+      ->add_subcommand("status",
+                       "Prints the version, database size, role and log position of each endpoint")
       ->callback([with_cluster_flag, &action] { action = with_cluster_flag(EndpointStatus); });
-  endpoint->add_subcommand("health", "Tests each member by a read that needs a quorum")
+  endpoint->add_subcommand("health", "Checks the health of each endpoint with a linearizable read")
       ->callback([with_cluster_flag, &action] { action = with_cluster_flag(EndpointHealth); });
-  auto* hashkv = endpoint->add_subcommand("hashkv", "Prints a hash of each member's data");
+  auto* hashkv = endpoint->add_subcommand("hashkv", "Prints the KV history hash of each endpoint");
   const auto revision = std::make_shared<int64_t>(0);
-  hashkv->add_option("--rev", *revision, "Hash the data as of this revision (default: the newest)");
+  hashkv->add_option("--rev", *revision, "Maximum revision to hash (default: latest revision)");
   hashkv->callback([with_cluster_flag, revision, &action] {
     action = with_cluster_flag(
         [revision](const Session& session) { return EndpointHashKv(session, *revision); });

@@ -30,8 +30,8 @@ if [[ $funcstack[1] == _synodctl ]]; then _synodctl; else compdef _synodctl syno
 
 constexpr char kFish[] = R"sh(function __synodctl
     set -l words (commandline -opc)
-    set -l begun (commandline -ct)
-    $words[1] __complete $words[2..] "$begun"
+    set -l partial (commandline -ct)
+    $words[1] __complete $words[2..] "$partial"
 end
 complete -c synodctl -n 'count (__synodctl) > /dev/null' -f -a '(__synodctl)'
 )sh";
@@ -39,9 +39,8 @@ complete -c synodctl -n 'count (__synodctl) > /dev/null' -f -a '(__synodctl)'
 }  // namespace
 
 void AddCompletionCommand(CLI::App& app, Action& action) {
-  auto* completion =
-      app.add_subcommand("completion", "Prints a script that completes commands and flags")
-          ->require_subcommand(1);
+  auto* completion = app.add_subcommand("completion", "Generates a shell completion script")
+                         ->require_subcommand(1);
   const auto add = [&](const char* shell, const char* usage, const char* script) {
     completion->add_subcommand(shell, usage)->callback([&action, script] {
       action = [script](const Session&) {
@@ -50,9 +49,9 @@ void AddCompletionCommand(CLI::App& app, Action& action) {
       };
     });
   };
-  add("bash", "For ~/.bashrc: source <(synodctl completion bash)", kBash);
-  add("zsh", "For ~/.zshrc, after compinit: source <(synodctl completion zsh)", kZsh);
-  add("fish", "For config.fish: synodctl completion fish | source", kFish);
+  add("bash", "Add to ~/.bashrc: source <(synodctl completion bash)", kBash);
+  add("zsh", "Add to ~/.zshrc after compinit: source <(synodctl completion zsh)", kZsh);
+  add("fish", "Add to config.fish: synodctl completion fish | source", kFish);
 }
 
 const CLI::App* FindCommand(const CLI::App& app, absl::Span<const char* const> words) {

@@ -56,7 +56,7 @@ class HttpExchange {
       if (!absl::StrContains(status_line, " 200")) return absl::UnavailableError(status_line);
       return response.substr(body + 4);
     }
-    return absl::UnavailableError("the response is too large");
+    return absl::UnavailableError("HTTP response exceeds 64 KiB");
   }
 
  private:

@@ -27,9 +27,10 @@ struct RangeFlags {
 
 void AddRangeFlags(CLI::App& command, RangeFlags& flags) {
   command.add_option("key", flags.key, "Key")->required();
-  auto* end = command.add_option("range_end", flags.end, "End of the range, not included");
-  auto* prefix = command.add_flag("--prefix", flags.prefix, "All keys that begin with KEY");
-  auto* from_key = command.add_flag("--from-key", flags.from_key, "All keys from KEY on");
+  auto* end = command.add_option("range_end", flags.end, "End of the key range (exclusive)");
+  auto* prefix = command.add_flag("--prefix", flags.prefix, "Match all keys with the given prefix");
+  auto* from_key = command.add_flag("--from-key", flags.from_key,
+                                    "Match all keys greater than or equal to the given key");
   prefix->excludes(end);
   from_key->excludes(end)->excludes(prefix);
 }
@@ -50,7 +51,7 @@ ExitCode CallKv(const Session& session, UnaryMethod<KV, Request, Response> metho
                 const Request& request, Print print) {
   if (session.output() == "table") {
     return Session::FailInput(absl::InvalidArgumentError(
-        "-w table: this command has no table; its forms are simple and json"));
+        "-w table is not supported by this command; use simple or json"));
   }
   return CallAndPrint<KV>(session, method, request, print);
 }
@@ -140,35 +141,29 @@ void AddGet(CLI::App& app, Action& action) {
   auto* command = app.add_subcommand("get", "Gets a key or a range of keys");
   const auto flags = std::make_shared<GetFlags>();
   AddRangeFlags(*command, flags->range);
-  command->add_option("--limit", flags->limit, "Largest number of keys to return");
-  command->add_option("--rev", flags->revision, "Read the keys as of this revision");
-  command->add_option("--order", flags->order, "Order of the result")
+  command->add_option("--limit", flags->limit, "Maximum number of results");
+  command->add_option("--rev", flags->revision, "Revision to read at (default: latest revision)");
+  command->add_option("--order", flags->order, "Sort order of the results")
       ->transform(CLI::IsMember({"ASCEND", "DESCEND"}, CLI::ignore_case));
   command->add_option("--sort-by", flags->sort_by, "Field to sort by")
       ->transform(CLI::IsMember({"KEY", "VERSION", "CREATE", "MODIFY", "VALUE"}, CLI::ignore_case));
-  command->add_option("--consistency", flags->consistency, "l: linearizable, s: serializable")
+  command->add_option("--consistency", flags->consistency, "Linearizable (l) or serializable (s)")
       ->check(CLI::IsMember({"l", "s"}));
-  command->add_flag("--keys-only", flags->keys_only, "Print the keys only");
-  command->add_flag("--count-only", flags->count_only,
-                    "Return only the number of keys (with -w json)");
-  command->add_flag("--print-value-only", flags->value_only, "Print the values only");
-  command->add_flag("--stream", flags->stream, "Get the range in parts, however large it is");
+  command->add_flag("--keys-only", flags->keys_only, "Get only the keys");
+  command->add_flag("--count-only", flags->count_only, "Get only the count (requires -w json)");
+  command->add_flag("--print-value-only", flags->value_only, "Print only the values");
+  command->add_flag("--stream", flags->stream, "Stream the result in chunks, for large ranges");
   const auto filter = [&](const char* name, void (RangeRequest::*set)(int64_t), const char* help) {
     command->add_option_function<int64_t>(name, std::bind_front(set, &flags->filters), help);
   };
-  filter("--min-create-rev", &RangeRequest::set_min_create_revision,
-         "Only keys created at or after this revision");
-  filter("--max-create-rev", &RangeRequest::set_max_create_revision,
-         "Only keys created at or before this revision");
-  filter("--min-mod-rev", &RangeRequest::set_min_mod_revision,
-         "Only keys last changed at or after this revision");
-  filter("--max-mod-rev", &RangeRequest::set_max_mod_revision,
-         "Only keys last changed at or before this revision");
+  filter("--min-create-rev", &RangeRequest::set_min_create_revision, "Minimum create revision");
+  filter("--max-create-rev", &RangeRequest::set_max_create_revision, "Maximum create revision");
+  filter("--min-mod-rev", &RangeRequest::set_min_mod_revision, "Minimum modification revision");
+  filter("--max-mod-rev", &RangeRequest::set_max_mod_revision, "Maximum modification revision");
   command->callback([flags, &action] {
     action = [flags](const Session& session) {
       if (flags->count_only && !session.json()) {
-        return Session::FailInput(
-            absl::InvalidArgumentError("--count-only prints nothing without -w json"));
+        return Session::FailInput(absl::InvalidArgumentError("--count-only requires -w json"));
       }
       if (flags->stream) return GetStreaming(session, *flags);
       return CallKv(session, &KV::Stub::Range, GetRequest(*flags),
@@ -207,15 +202,16 @@ absl::StatusOr<PutRequest> MakePut(const PutFlags& flags) {
 }
 
 void AddPut(CLI::App& app, Action& action) {
-  auto* command =
-      app.add_subcommand("put", "Writes a key; reads the value from stdin when none is given");
+  auto* command = app.add_subcommand("put", "Puts a key into the store");
   const auto flags = std::make_shared<PutFlags>();
   command->add_option("key", flags->key, "Key")->required();
-  command->add_option("value", flags->value, "Value");
-  command->add_option("--lease", flags->lease, "Lease ID in hexadecimal");
-  command->add_flag("--prev-kv", flags->prev_kv, "Print the value that it replaces");
-  command->add_flag("--ignore-value", flags->ignore_value, "Keep the value");
-  command->add_flag("--ignore-lease", flags->ignore_lease, "Keep the lease");
+  command->add_option("value", flags->value, "Value (read from stdin if omitted)");
+  command->add_option("--lease", flags->lease, "Lease ID (in hexadecimal) to attach to the key");
+  command->add_flag("--prev-kv", flags->prev_kv, "Return the previous key-value pair");
+  command->add_flag("--ignore-value", flags->ignore_value,
+                    "Update the key using its current value");
+  command->add_flag("--ignore-lease", flags->ignore_lease,
+                    "Update the key using its current lease");
   command->callback([flags, &action] {
     action = [flags](const Session& session) {
       const absl::StatusOr<PutRequest> request = MakePut(*flags);
@@ -231,12 +227,11 @@ void AddDel(CLI::App& app, Action& action) {
     RangeFlags range;
     bool prev_kv = false;
   };
-  auto* command =
-      app.add_subcommand("del", "Deletes a key or a range of keys; prints their number");
+  auto* command = app.add_subcommand("del", "Deletes a key or a range of keys");
   const auto flags = std::make_shared<Flags>();
   AddRangeFlags(*command, flags->range);
-  command->add_flag("--prev-kv", flags->prev_kv, "Print what was deleted");
-  command->add_flag("--range")->description("No effect, accepted for scripts of etcdctl");
+  command->add_flag("--prev-kv", flags->prev_kv, "Return the deleted key-value pairs");
+  command->add_flag("--range")->description("Ignored; accepted for etcdctl compatibility");
   command->callback([flags, &action] {
     action = [flags](const Session& session) {
       DeleteRangeRequest request;
@@ -252,8 +247,8 @@ void AddDel(CLI::App& app, Action& action) {
 void AddTxn(CLI::App& app, Action& action) {
   auto* command = app.add_subcommand(
       "txn",
-      "Runs a transaction from stdin: compares, operations if all of them hold, operations if\n"
-      "not. Each part ends with an empty line");
+      "Runs a transaction read from stdin\n"
+      "Input: compares, success requests and failure requests, each ended by an empty line");
   command->callback([&action] {
     action = [](const Session& session) {
       const absl::StatusOr<TxnRequest> request = ReadTxn(std::cin);
@@ -269,13 +264,11 @@ void AddCompaction(CLI::App& app, Action& action) {
     int64_t revision = 0;
     bool physical = false;
   };
-  auto* command =
-      app.add_subcommand("compaction", "Discards values that were replaced before a revision");
+  auto* command = app.add_subcommand("compaction", "Compacts the event history up to a revision");
   const auto flags = std::make_shared<Flags>();
-  command->add_option("revision", flags->revision, "Oldest revision that stays readable")
-      ->required();
+  command->add_option("revision", flags->revision, "Oldest revision to keep")->required();
   command->add_flag("--physical", flags->physical,
-                    "No effect, accepted for scripts of etcdctl; `defrag` frees the space");
+                    "Ignored; accepted for etcdctl compatibility (use 'defrag' to reclaim space)");
   command->callback([flags, &action] {
     action = [flags](const Session& session) {
       CompactionRequest request;

@@ -59,9 +59,9 @@ CLI::App* AddCommand(CLI::App& lease, Action& action, const std::string& name,
 }
 
 void AddGrant(CLI::App& lease, Action& action) {
-  auto* command = lease.add_subcommand("grant", "Grants a lease");
+  auto* command = lease.add_subcommand("grant", "Creates a lease");
   const auto ttl = std::make_shared<int64_t>(0);
-  command->add_option("ttl", *ttl, "Seconds until it ends, unless it is kept alive")->required();
+  command->add_option("ttl", *ttl, "Time to live in seconds")->required();
   command->callback([ttl, &action] {
     action = [ttl](const Session& session) {
       LeaseGrantRequest request;
@@ -167,19 +167,20 @@ ExitCode KeepAlive(const Session& session, int64_t id, bool once) {
 }  // namespace
 
 void AddLeaseCommands(CLI::App& app, Action& action) {
-  auto* lease = app.add_subcommand("lease", "Leases: keys that end unless they are kept alive")
-                    ->require_subcommand(1);
+  auto* lease = app.add_subcommand("lease", "Manages leases")->require_subcommand(1);
   AddGrant(*lease, action);
-  AddCommand(*lease, action, "revoke", "Ends a lease and deletes its keys", Revoke);
+  AddCommand(*lease, action, "revoke", "Revokes a lease and deletes its attached keys", Revoke);
   const auto keys = std::make_shared<bool>(false);
-  AddCommand(*lease, action, "timetolive", "Says how long a lease has left",
+  AddCommand(*lease, action, "timetolive", "Prints the remaining TTL of a lease",
              [keys](const Session& session, int64_t id) { return TimeToLive(session, id, *keys); })
-      ->add_flag("--keys", *keys, "Print its keys, too");
+      ->add_flag("--keys", *keys, "List the keys attached to the lease");
   const auto once = std::make_shared<bool>(false);
-  AddCommand(*lease, action, "keep-alive", "Keeps a lease alive until it is interrupted",
+  AddCommand(*lease, action, "keep-alive", "Keeps a lease alive until interrupted",
              [once](const Session& session, int64_t id) { return KeepAlive(session, id, *once); })
-      ->add_flag("--once", *once, "Renew it once");
-  lease->add_subcommand("list", "Lists all leases")->callback([&action] { action = ListLeases; });
+      ->add_flag("--once", *once, "Renew the lease once and exit");
+  lease->add_subcommand("list", "Lists all active leases")->callback([&action] {
+    action = ListLeases;
+  });
 }
 
 }  // namespace synod::ctl

@@ -157,23 +157,25 @@ ExitCode Elect(const Session& session, const ElectFlags& flags) {
 }  // namespace
 
 void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Action& action) {
-  auto* lock =
-      app.add_subcommand("lock", "Takes a lock, until interrupted or while a program runs");
+  auto* lock = app.add_subcommand(
+      "lock", "Acquires a named lock and holds it until interrupted or a command exits");
   const auto lock_flags = std::make_shared<LockFlags>();
-  lock->add_option("name", lock_flags->name, "Name of the lock");
-  lock->add_option("program", lock_flags->command, "Program to run, with its arguments, behind --");
-  lock->add_option("--ttl", lock_flags->ttl, "Seconds after which the lock of a dead client ends")
-      ->capture_default_str();
+  lock->add_option("name", lock_flags->name, "Lock name");
+  lock->add_option("program", lock_flags->command,
+                   "Command to run while holding the lock (after --)");
+  lock->add_option("--ttl", lock_flags->ttl, "Session TTL in seconds")->capture_default_str();
   lock->callback([lock_flags, &program, &action] {
     lock_flags->command.insert(lock_flags->command.end(), program.begin(), program.end());
     LongRunningCommand::BlockSignals();
     action = [lock_flags](const Session& session) { return Lock(session, *lock_flags); };
   });
 
-  auto* elect = app.add_subcommand("elect", "Stands for an election, or follows it");
+  auto* elect = app.add_subcommand("elect", "Observes or participates in a leader election");
   const auto elect_flags = std::make_shared<ElectFlags>();
-  elect->add_option("election", elect_flags->arguments, "Its name, and what to say as its leader");
-  elect->add_flag("-l,--listen", elect_flags->listen, "Print who is elected");
+  elect->add_option("election", elect_flags->arguments,
+                    "Election name, followed by the proposal unless -l is set");
+  elect->add_flag("-l,--listen", elect_flags->listen,
+                  "Observe the election and print each new leader");
   elect->callback([elect_flags, &action] {
     LongRunningCommand::BlockSignals();
     action = [elect_flags](const Session& session) { return Elect(session, *elect_flags); };

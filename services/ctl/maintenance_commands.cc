@@ -61,15 +61,17 @@ ExitCode Defrag(const Session& session) {
 
 void AddDowngrade(CLI::App& app, Action& action) {
   using Request = etcdserverpb::DowngradeRequest;
-  auto* downgrade = app.add_subcommand("downgrade", "Asks about going back to an earlier etcd")
-                        ->require_subcommand(1);
+  auto* downgrade =
+      app.add_subcommand("downgrade", "Downgrade commands (for etcdctl compatibility)")
+          ->require_subcommand(1);
   const auto add = [&](const char* verb, Request::DowngradeAction downgrade_action,
                        const char* help) {
     const auto request = std::make_shared<Request>();
     request->set_action(downgrade_action);
     auto* command = downgrade->add_subcommand(verb, help);
     if (downgrade_action != Request::CANCEL)
-      command->add_option("target", *request->mutable_version(), "Such as 3.6")->required();
+      command->add_option("target", *request->mutable_version(), "Target version, such as 3.6")
+          ->required();
     const auto print = [verb](const etcdserverpb::DowngradeResponse& response) {
       std::cout << "Downgrade " << verb << " success, cluster version " << response.version()
                 << "\n";
@@ -80,24 +82,24 @@ void AddDowngrade(CLI::App& app, Action& action) {
       };
     });
   };
-  add("validate", Request::VALIDATE, "Checks that a version is the one before the cluster's");
-  add("enable", Request::ENABLE, "Begins a downgrade; Synod refuses, since its data is not etcd's");
-  add("cancel", Request::CANCEL, "Ends a downgrade");
+  add("validate", Request::VALIDATE,
+      "Checks that the target is one minor version below the cluster version");
+  add("enable", Request::ENABLE,
+      "Starts a downgrade (always rejected: Synod does not use etcd's storage format)");
+  add("cancel", Request::CANCEL, "Cancels an ongoing downgrade");
 }
 
 }  // namespace
 
 void AddMaintenanceCommands(CLI::App& app, Action& action) {
-  auto* alarm = app.add_subcommand("alarm", "Lists or ends the alarms that stop writes")
-                    ->require_subcommand(1);
-  alarm->add_subcommand("list", "Lists the alarms that are raised")->callback([&action] {
+  auto* alarm = app.add_subcommand("alarm", "Lists or disarms alarms")->require_subcommand(1);
+  alarm->add_subcommand("list", "Lists all active alarms")->callback([&action] {
     action = AlarmList;
   });
-  alarm->add_subcommand("disarm", "Ends all alarms; free some space first")->callback([&action] {
-    action = AlarmDisarm;
-  });
+  alarm->add_subcommand("disarm", "Disarms all alarms (fix their cause first)")
+      ->callback([&action] { action = AlarmDisarm; });
   auto* defrag = app.add_subcommand(
-      "defrag", "Frees the space of deleted data at each endpoint; needs a long --command-timeout");
+      "defrag", "Defragments the storage of each endpoint (may need a longer --command-timeout)");
   defrag->callback([at_each = AddClusterFlag(*defrag), &action] { action = at_each(Defrag); });
   AddDowngrade(app, action);
 }

@@ -32,7 +32,7 @@ absl::StatusOr<uint64_t> ParseId(const std::string& text) {
   uint64_t id = 0;
   if (absl::SimpleHexAtoi(text, &id) && id != 0) return id;
   return absl::InvalidArgumentError(absl::StrCat(
-      "'", text, "' is no member id: give it in hexadecimal, as `member list` shows it"));
+      "invalid member ID \"", text, "\"; expected a hexadecimal ID as shown by 'member list'"));
 }
 
 std::string Hex(uint64_t id) {
@@ -51,12 +51,12 @@ void PrintStartupFlags(const MemberArguments& arguments, const pb::MemberAddResp
   }
   std::cout << "Member " << Hex(response.member().id()) << " added to cluster "
             << Hex(response.header().cluster_id()) << "\n\n"
-            << "Start it with an empty data directory and\n"
+            << "Start the new member with an empty data directory and these flags:\n"
             << "  --name=" << name << " --initial-cluster-state=existing \\\n"
             << "  --initial-cluster=" << absl::StrJoin(cluster, ",") << "\n";
   if (!response.member().islearner()) return;
-  std::cout << "It follows without a vote until "
-            << (arguments.learner ? "`synodctl member promote` gives it one.\n"
+  std::cout << "The member is a learner until "
+            << (arguments.learner ? "it is promoted with 'synodctl member promote'.\n"
                                   : "it has caught up.\n");
 }
 
@@ -113,7 +113,7 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectToLeader(const Session& se
     const auto status = Call<pb::Maintenance>(session, channel, &pb::Maintenance::Stub::Status, {});
     if (status.ok() && status->leader() == status->header().member_id()) return channel;
   }
-  return absl::NotFoundError("no leader endpoint found: name all nodes in --endpoints");
+  return absl::NotFoundError("no leader endpoint found; list all members in --endpoints");
 }
 
 ExitCode MoveLeader(const Session& session, const MemberArguments& arguments) {
@@ -141,27 +141,31 @@ CLI::App* AddCommand(CLI::App& app, Action& action, const char* name, const char
 
 void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action) {
   const auto arguments = std::make_shared<MemberArguments>();
-  const char* const id_description = "Id of the member, in hexadecimal";
-  CLI::App* add = AddCommand(member, action, "add", "Adds a member; start its node afterwards",
-                             arguments, MemberAdd);
-  add->add_option("name", arguments->name, "The --name that its node will have")->required();
-  add->add_option("--peer-urls", arguments->peer_urls, "URLs at which the other members reach it")
+  const char* const id_description = "Member ID in hexadecimal";
+  CLI::App* add =
+      AddCommand(member, action, "add", "Adds a member to the cluster", arguments, MemberAdd);
+  add->add_option("name", arguments->name, "Name of the new member (its --name flag)")->required();
+  add->add_option("--peer-urls", arguments->peer_urls,
+                  "Comma-separated peer URLs of the new member")
       ->required();
-  add->add_flag("--learner", arguments->learner, "Keep it without a vote until `member promote`");
-  AddCommand(member, action, "remove", "Removes a member", arguments, MemberRemove)
+  add->add_flag("--learner", arguments->learner,
+                "Add the member as a learner (non-voting until 'member promote')");
+  AddCommand(member, action, "remove", "Removes a member from the cluster", arguments, MemberRemove)
       ->add_option("id", arguments->id, id_description)
       ->required();
-  CLI::App* update = AddCommand(member, action, "update", "Changes the peer URLs of a member",
+  CLI::App* update = AddCommand(member, action, "update", "Updates the peer URLs of a member",
                                 arguments, MemberUpdate);
   update->add_option("id", arguments->id, id_description)->required();
   update
-      ->add_option("--peer-urls", arguments->peer_urls, "URLs at which the other members reach it")
+      ->add_option("--peer-urls", arguments->peer_urls,
+                   "Comma-separated new peer URLs of the member")
       ->required();
-  AddCommand(member, action, "promote", "Gives a non-voting member its vote", arguments,
+  AddCommand(member, action, "promote", "Promotes a learner to a voting member", arguments,
              MemberPromote)
       ->add_option("id", arguments->id, id_description)
       ->required();
-  AddCommand(app, action, "move-leader", "Makes another member the leader", arguments, MoveLeader)
+  AddCommand(app, action, "move-leader", "Transfers leadership to another member", arguments,
+             MoveLeader)
       ->add_option("id", arguments->id, id_description)
       ->required();
 }

@@ -70,7 +70,7 @@ ExitCode PaxosStatus(const Session& session) {
   }
   if (!rows.empty()) {
     std::cout << FormatTable({"NODE", "ENDPOINT", "ROLE", "LEADER", "BALLOT", "CHOSEN", "APPLIED",
-                              "REVISION", "QUORUM HEARD"},
+                              "REVISION", "LAST QUORUM CONTACT"},
                              rows);
   }
   return ExitCodeOf(failure);
@@ -101,8 +101,8 @@ class ClusterDoctor {
         continue;
       }
       reported_.insert(endpoint);
-      ReportProblem(absl::StrCat(endpoint, " does not answer (", view.status().message(),
-                                 "); start it, or correct --endpoints"));
+      ReportProblem(absl::StrCat(endpoint, " is unreachable (", view.status().message(),
+                                 "); start the node or fix --endpoints"));
     }
     for (const auto& [key, member] : members_) CheckMember(key.second, member);
     CheckConsistency();
@@ -110,11 +110,11 @@ class ClusterDoctor {
       if (CheckAlarms(endpoint)) break;  // one answer speaks for all
     }
     if (members_.empty() && healthy_) {
-      ReportProblem("no endpoint knows a member; name running nodes with --endpoints");
+      ReportProblem("no endpoint returned a member list; set --endpoints to running nodes");
     }
     if (!healthy_) return kUnhealthy;
     std::cout << "healthy: " << views_.size() << " of " << members_.size()
-              << " members answer and agree\n";
+              << " members are reachable and in sync\n";
     return kOk;
   }
 
@@ -152,9 +152,10 @@ class ClusterDoctor {
     ReportProblem(absl::StrCat(
         view.name(), " (", endpoint, ") ",
         view.restriction().starting()
-            ? "has not caught up with a quorum since it started and rejects all calls; check that "
-              "a majority runs and that peers reach one another on their peer ports"
-            : "requires authentication to show its members; pass --user"));
+            ? "has not caught up with a quorum since it started and rejects all requests; check "
+              "that "
+              "a majority of members is running and that their peer ports are reachable"
+            : "requires authentication to list its members; pass --user"));
   }
 
   void RecordCluster(const std::string& endpoint, const cluster::v1::View& view) {
@@ -178,15 +179,14 @@ class ClusterDoctor {
       const std::string name =
           member.name.empty() ? absl::StrCat("member ", absl::Hex(id)) : member.name;
       ReportProblem(
-          absl::StrCat(name, " has not told the others its client URLs since they started: it is ",
-                       "probably down; start it"));
+          absl::StrCat(name, " has not published its client URLs and is probably down; start it"));
       return;
     }
     const auto view = CheckEndpoint(endpoint);
     if (!view.ok()) {
-      ReportProblem(absl::StrCat("member at ", endpoint, " does not answer (",
+      ReportProblem(absl::StrCat("member at ", endpoint, " is unreachable (",
                                  view.status().message(),
-                                 "); start it: the cluster stops when a majority is down"));
+                                 "); restart it before the cluster loses quorum"));
       return;
     }
     RecordCluster(endpoint, *view);
@@ -199,17 +199,18 @@ class ClusterDoctor {
                                  "in --initial-cluster are running"));
     }
     if (view->leader_id() == 0) {
-      ReportProblem(
-          absl::StrCat(label, " knows no leader; check that a majority runs and that peers reach ",
-                       "one another on their peer ports"));
+      ReportProblem(absl::StrCat(
+          label, " has no leader; check that a majority of members is running and that ",
+          "their peer ports are reachable"));
     } else if (view->quorum_contact_age_ms() > kMaxQuorumContactAgeMs) {
-      ReportProblem(absl::StrCat(label, " has not heard a quorum for ",
+      ReportProblem(absl::StrCat(label, " has had no contact with a quorum for ",
                                  view->quorum_contact_age_ms(),
-                                 " ms; check its network and its peers"));
+                                 " ms; check its network and the other members"));
     }
     if (view->chosen_slot() > view->applied_slot() + kMaxLagSlots) {
-      ReportProblem(absl::StrCat(label, " applies ", view->chosen_slot() - view->applied_slot(),
-                                 " slots late; its disk or processor is too slow for the load"));
+      ReportProblem(absl::StrCat(label, " has an apply backlog of ",
+                                 view->chosen_slot() - view->applied_slot(),
+                                 " slots; its disk or CPU is too slow for the load"));
     }
   }
 
@@ -224,14 +225,14 @@ class ClusterDoctor {
       for (const auto& [uuid, nodes] : clusters_) {
         absl::StrAppend(&text, "cluster ", uuid, " has ", absl::StrJoin(nodes, ", "), "; ");
       }
-      ReportProblem(text + "correct --endpoints, or stop the nodes of the unintended cluster");
+      ReportProblem(text + "fix --endpoints or stop the nodes of the unintended cluster");
       return;
     }
     for (const auto& [endpoint, view] : views_) {
       if (max_chosen_slot <= view.chosen_slot() + kMaxLagSlots) continue;
-      ReportProblem(
-          absl::StrCat(view.name(), " (", endpoint, ") is ", max_chosen_slot - view.chosen_slot(),
-                       " slots behind and should be catching up; see its log if it is not"));
+      ReportProblem(absl::StrCat(view.name(), " (", endpoint, ") is ",
+                                 max_chosen_slot - view.chosen_slot(),
+                                 " slots behind; check its log if it does not catch up"));
     }
   }
 
@@ -246,8 +247,8 @@ class ClusterDoctor {
       ReportProblem(absl::StrFormat(
           "member %x raised the alarm %s: %s", alarm.memberid(),
           etcdserverpb::AlarmType_Name(alarm.alarm()),
-          no_space ? "puts are refused until there is room on its disk and 'alarm disarm' was given"
-                   : "writes are refused until its data is repaired and 'alarm disarm' was given"));
+          no_space ? "puts are rejected; free up space, then run 'alarm disarm'"
+                   : "writes are rejected; repair the member, then run 'alarm disarm'"));
     }
     return true;
   }
@@ -264,11 +265,10 @@ class ClusterDoctor {
 }  // namespace
 
 void AddNodeCommands(CLI::App& app, Action& action) {
-  auto* paxos =
-      app.add_subcommand("paxos", "Shows the consensus protocol at work")->require_subcommand(1);
-  paxos->add_subcommand("status", "Shows role, ballot and slots of each endpoint")
+  auto* paxos = app.add_subcommand("paxos", "Inspects the consensus state")->require_subcommand(1);
+  paxos->add_subcommand("status", "Prints the role, ballot and log position of each endpoint")
       ->callback([&action] { action = PaxosStatus; });
-  app.add_subcommand("doctor", "Examines every member; says what is wrong and what to do")
+  app.add_subcommand("doctor", "Checks all members for problems and suggests fixes")
       ->callback([&action] {
         action = [](const Session& session) { return ClusterDoctor(session).Run(); };
       });

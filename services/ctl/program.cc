@@ -18,29 +18,34 @@ namespace synod::ctl {
 namespace {
 
 void AddGlobalFlags(CLI::App& app, GlobalFlags& flags) {
-  app.add_option("--endpoints", flags.endpoints, "host:port,... of nodes or of the balancer")
+  app.add_option("--endpoints", flags.endpoints,
+                 "Comma-separated gRPC endpoints (host:port) of nodes or the balancer")
       ->multi_option_policy(CLI::MultiOptionPolicy::Join)
       ->delimiter(',')
       ->envname("SYNODCTL_ENDPOINTS")
       ->capture_default_str();
-  app.add_option("--admin", flags.admin, "host:port of the balancer's gRPC admin listener")
+  app.add_option("--admin", flags.admin,
+                 "Address (host:port) of the balancer's gRPC admin listener")
       ->envname("SYNODCTL_ADMIN")
       ->capture_default_str();
   app.add_option("--cacert", flags.tls.trusted_ca,
-                 "PEM file with the authority that signs the servers' certificates");
-  app.add_option("--cert", flags.tls.certificate, "PEM file with the certificate to show them");
-  app.add_option("--key", flags.tls.key, "PEM file with that certificate's key");
-  app.add_option("--user", flags.user, "Who signs in: NAME:PASSWORD, or NAME, which asks for it")
+                 "CA bundle (PEM) used to verify server certificates");
+  app.add_option("--cert", flags.tls.certificate, "TLS client certificate file (PEM)");
+  app.add_option("--key", flags.tls.key, "TLS client key file (PEM)");
+  app.add_option("--user", flags.user,
+                 "NAME[:PASSWORD] for authentication (prompts if the password is omitted)")
       ->envname("SYNODCTL_USER");
-  app.add_option("--password", flags.password, "That user's password; NAME may have a colon then")
+  app.add_option("--password", flags.password,
+                 "Password for authentication (if set, --user is only the user name)")
       ->envname("SYNODCTL_PASSWORD");
-  app.add_option("--dial-timeout", flags.dial_timeout, "Longest time to connect")
+  app.add_option("--dial-timeout", flags.dial_timeout, "Timeout for establishing a connection")
       ->envname("SYNODCTL_DIAL_TIMEOUT")
       ->capture_default_str();
-  app.add_option("--command-timeout", flags.command_timeout, "Longest time for a call")
+  app.add_option("--command-timeout", flags.command_timeout,
+                 "Timeout for each request (excluding the dial timeout)")
       ->envname("SYNODCTL_COMMAND_TIMEOUT")
       ->capture_default_str();
-  app.add_option("-w,--write-out", flags.output, "Format of the output")
+  app.add_option("-w,--write-out", flags.output, "Output format")
       ->envname("SYNODCTL_WRITE_OUT")
       ->check(CLI::IsMember({"simple", "json", "table"}))
       ->capture_default_str();
@@ -69,14 +74,15 @@ std::string MissingCommandError(const CLI::App& app) {
   for (const CLI::App* command : current->get_subcommands({}))
     allowed.push_back(command->get_name());
   if (allowed.empty()) return "";
-  const std::string available = absl::StrCat("; there are: ", absl::StrJoin(allowed, ", "));
+  const std::string available =
+      absl::StrCat("; available commands: ", absl::StrJoin(allowed, ", "));
   const std::vector<std::string> words = app.remaining(/*recurse=*/true);
-  if (words.empty()) return absl::StrCat(current->get_name(), " needs a command", available);
+  if (words.empty()) return absl::StrCat(current->get_name(), " requires a subcommand", available);
   const std::string& word = words.front();
   const auto closest = std::min_element(allowed.begin(), allowed.end(), [&](auto& a, auto& b) {
     return EditDistance(word, a) < EditDistance(word, b);
   });
-  return absl::StrCat("unknown command \"", word, "\" of ", current->get_name(),
+  return absl::StrCat("unknown command \"", word, "\" for ", current->get_name(),
                       EditDistance(word, *closest) <= 2
                           ? absl::StrCat("; did you mean \"", *closest, "\"?")
                           : available);
@@ -85,8 +91,8 @@ std::string MissingCommandError(const CLI::App& app) {
 // `help member add` prints what `member add --help` does.
 void AddHelpCommand(CLI::App& app, Action& action) {
   const auto words = std::make_shared<std::vector<std::string>>();
-  auto* help = app.add_subcommand("help", "Explains a command");
-  help->add_option("command", *words, "Such as: member add");
+  auto* help = app.add_subcommand("help", "Prints help for a command");
+  help->add_option("command", *words, "Command name, such as 'member add'");
   help->callback([&app, &action, words] {
     action = [&app, words](const Session&) {
       const CLI::App* current = &app;
@@ -95,8 +101,8 @@ void AddHelpCommand(CLI::App& app, Action& action) {
         const auto found = current->get_subcommands(
             [&word](const CLI::App* command) { return command->get_name() == word; });
         if (found.empty()) {
-          return Session::FailInput(
-              absl::InvalidArgumentError(absl::StrCat(path, " has no command \"", word, "\"")));
+          return Session::FailInput(absl::InvalidArgumentError(
+              absl::StrCat("unknown command \"", word, "\" for ", path)));
         }
         current = found.front();
         absl::StrAppend(&path, " ", word);
@@ -124,14 +130,14 @@ std::vector<std::string> ExtractChildCommand(const CLI::App& app,
 }  // namespace
 
 ExitCode Run(int argc, const char* const* argv) {
-  CLI::App app("synodctl: talks to Synod's nodes and balancer.", "synodctl");
+  CLI::App app("A command-line client for Synod.", "synodctl");
   GlobalFlags flags;
   Action action;
   AddGlobalFlags(app, flags);
   app.fallthrough();  // Global flags may stand behind the verb, as with etcdctl.
   app.require_subcommand(1);
   app.set_version_flag("--version", "synodctl " SYNOD_VERSION);
-  app.add_subcommand("version", "Prints the version")->callback([&action] {
+  app.add_subcommand("version", "Prints the version of synodctl")->callback([&action] {
     action = [](const Session&) {
       std::cout << "synodctl version: " SYNOD_VERSION "\nAPI version: " << kEtcdMajor << "."
                 << kEtcdMinor << "\n";

@@ -129,7 +129,7 @@ ExitCode Revoke(const Session& session, const RoleFlags& flags) {
 CLI::App* AddCommand(CLI::App& group, Action& action, const std::shared_ptr<RoleFlags>& flags,
                      const std::string& name, const std::string& description, RoleCommand run) {
   auto* command = group.add_subcommand(name, description);
-  command->add_option("role", flags->name, "The role's name")->required();
+  command->add_option("role", flags->name, "Role name")->required();
   command->callback([flags, run, &action] {
     action = [flags, run](const Session& session) { return run(session, *flags); };
   });
@@ -138,9 +138,10 @@ CLI::App* AddCommand(CLI::App& group, Action& action, const std::shared_ptr<Role
 
 void AddRangeFlags(CLI::App& command, RoleFlags& flags) {
   command.add_option("key", flags.key, "Key")->required();
-  auto* end = command.add_option("endkey", flags.end, "End of the range, not included");
-  auto* prefix = command.add_flag("--prefix", flags.prefix, "All keys that begin with KEY");
-  auto* from_key = command.add_flag("--from-key", flags.from_key, "All keys from KEY on");
+  auto* end = command.add_option("endkey", flags.end, "End of the key range (exclusive)");
+  auto* prefix = command.add_flag("--prefix", flags.prefix, "Match all keys with the given prefix");
+  auto* from_key = command.add_flag("--from-key", flags.from_key,
+                                    "Match all keys greater than or equal to the given key");
   prefix->excludes(end);
   from_key->excludes(end)->excludes(prefix);
 }
@@ -163,19 +164,24 @@ std::string FormatRole(const std::string& name, const AuthRoleGetResponse& role)
 }
 
 void AddRoleCommands(CLI::App& app, Action& action) {
-  auto* role = app.add_subcommand("role", "What users may do to keys")->require_subcommand(1);
+  auto* role =
+      app.add_subcommand("role", "Manages roles and their permissions")->require_subcommand(1);
   const auto flags = std::make_shared<RoleFlags>();
   const auto add_command = [&](const char* name, const char* description, RoleCommand run) {
     return AddCommand(*role, action, flags, name, description, run);
   };
-  add_command("add", "Adds a role", AddRole);
-  add_command("delete", "Deletes a role, and takes it from its users", DeleteRole);
-  add_command("get", "Prints what a role allows", GetRole);
+  add_command("add", "Adds a new role", AddRole);
+  add_command("delete", "Deletes a role and revokes it from all users", DeleteRole);
+  add_command("get", "Prints the permissions of a role", GetRole);
   role->add_subcommand("list", "Lists all roles")->callback([&action] { action = ListRoles; });
-  auto* grant = add_command("grant-permission", "Lets a role's users read or write keys", Grant);
-  grant->add_option("right", flags->permission_type, "read, write or readwrite")->required();
+  auto* grant =
+      add_command("grant-permission", "Grants a role access to a key or a range of keys", Grant);
+  grant->add_option("type", flags->permission_type, "Permission type: read, write or readwrite")
+      ->required();
   AddRangeFlags(*grant, *flags);
-  AddRangeFlags(*add_command("revoke-permission", "Takes such a permission back", Revoke), *flags);
+  AddRangeFlags(*add_command("revoke-permission",
+                             "Revokes a role's access to a key or a range of keys", Revoke),
+                *flags);
 }
 
 }  // namespace synod::ctl

@@ -46,9 +46,9 @@ absl::StatusOr<std::string> ParseEndpoint(absl::string_view text, bool tls) {
 
 // What else it may be. gRPC keeps the reason to itself.
 absl::string_view TlsHint(bool tls) {
-  return tls ? "; does --cacert name the authority of its certificate, and does it ask for --cert "
-               "and --key?"
-             : "; if it speaks TLS, write https://";
+  return tls ? "; check that --cacert matches the server's CA and whether the server requires "
+               "--cert and --key"
+             : "; use https:// if the server uses TLS";
 }
 
 std::chrono::system_clock::time_point DeadlineAfter(absl::Duration duration) {
@@ -82,7 +82,7 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
   Session session;
   const bool tls = !flags.tls.empty();
   if (flags.tls.certificate.empty() != flags.tls.key.empty()) {
-    return absl::InvalidArgumentError("--cert and --key go together: give both");
+    return absl::InvalidArgumentError("--cert and --key must be specified together");
   }
   if (tls) {  // without files it would read the system's authorities, for a tenth of a second
     const absl::Status files = TlsContext::Check(flags.tls);
@@ -96,7 +96,7 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
     session.endpoints_.push_back(*std::move(endpoint));
   }
   if (session.endpoints_.empty()) {
-    return absl::InvalidArgumentError("--endpoints is empty; give host:port[,host:port...]");
+    return absl::InvalidArgumentError("--endpoints is empty; expected host:port[,host:port...]");
   }
   absl::StatusOr<std::string> admin = ParseEndpoint(flags.admin, tls);
   if (!admin.ok()) return admin.status();
@@ -189,7 +189,7 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Connect() const {
   return absl::UnavailableError(
       absl::StrCat("cannot connect to ", absl::StrJoin(endpoints_, " or "), " within ",
                    absl::FormatDuration(dial_timeout_),
-                   "; is it running? (--endpoints says where to look)", TlsHint(tls)));
+                   "; check --endpoints and that the server is running", TlsHint(tls)));
 }
 
 absl::StatusOr<std::string> Session::FetchHttp(const std::string& endpoint,

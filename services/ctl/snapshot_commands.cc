@@ -91,11 +91,12 @@ class AtomicFileWriter {
     std::error_code ignored;
     const auto existing = std::filesystem::status(path_, ignored);
     if (std::filesystem::exists(existing) && !std::filesystem::is_regular_file(existing)) {
-      return absl::InvalidArgumentError(absl::StrCat(path_, " is not a file: name a new one"));
+      return absl::InvalidArgumentError(
+          absl::StrCat(path_, " exists and is not a regular file; choose another path"));
     }
     unlink(temp_path_.c_str());  // An existing file would keep its mode.
     fd_ = open(temp_path_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    return fd_ >= 0 ? absl::OkStatus() : IoError("make");
+    return fd_ >= 0 ? absl::OkStatus() : IoError("create");
   }
 
   absl::Status Write(absl::string_view bytes) {
@@ -110,7 +111,7 @@ class AtomicFileWriter {
 
   absl::Status Finish() {
     if (fsync(fd_) != 0 || std::rename(temp_path_.c_str(), path_.c_str()) != 0)
-      return IoError("keep");
+      return IoError("sync and rename");
     close(std::exchange(fd_, -1));
     return absl::OkStatus();
   }
@@ -158,7 +159,7 @@ absl::StatusOr<std::string> Receive(const Session& session, Maintenance::Stub& s
   if (!status.ok()) return status;
   if (!stream_status.ok()) return ToAbsl(stream_status);
   if (last_chunk != hash.Finish()) {
-    return absl::DataLossError("what came does not have the SHA-256 that it ended with: try again");
+    return absl::DataLossError("snapshot SHA-256 checksum mismatch; retry the download");
   }
   return response.version();
 }
@@ -206,7 +207,7 @@ ExitCode ShowStatus(const Session& session, const SnapshotArguments& arguments) 
 ExitCode Restore(const Session&, const SnapshotArguments& arguments) {
   if (arguments.revision_bump < 1) {
     return Session::FailInput(absl::InvalidArgumentError(
-        "--bump-revision must be at least 1: watchers of the old cluster must notice the change"));
+        "--bump-revision must be at least 1 so that existing watchers detect the restore"));
   }
   ProgressMeter progress("read");
   const auto check =
@@ -221,18 +222,18 @@ ExitCode Restore(const Session&, const SnapshotArguments& arguments) {
   SetPrivateUmask();
   const auto dir = node::RestoreDataDir(*file, options);
   if (!dir.ok()) return Session::Fail(dir.status());
-  std::cout << "Restored into " << *dir << "\n"
-            << "Restore every other member from the same file; then start each with\n  synod-node "
-            << absl::StrJoin(options.flags, " ") << " ...\n";
+  std::cout
+      << "Restored into " << *dir << "\n"
+      << "Restore all other members from the same file, then start each member with:\n  synod-node "
+      << absl::StrJoin(options.flags, " ") << " ...\n";
   return kOk;
 }
 
 }  // namespace
 
 void AddSnapshotCommands(CLI::App& app, Action& action) {
-  auto* snapshot =
-      app.add_subcommand("snapshot", "Saves and restores backups, which are etcd's snapshots")
-          ->require_subcommand(1);
+  auto* snapshot = app.add_subcommand("snapshot", "Saves and restores snapshots in etcd's format")
+                       ->require_subcommand(1);
   const auto arguments = std::make_shared<SnapshotArguments>();
   const auto add = [&](const char* name, const char* description, auto command) {
     auto* subcommand =
@@ -241,26 +242,30 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
             return command(session, *arguments);
           };
         });
-    subcommand->add_option("file", arguments->file, "The backup")->required();
+    subcommand->add_option("file", arguments->file, "Snapshot file")->required();
     return subcommand;
   };
-  add("save", "Saves what a follower has, while it serves; needs no --command-timeout", Save);
-  add("status", "Checks a backup, of etcd or of Synod, and says what is in it", ShowStatus);
-  auto* restore = add("restore",
-                      "Makes the data directory of one member of a new cluster out of a backup, of "
-                      "etcd or of Synod",
-                      Restore);
+  add("save", "Saves a snapshot to a file, preferably from a follower (ignores --command-timeout)",
+      Save);
+  add("status", "Verifies an etcd or Synod snapshot file and prints its status", ShowStatus);
+  auto* restore =
+      add("restore",
+          "Restores an etcd or Synod snapshot into the data directory of a new cluster member",
+          Restore);
   for (auto& [flag, value] : arguments->node_flags) {
-    restore->add_option("--" + flag, value, "As synod-node will be given it");
+    restore->add_option("--" + flag, value, "Value of the restored member's --" + flag + " flag");
   }
-  restore->add_flag("--skip-hash-check", arguments->skip_hash_check,
-                    "Take a copy of a member's database, which has no hash");
+  restore->add_flag(
+      "--skip-hash-check", arguments->skip_hash_check,
+      "Skip the integrity hash check (required for a file copied from a data directory)");
   restore
       ->add_option("--bump-revision", arguments->revision_bump,
-                   "How far the revision rises above the backup's")
+                   "Amount to add to the latest revision after the restore")
       ->capture_default_str();
   restore->add_flag("--mark-compacted")
-      ->description("As with etcdutl. Here all before the backup counts so in any case");
+      ->description(
+          "Ignored; accepted for etcdutl compatibility (restored history is always marked "
+          "compacted)");
 }
 
 }  // namespace synod::ctl

@@ -33,8 +33,8 @@ size_t FindClosingParen(absl::string_view line, size_t pos) {
 
 absl::StatusOr<Compare> ParseCompare(absl::string_view line) {
   constexpr absl::string_view kUsage =
-      "a compare looks like mod(\"key\") > \"0\"; mod, create, version, value or lease; =, !=, < "
-      "or >";
+      "invalid comparison; expected TARGET(\"key\") OP \"value\" with TARGET mod, create, version, "
+      "value or lease and OP =, !=, < or >";
   const size_t open = line.find('(');
   if (open == absl::string_view::npos) return SyntaxError(line, kUsage);
   const size_t close = FindClosingParen(line, open + 1);
@@ -100,16 +100,16 @@ absl::StatusOr<RequestOp> ParseOperation(absl::string_view line) {
     } else if (word == "--prev-kv") {
       prev_kv = true;
     } else if (absl::StartsWith(word, "--")) {
-      return SyntaxError(line, "here only --prefix and --prev-kv are understood");
+      return SyntaxError(line, "unsupported flag; only --prefix and --prev-kv are allowed");
     } else {
       positional.push_back(std::move(word));
     }
   }
   constexpr absl::string_view kUsage =
-      "an operation is put KEY VALUE, get KEY [END] or del KEY [END]";
+      "invalid request; expected put KEY VALUE, get KEY [END] or del KEY [END]";
   if (positional.size() < 2 || positional.size() > 3) return SyntaxError(line, kUsage);
   if (prefix && positional.size() == 3)
-    return SyntaxError(line, "--prefix has no END, and put no --prefix");
+    return SyntaxError(line, "--prefix cannot be used with a range end or with put");
   const std::string begin = prefix ? PrefixStart(positional[1]) : positional[1];
   const std::string end = prefix                   ? PrefixEnd(positional[1])
                           : positional.size() == 3 ? positional[2]
@@ -165,7 +165,7 @@ absl::StatusOr<std::vector<std::string>> SplitWords(absl::string_view line) {
     }
     std::string word;
     if (pos >= line.size() || !absl::CUnescape(line.substr(begin + 1, pos - begin - 1), &word)) {
-      return SyntaxError(line, "a quoted word does not end, or has an unknown escape");
+      return SyntaxError(line, "unterminated quoted string or invalid escape sequence");
     }
     ++pos;
     words.push_back(std::move(word));

@@ -141,7 +141,7 @@ ExitCode RevokeRole(const Session& session, const UserFlags& flags) {
 CLI::App* AddCommand(CLI::App& group, Action& action, const std::shared_ptr<UserFlags>& flags,
                      const std::string& name, const std::string& description, UserCommand run) {
   auto* command = group.add_subcommand(name, description);
-  command->add_option("user", flags->name, "The user's name")->required();
+  command->add_option("user", flags->name, "User name")->required();
   command->callback([flags, run, &action] {
     action = [flags, run](const Session& session) { return run(session, *flags); };
   });
@@ -151,26 +151,28 @@ CLI::App* AddCommand(CLI::App& group, Action& action, const std::shared_ptr<User
 }  // namespace
 
 void AddUserCommands(CLI::App& app, Action& action) {
-  auto* user = app.add_subcommand("user", "Who may sign in")->require_subcommand(1);
+  auto* user = app.add_subcommand("user", "Manages users")->require_subcommand(1);
   const auto flags = std::make_shared<UserFlags>();
   const auto add_command = [&](const char* name, const char* description, UserCommand run) {
     return AddCommand(*user, action, flags, name, description, run);
   };
-  auto* add = add_command("add", "Adds a user; NAME may be NAME:PASSWORD", AddUser);
-  add->add_option("--new-user-password", flags->password, "The password");
-  add->add_flag("--no-password", flags->no_password, "The user signs in by a certificate");
-  auto* passwd = add_command("passwd", "Changes a user's password", ChangePassword);
+  auto* add = add_command("add", "Adds a new user, given as NAME or NAME:PASSWORD", AddUser);
+  add->add_option("--new-user-password", flags->password, "Password of the new user");
+  add->add_flag("--no-password", flags->no_password,
+                "Create a user without a password (certificate authentication only)");
+  auto* passwd = add_command("passwd", "Changes the password of a user", ChangePassword);
   for (CLI::App* command : {add, passwd}) {
-    command->add_flag("--interactive", flags->interactive,
-                      "Ask at the terminal (default); =false: read it from standard input");
+    command->add_flag(
+        "--interactive", flags->interactive,
+        "Prompt for the password (default); with --interactive=false, read it from stdin");
   }
   add_command("delete", "Deletes a user", DeleteUser);
-  add_command("get", "Prints a user's roles", GetUser)
-      ->add_flag("--detail", flags->detail, "Print what the roles allow, too");
+  add_command("get", "Prints the roles of a user", GetUser)
+      ->add_flag("--detail", flags->detail, "Also print the permissions of each role");
   user->add_subcommand("list", "Lists all users")->callback([&action] { action = ListUsers; });
-  for (CLI::App* command : {add_command("grant-role", "Gives a user a role", GrantRole),
-                            add_command("revoke-role", "Takes a role from a user", RevokeRole)}) {
-    command->add_option("role", flags->role, "The role's name")->required();
+  for (CLI::App* command : {add_command("grant-role", "Grants a role to a user", GrantRole),
+                            add_command("revoke-role", "Revokes a role from a user", RevokeRole)}) {
+    command->add_option("role", flags->role, "Role name")->required();
   }
 }
 

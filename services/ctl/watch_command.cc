@@ -141,7 +141,7 @@ absl::Status RunWatchStream(const Session& session, const std::shared_ptr<grpc::
     }
     if (!response.created()) Print(session, response);
     if (!RunForEvents(program, response))
-      return cancel_stream(absl::UnknownError("the watch ends, since its program has failed"));
+      return cancel_stream(absl::UnknownError("watch stopped because the command failed"));
   }
   return ToAbsl(stream->Finish());
 }
@@ -149,7 +149,7 @@ absl::Status RunWatchStream(const Session& session, const std::shared_ptr<grpc::
 ExitCode Watch(const Session& session, const WatchFlags& flags) {
   if (session.output() == "table") {
     return Session::FailInput(absl::InvalidArgumentError(
-        "-w table: this command has no table; its forms are simple and json"));
+        "-w table is not supported by this command; use simple or json"));
   }
   pb::WatchCreateRequest watch = MakeWatch(flags);
   auto channel = session.Connect();
@@ -172,18 +172,20 @@ ExitCode Watch(const Session& session, const WatchFlags& flags) {
 }  // namespace
 
 void AddWatchCommand(CLI::App& app, const std::vector<std::string>& program, Action& action) {
-  auto* command = app.add_subcommand("watch", "Prints the changes of a key or a range of keys");
+  auto* command = app.add_subcommand("watch", "Watches a key or a range of keys for events");
   const auto flags = std::make_shared<WatchFlags>();
   command->footer(
-      "A program behind -- runs for each change, which it finds in ETCD_WATCH_KEY,\n"
-      "ETCD_WATCH_VALUE, ETCD_WATCH_EVENT_TYPE and ETCD_WATCH_REVISION.");
+      "A command given after -- runs once per event, with ETCD_WATCH_KEY, ETCD_WATCH_VALUE,\n"
+      "ETCD_WATCH_EVENT_TYPE and ETCD_WATCH_REVISION set in its environment.");
   command->add_option("key", flags->key, "Key")->required();
-  auto* end = command->add_option("range_end", flags->end, "End of the range, not included");
-  command->add_flag("--prefix", flags->prefix, "All keys that begin with KEY")->excludes(end);
-  command->add_option("--rev", flags->revision, "Begin with the changes of this revision");
-  command->add_flag("--prev-kv", flags->prev_kv, "Print what was there before, too");
+  auto* end = command->add_option("range_end", flags->end, "End of the key range (exclusive)");
+  command->add_flag("--prefix", flags->prefix, "Watch all keys with the given prefix")
+      ->excludes(end);
+  command->add_option("--rev", flags->revision, "Revision to start watching from");
+  command->add_flag("--prev-kv", flags->prev_kv,
+                    "Also print the previous key-value pair of each event");
   command->add_flag("--progress-notify", flags->progress,
-                    "Print now and then how far the server has told all changes");
+                    "Request periodic progress notifications from the server");
   command->callback([flags, &program, &action] {
     flags->program = program;
     action = [flags](const Session& session) { return Watch(session, *flags); };

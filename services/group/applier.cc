@@ -170,7 +170,7 @@ absl::Status Applier::Replace(std::shared_ptr<State> state) {
   if (!configurations.ok()) return configurations.status();
   {
     absl::MutexLock lock(&mutex_);
-    SYNOD_CHECK(paused_) << "a state replaced while it may change";
+    SYNOD_CHECK(paused_) << "the applier must be paused before its state is replaced";
     configurations_ = *std::move(configurations);
     deps_.state->Replace(std::move(state));
     durable_ = installed;
@@ -222,7 +222,7 @@ void Applier::CheckDurable(absl::Duration now) {
   const absl::StatusOr<bool> more = state->machine->Sweep();
   if (!more.ok()) {
     failed_ = true;
-    deps_.host->OnStateFailure(*state, "erasing what nobody reads", more.status());
+    deps_.host->OnStateFailure(*state, "deleting obsolete records", more.status());
     return;
   }
   if (*more) next_check_ = now;

@@ -15,7 +15,7 @@ namespace {
 constexpr int kBarrierTimeoutFactor = 3;
 
 absl::string_view RoleName(paxos::Role role) {
-  constexpr absl::string_view kNames[] = {"follower", "probing", "preparing", "leader"};
+  constexpr absl::string_view kNames[] = {"follower", "pre-voting", "preparing", "leader"};
   static_assert(std::size(kNames) == static_cast<size_t>(paxos::Role::kLeader) + 1);
   return kNames[static_cast<size_t>(role)];
 }
@@ -231,7 +231,7 @@ void Driver::CheckNoLeaderTimeout(absl::Duration now) {
   if (now - leaderless_since_ < options_.no_leader_timeout) return;
   if (!leaderless_timed_out_) {
     leaderless_timed_out_ = true;
-    deps_.logger->Warn("no leader in sight; refusing writes and linearizable reads")
+    deps_.logger->Warn("no leader; rejecting writes and linearizable reads")
         .With("for", absl::FormatDuration(options_.no_leader_timeout));
     // What went to a leader that is gone may have been chosen.
     deps_.pending->FailThrough(last_proposed_, Failure::kTimeoutLeaderFailed);
@@ -246,7 +246,7 @@ void Driver::CheckNoLeaderTimeout(absl::Duration now) {
 }
 
 void Driver::OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now) {
-  deps_.logger->Info("leader known")
+  deps_.logger->Info("leader elected")
       .With("leader", HexId(status.leader))
       .With("ballot", status.leader_ballot)
       .With("slot", status.chosen_through);

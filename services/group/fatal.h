@@ -12,7 +12,7 @@ namespace synod::group {
 
 // Called at most once per thread, with what was being done and why it failed; ends the process in
 // production. The calling thread does nothing more when it returns.
-using FatalHandler = std::function<void(absl::string_view doing, const absl::Status& why)>;
+using FatalHandler = std::function<void(absl::string_view operation, const absl::Status& error)>;
 
 }  // namespace synod::group
 

@@ -106,7 +106,7 @@ absl::Duration LogWriter::Persist() {
   if (was_full) {
     if (auto status = deps_.log->Sync(); !status.ok()) return WaitForSpace(status);
     disk_full_ = false;
-    deps_.logger->Info("the acceptor log has space again");
+    deps_.logger->Info("disk space available; resuming acceptor log writes");
   }
   size_t records = 0;
   for (size_t i = appended_; i < held_.size(); ++i) records += held_[i].records.size();
@@ -138,7 +138,7 @@ absl::Duration LogWriter::WaitForSpace(const absl::Status& status) {
   if (!absl::IsResourceExhausted(status)) return Fail("syncing the acceptor log", status);
   if (!disk_full_) {
     deps_.logger
-        ->Error("the disk is full: this member votes and answers no more until there is space")
+        ->Error("disk full; this member cannot vote or acknowledge writes until space is freed")
         .With("error", status.message());
   }
   disk_full_ = true;

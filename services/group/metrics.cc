@@ -5,43 +5,52 @@
 namespace synod::group {
 
 GroupMetrics::GroupMetrics(prometheus::Registry& registry)
-    : proposals(NewCounter(registry, "synod_proposals_total", "Writes taken from clients")),
-      proposals_failed(NewGauge(registry, "synod_proposals_failed_total",
-                                "Writes refused, timed out or of unknown outcome")),
+    : proposals(NewCounter(registry, "synod_proposals_total",
+                           "Total number of write proposals received")),
+      proposals_failed(NewGauge(
+          registry, "synod_proposals_failed_total",
+          "Total number of proposals that were rejected, timed out or had an unknown outcome")),
       reads(NewCounter(registry, "synod_linearizable_reads_total",
-                       "Linearizable reads taken from clients")),
-      read_rounds(NewCounter(registry, "synod_read_rounds_total",
-                             "Questions to the leader that those reads shared")),
-      pending_proposals(NewGauge(registry, "synod_pending_proposals", "Writes not answered yet")),
-      pending_reads(
-          NewGauge(registry, "synod_pending_reads", "Linearizable reads not answered yet")),
-      leader_changes(
-          NewCounter(registry, "synod_leader_changes_total", "New leaders this node came to know")),
-      has_leader(NewGauge(registry, "synod_has_leader", "1 when this node knows a leader")),
-      is_leader(NewGauge(registry, "synod_is_leader", "1 when this node leads and may serve")),
-      ballot_round(NewGauge(registry, "synod_ballot_round", "Round of the highest promise")),
-      chosen_slot(NewGauge(registry, "synod_chosen_slot", "All slots through this are chosen")),
-      quorum_contact_age_seconds(
-          NewGauge(registry, "synod_quorum_contact_age_seconds",
-                   "Since the leader, or as leader a quorum, was last heard")),
+                       "Total number of linearizable reads received")),
+      read_rounds(NewCounter(
+          registry, "synod_read_rounds_total",
+          "Total number of read index rounds; each round serves a batch of linearizable reads")),
+      pending_proposals(
+          NewGauge(registry, "synod_pending_proposals", "Current number of pending proposals")),
+      pending_reads(NewGauge(registry, "synod_pending_reads",
+                             "Current number of pending linearizable reads")),
+      leader_changes(NewCounter(registry, "synod_leader_changes_total",
+                                "Total number of leader changes seen")),
+      has_leader(
+          NewGauge(registry, "synod_has_leader", "1 if this member has a leader, 0 otherwise")),
+      is_leader(NewGauge(registry, "synod_is_leader",
+                         "1 if this member is the leader and is ready to serve, 0 otherwise")),
+      ballot_round(
+          NewGauge(registry, "synod_ballot_round", "Round of the highest promised ballot")),
+      chosen_slot(NewGauge(registry, "synod_chosen_slot", "Highest contiguous chosen slot")),
+      quorum_contact_age_seconds(NewGauge(
+          registry, "synod_quorum_contact_age_seconds",
+          "Seconds since the last contact with the leader or, on the leader, with a quorum")),
       messages_dropped(NewGauge(registry, "synod_peer_messages_dropped_total",
-                                "Messages from peers that found the queue full")),
-      log_sync_seconds(NewLatencyHistogram(registry, "synod_log_sync_seconds",
-                                           "Writing and syncing one batch of the acceptor log")),
+                                "Total number of peer messages dropped because of overload")),
+      log_sync_seconds(
+          NewLatencyHistogram(registry, "synod_log_sync_seconds",
+                              "Latency of writing and syncing one acceptor log batch")),
       log_batch_records(
-          NewSizeHistogram(registry, "synod_log_batch_records", "Records that shared a sync")),
-      unreadable_values(NewCounter(registry, "synod_log_unreadable_values_total",
-                                   "Requests of peers that the log could not answer for damage")),
+          NewSizeHistogram(registry, "synod_log_batch_records", "Number of log records per sync")),
+      unreadable_values(NewCounter(
+          registry, "synod_log_unreadable_values_total",
+          "Total number of catch-up requests that failed because the log could not be read")),
       commands_applied(
-          NewCounter(registry, "synod_commands_applied_total", "Commands of any node applied")),
-      apply_seconds(
-          NewLatencyHistogram(registry, "synod_apply_seconds", "Applying one batch of slots")),
-      apply_batch_commands(
-          NewSizeHistogram(registry, "synod_apply_batch_commands", "Commands applied together")),
-      applied_slot(NewGauge(registry, "synod_applied_slot", "All slots through this are applied")),
-      apply_backlog_bytes(
-          NewGauge(registry, "synod_apply_backlog_bytes", "Chosen values not applied yet")),
-      flush_seconds(
-          NewLatencyHistogram(registry, "synod_flush_seconds", "Flushing the state engine")) {}
+          NewCounter(registry, "synod_commands_applied_total", "Total number of commands applied")),
+      apply_seconds(NewLatencyHistogram(registry, "synod_apply_seconds",
+                                        "Latency of applying one batch of slots")),
+      apply_batch_commands(NewSizeHistogram(registry, "synod_apply_batch_commands",
+                                            "Number of commands per apply batch")),
+      applied_slot(NewGauge(registry, "synod_applied_slot", "Highest applied slot")),
+      apply_backlog_bytes(NewGauge(registry, "synod_apply_backlog_bytes",
+                                   "Size in bytes of chosen values waiting to be applied")),
+      flush_seconds(NewLatencyHistogram(registry, "synod_flush_seconds",
+                                        "Latency of state engine flushes")) {}
 
 }  // namespace synod::group

@@ -60,7 +60,7 @@ absl::StatusOr<std::shared_ptr<const SnapshotSource>> SnapshotStore::Open(Slot a
   if (newest_ != nullptr && (id == 0 ? newest_->slot() >= at_least : newest_->id() == id)) {
     return newest_;
   }
-  if (id != 0) return absl::NotFoundError("the snapshot is gone; ask for a new one");
+  if (id != 0) return absl::NotFoundError("snapshot no longer exists; request a new one");
 
   if (auto status = env_->CreateDirs(options_.dir); !status.ok()) return status;
   const std::string dir = absl::StrCat(options_.dir, "/", ++created_count_);
@@ -79,8 +79,8 @@ absl::StatusOr<std::shared_ptr<const SnapshotStore::Snapshot>> SnapshotStore::Cr
   const auto slot = checkpoint_(dir);
   if (!slot.ok()) return slot.status();
   if (*slot < at_least) {
-    return absl::FailedPreconditionError(
-        absl::StrCat("this node has applied slots through ", slot->value(), " only"));
+    return absl::FailedPreconditionError(absl::StrCat(
+        "applied slot ", slot->value(), " is below the requested slot ", at_least.value()));
   }
   auto descriptor = storage::DescribeSnapshot(env_, dir, options_.cluster, *slot, &stopping_);
   if (!descriptor.ok()) return descriptor.status();

@@ -50,7 +50,8 @@ void CatchUpSender::SendReply(const paxos::LearnReply& reply) {
     if (applied) deps_.host->Send({{group_, self_, reply.to, paxos::SnapshotOffer{applied}}});
   } else if (!values.ok()) {
     deps_.metrics->unreadable_values.Increment();
-    deps_.logger->Warn("cannot answer a member that is behind; it will ask another one")
+    deps_.logger
+        ->Warn("failed to read log for catch-up request; the peer will retry with another member")
         .With("peer", HexId(reply.to))
         .With("slot", reply.first_slot)
         .With("error", values.status().message());

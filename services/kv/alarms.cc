@@ -73,7 +73,7 @@ absl::StatusOr<Alarms> Alarms::Load(const storage::EngineReader& reader) {
   const absl::StatusOr<bool> found = reader.Get(storage::Column::kMeta, kAlarmsKey, &bytes);
   if (!found.ok()) return found.status();
   Alarms alarms;
-  if (*found && !alarms.Decode(bytes)) return CorruptRecordError("list of alarms", kAlarmsKey);
+  if (*found && !alarms.Decode(bytes)) return CorruptRecordError("alarm list", kAlarmsKey);
   return alarms;
 }
 

@@ -111,7 +111,7 @@ class ChangeWalker {
     if (status.ok() && (found || position.revision == floor_)) return found;
     // A sweep has been there.
     if (position.revision < floor_) return Fail(CompactedError(position.revision));
-    return Fail(status.ok() ? CorruptRecordError("history: no version", key) : status);
+    return Fail(status.ok() ? CorruptRecordError("history record (missing version)", key) : status);
   }
 
   // `replaced` was live until the change; it may be of the same command.

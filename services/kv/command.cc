@@ -133,7 +133,7 @@ std::string EncodeCommand(const Request& request, const CommandHeader& header) {
 absl::StatusOr<Command> DecodeCommand(absl::string_view bytes) {
   Command command;
   if (!Decoder(bytes).Read(command)) {
-    return absl::InvalidArgumentError("not the bytes of one command");
+    return absl::InvalidArgumentError("malformed command");
   }
   return command;
 }

@@ -38,7 +38,7 @@ class CancellableVersions final : public Versions {
           aborted = ++walked_ % kKeysPerCancellationCheck == 0 && cancelled_();
           return !aborted && visit(key, bytes);
         });
-    return aborted ? absl::CancelledError("nobody waits for this read") : status;
+    return aborted ? absl::CancelledError("read canceled") : status;
   }
 
   absl::Status GetHistory(Position position, absl::string_view key,
@@ -48,7 +48,7 @@ class CancellableVersions final : public Versions {
 
   absl::Status GetValue(Position position, absl::string_view key,
                         std::string* value) const override {
-    if (cancelled_()) return absl::CancelledError("nobody waits for this read");
+    if (cancelled_()) return absl::CancelledError("read canceled");
     return versions_.GetValue(position, key, value);
   }
 
@@ -59,7 +59,7 @@ class CancellableVersions final : public Versions {
           aborted = ++walked_ % kKeysPerCancellationCheck == 0 && cancelled_();
           return !aborted && visit(position, key, record);
         });
-    return aborted ? absl::CancelledError("nobody waits for this read") : status;
+    return aborted ? absl::CancelledError("read canceled") : status;
   }
 
   absl::StatusOr<bool> GetMeta(absl::string_view key, std::string* bytes) const override {
@@ -68,7 +68,7 @@ class CancellableVersions final : public Versions {
 
   absl::Status WalkMeta(absl::string_view lower, absl::string_view upper,
                         BytesVisitor visit) const override {
-    if (cancelled_()) return absl::CancelledError("nobody waits for this read");
+    if (cancelled_()) return absl::CancelledError("read canceled");
     return versions_.WalkMeta(lower, upper, visit);
   }
 

@@ -105,7 +105,7 @@ class MvccStateMachine final : public StateMachine {
     }
     const ReadResult<HashResponse> result = view->Hash(0, [] { return false; });
     if (result.error == Error::kNone) return result.response.hash;
-    return absl::DataLossError("the store cannot be read");
+    return absl::DataLossError("cannot read the store");
   }
 
  private:
@@ -251,8 +251,8 @@ absl::Status CheckHistoryEnd(const storage::Engine& engine, const State& state) 
   if (last.revision == state.revision || (may_be_missing && last.revision < state.revision)) {
     return absl::OkStatus();
   }
-  return absl::DataLossError(absl::StrCat("the state is at revision ", state.revision,
-                                          ", its history ends at ", last.revision));
+  return absl::DataLossError(absl::StrCat("state is at revision ", state.revision,
+                                          ", but history ends at revision ", last.revision));
 }
 
 }  // namespace

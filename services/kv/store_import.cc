@@ -48,7 +48,7 @@ absl::Status StoreImport::AddLease(const Lease& lease) {
 absl::Status StoreImport::SetAuthStore(const AuthStore& auth) {
   std::string bytes = auth.Encode();
   if (bytes.size() > AuthStore::kMaxEncodedBytes) {
-    return absl::InvalidArgumentError("its users and roles take more than 4 MiB");
+    return absl::InvalidArgumentError("users and roles exceed the 4 MiB limit");
   }
   writes().PutMeta(kAuthKey, std::move(bytes));
   return MaybeFlush(0);

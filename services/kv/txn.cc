@@ -114,12 +114,12 @@ class TxnRunner {
   }
 
   absl::StatusOr<OperationResponse> operator()(const PutRequest& request) {
-    SYNOD_CHECK(mutation_ != nullptr) << "a put in a read-only transaction";
+    SYNOD_CHECK(mutation_ != nullptr) << "put in a read-only transaction";
     return mutation_->Put(request, budget_);
   }
 
   absl::StatusOr<OperationResponse> operator()(const DeleteRangeRequest& request) {
-    SYNOD_CHECK(mutation_ != nullptr) << "a delete in a read-only transaction";
+    SYNOD_CHECK(mutation_ != nullptr) << "delete in a read-only transaction";
     return mutation_->DeleteRange(request, budget_);
   }
 

@@ -39,7 +39,7 @@ absl::Status CheckNotMarkedCorrupt(const std::string& dir) {
   if (absl::IsNotFound(marker.status())) return absl::OkStatus();
   if (!marker.ok()) return marker.status();
   const auto reason = (*marker)->ReadAt(0, kMaxReasonBytes);
-  return absl::DataLossError(reason.ok() ? *reason : "it is marked as damaged");
+  return absl::DataLossError(reason.ok() ? *reason : "the state is marked as corrupt");
 }
 
 // States that were found damaged, put aside as <data-dir>/state.damaged-<n> for an operator to
@@ -87,7 +87,7 @@ absl::StatusOr<int> Lock(const std::string& path) {
   }
   if (flock(descriptor, LOCK_EX | LOCK_NB) != 0) {
     close(descriptor);
-    return DataDirError(absl::StatusCode::kFailedPrecondition, path, "another process uses it");
+    return DataDirError(absl::StatusCode::kFailedPrecondition, path, "in use by another process");
   }
   return descriptor;
 }
@@ -135,11 +135,12 @@ absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir) {
     if (access((data_dir + state_entry).c_str(), F_OK) != 0) continue;
     return DataDirError(
         absl::StatusCode::kDataLoss, data_dir,
-        absl::StrCat("log/ is gone, or its identity, but ", state_entry + 1,
-                     " is there: what this member promised and acknowledged is forgotten. Put the "
-                     "log back if it was moved; never one from a backup. Otherwise remove the "
-                     "member (synodctl member remove), add it again (synodctl member add), and "
-                     "start it with an empty directory and --initial-cluster-state=existing"));
+        absl::StrCat(
+            "log/ is missing or has no identity file, but ", state_entry + 1,
+            " exists; this member has lost its promises and acknowledged writes. If the log "
+            "was moved, move it back; never restore it from a backup. Otherwise remove the "
+            "member (synodctl member remove), add it again (synodctl member add), and "
+            "start it with an empty data directory and --initial-cluster-state=existing"));
   }
   return absl::OkStatus();
 }
@@ -195,7 +196,7 @@ absl::Status DataDir::LoadLog() {
   if (!log.ok()) return log.status();
   log_ = *std::move(log);
   for (const std::string& location : log_->damage())
-    warnings_.push_back("log damaged: " + location);
+    warnings_.push_back("log corrupt: " + location);
   return absl::OkStatus();
 }
 
@@ -220,7 +221,7 @@ absl::Status DataDir::LoadState() {
           !verified.ok()) {
         if (!absl::IsDataLoss(verified.status())) return verified.status();
         warnings_.push_back(
-            absl::StrCat("snapshot damaged: ", verified.status().message(), "; not installed"));
+            absl::StrCat("snapshot corrupt: ", verified.status().message(), "; not installed"));
         if (auto status = directories_->Discard(); !status.ok()) return status;
         break;
       }
@@ -265,8 +266,8 @@ absl::StatusOr<std::shared_ptr<group::State>> DataDir::OpenOrReplaceState() {
   if (state.ok() || !absl::IsDataLoss(state.status())) return state;
   const auto quarantine_dir = Quarantine(options_.env, options_.path, dir);
   if (!quarantine_dir.ok()) return quarantine_dir.status();
-  warnings_.push_back(absl::StrCat("state damaged: ", state.status().message(), "; moved to ",
-                                   *quarantine_dir, ", it will be rebuilt"));
+  warnings_.push_back(absl::StrCat("state corrupt: ", state.status().message(), "; moved to ",
+                                   *quarantine_dir, " and will be rebuilt"));
   return OpenState(dir);
 }
 
@@ -278,8 +279,8 @@ std::vector<std::string> DataDir::PruneCorruptStates() const {
   for (; found->size() > kMaxQuarantinedStates; found->erase(found->begin())) {
     const std::string& oldest = found->begin()->second;
     if (!storage::RemoveDirectory(options_.env, oldest).ok()) continue;  // tried again next time
-    warnings.push_back(
-        absl::StrCat(oldest, " removed: the state is whole, and newer ones are kept"));
+    warnings.push_back(absl::StrCat(
+        "removed ", oldest, "; the current state is intact and newer corrupt copies are retained"));
   }
   return warnings;
 }
@@ -289,8 +290,8 @@ absl::Status DataDir::FinishInstalling() {
   auto status = log_->TruncateThrough(kGroup, slot, storage::TruncationKind::kDurable);
   if (status.ok()) status = directories_->Install();
   if (status.ok()) {
-    warnings_.push_back(absl::StrCat("snapshot of slot ", slot.value(),
-                                     " installed: the last stop came in between"));
+    warnings_.push_back(
+        absl::StrCat("completed interrupted installation of the snapshot at slot ", slot.value()));
   }
   return status;
 }

@@ -46,7 +46,7 @@ struct DiscoveryRound {
   std::optional<peers::JoinResult> best;
   std::set<std::string> cluster_uuids;  // of the clusters that list this node
   bool member_not_found = false;        // somebody answered that it knows no such member
-  absl::Status failure = absl::UnavailableError("--initial-cluster names nobody else");
+  absl::Status failure = absl::UnavailableError("--initial-cluster lists no other member");
 };
 
 DiscoveryRound QueryAllMembers(const NodeOptions& options, const JoinCallbacks& callbacks,
@@ -105,8 +105,8 @@ absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
   const std::vector<std::string> local_urls = LocalPeerUrls(options);
   if (options.initial_cluster.size() < 2) {
     return absl::FailedPreconditionError(
-        "--initial-cluster names no other member: name those of the running cluster too, or start "
-        "a new one with --initial-cluster-state=new");
+        "--initial-cluster lists no other member; add the members of the running cluster, or start "
+        "a new cluster with --initial-cluster-state=new");
   }
   while (true) {
     DiscoveryRound round = QueryAllMembers(options, callbacks, local_urls, expected);
@@ -124,11 +124,11 @@ absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
     }
     if (absl::IsFailedPrecondition(round.failure)) return round.failure;
     if (callbacks.stop_requested())
-      return absl::CancelledError("told to stop before anybody answered");
+      return absl::CancelledError("stop requested before any member responded");
     if (!callbacks.wait_for_retry()) {
-      return absl::UnavailableError(
-          absl::StrCat("no member of --initial-cluster answers, the last being ",
-                       round.failure.message(), ": check the addresses and the network"));
+      return absl::UnavailableError(absl::StrCat(
+          "no member in --initial-cluster responded; last error: ", round.failure.message(),
+          "; check the addresses and the network"));
     }
   }
 }

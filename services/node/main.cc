@@ -112,7 +112,7 @@ int AwaitStop(Logger& log, CertificateMonitor& certificates) {
   const timespec interval = absl::ToTimespec(CertificateMonitor::kPollInterval);
   while ((signal = sigtimedwait(&signals, nullptr, &interval)) < 0 || signal == SIGHUP) {
     certificates.Poll();
-    if (signal == SIGHUP) log.Warn("SIGHUP changes nothing: flags are read at the start only");
+    if (signal == SIGHUP) log.Warn("ignoring SIGHUP; flags are read only at startup");
   }
   const sigset_t fatal = MakeSignalSet({SIGTERM, SIGINT});
   std::signal(SIGTERM, SIG_DFL);
@@ -198,7 +198,7 @@ int Run(const NodeOptions& options) {
   const auto make_endpoints = [&] {
     return std::make_shared<HttpEndpoints>(
         WithCertificateEndpoints(NodeEndpoints(node->get()), &certificates),
-        "A node's client port serves etcd's API by gRPC: call it with etcdctl.");
+        "This port serves the etcd v3 gRPC API. Use etcdctl or an etcd client.");
   };
   std::shared_ptr<TlsContext> tls;
   if (!options.client_tls.empty()) {

@@ -132,11 +132,11 @@ void MemberChanges::PromoteReadyMember(std::function<void()> done) {
   const NodeId ready =
       history.empty() ? NodeId() : FindPromotableMember(*history.latest().configuration, Observe());
   if (!ready) return done();
-  Change(group::PromoteMember{ready}, Now() + kPromotionTimeout, /*handed_on=*/true,
+  Change(group::PromoteMember{ready}, Now() + kPromotionTimeout, /*forwarded=*/true,
          [this, ready, done = std::move(done)](const group::MemberOutcome& outcome) {
            if (outcome.failure == Failure::kNone &&
                outcome.rejection == group::MemberRejection::kNone) {
-             deps_.log->Info("member has caught up and votes").With("member", HexId(ready));
+             deps_.log->Info("member caught up; promoted to voter").With("member", HexId(ready));
            }
            done();
          });

@@ -239,7 +239,7 @@ absl::StatusOr<MemberAttributes> MemberAttributes::Parse(absl::string_view bytes
   attributes.auto_promote = auto_promote != 0;
   if (!reader.done() || format != kAttributesFormat || auto_promote > 1 ||
       attributes.peer_urls.empty()) {
-    return absl::DataLossError("a member's attributes cannot be read");
+    return absl::DataLossError("cannot parse member attributes");
   }
   return attributes;
 }

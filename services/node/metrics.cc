@@ -18,11 +18,11 @@ prometheus::Labels LabelsOf(api::Method method, absl::StatusCode code) {
 CallMetrics::CallMetrics(prometheus::Registry& registry)
     : calls_(prometheus::BuildCounter()
                  .Name("synod_calls_total")
-                 .Help("Client calls answered, by method and status code")
+                 .Help("Total number of completed client calls, by method and status code")
                  .Register(registry)) {
   auto& seconds = prometheus::BuildHistogram()
                       .Name("synod_call_seconds")
-                      .Help("From a call's arrival to its answer")
+                      .Help("Latency of client calls, by method")
                       .Register(registry);
   prometheus::Histogram::BucketBoundaries bounds;
   for (double bound = 0.000125; bound < 10; bound *= 2) bounds.push_back(bound);
@@ -62,11 +62,15 @@ uint32_t CallMetrics::in_flight() const {
 NodeMetrics::NodeMetrics()
     : calls(registry),
       group(registry),
-      log_bytes(NewGauge(registry, "synod_log_bytes", "Size of the acceptor log")),
-      log_backlog_bytes(NewGauge(registry, "synod_log_backlog_bytes", "Records not durable yet")),
-      database_bytes(NewGauge(registry, "synod_database_bytes", "Size of the state engine")),
-      cpu_seconds(NewGauge(registry, "process_cpu_seconds_total", "User and system CPU time")),
-      log_lines_dropped(NewGauge(registry, "synod_log_lines_dropped_total",
-                                 "Log lines lost because their sink could not keep up")) {}
+      log_bytes(NewGauge(registry, "synod_log_bytes", "Size of the acceptor log in bytes")),
+      log_backlog_bytes(NewGauge(registry, "synod_log_backlog_bytes",
+                                 "Size in bytes of log records waiting to be synced")),
+      database_bytes(
+          NewGauge(registry, "synod_database_bytes", "Size of the state engine in bytes")),
+      cpu_seconds(NewGauge(registry, "process_cpu_seconds_total",
+                           "Total user and system CPU time in seconds")),
+      log_lines_dropped(
+          NewGauge(registry, "synod_log_lines_dropped_total",
+                   "Total number of log lines dropped because the log output was too slow")) {}
 
 }  // namespace synod::node

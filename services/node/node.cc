@@ -80,10 +80,10 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
     }
     if (!running.ok()) return running.status();
     if (running->cluster != self->cluster || running->self != self->self) {
-      return absl::FailedPreconditionError(
-          absl::StrCat("--data-dir ", options.data_dir,
-                       " belongs to a member that the cluster has no more: give ",
-                       "this one an empty directory"));
+      return absl::FailedPreconditionError(absl::StrCat(
+          "--data-dir ", options.data_dir,
+          " belongs to a member that is no longer in the cluster; start this node with ",
+          "an empty data directory"));
     }
     self->running = *std::move(running);
   }
@@ -263,11 +263,12 @@ void Node::StartLeaderTasks() {
               const absl::Duration remaining = deadline - clock_->Monotonic();
               // Its caller has given up, and must not find it done later.
               if (remaining <= absl::ZeroDuration())
-                return done(absl::FailedPreconditionError("too late"));
+                return done(absl::FailedPreconditionError(
+                    "deadline exceeded before the change was forwarded"));
               done(peers::ForwardMemberChange({transport_.get(), leader}, change, remaining,
                                               [this] { return stopping_.load(); }));
             });
-            if (!posted) done(absl::FailedPreconditionError("too many changes wait here"));
+            if (!posted) done(absl::FailedPreconditionError("too many pending membership changes"));
           },
       });
   lessor_.emplace(group::Lessor::Options{.election_timeout = options_.election_timeout},
@@ -280,7 +281,7 @@ void Node::StartLeaderTasks() {
         options_.corrupt_check_time, &kv_group(),
         [this](const group::CorruptionChecker::HashQuery& query, const auto& done) {
           const bool posted = peer_call_pool_->Post([=, this] { done(FetchMemberHash(query)); });
-          if (!posted) done(absl::ResourceExhaustedError("too many questions wait here"));
+          if (!posted) done(absl::ResourceExhaustedError("too many pending hash requests"));
         });
   }
   if (options_.retention_period > absl::ZeroDuration() || options_.retention_revisions > 0) {

@@ -56,7 +56,7 @@ void Node::QueryLease(const group::LeaseQuery& query, absl::Duration deadline,
 
 void Node::ChangeMembers(group::MemberChange change, absl::Duration deadline,
                          group::MembersDone done) {
-  changes_->Change(std::move(change), deadline, /*handed_on=*/false, std::move(done));
+  changes_->Change(std::move(change), deadline, /*forwarded=*/false, std::move(done));
 }
 
 void Node::MoveLeader(NodeId to, absl::Duration deadline, TransferDone done) {
@@ -82,7 +82,7 @@ void Node::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
     done(status);
   });
   if (!posted) {
-    done(absl::FailedPreconditionError("this member is being defragmented; wait for the end"));
+    done(absl::FailedPreconditionError("defragmentation is already in progress on this member"));
   }
 }
 
@@ -140,7 +140,7 @@ void Node::OnStateFailure(const group::State& state, absl::string_view operation
                           const absl::Status& error) {
   if (absl::IsDataLoss(error)) {
     if (auto marked = MarkCorrupt(state, error.message()); !marked.ok()) {
-      log_->Error("cannot mark the state as damaged").With("error", marked.message());
+      log_->Error("cannot mark the state as corrupt").With("error", marked.message());
     }
   }
   callbacks_.fatal(operation, error);
@@ -187,7 +187,7 @@ bool Node::AcceptIdentity(NodeId peer, const peers::PeerIdentity& identity) {
 
 void Node::StopDuplicateCluster(NodeId peer, ClusterUuid existing) {
   const std::string message = absl::StrCat(
-      "this node started with an empty data directory to found a new cluster, but member ",
+      "this node started with an empty data directory to bootstrap a new cluster, but member ",
       HexId(peer), " of the existing cluster ", existing.ToString(),
       " still lists it as a member. To rejoin, run 'synodctl member remove ", HexId(self_.self),
       "' and 'synodctl member add' there, empty the data directory, and start this node with "
@@ -195,48 +195,48 @@ void Node::StopDuplicateCluster(NodeId peer, ClusterUuid existing) {
   const absl::Status marked =
       MarkDuplicateCluster(storage::Env::Posix(), options_.data_dir, message);
   if (!marked.ok()) log_->Error("cannot mark the data directory").With("error", marked.message());
-  callbacks_.fatal("founding a cluster", absl::FailedPreconditionError(message));
+  callbacks_.fatal("bootstrapping a cluster", absl::FailedPreconditionError(message));
 }
 
 void Node::OnLink(NodeId peer, const absl::Status& status) {
   status_cache_.SetLink(peer, status.ok(), clock_->Monotonic());
   if (status.ok()) {
-    log_->Info("peer reached").With("peer", HexId(peer));
+    log_->Info("peer connected").With("peer", HexId(peer));
     return;
   }
-  log_->Warn("peer out of reach").With("peer", HexId(peer)).With("error", status.message());
+  log_->Warn("peer unreachable").With("peer", HexId(peer)).With("error", status.message());
   if (absl::IsNotFound(status) && identity_.AcceptsRemoval()) StopAfterRemoval(status.message());
 }
 
 void Node::OnRemoved() {
-  StopAfterRemoval("it has applied the change that removes it");
+  StopAfterRemoval("applied the membership change that removes this member");
 }
 
 void Node::StopAfterRemoval(absl::string_view reason) {
   if (stopping_.load() || removed_.exchange(true)) return;
-  log_->Warn("this node is no member of the cluster any more; it stops for good")
-      .With("why", reason);
+  log_->Warn("member removed from cluster; shutting down").With("why", reason);
   callbacks_.removed();
 }
 
 void Node::OnWiped() {
   callbacks_.fatal(
-      "taking part in the cluster",
+      "joining the cluster",
       absl::FailedPreconditionError(absl::StrCat(
-          "the other members know this one by another disk: --data-dir ", options_.data_dir,
-          " was wiped or replaced, and has forgotten what it promised. If it still is a member, "
+          "the other members have recorded a different log for this member: --data-dir ",
+          options_.data_dir,
+          " was wiped or replaced, and its promises are lost. If it is still a member, "
           "remove it (synodctl member remove ",
           HexId(self_.self),
-          "); add it again (synodctl member add), and start it with an empty directory and "
-          "--initial-cluster-state=existing. If the cluster has never come up, empty the "
-          "directories "
-          "of all its members and start them again instead")));
+          "), add it again (synodctl member add), and start it with an empty data directory and "
+          "--initial-cluster-state=existing. If the cluster has never been up, empty the data "
+          "directories of all members and restart them instead")));
 }
 
 absl::StatusOr<peers::JoinResult> Node::HandleJoin(
     const std::vector<std::string>& peer_urls) const {
   const paxos::ConfigurationHistory configurations = members_.Get();
-  if (configurations.empty()) return absl::UnavailableError("this node knows no members yet");
+  if (configurations.empty())
+    return absl::UnavailableError("this node has no membership information yet");
   const paxos::Configuration& latest = *configurations.latest().configuration;
   const NodeId member = FindByPeerUrls(latest, peer_urls);
   if (!member) return absl::NotFoundError("no member has these peer URLs");
@@ -247,7 +247,7 @@ absl::StatusOr<peers::JoinResult> Node::HandleJoin(
 bool Node::HandleForwardedChange(group::MemberChange change, absl::Duration timeout,
                                  group::MembersDone done) {
   if (!started_.load() || !status_cache_.Read(clock_->Monotonic()).leading) return false;
-  changes_->Change(std::move(change), clock_->Monotonic() + timeout, /*handed_on=*/true,
+  changes_->Change(std::move(change), clock_->Monotonic() + timeout, /*forwarded=*/true,
                    std::move(done));
   return true;
 }
@@ -268,7 +268,7 @@ group::FetchResult Node::FetchAndInstall(const paxos::SnapshotFetch& fetch_reque
       std::max(fetch_request.at_least, Slot(join_version == 0 ? 0 : join_version - 1));
   const auto installed = fetch_->Fetch({transport_.get(), fetch_request.from}, at_least);
   if (!installed.ok()) {
-    log_->Warn("fetching a snapshot failed; it will be tried again")
+    log_->Warn("fetching a snapshot failed; will retry")
         .With("peer", HexId(fetch_request.from))
         .With("error", installed.status().message());
     return {};
@@ -281,7 +281,7 @@ absl::Status Node::TruncateLogDurably(Slot slot) {
   const auto done = std::make_shared<Event>();
   log_writer_.TruncateDurably(kGroup, slot, [done] { done->Notify(); });
   while (!done->WaitWithTimeout(kStopPollInterval)) {
-    if (stopping_.load()) return absl::CancelledError("the node stops");
+    if (stopping_.load()) return absl::CancelledError("the node is shutting down");
   }
   return absl::OkStatus();
 }
@@ -295,7 +295,7 @@ absl::StatusOr<kv::HashResponse> Node::HashStore(kv::Revision revision,
   const auto read_failure = AwaitResult<group::Failure>(
       [&](auto done) { AwaitReadable(Now() + kReadableTimeout, done); });
   if (read_failure != group::Failure::kNone) {
-    return absl::UnavailableError("this member cannot catch up with the others");
+    return absl::UnavailableError("linearizable read failed on this member");
   }
   const auto should_stop = [&] { return stopping_.load() || is_cancelled(); };
   const kv::ReadResult<kv::HashResponse> result = View()->Hash(revision, should_stop);
@@ -304,18 +304,19 @@ absl::StatusOr<kv::HashResponse> Node::HashStore(kv::Revision revision,
       return result.response;
     case kv::Error::kCompacted:
     case kv::Error::kFutureRevision:
-      return absl::OutOfRangeError(absl::StrCat("revision ", revision, " cannot be read here"));
+      return absl::OutOfRangeError(
+          absl::StrCat("revision ", revision, " is compacted or not yet applied on this member"));
     case kv::Error::kCancelled:
-      return absl::CancelledError("nobody waits for this hash");
+      return absl::CancelledError("hash request cancelled");
     default:
-      return absl::DataLossError("this member cannot read its own store");
+      return absl::DataLossError("failed to read the local store");
   }
 }
 
 absl::StatusOr<kv::HashResponse> Node::FetchMemberHash(
     const group::CorruptionChecker::HashQuery& query) {
-  const auto& [member, revision, over] = query;
-  const auto is_cancelled = [&] { return stopping_.load() || over(); };
+  const auto& [member, revision, round_cancelled] = query;
+  const auto is_cancelled = [&] { return stopping_.load() || round_cancelled(); };
   if (member == self_.self) return HashStore(revision, is_cancelled);
   return peers::FetchHash({transport_.get(), member}, revision, kHashTimeout, is_cancelled);
 }

@@ -30,63 +30,76 @@ struct RawOptions {
 };
 
 void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
-  flags.Add("name", &options.name, "Human-readable name of this member");
-  flags.Add("data-dir", &options.data_dir, "Directory of log and state (default: <name>.synod)");
-  flags.Add("listen-client-urls", &raw.listen_client_urls, "URLs to serve clients on");
+  flags.Add("name", &options.name, "Human-readable name for this member");
+  flags.Add("data-dir", &options.data_dir, "Path to the data directory (default: <name>.synod)");
+  flags.Add("listen-client-urls", &raw.listen_client_urls,
+            "List of URLs to listen on for client traffic");
   flags.Add("advertise-client-urls", &raw.advertise_client_urls,
-            "URLs at which clients reach this member (default: the listen URLs)");
-  flags.Add("listen-peer-urls", &raw.listen_peer_urls, "URL to listen on for the other members");
+            "List of this member's client URLs to advertise (default: the listen URLs)");
+  flags.Add("listen-peer-urls", &raw.listen_peer_urls, "URL to listen on for peer traffic");
   flags.Add("initial-advertise-peer-urls", &raw.initial_advertise_peer_urls,
-            "URLs at which the other members reach this one (default: the listen URL)");
+            "List of this member's peer URLs to advertise to the rest of the cluster (default: the "
+            "listen URL)");
   flags.Add("listen-metrics-urls", &raw.listen_metrics_urls,
-            "More URLs for the pages that the client URLs have: /metrics, /health and so on "
+            "List of additional URLs to listen on for the /metrics and health endpoints "
             "(default: none)");
   flags.Add("initial-cluster", &raw.initial_cluster,
-            "All members, name=url,name=url (default: this one alone)");
-  flags.AddChoice(
-      "initial-cluster-state", &raw.initial_cluster_state, {"new", "existing"},
-      "\"existing\" joins a running cluster, or goes on with what the data directory holds");
+            "Initial cluster configuration for bootstrapping, as name=url,name=url (default: this "
+            "member only)");
+  flags.AddChoice("initial-cluster-state", &raw.initial_cluster_state, {"new", "existing"},
+                  "Initial cluster state; \"existing\" joins a running cluster or restarts from "
+                  "the data directory");
   flags.Add("initial-cluster-token", &options.initial_cluster_token,
-            "Tells clusters with equal URLs apart");
+            "Initial cluster token; distinguishes clusters that use the same URLs");
   flags.Add("heartbeat-interval", &options.heartbeat_interval,
-            "Time between two heartbeats of a leader");
+            "Interval between leader heartbeats");
   flags.Add("election-timeout", &options.election_timeout,
-            "Longest time without a heartbeat before a follower tries to lead");
-  flags.Add("snapshot-count", &options.snapshot_count,
-            "Applied slots after which the state is made durable and the log may be truncated");
-  flags.Add("quota-backend-bytes", &options.quota_backend_bytes,
-            "Size of the database at which writes are stopped (NOSPACE); 0 or less: no limit");
+            "Maximum time without a heartbeat before a follower starts an election");
+  flags.Add(
+      "snapshot-count", &options.snapshot_count,
+      "Number of applied slots that triggers a state flush, after which the log can be truncated");
+  flags.Add(
+      "quota-backend-bytes", &options.quota_backend_bytes,
+      "Raise the NOSPACE alarm when the database reaches this size; 0 or less means no limit");
   flags.Add("disk-reserve-bytes", &options.disk_reserve_bytes,
-            "Free space of the data directory's disk below which writes are stopped; 0: never");
-  flags.Add("max-log-bytes", &options.max_log_bytes,
-            "Size of the log above which a member that was away gets a snapshot instead");
+            "Raise the NOSPACE alarm when free space in the data directory falls below this size; "
+            "0 disables the check");
+  flags.Add(
+      "max-log-bytes", &options.max_log_bytes,
+      "Maximum log size retained for lagging members; beyond it they catch up from a snapshot");
   flags.Add("corrupt-check-time", &options.corrupt_check_time,
-            "Time between two comparisons of the members' data (alarm CORRUPT); 0: never");
+            "Interval between cluster corruption checks; 0 disables them");
   flags.AddChoice("auto-compaction-mode", &raw.auto_compaction_mode, {"periodic", "revision"},
-                  "What --auto-compaction-retention counts: time or revisions");
-  flags.Add("auto-compaction-retention", &raw.auto_compaction_retention,
-            "How much of the history stays readable: hours, a duration such as 30m, or revisions; "
-            "0: all of it");
+                  "Interpret --auto-compaction-retention as a duration (periodic) or a number of "
+                  "revisions (revision)");
+  flags.Add(
+      "auto-compaction-retention", &raw.auto_compaction_retention,
+      "History to retain: a number of hours, a duration such as 30m, or a number of revisions; "
+      "0 disables auto-compaction");
   flags.Add("watch-progress-notify-interval", &options.watch_progress_notify_interval,
-            "Time between two notices of progress to watchers that ask for them; at least 100ms");
+            "Interval between periodic watch progress notifications; at least 100ms");
   flags.Add("auth-token", &options.auth_token,
-            "How clients that have signed in are known: \"simple\", or "
+            "Authentication token type and options: \"simple\", or "
             "\"jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m\"");
-  flags.Add("auth-token-ttl", &options.auth_token_ttl, "Seconds until a simple token ends");
-  flags.Add("bcrypt-cost", &options.bcrypt_cost,
-            "Work for each hash of a password, from 4 to 31; each more takes twice the time");
-  flags.Add("host-whitelist", &options.host_whitelist,
-            "Host names that HTTP requests without TLS may use, separated by commas; * allows all");
+  flags.Add("auth-token-ttl", &options.auth_token_ttl, "Lifetime of simple tokens in seconds");
+  flags.Add(
+      "bcrypt-cost", &options.bcrypt_cost,
+      "bcrypt cost factor for hashing passwords, from 4 to 31; each increment doubles the time");
+  flags.Add(
+      "host-whitelist", &options.host_whitelist,
+      "Comma-separated list of host names accepted in HTTP requests without TLS; * allows all");
   flags.Add(
       "cors", &options.cors,
-      "Origins of web pages that may call the JSON gateway, separated by commas; * allows all");
-  flags.Add("max-txn-ops", &options.max_txn_ops, "Operations allowed in a transaction");
-  flags.Add("max-request-bytes", &options.max_request_bytes, "Size allowed for a client's request");
+      "Comma-separated list of origins allowed to call the JSON gateway (CORS); * allows all");
+  flags.Add("max-txn-ops", &options.max_txn_ops,
+            "Maximum number of operations permitted in a transaction");
+  flags.Add("max-request-bytes", &options.max_request_bytes,
+            "Maximum client request size in bytes");
   flags.AddChoice("log-level", &raw.log_level, {"debug", "info", "warn", "error"},
-                  "Lowest level that is logged; nothing is at debug");
-  flags.AddChoice("log-format", &raw.log_format, {"text", "json"}, "Format of log lines");
+                  "Minimum log level; debug is currently equivalent to info");
+  flags.AddChoice("log-format", &raw.log_format, {"text", "json"}, "Log output format");
   raw.client_tls.AddTo(flags, "clients");
-  raw.peer_tls.AddTo(flags, "the other members");
+  raw.peer_tls.AddTo(flags, "peers");
   raw.tls_policy.AddTo(flags);
 }
 
@@ -121,7 +134,7 @@ absl::Status ReadListeners(const RawOptions& raw, NodeOptions& options) {
   }
   auto peers = ReadUrls("listen-peer-urls", raw.listen_peer_urls);
   if (!peers.ok()) return peers.status();
-  if (peers->size() != 1) return FlagError("listen-peer-urls", "give exactly one URL");
+  if (peers->size() != 1) return FlagError("listen-peer-urls", "must be exactly one URL");
   options.listen_peer_url = peers->front();
   if (!raw.listen_metrics_urls.empty()) {
     auto metrics = ReadUrls("listen-metrics-urls", raw.listen_metrics_urls);
@@ -155,15 +168,14 @@ absl::Status ReadCluster(const RawOptions& raw, NodeOptions& options) {
       std::find_if(members->begin(), members->end(),
                    [&](const ClusterMember& member) { return member.name == options.name; });
   if (self == members->end()) {
-    return FlagError("initial-cluster",
-                     absl::StrCat("does not name this member, --name=", options.name));
+    return FlagError("initial-cluster", absl::StrCat("has no entry for --name=", options.name));
   }
   if (!raw.initial_advertise_peer_urls.empty() &&
       !std::is_permutation(advertised_urls->begin(), advertised_urls->end(),
                            self->peer_urls.begin(), self->peer_urls.end())) {
     return FlagError(
         "initial-cluster",
-        absl::StrCat("gives ", options.name, " the URLs ", JoinUrls(self->peer_urls),
+        absl::StrCat("lists ", options.name, " with URLs ", JoinUrls(self->peer_urls),
                      ", but --initial-advertise-peer-urls is ", JoinUrls(*advertised_urls)));
   }
   options.initial_cluster = *std::move(members);
@@ -179,7 +191,7 @@ absl::Status ReadTls(const RawOptions& raw, NodeOptions& options) {
     return status;
   }
   if (!clients_tls && !raw.client_tls.files.empty()) {
-    return FlagError("listen-client-urls", "has no https URL that --cert-file would be for");
+    return FlagError("listen-client-urls", "must include an https URL when --cert-file is set");
   }
   const bool listens_with_tls = options.listen_peer_url.scheme == "https";
   if (auto status =

@@ -28,7 +28,7 @@ absl::StatusOr<NodeOptions> ParseFlags(const std::vector<std::string>& flags) {
 }
 
 absl::Status AnnotateBackupError(const absl::Status& status) {
-  return {status.code(), absl::StrCat("the backup: ", status.message())};
+  return {status.code(), absl::StrCat("backup: ", status.message())};
 }
 
 absl::Status FillState(const backup::BoltFile& backup, const std::string& dir,
@@ -58,7 +58,7 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
   const std::string& dir = node->data_dir;
   if (const auto entries = env->List(dir); entries.ok() && !entries->empty()) {
     return absl::FailedPreconditionError(
-        absl::StrCat("--data-dir ", dir, " is not empty: name a new directory"));
+        absl::StrCat("--data-dir ", dir, " is not empty; specify a new directory"));
   }
   const absl::StatusOr<uint32_t> hash = backup::HashRecords(backup);
   if (!hash.ok()) return AnnotateBackupError(hash.status());

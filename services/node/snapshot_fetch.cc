@@ -24,7 +24,7 @@ constexpr absl::Duration kReaderPollInterval = absl::Milliseconds(5);
 }  // namespace
 
 absl::StatusOr<Slot> SnapshotReceiver::Fetch(peers::Callee sender, Slot at_least) {
-  if (cancelled()) return absl::CancelledError("the node stops");
+  if (cancelled()) return absl::CancelledError("the node is shutting down");
   if (auto status = Download(sender, at_least); !status.ok()) return status;
   return Install();
 }
@@ -80,7 +80,7 @@ absl::Status SnapshotReceiver::DownloadRemaining(
     if (!descriptor.ok()) return descriptor.status();
     if (descriptor->cluster != cluster_ || descriptor->slot < at_least ||
         (id != 0 && id != descriptor->id())) {
-      return absl::InvalidArgumentError("this is not the snapshot that was asked for");
+      return absl::InvalidArgumentError("received snapshot does not match the request");
     }
     id = descriptor->id();
     deps_.log->Info("fetching a snapshot")
@@ -98,7 +98,7 @@ absl::Status SnapshotReceiver::DownloadRemaining(
   };
   if (auto status = Call(sender, request, sink); !status.ok()) return status;
   if (download == nullptr || download->next()) {
-    return absl::UnavailableError("the sender ended before the end");
+    return absl::UnavailableError("snapshot stream ended prematurely");
   }
   return download->Finish();
 }
@@ -142,8 +142,9 @@ absl::Status SnapshotReceiver::ReplaceState(Slot slot) {
   auto state = OpenVerifiedState(deps_.directories->incoming_dir(), [this] { return cancelled(); });
   if (!state.ok()) return state.status();
   if (const Slot applied = (*state)->machine->applied(); applied != slot) {
-    return absl::DataLossError(absl::StrCat("the snapshot is said to be of slot ", slot.value(),
-                                            " and is of slot ", applied.value()));
+    return absl::DataLossError(absl::StrCat("snapshot slot mismatch: the descriptor has slot ",
+                                            slot.value(), ", the state has slot ",
+                                            applied.value()));
   }
   const Slot applied = deps_.applier->Pause();
   absl::Status status =

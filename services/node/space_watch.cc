@@ -41,7 +41,9 @@ void DiskSpaceMonitor::Poll() {
   if (read_failure != group::Failure::kNone || IsAlarmActive()) return;
   const std::string reason = LowSpaceReason();
   if (reason.empty()) return;
-  log_->Error("stopping writes for want of space: make room, then disarm the alarm")
+  log_->Error(
+          "low on space; raising NOSPACE alarm to stop writes; free up space, then run 'etcdctl "
+          "alarm disarm'")
       .With("why", reason);
   AwaitResult<group::ProposeOutcome>([&](auto done) {
     backend_->Propose({kv::AlarmRequest{.action = kv::AlarmAction::kActivate,
@@ -55,18 +57,20 @@ std::string DiskSpaceMonitor::LowSpaceReason() {
   if (limits_.quota_bytes > 0) {
     const uint64_t size = backend_->Size().bytes;
     if (size >= limits_.quota_bytes) {
-      return absl::StrCat("the database has ", size, " bytes of ", limits_.quota_bytes, " allowed");
+      return absl::StrCat("database size (", size, " bytes) has reached --quota-backend-bytes (",
+                          limits_.quota_bytes, ")");
     }
   }
-  if (probes_.log_low_on_space()) return "the log cannot make its next segment";
+  if (probes_.log_low_on_space()) return "cannot allocate the next log segment";
   if (limits_.reserve_bytes == 0) return "";
   const auto free = probes_.free_bytes();
   if (!free.ok()) {
-    log_->Warn("cannot watch the free space").With("error", free.status().message());
+    log_->Warn("failed to check free disk space").With("error", free.status().message());
     return "";
   }
   if (*free >= limits_.reserve_bytes) return "";
-  return absl::StrCat(*free, " bytes are free, the reserve is ", limits_.reserve_bytes);
+  return absl::StrCat("free disk space (", *free, " bytes) is below --disk-reserve-bytes (",
+                      limits_.reserve_bytes, ")");
 }
 
 bool DiskSpaceMonitor::IsAlarmActive() const {

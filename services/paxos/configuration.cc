@@ -20,11 +20,11 @@ bool ById(const ConfigMember& a, const ConfigMember& b) {
 const char* ValidateMembers(const std::vector<ConfigMember>& members) {
   size_t voters = 0;
   for (size_t i = 0; i < members.size(); ++i) {
-    if (!members[i].id) return "a member has no id";
-    if (i > 0 && !ById(members[i - 1], members[i])) return "members are not ascending by id";
+    if (!members[i].id) return "member ID is zero";
+    if (i > 0 && !ById(members[i - 1], members[i])) return "member IDs are not strictly increasing";
     voters += members[i].voter ? 1 : 0;
   }
-  if (voters == 0) return "nobody votes";
+  if (voters == 0) return "no voting members";
   if (voters > Configuration::kMaxVoters) return "too many voters";
   return members.size() > Configuration::kMaxMembers ? "too many members" : nullptr;
 }
@@ -84,7 +84,8 @@ absl::StatusOr<Configuration> Configuration::Parse(absl::string_view bytes) {
     cluster_uuid = ClusterUuid(high, reader.Fixed<uint64_t>());
     if (!cluster_uuid) return absl::InvalidArgumentError("configuration: nil cluster UUID");
   }
-  if (!reader.done()) return absl::InvalidArgumentError("configuration: not its exact bytes");
+  if (!reader.done())
+    return absl::InvalidArgumentError("configuration: truncated or has trailing bytes");
   if (const char* error = ValidateMembers(members)) {
     return absl::InvalidArgumentError(std::string("configuration: ") + error);
   }
@@ -129,8 +130,7 @@ std::vector<ConfigurationHistory::Epoch>::const_iterator ConfigurationHistory::B
   const auto later =
       std::upper_bound(epochs_.begin(), epochs_.end(), chosen_through.next(),
                        [](Slot slot, const Epoch& epoch) { return slot < epoch.effective_from; });
-  SYNOD_CHECK(later != epochs_.begin())
-      << "no configuration governs slot " << chosen_through.next();
+  SYNOD_CHECK(later != epochs_.begin()) << "no configuration for slot " << chosen_through.next();
   return std::prev(later);
 }
 
@@ -212,7 +212,7 @@ absl::StatusOr<ConfigurationHistory> ConfigurationHistory::Parse(absl::string_vi
   };
   if (!reader.done() || std::adjacent_find(history.epochs_.begin(), history.epochs_.end(),
                                            std::not_fn(in_order)) != history.epochs_.end()) {
-    return absl::InvalidArgumentError("configuration history: not its exact bytes");
+    return absl::InvalidArgumentError("configuration history: malformed encoding");
   }
   return history;
 }

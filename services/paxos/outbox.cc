@@ -14,7 +14,7 @@ void Outbox::Send(NodeId to, MessageBody body) {
 
 void Outbox::SendAfterSync(NodeId to, MessageBody body) {
   if (to == self_) {
-    SYNOD_CHECK(Syncing()) << "nothing would deliver it";
+    SYNOD_CHECK(Syncing()) << "a message to self requires a pending sync";
     self_messages_.push_back({CoveringToken(), std::move(body)});
     return;
   }

@@ -40,7 +40,7 @@ void Replica::Core::MaybeSendGreetings() {
   if (now_ % static_cast<uint64_t>(options_.heartbeat_ticks) != 0) return;
   for (const NodeId peer : incarnations_.UnacknowledgedVoters(history_)) {
     // "I know you" only when that is durable.
-    outbox_.SendAfterSync(peer, incarnations_.MakeGreeting(peer, /*answer_wanted=*/true));
+    outbox_.SendAfterSync(peer, incarnations_.MakeGreeting(peer, /*response_wanted=*/true));
   }
 }
 
@@ -52,7 +52,7 @@ void Replica::Core::On(NodeId from, const Greeting& greeting) {
   MaybeEnableVoting();
   // "I know you" and "I may vote" only when that is durable.
   if (greeting.response_wanted) {
-    outbox_.SendAfterSync(from, incarnations_.MakeGreeting(from, /*answer_wanted=*/false));
+    outbox_.SendAfterSync(from, incarnations_.MakeGreeting(from, /*response_wanted=*/false));
   }
 }
 

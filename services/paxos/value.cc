@@ -34,7 +34,7 @@ Value Value::OfCommands(const std::vector<Command>& commands) {
   const CommandKind kind = commands[0].kind;
   size_t size = 1;
   for (const Command& command : commands) {
-    SYNOD_CHECK(command.kind == kind) << "two kinds in one value";
+    SYNOD_CHECK(command.kind == kind) << "mixed command kinds in one value";
     size += kCommandOverhead + command.payload.size();
   }
   SYNOD_CHECK(kind == CommandKind::kRequest || commands.size() == 1);
@@ -51,22 +51,23 @@ Value Value::OfCommands(const std::vector<Command>& commands) {
 }
 
 absl::StatusOr<Value> Value::Parse(std::string bytes) {
-  if (bytes.empty()) return absl::InvalidArgumentError("value: no kind byte");
+  if (bytes.empty()) return absl::InvalidArgumentError("value: missing kind byte");
   switch (static_cast<Kind>(bytes[0])) {
     case Kind::kNoOp:
-      if (bytes.size() != 1) return absl::InvalidArgumentError("value: no-op with a body");
+      if (bytes.size() != 1) return absl::InvalidArgumentError("value: no-op has a payload");
       return Value();
     case Kind::kConfiguration: {
       ByteReader reader(absl::string_view(bytes).substr(1));
       ReadCommand(reader);
-      if (!reader.done()) return absl::InvalidArgumentError("value: not one configuration change");
+      if (!reader.done())
+        return absl::InvalidArgumentError("value: expected exactly one configuration change");
       return Value(std::move(bytes));
     }
     case Kind::kCommands: {
       ByteReader reader(absl::string_view(bytes).substr(1));
       if (reader.remaining().empty()) return absl::InvalidArgumentError("value: empty batch");
       while (reader.ok() && !reader.remaining().empty()) ReadCommand(reader);
-      if (!reader.ok()) return absl::InvalidArgumentError("value: a command is cut short");
+      if (!reader.ok()) return absl::InvalidArgumentError("value: truncated command");
       return Value(std::move(bytes));
     }
   }

@@ -11,7 +11,7 @@ namespace {
 template <class... Reason>
 absl::Status HelloRejected(NodeId self, const Reason&... reason) {
   return absl::FailedPreconditionError(
-      absl::StrCat("node ", absl::Hex(self.value()), " rejects the connection: ", reason...));
+      absl::StrCat("node ", absl::Hex(self.value()), " rejected the connection: ", reason...));
 }
 
 absl::Status CheckHelloIdentity(const PeerTransportOptions& options,

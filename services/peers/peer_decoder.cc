@@ -23,7 +23,7 @@ class Decoder {
 
   Ballot RequiredBallot(const wire::Ballot& in, const char* field) {
     const Ballot ballot{in.round(), NodeId(in.node())};
-    if (!ballot || !ballot.node || in.round() >= kLimit) Fail(field, "is no ballot");
+    if (!ballot || !ballot.node || in.round() >= kLimit) Fail(field, "is not a valid ballot");
     return ballot;
   }
   Ballot OptionalBallot(const wire::Ballot& in, const char* field) {
@@ -40,7 +40,7 @@ class Decoder {
     return last = slot;
   }
   Slot OptionalSlot(uint64_t in, const char* field) {
-    if (in >= kLimit) Fail(field, "is absurdly large");
+    if (in >= kLimit) Fail(field, "is out of range");
     return Slot(in);
   }
   Value TakeValue(std::string* in, const char* field) {
@@ -117,7 +117,7 @@ paxos::Learned Decoder::Learned(wire::Learned& in) {
   for (wire::ChosenValue& element : *in.mutable_values()) {
     const Slot slot = RequiredSlot(element.slot(), "learned.values.slot");
     Require(out.values.empty() || slot == out.values.back().slot.next(), "learned.values.slot",
-            "is not the one after its predecessor");
+            "is not contiguous");
     out.values.push_back({slot, TakeValue(element.mutable_value(), "learned.values.value")});
   }
   return out;

@@ -83,7 +83,7 @@ void PeerLink::Retire() {
   SetQueueOpen(false);
   if (open_ != nullptr) {
     open_->Retire();
-    reporter_.Update(absl::UnavailableError("it is no longer a member"), deps_.loop->now());
+    reporter_.Update(absl::UnavailableError("the peer is no longer a member"), deps_.loop->now());
   }
   reporter_.Stop();
 }

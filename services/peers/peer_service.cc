@@ -67,7 +67,7 @@ void PeerService::QueryLeases(const IncomingCall& call) const {
   const auto& encoded = call.request.leases().queries();
   if (static_cast<size_t>(encoded.size()) > kMaxLeaseQueries) {
     return call.respond(absl::InvalidArgumentError(absl::StrCat(
-        "the request names ", encoded.size(), " leases; the limit is ", kMaxLeaseQueries)));
+        "the request contains ", encoded.size(), " leases; the limit is ", kMaxLeaseQueries)));
   }
   std::vector<group::LeaseQuery> queries;
   for (const paxos::v1::LeaseQuery& query : encoded) {
@@ -95,9 +95,9 @@ void PeerService::RunOn(WorkPool& pool, BlockingMethod method,
 PeerService::Result PeerService::HashStore(const IncomingCall& call) const {
   const paxos::v1::HashStoreRequest& request = call.request.hash_store();
   if (request.form() != kv::kHashVersion) {
-    return absl::FailedPreconditionError(absl::StrCat("hash of form ", request.form(),
-                                                      ", this node makes form ", kv::kHashVersion,
-                                                      "; run the same release on all nodes"));
+    return absl::FailedPreconditionError(absl::StrCat(
+        "hash format mismatch: requested version ", request.form(), ", this node uses version ",
+        kv::kHashVersion, "; run the same release on all nodes"));
   }
   const auto hash = options_.hash_store(request.revision(), [&] { return call.cancelled.load(); });
   if (!hash.ok()) return hash.status();

@@ -137,7 +137,7 @@ class LoopPeerTransport final : public PeerTransport {
         if (link->connection() != nullptr && link->connection()->serving()) {
           retired_.push_back(std::move(link));
         } else {
-          DeleteLink(std::move(link), absl::UnavailableError("the members have changed"));
+          DeleteLink(std::move(link), absl::UnavailableError("the membership has changed"));
         }
       }
       if (!retired_.empty()) PollRetiredLinks();

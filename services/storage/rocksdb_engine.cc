@@ -247,14 +247,14 @@ absl::Status OpenError(const rocksdb::Status& status, const std::string& dir) {
   // The system's refusal, or RocksDB's own when the other owner is in this process.
   if (status.IsIOError() && (absl::StrContains(text, "Resource temporarily unavailable") ||
                              absl::StrContains(text, "lock hold by current process"))) {
-    return absl::FailedPreconditionError(
-        absl::StrCat("engine: ", dir, " is already open: stop the process that has it or choose ",
-                     "another data directory (", text, ")"));
+    return absl::FailedPreconditionError(absl::StrCat(
+        "engine: ", dir, " is already open; stop the process that is using it or choose ",
+        "another data directory (", text, ")"));
   }
   if (status.IsInvalidArgument()) {
     return absl::FailedPreconditionError(absl::StrCat(
-        "engine: ", dir, " has a layout that this program does not know; run the program that ",
-        "wrote it (", text, ")"));
+        "engine: ", dir, " has an unsupported layout; use the Synod version that created it (",
+        text, ")"));
   }
   return FromRocksdb(status, absl::StrCat("open ", dir));
 }

@@ -50,19 +50,19 @@ absl::StatusOr<SnapshotDescriptor> SnapshotDescriptor::Parse(absl::string_view b
   snapshot.cluster = ClusterId(reader.Fixed<uint64_t>());
   snapshot.slot = Slot(reader.Fixed<uint64_t>());
   const auto count = reader.Fixed<uint32_t>();
-  if (count > kMaxSnapshotFiles) return InvalidDescriptorError("it has too many files");
+  if (count > kMaxSnapshotFiles) return InvalidDescriptorError("too many files");
   for (uint32_t i = 0; i < count && reader.ok(); ++i) {
     SnapshotFile file;
     file.name = std::string(reader.Bytes());
     file.bytes = reader.Fixed<uint64_t>();
     file.checksum = reader.Fixed<uint64_t>();
-    if (!IsValidFileName(file.name)) return InvalidDescriptorError("a file has an impossible name");
+    if (!IsValidFileName(file.name)) return InvalidDescriptorError("invalid file name");
     if (!snapshot.files.empty() && file.name <= snapshot.files.back().name) {
-      return InvalidDescriptorError("its files are not in order");
+      return InvalidDescriptorError("files are not sorted by name");
     }
     snapshot.files.push_back(std::move(file));
   }
-  if (!reader.done()) return InvalidDescriptorError("it does not end where its files do");
+  if (!reader.done()) return InvalidDescriptorError("truncated or has trailing bytes");
   return snapshot;
 }
 
@@ -83,8 +83,8 @@ absl::StatusOr<SnapshotDescriptor> DescribeSnapshot(Env* env, const std::string&
   const auto names = env->List(dir);
   if (!names.ok()) return names.status();
   if (names->size() > kMaxSnapshotFiles) {
-    return absl::ResourceExhaustedError(
-        absl::StrCat("snapshot ", dir, ": ", names->size(), " files are too many to send"));
+    return absl::ResourceExhaustedError(absl::StrCat(
+        "snapshot ", dir, ": too many files (", names->size(), ", limit ", kMaxSnapshotFiles, ")"));
   }
   SnapshotDescriptor snapshot{cluster, slot, {}};
   for (const std::string& name : *names) {
@@ -107,7 +107,7 @@ absl::StatusOr<std::string> ReadSnapshotChunk(Env* env, const std::string& dir,
                                               uint64_t offset, size_t max_bytes) {
   if (file >= snapshot.files.size() || offset >= snapshot.files[file].bytes) {
     return absl::OutOfRangeError(
-        absl::StrCat("snapshot ", dir, ": there is no file ", file, " with an offset ", offset));
+        absl::StrCat("snapshot ", dir, ": file ", file, ", offset ", offset, " is out of range"));
   }
   const SnapshotFile& entry = snapshot.files[file];
   const uint64_t size = std::min<uint64_t>(
@@ -117,7 +117,7 @@ absl::StatusOr<std::string> ReadSnapshotChunk(Env* env, const std::string& dir,
   if (!opened.ok()) return opened.status();
   auto chunk = (*opened)->ReadAt(offset, size);
   if (chunk.ok() && chunk->size() != size) {
-    return absl::DataLossError(absl::StrCat(path, ": the file has become shorter"));
+    return absl::DataLossError(absl::StrCat(path, ": unexpected end of file"));
   }
   return chunk;
 }
@@ -129,7 +129,7 @@ absl::StatusOr<uint64_t> ChecksumOfFile(const File& file, uint64_t bytes) {
   for (uint64_t at = 0; at < bytes;) {
     const auto chunk = file.ReadAt(at, std::min<uint64_t>(kMaxSnapshotChunkBytes, bytes - at));
     if (!chunk.ok()) return chunk.status();
-    if (chunk->empty()) return absl::DataLossError("the file has become shorter");
+    if (chunk->empty()) return absl::DataLossError("unexpected end of file");
     XXH3_64bits_update(state.get(), chunk->data(), chunk->size());
     at += chunk->size();
   }

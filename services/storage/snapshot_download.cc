@@ -29,16 +29,16 @@ std::optional<SnapshotPosition> SnapshotDownload::next() const {
 absl::Status SnapshotDownload::Write(uint64_t snapshot_id, const SnapshotPosition& at,
                                      absl::string_view bytes) {
   if (snapshot_id != snapshot().id()) {
-    return absl::InvalidArgumentError("snapshot: the bytes are of another snapshot");
+    return absl::InvalidArgumentError("snapshot: chunk belongs to a different snapshot");
   }
   if (next() != at) {
-    return absl::InvalidArgumentError(absl::StrCat("snapshot: bytes of file ", at.file, ", offset ",
-                                                   at.offset, ", where others are wanted"));
+    return absl::InvalidArgumentError(
+        absl::StrCat("snapshot: unexpected chunk at file ", at.file, ", offset ", at.offset));
   }
   if (bytes.empty() || bytes.size() > file().bytes - position_.offset) {
-    return absl::InvalidArgumentError(absl::StrCat("snapshot: ", bytes.size(), " bytes for ",
-                                                   file().name, ", which lacks ",
-                                                   file().bytes - position_.offset));
+    return absl::InvalidArgumentError(absl::StrCat("snapshot: invalid chunk size ", bytes.size(),
+                                                   " for ", file().name, "; expected 1 to ",
+                                                   file().bytes - position_.offset, " bytes"));
   }
   if (open_ == nullptr) {
     auto created = env_->CreateZeroed(Path(file()), 0);
@@ -63,15 +63,15 @@ absl::Status SnapshotDownload::CompleteFile() {
   if (absl::Status status = env_->Remove(Path(file())); !status.ok()) return status;
   if (!checksum.ok()) return checksum.status();
   if (!synced.ok()) return synced;
-  return absl::DataLossError(
-      absl::StrCat("snapshot: ", file().name, " does not match its checksum; it is fetched again"));
+  return absl::DataLossError(absl::StrCat(
+      "snapshot: ", file().name, " does not match its checksum; it will be downloaded again"));
 }
 
 // Moves on to the first file that has to be fetched. Of a file that is not whole nothing is kept:
 // it cannot be told how much of it is right.
 absl::Status SnapshotDownload::SkipCompleteFiles() {
   for (; position_.file < snapshot().files.size(); ++position_.file) {
-    if (cancelled_()) return absl::CancelledError("snapshot: the download is cancelled");
+    if (cancelled_()) return absl::CancelledError("snapshot: download cancelled");
     const auto valid = HasValidFile(file());
     if (!valid.ok()) return valid.status();
     if (*valid) continue;

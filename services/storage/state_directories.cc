@@ -73,11 +73,10 @@ absl::Status StateDirectories::Load() {
 }
 
 absl::Status StateDirectories::ControlFileError(absl::string_view condition) const {
-  return absl::DataLossError(absl::StrCat(root_, "/", kControl, " is ", condition,
-                                          ", so it is not known which state is the right one; if ",
-                                          "the other members are healthy, remove it together with ",
-                                          Path(0), " and ", Path(1),
-                                          ": this member then fetches the state from them"));
+  return absl::DataLossError(absl::StrCat(
+      root_, "/", kControl, " is ", condition, ", so the active state directory is unknown; if ",
+      "the other members are healthy, remove this file, ", Path(0), " and ", Path(1),
+      ", then restart to fetch the state from a peer"));
 }
 
 std::string StateDirectories::Path(size_t index) const {

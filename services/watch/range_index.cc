@@ -88,7 +88,7 @@ IndexedRange* RangeIndex::Insert(IndexedRange* tree, IndexedRange* range) {
 }
 
 IndexedRange* RangeIndex::Erase(IndexedRange* tree, const IndexedRange* range) {
-  SYNOD_CHECK(tree != nullptr) << "a range that is not in the index";
+  SYNOD_CHECK(tree != nullptr) << "range is not in the index";
   if (tree == range) return Join(tree->left_, tree->right_);
   IndexedRange*& side = Less(*range, *tree) ? tree->left_ : tree->right_;
   side = Erase(side, range);

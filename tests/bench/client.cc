@@ -60,7 +60,7 @@ void ClientConnection::OnStreamClosed() {
 
 // After a GOAWAY, once the last call has ended: outside of the session's callbacks.
 void ClientConnection::OnFlush() {
-  if (!ready_ && streams_ == 0 && session_ != nullptr) session_->Close("the server said goodbye");
+  if (!ready_ && streams_ == 0 && session_ != nullptr) session_->Close("received GOAWAY");
 }
 
 void ClientConnection::OnSessionClosed(absl::string_view reason) {

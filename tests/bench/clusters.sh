@@ -42,7 +42,7 @@ start_cluster() { # start_cluster SIDE COUNT: with no data; stops the one that t
   [ "$side" = synod ] && port=47 || port=48
   for ((i = 1; i <= count; i++)); do
     (exec 3<> "/dev/tcp/127.0.0.1/$port${i}1") 2> /dev/null &&
-      fail "another program listens on port $port${i}1, which $side needs"
+      fail "port $port${i}1, needed by $side, is already in use"
     cluster+=${cluster:+,}m$i=http://127.0.0.1:$port${i}1
   done
   members[$side]=
@@ -75,7 +75,7 @@ await() { # await ADDRESSES: until the cluster behind them takes writes
       > /dev/null 2>&1 && return
     sleep 0.5
   done
-  fail "nothing serves at $1 after $attempt attempts: $(tail -qn 1 "$work"/*.log)"
+  fail "$1 is not serving after $attempt attempts: $(tail -qn 1 "$work"/*.log)"
 }
 
 leader_of() { # leader_of SIDE: its address

@@ -28,7 +28,7 @@ for argument in "$@"; do
     --seconds=*) seconds=${argument#*=} ;;
     --keys=*) max_keys=${argument#*=} ;;
     --output=*) output=${argument#*=} ;;
-    *) echo "compare.sh: '$argument' is not --quick, --seconds=N, --keys=N or --output=FOLDER" >&2 && exit 1 ;;
+    *) echo "compare.sh: unknown argument '$argument'; allowed: --quick, --seconds=N, --keys=N, --output=DIR" >&2 && exit 1 ;;
   esac
 done
 
@@ -37,7 +37,7 @@ fail() {
   exit 1
 }
 for program in synod-node synod-balancer synod-bench bench-plot watch-bench; do
-  [ -x "$bin/$program" ] || fail "$bin/$program is missing: deploy/build.sh release"
+  [ -x "$bin/$program" ] || fail "$bin/$program is missing; run deploy/build.sh release"
 done
 "$root/deploy/packages.sh" bench
 PATH=$PATH:$root/build/peers/usr/bin:$root/build/peers/usr/sbin:/usr/sbin
@@ -115,7 +115,7 @@ one_round() { # one_round NUMBER
     for side in synod-balancer haproxy nginx; do
       [ $side = synod-balancer ] && cluster=synod || cluster=etcd
       # shellcheck disable=SC2086
-      measure "door-$load" $side $cluster "$round" "${addresses[$side]}" \
+      measure "proxy-$load" $side $cluster "$round" "${addresses[$side]}" \
         "--duration=${seconds}s" --fill=false "--operation=$load" $many
     done
   done
@@ -198,15 +198,15 @@ stop ${proxies[synod-balancer]} ${proxies[haproxy]} ${proxies[nginx]%% *} ${prox
 
 # shellcheck disable=SC2086 # The flags are words.
 {
-  log "growth with connections"
+  log "scaling with connection count"
   for count in 1 8 64 256; do
     growth connections $count "--connections=$count" "--in-flight=$((256 / count))"
   done
-  log "growth with the size of values"
+  log "scaling with value size"
   for bytes in $value_sizes; do
     growth bytes $bytes "--value-bytes=$bytes" --keys=1000 --first-key=200000 $many
   done
-  log "growth with members"
+  log "scaling with member count"
   growth members 3 $many
   for count in $member_counts; do
     start_cluster synod $count
@@ -217,7 +217,7 @@ stop ${proxies[synod-balancer]} ${proxies[haproxy]} ${proxies[nginx]%% *} ${prox
 start_cluster synod 3
 start_cluster etcd 3
 for ((keys = 1000; keys <= max_keys; keys *= 10)); do
-  log "growth with keys: $keys"
+  log "scaling with key count: $keys"
   # shellcheck disable=SC2086
   growth keys $keys "--keys=$keys" --value-bytes=256 $many
 done

@@ -104,7 +104,7 @@ void Run(const std::string& dir, uint64_t keys) {
   Bench bench(dir);
   const auto any = [&] { return bench.random().Below(keys); };
   uint64_t serial = 0;
-  bench.Puts("new keys, rising", keys, [&] { return serial++; });
+  bench.Puts("new keys, sequential", keys, [&] { return serial++; });
   bench.Puts("overwrites of 10000 keys, cached", keys, [&] { return bench.random().Below(10000); });
   bench.Puts("overwrites of all keys, cached", keys, any);
   bench.Puts("overwrites of all keys, cached again", keys, any);
@@ -125,7 +125,7 @@ void Run(const std::string& dir, uint64_t keys) {
   });
   bench.Reads("all keys, count only", 5,
               [&] { return RangeRequest{.key = "/", .range_end = "0", .count_only = true}; });
-  bench.Reads("500 of all keys, and their number", 100,
+  bench.Reads("first 500 keys, with total count", 100,
               [&] { return RangeRequest{.key = "/", .range_end = "0", .limit = 500}; });
   bench.DeleteAll();
 }
@@ -135,12 +135,12 @@ void Run(const std::string& dir, uint64_t keys) {
 
 int main(int argc, char** argv) {
   if (argc < 2 || argc > 3 || std::filesystem::exists(argv[1])) {
-    std::fprintf(stderr, "usage: kv-apply-bench DIR [KEYS], where DIR does not exist yet\n");
+    std::fprintf(stderr, "usage: kv-apply-bench DIR [KEYS], where DIR must not exist\n");
     return 1;
   }
   const uint64_t keys = argc == 3 ? std::strtoull(argv[2], nullptr, 10) : 200000;
   if (keys < 10000) {
-    std::fprintf(stderr, "kv-apply-bench: KEYS is a number, at least 10000\n");
+    std::fprintf(stderr, "kv-apply-bench: KEYS must be at least 10000\n");
     return 1;
   }
   synod::kv::Run(argv[1], keys);

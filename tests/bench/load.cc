@@ -55,7 +55,7 @@ absl::Status PutAllKeys(const LoadOptions& options, const Endpoint& endpoint, Tl
   worker.Run();
   if (worker.failures().empty()) return absl::OkStatus();
   return absl::UnavailableError(absl::StrCat(
-      "cannot put the keys to read at ", endpoint.name, ": ", worker.failures().begin()->first,
+      "failed to preload keys at ", endpoint.name, ": ", worker.failures().begin()->first,
       worker.ended() == 0 ? "; is a cluster running there?" : ""));
 }
 

@@ -191,7 +191,7 @@ TEST_F(LoadTest, GroupsFailuresByStatus) {
 
 TEST_F(LoadTest, ResponseWithoutKeyIsFailure) {
   behavior_.empty = true;
-  EXPECT_THAT(RunGets(10)->failures(), ElementsAre(Pair("the answer lacks keys", 10)));
+  EXPECT_THAT(RunGets(10)->failures(), ElementsAre(Pair("response is missing keys", 10)));
 }
 
 TEST_F(LoadTest, ReconnectsAfterConnectionLoss) {

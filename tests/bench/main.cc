@@ -54,7 +54,7 @@ absl::Status CheckNumbers(const LoadOptions& load) {
         absl::StrCat("--", flag, " is ", value, "; it must be at least ", minimum));
   }
   if (load.duration <= absl::ZeroDuration())
-    return absl::InvalidArgumentError("--duration must be more than 0s");
+    return absl::InvalidArgumentError("--duration must be greater than 0s");
   for (const WeightedOperation& share : load.mix) {
     if ((share.operation == Operation::kRange && data.range_keys > data.keys) ||
         (share.operation == Operation::kTxn && data.txn_puts > data.keys)) {
@@ -71,7 +71,7 @@ absl::Status Complete(Settings& settings) {
   load.rate = settings.rate;
   if (settings.operation == "mixed") {
     if (settings.read_percent < 1 || settings.read_percent > 99) {
-      return absl::InvalidArgumentError("--read-percent must be 1 to 99");
+      return absl::InvalidArgumentError("--read-percent must be between 1 and 99");
     }
     settings.operation =
         absl::StrCat("get=", settings.read_percent, ",put=", 100 - settings.read_percent);
@@ -82,7 +82,7 @@ absl::Status Complete(Settings& settings) {
   load.mix = *mix;
   for (const absl::string_view text : absl::StrSplit(settings.processes, ',', absl::SkipEmpty())) {
     if (!absl::SimpleAtoi(text, &load.processes.emplace_back())) {
-      return absl::InvalidArgumentError(absl::StrCat("--processes: '", text, "' is no number"));
+      return absl::InvalidArgumentError(absl::StrCat("--processes: '", text, "' is not a number"));
     }
   }
   load.threads = std::min(load.threads, load.connections);
@@ -136,30 +136,32 @@ int Run(const Settings& settings) {
 int Main(int argc, char** argv) {
   Settings settings;
   LoadOptions& load = settings.load;
-  Flags flags("synod-bench", "SYNOD_BENCH", "Puts load on an etcd v3 KV service and measures it.");
-  flags.Add("endpoints", &settings.endpoints, "host:port,... ; connections go round them");
+  Flags flags("synod-bench", "SYNOD_BENCH",
+              "Load generator and benchmark for an etcd v3 KV service.");
+  flags.Add("endpoints", &settings.endpoints,
+            "Comma-separated host:port list; connections are assigned round-robin");
   flags.Add("trusted-ca-file", &load.trusted_ca,
-            "Who signs the servers' certificates; with it the connections speak TLS");
+            "PEM file with the CA that signs the server certificates; enables TLS");
   flags.Add("operation", &settings.operation,
-            "put, get, serializable-get, range, txn, mixed (of gets and puts), or several with "
-            "their weights: get=8,put=1,range=1");
-  flags.Add("read-percent", &settings.read_percent, "Share of linearizable gets in mixed");
-  flags.Add("connections", &load.connections, "HTTP/2 connections in all");
+            "put, get, serializable-get, range, txn, mixed (gets and puts), or a weighted list "
+            "such as get=8,put=1,range=1");
+  flags.Add("read-percent", &settings.read_percent,
+            "Percentage of linearizable gets for --operation=mixed");
+  flags.Add("connections", &load.connections, "Total number of HTTP/2 connections");
   flags.Add("in-flight", &load.in_flight, "Calls in flight per connection");
   flags.Add("threads", &load.threads, "Client threads");
-  flags.Add("rate", &settings.rate,
-            "Calls per second, due whether or not the server keeps up; 0: closed loop");
-  flags.Add("warmup", &load.warmup, "Not measured");
-  flags.Add("duration", &load.duration, "Measured");
+  flags.Add("rate", &settings.rate, "Target calls per second (open loop); 0 means closed loop");
+  flags.Add("warmup", &load.warmup, "Warm-up time before the measurement");
+  flags.Add("duration", &load.duration, "Duration of the measurement");
   flags.Add("first-key", &load.dataset.first_key, "Number of the first key");
-  flags.Add("keys", &load.dataset.keys, "Distinct keys, drawn evenly");
+  flags.Add("keys", &load.dataset.keys, "Number of distinct keys, chosen uniformly");
   flags.Add("value-bytes", &load.dataset.value_bytes, "Size of each value");
-  flags.Add("range-keys", &load.dataset.range_keys, "Keys that a range reads");
-  flags.Add("txn-puts", &load.dataset.txn_puts, "Puts of one transaction");
+  flags.Add("range-keys", &load.dataset.range_keys, "Keys per range request");
+  flags.Add("txn-puts", &load.dataset.txn_puts, "Puts per transaction");
   flags.Add("fill", &load.fill, "Put every key before the measurement");
   flags.Add("processes", &settings.processes,
-            "PID,... on this machine, whose processor time per call is measured");
-  flags.AddChoice("format", &settings.format, {"text", "json"}, "Of the result");
+            "Comma-separated local PIDs whose CPU time per call is measured");
+  flags.AddChoice("format", &settings.format, {"text", "json"}, "Output format");
   flags.Add("json", &settings.json, "File for the result as JSON");
   flags.Add("svg", &settings.svg, "File for a plot of latency by percentile");
 

@@ -9,18 +9,18 @@ PATH=$PATH:/usr/local/go/bin
 
 build() {
   command -v go > /dev/null || return 1
-  echo "building the newest etcd, which takes some minutes" >&2
+  echo "building the newest etcd, which takes a few minutes" >&2
   rm -rf "$dir"
   mkdir -p "$dir"
   # A module of our own: its go.mod replaces parts of itself, which "go install" refuses.
   (cd "$dir" && go mod init peer && go get $module@latest && go build -o etcd.new $module) \
-    > "$dir/log" 2>&1 || { echo "that failed: $(tail -n 1 "$dir/log")" >&2; return 1; }
+    > "$dir/log" 2>&1 || { echo "build failed: $(tail -n 1 "$dir/log")" >&2; return 1; }
   mv "$dir/etcd.new" "$dir/etcd"
 }
 
 if [ -x "$dir/etcd" ] || build; then
   echo "$dir/etcd"
 else
-  echo "taking Debian's etcd instead" >&2
+  echo "falling back to Debian's etcd" >&2
   PATH=$PATH:$root/build/peers/usr/bin command -v etcd
 fi

@@ -28,7 +28,7 @@ Axis ToAxis(const nlohmann::json& json) {
 int Main() {
   const auto json = nlohmann::json::parse(std::cin, nullptr, /*allow_exceptions=*/false);
   if (!json.is_object()) {
-    std::cerr << "bench-plot: standard input is no JSON object\n";
+    std::cerr << "bench-plot: standard input is not a JSON object\n";
     return 1;
   }
   Plot plot{json.at("title").get<std::string>(), ToAxis(json.at("x")), ToAxis(json.at("y")), {}};

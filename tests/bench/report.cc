@@ -64,12 +64,12 @@ std::string ToText(const LoadResult& result) {
     for (const auto& [name, latency] : operations) AppendLatency(name, *latency, &text);
   }
   for (const auto& [pid, time] : result.cpu_time_per_call) {
-    absl::StrAppendFormat(&text, "processor %.1f us a call in process %d\n",
+    absl::StrAppendFormat(&text, "cpu       %.1f us per call in process %d\n",
                           absl::ToDoubleMicroseconds(time), pid);
   }
   if (result.not_started > 0) {
     absl::StrAppendFormat(&text,
-                          "behind    %d calls were due and never started: more --connections or a "
+                          "behind    %d scheduled calls never started; raise --connections or "
                           "lower --rate\n",
                           result.not_started);
   }
@@ -94,7 +94,7 @@ std::string ToJson(const LoadResult& result) {
 }
 
 Plot LatencyPlot(const LoadResult& result) {
-  Plot plot{.title = absl::StrFormat("Latency at %.0f calls a second", result.CallsPerSecond()),
+  Plot plot{.title = absl::StrFormat("Latency at %.0f calls per second", result.CallsPerSecond()),
             .x = {"percentile", Scale::kPercentile},
             .y = {"milliseconds", Scale::kLogarithmic},
             .series = {}};

@@ -57,7 +57,7 @@ class ResponseCounter {
     awaited_ += more;
     const auto reached = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS { return count_ >= awaited_; };
     SYNOD_CHECK(mutex_.AwaitWithTimeout(absl::Condition(&reached), absl::Minutes(4)))
-        << "heard " << count_ << " of " << awaited_;
+        << "received " << count_ << " of " << awaited_;
   }
 
  private:
@@ -144,9 +144,9 @@ class Bench {
       counter_.AwaitMore(keys);
       delays.Add(clock_.Monotonic() - start);
     }
-    Print(label + ": until it is heard, p99 in ms",
+    Print(label + ": delivery latency, p99 in ms",
           absl::ToDoubleMilliseconds(delays.Percentile(0.99)));
-    Print(label + ": processor time in µs",
+    Print(label + ": CPU time in µs",
           absl::ToDoubleMicroseconds(*ProcessCpuTime(pid_) - cpu) / times);
   }
 
@@ -161,7 +161,7 @@ class Bench {
     const absl::Duration start = clock_.Monotonic();
     const Stream stream(stubs_.back().get(), {request}, &counter_);
     counter_.AwaitMore(1 + events);
-    Print(absl::StrCat(events, " events replayed from the history, s"),
+    Print(absl::StrCat(events, " events replayed from history, s"),
           absl::ToDoubleSeconds(clock_.Monotonic() - start));
   }
 
@@ -209,8 +209,8 @@ int main(int argc, char** argv) {
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);  // Debian's is on, and slow
   synod::bench::Bench bench(argv[1], std::atoi(argv[2]));
   bench.Open();
-  bench.MeasureDelivery("a put that one of them watches", 1, 2000);
-  bench.MeasureDelivery("a transaction that 100 of them watch", synod::bench::kKeysPerTxn, 200);
+  bench.MeasureDelivery("put matching 1 watcher", 1, 2000);
+  bench.MeasureDelivery("transaction matching 100 watchers", synod::bench::kKeysPerTxn, 200);
   bench.Replay(argc > 3 ? std::atoi(argv[3]) : 1'000'000);
   return 0;
 }

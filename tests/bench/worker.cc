@@ -172,7 +172,7 @@ void Worker::Finish(Slot& slot, size_t bytes, const std::string& error) {
   // What was due in the measured time counts, however late it ended.
   if (slot.call.due >= options_.measure_from) {
     if (failed) {
-      ++failures_[short_response ? "the answer lacks keys" : error];
+      ++failures_[short_response ? "response is missing keys" : error];
     } else {
       latency_[static_cast<size_t>(request.operation())].Add(now - slot.call.due);
     }
@@ -187,19 +187,19 @@ void Worker::Finish(Slot& slot, size_t bytes, const std::string& error) {
 void Worker::Sweep() {
   const absl::Duration now = clock_.Monotonic();
   if (ended() == 0 && now - start_time_ > options_.call_timeout) {
-    ++failures_[absl::StrCat("no answer from ", connections_[0]->authority(), ": ",
+    ++failures_[absl::StrCat("no response from ", connections_[0]->authority(), ": ",
                              connections_[0]->last_error())];
     return loop_.Stop();
   }
   // The server has been told the same timeout, and has a second to say why.
   for (const auto& slot : slots_) {
     if (slot->active && now - slot->started > options_.call_timeout + absl::Seconds(1)) {
-      slot->Cancel("no answer in time");
+      slot->Cancel("timed out waiting for a response");
     }
   }
   const size_t lost = std::erase_if(
       retry_queue_, [&](const DueCall& call) { return now - call.due > options_.call_timeout; });
-  if (lost > 0) failures_["no connection in time"] += lost;
+  if (lost > 0) failures_["timed out waiting for a connection"] += lost;
   StartDue();
   loop_.AddTimer(absl::Seconds(1), [this] { Sweep(); });
 }

@@ -55,12 +55,12 @@ absl::StatusOr<std::vector<WeightedOperation>> ParseMix(absl::string_view text) 
     if (name == kNames.end() ||
         (words.size() > 1 && (!absl::SimpleAtod(words[1], &weight) || !(weight > 0)))) {
       return absl::InvalidArgumentError(
-          absl::StrCat("'", part, "' is no operation: say put, get, serializable-get, range or ",
-                       "txn, or several with weights, as in get=9,put=1"));
+          absl::StrCat("invalid operation '", part, "'; expected put, get, serializable-get, ",
+                       "range, txn, or a weighted list such as get=9,put=1"));
     }
     mix.push_back({static_cast<Operation>(name - kNames.begin()), weight});
   }
-  if (mix.empty()) return absl::InvalidArgumentError("no operation is given");
+  if (mix.empty()) return absl::InvalidArgumentError("no operation specified");
   return mix;
 }
 

@@ -100,7 +100,7 @@ class BackupClientsTest : public ::testing::TestWithParam<const char*> {
     if (GetParam() == std::string("debian")) {
       const std::string etcdctl = testing::FindProgram("etcdctl");
       release_ = {testing::FindProgram("etcd"), etcdctl, etcdctl};
-      ASSERT_NE(etcdctl, "") << "etcdctl is missing: deploy/packages.sh test brings it";
+      ASSERT_NE(etcdctl, "") << "etcdctl not found; install it with 'deploy/packages.sh test'";
       return;
     }
     const std::string go = InstallDir("go");
@@ -221,7 +221,7 @@ TEST(SynodctlSnapshotTest, SavesConsistentSnapshotDuringWrites) {
   for (const auto& pair : all.kvs()) numbers[pair.key()] = std::stoi(pair.value());
   const int last = numbers["k/last"];
   EXPECT_GE(last, before) << "an acknowledged write is missing";
-  EXPECT_LT(last, after) << "writes did not go on";
+  EXPECT_LT(last, after) << "writes stalled during the snapshot";
   for (int number = last; number > last - 10; --number) {
     EXPECT_EQ(numbers[absl::StrCat("k/", number % 10)], number);
   }

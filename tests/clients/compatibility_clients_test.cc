@@ -98,7 +98,7 @@ std::string CommandTable() {
   const e2e::EtcdRelease old = e2e::DebianEtcd();
   const e2e::EtcdRelease newest = e2e::NewestEtcd();
   std::string table =
-      "| asks Synod | beside | answered alike | refused alike |\n|---|---|--:|--:|\n";
+      "| client | compared with | matching responses | matching errors |\n|---|---|--:|--:|\n";
   const auto add = [&](const char* label, const e2e::EtcdRelease& release,
                        const std::string& ours) {
     absl::StrAppend(&table, "| ", label, " | ", DifferentialTester(release).CompareCommands(ours),

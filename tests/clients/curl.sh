@@ -29,7 +29,7 @@ expect $'ok\n 200' /livez
 expect 'ok*200' /readyz
 expect '{"etcdserver":"3.*","etcdcluster":"3.*"} 200' /version
 expect '*synod_*_total*200' /metrics
-expect '*no such page: /nothing*/health*404' /nothing
+expect '*not found: /nothing*/health*404' /nothing
 expect ' 200' /version --head --output /dev/null
 for size in 2000 100000; do
   expect '*gRPC*40[45]' /health --data "$(printf "%${size}s" x)"

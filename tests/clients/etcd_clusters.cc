@@ -17,7 +17,7 @@ constexpr absl::Duration kRunTimeout = absl::Minutes(3);
 class RunningClient {
  public:
   RunningClient(const Argv& client, const std::string& address)
-      : process_({.argv = client + Argv{"http://" + address, "", directory_ / "enough"}},
+      : process_({.argv = client + Argv{"http://" + address, "", directory_ / "stop"}},
                  directory_ / "log") {}
 
   // Rounds that are done by now do not count for AwaitRound.
@@ -28,7 +28,7 @@ class RunningClient {
     ASSERT_TRUE(done()) << LogTail();
   }
 
-  void RequestStop() { testing::WriteFile(directory_ / "enough", ""); }
+  void RequestStop() { testing::WriteFile(directory_ / "stop", ""); }
   void ExpectSuccess() { EXPECT_EQ(process_.WaitForExit(kRunTimeout), 0) << LogTail(); }
 
  private:

@@ -24,7 +24,7 @@ namespace {
 
 using nlohmann::json;
 
-const char kInstallHint[] = " is missing: deploy/packages.sh test brings Debian's";
+const char kInstallHint[] = " not found; install it with 'deploy/packages.sh test'";
 
 // Revisions are compared too, so the order matters: each step sees what those before it left.
 std::vector<Step> Steps() {

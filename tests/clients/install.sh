@@ -59,13 +59,13 @@ install_python() {
 report_failure() {
   [ $? = 0 ] && return
   tail -n 20 "$log" >&2
-  echo "install.sh: no clients for $toolchain; the whole story is in $log" >&2
+  echo "install.sh: failed to install the $toolchain clients; see $log" >&2
 }
 
 mkdir -p "${target%/*}"
 if ! "has_$toolchain" > "$log" 2>&1; then
   rm -rf "$target"
-  echo "$toolchain is missing, so the tests of its clients are skipped: $(tail -n 1 "$log")"
+  echo "$toolchain not found; skipping its client tests: $(tail -n 1 "$log")"
 elif ! is_up_to_date; then
   rm -rf "$target" "$target.new"
   mkdir "$target.new"

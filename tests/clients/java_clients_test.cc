@@ -11,7 +11,7 @@ namespace {
 class JavaClientsTest : public ::testing::Test {
  protected:
   void SetUp() override {
-    if (InstallDir("java").empty()) GTEST_SKIP() << "Java's compiler or Maven is missing";
+    if (InstallDir("java").empty()) GTEST_SKIP() << "javac or Maven is missing";
   }
 };
 

@@ -11,7 +11,7 @@ namespace {
 class PythonClientsTest : public ::testing::Test {
  protected:
   void SetUp() override {
-    if (InstallDir("python").empty()) GTEST_SKIP() << "Python's pip is missing";
+    if (InstallDir("python").empty()) GTEST_SKIP() << "pip is missing";
   }
 };
 

@@ -66,7 +66,7 @@ std::vector<AuthStep> StepsWithAuthDisabled() {
       {{"user", "get", "alice"}},
       {{"user", "get", "alice", "--detail"}},
       {{"user", "get", "alice", "-w", "json"}},
-      {{kRoot, "put", "a", "with a user, though nobody asks"}},
+      {{kRoot, "put", "a", "credentials while auth is disabled"}},
       {{"auth", "enable"}},
   };
 }

@@ -47,9 +47,9 @@ std::string FatalErrorLine(const std::string& program, const testing::ProcessRes
 std::string ExpectOneLineFailure(const testing::Command& command) {
   const testing::ProcessResult finished = testing::RunToCompletion(command, kTimeout);
   const std::string command_line = absl::StrJoin(command.argv, " ");
-  EXPECT_FALSE(finished.timed_out) << command_line << " does not end\n" << finished.error;
+  EXPECT_FALSE(finished.timed_out) << command_line << " did not exit\n" << finished.error;
   EXPECT_NE(finished.exit_code, 0) << command_line;
-  EXPECT_LT(finished.exit_code, 128) << command_line << " was ended by a signal";
+  EXPECT_LT(finished.exit_code, 128) << command_line << " was killed by a signal";
   EXPECT_THAT(finished.output, IsEmpty()) << command_line;
   const std::vector<std::string> lines = Lines(finished.error);
   EXPECT_THAT(lines, SizeIs(1)) << command_line << "\n" << finished.error;
@@ -70,7 +70,7 @@ std::vector<BadInput> BadInputs() {
       {node, {"--listen-client-urls=http://127.0.0.1:notaport"}, "--listen-client-urls"},
       {node, {"--listen-peer-urls=http://127.0.0.1:70000"}, "--listen-peer-urls"},
       {node, {"--listen-metrics-urls=http://localhost:2380"}, "--listen-peer-urls"},
-      {node, {"--name=", "--log-level=info"}, "--name: has no value"},
+      {node, {"--name=", "--log-level=info"}, "--name: missing value"},
       {node, {"--initial-cluster=n1"}, "--initial-cluster"},
       {node, {"--name=n9", "--initial-cluster=n1=http://127.0.0.1:1"}, "--initial-cluster"},
       {node, {"--initial-cluster-state=perhaps"}, "--initial-cluster-state"},
@@ -128,11 +128,11 @@ TEST(BadInputTest, BalancerExitsOnWeightForUnknownNode) {
   const testing::ProcessResult finished = testing::RunToCompletion(
       {.argv = {Program("synod-balancer"), "--listen=127.0.0.1:0", "--admin-listen=127.0.0.1:0",
                 "--admin-grpc-listen=127.0.0.1:0", "--backends=" + cluster.node_address(1),
-                "--policy=weighted", "--weights=n1=5,nobody=3"}},
+                "--policy=weighted", "--weights=n1=5,bogus=3"}},
       kTimeout);
   EXPECT_FALSE(finished.timed_out);
   EXPECT_NE(finished.exit_code, 0);
-  EXPECT_THAT(FatalErrorLine("synod-balancer", finished), HasSubstr("nobody"));
+  EXPECT_THAT(FatalErrorLine("synod-balancer", finished), HasSubstr("bogus"));
 }
 
 // A running single node and its flags, to set others beside.
@@ -205,7 +205,7 @@ TEST_F(OneNodeTest, RejectsLockedOrForeignDataDir) {
   EXPECT_EQ(std::filesystem::last_write_time(data), before);
 
   cluster_.StartNode(1);
-  EXPECT_TRUE(cluster_.AwaitServing(kTimeout)) << "the refusal harmed the directory";
+  EXPECT_TRUE(cluster_.AwaitServing(kTimeout)) << "the failed start damaged the data directory";
 }
 
 }  // namespace

@@ -70,7 +70,7 @@ void ExpectNodesRunningWithPeakRssBelow(Cluster& cluster, uint64_t bytes) {
     ASSERT_TRUE(cluster.process(node).Running()) << "node " << node;
     const pid_t pid = cluster.process(node).pid();
     const uint64_t peak = MemoryOf(pid, "VmHWM");
-    std::cout << "node " << node << ": " << peak / kMiB << " MiB at most, now "
+    std::cout << "node " << node << ": " << peak / kMiB << " MiB peak RSS, currently "
               << MemoryOf(pid, "VmRSS") / kMiB << std::endl;
     EXPECT_GT(peak, 0u);
     EXPECT_LE(peak, bytes);
@@ -97,7 +97,7 @@ class SteadyPuts {
   std::string Stop() {
     if (stop_.exchange(true)) return failure_;
     for (std::thread& thread : threads_) thread.join();
-    std::cout << puts_ << " puts beside it, the longest took " << longest_ << std::endl;
+    std::cout << puts_ << " concurrent puts, max latency " << longest_ << std::endl;
     return failure_;
   }
 
@@ -178,7 +178,7 @@ TEST(BoundedWorkTest, RejectsHugeResponsesAndThrottlesLargeOnes) {
   for (int node = 1; node <= cluster.size(); ++node) {
     const pid_t pid = cluster.process(node).pid();
     EXPECT_TRUE(testing::Await(kTimeout, [&] { return MemoryOf(pid, "RssAnon") < 100 * kMiB; }))
-        << "node " << node << " keeps the memory of its answers";
+        << "node " << node << " did not release its response memory";
   }
 }
 
@@ -295,14 +295,15 @@ void WriteAndRead(Client& client, int clients, const pb::RequestOp& read) {
     const grpc::Status written = client.Txn(txn, kTimeout, &response);
     if (written.ok()) {
       ++succeeded;
-    } else if (absl::StrContains(written.error_message(), "applied, but its answer is lost")) {
+    } else if (absl::StrContains(written.error_message(),
+                                 "applied, but its response was dropped")) {
       ++lost;
     } else if (!absl::StrContains(written.error_message(), "too many requests")) {
       EXPECT_EQ(StatusText(written), "14 etcdserver: request timed out");
     }
   });
-  std::cout << succeeded << " of " << clients << " writes were answered, the answers of " << lost
-            << " were lost" << std::endl;
+  std::cout << succeeded << " of " << clients << " writes succeeded, " << lost
+            << " responses were dropped" << std::endl;
   EXPECT_GT(succeeded, 0);
   pb::RangeResponse written;
   ASSERT_EQ(StatusText(client.List("written/", Read::kLinearizable, kTimeout, &written)), "0 ");
@@ -404,7 +405,7 @@ TEST(BoundedWorkTest, DeletingAllKeysDoesNotBlockWrites) {
     ASSERT_EQ(StatusText(client.Txn(page, kTimeout, &listed)), "0 ");
     shortest = std::min(shortest, absl::Now() - begin);
   }
-  std::cout << "a page of 500 took " << shortest << ", the shortest of 20" << std::endl;
+  std::cout << "a page of 500 took " << shortest << ", best of 20" << std::endl;
   EXPECT_EQ(listed.responses(0).response_range().count(), keys);
 
   pb::TxnRequest erase;
@@ -459,10 +460,10 @@ TEST(BoundedWorkTest, MassLeaseExpiryDoesNotBlockWrites) {
   ASSERT_TRUE(testing::Await(kTimeout, [&] { return CountKeys(client) < leases; }));
   const absl::Time first = absl::Now();
   EXPECT_GE(first, expiry);
-  EXPECT_LE(first, expiry + absl::Seconds(12)) << "the new leader has given them their time again";
+  EXPECT_LE(first, expiry + absl::Seconds(12)) << "the new leader reset the lease TTLs";
   ASSERT_TRUE(testing::Await(kTimeout, [&] { return CountKeys(client) == 0; }));
-  std::cout << leases << " leases ended from " << first - expiry << " to " << absl::Now() - expiry
-            << " after their time" << std::endl;
+  std::cout << leases << " leases expired from " << first - expiry << " to " << absl::Now() - expiry
+            << " after their deadline" << std::endl;
   EXPECT_EQ(puts.Stop(), "");
 }
 
@@ -478,7 +479,8 @@ TEST(BoundedWorkTest, RevokesLargeLeaseAtomically) {
   std::jthread revoke([&] { EXPECT_EQ(StatusText(client.LeaseRevoke(1, kTimeout)), "0 "); });
   uint64_t remaining = 0;
   ASSERT_TRUE(testing::Await(kTimeout, [&] { return (remaining = CountKeys(client)) < keys; }));
-  std::cout << "a lease with " << keys << " keys ended in " << absl::Now() - begin << std::endl;
+  std::cout << "a lease with " << keys << " keys was revoked in " << absl::Now() - begin
+            << std::endl;
   EXPECT_EQ(remaining, 0u);
   EXPECT_EQ(puts.Stop(), "");
   ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes);

@@ -78,8 +78,8 @@ Cluster::Cluster(ClusterOptions options)
   }
   for (int node = 1; node <= options_.nodes; ++node) StartNode(node);
   StartBalancer();
-  EXPECT_TRUE(AwaitServing(kStartTimeout)) << "the cluster does not serve";
-  EXPECT_TRUE(AwaitAllReady(kStartTimeout)) << "the balancer does not find every node";
+  EXPECT_TRUE(AwaitServing(kStartTimeout)) << "the cluster did not start serving";
+  EXPECT_TRUE(AwaitAllReady(kStartTimeout)) << "the balancer did not discover all nodes";
   if (options_.security.auth) EnableAuth();
 }
 
@@ -275,7 +275,7 @@ std::optional<etcdserverpb::Member> Cluster::FindMember(int node) const {
 
 int Cluster::Add(absl::Duration timeout) {
   const std::vector<int> ports = testing::FreePorts(3);
-  nodes_.push_back({ports[0], ports[1], ports[2], ports[0], /*joins=*/true});
+  nodes_.push_back({ports[0], ports[1], ports[2], ports[0], /*join_existing=*/true});
   nodes_.back().initial_cluster = InitialCluster();
   Client client(endpoint());
   // The cluster rejects changes for a while after an election, and a call that fails may succeed.
@@ -343,7 +343,8 @@ void Cluster::StopNodes() {
   }
   for (const int node : running) process(node).Signal(SIGTERM);
   for (const int node : running) {
-    EXPECT_EQ(process(node).WaitForExit(kStopTimeout), 0) << NameOf(node) << " told to stop";
+    EXPECT_EQ(process(node).WaitForExit(kStopTimeout), 0)
+        << NameOf(node) << " did not exit cleanly on SIGTERM";
   }
 }
 

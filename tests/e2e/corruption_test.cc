@@ -58,7 +58,8 @@ class CorruptionTest : public ::testing::Test {
     size_t count = 0;
     for (int node = 1; node <= cluster.size(); ++node) {
       const std::string log = cluster.LogOf(node);
-      for (size_t at = 0; (at = log.find("no difference found members=3", at)) != log.npos; ++at) {
+      for (size_t at = 0; (at = log.find("corruption check passed members=3", at)) != log.npos;
+           ++at) {
         ++count;
       }
     }

@@ -31,7 +31,7 @@ class DescriptorsTest : public ::testing::Test {
 
   void SetUp() override {
     if (DescriptorBudget::ForProcess().reserved < kPortCount * kFloodSize / 2 + 100) {
-      GTEST_SKIP() << "this process may not open enough files";
+      GTEST_SKIP() << "the file descriptor limit is too low";
     }
     node_ = StartLimited("synod-node", {"--data-dir=" + (directory_ / "data"),
                                         "--listen-client-urls=http://" + Address(kClient),

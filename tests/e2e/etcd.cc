@@ -11,7 +11,7 @@
 namespace synod::e2e {
 
 EtcdRelease DebianEtcd() {
-  return {"Debians", testing::FindProgram("etcd"), testing::FindProgram("etcdctl"), true};
+  return {"Debian", testing::FindProgram("etcd"), testing::FindProgram("etcdctl"), true};
 }
 
 EtcdRelease NewestEtcd() {

@@ -53,7 +53,7 @@ TEST(FailoverTest, LeaderCrashUnderLoadLosesNoWrites) {
   RecordProperty("longest_pause_ms", absl::ToInt64Milliseconds(load.LongestPause(killed)));
   EXPECT_LT(load.LongestPause(killed), absl::Seconds(2));
   EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
-  EXPECT_TRUE(cluster.AwaitEqualRevisions(kRecoveryTimeout)) << "the killed node does not catch up";
+  EXPECT_TRUE(cluster.AwaitEqualRevisions(kRecoveryTimeout)) << "the killed node did not catch up";
 }
 
 // It transfers leadership first, so nobody waits for an election: two thirds of a second at least.
@@ -73,7 +73,7 @@ TEST(FailoverTest, GracefulLeaderShutdownAvoidsElectionPause) {
   RecordProperty("longest_pause_ms", absl::ToInt64Milliseconds(load.LongestPause(signaled)));
   EXPECT_LT(load.LongestPause(signaled), absl::Milliseconds(500));
   EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
-  EXPECT_THAT(load.Errors(), IsEmpty()) << "none is cancelled, or lost in the transfer";
+  EXPECT_THAT(load.Errors(), IsEmpty()) << "no write may fail during the leadership transfer";
   EXPECT_THAT(cluster.LogOf(leader), HasSubstr("transferring leadership"));
 }
 
@@ -152,8 +152,8 @@ TEST(FailoverTest, RetriesWithRequestIdApplyOnceAcrossLeaderCrashes) {
 }
 
 // What may be the reason that nothing can be agreed on.
-const auto kIsNoQuorumError =
-    AnyOf(HasSubstr("no leader"), HasSubstr("request timed out"), HasSubstr("no backend can take"));
+const auto kIsNoQuorumError = AnyOf(HasSubstr("no leader"), HasSubstr("request timed out"),
+                                    HasSubstr("no backend available for"));
 
 class NoQuorumTest : public ::testing::TestWithParam<bool> {};
 
@@ -185,8 +185,8 @@ TEST_P(NoQuorumTest, OnlySerializableReadsSucceed) {
   EXPECT_EQ(response.kvs(0).value(), "v");
 }
 
-INSTANTIATE_TEST_SUITE_P(Ways, NoQuorumTest, ::testing::Bool(), [](const auto& parameter) {
-  return parameter.param ? "ThroughTheFrontDoor" : "AtTheNode";
+INSTANTIATE_TEST_SUITE_P(Endpoints, NoQuorumTest, ::testing::Bool(), [](const auto& parameter) {
+  return parameter.param ? "Balancer" : "Node";
 });
 
 // Of a member that nobody has heard since the others started, only its place is known.

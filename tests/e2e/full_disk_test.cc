@@ -122,7 +122,7 @@ std::vector<std::string> Errors(const std::string& address) {
 }
 
 TEST(FullDiskTest, RejectsWritesServesReadsAndLosesNoData) {
-  if (!EnterMountNamespace()) GTEST_SKIP() << "no disk filled: only root may mount one";
+  if (!EnterMountNamespace()) GTEST_SKIP() << "mounting a tmpfs requires root";
   Cluster cluster({.node_flags = {absl::StrCat("--disk-reserve-bytes=", kReserveBytes)}});
   const std::string small = cluster.node_address(1);
   cluster.KillNode(1);
@@ -139,7 +139,7 @@ TEST(FullDiskTest, RejectsWritesServesReadsAndLosesNoData) {
 
   // Reads everywhere, deletes, and the node itself, even anew.
   pb::StatusResponse status;
-  ASSERT_TRUE(Client(small).MemberStatus(kTimeout, &status).ok()) << "the node has gone";
+  ASSERT_TRUE(Client(small).MemberStatus(kTimeout, &status).ok()) << "the node is down";
   const uint64_t member = status.header().member_id();
   const std::vector<std::string> alarm = {absl::StrCat("memberID:", member, " alarm:NOSPACE ")};
   EXPECT_TRUE(testing::Await(kTimeout, [&] { return Errors(small) == alarm; }));
@@ -188,7 +188,7 @@ TEST(QuotaTest, DeleteCompactAndDefragmentReclaimSpace) {
   grpc::Status rejected;
   while (rejected.ok() && writes.count() < 1000) rejected = writes.PutNext();
   ASSERT_EQ(StatusText(rejected), absl::StrCat("8 ", kSpaceExceeded));
-  EXPECT_GE(writes.bytes(), 0.8 * kQuotaBytes) << "each value counts once";
+  EXPECT_GE(writes.bytes(), 0.8 * kQuotaBytes) << "each value must count once toward the quota";
 
   pb::TxnRequest erase;
   auto* all = erase.add_success()->mutable_request_delete_range();

@@ -24,7 +24,7 @@ class LeaseTest : public ::testing::TestWithParam<std::tuple<bool, Security>> {
  protected:
   void SetUp() override {
     ASSERT_NE(testing::FindProgram("etcdctl"), "")
-        << "etcdctl is missing: deploy/packages.sh test brings Debian's";
+        << "etcdctl not found; install it with 'deploy/packages.sh test'";
   }
 
   testing::Command Etcdctl(std::vector<std::string> arguments) const {

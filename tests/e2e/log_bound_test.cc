@@ -90,7 +90,7 @@ class LogSizeMonitor {
   const std::vector<uint64_t>& StopAndGetPeaks() {
     stop_ = true;
     if (thread_.joinable()) thread_.join();
-    std::cout << "logs took at most (MiB, of " << samples_ << " looks):";
+    std::cout << "peak log sizes (MiB, " << samples_ << " samples):";
     for (const uint64_t bytes : peaks_) std::cout << " " << bytes / kMiB;
     std::cout << std::endl;
     return peaks_;
@@ -127,7 +127,7 @@ void WriteBytes(const Endpoint& endpoint, uint64_t bytes) {
 }
 
 void PrintMaxPause(const char* phase, absl::Duration longest) {
-  std::cout << "longest that a writer had to wait " << phase << ": "
+  std::cout << "longest write pause " << phase << ": "
             << absl::FormatDuration(absl::Trunc(longest, absl::Milliseconds(1))) << std::endl;
 }
 
@@ -231,10 +231,10 @@ TEST_P(SnapshotTest, LaggingMemberCatchesUpWithoutBlockingWrites) {
   load.Stop();
 
   const absl::Duration before = load.LongestPause(begin, killed);
-  PrintMaxPause("while a member was away or fetched", before);
+  PrintMaxPause("while a member was down or fetching a snapshot", before);
   EXPECT_LT(before, kMaxPause);
   const absl::Duration after = load.LongestPause(killed);
-  PrintMaxPause("after the giver was killed and started again", after);
+  PrintMaxPause("after the snapshot sender was killed and restarted", after);
   EXPECT_LT(after, kMaxFailoverPause);
   EXPECT_THAT(load.Verify(cluster.endpoint()), IsEmpty());
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));

@@ -138,7 +138,7 @@ TEST_F(PeerLinksTest, KeepAlivesAndMemberChangesReuseExistingConnections) {
   ASSERT_TRUE(testing::Await(kTimeout, [&] {
     for (int i = 0; i < kMembers; ++i) {
       const std::string log = LogOf(i);
-      if (log.find("peer reached") == log.rfind("peer reached")) return false;
+      if (log.find("peer connected") == log.rfind("peer connected")) return false;
     }
     return true;
   }));
@@ -149,7 +149,7 @@ TEST_F(PeerLinksTest, KeepAlivesAndMemberChangesReuseExistingConnections) {
   for (int i = 0; i < kMembers; ++i) {
     ASSERT_TRUE(testing::Await(kTimeout, [&] {
       testing::IsListening(testing::Loopback(members_[i].peer_port));  // makes it check the files
-      return absl::StrContains(LogOf(i), "certificates read again");
+      return absl::StrContains(LogOf(i), "reloaded certificates");
     }));
   }
 

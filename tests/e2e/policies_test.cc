@@ -142,9 +142,9 @@ TEST(PoliciesTest, AdminRejectsUnknownPolicyAndBackend) {
   const grpc::Status policy = admin.SetPolicy("fastest");
   EXPECT_EQ(policy.error_code(), grpc::StatusCode::INVALID_ARGUMENT);
   EXPECT_THAT(policy.error_message(), HasSubstr("round_robin"));
-  const grpc::Status weight = admin.SetWeight("nobody", 3);
+  const grpc::Status weight = admin.SetWeight("bogus", 3);
   EXPECT_EQ(weight.error_code(), grpc::StatusCode::INVALID_ARGUMENT);
-  EXPECT_THAT(weight.error_message(), HasSubstr("nobody"));
+  EXPECT_THAT(weight.error_message(), HasSubstr("bogus"));
   EXPECT_EQ(admin.Policy(), "round_robin");
 }
 

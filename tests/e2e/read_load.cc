@@ -71,7 +71,7 @@ std::vector<int64_t> ReadsServed(const Cluster& cluster) {
     const testing::HttpGetResult metrics =
         testing::HttpGet(cluster.metrics_address(node), "/metrics");
     SYNOD_CHECK(metrics.status == 200)
-        << "node " << node << " shows no metrics: " << metrics.status;
+        << "node " << node << " failed to serve /metrics: HTTP " << metrics.status;
     served.push_back(RangesServed(metrics.body));
   }
   return served;

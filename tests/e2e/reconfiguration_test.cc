@@ -58,7 +58,7 @@ TEST_P(MembershipTest, GrowsFromOneToFiveAndBackToThreeUnderLoad) {
   load.Stop();
 
   const absl::Duration longest = load.LongestPause(begin);
-  std::cout << "longest that a writer had to wait: "
+  std::cout << "longest write pause: "
             << absl::FormatDuration(absl::Trunc(longest, absl::Milliseconds(1))) << std::endl;
   EXPECT_LT(longest, kMaxElectionPause);
   EXPECT_THAT(load.Verify(cluster.endpoint()), IsEmpty());
@@ -92,7 +92,7 @@ TEST(ReconfigurationTest, NodeRemovedDuringShutdownExitsCleanly) {
                           [&] { return cluster.LogOf(node).find(text) != std::string::npos; });
   };
   cluster.process(node).Signal(SIGHUP);
-  ASSERT_TRUE(has_logged("SIGHUP changes nothing"));
+  ASSERT_TRUE(has_logged("ignoring SIGHUP"));
   cluster.process(node).Signal(SIGTERM);
   ASSERT_TRUE(has_logged("stopping"));
   EXPECT_TRUE(client.MemberRemove(id, kTimeout).ok());
@@ -196,35 +196,36 @@ TEST_P(DamageTest, MemberRecoversOrExitsWithoutDataLoss) {
 }
 
 INSTANTIATE_TEST_SUITE_P(
-    ByHand, DamageTest,
+    OfflineDamage, DamageTest,
     ::testing::Values(
-        DamageCase{"OneBitInAnEntry",
+        DamageCase{"BitFlipInLogEntry",
                    [](const std::string& dir) {
                      const fs::path file = Files(dir + "/log", ".log").front();
                      FlipBit(file, OffsetOf("value of written/", file));
                    },
                    "the value does not match its checksum"},
-        DamageCase{"OneBitInOneCopyOfThePromises",
+        DamageCase{"BitFlipInOneManifest",
                    [](const std::string& dir) { FlipBit(dir + "/log/manifest-a", 40); },
                    "recovered"},
-        DamageCase{"OneBitInBothCopiesOfThePromises",
+        DamageCase{"BitFlipInBothManifests",
                    [](const std::string& dir) {
                      FlipBit(dir + "/log/manifest-a", 40);
                      FlipBit(dir + "/log/manifest-b", 40);
                    },
                    "both copies of this node's promises are damaged", true},
-        DamageCase{"AFileOfTheLogCutShort",
+        DamageCase{"TruncatedLogSegment",
                    [](const std::string& dir) {
                      fs::resize_file(Files(dir + "/log", ".log").front(), 8192);
                    },
                    "the file has 8192 bytes"},
-        DamageCase{"AFileOfTheLogGone",
+        DamageCase{"MissingLogSegment",
                    [](const std::string& dir) { fs::remove(Files(dir + "/log", ".log").front()); },
                    "the file is missing"},
-        DamageCase{"TheLogGone", [](const std::string& dir) { fs::remove_all(dir + "/log"); },
-                   "log/ is gone", true},
-        DamageCase{"TheStateGone", [](const std::string& dir) { fs::remove_all(dir + "/state"); },
-                   "recovered"}),
+        DamageCase{"MissingLogDirectory",
+                   [](const std::string& dir) { fs::remove_all(dir + "/log"); }, "log/ is missing",
+                   true},
+        DamageCase{"MissingStateDirectory",
+                   [](const std::string& dir) { fs::remove_all(dir + "/state"); }, "recovered"}),
     [](const auto& parameter) { return std::string(parameter.param.name); });
 
 }  // namespace

@@ -43,7 +43,7 @@ TEST_F(TlsTest, ServesTlsAndRotatesCertificatesWithoutErrors) {
   EXPECT_EQ(untrusting.exit_code, 2);
   EXPECT_THAT(untrusting.error, HasSubstr("--cacert"));
   const auto plain = Run(absl::StrCat("curl -s http://127.0.0.1:", cluster_.port(), "/health"));
-  EXPECT_EQ(plain.output, "This port speaks TLS: use https://\n");
+  EXPECT_EQ(plain.output, "This port requires TLS; use https://\n");
   // By HTTP/2, which curl chooses, and by HTTP/1.1.
   for (const char* version : {"", "--http1.1 "}) {
     const auto response = Run(absl::StrCat("curl -s --cacert build/local/tls/ca.crt ", version,
@@ -79,7 +79,7 @@ TEST_F(TlsTest, KeepsOldCertificateOnKeyMismatch) {
   Run("cp build/local/tls/node.key build/local/tls/balancer.key");
   ASSERT_TRUE(testing::Await(kTimeout, [&] {
     return SerialAt(ports[0]) == old &&
-           Run("grep 'the old ones stay' build/local/balancer.log").exit_code == 0;
+           Run("grep 'failed to reload certificates' build/local/balancer.log").exit_code == 0;
   }));
   for (const int port : ports) EXPECT_EQ(SerialAt(port), old) << port;
 
@@ -166,11 +166,12 @@ TEST_F(TlsTest, CheckConfigReportsBadFilesAndCipherSuites) {
     };
     EXPECT_THAT(check("--key-file=node.key"), IsEmpty());
     EXPECT_THAT(check("--key-file=none"), HasSubstr("none: No such file"));
-    EXPECT_THAT(check("--key-file=balancer.key"), HasSubstr("not the key of node.crt"));
+    EXPECT_THAT(check("--key-file=balancer.key"),
+                HasSubstr("not a valid private key for node.crt"));
     EXPECT_THAT(check("--key-file=node.key --cipher-suites=ROT13"),
-                HasSubstr("'ROT13' is not known"));
+                HasSubstr("'ROT13' is not a known cipher suite"));
     EXPECT_THAT(check("--key-file=node.key --cipher-suites=TLS_RSA_WITH_NULL_SHA256"),
-                HasSubstr("lacks encryption"));
+                HasSubstr("provides no encryption"));
     EXPECT_THAT(check("--key-file=node.key --cipher-suites=TLS_AES_128_GCM_SHA256"),
                 HasSubstr("--tls-min-version"));
   }

@@ -86,7 +86,7 @@ void Write(const std::string& endpoint) {
 TEST(WatchTest, OutputMatchesEtcd) {
   for (const char* program : {"etcd", "etcdctl"}) {
     ASSERT_NE(testing::FindProgram(program), "")
-        << program << " is missing: deploy/packages.sh test brings Debian's";
+        << program << " not found; install it with 'deploy/packages.sh test'";
   }
   const std::string etcdctl = testing::FindProgram("etcdctl");
   const Etcd etcd;

@@ -151,7 +151,7 @@ std::vector<std::string> WriteLoad::Verify(const Endpoint& endpoint) const {
     const auto kv = by_key.find(key);
     const int64_t version = kv == by_key.end() ? 0 : kv->second->version();
     if (version < counters_[writer].acknowledged) {
-      violations.push_back(absl::StrCat(key, " lost acknowledged steps: ", version, " of ",
+      violations.push_back(absl::StrCat(key, " lost acknowledged increments: ", version, " of ",
                                         counters_[writer].acknowledged));
     }
   }

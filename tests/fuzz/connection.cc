@@ -40,7 +40,7 @@ void SteppedLoop::RunUntil(std::function<bool()> done) {
 // Posted anew by each turn, so that no wait for events is a real one.
 void SteppedLoop::RunOnce() {
   if (done_()) return loop_.Stop();
-  SYNOD_CHECK(++steps_ < kMaxSteps) << "the connection never ends";
+  SYNOD_CHECK(++steps_ < kMaxSteps) << "connection did not close within the step limit";
   clock_.Advance(step_);
   loop_.Post([this] { RunOnce(); });
 }

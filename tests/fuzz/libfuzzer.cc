@@ -43,7 +43,7 @@ extern "C" int LLVMFuzzerInitialize(int* argc, char*** argv) {
     }
   }
   if (synod::fuzz::target == nullptr) {
-    std::cerr << "synod-fuzz: --target is needed, one of:";
+    std::cerr << "synod-fuzz: --target is required; valid targets:";
     for (const auto& one : synod::fuzz::Targets()) std::cerr << " " << one.name;
     std::cerr << "\n";
     std::exit(2);

@@ -90,7 +90,7 @@ std::string Serve(absl::string_view input) {
   stepper.RunUntil([&owner] { return owner.closed; });
   MemoryBudget& requests = SharedService().requests();
   SYNOD_CHECK(MemoryShare(&requests, ClientId{}).Resize(kRequestMemory))
-      << "a call that is gone holds memory";
+      << "a finished call leaked request memory";
   return client.received();
 }
 

@@ -44,7 +44,7 @@ uint64_t Arguments::Number() {
   const std::string word = Take("a number");
   uint64_t number = 0;
   if (error_.empty() && (!absl::SimpleAtoi(word, &number) || number == 0)) {
-    Fail(absl::StrCat("'", word, "' is no number from 1 on"));
+    Fail(absl::StrCat("'", word, "' is not a positive integer"));
   }
   return number;
 }
@@ -56,7 +56,7 @@ std::string Arguments::Text() {
 void Arguments::Literal(absl::string_view word) {
   const std::string found = Take(absl::StrCat("'", word, "'"));
   if (error_.empty() && found != word) {
-    Fail(absl::StrCat("'", word, "' is wanted, not '", found, "'"));
+    Fail(absl::StrCat("expected '", word, "', got '", found, "'"));
   }
 }
 
@@ -90,15 +90,15 @@ MessageFilter Arguments::Filter() {
     }
     filter.kind = Take("a kind");
     if (std::find(kinds.begin(), kinds.end(), filter.kind) == kinds.end()) {
-      Fail(absl::StrCat("'", filter.kind, "' is no kind of message; there are ",
-                        absl::StrJoin(kinds, ", ")));
+      Fail(absl::StrCat("unknown message type '", filter.kind,
+                        "'; valid types: ", absl::StrJoin(kinds, ", ")));
     }
   }
   return filter;
 }
 
 bool Arguments::done() {
-  if (!empty()) Fail(absl::StrCat("'", words_[next_], "' is too much"));
+  if (!empty()) Fail(absl::StrCat("unexpected argument '", words_[next_], "'"));
   return error_.empty();
 }
 
@@ -107,14 +107,14 @@ void Arguments::Fail(std::string message) {
 }
 
 std::string Arguments::Take(absl::string_view expected) {
-  if (empty()) Fail(absl::StrCat(expected, " is missing"));
+  if (empty()) Fail(absl::StrCat("missing argument: expected ", expected));
   return error_.empty() ? words_[next_++] : "";
 }
 
 NodeId Arguments::ParseNode(absl::string_view word) {
   uint64_t id = 0;
   const bool valid = absl::ConsumePrefix(&word, "n") && absl::SimpleAtoi(word, &id) && id != 0;
-  if (!valid) Fail(absl::StrCat("a node is wanted (n1, n2, ...), not '", word, "'"));
+  if (!valid) Fail(absl::StrCat("expected a node (n1, n2, ...), got '", word, "'"));
   return NodeId(id);
 }
 

@@ -16,8 +16,8 @@ void Bootstrap(Cluster& cluster, Arguments& arguments) {
   options.voters = static_cast<int>(arguments.Number());
   options.window = arguments.Skip("window") ? arguments.Number() : kWindow;
   options.may_vote = !arguments.Skip("unborn");
-  if (!cluster.nodes().empty()) arguments.Fail("there are nodes already");
-  if (options.voters > 9) arguments.Fail("more than 9 nodes cannot be followed by a reader");
+  if (!cluster.nodes().empty()) arguments.Fail("the cluster already exists");
+  if (options.voters > 9) arguments.Fail("at most 9 nodes are supported");
   if (arguments.done()) cluster.Bootstrap(options);
 }
 
@@ -43,7 +43,8 @@ void Campaign(Cluster& cluster, Arguments& arguments) {
   const NodeId node = arguments.RunningNode();
   if (!arguments.done()) return;
   if (!cluster.Campaign(node)) {
-    cluster.transcript().Add(Level::kResult, absl::StrCat(NodeName(node), " does not try to lead"));
+    cluster.transcript().Add(Level::kResult,
+                             absl::StrCat(NodeName(node), " does not start an election"));
   }
 }
 
@@ -56,7 +57,7 @@ void Elect(Cluster& cluster, Arguments& arguments) {
   transcript.SetLevel(previous_level);
   const paxos::ReplicaStatus status = cluster.at(node).status();
   if (!stabilized || !status.leader_serving) {
-    arguments.Fail(absl::StrCat(NodeName(node), " does not come to lead"));
+    arguments.Fail(absl::StrCat(NodeName(node), " did not become leader"));
     return;
   }
   transcript.Add(Level::kResult, absl::StrCat(NodeName(node), " serves at ballot ",
@@ -65,7 +66,7 @@ void Elect(Cluster& cluster, Arguments& arguments) {
 
 void Stabilize(Cluster& cluster, Arguments& arguments) {
   if (!arguments.done()) return;
-  if (!cluster.Stabilize()) arguments.Fail("the cluster does not come to rest");
+  if (!cluster.Stabilize()) arguments.Fail("the cluster did not stabilize");
 }
 
 void Run(Cluster& cluster, Arguments& arguments) {
@@ -73,7 +74,7 @@ void Run(Cluster& cluster, Arguments& arguments) {
   if (!arguments.done()) return;
   for (uint64_t i = 0; i < ticks; ++i) {
     TickOnce(cluster, cluster.nodes());
-    if (!cluster.Stabilize()) return arguments.Fail("the cluster does not come to rest");
+    if (!cluster.Stabilize()) return arguments.Fail("the cluster did not stabilize");
   }
 }
 
@@ -109,18 +110,20 @@ void Read(Cluster& cluster, Arguments& arguments) {
 std::vector<Command> BasicCommands() {
   return {
       {"nodes COUNT [window SLOTS] [unborn]",
-       "n1, n2, ... vote, and α is SLOTS (4); unborn: their logs have never met", Bootstrap},
-      {"tick NODE|all [TIMES]", "time passes; nothing is delivered", Tick},
-      {"run TICKS", "time passes for all, and everything is delivered after each tick", Run},
-      {"campaign NODE", "time passes for this node until it probes", Campaign},
-      {"elect NODE", "campaign and stabilize in one, and nothing shown but the end", Elect},
+       "create voters n1, n2, ... with α = SLOTS (default 4); unborn: start before the initial "
+       "handshake",
+       Bootstrap},
+      {"tick NODE|all [TIMES]", "advance the clock without delivering messages", Tick},
+      {"run TICKS", "tick all nodes, delivering all messages after each tick", Run},
+      {"campaign NODE", "tick the node until it starts a pre-vote", Campaign},
+      {"elect NODE", "campaign and stabilize, showing only the result", Elect},
       {"deliver [FROM->TO] [KIND] [slot SLOT]",
-       "what is under way and matches arrives; the answers stay under way", Deliver},
-      {"drop [FROM->TO] [KIND] [slot SLOT]", "what is under way and matches is lost", Drop},
-      {"repeat [FROM->TO] [KIND] [slot SLOT]", "what is under way and matches is so twice", Repeat},
-      {"stabilize", "everything arrives, answers included, until nothing is under way", Stabilize},
-      {"propose NODE WORD", "a client of this node writes", Propose},
-      {"read NODE NUMBER", "a client of this node reads; the number names the read", Read},
+       "deliver matching in-flight messages; their responses stay in flight", Deliver},
+      {"drop [FROM->TO] [KIND] [slot SLOT]", "drop matching in-flight messages", Drop},
+      {"repeat [FROM->TO] [KIND] [slot SLOT]", "duplicate matching in-flight messages", Repeat},
+      {"stabilize", "deliver messages until none are in flight", Stabilize},
+      {"propose NODE WORD", "submit a write to the node", Propose},
+      {"read NODE NUMBER", "submit a read to the node; NUMBER identifies it in the output", Read},
   };
 }
 

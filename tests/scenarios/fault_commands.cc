@@ -10,7 +10,7 @@ namespace {
 void Cut(Cluster& cluster, Arguments& arguments) {
   if (arguments.AtLink()) {
     const MessageFilter link = arguments.Link();
-    if (!link.from || !link.to) arguments.Fail("both ends of the link are wanted");
+    if (!link.from || !link.to) arguments.Fail("both ends of the link are required");
     if (arguments.done()) cluster.network().Cut(link.from, link.to);
     return;
   }
@@ -96,21 +96,22 @@ void Wipe(Cluster& cluster, Arguments& arguments) {
 
 std::vector<Command> FaultCommands() {
   return {
-      {"cut NODE|FROM->TO", "from now on messages are lost, on all links of a node or on one", Cut},
-      {"heal [FROM->TO]", "all links work again, or one", Heal},
-      {"crash NODE", "kill -9: what its log had not made durable is gone", Crash},
-      {"restart NODE", "a crashed node recovers from its log", Restart},
-      {"pause NODE", "the process stands still; messages to it wait", Pause},
-      {"resume NODE", "it goes on, as if no time had passed", Resume},
-      {"hold-log NODE", "nothing becomes durable", HoldLog},
-      {"release-log NODE", "what waited does", ReleaseLog},
+      {"cut NODE|FROM->TO", "drop all messages on every link of a node, or on one link", Cut},
+      {"heal [FROM->TO]", "restore all links, or one link", Heal},
+      {"crash NODE", "kill the node, losing unsynced log records", Crash},
+      {"restart NODE", "restart a crashed node from its log", Restart},
+      {"pause NODE", "suspend the node; messages to it are queued", Pause},
+      {"resume NODE", "resume a paused node without advancing its clock", Resume},
+      {"hold-log NODE", "block the node's log writes", HoldLog},
+      {"release-log NODE", "unblock the node's log writes", ReleaseLog},
       {"damage NODE slot SLOT|promises",
-       "a crashed node's log: a bit flips in the newest record of the slot, or in both copies of "
-       "the promises",
+       "flip a bit in a crashed node's log: in the slot's newest record, or in both copies of the "
+       "promises",
        Damage},
-      {"erase NODE slot SLOT", "... that record is gone, and what named it, too", Erase},
-      {"lose-state NODE", "a crashed node's state is gone; its log is not", LoseState},
-      {"wipe NODE", "a crashed node gets an empty disk", Wipe},
+      {"erase NODE slot SLOT",
+       "erase the slot's newest record and its identifier from a crashed node's log", Erase},
+      {"lose-state NODE", "delete a crashed node's state but keep its log", LoseState},
+      {"wipe NODE", "erase a crashed node's disk", Wipe},
   };
 }
 

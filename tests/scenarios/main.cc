@@ -16,9 +16,9 @@ constexpr int kExitUsage = 2;
 int PrintUsage() {
   std::cout
       << "usage: scenarios [--rewrite] [FILE...]\n"
-         "Runs scenario files (all of tests/scenarios when none is named) and says where they "
-         "differ from what\nthey have recorded; with --rewrite, records what happens now. "
-         "The commands in them:\n\n";
+         "Runs scenario files (by default, all of tests/scenarios) and reports differences from\n"
+         "their recorded output. With --rewrite, updates the recorded output instead.\n"
+         "Scenario commands:\n\n";
   for (const synod::scenarios::Command& command : synod::scenarios::Commands()) {
     std::cout << "  " << command.usage << "\n      " << command.description << "\n";
   }
@@ -53,7 +53,7 @@ int main(int argc, char** argv) {
     if (argument == "--rewrite") {
       rewrite = true;
     } else if (absl::StartsWith(argument, "-")) {
-      std::cerr << "scenarios: unknown flag " << argument << "; there are --rewrite and --help\n";
+      std::cerr << "scenarios: unknown flag " << argument << "; valid flags: --rewrite, --help\n";
       return kExitUsage;
     } else {
       paths.push_back(argument);

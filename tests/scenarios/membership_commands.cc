@@ -37,9 +37,10 @@ bool CheckMembership(Cluster& cluster, Arguments& arguments, NodeId node, NodeId
   if (!node || !member) return arguments.done();
   const auto configuration = cluster.at(node).status().configuration;
   if (configuration == nullptr) {
-    arguments.Fail(absl::StrCat(NodeName(node), " knows no configuration yet"));
+    arguments.Fail(absl::StrCat(NodeName(node), " has no configuration yet"));
   } else if (configuration->Contains(member) != contained) {
-    arguments.Fail(absl::StrCat(NodeName(member), contained ? " is no member" : " is a member"));
+    arguments.Fail(
+        absl::StrCat(NodeName(member), contained ? " is not a member" : " is already a member"));
   }
   return arguments.done();
 }
@@ -48,7 +49,7 @@ void Join(Cluster& cluster, Arguments& arguments) {
   const NodeId node = arguments.AnyNode();
   arguments.Literal("via");
   const NodeId contact = arguments.ExistingNode();
-  if (node && cluster.Has(node)) arguments.Fail(absl::StrCat(NodeName(node), " exists already"));
+  if (node && cluster.Has(node)) arguments.Fail(absl::StrCat(NodeName(node), " already exists"));
   if (arguments.done()) cluster.Join(node, contact);
 }
 
@@ -67,8 +68,9 @@ void Promote(Cluster& cluster, Arguments& arguments) {
   if (!CheckMembership(cluster, arguments, node, added, /*contained=*/true)) return;
   const uint64_t incarnation = KnownIncarnation(cluster.at(node), added);
   if (incarnation == 0) {
-    cluster.transcript().Add(Level::kResult, absl::StrCat(NodeName(node), " has not heard ",
-                                                          NodeName(added), ", or does not lead"));
+    cluster.transcript().Add(
+        Level::kResult, absl::StrCat(NodeName(node), " has had no contact with ", NodeName(added),
+                                     ", or is not the leader"));
     return;
   }
   ProposeChange(cluster.at(node), [&](Members& members) {
@@ -112,14 +114,15 @@ void TransferLeadership(Cluster& cluster, Arguments& arguments) {
 
 std::vector<Command> MembershipCommands() {
   return {
-      {"join NODE via CONTACT", "a new node starts with an empty log; it knows its contact", Join},
-      {"add-non-voting NODE MEMBER", "a client of NODE asks for it; the member may start later",
+      {"join NODE via CONTACT", "start a new node with an empty log that knows only CONTACT", Join},
+      {"add-non-voting NODE MEMBER", "propose adding a non-voting member, which may start later",
        AddNonVoting},
-      {"promote NODE MEMBER", "a client of the leader asks for it", Promote},
-      {"remove NODE MEMBER", "a client of NODE asks for it", Remove},
+      {"promote NODE MEMBER", "propose promoting a member to voter; NODE must be the leader",
+       Promote},
+      {"remove NODE MEMBER", "propose removing a member", Remove},
       {"voters NODE VOTER...",
-       "a client of the leader asks for these of the members, and no others", Voters},
-      {"transfer NODE TO", "the leader NODE asks TO to lead", TransferLeadership},
+       "propose a configuration with exactly these voters; NODE must be the leader", Voters},
+      {"transfer NODE TO", "transfer leadership from NODE to TO", TransferLeadership},
   };
 }
 

@@ -16,9 +16,9 @@ std::string FormatFailure(group::Failure failure) {
     case group::Failure::kNoLeader:
       return "no leader";
     case group::Failure::kSuperseded:
-      return "void";
+      return "superseded";
     case group::Failure::kTimeoutLeaderFailed:
-      return "its leader was replaced, the outcome is unknown";
+      return "leader changed, outcome unknown";
     default:
       return absl::StrCat("failure ", static_cast<int>(failure));
   }
@@ -46,7 +46,7 @@ Node::~Node() = default;
 absl::Status Node::Start() {
   auto log = storage::AcceptorLog::Open(disk_.get(), LogOptionsOf(id(), disks_));
   if (!log.ok()) {
-    Report(Level::kChange, absl::StrCat("refuses to start: ", log.status().message()));
+    Report(Level::kChange, absl::StrCat("fails to start: ", log.status().message()));
     return log.status();
   }
   log_ = *std::move(log);
@@ -107,12 +107,13 @@ void Node::Step(paxos::Message message) {
 }
 
 void Node::Propose(const std::string& payload, paxos::CommandKind kind) {
-  const std::string description = kind == paxos::CommandKind::kRequest ? payload : "the change";
+  const std::string description =
+      kind == paxos::CommandKind::kRequest ? payload : "configuration change";
   const auto id =
       group_->Propose(kind, payload, absl::InfiniteDuration(),
                       [this, description](const group::ProposeOutcome& outcome) {
                         if (outcome.failure == group::Failure::kNone) return;
-                        Report(Level::kChange, absl::StrCat("tells its client of ", description,
+                        Report(Level::kChange, absl::StrCat("reports failure of ", description,
                                                             ": ", FormatFailure(outcome.failure)));
                       });
   if (id) sequence_ = id->sequence;
@@ -122,7 +123,7 @@ void Node::Propose(const std::string& payload, paxos::CommandKind kind) {
 void Node::Read(uint64_t read_id) {
   group_->AwaitReadable(absl::InfiniteDuration(), [this, read_id](group::Failure failure) {
     Report(Level::kChange,
-           absl::StrCat("answers read ", read_id, ": ",
+           absl::StrCat("serves read ", read_id, ": ",
                         failure == group::Failure::kNone ? FormatState() : FormatFailure(failure)));
   });
   workers_.Run();
@@ -168,7 +169,7 @@ void Node::Fetch(const paxos::SnapshotFetch& fetch) {
   if (!reachable || source->second->state_.slot < fetch.at_least ||
       source->second->state_.slot <= applier.Pause()) {
     applier.Resume();
-    Report(Level::kChange, absl::StrCat("cannot fetch a snapshot of ", NodeName(fetch.from)));
+    Report(Level::kChange, absl::StrCat("cannot fetch a snapshot from ", NodeName(fetch.from)));
     return group_->OnFetchDone({});
   }
   source->second->Flush();
@@ -180,14 +181,14 @@ void Node::Fetch(const paxos::SnapshotFetch& fetch) {
 void Node::Install(NodeId from, State snapshot) {
   durable_ = state_ = std::move(snapshot);
   SYNOD_CHECK(group_->applier().Replace(NewState()).ok());
-  Report(Level::kChange, absl::StrCat("installs a snapshot of ", NodeName(from), " through slot ",
+  Report(Level::kChange, absl::StrCat("installs a snapshot from ", NodeName(from), " through slot ",
                                       state_.slot.value(), ": ", FormatState()));
   group_->OnFetchDone({state_.slot, state_.configurations});
 }
 
 void Node::OnStateFailure(const group::State&, absl::string_view operation,
                           const absl::Status& error) {
-  SYNOD_CHECK(false) << NodeName(id()) << " fails at " << operation << ": " << error;
+  SYNOD_CHECK(false) << NodeName(id()) << " failed while " << operation << ": " << error;
 }
 
 void Node::Report(Level level, const std::string& text) {

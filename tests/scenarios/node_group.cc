@@ -14,7 +14,7 @@ const group::Ticks kTicks(absl::Milliseconds(100), paxos::ReplicaOptions().elect
 std::string FormatRole(const paxos::ReplicaStatus& status) {
   switch (status.role) {
     case paxos::Role::kPreVoting:
-      return "probes";
+      return "starts a pre-vote";
     case paxos::Role::kPreparing:
       return absl::StrCat("prepares ballot ", FormatBallot(status.promised));
     case paxos::Role::kLeader:
@@ -22,7 +22,7 @@ std::string FormatRole(const paxos::ReplicaStatus& status) {
     case paxos::Role::kFollower:
       break;
   }
-  if (!status.leader) return "follows nobody";
+  if (!status.leader) return "has no leader";
   return absl::StrCat("follows ", NodeName(status.leader), " at ballot ",
                       FormatBallot(status.leader_ballot));
 }
@@ -169,7 +169,7 @@ void Node::Apply(Slot slot) {
     absl::StrAppend(&text, ", in force from slot ",
                     state_.configurations.latest().effective_from.value());
   } else if (value.kind() == paxos::Value::Kind::kConfiguration) {
-    absl::StrAppend(&text, ", void");
+    absl::StrAppend(&text, ", superseded");
   }
   Report(Level::kChange, absl::StrCat("applies slot ", slot.value(), ": ", text));
 }
@@ -182,13 +182,13 @@ void Node::ReportChanges() {
   if (now.leader_serving && !before.leader_serving) Report(Level::kChange, "serves");
   if (now.may_vote && !before.may_vote) Report(Level::kChange, "may vote");
   if (now.wiped && !before.wiped) {
-    Report(Level::kChange, "is a wiped replica: others know it by another log");
+    Report(Level::kChange, "was wiped: its peers know a different log incarnation");
   }
   if (now.sealed > before.sealed) {
-    Report(Level::kChange,
-           absl::StrCat("knows the configuration of slot ", now.sealed.value(), " to be sealed"));
+    Report(Level::kChange, absl::StrCat("learns that the configuration of slot ",
+                                        now.sealed.value(), " is sealed"));
   }
-  if (now.removed && !before.removed) Report(Level::kChange, "is removed and may go");
+  if (now.removed && !before.removed) Report(Level::kChange, "is removed and can shut down");
 }
 
 }  // namespace synod::scenarios

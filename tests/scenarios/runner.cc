@@ -29,8 +29,8 @@ absl::Status RunCommand(const Step& step, Cluster& cluster) {
   std::vector<std::string> words = absl::StrSplit(step.command, ' ', absl::SkipEmpty());
   const Command* command = words.empty() ? nullptr : FindCommand(words.front());
   if (command == nullptr) {
-    return absl::InvalidArgumentError(absl::StrCat(step.line, ": no such command: '", step.command,
-                                                   "'; there are ", CommandNames()));
+    return absl::InvalidArgumentError(absl::StrCat(step.line, ": unknown command '", step.command,
+                                                   "'; valid commands: ", CommandNames()));
   }
   words.erase(words.begin());
   Arguments arguments(std::move(words), cluster);
@@ -76,7 +76,7 @@ std::string Differences(const std::string& path, const Script& recorded, const S
   }
   if (mismatches > kMaxReportedDifferences) {
     absl::StrAppend(&text, "and ", mismatches - kMaxReportedDifferences,
-                    " more commands say something else\n");
+                    " more commands have different output\n");
   }
   return text;
 }

@@ -13,9 +13,10 @@ class ScenarioTest : public testing::TestWithParam<std::string> {};
 
 TEST_P(ScenarioTest, MatchesRecordedOutput) {
   const absl::Status status = Check(GetParam());
-  EXPECT_TRUE(status.ok()) << status.message()
-                           << "\nWhen this is meant: build/<preset>/bin/scenarios --rewrite "
-                           << GetParam() << " and read the change.";
+  EXPECT_TRUE(status.ok())
+      << status.message()
+      << "\nIf the change is intended, run build/<preset>/bin/scenarios --rewrite " << GetParam()
+      << " and review the diff.";
 }
 
 std::string FileName(const testing::TestParamInfo<std::string>& file) {

@@ -37,7 +37,8 @@ absl::StatusOr<Script> ParseScript(absl::string_view text) {
       script.steps.back().output.push_back(std::move(line));
     } else {
       return absl::InvalidArgumentError(absl::StrCat(
-          number, ": '", line, "' follows no command: begin prose with '#', a command with '> '"));
+          number, ": '", line,
+          "' does not follow a command; start comments with '#' and commands with '> '"));
     }
   }
   return script;

@@ -47,7 +47,7 @@ TEST(ScriptTest, ParsesCommentsCommandsAndOutput) {
 
 TEST(ScriptTest, RejectsOutputWithoutCommand) {
   EXPECT_THAT(std::string(ParseScript("# Title\nstray\n").status().message()),
-              HasSubstr("2: 'stray' follows no command"));
+              HasSubstr("2: 'stray' does not follow a command"));
 }
 
 TEST(ScriptTest, DiffKeepsCommonLines) {
@@ -65,7 +65,7 @@ TEST(RunnerTest, ReportsFileLineAndDiff) {
             path +
                 ":3: > status  (- expected, + got)\n"
                 "- n1 is down\n"
-                "+ n1 follows nobody, promised none, chosen through 0, applied nothing\n");
+                "+ n1 has no leader, promised none, chosen through 0, applied nothing\n");
 }
 
 TEST(RunnerTest, RewritesOnlyOutput) {
@@ -81,23 +81,23 @@ TEST(RunnerTest, RewritesOnlyOutput) {
 
 TEST(RunnerTest, ReportsInvalidCommands) {
   const std::vector<std::pair<std::string, std::string>> table = {
-      {"fly n1", "no such command: 'fly n1'; there are nodes, tick"},
-      {"tick", "a node is missing; usage: tick NODE|all [TIMES]"},
+      {"fly n1", "unknown command 'fly n1'; valid commands: nodes, tick"},
+      {"tick", "missing argument: expected a node; usage: tick NODE|all [TIMES]"},
       {"tick n9", "n9 does not exist"},
-      {"tick m1", "a node is wanted (n1, n2, ...), not 'm1'"},
-      {"tick n1 0", "'0' is no number from 1 on"},
-      {"tick n1 2 3", "'3' is too much"},
+      {"tick m1", "expected a node (n1, n2, ...), got 'm1'"},
+      {"tick n1 0", "'0' is not a positive integer"},
+      {"tick n1 2 3", "unexpected argument '3'"},
       {"restart n1", "n1 is not down"},
       {"tick n3", "n3 is down"},
-      {"nodes 3", "there are nodes already"},
-      {"deliver n1->n2 Letter", "'Letter' is no kind of message; there are Probe, ProbeReply"},
-      {"cut n1->", "both ends of the link are wanted"},
-      {"join n4 to n1", "'via' is wanted, not 'to'"},
-      {"join n2 via n1", "n2 exists already"},
-      {"remove n1 n7", "n7 is no member"},
-      {"add-non-voting n1 n2", "n2 is a member"},
+      {"nodes 3", "the cluster already exists"},
+      {"deliver n1->n2 Letter", "unknown message type 'Letter'; valid types: Probe, ProbeReply"},
+      {"cut n1->", "both ends of the link are required"},
+      {"join n4 to n1", "expected 'via', got 'to'"},
+      {"join n2 via n1", "n2 already exists"},
+      {"remove n1 n7", "n7 is not a member"},
+      {"add-non-voting n1 n2", "n2 is already a member"},
       {"damage n3 slot 7", "n3 has no record of slot 7"},
-      {"show everything", "'everything' cannot be shown"},
+      {"show everything", "unknown output level 'everything'"},
   };
   for (const auto& [command, expected] : table) {
     const std::string path =

@@ -19,7 +19,7 @@ std::string FormatStatus(Node& node) {
   } else if (status.leader) {
     absl::StrAppend(&text, " follows ", NodeName(status.leader));
   } else {
-    absl::StrAppend(&text, " follows nobody");
+    absl::StrAppend(&text, " has no leader");
   }
   absl::StrAppend(&text, ", promised ", FormatBallot(status.promised), ", chosen through ",
                   status.chosen_through.value(), ", applied ", node.FormatState());
@@ -92,7 +92,8 @@ void Show(Cluster& cluster, Arguments& arguments) {
                                                {"changes", Level::kChange},
                                                {"nothing", Level::kResult}};
   const auto level = levels.find(level_name);
-  if (level == levels.end()) arguments.Fail(absl::StrCat("'", level_name, "' cannot be shown"));
+  if (level == levels.end())
+    arguments.Fail(absl::StrCat("unknown output level '", level_name, "'"));
   if (arguments.done()) cluster.transcript().SetLevel(level->second);
 }
 
@@ -101,13 +102,12 @@ void Show(Cluster& cluster, Arguments& arguments) {
 std::vector<Command> InspectionCommands() {
   return {
       {"show messages|records|changes|nothing",
-       "from now on this and what stands behind it is shown of what happens", Show},
-      {"status [NODE]", "shows what nodes know", Status},
-      {"log NODE", "shows what a node's log holds", Log},
-      {"under-way", "shows the messages under way", ShowInFlight},
-      {"flush NODE", "the state becomes durable", Flush},
-      {"truncate-log NODE", "the state becomes durable, and the log forgets what it covers",
-       TruncateLog},
+       "set the output level; each level includes those listed after it", Show},
+      {"status [NODE]", "print the status of one node or all nodes", Status},
+      {"log NODE", "print the contents of the node's log", Log},
+      {"under-way", "print the in-flight messages", ShowInFlight},
+      {"flush NODE", "make the node's state durable", Flush},
+      {"truncate-log NODE", "flush, then truncate the log through the applied slot", TruncateLog},
   };
 }
 

@@ -35,7 +35,7 @@ struct MessageFormatter {
     return absl::StrCat(BallotField(probe.ballot), ChosenThroughField(probe.chosen_through));
   }
   std::string operator()(const paxos::PreVoteReply& reply) const {
-    return absl::StrCat(BallotField(reply.ballot), reply.granted ? ", welcome" : ", not welcome",
+    return absl::StrCat(BallotField(reply.ballot), reply.granted ? ", granted" : ", denied",
                         ", promised ", FormatBallot(reply.promised),
                         ChosenThroughField(reply.chosen_through));
   }
@@ -53,7 +53,7 @@ struct MessageFormatter {
       absl::StrAppend(&text, "; ", FormatWithheldVotes(votes));
     }
     if (promise.lost_through) {
-      absl::StrAppend(&text, "; votes lost in any slot at most at ",
+      absl::StrAppend(&text, "; votes lost in unknown slots up to ballot ",
                       FormatBallot(promise.lost_through));
     }
     return text;
@@ -80,17 +80,17 @@ struct MessageFormatter {
     std::string text =
         absl::StrCat(BallotField(reply.ballot), ChosenThroughField(reply.chosen_through));
     if (reply.durable_chosen != reply.chosen_through) {
-      absl::StrAppend(&text, ", after a crash through ", reply.durable_chosen.value());
+      absl::StrAppend(&text, ", durable through ", reply.durable_chosen.value());
     }
     if (reply.lost_through) {
       absl::StrAppend(&text, ", votes lost through ", FormatBallot(reply.lost_through));
     }
     return absl::StrCat(text, ", round ", reply.read_round,
-                        reply.holds_commands ? ", holds commands" : "");
+                        reply.holds_commands ? ", forwarding paused" : "");
   }
   std::string operator()(const paxos::ReadRequest& request) const {
     return absl::StrCat(BallotField(request.ballot),
-                        request.confirms_leader ? "" : ", vouches for nothing");
+                        request.confirms_leader ? "" : ", does not confirm the leader");
   }
   std::string operator()(const paxos::ReadReply& reply) const { return SlotField(reply.slot); }
   std::string operator()(const paxos::Forward& forward) const {
@@ -101,7 +101,7 @@ struct MessageFormatter {
     return absl::StrCat("of commands ", absl::StrJoin(rejection.sequences, ", "));
   }
   std::string operator()(const paxos::LearnRequest& request) const {
-    return request.first_slot ? absl::StrCat("from ", SlotField(request.first_slot), " on")
+    return request.first_slot ? absl::StrCat("from ", SlotField(request.first_slot))
                               : "for a snapshot";
   }
   std::string operator()(const paxos::Learned& learned) const {
@@ -118,12 +118,12 @@ struct MessageFormatter {
     return BallotField(take_over.ballot);
   }
   std::string operator()(const paxos::Greeting& greeting) const {
-    std::string text = absl::StrCat("from log ", greeting.incarnation,
+    std::string text = absl::StrCat("incarnation ", greeting.incarnation,
                                     greeting.may_vote ? ", may vote" : ", may not vote");
     if (greeting.your_incarnation != 0) {
-      absl::StrAppend(&text, ", knows the receiver by log ", greeting.your_incarnation);
+      absl::StrAppend(&text, ", receiver incarnation ", greeting.your_incarnation);
     }
-    return text + (greeting.response_wanted ? ", wants an answer" : "");
+    return text + (greeting.response_wanted ? ", response requested" : "");
   }
 };
 
@@ -142,10 +142,10 @@ struct RecordFormatter {
     std::string names;
     for (const auto& [node, incarnation] : met.incarnations)
       absl::StrAppend(&names, " ", NodeName(node));
-    return absl::StrCat("met", names);
+    return absl::StrCat("incarnations of", names);
   }
   std::string operator()(const paxos::MayVoteRecord& /*may_vote*/) const {
-    return "that it may vote";
+    return "permission to vote";
   }
   std::string operator()(const paxos::RepairedRecord& /*repaired*/) const { return "repaired"; }
 };
@@ -177,7 +177,7 @@ std::string FormatValue(const paxos::Value& value) {
   if (value.is_no_op()) return "no-op";
   if (value.kind() == paxos::Value::Kind::kConfiguration) {
     const auto change = paxos::ConfigurationChange::Parse(value.configuration().payload);
-    if (!change.ok()) return "configuration that cannot be read";
+    if (!change.ok()) return "unparsable configuration";
     return absl::StrCat("configuration of ", FormatConfiguration(change->next), ", based on ",
                         SlotField(change->based_on));
   }
@@ -196,7 +196,7 @@ std::string FormatUnknownVote(const paxos::UnknownVote& vote) {
     return absl::StrCat("unknown value in ", SlotField(vote.slot), ", chosen");
   }
   if (!vote.bound) return absl::StrCat("unknown value in ", SlotField(vote.slot), ", no vote");
-  return absl::StrCat("unknown vote in ", SlotField(vote.slot), ", at most at ",
+  return absl::StrCat("unknown vote in ", SlotField(vote.slot), ", up to ballot ",
                       FormatBallot(vote.bound));
 }
 
@@ -204,10 +204,10 @@ std::string FormatWithheldVotes(const paxos::WithheldVotes& votes) {
   const std::string slots = votes.first == votes.last ? SlotField(votes.first)
                                                       : absl::StrCat("slots ", votes.first.value(),
                                                                      " to ", votes.last.value());
-  return absl::StrCat("leaves out ", slots,
+  return absl::StrCat("withholds ", slots,
                       votes.bound == paxos::Ballot::Max()
                           ? std::string(", any votes")
-                          : absl::StrCat(", votes at most at ", FormatBallot(votes.bound)));
+                          : absl::StrCat(", votes up to ballot ", FormatBallot(votes.bound)));
 }
 
 std::string FormatConfiguration(const paxos::Configuration& configuration) {
@@ -262,7 +262,7 @@ std::string FormatRecoveredState(const paxos::RecoveredState& recovered) {
     absl::StrAppend(&text, "; ", FormatUnknownVote(vote));
   }
   if (recovered.lost_through) {
-    absl::StrAppend(&text, "; votes lost in any slot at most at ",
+    absl::StrAppend(&text, "; votes lost in unknown slots up to ballot ",
                     FormatBallot(recovered.lost_through));
   }
   return text + (recovered.may_vote ? "" : "; must not vote");

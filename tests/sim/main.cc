@@ -73,8 +73,8 @@ int ShrinkOne(const RunSpec& spec) {
       synod::sim::Shrink(original, kMaxShrinkRuns, [&](const Schedule& schedule) {
         return synod::sim::RunInSubprocess({spec.seed, spec.bug, schedule}) == rule;
       });
-  std::cout << "# " << minimal.size() << " of " << original.size() << " faults still break " << rule
-            << "; replay: " << synod::sim::ReplayCommand(spec.seed, spec.bug)
+  std::cout << "# " << minimal.size() << " of " << original.size() << " faults still violate "
+            << rule << "; replay: " << synod::sim::ReplayCommand(spec.seed, spec.bug)
             << " --schedule FILE\n"
             << synod::sim::FormatSchedule(minimal);
   return kExitViolation;
@@ -93,15 +93,15 @@ void PrintTotals(const synod::sim::SweepTotals& totals, double wall_time, int jo
   const double cpu = absl::ToDoubleSeconds(totals.cpu);
   std::cout << absl::StrFormat(
       "%d runs, %d failed, %d run twice; %.0f s simulated in %.1f s (%.0f simulated seconds per "
-      "real second, %d threads; %.1f simulated hours per CPU minute)\n"
-      "faults %d (%.1f a run), messages disturbed %d, elections %d, chosen slots %d, events %d, "
+      "wall-clock second, %d threads; %.1f simulated hours per CPU minute)\n"
+      "faults %d (%.1f per run), messages disturbed %d, elections %d, chosen slots %d, events %d, "
       "trace_hash %016x\n"
-      "operations %d, succeeded %d; short histories searched %d, given up %d\n"
-      "clusters whose first members were wiped too early to ever vote, of which nothing was asked: "
+      "operations %d, succeeded %d; short histories searched %d, step limit reached %d\n"
+      "runs exempt from liveness checks because initial members were wiped during bootstrap: "
       "%d\n"
       "a healed majority had a leader within %.1f election timeouts (seed %d), and writes through "
-      "every node within %.1f (seed %d); not counted what %d of them waited for snapshots or for "
-      "the rest of full promises\n",
+      "every node within %.1f (seed %d); %d runs exclude time spent waiting for snapshots or "
+      "truncated promises\n",
       totals.runs, totals.failures, totals.repeated, simulated, wall_time, simulated / wall_time,
       jobs, simulated / 60 / cpu, totals.faults,
       static_cast<double>(totals.faults) / static_cast<double>(totals.runs), totals.disturbed,
@@ -122,7 +122,7 @@ int RunMany(const synod::sim::SweepOptions& options, bool coverage) {
   std::cout << totals.coverage.Table();
   const std::string missing = totals.coverage.Missing();
   if (missing.empty()) return kExitSuccess;
-  std::cout << "NEVER SEEN: " << missing << "\n";
+  std::cout << "NOT COVERED: " << missing << "\n";
   return kExitViolation;
 }
 
@@ -140,7 +140,7 @@ void DrawRange(int64_t runs, synod::sim::SweepOptions& options) {
   const uint64_t draw = uint64_t{device()} << 32 | device();
   options.first = 1 + draw % kRandomStarts;
   options.last = options.first + static_cast<uint64_t>(runs) - 1;
-  std::cout << "drawn at random; the same again: synod-sim --seeds " << options.first << "-"
+  std::cout << "random seed range; to reproduce: synod-sim --seeds " << options.first << "-"
             << options.last << std::endl;
 }
 
@@ -168,17 +168,19 @@ int main(int argc, char** argv) {
   bool list_bugs = false;
   bool bugs = false;
   synod::sim::SweepOptions options;
-  synod::Flags flags("synod-sim", "SYNOD_SIM", "Runs whole simulated clusters, each from a seed.");
-  flags.Add("seed", &seed, "Run this one seed (1 or more)");
-  flags.Add("seeds", &seeds, "Run all seeds of a range, as 1-1000");
-  flags.Add("random", &random, "Run this many seeds from a start drawn at random, and say which");
-  flags.Add("jobs", &jobs, "Threads of a sweep; each run has one");
-  flags.Add("bug", &bug_name, "Break this rule on purpose (see --list-bugs)");
+  synod::Flags flags("synod-sim", "SYNOD_SIM",
+                     "Runs deterministic cluster simulations, one per seed.");
+  flags.Add("seed", &seed, "Run a single seed (must be positive)");
+  flags.Add("seeds", &seeds, "Run all seeds in a range, such as 1-1000");
+  flags.Add("random", &random,
+            "Run this many consecutive seeds from a random start, and print the range");
+  flags.Add("jobs", &jobs, "Number of seeds to run in parallel");
+  flags.Add("bug", &bug_name, "Inject this bug (see --list-bugs)");
   flags.Add("trace", &trace, "With --seed: print every event");
-  flags.Add("shrink", &shrink, "With --seed: print the fewest faults with which it still fails");
-  flags.Add("schedule", &schedule_file, "With --seed: take the faults from this file");
+  flags.Add("shrink", &shrink, "With --seed: print a minimal fault schedule that still fails");
+  flags.Add("schedule", &schedule_file, "With --seed: read the fault schedule from this file");
   flags.Add("coverage", &coverage,
-            "With --seeds: count the situations reached, and fail when one never was");
+            "With --seeds: print coverage counts, and fail if a coverage point was not reached");
   flags.Add("until-failure", &options.stop_at_failure, "With --seeds: stop at the first failure");
   flags.Add("list-bugs", &list_bugs, "List the bugs that can be injected");
   flags.Add("bugs", &bugs,
@@ -193,12 +195,13 @@ int main(int argc, char** argv) {
   options.jobs = jobs;
   if (!bug_name.empty()) {
     const auto bug = synod::sim::FindBug(bug_name);
-    if (!bug) return UsageError(Concat("no bug '", bug_name, "'; see synod-sim --list-bugs"));
+    if (!bug) return UsageError(Concat("unknown bug '", bug_name, "'; see synod-sim --list-bugs"));
     options.bug = *bug;
   }
   if ((seed > 0) + (random > 0) + !seeds.empty() != 1 || jobs < 1) {
     return UsageError(
-        "give one of --seed N, --seeds A-B and --random N, N from 1, and 1 job or more");
+        "specify exactly one of --seed N, --seeds A-B or --random N; N and --jobs must be "
+        "positive");
   }
   synod::sim::InstallCrashHandler();
   if (seed > 0) {

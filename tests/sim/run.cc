@@ -341,7 +341,7 @@ class Cluster {
   void ExpectConvergence() {
     if (lease_checker_.has_value() &&
         !RunUntil(ProgressTimeout(), [this] { return lease_checker_->AllEnded(); })) {
-      world_.verdict.Fail("T3: a lease that nobody renews does not end");
+      world_.verdict.Fail("T3: a lease that is no longer renewed did not expire");
     }
     if (!RunUntil(ProgressTimeout(), [this] { return Converged(); })) {
       std::string applied_slots;
@@ -390,7 +390,7 @@ class Cluster {
     if (small_dedup_) return;                // nor when the store advanced by an empty revision
     result_.search = SearchLinearization(history_, SearchLimits());
     if (result_.search == SearchOutcome::kNotLinearizable) {
-      world_.verdict.Fail("W5: no order of the operations explains the answers");
+      world_.verdict.Fail("W5: the history is not linearizable");
     }
   }
 

@@ -86,7 +86,7 @@ class Progress {
       const absl::Duration cpu = ThreadCpuTime() - start;
       const bool repeat = seed % options_.repeat_every == 0;
       if (repeat && result.failure.empty() && Run(spec, nullptr).trace_hash != result.trace_hash) {
-        result.failure = "D1: the same seed gave another trace";
+        result.failure = "D1: the same seed produced a different trace";
       }
       Finish(result, cpu, repeat);
     }

@@ -76,10 +76,10 @@ absl::StatusOr<MemoryImage> DecodeImage(const std::vector<std::string>& parts) {
   std::set<uint32_t> numbers;
   for (const std::string& part : parts) {
     PartNumber number;
-    if (!DecodePart(part, number, image)) return absl::DataLossError("a part is damaged");
+    if (!DecodePart(part, number, image)) return absl::DataLossError("corrupt image part");
     if (number.parts != parts.size() || number.number >= number.parts ||
         !numbers.insert(number.number).second) {
-      return absl::DataLossError("its parts do not belong together, or one is missing");
+      return absl::DataLossError("image parts are inconsistent or missing");
     }
   }
   return image;
@@ -129,7 +129,7 @@ absl::Status MemoryDisk::ImportFiles(const std::string& dir) {
   }
   StoredImage& stored = images_[dir];
   if (stored.files_checksum == checksum) return absl::OkStatus();
-  if (files->empty()) return absl::DataLossError("its files are gone");
+  if (files->empty()) return absl::DataLossError("image files are missing");
   auto image = DecodeImage(*files);
   if (!image.ok()) return image.status();
   stored = {*std::move(image), checksum};

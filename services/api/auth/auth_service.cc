@@ -152,7 +152,7 @@ absl::StatusOr<std::string> ProvidedHash(const pb::AuthUserAddRequest&) {
 absl::StatusOr<std::string> ProvidedHash(const pb::AuthUserChangePasswordRequest& request) {
   std::string hash;
   if (absl::Base64Unescape(request.hashedpassword(), &hash)) return hash;
-  return absl::InvalidArgumentError("synod: hashedPassword must be in base64");
+  return absl::InvalidArgumentError("synod: hashedPassword must be base64-encoded");
 }
 
 kv::AuthChange ToAuthChange(const pb::AuthUserAddRequest& request, const std::string& hash) {

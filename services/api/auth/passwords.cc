@@ -34,7 +34,7 @@ absl::StatusOr<std::string> HashPassword(const std::string& password, int cost) 
     return absl::UnknownError("bcrypt: password length exceeds 72 bytes");
   }
   if (password.find('\0') != std::string::npos) {
-    return absl::InvalidArgumentError("synod: a password must not contain a zero byte");
+    return absl::InvalidArgumentError("synod: password must not contain a NUL byte");
   }
   char setting[CRYPT_GENSALT_OUTPUT_SIZE];
   const auto rounds = static_cast<unsigned long>(cost);  // NOLINT(google-runtime-int): libcrypt's

@@ -138,7 +138,7 @@ absl::Status FileError(const std::string& path, absl::string_view reason) {
 absl::StatusOr<std::string> ReadFile(const std::string& path) {
   std::ifstream file(path, std::ios::binary);
   std::string bytes((std::istreambuf_iterator<char>(file)), std::istreambuf_iterator<char>());
-  if (!file.is_open() || bytes.empty()) return FileError(path, "it cannot be read, or is empty");
+  if (!file.is_open() || bytes.empty()) return FileError(path, "file is unreadable or empty");
   return bytes;
 }
 
@@ -152,8 +152,8 @@ absl::StatusOr<Key> ReadKey(const std::string& path, bool is_private, const Algo
                      : PEM_read_bio_PUBKEY(pem.get(), nullptr, nullptr, nullptr));
   if (key == nullptr || EVP_PKEY_base_id(key.get()) != algorithm.key_type ||
       (algorithm.curve_bytes != 0 && (EVP_PKEY_bits(key.get()) + 7) / 8 != algorithm.curve_bytes)) {
-    return FileError(path, absl::StrCat("it has no ", is_private ? "private" : "public",
-                                        " key for ", algorithm.name, " in PEM"));
+    return FileError(path, absl::StrCat("no PEM-encoded ", is_private ? "private" : "public",
+                                        " key for ", algorithm.name));
   }
   return key;
 }
@@ -179,11 +179,12 @@ absl::StatusOr<std::shared_ptr<const SigningKey>> SigningKey::Load(const std::st
     std::string allowed;
     for (const Algorithm& candidate : kAlgorithms) absl::StrAppend(&allowed, " ", candidate.name);
     return absl::InvalidArgumentError(
-        absl::StrCat("sign-method is '", algorithm, "'; it must be one of", allowed));
+        absl::StrCat("invalid sign-method '", algorithm, "'; must be one of", allowed));
   }
   if (found->key_type == EVP_PKEY_HMAC) {
     if (files.private_file.empty()) {
-      return absl::InvalidArgumentError(absl::StrCat(algorithm, " needs a secret: give priv-key"));
+      return absl::InvalidArgumentError(
+          absl::StrCat(algorithm, " requires a secret; set priv-key"));
     }
     const auto secret = ReadFile(files.private_file);
     if (!secret.ok()) return secret.status();
@@ -197,15 +198,16 @@ absl::StatusOr<std::shared_ptr<const SigningKey>> SigningKey::Load(const std::st
   }
   if (files.private_file.empty()) {
     if (public_key == nullptr) {
-      return absl::InvalidArgumentError(
-          absl::StrCat(algorithm, " needs a key: give priv-key, or pub-key to check tokens only"));
+      return absl::InvalidArgumentError(absl::StrCat(
+          algorithm, " requires a key; set priv-key, or pub-key to only verify tokens"));
     }
     return std::make_shared<OpenSslKey>(*found, std::move(public_key), /*can_sign=*/false);
   }
   auto key = ReadKey(files.private_file, /*is_private=*/true, *found);
   if (!key.ok()) return key.status();
   if (public_key != nullptr && EVP_PKEY_eq(key->get(), public_key.get()) != 1) {
-    return FileError(files.public_file, absl::StrCat("it is not the key of ", files.private_file));
+    return FileError(files.public_file,
+                     absl::StrCat("public key does not match ", files.private_file));
   }
   return std::make_shared<OpenSslKey>(*found, *std::move(key), /*can_sign=*/true);
 }

@@ -48,7 +48,7 @@ absl::Status OptionError(absl::string_view reason) {
 
 std::string NewTokenKey() {
   unsigned char key[32];
-  SYNOD_CHECK(RAND_priv_bytes(key, sizeof key) == 1) << "no source of randomness";
+  SYNOD_CHECK(RAND_priv_bytes(key, sizeof key) == 1) << "RAND_priv_bytes failed";
   return std::string(key, key + sizeof key);
 }
 
@@ -58,7 +58,8 @@ absl::StatusOr<std::shared_ptr<const TokenProvider>> TokenProvider::Create(absl:
   if (option == "simple") return std::make_shared<const TokenProvider>(nullptr, ttl, clock);
   const std::vector<std::string> parts = absl::StrSplit(option, ',');
   if (parts.front() != "jwt") {
-    return OptionError(absl::StrCat("'", parts.front(), "' is neither simple nor jwt"));
+    return OptionError(
+        absl::StrCat("invalid token type '", parts.front(), "'; must be simple or jwt"));
   }
   std::map<std::string, std::string> values = {
       {"sign-method", ""}, {"pub-key", ""}, {"priv-key", ""}, {"ttl", ""}};
@@ -67,15 +68,17 @@ absl::StatusOr<std::shared_ptr<const TokenProvider>> TokenProvider::Create(absl:
         absl::StrSplit(parts[i], absl::MaxSplits('=', 1));
     const auto value = values.find(pair.first);
     if (value == values.end() || !value->second.empty() || pair.second.empty()) {
-      return OptionError(absl::StrCat("'", parts[i], "' is not understood: jwt takes sign-method, ",
-                                      "pub-key, priv-key and ttl, each once, as name=value"));
+      return OptionError(
+          absl::StrCat("invalid option '", parts[i], "'; jwt accepts sign-method, ",
+                       "pub-key, priv-key and ttl, each at most once, as name=value"));
     }
     value->second = pair.second;
   }
   absl::Duration lifetime = kDefaultJwtTtl;
   if (!values["ttl"].empty() &&
       (!absl::ParseDuration(values["ttl"], &lifetime) || lifetime <= absl::ZeroDuration())) {
-    return OptionError(absl::StrCat("ttl is '", values["ttl"], "'; write it as 5m or 30s"));
+    return OptionError(absl::StrCat("invalid ttl '", values["ttl"],
+                                    "'; must be a positive duration such as 5m or 30s"));
   }
   auto key = SigningKey::Load(values["sign-method"], {values["pub-key"], values["priv-key"]});
   if (!key.ok()) return OptionError(key.status().message());

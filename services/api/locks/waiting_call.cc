@@ -29,7 +29,7 @@ void WaitingCall::Await(std::vector<watch::WatchRequest> any_of) {
 }
 
 void WaitingCall::OnChanged(const std::string&) {
-  SYNOD_CHECK(false) << "this call waits for nothing";
+  SYNOD_CHECK(false) << "a call that uses Await() must override OnChanged()";
 }
 
 void WaitingCall::Fail(const absl::Status& status) {

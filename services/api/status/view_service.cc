@@ -122,8 +122,8 @@ void ViewService::OnOpen(Stream* stream, const wire::WatchViewRequest& request) 
   if (shut_down_) {
     stream->End(ToStatus(group::Failure::kStopped));
   } else if (streams_.size() >= kMaxStreams && HasStream(stream->connection())) {
-    stream->End(absl::ResourceExhaustedError(
-        "synod: this node already serves its most view streams; close some"));
+    stream->End(absl::ResourceExhaustedError(absl::StrCat("synod: too many view streams (limit ",
+                                                          kMaxStreams, "); close unused streams")));
   } else {
     Schedule& schedule = streams_[{stream->connection(), stream}];
     stream->Publish(Select(Views(environment_), *stream, schedule));

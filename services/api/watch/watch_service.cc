@@ -221,7 +221,7 @@ bool WatchService::Create(WatchStream& stream, const pb::WatchCreateRequest& req
     case watch::Hub::Rejection::kMemoryLimit:
       return reject(absl::StrCat("synod: this client's share of the watcher memory (",
                                  watch::Hub::kMaxWatcherBytes >> 20,
-                                 " MiB) is used up; cancel watches or use another endpoint"));
+                                 " MiB) is exhausted; cancel watches or use another endpoint"));
   }
   if (open.principal.user.empty()) open.principal = *principal;
   response.set_watch_id(created.id);
@@ -261,7 +261,7 @@ void WatchService::EndAllOnIsolation() {
   // etcd's clients give that error to the program that has asked for it; after any other they
   // connect again by themselves.
   const absl::Status isolated = absl::UnavailableError(
-      "synod: this node has lost touch with the cluster: go on watching at another one");
+      "synod: member lost contact with the cluster; resume the watch on another endpoint");
   while (!streams_.empty()) {
     WatchStream& stream = *streams_.begin()->second.stream;
     End(stream, stream.needs_leader() ? no_leader : isolated);

@@ -81,7 +81,7 @@ void WatchStream::OnMessage(absl::string_view bytes) {
   request.bytes = kQueuedRequestBytes + *decoded;
   if (!ReserveRequest(request.bytes)) {
     return AbortWithStatus(absl::ResourceExhaustedError(
-        "synod: too many requests at once on one watch stream; wait for the responses"));
+        "synod: too many pending requests on the watch stream; wait for the responses"));
   }
   owner_->OnRequest(id_, std::move(request));
 }
@@ -160,8 +160,8 @@ void WatchStream::SendResponse(kv::Revision revision, pb::WatchResponse response
     ended_ = true;  // Later responses must not follow the one that is dropped.
   }
   owner_->OnCloseRequested(
-      id_,
-      absl::ResourceExhaustedError("synod: read the answers before asking more on a watch stream"));
+      id_, absl::ResourceExhaustedError("synod: too many unread responses on the watch stream; "
+                                        "read them before sending more requests"));
 }
 
 void WatchStream::AddResponse(const watch::Watcher& watcher,
@@ -237,9 +237,9 @@ void WatchStream::OnRevisionTooLarge(const watch::Watcher& watcher, kv::Revision
   pb::WatchResponse response;
   response.set_watch_id(watcher.request.id);
   response.set_canceled(true);
-  response.set_cancel_reason(absl::StrCat(
-      "synod: revision ", revision, " changed more at once than a watcher can be sent: read the ",
-      "keys, and watch from revision ", revision + 1));
+  response.set_cancel_reason(absl::StrCat("synod: events of revision ", revision,
+                                          " exceed the watch size limit; read the keys and ",
+                                          "resume watching from revision ", revision + 1));
   SendResponse(revision, std::move(response));
 }
 

@@ -53,22 +53,22 @@ void Compactor::Compact(const paxos::Ballot& ballot, kv::Revision revision,
                         std::function<void()> done) {
   // Without it the command would be a client's, who must have signed in.
   const kv::CommandHeader header{.ballot_round = ballot.round, .ballot_node = ballot.node};
-  group_->Propose(paxos::CommandKind::kRequest,
-                  kv::EncodeCommand(kv::CompactRequest{.revision = revision}, header),
-                  deps_.clock->Monotonic() + kCompactTimeout,
-                  [this, revision, done = std::move(done)](const ProposeOutcome& outcome) {
-                    const kv::Error error = outcome.result.error;
-                    if (outcome.failure != Failure::kNone) {
-                      deps_.logger->Warn("compaction failed; it will be tried again")
-                          .With("revision", revision);
-                    } else if (error == kv::Error::kNone || error == kv::Error::kCompacted) {
-                      deps_.logger->Info("compacted").With("revision", revision);
-                      compacted_ = revision;
-                      compacted_at_ = deps_.clock->Monotonic();
-                      period_ = std::min(retention_.time, kMaxCompactionPeriod);
-                    }
-                    done();
-                  });
+  group_->Propose(
+      paxos::CommandKind::kRequest,
+      kv::EncodeCommand(kv::CompactRequest{.revision = revision}, header),
+      deps_.clock->Monotonic() + kCompactTimeout,
+      [this, revision, done = std::move(done)](const ProposeOutcome& outcome) {
+        const kv::Error error = outcome.result.error;
+        if (outcome.failure != Failure::kNone) {
+          deps_.logger->Warn("auto-compaction failed; will retry").With("revision", revision);
+        } else if (error == kv::Error::kNone || error == kv::Error::kCompacted) {
+          deps_.logger->Info("completed auto-compaction").With("revision", revision);
+          compacted_ = revision;
+          compacted_at_ = deps_.clock->Monotonic();
+          period_ = std::min(retention_.time, kMaxCompactionPeriod);
+        }
+        done();
+      });
 }
 
 }  // namespace synod::group

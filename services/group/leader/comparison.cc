@@ -73,7 +73,7 @@ void CorruptionChecker::FetchNextHash(const std::shared_ptr<Round>& round) {
                 if (hash.ok()) {
                   round->hashes.push_back({member.id, *hash, member.voter});
                 } else if (!is_cancelled()) {
-                  deps_.logger->Warn("a member's data could not be compared")
+                  deps_.logger->Warn("corruption check: failed to fetch hash from member")
                       .With("node", HexId(member.id))
                       .With("why", hash.status().message());
                 }
@@ -86,14 +86,14 @@ void CorruptionChecker::CompareHashes(const Round& round) {
       FindDivergentMembers(round.hashes, round.leader_status.configuration->voters().size());
   if (divergent.empty()) {
     if (round.hashes.size() > 1) {
-      deps_.logger->Info("members compared: no difference found")
+      deps_.logger->Info("corruption check passed")
           .With("members", round.hashes.size())
           .With("revision", round.revision);
     }
     return;
   }
   for (const MemberHash& entry : round.hashes) {
-    deps_.logger->Error("members differ: see the CORRUPT alarms")
+    deps_.logger->Error("corruption check found a hash mismatch; raising CORRUPT alarm")
         .With("node", HexId(entry.member))
         .With("hash", entry.hash.hash)
         .With("compact_revision", entry.hash.compact_revision)

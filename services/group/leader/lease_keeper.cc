@@ -98,7 +98,7 @@ void Lessor::Load(const paxos::Ballot& ballot, int64_t after, Done done) {
                                     [this, ballot, after, done] { Load(ballot, after, done); });
     return;
   }
-  if (lease_count > 0) deps_.logger->Info("took over the leases").With("leases", lease_count);
+  if (lease_count > 0) deps_.logger->Info("took over leases").With("leases", lease_count);
   done();
 }
 

@@ -245,7 +245,7 @@ absl::StatusOr<AuthStore> AuthStore::Load(const storage::EngineReader& reader) {
   const absl::StatusOr<bool> found = reader.Get(storage::Column::kMeta, kAuthKey, &bytes);
   if (!found.ok()) return found.status();
   AuthStore auth;
-  if (*found && !auth.Decode(bytes)) return CorruptRecordError("list of users and roles", kAuthKey);
+  if (*found && !auth.Decode(bytes)) return CorruptRecordError("auth store", kAuthKey);
   return auth;
 }
 

@@ -222,7 +222,7 @@ absl::Status Buckets::Split(const Versions& versions, SplitPoints points, const 
   if (!status.ok()) return status;
   if (!corruption.ok()) return corruption;
   if (counted.keys != bucket.keys || counted.live != bucket.live) {
-    return CorruptRecordError("count of keys from", *bucket.lower);
+    return CorruptRecordError("bucket key count", *bucket.lower);
   }
   return absl::OkStatus();
 }

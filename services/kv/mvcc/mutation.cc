@@ -63,7 +63,7 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
 absl::StatusOr<int64_t> Mutation::Attach(int64_t lease, const std::string& key) {
   absl::StatusOr<std::optional<LeaseRecord>> found = ReadLease(writes_, lease);
   if (!found.ok()) return found.status();
-  if (!found->has_value()) return CorruptRecordError("version: no lease", key);
+  if (!found->has_value()) return CorruptRecordError("version (missing lease)", key);
   LeaseRecord& record = **found;
   if (key < record.first_key) {
     record.first_key = key;

@@ -94,7 +94,7 @@ class LiveVisitor {
 }  // namespace
 
 absl::Status CorruptRecordError(absl::string_view what, absl::string_view key) {
-  return absl::DataLossError(absl::StrCat("damaged ", what, " at ", absl::CHexEscape(key)));
+  return absl::DataLossError(absl::StrCat("corrupt ", what, " at key ", absl::CHexEscape(key)));
 }
 
 absl::StatusOr<bool> EngineVersions::GetNewest(absl::string_view key, std::string* bytes) const {
@@ -132,9 +132,10 @@ absl::Status EngineVersions::GetHistory(Position position, absl::string_view key
   if (!found.ok()) return found.status();
   if (*found) return absl::OkStatus();
   if (position.revision <= dropped_.load()) {
-    return absl::OutOfRangeError(absl::StrCat("revision ", position.revision, " was dropped"));
+    return absl::OutOfRangeError(
+        absl::StrCat("revision ", position.revision, " has been compacted"));
   }
-  return CorruptRecordError("history: no record", history_key);
+  return CorruptRecordError("history (missing record)", history_key);
 }
 
 absl::Status EngineVersions::GetValue(Position position, absl::string_view key,
@@ -142,7 +143,7 @@ absl::Status EngineVersions::GetValue(Position position, absl::string_view key,
   const std::string value_key = HistoryKey(position, key);
   const absl::StatusOr<bool> found = reader_.Get(Column::kValues, value_key, value);
   if (!found.ok()) return found.status();
-  return *found ? absl::OkStatus() : CorruptRecordError("version: no value", value_key);
+  return *found ? absl::OkStatus() : CorruptRecordError("version (missing value)", value_key);
 }
 
 absl::Status EngineVersions::WalkHistory(Position from, Position to, HistoryVisitor visit) const {
@@ -159,7 +160,7 @@ absl::Status EngineVersions::WalkHistory(Position from, Position to, HistoryVisi
   if (!it->status().ok()) return it->status();
   // Some of what it should have seen may have gone before it came there.
   if (dropped_.load() < from.revision) return absl::OkStatus();
-  return absl::OutOfRangeError(absl::StrCat("revision ", from.revision, " was dropped"));
+  return absl::OutOfRangeError(absl::StrCat("revision ", from.revision, " has been compacted"));
 }
 
 std::array<Span, 2> EdgesOf(const Span& span, const Buckets::CoveredRange& covered) {
@@ -193,7 +194,7 @@ absl::Status WalkDeletedKeys(const HistoryRecord& record,
                              absl::FunctionRef<bool(absl::string_view key)> visit) {
   for (ByteReader reader(record.keys); !reader.done();) {
     const absl::string_view key = reader.Bytes();
-    if (!reader.ok()) return CorruptRecordError("list of deleted keys", record.upper);
+    if (!reader.ok()) return CorruptRecordError("deleted key list", record.upper);
     if (!visit(key)) break;
   }
   return absl::OkStatus();

@@ -164,14 +164,15 @@ GroupLogState SegmentedLog::State(GroupId group) const {
 absl::Status SegmentedLog::Append(absl::Span<const paxos::Record> records) {
   if (absl::Status failure = LatchedError(); !failure.ok()) return failure;
   if (awaiting_space_) {
-    return absl::ResourceExhaustedError("acceptor log: the disk is full; sync first");
+    return absl::ResourceExhaustedError(
+        "acceptor log: disk is full; cannot append until a sync succeeds");
   }
   for (const paxos::Record& record : records) {
     auto value = ValueOf(record);
     if (value && value->value.bytes().size() > MaxValueBytes(segment_bytes_)) {
       return absl::InvalidArgumentError(
-          absl::StrCat("acceptor log: a value of ", value->value.bytes().size(),
-                       " bytes does not fit into a segment of ", segment_bytes_, " bytes"));
+          absl::StrCat("acceptor log: value size ", value->value.bytes().size(),
+                       " bytes is too large for segment size ", segment_bytes_, " bytes"));
     }
     ApplyTo(groups_[record.group], record);
     if (std::holds_alternative<paxos::RepairedRecord>(record.body)) {
@@ -305,7 +306,7 @@ absl::StatusOr<std::vector<paxos::AcceptedValue>> SegmentedLog::ReadValues(Group
     absl::MutexLock lock(&mutex_);
     if (!failure_.ok()) return failure_;
     if (first <= index_.truncated_through(group)) return unavailable("has been truncated");
-    if (index_.IsLost(group, first)) return unavailable("was lost to damage");
+    if (index_.IsLost(group, first)) return unavailable("was lost to corruption");
     records = Pin(index_.Consecutive(group, first, last, max_bytes));
     if (records.empty()) return unavailable("is not in the log");
   }
@@ -369,9 +370,10 @@ absl::StatusOr<std::unique_ptr<AcceptorLog>> AcceptorLog::Open(Env* env,
   if (options.segment_bytes < kMinSegmentBytes || options.segment_bytes > kMaxSegmentBytes ||
       options.segment_bytes % kSegmentUnit != 0 || options.spare_segments < 0) {
     return absl::InvalidArgumentError(absl::StrCat(
-        "acceptor log: segment_bytes is ", options.segment_bytes, " and spare_segments ",
-        options.spare_segments, "; a segment has ", kMinSegmentBytes, " to ", kMaxSegmentBytes,
-        " bytes, a multiple of ", kSegmentUnit, ", and there are 0 or more spares"));
+        "acceptor log: invalid options (segment_bytes=", options.segment_bytes,
+        ", spare_segments=", options.spare_segments, "); segment_bytes must be a multiple of ",
+        kSegmentUnit, " between ", kMinSegmentBytes, " and ", kMaxSegmentBytes,
+        ", and spare_segments must not be negative"));
   }
   auto recovered =
       RecoverLog(env, options.dir, {options.cluster, options.node}, options.new_incarnation);

@@ -78,13 +78,13 @@ absl::Status CheckIdentity(Env* env, const std::string& dir, const LogIdentity& 
   if (absl::IsDataLoss(found.status())) {
     return absl::DataLossError(absl::StrCat(
         found.status().message(),
-        "; it should read as follows if this directory is the right one:\n", Encode(expected)));
+        "; if this is the correct data directory, the file should contain:\n", Encode(expected)));
   }
   if (!found.ok()) return found.status();
   if (*found == expected) return absl::OkStatus();
   return absl::FailedPreconditionError(absl::StrFormat(
-      "%s: the directory belongs to node %x of cluster %x, not to node %x of cluster %x: check "
-      "--data-dir, --name and the --initial-cluster flags; a member that joined later needs "
+      "%s: directory belongs to node %x of cluster %x, expected node %x of cluster %x; check "
+      "--data-dir, --name and the --initial-cluster flags; a member added at runtime requires "
       "--initial-cluster-state=existing",
       IdentityPath(dir), found->node.value(), found->cluster.value(), expected.node.value(),
       expected.cluster.value()));

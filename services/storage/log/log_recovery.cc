@@ -27,8 +27,8 @@ absl::Status CreateLog(Env* env, const std::string& dir, const LogIdentity& iden
   if (segment != names->end()) {
     return absl::DataLossError(absl::StrCat(
         dir,
-        ": there are log segments but no file `identity`; restore that file, or remove the "
-        "member from the cluster and add it under a new id with an empty directory"));
+        ": found log segments but no `identity` file; restore the file, or remove the "
+        "member from the cluster and add it again with a new ID and an empty data directory"));
   }
   if (absl::Status status = Manifest::Create(env, dir, identity, new_incarnation); !status.ok()) {
     return status;
@@ -74,7 +74,7 @@ class LogReplayer {
     }
     if (damage_lines_ > kMaxDamageLines) {
       log_.damage.push_back(
-          absl::StrCat("and ", damage_lines_ - kMaxDamageLines, " more damaged places"));
+          absl::StrCat("and ", damage_lines_ - kMaxDamageLines, " more corrupt regions"));
     }
     if (absl::Status status = PersistLosses(); !status.ok()) return status;
     return RewriteTail();
@@ -132,10 +132,10 @@ class LogReplayer {
       return absl::OkStatus();
     }
     return absl::DataLossError(absl::StrCat(
-        dir_, ": the manifest is older than the log (it lacks the promise behind slot ",
-        key.slot.value(), " of group ", key.group.value(),
-        "): its files are not of one time, so this node must not vote again; remove the member "
-        "from the cluster and add it under a new id with an empty directory"));
+        dir_, ": manifest is older than the log (missing the promise for slot ", key.slot.value(),
+        " of group ", key.group.value(),
+        "), so this node must not vote again; remove the member "
+        "from the cluster and add it again with a new ID and an empty data directory"));
   }
 
   // Each lost batch once: when its damage is repaired, the next start must not undo that.

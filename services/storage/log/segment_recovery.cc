@@ -52,8 +52,8 @@ std::string FormatDamage(const std::string& path, const SegmentDamage& damage) {
   std::string line = absl::StrCat(path, ": offset ", damage.offset, ": ");
   if (damage.key) absl::StrAppend(&line, Describe(*damage.key));
   if (damage.additional_records > 0)
-    absl::StrAppend(&line, ", and ", damage.additional_records, " more records of its batch");
-  if (damage.key) absl::StrAppend(&line, ": acknowledged, and cannot be read: ");
+    absl::StrAppend(&line, ", and ", damage.additional_records, " more records in the same batch");
+  if (damage.key) absl::StrAppend(&line, ": acknowledged record is unreadable: ");
   return absl::StrCat(line, damage.reason);
 }
 
@@ -71,8 +71,7 @@ absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir
   const auto header = DecodeSegmentHeader(records->path, identity, records->bytes);
   if (absl::IsFailedPrecondition(header.status())) return header.status();
   if (records->file != nullptr && !header.ok()) {
-    records->damage.push_back(
-        absl::StrCat(records->path, ": offset 0: the segment's header is damaged"));
+    records->damage.push_back(absl::StrCat(records->path, ": offset 0: corrupt segment header"));
   }
   if (header.ok()) {
     CheckSize(*records, *header);
@@ -100,7 +99,7 @@ absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir
     } while (lost.Contains({out.scan.next_sequence, out.scan.next_sequence + 1}));
     out.scan.batches.push_back({{next, out.scan.next_sequence}, false, {}});
     out.damage.push_back(absl::StrCat(records->path, ": offset ", out.scan.known_bytes,
-                                      ": acknowledged batches may have stood here"));
+                                      ": acknowledged batches may be missing after this offset"));
   }
 
   out.segment = std::make_shared<Segment>(dir, identity, header.value_or(records->bytes.size()),

@@ -138,8 +138,7 @@ class Scanner {
     batch.complete = first.record.offset ==
                      first.batch_offset + kBatchHeadBytes + lost.size() * kDescriptorBytes;
     Report(first.batch_offset, lost,
-           batch.complete ? "the head of its batch is damaged"
-                          : "the head of its batch is damaged, and so are other identifiers of it");
+           batch.complete ? "corrupt batch header" : "corrupt batch header and record identifiers");
   }
 
   uint64_t AddGap(uint64_t first) {
@@ -152,8 +151,7 @@ class Scanner {
       end = std::min(end, identified->first);
     }
     scan_.batches.push_back({{first, end}, false, {}});
-    Report(scan_.known_bytes, {},
-           absl::StrCat("nothing is left of batches ", first, " to ", end - 1));
+    Report(scan_.known_bytes, {}, absl::StrCat("batches ", first, " to ", end - 1, " are missing"));
     return end;
   }
 

@@ -19,7 +19,7 @@ import (
 var keyPrefix = fmt.Sprintf("go/%d/", os.Getpid())
 
 // together runs work for so many sessions at once.
-func together(ctx context.Context, client *clientv3.Client, sessions int,
+func withSessions(ctx context.Context, client *clientv3.Client, sessions int,
 	work func(*concurrency.Session)) {
 	var all sync.WaitGroup
 	for range sessions {
@@ -71,7 +71,7 @@ func getInt(ctx context.Context, client *clientv3.Client, key string) (value int
 // mutex: what is read and written under a lock is lost when two hold it.
 func mutex(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
 	before := getInt(ctx, client, keyPrefix+"count")
-	together(ctx, client, sessions, func(session *concurrency.Session) {
+	withSessions(ctx, client, sessions, func(session *concurrency.Session) {
 		for range rounds {
 			lock := concurrency.NewMutex(session, keyPrefix+"lock")
 			Retry(ctx, func() error { return lock.Lock(ctx) })
@@ -93,7 +93,7 @@ func mutex(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
 // election: everybody leads once, alone, and says so.
 func election(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
 	var leading sync.Mutex
-	together(ctx, client, sessions, func(session *concurrency.Session) {
+	withSessions(ctx, client, sessions, func(session *concurrency.Session) {
 		for round := range rounds {
 			candidate := concurrency.NewElection(session, keyPrefix+"election")
 			name := fmt.Sprintf("%x/%d", session.Lease(), round)
@@ -124,7 +124,7 @@ func transfers(ctx context.Context, client *clientv3.Client, sessions, rounds in
 			clientv3.OpPut(keyPrefix+"account/1", "0")).Commit()
 		return err
 	})
-	together(ctx, client, sessions, func(*concurrency.Session) {
+	withSessions(ctx, client, sessions, func(*concurrency.Session) {
 		for range rounds {
 			Retry(ctx, func() error {
 				_, err := concurrency.NewSTM(client, func(stm concurrency.STM) error {
@@ -162,12 +162,12 @@ func configuration(ctx context.Context, client *clientv3.Client) {
 			}
 		}
 	}
-	log.Panic("the watch has ended")
+	log.Panic("watch channel closed unexpectedly")
 }
 
 // registration: a service is listed as long as its session lasts.
 func registration(ctx context.Context, client *clientv3.Client) {
-	together(ctx, client, 1, func(session *concurrency.Session) {
+	withSessions(ctx, client, 1, func(session *concurrency.Session) {
 		put(ctx, client, keyPrefix+"service", 8080, clientv3.WithLease(session.Lease()))
 		Expect(getInt(ctx, client, keyPrefix+"service"), 8080)
 	})

@@ -94,7 +94,7 @@ public final class EtcdClient {
     await(kv.compact(revision));
     try {
       await(kv.get(A, before));
-      throw new AssertionError("read what is compacted");
+      throw new AssertionError("read at a compacted revision succeeded");
     } catch (ExecutionException e) {
       expect(Status.Code.OUT_OF_RANGE, Status.fromThrowable(e).getCode());
     }
@@ -127,7 +127,7 @@ public final class EtcdClient {
     await(election.resign(await(next).getLeader()));
     try {
       await(election.leader(name));
-      throw new AssertionError("a leader after the last has resigned");
+      throw new AssertionError("election still has a leader after all candidates resigned");
     } catch (ExecutionException e) {
       expect(NoLeaderException.class, e.getCause().getClass());
     }

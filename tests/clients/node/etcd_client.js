@@ -91,7 +91,7 @@ function lock(store) {
 function election(store) {
   return checkMutualExclusion(store, 'led', async name => {
     const campaign = store.election('leader', TTL).campaign(name);
-    const timeout = pause(5000).then(() => Promise.reject(new Error('its watch may have skipped')));
+    const timeout = pause(5000).then(() => Promise.reject(new Error('campaign timed out; its watch may have missed an event')));
     await Promise.race([campaign.wait(), timeout])
       .catch(error => campaign.resign().then(() => Promise.reject(error)));
     return () => campaign.resign();

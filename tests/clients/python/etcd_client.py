@@ -46,7 +46,7 @@ def compaction(client):
         assert error.code() == grpc.StatusCode.OUT_OF_RANGE
         assert "has been compacted" in error.details()
     else:
-        raise AssertionError("compacted twice")
+        raise AssertionError("compacting the same revision twice succeeded")
 
 
 def members_and_status(client):

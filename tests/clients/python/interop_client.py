@@ -52,7 +52,7 @@ def error_of(call, *arguments, **options):
         result = result if isinstance(result, (pb.Empty, pb.SimpleResponse)) else list(result)
     except grpc.RpcError as error:
         return error.code(), error.details()
-    raise AssertionError(f"no error but {result}")
+    raise AssertionError(f"expected an error, got {result}")
 
 
 def empty_unary(stub):

@@ -13,8 +13,8 @@ from rounds import retry, rounds
 
 def patroni(name, scope, endpoint, ca_file):
     # pg2 asks for the addresses of the members and uses them, a dead one's too (R42).
-    way = "proxy" if name == "pg1" else "url"
-    return get_dcs({"etcd3": {way: endpoint, "cacert": ca_file}, "name": name, "scope": scope,
+    endpoint_key = "proxy" if name == "pg1" else "url"
+    return get_dcs({"etcd3": {endpoint_key: endpoint, "cacert": ca_file}, "name": name, "scope": scope,
                     "ttl": 30, "loop_wait": 10, "retry_timeout": 10})
 
 
@@ -26,7 +26,7 @@ def leader_of(dcs):
 def await_change(dcs, leader):
     """Until the watch has told it; the HA loop sleeps in the same way."""
     while leader_of(dcs) != leader:
-        assert dcs.watch(None, 10), f"{leader} does not lead, and no watch tells anything"
+        assert dcs.watch(None, 10), f"timed out waiting for the leader to become {leader}"
 
 
 def retry_until_true(step):

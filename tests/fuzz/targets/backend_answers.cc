@@ -119,15 +119,16 @@ void Run(absl::string_view input) {
   stepper.RunUntil([&owner] { return owner.closed; });
   SYNOD_CHECK(worker.counters.open == 0) << worker.counters.open << " calls never ended";
   SYNOD_CHECK(worker.unread_bytes == 0)
-      << worker.unread_bytes << " bytes are counted as unread for ever";
-  SYNOD_CHECK(stats->in_flight() == 0) << stats->in_flight() << " calls count against the node";
+      << worker.unread_bytes << " bytes are still counted as unread";
+  SYNOD_CHECK(stats->in_flight() == 0)
+      << stats->in_flight() << " calls are still counted as in flight";
 }
 
 std::string Response(uint32_t stream, const std::string& status) {
   return absl::StrCat(
       Frame(NGHTTP2_HEADERS, kEndHeaders, stream,
             HeaderBlock({{":status", "200"}, {"content-type", "application/grpc"}})),
-      GrpcData(stream, 0, "answer"),
+      GrpcData(stream, 0, "result"),
       Frame(NGHTTP2_HEADERS, kEndHeaders | kEndStream, stream,
             HeaderBlock({{"grpc-status", status}})));
 }
@@ -153,6 +154,6 @@ std::vector<std::string> Seeds() {
 
 }  // namespace
 
-const Target kBackendResponses{"backend_answers", Run, Seeds};
+const Target kBackendResponses{"backend_responses", Run, Seeds};
 
 }  // namespace synod::fuzz

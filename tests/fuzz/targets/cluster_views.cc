@@ -66,7 +66,7 @@ void Render(const View& view, absl::Duration now) {
   balancer::v1::State state;
   balancer::FillState(view, now, &state);
   SYNOD_CHECK(balancer::v1::State().ParseFromString(state.SerializeAsString()))
-      << "no client can read the state";
+      << "serialized state is not parsable";
   balancer::StateJson(view, {}, now);
   balancer::Metrics(view, {}, now);
 }

@@ -29,7 +29,7 @@ kv::Store NewStore() {
 void Write(const kv::Request& request) {
   const std::string bytes = kv::EncodeCommand(request);
   const auto decoded = kv::DecodeCommand(bytes);
-  SYNOD_CHECK(decoded.ok()) << "a node would propose what none can read";
+  SYNOD_CHECK(decoded.ok()) << "a valid request encodes to an undecodable command";
   SYNOD_CHECK(kv::EncodeCommand(decoded->request) == bytes);
   kv::Result result = NewStore().Apply(request);
   SYNOD_CHECK(result.error != kv::Error::kCorrupt);

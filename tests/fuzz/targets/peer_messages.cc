@@ -20,7 +20,7 @@ std::string Encode(const paxos::Message& message) {
 absl::StatusOr<paxos::Message> Decode(absl::string_view bytes) {
   paxos::v1::Message in;
   if (!in.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
-    return absl::InvalidArgumentError("no protobuf message");
+    return absl::InvalidArgumentError("invalid protobuf message");
   }
   return peers::DecodeMessage(in, kFrom, kTo);
 }

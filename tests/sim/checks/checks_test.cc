@@ -81,7 +81,7 @@ TEST_F(WitnessTest, DetectsDuplicateWrite) {
 
 TEST_F(WitnessTest, DetectsRetryAppliedTwice) {
   Write(1).retries.push_back({NodeId(3), 1});
-  EXPECT_THAT(Check(), IsEmpty()) << "the repetition was not chosen";
+  EXPECT_THAT(Check(), IsEmpty()) << "the retry was not chosen";
   log_.push_back(paxos::Value::OfCommands({{Write(1).retries[0], "payload"}}));
   EXPECT_THAT(Check(), StartsWith("W1"));
 }
@@ -90,12 +90,12 @@ TEST_F(WitnessTest, DetectsReadBelowMinRevision) {
   ReadOperation old = ReadAt(model_.revision() - 1);
   old.request.serializable = true;
   history_[2].body = old;
-  EXPECT_THAT(Check(), IsEmpty()) << "nothing newer was asked for";
+  EXPECT_THAT(Check(), IsEmpty()) << "no minimum revision was requested";
   old.min_revision = model_.revision();
   history_[2].body = old;
   EXPECT_THAT(Check(), StartsWith("W6"));
   history_[2].client = 1;
-  EXPECT_THAT(Check(), IsEmpty()) << "another client, which has seen nothing";
+  EXPECT_THAT(Check(), IsEmpty()) << "this client has not observed any revision";
 }
 
 TEST_F(WitnessTest, DetectsAppliedRejectedWrite) {

@@ -63,7 +63,8 @@ class LeaseChecker {
   // A leader says that there is no such lease, which was granted before it was asked.
   void OnNotFound(int64_t grant) {
     if (leases_[grant].ended) return;
-    world_.verdict.Fail(Concat("T2: lease ", grant, " is denied while it lives"));
+    world_.verdict.Fail(
+        Concat("T2: lease ", grant, " was reported as not found while still active"));
   }
 
   // The session has entered the line for the lock at that revision.
@@ -75,12 +76,13 @@ class LeaseChecker {
 
   void OnLockGranted(int64_t grant, bool ended_before_request) {
     if (ended_before_request)
-      world_.verdict.Fail(Concat("K1: session ", grant, " has ended and gets the lock"));
+      world_.verdict.Fail(Concat("K1: session ", grant, " acquired the lock after it ended"));
     for (const auto& [other, lease] : leases_) {
       if (lease.ended || lease.queued_revision == 0 ||
           lease.queued_revision >= leases_[grant].queued_revision)
         continue;
-      world_.verdict.Fail(Concat("K2: session ", grant, " gets the lock in the turn of ", other));
+      world_.verdict.Fail(
+          Concat("K2: session ", grant, " acquired the lock ahead of session ", other));
     }
   }
 
@@ -109,8 +111,8 @@ class LeaseChecker {
   void CheckEnd(int64_t grant) {
     const Lease& lease = leases_.at(grant);
     if (lease.ended_early_by <= absl::ZeroDuration() || open_revocations_[lease.id] > 0) return;
-    world_.verdict.Fail(Concat("T1: lease ", grant, " ends ",
-                               absl::FormatDuration(lease.ended_early_by), " before its time"));
+    world_.verdict.Fail(Concat("T1: lease ", grant, " expired ",
+                               absl::FormatDuration(lease.ended_early_by), " early"));
   }
 
   World& world_;

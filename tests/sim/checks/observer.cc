@@ -22,7 +22,7 @@ void Observer::Fail(NodeId node, std::string error) {
 void Observer::OnProposed(const paxos::Command& command) {
   const auto [it, is_new] = proposed_.emplace(command.id, HashBytes(command.payload));
   if (!is_new && it->second != HashBytes(command.payload)) {
-    Fail(command.id.origin, "O3: a command id names two commands");
+    Fail(command.id.origin, "O3: two different commands have the same ID");
   }
   if (command.kind == paxos::CommandKind::kConfiguration) pending_changes_.insert(command.id);
 }
@@ -36,7 +36,7 @@ void Observer::OnRecovered(NodeId node, const paxos::RecoveredState& state, bool
     CheckChosen(node, chosen.slot, chosen.value, "recovered");
   }
   if (state.applied < durable_[node]) {
-    Fail(node, Concat("A4: restarted with the state of slot ", state.applied, " after that of ",
+    Fail(node, Concat("A4: restarted with the state of slot ", state.applied, " although slot ",
                       durable_[node], " was durable"));
   }
   skipped_to_[node] = Slot();
@@ -71,7 +71,8 @@ void Observer::Vote(NodeId node, Slot slot, const paxos::Ballot& ballot,
   }
   tally.voters |= uint64_t{1} << node.value();
   if (slot > chosen_prefix_ + window_) {
-    Fail(node, Concat("O8: slot ", slot, " is voted on, but chosen only through ", chosen_prefix_));
+    Fail(node, Concat("O8: slot ", slot, " received a vote, but slots are chosen only through ",
+                      chosen_prefix_));
     return;
   }
   const std::vector<NodeId>& voters = EpochAt(slot).voters;
@@ -159,7 +160,7 @@ void Observer::Choose(NodeId node, Slot slot, const paxos::Value& value) {
     const auto known = proposed_.find(command.id);
     if (known == proposed_.end() && IsInitialIncarnationChange(value)) continue;
     if (known == proposed_.end() || known->second != HashBytes(command.payload)) {
-      Fail(node, Concat("O2: slot ", slot, " chose a command that nobody proposed"));
+      Fail(node, Concat("O2: slot ", slot, " chose a command that was never proposed"));
     }
     const auto [first, is_new] = chosen_in_.emplace(command.id, slot);
     if (!is_new) {
@@ -184,7 +185,8 @@ void Observer::CheckChosen(NodeId node, Slot slot, const paxos::Value& value,
   if (found == chosen_.end()) {
     Fail(node, Concat("O4: slot ", slot, " ", context, " before any value is chosen in it"));
   } else if (!(found->second == value)) {
-    Fail(node, Concat("O1: slot ", slot, " ", context, " with another value than the chosen one"));
+    Fail(node, Concat("O1: slot ", slot, " ", context,
+                      " with a value that differs from the chosen value"));
   }
 }
 
@@ -199,8 +201,8 @@ void Observer::CheckBallotOwner(NodeId node, uint64_t boot_id, const paxos::Ball
   const Owner owner{node, boot_id};
   const auto [it, is_new] = owners_.emplace(ballot, owner);
   if (ballot.node != node || !(it->second == owner)) {
-    Fail(node, Concat("O6: ballot ", ballot, " belongs to life ", it->second.boot_id, " of node ",
-                      it->second.node, ", used by life ", boot_id));
+    Fail(node, Concat("O6: ballot ", ballot, " belongs to boot ", it->second.boot_id, " of node ",
+                      it->second.node, ", but was used by boot ", boot_id));
   }
 }
 
@@ -219,14 +221,14 @@ void Observer::OnSend(const paxos::Message& message, uint64_t boot_id) {
     const auto [it, is_new] =
         proposed_values_.emplace(std::pair(accept->slot, accept->ballot), hash);
     if (it->second != hash) {
-      Fail(node, Concat("O6: two values offered in slot ", accept->slot, " at ", accept->ballot));
+      Fail(node, Concat("O6: two values proposed in slot ", accept->slot, " at ", accept->ballot));
     }
   } else if (const auto* heartbeat = std::get_if<paxos::Heartbeat>(&message.body)) {
     CheckBallotOwner(node, boot_id, heartbeat->ballot);
     CheckChosenThrough(node, heartbeat->chosen_through, "Heartbeat");
   } else if (const auto* learned = std::get_if<paxos::Learned>(&message.body)) {
     for (const paxos::ChosenValue& chosen : learned->values) {
-      CheckChosen(node, chosen.slot, chosen.value, "taught");
+      CheckChosen(node, chosen.slot, chosen.value, "sent for catch-up");
     }
   }
 }
@@ -236,10 +238,10 @@ void Observer::OnDelivered(NodeId node, const paxos::ChosenValue& chosen) {
   const Slot to = skipped_to_[node];
   const bool skips = delivered_[node] < to && chosen.slot == to.next();
   if (chosen.slot != delivered_[node].next() && !skips) {
-    Fail(node, Concat("O5: slot ", chosen.slot, " handed out after ", delivered_[node]));
+    Fail(node, Concat("O5: slot ", chosen.slot, " delivered after ", delivered_[node]));
   }
   delivered_[node] = chosen.slot;
-  CheckChosen(node, chosen.slot, chosen.value, "handed out");
+  CheckChosen(node, chosen.slot, chosen.value, "delivered");
 }
 
 std::optional<Slot> Observer::MemberSince(NodeId node) const {
@@ -267,7 +269,7 @@ void Observer::OnApplied(NodeId node, Slot slot, uint64_t results_hash) {
   applied_[node] = slot;
   const auto [it, is_first] = results_.emplace(slot, results_hash);
   if (it->second != results_hash) {
-    Fail(node, Concat("O7: slot ", slot, " gave other results than on another replica"));
+    Fail(node, Concat("O7: slot ", slot, " produced different results on different replicas"));
   }
 }
 

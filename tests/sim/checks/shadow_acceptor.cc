@@ -35,7 +35,7 @@ bool IsWithheld(const paxos::Promise& promise, Slot slot, const paxos::Ballot& b
 std::string ShadowAcceptor::OnLogged(const paxos::Record& record) {
   if (const auto* promise = std::get_if<paxos::PromiseRecord>(&record.body)) {
     if (promise->ballot < logged_promise_) {
-      return Concat("A1: promise fell from ", logged_promise_, " to ", promise->ballot);
+      return Concat("A1: promise decreased from ", logged_promise_, " to ", promise->ballot);
     }
     logged_promise_ = promise->ballot;
   } else if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body)) {
@@ -61,7 +61,7 @@ std::string ShadowAcceptor::OnDurable(const paxos::Record& record) {
     votes_[learned->slot] = {paxos::Ballot(), HashOf(learned->value), true};
     lost_.erase(learned->slot);
   } else if (std::holds_alternative<paxos::MayVoteRecord>(record.body)) {
-    if (wiped_) return "A5: a wiped log takes itself for one that may vote";
+    if (wiped_) return "A5: a wiped log is marked as allowed to vote";
     may_vote_ = true;
   } else if (std::holds_alternative<paxos::RepairedRecord>(record.body)) {
     // Repaired: lost votes no longer matter.
@@ -76,7 +76,7 @@ std::string ShadowAcceptor::OnSend(const paxos::MessageBody& body) const {
   const auto* promise = std::get_if<paxos::Promise>(&body);
   const auto* accepted = std::get_if<paxos::Accepted>(&body);
   if (!may_vote_ && (prepare != nullptr || promise != nullptr || accepted != nullptr)) {
-    return "A5: a log that may not vote does";
+    return "A5: a log that is not allowed to vote took part in voting";
   }
   if (prepare != nullptr && promised_ < prepare->ballot) {
     return Concat("A2: Prepare ", prepare->ballot, " sent before its own promise is durable (",
@@ -101,7 +101,7 @@ std::string ShadowAcceptor::CheckPromise(const paxos::Promise& promise) const {
     if (IsWithheld(promise, slot, vote.ballot)) continue;
     if (reported == promise.accepted.end() || reported->ballot != vote.ballot ||
         HashOf(reported->value) != vote.value) {
-      return Concat("A3: Promise ", promise.ballot, " hides the vote at ", vote.ballot, " in slot ",
+      return Concat("A3: Promise ", promise.ballot, " omits the vote at ", vote.ballot, " in slot ",
                     slot);
     }
   }
@@ -126,7 +126,7 @@ std::string ShadowAcceptor::AdoptRecoveredVote(const paxos::AcceptedValue& accep
   const auto logged = logged_votes_.find({accepted.slot, accepted.ballot});
   if (logged == logged_votes_.end() || logged->second != HashOf(accepted.value)) {
     return Concat("A4: restarted with a vote at ", accepted.ballot, " in slot ", accepted.slot,
-                  " that it never gave");
+                  " that it never cast");
   }
   const auto vote = votes_.find(accepted.slot);
   if (vote != votes_.end() && vote->second.ballot >= accepted.ballot) return "";
@@ -140,8 +140,8 @@ std::string ShadowAcceptor::OnRecovered(const paxos::RecoveredState& state, bool
     return Concat("A4: restarted with promise ", state.promised, " after ", promised_,
                   " was durable");
   }
-  if (may_vote_ && !state.may_vote) return "A4: restarted without the right to vote";
-  if (wiped_ && state.may_vote) return "A5: a wiped log takes itself for one that may vote";
+  if (may_vote_ && !state.may_vote) return "A4: restarted without its permission to vote";
+  if (wiped_ && state.may_vote) return "A5: a wiped log is marked as allowed to vote";
   may_vote_ = state.may_vote;
   votes_.erase(votes_.begin(), votes_.upper_bound(ChosenPrefix(state)));
   // Learning is no vote. Where nothing was ever promised no vote can be missing, and a damaged log

@@ -60,7 +60,7 @@ class Witness {
   void ReportViolation(const Operation& operation, const std::string& description) {
     if (!violation_.empty()) return;
     violation_ = Concat(description, " (client ", operation.client, " at node ", operation.node,
-                        ", sent at ", absl::FormatDuration(operation.sent), ", answered at ",
+                        ", sent at ", absl::FormatDuration(operation.sent), ", completed at ",
                         absl::FormatDuration(operation.completed), ")");
   }
 
@@ -117,13 +117,13 @@ class Witness {
       compactions_.push_back({position, model_.compact_revision()});
     first_position_.emplace(result.revision, position + 1);
     if (!seen_.insert({write.command, position}).second)
-      ReportViolation(operation, "W1: a write is done twice");
+      ReportViolation(operation, "W1: a write was applied twice");
     if (write.reply.outcome == Outcome::kRejected)
-      ReportViolation(operation, "W1: a refused write is done");
+      ReportViolation(operation, "W1: a rejected write was applied");
     if (write.reply.outcome == Outcome::kOk && !IsTooOld(write) &&
         SerializeForComparison(result) != SerializeForComparison(write.reply.result)) {
       ReportViolation(operation,
-                      Concat("W2: a write's answer differs from the model's; revision ",
+                      Concat("W2: a write's result differs from the model's; revision ",
                              write.reply.result.revision, " instead of ", result.revision));
     }
     placed_.push_back({&operation, position, position});
@@ -144,8 +144,8 @@ class Witness {
     if (read.reply.outcome != Outcome::kOk) return;
     const auto first = first_position_.find(read.reply.revision);
     if (first == first_position_.end()) {
-      ReportViolation(operation, Concat("W2: a read names revision ", read.reply.revision,
-                                        ", which never was"));
+      ReportViolation(operation, Concat("W2: a read returned revision ", read.reply.revision,
+                                        ", which never existed"));
       return;
     }
     const kv::Revision at = read.request.revision > 0 ? read.request.revision : read.reply.revision;
@@ -153,16 +153,16 @@ class Witness {
     if (!rejected && SerializeForComparison(model_.Range(read.request, at)) !=
                          SerializeForComparison(read.reply.response)) {
       ReportViolation(operation,
-                      Concat("W2: a read's answer differs from the model's at revision ", at));
+                      Concat("W2: a read's result differs from the model's at revision ", at));
     }
     const auto next = std::next(first);
     Placed placed{&operation, first->second,
                   next == first_position_.end() ? last_position_ : next->second - 2};
     if (!FitsCompactions(read.reply, at, placed)) {
-      ReportViolation(
-          operation,
-          Concat("W2: a read of revision ", at, " at revision ", read.reply.revision,
-                 rejected ? " is refused" : " is answered", ", which no compaction explains"));
+      ReportViolation(operation,
+                      Concat("W2: a read of revision ", at, " at revision ", read.reply.revision,
+                             rejected ? " was rejected" : " succeeded",
+                             ", which is inconsistent with the compactions"));
     }
     if (!read.request.serializable) placed_.push_back(placed);
   }
@@ -195,7 +195,7 @@ class Witness {
         observed = read->reply.revision;
         if (read->min_revision > 0 && observed < newest) {
           ReportViolation(operation,
-                          Concat("W6: a read goes back from revision ", newest, " to ", observed));
+                          Concat("W6: a read regressed from revision ", newest, " to ", observed));
         }
       } else if (const auto& write = std::get<WriteOperation>(operation.body);
                  write.reply.outcome == Outcome::kOk) {
@@ -222,8 +222,10 @@ class Witness {
       // A write needs a place of its own, behind the floor.
       const bool is_write = placed.low % 2 == 0;
       if (position > placed.high || (is_write && floor >= placed.low)) {
-        ReportViolation(*placed.operation, Concat("W3: a ", is_write ? "write" : "read",
-                                                  " misses what was answered before it was sent"));
+        ReportViolation(
+            *placed.operation,
+            Concat("W3: a ", is_write ? "write" : "read",
+                   " is ordered before an operation that completed before it was sent"));
         return;
       }
       responses.emplace(placed.operation->completed, position);

@@ -74,7 +74,7 @@ Balancer::~Balancer() = default;
 
 void Balancer::Start() {
   process_.Start();
-  world_.Record(NodeId(), "balancer-start", {{"life", process_.boot_id()}});
+  world_.Record(NodeId(), "balancer-start", {{"boot", process_.boot_id()}});
   boot_ = std::make_unique<BootState>(random_.Next(), desired_);
   boot_->last_alive.assign(nodes_.size(), world_.loop.now());
   RunOnce();
@@ -116,7 +116,7 @@ void Balancer::AddSeeds(const std::vector<NodeId>& nodes) {
 size_t Balancer::NodeAt(const std::string& address) const {
   uint64_t id = 0;
   const absl::string_view digits = absl::StripSuffix(absl::StripPrefix(address, "n"), ":2379");
-  if (!absl::SimpleAtoi(digits, &id)) world_.verdict.Fail(Concat("no node is at ", address));
+  if (!absl::SimpleAtoi(digits, &id)) world_.verdict.Fail(Concat("no node has address ", address));
   return static_cast<size_t>(id - 1);
 }
 
@@ -186,9 +186,10 @@ void Balancer::CheckLeader() {
     }
   }
   if (boot.view_builder.cluster().leader_id() != boot.leader) {
-    world_.verdict.Fail(Concat(
-        "B1: a balancer takes node ", boot.view_builder.cluster().leader_id(),
-        " for the leader, but has heard of node ", boot.leader, " at round ", boot.highest.round));
+    world_.verdict.Fail(Concat("B1: a balancer considers node ",
+                               boot.view_builder.cluster().leader_id(),
+                               " the leader, but received a view with leader ", boot.leader,
+                               " at round ", boot.highest.round));
   }
 }
 
@@ -220,9 +221,9 @@ void Balancer::UpdateMonitors() {
     const bool reset = monitor.stream != 0 && nodes_[node]->boot_id() != monitor.node_boot_id;
     const bool dead = reset || !nodes_[node]->running();
     if (monitor.stream != 0 && dead && links_[node].stalled_until <= now) {
-      Disconnect(address, "the connection was closed");
+      Disconnect(address, "connection closed");
     } else if (now - monitor.last_seen > kMonitorOptions.idle_timeout) {
-      Disconnect(address, "fell silent; connecting anew");
+      Disconnect(address, "not responding; reconnecting");
     }
     if (monitor.stream == 0 && now >= monitor.retry_at) Open(address, monitor);
   }

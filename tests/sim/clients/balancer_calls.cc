@@ -95,8 +95,7 @@ void Balancer::CheckAlive(const PendingCall& call) {
   const absl::Duration downtime = world_.loop.now() - boot_->last_alive[call.node];
   if (downtime > balancer::BackendMonitorOptions().idle_timeout + kTickInterval) {
     world_.verdict.Fail(Concat("B2: a balancer sends a call to node ", call.node + 1,
-                               ", which has been down and silent for ",
-                               absl::FormatDuration(downtime)));
+                               ", which has been down for ", absl::FormatDuration(downtime)));
   }
 }
 

@@ -63,7 +63,7 @@ class Watcher::Connection final : public watch::Stream {
     owner_.OnCompacted(compact_revision);
   }
   void OnRevisionTooLarge(const watch::Watcher&, kv::Revision) override {
-    owner_.world_.verdict.Fail("W7: a small change is too large for a watcher");
+    owner_.world_.verdict.Fail("W7: a small event was reported as too large");
   }
 
   bool writable = true;
@@ -116,8 +116,8 @@ void Watcher::Disconnect() {
 
 void Watcher::OnEvents(kv::Revision revision, std::vector<std::string> changes) {
   if (revision < next_) {
-    world_.verdict.Fail(Concat("W7: a watcher hears of revision ", revision,
-                               " when it has heard all below ", next_));
+    world_.verdict.Fail(Concat("W7: a watcher received revision ", revision,
+                               " after receiving all revisions below ", next_));
   }
   std::sort(changes.begin(), changes.end());
   received_[revision] = std::move(changes);
@@ -125,7 +125,7 @@ void Watcher::OnEvents(kv::Revision revision, std::vector<std::string> changes) 
 }
 
 void Watcher::OnProgress(kv::Revision revision) {
-  if (revision + 1 < next_) world_.verdict.Fail("W7: a watcher's progress goes back");
+  if (revision + 1 < next_) world_.verdict.Fail("W7: a watcher's progress revision decreased");
   next_ = revision + 1;
 }
 
@@ -156,9 +156,9 @@ std::string Watcher::Check(const std::vector<paxos::Value>& chosen_log,
         world_.coverage.Hit(CoveragePoint::kWatchedEmptyRevision);
         continue;
       }
-      if (received == received_.end()) return Concat("W7: a watcher never hears of revision ", at);
+      if (received == received_.end()) return Concat("W7: a watcher never received revision ", at);
       if (received->second != expected) {
-        return Concat("W7: a watcher hears of revision ", at, ": ",
+        return Concat("W7: a watcher received revision ", at, ": ",
                       absl::StrJoin(received->second, ", "), " instead of ",
                       absl::StrJoin(expected, ", "));
       }

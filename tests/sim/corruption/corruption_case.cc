@@ -90,7 +90,7 @@ std::string Describe(const MatrixCase& c) {
     if (!c.HasState(node)) text += ", state lost";
     text += "; ";
   }
-  constexpr const char* kLosses[] = {"a value", "its sector", "no trace"};
+  constexpr const char* kLosses[] = {"value", "sector", "sector and identifier"};
   return absl::StrCat(text, "lost: ", kLosses[static_cast<size_t>(c.loss)],
                       c.hints ? ", with hints" : "");
 }

@@ -50,11 +50,11 @@ std::vector<Family> Families() {
                       .losses = {Loss::kSector},
                       .hints = false,
                       .all_up = true});
-  families.push_back({.name = "log: intact, corrupt, not there",
+  families.push_back({.name = "log: intact, corrupt, missing",
                       .slots = 2,
                       .long_slots = 3,
                       .copies = {kNone, kVote, kLostVote}});
-  families.push_back({.name = "the same, lost without a trace",
+  families.push_back({.name = "log: intact, erased, missing",
                       .slots = 2,
                       .long_slots = 3,
                       .copies = {kNone, kVote, kLostVote},
@@ -65,7 +65,7 @@ std::vector<Family> Families() {
                       .copies = {kNone, kVote, kLostVote, Copy::kLearned, Copy::kLostLearned,
                                  Copy::kOldVote, Copy::kLostOldVote},
                       .losses = {Loss::kValue, Loss::kSector}});
-  families.push_back({.name = "learned values, lost without a trace",
+  families.push_back({.name = "log: learned values, erased",
                       .slots = 1,
                       .long_slots = 2,
                       .copies = {kNone, kVote, kLostVote, Copy::kLearned, Copy::kLostLearned},
@@ -158,13 +158,11 @@ int main(int argc, char** argv) {
   bool stop_at_failure = false;
   int examples = 3;
   synod::Flags flags("synod-corruption-matrix", "SYNOD_CORRUPTION_MATRIX",
-                     "Runs every case of the corruption matrix and prints what came of them.");
-  flags.Add("long", &long_form, "One more slot in each family: far longer");
-  flags.Add(
-      "forget", &forget,
-      "Inject a bug: what cannot be read counts as never written, as if it had been truncated");
-  flags.Add("until-wrong", &stop_at_failure, "Stop each family at its first wrong case");
-  flags.Add("examples", &examples, "Wrong cases to print of each family");
+                     "Runs every case of the corruption matrix and prints the outcomes.");
+  flags.Add("long", &long_form, "Add one slot to each family (much slower)");
+  flags.Add("forget", &forget, "Inject a bug: treat unreadable records as never written");
+  flags.Add("until-wrong", &stop_at_failure, "Stop each family at its first failing case");
+  flags.Add("examples", &examples, "Number of failing cases to print per family");
   const auto outcome = flags.Parse(argc, argv, synod::ProcessEnvironment());
   if (!outcome.ok()) {
     std::cerr << "synod-corruption-matrix: " << outcome.status().message() << "\n";
@@ -172,8 +170,9 @@ int main(int argc, char** argv) {
   }
   if (*outcome != synod::FlagsOutcome::kRun) return kExitSuccess;
 
-  std::cout << "| family | cases | recovered | rightly unavailable | not recovered | beyond the "
-               "oracle | unsafe |\n|---|---|---|---|---|---|---|\n";
+  std::cout
+      << "| family | cases | recovered | correctly unavailable | not recovered | unexpectedly "
+         "recovered | unsafe |\n|---|---|---|---|---|---|---|\n";
   Counts total{};
   for (const Family& family : Families()) {
     CorruptionMatrix matrix(forget);
@@ -184,7 +183,8 @@ int main(int argc, char** argv) {
       ++counts[static_cast<size_t>(result)];
       ++total[static_cast<size_t>(result)];
       if (result > Outcome::kUnavailable && shown++ < examples) {
-        constexpr const char* kNames[] = {"", "", "beyond the oracle", "not recovered", "unsafe"};
+        constexpr const char* kNames[] = {"", "", "unexpectedly recovered", "not recovered",
+                                          "unsafe"};
         std::cerr << kNames[static_cast<size_t>(result)] << ": " << Describe(c) << "\n";
       }
       return result <= Outcome::kUnavailable || !stop_at_failure;

@@ -93,14 +93,14 @@ bool MakesProgress(scenarios::Cluster& cluster, const std::string& payload) {
   paxos::Ballot proposed_at;
   for (int tick = 0; tick < kMaxRecoveryTicks; ++tick) {
     for (scenarios::Node* node : running) node->Tick();
-    SYNOD_CHECK(cluster.Stabilize()) << "the nodes never fall silent";
+    SYNOD_CHECK(cluster.Stabilize()) << "cluster did not stabilize";
     const auto leader = std::find_if(running.begin(), running.end(), [](scenarios::Node* node) {
       return node->status().leader_serving;
     });
     if (leader != running.end() && (*leader)->status().leader_ballot != proposed_at) {
       proposed_at = (*leader)->status().leader_ballot;
       (*leader)->Propose(absl::StrCat(payload, " at ", tick));
-      SYNOD_CHECK(cluster.Stabilize()) << "the nodes never fall silent";
+      SYNOD_CHECK(cluster.Stabilize()) << "cluster did not stabilize";
     }
     if (std::all_of(running.begin(), running.end(),
                     [&](const scenarios::Node* node) { return HasApplied(*node, payload); })) {

@@ -131,9 +131,10 @@ absl::StatusOr<Schedule> ParseSchedule(absl::string_view text) {
     if (line.empty()) continue;
     PlannedFault fault;
     if (!ParseLine(line, fault)) {
-      return absl::InvalidArgumentError(absl::StrCat(
-          "schedule, line ", number, ": '", line,
-          "' is not 'TIME FAULT node=N other=N lasts=TIME draw=N' with a fault of fault.h"));
+      return absl::InvalidArgumentError(
+          absl::StrCat("schedule, line ", number, ": '", line,
+                       "' is not 'TIME FAULT node=N other=N lasts=TIME draw=N' (see fault.h for "
+                       "the fault names)"));
     }
     schedule.push_back(fault);
   }

@@ -70,7 +70,7 @@ TEST(ShrinkTest, StopsAtMaxRuns) {
 }
 
 TEST(ShrinkTest, ExtractsRuleCode) {
-  EXPECT_EQ(RuleOf("node 2: A1: promise fell"), "A1");
+  EXPECT_EQ(RuleOf("node 2: A1: promise decreased"), "A1");
   EXPECT_EQ(RuleOf("L1: a healed majority makes no progress"), "L1");
   EXPECT_EQ(RuleOf("something else"), "");
 }

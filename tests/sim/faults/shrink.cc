@@ -50,9 +50,9 @@ std::string RuleOf(absl::string_view failure) {
 
 std::string RunInSubprocess(const RunSpec& spec) {
   std::array<int, 2> pipe_fds{};
-  SYNOD_CHECK(pipe(pipe_fds.data()) == 0) << "no pipe";
+  SYNOD_CHECK(pipe(pipe_fds.data()) == 0) << "pipe() failed";
   const pid_t child = fork();
-  SYNOD_CHECK(child >= 0) << "no process";
+  SYNOD_CHECK(child >= 0) << "fork() failed";
   if (child == 0) RunAndReport(spec, pipe_fds[1]);
   close(pipe_fds[1]);
   std::string rule;

@@ -29,7 +29,8 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
                     flat += SerializeForComparison(result);
                     if (leases_ != nullptr) leases_->OnApplied(result);
                     if (std::holds_alternative<kv::AlarmResponse>(result.response)) {
-                      world_.verdict.Fail("E2: a leader takes equal stores for different ones");
+                      world_.verdict.Fail(
+                          "E2: the leader raised a corruption alarm for identical stores");
                     }
                   }
                   observer_.OnApplied(id(), slot, HashBytes(flat));
@@ -60,7 +61,7 @@ void Node::Start() {
   if (boot_) CleanUpProcess();
   process_.Start();
   coverage_tracker_.OnStarted(id());
-  world_.Record(id(), "start", {{"life", process_.boot_id()}});
+  world_.Record(id(), "start", {{"boot", process_.boot_id()}});
   Recover();
 }
 
@@ -209,7 +210,7 @@ void Node::CleanUpProcess() {
 // errors.
 void Node::OnStorageError(const absl::Status& status) {
   if (!storage_.disk().injects_errors()) {
-    world_.verdict.Fail(Concat("node ", id(), " stops: ", status.ToString()));
+    world_.verdict.Fail(Concat("node ", id(), " stopped: ", status.ToString()));
   }
   world_.Record(id(), "stop", {});
   coverage_tracker_.OnDied(id());
@@ -332,7 +333,7 @@ void Node::OnRemoved() {
 
 void Node::OnStateFailure(const group::State&, absl::string_view operation,
                           const absl::Status& error) {
-  world_.verdict.Fail(Concat("node ", id(), " fails at ", operation, ": ", error.ToString()));
+  world_.verdict.Fail(Concat("node ", id(), " failed while ", operation, ": ", error.ToString()));
 }
 
 absl::Duration Node::SyncLatency() {
@@ -351,9 +352,9 @@ absl::Duration Node::quorum_contact_age() const {
 }
 
 absl::StatusOr<kv::HashResponse> Node::HashStore(kv::Revision revision) const {
-  if (!Joined()) return absl::UnavailableError("it is down");
+  if (!Joined()) return absl::UnavailableError("member is down");
   const auto hash = boot_->storage.state->View()->Hash(revision, [] { return false; });
-  if (hash.error != kv::Error::kNone) return absl::OutOfRangeError("it has no such revision");
+  if (hash.error != kv::Error::kNone) return absl::OutOfRangeError("revision is not available");
   world_.coverage.Hit(CoveragePoint::kStoreCompared);
   return hash.response;
 }

@@ -184,7 +184,7 @@ void Node::CheckTruncation() {
   if (boot_->storage.state->Get()->machine->applied() >= truncated_for_ &&
       truncated < truncated_for_) {
     world_.verdict.Fail(Concat("S1: node ", id(), " has a snapshot of slot ", truncated_for_,
-                               " and a log that is truncated through ", truncated));
+                               " and a log that is truncated only through ", truncated));
   }
 }
 

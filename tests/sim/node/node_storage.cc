@@ -136,7 +136,7 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenIncoming(
   auto state = OpenStateIn(opened.directories->incoming_dir());
   if (state.ok() &&
       (*state)->machine->applied() != opened.directories->incoming()->descriptor.slot) {
-    return absl::DataLossError("the state is not of the slot that its descriptor says");
+    return absl::DataLossError("applied slot does not match the snapshot descriptor");
   }
   return state;
 }

@@ -62,7 +62,7 @@ void SnapshotReceiver::ArmTimeout() {
     if (!done_ || stream != stream_) return;
     if (pieces != pieces_) return ArmTimeout();
     world_.coverage.Hit(CoveragePoint::kSnapshotStreamBroken);
-    Retry(absl::UnavailableError("the connection broke"));
+    Retry(absl::UnavailableError("snapshot stream timed out"));
   });
 }
 
@@ -96,7 +96,7 @@ absl::Status SnapshotReceiver::On(const SnapshotBegin& begin) {
   if (!descriptor.ok()) return descriptor.status();
   if (descriptor->cluster != options_.cluster || descriptor->slot < at_least_ ||
       (snapshot_ != 0 && snapshot_ != descriptor->id())) {
-    return absl::InvalidArgumentError("this is not the snapshot that was asked for");
+    return absl::InvalidArgumentError("received snapshot does not match the request");
   }
   snapshot_ = descriptor->id();
   return download_ == nullptr ? Start(*descriptor) : absl::OkStatus();
@@ -111,7 +111,7 @@ absl::Status SnapshotReceiver::On(const SnapshotChunk& chunk) {
 void SnapshotReceiver::OnEnd(const absl::Status& status) {
   if (!status.ok()) return Retry(status);
   if (download_ == nullptr || download_->next()) {
-    return Retry(absl::UnavailableError("the sender ended before the end"));
+    return Retry(absl::UnavailableError("snapshot stream ended prematurely"));
   }
   if (absl::Status finished = download_->Finish(); !finished.ok()) return Retry(finished);
   End(absl::OkStatus());

@@ -314,14 +314,15 @@ void Disk::LosePower() {
 
 absl::StatusOr<std::unique_ptr<storage::File>> Disk::Open(const std::string& path) {
   const auto found = visible_.names.find(path);
-  if (found == visible_.names.end()) return absl::NotFoundError(absl::StrCat(path, ": not there"));
+  if (found == visible_.names.end())
+    return absl::NotFoundError(absl::StrCat(path, ": no such file"));
   return std::make_unique<OpenFile>(*this, found->second);
 }
 
 absl::StatusOr<std::unique_ptr<storage::File>> Disk::CreateZeroed(const std::string& path,
                                                                   uint64_t size) {
   if (visible_.names.contains(path)) {
-    return absl::AlreadyExistsError(absl::StrCat(path, ": already there"));
+    return absl::AlreadyExistsError(absl::StrCat(path, ": already exists"));
   }
   const FileNumber number = next_file_++;
   absl::Status status = Issue({Operation::Kind::kLink, number, 0, path, {}});
@@ -333,7 +334,8 @@ absl::StatusOr<std::unique_ptr<storage::File>> Disk::CreateZeroed(const std::str
 
 absl::Status Disk::Rename(const std::string& from, const std::string& to) {
   const auto found = visible_.names.find(from);
-  if (found == visible_.names.end()) return absl::NotFoundError(absl::StrCat(from, ": not there"));
+  if (found == visible_.names.end())
+    return absl::NotFoundError(absl::StrCat(from, ": no such file"));
   return Issue({Operation::Kind::kRename, found->second, 0, to, from});
 }
 
@@ -343,7 +345,8 @@ absl::Status Disk::Remove(const std::string& path) {
     directories_.erase(path);
     return absl::OkStatus();
   }
-  if (!visible_.names.contains(path)) return absl::NotFoundError(absl::StrCat(path, ": not there"));
+  if (!visible_.names.contains(path))
+    return absl::NotFoundError(absl::StrCat(path, ": no such file"));
   return Issue({Operation::Kind::kUnlink, 0, 0, path, {}});
 }
 
@@ -357,7 +360,8 @@ absl::Status Disk::CreateDirs(const std::string& dir) {
 }
 
 absl::StatusOr<std::vector<std::string>> Disk::List(const std::string& dir) {
-  if (!directories_.contains(dir)) return absl::NotFoundError(absl::StrCat(dir, ": not there"));
+  if (!directories_.contains(dir))
+    return absl::NotFoundError(absl::StrCat(dir, ": no such directory"));
   std::set<std::string> names;
   for (const auto& [path, number] : visible_.names) {
     if (DirectoryOf(path) == dir) names.insert(path.substr(dir.size() + 1));

@@ -185,7 +185,8 @@ TEST(DiskTest, LaterSyncDoesNotCoverWritesOfFailedSync) {
     EXPECT_TRUE(file->Sync().ok());
     disk.Settle();
     disk.KillProcess();
-    EXPECT_EQ(disk.Open("d/f").value()->ReadAt(0, 3).value(), "new") << "the page cache has it";
+    EXPECT_EQ(disk.Open("d/f").value()->ReadAt(0, 3).value(), "new")
+        << "the data is still in the page cache";
     disk.LosePower();
     lost += disk.Open("d/f").value()->ReadAt(0, 3).value() == "new" ? 0 : 1;
   }

@@ -154,8 +154,8 @@ void Network::Arrive(const std::string& bytes, NodeId from, NodeId to) {
   SYNOD_CHECK(wire->ParseFromString(bytes));
   auto message = peers::DecodeMessage(*wire, from, to);
   if (!message.ok()) {
-    world_.verdict.Fail(Concat("node ", to, " cannot read what node ", from,
-                               " sent: ", message.status().ToString()));
+    world_.verdict.Fail(Concat("node ", to, " cannot decode a message from node ", from, ": ",
+                               message.status().ToString()));
     return;
   }
   receivers_[to.value() - 1](*std::move(message));

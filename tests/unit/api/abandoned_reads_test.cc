@@ -187,7 +187,7 @@ TEST_F(AbandonedReadsTest, SlowRangeIsPreempted) {
   EXPECT_EQ(served.node.ranges_started(), 1u);
   served.node.Advance(absl::Seconds(31));
   EXPECT_TRUE(testing::Await(absl::Seconds(20), [&] { return served.node.ranges_started() == 3; }))
-      << "the first one again, and the second";
+      << "the first range must restart and the second must start";
   served.node.HoldRanges(false);
   for (Call& call : calls) EXPECT_EQ(Text(call.done.get_future().get()), "OK");
 }

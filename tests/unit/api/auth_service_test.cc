@@ -327,7 +327,7 @@ TEST(AuthServiceTest, CertificateIdentifiesUserUnlessForwarded) {
   };
   EXPECT_EQ(put(""), "OK");
   EXPECT_EQ(put("synod-forwarded"), kUserEmpty);
-  EXPECT_EQ(put("token"), kInvalidToken) << "which counts before the name";
+  EXPECT_EQ(put("token"), kInvalidToken) << "a token takes precedence over the certificate";
 }
 
 }  // namespace

@@ -122,11 +122,10 @@ TEST_F(CallTest, WriteCarriesRequestId) {
   EXPECT_EQ(put("1/" + std::string(78, 'x')), "OK");
   EXPECT_EQ(
       put("order-17"),
-      "3 synod: metadata synod-request-id is 'order-17'; it must be REVISION/TEXT: a revision of "
-      "the store that you had seen before the first try, and what tells this write from your "
-      "others");
+      "3 synod: invalid synod-request-id 'order-17'; must be REVISION/TEXT, where REVISION is a "
+      "store revision observed before the first attempt and TEXT is unique to this write");
   EXPECT_EQ(put(std::string(81, 'x')),
-            "3 synod: metadata synod-request-id has 81 bytes; at most 80 are allowed");
+            "3 synod: synod-request-id is too long (81 bytes, limit 80)");
 }
 
 TEST_F(CallTest, KeepsServingAfterCancelledCalls) {

@@ -238,7 +238,8 @@ TEST_F(ViewTest, StreamsShareRateLimitPerHost) {
   Context context;
   auto frequent = Watch(context, 1);
   for (int i = 0; i < 3; ++i) ASSERT_TRUE(frequent->Read(&view));
-  EXPECT_GE(served.node.Now() - start, absl::Milliseconds(200)) << "200 streams, 2,000 a second";
+  EXPECT_GE(served.node.Now() - start, absl::Milliseconds(200))
+      << "200 streams share 2,000 views per second";
 }
 
 TEST_F(ViewTest, LimitsStreamsAndEndsThemOnShutdown) {

@@ -89,12 +89,11 @@ TEST(ErrorTableTest, MapsNoneToOk) {
 
 TEST(ErrorTableTest, SynodErrorsSuggestRemedy) {
   EXPECT_EQ(ToStatus(kv::Error::kResponseDropped).message(),
-            "synod: the request was applied, but its answer is lost: this node has too many large "
-            "ones on their way; read the keys to see what it did");
+            "synod: write was applied, but its response was dropped because response memory is "
+            "exhausted; read the keys to see its effect");
   EXPECT_EQ(ToStatus(kv::Error::kTooManyKeys).message(),
-            "synod: the request would look at more than 1048576 keys, or 128 MiB of values, while "
-            "all writes wait for it: name fewer at a time, or read them in a transaction that "
-            "writes nothing");
+            "synod: write would scan more than 1048576 keys or 128 MiB of values; use a smaller "
+            "range or a read-only transaction");
 }
 
 }  // namespace

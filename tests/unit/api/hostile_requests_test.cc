@@ -117,7 +117,7 @@ TEST_F(HostileRequestsTest, EndsStreamOfHighlyCompressedMessages) {
   padding.set_range_end(std::string(1'000'000, 'x'));
   const std::string frames = Repeat(CompressedFrame(padding.SerializeAsString()), 100);
   EXPECT_THAT(client.AwaitStatus(StartCompressed(client, Method::kLeaseKeepAlive, frames)),
-              HasSubstr("send them uncompressed"));
+              HasSubstr("disable compression"));
 }
 
 TEST_F(HostileRequestsTest, DeepAndWideJsonIsRejected) {

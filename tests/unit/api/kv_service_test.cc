@@ -223,8 +223,9 @@ TEST_F(KvServiceTest, EnforcesRequestAndMessageSizeLimits) {
 // Deleting 150 keys of a megabyte took a node past a gigabyte, and again at each restart.
 TEST_F(KvServiceTest, RejectsOversizedKey) {
   EXPECT_EQ(Text(Put(std::string(8192, 'k'), "v")), "OK");
-  EXPECT_EQ(Text(Put(std::string(8193, 'k'), "v")),
-            "3 synod: a key has 8193 bytes; at most 8192 are allowed: put the rest into its value");
+  EXPECT_EQ(
+      Text(Put(std::string(8193, 'k'), "v")),
+      "3 synod: key is too long (8193 bytes, limit 8192); move the excess data into the value");
   EXPECT_EQ(served.node.View()->revision(), 2);
 }
 

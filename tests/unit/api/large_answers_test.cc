@@ -16,7 +16,7 @@ namespace {
 namespace pb = etcdserverpb;
 
 constexpr char kTooLargeError[] =
-    "8 synod: the answer would take more than 128 MiB: ask for less at a time, with a limit";
+    "8 synod: response would exceed 128 MiB; request a smaller range or set a limit";
 
 class LargeResponsesTest : public ::testing::Test {
  protected:
@@ -54,9 +54,8 @@ TEST_F(LargeResponsesTest, RejectsTxnWithOversizedResponse) {
   txn.add_failure()->mutable_request_put()->set_key("a");  // through the log
   Context context;
   pb::TxnResponse response;
-  EXPECT_EQ(
-      Text(kv->Txn(&context, txn, &response)),
-      "8 synod: the answer would take more than 16 MiB: ask for less at a time, with a limit");
+  EXPECT_EQ(Text(kv->Txn(&context, txn, &response)),
+            "8 synod: response would exceed 16 MiB; request a smaller range or set a limit");
 }
 
 TEST_F(LargeResponsesTest, ServesConcurrentLargeReads) {

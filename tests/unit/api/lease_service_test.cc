@@ -195,7 +195,7 @@ TEST_F(LeaseServiceTest, KeepAliveRespondsInOrder) {
   }
   for (int i = 0; i < 100; ++i) {
     ASSERT_EQ(stream.Receive(), "7 60");
-    ASSERT_EQ(stream.Receive(), "99 0") << "an unknown lease is no error";
+    ASSERT_EQ(stream.Receive(), "99 0") << "an unknown lease is not an error";
     ASSERT_EQ(stream.Receive(), "8 90");
   }
   stream.stream->WritesDone();

@@ -78,7 +78,8 @@ TEST_F(LockServiceTest, GrantsWaitersInFifoOrder) {
   ASSERT_TRUE(AwaitKey("l/1"));
   EXPECT_EQ(Unlock("l/2"), "OK");
   EXPECT_EQ(second->Wait(), "OK");
-  EXPECT_EQ(second->response().header().revision(), 5) << "of the end of the one before";
+  EXPECT_EQ(second->response().header().revision(), 5)
+      << "revision of the previous holder's unlock";
   EXPECT_FALSE(third->ended());
   Revoke(3);
   EXPECT_EQ(third->Wait(), "OK");
@@ -101,7 +102,7 @@ TEST_F(LockServiceTest, ExpiredSessionCannotAcquire) {
   const auto waiter = Lock(2);
   ASSERT_TRUE(AwaitKey("l/2"));
   Revoke(2);
-  EXPECT_EQ(waiter->Wait(), "2 mutex: session is expired") << "at once, not when its turn comes";
+  EXPECT_EQ(waiter->Wait(), "2 mutex: session is expired") << "must fail before the holder unlocks";
   EXPECT_TRUE(Has("l/1"));
   EXPECT_EQ(Lock(2)->Wait(), "2 etcdserver: requested lease not found");
 }

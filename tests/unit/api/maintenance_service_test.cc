@@ -101,9 +101,9 @@ TEST_F(MaintenanceServiceTest, AlarmsAreRaisedListedAndDisarmed) {
   EXPECT_EQ(Disarm(0xa1, pb::NOSPACE), "161:NOSPACE");
   EXPECT_EQ(List(), "");
   EXPECT_EQ(Raise(0xa1, static_cast<pb::AlarmType>(7)),
-            "3 etcdserver: the action or the kind of the alarm is unknown");
+            "3 etcdserver: unknown alarm action or type");
   EXPECT_EQ(Alarm(static_cast<pb::AlarmRequest::AlarmAction>(3), 0xa1, pb::NOSPACE),
-            "3 etcdserver: the action or the kind of the alarm is unknown");
+            "3 etcdserver: unknown alarm action or type");
 }
 
 TEST_F(MaintenanceServiceTest, AlarmListIsLinearizable) {

@@ -76,7 +76,7 @@ class MisbehavingClientsTest : public ::testing::Test {
     served_->node.Advance(time);
     const int32_t id = healthy_client_->Request(Request(), Get("a"));
     ASSERT_TRUE(SyncWithServer(*healthy_client_));
-    ASSERT_TRUE(healthy_client_->stream(id).ended) << "an innocent call waits";
+    ASSERT_TRUE(healthy_client_->stream(id).ended) << "the well-behaved client was delayed";
     EXPECT_EQ(healthy_client_->stream(id).Trailer("grpc-status"), "0");
   }
 
@@ -122,7 +122,7 @@ TEST_F(MisbehavingClientsTest, ClosesConnectionWithoutPreface) {
   AdvanceAndCheckServing(absl::Seconds(2));
   EXPECT_TRUE(RunUntil({silent.get(), partial.get()},
                        [&] { return silent->closed() && partial->closed(); }));
-  EXPECT_THAT(Log(), HasSubstr("no HTTP/2 preface and SETTINGS came in time"));
+  EXPECT_THAT(Log(), HasSubstr("timed out waiting for HTTP/2 preface and SETTINGS"));
 }
 
 TEST_F(MisbehavingClientsTest, ClosesConnectionOnPingTimeout) {
@@ -135,7 +135,7 @@ TEST_F(MisbehavingClientsTest, ClosesConnectionOnPingTimeout) {
   AdvanceAndCheckServing(absl::Seconds(21));
   EXPECT_TRUE(RunUntil({frozen.get()}, [&] { return frozen->closed(); }));
   EXPECT_TRUE(SyncWithServer(*idle));
-  EXPECT_THAT(Log(), HasSubstr("does not answer a PING"));
+  EXPECT_THAT(Log(), HasSubstr("keepalive PING timed out"));
 }
 
 TEST_F(MisbehavingClientsTest, SlowHttp2HeadersGetGoaway) {
@@ -149,9 +149,9 @@ TEST_F(MisbehavingClientsTest, SlowHttp2HeadersGetGoaway) {
     client->Step(0);
   }
   EXPECT_LT(seconds, 30);
-  EXPECT_THAT(client->goaway_text(), HasSubstr("a header section did not come to its end"));
+  EXPECT_THAT(client->goaway_text(), HasSubstr("timed out reading request headers"));
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
-  EXPECT_THAT(Log(), HasSubstr("a header section did not come to its end"));
+  EXPECT_THAT(Log(), HasSubstr("timed out reading request headers"));
 }
 
 TEST_F(MisbehavingClientsTest, SlowHttp1HeadersGet408) {
@@ -190,8 +190,8 @@ TEST_F(MisbehavingClientsTest, ClosesConnectionOnRapidReset) {
     }
     return frames;
   };
-  EXPECT_THAT(FloodUntilClosed("", next_batch), HasSubstr("too many calls reset at once"));
-  EXPECT_THAT(Log(), HasSubstr("too many calls reset at once"));
+  EXPECT_THAT(FloodUntilClosed("", next_batch), HasSubstr("too many rapid stream resets"));
+  EXPECT_THAT(Log(), HasSubstr("too many rapid stream resets"));
 }
 
 // CVE-2024-28182.
@@ -213,7 +213,7 @@ TEST_F(MisbehavingClientsTest, ClosesConnectionThatNeverReads) {
   client->Step(0);
   for (int i = 0; i < 5; ++i) AdvanceAndCheckServing(absl::Seconds(11));
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
-  EXPECT_THAT(Log(), HasSubstr("the client does not read"));
+  EXPECT_THAT(Log(), HasSubstr("client is not reading"));
 }
 
 TEST_F(MisbehavingClientsTest, TimesOutUnreadResponsesAndIncompleteRequests) {
@@ -227,7 +227,7 @@ TEST_F(MisbehavingClientsTest, TimesOutUnreadResponsesAndIncompleteRequests) {
     return client->stream(unread).reset_code && client->stream(unfinished).ended;
   }));
   EXPECT_EQ(client->stream(unfinished).Header("grpc-status"), "4");
-  EXPECT_TRUE(SyncWithServer(*client)) << "the connection is not to blame";
+  EXPECT_TRUE(SyncWithServer(*client)) << "the connection must stay open";
 }
 
 TEST_F(MisbehavingClientsTest, CleansUpAfterAbruptDisconnect) {
@@ -294,7 +294,7 @@ TEST_F(MisbehavingClientsTest, IdleConnectionsUseLittleMemory) {
   for (int i = 0; i < 3; ++i) AdvanceAndCheckServing(absl::Minutes(1));
 
   const ConnectionGroup silent(port, count / 2, "");
-  ASSERT_TRUE(SyncWithServer(*Connect())) << "it is accepted after those";
+  ASSERT_TRUE(SyncWithServer(*Connect())) << "a later connection must be accepted";
   AdvanceAndCheckServing(absl::Seconds(11));
   silent.AwaitClosed();
   AdvanceAndCheckServing(absl::ZeroDuration());

@@ -16,7 +16,7 @@ namespace {
 namespace pb = etcdserverpb;
 
 constexpr char kIdInUse[] =
-    "3 synod: another write has this synod-request-id; give each write its own";
+    "3 synod: synod-request-id is already used by a different write; use a unique ID per write";
 constexpr char kNoSpaceError[] = "8 etcdserver: mvcc: database space exceeded";
 
 class ApiRequestIdTest : public ::testing::Test {

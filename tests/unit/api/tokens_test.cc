@@ -81,7 +81,7 @@ TEST_F(TokensTest, InvalidAfterExpiryOrPasswordChange) {
   EXPECT_FALSE(tokens->Authenticate(token, changed));
   EXPECT_TRUE(tokens->Authenticate(tokens->Sign("u", changed), changed));
   EXPECT_TRUE(tokens->Authenticate(tokens->Sign("u", changed), auth_store_))
-      << "by a member that is behind";
+      << "on a lagging member";
   changed = auth_store_;
   EXPECT_EQ(changed.Apply(kv::DeleteUser{"u"}), kv::Error::kNone);
   EXPECT_FALSE(tokens->Authenticate(token, changed));
@@ -119,7 +119,7 @@ TEST_F(TokensTest, DoesNotParseUnsignedHeader) {
 
 TEST_F(TokensTest, SupportsAllJwtAlgorithms) {
   const std::string secret = directory_ / "secret";
-  testing::WriteFile(secret, "a secret of the operator's");
+  testing::WriteFile(secret, "operator secret");
   struct Case {
     const char* method;
     std::pair<std::string, std::string> keys;
@@ -151,18 +151,18 @@ TEST_F(TokensTest, RejectsInvalidOptions) {
   const auto [private_key, public_key] = NewKeys(EVP_EC_gen("P-256"));
   const auto [other_private_key, other_public_key] = NewKeys(EVP_EC_gen("P-256"));
   const std::pair<std::string, const char*> table[] = {
-      {"", "neither simple nor jwt"},
-      {"jwt", "sign-method is ''"},
+      {"", "must be simple or jwt"},
+      {"jwt", "invalid sign-method ''"},
       {"jwt,sign-method=none", "must be one of HS256"},
-      {"jwt,sign-method=ES256", "needs a key"},
-      {"jwt,sign-method=HS256" + public_key, "needs a secret"},
-      {"jwt,sign-method=RS256" + private_key, "has no private key for RS256"},
-      {"jwt,sign-method=ES384" + private_key, "has no private key for ES384"},
-      {"jwt,sign-method=ES256" + private_key + other_public_key, "it is not the key of"},
-      {"jwt,sign-method=ES256,priv-key=/nowhere", "/nowhere: it cannot be read"},
-      {"jwt,sign-method=ES256,ttl=never" + private_key, "ttl is 'never'"},
-      {"jwt,sign-method=ES256,ttl=1m,ttl=2m", "'ttl=2m' is not understood"},
-      {"jwt,key=a", "'key=a' is not understood"},
+      {"jwt,sign-method=ES256", "requires a key"},
+      {"jwt,sign-method=HS256" + public_key, "requires a secret"},
+      {"jwt,sign-method=RS256" + private_key, "no PEM-encoded private key for RS256"},
+      {"jwt,sign-method=ES384" + private_key, "no PEM-encoded private key for ES384"},
+      {"jwt,sign-method=ES256" + private_key + other_public_key, "public key does not match"},
+      {"jwt,sign-method=ES256,priv-key=/nowhere", "/nowhere: file is unreadable"},
+      {"jwt,sign-method=ES256,ttl=never" + private_key, "invalid ttl 'never'"},
+      {"jwt,sign-method=ES256,ttl=1m,ttl=2m", "invalid option 'ttl=2m'"},
+      {"jwt,key=a", "invalid option 'key=a'"},
   };
   for (const auto& [option, error] : table) {
     const auto tokens = TokenProvider::Create(option, absl::Minutes(5), &clock_);
@@ -185,13 +185,13 @@ TEST(PasswordsTest, HashesAreCompatibleWithEtcd) {
   const auto hash = HashPassword("pass", kMinPasswordCost);
   ASSERT_TRUE(hash.ok());
   EXPECT_THAT(*hash, ::testing::StartsWith("$2b$04$"));
-  EXPECT_NE(*HashPassword("pass", kMinPasswordCost), *hash) << "the same salt";
+  EXPECT_NE(*HashPassword("pass", kMinPasswordCost), *hash) << "the salt was reused";
   EXPECT_TRUE(VerifyPassword("pass", *hash));
   EXPECT_FALSE(VerifyPassword("", *hash));
   EXPECT_FALSE(VerifyPassword("", ""));
   EXPECT_FALSE(VerifyPassword("pass", "no hash"));
   EXPECT_FALSE(VerifyPassword(std::string("pass\0word", 9), *hash))
-      << "bcrypt would stop at the zero";
+      << "bcrypt would stop at the NUL byte";
   EXPECT_EQ(HashPassword(std::string(73, 'x'), kMinPasswordCost).status().message(),
             "bcrypt: password length exceeds 72 bytes");
 }

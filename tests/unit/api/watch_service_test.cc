@@ -73,7 +73,7 @@ class Client {
   bool Read(pb::WatchResponse* response) { return stream_->Read(response); }
   // How the stream ends, now.
   std::string End() {
-    if (const std::string more = Read(); more != "end") return "not yet: " + more;
+    if (const std::string more = Read(); more != "end") return "still open: " + more;
     finished_ = true;
     return api::Text(stream_->Finish());
   }
@@ -245,7 +245,7 @@ TEST_F(WatchServiceTest, EndsAllStreamsWhenNodeIsIsolated) {
   Client another(served.channel, /*needs_leader=*/true);
   EXPECT_EQ(another.End(), "14 etcdserver: no leader");
   EXPECT_EQ(client.End(),
-            "14 synod: this node has lost touch with the cluster: go on watching at another one");
+            "14 synod: member lost contact with the cluster; resume the watch on another endpoint");
 }
 
 TEST_F(WatchServiceTest, ContinuesAfterHalfClose) {

@@ -251,7 +251,7 @@ TEST_F(BackupTest, VerifiesHashOnOpen) {
   corrupted[corrupted.size() - 1000] ^= 1;  // in the padding of a page
   EXPECT_THAT(open(corrupted, HashCheck::kRequired).message(), HasSubstr("SHA-256"));
   EXPECT_THAT(open(intact.substr(0, intact.size() / 2), HashCheck::kRequired).message(),
-              HasSubstr("cut off"));
+              HasSubstr("truncated"));
 }
 
 }  // namespace

@@ -93,12 +93,12 @@ TEST(BoltFileTest, ReportsDescriptiveErrors) {
   const auto error_of = [](const std::string& bytes) {
     return std::string(Read(bytes).status().message());
   };
-  EXPECT_THAT(error_of(""), HasSubstr("no etcd snapshot"));
-  EXPECT_THAT(error_of("{\"json\": 1}"), HasSubstr("no etcd snapshot"));
-  EXPECT_THAT(error_of(intact.substr(0, intact.size() - kPage)), HasSubstr("cut off"));
+  EXPECT_THAT(error_of(""), HasSubstr("not an etcd snapshot"));
+  EXPECT_THAT(error_of("{\"json\": 1}"), HasSubstr("not an etcd snapshot"));
+  EXPECT_THAT(error_of(intact.substr(0, intact.size() - kPage)), HasSubstr("truncated"));
   std::string other = intact;
   other[kHeaderBytes] ^= 1;  // the number of the first leaf
-  EXPECT_THAT(error_of(other), HasSubstr("page 3 has another one's number"));
+  EXPECT_THAT(error_of(other), HasSubstr("page 3 has a mismatched page ID"));
 }
 
 // Whatever is flipped, the reader says so or gives records in order; it never reads outside of a
@@ -128,14 +128,14 @@ TEST(BoltFileTest, RejectsInvalidPageReferences) {
   const size_t branch = file.size() - 2 * kPage;
   const size_t child = branch + 16 + 8;  // of the first element
   const uint64_t self = branch / kPage;
-  EXPECT_THAT(Read(WithNumber(file, child, self, 8)).status().message(), HasSubstr("circle"));
+  EXPECT_THAT(Read(WithNumber(file, child, self, 8)).status().message(), HasSubstr("cycle"));
   EXPECT_THAT(Read(WithNumber(file, child, 1 << 20, 8)).status().message(),
               HasSubstr("does not exist"));
   EXPECT_THAT(Read(WithNumber(file, child, 4, 8)).status().message(), HasSubstr("out of order"));
   EXPECT_THAT(Read(WithNumber(file, kHeaderBytes + 12, 1 << 30, 4)).status().message(),
-              HasSubstr("longer than can be"));
+              HasSubstr("invalid overflow count"));
   EXPECT_THAT(Read(WithNumber(file, kHeaderBytes + 16 + 4, 1 << 30, 4)).status().message(),
-              HasSubstr("outside"));
+              HasSubstr("out-of-bounds"));
   EXPECT_THAT(Read(WithNumber(file, kHeaderBytes + 10, 0xffff, 2)).status().message(),
               HasSubstr("page 3"));
 }

@@ -93,7 +93,7 @@ TEST_F(ActiveCallTest, CountsTimeoutsOnlyWhileBackendIsUnresponsive) {
     Call(method_class, started).Finish(result, started + absl::Milliseconds(50));
   };
   for (int ms = 0; ms < 900; ms += 100) time_out(kRead, ms);
-  EXPECT_EQ(stats_->consecutive_failures, 0) << "their clients may be impatient";
+  EXPECT_EQ(stats_->consecutive_failures, 0) << "the client deadlines may be too short";
   for (int ms = 1000; ms < 1500; ms += 100) time_out(kRead, ms);
   EXPECT_EQ(stats_->consecutive_failures, 5);
 

@@ -153,7 +153,8 @@ TEST_F(ProgramTest, ReloadSwitchesPolicyWithoutFailingCalls) {
   synod::testing::WriteFile(file, R"({"policy": "fastest"})");
   process_->Signal(SIGHUP);
   EXPECT_TRUE(Await(kTimeout, [&] {
-    return synod::testing::ReadFile(log_path()).find("the old ones stay") != std::string::npos;
+    return synod::testing::ReadFile(log_path()).find("keeping the previous settings") !=
+           std::string::npos;
   }));
   EXPECT_EQ(State()["policy"], "round_robin");
   stop = true;
@@ -170,7 +171,7 @@ TEST_F(ProgramTest, ReloadWarnsAboutKeysRequiringRestart) {
   process_->Signal(SIGHUP);
   EXPECT_TRUE(Await(kTimeout, [&] { return State()["policy"] == "weighted"; }));
   const std::string log = synod::testing::ReadFile(log_path());
-  EXPECT_THAT(log, HasSubstr("at the next start only key=drain-timeout"));
+  EXPECT_THAT(log, HasSubstr("requires a restart key=drain-timeout"));
   EXPECT_THAT(log, Not(HasSubstr("key=log-level")));
 }
 
@@ -184,13 +185,14 @@ TEST_F(ProgramTest, ReloadDoesNotOverrideFlags) {
   EXPECT_TRUE(Await(kTimeout, [&] { return State()["write_routing"] == "policy"; }));
   EXPECT_EQ(State()["policy"], "random");
   const std::string log = synod::testing::ReadFile(log_path());
-  EXPECT_THAT(log, HasSubstr("key of the file ignored"));
-  EXPECT_THAT(log, Not(HasSubstr("at the next start only"))) << "nor then, with that flag";
+  EXPECT_THAT(log, HasSubstr("config file key ignored"));
+  EXPECT_THAT(log, Not(HasSubstr("requires a restart")))
+      << "the flag also overrides it after a restart";
 }
 
 TEST_F(ProgramTest, SigtermDrainsAndExitsWithZero) {
   Start({});
-  EXPECT_EQ(State()["backends"][0]["role"], "") << "a generic backend votes on nothing";
+  EXPECT_EQ(State()["backends"][0]["role"], "") << "generic backends have no role";
   ASSERT_TRUE(CallOnce().ok());
   process_->Signal(SIGTERM);
   EXPECT_EQ(process_->WaitForExit(kTimeout), 0);
@@ -238,9 +240,9 @@ TEST_F(ProgramTest, InvalidFlagsExitWithOneLineError) {
   };
   const std::string taken = nodes_[0]->address();
   const std::vector<Case> cases = {
-      {{}, "--backends is needed"},
+      {{}, "--backends is required"},
       {{"--backends=nowhere"}, "\"nowhere\""},
-      {{"--backends=http://127.0.0.1:1"}, "is a URL; write host:port"},
+      {{"--backends=http://127.0.0.1:1"}, "is a URL; expected host:port"},
       {{"--backends=a:1", "--policy=fastest"}, "least_request"},
       {{"--backends=a:1", "--listen=here"}, "--listen"},
       {{"--backends=a:1", "--weights=a"}, "--weights"},
@@ -249,7 +251,7 @@ TEST_F(ProgramTest, InvalidFlagsExitWithOneLineError) {
       {{"--backends=a:1", "--fast"}, "unknown flag --fast"},
       {{"--backends=" + taken, "--generic", "--listen=" + taken}, taken.c_str()},
       {{"--backends=" + taken, "--generic", "--listen=127.0.0.1:0", "--admin-listen=" + taken},
-       "Address already in use; stop what uses it"},
+       "Address already in use; free the port"},
   };
   for (const Case& c : cases) {
     std::vector<std::string> argv = {SYNOD_BALANCER_PROGRAM, "--log-level=error"};

@@ -157,7 +157,7 @@ TEST_F(RouterTest, SkipsTriedBackends) {
   EXPECT_THAT(Picked({kRange, {a}}), UnorderedElementsAre("b", "c"));
   EXPECT_THAT(Picked({kPut, {b}}), UnorderedElementsAre("a", "c"));
   EXPECT_THAT(Picked({kRange, {a, b, c}}), UnorderedElementsAre());
-  EXPECT_THAT(Pick({kRange, {a, b, c}}).error, HasSubstr("tried by this call"));
+  EXPECT_THAT(Pick({kRange, {a, b, c}}).error, HasSubstr("already tried"));
 }
 
 TEST_F(RouterTest, UsesEjectedBackendsBelowQuorum) {
@@ -182,7 +182,7 @@ TEST_F(RouterTest, RejectsOnlyWritesWithoutQuorum) {
   EXPECT_THAT(Picked({kRange}), UnorderedElementsAre("b"));
   EXPECT_THAT(Picked({kStatus}), UnorderedElementsAre("b"));
   EXPECT_THAT(Picked({kPut}), UnorderedElementsAre());
-  EXPECT_THAT(Pick({kPut}).error, HasSubstr("start those that do not run, and wait"));
+  EXPECT_THAT(Pick({kPut}).error, HasSubstr("start the nodes that are down, or wait"));
 }
 
 // Health checks that took over a second shut the door to services that answered all calls at once.
@@ -197,7 +197,7 @@ TEST_F(RouterTest, FallsBackToBackendWithTimedOutHealthChecks) {
 TEST_F(RouterTest, ErrorDoesNotReportBusyNodeAsMissing) {
   SetStates(kUnhealthy, kConnecting, kUnhealthy);
   view_.backends[0].last_resort = view_.backends[2].last_resort = true;
-  view_.backends[1].reason = "fell silent; connecting anew";
+  view_.backends[1].reason = "not responding; reconnecting";
   EXPECT_THAT(Pick({kPut}).error, AllOf(HasSubstr("busy"), Not(HasSubstr("missing"))));
 }
 
@@ -217,14 +217,14 @@ TEST_F(RouterTest, ErrorListsBackendStatesAndAdvice) {
                     HasSubstr("a (10.0.0.1:2379) connecting: connection refused"),
                     HasSubstr("b (10.0.0.2:2379) unhealthy: reports NOT_SERVING"),
                     HasSubstr("c (10.0.0.3:2379) unhealthy: belongs to another cluster"),
-                    HasSubstr("check that the nodes run")));
+                    HasSubstr("check that the nodes are running")));
   router_ = nullptr;
   SetStates(kDraining, kConnecting, kConnecting);
   EXPECT_THAT(Pick({kRange}).error, HasSubstr("synodctl lb undrain"));
   router_ = nullptr;
   view_.backends.clear();
   view_.leader = std::nullopt;
-  EXPECT_THAT(Pick({kRange}).error, AllOf(HasSubstr("none is known"), HasSubstr("--backends")));
+  EXPECT_THAT(Pick({kRange}).error, AllOf(HasSubstr("no known backends"), HasSubstr("--backends")));
 }
 
 TEST_F(RouterTest, KeepsPolicyStateAcrossViewsAndAppliesNewPolicy) {

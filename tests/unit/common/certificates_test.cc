@@ -23,7 +23,7 @@ TEST(CertificateExpiryTest, RoundTripsAndSkipsOtherLines) {
       {"peer-cert-file", absl::UnixEpoch(), absl::FromUnixSeconds(86'400)}};
   const std::string text = FormatExpiries(expiries);
   EXPECT_EQ(text, "peer-cert-file 1970-01-01T00:00:00Z 1970-01-02T00:00:00Z\n");
-  EXPECT_TRUE(ParseExpiries("no such page\n" + text) == expiries);
+  EXPECT_TRUE(ParseExpiries("not found\n" + text) == expiries);
 }
 
 }  // namespace

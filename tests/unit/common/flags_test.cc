@@ -75,12 +75,12 @@ TEST_F(FlagsTest, AcceptsSpaceAndEqualsSyntax) {
 }
 
 TEST_F(FlagsTest, MissingValueDoesNotConsumeNextFlag) {
-  const std::string no_value = "--name: has no value; write --name=VALUE";
+  const std::string no_value = "--name: missing value; use --name=VALUE";
   EXPECT_EQ(Error({"--name=", "--check-config"}), no_value);
   EXPECT_EQ(Error({"--name", "--check-config"}), no_value);
   EXPECT_EQ(Error({"--threads=2", "--name="}), no_value);
   EXPECT_EQ(Error({"--name"}), no_value);
-  EXPECT_EQ(Error({"--verbose="}), "--verbose: has no value; write --verbose=VALUE");
+  EXPECT_EQ(Error({"--verbose="}), "--verbose: missing value; use --verbose=VALUE");
   ASSERT_TRUE(Parse({"--quota-bytes", "-1", "--name", "a="}).ok());
   EXPECT_EQ(quota_, -1);
   EXPECT_EQ(name_, "a=");
@@ -169,8 +169,8 @@ TEST_F(FlagsTest, IgnoresVariablesWithOtherPrefix) {
 }
 
 TEST_F(FlagsTest, InvalidValueErrorNamesSource) {
-  EXPECT_THAT(Error({"--threads=many"}), HasSubstr("--threads: \"many\" is not a whole number"));
-  EXPECT_THAT(Error({"--threads=5000000000"}), HasSubstr("at most 32 bits"));
+  EXPECT_THAT(Error({"--threads=many"}), HasSubstr("--threads: \"many\" is not a valid"));
+  EXPECT_THAT(Error({"--threads=5000000000"}), HasSubstr("32-bit integer"));
   EXPECT_THAT(Error({"--verbose=perhaps"}), HasSubstr("not true or false"));
   EXPECT_THAT(Error({"--election-timeout=soon"}), HasSubstr("is not a duration"));
   EXPECT_THAT(Error({"--election-timeout=-1s"}), HasSubstr("negative"));
@@ -179,7 +179,7 @@ TEST_F(FlagsTest, InvalidValueErrorNamesSource) {
   EXPECT_THAT(Error({}, {{"SYNOD_TEST_THREADS", "x"}}), HasSubstr("SYNOD_TEST_THREADS: \"x\""));
   EXPECT_THAT(Error({"--config-file", File(R"({"threads": []})")}), HasSubstr("key \"threads\""));
   EXPECT_THAT(Error({"--config-file", File(R"({"threads": 1, "threads": 2})")}),
-              HasSubstr("key \"threads\" twice"));
+              HasSubstr("duplicate key \"threads\""));
   EXPECT_THAT(Error({"--config-file", File("{")}), HasSubstr(": parse error at line 1"));
   EXPECT_THAT(Error({"--config-file", "/"}), HasSubstr("--config-file /: is a directory"));
   EXPECT_THAT(Error({"--config-file", File("[]")}), HasSubstr("not a JSON object"));

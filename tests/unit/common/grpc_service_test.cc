@@ -133,7 +133,7 @@ class GrpcServiceTest : public ::testing::Test {
     methods_["/test/Large"] = [](const GrpcCallArgs& args) {
       return std::make_unique<Large>(args);
     };
-    methods_["/test/Refuse"] = [](const GrpcCallArgs& args) {
+    methods_["/test/Fail"] = [](const GrpcCallArgs& args) {
       return std::make_unique<FailWithDetails>(args);
     };
     methods_["/test/Hang"] = [this](const GrpcCallArgs& args) {
@@ -216,11 +216,11 @@ TEST_F(GrpcServiceTest, DecompressesRequests) {
   }
   const test::Headers gzip = {{"grpc-encoding", "gzip"}};
   EXPECT_EQ(CallStatus("/test/Unary", Frame("no gzip", 1), gzip),
-            "3 synod: the request cannot be parsed: its compression is damaged");
+            "3 synod: failed to decompress the request");
   EXPECT_THAT(CallStatus("/test/Unary", Frame("x", 1)),
-              HasSubstr("3 synod: the request cannot be parsed: it is marked"));
+              HasSubstr("3 synod: invalid compressed flag"));
   EXPECT_THAT(CallStatus("/test/Unary", Frame("x", 1), {{"grpc-encoding", "snappy"}}),
-              HasSubstr("12 messages compressed by 'snappy'"));
+              HasSubstr("12 unsupported grpc-encoding 'snappy'"));
   // 8 MiB of zeros in a few kilobytes.
   std::string compressed(64 << 10, '\0');
   const std::string zeros(8 << 20, '\0');
@@ -259,13 +259,13 @@ TEST_F(GrpcServiceTest, SendsInitialMetadataEarly) {
 }
 
 TEST_F(GrpcServiceTest, RejectsInvalidRequestsWithReason) {
-  EXPECT_EQ(CallStatus("/test/Nothing", Frame("x")), "12 synod: /test/Nothing is not served");
+  EXPECT_EQ(CallStatus("/test/Nothing", Frame("x")), "12 synod: /test/Nothing is not implemented");
   EXPECT_EQ(CallStatus("/test/Unary", "\x7f\xff"),
-            "3 synod: the request cannot be parsed: it ends in the middle of a message");
+            "3 synod: the request cannot be parsed: truncated message");
   EXPECT_EQ(CallStatus("/test/Unary", std::string("\0\x7f\xff\xff\xff", 5)),
             "8 grpc: received message larger than max (2147483647 vs. 4194304)");
   EXPECT_THAT(CallStatus("/test/Unary", Frame("x"), {{"metadata", std::string(20'000, 'm')}}),
-              HasSubstr("8 the request's headers are too large"));
+              HasSubstr("8 request headers are too large"));
 
   const auto client = RawPeer::Connect(port());
   for (const auto& [path, status] : {std::pair("/test/Unary", "415"), {"/v2/keys/a", "404"}}) {
@@ -273,13 +273,13 @@ TEST_F(GrpcServiceTest, RejectsInvalidRequestsWithReason) {
         {{":method", "POST"}, {":scheme", "http"}, {":path", path}, {":authority", "localhost"}}));
     ASSERT_TRUE(RunUntil({client.get()}, [&] { return response.ended; }));
     EXPECT_EQ(response.Header(":status"), status);
-    EXPECT_THAT(response.data, HasSubstr("speaks gRPC"));
+    EXPECT_THAT(response.data, HasSubstr("serves gRPC"));
   }
 }
 
 TEST_F(GrpcServiceTest, SendsStatusDetails) {
   std::string response;
-  const grpc::Status status = EchoClient(port()).Unary("/test/Refuse", "x", &response);
+  const grpc::Status status = EchoClient(port()).Unary("/test/Fail", "x", &response);
   EXPECT_EQ(status.error_code(), grpc::StatusCode::NOT_FOUND);
   // google.rpc.Status: one detail, the code, the text.
   EXPECT_EQ(status.error_details(), "\x1a\x0a\x0a\x05t/Why\x12\x01\xff\x08\x05\x12\x02no");
@@ -288,7 +288,7 @@ TEST_F(GrpcServiceTest, SendsStatusDetails) {
 // These clients have no timer of their own.
 TEST_F(GrpcServiceTest, EndsCallAtDeadline) {
   const auto client = RawPeer::Connect(port());
-  for (const auto& [path, noticed_after] : {std::pair("/test/Chat", 2), {"/test/Refuse", 11}}) {
+  for (const auto& [path, noticed_after] : {std::pair("/test/Chat", 2), {"/test/Fail", 11}}) {
     const test::RawStream& call =
         client->stream(client->Request(Request(path, {{"grpc-timeout", "2S"}}), "", /*end=*/false));
     ASSERT_TRUE(test::SyncWithServer(*client));
@@ -301,13 +301,12 @@ TEST_F(GrpcServiceTest, EndsCallAtDeadline) {
 // Behind a balancer it holds a stream that all clients share.
 TEST_F(GrpcServiceTest, TimesOutUnaryCallWithoutRequest) {
   const auto client = RawPeer::Connect(port());
-  const test::RawStream& unary =
-      client->stream(client->Request(Request("/test/Refuse"), "", false));
+  const test::RawStream& unary = client->stream(client->Request(Request("/test/Fail"), "", false));
   const test::RawStream& stream = client->stream(client->Request(Request("/test/Chat"), "", false));
   ASSERT_TRUE(test::SyncWithServer(*client));
   clock_.Advance(absl::Seconds(31));
   ASSERT_TRUE(test::SyncWithServer(*client));
-  EXPECT_THAT(StatusOf(unary), HasSubstr("4 synod: the request did not come to its end"));
+  EXPECT_THAT(StatusOf(unary), HasSubstr("4 synod: request was not fully received"));
   EXPECT_FALSE(stream.ended);
 }
 
@@ -351,10 +350,9 @@ TEST_F(GrpcServiceTest, ReleasesMemoryOfStalledClients) {
     clock_.Advance(absl::Seconds(11));
     ASSERT_TRUE(test::SyncWithServer(*sender) && test::SyncWithServer(*reader));
   }
-  EXPECT_THAT(StatusOf(sender->stream(half)),
-              HasSubstr("4 synod: the request did not come to its end"));
+  EXPECT_THAT(StatusOf(sender->stream(half)), HasSubstr("4 synod: request was not fully received"));
   EXPECT_TRUE(reader->stream(unread).reset_code.has_value());
-  EXPECT_TRUE(MemoryShare(&memory_, ClientId{}).Resize(1 << 20)) << "all of it is back";
+  EXPECT_TRUE(MemoryShare(&memory_, ClientId{}).Resize(1 << 20)) << "all memory is released";
 }
 
 TEST_F(GrpcServiceTest, ActiveStreamDoesNotTimeOut) {
@@ -386,7 +384,8 @@ TEST_F(GrpcServiceTest, EvictsSlowClientsUnderMemoryPressure) {
     return test::SyncWithServer(*sender) && test::SyncWithServer(*reader);
   };
   ASSERT_TRUE(step() && step());
-  EXPECT_FALSE(sender->stream(open).ended || reader->stream(unread).reset_code) << "nobody else";
+  EXPECT_FALSE(sender->stream(open).ended || reader->stream(unread).reset_code)
+      << "no memory pressure yet";
   EXPECT_FALSE(MemoryShare(&memory_, ClientId{}).Resize(2 << 20));
   ASSERT_TRUE(step() && step());
   EXPECT_EQ(StatusOf(sender->stream(open)), "8 too many requests");

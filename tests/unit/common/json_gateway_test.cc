@@ -223,13 +223,13 @@ TEST_F(JsonGatewayTest, FormatsErrorsLikeEtcd) {
     const char* response;
   } kCases[] = {
       {"/v3/kv/range", "", "400", R"({"error":"no \"key\"","code":3,"message":"no \"key\""})"},
-      {"/v3/kv/range", R"({"key":)", "400", "it ends too soon\"}"},
+      {"/v3/kv/range", R"({"key":)", "400", "unexpected end of input\"}"},
       {"/v3/kv/range", R"({"key":"!"})", "400", "for type TYPE_BYTES\"}"},
-      {"/v3/kv/range", "null", "400", "a message is an object: {...}\"}"},
+      {"/v3/kv/range", "null", "400", "expected an object\"}"},
       {"/v3/kv/nothing", "{}", "404", R"("code":5,"message":"Not Found"})"},
-      {"/v3/kv/put", "{}", "501", "/etcdserverpb.KV/Put is not served\"}"},
+      {"/v3/kv/put", "{}", "501", "/etcdserverpb.KV/Put is not implemented\"}"},
       {"/v3/watch", R"({"cancel_request":{}})", "503", R"({"error":{"code":14,"message":"over"}})"},
-      {"/v3/watch", "[", "400", "{...}\"}}"},
+      {"/v3/watch", "[", "400", "expected an object\"}}"},
   };
   for (const auto& c : kCases) {
     const std::string response = RoundTrip(c.path, c.body);
@@ -265,7 +265,7 @@ TEST_F(JsonGatewayTest, ChargesAndReleasesMemoryForLargeMessages) {
     EXPECT_GT(response.size(), 1'600'000u);
   }
   EXPECT_THAT(RoundTrip("/v3/kv/range", R"({"limit":4000000,"key":"Zm9v"})").substr(0, 500),
-              HasSubstr("no memory to write the answer as JSON"));
+              HasSubstr("not enough memory to encode the response as JSON"));
   EXPECT_THAT(RoundTrip("/v3/kv/range", std::string(1, '{') + std::string(1'700'000, ' ')),
               HasSubstr("received message larger than max"));
   server_.reset();

@@ -25,7 +25,7 @@ std::string Read(const std::string& json) {
   return request.ShortDebugString();
 }
 
-TEST(JsonMessagesTest, AreReadAsEtcdReadsThem) {
+TEST(JsonCodecTest, ParsesLikeEtcd) {
   const struct {
     const char* json;
     const char* message;
@@ -47,7 +47,7 @@ TEST(JsonMessagesTest, AreReadAsEtcdReadsThem) {
   for (const auto& c : kCases) EXPECT_EQ(Read(c.json), c.message) << c.json;
 }
 
-TEST(JsonMessagesTest, WhatCannotBeReadIsNamed) {
+TEST(JsonCodecTest, DescribesParseErrors) {
   const struct {
     const char* json;
     const char* error;
@@ -60,12 +60,12 @@ TEST(JsonMessagesTest, WhatCannotBeReadIsNamed) {
       {"[]", "must be a message"},
   };
   for (const auto& c : kCases) {
-    EXPECT_THAT(Read(c.json), StartsWith("the JSON cannot be read: ")) << c.json;
+    EXPECT_THAT(Read(c.json), StartsWith("invalid JSON: ")) << c.json;
     EXPECT_THAT(Read(c.json), HasSubstr(c.error));
   }
 }
 
-TEST(JsonMessagesTest, AreWrittenAsEtcdWritesThem) {
+TEST(JsonCodecTest, PrintsLikeEtcd) {
   etcdserverpb::WatchResponse response;
   response.mutable_header()->set_cluster_id(11505248273306835029U);
   response.mutable_header()->set_revision(7);
@@ -82,7 +82,7 @@ TEST(JsonMessagesTest, AreWrittenAsEtcdWritesThem) {
                   R"("watch_id":"-1","events":[{"kv":{"key":"YTxi/w=="}},{"type":"DELETE"}]})");
 }
 
-TEST(JsonMessagesTest, AreNotWrittenBeyondTheMemoryForThem) {
+TEST(JsonCodecTest, PrintRespectsMemoryBudget) {
   etcdserverpb::RangeResponse response;
   for (int i = 0; i < 10'000; ++i) response.add_kvs()->set_mod_revision(i + 1);
   const std::string bytes = response.SerializeAsString();
@@ -94,7 +94,7 @@ TEST(JsonMessagesTest, AreNotWrittenBeyondTheMemoryForThem) {
     const absl::Status status = messages.Print(*response.GetDescriptor(), bytes, memory, json);
     EXPECT_EQ(status.ok(), enough) << status;
     if (!enough) {
-      EXPECT_THAT(std::string(status.message()), HasSubstr("read less at a time"));
+      EXPECT_THAT(std::string(status.message()), HasSubstr("request less data"));
       break;
     }
     EXPECT_EQ(memory.taken(), json.size());
@@ -102,7 +102,7 @@ TEST(JsonMessagesTest, AreNotWrittenBeyondTheMemoryForThem) {
   }
 }
 
-TEST(JsonObjectsTest, AreCutWhereTheyEnd) {
+TEST(JsonObjectSplitterTest, SplitsAtObjectBoundaries) {
   const std::string text = R"( {"a":"}\"{","b":[{}]} {}
       {"c":"\\"}  )";
   const std::vector<std::string> expected = {R"({"a":"}\"{","b":[{}]})", "{}", R"({"c":"\\"})"};
@@ -123,7 +123,7 @@ TEST(JsonObjectsTest, AreCutWhereTheyEnd) {
   }
 }
 
-TEST(JsonObjectsTest, NothingElseIsTaken) {
+TEST(JsonObjectSplitterTest, RejectsNonObjects) {
   for (const char* text : {"null", "[]", "\"x\"", " 1", "}"}) {
     JsonObjectSplitter objects;
     objects.Add(text);

@@ -97,7 +97,7 @@ TEST(RepeatLimiterTest, SuppressesAndCountsRepeats) {
   EXPECT_EQ(limiter.Admit("a", absl::Seconds(2)), 0);
   EXPECT_EQ(limiter.Admit("a", absl::Seconds(3)), std::nullopt);
   EXPECT_EQ(limiter.Admit("a", absl::Seconds(10)), std::nullopt);
-  EXPECT_EQ(limiter.Admit("b", absl::Seconds(10)), 0) << "events are counted apart";
+  EXPECT_EQ(limiter.Admit("b", absl::Seconds(10)), 0) << "events are counted separately";
   EXPECT_EQ(limiter.Admit("a", absl::Seconds(11)), 2) << "a new interval begins";
   EXPECT_EQ(limiter.Admit("a", absl::Seconds(11)), 0);
 }

@@ -15,9 +15,9 @@ TEST(MemoryBudgetTest, EachClientLeavesMemoryForOthers) {
     return budget.HeldBy(client);
   };
   EXPECT_EQ(take_all(ClientId{1}), 600u);
-  EXPECT_EQ(budget.shortages(), 0u) << "no other client is hurried for it";
+  EXPECT_EQ(budget.shortages(), 0u) << "a client at its own limit is not a shortage";
   EXPECT_EQ(take_all(ClientId{2}), 100u);
-  EXPECT_EQ(budget.shortages(), 1u) << "the first one is";
+  EXPECT_EQ(budget.shortages(), 1u) << "the first client causes a shortage";
   calls.clear();
   EXPECT_EQ(take_all(ClientId{2}), 600u);
 }

@@ -38,7 +38,7 @@ class EndpointsTest : public ::testing::Test {
                                    exclude == query.end() ? "{}" : exclude->second};
              }},
             {"/large", [](const HttpQuery&) { return HttpResponse{.body = Large()}; }}},
-        "It is a test.");
+        "Test server.");
     auto server = HttpServer::Start(
         {.program = "test", .listen = {"127.0.0.1:0"}, .endpoints = endpoints}, &clock_);
     EXPECT_TRUE(server.ok()) << server.status();
@@ -77,7 +77,7 @@ TEST_F(EndpointsTest, RoutesByPath) {
   EXPECT_TRUE(Get("/large").body == Large());  // too long to be printed
   const auto missing = Get("/nothing");
   EXPECT_EQ(missing.status, 404);
-  EXPECT_EQ(missing.body, "no such page: /nothing\nIt is a test.\npages: /health /large\n");
+  EXPECT_EQ(missing.body, "not found: /nothing\nTest server.\nendpoints: /health /large\n");
 }
 
 TEST_F(EndpointsTest, HandlesOtherMethodsAndMalformedRequests) {
@@ -172,12 +172,11 @@ TEST(HttpServerTest, ReportsAddressInUse) {
   const std::string taken = absl::StrCat("127.0.0.1:", (*first)->ports().front());
   const auto second = HttpServer::Start({.listen = {taken}}, &clock);
   EXPECT_EQ(second.status().code(), absl::StatusCode::kFailedPrecondition);
-  EXPECT_THAT(
-      std::string(second.status().message()),
-      HasSubstr("cannot listen on " + taken + ": Address already in use; stop what uses it"));
+  EXPECT_THAT(std::string(second.status().message()),
+              HasSubstr("cannot listen on " + taken + ": Address already in use; free the port"));
 }
 
-TEST(MetricsPageTest, IsAsPrometheusReadsIt) {
+TEST(MetricsEndpointTest, UsesPrometheusTextFormat) {
   prometheus::Registry registry;
   prometheus::BuildCounter().Name("synod_puts_total").Register(registry).Add({}).Increment(3);
   const HttpResponse response = MakeMetricsResponse(registry.Collect());

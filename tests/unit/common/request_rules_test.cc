@@ -25,7 +25,7 @@ HeaderList RequestWith(const std::string& name, const std::string& value) {
   return Section(fields);
 }
 
-TEST(RequestRulesTest, AllowAnyTextAsAuthority) {
+TEST(RequestValidationTest, AllowsAnyAuthority) {
   for (const char* authority :
        {"#initially=[127.0.0.1:2379]", "a b", "x/y", "", " ", "h:1,h:2", "\xc3\xa9", "%2Fsocket"}) {
     EXPECT_TRUE(AreValidRequestHeaders(RequestWith(":authority", authority))) << authority;
@@ -33,7 +33,7 @@ TEST(RequestRulesTest, AllowAnyTextAsAuthority) {
   EXPECT_TRUE(AreValidRequestHeaders(Section(kRequest))) << "none";
 }
 
-TEST(RequestRulesTest, AllowWhatMetadataMayBe) {
+TEST(RequestValidationTest, AllowsValidMetadata) {
   const Fields allowed = {{"x", ""},         {"x", " a "},         {"x", "\ta"},
                           {"x", "\xc3\xa9"}, {"te", "trailers"},   {"te", "Trailers"},
                           {"host", "a b"},   {"x-data-bin", "/w"}, {"content-length", "0"}};
@@ -43,7 +43,7 @@ TEST(RequestRulesTest, AllowWhatMetadataMayBe) {
   }
 }
 
-TEST(RequestRulesTest, RefuseWhatWouldHarmOthers) {
+TEST(RequestValidationTest, RejectsInvalidFields) {
   const Fields invalid = {{"x", "a\nb"},
                           {"x", "a\r"},
                           {"x", std::string("a\0b", 3)},
@@ -72,7 +72,7 @@ TEST(RequestRulesTest, RefuseWhatWouldHarmOthers) {
   EXPECT_FALSE(AreValidRequestTrailers(Section({{":authority", "a"}})));
 }
 
-TEST(RequestRulesTest, AskForEachPseudoHeaderOnceAndFirst) {
+TEST(RequestValidationTest, RequiresEachPseudoHeaderOnceAndFirst) {
   EXPECT_FALSE(AreValidRequestHeaders(HeaderList()));
   for (size_t i = 0; i < kRequest.size(); ++i) {
     Fields fields = kRequest;

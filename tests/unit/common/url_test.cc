@@ -27,12 +27,12 @@ TEST(HostPortTest, DescribesParseErrors) {
       {"a:", "number from 0 to 65535"},
       {"a:+1", "number from 0 to 65535"},
       {"::1:2379", "without brackets"},
-      {"http://127.0.0.1:1", "is a URL; write host:port"},
+      {"http://127.0.0.1:1", "is a URL; expected host:port"},
       {"[::1:2379", "unclosed"},
       {"[abc]:1", "no IPv6 address"},
       {"[fe80::1%]:1", "no IPv6 address"},
       {"[eth0%fe80::1]:1", "no IPv6 address"},
-      {"a b:1", "no host name has"},
+      {"a b:1", "invalid character"},
       {"", "has no port"},
   };
   for (const auto& [text, problem] : cases) {
@@ -50,10 +50,10 @@ TEST(UrlTest, ParsesLists) {
 
 TEST(UrlTest, DescribesParseErrors) {
   const std::pair<const char*, const char*> cases[] = {
-      {"127.0.0.1:2379", "is not a URL; write http://host:port"},
+      {"127.0.0.1:2379", "is not a URL; expected http://host:port"},
       {"unix://a:1", "scheme other than http and https"},
-      {"http://a:1/path", "more than a host and a port"},
-      {"http://user@a:1", "more than a host and a port"},
+      {"http://a:1/path", "must not contain a path, query, or user"},
+      {"http://user@a:1", "must not contain a path, query, or user"},
       {"http://a", "has no port"},
       {"http://a:1,", "is not a URL"},
       {"", "is not a URL"},
@@ -92,7 +92,7 @@ TEST(ListenerTest, RejectsConflictingAddresses) {
         << first.ToString() << " " << second.ToString();
   }
   EXPECT_EQ(CheckNoAddressConflicts({{"listen", {"a", 1}}, {"admin", {"a", 1}}}).message(),
-            "--admin: a:1 is taken by --listen, a:1; give each listener a port of its own");
+            "--admin: a:1 conflicts with --listen (a:1); use a different port for each listener");
 }
 
 TEST(ClusterTest, GroupsUrlsByNameInInputOrder) {
@@ -104,11 +104,11 @@ TEST(ClusterTest, GroupsUrlsByNameInInputOrder) {
 
 TEST(ClusterTest, DescribesParseErrors) {
   const std::pair<const char*, const char*> cases[] = {
-      {"http://a:1", "is not a member; write name=http://host:port"},
-      {"=http://a:1", "is not a member"},
-      {"n1=", "is not a member"},
+      {"http://a:1", "is not a valid member; expected name=http://host:port"},
+      {"=http://a:1", "is not a valid member"},
+      {"n1=", "is not a valid member"},
       {"n1=a:1", "is not a URL"},
-      {"n1=http://a:1,n2=http://a:1", "given to two members"},
+      {"n1=http://a:1,n2=http://a:1", "listed more than once"},
   };
   for (const auto& [text, problem] : cases) {
     const auto parsed = ParseCluster(text);

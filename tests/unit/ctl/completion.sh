@@ -12,10 +12,10 @@ in_terminal() {
     zmodload zsh/zpty
     zpty shell $1
     zpty -w shell "$2; PS1=read'\'\''y"
-    zpty -r shell said "*ready*"
+    zpty -r shell output "*ready*"
     zpty -w shell "$3"
-    zpty -r shell said "*became*;*"
-    print -r -- ${${said##*became }%% ;*}' zsh "$1" "$2" "$3"$'\t \\;\001echo be\'\'came '
+    zpty -r shell output "*became*;*"
+    print -r -- ${${output##*became }%% ;*}' zsh "$1" "$2" "$3"$'\t \\;\001echo be\'\'came '
 }
 in_bash() { in_terminal 'bash --norc' 'source <(synodctl completion bash)' "$1"; }
 in_zsh() {
@@ -28,7 +28,7 @@ in_fish() {
 for shell in bash zsh fish; do
   for line in 'mem|ber' 'lease ti|metolive' 'get a --keys|-only' 'lb status --adm|in' \
     '--user role lease gr|ant' '--user=role user gr|ant-role' 'help member pro|mote'; do
-    became=$("in_$shell" "synodctl ${line%|*}")
-    [ "$became" = "synodctl ${line/|/}" ] || { echo "$shell: '$line' became '$became'" && exit 1; }
+    completed=$("in_$shell" "synodctl ${line%|*}")
+    [ "$completed" = "synodctl ${line/|/}" ] || { echo "$shell: '$line' completed to '$completed'" && exit 1; }
   done
 done

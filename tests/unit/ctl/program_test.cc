@@ -170,7 +170,7 @@ TEST_F(ProgramTest, SortFlagsAreCaseInsensitive) {
 TEST_F(ProgramTest, RejectsUnsupportedOutputFormatBeforeWriting) {
   const Outcome outcome = RunOnNode({"del", "a", "-w", "table"});
   EXPECT_EQ(outcome.code, kInvalidInput);
-  EXPECT_THAT(outcome.output, HasSubstr("simple and json"));
+  EXPECT_THAT(outcome.output, HasSubstr("simple or json"));
   EXPECT_EQ(node.deletes(), 0);
 }
 
@@ -194,7 +194,7 @@ TEST_F(ProgramTest, ExitCodesMatchEtcdctl) {
     node.SetRangeStatus({status, "why"});
     EXPECT_EQ(RunOnNode({"get", "a"}).code, code) << status;
   }
-  EXPECT_EQ(RunOnNode({"member", "remove", "nobody"}).code, kInvalidInput) << "never sent";
+  EXPECT_EQ(RunOnNode({"member", "remove", "invalid"}).code, kInvalidInput) << "never sent";
   EXPECT_EQ(RunOnNode({"get"}).code, kBadArguments);
   EXPECT_EQ(RunAt("127.0.0.1:1", {"get", "a", "--dial-timeout=100ms"}).code, kBadConnection);
 }
@@ -206,14 +206,16 @@ TEST_F(ProgramTest, ReportsUnknownCommand) {
     return outcome.output;
   };
   EXPECT_THAT(error({"frobnicate", "a"}),
-              HasSubstr("unknown command \"frobnicate\" of synodctl; there are: "));
+              HasSubstr("unknown command \"frobnicate\" for synodctl; available commands: "));
   EXPECT_THAT(error({"frobnicate", "a"}), HasSubstr(", put, "));
-  EXPECT_EQ(error({"lb", "stop"}),
-            "Error: unknown command \"stop\" of lb; there are: status, policy, weights, drain, "
-            "undrain, adopt\n");
+  EXPECT_EQ(
+      error({"lb", "stop"}),
+      "Error: unknown command \"stop\" for lb; available commands: status, policy, weights, drain, "
+      "undrain, adopt\n");
   EXPECT_EQ(error({"lb", "polcy"}),
-            "Error: unknown command \"polcy\" of lb; did you mean \"policy\"?\n");
-  EXPECT_THAT(error({"member"}), HasSubstr("member needs a command; there are: list, "));
+            "Error: unknown command \"polcy\" for lb; did you mean \"policy\"?\n");
+  EXPECT_THAT(error({"member"}),
+              HasSubstr("member requires a subcommand; available commands: list, "));
   EXPECT_THAT(error({"put"}), HasSubstr("key is required"));
 }
 
@@ -265,13 +267,13 @@ TEST_F(ProgramTest, BalancerStatusOmitsInapplicableFields) {
   backend->set_state("ready");
   backend->set_weight(5);
   const std::string weighted = RunOnNode({"lb", "status", admin}).output;
-  EXPECT_THAT(weighted, HasSubstr("1 of 1 backends ready\nthe weights have no effect now"));
+  EXPECT_THAT(weighted, HasSubstr("1 of 1 backends ready\nweights have no effect"));
   balancer.state.set_policy("weighted");
   EXPECT_THAT(RunOnNode({"lb", "status", admin}).output, Not(HasSubstr("no effect")));
   balancer.state.set_policy("random");
   balancer.state.set_generic(true);
   EXPECT_THAT(RunOnNode({"lb", "status", admin}).output,
-              HasSubstr("policy random, generic: every call goes by the policy\n"));
+              HasSubstr("policy random, generic mode (all requests are routed by the policy)\n"));
 }
 
 TEST_F(ProgramTest, RepeatedEndpointsFlagsAccumulate) {
@@ -290,7 +292,7 @@ TEST_F(ProgramTest, IgnoresHttpProxyEnvironment) {
 TEST_F(ProgramTest, RejectsDuplicateWeight) {
   const Outcome outcome = RunOnNode({"lb", "weights", "n1=1,n1=2"});
   EXPECT_EQ(outcome.code, kInvalidInput);
-  EXPECT_THAT(outcome.output, HasSubstr("\"n1\" has two weights"));
+  EXPECT_THAT(outcome.output, HasSubstr("duplicate weight for \"n1\""));
 }
 
 class DoctorTest : public ProgramTest {
@@ -327,7 +329,7 @@ class DoctorTest : public ProgramTest {
 TEST_F(DoctorTest, ReportsHealthyCluster) {
   const Outcome outcome = Doctor();
   EXPECT_EQ(outcome.code, kOk) << outcome.output;
-  EXPECT_EQ(outcome.output, "healthy: 2 of 2 members answer and agree\n");
+  EXPECT_EQ(outcome.output, "healthy: 2 of 2 members are reachable and in sync\n");
 }
 
 TEST_F(DoctorTest, ReportsMemberWithoutClientUrls) {
@@ -336,7 +338,7 @@ TEST_F(DoctorTest, ReportsMemberWithoutClientUrls) {
   node.SetView(view);
   const Outcome outcome = Doctor();
   EXPECT_EQ(outcome.code, kUnhealthy);
-  EXPECT_THAT(outcome.output, HasSubstr("n3 has not told the others its client URLs"));
+  EXPECT_THAT(outcome.output, HasSubstr("n3 has not published its client URLs"));
 }
 
 TEST_F(DoctorTest, MergesClientUrlsFromAllEndpoints) {
@@ -355,15 +357,16 @@ TEST_F(DoctorTest, ReportsEachProblem) {
     EXPECT_EQ(outcome.code, kUnhealthy);
     return outcome.output;
   };
-  EXPECT_THAT(diagnose([](auto& view) { view.set_leader_id(0); }), HasSubstr("knows no leader"));
+  EXPECT_THAT(diagnose([](auto& view) { view.set_leader_id(0); }), HasSubstr("has no leader"));
   EXPECT_THAT(diagnose([](auto& view) { view.set_quorum_contact_age_ms(9000); }),
-              HasSubstr("has not heard a quorum for 9000 ms"));
+              HasSubstr("has had no contact with a quorum for 9000 ms"));
   EXPECT_THAT(diagnose([](auto& view) { view.set_cluster_uuid("second"); }),
               HasSubstr("different clusters (split brain): cluster first has n1 (" +
                         node.address() + "); cluster second has n2"));
   EXPECT_THAT(diagnose([](auto& view) { view.clear_cluster_uuid(); }),
               HasSubstr("has no cluster UUID yet"));
-  EXPECT_THAT(diagnose([](auto& view) { view.set_chosen_slot(5000); }), HasSubstr("slots late"));
+  EXPECT_THAT(diagnose([](auto& view) { view.set_chosen_slot(5000); }),
+              HasSubstr("apply backlog of 5000 slots"));
   EXPECT_THAT(diagnose([](auto& view) {
                 view.set_chosen_slot(5000);
                 view.set_applied_slot(5000);
@@ -371,10 +374,10 @@ TEST_F(DoctorTest, ReportsEachProblem) {
               HasSubstr("n1 (" + node.address() + ") is 5000 slots behind"));
 
   node.SetView(cluster::v1::View());
-  EXPECT_THAT(Doctor().output, HasSubstr("no endpoint knows a member"));
+  EXPECT_THAT(Doctor().output, HasSubstr("no endpoint returned a member list"));
   const Outcome unreachable = RunAt("127.0.0.1:1", {"doctor", "--dial-timeout=100ms"});
   EXPECT_EQ(unreachable.code, kUnhealthy);
-  EXPECT_THAT(unreachable.output, HasSubstr("127.0.0.1:1 does not answer"));
+  EXPECT_THAT(unreachable.output, HasSubstr("127.0.0.1:1 is unreachable"));
 }
 
 }  // namespace

@@ -72,7 +72,7 @@ TEST(TxnScriptTest, ErrorQuotesInvalidLine) {
     EXPECT_THAT(std::string(txn.status().message()), HasSubstr(line));
   }
   EXPECT_THAT(std::string(Read("valu(\"a\") = \"x\"").status().message()),
-              HasSubstr("a compare looks like"));
+              HasSubstr("invalid comparison"));
   for (const std::string line : {"put a", "move a b", "get", "get a --limit 3", "put \"a b",
                                  "del a b --prefix", "put a b --prefix"}) {
     const auto txn = Read("\n" + line);

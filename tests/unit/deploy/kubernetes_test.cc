@@ -44,7 +44,7 @@ class KubernetesTest : public ::testing::Test {
  protected:
   static void SetUpTestSuite() {
     const std::string kubectl = testing::FindProgram("kubectl");
-    ASSERT_NE(kubectl, "") << "kubectl is missing: deploy/packages.sh test brings Debian's";
+    ASSERT_NE(kubectl, "") << "kubectl is missing: run deploy/packages.sh test";
     const auto rendered = RunKubectl({kubectl, "kustomize", SYNOD_SOURCE_DIR "/deploy/kubernetes"});
     ASSERT_EQ(rendered.exit_code, 0) << rendered.error;
     const auto printed = RunKubectl(

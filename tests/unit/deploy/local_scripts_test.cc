@@ -73,7 +73,7 @@ TEST_F(LocalScriptsTest, DetectsPortInUseBeforeStarting) {
   const auto finished = Run("up.sh");
   close(fd);
   EXPECT_EQ(finished.exit_code, 1);
-  EXPECT_THAT(finished.error, HasSubstr("is taken by another program"));
+  EXPECT_THAT(finished.error, HasSubstr("is already in use"));
   EXPECT_THAT(finished.output, Not(HasSubstr("started")));
   EXPECT_FALSE(std::filesystem::exists(directory_.path() + "/build/local/nodes"));
 }
@@ -85,7 +85,7 @@ TEST_F(LocalScriptsTest, RejectsInvalidPorts) {
                                            directory_.path() + "/deploy/local/up.sh"}},
                                  absl::Seconds(60));
     EXPECT_EQ(finished.exit_code, 1);
-    EXPECT_THAT(finished.error, HasSubstr(std::string("SYNOD_PORT is '") + port + "'; say"));
+    EXPECT_THAT(finished.error, HasSubstr(std::string("SYNOD_PORT is '") + port + "'; expected"));
   }
 }
 

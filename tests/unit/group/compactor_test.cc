@@ -52,7 +52,7 @@ TEST_F(CompactorTest, RetainsConfiguredPeriod) {
     const kv::Revision before = compact_revision();
     AdvanceMinutes(11);
     EXPECT_GT(compact_revision(), before);
-    EXPECT_LE(compact_revision(), revision() - 10) << "ten minutes can be read";
+    EXPECT_LE(compact_revision(), revision() - 10) << "the last ten minutes must remain readable";
   }
 }
 

@@ -40,7 +40,7 @@ TEST(FindDivergentMembersTest, ReturnsAllMembersWithoutMajority) {
   const NodeId one(1), two(2), three(3);
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8)}, 2), ElementsAre(one, two));
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8)}, 3), ElementsAre(one, two))
-      << "one is away";
+      << "one member is unreachable";
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8), Hash(3, 9)}, 3),
               ElementsAre(one, two, three));
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), Hash(3, 8)}, 5),
@@ -129,7 +129,7 @@ TEST_F(CorruptionCheckerTest, RaisesAlarmForDivergentMember) {
 }
 
 TEST_F(CorruptionCheckerTest, SkipsMemberWhoseHashFails) {
-  responders_[NodeId(3)] = [] { return absl::DataLossError("cannot read its own store"); };
+  responders_[NodeId(3)] = [] { return absl::DataLossError("failed to read the local store"); };
   group_.AdvanceTime(kCheckInterval);
   EXPECT_EQ(queries_.size(), 3u);
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
@@ -144,7 +144,7 @@ TEST_F(CorruptionCheckerTest, AbortsOnLeaderChange) {
     return MismatchedHash();
   };
   group_.AdvanceTime(kCheckInterval);
-  EXPECT_EQ(queries_.size(), 2u) << "the third is not asked";
+  EXPECT_EQ(queries_.size(), 2u) << "the third member must not be queried";
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
 }
 

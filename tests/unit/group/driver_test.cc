@@ -113,7 +113,8 @@ TEST_F(DriverTest, DropsPeerValuesUnderLargeBacklog) {
   EXPECT_EQ(group_.dropped(), 2u);
   group_.Release(Task::kLog);
   group_.Run();
-  EXPECT_EQ(group_.TakeSent<paxos::Accepted>().size(), 1u) << "for the one before";
+  EXPECT_EQ(group_.TakeSent<paxos::Accepted>().size(), 1u)
+      << "only the Accept sent before the backlog is acknowledged";
 }
 
 // Its client would wait for its deadline otherwise.
@@ -174,7 +175,7 @@ TEST_F(DriverTest, RejectsCallsAfterNoLeaderTimeout) {
   EXPECT_EQ(read, Failure::kNoLeader);
   const auto next = Propose();
   group_.Run();
-  EXPECT_EQ(*next, Failure::kNoLeader) << "at once";
+  EXPECT_EQ(*next, Failure::kNoLeader) << "must fail immediately";
 }
 
 TEST_F(DriverTest, CompletesFailedReadsOnCompletionWorker) {

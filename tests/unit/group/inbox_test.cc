@@ -37,7 +37,7 @@ TEST_F(InboxTest, TakeDrainsAllInputs) {
   inbox.Take(inputs);
   EXPECT_EQ(inputs.commands.size(), 1u);
   EXPECT_EQ(inputs.messages.size(), 3u);
-  EXPECT_EQ(inputs.persisted, 3u) << "the newest";
+  EXPECT_EQ(inputs.persisted, 3u) << "the highest token wins";
   EXPECT_EQ(inputs.durable_applied, Slot(8));
   inbox.Take(inputs);
   EXPECT_TRUE(inputs.empty());
@@ -49,7 +49,7 @@ TEST_F(InboxTest, RejectsCommandsOverLimit) {
   EXPECT_FALSE(inbox.PostCommand(CommandWithBytes(700)));
   Inputs inputs;
   inbox.Take(inputs);
-  EXPECT_TRUE(inbox.PostCommand(CommandWithBytes(700))) << "room again";
+  EXPECT_TRUE(inbox.PostCommand(CommandWithBytes(700))) << "Take frees capacity";
 }
 
 TEST_F(InboxTest, DropsAndCountsMessagesOverLimit) {

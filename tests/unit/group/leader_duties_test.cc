@@ -62,7 +62,7 @@ TEST_F(LeaderTasksTest, RunsOnlyOnServingLeader) {
   EXPECT_THAT(run_ballots_, ElementsAre(kFirst));
   EXPECT_TRUE(tasks_.IsLeaderAt(kFirst));
   BecomeLeader(kLater);
-  EXPECT_FALSE(tasks_.IsLeaderAt(kFirst)) << "what was begun then is void, though it leads again";
+  EXPECT_FALSE(tasks_.IsLeaderAt(kFirst)) << "the old ballot stays invalid after reelection";
 }
 
 TEST_F(LeaderTasksTest, ReschedulesOneIntervalAfterCompletion) {

@@ -27,9 +27,10 @@ TEST(LeaseExpiryQueueTest, ExpiresLeasesInDeadlineOrder) {
   EXPECT_THAT(queue.TakeExpired(kNow + absl::Seconds(10) - absl::Nanoseconds(1), 9), IsEmpty());
   EXPECT_THAT(queue.TakeExpired(kNow + absl::Seconds(10), 9), ElementsAre(Ref(2)));
   EXPECT_TRUE(queue.Find(2)->revoking);
-  EXPECT_THAT(queue.TakeExpired(kNow + absl::Seconds(10), 9), IsEmpty()) << "each once";
+  EXPECT_THAT(queue.TakeExpired(kNow + absl::Seconds(10), 9), IsEmpty())
+      << "each lease is returned once";
   EXPECT_THAT(queue.TakeExpired(kNow + absl::Hours(1), 1), ElementsAre(Ref(3)))
-      << "no more than asked";
+      << "must respect the limit";
   EXPECT_THAT(queue.TakeExpired(kNow + absl::Hours(1), 1), ElementsAre(Ref(1)));
 }
 
@@ -52,7 +53,7 @@ TEST(LeaseExpiryQueueTest, RetryExpiryRequeuesLease) {
   EXPECT_THAT(queue.TakeExpired(expiry + absl::Seconds(1), 9), ElementsAre(Ref(1)));
   queue.Remove(Ref(1));
   queue.RetryExpiry(Ref(1), expiry);
-  EXPECT_THAT(queue.TakeExpired(expiry, 9), IsEmpty()) << "it is gone";
+  EXPECT_THAT(queue.TakeExpired(expiry, 9), IsEmpty()) << "the lease was removed";
 }
 
 TEST(LeaseExpiryQueueTest, TakeOverExtendsRemainingTtl) {
@@ -63,7 +64,7 @@ TEST(LeaseExpiryQueueTest, TakeOverExtendsRemainingTtl) {
   EXPECT_EQ(queue.Find(2)->expiry, kNow + absl::Seconds(26));
   queue.Renew(1, kNow + absl::Seconds(30));
   queue.TakeOver({.id = 1, .ttl = 60, .grant = 1}, kNow, absl::Seconds(1));
-  EXPECT_EQ(queue.Find(1)->expiry, kNow + absl::Seconds(90)) << "known already";
+  EXPECT_EQ(queue.Find(1)->expiry, kNow + absl::Seconds(90)) << "TakeOver ignores a known lease";
 }
 
 TEST(LeaseExpiryQueueTest, IgnoresStaleGrantRef) {

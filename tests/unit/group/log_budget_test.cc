@@ -16,7 +16,7 @@ TEST(LogBudgetTest, DoesNotTruncateWithinLimit) {
 TEST(LogBudgetTest, TruncatesToHalfOfLimit) {
   EXPECT_EQ(TruncateToFit({Slot(100), Slot(300), 2 * kMax}, kMax), Slot(250));
   EXPECT_EQ(TruncateToFit({Slot(100), Slot(300), 200 * kMax}, kMax), Slot(300))
-      << "half a slot is none";
+      << "a partial slot is rounded down";
 }
 
 // A node that starts after a hundred thousand million slots, with the largest limit.

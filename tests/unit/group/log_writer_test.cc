@@ -99,13 +99,13 @@ TEST_F(LogWriterTest, HoldsRecordsUntilSpaceIsAvailable) {
   Vote(1, 20);
   workers_.Run();
   clock_.Advance(absl::Milliseconds(1));
-  EXPECT_EQ(persisted_, 0u) << "of what is not durable nobody is told";
+  EXPECT_EQ(persisted_, 0u) << "unsynced records must not be acknowledged";
   EXPECT_EQ(sent_, 0u);
   EXPECT_GT(writer_->stalled_for(), absl::ZeroDuration());
   Vote(21, 25);
   workers_.Run();
   env_.SetFull(false);
-  EXPECT_EQ(persisted_, 0u) << "it tries now and then only";
+  EXPECT_EQ(persisted_, 0u) << "must wait for the retry interval";
   Retry();
   EXPECT_EQ(persisted_, 100u);
   EXPECT_EQ(sent_, 26u);

@@ -15,7 +15,7 @@ class PendingTableTest : public ::testing::Test {
   uint64_t Add(absl::Duration deadline) {
     const uint64_t expected = next_++;
     ProposeDone done = [this, expected](ProposeOutcome outcome) {
-      EXPECT_TRUE(outcomes_.emplace(expected, std::move(outcome)).second) << "answered twice";
+      EXPECT_TRUE(outcomes_.emplace(expected, std::move(outcome)).second) << "completed twice";
     };
     const auto id = table_.Add(deadline, done, [](paxos::CommandId) { return true; });
     if (!id) return 0;
@@ -61,11 +61,11 @@ TEST_F(PendingTableTest, LimitsMemoryOfUndeliveredResults) {
   EXPECT_TRUE(table_.ReserveMemory(kLimit));
   EXPECT_FALSE(table_.ReserveMemory(1));
   table_.Resolve({{pending, {}, kLimit}});
-  EXPECT_FALSE(table_.ReserveMemory(1)) << "nobody has been told";
+  EXPECT_FALSE(table_.ReserveMemory(1)) << "the result has not been delivered yet";
   Run();
   EXPECT_TRUE(table_.ReserveMemory(kLimit));
   table_.Resolve({{pending, {}, kLimit}});
-  EXPECT_TRUE(table_.ReserveMemory(kLimit)) << "nobody waited any more";
+  EXPECT_TRUE(table_.ReserveMemory(kLimit)) << "a result without a waiter releases its memory";
 }
 
 TEST_F(PendingTableTest, RejectsProposalsOverLimit) {
@@ -75,7 +75,7 @@ TEST_F(PendingTableTest, RejectsProposalsOverLimit) {
   for (int i = 0; i < 3; ++i) EXPECT_NE(Add(absl::Seconds(1)), 0u);
   EXPECT_EQ(table_.Add(absl::Seconds(1), done, [](paxos::CommandId) { return true; }),
             std::nullopt);
-  EXPECT_TRUE(done) << "left to the caller";
+  EXPECT_TRUE(done) << "the callback must not be consumed";
 }
 
 TEST_F(PendingTableTest, ExpiresExactlyAtDeadline) {

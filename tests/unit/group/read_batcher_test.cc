@@ -16,7 +16,7 @@ class ReadBatcherTest : public ::testing::Test {
  protected:
   Added Add(int id, absl::Duration deadline = absl::Seconds(10)) {
     ReadableDone done = [this, id](Failure failure) {
-      EXPECT_TRUE(completed_.emplace(id, failure).second) << id << " answered twice";
+      EXPECT_TRUE(completed_.emplace(id, failure).second) << id << " completed twice";
     };
     return reads_.Add(deadline, done);
   }
@@ -83,7 +83,7 @@ TEST_F(ReadBatcherTest, IgnoresStaleRounds) {
   EXPECT_EQ(TakeCompleted(), Map{});
   const auto round = reads_.StartRound();
   reads_.Confirmed(*failed_round, Slot(1));
-  EXPECT_EQ(TakeCompleted(), Map{}) << "confirmed for a read that had not arrived";
+  EXPECT_EQ(TakeCompleted(), Map{}) << "a stale round must not confirm a later read";
   reads_.Confirmed(*round, Slot(1));
   EXPECT_EQ(TakeCompleted(), (Map{{2, kOk}}));
 }

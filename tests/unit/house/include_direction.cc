@@ -134,11 +134,11 @@ std::string Violation(const Rule& rule, const std::string& path, const std::stri
       std::string allowed;
       for (const std::string& directory : library.directories)
         allowed += (allowed.empty() ? "" : ", ") + directory;
-      return library.header + " stays in " + allowed;
+      return library.header + " is restricted to " + allowed;
     }
   }
   if (IsUnderAny(path, PureDirectories()) && IsUnderAny(header, ImpureHeaders())) {
-    return "the folder is pure: no clock, thread, file or hidden randomness";
+    return "the directory must stay pure: no clocks, threads, files, or unseeded randomness";
   }
   return "";
 }
@@ -165,7 +165,7 @@ std::vector<std::string> ForbiddenIncludes(const SourceTree& tree) {
   for (const auto& [path, text] : tree) {
     const Rule* rule = RuleFor(path);
     if (rule == nullptr) {
-      found.push_back(path + ": its folder has no row in tests/unit/house/include_direction.cc");
+      found.push_back(path + ": no rule for its directory in tests/unit/lint/include_direction.cc");
       continue;
     }
     std::istringstream lines(text);

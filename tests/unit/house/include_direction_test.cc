@@ -49,8 +49,8 @@ TEST(IncludeDirectionTest, CatchesEachForbiddenInclude) {
       {"services/group/a.cc", "\"services/peers/peer_link.h\"", "may include only"},
       {"services/storage/a.cc", "\"services/api/backend.h\"", "may include only"},
       {"services/node/a.cc", "\"balancer/view/view.h\"", "may include only"},
-      {"services/node/a.cc", "<grpcpp/grpcpp.h>", "grpcpp/ stays in common/grpc"},
-      {"services/node/a.cc", "\"rocksdb/db.h\"", "rocksdb/ stays in services/storage"},
+      {"services/node/a.cc", "<grpcpp/grpcpp.h>", "grpcpp/ is restricted to common/grpc"},
+      {"services/node/a.cc", "\"rocksdb/db.h\"", "rocksdb/ is restricted to services/storage"},
       {"services/ctl/a.cc", "\"services/kv/types.h\"", "may include only"},
       {"balancer/view/a.h", "\"balancer/policies/policy.h\"", "may include only"},
       {"balancer/proxy/a.h", "\"balancer/control/admin.h\"", "may include only"},
@@ -67,7 +67,7 @@ TEST(IncludeDirectionTest, CatchesEachForbiddenInclude) {
 }
 
 TEST(IncludeDirectionTest, RequiresRuleForEveryDirectory) {
-  EXPECT_THAT(ForbiddenIncludes({{"services/gossip/a.cc", ""}}), ElementsAre(HasSubstr("no row")));
+  EXPECT_THAT(ForbiddenIncludes({{"services/gossip/a.cc", ""}}), ElementsAre(HasSubstr("no rule")));
 }
 
 }  // namespace

@@ -14,21 +14,21 @@ struct Pattern {
 
 // Abseil of Debian 12 waits until a point of the wall clock (common/steady_wait.h).
 constexpr std::array kPatterns = {
-    Pattern{"absl::Now(", "reads it"},
-    Pattern{"GetCurrentTimeNanos", "reads it"},
-    Pattern{"Wall(", "reads it"},
-    Pattern{"system_clock", "reads it"},
-    Pattern{"high_resolution_clock", "reads it"},
-    Pattern{"CLOCK_REALTIME", "reads it"},
-    Pattern{"gettimeofday", "reads it"},
-    Pattern{"std::time(", "reads it"},
-    Pattern{"time(nullptr", "reads it"},
-    Pattern{"AwaitWithTimeout(", "waits by it"},
-    Pattern{"AwaitWithDeadline(", "waits by it"},
-    Pattern{"WhenWithTimeout(", "waits by it"},
-    Pattern{"WhenWithDeadline(", "waits by it"},
-    Pattern{"NotificationWithTimeout(", "waits by it"},
-    Pattern{"NotificationWithDeadline(", "waits by it"},
+    Pattern{"absl::Now(", "reads the wall clock"},
+    Pattern{"GetCurrentTimeNanos", "reads the wall clock"},
+    Pattern{"Wall(", "reads the wall clock"},
+    Pattern{"system_clock", "reads the wall clock"},
+    Pattern{"high_resolution_clock", "reads the wall clock"},
+    Pattern{"CLOCK_REALTIME", "reads the wall clock"},
+    Pattern{"gettimeofday", "reads the wall clock"},
+    Pattern{"std::time(", "reads the wall clock"},
+    Pattern{"time(nullptr", "reads the wall clock"},
+    Pattern{"AwaitWithTimeout(", "waits on the wall clock"},
+    Pattern{"AwaitWithDeadline(", "waits on the wall clock"},
+    Pattern{"WhenWithTimeout(", "waits on the wall clock"},
+    Pattern{"WhenWithDeadline(", "waits on the wall clock"},
+    Pattern{"NotificationWithTimeout(", "waits on the wall clock"},
+    Pattern{"NotificationWithDeadline(", "waits on the wall clock"},
 };
 
 // Files or folders that may, and why.

@@ -31,7 +31,7 @@ TEST(WallClockTest, AllowsUseInListedPaths) {
   const std::string read = "context.set_deadline(std::chrono::system_clock::now() + timeout);\n";
   EXPECT_THAT(WallClockUses({{"services/api/a.cc", read}}), IsEmpty());
   EXPECT_THAT(WallClockUses({{"services/node/a.cc", read}}),
-              ElementsAre("services/node/a.cc:1: system_clock reads it"));
+              ElementsAre("services/node/a.cc:1: system_clock reads the wall clock"));
 }
 
 TEST(WallClockTest, IgnoresComments) {

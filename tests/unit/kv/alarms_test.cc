@@ -54,7 +54,7 @@ TEST(AlarmsTest, ReturnsActivatedOrDeactivatedAlarm) {
   EXPECT_THAT(ApplyAlarm(store, Activate(kNoSpace1)), ElementsAre(kNoSpace1)) << "again";
   EXPECT_THAT(ApplyAlarm(store, Activate({NodeId(1), AlarmType::kNone})), IsEmpty());
   EXPECT_THAT(ApplyAlarm(store, Deactivate({NodeId(1), AlarmType::kNone})), IsEmpty());
-  EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpace2)), IsEmpty()) << "another member's";
+  EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpace2)), IsEmpty()) << "alarm of another member";
   EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpace1)), ElementsAre(kNoSpace1));
   EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpace1)), IsEmpty()) << "again";
   EXPECT_EQ(store.revision(), 1);
@@ -157,7 +157,7 @@ TEST(AlarmsTest, LimitsNumberOfAlarms) {
     store.Apply(Activate({NodeId(member), AlarmType::kCorrupt}));
   }
   EXPECT_THAT(ApplyAlarm(store, Activate({NodeId(9999), AlarmType::kCorrupt})), IsEmpty());
-  EXPECT_THAT(ApplyAlarm(store, Activate(kCorrupt1)), ElementsAre(kCorrupt1)) << "raised already";
+  EXPECT_THAT(ApplyAlarm(store, Activate(kCorrupt1)), ElementsAre(kCorrupt1)) << "already active";
   EXPECT_EQ(ListAlarms(store).size(), Alarms::kMaxAlarms);
   store.Apply(Deactivate(kCorrupt1));
   EXPECT_THAT(ApplyAlarm(store, Activate({NodeId(9999), AlarmType::kCorrupt})),

@@ -67,7 +67,7 @@ TEST_F(ChangesTest, BulkDeleteIsExpandedOrSkipped) {
   EXPECT_EQ(deletes.back(), "delete x=@3/c0/v0/l0");
   ChangeList without_bulk_deletes;
   without_bulk_deletes.wants_bulk_deletes = false;
-  EXPECT_LT(From(3, without_bulk_deletes).size(), 10u) << "those beside whole buckets";
+  EXPECT_LT(From(3, without_bulk_deletes).size(), 10u) << "only keys outside fully covered buckets";
 }
 
 // etcd#18089 (R31): the delete at the floor comes before the put behind it.

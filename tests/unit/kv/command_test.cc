@@ -97,7 +97,7 @@ TEST(CommandTest, HeaderPrecedesRequest) {
   const CommandHeader full{.request_id = "id",
                            .ballot_round = 5,
                            .ballot_node = NodeId(3),
-                           .principal = {"somebody", 7},
+                           .principal = {"alice", 7},
                            .member = NodeId(4),
                            .session = SessionWrite{1, -2, 4, 3},
                            .client_hash = 200};
@@ -110,11 +110,11 @@ TEST(CommandTest, HeaderPrecedesRequest) {
   EXPECT_EQ(EncodeCommand(decoded->request, decoded->header), with_id);
 
   const std::string field = with_id.substr(1, 7);
-  EXPECT_FALSE(DecodeCommand("\x04" + field + field + plain.substr(1)).ok()) << "twice";
+  EXPECT_FALSE(DecodeCommand("\x04" + field + field + plain.substr(1)).ok()) << "duplicate field";
   EXPECT_FALSE(DecodeCommand("\x04" + unknown_field + field + plain.substr(1)).ok())
-      << "not in order";
+      << "fields out of order";
   EXPECT_FALSE(DecodeCommand("\x04" + std::string("\x81\0\0\0\0", 5) + plain.substr(1)).ok())
-      << "empty";
+      << "empty field";
 }
 
 TEST(CommandTest, AllAuthChangesRoundTrip) {
@@ -167,17 +167,17 @@ TEST(CommandTest, RejectsNonCanonicalEncodings) {
     return DecodeCommand(bytes).ok();
   };
   EXPECT_TRUE(decodes_with(0, 4));
-  EXPECT_FALSE(decodes_with(0, 3)) << "an earlier format";
-  EXPECT_FALSE(decodes_with(0, 5)) << "a later format";
-  EXPECT_FALSE(decodes_with(1, 0)) << "no kind";
-  EXPECT_FALSE(decodes_with(1, 5)) << "a range never travels alone";
-  EXPECT_FALSE(decodes_with(1, 11)) << "a change of rights never travels alone";
-  EXPECT_FALSE(decodes_with(1, 99)) << "a later kind";
+  EXPECT_FALSE(decodes_with(0, 3)) << "older format";
+  EXPECT_FALSE(decodes_with(0, 5)) << "newer format";
+  EXPECT_FALSE(decodes_with(1, 0)) << "invalid kind";
+  EXPECT_FALSE(decodes_with(1, 5)) << "a range is not a top-level request";
+  EXPECT_FALSE(decodes_with(1, 11)) << "an auth change is not a top-level request";
+  EXPECT_FALSE(decodes_with(1, 99)) << "unknown kind";
   EXPECT_FALSE(decodes_with(put.size() - 1, 2)) << "not a boolean";
-  EXPECT_FALSE(decodes_with(2, '\x7f')) << "a length beyond the end";
+  EXPECT_FALSE(decodes_with(2, '\x7f')) << "length exceeds the input";
   const std::string compact("\x04\x04", 2);
   EXPECT_TRUE(DecodeCommand(compact + std::string("\x05\0", 2)).ok());
-  EXPECT_FALSE(DecodeCommand(compact + std::string("\x85\0\0", 3)).ok()) << "a longer five";
+  EXPECT_FALSE(DecodeCommand(compact + std::string("\x85\0\0", 3)).ok()) << "overlong varint";
   EXPECT_FALSE(DecodeCommand(compact + std::string(9, '\xff') + std::string("\x02\0", 2)).ok())
       << "more than 64 bits";
 }

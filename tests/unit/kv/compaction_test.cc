@@ -67,7 +67,7 @@ TEST(CompactionTest, DropsHistoryOnlyAfterCompactionIsDurable) {
   ASSERT_EQ(store.Compact(5), Error::kNone);
   ASSERT_TRUE(store.engine().Flush().ok());
   ASSERT_TRUE(store.machine().DurableApplied().ok());
-  EXPECT_EQ(history(), 5u) << "watches may begin at the floor itself";
+  EXPECT_EQ(history(), 5u) << "watches may start at the compact revision";
   for (Revision at = 5; at <= 9; ++at) EXPECT_EQ(store.Get("a", at)[0].value, absl::StrCat(at));
 }
 
@@ -97,7 +97,7 @@ TEST(CompactionTest, SweepsDeletedKeysIncrementallyAndInvisibly) {
   const auto records = [&] { return store.RecordsIn(storage::Column::kCurrent); };
   ASSERT_EQ(store.Compact(2), Error::kNone);
   store.SweepAll();
-  EXPECT_EQ(records(), 5000u) << "above the floor they are still needed";
+  EXPECT_EQ(records(), 5000u) << "keys deleted after the compact revision are still needed";
   EXPECT_EQ(store.Range({.key = "k", .range_end = "l", .revision = 2}).count, kKeys);
 
   ASSERT_EQ(store.Compact(3), Error::kNone);
@@ -110,7 +110,7 @@ TEST(CompactionTest, SweepsDeletedKeysIncrementallyAndInvisibly) {
     ASSERT_EQ(*store.machine().Hash(), hash);
     ASSERT_EQ(store.Range({.key = "k", .range_end = "l"}).count, 0);
   }
-  EXPECT_NE(view, store.machine().View()) << "it would keep what was erased from going";
+  EXPECT_NE(view, store.machine().View()) << "a stale view would pin the erased records";
 }
 
 TEST(CompactionTest, DoesNotSweepRecreatedKey) {

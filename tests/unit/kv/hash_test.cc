@@ -47,7 +47,7 @@ TEST(HashTest, ReportsRevisionAndCompactRevision) {
   EXPECT_EQ(newest.compact_revision, 3);
   EXPECT_EQ(TryHash(store, 4).response.revision, 4);
   EXPECT_EQ(TryHash(store, 2).error, Error::kCompacted);
-  EXPECT_EQ(TryHash(store, 3).error, Error::kNone) << "the floor itself can be read";
+  EXPECT_EQ(TryHash(store, 3).error, Error::kNone) << "the compact revision is readable";
   EXPECT_EQ(TryHash(store, 7).error, Error::kFutureRevision);
 }
 
@@ -192,7 +192,8 @@ TEST(HashTest, ReturnsCompactedAfterConcurrentCompaction) {
   WriteHistory(store);
   const auto view = store.machine().View();
   ASSERT_EQ(store.Compact(5), Error::kNone);
-  EXPECT_EQ(view->Hash(0, NeverCancelled).error, Error::kNone) << "nothing is gone yet";
+  EXPECT_EQ(view->Hash(0, NeverCancelled).error, Error::kNone)
+      << "history has not been dropped yet";
   ASSERT_TRUE(store.engine().Flush().ok());
   ASSERT_TRUE(store.machine().DurableApplied().ok());
   EXPECT_EQ(view->Hash(0, NeverCancelled).error, Error::kCompacted);

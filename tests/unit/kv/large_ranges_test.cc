@@ -169,7 +169,7 @@ TEST_F(LargeRangesTest, LimitsKeysScannedPerCommand) {
   }
   EXPECT_EQ(store_.revision(), before + 3);
   EXPECT_EQ(store_.machine().View()->Txn({.success = {100, none}}).error, Error::kNone)
-      << "a read harms nobody";
+      << "read-only transactions have no key limit";
 }
 
 TEST_F(LargeRangesTest, CompactionFreesKeysAndBuckets) {

@@ -55,7 +55,7 @@ TEST_F(LeasesTest, RejectsDuplicateId) {
               ElementsAre(Lease{7, 60, 0, 1}, Lease{INT64_MAX, 60, 0, 3}, Lease{-1, 60, 0, 2}));
   EXPECT_THAT(store_.machine().View()->Leases(7, 1).response,
               ElementsAre(Lease{INT64_MAX, 60, 0, 3}));
-  EXPECT_EQ(store_.revision(), 1) << "leases make no revision";
+  EXPECT_EQ(store_.revision(), 1) << "grants do not advance the revision";
 }
 
 TEST_F(LeasesTest, RevokeDeletesAllKeysInOneRevision) {
@@ -78,7 +78,8 @@ TEST_F(LeasesTest, RevokeDeletesAllKeysInOneRevision) {
   EXPECT_EQ(Put("a", 7), Error::kLeaseNotFound);
   EXPECT_EQ(Revoke(7).error, Error::kLeaseNotFound);
   Grant(9);
-  EXPECT_EQ(Revoke(9).revision, before + 1) << "without a key there is no revision";
+  EXPECT_EQ(Revoke(9).revision, before + 1)
+      << "revoking an empty lease does not advance the revision";
 }
 
 // etcd issue 9294.
@@ -178,7 +179,7 @@ TEST_F(LeasesTest, NewLeaderFencesOffPreviousLeader) {
   Grant(7);
   Grant(8);
   EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseRevokeRequest{7}).error, Error::kLeaderChanged)
-      << "it has not taken them over";
+      << "the leader has not taken over the leases yet";
   EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseCheckpointRequest()).error, Error::kNone);
   EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseRevokeRequest{7}).error, Error::kNone);
 
@@ -188,7 +189,7 @@ TEST_F(LeasesTest, NewLeaderFencesOffPreviousLeader) {
   EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseCheckpointRequest{{{8, 2, 5000}}}).error,
             Error::kLeaderChanged);
   EXPECT_THAT(Leases(), ElementsAre(Lease{8, 60, 0, 2}));
-  EXPECT_EQ(Revoke(8).error, Error::kNone) << "a client's counts always";
+  EXPECT_EQ(Revoke(8).error, Error::kNone) << "client revocations are never fenced";
 }
 
 TEST_F(LeasesTest, CheckpointedLeasesLoseTtlAsLeaseTimeAdvances) {

@@ -41,10 +41,10 @@ TEST_F(AuthStoreTest, EnableRequiresRootUserWithRootRole) {
   EXPECT_EQ(Change(EnableAuth{"secret"}), Error::kRootUserNotFound);
   EXPECT_EQ(Change(AddUser{"root", "hash"}), Error::kNone);
   EXPECT_EQ(Change(EnableAuth{"secret"}), Error::kRootRoleNotGranted);
-  EXPECT_EQ(Change(GrantRole{"root", "root"}), Error::kNone) << "though nobody added the role";
+  EXPECT_EQ(Change(GrantRole{"root", "root"}), Error::kNone) << "the root role is implicit";
   EXPECT_EQ(auth().revision(), 3u);
   EXPECT_EQ(Change(EnableAuth{"secret"}), Error::kNone);
-  EXPECT_EQ(Change(EnableAuth{"another"}), Error::kNone) << "it is on already";
+  EXPECT_EQ(Change(EnableAuth{"another"}), Error::kNone) << "already enabled";
   EXPECT_TRUE(auth().enabled());
   EXPECT_EQ(auth().token_key(), "secret");
   EXPECT_EQ(auth().revision(), 3u);
@@ -91,7 +91,7 @@ TEST_F(AuthStoreTest, KeepsRolesSortedAndRevokesDeletedRoles) {
   EXPECT_EQ(Change(GrantRole{"u", "x"}), Error::kRoleNotFound);
   for (const char* role : {"z", "a", "m"}) EXPECT_EQ(Change(GrantRole{"u", role}), Error::kNone);
   const uint64_t before = auth().revision();
-  EXPECT_EQ(Change(GrantRole{"u", "m"}), Error::kNone) << "it has it";
+  EXPECT_EQ(Change(GrantRole{"u", "m"}), Error::kNone) << "already granted";
   EXPECT_EQ(auth().revision(), before);
   EXPECT_THAT(auth().FindUser("u")->roles, ElementsAre("a", "m", "z"));
 

@@ -165,7 +165,7 @@ TEST(StateMachineTest, LargeSlotsAreWrittenInSeparateBatches) {
     return true;
   });
   EXPECT_EQ(results->size(), 2u);
-  EXPECT_EQ(visible, Slot(1)) << "while the second one ran";
+  EXPECT_EQ(visible, Slot(1)) << "slot 1 is visible while slot 2 is applied";
 }
 
 TEST(StateMachineTest, CrashRecoversToFlushedSlot) {
@@ -203,8 +203,8 @@ TEST(StateMachineTest, OpenRejectsOtherFormat) {
   batch->Put(storage::Column::kMeta, kFormatKey, std::string("\1\0\0\0", 4));
   ASSERT_TRUE(store.engine().Write(*batch).ok());
   EXPECT_EQ(StateMachine::Open(&store.engine()).status(),
-            absl::FailedPreconditionError("state: it has format 1, this program reads format 6: "
-                                          "start the older release that wrote it"));
+            absl::FailedPreconditionError("state: unsupported format version 1 (expected 6); "
+                                          "use the older release that wrote it"));
 }
 
 TEST(StateMachineTest, OpenRejectsStateWithMissingHistory) {

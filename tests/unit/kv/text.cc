@@ -61,15 +61,15 @@ std::string Text(const LeaseGrantResponse& response) {
 
 std::string Text(const LeaseRevokeResponse& response) {
   return absl::StrCat("lease ", response.id, " revoked with ", response.keys, " keys",
-                      response.more ? " and more to come" : "");
+                      response.more ? " (partial)" : "");
 }
 
 std::string Text(const LeaseCheckpointResponse&) {
-  return "noted";
+  return "checkpointed";
 }
 
 std::string Text(const AuthResponse&) {
-  return "rights changed";
+  return "auth changed";
 }
 
 std::string Text(const OpenSessionResponse& response) {

@@ -40,7 +40,7 @@ TEST(ValidateTest, Range) {
   range.sort_target = static_cast<SortTarget>(5);
   EXPECT_EQ(Validate(range), Error::kInvalidSortOption);
   range.key = "";
-  EXPECT_EQ(Validate(range), Error::kEmptyKey) << "the key is looked at first";
+  EXPECT_EQ(Validate(range), Error::kEmptyKey) << "the key is checked first";
 }
 
 TEST(ValidateTest, Put) {
@@ -52,7 +52,7 @@ TEST(ValidateTest, Put) {
             Error::kLeaseProvided);
   const PutRequest both{
       .key = "a", .value = "v", .lease = 1, .ignore_value = true, .ignore_lease = true};
-  EXPECT_EQ(Validate(both), Error::kValueProvided) << "the value is looked at first";
+  EXPECT_EQ(Validate(both), Error::kValueProvided) << "the value is checked first";
   EXPECT_EQ(Validate(PutRequest{.key = "a", .ignore_value = true, .ignore_lease = true}),
             Error::kNone);
 }

@@ -189,7 +189,7 @@ TEST_F(ClusterTest, OnChangeNotifiesUntilCleared) {
     EXPECT_TRUE(notified->WaitForNotificationWithTimeout(kLongTimeout));
   }
   nodes_[0]->OnChange(nullptr);
-  EXPECT_EQ(notified.use_count(), 1) << "the callback is gone";
+  EXPECT_EQ(notified.use_count(), 1) << "the callback must be released";
 }
 
 TEST_F(ClusterTest, DefragmentAfterCompactionReclaimsSpace) {
@@ -257,7 +257,8 @@ TEST_F(ClusterTest, ExistingMemberRequiresDataDir) {
   options_[0].join_existing = true;
   EXPECT_EQ(Node::Start(options_[0], &log_, &clock_, {}).status().code(),
             absl::StatusCode::kFailedPrecondition);
-  EXPECT_FALSE(std::filesystem::exists(options_[0].data_dir)) << "nothing is touched";
+  EXPECT_FALSE(std::filesystem::exists(options_[0].data_dir))
+      << "the data directory must not be created";
   options_[0].join_existing = false;
   ASSERT_NO_FATAL_FAILURE(Start(0));
   nodes_[0].reset();

@@ -34,13 +34,13 @@ TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
   nodes_[2].reset();
   ASSERT_NO_FATAL_FAILURE(testing::CorruptStoredValue(StateDir(2), "k"));
   ASSERT_NO_FATAL_FAILURE(Start(2));
-  ASSERT_EQ(Get(2, "k"), "wrong") << "nothing that it reads tells it";
+  ASSERT_EQ(Get(2, "k"), "wrong") << "checksums must not detect this corruption";
 
   const kv::Alarm alarm{nodes_[2]->Status().self, kv::AlarmType::kCorrupt};
   ASSERT_TRUE(testing::Await(kLongTimeout, [&] { return !Alarms().empty(); }));
   EXPECT_THAT(Alarms(), ElementsAre(alarm));
   EXPECT_EQ(Put(0, "x", "y").result.error, kv::Error::kCorrupt);
-  EXPECT_EQ(Get(0, "k"), "right") << "as in etcd, what is read is not refused";
+  EXPECT_EQ(Get(0, "k"), "right") << "reads are still served, as in etcd";
 
   // What the operator does (docs/operations.md).
   nodes_[2].reset();

@@ -50,7 +50,7 @@ class DataDirTest : public ::testing::Test {
   // A snapshot of slot 10 that has come in and waits to be installed; says where.
   std::string ReceiveSnapshot() {
     {
-      const auto state = *OpenState(dir_ / "giver");
+      const auto state = *OpenState(dir_ / "sender");
       Fill(*state);
       EXPECT_TRUE(state->engine->Checkpoint(dir_ / "snapshot").ok());
     }
@@ -74,12 +74,12 @@ TEST_F(DataDirTest, QuarantinesCorruptStateOnce) {
     const auto opened = Open();
     ASSERT_TRUE(opened.ok()) << opened.status();
     Fill(*(*opened)->state()->Get());
-    ASSERT_TRUE(MarkCorrupt(*(*opened)->state()->Get(), "block 7 is rotten").ok());
+    ASSERT_TRUE(MarkCorrupt(*(*opened)->state()->Get(), "block 7 is corrupt").ok());
   }
   {
     const auto opened = Open();
     ASSERT_TRUE(opened.ok()) << opened.status();
-    EXPECT_THAT((*opened)->warnings(), ElementsAre(HasSubstr("block 7 is rotten")));
+    EXPECT_THAT((*opened)->warnings(), ElementsAre(HasSubstr("block 7 is corrupt")));
     EXPECT_EQ(AppliedOf(**opened), Slot());
     EXPECT_TRUE(fs::exists(dir_ / "state.damaged-1/CURRENT"));
     Fill(*(*opened)->state()->Get());
@@ -108,7 +108,7 @@ TEST_F(DataDirTest, KeepsTwoNewestQuarantinedStatesAfterRecovery) {
       storage::AcceptorLog* const log = (*opened)->log();
       ASSERT_TRUE(log->TruncateThrough(kGroup, Slot(10), storage::TruncationKind::kDurable).ok());
     }
-    ASSERT_TRUE(MarkCorrupt(*(*opened)->state()->Get(), "a block is rotten").ok());
+    ASSERT_TRUE(MarkCorrupt(*(*opened)->state()->Get(), "a block is corrupt").ok());
   };
   for (int i = 0; i < 3; ++i) ASSERT_NO_FATAL_FAILURE(damage(/*log_is_truncated=*/false));
   EXPECT_THAT(damaged(), ElementsAre("state.damaged-1", "state.damaged-2"));
@@ -124,7 +124,8 @@ TEST_F(DataDirTest, KeepsTwoNewestQuarantinedStatesAfterRecovery) {
   ASSERT_TRUE(opened.ok()) << opened.status();
   EXPECT_EQ(AppliedOf(**opened), Slot(10));
   EXPECT_THAT(damaged(), ElementsAre("state.damaged-4", "state.damaged-5"));
-  EXPECT_THAT((*opened)->warnings(), Contains(HasSubstr("state.damaged-2 removed")));
+  EXPECT_THAT((*opened)->warnings(),
+              Contains(HasSubstr("state.damaged-2; the current state is intact")));
 }
 
 // Empty is not new: the member has voted.
@@ -134,7 +135,7 @@ TEST_F(DataDirTest, RejectsStateWithoutLog) {
   for (int i = 0; i < 2; ++i) {
     const auto opened = Open();
     EXPECT_TRUE(absl::IsDataLoss(opened.status())) << opened.status();
-    EXPECT_THAT(std::string(opened.status().message()), HasSubstr("log/ is gone"));
+    EXPECT_THAT(std::string(opened.status().message()), HasSubstr("log/ is missing"));
   }
   EXPECT_FALSE(fs::exists(dir_ / "log"));
   fs::rename(dir_ / "log-moved", dir_ / "log");
@@ -162,7 +163,7 @@ TEST_F(DataDirTest, DiscardsSnapshotCorruptedBeforeInstall) {
 
   const auto opened = Open();
   ASSERT_TRUE(opened.ok()) << opened.status();
-  EXPECT_THAT((*opened)->warnings(), ElementsAre(HasSubstr("snapshot damaged")));
+  EXPECT_THAT((*opened)->warnings(), ElementsAre(HasSubstr("snapshot corrupt")));
   EXPECT_EQ(AppliedOf(**opened), Slot());
   EXPECT_EQ((*opened)->log()->State(kGroup).truncated_through, Slot());
   EXPECT_FALSE((*opened)->state_directories()->incoming());
@@ -177,7 +178,8 @@ TEST_F(DataDirTest, CancelledOpenDefersSnapshotInstall) {
   EXPECT_TRUE(absl::IsCancelled(stopped.status())) << stopped.status();
   const auto opened = Open();
   ASSERT_TRUE(opened.ok()) << opened.status();
-  EXPECT_THAT((*opened)->warnings(), ElementsAre(HasSubstr("snapshot of slot 10 installed")));
+  EXPECT_THAT((*opened)->warnings(),
+              ElementsAre(HasSubstr("installation of the snapshot at slot 10")));
   EXPECT_EQ(AppliedOf(**opened), Slot(10));
 }
 

@@ -175,7 +175,7 @@ class InstallCrashTest : public ::testing::Test {
     env_.before_change = [this, dir] { CaptureCrashImage(dir); };
   }
   void CaptureCrashImage(const std::string& dir) {
-    crash_images_.push_back(dir_ / absl::StrCat("death-", ++image_count_));
+    crash_images_.push_back(dir_ / absl::StrCat("crash-", ++image_count_));
     CopyTree(dir, crash_images_.back());
   }
   std::vector<std::string> FinishCapturing(const std::string& dir) {
@@ -207,7 +207,7 @@ class InstallCrashTest : public ::testing::Test {
   // Another member's state, whole, where the node's snapshots come in.
   void ReceiveSnapshot(storage::StateDirectories& directories) {
     {
-      const auto sender = *OpenState(dir_ / "giver");
+      const auto sender = *OpenState(dir_ / "sender");
       Apply(*sender, kSnapshot);
       ASSERT_TRUE(sender->engine->Flush().ok());
       ASSERT_TRUE(sender->engine->Checkpoint(dir_ / "snapshot").ok());
@@ -266,7 +266,7 @@ class InstallCrashTest : public ::testing::Test {
     DataDir& node = **opened;
     *finished_installing = !node.warnings().empty();
     if (*finished_installing) {
-      EXPECT_THAT(node.warnings(), ElementsAre(HasSubstr("installed: the last stop came in")));
+      EXPECT_THAT(node.warnings(), ElementsAre(HasSubstr("completed interrupted installation")));
     }
     const Slot applied = node.state()->Get()->machine->applied();
     ExpectStateAt(*node.state()->Get(), applied);
@@ -282,10 +282,11 @@ class InstallCrashTest : public ::testing::Test {
       EXPECT_EQ(SlotsOf(recovered.accepted), kVotesAfterSnapshot);
       EXPECT_TRUE(
           absl::IsOutOfRange(node.log()->ReadValues(kGroup, kStaleVote, kStaleVote, 1000).status()))
-          << "the stale vote can be taught";
+          << "the stale vote is still readable for catch-up";
     } else {
       EXPECT_EQ(applied, kDurable);
-      EXPECT_EQ(recovered.vote_floor, Slot()) << "truncated above a state that stays";
+      EXPECT_EQ(recovered.vote_floor, Slot())
+          << "the log was truncated although the old state was kept";
       EXPECT_EQ(recovered.chosen.size(), kApplied - kDurable);
       EXPECT_THAT(SlotsOf(recovered.accepted), ElementsAre(6, 7, 8, 11, 12));
     }
@@ -324,15 +325,15 @@ TEST_F(InstallCrashTest, RecoversOldOrNewStateWithAllVotes) {
     CopyTree(image, copy);
     bool finishes = false;
     const Slot applied = RecoverTwice(image, &finishes);
-    EXPECT_GE(applied, reached) << "back to the old state";
+    EXPECT_GE(applied, reached) << "regressed to the old state";
     reached = applied;
     kept += applied == kDurable;
     if (finishes) finished.push_back(copy);
     if (HasFailure()) return;
   }
   EXPECT_EQ(reached, kSnapshot);
-  EXPECT_GE(kept, 3) << "nobody died before the snapshot was complete";
-  ASSERT_GE(finished.size(), 5) << "nobody died between completion and exchange";
+  EXPECT_GE(kept, 3) << "too few crashes before the snapshot was complete";
+  ASSERT_GE(finished.size(), 5) << "too few crashes between completion and the directory swap";
 
   // Complete but the log not truncated; truncated but the directories not exchanged.
   for (const std::string& interrupted : {finished.front(), finished.back()}) {

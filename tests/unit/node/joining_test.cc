@@ -99,7 +99,8 @@ TEST_F(JoiningTest, AdoptsIdentityReportedByPeers) {
   EXPECT_EQ(running->configuration_version, 3u);
   EXPECT_THAT(running->peers, ElementsAre(Pair(NodeId(1), *ParseUrlList("http://a:1")),
                                           Pair(NodeId(2), *ParseUrlList("http://b:1,http://b:2"))));
-  EXPECT_THAT(contacted_, UnorderedElementsAre("a:1", "b:1")) << "all the others, and not itself";
+  EXPECT_THAT(contacted_, UnorderedElementsAre("a:1", "b:1"))
+      << "must contact every member except itself";
   EXPECT_THAT(own_urls_, ElementsAre("http://c:1", "http://c:2"));
 }
 
@@ -150,7 +151,7 @@ TEST_F(JoiningTest, NonMemberErrorSuggestsMemberAdd) {
   EXPECT_EQ(status.code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_THAT(std::string(status.message()),
               HasSubstr("member add c --peer-urls=http://c:1,http://c:2"));
-  EXPECT_EQ(retries_left_, 3) << "waiting would not make it one";
+  EXPECT_EQ(retries_left_, 3) << "must not retry";
 }
 
 TEST_F(JoiningTest, RetriesUntilMemberResponds) {
@@ -165,7 +166,7 @@ TEST_F(JoiningTest, FailsAfterMaxRetries) {
   const absl::Status status = QueryCluster().status();
   EXPECT_EQ(status.code(), absl::StatusCode::kUnavailable);
   EXPECT_THAT(std::string(status.message()), HasSubstr("b at http://b:1: connection refused"));
-  EXPECT_EQ(contacted_.size(), 8u) << "once, and after each of three pauses";
+  EXPECT_EQ(contacted_.size(), 8u) << "one attempt plus three retries";
 }
 
 TEST_F(JoiningTest, StopsWhenCancelled) {
@@ -206,7 +207,7 @@ TEST_F(JoiningTest, EmptyDataDirQueriesPeers) {
   ASSERT_TRUE(self.ok()) << self.status();
   EXPECT_EQ(self->cluster, ClusterId(0xc1));
   EXPECT_EQ(self->self, NodeId(7));
-  EXPECT_FALSE(self->initial_configuration) << "it was not there when the cluster was founded";
+  EXPECT_FALSE(self->initial_configuration) << "a joining member is not a founder";
   ASSERT_TRUE(self->running);
   EXPECT_EQ(self->running->configuration_version, 3u);
 }

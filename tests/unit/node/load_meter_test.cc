@@ -7,9 +7,9 @@ namespace {
 
 TEST(LoadMeterTest, ReportsRatesOverLastFullInterval) {
   LoadMeter meter(2);
-  EXPECT_LT(meter.Report(absl::Seconds(100), {}).cpu_utilization, 0) << "nothing known yet";
+  EXPECT_LT(meter.Report(absl::Seconds(100), {}).cpu_utilization, 0) << "no samples yet";
   const LoadMeter::Totals totals{absl::Seconds(2), 3000, 20};
-  EXPECT_LT(meter.Report(absl::Seconds(100.5), totals).cpu_utilization, 0) << "too short a time";
+  EXPECT_LT(meter.Report(absl::Seconds(100.5), totals).cpu_utilization, 0) << "interval too short";
   const api::LoadReport report = meter.Report(absl::Seconds(102), totals);
   EXPECT_DOUBLE_EQ(report.cpu_utilization, 0.5) << "one of two cores";
   EXPECT_DOUBLE_EQ(report.requests_per_second, 1500);

@@ -188,7 +188,7 @@ TEST_F(MemberChangesTest, FollowerForwardsChangeAtMostOneHop) {
   EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).rejection, MemberRejection::kUnhealthy);
   EXPECT_THAT(forwarded_to_, ElementsAre(NodeId(3)));
   // The node that took this one for the leader finds the right one by itself: no chains.
-  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}, /*handed_on=*/true).failure, Failure::kNoLeader);
+  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}, /*forwarded=*/true).failure, Failure::kNoLeader);
   EXPECT_EQ(forwarded_to_.size(), 1u);
   EXPECT_THAT(proposed_, IsEmpty());
 }
@@ -196,7 +196,7 @@ TEST_F(MemberChangesTest, FollowerForwardsChangeAtMostOneHop) {
 TEST_F(MemberChangesTest, RetriesWhenForwardedToNonLeader) {
   SetLeader(NodeId(3));
   on_forward_ = [this]() -> absl::StatusOr<MemberOutcome> {
-    if (forwarded_to_.size() == 1) return absl::FailedPreconditionError("it does not lead");
+    if (forwarded_to_.size() == 1) return absl::FailedPreconditionError("not the leader");
     if (forwarded_to_.size() == 2) return MemberOutcome{Failure::kNoLeader, {}, {}, {}};
     return MemberOutcome();
   };
@@ -206,14 +206,14 @@ TEST_F(MemberChangesTest, RetriesWhenForwardedToNonLeader) {
 
 TEST_F(MemberChangesTest, DoesNotRetryAfterLostResponse) {
   SetLeader(NodeId(3));
-  on_forward_ = [] { return absl::UnavailableError("the connection broke"); };
+  on_forward_ = [] { return absl::UnavailableError("connection reset"); };
   EXPECT_EQ(Change(RemoveMember{NodeId(2)}).failure, Failure::kTimeoutLeaderFailed);
   EXPECT_EQ(forwarded_to_.size(), 1u);
 }
 
 TEST_F(MemberChangesTest, ReportsStoppedWhenShutdownCancelsForwarding) {
   SetLeader(NodeId(3));
-  on_forward_ = [] { return absl::CancelledError("the node stops"); };
+  on_forward_ = [] { return absl::CancelledError("shutting down"); };
   EXPECT_EQ(Change(RemoveMember{NodeId(2)}).failure, Failure::kStopped);
 }
 
@@ -264,7 +264,7 @@ TEST_F(MemberChangesTest, WaitsForPreviousChangeToTakeEffect) {
 
 TEST_F(MemberChangesTest, LeaderTransfersLeadershipBeforeOwnRemoval) {
   EXPECT_EQ(Change(RemoveMember{kSelf}).failure, Failure::kNone);
-  EXPECT_THAT(transferred_to_, ElementsAre(NodeId(3))) << "who has least to catch up";
+  EXPECT_THAT(transferred_to_, ElementsAre(NodeId(3))) << "the most up-to-date voter";
   EXPECT_THAT(forwarded_to_, ElementsAre(NodeId(3)));
   EXPECT_THAT(proposed_, IsEmpty());
 }
@@ -335,7 +335,7 @@ TEST_F(MemberChangesTest, RejectsTooManyPendingChanges) {
   SetLeader(NodeId());
   std::vector<Failure> results;
   const auto change = [&] {
-    changes_.Change(RemoveMember{NodeId(2)}, Deadline(), /*handed_on=*/false,
+    changes_.Change(RemoveMember{NodeId(2)}, Deadline(), /*forwarded=*/false,
                     [&](const MemberOutcome& outcome) { results.push_back(outcome.failure); });
   };
   for (int i = 0; i < 257; ++i) change();
@@ -343,7 +343,7 @@ TEST_F(MemberChangesTest, RejectsTooManyPendingChanges) {
   AdvanceTime(kTestRequestTimeout);
   EXPECT_EQ(results.size(), 257);
   change();
-  EXPECT_EQ(results.size(), 257) << "there is room again";
+  EXPECT_EQ(results.size(), 257) << "the queue accepts changes again";
   AdvanceTime(kTestRequestTimeout);
 }
 

@@ -93,8 +93,7 @@ TEST(MembershipTest, AddedMemberIsLearnerUntilCaughtUp) {
   EXPECT_EQ(FindPromotableMember(*next.configuration, observed), NodeId()) << "not connected";
   observed = AllHealthy(*next.configuration);
   observed.non_voting[next.added].incarnation = 0;
-  EXPECT_EQ(FindPromotableMember(*next.configuration, observed), NodeId())
-      << "nobody knows its log";
+  EXPECT_EQ(FindPromotableMember(*next.configuration, observed), NodeId()) << "unknown incarnation";
 }
 
 TEST(MembershipTest, ExplicitLearnerIsNotAutoPromoted) {
@@ -164,7 +163,7 @@ TEST(MembershipTest, RejectsSameChangesAsEtcd) {
        MemberRejection::kUnhealthy, down2},
       {"add a non-voting member while a voter is down", three, AddMember{{UrlOf(4)}, true},
        MemberRejection::kUnhealthy, down2},
-      {"add while a voter has just come back", three, AddMember{{UrlOf(4)}, false},
+      {"add while a voter has just reconnected", three, AddMember{{UrlOf(4)}, false},
        MemberRejection::kUnhealthy, reconnected2},
       {"add a second non-voting member", with_learner, AddMember{{UrlOf(4)}, true},
        MemberRejection::kTooManyNonVoting},
@@ -173,31 +172,32 @@ TEST(MembershipTest, RejectsSameChangesAsEtcd) {
       {"add a third while the second has not started",
        Configuration({Voter(1), NonVoting(2, true)}), AddMember{{UrlOf(3)}, false},
        MemberRejection::kNotEnoughStarted, others_never_started},
-      {"remove a stranger", three, RemoveMember{NodeId(9)}, MemberRejection::kNotFound},
+      {"remove an unknown member", three, RemoveMember{NodeId(9)}, MemberRejection::kNotFound},
       {"remove the last voter", Voters({1}), RemoveMember{NodeId(1)},
        MemberRejection::kNotEnoughStarted},
-      {"remove the last voter beside a non-voting member",
+      {"remove the last voter while a non-voting member remains",
        Configuration({Voter(1), NonVoting(2, false)}), RemoveMember{NodeId(1)},
        MemberRejection::kNotEnoughStarted},
       {"remove a working voter while another is down", three, RemoveMember{NodeId(3)},
        MemberRejection::kUnhealthy, down2},
-      {"remove a working voter while another has just come back", three, RemoveMember{NodeId(3)},
+      {"remove a working voter while another has just reconnected", three, RemoveMember{NodeId(3)},
        MemberRejection::kUnhealthy, reconnected2},
-      {"remove one that has just come back", three, RemoveMember{NodeId(2)},
+      {"remove a voter that has just reconnected", three, RemoveMember{NodeId(2)},
        MemberRejection::kUnhealthy, reconnected2},
-      {"remove one of voters that never started", unstarted, RemoveMember{NodeId(3)},
+      {"remove a voter while a majority never started", unstarted, RemoveMember{NodeId(3)},
        MemberRejection::kNotEnoughStarted, others_never_started},
-      {"update a stranger", three, UpdateMember{NodeId(9), {UrlOf(9)}}, MemberRejection::kNotFound},
+      {"update an unknown member", three, UpdateMember{NodeId(9), {UrlOf(9)}},
+       MemberRejection::kNotFound},
       {"update to a URL that is taken", three, UpdateMember{NodeId(2), {UrlOf(3)}},
        MemberRejection::kPeerUrlExists},
-      {"promote a stranger", three, PromoteMember{NodeId(9)}, MemberRejection::kNotFound},
+      {"promote an unknown member", three, PromoteMember{NodeId(9)}, MemberRejection::kNotFound},
       {"promote a voter", three, PromoteMember{NodeId(2)}, MemberRejection::kIsVoter},
       {"promote a non-voting member far behind", with_learner, PromoteMember{NodeId(3)},
        MemberRejection::kNotReady,
        [](ObservedMembers& observed) {
          observed.non_voting[NodeId(3)].chosen_through = Slot(8'999);
        }},
-      {"promote a non-voting member never heard of", with_learner, PromoteMember{NodeId(3)},
+      {"promote a non-voting member with unknown progress", with_learner, PromoteMember{NodeId(3)},
        MemberRejection::kNotReady, [](ObservedMembers& observed) { observed.non_voting.clear(); }},
   };
   for (const RejectionCase& test_case : cases) {

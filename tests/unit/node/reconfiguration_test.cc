@@ -52,7 +52,7 @@ TEST_F(ReconfigurationTest, GrowsAndShrinksWithoutDataLoss) {
 
   ASSERT_NO_FATAL_FAILURE(Remove(0, nodes_[2]->Status().self));
   ASSERT_TRUE(AwaitExit(2));
-  EXPECT_TRUE(TakeExitStatus(2).ok()) << "being removed is no failure";
+  EXPECT_TRUE(TakeExitStatus(2).ok()) << "a removed member exits cleanly";
   nodes_[2].reset();
   MustPut(1, "fourth", "4");
   EXPECT_EQ(Get(0, "fourth"), "4");
@@ -91,7 +91,8 @@ TEST_F(ReconfigurationTest, NonMemberErrorSuggestsMemberAdd) {
   const auto started = Node::Start(options_[non_member], &log_, &clock_, {});
   EXPECT_EQ(started.status().code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_THAT(std::string(started.status().message()), HasSubstr("etcdctl member add n1"));
-  EXPECT_FALSE(std::filesystem::exists(options_[non_member].data_dir)) << "nothing is touched";
+  EXPECT_FALSE(std::filesystem::exists(options_[non_member].data_dir))
+      << "the data directory must not be created";
 }
 
 TEST_F(ReconfigurationTest, WipedMemberDoesNotVote) {
@@ -164,7 +165,7 @@ TEST_F(ReconfigurationTest, LaggingMemberReceivesSnapshotAfterLogTruncation) {
     while (clock_.Monotonic() < until) MustPut(FirstRunning(), "k0", absl::StrCat(round));
     ASSERT_NO_FATAL_FAILURE(Start(offline));
     EXPECT_EQ(Get(offline, "k0"), absl::StrCat(round));
-    ASSERT_LT(round, 5) << "nobody truncates its log";
+    ASSERT_LT(round, 5) << "no member truncated its log";
   } while (!std::filesystem::exists(control));
   EXPECT_EQ(Get(offline, "k0"), absl::StrCat(round));
   MustPut(offline, "k0", "after");

@@ -114,7 +114,7 @@ TEST_F(RestoreTest, CorruptBackupLeavesDataDirEmpty) {
   Define(1);
   const size_t leaf = size_t{6} * 4096;  // behind the pages of users and roles
   backup_[leaf + 16 + 4] ^= 1;           // where the first key lies
-  EXPECT_THAT(Restore(0).message(), HasSubstr("the backup: damaged"));
+  EXPECT_THAT(Restore(0).message(), HasSubstr("backup: corrupt snapshot"));
   EXPECT_TRUE(std::filesystem::is_empty(options_[0].data_dir));
 }
 

@@ -26,7 +26,7 @@ inline void CorruptTables(const std::string& dir) {
     ASSERT_TRUE(table.good());
     ++corrupted;
   }
-  ASSERT_GT(corrupted, 0) << "no table to be damaged";
+  ASSERT_GT(corrupted, 0) << "no SST file is large enough to corrupt";
 }
 
 }  // namespace synod::node

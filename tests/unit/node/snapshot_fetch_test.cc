@@ -142,7 +142,7 @@ class CallbackClock final : public Clock {
 class SnapshotFetchTest : public ::testing::Test {
  protected:
   void StartSender(const TestSenderOptions& config = {}) {
-    sender_ = std::make_unique<TestSender>(dir_ / "giver", config, &sender_clock_);
+    sender_ = std::make_unique<TestSender>(dir_ / "sender", config, &sender_clock_);
     transport_->SetPeers({{kSenderId, {sender_->url()}}}, 1);
     ASSERT_TRUE(connected_.WaitWithTimeout(absl::Seconds(20)));
   }
@@ -171,7 +171,7 @@ class SnapshotFetchTest : public ::testing::Test {
   const std::unique_ptr<peers::PeerTransport> transport_ = StartTransport();
 
   const std::unique_ptr<storage::StateDirectories> directories_ =
-      *storage::StateDirectories::Open(storage::Env::Posix(), dir_ / "taker");
+      *storage::StateDirectories::Open(storage::Env::Posix(), dir_ / "receiver");
   const std::string first_dir_ = directories_->current();
   group::AppliedState state_{*OpenState(first_dir_)};
   group::GroupHarness group_{&state_};
@@ -206,7 +206,7 @@ TEST_F(SnapshotFetchTest, ChangesNothingWhenNoSnapshotIsAvailable) {
   EXPECT_TRUE(absl::IsFailedPrecondition(Fetch().status())) << "no connection";
   StartSender();
   EXPECT_TRUE(absl::IsFailedPrecondition(Fetch(kSnapshotSlot.next()).status()))
-      << "it has none so new";
+      << "the sender's snapshot is too old";
   EXPECT_THAT(steps_, IsEmpty());
   EXPECT_EQ(applied(), Slot());
   EXPECT_FALSE(incoming());
@@ -222,7 +222,7 @@ TEST_F(SnapshotFetchTest, RejectsSnapshotFromAnotherCluster) {
 // The log may have lost what was chosen below the slot; without the truncation it would teach it.
 TEST_F(SnapshotFetchTest, KeepsStateWhenTruncationFails) {
   StartSender();
-  truncate_status_ = absl::CancelledError("the node stops");
+  truncate_status_ = absl::CancelledError("shutting down");
   EXPECT_TRUE(absl::IsCancelled(Fetch().status()));
   EXPECT_THAT(steps_, ElementsAre("truncate 10"));
   EXPECT_EQ(applied(), Slot());
@@ -237,7 +237,7 @@ TEST_F(SnapshotFetchTest, KeepsStateWhenTruncationFails) {
 
 TEST_F(SnapshotFetchTest, DiscardsOutdatedDownload) {
   StartSender();
-  truncate_status_ = absl::CancelledError("the node stops");
+  truncate_status_ = absl::CancelledError("shutting down");
   EXPECT_FALSE(Fetch().ok());
   ASSERT_TRUE(incoming());
   truncate_status_ = absl::OkStatus();
@@ -248,7 +248,7 @@ TEST_F(SnapshotFetchTest, DiscardsOutdatedDownload) {
 // What the state has applied beyond the snapshot is in memory tables; only the log has it for good.
 TEST_F(SnapshotFetchTest, SkipsInstallWhenStateHasCaughtUp) {
   StartSender();
-  truncate_status_ = absl::CancelledError("the node stops");
+  truncate_status_ = absl::CancelledError("shutting down");
   EXPECT_FALSE(Fetch().ok());
   ASSERT_TRUE(directories_->incoming()->complete);
   steps_.clear();
@@ -323,7 +323,7 @@ TEST_F(SnapshotFetchTest, ResumesAfterConnectionFailure) {
                  if (broken_at && !resumed_at) resumed_at = {file, offset};
                  if (broken_at || offset == 0) return absl::OkStatus();
                  broken_at = {file, offset};
-                 return absl::UnavailableError("the connection breaks");
+                 return absl::UnavailableError("connection reset");
                }});
   const auto slot = Fetch();
   ASSERT_TRUE(slot.ok()) << slot.status();
@@ -340,7 +340,7 @@ TEST_F(SnapshotFetchTest, TimesOutOnStalledSender) {
   StartSender({.on_read = [&](uint32_t, uint64_t) {
     read_started.Notify();
     unblock_read.WaitForNotification();
-    return absl::UnavailableError("the disk hangs");
+    return absl::UnavailableError("disk stalled");
   }});
   absl::Status status;
   absl::Notification finished;
@@ -379,7 +379,7 @@ TEST_F(SnapshotFetchTest, CancelFailsSubsequentFetches) {
 // A whole database would be read first.
 TEST_F(SnapshotFetchTest, CancelPreventsInstall) {
   StartSender();
-  truncate_status_ = absl::CancelledError("the node stops");
+  truncate_status_ = absl::CancelledError("shutting down");
   EXPECT_FALSE(Fetch().ok());
   ASSERT_TRUE(directories_->incoming()->complete);
   truncate_status_ = absl::OkStatus();

@@ -131,7 +131,7 @@ TEST_F(DiskSpaceMonitorTest, RetriesAfterFailure) {
 
 TEST_F(DiskSpaceMonitorTest, RaisesNoAlarmWhenFreeSpaceQueryFails) {
   DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
-  free_ = absl::InternalError("free space of /x: no answer");
+  free_ = absl::InternalError("free space of /x: I/O error");
   monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
 }

@@ -42,7 +42,7 @@ class ClusterTest : public ::testing::Test {
     std::filesystem::remove_all(dir_);
     absl::MutexLock lock(&exit_mutex_);
     for (const auto& [i, status] : exit_statuses_)
-      ADD_FAILURE() << "node " << i << " ended: " << status;
+      ADD_FAILURE() << "node " << i << " exited unexpectedly: " << status;
   }
 
   void Define(size_t size) {

@@ -36,7 +36,7 @@ class ThreadsTest : public ::testing::TestWithParam<bool> {
   std::thread runner_;
 };
 std::string WorkerKindName(const ::testing::TestParamInfo<bool>& param_info) {
-  return param_info.param ? "OnALoop" : "OnAThreadOfItsOwn";
+  return param_info.param ? "EventLoop" : "DedicatedThread";
 }
 INSTANTIATE_TEST_SUITE_P(, ThreadsTest, ::testing::Bool(), WorkerKindName);
 

@@ -40,7 +40,8 @@ TEST(ConfigurationHistoryTest, KeepsFirstChosenClusterUuid) {
   };
   ConfigurationHistory history(first);
   EXPECT_TRUE(history.Choose(Slot(2), change(Slot(), {1, 2}), 8));
-  EXPECT_FALSE(history.Choose(Slot(3), change(Slot(), {3, 4}), 8)) << "a second leader's proposal";
+  EXPECT_FALSE(history.Choose(Slot(3), change(Slot(), {3, 4}), 8))
+      << "concurrent proposal from another leader";
   EXPECT_TRUE(history.Choose(Slot(20), change(Slot(2), {}), 8));
   EXPECT_TRUE(history.Choose(Slot(30), change(Slot(20), {5, 6}), 8));
   const auto parsed = ConfigurationHistory::Parse(history.Encode());
@@ -132,7 +133,7 @@ TEST(ProposerTest, RecoveryRequiresQuorumInEveryConfiguration) {
 // the configuration with itself in it needs no former member, and left for good.
 TEST(MembershipTest, LaggingMemberDoesNotReportRemoved) {
   ReplicaHarness replica(4);
-  EXPECT_FALSE(replica->status().removed) << "it has heard nothing yet";
+  EXPECT_FALSE(replica->status().removed) << "no heartbeat received yet";
   Heartbeat heartbeat;
   heartbeat.ballot = {5, NodeId(1)};
   heartbeat.chosen_through = Slot(9);

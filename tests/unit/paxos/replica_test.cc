@@ -104,10 +104,10 @@ TEST(ReplicaTest, FollowerReadRequestConfirmsLeadership) {
     return Sent<ReadReply>(replica.ProcessReady(), NodeId(from)).size();
   };
   EXPECT_EQ(count_replies(2, {ballot, 1, true}), 1u);
-  EXPECT_EQ(count_replies(2, {ballot, 2, false}), 0u) << "it may have forgotten a promise";
+  EXPECT_EQ(count_replies(2, {ballot, 2, false}), 0u) << "the follower may have lost a promise";
   EXPECT_EQ(count_replies(2, {At(ballot.round + 1, 3), 3, true}), 0u)
-      << "it stands by another leader";
-  EXPECT_EQ(count_replies(4, {ballot, 4, true}), 0u) << "it is no voter";
+      << "the follower has a different leader";
+  EXPECT_EQ(count_replies(4, {ballot, 4, true}), 0u) << "the sender is not a voter";
 }
 
 // Simulator seed 2432: a promise says that slots are chosen, and who knew them vanishes. A quorum

@@ -78,7 +78,7 @@ std::string Serialize(const Message& message) {
 
 absl::StatusOr<Message> Parse(const std::string& bytes) {
   paxos::v1::Message in;
-  if (!in.ParseFromString(bytes)) return absl::InvalidArgumentError("no protobuf message");
+  if (!in.ParseFromString(bytes)) return absl::InvalidArgumentError("not a protobuf message");
   return DecodeMessage(in, kFrom, kTo);
 }
 
@@ -96,7 +96,7 @@ TEST(PeerCodecTest, EveryKindRoundTrips) {
     // Encoding again gives the same bytes, so no field was lost or changed.
     EXPECT_EQ(Serialize(*decoded), bytes) << body.index();
   }
-  EXPECT_EQ(seen, std::vector<bool>(seen.size(), true)) << "a kind has no example above";
+  EXPECT_EQ(seen, std::vector<bool>(seen.size(), true)) << "AllKinds() is missing a message type";
 }
 
 TEST(PeerCodecTest, PreservesAcceptFields) {
@@ -137,14 +137,14 @@ TEST(PeerCodecTest, RejectsInvalidMessages) {
       {"huge watermark", accept, [](auto& m) { m.mutable_accept()->set_chosen_through(~0ull); }},
       {"no value", accept, [](auto& m) { m.mutable_accept()->clear_value(); }},
       {"bad value kind", accept, [](auto& m) { m.mutable_accept()->set_value("\x7f"); }},
-      {"cut value", accept, [](auto& m) { m.mutable_accept()->mutable_value()->pop_back(); }},
-      {"half a promised ballot", paxos::PreVoteReply{kBallot, true, kBallot, Slot(4)},
+      {"truncated value", accept, [](auto& m) { m.mutable_accept()->mutable_value()->pop_back(); }},
+      {"promised ballot without node", paxos::PreVoteReply{kBallot, true, kBallot, Slot(4)},
        [](auto& m) { m.mutable_pre_vote_reply()->mutable_promised()->set_node(0); }},
       {"reject without promise", paxos::Reject{kBallot, kBallot},
        [](auto& m) { m.mutable_reject()->clear_promised(); }},
-      {"promise of a vote that needs no telling", promise,
+      {"promise with a vote below the reported range", promise,
        [](auto& m) { m.mutable_promise()->set_reported_above(8); }},
-      {"promise told from below its watermark", promise,
+      {"promise with a reported range below its watermark", promise,
        [](auto& m) { m.mutable_promise()->set_reported_above(5); }},
       {"promise out of order", promise,
        [](auto& m) { m.mutable_promise()->mutable_accepted(1)->set_slot(8); }},
@@ -152,13 +152,13 @@ TEST(PeerCodecTest, RejectsInvalidMessages) {
        [](auto& m) { m.mutable_promise()->mutable_accepted(1)->clear_ballot(); }},
       {"promise with bad value", promise,
        [](auto& m) { m.mutable_promise()->mutable_accepted(1)->set_value(""); }},
-      {"promise of withheld votes that overlap", repair,
+      {"promise with overlapping withheld ranges", repair,
        [](auto& m) { m.mutable_promise()->mutable_withheld(1)->set_first(9); }},
-      {"promise of withheld votes that end before they begin", repair,
+      {"promise with an inverted withheld range", repair,
        [](auto& m) { m.mutable_promise()->mutable_withheld(1)->set_last(9); }},
-      {"promise of withheld votes without an end", repair,
+      {"promise with an unbounded withheld range", repair,
        [](auto& m) { m.mutable_promise()->mutable_withheld(1)->set_last(kHuge); }},
-      {"promise of a withheld vote that needs no telling", repair,
+      {"promise with a withheld vote below the reported range", repair,
        [](auto& m) { m.mutable_promise()->mutable_withheld(0)->set_first(7); }},
       {"learned with a gap", learned,
        [](auto& m) { m.mutable_learned()->mutable_values(1)->set_slot(3); }},
@@ -166,9 +166,9 @@ TEST(PeerCodecTest, RejectsInvalidMessages) {
        [](auto& m) { m.mutable_learned()->mutable_values(0)->set_slot(0); }},
       {"forward without commands", forward, [](auto& m) { m.mutable_forward()->clear_commands(); }},
       {"forward without number", forward, [](auto& m) { m.mutable_forward()->set_number(0); }},
-      {"forward of nobody", forward,
+      {"forward without origin", forward,
        [](auto& m) { m.mutable_forward()->mutable_commands(0)->set_origin(0); }},
-      {"greeting of no log", paxos::Greeting{5, true, 6, true},
+      {"greeting without incarnation", paxos::Greeting{5, true, 6, true},
        [](auto& m) { m.mutable_greeting()->set_incarnation(0); }},
   };
   for (const BadCase& bad : cases) {

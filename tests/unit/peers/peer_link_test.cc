@@ -216,7 +216,7 @@ TEST(PeerLinkTest, ReportsNewReasonWithSameCode) {
 
 TEST(LinkReporterTest, ReportsEveryTransitionButLimitsAlternatingReasons) {
   const absl::Status up;
-  const absl::Status unreachable = absl::UnavailableError("refused");
+  const absl::Status unreachable = absl::UnavailableError("unreachable");
   const absl::Status expired = absl::UnavailableError("expired");
   std::vector<absl::Status> reports;
   LinkReporter reporter([&](const absl::Status& status) { reports.push_back(status); });

@@ -58,12 +58,12 @@ PeerNode::PeerNode(uint64_t id, const std::function<void(PeerTransportOptions&)>
     if (peer_urls == std::vector<std::string>{"http://known:1"}) {
       return JoinResult{kCluster, NodeId(77), 5, {{NodeId(8), "n8", {"http://a:1"}, {}, false}}};
     }
-    return absl::NotFoundError("nobody");
+    return absl::NotFoundError("no such member");
   };
   options.open_snapshot =
       [](Slot at_least,
          uint64_t snapshot) -> absl::StatusOr<std::shared_ptr<const group::SnapshotSource>> {
-    if (snapshot != 0 && snapshot != 5) return absl::NotFoundError("gone");
+    if (snapshot != 0 && snapshot != 5) return absl::NotFoundError("no such snapshot");
     EXPECT_EQ(at_least, Slot(3));
     return std::make_shared<const Snapshot>();
   };
@@ -74,7 +74,7 @@ PeerNode::PeerNode(uint64_t id, const std::function<void(PeerTransportOptions&)>
       const Event never;
       while (!is_cancelled()) never.WaitWithTimeout(absl::Milliseconds(1));
       hash_cancelled_.Notify();
-      return absl::CancelledError("given up");
+      return absl::CancelledError("cancelled");
     }
     if (revision < kHashed.revision) return absl::OutOfRangeError("compacted");
     return kHashed;

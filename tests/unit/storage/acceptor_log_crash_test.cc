@@ -96,7 +96,8 @@ class CrashingLog {
     ASSERT_TRUE(status.ok()) << status;
     size_t survived = acknowledged_;
     while (survived <= model_.records.size() && !MatchesThrough(survived)) ++survived;
-    ASSERT_LE(survived, model_.records.size()) << "not a prefix with everything acknowledged";
+    ASSERT_LE(survived, model_.records.size())
+        << "recovered log is not a prefix that contains all acknowledged records";
     for (uint64_t id = 1; id <= kGroups; ++id) {
       const GroupLogState state = log_->State(GroupId(id));
       EXPECT_GE(state.promised, model_.Replay(GroupId(id), acknowledged_).promised);
@@ -106,7 +107,7 @@ class CrashingLog {
       EXPECT_EQ(state.lost_through, paxos::Ballot());
       EXPECT_TRUE(state.may_vote || !model_.Replay(GroupId(id), acknowledged_).may_vote);
       EXPECT_TRUE(HasValidIncarnations(GroupId(id), state))
-          << "incarnations of no record since the last sync";
+          << "incarnations match no record since the last sync";
     }
     EXPECT_THAT(log_->damage(), ::testing::IsEmpty());
     // What was lost was never acknowledged; promises that survived on their own stay promised.
@@ -170,7 +171,7 @@ TEST(AcceptorLogCrashTest, AcknowledgedRecordsSurviveRepeatedCrashes) {
     }
     failures += log.failures();
   }
-  EXPECT_GT(failures, 200) << "the crash points lie beyond the work: nothing was tested";
+  EXPECT_GT(failures, 200) << "too few crash points were reached";
 }
 
 // A log that is opened, promises a ballot in many groups, so that a copy of the promises has

@@ -50,7 +50,7 @@ TEST_F(AcceptorLogDamageTest, EveryBitFlipIsHarmlessOrReported) {
       if (HasFailure()) return;
     }
   }
-  EXPECT_GT(reported, 16000) << "every byte of every value must be missed";
+  EXPECT_GT(reported, 16000) << "a flip in any value byte must be reported";
   EXPECT_GT(rejected, 50);
 }
 
@@ -68,8 +68,8 @@ TEST_F(AcceptorLogDamageTest, ReportIncludesFileOffsetSlotAndBallot) {
   const GroupLogState state = log->State(kGroup);
   ASSERT_EQ(state.unknown.size(), 1);
   EXPECT_EQ(state.unknown[0].slot, Slot(5));
-  EXPECT_EQ(state.unknown[0].bound, (paxos::Ballot{3, NodeId(1)})) << "exactly";
-  EXPECT_EQ(state.lost_through, paxos::Ballot()) << "only this one is lost";
+  EXPECT_EQ(state.unknown[0].bound, (paxos::Ballot{3, NodeId(1)})) << "the bound must be exact";
+  EXPECT_EQ(state.lost_through, paxos::Ballot()) << "only one record is lost";
   // Its neighbours can still be taught, it cannot.
   EXPECT_EQ(log->ReadValues(kGroup, Slot(1), Slot(16), 1 << 20).value().size(), 4);
 }
@@ -204,7 +204,7 @@ TEST_F(AcceptorLogDamageTest, TornTailInDamagedSegmentStaysDropped) {
     EXPECT_EQ(outcome.lost_through, paxos::Ballot());
     Write(*log, {Accepted(1, 22 + restart, 6, ValueOf(30 + restart, 40))});
   }
-  EXPECT_EQ(env_.Contents(Records(3)), before) << "evidence";
+  EXPECT_EQ(env_.Contents(Records(3)), before) << "a damaged segment must not be modified";
 }
 
 TEST_F(AcceptorLogDamageTest, ReportsSwappedSegments) {

@@ -26,10 +26,14 @@ struct FileDamage {
 
 TEST_F(AcceptorLogLossTest, RecoversFromMissingOrTruncatedFiles) {
   const FileDamage cases[] = {
-      {"records gone", true, std::nullopt},  {"records empty", true, 0},
-      {"records short", true, 8 << 10},      {"records cut in the middle", true, 5000},
-      {"records barely short", true, 15872}, {"identifiers gone", false, std::nullopt},
-      {"identifiers empty", false, 0},       {"identifiers short", false, 100},
+      {"records missing", true, std::nullopt},
+      {"records empty", true, 0},
+      {"records truncated", true, 8 << 10},
+      {"records truncated mid-batch", true, 5000},
+      {"records truncated by one sector", true, 15872},
+      {"identifiers missing", false, std::nullopt},
+      {"identifiers empty", false, 0},
+      {"identifiers truncated", false, 100},
   };
   for (const uint64_t id : {1, 2, 3}) {
     for (const FileDamage& damage : cases) {
@@ -46,7 +50,7 @@ TEST_F(AcceptorLogLossTest, RecoversFromMissingOrTruncatedFiles) {
       const bool unidentified_loss = id == 3;  // further batches may have stood in the last segment
       EXPECT_EQ(outcome->lost_through != paxos::Ballot(), unidentified_loss) << label;
       if (!damage.records) {
-        EXPECT_TRUE(outcome->intact) << label << ": every batch is there";
+        EXPECT_TRUE(outcome->intact) << label << ": all batches are intact";
       }
       RepairAndVerify(*image, label);
       if (HasFailure()) return;
@@ -80,7 +84,8 @@ TEST_F(AcceptorLogLossTest, RepairPersistsUntilNextLoss) {
   EXPECT_EQ(log->State(kGroup).lost_through, paxos::Ballot());
   log.reset();
   log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  EXPECT_EQ(log->State(kGroup).lost_through, paxos::Ballot()) << "the same damage counts once";
+  EXPECT_EQ(log->State(kGroup).lost_through, paxos::Ballot())
+      << "the same loss must not be recorded twice";
   log.reset();
   // One more batch, head and identifier.
   env_.Contents(Records(2)).replace(kSegmentHeaderBytes, 100, std::string(100, 'x'));
@@ -101,13 +106,14 @@ TEST_F(AcceptorLogLossTest, TruncatingLostSegmentKeepsHigherSlotsUnknown) {
   ASSERT_TRUE(log->TruncateThrough(kGroup, Slot(2)).ok());
   log.reset();
   log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  ASSERT_THAT(log->damage(), ::testing::IsEmpty()) << "the segment is gone";
+  ASSERT_THAT(log->damage(), ::testing::IsEmpty()) << "the segment was freed";
   const GroupLogState state = log->State(kGroup);
   EXPECT_EQ(state.truncated_through, Slot(2));
   std::vector<Slot> unknown;
   for (const auto& vote : state.unknown) {
     unknown.push_back(vote.slot);
-    EXPECT_EQ(vote.bound, (paxos::Ballot{6, NodeId(1)})) << "the promise when it was lost";
+    EXPECT_EQ(vote.bound, (paxos::Ballot{6, NodeId(1)}))
+        << "the promised ballot at the time of the loss";
   }
   std::vector<Slot> missing;
   for (Slot slot(3); slot < first; ++slot) missing.push_back(slot);
@@ -157,12 +163,12 @@ TEST_F(AcceptorLogLossTest, DetectsLossOfLastBatchInDamagedSegment) {
   records[records.find("18....") + 10] ^= 1;
   EXPECT_EQ(Inspect(env_, "damaged")->lost_through, paxos::Ballot());
   records[records.find("21....") + 10] ^= 1;
-  EXPECT_EQ(Inspect(env_, "its value is lost")->unknown, 2);
+  EXPECT_EQ(Inspect(env_, "last value lost")->unknown, 2);
   std::string& identifiers = env_.Contents(Identifiers(3));
   identifiers.assign(identifiers.size(), '\0');
   records.resize(records.find("21....") / 512 * 512);
   records.resize(16 << 10);
-  EXPECT_EQ(Inspect(env_, "all of it is lost")->lost_through, (paxos::Ballot{6, NodeId(1)}));
+  EXPECT_EQ(Inspect(env_, "last batch lost")->lost_through, (paxos::Ballot{6, NodeId(1)}));
 }
 
 // The recovery itself writes: losses into the manifest, and the next segment.
@@ -223,8 +229,8 @@ TEST_F(AcceptorLogLossTest, DoesNotReturnValuesCorruptedAfterOpen) {
   };
   EXPECT_EQ(read(3)->size(), 6);
   env_.MakeUnreadable(Records(1), env_.Contents(Records(1)).find("5...."), 1);
-  EXPECT_EQ(read(3)->size(), 2) << "up to it";
-  EXPECT_TRUE(absl::IsOutOfRange(read(5).status())) << "a snapshot has it";
+  EXPECT_EQ(read(3)->size(), 2) << "stops before the unreadable slot";
+  EXPECT_TRUE(absl::IsOutOfRange(read(5).status())) << "the caller must fall back to a snapshot";
   EXPECT_EQ(read(6)->size(), 3);
 }
 

@@ -100,28 +100,28 @@ class RandomDamageScenario {
     switch (random_.Below(6)) {
       case 0:
         EXPECT_TRUE(env_.Remove(path).ok());
-        return path + " gone";
+        return path + " removed";
       case 1:
         bytes.resize(at);
-        return path + " cut short";
+        return path + " truncated";
       case 2:
         env_.MakeUnreadable(path, at, 1 + random_.Below(4000));
         return path + " unreadable";
       case 3:
         for (uint64_t i = at; i < std::min<uint64_t>(bytes.size(), at + 3000); ++i)
           bytes[i] ^= 0x55;
-        return path + " scribbled on";
+        return path + " overwritten";
       case 4: {
         const uint64_t from = bytes.empty() ? 0 : random_.Below(bytes.size()) / kSector * kSector;
         const std::string sectors = bytes.substr(from, 2 * kSector);
         const uint64_t to = at / kSector * kSector;
         bytes.replace(to, std::min<uint64_t>(sectors.size(), bytes.size() - to), sectors, 0,
                       bytes.size() - to);
-        return path + " written in the wrong place";
+        return path + " misdirected write";
       }
       default:
         if (!bytes.empty()) bytes[at] ^= static_cast<char>(1 << random_.Below(8));
-        return path + " a bit";
+        return path + " bit flip";
     }
   }
 
@@ -140,7 +140,7 @@ class RandomDamageScenario {
       if (it != found.end() && it->second.ballot == newest.ballot) {
         EXPECT_TRUE(it->second.value == newest.value)
             << "slot " << slot << " at " << newest.ballot << ": value "
-            << it->second.value.Commands()[0].id.sequence << " for "
+            << it->second.value.Commands()[0].id.sequence << ", expected "
             << newest.value.Commands()[0].id.sequence;
         continue;
       }
@@ -148,7 +148,7 @@ class RandomDamageScenario {
       const bool bounded = unknown.contains(slot) && unknown[slot] >= newest.ballot;
       // The one window that is documented: the last batch together with its identifiers.
       EXPECT_TRUE(bounded || state.lost_through == state.promised || InLastBatch(slot))
-          << "slot " << slot << " is gone";
+          << "slot " << slot << " was silently lost";
     }
     for (const auto& [slot, value] : found) {
       // What recovery takes for chosen is.
@@ -212,7 +212,7 @@ TEST(AcceptorLogRandomDamageTest, ReportsAllLossesUnderCombinedFaults) {
     if (::testing::Test::HasFailure()) return;
   }
   EXPECT_GT(lost, 5000);
-  EXPECT_GT(stale, 200) << "old votes that would have passed for chosen values";
+  EXPECT_GT(stale, 200) << "too few stale votes were exercised";
 }
 
 }  // namespace

@@ -95,15 +95,15 @@ TEST_F(AcceptorLogOpenTest, PersistsMayVoteAndIncarnations) {
   EXPECT_FALSE(log_->State(kGroup).may_vote);
   EXPECT_EQ(log_->State(kGroup).incarnations, (std::map<NodeId, uint64_t>{{NodeId(8), 17}}));
   ASSERT_TRUE(log_->Append({{kGroup, paxos::MayVoteRecord{{{NodeId(1), 5}}}}}).ok());
-  EXPECT_FALSE(log_->State(kGroup).may_vote) << "not before the sync";
+  EXPECT_FALSE(log_->State(kGroup).may_vote) << "not synced yet";
   Write({{kGroup, paxos::MayVoteRecord{{{NodeId(8), 17}, {NodeId(9), 18}}}}});
   const std::map<NodeId, uint64_t> incarnations = {{NodeId(8), 17}, {NodeId(9), 18}};
-  EXPECT_EQ(log_->State(kGroup).incarnations, incarnations) << "the newest record's";
+  EXPECT_EQ(log_->State(kGroup).incarnations, incarnations) << "the newest record wins";
   log_.reset();
   AcceptorLogOptions restart_options = Options();
   restart_options.new_incarnation = 99;
   log_ = AcceptorLog::Open(&env_, restart_options).value();
-  EXPECT_EQ(log_->incarnation(), 0x1257) << "drawn once, when the directory was made";
+  EXPECT_EQ(log_->incarnation(), 0x1257) << "the incarnation is fixed when the log is created";
   EXPECT_TRUE(log_->State(kGroup).may_vote);
   EXPECT_EQ(log_->State(kGroup).incarnations, incarnations);
   EXPECT_FALSE(log_->State(GroupId(2)).may_vote);
@@ -124,22 +124,22 @@ TEST_F(AcceptorLogOpenTest, RejectsOtherFormatVersionsAndNamesFile) {
     return [other](std::string& text) { WriteFormat(text, other); };
   };
   EXPECT_EQ(open_error(IdentityPath("log"), format("format 10")),
-            "log/identity: it has format 10, this program reads format 6: start the newer release "
+            "log/identity: unsupported format version 10 (expected 6); use the newer release "
             "that wrote it");
   EXPECT_EQ(open_error(IdentityPath("log"), format("format 2")),
-            "log/identity: it has format 2, this program reads format 6: start the older release "
+            "log/identity: unsupported format version 2 (expected 6); use the older release "
             "that wrote it");
   EXPECT_EQ(open_error(ManifestPath("log", 'b'),
                        [](std::string& file) {
                          BumpFormatVersion(file, {0xc1, 7, 1});
                        }),
-            "log/manifest-b: it has format 4, this program reads format 3: start the newer release "
+            "log/manifest-b: unsupported format version 4 (expected 3); use the newer release "
             "that wrote it");
   EXPECT_EQ(open_error(RecordsPath("log", 1),
                        [](std::string& file) {
                          BumpFormatVersion(file, {1, 0xc1, 7, 1, 0});
                        }),
-            "log/segment-0000000000000001.log: it has format 3, this program reads format 2: start "
+            "log/segment-0000000000000001.log: unsupported format version 3 (expected 2); use "
             "the newer release that wrote it");
 }
 
@@ -170,12 +170,12 @@ TEST_F(AcceptorLogOpenTest, ReportsFullDiskWithOneSegmentInReserve) {
   absl::Status status;
   while (status.ok()) status = write();
   EXPECT_TRUE(absl::IsResourceExhausted(status)) << status;
-  EXPECT_EQ(slot - first_of_reserve, 13) << "as many as a segment takes";
+  EXPECT_EQ(slot - first_of_reserve, 13) << "the capacity of one segment";
 
   // Nobody was told of the last value. It waits, and nothing may overtake it.
   EXPECT_TRUE(absl::IsResourceExhausted(log_->Append({{Accepted(1, 99, 1, ValueOf(99))}})));
   EXPECT_TRUE(absl::IsResourceExhausted(log_->Sync())) << "still full";
-  EXPECT_EQ(SlotsOf(log_->ReadAbove(kGroup, Slot())).size(), slot - 1) << "it can be read";
+  EXPECT_EQ(SlotsOf(log_->ReadAbove(kGroup, Slot())).size(), slot - 1) << "reads still succeed";
   env_.SetFull(false);
   EXPECT_TRUE(log_->low_on_space());
   ASSERT_TRUE(log_->Sync().ok());

@@ -80,7 +80,7 @@ TEST(AcceptorLogOrderTest, RepairsCorruptManifestCopyBeforeRewritingIntactCopy) 
       CorruptByte(*image, good_path, 10);
       EXPECT_EQ(Promised(*image).round, 5u) << "operation " << operation;
     }
-    EXPECT_GT(touched, 1) << "while it failed, too";
+    EXPECT_GT(touched, 1) << "must also cover failed opens";
   }
 }
 

@@ -31,8 +31,8 @@ TEST_F(AcceptorLogTest, ReopenRecoversSyncedRecords) {
   Open();
   EXPECT_EQ(log_->State(kGroup).promised, (paxos::Ballot{5, NodeId(1)}));
   EXPECT_EQ(log_->State(GroupId(2)).promised, (paxos::Ballot{3, NodeId(1)}));
-  EXPECT_EQ(log_->State(kGroup).chosen_hint, Slot(2)) << "of the learned record";
-  EXPECT_EQ(log_->State(GroupId(2)).chosen_hint, Slot(1)) << "of the accepted one";
+  EXPECT_EQ(log_->State(kGroup).chosen_hint, Slot(2)) << "from the learned record";
+  EXPECT_EQ(log_->State(GroupId(2)).chosen_hint, Slot(1)) << "from the accepted record";
   const auto values = log_->ReadValues(kGroup, Slot(1), Slot(9), 1 << 20).value();
   ASSERT_EQ(values.size(), 2);
   EXPECT_EQ(values[0].value, ValueOf(10));
@@ -87,7 +87,7 @@ TEST_F(AcceptorLogTest, BatchesRecordsAndGroupsIntoOneSync) {
   ASSERT_TRUE(log_->Sync().ok());
   EXPECT_EQ(env_.file_syncs(), before + 1);
   ASSERT_TRUE(log_->Sync().ok());
-  EXPECT_EQ(env_.file_syncs(), before + 1) << "nothing to do";
+  EXPECT_EQ(env_.file_syncs(), before + 1) << "no pending records";
 }
 
 TEST_F(AcceptorLogTest, ReadValuesStopsAtGapLimitOrLastSlot) {
@@ -98,7 +98,7 @@ TEST_F(AcceptorLogTest, ReadValuesStopsAtGapLimitOrLastSlot) {
   EXPECT_THAT(SlotsOf(log_->ReadValues(kGroup, Slot(1), Slot(9), 1)), ElementsAre(1));
   EXPECT_THAT(SlotsOf(log_->ReadValues(kGroup, Slot(1), Slot(9), 2500)), ElementsAre(1, 2));
   EXPECT_TRUE(absl::IsOutOfRange(log_->ReadValues(kGroup, Slot(4), Slot(9), 1 << 20).status()))
-      << "a snapshot may have it";
+      << "the caller must fall back to a snapshot";
   EXPECT_THAT(SlotsOf(log_->ReadAbove(kGroup, Slot(2))), ElementsAre(3, 5, 6));
 }
 
@@ -186,7 +186,8 @@ TEST_F(AcceptorLogTest, PersistsDurableTruncationThatFreesNoSegment) {
   EXPECT_EQ(log_->State(kGroup).truncated_through, Slot(3));
   ASSERT_TRUE(log_->TruncateThrough(kGroup, Slot(900), TruncationKind::kDurable).ok());
   Open();
-  EXPECT_EQ(log_->State(kGroup).truncated_through, Slot(900)) << "above all records: of a snapshot";
+  EXPECT_EQ(log_->State(kGroup).truncated_through, Slot(900))
+      << "a snapshot may truncate past the last record";
   EXPECT_EQ(log_->State(kGroup).chosen_hint, Slot(900));
 }
 

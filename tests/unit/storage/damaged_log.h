@@ -111,17 +111,18 @@ class DamagedLogTest : public testing::Test {
                                   (unknown.contains(slot) && unknown[slot] >= voted);
       EXPECT_TRUE((unknown.contains(slot) && votes_reported) ||
                   state.lost_through == expected.promised)
-          << "slot " << slot << " is gone";
+          << "slot " << slot << " was silently lost";
       if (it != found.end()) {
         EXPECT_TRUE(unknown.contains(slot) || slot > state.chosen_hint)
-            << "slot " << slot << ": an old vote passes for the chosen value";
+            << "slot " << slot << ": a stale vote is treated as chosen";
       }
     }
     for (const auto& [slot, value] : found) EXPECT_TRUE(WasWritten(value)) << slot;
     for (Slot slot = state.truncated_through.next(); slot <= state.chosen_hint; ++slot) {
-      EXPECT_TRUE(found.contains(slot) || unknown.contains(slot)) << "slot " << slot << " is gone";
+      EXPECT_TRUE(found.contains(slot) || unknown.contains(slot))
+          << "slot " << slot << " was silently lost";
     }
-    EXPECT_TRUE(outcome.intact || !log.damage().empty()) << "nobody is told";
+    EXPECT_TRUE(outcome.intact || !log.damage().empty()) << "data loss was not reported";
     return outcome;
   }
 

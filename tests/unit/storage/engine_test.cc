@@ -258,7 +258,8 @@ TEST_P(EngineTest, MatchesReferenceModel) {
     } else if (random.Chance(0.02)) {
       under_test_->Crash();
       live = stored();
-      ASSERT_THAT(since_flush, ::testing::Contains(live)) << "not the state after a whole batch";
+      ASSERT_THAT(since_flush, ::testing::Contains(live))
+          << "recovered state is not at a batch boundary";
       since_flush = {live};
     }
   }
@@ -271,7 +272,7 @@ TEST_P(EngineTest, ConcurrentReadsSeeAtomicBatches) {
       const auto snapshot = engine().Snapshot();
       const std::string a = GetOr(*snapshot, Column::kCurrent, "a", "0");
       const std::string b = GetOr(*snapshot, Column::kHistory, "b", "0");
-      EXPECT_EQ(a, b) << "a batch was seen in part";
+      EXPECT_EQ(a, b) << "observed a partial batch";
     }
   });
   for (int i = 0; i < 500; ++i) {

@@ -28,7 +28,7 @@ TEST_F(PosixEnvTest, CreateZeroedAllocatesZeroFilledBlocks) {
   ASSERT_TRUE(file->Sync().ok());
   struct stat info;
   ASSERT_EQ(::stat((dir_ / "f").c_str(), &info), 0);
-  EXPECT_GE(static_cast<uint64_t>(info.st_blocks) * 512, size) << "sparse: writes would allocate";
+  EXPECT_GE(static_cast<uint64_t>(info.st_blocks) * 512, size) << "the file must not be sparse";
 }
 
 TEST_F(PosixEnvTest, CreateZeroedRejectsExistingPath) {

@@ -92,7 +92,7 @@ void WriteForever(const std::string& dir, int out) {
     Require(engine->Write(*batch).ok(), "write");
     if (applied % 16 != 0) continue;
     const uint64_t durable = DurableApplied(*engine);
-    Require(durable <= applied, "durable beyond what was written");
+    Require(durable <= applied, "durable index exceeds applied index");
     Require(::write(out, &durable, sizeof durable) == sizeof durable, "pipe");
   }
 }
@@ -121,7 +121,7 @@ TEST(RocksdbKillTest, RecoversConsistentDurableStateAfterKill) {
     for (uint64_t reports = random.Between(10, 150); reports > 0; --reports) {
       uint64_t reported = 0;
       ASSERT_EQ(::read(pipe[0], &reported, sizeof reported), sizeof reported);
-      ASSERT_GE(reported, durable) << "durable state went back";
+      ASSERT_GE(reported, durable) << "durable state regressed";
       advances += reported > durable;
       durable = reported;
     }
@@ -133,13 +133,13 @@ TEST(RocksdbKillTest, RecoversConsistentDurableStateAfterKill) {
     const pid_t reader = Fork([&] {
       const auto engine = OpenOrDie(dir);
       RequireConsistent(*engine);
-      Require(Applied(*engine) >= durable, "lost what was said to be durable");
-      Require(DurableApplied(*engine) == Applied(*engine), "what was found is not durable");
+      Require(Applied(*engine) >= durable, "lost writes that were reported as durable");
+      Require(DurableApplied(*engine) == Applied(*engine), "recovered state is not durable");
     });
     ASSERT_EQ(::waitpid(reader, &status, 0), reader);
-    ASSERT_TRUE(WIFEXITED(status) && WEXITSTATUS(status) == 0) << "life " << boot;
+    ASSERT_TRUE(WIFEXITED(status) && WEXITSTATUS(status) == 0) << "boot " << boot;
   }
-  EXPECT_GT(advances, 8) << "no background flush took part";
+  EXPECT_GT(advances, 8) << "too few background flushes occurred";
 }
 
 }  // namespace

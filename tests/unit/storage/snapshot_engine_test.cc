@@ -52,12 +52,12 @@ void Transfer(Env& from, const std::string& dir, Env& to, StateDirectories& dirs
 
 TEST(SnapshotEngineTest, RocksdbOpensDownloadedSnapshot) {
   testing::TempDir dir;
-  auto sender = OpenRocksdbEngine({dir / "giver"}).value();
+  auto sender = OpenRocksdbEngine({dir / "sender"}).value();
   Fill(*sender, 1, 200);
   ASSERT_TRUE(sender->Checkpoint(dir / "checkpoint").ok());
   Fill(*sender, 201, 250);  // not in it
 
-  const std::string root = dir / "taker";
+  const std::string root = dir / "receiver";
   auto dirs = StateDirectories::Open(Env::Posix(), root).value();
   auto engine = OpenRocksdbEngine({dirs->current()}).value();
   Fill(*engine, 900, 910);
@@ -70,7 +70,7 @@ TEST(SnapshotEngineTest, RocksdbOpensDownloadedSnapshot) {
   engine = OpenRocksdbEngine({dirs->current()}).value();
   EXPECT_EQ(Get(*engine, Column::kMeta, "newest"), "key200");
   EXPECT_EQ(Get(*engine, Column::kCurrent, "key77"), std::string(1000, 'a' + 77 % 26));
-  EXPECT_EQ(Get(*engine, Column::kCurrent, "key905"), "") << "of the state before";
+  EXPECT_EQ(Get(*engine, Column::kCurrent, "key905"), "") << "key from the previous state";
   Fill(*engine, 201, 210);
   ASSERT_TRUE(engine->Flush().ok());
   EXPECT_TRUE(absl::IsNotFound(Env::Posix()->List(dirs->incoming_dir()).status()));
@@ -125,7 +125,7 @@ TEST(SnapshotEngineTest, MemoryEngineRejectsCorruptFiles) {
   ASSERT_TRUE(sender->Checkpoint("whole").ok());
   EXPECT_TRUE(OpenMemoryEngine(std::make_shared<MemoryDisk>(&env), "whole").ok());
   const std::vector<std::string> names = env.List("whole").value();
-  ASSERT_GT(names.size(), 2u) << "a checkpoint is of several files";
+  ASSERT_GT(names.size(), 2u) << "a checkpoint must have several files";
 
   for (const std::string& name : names) {
     const auto open = [&] {
@@ -134,12 +134,12 @@ TEST(SnapshotEngineTest, MemoryEngineRejectsCorruptFiles) {
     std::string& contents = env.Contents(absl::StrCat("whole/", name));
     const std::string original = contents;
     contents[original.size() / 2] ^= 1;
-    EXPECT_TRUE(absl::IsDataLoss(open())) << name << ", a bit of it";
+    EXPECT_TRUE(absl::IsDataLoss(open())) << name << ": bit flip";
     contents = original.substr(0, original.size() / 2);
-    EXPECT_TRUE(absl::IsDataLoss(open())) << name << ", its end";
+    EXPECT_TRUE(absl::IsDataLoss(open())) << name << ": truncated";
     contents = original;
     ASSERT_TRUE(env.Remove(absl::StrCat("whole/", name)).ok());
-    EXPECT_TRUE(absl::IsDataLoss(open())) << name << ", the file";
+    EXPECT_TRUE(absl::IsDataLoss(open())) << name << ": missing";
     auto recreated = env.CreateZeroed(absl::StrCat("whole/", name), 0).value();
     ASSERT_TRUE(recreated->WriteAt(0, original).ok());
     EXPECT_TRUE(open().ok());

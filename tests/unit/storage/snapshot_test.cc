@@ -83,7 +83,7 @@ class SnapshotTest : public ::testing::Test {
     if (!directories.ok()) return directories.status();
     StateDirectories& dirs = **directories;
     const Files state = ReadFiles(env, dirs.current());
-    EXPECT_TRUE(state == old_ || state == files_) << "neither the one state nor the other";
+    EXPECT_TRUE(state == old_ || state == files_) << "state is neither the old nor the new one";
     if (state == files_) return absl::OkStatus();
     if (ChooseIncomingAction(dirs.incoming(), kCluster, Slot(5)) != IncomingAction::kInstall) {
       auto download = SnapshotDownload::Start(&env, &dirs, snapshot_);
@@ -129,12 +129,12 @@ TEST_F(SnapshotTest, RejectsNewerFormatVersion) {
   std::string descriptor = snapshot_.Encode();
   BumpFormatVersion(descriptor);
   EXPECT_EQ(SnapshotDescriptor::Parse(descriptor).status().message(),
-            "snapshot descriptor: it has format 3, this program reads format 2: start the newer "
+            "snapshot descriptor: unsupported format version 3 (expected 2); use the newer "
             "release that wrote it");
   ASSERT_TRUE(StartAndInstall(env_).ok());
   BumpFormatVersion(env_.Contents("data/state-control"));
   EXPECT_EQ(StateDirectories::Open(&env_, "data").status().message(),
-            "data/state-control: it has format 3, this program reads format 2: start the newer "
+            "data/state-control: unsupported format version 3 (expected 2); use the newer "
             "release that wrote it");
 }
 
@@ -144,7 +144,7 @@ TEST_F(SnapshotTest, ChunksRespectSizeLimitAndEndOfFile) {
   };
   EXPECT_EQ(read(0, 0, 300)->size(), 300);
   EXPECT_EQ(read(0, 1900, 300)->size(), 100);
-  EXPECT_EQ(read(0, 0, 0)->size(), 1) << "never none";
+  EXPECT_EQ(read(0, 0, 0)->size(), 1) << "a chunk is never empty";
   EXPECT_TRUE(absl::IsOutOfRange(read(0, 2000, 300).status()));
   EXPECT_TRUE(absl::IsOutOfRange(read(9, 0, 300).status()));
   sender_.Contents("out/000012.sst").resize(100);
@@ -167,7 +167,7 @@ TEST_F(SnapshotTest, InstallReplacesState) {
   EXPECT_EQ(ReadFiles(env_, dirs->current()), files_);
   dirs = StateDirectories::Open(&env_, "data").value();
   EXPECT_EQ(ReadFiles(env_, dirs->current()), files_);
-  EXPECT_EQ(ReadFiles(env_, dirs->incoming_dir()), Files()) << "the old state is gone";
+  EXPECT_EQ(ReadFiles(env_, dirs->incoming_dir()), Files()) << "the old state was removed";
   // And the next one comes in where the first state was.
   snapshot_.slot = Slot(100);
   auto download = SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value();
@@ -189,12 +189,13 @@ TEST_F(SnapshotTest, RejectsUnexpectedChunks) {
     EXPECT_EQ(*download->next(), at);
     return absl::IsInvalidArgument(status);
   };
-  EXPECT_TRUE(rejected(snapshot_.id() + 1, at, Chunk(at))) << "another snapshot's";
-  EXPECT_TRUE(rejected(snapshot_.id(), {0, kChunk}, Chunk({0, kChunk}))) << "had them before";
-  EXPECT_TRUE(rejected(snapshot_.id(), {0, 3 * kChunk}, Chunk({0, 3 * kChunk}))) << "too early";
-  EXPECT_TRUE(rejected(snapshot_.id(), {1, 0}, Chunk({1, 0}))) << "another file's";
-  EXPECT_TRUE(rejected(snapshot_.id(), at, "")) << "none";
-  EXPECT_TRUE(rejected(snapshot_.id(), at, std::string(1401, 'x'))) << "too many";
+  EXPECT_TRUE(rejected(snapshot_.id() + 1, at, Chunk(at))) << "wrong snapshot";
+  EXPECT_TRUE(rejected(snapshot_.id(), {0, kChunk}, Chunk({0, kChunk}))) << "duplicate chunk";
+  EXPECT_TRUE(rejected(snapshot_.id(), {0, 3 * kChunk}, Chunk({0, 3 * kChunk})))
+      << "out-of-order chunk";
+  EXPECT_TRUE(rejected(snapshot_.id(), {1, 0}, Chunk({1, 0}))) << "wrong file";
+  EXPECT_TRUE(rejected(snapshot_.id(), at, "")) << "empty chunk";
+  EXPECT_TRUE(rejected(snapshot_.id(), at, std::string(1401, 'x'))) << "oversized chunk";
   ASSERT_TRUE(Fetch(*download).ok());
   ASSERT_TRUE(download->Finish().ok());
 }
@@ -233,7 +234,7 @@ TEST_F(SnapshotTest, ResumesInterruptedDownload) {
   download = SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value();
   EXPECT_EQ(*download->next(), (SnapshotPosition{0, 0}));
   ASSERT_TRUE(Fetch(*download, 7).ok());
-  EXPECT_EQ(download->next(), std::nullopt) << "the others are still right";
+  EXPECT_EQ(download->next(), std::nullopt) << "the other files are still valid";
   ASSERT_TRUE(download->Finish().ok());
   ASSERT_TRUE(dirs->Install().ok());
   EXPECT_EQ(ReadFiles(env_, dirs->current()), files_);
@@ -282,7 +283,7 @@ TEST_F(SnapshotTest, ChoosesStartupAction) {
   EXPECT_EQ(ChooseIncomingAction(std::nullopt, kCluster, Slot(5)), IncomingAction::kNone);
   EXPECT_EQ(action(false, 89), IncomingAction::kResume);
   EXPECT_EQ(action(true, 89), IncomingAction::kInstall);
-  EXPECT_EQ(action(true, 90), IncomingAction::kDiscard) << "never back in time";
+  EXPECT_EQ(action(true, 90), IncomingAction::kDiscard) << "the state must not regress";
   EXPECT_EQ(action(false, 91), IncomingAction::kDiscard);
   EXPECT_EQ(action(true, 5, ClusterId(8)), IncomingAction::kDiscard);
 }

@@ -96,11 +96,10 @@ TEST_F(HubTest, AssignsUnusedIds) {
 
 TEST_F(HubTest, RequestedProgressFollowsEventsAndCoversStream) {
   hub_.RequestProgress(&stream_);
-  EXPECT_THAT(RunAndReceive(), IsEmpty()) << "nobody watches";
+  EXPECT_THAT(RunAndReceive(), IsEmpty()) << "the stream has no watchers";
   Watch({.id = 1, .key = "a"});
   hub_.RequestProgress(&stream_);
-  EXPECT_THAT(RunAndReceive(), ElementsAre("-1: progress 1"))
-      << "a quiet key is answered for, too (R32)";
+  EXPECT_THAT(RunAndReceive(), ElementsAre("-1: progress 1")) << "idle watchers also get progress";
   store_.Put("a", "1");
   hub_.RequestProgress(&stream_);
   EXPECT_THAT(RunAndReceive(), ElementsAre("1: put a=1@2/c2/v1/l0", "-1: progress 2"));
@@ -111,7 +110,7 @@ TEST_F(HubTest, RequestedProgressFollowsEventsAndCoversStream) {
   Watch({.id = 3, .key = "a", .start = 9});
   hub_.RequestProgress(&stream_);
   EXPECT_THAT(RunAndReceive(), IsEmpty())
-      << "that would be below where the last one begins (etcd#20221)";
+      << "progress would precede the start revision of watcher 3 (etcd#20221)";
 }
 
 TEST_F(HubTest, SendsPeriodicProgressOnlyToIdleWatchers) {
@@ -142,7 +141,7 @@ TEST_F(HubTest, FilteredWatchersOfOnePrincipalDoNotDelayOthers) {
   const auto run_once = [&] { return hub.RunOnce(*store_.machine().View()); };
   for (int i = 0; i < 4; ++i) run_once();
   EXPECT_THAT(stream_.events_of[0], SizeIs(101));
-  EXPECT_THAT(expensive.Take(), IsEmpty()) << "a turn exceeded its limit";
+  EXPECT_THAT(expensive.Take(), IsEmpty()) << "an iteration exceeded its work limit";
 
   RecordingStream late;
   hub.Create(&late, {.key = "a7", .start = 1}, store_.revision());
@@ -165,7 +164,7 @@ TEST_F(HubTest, FullStreamDoesNotBlockOthers) {
   EXPECT_THAT(fast.Take(), SizeIs(1));
   store_.Put("a", "2");
   Run();
-  EXPECT_THAT(stream_.Take(), IsEmpty()) << "the first one waits for the second";
+  EXPECT_THAT(stream_.Take(), IsEmpty()) << "watcher 1 must wait for watcher 2";
   EXPECT_THAT(fast.Take(), SizeIs(1));
 
   stream_.capacity = 100;
@@ -235,7 +234,7 @@ TEST_F(HubTest, BulkDeleteIsAtomicAndDoesNotBlockOthers) {
   store_.Delete("k", "l");
   store_.Put("o", "1");
   hub_.RunOnce(*store_.machine().View());
-  EXPECT_THAT(other.Take(), SizeIs(1)) << "in the first turn";
+  EXPECT_THAT(other.Take(), SizeIs(1)) << "in the first iteration";
   EXPECT_THAT(stream_.received, IsEmpty());
   EXPECT_GT(Run(), 1);
   EXPECT_THAT(stream_.Take(), SizeIs(1)) << "one revision is never split";

@@ -80,7 +80,8 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
         for (const auto& event : events->second) {
           const std::string received = event.text.substr(0, event.text.find(" was "));
           while (next != expected.end() && next->text != received && next->may_be_missing) ++next;
-          ASSERT_TRUE(next != expected.end()) << received << " by watcher " << id;
+          ASSERT_TRUE(next != expected.end())
+              << received << " unexpectedly received by watcher " << id;
           ASSERT_EQ(received, next->text) << "by watcher " << id << " from " << request.start;
           ++next;
         }
@@ -88,7 +89,7 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
       if (client.stream.compacted.contains(id)) continue;
       while (next != expected.end() && next->may_be_missing) ++next;
       ASSERT_TRUE(next == expected.end())
-          << next->text << " was not heard by watcher " << id << " from " << request.start;
+          << next->text << " was not received by watcher " << id << " from " << request.start;
     }
   }
 

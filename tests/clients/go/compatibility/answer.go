@@ -113,7 +113,7 @@ func normalize(request, response proto.Message) proto.Message {
 // eachMessage visits a message and all those inside it.
 func eachMessage(outer proto.Message, visit func(proto.Message)) {
 	protorange.Range(outer.ProtoReflect(), func(path protopath.Values) error {
-		if message, is := path.Index(-1).Value.Interface().(protoreflect.Message); is {
+		if message, ok := path.Index(-1).Value.Interface().(protoreflect.Message); ok {
 			visit(message.Interface())
 		}
 		return nil

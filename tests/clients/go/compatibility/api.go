@@ -21,8 +21,8 @@ var methods = func() (found []method) {
 	for _, file := range []protoreflect.FileDescriptor{
 		pb.File_rpc_proto, v3lockpb.File_v3lock_proto, v3electionpb.File_v3election_proto} {
 		for _, service := range all(file.Services()) {
-			for _, one := range all(service.Methods()) {
-				found = append(found, method{one})
+			for _, descriptor := range all(service.Methods()) {
+				found = append(found, method{descriptor})
 			}
 		}
 	}

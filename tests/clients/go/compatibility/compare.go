@@ -66,7 +66,7 @@ func (c *comparison) catchUp() {
 	c.gen.revision = revisionAt(c.etcd.servers[0], c.etcd.tokens[root])
 	for _, server := range c.synod.servers {
 		if revisionAt(server, c.synod.tokens[root]) != c.gen.revision {
-			log.Fatal("the stores differ from here on")
+			log.Fatal("store revisions have diverged")
 		}
 	}
 }
@@ -82,10 +82,10 @@ func (c *comparison) callAtRandom(calls int, users ...string) {
 		if m.name() == "Observe" && c.call(user, "Leader", request) == nil {
 			continue // it would wait for one
 		}
-		if elected, is := c.call(user, m.name(), request).(*v3electionpb.CampaignResponse); is {
+		if elected, ok := c.call(user, m.name(), request).(*v3electionpb.CampaignResponse); ok {
 			c.gen.leader = elected.Leader
 		}
-		if alarm, is := request.(*pb.AlarmRequest); is && alarm.Action == pb.AlarmRequest_ACTIVATE {
+		if alarm, ok := request.(*pb.AlarmRequest); ok && alarm.Action == pb.AlarmRequest_ACTIVATE {
 			for _, name := range []string{"Put", "Txn", "DeleteRange", "LeaseGrant", "Range"} {
 				c.call(root, name, c.gen.request(methodNamed(name)))
 			}
@@ -102,11 +102,11 @@ func (c *comparison) enableAuthentication() {
 	}
 	c.call(anonymous, "UserGrantRole", &pb.AuthUserGrantRoleRequest{User: root, Role: root})
 	c.call(anonymous, "AuthEnable", &pb.AuthEnableRequest{})
-	for _, one := range []side{c.etcd, c.synod} {
+	for _, cluster := range []side{c.etcd, c.synod} {
 		for _, user := range []string{root, guest} {
 			request := &pb.AuthenticateRequest{Name: user, Password: "secret"}
-			response := Must(invoke(one.servers[0], "", methodNamed("Authenticate"), request))
-			one.tokens[user] = response.(*pb.AuthenticateResponse).Token
+			response := Must(invoke(cluster.servers[0], "", methodNamed("Authenticate"), request))
+			cluster.tokens[user] = response.(*pb.AuthenticateResponse).Token
 		}
 	}
 }
@@ -128,7 +128,7 @@ func compare(seed uint64, calls int, etcd string, synod []string) tally {
 	c.call(guest, "AuthDisable", &pb.AuthDisableRequest{})
 	c.call(root, "AuthDisable", &pb.AuthDisableRequest{})
 	if c.differences > 0 {
-		log.Fatalf("%d answers differ with seed %d", c.differences, seed)
+		log.Fatalf("%d responses differ with seed %d", c.differences, seed)
 	}
 	return c.matched
 }

@@ -80,7 +80,7 @@ func hideDeviations(request, message proto.Message) {
 	switch m := message.(type) {
 	case *mvccpb.KeyValue: // 1
 		eachMessage(request, func(part proto.Message) {
-			if read, is := part.(*pb.RangeRequest); is && read.KeysOnly && len(m.Value) == 0 {
+			if read, ok := part.(*pb.RangeRequest); ok && read.KeysOnly && len(m.Value) == 0 {
 				m.Lease = 0
 			}
 		})

@@ -36,6 +36,6 @@ func main() {
 	case "table":
 		printTable(arguments[0], arguments[1:])
 	default:
-		log.Fatal("say compare, record or table")
+		log.Fatal("usage: compatibility compare|record|table ARGS...")
 	}
 }

@@ -54,7 +54,7 @@ func printTable(comparison string, recordings []string) {
 	for _, m := range methods {
 		if m.Index() == 0 {
 			fmt.Printf("\n### %s\n\n", m.Parent().Name())
-			fmt.Println("| method, option | succeeded alike | refused alike | clients |\n|---|--:|--:|---|")
+			fmt.Println("| method, option | matching responses | matching errors | clients |\n|---|--:|--:|---|")
 		}
 		printRow("**"+m.name()+"**", m.name())
 		for _, option := range optionsOf(m.Input(), "") {

@@ -119,7 +119,7 @@ func (r resource) incrementConcurrently(ctx context.Context, round int64) {
 }
 
 // follow expects each count of the round once and in order, and then a bookmark.
-func (r resource) follow(ctx context.Context, version string, round int64) {
+func (r resource) verifyWatch(ctx context.Context, version string, round int64) {
 	seconds := int64(4) // a bookmark comes some two seconds before the end
 	Retry(ctx, func() error {
 		count := (round - 1) * writers
@@ -180,10 +180,10 @@ func main() {
 	Rounds(func() {
 		round++
 		version := resources.listInPages(ctx)
-		var follower sync.WaitGroup
-		follower.Go(func() { resources.follow(ctx, version, round) })
+		var watchers sync.WaitGroup
+		watchers.Go(func() { resources.verifyWatch(ctx, version, round) })
 		resources.incrementConcurrently(ctx, round)
-		follower.Wait()
+		watchers.Wait()
 	})
 	Expect(Must(resources.Get(ctx, nameOf(0), meta.GetOptions{})).Object["count"], round*writers)
 	resources.awaitCompaction(ctx, first)

@@ -239,7 +239,7 @@ TEST(StateTest, IdleBackendHasNoLatency) {
     EXPECT_EQ(json["read_latency_us"].is_null(), state.backends(0).read_latency_us() == 0);
     return state.backends(0).read_latency_us();
   };
-  EXPECT_EQ(latency(kSampleTime), 0) << "before the first";
+  EXPECT_EQ(latency(kSampleTime), 0) << "before the first sample";
   view.backends[0]
       .stats->of(MethodClass::kRead)
       .latency.Observe(absl::Milliseconds(1), kSampleTime);
@@ -261,7 +261,7 @@ TEST_F(AdminTest, MetricsHealthAndReadiness) {
   EXPECT_EQ(rejected.status, 503);
   EXPECT_THAT(rejected.body, HasSubstr("n1 draining: drained by the administrator"));
   ASSERT_TRUE(control_->SetDrained("n1", false).ok());
-  EXPECT_EQ(Get("/readyz").body, "ok: 1 backend answers\n");
+  EXPECT_EQ(Get("/readyz").body, "ok: 1 backend available\n");
   draining_ = true;
   EXPECT_EQ(Get("/readyz").status, 503);
   EXPECT_EQ(Get("/healthz").status, 200);

@@ -255,7 +255,7 @@ TEST_F(ControlTest, GenericModeReconnectsToUnresponsiveBackend) {
   ASSERT_TRUE(AwaitState(Loopback(port), kReady));
   relay.Freeze();
   EXPECT_TRUE(Await(kTimeout, [&] { return GetBackend(Loopback(port)).last_resort; }))
-      << "only late";
+      << "health checks only timed out";
   EXPECT_TRUE(AwaitState(Loopback(port), kReady));
   node.SetServing(false);
   EXPECT_TRUE(AwaitState(Loopback(port), kUnhealthy));
@@ -401,7 +401,7 @@ TEST_F(ControlTest, WaitsFullIntervalAfterSlowLookup) {
     pauses.push_back(clock_.Monotonic() - last_lookup_end);
     clock_.Advance(kInterval);  // so long it takes
     last_lookup_end = clock_.Monotonic();
-    return absl::UnavailableError("no answer");
+    return absl::UnavailableError("no response");
   };
   Start({}, std::move(options));
   EXPECT_TRUE(Await(kTimeout, [&] {

@@ -22,11 +22,11 @@ FakeNode::FakeNode(Services services, int port) {
   if (services.cluster) builder.RegisterService(&cluster_);
   if (!services.cluster) builder.RegisterService(&other_);  // A server needs one.
   server_ = builder.BuildAndStart();
-  SYNOD_CHECK(server_ != nullptr && port_ != 0) << "no port for a fake node";
+  SYNOD_CHECK(server_ != nullptr && port_ != 0) << "fake node failed to bind a port";
 }
 
 FakeNode::~FakeNode() {
-  EndViews({grpc::StatusCode::UNAVAILABLE, "the test stops this node"});
+  EndViews({grpc::StatusCode::UNAVAILABLE, "node stopped by the test"});
   server_->Shutdown(std::chrono::system_clock::now());
 }
 

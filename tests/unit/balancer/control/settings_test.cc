@@ -45,13 +45,13 @@ TEST(SettingsTest, ParsesWeights) {
        {"n1", "n1=", "=5", "n1=-1", "n1=1.5", "n1=1001", "n1=5,", "n1=99999999999"}) {
     EXPECT_THAT(Error(ParseWeights(text).status()), HasSubstr("name=N")) << text;
   }
-  EXPECT_THAT(Error(ParseWeights("n1=1,n1=2").status()), HasSubstr("two weights"));
+  EXPECT_THAT(Error(ParseWeights("n1=1,n1=2").status()), HasSubstr("duplicate weight"));
 }
 
 TEST(SettingsTest, UnknownWeightNameListsValidBackends) {
   EXPECT_TRUE(CheckWeightNames({{"n1", 1}}, {"n1", "n2"}).ok());
   EXPECT_THAT(Error(CheckWeightNames({{"n1", 1}, {"n9", 1}}, {"n1", "n2"})),
-              HasSubstr("\"n9\"; leave it out, or name one of: n1, n2"));
+              HasSubstr("\"n9\"; valid backends: n1, n2"));
 }
 
 TEST(SettingsTest, FileOverridesOnlyItsOwnKeys) {

@@ -61,7 +61,7 @@ TEST_F(ViewBuilderTest, HealthyClusterIsReadyWithLeader) {
 TEST_F(ViewBuilderTest, LeaderIsUnconfirmedWithoutQuorum) {
   EXPECT_EQ(Build().ConfirmedLeader()->name, "n2");
   observed(2).connected = observed(3).connected = false;
-  EXPECT_EQ(Build().ConfirmedLeader()->name, "n2") << "n1 may still hear it";
+  EXPECT_EQ(Build().ConfirmedLeader()->name, "n2") << "n1 may still be in contact with the leader";
   observed(1).view->quorum_contact_age = absl::Seconds(4);
   EXPECT_EQ(Build().ConfirmedLeader(), nullptr);
   observed(1).view->quorum_contact_age = absl::Seconds(1);
@@ -77,7 +77,7 @@ TEST_F(ViewBuilderTest, TakesAlarmsFromMostUpToDateNode) {
   observed(2).view->applied_slot = 101;
   EXPECT_THAT(Build().alarms, ElementsAre("NOSPACE"));
   observed(3).view->applied_slot = 102;
-  EXPECT_THAT(Build().alarms, SizeIs(0)) << "it was disarmed, and n2 lags";
+  EXPECT_THAT(Build().alarms, SizeIs(0)) << "the alarm was disarmed, and n2 lags";
 }
 
 TEST_F(ViewBuilderTest, StatesAndReasons) {
@@ -102,14 +102,14 @@ TEST_F(ViewBuilderTest, StatesAndReasons) {
        "no quorum", true},
       {"silent", [](auto&, auto& f) { f.received_at = kNow - absl::Seconds(4); }, kUnhealthy,
        "no quorum", true},
-      {"an election long", [](auto&, auto& f) { f.view->quorum_contact_age = absl::Seconds(2); },
+      {"during an election", [](auto&, auto& f) { f.view->quorum_contact_age = absl::Seconds(2); },
        kReady, "", false},
       {"drained by name", [](auto& in, auto&) { in.desired.drained = {"n1"}; }, kDraining,
        "administrator", false},
       {"drained by address", [](auto& in, auto&) { in.desired.drained = {AddressOfNode(1)}; },
        kDraining, "administrator", false},
-      {"ejected", [](auto& in, auto&) { in.ejected = {AddressOfNode(1)}; }, kEjected, "in a row",
-       false},
+      {"ejected", [](auto& in, auto&) { in.ejected = {AddressOfNode(1)}; }, kEjected,
+       "consecutive failures", false},
       {"ejected and lost",
        [](auto& in, auto& f) {
          in.ejected = {AddressOfNode(1)};
@@ -236,7 +236,7 @@ TEST_F(ViewBuilderTest, UsesLoadWeightsOnlyForWeightedPolicy) {
   inputs_.desired.settings.weights = {{"n1", 5}, {AddressOfNode(2), 0}};
   EXPECT_EQ(Find(Build(), "n1").weight, 5);
   EXPECT_EQ(Find(Build(), "n2").weight, 0);
-  EXPECT_EQ(Find(Build(), "n3").weight, 1) << "not named";
+  EXPECT_EQ(Find(Build(), "n3").weight, 1) << "default weight";
   inputs_.desired.settings.policy = "least_request";
   EXPECT_EQ(Find(Build(), "n1").weight, 5);
 }
@@ -266,7 +266,8 @@ TEST_F(ViewBuilderTest, GenericModeUsesEveryReachableSeed) {
   EXPECT_FALSE(view.backends[2].last_resort);
   EXPECT_TRUE(view.generic);
   observed(3).timed_out = true;
-  EXPECT_TRUE(BuildView(inputs_).backends[2].last_resort) << "its checks are late, perhaps no more";
+  EXPECT_TRUE(BuildView(inputs_).backends[2].last_resort)
+      << "calls may succeed although health checks time out";
 }
 
 TEST_F(ViewBuilderTest, SameForRoutingIgnoresSlotsAndAges) {

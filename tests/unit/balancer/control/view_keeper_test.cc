@@ -39,7 +39,7 @@ TEST_F(ViewUpdaterTest, StaleBallotDoesNotRestoreOldLeader) {
   observed_[AddressOfNode(3)].view->leader_ballot = {8, 3};
   EXPECT_EQ(Update()->leader, 2);
   observed_[AddressOfNode(3)] = Unreachable();
-  EXPECT_EQ(Update()->leader, 2) << "n1 and n2 still tell of ballot 7";
+  EXPECT_EQ(Update()->leader, 2) << "n1 and n2 still report ballot 7";
 }
 
 TEST_F(ViewUpdaterTest, StatsAndEjectionsPersistAcrossViews) {
@@ -51,7 +51,8 @@ TEST_F(ViewUpdaterTest, StatsAndEjectionsPersistAcrossViews) {
   EXPECT_EQ(Of(*ejected, 1).state, BackendState::kEjected);
   EXPECT_EQ(ejected->version, first->version + 1);
   now_ += Ejection::kBaseTime;
-  EXPECT_EQ(Of(*Update(), 1).state, BackendState::kEjected) << "let in by the turn, not before it";
+  EXPECT_EQ(Of(*Update(), 1).state, BackendState::kEjected)
+      << "the end of the ejection shows in the next view";
   EXPECT_EQ(Of(*Update(), 1).state, BackendState::kReady);
 }
 

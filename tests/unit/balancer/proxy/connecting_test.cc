@@ -30,10 +30,10 @@ TEST(ConnectFailureTest, RetryAvoidsClosingConnection) {
   auto reconnected = only.Accept();
   ASSERT_NE(reconnected, nullptr);
   ASSERT_TRUE(RunUntil({client.get(), reconnected.get()}, [&] {
-    RespondToAll(*reconnected, "answer");
+    RespondToAll(*reconnected, "response");
     return client->stream(1).ended;
   }));
-  EXPECT_EQ(client->stream(1).data, "answer");
+  EXPECT_EQ(client->stream(1).data, "response");
 }
 
 TEST(ConnectFailureTest, RetriesWhenBackendIsDown) {
@@ -76,10 +76,10 @@ TEST(ConnectFailureTest, TriesEveryResolvedAddress) {
   auto backend = listener.Accept();
   ASSERT_NE(backend, nullptr);
   ASSERT_TRUE(RunUntil({client.get(), backend.get()}, [&] {
-    RespondToAll(*backend, "answer");
+    RespondToAll(*backend, "response");
     return client->stream(1).ended;
   }));
-  EXPECT_EQ(client->stream(1).data, "answer");
+  EXPECT_EQ(client->stream(1).data, "response");
   EXPECT_EQ(proxy.stats("backend:1").failures_total.load(), 0u);
 }
 
@@ -101,7 +101,8 @@ TEST(ConnectFailureTest, ErrorNamesUnreachableBackendAndCause) {
   EXPECT_EQ(client->stream(1).Header("grpc-status"), "14");
   EXPECT_THAT(client->stream(1).Header("grpc-message"), HasSubstr(dead));
   EXPECT_THAT(client->stream(1).Header("grpc-message"), HasSubstr("refused"));
-  EXPECT_THAT(client->stream(1).Header("grpc-message"), HasSubstr("was not executed: call again"));
+  EXPECT_THAT(client->stream(1).Header("grpc-message"),
+              HasSubstr("was not executed: safe to retry"));
   EXPECT_THAT(client->stream(1).Header("grpc-message"), StartsWith("synod-balancer: cannot reach"));
   EXPECT_EQ(client->stream(3).Header(":status"), "503");
   EXPECT_THAT(client->stream(3).data, HasSubstr(dead));
@@ -113,8 +114,9 @@ TEST(ConnectFailureTest, ReportsEmptyBackendList) {
   client->Request(GrpcRequest("/a.B/C"), "x");
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(1).ended; }));
   const std::string message = client->stream(1).Header("grpc-message");
-  EXPECT_THAT(message, StartsWith("synod-balancer: no backend can take /a.B/C: none is known"));
-  EXPECT_THAT(message, HasSubstr("was not executed: call again"));
+  EXPECT_THAT(message,
+              StartsWith("synod-balancer: no backend available for /a.B/C: no known backends"));
+  EXPECT_THAT(message, HasSubstr("was not executed: safe to retry"));
 }
 
 TEST(ConnectFailureTest, TimesOutWithoutHttp2Settings) {
@@ -127,7 +129,8 @@ TEST(ConnectFailureTest, TimesOutWithoutHttp2Settings) {
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(1).ended; }));
   EXPECT_EQ(client->stream(1).Header("grpc-status"), "14");
   EXPECT_THAT(client->stream(1).Header("grpc-message"), HasSubstr("SETTINGS"));
-  EXPECT_THAT(client->stream(1).Header("grpc-message"), HasSubstr("was not executed: call again"));
+  EXPECT_THAT(client->stream(1).Header("grpc-message"),
+              HasSubstr("was not executed: safe to retry"));
 }
 
 TEST(ConnectFailureTest, ReportsDeadlineExceededWhileConnecting) {
@@ -141,9 +144,11 @@ TEST(ConnectFailureTest, ReportsDeadlineExceededWhileConnecting) {
   auto backend = slow.Accept();
   ASSERT_TRUE(RunUntil({client.get(), backend.get()}, [&] { return client->stream(1).ended; }));
   EXPECT_EQ(client->stream(1).Header("grpc-status"), "4");
-  EXPECT_THAT(client->stream(1).Header("grpc-message"), StartsWith("synod-balancer: the call's"));
+  EXPECT_THAT(client->stream(1).Header("grpc-message"),
+              StartsWith("synod-balancer: deadline exceeded"));
   EXPECT_THAT(client->stream(1).Header("grpc-message"), HasSubstr(slow.address()));
-  EXPECT_THAT(client->stream(1).Header("grpc-message"), HasSubstr("was not executed: call again"));
+  EXPECT_THAT(client->stream(1).Header("grpc-message"),
+              HasSubstr("was not executed: safe to retry"));
 }
 
 TEST(ConnectFailureTest, ForwardsRemainingDeadline) {
@@ -236,10 +241,10 @@ TEST_F(StreamSharesTest, PreemptsNewestCallOfLargestClient) {
   ASSERT_TRUE(Run([&] { return greedy_->stream(11).ended; }));
   EXPECT_EQ(greedy_->stream(11).Header("grpc-status"), "14");
   EXPECT_THAT(greedy_->stream(11).Header("grpc-message"),
-              HasSubstr("gave way to another client's; the call may or may not have been"));
+              HasSubstr("was preempted; the call may or may not have been"));
   EXPECT_FALSE(greedy_->stream(9).ended);
   EXPECT_EQ(proxy_->counters().calls.preemptions_total, 1u);
-  EXPECT_FALSE(GetsStream(*greedy_)) << "it cannot take it back";
+  EXPECT_FALSE(GetsStream(*greedy_)) << "the preempted client must not regain the stream";
   ASSERT_TRUE(Run([&] {
     RespondToAll(*backend_, "ok");
     return light_->stream(1).ended;

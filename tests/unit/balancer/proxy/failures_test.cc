@@ -69,11 +69,11 @@ class FailuresTest : public ::testing::Test {
     const std::unique_ptr<RawPeer> other = AcceptReplay();
     ASSERT_NE(other, nullptr);
     ASSERT_TRUE(RunUntil({client_.get(), backend_.get(), other.get()}, [&] {
-      RespondToAll(*other, "answer");
+      RespondToAll(*other, "response");
       return client_->stream(1).ended;
     }));
     EXPECT_EQ(other->stream(1).data, "the request");
-    EXPECT_EQ(client_->stream(1).data, "answer");
+    EXPECT_EQ(client_->stream(1).data, "response");
     EXPECT_EQ(client_->stream(1).Trailer("grpc-status"), "0");
   }
 
@@ -121,10 +121,10 @@ TEST_F(FailuresTest, FinishesStreamsUpToGoawayId) {
   StartCall(kWrite, kCluster);
   backend_->Goaway(1, NGHTTP2_NO_ERROR);
   ASSERT_TRUE(RunUntil({client_.get(), backend_.get()}, [&] {
-    RespondToAll(*backend_, "late answer");
+    RespondToAll(*backend_, "late response");
     return client_->stream(1).ended;
   }));
-  EXPECT_EQ(client_->stream(1).data, "late answer");
+  EXPECT_EQ(client_->stream(1).data, "late response");
   EXPECT_EQ((*proxy_)->counters().calls.replays_total, 0u);
   // The proxy closes the connection after the last stream.
   EXPECT_TRUE(RunUntil({backend_.get()}, [&] { return backend_->closed(); }));
@@ -133,13 +133,13 @@ TEST_F(FailuresTest, FinishesStreamsUpToGoawayId) {
 TEST_F(FailuresTest, ReportsInterruptedWatchAsRetryable) {
   StartCall("/etcdserverpb.Watch/Watch", kCluster);
   backend_->Close(/*abort=*/true);
-  ExpectUnavailable("executed: call again");
+  ExpectUnavailable("executed: safe to retry");
 }
 
 TEST_F(FailuresTest, DoesNotRetryPossiblyExecutedWrite) {
   StartCall(kWrite, kCluster);
   backend_->Close(/*abort=*/true);
-  ExpectUnavailable("may or may not have been executed: read back before writing again");
+  ExpectUnavailable("may or may not have been executed: check whether it took effect");
   EXPECT_EQ(other_listener_->Accept({}, absl::Milliseconds(50)), nullptr);
   EXPECT_EQ(picked_stats().consecutive_failures.load(), 1u);
 }
@@ -212,10 +212,10 @@ TEST_F(FailuresTest, RetriesAllReadsOfCrashedBackend) {
   ASSERT_GE(backend_->streams().size(), 20u);
   backend_->Close(/*abort=*/true);
   ASSERT_TRUE(RunUntil({client_.get(), other.get()}, [&] {
-    RespondToAll(*other, "answer");
+    RespondToAll(*other, "response");
     return (*proxy_)->counters().calls.open == 0;
   }));
-  for (const auto& [id, stream] : client_->streams()) EXPECT_EQ(stream.data, "answer") << id;
+  for (const auto& [id, stream] : client_->streams()) EXPECT_EQ(stream.data, "response") << id;
 }
 
 // A list that ended the leader ended the next node, too.
@@ -243,7 +243,7 @@ TEST_F(FailuresTest, DoesNotRetryAfterResponseHeaders) {
   ASSERT_TRUE(
       RunUntil({client_.get(), backend_.get()}, [&] { return client_->stream(1).data == "some"; }));
   backend_->Close(/*abort=*/true);
-  ExpectUnavailable("was executed, at least in part: call again");
+  ExpectUnavailable("was executed, at least in part: safe to retry");
   EXPECT_THAT(client_->stream(1).Trailer("grpc-message"), HasSubstr("lost"));
   EXPECT_EQ(client_->stream(1).data, "some");
   Settle(*proxy_);
@@ -255,7 +255,7 @@ TEST_F(FailuresTest, DoesNotRetryRequestLargerThanReplayBuffer) {
   options.replay_buffer_bytes = 8;
   StartCall(kWrite, kCluster, options);
   backend_->Reset(1, NGHTTP2_REFUSED_STREAM);
-  ExpectUnavailable("was not executed: call again");
+  ExpectUnavailable("was not executed: safe to retry");
 }
 
 TEST_F(FailuresTest, PingDetectsUnresponsiveBackend) {
@@ -314,7 +314,7 @@ TEST_F(FailuresTest, FailsWriteWhenNodeBecomesUnreachable) {
   StartCall(kWrite, kCluster);
   backend_->ack_pings = false;
   proxy_->MarkUnreachable(picked_->address(), {first_.address(), second_.address()});
-  ExpectUnavailable("may or may not have been executed: read back before writing again");
+  ExpectUnavailable("may or may not have been executed: check whether it took effect");
 }
 
 // Its calls may end in order, as those of a node that restarts do.
@@ -327,9 +327,9 @@ TEST_F(FailuresTest, KeepsCallsWhenOnlyControlPlaneLosesNode) {
   Settle(*proxy_);
   proxy_->Advance(absl::Seconds(31));
   Settle(*proxy_);
-  RespondToAll(*backend_, "answer");
+  RespondToAll(*backend_, "response");
   ASSERT_TRUE(RunUntil({client_.get(), backend_.get()}, [&] { return client_->stream(1).ended; }));
-  EXPECT_EQ(client_->stream(1).data, "answer");
+  EXPECT_EQ(client_->stream(1).data, "response");
 }
 
 }  // namespace

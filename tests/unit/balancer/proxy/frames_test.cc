@@ -228,7 +228,7 @@ TEST_F(FramesTest, ClientDisconnectResetsBackendStreams) {
   }));
   const auto probe = Settle(*proxy_);
   EXPECT_EQ(proxy_->stats(listener_.address()).in_flight(), 0u);
-  EXPECT_EQ((*proxy_)->counters().connections.open, 1u) << "the witness alone";
+  EXPECT_EQ((*proxy_)->counters().connections.open, 1u) << "only the probe connection";
 }
 
 TEST_F(FramesTest, ForwardsLargeTrailersAndReportsOversizedOnes) {

@@ -62,7 +62,8 @@ TEST(GrpcSemanticsTest, ForwardsTrailersOnlyStatusUnchanged) {
   const grpc::Status status = client.Unary("/test.Echo/Fail", "x", &response);
   EXPECT_EQ(status.error_code(), grpc::StatusCode::FAILED_PRECONDITION);
   EXPECT_EQ(status.error_message(), "the message");
-  EXPECT_EQ(proxy.stats(server.address()).failures_total.load(), 0u) << "an answer is no failure";
+  EXPECT_EQ(proxy.stats(server.address()).failures_total.load(), 0u)
+      << "an application error is not a backend failure";
 }
 
 TEST(GrpcSemanticsTest, ServerStreaming) {

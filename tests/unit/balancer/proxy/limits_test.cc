@@ -46,13 +46,13 @@ TEST(LimitsTest, RapidResetClosesConnection) {
   EXPECT_EQ(client->goaway_code(), NGHTTP2_ENHANCE_YOUR_CALM);
   EXPECT_THAT(client->goaway_text(), HasSubstr("reset"));
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
-  EXPECT_EQ(client->goaways(), 1) << "a second one hides the reason";
+  EXPECT_EQ(client->goaways(), 1) << "a second GOAWAY would hide the reason";
   Settle(proxy);
   EXPECT_EQ(proxy->counters().calls.open, 0u);
   EXPECT_EQ(proxy->counters().connections.closed_for_abuse_total, 1u);
   proxy.Stop();
   log.reset();
-  EXPECT_THAT(log_output, HasSubstr("client's connection ended"));
+  EXPECT_THAT(log_output, HasSubstr("closed client connection"));
   EXPECT_THAT(log_output, HasSubstr("127.0.0.1:"));
 }
 
@@ -61,14 +61,14 @@ TEST(LimitsTest, ResetsFromManyClientsDoNotExceedBackendLimit) {
   RawListener listener;
   TestProxy proxy({listener.address()});
   auto bystander = RawPeer::Connect(proxy.port());
-  const int32_t watch = bystander->Request(GrpcRequest("/a.B/C"), "an innocent one");
+  const int32_t watch = bystander->Request(GrpcRequest("/a.B/C"), "unrelated call");
   bystander->Step(0);
   auto backend = listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
   ASSERT_TRUE(RunUntil({backend.get()}, [&] { return backend->stream(1).ended; }));
   // The limit refills with time: on a slow machine more get through.
   for (size_t before = 0; before < backend->streams().size();) {
     before = backend->streams().size();
-    ASSERT_LT(before, 30'000u) << "the connection takes ever more calls that are reset at once";
+    ASSERT_LT(before, 30'000u) << "the connection keeps accepting calls that are reset immediately";
     auto client = RawPeer::Connect(proxy.port());
     std::vector<int32_t> ids;
     for (int i = 0; i < 200; ++i) ids.push_back(client->Request(GrpcRequest("/a.B/C"), "x"));
@@ -99,7 +99,7 @@ TEST(LimitsTest, BoundsQueuedResetsForStalledBackend) {
     ASSERT_TRUE(SyncWithServer(*client));
     for (const int32_t id : ids) client->Reset(id, NGHTTP2_CANCEL);
   }
-  EXPECT_NE(listener.Accept(), nullptr) << "the first connection still takes calls";
+  EXPECT_NE(listener.Accept(), nullptr) << "the first connection is still in use";
 }
 
 // 2,000 gets a second with deadlines of 50 ms, while the node that has them is paused.
@@ -107,7 +107,7 @@ TEST(LimitsTest, AllowsResetsAfterShortDeadlines) {
   RawListener listener;
   TestProxy proxy({listener.address()});
   auto client = RawPeer::Connect(proxy.port());
-  client->Request(GrpcRequest("/a.B/C"), "an innocent one");
+  client->Request(GrpcRequest("/a.B/C"), "unrelated call");
   client->Step(0);
   auto paused = listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
   const std::vector<RawPeer*> both = {client.get(), paused.get()};
@@ -124,7 +124,8 @@ TEST(LimitsTest, AllowsResetsAfterShortDeadlines) {
   }
   EXPECT_EQ(client->goaways(), 0);
   EXPECT_FALSE(client->stream(1).closed);
-  EXPECT_GE(proxy.stats(listener.address()).consecutive_failures.load(), 5u) << "so it is ejected";
+  EXPECT_GE(proxy.stats(listener.address()).consecutive_failures.load(), 5u)
+      << "enough for ejection";
 }
 
 // What a server that was paused itself finds when it goes on: calls and their cancels at once.
@@ -191,7 +192,7 @@ TEST(LimitsTest, IncompletePrefaceTimesOut) {
   Settle(proxy);
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
   const auto probe = Settle(proxy);
-  EXPECT_EQ(proxy->counters().connections.open, 1u) << "the witness alone";
+  EXPECT_EQ(proxy->counters().connections.open, 1u) << "only the probe connection";
 }
 
 TEST(LimitsTest, IncompleteHeadersTimeOut) {
@@ -220,7 +221,7 @@ TEST(LimitsTest, MalformedRequestResetsOnlyItsStream) {
   client->SendTrailers(ids.back(), {{"x", "a"}});
   ids.push_back(client->Request(GrpcRequest("/a.B/C"), "", false));
   client->Step(0);
-  client->Interim(ids.back(), {{"x", "trailers that end nothing"}});
+  client->Interim(ids.back(), {{"x", "trailers without END_STREAM"}});
   for (const int32_t id : ids) {
     ASSERT_TRUE(
         RunUntil({client.get()}, [&] { return client->stream(id).reset_code.has_value(); }));
@@ -229,7 +230,7 @@ TEST(LimitsTest, MalformedRequestResetsOnlyItsStream) {
   const int32_t good = client->Request(GrpcRequest("/a.B/C", {{"content-length", "4"}}), "body");
   ASSERT_TRUE(SyncWithServer(*client));
   EXPECT_FALSE(client->stream(good).closed);
-  EXPECT_EQ(proxy->counters().calls.open, 1u) << "the good one";
+  EXPECT_EQ(proxy->counters().calls.open, 1u) << "only the valid request";
   proxy.Advance(kBeyondHeaderTimeout);
   EXPECT_TRUE(SyncWithServer(*client));
 }
@@ -404,10 +405,10 @@ class DrainTest : public ::testing::Test {
 TEST_F(DrainTest, FinishesInFlightCalls) {
   StartCall(absl::Seconds(30));
   backend_->Respond(1, GrpcResponse(), /*end=*/false);
-  backend_->Send(1, "answer", /*end=*/true);
+  backend_->Send(1, "response", /*end=*/true);
   ASSERT_TRUE(RunUntil({client_.get(), backend_.get()}, [&] { return client_->closed(); }));
   drain_.join();
-  EXPECT_EQ(client_->stream(1).data, "answer");
+  EXPECT_EQ(client_->stream(1).data, "response");
   EXPECT_TRUE(client_->stream(1).ended);
 }
 

@@ -96,7 +96,7 @@ class TestProxy {
 // connection that is open as long as the result lives.
 inline std::unique_ptr<test::RawPeer> Settle(TestProxy& proxy) {
   auto probe = test::RawPeer::Connect(proxy.port());
-  SYNOD_CHECK(test::SyncWithServer(*probe)) << "the proxy answers no ping";
+  SYNOD_CHECK(test::SyncWithServer(*probe)) << "the proxy did not acknowledge a ping";
   return probe;
 }
 
@@ -104,7 +104,7 @@ inline test::Headers GrpcRequest(const std::string& path, test::Headers extra = 
   test::Headers headers = {{":method", "POST"},
                            {":scheme", "http"},
                            {":path", path},
-                           {":authority", "front.door"},
+                           {":authority", "proxy.test"},
                            {"content-type", "application/grpc"},
                            {"te", "trailers"}};
   headers.insert(headers.end(), extra.begin(), extra.end());
