@@ -9,9 +9,9 @@
 #include "balancer/control/control.h"
 #include "balancer/proxy/proxy.h"
 #include "common/config/flags.h"
-#include "common/log/log.h"
+#include "common/log/logger.h"
+#include "common/net/url.h"
 #include "common/tls/tls_files.h"
-#include "common/url/url.h"
 
 namespace synod::balancer {
 

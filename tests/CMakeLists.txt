@@ -2,6 +2,7 @@ include(SynodTesting)
 
 add_subdirectory(support)
 add_subdirectory(unit)
+add_subdirectory(lint)
 add_subdirectory(scenarios)
 add_subdirectory(sim)
 add_subdirectory(bench)

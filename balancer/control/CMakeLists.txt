@@ -6,18 +6,18 @@ synod_library(control_core
     load_weights.cc
     settings.cc
     view_builder.cc
-    view_keeper.cc
+    view_updater.cc
   DEPS synod::policies synod::url)
 
 synod_library(control
   SOURCES
-    admin_server.cc
+    admin/admin_server.cc
     control.cc
-    follower.cc
-    from_node.cc
-    metrics.cc
-    state.cc
-    status_pages.cc
+    backend_monitor.cc
+    from_proto.cc
+    admin/metrics.cc
+    admin/state.cc
+    admin/status_handlers.cc
     transitions.cc
   DEPS synod::control_core synod::proxy synod::log synod::metrics synod::stubs
   PRIVATE_DEPS

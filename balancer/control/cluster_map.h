@@ -26,7 +26,7 @@
 #include <vector>
 
 #include "balancer/control/observed.h"
-#include "common/cluster_uuid.h"
+#include "common/base/cluster_uuid.h"
 
 namespace synod::balancer {
 

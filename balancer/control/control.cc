@@ -12,10 +12,10 @@
 #include "balancer/control/cluster_map.h"
 #include "balancer/control/transitions.h"
 #include "balancer/control/view_builder.h"
-#include "balancer/control/view_keeper.h"
+#include "balancer/control/view_updater.h"
+#include "common/base/steady_wait.h"
+#include "common/base/work_pool.h"
 #include "common/net/socket.h"
-#include "common/steady_wait.h"
-#include "common/work_pool.h"
 
 namespace synod::balancer {
 namespace {

@@ -16,11 +16,11 @@
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
-#include "balancer/control/follower.h"
+#include "balancer/control/backend_monitor.h"
 #include "balancer/control/settings.h"
 #include "balancer/view/view.h"
-#include "common/clock.h"
-#include "common/log/log.h"
+#include "common/base/clock.h"
+#include "common/log/logger.h"
 
 namespace grpc {
 class ChannelCredentials;

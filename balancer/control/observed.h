@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "absl/time/time.h"
-#include "common/cluster_uuid.h"
+#include "common/base/cluster_uuid.h"
 
 namespace synod::balancer {
 

@@ -14,7 +14,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "balancer/view/view.h"
-#include "common/url/url.h"
+#include "common/net/url.h"
 
 namespace synod::balancer {
 

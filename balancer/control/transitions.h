@@ -8,7 +8,7 @@
 
 #include "balancer/control/observed.h"
 #include "balancer/view/view.h"
-#include "common/log/log.h"
+#include "common/log/logger.h"
 
 namespace synod::balancer {
 

@@ -5,7 +5,7 @@ synod_library(policies
     performance.cc
     policy.cc
     random.cc
-    replay.cc
+    retry.cc
     round_robin.cc
     router.cc
     weighted.cc

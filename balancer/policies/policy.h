@@ -20,7 +20,7 @@
 #include "absl/time/time.h"
 #include "absl/types/span.h"
 #include "balancer/view/view.h"
-#include "common/random.h"
+#include "common/base/random.h"
 
 namespace synod::balancer {
 

@@ -13,7 +13,7 @@
 #include "absl/time/time.h"
 #include "balancer/policies/policy.h"
 #include "balancer/view/view.h"
-#include "common/random.h"
+#include "common/base/random.h"
 
 namespace synod::balancer {
 

@@ -8,7 +8,7 @@
 #include "absl/algorithm/container.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
-#include "common/descriptor_budget.h"
+#include "common/base/descriptor_budget.h"
 #include "common/net/socket.h"
 #include "common/net/transport.h"
 

@@ -7,8 +7,8 @@
 #include "absl/strings/str_cat.h"
 #include "balancer/proxy/call_result.h"
 #include "common/etcd/metadata.h"
-#include "common/grpc/gateway_text.h"
-#include "common/grpc/grpc_text.h"
+#include "common/grpc/gateway/gateway_errors.h"
+#include "common/grpc/grpc_headers.h"
 
 namespace synod::balancer {
 namespace {

@@ -17,7 +17,7 @@
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
-#include "balancer/policies/replay.h"
+#include "balancer/policies/retry.h"
 #include "balancer/policies/router.h"
 #include "balancer/proxy/backend_pool.h"
 #include "balancer/proxy/worker.h"
@@ -26,7 +26,7 @@
 #include "common/etcd/outcome.h"
 #include "common/http/http2_session.h"
 #include "common/http/http2_stream.h"
-#include "common/http/server_connection.h"
+#include "common/http/server/server_connection.h"
 
 namespace synod::balancer {
 

@@ -8,7 +8,7 @@
 #include "balancer/proxy/call.h"
 #include "balancer/proxy/call_result.h"
 #include "common/etcd/metadata.h"
-#include "common/grpc/grpc_text.h"
+#include "common/grpc/grpc_headers.h"
 
 namespace synod::balancer {
 namespace {

@@ -5,7 +5,7 @@
 #include "absl/memory/memory.h"
 #include "absl/time/time.h"
 #include "balancer/proxy/worker.h"
-#include "common/random.h"
+#include "common/base/random.h"
 
 namespace synod::balancer {
 namespace {

@@ -16,12 +16,12 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "balancer/view/view.h"
-#include "common/clock.h"
-#include "common/http/server.h"
-#include "common/log/log.h"
+#include "common/base/clock.h"
+#include "common/base/work_pool.h"
+#include "common/http/server/server.h"
+#include "common/log/logger.h"
 #include "common/net/socket.h"
 #include "common/tls/tls_context.h"
-#include "common/work_pool.h"
 
 namespace synod::balancer {
 

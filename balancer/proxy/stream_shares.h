@@ -17,7 +17,7 @@
 #include "absl/container/flat_hash_map.h"
 #include "absl/container/inlined_vector.h"
 #include "common/http/client_connection.h"
-#include "common/http/server_connection.h"
+#include "common/http/server/server_connection.h"
 
 namespace synod::balancer {
 

@@ -4,7 +4,7 @@
 
 #include "balancer/proxy/call.h"
 #include "common/etcd/methods.h"
-#include "common/grpc/grpc_text.h"
+#include "common/grpc/grpc_headers.h"
 
 namespace synod::balancer {
 namespace {

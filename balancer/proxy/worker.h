@@ -9,14 +9,14 @@
 #include <cstdint>
 #include <memory>
 
-#include "balancer/policies/replay.h"
+#include "balancer/policies/retry.h"
 #include "balancer/policies/router.h"
 #include "balancer/proxy/backend_pool.h"
 #include "balancer/proxy/proxy.h"
 #include "balancer/view/view.h"
-#include "common/http/server_connection.h"
+#include "common/base/work_pool.h"
+#include "common/http/server/server_connection.h"
 #include "common/net/event_loop.h"
-#include "common/work_pool.h"
 
 namespace synod::balancer {
 

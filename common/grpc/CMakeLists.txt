@@ -5,19 +5,19 @@ synod_library(grpc_credentials
 
 # What travels in gRPC's headers.
 synod_library(grpc_text
-  SOURCES grpc_text.cc
+  SOURCES grpc_headers.cc
   DEPS absl::status absl::strings absl::time)
 
 # Errors of the JSON gateway.
 synod_library(gateway_text
-  SOURCES gateway_text.cc
+  SOURCES gateway/gateway_errors.cc
   DEPS absl::status absl::strings
   PRIVATE_DEPS nlohmann_json::nlohmann_json)
 
 # gRPC on our own HTTP/2: a server, and calls to one. The server for clients that speak JSON.
 synod_library(grpc_service
   SOURCES
-    client_call.cc decoded_size.cc json_call.cc json_gateway.cc json_messages.cc message_reader.cc
+    client_call.cc decoded_size.cc gateway/json_call.cc gateway/json_gateway.cc gateway/json_codec.cc message_reader.cc
     server_call.cc service.cc
   DEPS synod::etcd synod::http absl::flat_hash_map absl::function_ref absl::statusor protobuf::libprotobuf
   PRIVATE_DEPS synod::gateway_text synod::grpc_text absl::cleanup ZLIB::ZLIB)

@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "common/grpc/grpc_text.h"
+#include "common/grpc/grpc_headers.h"
 
 namespace synod {
 namespace {

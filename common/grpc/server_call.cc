@@ -13,7 +13,7 @@
 #include "common/etcd/metadata.h"
 #include "common/etcd/outcome.h"
 #include "common/grpc/decoded_size.h"
-#include "common/grpc/grpc_text.h"
+#include "common/grpc/grpc_headers.h"
 #include "common/grpc/slow_clients.h"
 
 namespace synod {

@@ -26,12 +26,12 @@
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
+#include "common/base/memory_budget.h"
 #include "common/grpc/message_reader.h"
 #include "common/http/header_list.h"
 #include "common/http/http2_stream.h"
 #include "common/http/http_session.h"
-#include "common/http/server_connection.h"
-#include "common/memory_budget.h"
+#include "common/http/server/server_connection.h"
 #include "common/net/event_loop.h"
 
 namespace google::protobuf {

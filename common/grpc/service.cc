@@ -5,8 +5,8 @@
 #include "absl/strings/str_cat.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/outcome.h"
-#include "common/grpc/grpc_text.h"
-#include "common/http/page_exchange.h"
+#include "common/grpc/grpc_headers.h"
+#include "common/http/server/endpoint_exchange.h"
 
 namespace synod {
 namespace {

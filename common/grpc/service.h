@@ -10,7 +10,7 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "common/grpc/server_call.h"
-#include "common/http/server_connection.h"
+#include "common/http/server/server_connection.h"
 
 namespace synod {
 

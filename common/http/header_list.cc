@@ -1,6 +1,6 @@
 #include "common/http/header_list.h"
 
-#include "common/check.h"
+#include "common/base/check.h"
 
 namespace synod {
 namespace {

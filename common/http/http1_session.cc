@@ -10,7 +10,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
-#include "common/http/request_rules.h"
+#include "common/http/request_validation.h"
 
 namespace synod {
 namespace {

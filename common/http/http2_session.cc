@@ -8,7 +8,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "common/check.h"
+#include "common/base/check.h"
 #include "common/http/http2_callbacks.h"
 
 namespace synod {
@@ -50,8 +50,8 @@ void Http2Session::InitNghttp2() {
   nghttp2_option_set_stream_reset_rate_limit(option, 1'000'000, 1'000'000);
   // Its limit of unsent acknowledgements closes without a GOAWAY; the owner's rate limit is lower.
   nghttp2_option_set_max_outbound_ack(option, 10'000);
-  // A server checks requests by its own rules (request_rules.h). Of what backends answer nghttp2 is
-  // to refuse no metadata that begins or ends with a space.
+  // A server checks requests by its own rules (request_validation.h). Of what backends answer
+  // nghttp2 is to refuse no metadata that begins or ends with a space.
   nghttp2_option_set_no_http_messaging(option, options_.server);
   nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(option, 1);
   nghttp2_session_callbacks* callbacks = Callbacks::Make();

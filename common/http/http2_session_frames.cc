@@ -6,7 +6,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "common/http/http2_session.h"
-#include "common/http/request_rules.h"
+#include "common/http/request_validation.h"
 
 namespace synod {
 namespace {

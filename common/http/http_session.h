@@ -1,5 +1,5 @@
 // What carries the streams of requests, as those who answer them see it: a session of HTTP/2 or
-// HTTP/1.1, or what calls a method for somebody else (common/grpc/json_gateway.h).
+// HTTP/1.1, or what calls a method for somebody else (common/grpc/gateway/json_gateway.h).
 //
 // Thread-safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_HTTP_SESSION_H_

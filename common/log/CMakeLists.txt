@@ -1,4 +1,4 @@
 synod_library(log
-  SOURCES log.cc repeat_limiter.cc
+  SOURCES logger.cc repeat_limiter.cc
   DEPS synod::base absl::strings absl::time absl::synchronization absl::flat_hash_map
   PRIVATE_DEPS nlohmann_json::nlohmann_json spdlog::spdlog)

@@ -1,3 +1,3 @@
 synod_library(metrics
-  SOURCES certificate_pages.cc instruments.cc metrics_page.cc
+  SOURCES certificate_endpoints.cc instruments.cc metrics_endpoint.cc
   DEPS synod::http prometheus-cpp::core)

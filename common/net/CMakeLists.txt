@@ -1,3 +1,7 @@
+synod_library(url
+  SOURCES url.cc
+  DEPS absl::status absl::statusor absl::strings)
+
 # Sockets and the loop that serves them.
 synod_library(net
   SOURCES byte_queue.cc event_loop.cc name_lookup.cc socket.cc transport.cc

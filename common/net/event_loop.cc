@@ -9,7 +9,7 @@
 #include <cerrno>
 #include <thread>
 
-#include "common/check.h"
+#include "common/base/check.h"
 
 namespace synod {
 

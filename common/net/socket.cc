@@ -11,7 +11,7 @@
 #include "absl/cleanup/cleanup.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
-#include "common/url/url.h"
+#include "common/net/url.h"
 
 namespace synod {
 namespace {

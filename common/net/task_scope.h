@@ -10,7 +10,7 @@
 #include <functional>
 #include <utility>
 
-#include "common/lifetime_guard.h"
+#include "common/base/lifetime_guard.h"
 #include "common/net/event_loop.h"
 
 namespace synod {

@@ -13,8 +13,8 @@
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
-#include "common/clock.h"
-#include "common/log/log.h"
+#include "common/base/clock.h"
+#include "common/log/logger.h"
 #include "common/tls/tls_files.h"
 
 namespace synod {

@@ -16,7 +16,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "absl/synchronization/mutex.h"
-#include "common/check.h"
+#include "common/base/check.h"
 #include "common/tls/peer_rules.h"
 
 namespace synod {

@@ -13,8 +13,8 @@
 #include <string>
 
 #include "absl/status/statusor.h"
-#include "common/clock.h"
-#include "common/log/log.h"
+#include "common/base/clock.h"
+#include "common/log/logger.h"
 #include "common/tls/tls_files.h"
 #include "common/tls/tls_session.h"
 

@@ -4,9 +4,9 @@ synod_library(candidates SOURCES locks/candidates.cc DEPS synod::kv)
 # The client port: etcd's services, the cluster view, health and reflection.
 synod_library(api
   SOURCES
-    admitted_call.cc call.cc call_writes.cc client_server.cc cluster_service.cc error_table.cc
-    etcd_codec.cc kv_service.cc large_reads.cc lease_service.cc maintenance_service.cc read_gate.cc
-    reflection_service.cc snapshot_service.cc startup_gate.cc write_queue.cc write_scheduler.cc
+    core/admitted_call.cc core/call.cc core/call_writes.cc client_server.cc etcd/cluster_service.cc core/error_table.cc
+    etcd/etcd_codec.cc etcd/kv_service.cc core/large_reads.cc etcd/lease_service.cc etcd/maintenance_service.cc core/read_gate.cc
+    reflection_service.cc etcd/snapshot_service.cc core/startup_gate.cc core/write_queue.cc core/write_scheduler.cc
     auth/auth_service.cc auth/credentials.cc auth/passwords.cc auth/revocation_monitor.cc
     auth/signing_key.cc auth/tokens.cc
     locks/candidacy.cc locks/election_service.cc locks/lock_service.cc

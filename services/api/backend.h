@@ -14,12 +14,12 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
-#include "common/cluster_uuid.h"
-#include "common/ids.h"
-#include "services/group/leader/lease_question.h"
-#include "services/group/member_change.h"
-#include "services/group/outcome.h"
-#include "services/kv/command.h"
+#include "common/base/cluster_uuid.h"
+#include "common/base/ids.h"
+#include "services/group/leader/lease_query.h"
+#include "services/group/requests/member_change.h"
+#include "services/group/requests/outcome.h"
+#include "services/kv/command/command.h"
 #include "services/kv/state_machine.h"
 #include "services/kv/types.h"
 

@@ -5,15 +5,15 @@
 #include <optional>
 #include <utility>
 
-#include "common/clock.h"
+#include "common/base/clock.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/methods.h"
-#include "common/grpc/json_gateway.h"
+#include "common/grpc/gateway/json_gateway.h"
 #include "common/grpc/service.h"
-#include "common/http/server.h"
-#include "services/api/call.h"
-#include "services/api/error_table.h"
-#include "services/api/etcd_services.h"
+#include "common/http/server/server.h"
+#include "services/api/core/call.h"
+#include "services/api/core/error_table.h"
+#include "services/api/etcd/etcd_services.h"
 #include "services/api/reflection_service.h"
 #include "services/api/status/health_service.h"
 #include "services/api/status/status_feed.h"

@@ -11,14 +11,14 @@
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
-#include "common/http/browser_rules.h"
-#include "common/http/pages.h"
-#include "common/log/log.h"
+#include "common/http/server/endpoints.h"
+#include "common/http/server/origin_policy.h"
+#include "common/log/logger.h"
 #include "common/tls/tls_context.h"
 #include "services/api/auth/passwords.h"
 #include "services/api/auth/tokens.h"
 #include "services/api/backend.h"
-#include "services/api/call_observer.h"
+#include "services/api/core/call_observer.h"
 
 namespace synod::api {
 

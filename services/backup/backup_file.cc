@@ -14,11 +14,11 @@
 
 #include "absl/container/flat_hash_set.h"
 #include "absl/strings/str_cat.h"
-#include "common/sha256.h"
+#include "common/base/sha256.h"
 #include "etcd/mvcc.pb.h"
 #include "etcd/stored_lease.pb.h"
 #include "services/backup/etcd_store.h"
-#include "services/backup/stored_rights.h"
+#include "services/backup/stored_auth.h"
 #include "services/kv/store_import.h"
 
 namespace synod::backup {

@@ -14,10 +14,10 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "common/ids.h"
+#include "common/base/ids.h"
 #include "services/backup/bolt_file.h"
 #include "services/kv/types.h"
-#include "services/storage/engine.h"
+#include "services/storage/engine/engine.h"
 
 namespace synod::backup {
 

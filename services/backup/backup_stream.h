@@ -14,7 +14,7 @@
 #include <string>
 
 #include "absl/status/statusor.h"
-#include "common/sha256.h"
+#include "common/base/sha256.h"
 #include "services/backup/sorted_records.h"
 #include "services/kv/state_machine.h"
 

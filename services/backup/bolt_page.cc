@@ -1,6 +1,6 @@
 #include "services/backup/bolt_page.h"
 
-#include "common/bytes.h"
+#include "common/base/bytes.h"
 
 namespace synod::backup {
 namespace {

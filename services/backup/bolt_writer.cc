@@ -1,7 +1,7 @@
 #include "services/backup/bolt_writer.h"
 
-#include "common/bytes.h"
-#include "common/check.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
 #include "services/backup/bolt_page.h"
 
 namespace synod::backup {

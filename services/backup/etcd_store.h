@@ -6,7 +6,7 @@
 //   lease   its id, big-endian                       leasepb.Lease
 //   meta    finishedCompactRev, scheduledCompactRev  a revision key: that of the last compaction
 //           storageVersion                           text such as 3.6.0
-//   auth, authRoles, authUsers                       stored_rights.h
+//   auth, authRoles, authUsers                       stored_auth.h
 //
 // A revision key is the revision (i64, big-endian), '_', and the number of the change within it
 // (the same), so that changes stand in the order in which they were made.

@@ -11,7 +11,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "common/bytes.h"
+#include "common/base/bytes.h"
 
 namespace synod::backup {
 namespace {

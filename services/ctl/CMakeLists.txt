@@ -1,29 +1,29 @@
 # The command line: a client like any other, knows the cluster by the wire alone.
 synod_library(ctl
   SOURCES
-    auth_commands.cc
-    balancer_commands.cc
+    commands/auth_commands.cc
+    commands/balancer_commands.cc
     child_program.cc
-    cluster_commands.cc
+    commands/cluster_commands.cc
     completion.cc
     http_get.cc
-    json.cc
-    kv_commands.cc
-    lease_commands.cc
-    lock_commands.cc
-    long_command.cc
-    maintenance_commands.cc
-    member_commands.cc
-    node_commands.cc
+    output/json.cc
+    commands/kv_commands.cc
+    commands/lease_commands.cc
+    commands/lock_commands.cc
+    long_running_command.cc
+    commands/maintenance_commands.cc
+    commands/member_commands.cc
+    commands/node_commands.cc
     password.cc
     program.cc
-    role_commands.cc
+    commands/role_commands.cc
     session.cc
-    snapshot_commands.cc
-    table.cc
-    txn_script.cc
-    user_commands.cc
-    watch_command.cc
+    commands/snapshot_commands.cc
+    output/table.cc
+    commands/txn_script.cc
+    commands/user_commands.cc
+    commands/watch_command.cc
   DEPS synod::base synod::tls absl::status absl::statusor absl::strings absl::time synod::stubs
   PRIVATE_DEPS synod::backup synod::grpc_credentials synod::net synod::node synod::url absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)
 target_compile_definitions(synod_ctl PRIVATE SYNOD_VERSION="${PROJECT_VERSION}")

@@ -9,7 +9,7 @@
 #include "absl/algorithm/container.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "services/ctl/commands.h"
+#include "services/ctl/commands/commands.h"
 
 namespace synod::ctl {
 namespace {

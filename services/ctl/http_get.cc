@@ -11,12 +11,12 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
-#include "common/clock.h"
-#include "common/log/log.h"
+#include "common/base/clock.h"
+#include "common/log/logger.h"
 #include "common/net/socket.h"
 #include "common/net/transport.h"
+#include "common/net/url.h"
 #include "common/tls/tls_context.h"
-#include "common/url/url.h"
 
 namespace synod::ctl {
 namespace {

@@ -1,4 +1,4 @@
-#include "common/grpc/quiet.h"
+#include "common/grpc/library_logging.h"
 #include "services/ctl/program.h"
 
 int main(int argc, char** argv) {

@@ -11,8 +11,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "common/etcd_version.h"
-#include "services/ctl/commands.h"
+#include "common/etcd/etcd_version.h"
+#include "services/ctl/commands/commands.h"
 
 namespace synod::ctl {
 namespace {

@@ -8,7 +8,7 @@
 #include <memory>
 
 #include "absl/status/statusor.h"
-#include "services/ctl/json.h"
+#include "services/ctl/output/json.h"
 #include "services/ctl/session.h"
 
 namespace synod::ctl {

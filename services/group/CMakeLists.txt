@@ -2,10 +2,10 @@
 # this very code. `threads` are the production workers.
 synod_library(group
   SOURCES
-    answers.cc applied_state.cc applier.cc driver.cc group.cc inbox.cc log_writer.cc metrics.cc
-    pending_table.cc read_batcher.cc recovery.cc snapshot_store.cc teacher.cc
-    leader/compactor.cc leader/comparison.cc leader/leader_duties.cc leader/lease_clock.cc
-    leader/lease_keeper.cc
+    requests/completion_pool.cc apply/applied_state.cc apply/applier.cc driver.cc group.cc inbox.cc log_writer.cc metrics.cc
+    requests/pending_table.cc requests/read_batcher.cc recovery.cc snapshot/snapshot_store.cc snapshot/catch_up_sender.cc
+    leader/compactor.cc leader/corruption_checker.cc leader/leader_tasks.cc leader/lease_expiry_queue.cc
+    leader/lessor.cc
   DEPS
     synod::base synod::kv synod::log synod::metrics synod::paxos synod::storage
     absl::any_invocable absl::btree absl::function_ref absl::span absl::synchronization

@@ -18,16 +18,16 @@
 #include <deque>
 #include <memory>
 
-#include "common/clock.h"
-#include "common/log/log.h"
-#include "services/group/applier.h"
+#include "common/base/clock.h"
+#include "common/log/logger.h"
+#include "services/group/apply/applier.h"
 #include "services/group/host.h"
 #include "services/group/inbox.h"
-#include "services/group/leader/leader_duties.h"
+#include "services/group/leader/leader_tasks.h"
 #include "services/group/log_writer.h"
 #include "services/group/metrics.h"
-#include "services/group/pending_table.h"
-#include "services/group/read_batcher.h"
+#include "services/group/requests/pending_table.h"
+#include "services/group/requests/read_batcher.h"
 #include "services/group/ticks.h"
 #include "services/paxos/replica.h"
 

@@ -20,19 +20,19 @@
 #include <string>
 #include <vector>
 
-#include "services/group/answers.h"
-#include "services/group/applier.h"
+#include "services/group/apply/applier.h"
 #include "services/group/driver.h"
 #include "services/group/host.h"
 #include "services/group/inbox.h"
-#include "services/group/leader/leader_duties.h"
+#include "services/group/leader/leader_tasks.h"
 #include "services/group/log_writer.h"
-#include "services/group/outcome.h"
-#include "services/group/pending_table.h"
-#include "services/group/read_batcher.h"
-#include "services/group/teacher.h"
+#include "services/group/requests/completion_pool.h"
+#include "services/group/requests/outcome.h"
+#include "services/group/requests/pending_table.h"
+#include "services/group/requests/read_batcher.h"
+#include "services/group/snapshot/catch_up_sender.h"
 #include "services/group/worker.h"
-#include "services/kv/command.h"
+#include "services/kv/command/command.h"
 #include "services/paxos/replica.h"
 
 namespace synod::group {

@@ -10,7 +10,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "absl/types/span.h"
-#include "services/group/applied_state.h"
+#include "services/group/apply/applied_state.h"
 #include "services/kv/types.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/message.h"

@@ -16,7 +16,7 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
-#include "common/ids.h"
+#include "common/base/ids.h"
 #include "services/group/worker.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/message.h"

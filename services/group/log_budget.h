@@ -5,7 +5,7 @@
 
 #include <cstdint>
 
-#include "common/ids.h"
+#include "common/base/ids.h"
 
 namespace synod::group {
 

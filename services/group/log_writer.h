@@ -17,8 +17,8 @@
 #include <optional>
 #include <vector>
 
-#include "common/clock.h"
-#include "common/log/log.h"
+#include "common/base/clock.h"
+#include "common/log/logger.h"
 #include "services/group/fatal.h"
 #include "services/group/mailbox.h"
 #include "services/group/metrics.h"

@@ -40,7 +40,7 @@ enum class Task : uint8_t {
   kApply,        // writes of the state machine
   kFlush,        // of the state engine
   kCatchUp,      // old values for members that are behind
-  kLead,         // what only the leader does (leader_duties.h)
+  kLead,         // what only the leader does (leader_tasks.h)
   kComplete,     // to clients
   kMaintenance,  // what the process has besides its groups: space, idle snapshots
 };

@@ -1,13 +1,13 @@
 # The replicated state. Links common and the engine's interface: no thread, socket or disk.
 synod_library(kv
   SOURCES
-    alarms.cc changes.cc command.cc command_runner.cc key_range.cc key_set.cc
-    leases.cc range.cc read_view.cc state_hash.cc state_machine.cc store_import.cc txn.cc
-    apply_cost.cc validate.cc
-    auth/access.cc auth/rights.cc
+    alarms.cc read/changes.cc command/command.cc command/command_runner.cc key_range.cc key_set.cc
+    leases.cc read/range.cc read/read_view.cc read/state_hash.cc state_machine.cc store_import.cc txn.cc
+    command/apply_cost.cc command/validate.cc
+    auth/access.cc auth/auth_store.cc
     dedup/large_responses.cc dedup/lookup.cc dedup/records.cc dedup/request_id.cc
     dedup/response_codec.cc dedup/session.cc dedup/table.cc
-    mvcc/buckets.cc mvcc/buckets_change.cc mvcc/format.cc mvcc/mutation.cc mvcc/pending_records.cc
+    mvcc/buckets.cc mvcc/buckets_write.cc mvcc/format.cc mvcc/mutation.cc mvcc/pending_records.cc
     mvcc/skip_path.cc mvcc/sweeper.cc mvcc/version_cache.cc mvcc/versions.cc mvcc/write_set.cc
   DEPS
     synod::base synod::engine absl::btree absl::flat_hash_map absl::function_ref

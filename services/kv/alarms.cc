@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "common/bytes.h"
+#include "common/base/bytes.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/versions.h"
 

@@ -13,7 +13,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/kv/types.h"
-#include "services/storage/engine.h"
+#include "services/storage/engine/engine.h"
 
 namespace synod::kv {
 

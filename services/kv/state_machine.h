@@ -24,14 +24,14 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "absl/types/span.h"
-#include "common/clock.h"
-#include "common/ids.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
 #include "services/kv/auth/access.h"
-#include "services/kv/auth/rights.h"
-#include "services/kv/changes.h"
-#include "services/kv/command.h"
+#include "services/kv/auth/auth_store.h"
+#include "services/kv/command/command.h"
+#include "services/kv/read/changes.h"
 #include "services/kv/types.h"
-#include "services/storage/engine.h"
+#include "services/storage/engine/engine.h"
 
 namespace synod::kv {
 

@@ -14,15 +14,15 @@
 
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
-#include "common/ids.h"
-#include "services/kv/auth/rights.h"
+#include "common/base/ids.h"
+#include "services/kv/auth/auth_store.h"
 #include "services/kv/mvcc/buckets.h"
 #include "services/kv/mvcc/version_cache.h"
 #include "services/kv/mvcc/versions.h"
 #include "services/kv/mvcc/write_set.h"
 #include "services/kv/state_machine.h"
 #include "services/kv/types.h"
-#include "services/storage/engine.h"
+#include "services/storage/engine/engine.h"
 
 namespace synod::kv {
 

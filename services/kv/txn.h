@@ -11,7 +11,7 @@
 #include "absl/status/statusor.h"
 #include "services/kv/mvcc/mutation.h"
 #include "services/kv/mvcc/versions.h"
-#include "services/kv/range.h"
+#include "services/kv/read/range.h"
 #include "services/kv/types.h"
 
 namespace synod::kv {

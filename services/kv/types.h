@@ -16,8 +16,8 @@
 #include "absl/functional/function_ref.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
-#include "common/ids.h"
-#include "services/kv/auth/rights_change.h"
+#include "common/base/ids.h"
+#include "services/kv/auth/auth_change.h"
 
 namespace synod::kv {
 
@@ -287,7 +287,7 @@ enum class Error : uint8_t {
   kSessionNotFound,
   kSessionWindowFull,
 
-  // Of rights (rights.h, access.h).
+  // Of rights (auth_store.h, access.h).
   kRootUserNotFound,
   kRootRoleNotGranted,  // to the user root
   kUserExists,
@@ -305,8 +305,8 @@ enum class Error : uint8_t {
 };
 
 // What the answer to one command may take, pairs counted with what they take beside their bytes
-// (allowance.h); and how many keys it may look at: other writes wait a second for as many. Part of
-// the state machine: replicas must refuse alike.
+// (request_budget.h); and how many keys it may look at: other writes wait a second for as many.
+// Part of the state machine: replicas must refuse alike.
 inline constexpr size_t kMaxResultBytes = 16 << 20;
 inline constexpr int64_t kMaxKeys = 1 << 20;
 

@@ -14,7 +14,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "common/cluster_uuid.h"
+#include "common/base/cluster_uuid.h"
 #include "services/storage/env.h"
 
 namespace synod::node {

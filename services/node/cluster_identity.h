@@ -16,9 +16,9 @@
 #include "absl/status/status.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
-#include "common/clock.h"
-#include "common/cluster_uuid.h"
-#include "common/ids.h"
+#include "common/base/clock.h"
+#include "common/base/cluster_uuid.h"
+#include "common/base/ids.h"
 #include "services/paxos/configuration.h"
 #include "services/peers/peer_identity.h"
 

@@ -12,15 +12,15 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
-#include "common/clock.h"
+#include "common/base/clock.h"
 #include "services/group/recovery.h"
 #include "services/kv/state_machine.h"
 #include "services/node/cluster_files.h"
 #include "services/storage/durable_file.h"
+#include "services/storage/engine/rocksdb_engine.h"
 #include "services/storage/env.h"
 #include "services/storage/log/identity.h"
-#include "services/storage/rocksdb_engine.h"
-#include "services/storage/snapshot.h"
+#include "services/storage/snapshot/snapshot.h"
 
 namespace synod::node {
 namespace {

@@ -19,14 +19,14 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "common/cluster_uuid.h"
-#include "common/ids.h"
-#include "services/group/applied_state.h"
+#include "common/base/cluster_uuid.h"
+#include "common/base/ids.h"
+#include "services/group/apply/applied_state.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/record.h"
 #include "services/storage/env.h"
 #include "services/storage/log/acceptor_log.h"
-#include "services/storage/state_directories.h"
+#include "services/storage/snapshot/state_directories.h"
 
 namespace synod::node {
 

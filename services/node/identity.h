@@ -12,8 +12,8 @@
 #include <vector>
 
 #include "absl/strings/string_view.h"
-#include "common/ids.h"
-#include "common/url/url.h"
+#include "common/base/ids.h"
+#include "common/net/url.h"
 
 namespace synod::node {
 

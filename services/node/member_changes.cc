@@ -4,7 +4,7 @@
 #include <map>
 #include <utility>
 
-#include "common/random.h"
+#include "common/base/random.h"
 #include "services/node/identity.h"
 
 namespace synod::node {

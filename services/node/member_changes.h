@@ -5,7 +5,7 @@
 // proposes the result; when another change came first, it starts anew. A leader that is to be
 // removed transfers leadership first.
 //
-// It is a duty of the leader (leader_duties.h) to give non-voting members that wait for it their
+// It is a duty of the leader (leader_tasks.h) to give non-voting members that wait for it their
 // vote. No change needs to say at which ballot it was decided: it is void unless it follows the
 // newest configuration.
 //
@@ -21,14 +21,14 @@
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
-#include "common/clock.h"
-#include "common/ids.h"
-#include "common/log/log.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/log/logger.h"
 #include "services/api/backend.h"
-#include "services/group/applied_members.h"
-#include "services/group/leader/leader_duties.h"
+#include "services/group/apply/applied_members.h"
+#include "services/group/leader/leader_tasks.h"
 #include "services/node/membership.h"
-#include "services/node/status_board.h"
+#include "services/node/status_cache.h"
 
 namespace synod::node {
 

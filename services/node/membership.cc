@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "common/bytes.h"
+#include "common/base/bytes.h"
 
 namespace synod::node {
 namespace {

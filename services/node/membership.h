@@ -19,9 +19,9 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "common/ids.h"
-#include "common/url/url.h"
-#include "services/group/member_change.h"
+#include "common/base/ids.h"
+#include "common/net/url.h"
+#include "services/group/requests/member_change.h"
 #include "services/node/identity.h"
 #include "services/paxos/configuration.h"
 

@@ -12,7 +12,7 @@
 #include <atomic>
 #include <cstdint>
 
-#include "services/api/call_observer.h"
+#include "services/api/core/call_observer.h"
 #include "services/group/metrics.h"
 
 namespace synod::node {

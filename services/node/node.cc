@@ -6,10 +6,10 @@
 #include <utility>
 #include <vector>
 
-#include "common/random.h"
+#include "common/base/random.h"
 #include "common/tls/tls_context.h"
 #include "services/node/identity.h"
-#include "services/peers/peer_calls.h"
+#include "services/peers/calls/peer_calls.h"
 
 namespace synod::node {
 namespace {

@@ -16,32 +16,32 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "common/clock.h"
-#include "common/hook.h"
-#include "common/log/log.h"
-#include "common/work_pool.h"
+#include "common/base/clock.h"
+#include "common/base/hook.h"
+#include "common/base/work_pool.h"
+#include "common/log/logger.h"
 #include "services/api/backend.h"
-#include "services/group/applied_members.h"
+#include "services/group/apply/applied_members.h"
 #include "services/group/fatal.h"
 #include "services/group/group.h"
 #include "services/group/host.h"
 #include "services/group/leader/compactor.h"
-#include "services/group/leader/comparison.h"
-#include "services/group/leader/lease_keeper.h"
-#include "services/group/snapshot_store.h"
+#include "services/group/leader/corruption_checker.h"
+#include "services/group/leader/lessor.h"
+#include "services/group/snapshot/snapshot_store.h"
+#include "services/node/bootstrap.h"
 #include "services/node/cluster_identity.h"
 #include "services/node/data_dir.h"
-#include "services/node/joining.h"
-#include "services/node/lease_calls.h"
+#include "services/node/disk_space_monitor.h"
+#include "services/node/lease_router.h"
 #include "services/node/load_meter.h"
 #include "services/node/member_changes.h"
 #include "services/node/metrics.h"
 #include "services/node/options.h"
-#include "services/node/snapshot_fetch.h"
-#include "services/node/space_watch.h"
-#include "services/node/status_board.h"
+#include "services/node/snapshot_receiver.h"
+#include "services/node/status_cache.h"
 #include "services/node/threads.h"
-#include "services/peers/lease_link.h"
+#include "services/peers/calls/lease_link.h"
 #include "services/peers/peer_transport.h"
 
 namespace synod::node {
@@ -58,7 +58,7 @@ class Node final : public api::Backend, private group::Host {
     std::function<bool()> stop_requested = [] { return false; };
   };
 
-  // Finds out who it is (joining.h), opens the data directory, listens for peers and starts the
+  // Finds out who it is (bootstrap.h), opens the data directory, listens for peers and starts the
   // threads. Errors are those of these steps, fit to be shown; Cancelled: it was told to stop.
   // `log` and `clock` outlive the node.
   static absl::StatusOr<std::unique_ptr<Node>> Start(const NodeOptions& options, Logger* log,

@@ -4,13 +4,13 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "common/await_result.h"
-#include "common/steady_wait.h"
-#include "services/kv/command.h"
+#include "common/base/await_result.h"
+#include "common/base/steady_wait.h"
+#include "services/kv/command/command.h"
 #include "services/node/cluster_files.h"
 #include "services/node/membership.h"
 #include "services/node/node.h"
-#include "services/peers/peer_calls.h"
+#include "services/peers/calls/peer_calls.h"
 
 namespace synod::node {
 namespace {

@@ -11,9 +11,9 @@
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
 #include "common/config/flags.h"
-#include "common/log/log.h"
+#include "common/log/logger.h"
+#include "common/net/url.h"
 #include "common/tls/tls_files.h"
-#include "common/url/url.h"
 #include "services/api/auth/passwords.h"
 #include "services/api/auth/tokens.h"
 
@@ -75,7 +75,7 @@ struct NodeOptions {
   int64_t auth_token_ttl = absl::ToInt64Seconds(api::kDefaultTokenTtl);  // of simple ones
   int bcrypt_cost = api::kDefaultPasswordCost;
 
-  // Lists as in common/http/browser_rules.h.
+  // Lists as in common/http/server/origin_policy.h.
   std::string host_whitelist = "*";
   std::string cors;
 

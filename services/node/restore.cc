@@ -3,15 +3,15 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "common/random.h"
+#include "common/base/random.h"
 #include "services/backup/backup_file.h"
 #include "services/node/data_dir.h"
 #include "services/node/identity.h"
 #include "services/node/membership.h"
 #include "services/node/options.h"
+#include "services/storage/engine/rocksdb_engine.h"
 #include "services/storage/log/acceptor_log.h"
-#include "services/storage/rocksdb_engine.h"
-#include "services/storage/snapshot.h"
+#include "services/storage/snapshot/snapshot.h"
 
 namespace synod::node {
 namespace {

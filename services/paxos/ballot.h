@@ -8,7 +8,7 @@
 #include <limits>
 #include <ostream>
 
-#include "common/ids.h"
+#include "common/base/ids.h"
 
 namespace synod::paxos {
 

@@ -12,7 +12,7 @@
 #include <utility>
 #include <vector>
 
-#include "common/ids.h"
+#include "common/base/ids.h"
 
 namespace synod::paxos {
 

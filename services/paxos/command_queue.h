@@ -8,7 +8,7 @@
 #include <deque>
 #include <vector>
 
-#include "common/ids.h"
+#include "common/base/ids.h"
 #include "services/paxos/value.h"
 
 namespace synod::paxos {

@@ -6,8 +6,8 @@
 #include <utility>
 
 #include "absl/status/status.h"
-#include "common/bytes.h"
-#include "common/check.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
 
 namespace synod::paxos {
 namespace {

@@ -12,8 +12,8 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "common/cluster_uuid.h"
-#include "common/ids.h"
+#include "common/base/cluster_uuid.h"
+#include "common/base/ids.h"
 #include "services/paxos/value.h"
 
 namespace synod::paxos {

@@ -12,8 +12,8 @@
 
 #include <cstdint>
 
-#include "common/ids.h"
-#include "common/random.h"
+#include "common/base/ids.h"
+#include "common/base/random.h"
 #include "services/paxos/ballot.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/message.h"

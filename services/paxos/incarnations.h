@@ -33,7 +33,7 @@
 #include <set>
 #include <vector>
 
-#include "common/ids.h"
+#include "common/base/ids.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/message.h"
 #include "services/paxos/record.h"

@@ -9,7 +9,7 @@
 #include <map>
 #include <vector>
 
-#include "common/ids.h"
+#include "common/base/ids.h"
 #include "services/paxos/acceptor.h"
 #include "services/paxos/ballot.h"
 #include "services/paxos/message.h"

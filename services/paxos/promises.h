@@ -14,7 +14,7 @@
 #include <optional>
 #include <vector>
 
-#include "common/ids.h"
+#include "common/base/ids.h"
 #include "services/paxos/ballot.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/message.h"

@@ -19,7 +19,7 @@
 #include <optional>
 #include <vector>
 
-#include "common/ids.h"
+#include "common/base/ids.h"
 #include "services/paxos/configuration.h"
 
 namespace synod::paxos {

@@ -21,7 +21,7 @@
 #include <optional>
 #include <vector>
 
-#include "common/ids.h"
+#include "common/base/ids.h"
 #include "services/paxos/message.h"
 #include "services/paxos/record.h"
 

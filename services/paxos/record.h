@@ -7,7 +7,7 @@
 #include <variant>
 #include <vector>
 
-#include "common/ids.h"
+#include "common/base/ids.h"
 #include "services/paxos/ballot.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/message.h"

@@ -14,8 +14,8 @@
 #include <memory>
 #include <vector>
 
-#include "common/cluster_uuid.h"
-#include "common/ids.h"
+#include "common/base/cluster_uuid.h"
+#include "common/base/ids.h"
 #include "services/paxos/ballot.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/election.h"

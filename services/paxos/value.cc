@@ -2,8 +2,8 @@
 
 #include <utility>
 
-#include "common/bytes.h"
-#include "common/check.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
 
 namespace synod::paxos {
 namespace {

@@ -18,7 +18,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "common/ids.h"
+#include "common/base/ids.h"
 
 namespace synod::paxos {
 

@@ -1,18 +1,18 @@
 # Paxos messages as protobuf; no gRPC service, so that the simulator can use it.
 synod_library(peer_codec
-  SOURCES peer_decoder.cc peer_encoder.cc
+  SOURCES codec/peer_decoder.cc codec/peer_encoder.cc
   DEPS synod::paxos synod::protos)
 
 # Members and their changes as protobuf.
 synod_library(member_codec
-  SOURCES member_codec.cc
+  SOURCES codec/member_codec.cc
   DEPS synod::base synod::group synod::protos absl::status absl::statusor
   PRIVATE_DEPS synod::url)
 
 # The links between members.
 synod_library(peers
   SOURCES
-    dialed_connection.cc hello.cc join_call.cc lease_link.cc peer_calls.cc peer_connection.cc
+    dialed_connection.cc hello.cc calls/join_call.cc calls/lease_link.cc calls/peer_calls.cc peer_connection.cc
     peer_dialer.cc peer_link.cc peer_server.cc peer_service.cc peer_transport.cc
   DEPS
     synod::group synod::grpc_service synod::kv synod::paxos synod::protos synod::tls synod::url

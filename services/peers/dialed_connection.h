@@ -7,12 +7,12 @@
 #include <memory>
 
 #include "absl/status/statusor.h"
+#include "common/base/ids.h"
 #include "common/http/client_connection.h"
-#include "common/ids.h"
 #include "common/net/event_loop.h"
 #include "common/net/socket.h"
+#include "common/net/url.h"
 #include "common/tls/tls_context.h"
-#include "common/url/url.h"
 #include "services/peers/peer_connection.h"
 
 namespace synod::peers {

@@ -3,7 +3,7 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
-#include "services/peers/peer_codec.h"
+#include "services/peers/codec/peer_codec.h"
 
 namespace synod::peers {
 namespace {

@@ -9,7 +9,7 @@
 #include <optional>
 
 #include "absl/status/status.h"
-#include "common/ids.h"
+#include "common/base/ids.h"
 #include "services/peers/peer_transport.h"
 #include "synod/paxos/v1/peer.pb.h"
 

@@ -5,8 +5,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/grpc/message_reader.h"
+#include "services/peers/codec/peer_codec.h"
 #include "services/peers/hello.h"
-#include "services/peers/peer_codec.h"
 
 namespace synod::peers {
 namespace {

@@ -21,7 +21,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
-#include "common/ids.h"
+#include "common/base/ids.h"
 #include "common/net/event_loop.h"
 #include "common/net/task_scope.h"
 #include "google/protobuf/arena.h"

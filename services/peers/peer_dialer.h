@@ -12,11 +12,11 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
-#include "common/ids.h"
+#include "common/base/ids.h"
+#include "common/base/random.h"
 #include "common/net/event_loop.h"
 #include "common/net/name_lookup.h"
-#include "common/random.h"
-#include "common/url/url.h"
+#include "common/net/url.h"
 #include "services/peers/dialed_connection.h"
 
 namespace synod::peers {

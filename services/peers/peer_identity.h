@@ -5,7 +5,7 @@
 
 #include <cstdint>
 
-#include "common/cluster_uuid.h"
+#include "common/base/cluster_uuid.h"
 
 namespace synod::peers {
 

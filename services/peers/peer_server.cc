@@ -9,8 +9,8 @@
 #include "common/grpc/message_reader.h"
 #include "common/grpc/service.h"
 #include "common/net/socket.h"
+#include "services/peers/codec/member_codec.h"
 #include "services/peers/hello.h"
-#include "services/peers/member_codec.h"
 
 namespace synod::peers {
 namespace {

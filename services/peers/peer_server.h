@@ -11,8 +11,8 @@
 #include <memory>
 
 #include "absl/status/statusor.h"
-#include "common/http/server_connection.h"
-#include "common/http/server_options.h"
+#include "common/http/server/server_connection.h"
+#include "common/http/server/server_options.h"
 #include "services/peers/peer_connection.h"
 #include "services/peers/peer_link.h"
 #include "services/peers/peer_transport.h"

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "services/peers/member_codec.h"
+#include "services/peers/codec/member_codec.h"
 
 namespace synod::peers {
 namespace {

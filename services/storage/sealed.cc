@@ -6,8 +6,8 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "common/bytes.h"
-#include "common/format.h"
+#include "common/base/bytes.h"
+#include "common/base/format.h"
 
 namespace synod::storage {
 namespace {

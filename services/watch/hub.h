@@ -24,11 +24,11 @@
 #include <cstdint>
 #include <vector>
 
-#include "common/fair_share.h"
+#include "common/base/fair_share.h"
 #include "services/kv/state_machine.h"
 #include "services/kv/types.h"
-#include "services/watch/cohort.h"
 #include "services/watch/watcher.h"
+#include "services/watch/watcher_group.h"
 
 namespace synod::watch {
 

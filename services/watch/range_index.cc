@@ -2,7 +2,7 @@
 
 #include <tuple>
 
-#include "common/check.h"
+#include "common/base/check.h"
 
 namespace synod::watch {
 namespace {

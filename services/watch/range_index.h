@@ -15,7 +15,7 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/strings/string_view.h"
-#include "common/random.h"
+#include "common/base/random.h"
 
 namespace synod::watch {
 

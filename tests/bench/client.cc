@@ -3,9 +3,9 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "common/grpc/grpc_text.h"
+#include "common/grpc/grpc_headers.h"
 #include "common/net/transport.h"
-#include "common/url/url.h"
+#include "common/net/url.h"
 
 namespace synod::bench {
 namespace {

@@ -8,10 +8,10 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "common/clock.h"
-#include "common/log/log.h"
+#include "common/base/clock.h"
+#include "common/log/logger.h"
 #include "common/net/socket.h"
-#include "tests/bench/processes.h"
+#include "tests/bench/cpu_time.h"
 #include "tests/bench/schedule.h"
 #include "tests/bench/worker.h"
 

@@ -12,7 +12,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
-#include "tests/bench/histogram.h"
+#include "tests/bench/report/histogram.h"
 #include "tests/bench/workload.h"
 
 namespace synod::bench {

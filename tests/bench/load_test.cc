@@ -11,9 +11,9 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "common/clock.h"
+#include "common/base/clock.h"
 #include "common/grpc/service.h"
-#include "common/http/server.h"
+#include "common/http/server/server.h"
 #include "common/net/socket.h"
 #include "etcd/kv.pb.h"
 #include "tests/bench/schedule.h"

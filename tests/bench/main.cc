@@ -13,8 +13,8 @@
 #include "absl/strings/str_split.h"
 #include "common/config/flags.h"
 #include "tests/bench/load.h"
-#include "tests/bench/plot.h"
-#include "tests/bench/report.h"
+#include "tests/bench/report/plot.h"
+#include "tests/bench/report/report.h"
 
 namespace synod::bench {
 namespace {

@@ -14,12 +14,12 @@
 #include <vector>
 
 #include "absl/time/time.h"
-#include "common/clock.h"
+#include "common/base/clock.h"
 #include "common/http/header_list.h"
 #include "common/net/event_loop.h"
 #include "common/tls/tls_context.h"
 #include "tests/bench/client.h"
-#include "tests/bench/histogram.h"
+#include "tests/bench/report/histogram.h"
 #include "tests/bench/schedule.h"
 #include "tests/bench/workload.h"
 

@@ -10,7 +10,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "common/random.h"
+#include "common/base/random.h"
 
 namespace synod::bench {
 

@@ -11,7 +11,7 @@ target_include_directories(synod_interop_proto SYSTEM PUBLIC ${CMAKE_CURRENT_BIN
 target_link_libraries(synod_interop_proto PUBLIC protobuf::libprotobuf)
 
 synod_test_library(clients_support
-  SOURCES clients.cc etcd_clusters.cc interop_servers.cc interop_service.cc random_commands.cc
+  SOURCES support/clients.cc support/etcd_clusters.cc support/interop_servers.cc support/interop_service.cc support/random_commands.cc
   DEPS synod::e2e_support synod::grpc_service synod_interop_proto)
 target_compile_definitions(synod_clients_support PRIVATE SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 

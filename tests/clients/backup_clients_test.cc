@@ -9,15 +9,15 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
-#include "common/random.h"
+#include "common/base/random.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
-#include "tests/clients/clients.h"
-#include "tests/e2e/client.h"
-#include "tests/e2e/cluster.h"
-#include "tests/e2e/etcd.h"
-#include "tests/support/process.h"
-#include "tests/support/temp_dir.h"
+#include "tests/clients/support/clients.h"
+#include "tests/e2e/support/client.h"
+#include "tests/e2e/support/cluster.h"
+#include "tests/e2e/support/etcd.h"
+#include "tests/support/process/process.h"
+#include "tests/support/process/temp_dir.h"
 
 namespace synod::clients {
 namespace {

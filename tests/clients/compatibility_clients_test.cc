@@ -13,11 +13,11 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "gtest/gtest.h"
-#include "tests/clients/clients.h"
-#include "tests/clients/random_commands.h"
-#include "tests/e2e/client.h"
-#include "tests/e2e/cluster.h"
-#include "tests/e2e/etcd.h"
+#include "tests/clients/support/clients.h"
+#include "tests/clients/support/random_commands.h"
+#include "tests/e2e/support/client.h"
+#include "tests/e2e/support/cluster.h"
+#include "tests/e2e/support/etcd.h"
 
 namespace synod::clients {
 namespace {

@@ -1,8 +1,8 @@
 // Clients that Debian packages.
 #include "gtest/gtest.h"
-#include "tests/clients/clients.h"
-#include "tests/clients/etcd_clusters.h"
-#include "tests/support/process.h"
+#include "tests/clients/support/clients.h"
+#include "tests/clients/support/etcd_clusters.h"
+#include "tests/support/process/process.h"
 
 namespace synod::clients {
 namespace {

@@ -12,12 +12,12 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_replace.h"
 #include "gtest/gtest.h"
-#include "tests/clients/clients.h"
-#include "tests/e2e/client.h"
-#include "tests/e2e/cluster.h"
-#include "tests/e2e/etcd.h"
-#include "tests/e2e/etcdctl.h"
-#include "tests/support/process.h"
+#include "tests/clients/support/clients.h"
+#include "tests/e2e/support/client.h"
+#include "tests/e2e/support/cluster.h"
+#include "tests/e2e/support/etcd.h"
+#include "tests/e2e/support/etcdctl.h"
+#include "tests/support/process/process.h"
 
 namespace synod::e2e {
 namespace {

@@ -9,10 +9,10 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "gtest/gtest.h"
-#include "tests/clients/clients.h"
-#include "tests/e2e/cluster.h"
-#include "tests/e2e/etcd.h"
-#include "tests/support/process.h"
+#include "tests/clients/support/clients.h"
+#include "tests/e2e/support/cluster.h"
+#include "tests/e2e/support/etcd.h"
+#include "tests/support/process/process.h"
 
 namespace synod::clients {
 namespace {

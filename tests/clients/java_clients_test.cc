@@ -1,9 +1,9 @@
 // Clients in Java.
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
-#include "tests/clients/clients.h"
-#include "tests/clients/etcd_clusters.h"
-#include "tests/clients/interop_servers.h"
+#include "tests/clients/support/clients.h"
+#include "tests/clients/support/etcd_clusters.h"
+#include "tests/clients/support/interop_servers.h"
 
 namespace synod::clients {
 namespace {

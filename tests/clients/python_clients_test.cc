@@ -1,9 +1,9 @@
 // Clients in Python.
 #include "gtest/gtest.h"
-#include "tests/clients/clients.h"
-#include "tests/clients/etcd_clusters.h"
-#include "tests/clients/interop_servers.h"
-#include "tests/support/tcp_ports.h"
+#include "tests/clients/support/clients.h"
+#include "tests/clients/support/etcd_clusters.h"
+#include "tests/clients/support/interop_servers.h"
+#include "tests/support/process/tcp_ports.h"
 
 namespace synod::clients {
 namespace {

@@ -1,7 +1,7 @@
 // Clients in Rust.
 #include "gtest/gtest.h"
-#include "tests/clients/clients.h"
-#include "tests/clients/etcd_clusters.h"
+#include "tests/clients/support/clients.h"
+#include "tests/clients/support/etcd_clusters.h"
 
 namespace synod::clients {
 namespace {

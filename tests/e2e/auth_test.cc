@@ -11,11 +11,11 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "gtest/gtest.h"
-#include "tests/e2e/cluster.h"
-#include "tests/e2e/etcd.h"
-#include "tests/e2e/etcdctl.h"
+#include "tests/e2e/support/cluster.h"
+#include "tests/e2e/support/etcd.h"
+#include "tests/e2e/support/etcdctl.h"
 #include "tests/support/await.h"
-#include "tests/support/process.h"
+#include "tests/support/process/process.h"
 
 namespace synod::e2e {
 namespace {

@@ -25,8 +25,8 @@
 #include "absl/time/clock.h"
 #include "common/grpc/message_reader.h"
 #include "gtest/gtest.h"
-#include "tests/e2e/client.h"
-#include "tests/e2e/cluster.h"
+#include "tests/e2e/support/client.h"
+#include "tests/e2e/support/cluster.h"
 #include "tests/support/await.h"
 #include "tests/support/http2/raw_peer.h"
 

@@ -7,9 +7,9 @@
 #include "absl/strings/str_cat.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
-#include "tests/e2e/cluster.h"
+#include "tests/e2e/support/cluster.h"
 #include "tests/support/await.h"
-#include "tests/support/tcp_ports.h"
+#include "tests/support/process/tcp_ports.h"
 
 namespace synod::e2e {
 namespace {

@@ -7,10 +7,10 @@
 
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
-#include "tests/e2e/client.h"
-#include "tests/e2e/cluster.h"
+#include "tests/e2e/support/client.h"
+#include "tests/e2e/support/cluster.h"
 #include "tests/support/await.h"
-#include "tests/support/wrong_value.h"
+#include "tests/support/corrupt_value.h"
 
 namespace synod::e2e {
 namespace {

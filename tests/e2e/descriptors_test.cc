@@ -9,12 +9,12 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "common/descriptor_budget.h"
+#include "common/base/descriptor_budget.h"
 #include "gtest/gtest.h"
-#include "tests/e2e/cluster.h"
+#include "tests/e2e/support/cluster.h"
 #include "tests/support/await.h"
-#include "tests/support/http_get.h"
-#include "tests/support/tcp_ports.h"
+#include "tests/support/process/http_get.h"
+#include "tests/support/process/tcp_ports.h"
 
 namespace synod::e2e {
 namespace {

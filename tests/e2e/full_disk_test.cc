@@ -13,12 +13,12 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "common/check.h"
+#include "common/base/check.h"
 #include "gtest/gtest.h"
-#include "tests/e2e/client.h"
-#include "tests/e2e/cluster.h"
+#include "tests/e2e/support/client.h"
+#include "tests/e2e/support/cluster.h"
 #include "tests/support/await.h"
-#include "tests/support/http_get.h"
+#include "tests/support/process/http_get.h"
 
 namespace synod::e2e {
 namespace {

@@ -9,11 +9,11 @@
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
 #include "gtest/gtest.h"
-#include "tests/e2e/client.h"
-#include "tests/e2e/cluster.h"
+#include "tests/e2e/support/client.h"
+#include "tests/e2e/support/cluster.h"
 #include "tests/support/await.h"
-#include "tests/support/process.h"
-#include "tests/support/temp_dir.h"
+#include "tests/support/process/process.h"
+#include "tests/support/process/temp_dir.h"
 
 namespace synod::e2e {
 namespace {

@@ -17,13 +17,13 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
-#include "common/check.h"
-#include "common/random.h"
+#include "common/base/check.h"
+#include "common/base/random.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
-#include "tests/e2e/client.h"
-#include "tests/e2e/cluster.h"
-#include "tests/e2e/write_load.h"
+#include "tests/e2e/support/client.h"
+#include "tests/e2e/support/cluster.h"
+#include "tests/e2e/support/write_load.h"
 #include "tests/support/await.h"
 
 namespace synod::e2e {

@@ -5,8 +5,8 @@
 
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
-#include "tests/e2e/cluster.h"
-#include "tests/support/http_get.h"
+#include "tests/e2e/support/cluster.h"
+#include "tests/support/process/http_get.h"
 
 namespace synod::e2e {
 namespace {

@@ -11,11 +11,11 @@
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "nlohmann/json.hpp"
-#include "tests/e2e/cluster.h"
+#include "tests/e2e/support/cluster.h"
 #include "tests/support/await.h"
-#include "tests/support/process.h"
-#include "tests/support/tcp_ports.h"
-#include "tests/support/temp_dir.h"
+#include "tests/support/process/process.h"
+#include "tests/support/process/tcp_ports.h"
+#include "tests/support/process/temp_dir.h"
 
 namespace synod::e2e {
 namespace {

@@ -10,11 +10,11 @@
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "synod/balancer/v1/admin.grpc.pb.h"
-#include "tests/e2e/client.h"
-#include "tests/e2e/cluster.h"
-#include "tests/e2e/read_load.h"
+#include "tests/e2e/support/client.h"
+#include "tests/e2e/support/cluster.h"
+#include "tests/e2e/support/read_load.h"
 #include "tests/support/await.h"
-#include "tests/support/temp_dir.h"
+#include "tests/support/process/temp_dir.h"
 
 namespace synod::e2e {
 namespace {

@@ -12,13 +12,13 @@
 #include "gmock/gmock.h"
 #include "grpc/reflection/v1/reflection.grpc.pb.h"
 #include "gtest/gtest.h"
-#include "tests/e2e/client.h"
-#include "tests/e2e/cluster.h"
-#include "tests/e2e/write_load.h"
+#include "tests/e2e/support/client.h"
+#include "tests/e2e/support/cluster.h"
+#include "tests/e2e/support/write_load.h"
 #include "tests/support/await.h"
-#include "tests/support/process.h"
-#include "tests/support/tcp_ports.h"
-#include "tests/support/temp_dir.h"
+#include "tests/support/process/process.h"
+#include "tests/support/process/tcp_ports.h"
+#include "tests/support/process/temp_dir.h"
 
 namespace synod::e2e {
 namespace {

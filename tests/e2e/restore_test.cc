@@ -3,9 +3,9 @@
 
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
-#include "tests/e2e/client.h"
-#include "tests/e2e/cluster.h"
-#include "tests/e2e/write_load.h"
+#include "tests/e2e/support/client.h"
+#include "tests/e2e/support/cluster.h"
+#include "tests/e2e/support/write_load.h"
 
 namespace synod::e2e {
 namespace {

@@ -5,9 +5,9 @@
 #include "absl/strings/str_cat.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
-#include "tests/e2e/local_cluster.h"
+#include "tests/e2e/support/local_cluster.h"
 #include "tests/support/await.h"
-#include "tests/support/process.h"
+#include "tests/support/process/process.h"
 
 namespace synod::e2e {
 namespace {

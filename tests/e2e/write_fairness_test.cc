@@ -11,8 +11,8 @@
 #include "absl/strings/str_format.h"
 #include "absl/time/clock.h"
 #include "gtest/gtest.h"
-#include "tests/e2e/client.h"
-#include "tests/e2e/cluster.h"
+#include "tests/e2e/support/client.h"
+#include "tests/e2e/support/cluster.h"
 
 namespace synod::e2e {
 namespace {

@@ -8,7 +8,7 @@ synod_library(fuzz_targets
     target.cc
     targets/addresses.cc
     targets/api_sequences.cc
-    targets/backend_answers.cc
+    targets/backend_responses.cc
     targets/backups.cc
     targets/cluster_views.cc
     targets/commands.cc

@@ -11,7 +11,7 @@
 #include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
-#include "common/check.h"
+#include "common/base/check.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/message_reader.h"
 #include "tests/fuzz/request_generator.h"

@@ -16,7 +16,7 @@
 #include "services/api/client_server.h"
 #include "services/kv/state_machine.h"
 #include "tests/support/http2/raw_peer.h"
-#include "tests/unit/api/test_node.h"
+#include "tests/unit/api/support/test_node.h"
 
 namespace synod::fuzz {
 

@@ -9,7 +9,7 @@
 #include <cerrno>
 #include <utility>
 
-#include "common/check.h"
+#include "common/base/check.h"
 
 namespace synod::fuzz {
 namespace {

@@ -14,7 +14,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
 #include "absl/strings/strip.h"
-#include "common/grpc/quiet.h"
+#include "common/grpc/library_logging.h"
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {

@@ -8,8 +8,8 @@
 #include <string>
 #include <vector>
 
-#include "common/grpc/quiet.h"
-#include "common/random.h"
+#include "common/base/random.h"
+#include "common/grpc/library_logging.h"
 #include "tests/fuzz/mutation.h"
 #include "tests/fuzz/target.h"
 

@@ -9,7 +9,7 @@
 
 #include <memory>
 
-#include "common/bytes.h"
+#include "common/base/bytes.h"
 
 namespace synod::fuzz {
 

@@ -3,12 +3,12 @@
 #include <memory>
 #include <string>
 
-#include "common/check.h"
+#include "common/base/check.h"
+#include "common/base/memory_budget.h"
 #include "common/etcd/methods.h"
-#include "common/grpc/json_gateway.h"
+#include "common/grpc/gateway/json_gateway.h"
 #include "common/grpc/service.h"
-#include "common/http/server_connection.h"
-#include "common/memory_budget.h"
+#include "common/http/server/server_connection.h"
 #include "tests/fuzz/connection.h"
 
 namespace synod::fuzz {

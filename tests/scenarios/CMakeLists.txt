@@ -1,21 +1,21 @@
 # Readable scripts of small clusters with recorded output, and what runs them (docs/testing.md).
-synod_library(scenario_words SOURCES words.cc DEPS synod::base synod::paxos absl::strings)
+synod_library(scenario_format SOURCES format.cc DEPS synod::base synod::paxos absl::strings)
 
 synod_library(scenarios
   SOURCES
-    arguments.cc
+    commands/arguments.cc
     cluster.cc
-    commands.cc
+    commands/commands.cc
     disk_damage.cc
-    fault_commands.cc
-    membership_commands.cc
+    commands/fault_commands.cc
+    commands/membership_commands.cc
     network.cc
     node.cc
     node_group.cc
     runner.cc
     script.cc
-    showing_commands.cc
-  DEPS synod::base synod::fault_env synod::paxos synod::group synod::scenario_words synod::storage)
+    commands/inspection_commands.cc
+  DEPS synod::base synod::fault_env synod::paxos synod::group synod::scenario_format synod::storage)
 target_compile_definitions(synod_scenarios PUBLIC
   SYNOD_SCENARIOS_DIR="${CMAKE_CURRENT_SOURCE_DIR}")
 

@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "tests/scenarios/words.h"
+#include "tests/scenarios/format.h"
 #include "tests/support/configuration_of.h"
 
 namespace synod::scenarios {

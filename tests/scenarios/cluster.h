@@ -9,7 +9,7 @@
 #include <memory>
 #include <vector>
 
-#include "common/ids.h"
+#include "common/base/ids.h"
 #include "tests/scenarios/network.h"
 #include "tests/scenarios/node.h"
 #include "tests/scenarios/transcript.h"

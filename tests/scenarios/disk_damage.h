@@ -4,9 +4,9 @@
 
 #include <string>
 
-#include "common/ids.h"
+#include "common/base/ids.h"
 #include "services/storage/log/record_codec.h"
-#include "tests/unit/storage/fault_env.h"
+#include "tests/unit/storage/support/fault_env.h"
 
 namespace synod::scenarios {
 

@@ -4,7 +4,7 @@
 #include <vector>
 
 #include "absl/strings/match.h"
-#include "tests/scenarios/commands.h"
+#include "tests/scenarios/commands/commands.h"
 #include "tests/scenarios/runner.h"
 
 namespace {

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <iterator>
 
-#include "tests/scenarios/words.h"
+#include "tests/scenarios/format.h"
 
 namespace synod::scenarios {
 

@@ -13,7 +13,7 @@
 #include <utility>
 #include <vector>
 
-#include "common/ids.h"
+#include "common/base/ids.h"
 #include "services/paxos/message.h"
 
 namespace synod::scenarios {

@@ -16,7 +16,7 @@
 #include <vector>
 
 #include "absl/types/span.h"
-#include "common/ids.h"
+#include "common/base/ids.h"
 #include "services/group/group.h"
 #include "services/paxos/replica.h"
 #include "services/storage/log/acceptor_log.h"
@@ -24,7 +24,7 @@
 #include "tests/scenarios/transcript.h"
 #include "tests/support/manual_clock.h"
 #include "tests/support/manual_workers.h"
-#include "tests/unit/storage/fault_env.h"
+#include "tests/unit/storage/support/fault_env.h"
 
 namespace synod::scenarios {
 

@@ -1,10 +1,10 @@
 // The part of Node that makes its group, and tells what that does.
 #include "absl/strings/str_cat.h"
-#include "common/check.h"
+#include "common/base/check.h"
+#include "tests/scenarios/format.h"
 #include "tests/scenarios/node.h"
-#include "tests/scenarios/words.h"
 #include "tests/support/forwarding_replica.h"
-#include "tests/support/unread.h"
+#include "tests/support/null_telemetry.h"
 
 namespace synod::scenarios {
 namespace {

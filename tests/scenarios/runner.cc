@@ -9,9 +9,9 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
-#include "tests/scenarios/arguments.h"
 #include "tests/scenarios/cluster.h"
-#include "tests/scenarios/commands.h"
+#include "tests/scenarios/commands/arguments.h"
+#include "tests/scenarios/commands/commands.h"
 
 namespace synod::scenarios {
 namespace {

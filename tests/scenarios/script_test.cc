@@ -9,7 +9,7 @@
 #include <iterator>
 #include <set>
 
-#include "tests/scenarios/commands.h"
+#include "tests/scenarios/commands/commands.h"
 #include "tests/scenarios/runner.h"
 
 namespace synod::scenarios {

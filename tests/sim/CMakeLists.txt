@@ -2,21 +2,21 @@
 synod_library(sim
   SOURCES
     run.cc sweep.cc
-    checks/census.cc checks/coverage.cc checks/kv_model.cc checks/request_id_model.cc checks/linearizer.cc checks/observer.cc
-    checks/shadow_acceptor.cc checks/spotter.cc checks/witness.cc
+    checks/liveness_oracle.cc checks/coverage.cc checks/kv_model.cc checks/request_id_model.cc checks/linearizer.cc checks/observer.cc
+    checks/shadow_acceptor.cc checks/coverage_tracker.cc checks/witness.cc
     clients/balancer.cc clients/balancer_calls.cc clients/barriers.cc clients/client.cc
     clients/deliver.cc clients/lease_holder.cc clients/watcher.cc
     faults/bug.cc faults/bug_table.cc faults/fault.cc faults/nemesis.cc faults/operator.cc
     faults/shrink.cc faults/swarm.cc
     node/core_bugs.cc node/node.cc node/node_bugs.cc node/node_requests.cc node/node_snapshot.cc
-    node/node_storage.cc node/node_watch.cc node/observed_core.cc node/snapshot_giver.cc
-    node/snapshot_taker.cc
+    node/node_storage.cc node/node_watch.cc node/observed_core.cc node/snapshot_sender.cc
+    node/snapshot_receiver.cc
     world/disk.cc world/disk_damage.cc world/event_loop.cc world/message_trace.cc world/network.cc
     world/process.cc world/trace.cc world/workers.cc world/world.cc
   DEPS synod::base synod::control_core synod::memory_engine synod::kv synod::paxos synod::group
     synod::candidates synod::storage synod::watch
     absl::any_invocable absl::synchronization
-  PRIVATE_DEPS PkgConfig::xxhash synod::peer_codec synod::scenario_words)
+  PRIVATE_DEPS PkgConfig::xxhash synod::peer_codec synod::scenario_format)
 # GCC 12 reports the inactive alternative of a moved std::variant as uninitialized.
 target_compile_options(synod_sim PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
 

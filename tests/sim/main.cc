@@ -19,7 +19,7 @@
 #include "tests/sim/faults/shrink.h"
 #include "tests/sim/run.h"
 #include "tests/sim/sweep.h"
-#include "tests/sim/world/say.h"
+#include "tests/sim/world/format.h"
 
 namespace {
 

@@ -7,10 +7,10 @@
 #include <utility>
 #include <vector>
 
-#include "tests/sim/checks/census.h"
-#include "tests/sim/checks/lease_book.h"
+#include "tests/sim/checks/coverage_tracker.h"
+#include "tests/sim/checks/lease_checker.h"
+#include "tests/sim/checks/liveness_oracle.h"
 #include "tests/sim/checks/observer.h"
-#include "tests/sim/checks/spotter.h"
 #include "tests/sim/checks/witness.h"
 #include "tests/sim/clients/balancer.h"
 #include "tests/sim/clients/barriers.h"
@@ -20,7 +20,7 @@
 #include "tests/sim/faults/nemesis.h"
 #include "tests/sim/faults/operator.h"
 #include "tests/sim/faults/swarm.h"
-#include "tests/sim/world/say.h"
+#include "tests/sim/world/format.h"
 
 namespace synod::sim {
 namespace {

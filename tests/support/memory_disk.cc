@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "common/bytes.h"
+#include "common/base/bytes.h"
 
 namespace synod::storage {
 namespace {

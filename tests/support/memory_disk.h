@@ -18,7 +18,7 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
-#include "services/storage/engine.h"
+#include "services/storage/engine/engine.h"
 #include "services/storage/env.h"
 #include "tests/support/memory_tree.h"
 

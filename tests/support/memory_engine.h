@@ -12,7 +12,7 @@
 #include <string>
 
 #include "absl/status/statusor.h"
-#include "services/storage/engine.h"
+#include "services/storage/engine/engine.h"
 #include "tests/support/memory_disk.h"
 
 namespace synod::storage {

@@ -7,8 +7,8 @@
 #include "absl/strings/escaping.h"
 #include "etcd/auth.pb.h"
 #include "services/api/auth/passwords.h"
-#include "services/api/error_table.h"
-#include "services/api/etcd_services.h"
+#include "services/api/core/error_table.h"
+#include "services/api/etcd/etcd_services.h"
 
 namespace synod::api {
 namespace {

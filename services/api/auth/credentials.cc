@@ -3,7 +3,7 @@
 #include <optional>
 
 #include "absl/strings/strip.h"
-#include "services/api/error_table.h"
+#include "services/api/core/error_table.h"
 
 namespace synod::api {
 

@@ -11,8 +11,8 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/api/auth/tokens.h"
-#include "services/kv/auth/rights.h"
-#include "services/kv/command.h"
+#include "services/kv/auth/auth_store.h"
+#include "services/kv/command/command.h"
 
 namespace synod::api {
 

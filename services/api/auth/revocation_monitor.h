@@ -13,7 +13,7 @@
 #include "common/net/event_loop.h"
 #include "services/api/auth/credentials.h"
 #include "services/api/backend.h"
-#include "services/kv/auth/rights.h"
+#include "services/kv/auth/auth_store.h"
 
 namespace synod::api {
 

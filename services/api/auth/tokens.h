@@ -19,10 +19,10 @@
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
-#include "common/clock.h"
+#include "common/base/clock.h"
 #include "services/api/auth/signing_key.h"
-#include "services/kv/auth/rights.h"
-#include "services/kv/command.h"
+#include "services/kv/auth/auth_store.h"
+#include "services/kv/command/command.h"
 
 namespace synod::api {
 

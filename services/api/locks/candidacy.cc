@@ -4,10 +4,10 @@
 #include <utility>
 #include <variant>
 
+#include "common/base/random.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/outcome.h"
-#include "common/random.h"
-#include "services/api/error_table.h"
+#include "services/api/core/error_table.h"
 
 namespace synod::api {
 namespace {

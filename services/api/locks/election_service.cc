@@ -5,9 +5,9 @@
 
 #include "etcd/election.pb.h"
 #include "etcd/watch.pb.h"
-#include "services/api/error_table.h"
-#include "services/api/etcd_codec.h"
-#include "services/api/etcd_services.h"
+#include "services/api/core/error_table.h"
+#include "services/api/etcd/etcd_codec.h"
+#include "services/api/etcd/etcd_services.h"
 #include "services/api/locks/candidacy.h"
 
 namespace synod::api {

@@ -1,10 +1,10 @@
 #include <utility>
 
 #include "etcd/lock.pb.h"
-#include "services/api/error_table.h"
-#include "services/api/etcd_services.h"
+#include "services/api/core/error_table.h"
+#include "services/api/etcd/etcd_services.h"
 #include "services/api/locks/candidacy.h"
-#include "services/kv/validate.h"
+#include "services/kv/command/validate.h"
 
 namespace synod::api {
 namespace {

@@ -2,9 +2,9 @@
 
 #include <utility>
 
-#include "common/check.h"
+#include "common/base/check.h"
 #include "common/etcd/outcome.h"
-#include "services/api/error_table.h"
+#include "services/api/core/error_table.h"
 #include "services/api/watch/watch_service.h"
 
 namespace synod::api {

@@ -12,7 +12,7 @@
 
 #include "absl/status/status.h"
 #include "common/net/event_loop.h"
-#include "services/api/call.h"
+#include "services/api/core/call.h"
 #include "services/watch/watcher.h"
 
 namespace synod::api {

@@ -5,10 +5,10 @@
 #include <optional>
 #include <utility>
 
-#include "common/http/server_connection.h"
-#include "services/api/call.h"
-#include "services/api/error_table.h"
-#include "services/peers/member_codec.h"
+#include "common/http/server/server_connection.h"
+#include "services/api/core/call.h"
+#include "services/api/core/error_table.h"
+#include "services/peers/codec/member_codec.h"
 
 namespace synod::api {
 namespace {

@@ -6,7 +6,7 @@
 #include <utility>
 #include <vector>
 
-#include "services/api/error_table.h"
+#include "services/api/core/error_table.h"
 
 namespace synod::api {
 namespace {

@@ -4,12 +4,12 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "common/base/utf8.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/message_reader.h"
 #include "common/grpc/slow_clients.h"
-#include "common/utf8.h"
-#include "services/api/error_table.h"
-#include "services/api/etcd_codec.h"
+#include "services/api/core/error_table.h"
+#include "services/api/etcd/etcd_codec.h"
 
 namespace synod::api {
 namespace {

@@ -19,13 +19,13 @@
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/types/span.h"
+#include "common/base/memory_budget.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/server_call.h"
-#include "common/memory_budget.h"
 #include "etcd/watch.pb.h"
-#include "services/api/admitted_call.h"
-#include "services/api/call.h"
-#include "services/kv/changes.h"
+#include "services/api/core/admitted_call.h"
+#include "services/api/core/call.h"
+#include "services/kv/read/changes.h"
 #include "services/watch/watcher.h"
 
 namespace synod::api {

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "services/kv/command.h"
+#include "services/kv/command/command.h"
 
 namespace synod::group {
 namespace {

@@ -1,5 +1,5 @@
 // Compacts the history by itself, as etcd does: what is older than a time, or than so many
-// revisions. A duty of the leader (leader_duties.h); but every member remembers how far the store
+// revisions. A duty of the leader (leader_tasks.h); but every member remembers how far the store
 // had come, so that the next leader goes on where this one stops.
 //
 // Source: etcd, server/etcdserver/api/v3compactor.

@@ -14,8 +14,8 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "services/kv/auth/rights.h"
-#include "services/kv/command.h"
+#include "services/kv/auth/auth_store.h"
+#include "services/kv/command/command.h"
 #include "services/kv/key_range.h"
 #include "services/kv/types.h"
 

@@ -8,8 +8,8 @@
 #include <optional>
 
 #include "absl/status/statusor.h"
-#include "services/kv/auth/rights.h"
-#include "services/kv/command.h"
+#include "services/kv/auth/auth_store.h"
+#include "services/kv/command/command.h"
 #include "services/kv/mvcc/versions.h"
 #include "services/kv/types.h"
 

@@ -13,8 +13,8 @@
 
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
+#include "services/kv/command/field_codec.h"
 #include "services/kv/dedup/request_id.h"
-#include "services/kv/field_codec.h"
 #include "services/kv/mvcc/versions.h"
 #include "services/kv/types.h"
 

@@ -3,8 +3,8 @@
 #include <variant>
 
 #include "absl/strings/numbers.h"
-#include "common/sha256.h"
-#include "services/kv/command.h"
+#include "common/base/sha256.h"
+#include "services/kv/command/command.h"
 
 namespace synod::kv {
 namespace {

@@ -5,8 +5,8 @@
 #include <utility>
 #include <variant>
 
-#include "services/kv/command.h"
-#include "services/kv/field_codec.h"
+#include "services/kv/command/command.h"
+#include "services/kv/command/field_codec.h"
 
 namespace synod::kv {
 namespace {

@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "common/bytes.h"
+#include "common/base/bytes.h"
 
 namespace synod::kv {
 

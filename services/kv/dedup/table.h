@@ -36,7 +36,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "services/kv/command.h"
+#include "services/kv/command/command.h"
 #include "services/kv/dedup/large_responses.h"
 #include "services/kv/dedup/records.h"
 #include "services/kv/mvcc/format.h"

@@ -1,7 +1,7 @@
 #include "services/kv/mvcc/format.h"
 
 #include "absl/strings/str_cat.h"
-#include "common/bytes.h"
+#include "common/base/bytes.h"
 
 namespace synod::kv {
 namespace {

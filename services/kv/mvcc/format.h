@@ -7,7 +7,7 @@
 //   kValues   position, key            -> a large value, where a put wrote it
 //   kMeta     "kv.format", "kv.state"  -> format number; applied slot, revision, compaction floor
 //             "kv.alarms"              -> the alarms; absent when there never was one
-//             "kv.rights"              -> users and roles (rights.h); likewise
+//             "kv.rights"              -> users and roles (auth_store.h); likewise
 //             "kv.bucket." key         -> the keys from this one on (buckets.h)
 //             "kv.replaced." position, position, key
 //                                      -> from when on no newer state needs a large value, which
@@ -18,9 +18,9 @@
 //             "kv.dedup." ...          -> the deduplication table (dedup/records.h)
 //             "kv.configurations"      -> who the members are (StateMachine::configurations)
 //
-// Numbers in values are little-endian (common/bytes.h); positions in keys are big-endian, so that
-// bytewise order is numeric order. Decoders never read outside their input and return false for
-// bytes that no encoder wrote; what they return points into the input.
+// Numbers in values are little-endian (common/base/bytes.h); positions in keys are big-endian, so
+// that bytewise order is numeric order. Decoders never read outside their input and return false
+// for bytes that no encoder wrote; what they return points into the input.
 #ifndef SYNOD_SERVICES_KV_MVCC_FORMAT_H_
 #define SYNOD_SERVICES_KV_MVCC_FORMAT_H_
 
@@ -31,8 +31,8 @@
 #include <vector>
 
 #include "absl/strings/string_view.h"
-#include "common/ids.h"
-#include "services/kv/position.h"
+#include "common/base/ids.h"
+#include "services/kv/mvcc/position.h"
 #include "services/kv/types.h"
 
 namespace synod::kv {

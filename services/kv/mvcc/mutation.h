@@ -13,7 +13,7 @@
 #include "absl/status/statusor.h"
 #include "absl/types/span.h"
 #include "services/kv/mvcc/write_set.h"
-#include "services/kv/range.h"
+#include "services/kv/read/range.h"
 #include "services/kv/types.h"
 
 namespace synod::kv {

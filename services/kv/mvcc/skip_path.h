@@ -18,7 +18,7 @@
 
 #include "absl/container/inlined_vector.h"
 #include "absl/strings/string_view.h"
-#include "services/kv/position.h"
+#include "services/kv/mvcc/position.h"
 
 namespace synod::kv {
 

@@ -14,7 +14,7 @@
 #include "absl/status/statusor.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/write_set.h"
-#include "services/storage/engine.h"
+#include "services/storage/engine/engine.h"
 
 namespace synod::kv {
 

@@ -7,7 +7,7 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
-#include "common/bytes.h"
+#include "common/base/bytes.h"
 
 namespace synod::kv {
 namespace {

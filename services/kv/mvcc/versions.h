@@ -18,12 +18,12 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "services/kv/allowance.h"
 #include "services/kv/key_range.h"
 #include "services/kv/mvcc/buckets.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/version_cache.h"
-#include "services/storage/engine.h"
+#include "services/kv/read/request_budget.h"
+#include "services/storage/engine/engine.h"
 
 namespace synod::kv {
 

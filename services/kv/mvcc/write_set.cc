@@ -4,7 +4,7 @@
 #include <memory>
 #include <utility>
 
-#include "common/bytes.h"
+#include "common/base/bytes.h"
 
 namespace synod::kv {
 

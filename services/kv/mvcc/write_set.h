@@ -15,7 +15,7 @@
 #include "services/kv/mvcc/pending_records.h"
 #include "services/kv/mvcc/version_cache.h"
 #include "services/kv/mvcc/versions.h"
-#include "services/storage/engine.h"
+#include "services/storage/engine/engine.h"
 
 namespace synod::kv {
 

@@ -13,8 +13,8 @@
 #include "absl/synchronization/mutex.h"
 #include "services/storage/log/log_recovery.h"
 #include "services/storage/log/record_codec.h"
-#include "services/storage/log/segment.h"
-#include "services/storage/log/segment_pool.h"
+#include "services/storage/log/segment/segment.h"
+#include "services/storage/log/segment/segment_pool.h"
 #include "services/storage/log/slot_index.h"
 
 namespace synod::storage {

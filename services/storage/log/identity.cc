@@ -12,7 +12,7 @@
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
-#include "common/format.h"
+#include "common/base/format.h"
 #include "services/storage/durable_file.h"
 #include "services/storage/log/log_files.h"
 

@@ -7,7 +7,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/storage/log/log_files.h"
-#include "services/storage/log/segment_recovery.h"
+#include "services/storage/log/segment/segment_recovery.h"
 
 namespace synod::storage {
 namespace {

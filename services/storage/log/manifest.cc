@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "common/bytes.h"
+#include "common/base/bytes.h"
 #include "services/storage/log/log_files.h"
 #include "services/storage/sealed.h"
 

@@ -19,7 +19,7 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "common/ids.h"
+#include "common/base/ids.h"
 #include "services/paxos/ballot.h"
 #include "services/storage/env.h"
 #include "services/storage/log/identity.h"

@@ -5,8 +5,8 @@
 #include <initializer_list>
 #include <limits>
 
-#include "common/bytes.h"
-#include "common/check.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
 #include "services/storage/sealed.h"
 
 namespace synod::storage {

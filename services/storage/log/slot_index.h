@@ -17,7 +17,7 @@
 
 #include "absl/container/btree_map.h"
 #include "absl/container/btree_set.h"
-#include "common/ids.h"
+#include "common/base/ids.h"
 #include "services/paxos/message.h"
 #include "services/storage/log/record_codec.h"
 

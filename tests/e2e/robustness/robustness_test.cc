@@ -21,15 +21,15 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/time/clock.h"
-#include "common/check.h"
-#include "common/random.h"
+#include "common/base/check.h"
+#include "common/base/random.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
-#include "tests/e2e/cluster.h"
 #include "tests/e2e/robustness/checks.h"
 #include "tests/e2e/robustness/workload.h"
+#include "tests/e2e/support/cluster.h"
 #include "tests/support/await.h"
-#include "tests/support/tcp_ports.h"
+#include "tests/support/process/tcp_ports.h"
 
 namespace synod::e2e {
 namespace {

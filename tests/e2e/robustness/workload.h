@@ -14,9 +14,9 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
-#include "common/random.h"
-#include "tests/e2e/client.h"
+#include "common/base/random.h"
 #include "tests/e2e/robustness/history.h"
+#include "tests/e2e/support/client.h"
 
 namespace synod::e2e {
 

@@ -2,8 +2,8 @@
 // in a way that is accepted again and means the same.
 #include "absl/strings/str_cat.h"
 #include "balancer/control/settings.h"
-#include "common/check.h"
-#include "common/url/url.h"
+#include "common/base/check.h"
+#include "common/net/url.h"
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {

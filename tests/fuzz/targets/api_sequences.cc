@@ -24,9 +24,9 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "common/bytes.h"
-#include "common/check.h"
-#include "common/random.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
+#include "common/base/random.h"
 #include "etcd/auth.pb.h"
 #include "etcd/watch.pb.h"
 #include "tests/fuzz/api_client.h"

@@ -2,14 +2,14 @@
 // store that can be read from end to end.
 #include <memory>
 
-#include "common/check.h"
+#include "common/base/check.h"
 #include "services/backup/backup_file.h"
 #include "services/backup/bolt_writer.h"
 #include "services/backup/etcd_store.h"
 #include "services/kv/state_machine.h"
 #include "tests/fuzz/target.h"
 #include "tests/support/memory_engine.h"
-#include "tests/unit/backup/file_text.h"
+#include "tests/unit/backup/in_memory_file.h"
 
 namespace synod::fuzz {
 namespace {

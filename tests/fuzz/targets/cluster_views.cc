@@ -5,11 +5,11 @@
 #include <array>
 #include <memory>
 
-#include "balancer/control/from_node.h"
-#include "balancer/control/state.h"
-#include "balancer/control/view_keeper.h"
+#include "balancer/control/admin/state.h"
+#include "balancer/control/from_proto.h"
+#include "balancer/control/view_updater.h"
 #include "balancer/policies/router.h"
-#include "common/check.h"
+#include "common/base/check.h"
 #include "synod/balancer/v1/admin.pb.h"
 #include "synod/cluster/v1/cluster.pb.h"
 #include "tests/fuzz/target.h"

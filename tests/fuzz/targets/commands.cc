@@ -1,7 +1,7 @@
 // The bytes of a command, as they stand in the log and come from peers. Every node must read them
 // alike: what is accepted is written again as bytes that mean the same.
-#include "common/check.h"
-#include "services/kv/command.h"
+#include "common/base/check.h"
+#include "services/kv/command/command.h"
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {

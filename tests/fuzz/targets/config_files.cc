@@ -9,7 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
-#include "common/check.h"
+#include "common/base/check.h"
 #include "common/config/flags.h"
 #include "tests/fuzz/target.h"
 

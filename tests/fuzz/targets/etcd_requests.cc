@@ -2,14 +2,14 @@
 // checks there must be a command that every node can read, and can apply.
 #include <variant>
 
-#include "common/check.h"
+#include "common/base/check.h"
 #include "etcd/kv.pb.h"
-#include "services/api/etcd_codec.h"
-#include "services/kv/apply_cost.h"
-#include "services/kv/command.h"
-#include "services/kv/validate.h"
+#include "services/api/etcd/etcd_codec.h"
+#include "services/kv/command/apply_cost.h"
+#include "services/kv/command/command.h"
+#include "services/kv/command/validate.h"
 #include "tests/fuzz/target.h"
-#include "tests/unit/kv/store.h"
+#include "tests/unit/kv/support/store.h"
 
 namespace synod::fuzz {
 namespace {

@@ -1,10 +1,11 @@
 // gRPC's own headers: timeouts, statuses, and messages on their way out.
+#include "common/grpc/grpc_headers.h"
+
 #include <algorithm>
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/string_view.h"
-#include "common/check.h"
-#include "common/grpc/grpc_text.h"
+#include "common/base/check.h"
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {

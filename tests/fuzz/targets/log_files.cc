@@ -6,13 +6,13 @@
 
 #include <array>
 
-#include "common/check.h"
+#include "common/base/check.h"
 #include "services/storage/log/identity.h"
 #include "services/storage/log/manifest.h"
 #include "services/storage/sealed.h"
-#include "services/storage/state_directories.h"
+#include "services/storage/snapshot/state_directories.h"
 #include "tests/fuzz/target.h"
-#include "tests/unit/storage/fault_env.h"
+#include "tests/unit/storage/support/fault_env.h"
 
 namespace synod::fuzz {
 namespace {

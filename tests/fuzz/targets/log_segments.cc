@@ -3,9 +3,9 @@
 #include <algorithm>
 #include <optional>
 
-#include "common/bytes.h"
-#include "common/check.h"
-#include "services/storage/log/segment_scan.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
+#include "services/storage/log/segment/segment_scan.h"
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {

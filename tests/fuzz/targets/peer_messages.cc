@@ -1,8 +1,8 @@
 // A Paxos message from another node. What the decoder accepts is written again as a message that it
 // accepts, and that says the same.
-#include "common/check.h"
-#include "services/peers/member_codec.h"
-#include "services/peers/peer_codec.h"
+#include "common/base/check.h"
+#include "services/peers/codec/member_codec.h"
+#include "services/peers/codec/peer_codec.h"
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {

@@ -3,12 +3,12 @@
 #include <xxhash.h>
 
 #include "absl/strings/match.h"
-#include "common/bytes.h"
-#include "common/check.h"
+#include "common/base/bytes.h"
+#include "common/base/check.h"
 #include "services/storage/sealed.h"
-#include "services/storage/snapshot_download.h"
+#include "services/storage/snapshot/snapshot_download.h"
 #include "tests/fuzz/target.h"
-#include "tests/unit/storage/fault_env.h"
+#include "tests/unit/storage/support/fault_env.h"
 
 namespace synod::fuzz {
 namespace {

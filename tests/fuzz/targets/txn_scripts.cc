@@ -5,9 +5,9 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_cat.h"
-#include "common/check.h"
+#include "common/base/check.h"
 #include "etcd/kv.pb.h"
-#include "services/ctl/txn_script.h"
+#include "services/ctl/commands/txn_script.h"
 #include "tests/fuzz/target.h"
 
 namespace synod::fuzz {

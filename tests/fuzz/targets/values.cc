@@ -1,5 +1,5 @@
 // What a slot of the log chooses, and the configurations of members in it and in the state.
-#include "common/check.h"
+#include "common/base/check.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/value.h"
 #include "tests/fuzz/target.h"

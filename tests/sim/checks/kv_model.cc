@@ -4,7 +4,7 @@
 #include <utility>
 #include <variant>
 
-#include "common/bytes.h"
+#include "common/base/bytes.h"
 #include "tests/sim/world/trace.h"
 
 namespace synod::sim {

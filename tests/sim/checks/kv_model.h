@@ -15,8 +15,8 @@
 #include <utility>
 #include <vector>
 
-#include "common/ids.h"
-#include "services/kv/command.h"
+#include "common/base/ids.h"
+#include "services/kv/command/command.h"
 #include "services/kv/types.h"
 #include "tests/sim/checks/request_id_model.h"
 

@@ -7,9 +7,9 @@
 #include <set>
 #include <utility>
 
-#include "services/kv/command.h"
+#include "services/kv/command/command.h"
 #include "tests/sim/checks/kv_model.h"
-#include "tests/sim/world/say.h"
+#include "tests/sim/world/format.h"
 
 namespace synod::sim {
 namespace {

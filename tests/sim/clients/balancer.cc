@@ -5,8 +5,8 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/strip.h"
-#include "balancer/control/follower.h"
-#include "tests/sim/world/say.h"
+#include "balancer/control/backend_monitor.h"
+#include "tests/sim/world/format.h"
 
 namespace synod::sim {
 namespace {
@@ -31,7 +31,7 @@ balancer::DesiredState DesiredStateOf(const BalancerOptions& options) {
   return desired;
 }
 
-// As view_service.cc and status_board.cc make it.
+// As view_service.cc and status_cache.cc make it.
 balancer::NodeView ViewOf(const Node& node) {
   const paxos::ReplicaStatus status = *node.Status();
   balancer::NodeView view;

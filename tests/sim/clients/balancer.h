@@ -16,10 +16,10 @@
 #include <utility>
 #include <vector>
 
-#include "balancer/control/view_keeper.h"
-#include "balancer/policies/replay.h"
+#include "balancer/control/view_updater.h"
+#include "balancer/policies/retry.h"
 #include "balancer/policies/router.h"
-#include "common/random.h"
+#include "common/base/random.h"
 #include "tests/sim/clients/deliver.h"
 #include "tests/sim/faults/bug.h"
 #include "tests/sim/node/node.h"

@@ -2,10 +2,10 @@
 #include <algorithm>
 #include <utility>
 
-#include "balancer/control/follower.h"
+#include "balancer/control/backend_monitor.h"
 #include "common/etcd/methods.h"
 #include "tests/sim/clients/balancer.h"
-#include "tests/sim/world/say.h"
+#include "tests/sim/world/format.h"
 
 namespace synod::sim {
 namespace {

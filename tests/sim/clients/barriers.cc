@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "tests/sim/world/say.h"
+#include "tests/sim/world/format.h"
 
 namespace synod::sim {
 namespace {

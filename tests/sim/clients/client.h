@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "common/random.h"
+#include "common/base/random.h"
 #include "tests/sim/clients/balancer.h"
 #include "tests/sim/clients/deliver.h"
 #include "tests/sim/clients/history.h"

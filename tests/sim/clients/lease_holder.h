@@ -9,8 +9,8 @@
 #include <memory>
 #include <vector>
 
-#include "common/random.h"
-#include "tests/sim/checks/lease_book.h"
+#include "common/base/random.h"
+#include "tests/sim/checks/lease_checker.h"
 #include "tests/sim/clients/history.h"
 #include "tests/sim/node/node.h"
 #include "tests/sim/world/world.h"

@@ -4,10 +4,10 @@
 #include <utility>
 
 #include "absl/strings/str_join.h"
-#include "services/kv/command.h"
+#include "services/kv/command/command.h"
 #include "tests/sim/checks/kv_model.h"
 #include "tests/sim/clients/change_text.h"
-#include "tests/sim/world/say.h"
+#include "tests/sim/world/format.h"
 
 namespace synod::sim {
 namespace {

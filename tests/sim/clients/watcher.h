@@ -14,7 +14,7 @@
 #include <string>
 #include <vector>
 
-#include "common/random.h"
+#include "common/base/random.h"
 #include "services/kv/types.h"
 #include "services/paxos/value.h"
 #include "services/watch/watcher.h"

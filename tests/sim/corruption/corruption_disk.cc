@@ -3,7 +3,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "common/check.h"
+#include "common/base/check.h"
 #include "tests/scenarios/disk_damage.h"
 #include "tests/scenarios/node.h"
 #include "tests/sim/corruption/corruption_matrix.h"

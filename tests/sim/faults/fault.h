@@ -13,8 +13,8 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
-#include "common/ids.h"
-#include "common/random.h"
+#include "common/base/ids.h"
+#include "common/base/random.h"
 
 namespace synod::sim {
 

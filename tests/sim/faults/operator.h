@@ -8,7 +8,7 @@
 #include <memory>
 #include <vector>
 
-#include "common/random.h"
+#include "common/base/random.h"
 #include "services/paxos/configuration.h"
 #include "tests/sim/checks/observer.h"
 #include "tests/sim/node/node.h"

@@ -10,7 +10,7 @@
 #include <cstdio>
 
 #include "absl/strings/str_split.h"
-#include "common/check.h"
+#include "common/base/check.h"
 
 namespace synod::sim {
 namespace {

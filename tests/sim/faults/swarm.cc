@@ -4,7 +4,7 @@
 #include <array>
 
 #include "balancer/policies/policy.h"
-#include "tests/sim/world/say.h"
+#include "tests/sim/world/format.h"
 
 namespace synod::sim {
 namespace {

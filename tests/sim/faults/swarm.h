@@ -8,7 +8,7 @@
 #include <optional>
 #include <string>
 
-#include "common/random.h"
+#include "common/base/random.h"
 #include "tests/sim/clients/balancer.h"
 #include "tests/sim/clients/client.h"
 #include "tests/sim/faults/fault.h"

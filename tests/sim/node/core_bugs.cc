@@ -3,7 +3,7 @@
 #include <utility>
 #include <variant>
 
-#include "services/kv/command.h"
+#include "services/kv/command/command.h"
 #include "tests/sim/node/node_storage.h"
 #include "tests/sim/node/observed_core.h"
 

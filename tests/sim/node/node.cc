@@ -3,10 +3,10 @@
 #include <algorithm>
 #include <utility>
 
-#include "tests/scenarios/words.h"
+#include "tests/scenarios/format.h"
 #include "tests/sim/checks/kv_model.h"
-#include "tests/sim/world/say.h"
-#include "tests/support/unread.h"
+#include "tests/sim/world/format.h"
+#include "tests/support/null_telemetry.h"
 
 namespace synod::sim {
 

@@ -1,7 +1,7 @@
 // The part of Node that clients talk to.
 #include <utility>
 
-#include "services/kv/command.h"
+#include "services/kv/command/command.h"
 #include "tests/sim/node/node.h"
 
 namespace synod::sim {

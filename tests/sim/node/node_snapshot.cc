@@ -7,7 +7,7 @@
 
 #include "absl/strings/match.h"
 #include "tests/sim/node/node.h"
-#include "tests/sim/world/say.h"
+#include "tests/sim/world/format.h"
 
 namespace synod::sim {
 namespace {
@@ -97,7 +97,7 @@ void Node::Fetch(const paxos::SnapshotFetch& fetch) {
 
 void Node::StartFetch(const paxos::SnapshotFetch& fetch) {
   // A snapshot from before this node was a member would tell it that it is none: a process that
-  // joins asks first (services/node/joining.h).
+  // joins asks first (services/node/bootstrap.h).
   const std::optional<Slot> since = observer_.MemberSince(id());
   if (!since) return EndFetch({});
   Slot at_least = std::max(fetch.at_least, *since);

@@ -11,13 +11,13 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "common/ids.h"
-#include "common/random.h"
-#include "services/group/applied_state.h"
+#include "common/base/ids.h"
+#include "common/base/random.h"
+#include "services/group/apply/applied_state.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/record.h"
 #include "services/storage/log/acceptor_log.h"
-#include "services/storage/state_directories.h"
+#include "services/storage/snapshot/state_directories.h"
 #include "tests/sim/node/observed_log.h"
 #include "tests/sim/node/observed_machine.h"
 #include "tests/sim/world/disk.h"

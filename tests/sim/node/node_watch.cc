@@ -2,7 +2,7 @@
 #include <string>
 #include <utility>
 
-#include "services/kv/changes.h"
+#include "services/kv/read/changes.h"
 #include "tests/sim/clients/change_text.h"
 #include "tests/sim/node/node.h"
 

@@ -9,11 +9,11 @@
 #include <utility>
 #include <vector>
 
-#include "common/random.h"
+#include "common/base/random.h"
 #include "services/paxos/replica.h"
 #include "services/storage/log/acceptor_log.h"
+#include "tests/sim/checks/coverage_tracker.h"
 #include "tests/sim/checks/observer.h"
-#include "tests/sim/checks/spotter.h"
 #include "tests/sim/faults/bug.h"
 #include "tests/sim/world/world.h"
 #include "tests/support/forwarding_replica.h"

@@ -9,8 +9,8 @@
 #include <variant>
 
 #include "absl/status/status.h"
-#include "common/ids.h"
-#include "services/group/snapshot_source.h"
+#include "common/base/ids.h"
+#include "services/group/snapshot/snapshot_source.h"
 
 namespace synod::sim {
 

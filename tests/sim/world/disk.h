@@ -22,7 +22,7 @@
 #include <utility>
 #include <vector>
 
-#include "common/random.h"
+#include "common/base/random.h"
 #include "services/storage/env.h"
 #include "tests/sim/checks/coverage.h"
 

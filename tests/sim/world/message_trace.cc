@@ -3,8 +3,8 @@
 #include <string>
 #include <variant>
 
-#include "tests/scenarios/words.h"
-#include "tests/sim/world/say.h"
+#include "tests/scenarios/format.h"
+#include "tests/sim/world/format.h"
 
 namespace synod::sim {
 namespace {

@@ -7,10 +7,10 @@
 #include <cstddef>
 #include <utility>
 
-#include "common/check.h"
-#include "services/peers/peer_codec.h"
+#include "common/base/check.h"
+#include "services/peers/codec/peer_codec.h"
+#include "tests/sim/world/format.h"
 #include "tests/sim/world/message_trace.h"
-#include "tests/sim/world/say.h"
 
 namespace synod::sim {
 namespace {

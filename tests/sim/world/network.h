@@ -11,8 +11,8 @@
 #include <string>
 #include <vector>
 
-#include "common/ids.h"
-#include "common/random.h"
+#include "common/base/ids.h"
+#include "common/base/random.h"
 #include "services/paxos/message.h"
 #include "tests/sim/world/world.h"
 

@@ -8,8 +8,8 @@
 #include <utility>
 
 #include "absl/strings/string_view.h"
-#include "common/ids.h"
-#include "common/random.h"
+#include "common/base/ids.h"
+#include "common/base/random.h"
 #include "tests/sim/checks/coverage.h"
 #include "tests/sim/world/event_loop.h"
 #include "tests/sim/world/trace.h"

@@ -11,7 +11,7 @@
 #include "etcd/kv.grpc.pb.h"
 #include "etcd/maintenance.grpc.pb.h"
 #include "tests/support/await.h"
-#include "tests/unit/api/served_kv.h"
+#include "tests/unit/api/support/served_kv.h"
 
 namespace synod::api {
 namespace {

@@ -1,5 +1,5 @@
 // What all unary calls have in common: failures, deadlines, metadata, cancelling, counting.
-#include "services/api/call.h"
+#include "services/api/core/call.h"
 
 #include <gtest/gtest.h>
 
@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "etcd/kv.grpc.pb.h"
-#include "tests/unit/api/served_kv.h"
+#include "tests/unit/api/support/served_kv.h"
 
 namespace synod::api {
 namespace {

@@ -8,7 +8,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/api/watch/watch_stream.h"
-#include "tests/unit/api/test_node.h"
+#include "tests/unit/api/support/test_node.h"
 
 namespace synod::api {
 namespace {

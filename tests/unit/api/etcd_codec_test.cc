@@ -1,5 +1,5 @@
 // What is encoded by hand reads back as if protobuf had written it.
-#include "services/api/etcd_codec.h"
+#include "services/api/etcd/etcd_codec.h"
 
 #include <gtest/gtest.h>
 

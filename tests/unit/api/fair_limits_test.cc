@@ -12,7 +12,7 @@
 #include "etcd/kv.pb.h"
 #include "etcd/lock.pb.h"
 #include "etcd/watch.pb.h"
-#include "tests/unit/api/auth_fixture.h"
+#include "tests/unit/api/support/auth_fixture.h"
 
 namespace synod::api {
 namespace {

@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "etcd/kv.pb.h"
-#include "tests/unit/api/auth_fixture.h"
+#include "tests/unit/api/support/auth_fixture.h"
 
 namespace synod::api {
 namespace {

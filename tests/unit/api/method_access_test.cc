@@ -18,7 +18,7 @@
 #include "grpc/health/v1/health.pb.h"
 #include "grpc/reflection/v1/reflection.pb.h"
 #include "synod/cluster/v1/cluster.pb.h"
-#include "tests/unit/api/auth_fixture.h"
+#include "tests/unit/api/support/auth_fixture.h"
 
 namespace synod::api {
 namespace {

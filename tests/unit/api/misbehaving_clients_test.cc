@@ -17,11 +17,11 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/grpc/message_reader.h"
-#include "common/log/log.h"
+#include "common/log/logger.h"
 #include "etcd/kv.pb.h"
 #include "tests/support/http2/frame_bytes.h"
 #include "tests/support/http2/raw_peer.h"
-#include "tests/unit/api/served_node.h"
+#include "tests/unit/api/support/served_node.h"
 
 namespace synod::api {
 namespace {

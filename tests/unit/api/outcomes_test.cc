@@ -10,7 +10,7 @@
 #include "common/etcd/methods.h"
 #include "etcd/lock.pb.h"
 #include "tests/support/http2/raw_peer.h"
-#include "tests/unit/api/served_node.h"
+#include "tests/unit/api/support/served_node.h"
 
 namespace synod::api {
 namespace {

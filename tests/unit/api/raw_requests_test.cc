@@ -6,7 +6,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "tests/support/http2/raw_peer.h"
-#include "tests/unit/api/served_kv.h"
+#include "tests/unit/api/support/served_kv.h"
 
 namespace synod::api {
 namespace {

@@ -1,10 +1,10 @@
-#include "services/api/read_gate.h"
+#include "services/api/core/read_gate.h"
 
 #include <gtest/gtest.h>
 
-#include "common/clock.h"
+#include "common/base/clock.h"
 #include "common/net/event_loop.h"
-#include "tests/unit/api/test_node.h"
+#include "tests/unit/api/support/test_node.h"
 
 namespace synod::api {
 namespace {

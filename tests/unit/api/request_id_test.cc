@@ -8,7 +8,7 @@
 #include "etcd/auth.grpc.pb.h"
 #include "etcd/lease.grpc.pb.h"
 #include "services/api/auth/passwords.h"
-#include "tests/unit/api/served_kv.h"
+#include "tests/unit/api/support/served_kv.h"
 
 namespace synod::api {
 namespace {

@@ -10,7 +10,7 @@
 #include "etcd/lock.pb.h"
 #include "etcd/watch.pb.h"
 #include "tests/support/await.h"
-#include "tests/unit/api/auth_fixture.h"
+#include "tests/unit/api/support/auth_fixture.h"
 
 namespace synod::api {
 namespace {

@@ -13,7 +13,7 @@
 #include "absl/strings/str_cat.h"
 #include "services/api/auth/passwords.h"
 #include "tests/support/manual_clock.h"
-#include "tests/support/temp_dir.h"
+#include "tests/support/process/temp_dir.h"
 
 namespace synod::api {
 namespace {

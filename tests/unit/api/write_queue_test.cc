@@ -1,11 +1,11 @@
-#include "services/api/write_queue.h"
+#include "services/api/core/write_queue.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include <vector>
 
-#include "services/kv/apply_cost.h"
+#include "services/kv/command/apply_cost.h"
 
 namespace synod::api {
 namespace {

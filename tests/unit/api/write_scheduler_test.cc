@@ -1,10 +1,10 @@
-#include "services/api/write_scheduler.h"
+#include "services/api/core/write_scheduler.h"
 
 #include <gtest/gtest.h>
 
 #include "absl/synchronization/notification.h"
-#include "services/kv/apply_cost.h"
-#include "tests/unit/api/test_node.h"
+#include "services/kv/command/apply_cost.h"
+#include "tests/unit/api/support/test_node.h"
 
 namespace synod::api {
 namespace {

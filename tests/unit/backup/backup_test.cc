@@ -11,11 +11,11 @@
 #include "services/backup/backup_file.h"
 #include "services/backup/backup_stream.h"
 #include "services/backup/etcd_store.h"
-#include "tests/support/temp_dir.h"
-#include "tests/unit/backup/file_text.h"
-#include "tests/unit/kv/random_requests.h"
-#include "tests/unit/kv/store.h"
-#include "tests/unit/kv/text.h"
+#include "tests/support/process/temp_dir.h"
+#include "tests/unit/backup/in_memory_file.h"
+#include "tests/unit/kv/support/random_requests.h"
+#include "tests/unit/kv/support/store.h"
+#include "tests/unit/kv/support/text.h"
 
 namespace synod::backup {
 namespace {

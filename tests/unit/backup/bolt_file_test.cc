@@ -10,9 +10,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
-#include "common/bytes.h"
+#include "common/base/bytes.h"
 #include "services/backup/bolt_writer.h"
-#include "tests/unit/backup/file_text.h"
+#include "tests/unit/backup/in_memory_file.h"
 
 namespace synod::backup {
 namespace {

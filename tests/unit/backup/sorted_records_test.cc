@@ -7,8 +7,8 @@
 #include <map>
 #include <string>
 
-#include "common/random.h"
-#include "tests/support/temp_dir.h"
+#include "common/base/random.h"
+#include "tests/support/process/temp_dir.h"
 
 namespace synod::backup {
 namespace {

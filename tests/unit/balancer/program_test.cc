@@ -13,10 +13,10 @@
 #include "grpc/health/v1/health.grpc.pb.h"
 #include "gtest/gtest.h"
 #include "tests/support/await.h"
-#include "tests/support/http_get.h"
-#include "tests/support/process.h"
-#include "tests/support/tcp_ports.h"
-#include "tests/support/temp_dir.h"
+#include "tests/support/process/http_get.h"
+#include "tests/support/process/process.h"
+#include "tests/support/process/tcp_ports.h"
+#include "tests/support/process/temp_dir.h"
 #include "tests/unit/balancer/control/fake_node.h"
 
 namespace synod::balancer {

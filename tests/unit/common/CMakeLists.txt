@@ -7,7 +7,7 @@ synod_test(grpc_service_test SOURCES grpc_service_test.cc
   DEPS synod::grpc_service synod::test_http2 ZLIB::ZLIB)
 synod_test(json_gateway_test SOURCES decoded_size_test.cc json_gateway_test.cc json_messages_test.cc
   DEPS synod::gateway_text synod::grpc_service synod::protos synod::test_http2)
-synod_test(endpoints_test SOURCES pages_test.cc
+synod_test(endpoints_test SOURCES endpoints_test.cc
   DEPS synod::metrics synod::test_http2 synod::test_support)
 synod_test(server_limits_test SOURCES server_limits_test.cc DEPS synod::http synod::test_http2)
-synod_test(http_rules_test SOURCES browser_rules_test.cc request_rules_test.cc DEPS synod::http)
+synod_test(http_rules_test SOURCES origin_policy_test.cc request_validation_test.cc DEPS synod::http)

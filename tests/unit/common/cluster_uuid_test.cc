@@ -1,4 +1,4 @@
-#include "common/cluster_uuid.h"
+#include "common/base/cluster_uuid.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

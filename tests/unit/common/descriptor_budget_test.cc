@@ -1,4 +1,4 @@
-#include "common/descriptor_budget.h"
+#include "common/base/descriptor_budget.h"
 
 #include "gtest/gtest.h"
 

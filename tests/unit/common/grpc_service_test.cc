@@ -11,7 +11,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/grpc/service.h"
-#include "common/http/server.h"
+#include "common/http/server/server.h"
 #include "tests/support/event_count.h"
 #include "tests/support/http2/grpc_echo.h"
 #include "tests/support/http2/raw_peer.h"

@@ -1,5 +1,5 @@
 // The gateway in front of methods of the test's own, by HTTP/1.1 and HTTP/2.
-#include "common/grpc/json_gateway.h"
+#include "common/grpc/gateway/json_gateway.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -11,8 +11,8 @@
 #include "absl/strings/escaping.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "common/grpc/gateway_text.h"
-#include "common/http/server.h"
+#include "common/grpc/gateway/gateway_errors.h"
+#include "common/http/server/server.h"
 #include "etcd/kv.pb.h"
 #include "etcd/watch.pb.h"
 #include "tests/support/event_count.h"

@@ -1,12 +1,11 @@
 // What etcd's gateway makes of such texts was tried with etcd 3.7.4.
-#include "common/grpc/json_messages.h"
-
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include <string>
 #include <vector>
 
+#include "common/grpc/gateway/json_codec.h"
 #include "etcd/kv.pb.h"
 #include "etcd/watch.pb.h"
 

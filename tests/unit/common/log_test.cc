@@ -1,12 +1,11 @@
-#include "common/log/log.h"
-
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include <vector>
 
 #include "absl/synchronization/notification.h"
-#include "common/ids.h"
+#include "common/base/ids.h"
+#include "common/log/logger.h"
 #include "common/log/repeat_limiter.h"
 
 namespace synod {

@@ -1,4 +1,4 @@
-#include "common/memory_budget.h"
+#include "common/base/memory_budget.h"
 
 #include <gtest/gtest.h>
 

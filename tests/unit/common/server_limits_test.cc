@@ -8,7 +8,7 @@
 #include <utility>
 #include <vector>
 
-#include "common/http/server.h"
+#include "common/http/server/server.h"
 #include "tests/support/http2/raw_peer.h"
 
 namespace synod {

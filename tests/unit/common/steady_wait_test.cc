@@ -1,9 +1,9 @@
 // The clock cannot be set in a test; what can be shown is that waits end, and when.
-#include "common/steady_wait.h"
+#include "common/base/steady_wait.h"
 
 #include <thread>
 
-#include "common/clock.h"
+#include "common/base/clock.h"
 #include "gtest/gtest.h"
 
 namespace synod {

@@ -1,4 +1,4 @@
-#include "common/url/url.h"
+#include "common/net/url.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

@@ -1,4 +1,4 @@
-#include "services/ctl/json.h"
+#include "services/ctl/output/json.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "services/ctl/table.h"
+#include "services/ctl/output/table.h"
 
 #include <gtest/gtest.h>
 

@@ -6,9 +6,9 @@
 #include <memory>
 #include <optional>
 
-#include "services/kv/command.h"
+#include "services/kv/command/command.h"
 #include "tests/unit/group/empty_state.h"
-#include "tests/unit/group/lone_group.h"
+#include "tests/unit/group/group_harness.h"
 
 namespace synod::group {
 namespace {

@@ -9,7 +9,7 @@
 #include <string>
 #include <utility>
 
-#include "tests/unit/group/lone_group.h"
+#include "tests/unit/group/group_harness.h"
 
 namespace synod::group {
 namespace {

@@ -12,7 +12,7 @@
 
 #include "tests/support/manual_clock.h"
 #include "tests/support/manual_workers.h"
-#include "tests/unit/storage/fault_env.h"
+#include "tests/unit/storage/support/fault_env.h"
 
 namespace synod::group {
 namespace {

@@ -1,4 +1,4 @@
-#include "services/group/pending_table.h"
+#include "services/group/requests/pending_table.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "services/group/read_batcher.h"
+#include "services/group/requests/read_batcher.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

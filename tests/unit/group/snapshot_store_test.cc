@@ -1,4 +1,4 @@
-#include "services/group/snapshot_store.h"
+#include "services/group/snapshot/snapshot_store.h"
 
 #include <gtest/gtest.h>
 
@@ -7,7 +7,7 @@
 #include <string>
 
 #include "tests/support/manual_clock.h"
-#include "tests/support/temp_dir.h"
+#include "tests/support/process/temp_dir.h"
 
 namespace synod::group {
 namespace {

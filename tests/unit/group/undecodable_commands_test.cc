@@ -5,9 +5,9 @@
 #include <optional>
 #include <string>
 
-#include "services/kv/command.h"
+#include "services/kv/command/command.h"
 #include "tests/support/memory_engine.h"
-#include "tests/unit/group/lone_group.h"
+#include "tests/unit/group/group_harness.h"
 
 namespace synod::group {
 namespace {

@@ -13,9 +13,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "common/random.h"
-#include "tests/unit/kv/random_requests.h"
-#include "tests/unit/kv/store.h"
+#include "common/base/random.h"
+#include "tests/unit/kv/support/random_requests.h"
+#include "tests/unit/kv/support/store.h"
 
 namespace synod::kv {
 namespace {

@@ -1,4 +1,4 @@
-#include "services/kv/apply_cost.h"
+#include "services/kv/command/apply_cost.h"
 
 #include <gtest/gtest.h>
 

@@ -1,5 +1,5 @@
-// What a watch reads of the history. (twin_test.cc compares it with the twin's.)
-#include "services/kv/changes.h"
+// What a watch reads of the history. (reference_model_test.cc compares it with the twin's.)
+#include "services/kv/read/changes.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -9,8 +9,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/kv/state_machine.h"
-#include "tests/unit/kv/change_list.h"
-#include "tests/unit/kv/store.h"
+#include "tests/unit/kv/support/change_list.h"
+#include "tests/unit/kv/support/store.h"
 
 namespace synod::kv {
 namespace {

@@ -1,13 +1,13 @@
 // The bytes of commands: one encoding per request, and nothing else is accepted.
-#include "services/kv/command.h"
+#include "services/kv/command/command.h"
 
 #include <gtest/gtest.h>
 
 #include <string>
 #include <vector>
 
-#include "common/random.h"
-#include "tests/unit/kv/random_requests.h"
+#include "common/base/random.h"
+#include "tests/unit/kv/support/random_requests.h"
 
 namespace synod::kv {
 namespace {

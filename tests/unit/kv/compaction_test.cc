@@ -8,9 +8,9 @@
 #include "absl/strings/str_cat.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/state_machine.h"
-#include "services/storage/engine.h"
-#include "tests/unit/kv/store.h"
-#include "tests/unit/kv/text.h"
+#include "services/storage/engine/engine.h"
+#include "tests/unit/kv/support/store.h"
+#include "tests/unit/kv/support/text.h"
 
 namespace synod::kv {
 namespace {

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "services/kv/state_machine.h"
-#include "tests/unit/kv/store.h"
+#include "tests/unit/kv/support/store.h"
 
 namespace synod::kv {
 namespace {

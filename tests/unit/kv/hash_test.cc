@@ -7,10 +7,10 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "common/random.h"
+#include "common/base/random.h"
 #include "services/kv/mvcc/format.h"
-#include "tests/unit/kv/random_requests.h"
-#include "tests/unit/kv/store.h"
+#include "tests/unit/kv/support/random_requests.h"
+#include "tests/unit/kv/support/store.h"
 
 namespace synod::kv {
 namespace {

@@ -9,10 +9,10 @@
 #include <vector>
 
 #include "absl/strings/str_format.h"
-#include "common/random.h"
+#include "common/base/random.h"
 #include "services/kv/leases.h"
-#include "tests/unit/kv/change_list.h"
-#include "tests/unit/kv/store.h"
+#include "tests/unit/kv/support/change_list.h"
+#include "tests/unit/kv/support/store.h"
 
 namespace synod::kv {
 namespace {

@@ -7,9 +7,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
-#include "services/kv/command.h"
-#include "tests/unit/kv/store.h"
-#include "tests/unit/kv/text.h"
+#include "services/kv/command/command.h"
+#include "tests/unit/kv/support/store.h"
+#include "tests/unit/kv/support/text.h"
 
 namespace synod::kv {
 namespace {

@@ -5,10 +5,10 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
-#include "common/random.h"
-#include "services/kv/command.h"
-#include "tests/unit/kv/random_requests.h"
-#include "tests/unit/kv/store.h"
+#include "common/base/random.h"
+#include "services/kv/command/command.h"
+#include "tests/unit/kv/support/random_requests.h"
+#include "tests/unit/kv/support/store.h"
 
 namespace synod::kv {
 namespace {

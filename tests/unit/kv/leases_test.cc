@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "tests/unit/kv/store.h"
+#include "tests/unit/kv/support/store.h"
 
 namespace synod::kv {
 namespace {

@@ -1,5 +1,5 @@
 // Every option of Range, alone and together, with etcd's answers.
-#include "services/kv/range.h"
+#include "services/kv/read/range.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -8,8 +8,8 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "services/kv/command.h"
-#include "tests/unit/kv/store.h"
+#include "services/kv/command/command.h"
+#include "tests/unit/kv/support/store.h"
 
 namespace synod::kv {
 namespace {

@@ -5,7 +5,7 @@
 #include <gtest/gtest.h>
 
 #include "services/kv/mvcc/format.h"
-#include "tests/unit/kv/store.h"
+#include "tests/unit/kv/support/store.h"
 
 namespace synod::kv {
 namespace {

@@ -6,8 +6,8 @@
 #include <vector>
 
 #include "services/kv/state_machine.h"
-#include "tests/unit/kv/store.h"
-#include "tests/unit/kv/text.h"
+#include "tests/unit/kv/support/store.h"
+#include "tests/unit/kv/support/text.h"
 
 namespace synod::kv {
 namespace {

@@ -1,12 +1,12 @@
 // What is refused before it costs anything: the checks of etcd's v3rpc/key.go.
-#include "services/kv/validate.h"
+#include "services/kv/command/validate.h"
 
 #include <gtest/gtest.h>
 
 #include <string>
 #include <vector>
 
-#include "services/kv/command.h"
+#include "services/kv/command/command.h"
 
 namespace synod::kv {
 namespace {

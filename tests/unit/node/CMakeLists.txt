@@ -2,7 +2,7 @@ synod_test(node_test
   SOURCES
     cluster_identity_test.cc
     data_dir_test.cc identity_test.cc joining_test.cc load_meter_test.cc member_changes_test.cc
-    membership_test.cc options_test.cc snapshot_fetch_test.cc space_watch_test.cc threads_test.cc
+    membership_test.cc options_test.cc snapshot_fetch_test.cc disk_space_monitor_test.cc threads_test.cc
   DEPS synod::fault_env synod::node synod::scenarios synod::api_test_node synod::test_support
   SLOW DataDirTest.*)
 # Some hundred starts of a node, each with the syncs of an engine that opens.

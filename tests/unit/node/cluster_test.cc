@@ -13,9 +13,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/notification.h"
-#include "common/random.h"
+#include "common/base/random.h"
 #include "services/node/node.h"
-#include "tests/unit/node/rot.h"
+#include "tests/unit/node/corrupt_tables.h"
 #include "tests/unit/node/test_cluster.h"
 
 namespace synod::node {

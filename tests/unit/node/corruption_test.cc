@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "tests/support/wrong_value.h"
+#include "tests/support/corrupt_value.h"
 #include "tests/unit/node/test_cluster.h"
 
 namespace synod::node {

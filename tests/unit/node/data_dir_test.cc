@@ -12,11 +12,11 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "services/kv/command.h"
-#include "services/storage/snapshot.h"
-#include "services/storage/snapshot_download.h"
-#include "tests/support/temp_dir.h"
-#include "tests/unit/node/rot.h"
+#include "services/kv/command/command.h"
+#include "services/storage/snapshot/snapshot.h"
+#include "services/storage/snapshot/snapshot_download.h"
+#include "tests/support/process/temp_dir.h"
+#include "tests/unit/node/corrupt_tables.h"
 
 namespace synod::node {
 namespace {

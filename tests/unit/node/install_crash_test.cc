@@ -17,14 +17,14 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/group/log_writer.h"
-#include "services/kv/command.h"
+#include "services/kv/command/command.h"
 #include "services/node/data_dir.h"
-#include "services/node/snapshot_fetch.h"
-#include "services/storage/snapshot_download.h"
+#include "services/node/snapshot_receiver.h"
+#include "services/storage/snapshot/snapshot_download.h"
 #include "tests/support/configuration_of.h"
 #include "tests/support/manual_clock.h"
-#include "tests/support/temp_dir.h"
-#include "tests/unit/group/lone_group.h"
+#include "tests/support/process/temp_dir.h"
+#include "tests/unit/group/group_harness.h"
 
 namespace synod::node {
 namespace {

@@ -1,5 +1,3 @@
-#include "services/node/joining.h"
-
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -9,11 +7,12 @@
 #include <vector>
 
 #include "absl/synchronization/mutex.h"
-#include "common/steady_wait.h"
+#include "common/base/steady_wait.h"
+#include "services/node/bootstrap.h"
 #include "services/node/identity.h"
 #include "services/storage/env.h"
 #include "services/storage/log/identity.h"
-#include "tests/support/temp_dir.h"
+#include "tests/support/process/temp_dir.h"
 
 namespace synod::node {
 namespace {

@@ -11,8 +11,8 @@
 
 #include "absl/strings/str_join.h"
 #include "services/backup/backup_stream.h"
-#include "tests/unit/backup/file_text.h"
-#include "tests/unit/kv/store.h"
+#include "tests/unit/backup/in_memory_file.h"
+#include "tests/unit/kv/support/store.h"
 #include "tests/unit/node/test_cluster.h"
 
 namespace synod::node {

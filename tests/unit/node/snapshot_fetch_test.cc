@@ -1,7 +1,5 @@
 // Snapshots of real engines over real connections, installed by a real applier; the log is the
 // test's.
-#include "services/node/snapshot_fetch.h"
-
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -17,18 +15,19 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/notification.h"
-#include "common/steady_wait.h"
-#include "services/group/applier.h"
-#include "services/group/snapshot_store.h"
-#include "services/kv/command.h"
+#include "common/base/steady_wait.h"
+#include "services/group/apply/applier.h"
+#include "services/group/snapshot/snapshot_store.h"
+#include "services/kv/command/command.h"
 #include "services/node/data_dir.h"
+#include "services/node/snapshot_receiver.h"
 #include "services/peers/peer_transport.h"
 #include "tests/support/await.h"
 #include "tests/support/configuration_of.h"
 #include "tests/support/manual_clock.h"
-#include "tests/support/temp_dir.h"
-#include "tests/unit/group/lone_group.h"
-#include "tests/unit/node/rot.h"
+#include "tests/support/process/temp_dir.h"
+#include "tests/unit/group/group_harness.h"
+#include "tests/unit/node/corrupt_tables.h"
 
 namespace synod::node {
 namespace {

@@ -15,10 +15,10 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
-#include "common/await_result.h"
+#include "common/base/await_result.h"
 #include "services/node/node.h"
 #include "tests/support/await.h"
-#include "tests/support/tcp_ports.h"
+#include "tests/support/process/tcp_ports.h"
 
 namespace synod::node {
 

@@ -2,7 +2,7 @@ synod_test(paxos_test
   SOURCES
     incarnations_test.cc
     membership_test.cc
-    parts_test.cc
+    components_test.cc
     paxos_paper_test.cc
     promises_test.cc
     repair_test.cc

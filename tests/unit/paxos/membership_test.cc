@@ -5,7 +5,7 @@
 #include "services/paxos/configuration.h"
 #include "services/paxos/proposer.h"
 #include "tests/support/configuration_of.h"
-#include "tests/unit/paxos/lone_replica.h"
+#include "tests/unit/paxos/replica_harness.h"
 
 namespace synod::paxos {
 namespace {

@@ -7,7 +7,7 @@
 #include "services/paxos/learner.h"
 #include "services/paxos/proposer.h"
 #include "tests/support/configuration_of.h"
-#include "tests/unit/paxos/words.h"
+#include "tests/unit/paxos/test_values.h"
 
 namespace synod::paxos {
 namespace {

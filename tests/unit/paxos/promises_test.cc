@@ -10,7 +10,7 @@
 
 #include "services/paxos/acceptor.h"
 #include "services/paxos/proposer.h"
-#include "tests/unit/paxos/lone_replica.h"
+#include "tests/unit/paxos/replica_harness.h"
 
 namespace synod::paxos {
 namespace {

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "services/paxos/acceptor.h"
-#include "tests/unit/paxos/lone_replica.h"
+#include "tests/unit/paxos/replica_harness.h"
 
 namespace synod::paxos {
 namespace {

@@ -9,7 +9,7 @@
 #include <variant>
 #include <vector>
 
-#include "tests/unit/paxos/lone_replica.h"
+#include "tests/unit/paxos/replica_harness.h"
 
 namespace synod::paxos {
 namespace {

@@ -3,7 +3,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "common/random.h"
+#include "common/base/random.h"
 
 namespace synod::paxos {
 namespace {

@@ -1,5 +1,5 @@
 // Calls between members: joining, snapshots, hashes and membership changes.
-#include "services/peers/peer_calls.h"
+#include "services/peers/calls/peer_calls.h"
 
 #include <gtest/gtest.h>
 
@@ -11,7 +11,7 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
-#include "services/peers/join_call.h"
+#include "services/peers/calls/join_call.h"
 #include "synod/paxos/v1/peer.pb.h"
 #include "tests/support/await.h"
 #include "tests/unit/peers/peer_node.h"

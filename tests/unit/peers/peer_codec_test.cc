@@ -1,4 +1,4 @@
-#include "services/peers/peer_codec.h"
+#include "services/peers/codec/peer_codec.h"
 
 #include <gtest/gtest.h>
 

@@ -12,8 +12,8 @@
 #include "absl/time/clock.h"
 #include "services/peers/link_reporter.h"
 #include "tests/support/await.h"
-#include "tests/support/delay_proxy.h"
-#include "tests/support/tcp_ports.h"
+#include "tests/support/process/delay_proxy.h"
+#include "tests/support/process/tcp_ports.h"
 #include "tests/unit/peers/peer_node.h"
 
 namespace synod::peers {

@@ -7,8 +7,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/grpc/message_reader.h"
+#include "services/peers/codec/peer_codec.h"
 #include "services/peers/hello.h"
-#include "services/peers/peer_codec.h"
 #include "services/peers/peer_connection.h"
 #include "tests/support/await.h"
 #include "tests/support/http2/raw_peer.h"

@@ -1,5 +1,5 @@
 synod_test(storage_engine_test
-  SOURCES engine_test.cc engine_under_test.cc rocksdb_engine_test.cc
+  SOURCES engine_test.cc support/engine_under_test.cc rocksdb_engine_test.cc
   DEPS synod::memory_engine synod::rocksdb_engine synod::test_support)
 
 synod_test(storage_kill_test
@@ -11,7 +11,7 @@ synod_test(storage_env_test
   SOURCES posix_env_test.cc
   DEPS synod::storage synod::test_support)
 
-synod_library(fault_env SOURCES fault_env.cc DEPS synod::storage)
+synod_library(fault_env SOURCES support/fault_env.cc DEPS synod::storage)
 
 synod_test(storage_log_test
   SOURCES acceptor_log_test.cc acceptor_log_open_test.cc acceptor_log_crash_test.cc
@@ -20,7 +20,7 @@ synod_test(storage_log_test
   SLOW AcceptorLogCrashTest.*)
 
 synod_test(storage_damage_test
-  SOURCES acceptor_log_damage_test.cc acceptor_log_loss_test.cc acceptor_log_mishap_test.cc
+  SOURCES acceptor_log_damage_test.cc acceptor_log_loss_test.cc acceptor_log_random_damage_test.cc
           segment_scan_test.cc sequence_ranges_test.cc
   DEPS synod::fault_env synod::storage
   TIMEOUT 400

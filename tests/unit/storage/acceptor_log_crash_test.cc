@@ -9,11 +9,11 @@
 #include <string>
 #include <vector>
 
-#include "common/random.h"
+#include "common/base/random.h"
 #include "services/storage/log/acceptor_log.h"
-#include "tests/unit/storage/fault_env.h"
-#include "tests/unit/storage/log_twin.h"
-#include "tests/unit/storage/open_log.h"
+#include "tests/unit/storage/support/acceptor_log_fixture.h"
+#include "tests/unit/storage/support/fault_env.h"
+#include "tests/unit/storage/support/log_model.h"
 
 namespace synod::storage {
 namespace {

@@ -11,7 +11,7 @@
 #include "services/storage/log/acceptor_log.h"
 #include "services/storage/log/log_files.h"
 #include "services/storage/log/record_codec.h"
-#include "tests/unit/storage/damaged_log.h"
+#include "tests/unit/storage/support/damaged_log.h"
 
 namespace synod::storage {
 namespace {

@@ -8,10 +8,10 @@
 #include <optional>
 #include <string>
 
-#include "common/random.h"
+#include "common/base/random.h"
 #include "services/storage/log/acceptor_log.h"
 #include "services/storage/log/record_codec.h"
-#include "tests/unit/storage/damaged_log.h"
+#include "tests/unit/storage/support/damaged_log.h"
 
 namespace synod::storage {
 namespace {

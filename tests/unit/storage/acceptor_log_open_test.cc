@@ -7,8 +7,8 @@
 #include <string>
 
 #include "services/storage/log/log_files.h"
-#include "tests/unit/storage/next_format.h"
-#include "tests/unit/storage/open_log.h"
+#include "tests/unit/storage/support/acceptor_log_fixture.h"
+#include "tests/unit/storage/support/next_format.h"
 
 namespace synod::storage {
 namespace {

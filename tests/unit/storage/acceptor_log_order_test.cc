@@ -7,10 +7,10 @@
 #include <memory>
 #include <string>
 
-#include "common/random.h"
+#include "common/base/random.h"
 #include "services/storage/log/log_files.h"
 #include "services/storage/log/record_codec.h"
-#include "tests/unit/storage/open_log.h"
+#include "tests/unit/storage/support/acceptor_log_fixture.h"
 
 namespace synod::storage {
 namespace {

@@ -7,7 +7,7 @@
 #include <string>
 
 #include "services/storage/log/log_files.h"
-#include "tests/unit/storage/open_log.h"
+#include "tests/unit/storage/support/acceptor_log_fixture.h"
 
 namespace synod::storage {
 namespace {

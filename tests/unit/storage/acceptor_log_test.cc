@@ -7,8 +7,8 @@
 #include <thread>
 #include <vector>
 
-#include "tests/support/temp_dir.h"
-#include "tests/unit/storage/open_log.h"
+#include "tests/support/process/temp_dir.h"
+#include "tests/unit/storage/support/acceptor_log_fixture.h"
 
 namespace synod::storage {
 namespace {

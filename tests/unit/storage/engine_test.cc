@@ -1,5 +1,5 @@
 // What every Engine must do, run against each of them.
-#include "services/storage/engine.h"
+#include "services/storage/engine/engine.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -16,8 +16,8 @@
 #include "absl/strings/str_format.h"
 #include "absl/time/clock.h"
 #include "absl/time/time.h"
-#include "common/random.h"
-#include "tests/unit/storage/engine_under_test.h"
+#include "common/base/random.h"
+#include "tests/unit/storage/support/engine_under_test.h"
 
 namespace synod::storage {
 namespace {

@@ -6,7 +6,7 @@
 #include <string>
 
 #include "services/storage/env.h"
-#include "tests/support/temp_dir.h"
+#include "tests/support/process/temp_dir.h"
 
 namespace synod::storage {
 namespace {

@@ -1,5 +1,5 @@
 // What only the RocksDB engine can get wrong: opening and damage.
-#include "services/storage/rocksdb_engine.h"
+#include "services/storage/engine/rocksdb_engine.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -11,7 +11,7 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
-#include "tests/support/temp_dir.h"
+#include "tests/support/process/temp_dir.h"
 
 namespace synod::storage {
 namespace {

@@ -17,9 +17,9 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
-#include "common/random.h"
-#include "services/storage/rocksdb_engine.h"
-#include "tests/support/temp_dir.h"
+#include "common/base/random.h"
+#include "services/storage/engine/rocksdb_engine.h"
+#include "tests/support/process/temp_dir.h"
 
 namespace synod::storage {
 namespace {

@@ -1,4 +1,4 @@
-#include "services/storage/log/segment_scan.h"
+#include "services/storage/log/segment/segment_scan.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "services/storage/log/record_codec.h"
-#include "tests/unit/storage/log_twin.h"
+#include "tests/unit/storage/support/log_model.h"
 
 namespace synod::storage {
 namespace {

@@ -5,7 +5,7 @@
 
 #include <set>
 
-#include "common/random.h"
+#include "common/base/random.h"
 
 namespace synod::storage {
 namespace {

@@ -5,13 +5,13 @@
 #include <string>
 #include <utility>
 
-#include "services/storage/rocksdb_engine.h"
-#include "services/storage/snapshot.h"
-#include "services/storage/snapshot_download.h"
-#include "services/storage/state_directories.h"
+#include "services/storage/engine/rocksdb_engine.h"
+#include "services/storage/snapshot/snapshot.h"
+#include "services/storage/snapshot/snapshot_download.h"
+#include "services/storage/snapshot/state_directories.h"
 #include "tests/support/memory_engine.h"
-#include "tests/support/temp_dir.h"
-#include "tests/unit/storage/fault_env.h"
+#include "tests/support/process/temp_dir.h"
+#include "tests/unit/storage/support/fault_env.h"
 
 namespace synod::storage {
 namespace {

@@ -1,5 +1,5 @@
 // Snapshots on a filesystem that crashes: made, fetched in pieces, verified, installed.
-#include "services/storage/snapshot.h"
+#include "services/storage/snapshot/snapshot.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -11,11 +11,11 @@
 #include <utility>
 #include <vector>
 
-#include "common/random.h"
-#include "services/storage/snapshot_download.h"
-#include "services/storage/state_directories.h"
-#include "tests/unit/storage/fault_env.h"
-#include "tests/unit/storage/next_format.h"
+#include "common/base/random.h"
+#include "services/storage/snapshot/snapshot_download.h"
+#include "services/storage/snapshot/state_directories.h"
+#include "tests/unit/storage/support/fault_env.h"
+#include "tests/unit/storage/support/next_format.h"
 
 namespace synod::storage {
 namespace {

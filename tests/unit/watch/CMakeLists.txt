@@ -1,6 +1,6 @@
 synod_test(watch_test
   SOURCES
-    hub_test.cc hub_twin_test.cc range_index_test.cc ../kv/random_requests.cc ../kv/text.cc
-    ../kv/twin.cc
+    hub_test.cc hub_model_test.cc range_index_test.cc ../kv/support/random_requests.cc ../kv/support/text.cc
+    ../kv/support/reference_model.cc
   DEPS synod::watch synod::memory_engine
   SLOW Seeds/HubModelTest.*)

@@ -1,4 +1,4 @@
-// Who hears what, and when. (hub_twin_test.cc has random lives.)
+// Who hears what, and when. (hub_model_test.cc has random lives.)
 #include "services/watch/hub.h"
 
 #include <gmock/gmock.h>
@@ -8,8 +8,8 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "tests/unit/kv/store.h"
-#include "tests/unit/watch/listener.h"
+#include "tests/unit/kv/support/store.h"
+#include "tests/unit/watch/recording_stream.h"
 
 namespace synod::watch {
 namespace {

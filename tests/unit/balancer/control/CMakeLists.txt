@@ -5,13 +5,13 @@ synod_test(balancer_control_core_test
     load_weights_test.cc
     settings_test.cc
     view_builder_test.cc
-    view_keeper_test.cc
+    view_updater_test.cc
   DEPS synod::control_core)
 
 synod_test_library(test_fake_node SOURCES fake_node.cc
   DEPS synod::stubs synod::base absl::synchronization)
 synod_test(balancer_control_test
-  SOURCES control_test.cc from_node_test.cc
+  SOURCES control_test.cc from_proto_test.cc
   DEPS synod::control synod::test_fake_node synod::test_support)
 synod_test(balancer_admin_test
   SOURCES admin_test.cc

@@ -6,14 +6,14 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/str_cat.h"
-#include "balancer/control/admin_server.h"
-#include "balancer/control/status_pages.h"
+#include "balancer/control/admin/admin_server.h"
+#include "balancer/control/admin/status_handlers.h"
 #include "gmock/gmock.h"
 #include "grpc/health/v1/health.grpc.pb.h"
 #include "gtest/gtest.h"
 #include "synod/balancer/v1/admin.grpc.pb.h"
 #include "tests/support/await.h"
-#include "tests/support/http_get.h"
+#include "tests/support/process/http_get.h"
 #include "tests/unit/balancer/control/fake_node.h"
 
 namespace synod::balancer {

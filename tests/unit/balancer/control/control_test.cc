@@ -5,9 +5,9 @@
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "tests/support/await.h"
-#include "tests/support/delay_proxy.h"
+#include "tests/support/process/delay_proxy.h"
+#include "tests/support/process/tcp_ports.h"
 #include "tests/support/stepped_clock.h"
-#include "tests/support/tcp_ports.h"
 #include "tests/unit/balancer/control/fake_node.h"
 
 namespace synod::balancer {

@@ -7,8 +7,8 @@
 #include <chrono>
 
 #include "absl/strings/str_cat.h"
-#include "common/check.h"
-#include "common/cluster_uuid.h"
+#include "common/base/check.h"
+#include "common/base/cluster_uuid.h"
 
 namespace synod::balancer {
 

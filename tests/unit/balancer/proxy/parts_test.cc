@@ -7,13 +7,13 @@
 
 #include "absl/strings/string_view.h"
 #include "balancer/proxy/call_result.h"
-#include "common/grpc/grpc_text.h"
+#include "common/base/random.h"
+#include "common/grpc/grpc_headers.h"
 #include "common/http/header_list.h"
 #include "common/http/token_bucket.h"
 #include "common/net/byte_queue.h"
 #include "common/net/event_loop.h"
 #include "common/net/socket.h"
-#include "common/random.h"
 
 namespace synod::balancer {
 namespace {

@@ -12,7 +12,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "balancer/proxy/proxy.h"
-#include "common/check.h"
+#include "common/base/check.h"
 #include "tests/support/http2/raw_peer.h"
 #include "tests/support/stepped_clock.h"
 

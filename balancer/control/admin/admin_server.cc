@@ -1,0 +1,155 @@
+#include "balancer/control/admin/admin_server.h"
+
+#include <grpcpp/ext/channelz_service_plugin.h>
+#include <grpcpp/ext/proto_server_reflection_plugin.h>
+#include <grpcpp/health_check_service_interface.h>
+#include <grpcpp/resource_quota.h>
+#include <grpcpp/server_builder.h>
+#include <grpcpp/server_posix.h>
+#include <sys/socket.h>
+
+#include <cerrno>
+#include <chrono>
+#include <cstring>
+#include <string>
+#include <utility>
+
+#include "absl/memory/memory.h"
+#include "balancer/control/admin/state.h"
+#include "synod/balancer/v1/admin.grpc.pb.h"
+
+namespace synod::balancer {
+namespace {
+
+namespace proto = synod::balancer::v1;
+
+// The synchronous API takes a thread for each call in progress.
+constexpr int kMaxThreads = 32;
+constexpr int kMaxConcurrentCalls = 256;
+constexpr int kMaxRequestBytes = 64 << 10;
+
+// The synchronous API: rare calls, some of which wait for the control loop.
+class AdminService final : public proto::Admin::Service {
+ public:
+  AdminService(Control* control, Logger* log, const Clock* clock)
+      : control_(control), log_(log), clock_(clock) {}
+
+  grpc::Status GetState(grpc::ServerContext*, const proto::GetStateRequest*,
+                        proto::State* state) override {
+    return Respond(absl::OkStatus(), state);
+  }
+
+  grpc::Status SetPolicy(grpc::ServerContext*, const proto::SetPolicyRequest* request,
+                         proto::State* state) override {
+    log_->Info("admin: set policy").With("policy", request->policy());
+    return Respond(control_->SetPolicy(request->policy()), state);
+  }
+
+  grpc::Status SetWeights(grpc::ServerContext*, const proto::SetWeightsRequest* request,
+                          proto::State* state) override {
+    log_->Info("admin: set weights").With("count", request->weights_size());
+    return Respond(control_->SetWeights({request->weights().begin(), request->weights().end()}),
+                   state);
+  }
+
+  grpc::Status Drain(grpc::ServerContext*, const proto::DrainRequest* request,
+                     proto::State* state) override {
+    log_->Info("admin: drain").With("backend", request->backend());
+    return Respond(control_->SetDrained(request->backend(), true), state);
+  }
+
+  grpc::Status Undrain(grpc::ServerContext*, const proto::DrainRequest* request,
+                       proto::State* state) override {
+    log_->Info("admin: undrain").With("backend", request->backend());
+    return Respond(control_->SetDrained(request->backend(), false), state);
+  }
+
+  grpc::Status AdoptCluster(grpc::ServerContext*, const proto::AdoptClusterRequest* request,
+                            proto::State* state) override {
+    log_->Info("admin: adopt cluster").With("cluster_uuid", request->cluster_uuid());
+    return Respond(control_->AdoptCluster(request->cluster_uuid()), state);
+  }
+
+ private:
+  grpc::Status Respond(const absl::Status& status, proto::State* state) {
+    if (!status.ok()) {
+      // The codes have the same numbers by definition.
+      return {static_cast<grpc::StatusCode>(status.code()), std::string(status.message())};
+    }
+    FillState(*control_->view(), clock_->Monotonic(), state);
+    return grpc::Status::OK;
+  }
+
+  Control* const control_;
+  Logger* const log_;
+  const Clock* const clock_;
+};
+
+// Returns one end of a new socket pair whose other end `server` serves.
+absl::StatusOr<int> ConnectTo(grpc::Server* server) {
+  int fds[2];
+  if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, fds) != 0) {
+    return absl::UnavailableError(std::strerror(errno));
+  }
+  grpc::AddInsecureChannelFromFd(server, fds[1]);
+  return fds[0];
+}
+
+// The proxy's only backend. Its address is a placeholder that is never dialed.
+std::shared_ptr<const View> AdminServiceView() {
+  auto view = std::make_shared<View>();
+  view->generic = true;
+  view->policy = "round_robin";
+  Backend& backend = view->backends.emplace_back();
+  backend.name = "admin service";
+  backend.address = "0.0.0.0:0";
+  backend.state = BackendState::kReady;
+  backend.stats = std::make_shared<BackendStats>();
+  return view;
+}
+
+}  // namespace
+
+absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(const HostPort& listen,
+                                                                std::shared_ptr<TlsContext> tls,
+                                                                Control* control, Logger* log,
+                                                                const Clock* clock) {
+  grpc::EnableDefaultHealthCheckService(true);
+  grpc::reflection::InitProtoReflectionServerBuilderPlugin();
+  grpc::channelz::experimental::InitChannelzService();
+  auto admin = absl::WrapUnique(new AdminServer());
+  admin->service_ = std::make_unique<AdminService>(control, log, clock);
+  grpc::ServerBuilder builder;
+  builder.RegisterService(admin->service_.get());
+  builder.SetResourceQuota(grpc::ResourceQuota().SetMaxThreads(kMaxThreads));
+  builder.SetMaxReceiveMessageSize(kMaxRequestBytes);
+  builder.AddChannelArgument(GRPC_ARG_MAX_CONCURRENT_STREAMS, kMaxConcurrentCalls);
+  admin->server_ = builder.BuildAndStart();
+  if (admin->server_ == nullptr)
+    return absl::InternalError("failed to start the gRPC admin service");
+  ProxyOptions options;
+  options.listen = listen.ToString();
+  options.tls = std::move(tls);
+  options.log = log;
+  options.role = ListenerRole::kControl;
+  options.connect = [server = admin->server_.get()](const SocketAddress&) {
+    return ConnectTo(server);
+  };
+  options.max_connections_per_backend = 1;
+  options.drain_timeout = absl::ZeroDuration();
+  auto proxy = Proxy::Start(std::move(options), AdminServiceView(), clock);
+  if (!proxy.ok()) return proxy.status();
+  admin->proxy_ = *std::move(proxy);
+  return admin;
+}
+
+AdminServer::~AdminServer() {
+  proxy_.reset();
+  if (server_ != nullptr) server_->Shutdown(std::chrono::system_clock::now());
+}
+
+void AdminServer::SetServing(bool serving) {
+  server_->GetHealthCheckService()->SetServingStatus(serving);
+}
+
+}  // namespace synod::balancer

@@ -1,0 +1,51 @@
+// The gRPC admin listener: synod.balancer.v1.Admin, health, reflection (v1alpha) and channelz.
+//
+// Every client that reaches it may steer the balancer, so by default it listens on loopback alone.
+//
+// The gRPC library cannot limit its connections and has its own TLS setup, so it does not listen
+// itself. A Proxy accepts the connections and forwards the calls to it over a socket pair.
+#ifndef SYNOD_BALANCER_CONTROL_ADMIN_ADMIN_SERVER_H_
+#define SYNOD_BALANCER_CONTROL_ADMIN_ADMIN_SERVER_H_
+
+#include <grpcpp/server.h>
+
+#include <cstdint>
+#include <memory>
+
+#include "absl/status/statusor.h"
+#include "balancer/control/control.h"
+#include "balancer/proxy/proxy.h"
+#include "common/log/logger.h"
+#include "common/net/url.h"
+#include "common/tls/tls_context.h"
+
+namespace synod::balancer {
+
+class AdminServer {
+ public:
+  // Port 0 picks a free one. FailedPrecondition, with the address, when it cannot be bound.
+  // `control`, `log` and `clock` outlive it. Without `tls` it speaks no TLS.
+  static absl::StatusOr<std::unique_ptr<AdminServer>> Start(const HostPort& listen,
+                                                            std::shared_ptr<TlsContext> tls,
+                                                            Control* control, Logger* log,
+                                                            const Clock* clock);
+
+  // Cancels what is under way.
+  ~AdminServer();
+
+  uint16_t port() const { return proxy_->port(); }
+
+  // What health tells from now on.
+  void SetServing(bool serving);
+
+ private:
+  AdminServer() = default;
+
+  std::unique_ptr<grpc::Service> service_;
+  std::unique_ptr<grpc::Server> server_;
+  std::unique_ptr<Proxy> proxy_;
+};
+
+}  // namespace synod::balancer
+
+#endif  // SYNOD_BALANCER_CONTROL_ADMIN_ADMIN_SERVER_H_

@@ -1,0 +1,64 @@
+#include "balancer/control/from_proto.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/algorithm/container.h"
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
+#include "common/base/utf8.h"
+#include "common/net/url.h"
+
+namespace synod::balancer {
+
+NodeView FromProto(const cluster::v1::View& message) {
+  NodeView view;
+  view.cluster_id = message.cluster_id();
+  view.cluster_uuid = ClusterUuid::Parse(message.cluster_uuid()).value_or(ClusterUuid());
+  view.member_id = message.member_id();
+  view.name = message.name();
+  for (const cluster::v1::Member& from : message.members()) {
+    Member member;
+    member.id = from.id();
+    member.name = from.name();
+    member.non_voting = from.non_voting();
+    for (const std::string& text : from.client_urls()) {
+      const auto url = ParseUrl(text);
+      if (url.ok()) member.client_addresses.push_back(url->address.ToString());
+    }
+    view.members.push_back(std::move(member));
+  }
+  view.configuration_version = message.configuration_version();
+  view.leader_id = message.leader_id();
+  view.leader_ballot = {message.leader_ballot().round(), message.leader_ballot().node()};
+  view.applied_slot = message.applied_slot();
+  view.quorum_contact_age = absl::Milliseconds(message.quorum_contact_age_ms());
+  if (message.has_load()) {
+    view.cpu_utilization = message.load().cpu_utilization();
+    view.requests_per_second = message.load().requests_per_second();
+    view.errors_per_second = message.load().errors_per_second();
+  }
+  for (const char* known : {"NOSPACE", "CORRUPT"}) {
+    if (absl::c_linear_search(message.alarms(), known)) view.alarms.push_back(known);
+  }
+  if (message.has_restriction()) {
+    constexpr uint32_t kMaxMemberCount = 256;
+    view.restriction = {message.restriction().non_voting(),
+                        std::min(message.restriction().member_count(), kMaxMemberCount)};
+  }
+  return view;
+}
+
+// gRPC's "failed to connect to all addresses; last error: UNKNOWN: ipv4:...: Failed to connect to
+// remote host: Connection refused" says what matters at its end.
+std::string DescribeError(const grpc::Status& status) {
+  const std::string message = status.error_message();
+  const size_t colon = message.rfind(": ");
+  const std::string cause = colon == std::string::npos ? message : message.substr(colon + 2);
+  // A server that shuts down cancels its streams.
+  const bool ended = status.ok() || status.error_code() == grpc::StatusCode::CANCELLED;
+  if (ended || cause.empty()) return "the connection was closed";
+  return absl::StrCat("cannot be reached: ", IsUtf8(cause) ? cause : absl::CHexEscape(cause));
+}
+
+}  // namespace synod::balancer

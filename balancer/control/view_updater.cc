@@ -1,0 +1,69 @@
+#include "balancer/control/view_updater.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace synod::balancer {
+
+std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
+                                                const ObservedBackends& observed,
+                                                absl::Duration now) {
+  if (!inputs_.generic) inputs_.cluster.Update(observed, desired.seeds);
+  load_weights_.Update(observed, now);
+  SyncStats(desired.seeds);
+  inputs_.desired = desired;
+  inputs_.observed = observed;
+  inputs_.load_weights = load_weights_.weights();
+  inputs_.now = now;
+  inputs_.ejected.clear();
+  for (const auto& [address, stats] : inputs_.stats) {
+    if (ejection_.IsEjected(address)) inputs_.ejected.insert(address);
+  }
+  auto view = std::make_shared<View>(BuildView(inputs_));
+  if (latest_ != nullptr) ResetFailuresOnReconnect(*view);
+  Eject(*view, now);
+  const bool same = latest_ != nullptr && SameForRouting(*latest_, *view);
+  view->version = (latest_ == nullptr ? 0 : latest_->version) + (same ? 0 : 1);
+  latest_ = std::move(view);
+  return latest_;
+}
+
+// For every address that BuildView may show; kept as long as it may.
+void ViewUpdater::SyncStats(const std::vector<std::string>& seeds) {
+  std::set<std::string> addresses(seeds.begin(), seeds.end());
+  for (const Member& member : inputs_.cluster.members()) {
+    addresses.insert(member.client_addresses.begin(), member.client_addresses.end());
+  }
+  std::erase_if(inputs_.stats, [&](const auto& entry) { return !addresses.contains(entry.first); });
+  for (const std::string& address : addresses) {
+    auto& stats = inputs_.stats[address];
+    if (stats == nullptr) stats = std::make_shared<BackendStats>();
+  }
+}
+
+// The calls that a backend failed as it died or hung must not eject it when it is back.
+void ViewUpdater::ResetFailuresOnReconnect(const View& view) {
+  for (const Backend& backend : view.backends) {
+    if (backend.state != BackendState::kReady) continue;
+    const bool was_disconnected =
+        std::any_of(latest_->backends.begin(), latest_->backends.end(), [&](const Backend& before) {
+          return before.address == backend.address && before.state == BackendState::kConnecting;
+        });
+    if (was_disconnected) backend.stats->consecutive_failures.store(0, std::memory_order_relaxed);
+  }
+}
+
+// For the next view; turns come often enough.
+void ViewUpdater::Eject(const View& view, absl::Duration now) {
+  std::vector<Ejection::Candidate> candidates;
+  for (const Backend& backend : view.backends) {
+    const bool usable =
+        backend.state == BackendState::kReady || backend.state == BackendState::kEjected;
+    if (usable && backend.role == BackendRole::kVoter) {
+      candidates.push_back({backend.address, backend.stats});
+    }
+  }
+  ejection_.Sweep(candidates, MinimumInUse(view), now);
+}
+
+}  // namespace synod::balancer

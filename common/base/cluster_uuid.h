@@ -1,0 +1,49 @@
+// The identity of one cluster. Cluster and member IDs are derived from flags, so two clusters that
+// were founded with the same flags share them. Their UUIDs differ.
+//
+// Thread-safety: an immutable value.
+#ifndef SYNOD_COMMON_BASE_CLUSTER_UUID_H_
+#define SYNOD_COMMON_BASE_CLUSTER_UUID_H_
+
+#include <compare>
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "absl/strings/string_view.h"
+#include "absl/time/time.h"
+
+namespace synod {
+
+class ClusterUuid {
+ public:
+  // The nil UUID, which means "not known".
+  constexpr ClusterUuid() = default;
+  constexpr ClusterUuid(uint64_t high, uint64_t low) : high_(high), low_(low) {}
+
+  // Returns a version 7 UUID (RFC 9562): the time in milliseconds and 74 random bits.
+  static ClusterUuid Generate(absl::Time now);
+
+  // The inverse of ToString(); also accepts upper case. Returns nullopt for any other text.
+  static std::optional<ClusterUuid> Parse(absl::string_view text);
+
+  // Returns the 8-4-4-4-12 hexadecimal form, or an empty string for the nil UUID.
+  std::string ToString() const;
+
+  // The time that was passed to Generate(), truncated to milliseconds.
+  absl::Time generated_at() const;
+
+  constexpr uint64_t high() const { return high_; }
+  constexpr uint64_t low() const { return low_; }
+  constexpr explicit operator bool() const { return high_ != 0 || low_ != 0; }
+
+  friend constexpr auto operator<=>(const ClusterUuid&, const ClusterUuid&) = default;
+
+ private:
+  uint64_t high_ = 0;
+  uint64_t low_ = 0;
+};
+
+}  // namespace synod
+
+#endif  // SYNOD_COMMON_BASE_CLUSTER_UUID_H_

@@ -1,0 +1,36 @@
+// Divides the file descriptors of a process among its listeners, its storage and its outgoing
+// connections. The shares are fixed, so no listener can take what the others or the storage need.
+//
+// A process has one listener for clients and at most two control listeners: peers and metrics in a
+// node, the two admin ports in a balancer.
+//
+// Thread-safety: all functions are thread-safe.
+#ifndef SYNOD_COMMON_BASE_DESCRIPTOR_BUDGET_H_
+#define SYNOD_COMMON_BASE_DESCRIPTOR_BUDGET_H_
+
+#include <cstddef>
+
+namespace synod {
+
+// A listener may hold one connection that awaits its rejection for this many that it may serve.
+inline constexpr size_t kConnectionsPerRejection = 16;
+
+struct DescriptorBudget {
+  // Divides `limit` descriptors for a process that serves clients on `threads` event loops.
+  static DescriptorBudget Divide(size_t limit, int threads);
+
+  // Raises the soft limit of this process to its hard limit, and divides that.
+  static DescriptorBudget ForProcess(int threads = 1);
+
+  size_t client_connections = 0;
+  size_t control_connections = 0;  // For each control listener. Independent of `threads`.
+  // What no listener may take: files and peer links in a node, backend connections in a balancer.
+  size_t reserved = 0;
+  // The part of `reserved` for one storage engine. Two are open while a snapshot is installed.
+  // Independent of `threads`.
+  size_t engine_files = 0;
+};
+
+}  // namespace synod
+
+#endif  // SYNOD_COMMON_BASE_DESCRIPTOR_BUDGET_H_

@@ -1,0 +1,30 @@
+#include "common/base/fair_pool.h"
+
+#include <limits>
+#include <utility>
+
+namespace synod {
+
+FairPool::FairPool(int threads, size_t max_queued)
+    : slots_(max_queued), threads_(threads, std::numeric_limits<size_t>::max()) {}
+
+bool FairPool::Post(const ClientId& client, std::function<void()> work) {
+  {
+    absl::MutexLock lock(&mutex_);
+    if (!slots_.Acquire(client)) return false;
+    tasks_.Push(client, {client, std::move(work)});
+  }
+  return threads_.Post([this] { RunNext(); });
+}
+
+void FairPool::RunNext() {
+  Task task;
+  {
+    absl::MutexLock lock(&mutex_);
+    task = tasks_.Pop();
+    slots_.Release(task.client);
+  }
+  task.work();
+}
+
+}  // namespace synod

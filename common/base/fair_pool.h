@@ -1,0 +1,46 @@
+// A thread pool whose clients take turns, so that a client with a long queue delays only itself.
+//
+// FairQueue decides the order, and FairShare divides the queue slots.
+//
+// Thread-safety: Post() may be called from any thread.
+#ifndef SYNOD_COMMON_BASE_FAIR_POOL_H_
+#define SYNOD_COMMON_BASE_FAIR_POOL_H_
+
+#include <cstddef>
+#include <functional>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
+#include "common/base/client_id.h"
+#include "common/base/fair_queue.h"
+#include "common/base/fair_share.h"
+#include "common/base/work_pool.h"
+
+namespace synod {
+
+class FairPool {
+ public:
+  // `max_queued` limits the work that has not started. Precondition: threads >= 1. The destructor
+  // runs all queued work.
+  FairPool(int threads, size_t max_queued);
+
+  // Returns false, and drops the work, if the client's share of the queue is full.
+  bool Post(const ClientId& client, std::function<void()> work);
+
+ private:
+  struct Task {
+    ClientId client;
+    std::function<void()> work;
+  };
+
+  void RunNext();
+
+  absl::Mutex mutex_;
+  FairShare slots_ ABSL_GUARDED_BY(mutex_);
+  FairQueue<Task> tasks_ ABSL_GUARDED_BY(mutex_);
+  WorkPool threads_;  // Has one RunNext() for each task.
+};
+
+}  // namespace synod
+
+#endif  // SYNOD_COMMON_BASE_FAIR_POOL_H_

@@ -1,0 +1,39 @@
+#include "common/base/memory_budget.h"
+
+#include "absl/time/time.h"
+
+namespace synod {
+namespace {
+
+constexpr absl::Duration kCancellationPollInterval = absl::Milliseconds(20);
+
+}  // namespace
+
+bool MemoryBudget::Resize(const ClientId& client, size_t from, size_t to) {
+  absl::MutexLock lock(&mutex_);
+  const bool granted = shares_.Resize(client, from, to);
+  if (!granted) {
+    const size_t held = shares_.HeldBy(client);
+    if (held - from <= shares_.used() - held) ++shortages_;
+  }
+  if (to < from) released_.SignalAll();
+  return granted;
+}
+
+bool MemoryBudget::Await(const ClientId& client, size_t bytes,
+                         absl::FunctionRef<bool()> is_cancelled) {
+  absl::MutexLock lock(&mutex_);
+  while (!shares_.Acquire(client, bytes)) {
+    ++shortages_;
+    if (is_cancelled()) return false;
+    released_.WaitWithTimeout(&mutex_, kCancellationPollInterval);
+  }
+  return true;
+}
+
+size_t MemoryBudget::HeldBy(const ClientId& client) const {
+  absl::MutexLock lock(&mutex_);
+  return shares_.HeldBy(client);
+}
+
+}  // namespace synod

@@ -1,0 +1,17 @@
+// Keeps the files of a data directory from other users of the machine.
+#ifndef SYNOD_COMMON_BASE_PRIVATE_FILES_H_
+#define SYNOD_COMMON_BASE_PRIVATE_FILES_H_
+
+#include <sys/stat.h>
+
+namespace synod {
+
+// From now on the process creates directories with mode 0700 and files with mode 0600. This uses
+// the umask because RocksDB has no option that covers all the files that it creates.
+inline void SetPrivateUmask() {
+  umask(S_IRWXG | S_IRWXO);
+}
+
+}  // namespace synod
+
+#endif  // SYNOD_COMMON_BASE_PRIVATE_FILES_H_

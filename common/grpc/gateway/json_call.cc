@@ -1,0 +1,350 @@
+#include "common/grpc/gateway/json_call.h"
+
+#include <limits>
+#include <memory>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
+#include "common/etcd/metadata.h"
+#include "common/etcd/outcome.h"
+#include "common/grpc/decoded_size.h"
+#include "common/grpc/gateway/gateway_errors.h"
+#include "common/grpc/grpc_headers.h"
+#include "common/grpc/message_reader.h"
+#include "common/grpc/slow_clients.h"
+
+namespace synod {
+namespace {
+
+// Larger messages are read and written on those threads: it takes a millisecond at worst.
+constexpr size_t kMaxInlineBytes = 4 << 10;
+
+// After this many messages of one stream, the event loop serves other connections.
+constexpr int kMaxMessagesPerIteration = 256;
+
+constexpr char kMetadataPrefix[] = "grpc-metadata-";
+
+// What the method is told of the client's headers.
+HeaderList HeadersFor(absl::string_view method, const HeaderList& headers) {
+  HeaderList result;
+  for (size_t i = 0; i < headers.size(); ++i) {
+    absl::string_view name = headers.name(i);
+    if (name == "grpc-encoding") continue;  // of a body that nobody here sends
+    // A proxy names its clients, not they themselves.
+    if (absl::ConsumePrefix(&name, kMetadataPrefix) && name == etcd::kClientKey) continue;
+    result.Add(name, name == ":path" ? method : headers.value(i));
+  }
+  const absl::string_view token = headers.Get(etcd::kAuthorizationKey);
+  if (!token.empty() && result.Get(etcd::kTokenKey).empty()) result.Add(etcd::kTokenKey, token);
+  return result;
+}
+
+absl::Status StatusOfTrailers(const HeaderList& trailers) {
+  const auto code = ParseGrpcStatus(trailers.Get("grpc-status"));
+  return {code.value_or(absl::StatusCode::kUnknown), PercentDecode(trailers.Get("grpc-message"))};
+}
+
+}  // namespace
+
+JsonCall::JsonCall(JsonCallEnvironment* environment,
+                   const google::protobuf::MethodDescriptor& method,
+                   const GrpcMethods::mapped_type& factory, const GrpcCallArgs& start)
+    : environment_(*environment),
+      method_(method),
+      factory_(factory),
+      connection_(start.connection),
+      objects_(start.limits.max_decoding_overhead / kFieldOverheadBytes),
+      request_memory_(start.limits.requests, ClientOf(start.headers, connection_),
+                      kCountedRequestBytes),
+      response_memory_(start.limits.responses, request_memory_.client(), kCountedResponseBytes) {}
+
+JsonCall::~JsonCall() {
+  if (slow_client_timer_) connection_->loop().CancelTimer(*slow_client_timer_);
+}
+
+// --- the request ---------------------------------------------------------------------------------
+
+void JsonCall::OnHeaders(HeaderList&& headers, bool end_stream) {
+  const std::string path = absl::StrCat("/", method_.service()->full_name(), "/", method_.name());
+  HeaderList request = HeadersFor(path, headers);
+  origin_ = std::string(headers.Get("origin"));
+  std::unique_ptr<GrpcCall> call = factory_({request, connection_, environment_.limits, this});
+  call_ = call.get();
+  inner_stream_ = static_cast<Exchange*>(call_)->stream();
+  connection_->Adopt(std::move(call));
+  inner_stream_->OnHeaders(std::move(request), /*end_stream=*/false);
+  AdoptClient();
+  if (end_stream) OnEnd(HeaderList());
+}
+
+void JsonCall::OnRequestResumed() {
+  AdoptClient();
+  ChargeRequestMemory();
+  Schedule();
+}
+
+void JsonCall::AdoptClient() {
+  request_memory_.Reassign(call_->client());
+  response_memory_.Reassign(call_->client());
+}
+
+void JsonCall::OnData(absl::string_view bytes) {
+  unreleased_ += bytes.size();
+  const bool wanted =
+      !finished_ && call_->wants_messages() && (!message_delivered_ || method_.client_streaming());
+  if (wanted && objects_.buffered_bytes() == 0) waiting_since_ = now();
+  if (wanted) objects_.Add(bytes);
+  ChargeRequestMemory();
+  ProcessRequest();
+}
+
+void JsonCall::OnEnd(HeaderList&&) {
+  client_half_closed_ = true;
+  ProcessRequest();
+}
+
+void JsonCall::ChargeRequestMemory() {
+  if (offloaded_ || finished_) return;  // what comes meanwhile is bounded by the client's window
+  if (!call_->wants_messages()) return;
+  const size_t held = objects_.buffered_bytes();
+  const size_t max_bytes = call_->max_message_bytes() / 2 * 3;  // base64 takes a third more
+  if (held > max_bytes) {
+    Finish(absl::ResourceExhaustedError(
+        absl::StrCat("grpc: received message larger than max (", held, " vs. ", max_bytes, ")")));
+  } else if (!request_memory_.Resize(held)) {
+    Finish(environment_.limits.no_memory);
+  } else if (!slow_client_timer_) {
+    StartSlowClientTimer();
+  }
+}
+
+void JsonCall::ProcessRequest() {
+  for (int messages = 0; !offloaded_ && !finished_ && !half_close_delivered_; ++messages) {
+    if (call_->paused() || !call_->wants_messages()) break;
+    if (messages == kMaxMessagesPerIteration) return Schedule();
+    absl::StatusOr<std::optional<std::string>> object = std::nullopt;
+    if (!message_delivered_ || method_.client_streaming()) object = objects_.Next();
+    if (!object.ok()) {
+      Finish(object.status());
+    } else if (object->has_value()) {
+      RunOrOffload((*object)->size(), [this, json = **std::move(object)] { Parse(json); },
+                   [this] { DeliverMessage(); });
+    } else if (client_half_closed_) {
+      EndRequest();
+    } else {
+      break;
+    }
+  }
+  if (offloaded_) return;
+  request_memory_.Resize(objects_.buffered_bytes());
+  connection_->session().Release(this, std::exchange(unreleased_, 0));
+}
+
+void JsonCall::Parse(absl::string_view json) {
+  message_ = environment_.messages.Parse(*method_.input_type(), json);
+}
+
+void JsonCall::DeliverMessage() {
+  if (!message_.ok()) return Finish(message_.status());
+  message_delivered_ = true;
+  std::string frame;
+  AddGrpcPrefix(message_->size(), frame);
+  frame.append(*message_);
+  std::string().swap(*message_);  // A stream may stay open for days.
+  inner_stream_->OnData(frame);
+}
+
+void JsonCall::EndRequest() {
+  if (!message_delivered_ && objects_.buffered_bytes() > 0) {
+    return Finish(absl::InvalidArgumentError("invalid JSON: unexpected end of input"));
+  }
+  if (!message_delivered_ && !method_.client_streaming()) {  // nothing is an empty message
+    message_ = std::string();
+    DeliverMessage();
+  }
+  half_close_delivered_ = true;
+  inner_stream_->OnEnd(HeaderList());
+}
+
+// --- the answer ----------------------------------------------------------------------------------
+
+void JsonCall::SubmitResponse(const HeaderList& headers, Http2Stream*) {
+  for (size_t i = 0; i < headers.size(); ++i) {
+    const absl::string_view name = headers.name(i);
+    if (name != ":status" && name != "content-type") metadata_.Add(name, headers.value(i));
+  }
+  Schedule();
+}
+
+void JsonCall::Schedule() {
+  if (std::exchange(scheduled_, true)) return;
+  connection_->loop().Post([this] {
+    scheduled_ = false;
+    if (closed_) return MaybeDelete();
+    ProcessRequest();
+    ProcessResponse();
+  });
+}
+
+void JsonCall::ProcessResponse() {
+  while (!offloaded_ && !finished_ && body.unsent() == 0) {
+    OutgoingBody& response = inner_stream_->body;
+    if (method_.server_streaming() && printed_ > 0) {  // the client has that
+      const size_t sent = std::exchange(printed_, 0);
+      response.MarkSent(sent);
+      response_memory_.Resize(0);
+      inner_stream_->OnSent(sent);
+    }
+    absl::string_view frames = response.unsent_bytes().substr(printed_);
+    if (frames.empty()) {
+      if (!response.ended()) return;
+      const HeaderList& trailers = response.trailers().empty() ? metadata_ : response.trailers();
+      return Finish(StatusOfTrailers(trailers), trailers);
+    }
+    if (!response.ended()) frames = frames_copy_ = std::string(frames);
+    RunOrOffload(
+        frames.size(), [this, frames] { Print(frames); },
+        [this, frames] { SendPrinted(frames.size()); });
+  }
+}
+
+void JsonCall::Print(absl::string_view frames) {
+  const bool stream = method_.server_streaming();
+  GrpcMessageReader reader(std::numeric_limits<size_t>::max());
+  absl::Status printed;
+  const absl::Status read = reader.Read(frames, [&](absl::string_view message) {
+    if (!printed.ok()) return;
+    if (stream) text_ += "{\"result\":";
+    printed = environment_.messages.Print(*method_.output_type(), message, response_memory_, text_);
+    if (stream) text_ += "}\n";
+  });
+  print_status_ = read.ok() ? printed : read;
+}
+
+void JsonCall::SendPrinted(size_t frame_bytes) {
+  if (!print_status_.ok()) return Finish(print_status_);
+  printed_ += frame_bytes;
+  if (!method_.server_streaming()) return;  // until the status is known
+  body.Append(std::exchange(text_, {}));
+  waiting_since_ = now();
+  StartSlowClientTimer();
+  Respond(200);
+}
+
+void JsonCall::Finish(const absl::Status& status, HeaderList trailers) {
+  finished_ = true;
+  CloseInnerCall();  // its answer has memory that others may need sooner than the client reads
+  if (!status.ok()) {
+    text_ = method_.server_streaming() ? GatewayStreamError(status) : GatewayError(status);
+    response_memory_.Resize(text_.size());
+  }
+  if (!status.ok() && trailers.empty()) {  // The gateway failed, not the method.
+    etcd::Outcome outcome = etcd::OutcomeOf(status);
+    outcome.fault = etcd::Fault::kClient;  // Any node would fail to convert the same messages.
+    const bool dispatched =
+        half_close_delivered_ || (message_delivered_ && method_.client_streaming());
+    outcome.execution = dispatched ? etcd::Execution::kUnknown : etcd::Execution::kNotExecuted;
+    trailers.Add(etcd::kOutcomeKey, etcd::FormatOutcome(outcome));
+  }
+  // A proxy learns of a failure before it has passed anything on, and may ask another server.
+  const HeaderList failure = status.ok() ? HeaderList() : trailers;
+  body.Append(std::exchange(text_, {}));
+  body.End(std::move(trailers));
+  waiting_since_ = now();
+  StartSlowClientTimer();
+  Respond(HttpStatusFor(status.code()), failure);
+}
+
+void JsonCall::Respond(int http_status, const HeaderList& extra_headers) {
+  if (std::exchange(responding_, true)) return connection_->session().Resume(this);
+  HeaderList headers;
+  headers.Add(":status", absl::StrCat(http_status));
+  headers.Add("content-type", "application/json");
+  if (!origin_.empty()) headers.Add("access-control-allow-origin", origin_);
+  headers.Append(extra_headers);
+  connection_->session().SubmitResponse(headers, this);
+}
+
+// --- slow clients --------------------------------------------------------------------------------
+
+const MemoryShare& JsonCall::memory() const {
+  return finished_ || body.unsent() > 0 ? response_memory_ : request_memory_;
+}
+
+void JsonCall::StartSlowClientTimer() {
+  if (slow_client_timer_) connection_->loop().CancelTimer(*slow_client_timer_);
+  slow_client_timer_.reset();
+  if (memory().taken() == 0) return;
+  shortages_ = memory().shortages();
+  slow_client_timer_ =
+      connection_->loop().AddTimer(kMemoryPressureTimeout, [this] { CheckSlowClient(); });
+}
+
+void JsonCall::CheckSlowClient() {
+  slow_client_timer_.reset();
+  if (offloaded_) return;  // it is not the client that others wait for
+  const size_t bytes = BytesDue(memory().taken(), body.unsent());
+  const absl::Duration timeout = TransferTimeoutUnderPressure(bytes);
+  const bool slow = memory().taken() > 0 && now() - waiting_since_ >= timeout;
+  if (!slow || memory().shortages() == shortages_) return StartSlowClientTimer();
+  if (finished_ || body.unsent() > 0) {
+    return connection_->session().Reset(this, NGHTTP2_ENHANCE_YOUR_CALM);
+  }
+  Finish(environment_.limits.no_memory);
+}
+
+void JsonCall::CheckStall(absl::Duration limit) {
+  if (offloaded_ || closed_) return;
+  const size_t bytes =
+      finished_ ? BytesDue(response_memory_.taken(), body.unsent()) : objects_.buffered_bytes();
+  const absl::Duration timeout = TransferTimeout(bytes, limit);
+  if (now() - waiting_since_ < timeout) return;
+  if (finished_) {  // of an answer that goes on, the method looks after its readers
+    connection_->session().Reset(this, NGHTTP2_CANCEL);
+  } else if (bytes > 0) {
+    Finish(RequestTooSlow(timeout));
+  }
+}
+
+// --- the end -------------------------------------------------------------------------------------
+
+void JsonCall::RunOrOffload(size_t bytes, const std::function<void()>& work,
+                            const std::function<void()>& then) {
+  if (bytes <= kMaxInlineBytes) {
+    work();
+    return then();
+  }
+  offloaded_ = environment_.conversion_pool.Post(request_memory_.client(),
+                                                 [this, work, then, loop = &connection_->loop()] {
+                                                   work();
+                                                   loop->Post([this, then] {
+                                                     offloaded_ = false;
+                                                     if (closed_) return MaybeDelete();
+                                                     then();
+                                                     ProcessRequest();
+                                                     ProcessResponse();
+                                                   });
+                                                 });
+  if (!offloaded_) Finish(environment_.limits.no_memory);
+}
+
+void JsonCall::CloseInnerCall() {
+  if (Http2Stream* const inner_stream = std::exchange(inner_stream_, nullptr)) {
+    inner_stream->OnClose({.code = NGHTTP2_CANCEL, .reset_by_peer = true});
+  }
+}
+
+void JsonCall::OnClose(const StreamEnd&) {
+  closed_ = true;
+  connection_->session().Release(this, std::exchange(unreleased_, 0));
+  MaybeDelete();
+}
+
+void JsonCall::MaybeDelete() {
+  if (offloaded_) return;
+  CloseInnerCall();
+  if (!scheduled_) connection_->End(this);  // deletes the call
+}
+
+}  // namespace synod

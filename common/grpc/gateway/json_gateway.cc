@@ -1,0 +1,69 @@
+#include "common/grpc/gateway/json_gateway.h"
+
+#include <google/protobuf/descriptor.h>
+
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_replace.h"
+#include "common/etcd/methods.h"
+#include "common/grpc/gateway/gateway_errors.h"
+#include "common/http/server/endpoint_exchange.h"
+
+namespace synod {
+namespace {
+
+constexpr int kThreads = 2;
+constexpr size_t kMaxWaiting = 1'000;
+
+std::unique_ptr<Exchange> Reject(ServerConnection* connection, int http_status,
+                                 const absl::Status& status) {
+  return RejectRequest(connection, {http_status, "application/json", GatewayError(status)});
+}
+
+// The response to a browser that asks whether a page may send a POST.
+std::unique_ptr<Exchange> AllowPreflight(ServerConnection* connection, absl::string_view origin) {
+  HeaderList headers;
+  headers.Add("access-control-allow-origin", origin);
+  headers.Add("access-control-allow-methods", "POST");
+  headers.Add("access-control-allow-headers", "accept, authorization, content-type");
+  return std::make_unique<EndpointExchange>(connection, HttpResponse(), std::move(headers));
+}
+
+}  // namespace
+
+JsonGateway::JsonGateway(const GrpcServerLimits* limits, AllowedOrigins origins)
+    : origins_(std::move(origins)),
+      environment_{*limits, JsonCodec(), FairPool(kThreads, kMaxWaiting)} {}
+
+std::unique_ptr<Exchange> JsonGateway::Begin(const HeaderList& headers,
+                                             ServerConnection* connection,
+                                             const GrpcMethods& methods) {
+  const absl::string_view origin = headers.Get("origin");
+  if (!origins_.Allows(headers)) {
+    return Reject(
+        connection, 403,
+        absl::PermissionDeniedError(absl::StrCat("synod: requests from the origin '", origin,
+                                                 "' are not allowed; see --cors")));
+  }
+  if (!origin.empty() && headers.Get(":method") == "OPTIONS") {
+    return AllowPreflight(connection, origin);
+  }
+  const etcd::MethodInfo* const info = etcd::FindMethod(headers.Get(":path"));
+  if (info == nullptr) return Reject(connection, 404, absl::NotFoundError("Not Found"));
+  if (headers.Get(":method") != "POST") {
+    return Reject(connection, 405, absl::UnimplementedError("Method Not Allowed"));
+  }
+  const absl::string_view path = info->path;
+  const auto* method = google::protobuf::DescriptorPool::generated_pool()->FindMethodByName(
+      absl::StrReplaceAll(path.substr(1), {{"/", "."}}));
+  const auto factory = methods.find(path);
+  if (method == nullptr || factory == methods.end()) {
+    return Reject(connection, 501,
+                  absl::UnimplementedError(absl::StrCat("synod: ", path, " is not implemented")));
+  }
+  return std::make_unique<JsonCall>(&environment_, *method, factory->second,
+                                    GrpcCallArgs{headers, connection, environment_.limits});
+}
+
+}  // namespace synod

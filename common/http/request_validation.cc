@@ -1,0 +1,102 @@
+#include "common/http/request_validation.h"
+
+#include <nghttp2/nghttp2.h>
+
+#include <algorithm>
+#include <array>
+#include <cstddef>
+#include <cstdint>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
+#include "absl/strings/numbers.h"
+
+namespace synod {
+namespace {
+
+const uint8_t* Bytes(absl::string_view text) {
+  return reinterpret_cast<const uint8_t*>(text.data());
+}
+
+bool IsRegularField(absl::string_view name, absl::string_view value) {
+  uint64_t length;
+  return nghttp2_check_header_name(Bytes(name), name.size()) != 0 &&
+         nghttp2_check_header_value(Bytes(value), value.size()) != 0 && !IsHopByHopHeader(name) &&
+         (name != "te" || absl::EqualsIgnoreCase(value, "trailers")) &&
+         (name != "content-length" || absl::SimpleAtoi(value, &length));
+}
+
+bool IsScheme(absl::string_view value) {
+  return !value.empty() && std::all_of(value.begin(), value.end(), [](unsigned char c) {
+    return absl::ascii_isalnum(c) || c == '+' || c == '-' || c == '.';
+  });
+}
+
+bool IsPath(absl::string_view value) {
+  return (absl::StartsWith(value, "/") || value == "*") &&
+         nghttp2_check_path(Bytes(value), value.size()) != 0;
+}
+
+// Each pseudo-header once, before all other fields.
+struct PseudoHeaders {
+  absl::string_view method;
+  absl::string_view scheme;
+  absl::string_view path;
+  absl::string_view authority;
+
+  // False for one that is unknown or comes again.
+  bool Add(absl::string_view name, absl::string_view value) {
+    absl::string_view* const field = name == ":method"      ? &method
+                                     : name == ":scheme"    ? &scheme
+                                     : name == ":path"      ? &path
+                                     : name == ":authority" ? &authority
+                                                            : nullptr;
+    if (field == nullptr || field->data() != nullptr) return false;
+    *field = value;
+    return true;
+  }
+
+  bool IsValid() const {
+    if (nghttp2_check_method(Bytes(method), method.size()) == 0) return false;
+    if (nghttp2_check_header_value(Bytes(authority), authority.size()) == 0) return false;
+    if (method == "CONNECT") return scheme.data() == nullptr && path.data() == nullptr;
+    return IsScheme(scheme) && IsPath(path);
+  }
+};
+
+bool IsPseudo(absl::string_view name) {
+  return absl::StartsWith(name, ":");
+}
+
+}  // namespace
+
+bool IsHopByHopHeader(absl::string_view name) {
+  static constexpr absl::string_view kNames[] = {"connection", "keep-alive", "proxy-connection",
+                                                 "transfer-encoding", "upgrade"};
+  return std::find(std::begin(kNames), std::end(kNames), name) != std::end(kNames);
+}
+
+bool AreValidRequestHeaders(const HeaderList& headers) {
+  PseudoHeaders pseudo;
+  size_t i = 0;
+  for (; i < headers.size() && IsPseudo(headers.name(i)); ++i) {
+    if (!pseudo.Add(headers.name(i), headers.value(i))) return false;
+  }
+  for (; i < headers.size(); ++i) {
+    if (IsPseudo(headers.name(i)) || !IsRegularField(headers.name(i), headers.value(i))) {
+      return false;
+    }
+  }
+  return pseudo.IsValid();
+}
+
+bool AreValidRequestTrailers(const HeaderList& trailers) {
+  for (size_t i = 0; i < trailers.size(); ++i) {
+    if (IsPseudo(trailers.name(i)) || !IsRegularField(trailers.name(i), trailers.value(i))) {
+      return false;
+    }
+  }
+  return true;
+}
+
+}  // namespace synod

@@ -1,0 +1,91 @@
+#include "common/http/server/connection_rejector.h"
+
+#include <sys/epoll.h>
+
+#include <array>
+#include <optional>
+#include <utility>
+
+#include "absl/algorithm/container.h"
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "common/base/check.h"
+#include "common/net/transport.h"
+
+namespace synod {
+namespace {
+
+constexpr absl::Duration kProtocolDetectionTimeout = absl::Seconds(1);
+
+std::string Http2Rejection(absl::string_view text) {
+  // An empty SETTINGS, then GOAWAY without its text, and with its length still to be set: last
+  // stream 0, ENHANCE_YOUR_CALM.
+  constexpr char kFrames[] = {0, 0, 0, 4, 0, 0, 0, 0, 0,  //
+                              0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 11};
+  constexpr size_t kGoawayLength = 11;  // its last byte
+  constexpr size_t kGoawayFixed = 8;
+  std::string frames = absl::StrCat(absl::string_view(kFrames, sizeof kFrames), text);
+  frames[kGoawayLength] = static_cast<char>(kGoawayFixed + text.size());
+  return frames;
+}
+
+std::string Http1Rejection(absl::string_view text) {
+  return absl::StrCat("HTTP/1.0 503 Service Unavailable\r\ncontent-type: text/plain\r\n",
+                      "content-length: ", text.size() + 1, "\r\n\r\n", text, "\n");
+}
+
+// A fresh socket's buffer takes these few bytes; if it does not, the close says enough.
+void SendRejection(Transport& client, absl::string_view text) {
+  std::array<char, Transport::kMinReadBufferBytes> buffer;
+  const absl::string_view first(buffer.data(), client.Read(absl::MakeSpan(buffer)).bytes);
+  const bool http1 = first.size() >= 3 && !absl::StartsWith(first, "PRI");
+  client.Write(http1 ? Http1Rejection(text) : Http2Rejection(text));
+}
+
+}  // namespace
+
+class ConnectionRejector::PendingConnection final : public EventLoop::Handler {
+ public:
+  PendingConnection(ConnectionRejector* owner, int fd)
+      : owner_(owner),
+        client_(std::in_place, fd),
+        timer_(owner->loop_->AddTimer(kProtocolDetectionTimeout, [this] { End(); })) {
+    owner_->loop_->Add(fd, EPOLLIN, this);
+  }
+
+  void OnEvents(uint32_t) override { End(); }
+
+  // May be called again in the same turn of the loop.
+  void End() {
+    if (!client_) return;
+    EventLoop& loop = *owner_->loop_;
+    loop.CancelTimer(timer_);
+    loop.Remove(client_->fd());
+    SendRejection(*client_, owner_->text_);
+    client_.reset();
+    auto& pending = owner_->waiting_;
+    const auto self =
+        absl::c_find_if(pending, [this](const auto& entry) { return entry.get() == this; });
+    loop.DeleteLater(std::move(*self));
+    pending.erase(self);
+  }
+
+ private:
+  ConnectionRejector* const owner_;
+  std::optional<Transport> client_;  // Empty once the connection is closed.
+  const EventLoop::TimerId timer_;
+};
+
+ConnectionRejector::ConnectionRejector(EventLoop* loop, std::string text, size_t max_waiting)
+    : loop_(loop), text_(std::move(text)), max_waiting_(max_waiting) {
+  SYNOD_CHECK(text_.size() < 247) << text_;
+}
+
+ConnectionRejector::~ConnectionRejector() = default;
+
+void ConnectionRejector::Add(int fd) {
+  if (waiting_.size() == max_waiting_) waiting_.front()->End();
+  waiting_.push_back(std::make_unique<PendingConnection>(this, fd));
+}
+
+}  // namespace synod

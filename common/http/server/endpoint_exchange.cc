@@ -1,0 +1,61 @@
+#include "common/http/server/endpoint_exchange.h"
+
+#include <nghttp2/nghttp2.h>
+
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+
+namespace synod {
+
+void EndpointExchange::OnHeaders(HeaderList&& request, bool) {
+  head_ = request.Get(":method") == "HEAD";
+  if (endpoints_ == nullptr) return Respond();
+  waiting_ = true;
+  endpoints_->Get(request.Get(":path"), [this, loop = &connection_->loop()](HttpResponse response) {
+    loop->Post([this, response = std::move(response)] {
+      response_ = response;
+      waiting_ = false;
+      if (closed_) return connection_->End(this);  // deletes the exchange
+      Respond();
+    });
+  });
+}
+
+void EndpointExchange::Respond() {
+  responded_at_ = connection_->loop().now();
+  if (!connection_->ChargeBuffer(this, response_.body.size())) {
+    response_ = {.status = 429, .body = "too many unread responses on this connection\n"};
+    response_.body.shrink_to_fit();
+  }
+  HeaderList headers;
+  headers.Add(":status", absl::StrCat(response_.status));
+  headers.Add("content-type", response_.content_type);
+  headers.Add("content-length", absl::StrCat(response_.body.size()));
+  headers.Append(headers_);
+  if (!head_) body.Append(std::move(response_.body));
+  body.End(HeaderList());
+  connection_->session().SubmitResponse(headers, this);
+}
+
+void EndpointExchange::OnData(absl::string_view bytes) {
+  connection_->session().Release(this, bytes.size());
+}
+
+void EndpointExchange::OnHeadersTooLarge() {
+  if (waiting_ || body.ended()) return;  // they are trailers, which say nothing about a page
+  response_ = {.status = 431, .body = "request headers are too large\n"};
+  Respond();
+}
+
+void EndpointExchange::CheckStall(absl::Duration limit) {
+  if (waiting_ || connection_->loop().now() - responded_at_ < limit) return;
+  connection_->session().Reset(this, NGHTTP2_CANCEL);
+}
+
+void EndpointExchange::OnClose(const StreamEnd&) {
+  closed_ = true;
+  if (!waiting_) connection_->End(this);  // deletes the exchange
+}
+
+}  // namespace synod

@@ -1,0 +1,66 @@
+#include "common/http/server/endpoints.h"
+
+#include <utility>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+
+namespace synod {
+namespace {
+
+// /health and /readyz wait up to a second for a node that has lost its quorum.
+constexpr int kThreads = 4;
+constexpr size_t kMaxWaiting = 256;
+
+// %XX and '+'; what is neither stays as it is.
+std::string Decode(absl::string_view text) {
+  std::string out;
+  for (size_t i = 0; i < text.size(); ++i) {
+    if (text[i] == '%' && i + 2 < text.size() &&
+        absl::ascii_isxdigit(static_cast<unsigned char>(text[i + 1])) &&
+        absl::ascii_isxdigit(static_cast<unsigned char>(text[i + 2]))) {
+      out += absl::HexStringToBytes(text.substr(i + 1, 2));
+      i += 2;
+    } else {
+      out += text[i] == '+' ? ' ' : text[i];
+    }
+  }
+  return out;
+}
+
+HttpQuery ParseQuery(absl::string_view text) {
+  HttpQuery query;
+  for (absl::string_view field : absl::StrSplit(text, '&', absl::SkipEmpty())) {
+    const std::pair<absl::string_view, absl::string_view> pair =
+        absl::StrSplit(field, absl::MaxSplits('=', 1));
+    query.emplace(Decode(pair.first), Decode(pair.second));
+  }
+  return query;
+}
+
+}  // namespace
+
+HttpEndpoints::HttpEndpoints(std::map<std::string, HttpHandler> handlers, std::string description)
+    : handlers_(std::move(handlers)),
+      description_(std::move(description)),
+      pool_(kThreads, kMaxWaiting) {}
+
+void HttpEndpoints::Get(absl::string_view target, std::function<void(HttpResponse)> done) {
+  const std::pair<absl::string_view, absl::string_view> parts =
+      absl::StrSplit(target, absl::MaxSplits('?', 1));
+  const auto endpoint = handlers_.find(Decode(parts.first));
+  if (endpoint == handlers_.end()) {
+    std::string known;
+    for (const auto& [path, handler] : handlers_) absl::StrAppend(&known, " ", path);
+    return done({.status = 404,
+                 .body = absl::StrCat("not found: ", parts.first, "\n", description_,
+                                      "\nendpoints:", known.empty() ? " none" : known, "\n")});
+  }
+  const bool queued = pool_.Post([&handler = endpoint->second, query = ParseQuery(parts.second),
+                                  done] { done(handler(query)); });
+  if (!queued) done({.status = 503, .body = "too many concurrent HTTP requests\n"});
+}
+
+}  // namespace synod

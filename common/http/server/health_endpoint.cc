@@ -1,0 +1,34 @@
+#include "common/http/server/health_endpoint.h"
+
+#include <algorithm>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/string_view.h"
+
+namespace synod {
+namespace {
+
+bool HasParameter(const HttpQuery& query, const std::string& name, absl::string_view value) {
+  const auto [begin, end] = query.equal_range(name);
+  return std::any_of(begin, end, [&](const auto& parameter) { return parameter.second == value; });
+}
+
+HttpResponse ResponseForReason(absl::string_view reason) {
+  return {.status = reason.empty() ? 200 : 503,
+          .content_type = "application/json",
+          .body = absl::StrCat("{\"health\":\"", reason.empty() ? "true" : "false",
+                               "\",\"reason\":\"", reason, "\"}")};
+}
+
+}  // namespace
+
+HttpResponse MakeHealthResponse(
+    const HttpQuery& query, absl::Span<const std::string> alarms,
+    absl::FunctionRef<std::string(bool serializable)> unhealthy_reason) {
+  for (const std::string& alarm : alarms) {
+    if (!HasParameter(query, "exclude", alarm)) return ResponseForReason("ALARM " + alarm);
+  }
+  return ResponseForReason(unhealthy_reason(HasParameter(query, "serializable", "true")));
+}
+
+}  // namespace synod

@@ -1,0 +1,58 @@
+#include "common/http/server/origin_policy.h"
+
+#include <algorithm>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+#include "absl/strings/strip.h"
+
+namespace synod {
+namespace {
+
+// "[::1]:2379", "[::1]" and "::1" all name the host "::1".
+absl::string_view WithoutPort(absl::string_view authority) {
+  if (absl::ConsumePrefix(&authority, "[")) return authority.substr(0, authority.find(']'));
+  const size_t colon = authority.find(':');
+  return colon == authority.rfind(':') ? authority.substr(0, colon) : authority;
+}
+
+bool ContainsIgnoringCase(const std::vector<std::string>& list, absl::string_view text) {
+  return std::ranges::any_of(
+      list, [text](const std::string& entry) { return absl::EqualsIgnoreCase(entry, text); });
+}
+
+}  // namespace
+
+AllowedHosts::AllowedHosts(absl::string_view list) {
+  for (const absl::string_view host : absl::StrSplit(list, ',', absl::SkipWhitespace())) {
+    hosts_.emplace_back(WithoutPort(absl::StripAsciiWhitespace(host)));
+  }
+  if (ContainsIgnoringCase(hosts_, "*")) hosts_.clear();
+}
+
+bool AllowedHosts::IsListed(const HeaderList& request) const {
+  if (request.Get(":scheme") == "https") return true;
+  const bool grpc = request.Get(":method") == "POST" &&
+                    absl::StartsWith(request.Get("content-type"), "application/grpc");
+  if (grpc && request.Get("origin").data() == nullptr) return true;
+  return ContainsIgnoringCase(hosts_, WithoutPort(request.Get(":authority")));
+}
+
+AllowedOrigins::AllowedOrigins(absl::string_view list) {
+  for (const absl::string_view origin : absl::StrSplit(list, ',', absl::SkipWhitespace())) {
+    origins_.emplace_back(absl::StripSuffix(absl::StripAsciiWhitespace(origin), "/"));
+  }
+}
+
+bool AllowedOrigins::Allows(const HeaderList& request) const {
+  const absl::string_view origin = request.Get("origin");
+  if (origin.data() == nullptr) return true;
+  const std::string same_origin =
+      absl::StrCat(request.Get(":scheme"), "://", request.Get(":authority"));
+  return absl::EqualsIgnoreCase(origin, same_origin) || ContainsIgnoringCase(origins_, origin) ||
+         ContainsIgnoringCase(origins_, "*");
+}
+
+}  // namespace synod

@@ -1,0 +1,55 @@
+// Keeps web pages from using a visitor's browser to reach a server on the visitor's network.
+//
+// A page can send a POST to any address without reading the response, which AllowedOrigins
+// prevents. It can also make its own name resolve to that address (DNS rebinding) and then appear
+// to have the same origin, which AllowedHosts prevents.
+//
+// Thread-safety: immutable values.
+#ifndef SYNOD_COMMON_HTTP_SERVER_ORIGIN_POLICY_H_
+#define SYNOD_COMMON_HTTP_SERVER_ORIGIN_POLICY_H_
+
+#include <string>
+#include <vector>
+
+#include "absl/strings/string_view.h"
+#include "common/http/header_list.h"
+
+namespace synod {
+
+// The flag --host-whitelist.
+class AllowedHosts {
+ public:
+  // Allows every host.
+  AllowedHosts() = default;
+  // `list` has host names or IP addresses, separated by commas. An empty list or "*" allows all.
+  explicit AllowedHosts(absl::string_view list);
+
+  // Requests over TLS are always allowed, because the browser has verified the name. So are gRPC
+  // calls that do not come from a browser, whose authority is often not a host name. Only the
+  // headers are consulted, so the result is the same behind a proxy.
+  bool Allows(const HeaderList& request) const { return hosts_.empty() || IsListed(request); }
+
+ private:
+  bool IsListed(const HeaderList& request) const;
+
+  std::vector<std::string> hosts_;
+};
+
+// The flag --cors.
+class AllowedOrigins {
+ public:
+  // Allows no other origin.
+  AllowedOrigins() = default;
+  // `list` has origins such as https://example.com, separated by commas. "*" allows all.
+  explicit AllowedOrigins(absl::string_view list);
+
+  // Requests without an Origin header, and those from the server's own origin, are always allowed.
+  bool Allows(const HeaderList& request) const;
+
+ private:
+  std::vector<std::string> origins_;
+};
+
+}  // namespace synod
+
+#endif  // SYNOD_COMMON_HTTP_SERVER_ORIGIN_POLICY_H_

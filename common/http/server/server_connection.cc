@@ -1,0 +1,291 @@
+#include "common/http/server/server_connection.h"
+
+#include <algorithm>
+#include <string>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "common/http/server/endpoint_exchange.h"
+#include "common/net/socket.h"
+
+namespace synod {
+namespace {
+
+// Streams that are cancelled as soon as they are made (CVE-2023-44487) and frames that break a
+// rule. One costs some microseconds, so these bounds keep an attacker from a few percent of a core.
+// They are not lower because calls look like that, too, whose deadlines passed while this process
+// was paused: thousands arrive together with their cancels, from all clients of a proxy by one
+// connection.
+constexpr double kMisuseBurst = 10'000;
+constexpr double kMisusesPerSecond = 1000;
+
+// HPACK lets a few bytes on the wire stand for kilobytes of headers, which a proxy then encodes and
+// its backend decodes again. Charging extra for unusually large headers bounds that work too.
+size_t CostOfHeaders(const HeaderList& headers) {
+  constexpr size_t kTypicalBytes = 2 << 10;
+  constexpr size_t kExcessFactor = 8;
+  const size_t bytes = headers.wire_size();
+  return bytes <= kTypicalBytes ? bytes : kTypicalBytes + kExcessFactor * (bytes - kTypicalBytes);
+}
+
+// PING, SETTINGS, and DATA without data; nghttp2 skips PRIORITY. gRPC clients measure their
+// bandwidth with PINGs, about one per round trip while data comes in, so every frame sent to a
+// client pays for one.
+constexpr double kControlBurst = 1000;
+constexpr double kControlPerSecond = 100;
+
+// A client that does not acknowledge the first GOAWAY gets the second one after this.
+constexpr absl::Duration kDrainRoundTrip = absl::Seconds(1);
+
+SessionOptions ServerSession(const HttpServerOptions& options) {
+  SessionOptions session;
+  session.server = true;
+  session.max_header_bytes = options.max_header_bytes;
+  session.stream_window = static_cast<uint32_t>(options.stream_buffer_bytes);
+  session.connection_window = static_cast<uint32_t>(options.connection_buffer_bytes);
+  session.early_release_bytes = options.early_release_bytes;
+  session.max_concurrent_streams = options.max_streams_per_connection;
+  return session;
+}
+
+bool IsControlFrame(const nghttp2_frame& frame) {
+  switch (frame.hd.type) {
+    case NGHTTP2_PING:
+    case NGHTTP2_SETTINGS:
+      return (frame.hd.flags & NGHTTP2_FLAG_ACK) == 0;
+    case NGHTTP2_DATA:
+      return frame.hd.length == 0 && (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) == 0;
+    default:
+      return false;
+  }
+}
+
+std::string RateLimitMessage(absl::string_view what, double per_second) {
+  return absl::StrCat("too many ", what, "; the limit is ", per_second, " per second");
+}
+
+}  // namespace
+
+ServerConnection::ServerConnection(EventLoop* loop, std::unique_ptr<Transport> transport,
+                                   std::string host, const HttpServerOptions& options,
+                                   HttpService* service, Owner* owner)
+    : loop_(loop),
+      options_(options),
+      service_(service),
+      owner_(owner),
+      host_(std::move(host)),
+      fd_(transport->fd()),
+      session_(
+          std::make_unique<Http2Session>(loop, std::move(transport), ServerSession(options), this)),
+      last_used_(loop->now()),
+      close_at_(loop->now() + options.identify_timeout),
+      misuses_(kMisuseBurst, kMisusesPerSecond, loop->now()),
+      control_frames_(kControlBurst, kControlPerSecond, loop->now()) {}
+
+ServerConnection::~ServerConnection() {
+  loop_->CancelTimer(check_timer_);
+  loop_->CancelTimer(drain_timer_);
+}
+
+HttpSession& ServerConnection::session() const {
+  return http1_ == nullptr ? static_cast<HttpSession&>(*session_) : *http1_;
+}
+
+void ServerConnection::Close(absl::string_view reason) {
+  http1_ == nullptr ? session_->Close(reason) : http1_->Close(reason);
+}
+
+bool ServerConnection::IsEvictable() const {
+  if (session_ended_) return false;
+  if (options_.role == ListenerRole::kClients) return exchanges_.empty() && !settings_received_;
+  return std::all_of(exchanges_.begin(), exchanges_.end(),
+                     [](const auto& exchange) { return exchange->IsComplete(); });
+}
+
+bool ServerConnection::Recharge(size_t& charge, size_t bytes) {
+  const size_t total = charged_bytes_ - charge + bytes;
+  if (!owner_->ChargeMemory(*this, charged_bytes_, total)) return false;
+  charged_bytes_ = total;
+  charge = bytes;
+  return true;
+}
+
+void ServerConnection::Start() {
+  check_timer_ = loop_->AddTimer(options_.header_timeout, [this] { CheckTimeouts(); });
+  session_->Start();
+}
+
+void ServerConnection::Drain() {
+  if (drain_state_ != DrainState::kNotStarted || session().closed()) return;
+  drain_state_ = DrainState::kAnnounced;
+  session_->SubmitShutdownNotice();
+  // HTTP/1.1 has no announcement to wait for.
+  const absl::Duration wait = http1_ == nullptr ? kDrainRoundTrip : absl::ZeroDuration();
+  drain_timer_ = loop_->AddTimer(wait, [this] { FinishDrain(); });
+}
+
+void ServerConnection::FinishDrain() {
+  if (drain_state_ != DrainState::kAnnounced) return;
+  drain_state_ = DrainState::kFinal;
+  if (session_->awaiting_preface()) return session_->Close("server is shutting down");
+  session_->SubmitGoaway();
+  // From the back, as in Abort.
+  for (size_t i = exchanges_.size(); i > 0; --i) exchanges_[i - 1]->OnDrain();
+  if (http1_ != nullptr) return http1_->Drain();
+  loop_->ScheduleFlush(this);
+}
+
+void ServerConnection::Abort(absl::string_view reason) {
+  Drain();
+  FinishDrain();
+  // From the back: one whose stream is closed may end at once, and the last one takes its place.
+  for (size_t i = exchanges_.size(); i > 0; --i) exchanges_[i - 1]->Abort(reason);
+}
+
+Http2Stream* ServerConnection::OnNewStream(const HeaderList& headers) {
+  // A request that its client has given up may still be at work.
+  const bool too_many = exchanges_.size() >= 2 * size_t{options_.max_streams_per_connection};
+  if (drain_state_ == DrainState::kFinal || abusive_ || too_many) return nullptr;
+  size_t charge = 0;
+  if (!Recharge(charge, kExchangeBytes + CostOfHeaders(headers))) return nullptr;
+  last_used_ = loop_->now();
+  const absl::string_view method = headers.Get(":method");
+  std::unique_ptr<Exchange> exchange;
+  if (!headers.empty() && !options_.allowed_hosts.Allows(headers)) {
+    exchange = std::make_unique<EndpointExchange>(
+        this, HttpResponse{.status = 421,
+                           .body = "the Host header is not listed in --host-whitelist; add it "
+                                   "there, or use TLS\n"});
+  } else if (method == "GET" || method == "HEAD") {
+    exchange = std::make_unique<EndpointExchange>(this, options_.endpoints.get());
+  } else {
+    exchange = service_->Begin(headers, this);
+  }
+  if (exchange == nullptr) {
+    Recharge(charge, 0);
+    return nullptr;
+  }
+  Adopt(std::move(exchange));
+  exchanges_.back()->fixed_bytes_ = charge;
+  return exchanges_.back()->stream();
+}
+
+void ServerConnection::Adopt(std::unique_ptr<Exchange> exchange) {
+  exchange->index_ = exchanges_.size();
+  exchanges_.push_back(std::move(exchange));
+}
+
+void ServerConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
+  const bool ack = (frame.hd.flags & NGHTTP2_FLAG_ACK) != 0;
+  if (sent) {
+    if (frame.hd.type == NGHTTP2_DATA || frame.hd.type == NGHTTP2_HEADERS)
+      control_frames_.Refund(1);
+    if (frame.hd.type == NGHTTP2_GOAWAY && frame.goaway.error_code != NGHTTP2_NO_ERROR) {
+      RecordAbuse(GoawayReason(frame.goaway));
+    }
+    // Behind the announcement, not before it: its answer means that the client has read both.
+    if (frame.hd.type == NGHTTP2_GOAWAY && drain_state_ == DrainState::kAnnounced) session_->Ping();
+  } else if (IsControlFrame(frame)) {
+    if (frame.hd.type == NGHTTP2_SETTINGS) settings_received_ = true;
+    if (!control_frames_.Take(loop_->now())) {
+      TerminateForAbuse(RateLimitMessage("PING, SETTINGS or empty DATA frames", kControlPerSecond));
+    }
+  } else if (frame.hd.type == NGHTTP2_PING && ack) {
+    FinishDrain();
+  }
+}
+
+void ServerConnection::OnMisuse() {
+  if (misuses_.Take(loop_->now())) return;
+  TerminateForAbuse(
+      RateLimitMessage("rapid stream resets or invalid HTTP/2 frames", kMisusesPerSecond));
+}
+
+void ServerConnection::RecordAbuse(absl::string_view reason) {
+  if (std::exchange(abusive_, true)) return;
+  owner_->OnClosedForAbuse();
+  if (options_.logger == nullptr) return;
+  options_.logger->Warn("closed client connection")
+      .With("client", PeerAddress(fd_))
+      .With("reason", reason);
+}
+
+void ServerConnection::TerminateForAbuse(absl::string_view reason) {
+  if (abusive_) return;
+  RecordAbuse(reason);
+  session_->Terminate(NGHTTP2_ENHANCE_YOUR_CALM, absl::StrCat(options_.program, ": ", reason));
+}
+
+void ServerConnection::CloseForAbuse(absl::string_view reason) {
+  RecordAbuse(reason);
+  session_->Close(reason);
+}
+
+void ServerConnection::CheckTimeouts() {
+  if (loop_->now() >= close_at_) Close("the client did not identify itself in time");
+  const absl::Duration open = session_->HeadersOpenFor(loop_->now());
+  if (!session_->closed()) CheckClient(open);
+  if (http1_ != nullptr) http1_->CheckTimeouts(options_.header_timeout, options_.stall_timeout);
+  const absl::Duration limit = options_.header_timeout;
+  check_timer_ = loop_->AddTimer(open < limit ? limit - open : limit, [this] { CheckTimeouts(); });
+  // From the back, as in Abort.
+  for (size_t i = exchanges_.size(); i > 0; --i) {
+    exchanges_[i - 1]->CheckStall(options_.stall_timeout);
+  }
+}
+
+void ServerConnection::CheckClient(absl::Duration headers_open) {
+  if (!settings_received_)
+    return CloseForAbuse("timed out waiting for HTTP/2 preface and SETTINGS");
+  if (abusive_ || session_->BlockedFor(loop_->now()) >= options_.stall_timeout) {
+    return CloseForAbuse("client is not reading");
+  }
+  if (headers_open < options_.header_timeout) return CheckAlive();
+  TerminateForAbuse("timed out reading request headers");
+}
+
+void ServerConnection::CheckAlive() {
+  const absl::Duration now = loop_->now();
+  if (now - session_->last_read() < options_.ping_interval) return;
+  if (pinged_at_ < session_->last_read()) {
+    pinged_at_ = now;
+    session_->Ping();
+  } else if (now - pinged_at_ >= options_.ping_timeout) {
+    CloseForAbuse("keepalive PING timed out");
+  }
+}
+
+void ServerConnection::OnOtherProtocol(std::unique_ptr<Transport> transport,
+                                       absl::string_view initial_bytes) {
+  http1_ =
+      std::make_unique<Http1Session>(loop_, std::move(transport), ServerSession(options_), this);
+  http1_->Start(initial_bytes);
+}
+
+void ServerConnection::OnHandshakeFailed(absl::string_view reason) {
+  if (options_.logger == nullptr) return;
+  options_.logger->Warn("TLS handshake failed").With("client", host_).With("error", reason);
+}
+
+void ServerConnection::OnSessionClosed(absl::string_view) {
+  session_ended_ = true;
+  if (exchanges_.empty()) owner_->OnConnectionClosed(this);
+}
+
+void ServerConnection::End(Exchange* exchange) {
+  size_t charge = exchange->fixed_bytes_ + exchange->buffer_bytes_;
+  Recharge(charge, 0);
+  const size_t position = exchange->index_;
+  std::swap(exchanges_[position], exchanges_.back());
+  exchanges_[position]->index_ = position;
+  exchanges_.pop_back();
+  if (!exchanges_.empty()) return;
+  if (session_ended_) return owner_->OnConnectionClosed(this);
+  if (drain_state_ == DrainState::kFinal) loop_->ScheduleFlush(this);
+}
+
+void ServerConnection::OnFlush() {
+  if (drain_state_ == DrainState::kFinal && exchanges_.empty()) session_->CloseWhenWritten();
+}
+
+}  // namespace synod

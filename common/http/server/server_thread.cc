@@ -1,0 +1,240 @@
+#include "common/http/server/server_thread.h"
+
+#include <sys/epoll.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <string>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "common/base/descriptor_budget.h"
+#include "common/net/socket.h"
+
+namespace synod {
+namespace {
+
+constexpr int kMaxAcceptsPerIteration = 64;
+// Bounds the search for a connection to evict, which a flood of connections repeats for each one.
+constexpr size_t kMaxEvictionCandidates = 256;
+// What any connection may hold of the memory for exchanges, however much the others hold.
+constexpr size_t kGuaranteedExchangeBytes = 32 << 10;
+constexpr absl::Duration kAcceptPause = absl::Milliseconds(100);
+
+// How long exchanges that outlived the grace have for their last answer to be written.
+constexpr absl::Duration kFinalWriteTimeout = absl::Milliseconds(500);
+
+std::string RejectionMessage(const HttpServerOptions& options) {
+  return absl::StrCat(options.program, ": too many connections (limit ", options.max_connections,
+                      ", at most 90% per host); reuse connections or use another endpoint");
+}
+
+size_t MaxWaitingRejections(const HttpServerOptions& options) {
+  const size_t total = options.max_connections / kConnectionsPerRejection;
+  return std::clamp<size_t>(total / static_cast<size_t>(options.threads), 1, 64);
+}
+
+std::string HostOf(const std::string& host_port) {
+  return host_port.substr(0, host_port.rfind(':'));
+}
+
+}  // namespace
+
+class HttpServerThread::Listener final : public EventLoop::Handler {
+ public:
+  Listener(HttpServerThread* thread, ListeningSocket socket) : thread_(thread), socket_(socket) {}
+  ~Listener() override { close(socket_.fd); }
+
+  int fd() const { return socket_.fd; }
+  bool tls() const { return socket_.tls; }
+  void OnEvents(uint32_t) override { thread_->Accept(*this); }
+
+ private:
+  HttpServerThread* const thread_;
+  const ListeningSocket socket_;
+};
+
+HttpServerThread::HttpServerThread(const std::vector<ListeningSocket>& listeners,
+                                   const HttpServerOptions& options, ConnectionLimit* limit,
+                                   const Clock* clock,
+                                   const HttpServer::ServiceFactory& make_service)
+    : options_(options),
+      limit_(limit),
+      loop_(clock),
+      rejector_(&loop_, RejectionMessage(options), MaxWaitingRejections(options)),
+      service_(make_service(&loop_)) {
+  for (const ListeningSocket& socket : listeners) {
+    listeners_.push_back(std::make_unique<Listener>(this, socket));
+  }
+}
+
+HttpServerThread::~HttpServerThread() {
+  Join();
+}
+
+void HttpServerThread::Start(absl::Span<const std::unique_ptr<HttpServerThread>> peers) {
+  peers_ = peers;
+  for (const auto& listener : listeners_) loop_.Add(listener->fd(), EPOLLIN, listener.get());
+  thread_ = std::thread([this] { loop_.Run(); });
+}
+
+void HttpServerThread::Drain(absl::Duration grace) {
+  loop_.Post([this, grace] { BeginDrain(grace); });
+}
+
+void HttpServerThread::Join() {
+  if (thread_.joinable()) thread_.join();
+}
+
+void HttpServerThread::Accept(const Listener& listener) {
+  for (int i = 0; i < kMaxAcceptsPerIteration && !draining_; ++i) {
+    const int fd = accept4(listener.fd(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    if (fd < 0) {
+      if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
+        PauseAccepting();
+      }
+      return;
+    }
+    const std::string host = HostOf(PeerAddress(fd));
+    if (!limit_->Admit(host) && !(EvictFor(host) && limit_->Admit(host))) {
+      ++counters_.rejected_total;
+      if (options_.logger != nullptr) {
+        options_.logger->Warn("too many connections; rejecting new connection")
+            .With("client", host)
+            .With("limit", options_.max_connections);
+      }
+      if (listener.tls()) {
+        close(fd);  // an answer would cost a handshake
+      } else {
+        rejector_.Add(fd);
+      }
+      continue;
+    }
+    HttpServerThread* thread = LeastLoaded();
+    // Counted before the thread has it, so that the next one is not given to the same.
+    ++thread->counters_.open;
+    SetConnectionOptions(fd);
+    auto transport =
+        std::make_unique<Transport>(fd, listener.tls() ? options_.tls->Accept(fd) : nullptr);
+    if (thread == this) {
+      Adopt(std::move(transport), host);
+    } else {
+      // Shared, because a task is copyable; closes the socket if the other's loop has ended.
+      auto handed = std::make_shared<std::unique_ptr<Transport>>(std::move(transport));
+      thread->loop_.Post([thread, handed, host] { thread->Adopt(std::move(*handed), host); });
+    }
+  }
+}
+
+bool HttpServerThread::EvictFor(const std::string& host) {
+  const size_t held = limit_->HeldBy(host);
+  ServerConnection* victim = nullptr;
+  for (size_t i = 0; i < std::min(connections_.size(), kMaxEvictionCandidates); ++i) {
+    ServerConnection* const candidate =
+        connections_[eviction_cursor_++ % connections_.size()].get();
+    if (!candidate->IsEvictable()) continue;
+    if (victim != nullptr && victim->last_used() <= candidate->last_used()) continue;
+    if (candidate->host() == host || limit_->HeldBy(candidate->host()) > held) victim = candidate;
+  }
+  if (victim == nullptr) return false;
+  if (options_.logger != nullptr) {
+    options_.logger->Warn("too many connections; closing idle connection")
+        .With("client", victim->host())
+        .With("limit", options_.max_connections);
+  }
+  victim->Close("idle connection evicted at the connection limit");
+  return true;
+}
+
+bool HttpServerThread::ChargeMemory(const ServerConnection& connection, size_t before,
+                                    size_t after) {
+  // The connection limit bounds the guaranteed bytes, so only the rest counts against the budget.
+  before -= std::min(before, kGuaranteedExchangeBytes);
+  after -= std::min(after, kGuaranteedExchangeBytes);
+  ServerConnection::HostUsage& host = *connection.host_usage;
+  const size_t total = exchange_bytes_ - before + after;
+  const size_t budget = options_.exchange_memory_bytes;
+  if (total > budget && after > before) {
+    const size_t host_share = budget / hosts_.size();
+    if (after > host_share / host.connections) return false;
+    // Shares shrink as connections are added while the earlier ones keep theirs, hence the caps.
+    // The last part is reserved for hosts that are within their share.
+    if (total > (host.exchange_bytes > host_share ? budget + budget / 2 : 2 * budget)) return false;
+  }
+  host.exchange_bytes = host.exchange_bytes - before + after;
+  exchange_bytes_ = total;
+  return true;
+}
+
+// Without descriptors to accept with, the listeners would stay readable and the loop would spin.
+void HttpServerThread::PauseAccepting() {
+  for (const auto& listener : listeners_) loop_.Modify(listener->fd(), 0, listener.get());
+  loop_.AddTimer(kAcceptPause, [this] {
+    for (const auto& listener : listeners_) loop_.Modify(listener->fd(), EPOLLIN, listener.get());
+  });
+}
+
+void HttpServerThread::Adopt(std::unique_ptr<Transport> transport, std::string host) {
+  ServerConnection::HostUsage& usage = hosts_[host];
+  ++usage.connections;
+  connections_.push_back(std::make_unique<ServerConnection>(
+      &loop_, std::move(transport), std::move(host), options_, service_.get(), this));
+  connections_.back()->index = connections_.size() - 1;
+  connections_.back()->host_usage = &usage;
+  connections_.back()->Start();
+  if (draining_) connections_.back()->Drain();
+}
+
+HttpServerThread* HttpServerThread::LeastLoaded() const {
+  const auto load = [](const HttpServerThread* thread) -> uint64_t {
+    return thread->counters_.open;
+  };
+  auto* least = const_cast<HttpServerThread*>(this);
+  for (const auto& peer : peers_) {
+    if (load(peer.get()) < load(least)) least = peer.get();
+  }
+  return least;
+}
+
+void HttpServerThread::OnConnectionClosed(ServerConnection* connection) {
+  limit_->Release(connection->host());
+  if (--connection->host_usage->connections == 0) hosts_.erase(connection->host());
+  const size_t position = connection->index;
+  loop_.DeleteLater(std::move(connections_[position]));
+  if (position + 1 != connections_.size()) {
+    connections_[position] = std::move(connections_.back());
+    connections_[position]->index = position;
+  }
+  connections_.pop_back();
+  --counters_.open;
+  if (draining_ && connections_.empty()) loop_.Stop();
+}
+
+void HttpServerThread::BeginDrain(absl::Duration grace) {
+  if (std::exchange(draining_, true)) return;
+  for (auto& listener : listeners_) {
+    loop_.Remove(listener->fd());
+    loop_.DeleteLater(std::move(listener));
+  }
+  listeners_.clear();
+  if (connections_.empty()) return loop_.Stop();
+  for (const auto& connection : connections_) connection->Drain();
+  loop_.AddTimer(grace, [this] { EndDrain(); });
+}
+
+void HttpServerThread::EndDrain() {
+  for (size_t i = connections_.size(); i > 0; --i) {
+    connections_[i - 1]->Abort("server is shutting down and the drain timeout expired");
+  }
+  loop_.AddTimer(kFinalWriteTimeout, [this] { CloseRemaining(); });
+}
+
+void HttpServerThread::CloseRemaining() {
+  for (size_t i = connections_.size(); i > 0; --i) {
+    connections_[i - 1]->Close("the server has shut down");
+  }
+}
+
+}  // namespace synod

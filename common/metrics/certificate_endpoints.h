@@ -1,0 +1,20 @@
+// Publishes the expiry of a process's certificates on its HTTP endpoints.
+#ifndef SYNOD_COMMON_METRICS_CERTIFICATE_ENDPOINTS_H_
+#define SYNOD_COMMON_METRICS_CERTIFICATE_ENDPOINTS_H_
+
+#include <map>
+#include <string>
+
+#include "common/http/server/endpoints.h"
+#include "common/tls/certificates.h"
+
+namespace synod {
+
+// Returns `pages` with /certificates added, which `synodctl doctor` reads, and with the gauge
+// synod_certificate_expiry_timestamp_seconds appended to /metrics. `monitor` outlives the handlers.
+std::map<std::string, HttpHandler> WithCertificateEndpoints(
+    std::map<std::string, HttpHandler> handlers, const CertificateMonitor* monitor);
+
+}  // namespace synod
+
+#endif  // SYNOD_COMMON_METRICS_CERTIFICATE_ENDPOINTS_H_

@@ -1,0 +1,181 @@
+#include "common/net/url.h"
+
+#include <algorithm>
+#include <set>
+#include <utility>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+
+namespace synod {
+namespace {
+
+absl::Status InvalidAddress(absl::string_view text, absl::string_view problem) {
+  return absl::InvalidArgumentError(absl::StrCat("\"", text, "\" ", problem));
+}
+
+bool IsHostCharacter(char c) {
+  return absl::ascii_isalnum(static_cast<unsigned char>(c)) || c == '.' || c == '-' || c == '_';
+}
+
+bool IsIpv6Character(char c) {
+  return absl::ascii_isxdigit(static_cast<unsigned char>(c)) || c == ':' || c == '.';
+}
+
+// Link-local addresses may name their interface: fe80::1%eth0.
+bool IsIpv6Address(absl::string_view host) {
+  const size_t percent = host.find('%');
+  const absl::string_view address = host.substr(0, percent);
+  const bool valid = absl::StrContains(address, ":") &&
+                     std::all_of(address.begin(), address.end(), IsIpv6Character);
+  if (percent == absl::string_view::npos) return valid;
+  const absl::string_view scope = host.substr(percent + 1);
+  return valid && !scope.empty() && std::all_of(scope.begin(), scope.end(), IsHostCharacter);
+}
+
+bool IsAnyAddress(absl::string_view host) {
+  return host == "0.0.0.0" || host == "::";
+}
+
+bool Collide(const HostPort& a, const HostPort& b) {
+  return a.port == b.port && a.port != 0 &&
+         (a.host == b.host || IsAnyAddress(a.host) || IsAnyAddress(b.host));
+}
+
+}  // namespace
+
+std::string HostPort::ToString() const {
+  const bool ipv6 = absl::StrContains(host, ":");
+  return absl::StrCat(ipv6 ? "[" : "", host, ipv6 ? "]:" : ":", port);
+}
+
+absl::StatusOr<HostPort> ParseHostPort(absl::string_view text) {
+  if (absl::StrContains(text, "://")) return InvalidAddress(text, "is a URL; expected host:port");
+  const size_t colon = text.rfind(':');
+  if (colon == absl::string_view::npos)
+    return InvalidAddress(text, "has no port; expected host:port");
+  absl::string_view host = text.substr(0, colon);
+  const absl::string_view port_text = text.substr(colon + 1);
+
+  if (absl::ConsumePrefix(&host, "[")) {
+    if (!absl::ConsumeSuffix(&host, "]")) return InvalidAddress(text, "has an unclosed [");
+    if (!IsIpv6Address(host))
+      return InvalidAddress(text, "has no IPv6 address between its brackets");
+  } else if (absl::StrContains(host, ":")) {
+    return InvalidAddress(text, "has an IPv6 address without brackets; expected [host]:port");
+  } else if (!std::all_of(host.begin(), host.end(), IsHostCharacter)) {
+    return InvalidAddress(text, "has an invalid character in the host name");
+  }
+  if (host.empty()) return InvalidAddress(text, "has no host; expected host:port");
+
+  uint32_t port = 0;
+  if (port_text.empty() || !std::all_of(port_text.begin(), port_text.end(), absl::ascii_isdigit) ||
+      !absl::SimpleAtoi(port_text, &port) || port > 65535) {
+    return InvalidAddress(text, "has a port that is not a number from 0 to 65535");
+  }
+  return HostPort{std::string(host), static_cast<uint16_t>(port)};
+}
+
+absl::Status CheckNoAddressConflicts(const std::vector<Listener>& listeners) {
+  for (auto second = listeners.begin(); second != listeners.end(); ++second) {
+    const auto first = std::find_if(listeners.begin(), second, [&](const Listener& other) {
+      return Collide(other.address, second->address);
+    });
+    if (first == second) continue;
+    return absl::InvalidArgumentError(absl::StrCat(
+        "--", second->flag, ": ", second->address.ToString(), " conflicts with --", first->flag,
+        " (", first->address.ToString(), "); use a different port for each listener"));
+  }
+  return absl::OkStatus();
+}
+
+absl::Status CannotListen(absl::string_view address, absl::string_view reason) {
+  return absl::FailedPreconditionError(absl::StrCat("cannot listen on ", address, ": ", reason,
+                                                    "; free the port or use another address"));
+}
+
+std::string Url::ToString() const {
+  return absl::StrCat(scheme, "://", address.ToString());
+}
+
+absl::StatusOr<Url> ParseUrl(absl::string_view text) {
+  const size_t separator = text.find("://");
+  if (separator == absl::string_view::npos) {
+    return InvalidAddress(text, "is not a URL; expected http://host:port");
+  }
+  Url url;
+  url.scheme = std::string(text.substr(0, separator));
+  if (url.scheme != "http" && url.scheme != "https") {
+    return InvalidAddress(text, "has a scheme other than http and https");
+  }
+  const absl::string_view rest = text.substr(separator + 3);
+  if (rest.find_first_of("/?#@") != absl::string_view::npos) {
+    return InvalidAddress(text,
+                          "must not contain a path, query, or user; expected http://host:port");
+  }
+  auto address = ParseHostPort(rest);
+  if (!address.ok())
+    return InvalidAddress(text, absl::StrCat("is not a URL: ", address.status().message()));
+  url.address = *std::move(address);
+  return url;
+}
+
+absl::StatusOr<std::vector<Url>> ParseUrlList(absl::string_view text) {
+  std::vector<Url> urls;
+  for (const absl::string_view part : absl::StrSplit(text, ',')) {
+    auto url = ParseUrl(part);
+    if (!url.ok()) return url.status();
+    urls.push_back(*std::move(url));
+  }
+  return urls;
+}
+
+absl::StatusOr<std::vector<std::string>> NormalizePeerUrls(const std::vector<std::string>& texts) {
+  constexpr size_t kMaxUrls = 16;
+  constexpr size_t kMaxUrlBytes = 512;
+  if (texts.empty() || texts.size() > kMaxUrls) {
+    return absl::InvalidArgumentError(
+        absl::StrCat("a member needs 1 to ", kMaxUrls, " peer URLs, not ", texts.size()));
+  }
+  std::set<std::string> urls;
+  for (const std::string& text : texts) {
+    if (text.size() > kMaxUrlBytes) {
+      return absl::InvalidArgumentError(
+          absl::StrCat("a peer URL has ", text.size(), " bytes; the limit is ", kMaxUrlBytes));
+    }
+    const auto url = ParseUrl(text);
+    if (!url.ok()) return url.status();
+    if (url->address.port == 0) return InvalidAddress(text, "has port 0");
+    urls.insert(url->ToString());
+  }
+  return std::vector<std::string>(urls.begin(), urls.end());
+}
+
+absl::StatusOr<std::vector<ClusterMember>> ParseCluster(absl::string_view text) {
+  std::vector<ClusterMember> members;
+  std::set<std::string> seen;
+  for (const absl::string_view part : absl::StrSplit(text, ',')) {
+    const std::pair<absl::string_view, absl::string_view> pair =
+        absl::StrSplit(part, absl::MaxSplits('=', 1));
+    const auto& [name, address] = pair;
+    if (name.empty() || address.empty()) {
+      return InvalidAddress(part, "is not a valid member; expected name=http://host:port");
+    }
+    auto url = ParseUrl(address);
+    if (!url.ok()) return url.status();
+    if (!seen.insert(url->ToString()).second)
+      return InvalidAddress(address, "is listed more than once");
+    auto member = std::find_if(members.begin(), members.end(),
+                               [n = name](const ClusterMember& m) { return m.name == n; });
+    if (member == members.end()) {
+      member = members.insert(member, ClusterMember{std::string(name), {}});
+    }
+    member->peer_urls.push_back(*std::move(url));
+  }
+  return members;
+}
+
+}  // namespace synod

@@ -1,0 +1,348 @@
+#include "services/api/core/call.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "common/base/check.h"
+#include "common/base/utf8.h"
+#include "common/etcd/metadata.h"
+#include "common/etcd/outcome.h"
+#include "common/grpc/slow_clients.h"
+#include "services/api/core/error_table.h"
+#include "services/kv/dedup/request_id.h"
+
+namespace synod::api {
+namespace {
+
+// Reads of one kind that wait for a thread.
+constexpr size_t kMaxQueuedReads = 16'384;
+constexpr size_t kMaxQueuedLargeReads = 1'024;
+// Of the whole store, one after the other.
+constexpr size_t kMaxQueuedFullScans = 16;
+constexpr size_t kMaxQueuedPasswords = 1'024;
+
+// Of all calls together: a request until it is answered, an answer until the client has it.
+constexpr size_t kRequestBudgetBytes = 128 << 20;
+constexpr size_t kResponseBudgetBytes = 192 << 20;
+constexpr size_t kResponseBytesPerClient = 32 << 20;
+
+// One connection may have two backups at a time, and one principal three.
+constexpr size_t kMaxBackups = 4;
+constexpr FairShare::Reserves kBackupReserves = {1, 2, 2, 2};
+
+// The part of a client's deadline, and its most, that is left for our answer to travel.
+constexpr int kMarginDivisor = 10;
+constexpr absl::Duration kMaxMargin = absl::Milliseconds(250);
+
+// A timeout is the client's fault if its deadline leaves less time than this. Otherwise a client
+// could make a healthy node look slow.
+constexpr absl::Duration kMinFairTimeout = absl::Milliseconds(800);
+
+// A read holds one of few threads, and the files of a state that a snapshot may have replaced. One
+// of the whole store has a thread of its own and takes as long as its client waits.
+constexpr absl::Duration kMaxReadDuration = absl::Seconds(60);
+constexpr size_t kMaxSmallResponseBytes = 4 << 20;
+constexpr size_t kMaxLargeResponseBytes = 128 << 20;
+
+// Room for two UUIDs. Every write may carry one, and replicas will have to remember it.
+constexpr size_t kMaxRequestIdBytes = 80;
+
+// How long the client of a call that arrives now waits for the answer to leave.
+absl::Duration TimeoutWithMargin(absl::Duration timeout) {
+  return timeout - std::min(timeout / kMarginDivisor, kMaxMargin);
+}
+
+}  // namespace
+
+CallEnvironment::CallEnvironment(ClientServerOptions server_options, Backend* node_backend)
+    : backend(node_backend),
+      options(std::move(server_options)),
+      requests(kRequestBudgetBytes),
+      responses(kResponseBudgetBytes),
+      streams(options.max_long_lived_calls),
+      anonymous_streams(options.max_long_lived_calls / 8),
+      backups(kMaxBackups, kBackupReserves),
+      large_reads({.share_bytes = kResponseBytesPerClient,
+                   .reads_per_client = kMaxQueuedLargeReads,
+                   .reads = kMaxQueuedReads},
+                  &responses),
+      range_reads(options.read_threads, kMaxQueuedReads),
+      full_scans(1, kMaxQueuedFullScans),
+      writes(backend),
+      passwords(options.password_threads, kMaxQueuedPasswords),
+      tokens(options.tokens != nullptr
+                 ? options.tokens
+                 : std::make_shared<const TokenProvider>(nullptr, kDefaultTokenTtl, &clock)) {
+  const NodeStatus status = backend->Status();
+  cluster = status.cluster;
+  self = status.self;
+  name = status.name;
+}
+
+// What another program passes on is not the doing of the one that its certificate names.
+std::string CallEnvironment::CertificateName(const GrpcCallArgs& start) const {
+  if (!options.cert_common_name_auth) return "";
+  for (const char* forwarder : {etcd::kForwardedKey, "grpcgateway-accept"}) {
+    if (start.headers.Get(forwarder).data() != nullptr) return "";
+  }
+  return (start.session != nullptr ? start.session : &start.connection->session())->PeerName();
+}
+
+Call::Call(const LoopEnvironment& environment, Method method, const GrpcCallArgs& start)
+    : AdmittedCall(environment, method, start),
+      environment_(environment.server),
+      gate_(environment.gate),
+      method_(method),
+      started_(environment_.backend->Now()) {
+  client_deadline_ = started_ + TimeoutWithMargin(timeout());
+  if (options().observer != nullptr) options().observer->Started(method_);
+}
+
+Call::~Call() {
+  ReleaseResponseMemory();
+}
+
+void Call::OnMessage(absl::string_view bytes) {
+  if (std::exchange(parsed_, true)) {
+    return Fail(absl::InvalidArgumentError("synod: the request cannot be parsed"));
+  }
+  if (const auto decoded = Decode(bytes, request_message()); !decoded.ok()) Fail(decoded.status());
+}
+
+void Call::OnHalfClose() {
+  ResetDeadline();
+  if (!parsed_) return Fail(absl::InvalidArgumentError("synod: the request cannot be parsed"));
+  begun_ = true;
+  Begin();
+}
+
+void Call::ResetDeadline() {
+  started_ = backend().Now();
+  deadline_ = std::min(client_deadline_, started_ + options().request_timeout);
+  read_kind_ = ReadKind::kNone;
+}
+
+void Call::DetachFromClient() {
+  client_deadline_ = absl::InfiniteDuration();
+  header_.member = environment_.self;
+  ResetDeadline();
+}
+
+void Call::OnCancel() {
+  const bool working = begun_ && !std::exchange(sending_chunk_, false);
+  working ? OnAbandon() : Fail(ToStatus(kv::Error::kCancelled));
+}
+
+absl::Status Call::ParseMetadata() {
+  if (!IsUtf8(Metadata(etcd::kClientApiVersionKey))) {
+    return ToStatus(errors::kInvalidClientApiVersion);
+  }
+  if (Metadata(etcd::kHasLeaderKey) == "true" && !backend().Status().leader) {
+    return ToStatus(group::Failure::kNoLeader);
+  }
+  const absl::string_view min_revision = Metadata(etcd::kMinRevisionKey);
+  if (!min_revision.empty() && !absl::SimpleAtoi(min_revision, &min_revision_)) {
+    return absl::InvalidArgumentError(absl::StrCat("synod: invalid synod-min-revision '",
+                                                   min_revision, "'; must be a decimal revision"));
+  }
+  const absl::string_view request_id = Metadata(etcd::kRequestIdKey);
+  if (request_id.size() > kMaxRequestIdBytes) {
+    return absl::InvalidArgumentError(absl::StrCat("synod: synod-request-id is too long (",
+                                                   request_id.size(), " bytes, limit ",
+                                                   kMaxRequestIdBytes, ")"));
+  }
+  if (request_id.data() != nullptr && !kv::ParseRequestId(request_id).has_value()) {
+    return absl::InvalidArgumentError(absl::StrCat(
+        "synod: invalid synod-request-id '", request_id,
+        "'; must be REVISION/TEXT, where REVISION is a store revision observed before the first "
+        "attempt and TEXT is unique to this write"));
+  }
+  header_.request_id = std::string(request_id);
+  return absl::OkStatus();
+}
+
+void Call::BeginRead(bool linearizable, ReadKind kind) {
+  read_kind_ = kind;
+  if (!linearizable && (min_revision_ == 0 || backend().View()->revision() >= min_revision_)) {
+    return kind == ReadKind::kPoint ? ReadLatest() : PostRead();
+  }
+  caught_up_ = true;
+  gate_.Await(client(), Deadline(), [this](group::Failure failure) {
+    if (failure != group::Failure::kNone) return Fail(FailureToStatus(failure));
+    read_kind_ == ReadKind::kPoint ? ReadLatest() : PostRead();
+  });
+}
+
+// Only so many of them run at once, of all clients together.
+void Call::PostRead() {
+  const auto read = [this] { ReadLatest(); };
+  const bool posted = read_kind_ == ReadKind::kLarge ? environment_.large_reads.Post(client(), read)
+                      : read_kind_ == ReadKind::kFullScan
+                          ? environment_.full_scans.Post(client(), read)
+                          : environment_.range_reads.Post(client(), read);
+  if (!posted) Fail(FailureToStatus(group::Failure::kOverloaded));
+}
+
+bool Call::ReserveResponseMemory(size_t bytes) {
+  if (bytes < kCountedResponseBytes) return true;
+  if (small_read() && !environment_.large_reads.HasCapacity(client())) return false;
+  if (read_kind_ != ReadKind::kLarge) return response_memory_.Resize(bytes);
+  return response_memory_.Await(bytes, [this] { return IsAbandoned(); });
+}
+
+void Call::ReleaseResponseMemory() {
+  if (response_memory_.taken() == 0) return;
+  response_memory_.Resize(0);
+  environment_.large_reads.OnReleased(client());
+}
+
+void Call::SendChunk(std::string messages) {
+  PostToLoop([this, messages = std::move(messages)]() mutable {
+    if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
+    sending_chunk_ = true;
+    Send(std::move(messages));
+  });
+}
+
+void Call::OnAllSent() {
+  if (!std::exchange(sending_chunk_, false)) return;
+  ReleaseResponseMemory();
+  ResetDeadline();
+  OnChunkSent();
+}
+
+void Call::OnChunkSent() {
+  SYNOD_CHECK(false) << MethodName(method_);
+}
+
+void Call::OnResponseDropped() {
+  if (read_kind_ == ReadKind::kNone) return Fail(ToStatus(kv::Error::kResponseDropped));
+  FailRead(kv::Error::kCancelled);
+}
+
+void Call::ReadLatest() {
+  if (IsAbandoned()) {
+    // A large read has waited for its turn in vain, which is no sign of a sick node.
+    if (read_kind_ == ReadKind::kLarge) return Fail(FailureToStatus(group::Failure::kOverloaded));
+    return FailRead(kv::Error::kCancelled);
+  }
+  read_started_ = backend().Now();
+  const std::shared_ptr<const kv::ReadView> view = backend().View();
+  if (view->revision() < min_revision_) {
+    const absl::Status too_new = absl::UnavailableError(
+        absl::StrCat("synod: synod-min-revision ", min_revision_,
+                     " is ahead of this member's revision ", view->revision()));
+    return Fail(etcd::WithOutcome(too_new, etcd::Reason::kRejected, etcd::Execution::kNotExecuted));
+  }
+  if (AuthorizeRead(*view)) Read(*view);
+}
+
+bool Call::AuthorizeRead(const kv::ReadView& view) {
+  if (!view.auth().enabled()) return true;
+  const absl::Status rejection =
+      Authorize(RequiredAccess(), view, [this] { return IsReadCancelled(); });
+  if (rejection.ok()) return true;
+  if (absl::IsCancelled(rejection)) {
+    FailRead(kv::Error::kCancelled);
+  } else if (caught_up_) {
+    Fail(rejection);
+  } else {
+    PostToLoop([this, denial = rejection] { RecheckAfterRead(denial); });
+  }
+  return false;
+}
+
+void Call::RecheckAfterRead(const absl::Status& denial) {
+  caught_up_ = true;
+  gate_.Await(client(), Deadline(), [this, denial](group::Failure failure) {
+    if (IsQuorumUnavailable(failure)) return Fail(denial);
+    if (failure != group::Failure::kNone) return Fail(FailureToStatus(failure));
+    read_kind_ == ReadKind::kPoint ? ReadLatest() : PostRead();
+  });
+}
+
+void Call::SchedulePasswordHash(const ClientId& share, std::function<void()> work) {
+  // One who has gone must not keep the others waiting.
+  const bool posted = environment_.passwords.Post(share, [this, work = std::move(work)] {
+    if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
+    if (backend().Now() >= deadline_) return Fail(FailureToStatus(group::Failure::kTimeout));
+    work();
+  });
+  if (!posted) Fail(FailureToStatus(group::Failure::kOverloaded));
+}
+
+size_t Call::max_response_bytes() const {
+  return small_read() ? kMaxSmallResponseBytes : kMaxLargeResponseBytes;
+}
+
+bool Call::IsReadCancelled() const {
+  return IsAbandoned() || (small_read() && environment_.backend->Now() - read_started_ >
+                                               options().max_small_read_duration);
+}
+
+bool Call::IsAbandoned() const {
+  const bool full_scan = read_kind_ == ReadKind::kFullScan;
+  const absl::Duration read_deadline =
+      full_scan ? client_deadline_ : std::min(client_deadline_, started_ + kMaxReadDuration);
+  return cancelled() || environment_.backend->Now() >= read_deadline;
+}
+
+void Call::FailRead(kv::Error error) {
+  const bool needs_more = error == kv::Error::kResponseTooLarge || error == kv::Error::kCancelled;
+  if (small_read() && needs_more && !IsAbandoned()) {
+    read_kind_ = ReadKind::kLarge;
+    return PostRead();
+  }
+  if (error == kv::Error::kResponseTooLarge) return Fail(ResponseTooLarge(kMaxLargeResponseBytes));
+  const bool timed_out = error == kv::Error::kCancelled && !cancelled();
+  Fail(timed_out ? FailureToStatus(group::Failure::kTimeout) : ToStatus(error));
+}
+
+void Call::Read(const kv::ReadView&) {
+  SYNOD_CHECK(false) << MethodName(method_);
+}
+
+void FillHeader(const CallEnvironment& environment, kv::Revision revision,
+                etcdserverpb::ResponseHeader* header) {
+  header->set_cluster_id(environment.cluster.value());
+  header->set_member_id(environment.self.value());
+  header->set_revision(revision);
+  header->set_raft_term(environment.backend->ballot_round());
+}
+
+void Call::Complete(kv::Revision revision) {
+  HeaderList trailers;
+  trailers.Add(etcd::kRevisionKey, absl::StrCat(revision), /*never_index=*/true);
+  SendResponse(absl::OkStatus(), TakeResponse(), std::move(trailers));
+}
+
+void Call::SendResponse(const absl::Status& status, std::string message, HeaderList trailers) {
+  trailers.Add(etcd::kMemberKey, environment_.name);
+  if (options().observer != nullptr) {
+    options().observer->Finished(method_, status, backend().Now() - started_);
+  }
+  // A later step of a call says nothing about the writes of its earlier steps.
+  const bool partly_executed = has_written_ && !status.ok();
+  Finish(partly_executed ? etcd::WithExecution(status, etcd::Execution::kUnknown) : status,
+         std::move(trailers), std::move(message));
+}
+
+absl::Status Call::FailureToStatus(group::Failure failure) const {
+  const bool isolated =
+      failure == group::Failure::kTimeout &&
+      environment_.backend->Status().quorum_contact_age > environment_.options.quorum_contact_limit;
+  if (isolated) {
+    return etcd::WithOutcome(ToStatus(errors::kTimeoutDueToConnectionLost), etcd::Reason::kIsolated,
+                             etcd::Execution::kUnknown);
+  }
+  const bool timed_out =
+      failure == group::Failure::kTimeout || failure == group::Failure::kTimeoutNotApplied;
+  if (timed_out && client_deadline_ - started_ < kMinFairTimeout) {
+    return etcd::WithOutcome(ToStatus(failure), etcd::Reason::kDeadline, etcd::Execution::kUnknown);
+  }
+  return ToStatus(failure);
+}
+
+}  // namespace synod::api

@@ -1,0 +1,198 @@
+#include "services/api/core/error_table.h"
+
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "common/etcd/outcome.h"
+#include "services/kv/auth/auth_store.h"
+
+namespace synod::api {
+namespace {
+
+using enum absl::StatusCode;
+using etcd::Reason;
+
+// For failures whose status code does not imply the right outcome.
+absl::Status NotExecuted(Reason reason, absl::Status status) {
+  return etcd::WithOutcome(std::move(status), reason, etcd::Execution::kNotExecuted);
+}
+absl::Status MaybeExecuted(Reason reason, absl::Status status) {
+  return etcd::WithOutcome(std::move(status), reason, etcd::Execution::kUnknown);
+}
+
+// Of rights; and what has no other word.
+absl::Status AuthErrorToStatus(kv::Error error) {
+  switch (error) {
+    case kv::Error::kRootUserNotFound:
+      return {kFailedPrecondition, "etcdserver: root user does not exist"};
+    case kv::Error::kRootRoleNotGranted:
+      return {kFailedPrecondition, "etcdserver: root user does not have root role"};
+    case kv::Error::kUserExists:
+      return {kFailedPrecondition, "etcdserver: user name already exists"};
+    case kv::Error::kUserEmpty:
+      return {kInvalidArgument, "etcdserver: user name is empty"};
+    case kv::Error::kUserNotFound:
+      return {kFailedPrecondition, "etcdserver: user name not found"};
+    case kv::Error::kRoleExists:
+      return {kFailedPrecondition, "etcdserver: role name already exists"};
+    case kv::Error::kRoleEmpty:
+      return {kInvalidArgument, "etcdserver: role name is empty"};
+    case kv::Error::kRoleNotFound:
+      return {kFailedPrecondition, "etcdserver: role name not found"};
+    case kv::Error::kRoleNotGranted:
+      return {kFailedPrecondition, "etcdserver: role is not granted to the user"};
+    case kv::Error::kPermissionNotGranted:
+      return {kFailedPrecondition, "etcdserver: permission is not granted to the role"};
+    case kv::Error::kInvalidAuthManagement:
+      return {kInvalidArgument, "etcdserver: invalid auth management"};
+    case kv::Error::kPermissionDenied:
+      return {kPermissionDenied, "etcdserver: permission denied"};
+    case kv::Error::kAuthOldRevision:
+      return {kInvalidArgument, "etcdserver: revision of auth store is old"};
+    case kv::Error::kAuthStoreTooLarge:
+      return {kResourceExhausted,
+              absl::StrCat("synod: users and roles would exceed the size limit of ",
+                           kv::AuthStore::kMaxEncodedBytes >> 20,
+                           " MiB; delete unused users or roles")};
+    default:
+      return {kDataLoss, "etcdserver: corrupt cluster"};
+  }
+}
+
+}  // namespace
+
+absl::Status ToStatus(kv::Error error) {
+  switch (error) {
+    case kv::Error::kNone:
+      return absl::OkStatus();
+    case kv::Error::kEmptyKey:
+      return {kInvalidArgument, "etcdserver: key is not provided"};
+    case kv::Error::kKeyNotFound:
+      return {kInvalidArgument, "etcdserver: key not found"};
+    case kv::Error::kValueProvided:
+      return {kInvalidArgument, "etcdserver: value is provided"};
+    case kv::Error::kLeaseProvided:
+      return {kInvalidArgument, "etcdserver: lease is provided"};
+    case kv::Error::kTooManyOps:
+      return {kInvalidArgument, "etcdserver: too many operations in txn request"};
+    case kv::Error::kDuplicateKey:
+      return {kInvalidArgument, "etcdserver: duplicate key given in txn request"};
+    case kv::Error::kInvalidSortOption:
+      return {kInvalidArgument, "etcdserver: invalid sort option"};
+    case kv::Error::kCompacted:
+      return {kOutOfRange, "etcdserver: mvcc: required revision has been compacted"};
+    case kv::Error::kFutureRevision:
+      return {kOutOfRange, "etcdserver: mvcc: required revision is a future revision"};
+    case kv::Error::kLeaseNotFound:
+      return {kNotFound, "etcdserver: requested lease not found"};
+    case kv::Error::kLeaseExists:
+      return {kFailedPrecondition, "etcdserver: lease already exists"};
+    case kv::Error::kLeaseTtlTooLarge:
+      return {kOutOfRange, "etcdserver: too large lease TTL"};
+    case kv::Error::kLeaderChanged:
+      return MaybeExecuted(Reason::kLeaderChanged, {kUnavailable, "etcdserver: leader changed"});
+    case kv::Error::kUndecodable:
+      return {kInvalidArgument, "synod: the request cannot be encoded as a log command"};
+    case kv::Error::kNoSpace:
+      return {kResourceExhausted, "etcdserver: mvcc: database space exceeded"};
+    case kv::Error::kCancelled:
+      return {kCancelled, "etcdserver: request canceled"};
+    case kv::Error::kResponseTooLarge:
+      return ResponseTooLarge(kv::kMaxResultBytes);
+    case kv::Error::kTooManyKeys:
+      return {kResourceExhausted,
+              absl::StrCat(
+                  "synod: write would scan more than ", kv::kMaxKeys,
+                  " keys or 128 MiB of values; use a smaller range or a read-only transaction")};
+    case kv::Error::kResponseDropped:
+      return {kUnknown,
+              "synod: write was applied, but its response was dropped because response memory is "
+              "exhausted; read the keys to see its effect"};
+    case kv::Error::kRequestIdInUse:
+      return {kInvalidArgument,
+              "synod: synod-request-id is already used by a different write; use a unique ID per "
+              "write"};
+    case kv::Error::kResponseNotStored:
+      return {kUnknown,
+              "synod: an earlier attempt of this write was applied, but its response was too large "
+              "to keep; read the keys to see its effect"};
+    case kv::Error::kRequestIdTooOld:
+      return MaybeExecuted(
+          Reason::kRejected,
+          {kFailedPrecondition,
+           "synod: the synod-request-id is too old to tell whether this write was applied; read "
+           "the keys to find out, and build new IDs from the revision of a recent response"});
+    case kv::Error::kSessionNotFound:
+      return MaybeExecuted(
+          Reason::kRejected,
+          {kFailedPrecondition,
+           "synod: session not found; an earlier attempt of this write may have been applied"});
+    case kv::Error::kSessionWindowFull:
+      return {kResourceExhausted, "synod: too many unacknowledged writes in the session"};
+    default:
+      return AuthErrorToStatus(error);
+  }
+}
+
+absl::Status ToStatus(group::MemberRejection rejection) {
+  switch (rejection) {
+    case group::MemberRejection::kNone:
+      return absl::OkStatus();
+    case group::MemberRejection::kNotFound:
+      return {kNotFound, "etcdserver: member not found"};
+    case group::MemberRejection::kPeerUrlExists:
+      return {kFailedPrecondition, "etcdserver: Peer URLs already exists"};
+    case group::MemberRejection::kIsVoter:
+      return {kFailedPrecondition, "etcdserver: can only promote a learner member"};
+    case group::MemberRejection::kNotReady:
+      return {kFailedPrecondition,
+              "etcdserver: can only promote a learner member which is in sync with leader"};
+    case group::MemberRejection::kTooManyNonVoting:
+      return {kFailedPrecondition, "etcdserver: too many learner members in cluster"};
+    case group::MemberRejection::kNotEnoughStarted:
+      // etcd sends the error that its clients make of this one, which has lost its code.
+      return NotExecuted(
+          Reason::kRejected,
+          {kUnknown, "etcdserver: re-configuration failed due to not enough started members"});
+    case group::MemberRejection::kUnhealthy:
+      break;
+  }
+  return NotExecuted(Reason::kUnhealthy, {kUnavailable, "etcdserver: unhealthy cluster"});
+}
+
+absl::Status ToStatus(group::Failure failure) {
+  switch (failure) {
+    case group::Failure::kNone:
+      return absl::OkStatus();
+    case group::Failure::kNoLeader:
+      return NotExecuted(Reason::kNoLeader, {kUnavailable, "etcdserver: no leader"});
+    case group::Failure::kTimeoutLeaderFailed:
+      return MaybeExecuted(
+          Reason::kLeaderChanged,
+          {kUnavailable, "etcdserver: request timed out, possibly due to previous leader failure"});
+    case group::Failure::kOverloaded:
+      return {kResourceExhausted, "etcdserver: too many requests"};
+    case group::Failure::kStopped:
+      return MaybeExecuted(Reason::kStopping, {kUnavailable, "etcdserver: server stopped"});
+    case group::Failure::kTimeoutNotApplied:
+      return MaybeExecuted(
+          Reason::kLagging,
+          {kUnavailable,
+           "etcdserver: request timed out, waiting for the applied index took too long"});
+    case group::Failure::kSuperseded:
+    case group::Failure::kTimeout:
+      break;
+  }
+  return MaybeExecuted(Reason::kTimeout, {kUnavailable, "etcdserver: request timed out"});
+}
+
+absl::Status ToStatus(const EtcdError& error) {
+  return {error.code, error.text};
+}
+
+absl::Status ResponseTooLarge(size_t max_bytes) {
+  return {kResourceExhausted, absl::StrCat("synod: response would exceed ", max_bytes >> 20,
+                                           " MiB; request a smaller range or set a limit")};
+}
+
+}  // namespace synod::api

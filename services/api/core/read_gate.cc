@@ -1,0 +1,59 @@
+#include "services/api/core/read_gate.h"
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+
+namespace synod::api {
+
+void ReadGate::Await(const ClientId& client, absl::Duration deadline, Done done) {
+  if (uncharged_ < kMaxUnchargedReads) {
+    ++uncharged_;
+    arrived_.push_back({deadline, std::move(done), nullptr});
+  } else if (charged_.Acquire(client)) {
+    arrived_.push_back({deadline, std::move(done), std::make_unique<ClientId>(client)});
+  } else {
+    return done(group::Failure::kOverloaded);
+  }
+  loop_->ScheduleFlush(this);
+}
+
+void ReadGate::OnFlush() {
+  if (!arrived_.empty()) SendBatch(std::make_shared<Batch>(std::exchange(arrived_, {})));
+}
+
+void ReadGate::SendBatch(std::shared_ptr<Batch> batch) {
+  const auto first = std::min_element(
+      batch->begin(), batch->end(),
+      [](const Read& left, const Read& right) { return left.deadline < right.deadline; });
+  backend_->AwaitReadable(first->deadline, [this, batch](group::Failure failure) {
+    loop_->Post([this, batch, failure] { OnBatchDone(batch, failure); });
+  });
+}
+
+void ReadGate::OnBatchDone(std::shared_ptr<Batch> batch, group::Failure failure) {
+  const auto timed_out = [failure] {
+    return failure == group::Failure::kTimeout || failure == group::Failure::kTimeoutNotApplied;
+  };
+  if (timed_out()) {
+    // The time of the first is over; the others ask again.
+    const absl::Duration now = backend_->Now();
+    const auto unexpired = std::partition(batch->begin(), batch->end(),
+                                          [now](const Read& read) { return read.deadline <= now; });
+    if (unexpired != batch->end() && unexpired != batch->begin()) {
+      SendBatch(std::make_shared<Batch>(std::make_move_iterator(unexpired),
+                                        std::make_move_iterator(batch->end())));
+      batch->erase(unexpired, batch->end());
+    }
+  }
+  for (Read& read : *batch) {
+    if (read.charged != nullptr) {
+      charged_.Release(*read.charged);
+    } else {
+      --uncharged_;
+    }
+    read.done(failure);
+  }
+}
+
+}  // namespace synod::api

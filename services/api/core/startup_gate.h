@@ -1,0 +1,44 @@
+// Tracks whether a linearizable read has succeeded since the process started.
+//
+// Until then the local state may be arbitrarily old, or empty, and may show authentication as
+// disabled although the cluster has enabled it. Once open, the gate never closes.
+//
+// Thread-safety: all methods may be called from any thread.
+#ifndef SYNOD_SERVICES_API_CORE_STARTUP_GATE_H_
+#define SYNOD_SERVICES_API_CORE_STARTUP_GATE_H_
+
+#include <atomic>
+#include <memory>
+
+#include "absl/status/status.h"
+#include "absl/time/time.h"
+#include "services/api/backend.h"
+
+namespace synod::api {
+
+class StartupGate {
+ public:
+  bool is_open() const { return state_->open.load(std::memory_order_acquire); }
+
+  // Records that a linearizable read has succeeded.
+  void Open() { state_->open.store(true, std::memory_order_release); }
+
+  // Starts a linearizable read, unless the gate is open or the previous read is still pending. The
+  // read may outlive the gate.
+  void Probe(Backend& backend, absl::Duration timeout);
+
+ private:
+  struct State {
+    std::atomic<bool> open{false};
+    std::atomic<bool> probing{false};
+  };
+
+  const std::shared_ptr<State> state_ = std::make_shared<State>();
+};
+
+// The error of a member whose gate is closed.
+absl::Status StillStarting();
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_CORE_STARTUP_GATE_H_

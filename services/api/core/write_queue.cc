@@ -1,0 +1,98 @@
+#include "services/api/core/write_queue.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "common/base/check.h"
+#include "services/kv/command/apply_cost.h"
+
+namespace synod::api {
+namespace {
+
+constexpr int64_t kMaxClientCostInFlight = kv::kMaxApplyCost;
+constexpr int64_t kMaxTotalCostInFlight = 4 * kv::kMaxApplyCost;
+
+// The apply time that kv::kMaxApplyCost stands for.
+constexpr absl::Duration kPredictedApplyTime = absl::Milliseconds(10);
+constexpr int kPauseFactor = 3;
+// Keeps a stall of the process or its disk from locking a client out.
+constexpr absl::Duration kMaxClientPause = absl::Seconds(3);
+
+}  // namespace
+
+bool WriteQueue::Add(Write write, absl::Duration now) {
+  if (!slots_.Acquire(write.charge.client)) return false;
+  Account& account = accounts_[write.charge.client];
+  account.waiting.push_back(std::move(write));
+  Schedule(account, now);
+  return true;
+}
+
+void WriteQueue::Schedule(Account& account, absl::Duration now) {
+  if (account.scheduled || !account.CanStart(now)) return;
+  account.scheduled = true;
+  run_queue_.Push(account.waiting.front().charge.client, &account);
+}
+
+bool WriteQueue::Account::CanStart(absl::Duration now) const {
+  return !waiting.empty() && paused_until <= now &&
+         cost_in_flight + waiting.front().charge.cost <= kMaxClientCostInFlight;
+}
+
+std::vector<WriteQueue::Write> WriteQueue::TakeReady(absl::Duration now) {
+  std::vector<Write> ready;
+  while (next_ != nullptr || !run_queue_.empty()) {
+    if (next_ == nullptr) next_ = run_queue_.Pop();
+    Account& account = *next_;
+    // While it waited for its turn, the account may have been paused or lost writes to expiry.
+    if (account.CanStart(now)) {
+      const Charge charge = account.waiting.front().charge;
+      // Cheaper writes must not overtake this one, or it might never fit.
+      if (cost_in_flight_ + charge.cost > kMaxTotalCostInFlight) break;
+      cost_in_flight_ += charge.cost;
+      account.cost_in_flight += charge.cost;
+      slots_.Release(charge.client);
+      ready.push_back(std::move(account.waiting.front()));
+      account.waiting.pop_front();
+    }
+    next_ = nullptr;
+    account.scheduled = false;
+    Schedule(account, now);
+  }
+  return ready;
+}
+
+std::vector<WriteQueue::Write> WriteQueue::Poll(absl::Duration now) {
+  std::vector<Write> expired;
+  for (auto& [client, account] : accounts_) {
+    for (auto write = account.waiting.begin(); write != account.waiting.end();) {
+      if (write->deadline > now) {
+        ++write;
+        continue;
+      }
+      slots_.Release(client);
+      expired.push_back(std::move(*write));
+      write = account.waiting.erase(write);
+    }
+    Schedule(account, now);
+  }
+  std::erase_if(accounts_, [now](const auto& entry) { return entry.second.IsIdle(now); });
+  return expired;
+}
+
+void WriteQueue::Finish(const Charge& charge, absl::Duration apply_time, absl::Duration now) {
+  const auto entry = accounts_.find(charge.client);
+  SYNOD_CHECK(entry != accounts_.end()) << "Finish() called for a write that was not started";
+  Account& account = entry->second;
+  cost_in_flight_ -= charge.cost;
+  account.cost_in_flight -= charge.cost;
+  const absl::Duration pause = kPauseFactor * (apply_time - kPredictedApplyTime);
+  if (pause > absl::ZeroDuration()) {
+    account.paused_until =
+        std::min(std::max(account.paused_until, now) + pause, now + kMaxClientPause);
+  }
+  Schedule(account, now);
+  if (account.IsIdle(now)) accounts_.erase(entry);
+}
+
+}  // namespace synod::api

@@ -1,0 +1,112 @@
+#include "services/api/core/write_scheduler.h"
+
+#include <utility>
+#include <vector>
+
+namespace synod::api {
+namespace {
+
+constexpr size_t kMaxWaitingWrites = 32'768;
+
+// How late the end of a pause or a deadline is noticed at most.
+constexpr absl::Duration kWritePollInterval = absl::Milliseconds(10);
+
+// How long a write stays in flight after its client's deadline.
+constexpr absl::Duration kMaxTimeInFlight = absl::Seconds(3);
+
+}  // namespace
+
+WriteScheduler::WriteScheduler(Backend* backend)
+    : backend_(backend), queue_(kMaxWaitingWrites), thread_([this] { Run(); }) {}
+
+WriteScheduler::~WriteScheduler() {
+  lifetime_.End();
+  {
+    absl::MutexLock lock(&mutex_);
+    stopping_ = true;
+    changed_.Signal();
+  }
+  thread_.join();
+}
+
+bool WriteScheduler::TryStartUnqueued(int64_t cost) {
+  if (cost > kMaxCheapCost) return false;
+  if (unqueued_cost_.fetch_add(cost, std::memory_order_relaxed) < kMaxUnqueuedCost) return true;
+  unqueued_cost_.fetch_sub(cost, std::memory_order_relaxed);
+  return false;
+}
+
+bool WriteScheduler::Submit(WriteQueue::Write write) {
+  std::vector<WriteQueue::Write> ready;
+  {
+    absl::MutexLock lock(&mutex_);
+    const absl::Duration now = backend_->Now();
+    if (!queue_.Add(std::move(write), now)) return false;
+    ready = queue_.TakeReady(now);
+    changed_.Signal();
+  }
+  for (const WriteQueue::Write& ready_write : ready) ready_write.start();
+  return true;
+}
+
+void WriteScheduler::Finish(const WriteQueue::Charge& charge,
+                            const group::ProposeOutcome& outcome) {
+  if (outcome.failure != group::Failure::kTimeout)
+    return Release(charge, outcome.result.apply_time);
+  AfterApplierCatchesUp([this, charge](absl::Duration waited) { Release(charge, waited); });
+}
+
+void WriteScheduler::FinishUnqueued(int64_t cost, const group::ProposeOutcome& outcome) {
+  const auto release = [this, cost](absl::Duration) {
+    unqueued_cost_.fetch_sub(cost, std::memory_order_relaxed);
+  };
+  if (outcome.failure != group::Failure::kTimeout) return release(absl::ZeroDuration());
+  AfterApplierCatchesUp(release);
+}
+
+// Leaves the next start to the scheduler's thread. A start can fail at once and call Finish(), so
+// starting here could recurse through the whole queue.
+void WriteScheduler::Release(const WriteQueue::Charge& charge, absl::Duration apply_time) {
+  absl::MutexLock lock(&mutex_);
+  queue_.Finish(charge, apply_time, backend_->Now());
+  if (!queue_.empty()) changed_.Signal();
+}
+
+void WriteScheduler::AfterApplierCatchesUp(std::function<void(absl::Duration)> release) {
+  const absl::Duration start = backend_->Now();
+  auto done = [this, alive = lifetime_.token(), release = std::move(release),
+               start](group::Failure failure) {
+    // Other failures mean that the read waited for a quorum, not for the applier.
+    const bool waited_for_applier =
+        failure == group::Failure::kNone || failure == group::Failure::kTimeoutNotApplied;
+    alive.RunIfAlive(
+        [&] { release(waited_for_applier ? backend_->Now() - start : absl::ZeroDuration()); });
+  };
+  backend_->AwaitReadable(start + kMaxTimeInFlight, std::move(done));
+}
+
+void WriteScheduler::Run() {
+  absl::Duration next_expiry_scan = -absl::InfiniteDuration();
+  for (;;) {
+    std::vector<WriteQueue::Write> expired;
+    std::vector<WriteQueue::Write> ready;
+    {
+      absl::MutexLock lock(&mutex_);
+      if (stopping_) return;
+      const absl::Duration now = backend_->Now();
+      if (now >= next_expiry_scan) {
+        expired = queue_.Poll(now);
+        next_expiry_scan = now + kWritePollInterval;
+      }
+      ready = queue_.TakeReady(now);
+      if (expired.empty() && ready.empty()) {
+        changed_.WaitWithTimeout(&mutex_,
+                                 queue_.empty() ? absl::InfiniteDuration() : kWritePollInterval);
+      }
+    }
+    for (const WriteQueue::Write& write : expired) write.expire();
+    for (const WriteQueue::Write& write : ready) write.start();
+  }
+}
+
+}  // namespace synod::api

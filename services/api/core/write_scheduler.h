@@ -1,0 +1,74 @@
+// Decides when writes are proposed. A cheap write is proposed at once while few of them are in
+// flight. Every other write waits until its WriteQueue allows it, so no client can fill the queues
+// of the replication pipeline.
+//
+// Thread-safety: all methods may be called from any thread. Callbacks run without a lock, on the
+// scheduler's thread or on a thread that calls Submit().
+#ifndef SYNOD_SERVICES_API_CORE_WRITE_SCHEDULER_H_
+#define SYNOD_SERVICES_API_CORE_WRITE_SCHEDULER_H_
+
+#include <atomic>
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <thread>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "common/base/lifetime_guard.h"
+#include "common/base/steady_wait.h"
+#include "services/api/backend.h"
+#include "services/api/core/write_queue.h"
+
+namespace synod::api {
+
+class WriteScheduler {
+ public:
+  // The highest cost (kv::EstimateApplyCost) of a cheap write.
+  static constexpr int64_t kMaxCheapCost = 16;
+  // The total cost of the writes that may be in flight without having been queued.
+  static constexpr int64_t kMaxUnqueuedCost = 2048;
+
+  // `backend` must outlive this object.
+  explicit WriteScheduler(Backend* backend);
+  WriteScheduler(const WriteScheduler&) = delete;
+  WriteScheduler& operator=(const WriteScheduler&) = delete;
+
+  // Precondition: every submitted write has expired or finished.
+  ~WriteScheduler();
+
+  // Returns true if a write of this cost may be proposed at once. FinishUnqueued() must then be
+  // called for it. Takes no lock.
+  bool TryStartUnqueued(int64_t cost);
+
+  // Calls `write.start` when it is the write's turn, or `write.expire` if its deadline passes
+  // first. Returns false, and calls neither, if the client's share of the queue is full.
+  bool Submit(WriteQueue::Write write);
+
+  // Report the outcome of a write that was started. A write that timed out may still
+  // be in the log, so it stays in flight until a linearizable read has completed. Otherwise short
+  // deadlines would let a client fill the log with slow writes.
+  void Finish(const WriteQueue::Charge& charge, const group::ProposeOutcome& outcome);
+  void FinishUnqueued(int64_t cost, const group::ProposeOutcome& outcome);
+
+ private:
+  void Release(const WriteQueue::Charge& charge, absl::Duration apply_time);
+  // Calls `release` with the time spent waiting for the applier, once a linearizable read has
+  // completed. Does not call it if the scheduler has been destroyed by then.
+  void AfterApplierCatchesUp(std::function<void(absl::Duration)> release);
+  void Run();
+
+  Backend* const backend_;
+  LifetimeGuard lifetime_;
+  std::atomic<int64_t> unqueued_cost_{0};
+  absl::Mutex mutex_;
+  SteadyCondVar changed_;
+  WriteQueue queue_ ABSL_GUARDED_BY(mutex_);
+  bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
+  std::thread thread_;
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_CORE_WRITE_SCHEDULER_H_

@@ -1,0 +1,122 @@
+#include <memory>
+#include <optional>
+#include <string>
+#include <type_traits>
+#include <utility>
+#include <vector>
+
+#include "common/net/url.h"
+#include "etcd/cluster.pb.h"
+#include "services/api/core/error_table.h"
+#include "services/api/etcd/etcd_services.h"
+
+namespace synod::api {
+namespace {
+
+namespace pb = etcdserverpb;
+
+// As in etcd, answers about members name no revision of the keys.
+constexpr kv::Revision kNoRevision = 0;
+
+void Fill(const group::Member& member, pb::Member& out) {
+  out.set_id(member.id.value());
+  out.set_name(member.name);
+  for (const std::string& url : member.peer_urls) out.add_peerurls(url);
+  for (const std::string& url : member.client_urls) out.add_clienturls(url);
+  out.set_islearner(member.non_voting);
+}
+
+class MemberListCall final : public UnaryCall<pb::MemberListRequest, pb::MemberListResponse> {
+ public:
+  using UnaryCall::UnaryCall;
+
+  void Begin() override {
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
+    BeginRead(request_.linearizable());
+  }
+
+ private:
+  void Read(const kv::ReadView& view) override {
+    for (const group::Member& member : backend().Status().members)
+      Fill(member, *response_.add_members());
+    FillHeader(kNoRevision, response_.mutable_header());
+    Complete(view.revision());
+  }
+  kv::RequiredAccess RequiredAccess() const override {
+    return kv::RequiredAccessFor(kv::ShowMembers());
+  }
+};
+
+// What a request asks for; nothing when its URLs are none.
+std::optional<group::MemberChange> ToMemberChange(const pb::MemberAddRequest& request) {
+  auto urls = NormalizePeerUrls({request.peerurls().begin(), request.peerurls().end()});
+  if (!urls.ok()) return std::nullopt;
+  return group::AddMember{*std::move(urls), request.islearner()};
+}
+std::optional<group::MemberChange> ToMemberChange(const pb::MemberRemoveRequest& request) {
+  return group::RemoveMember{NodeId(request.id())};
+}
+std::optional<group::MemberChange> ToMemberChange(const pb::MemberUpdateRequest& request) {
+  auto urls = NormalizePeerUrls({request.peerurls().begin(), request.peerurls().end()});
+  if (!urls.ok()) return std::nullopt;
+  return group::UpdateMember{NodeId(request.id()), *std::move(urls)};
+}
+std::optional<group::MemberChange> ToMemberChange(const pb::MemberPromoteRequest& request) {
+  return group::PromoteMember{NodeId(request.id())};
+}
+
+// One of the four changes; they differ in what they ask for and in MemberAdd's answer.
+template <class Request, class Response>
+class MemberChangeCall final : public UnaryCall<Request, Response> {
+ public:
+  using UnaryCall<Request, Response>::UnaryCall;
+
+  void Begin() override {
+    if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
+    change_ = ToMemberChange(this->request_);
+    if (!change_) return this->Fail(ToStatus(errors::kMemberBadUrls));
+    this->BeginRead(/*linearizable=*/true);
+  }
+
+ private:
+  void Read(const kv::ReadView&) override {
+    this->backend().ChangeMembers(*std::move(change_), this->Deadline(),
+                                  [this](group::MemberOutcome outcome) { OnChanged(outcome); });
+  }
+
+  void OnChanged(const group::MemberOutcome& outcome) {
+    if (outcome.failure != group::Failure::kNone)
+      return this->Fail(this->FailureToStatus(outcome.failure));
+    if (outcome.rejection != group::MemberRejection::kNone) {
+      return this->Fail(ToStatus(outcome.rejection));
+    }
+    for (const group::Member& member : outcome.members) {
+      Fill(member, *this->response_.add_members());
+      if constexpr (std::is_same_v<Response, pb::MemberAddResponse>) {
+        if (member.id == outcome.added) Fill(member, *this->response_.mutable_member());
+      }
+    }
+    this->FillHeader(kNoRevision, this->response_.mutable_header());
+    this->Complete(this->backend().View()->revision());
+  }
+
+  std::optional<group::MemberChange> change_;
+};
+
+}  // namespace
+
+// A member that is added gets its vote by itself once it has caught up (member_change.h); until
+// then it is shown as a learner.
+void ServeCluster(const LoopEnvironment& environment, GrpcMethods& methods) {
+  Serve<MemberListCall>(environment, Method::kMemberList, methods);
+  Serve<MemberChangeCall<pb::MemberAddRequest, pb::MemberAddResponse>>(environment,
+                                                                       Method::kMemberAdd, methods);
+  Serve<MemberChangeCall<pb::MemberRemoveRequest, pb::MemberRemoveResponse>>(
+      environment, Method::kMemberRemove, methods);
+  Serve<MemberChangeCall<pb::MemberUpdateRequest, pb::MemberUpdateResponse>>(
+      environment, Method::kMemberUpdate, methods);
+  Serve<MemberChangeCall<pb::MemberPromoteRequest, pb::MemberPromoteResponse>>(
+      environment, Method::kMemberPromote, methods);
+}
+
+}  // namespace synod::api

@@ -1,0 +1,293 @@
+#include "services/api/etcd/etcd_codec.h"
+
+#include <google/protobuf/io/coded_stream.h>
+
+#include <algorithm>
+#include <utility>
+#include <variant>
+
+#include "services/api/core/error_table.h"
+#include "services/kv/command/validate.h"
+
+namespace synod::api {
+namespace {
+
+namespace pb = etcdserverpb;
+
+// --- fields on the wire, by hand where there are many; empty ones take no room ------------------
+
+using Output = google::protobuf::io::CodedOutputStream;
+
+constexpr int kVarint = 0;
+constexpr int kLengthDelimited = 2;
+
+size_t SizeOf(absl::string_view bytes) {
+  return bytes.empty() ? 0 : 1 + Output::VarintSize64(bytes.size()) + bytes.size();
+}
+size_t SizeOf(int64_t number) {
+  return number == 0 ? 0 : 1 + Output::VarintSize64(static_cast<uint64_t>(number));
+}
+
+// Of a field below 16.
+uint8_t* WriteTag(int field, int type, uint8_t* to) {
+  *to = static_cast<uint8_t>(field << 3 | type);
+  return to + 1;
+}
+uint8_t* Write(int field, absl::string_view bytes, uint8_t* to) {
+  if (bytes.empty()) return to;
+  to = Output::WriteVarint64ToArray(bytes.size(), WriteTag(field, kLengthDelimited, to));
+  return Output::WriteRawToArray(bytes.data(), static_cast<int>(bytes.size()), to);
+}
+uint8_t* Write(int field, int64_t number, uint8_t* to) {
+  if (number == 0) return to;
+  return Output::WriteVarint64ToArray(static_cast<uint64_t>(number), WriteTag(field, kVarint, to));
+}
+
+// --- requests -----------------------------------------------------------------------------------
+
+// Our enumerations have etcd's numbers. Anything else becomes 255, which no check lets through.
+template <class Enum>
+Enum FromNumber(int number, int max_value) {
+  return static_cast<Enum>(number < 0 || number > max_value ? 255 : number);
+}
+
+absl::Status Translate(const pb::Compare& in, kv::Compare& out) {
+  if (!pb::Compare::CompareResult_IsValid(in.result()) ||
+      !pb::Compare::CompareTarget_IsValid(in.target())) {
+    return {absl::StatusCode::kInvalidArgument,
+            "etcdserver: unknown compare result or target in txn request"};
+  }
+  out.result = static_cast<kv::CompareResult>(in.result());
+  out.target = static_cast<kv::CompareTarget>(in.target());
+  out.key = in.key();
+  out.range_end = in.range_end();
+  // A value given for another target than the named one counts as absent, as in etcd.
+  switch (out.target) {
+    case kv::CompareTarget::kVersion:
+      out.number = in.version();
+      break;
+    case kv::CompareTarget::kCreate:
+      out.number = in.create_revision();
+      break;
+    case kv::CompareTarget::kMod:
+      out.number = in.mod_revision();
+      break;
+    case kv::CompareTarget::kValue:
+      out.value = in.value();
+      break;
+    case kv::CompareTarget::kLease:
+      out.number = in.lease();
+      break;
+  }
+  return absl::OkStatus();
+}
+
+template <class In>
+absl::Status TranslateLeaf(const In& in, kv::Operation& out) {
+  auto leaf = FromProto(in);
+  if (const kv::Error error = kv::Validate(leaf); error != kv::Error::kNone) {
+    return ToStatus(error);
+  }
+  out = std::move(leaf);
+  return absl::OkStatus();
+}
+
+// Nested transactions may have so many times the operations of one level: each takes far more
+// memory than the two bytes that it can have in a request.
+constexpr int kMaxNestedOpsFactor = 64;
+
+int CountOperations(const pb::TxnRequest& txn) {
+  int operations = txn.compare_size() + txn.success_size() + txn.failure_size();
+  for (const auto* branch : {&txn.success(), &txn.failure()}) {
+    for (const pb::RequestOp& item : *branch) {
+      if (item.has_request_txn()) operations += CountOperations(item.request_txn());
+    }
+  }
+  return operations;
+}
+
+absl::Status Translate(const pb::TxnRequest& in, int max_ops, kv::TxnRequest& out);
+
+// `max_ops`: what is left for a nested transaction.
+absl::Status Translate(const pb::RequestOp& in, int max_ops, kv::Operation& out) {
+  switch (in.request_case()) {
+    case pb::RequestOp::kRequestRange:
+      return TranslateLeaf(in.request_range(), out);
+    case pb::RequestOp::kRequestPut:
+      return TranslateLeaf(in.request_put(), out);
+    case pb::RequestOp::kRequestDeleteRange:
+      return TranslateLeaf(in.request_delete_range(), out);
+    case pb::RequestOp::kRequestTxn:
+      return Translate(in.request_txn(), max_ops, out.emplace<kv::TxnRequest>());
+    case pb::RequestOp::REQUEST_NOT_SET:
+      break;
+  }
+  return ToStatus(kv::Error::kKeyNotFound);
+}
+
+absl::Status Translate(const pb::TxnRequest& in, int max_ops, kv::TxnRequest& out) {
+  const int longest = std::max({in.compare_size(), in.success_size(), in.failure_size()});
+  if (longest > max_ops) return ToStatus(kv::Error::kTooManyOps);
+  for (const pb::Compare& compare : in.compare()) {
+    if (compare.key().empty()) return ToStatus(kv::Error::kEmptyKey);
+    if (absl::Status status = Translate(compare, out.compare.emplace_back()); !status.ok()) {
+      return status;
+    }
+  }
+  const auto translate = [&](const auto& operations, std::vector<kv::Operation>& branch) {
+    branch.reserve(static_cast<size_t>(operations.size()));
+    absl::Status status;
+    for (auto it = operations.begin(); it != operations.end() && status.ok(); ++it) {
+      status = Translate(*it, max_ops - longest, branch.emplace_back());
+    }
+    return status;
+  };
+  const absl::Status status = translate(in.success(), out.success);
+  return status.ok() ? translate(in.failure(), out.failure) : status;
+}
+
+// Writes the responses of a transaction in order, keeping account of the revision: it steps up
+// once, with the first operation that has an effect.
+class TxnWriter {
+ public:
+  TxnWriter(const kv::TxnResponse& txn, kv::Revision after)
+      : revision_(HasEffect(txn) ? after - 1 : after), after_(after) {}
+
+  void Write(kv::TxnResponse in, pb::TxnResponse& out) {
+    out.set_succeeded(in.succeeded);
+    for (kv::OperationResponse& response : in.responses) {
+      std::visit([&](auto& item) { Add(std::move(item), *out.add_responses()); }, response);
+    }
+  }
+
+ private:
+  static bool HasEffect(const kv::TxnResponse& response) {
+    for (const kv::OperationResponse& item : response.responses) {
+      if (std::holds_alternative<kv::PutResponse>(item)) return true;
+      const auto* deletion = std::get_if<kv::DeleteRangeResponse>(&item);
+      if (deletion != nullptr && deletion->deleted > 0) return true;
+      const auto* nested = std::get_if<kv::TxnResponse>(&item);
+      if (nested != nullptr && HasEffect(*nested)) return true;
+    }
+    return false;
+  }
+
+  void Add(kv::RangeResponse in, pb::ResponseOp& out) {
+    auto& response = *out.mutable_response_range();
+    response.mutable_header()->set_revision(revision_);
+    ToProto(std::move(in), response);
+  }
+  void Add(kv::PutResponse in, pb::ResponseOp& out) {
+    auto& response = *out.mutable_response_put();
+    revision_ = after_;
+    response.mutable_header()->set_revision(revision_);
+    ToProto(std::move(in), response);
+  }
+  void Add(kv::DeleteRangeResponse in, pb::ResponseOp& out) {
+    auto& response = *out.mutable_response_delete_range();
+    if (in.deleted > 0) revision_ = after_;
+    response.mutable_header()->set_revision(revision_);
+    ToProto(std::move(in), response);
+  }
+  void Add(kv::TxnResponse in, pb::ResponseOp& out) {
+    auto& response = *out.mutable_response_txn();
+    response.mutable_header();  // present and empty
+    Write(std::move(in), response);
+  }
+
+  kv::Revision revision_;
+  const kv::Revision after_;
+};
+
+}  // namespace
+
+kv::RangeRequest FromProto(const pb::RangeRequest& in) {
+  kv::RangeRequest out;
+  out.key = in.key();
+  out.range_end = in.range_end();
+  out.limit = in.limit();
+  out.revision = in.revision();
+  out.sort_order = FromNumber<kv::SortOrder>(in.sort_order(), pb::RangeRequest::SortOrder_MAX);
+  out.sort_target = FromNumber<kv::SortTarget>(in.sort_target(), pb::RangeRequest::SortTarget_MAX);
+  out.serializable = in.serializable();
+  out.keys_only = in.keys_only();
+  out.count_only = in.count_only();
+  out.min_mod_revision = in.min_mod_revision();
+  out.max_mod_revision = in.max_mod_revision();
+  out.min_create_revision = in.min_create_revision();
+  out.max_create_revision = in.max_create_revision();
+  return out;
+}
+
+kv::PutRequest FromProto(const pb::PutRequest& in) {
+  kv::PutRequest out;
+  out.key = in.key();
+  out.value = in.value();
+  out.lease = in.lease();
+  out.prev_kv = in.prev_kv();
+  out.ignore_value = in.ignore_value();
+  out.ignore_lease = in.ignore_lease();
+  return out;
+}
+
+kv::DeleteRangeRequest FromProto(const pb::DeleteRangeRequest& in) {
+  kv::DeleteRangeRequest out;
+  out.key = in.key();
+  out.range_end = in.range_end();
+  out.prev_kv = in.prev_kv();
+  return out;
+}
+
+absl::Status FromProto(const pb::TxnRequest& in, int max_ops, kv::TxnRequest& out) {
+  if (CountOperations(in) / kMaxNestedOpsFactor > max_ops) return ToStatus(kv::Error::kTooManyOps);
+  return Translate(in, max_ops, out);
+}
+
+void ToProto(kv::KeyValue in, mvccpb::KeyValue& out) {
+  out.set_key(std::move(in.key));
+  out.set_value(std::move(in.value));
+  out.set_create_revision(in.create_revision);
+  out.set_mod_revision(in.mod_revision);
+  out.set_version(in.version);
+  out.set_lease(in.lease);
+}
+
+void ToProto(kv::RangeResponse in, pb::RangeResponse& out) {
+  out.mutable_kvs()->Reserve(static_cast<int>(in.kvs.size()));
+  for (kv::KeyValue& item : in.kvs) ToProto(std::move(item), *out.add_kvs());
+  out.set_more(in.more);
+  out.set_count(in.count);
+}
+
+void AppendPair(const kv::KeyValueView& pair, std::string& response) {
+  using Pair = mvccpb::KeyValue;
+  const size_t size = SizeOf(pair.key) + SizeOf(pair.create_revision) + SizeOf(pair.mod_revision) +
+                      SizeOf(pair.version) + SizeOf(pair.value) + SizeOf(pair.lease);
+  const size_t before = response.size();
+  response.resize(before + 1 + Output::VarintSize64(size) + size);
+  auto* to = reinterpret_cast<uint8_t*>(response.data() + before);
+  to = WriteTag(pb::RangeResponse::kKvsFieldNumber, kLengthDelimited, to);
+  to = Output::WriteVarint64ToArray(size, to);
+  to = Write(Pair::kKeyFieldNumber, pair.key, to);
+  to = Write(Pair::kCreateRevisionFieldNumber, pair.create_revision, to);
+  to = Write(Pair::kModRevisionFieldNumber, pair.mod_revision, to);
+  to = Write(Pair::kVersionFieldNumber, pair.version, to);
+  to = Write(Pair::kValueFieldNumber, pair.value, to);
+  Write(Pair::kLeaseFieldNumber, pair.lease, to);
+}
+
+void ToProto(kv::PutResponse in, pb::PutResponse& out) {
+  if (in.prev_kv.has_value()) ToProto(*std::move(in.prev_kv), *out.mutable_prev_kv());
+}
+
+void ToProto(kv::DeleteRangeResponse in, pb::DeleteRangeResponse& out) {
+  out.set_deleted(in.deleted);
+  for (kv::KeyValue& item : in.prev_kvs) ToProto(std::move(item), *out.add_prev_kvs());
+}
+
+void ToProto(kv::TxnResponse in, kv::Revision revision, pb::TxnResponse& out) {
+  TxnWriter writer(in, revision);
+  writer.Write(std::move(in), out);
+}
+
+}  // namespace synod::api

@@ -1,0 +1,240 @@
+#include <algorithm>
+#include <limits>
+#include <memory>
+#include <utility>
+#include <variant>
+
+#include "etcd/kv.pb.h"
+#include "services/api/core/error_table.h"
+#include "services/api/etcd/etcd_codec.h"
+#include "services/api/etcd/etcd_services.h"
+#include "services/kv/command/validate.h"
+
+namespace synod::api {
+namespace {
+
+namespace pb = etcdserverpb;
+
+// What etcd puts around a request to propose it, and measures with it: tag and length of up to 2
+// MiB, and a header with the id of the request.
+constexpr size_t kEnvelopeBytes = 4 + 14;
+
+template <class Request, class Response>
+class KvCall : public UnaryCall<Request, Response> {
+ public:
+  using UnaryCall<Request, Response>::UnaryCall;
+
+ protected:
+  // Call::Propose, unless the request is too large: what goes to the log is measured, and last of
+  // all checks, as in etcd.
+  void ProposeWithSizeCheck(kv::Request request) {
+    if (this->request_.ByteSizeLong() + kEnvelopeBytes > this->options().max_request_bytes) {
+      return this->Fail(ToStatus(errors::kRequestTooLarge));
+    }
+    this->Propose(std::move(request));
+  }
+};
+
+class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
+ public:
+  using KvCall::KvCall;
+
+  void Begin() override {
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
+    range_ = FromProto(request_);
+    if (const kv::Error error = kv::Validate(range_); error != kv::Error::kNone) {
+      return Fail(ToStatus(error));
+    }
+    BeginRead(!range_.serializable, kv::IsPointRead(range_) ? ReadKind::kPoint : ReadKind::kRange);
+  }
+
+ private:
+  void Read(const kv::ReadView& view) override {
+    const kv::ReadResult<kv::RangeResponse> result =
+        view.Range(range_, {[this] { return IsReadCancelled(); }, max_response_bytes()},
+                   [this](const kv::KeyValueView& pair) { AppendPair(pair, encoded_); });
+    if (result.error != kv::Error::kNone) {
+      DropResponse();
+      return FailRead(result.error);
+    }
+    response_.set_more(result.response.more);
+    response_.set_count(result.response.count);
+    Reply(view.revision());
+  }
+  kv::RequiredAccess RequiredAccess() const override { return kv::RequiredAccessFor(range_); }
+
+  kv::RangeRequest range_;
+};
+
+// A range in parts, each read when the client has taken the one before it: so it costs no more
+// memory than one part, however large the range is. All are of one revision; a client that is too
+// slow for the compactions is told so. (etcd: server/etcdserver/v3_server.go, rangeStream.)
+class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStreamResponse> {
+ public:
+  using UnaryCall::UnaryCall;
+
+  void Begin() override {
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
+    range_ = FromProto(request_);
+    if (const kv::Error error = kv::Validate(range_); error != kv::Error::kNone) {
+      return Fail(ToStatus(error));
+    }
+    const bool by_key =
+        range_.sort_order == kv::SortOrder::kNone ||
+        (range_.sort_order == kv::SortOrder::kAscend && range_.sort_target == kv::SortTarget::kKey);
+    if (!by_key) {
+      return Fail(absl::UnimplementedError("RangeStream does not support custom sort orders"));
+    }
+    if (request_.min_mod_revision() != 0 || request_.max_mod_revision() != 0 ||
+        request_.min_create_revision() != 0 || request_.max_create_revision() != 0) {
+      return Fail(absl::UnimplementedError("RangeStream does not support revision filters"));
+    }
+    range_.sort_target = kv::SortTarget::kKey;
+    if (range_.limit > 0) remaining_ = range_.limit;
+    range_.limit = std::min(kInitialChunkKeys, remaining_);
+    BeginRead(!range_.serializable, ReadKind::kRange);
+  }
+
+ private:
+  static constexpr int64_t kInitialChunkKeys = 10;
+
+  kv::RequiredAccess RequiredAccess() const override { return kv::RequiredAccessFor(range_); }
+
+  void Read(const kv::ReadView& view) override {
+    const auto is_cancelled = [this] { return IsReadCancelled(); };
+    auto chunk = view.Range(range_, {is_cancelled, max_response_bytes()});
+    while (chunk.error == kv::Error::kResponseTooLarge && range_.limit > 1) {
+      range_.limit /= 2;
+      chunk = view.Range(range_, {is_cancelled, max_response_bytes()});
+    }
+    if (chunk.error != kv::Error::kNone) return FailRead(chunk.error);
+    if (!range_.skip_count) {
+      revision_ = view.revision();
+      count_ = chunk.response.count;
+      if (range_.revision <= 0) range_.revision = revision_;
+      range_.skip_count = true;
+    }
+    const bool more = chunk.response.more;
+    const auto read = static_cast<int64_t>(chunk.response.kvs.size());
+    std::string next = more ? chunk.response.kvs.back().key + '\0' : "";
+    const bool last = !more || read == remaining_;
+    pb::RangeResponse& response = *response_.mutable_range_response();
+    ToProto(std::move(chunk.response), response);
+    response.set_more(last && more);
+    response.set_count(last ? count_ : 0);
+    if (last) FillHeader(revision_, response.mutable_header());
+    const size_t bytes = response_.ByteSizeLong();
+    const bool reserved = ReserveResponseMemory(bytes);
+    if (reserved && last) return Complete(revision_);
+    std::string message = reserved ? GrpcFrame(response_) : "";
+    pb::RangeStreamResponse().Swap(&response_);
+    if (!reserved) return OnResponseDropped();
+    range_.key = std::move(next);
+    remaining_ -= read;
+    AdjustLimit(bytes);
+    SendChunk(std::move(message));
+  }
+
+  // Parts are to be about as large as a request may be.
+  void AdjustLimit(size_t bytes) {
+    const size_t target_bytes = options().max_request_bytes;
+    if (bytes < target_bytes / 2) range_.limit *= 2;
+    if (bytes > target_bytes * 2) range_.limit = std::max<int64_t>(1, range_.limit / 2);
+    range_.limit = std::min(range_.limit, remaining_);
+  }
+
+  void OnChunkSent() override { BeginRead(/*linearizable=*/false, ReadKind::kRange); }
+
+  kv::RangeRequest range_;  // of the next part
+  int64_t remaining_ = std::numeric_limits<int64_t>::max();
+  kv::Revision revision_ = 0;  // the store's, at the first part
+  int64_t count_ = 0;          // of the whole range
+};
+
+// Put and DeleteRange.
+template <class Request, class Response, class KvResponse>
+class WriteCall final : public KvCall<Request, Response> {
+ public:
+  using KvCall<Request, Response>::KvCall;
+
+  void Begin() override {
+    if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
+    auto write = FromProto(this->request_);
+    if (const kv::Error error = kv::Validate(write); error != kv::Error::kNone) {
+      return this->Fail(ToStatus(error));
+    }
+    this->ProposeWithSizeCheck(std::move(write));
+  }
+
+ private:
+  void OnApplied(kv::Result result) override {
+    ToProto(std::get<KvResponse>(std::move(result.response)), this->response_);
+    this->Reply(result.revision);
+  }
+};
+using PutCall = WriteCall<pb::PutRequest, pb::PutResponse, kv::PutResponse>;
+using DeleteRangeCall =
+    WriteCall<pb::DeleteRangeRequest, pb::DeleteRangeResponse, kv::DeleteRangeResponse>;
+
+class TxnCall final : public KvCall<pb::TxnRequest, pb::TxnResponse> {
+ public:
+  using KvCall::KvCall;
+
+  void Begin() override {
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
+    const int max_ops = options().max_txn_ops;
+    if (const absl::Status status = FromProto(request_, max_ops, txn_); !status.ok()) {
+      return Fail(status);
+    }
+    if (const kv::Error error = kv::Validate(txn_, max_ops); error != kv::Error::kNone) {
+      return Fail(ToStatus(error));
+    }
+    if (!kv::IsReadOnly(txn_)) return ProposeWithSizeCheck(std::move(txn_));
+    BeginRead(!kv::IsSerializable(txn_),
+              kv::IsPointRead(txn_) ? ReadKind::kPoint : ReadKind::kRange);
+  }
+
+ private:
+  void Read(const kv::ReadView& view) override {
+    kv::ReadResult<kv::TxnResponse> result =
+        view.Txn(txn_, {[this] { return IsReadCancelled(); }, max_response_bytes()});
+    if (result.error != kv::Error::kNone) return FailRead(result.error);
+    ToProto(std::move(result.response), view.revision(), response_);
+    Reply(view.revision());
+  }
+  kv::RequiredAccess RequiredAccess() const override { return kv::RequiredAccessFor(txn_); }
+  absl::Status TooManyFields() const override { return ToStatus(kv::Error::kTooManyOps); }
+
+  void OnApplied(kv::Result result) override {
+    ToProto(std::get<kv::TxnResponse>(std::move(result.response)), result.revision, response_);
+    Reply(result.revision);
+  }
+
+  kv::TxnRequest txn_;
+};
+
+class CompactCall final : public KvCall<pb::CompactionRequest, pb::CompactionResponse> {
+ public:
+  using KvCall::KvCall;
+
+  void Begin() override {
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
+    ProposeWithSizeCheck(kv::CompactRequest{request_.revision(), request_.physical()});
+  }
+
+ private:
+  void OnApplied(kv::Result result) override { Reply(result.revision); }
+};
+
+}  // namespace
+
+void ServeKv(const LoopEnvironment& environment, GrpcMethods& methods) {
+  Serve<RangeCall>(environment, Method::kRange, methods);
+  Serve<RangeStreamCall>(environment, Method::kRangeStream, methods);
+  Serve<PutCall>(environment, Method::kPut, methods);
+  Serve<DeleteRangeCall>(environment, Method::kDeleteRange, methods);
+  Serve<TxnCall>(environment, Method::kTxn, methods);
+  Serve<CompactCall>(environment, Method::kCompact, methods);
+}
+
+}  // namespace synod::api

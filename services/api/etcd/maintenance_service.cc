@@ -1,0 +1,285 @@
+#include <atomic>
+#include <memory>
+#include <string>
+#include <variant>
+#include <vector>
+
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+#include "common/etcd/etcd_version.h"
+#include "etcd/maintenance.pb.h"
+#include "services/api/core/error_table.h"
+#include "services/api/etcd/etcd_services.h"
+
+namespace synod::api {
+namespace {
+
+namespace pb = etcdserverpb;
+
+void Write(const kv::Alarm& alarm, pb::AlarmMember& out) {
+  out.set_memberid(alarm.member.value());
+  out.set_alarm(static_cast<pb::AlarmType>(alarm.type));  // the numbers are etcd's
+}
+
+// As etcd prints an alarm, the space at the end included.
+std::string FormatAlarm(const kv::Alarm& alarm) {
+  return absl::StrCat("memberID:", alarm.member.value(),
+                      " alarm:", pb::AlarmType_Name(static_cast<pb::AlarmType>(alarm.type)), " ");
+}
+
+class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse> {
+ public:
+  using UnaryCall::UnaryCall;
+
+  // Answered from what this member knows, leader or not; hence no Admit. As a range, because the
+  // size is looked for in all files.
+  void Begin() override {
+    starting() ? ReplyWhileStarting() : BeginRead(/*linearizable=*/false, ReadKind::kRange);
+  }
+
+ private:
+  // The caller cannot be authorized yet, so this reports nothing about the data or other members.
+  void ReplyWhileStarting() {
+    const NodeStatus status = backend().Status();
+    response_.set_version(kEtcdVersion);
+    if (!status.leader) {
+      response_.add_errors(std::string(ToStatus(group::Failure::kNoLeader).message()));
+    }
+    response_.add_errors(std::string(StillStarting().message()));
+    for (const group::Member& member : status.members) {
+      if (member.id == status.self) response_.set_islearner(member.non_voting);
+    }
+    Reply(/*revision=*/0);
+  }
+
+  void Read(const kv::ReadView& view) override {
+    const NodeStatus status = backend().Status();
+    response_.set_version(kEtcdVersion);
+    response_.set_storageversion(kEtcdVersion);
+    const DatabaseSize size = backend().Size();
+    response_.set_dbsize(static_cast<int64_t>(size.bytes));
+    response_.set_dbsizeinuse(static_cast<int64_t>(size.in_use_bytes));
+    response_.set_dbsizequota(static_cast<int64_t>(status.db_size_quota_bytes));
+    response_.set_leader(status.leader.value());
+    response_.set_raftindex(status.chosen.value());
+    response_.set_raftterm(status.ballot_round);
+    response_.set_raftappliedindex(status.applied.value());
+    if (!status.leader) {
+      response_.add_errors(std::string(ToStatus(group::Failure::kNoLeader).message()));
+    }
+    for (const group::Member& member : status.members) {
+      if (member.id == status.self) response_.set_islearner(member.non_voting);
+    }
+    for (const kv::Alarm& alarm : view.Alarms(kv::AlarmType::kNone).response.alarms) {
+      response_.add_errors(FormatAlarm(alarm));
+    }
+    response_.mutable_downgradeinfo();  // there never is one under way
+    FillHeader(view.revision(), response_.mutable_header());
+    Complete(view.revision());
+  }
+  kv::RequiredAccess RequiredAccess() const override {
+    return kv::RequiredAccessFor(kv::ShowMembers());
+  }
+};
+
+// As in etcd, the member is free: anybody may raise or disarm an alarm in anybody's name, GET gives
+// those of all members, and disarming one that is not raised has an empty answer.
+class AlarmCall final : public UnaryCall<pb::AlarmRequest, pb::AlarmResponse> {
+ public:
+  using UnaryCall::UnaryCall;
+
+  void Begin() override {
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
+    if (!pb::AlarmRequest::AlarmAction_IsValid(request_.action()) ||
+        !pb::AlarmType_IsValid(request_.alarm())) {
+      return Fail({absl::StatusCode::kInvalidArgument, "etcdserver: unknown alarm action or type"});
+    }
+    // etcd sends even this through its log.
+    if (request_.action() == pb::AlarmRequest::GET) return BeginRead(/*linearizable=*/true);
+    kv::AlarmRequest change;
+    change.action = request_.action() == pb::AlarmRequest::ACTIVATE ? kv::AlarmAction::kActivate
+                                                                    : kv::AlarmAction::kDeactivate;
+    change.alarm = {NodeId(request_.memberid()), type()};
+    Propose(change);
+  }
+
+ private:
+  // The numbers are etcd's.
+  kv::AlarmType type() const { return static_cast<kv::AlarmType>(request_.alarm()); }
+
+  void Read(const kv::ReadView& view) override {
+    const kv::ReadResult<kv::AlarmResponse> result = view.Alarms(type());
+    if (result.error != kv::Error::kNone) return Fail(ToStatus(result.error));
+    ReplyWith(result.response, view.revision());
+  }
+  kv::RequiredAccess RequiredAccess() const override {
+    return kv::RequiredAccessFor(kv::ShowMembers());
+  }
+
+  void OnApplied(kv::Result result) override {
+    ReplyWith(std::get<kv::AlarmResponse>(result.response), result.revision);
+  }
+
+  void ReplyWith(const kv::AlarmResponse& alarms, kv::Revision revision) {
+    for (const kv::Alarm& alarm : alarms.alarms) Write(alarm, *response_.add_alarms());
+    Reply(revision);
+  }
+};
+
+// Unlike etcd's it stops nobody: reads and writes go on meanwhile. It ends when the client goes
+// away: give it time enough.
+class DefragmentCall final : public UnaryCall<pb::DefragmentRequest, pb::DefragmentResponse> {
+ public:
+  using UnaryCall::UnaryCall;
+
+  void Begin() override { BeginRead(/*linearizable=*/true); }
+
+  // Also when the server stops, which waits for this call.
+  void OnAbandon() override { cancel_->store(true); }
+
+ private:
+  // etcd's answer has no header.
+  void Read(const kv::ReadView&) override {
+    backend().Defragment(cancel_, [this](const absl::Status& status) {
+      if (status.ok()) return Complete(backend().View()->revision());
+      Fail({status.code(), absl::StrCat("synod: ", status.message())});
+    });
+  }
+
+  const std::shared_ptr<std::atomic<bool>> cancel_ = std::make_shared<std::atomic<bool>>(false);
+};
+
+// Hash and HashKV. Equal for members that give the same compact_revision for the same revision, if
+// all is well. The number is not etcd's. They, too, end when the client goes away.
+template <class Request, class Response>
+class HashCall : public UnaryCall<Request, Response> {
+ public:
+  using UnaryCall<Request, Response>::UnaryCall;
+
+  void Begin() final {
+    if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
+    this->BeginRead(/*linearizable=*/false, Call::ReadKind::kFullScan);
+  }
+
+ private:
+  virtual kv::Revision revision() const = 0;  // up to which; zero: the newest
+  virtual void FillResponse(const kv::HashResponse& hash) = 0;
+
+  void Read(const kv::ReadView& view) final {
+    const kv::ReadResult<kv::HashResponse> result =
+        view.Hash(revision(), [this] { return this->IsReadCancelled(); });
+    if (result.error != kv::Error::kNone) return this->FailRead(result.error);
+    this->response_.set_hash(result.response.hash);
+    FillResponse(result.response);
+    this->Reply(view.revision());
+  }
+};
+
+// Of the whole store.
+class StoreHashCall final : public HashCall<pb::HashRequest, pb::HashResponse> {
+ public:
+  using HashCall::HashCall;
+
+ private:
+  kv::Revision revision() const override { return 0; }
+  void FillResponse(const kv::HashResponse&) override {}
+};
+
+class HashKvCall final : public HashCall<pb::HashKVRequest, pb::HashKVResponse> {
+ public:
+  using HashCall::HashCall;
+
+ private:
+  kv::Revision revision() const override { return request_.revision(); }
+  void FillResponse(const kv::HashResponse& hash) override {
+    response_.set_compact_revision(hash.compact_revision);
+    response_.set_hash_revision(hash.revision);
+  }
+};
+
+// To be sent to the leader itself, as with etcd.
+class MoveLeaderCall final : public UnaryCall<pb::MoveLeaderRequest, pb::MoveLeaderResponse> {
+ public:
+  using UnaryCall::UnaryCall;
+
+  void Begin() override {
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
+    BeginRead(/*linearizable=*/true);
+  }
+
+ private:
+  // The answer is empty, as etcd's is.
+  void Read(const kv::ReadView&) override {
+    const NodeId to(request_.targetid());
+    backend().MoveLeader(to, Deadline(), [this](TransferOutcome outcome) {
+      switch (outcome) {
+        case TransferOutcome::kDone:
+          return Complete(backend().View()->revision());
+        case TransferOutcome::kNotLeader:
+          return Fail(ToStatus(errors::kNotLeader));
+        case TransferOutcome::kBadTransferee:
+          return Fail(ToStatus(errors::kBadLeaderTransferee));
+        case TransferOutcome::kTimeout:
+          return Fail(ToStatus(group::Failure::kTimeout));
+      }
+    });
+  }
+};
+
+// As etcd of the version whose API is served, but that no downgrade can begin: the data of this
+// cluster is not etcd's.
+class DowngradeCall final : public UnaryCall<pb::DowngradeRequest, pb::DowngradeResponse> {
+ public:
+  using UnaryCall::UnaryCall;
+
+  void Begin() override {
+    if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
+    BeginRead(/*linearizable=*/request_.action() != pb::DowngradeRequest::VALIDATE);
+  }
+
+ private:
+  void Read(const kv::ReadView& view) override {
+    const bool cancels = request_.action() == pb::DowngradeRequest::CANCEL;
+    const bool validates = request_.action() == pb::DowngradeRequest::VALIDATE;
+    if (!cancels && !validates && request_.action() != pb::DowngradeRequest::ENABLE) {
+      return Fail(absl::UnknownError("etcdserver: unknown method"));
+    }
+    const absl::Status target = cancels ? absl::OkStatus() : CheckTarget();
+    if (!target.ok()) return Fail(target);
+    if (!cancels && !validates) {
+      return Fail(
+          absl::FailedPreconditionError("synod: downgrade is not supported; copy the keys to an "
+                                        "etcd cluster of the target version"));
+    }
+    response_.set_version(absl::StrCat(kEtcdMajor, ".", kEtcdMinor));
+    Reply(view.revision());
+  }
+
+  // etcd goes down by one minor version at a time.
+  absl::Status CheckTarget() const {
+    const std::vector<std::string> parts =
+        absl::StrSplit(request_.version(), absl::MaxSplits('.', 3));
+    int numbers[3] = {};
+    bool valid = parts.size() == 2 || parts.size() == 3;
+    for (size_t i = 0; valid && i < parts.size(); ++i)
+      valid = absl::SimpleAtoi(parts[i], &numbers[i]);
+    if (!valid) return ToStatus(errors::kBadDowngradeFormat);
+    const bool supported = numbers[0] == kEtcdMajor && numbers[1] == kEtcdMinor - 1;
+    return supported ? absl::OkStatus() : ToStatus(errors::kBadDowngradeTarget);
+  }
+};
+
+}  // namespace
+
+void ServeMaintenance(const LoopEnvironment& environment, GrpcMethods& methods) {
+  Serve<StatusCall>(environment, Method::kStatus, methods);
+  Serve<AlarmCall>(environment, Method::kAlarm, methods);
+  Serve<DefragmentCall>(environment, Method::kDefragment, methods);
+  Serve<StoreHashCall>(environment, Method::kHash, methods);
+  Serve<HashKvCall>(environment, Method::kHashKv, methods);
+  Serve<MoveLeaderCall>(environment, Method::kMoveLeader, methods);
+  Serve<DowngradeCall>(environment, Method::kDowngrade, methods);
+}
+
+}  // namespace synod::api

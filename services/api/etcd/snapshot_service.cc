@@ -1,0 +1,163 @@
+// Maintenance/Snapshot: a backup, streamed while this member serves.
+//
+// A thread copies the store; from then on one works only when the client has taken what was sent
+// before, for as long as the next piece takes. So a slow client costs the room of that copy on the
+// disk, and some memory.
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/strings/str_cat.h"
+#include "absl/synchronization/mutex.h"
+#include "common/base/utf8.h"
+#include "common/etcd/metadata.h"
+#include "etcd/maintenance.pb.h"
+#include "services/api/core/error_table.h"
+#include "services/api/etcd/etcd_services.h"
+#include "services/backup/backup_stream.h"
+
+namespace synod::api {
+namespace {
+
+// A backup has all that was acknowledged before it was asked for, if that can be found out by then.
+// A member without a quorum gives what it has: that may be all there is left.
+constexpr absl::Duration kBackupReadTimeout = absl::Seconds(2);
+
+class SnapshotCall final : public AdmittedCall {
+ public:
+  SnapshotCall(const LoopEnvironment& environment, const GrpcCallArgs& start)
+      : AdmittedCall(environment, Method::kSnapshot, start),
+        environment_(environment.server),
+        gate_(environment.gate),
+        slot_(&environment_.backups, client()) {}
+
+ private:
+  enum class Phase : uint8_t { kWaiting, kWorking, kEnded };
+
+  void OnMessage(absl::string_view) override {}
+  bool AllowsSlowReader() const override { return true; }
+
+  void OnHalfClose() override {
+    const ClientServerOptions& options = environment_.options;
+    if (!IsUtf8(Metadata(etcd::kClientApiVersionKey))) {
+      return End(ToStatus(errors::kInvalidClientApiVersion));
+    }
+    if (options.backups.dir.empty()) {
+      return End(absl::UnimplementedError("synod: this member has no backup directory configured"));
+    }
+    if (!StartWork()) return;
+    gate_.Await(client(), environment_.backend->Now() + kBackupReadTimeout,
+                [this](group::Failure) { Reserve(); });
+  }
+
+  // Only an authorized caller may take a slot or a place in the queue.
+  void Reserve() {
+    const absl::Status authorized = AuthorizeBackup(*environment_.backend->View());
+    if (!authorized.ok()) return End(authorized);
+    slot_.Reassign(client());
+    if (!slot_.Resize(1)) {
+      return End(absl::ResourceExhaustedError(
+          "synod: too many backups are in progress; wait for one to end or use another endpoint"));
+    }
+    Post(environment_.full_scans, [this] { Copy(); });
+  }
+
+  absl::Status AuthorizeBackup(const kv::ReadView& view) const {
+    return Authorize(kv::RequiredAccessFor(kv::AdminAction()), view,
+                     [this] { return cancelled(); });
+  }
+
+  void OnAllSent() override {
+    if (StartWork()) Post(environment_.range_reads, [this] { SendNext(); });
+  }
+
+  // Whoever works finds out by itself. The copy goes away on a thread that may take its time.
+  void OnCancel() override {
+    if (StartWork()) Post(environment_.range_reads, [this] { End(ClientCancelled()); });
+  }
+
+  // False when somebody is at work or the call has ended.
+  bool StartWork() {
+    absl::MutexLock lock(&mutex_);
+    if (phase_ != Phase::kWaiting) return false;
+    phase_ = Phase::kWorking;
+    return true;
+  }
+
+  void Post(FairPool& pool, std::function<void()> work) {
+    if (!pool.Post(client(), std::move(work))) End(ToStatus(group::Failure::kOverloaded));
+  }
+
+  void Copy() {
+    const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
+    if (const absl::Status status = AuthorizeBackup(*view); !status.ok()) return End(status);
+    revision_ = view->revision();
+    const auto& [dir, reserve_bytes] = environment_.options.backups;
+    auto stream = backup::BackupStream::Create(*view, {.dir = dir, .reserve_bytes = reserve_bytes},
+                                               [this] { return cancelled(); });
+    if (!stream.ok()) return Fail(stream.status());
+    stream_ = *std::move(stream);
+    SendNext();
+  }
+
+  void SendNext() {
+    absl::StatusOr<std::string> chunk = stream_->Next();
+    if (!chunk.ok()) return Fail(chunk.status());
+    if (chunk->empty()) return End(absl::OkStatus());
+    etcdserverpb::SnapshotResponse response;
+    FillHeader(environment_, revision_, response.mutable_header());
+    response.set_remaining_bytes(stream_->bytes_left());
+    response.set_version(backup::kBackupVersion);
+    *response.mutable_blob() = *std::move(chunk);
+    {
+      absl::MutexLock lock(&mutex_);
+      if (!cancelled()) {
+        phase_ = Phase::kWaiting;
+        return Send(GrpcFrame(response));
+      }
+    }
+    End(ClientCancelled());
+  }
+
+  static absl::Status ClientCancelled() {
+    return absl::CancelledError("synod: backup canceled by the client");
+  }
+
+  void Fail(const absl::Status& status) {
+    End({status.code(), absl::StrCat("synod: backup failed: ", status.message())});
+  }
+
+  // Last of all: the call may be gone when it returns.
+  void End(const absl::Status& status) {
+    stream_.reset();
+    slot_.Resize(0);
+    {
+      absl::MutexLock lock(&mutex_);
+      phase_ = Phase::kEnded;
+    }
+    HeaderList trailers;
+    trailers.Add(etcd::kMemberKey, environment_.name);
+    Finish(status, std::move(trailers));
+  }
+
+  CallEnvironment& environment_;
+  ReadGate& gate_;
+  // Of the one at work.
+  MemoryShare slot_;
+  kv::Revision revision_ = 0;
+  std::unique_ptr<backup::BackupStream> stream_;
+
+  absl::Mutex mutex_;
+  Phase phase_ ABSL_GUARDED_BY(mutex_) = Phase::kWaiting;
+};
+
+}  // namespace
+
+void ServeSnapshot(const LoopEnvironment& environment, GrpcMethods& methods) {
+  methods[etcd::InfoOf(etcd::Method::kSnapshot).path] = [&environment](const GrpcCallArgs& start) {
+    return std::make_unique<SnapshotCall>(environment, start);
+  };
+}
+
+}  // namespace synod::api

@@ -1,0 +1,76 @@
+// auth enable, disable, status: etcdctl's output.
+#include <CLI/CLI.hpp>
+#include <iostream>
+
+#include "etcd/auth.grpc.pb.h"
+#include "services/ctl/commands/commands.h"
+#include "services/ctl/unary_call.h"
+
+namespace synod::ctl {
+namespace {
+
+using namespace etcdserverpb;  // NOLINT: the file speaks of nothing else
+
+constexpr char kRoot[] = "root";
+
+// Gives the user root its role first if that is all that is missing, as etcdctl does.
+ExitCode Enable(const Session& session) {
+  const auto channel = session.Connect();
+  const auto enable = [&] {
+    return Call<Auth>(session, channel, &Auth::Stub::AuthEnable, AuthEnableRequest()).status();
+  };
+  absl::Status status = enable();
+  AuthUserGetRequest user;
+  user.set_name(kRoot);
+  // AuthEnable has two preconditions: the user exists, and it has the role.
+  if (absl::IsFailedPrecondition(status) &&
+      Call<Auth>(session, channel, &Auth::Stub::UserGet, user).ok()) {
+    AuthRoleAddRequest role;
+    role.set_name(kRoot);
+    status = Call<Auth>(session, channel, &Auth::Stub::RoleAdd, role).status();
+    AuthUserGrantRoleRequest grant;
+    grant.set_user(kRoot);
+    grant.set_role(kRoot);
+    if (status.ok()) {
+      status = Call<Auth>(session, channel, &Auth::Stub::UserGrantRole, grant).status();
+    }
+    if (status.ok()) status = enable();
+  }
+  if (!status.ok()) return Session::Fail(status);
+  std::cout << "Authentication Enabled\n";
+  return kOk;
+}
+
+ExitCode Disable(const Session& session) {
+  const auto disabled =
+      Call<Auth>(session, session.Connect(), &Auth::Stub::AuthDisable, AuthDisableRequest());
+  if (!disabled.ok()) return Session::Fail(disabled.status());
+  std::cout << "Authentication Disabled\n";
+  return kOk;
+}
+
+ExitCode Status(const Session& session) {
+  return CallAndPrint<Auth>(session, &Auth::Stub::AuthStatus, AuthStatusRequest(),
+                            [](const AuthStatusResponse& response) {
+                              std::cout << "Authentication Status: " << std::boolalpha
+                                        << response.enabled()
+                                        << "\nAuthRevision: " << response.authrevision() << "\n";
+                            });
+}
+
+}  // namespace
+
+void AddAuthCommands(CLI::App& app, Action& action) {
+  auto* auth =
+      app.add_subcommand("auth", "Enables or disables authentication")->require_subcommand(1);
+  auth->add_subcommand("enable", "Enables authentication (requires the root user)")
+      ->callback([&action] { action = Enable; });
+  auth->add_subcommand("disable", "Disables authentication")->callback([&action] {
+    action = Disable;
+  });
+  auth->add_subcommand("status", "Prints whether authentication is enabled")->callback([&action] {
+    action = Status;
+  });
+}
+
+}  // namespace synod::ctl

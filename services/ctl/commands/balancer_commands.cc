@@ -1,0 +1,164 @@
+// lb: the balancer's admin interface.
+#include <CLI/CLI.hpp>
+#include <iostream>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
+#include "absl/strings/str_split.h"
+#include "services/ctl/commands/commands.h"
+#include "services/ctl/output/table.h"
+#include "services/ctl/unary_call.h"
+#include "synod/balancer/v1/admin.grpc.pb.h"
+
+namespace synod::ctl {
+namespace {
+
+using balancer::v1::Admin;
+using balancer::v1::State;
+
+// Zero: not measured lately.
+std::string FormatLatency(double microseconds) {
+  return microseconds == 0 ? "-" : absl::StrFormat("%.2f ms", microseconds / 1000);
+}
+
+void PrintState(const State& state) {
+  std::cout << "policy " << state.policy() << ", ";
+  if (state.generic()) {
+    std::cout << "generic mode (all requests are routed by the policy)\n";
+  } else {
+    std::cout << "writes to " << state.write_routing() << ", leader "
+              << (state.leader().empty() ? "unknown" : state.leader()) << "\n";
+    std::cout << "cluster "
+              << (state.cluster_uuid().empty() ? "not selected" : state.cluster_uuid()) << "\n";
+  }
+  int ready = 0;
+  bool weighted = false;
+  std::vector<Row> rows;
+  for (const auto& backend : state.backends()) {
+    ready += backend.state() == "ready";
+    weighted = weighted || backend.has_weight();
+    rows.push_back({backend.name() + (backend.leader() ? " *" : ""), backend.address(),
+                    backend.state(), backend.has_weight() ? absl::StrCat(backend.weight()) : "-",
+                    absl::StrCat(backend.calls_in_flight()), absl::StrCat(backend.calls_total()),
+                    absl::StrCat(backend.failures_total()),
+                    FormatLatency(backend.read_latency_us()),
+                    FormatLatency(backend.write_latency_us()), backend.reason()});
+  }
+  std::cout << ready << " of " << state.backends_size() << " backends ready\n";
+  if (weighted && state.policy() != "weighted" && state.policy() != "least_request") {
+    std::cout << "weights have no effect: only the weighted and least_request policies use them\n";
+  }
+  std::cout << FormatTable({"BACKEND", "ADDRESS", "STATE", "WEIGHT", "IN FLIGHT", "CALLS",
+                            "FAILURES", "READ", "WRITE", "REASON"},
+                           rows);
+}
+
+// Every method of the balancer answers with its state.
+template <class Request>
+ExitCode CallAdmin(const Session& session, UnaryMethod<Admin, Request, State> method,
+                   const Request& request) {
+  auto channel = session.ConnectTo(session.admin());
+  if (!channel.ok()) {
+    channel = absl::UnavailableError(
+        absl::StrCat(session.admin(), ": ", channel.status().message(),
+                     "; --admin must be the balancer's gRPC admin listener, not its client port"));
+  }
+  return PrintResponse(session, Call<Admin>(session, channel, method, request), PrintState);
+}
+
+absl::StatusOr<balancer::v1::SetWeightsRequest> ParseWeights(const std::string& text) {
+  balancer::v1::SetWeightsRequest request;
+  for (const absl::string_view part : absl::StrSplit(text, ',', absl::SkipEmpty())) {
+    const std::vector<std::string> fields = absl::StrSplit(part, '=');
+    uint32_t weight = 0;
+    if (fields.size() != 2 || fields[0].empty() || !absl::SimpleAtoi(fields[1], &weight)) {
+      return absl::InvalidArgumentError(
+          absl::StrCat("invalid weight \"", part, "\"; expected NAME=WEIGHT, such as n1=5"));
+    }
+    if (!request.mutable_weights()->insert({fields[0], weight}).second) {
+      return absl::InvalidArgumentError(absl::StrCat("duplicate weight for \"", fields[0], "\""));
+    }
+  }
+  return request;
+}
+
+void AddDrain(CLI::App& lb, Action& action, const std::string& name, const std::string& help,
+              UnaryMethod<Admin, balancer::v1::DrainRequest, State> method) {
+  const auto backend = std::make_shared<std::string>();
+  auto* command = lb.add_subcommand(name, help);
+  command->add_option("backend", *backend, "Node name or address")->required();
+  command->callback([backend, method, &action] {
+    action = [backend, method](const Session& session) {
+      balancer::v1::DrainRequest request;
+      request.set_backend(*backend);
+      return CallAdmin(session, method, request);
+    };
+  });
+}
+
+void AddAdopt(CLI::App& lb, Action& action) {
+  const auto uuid = std::make_shared<std::string>();
+  auto* command = lb.add_subcommand("adopt", "Switches the balancer to a different cluster");
+  command->add_option("uuid", *uuid, "Cluster UUID, as shown by 'lb status'")->required();
+  command->callback([uuid, &action] {
+    action = [uuid](const Session& session) {
+      balancer::v1::AdoptClusterRequest request;
+      request.set_cluster_uuid(*uuid);
+      return CallAdmin(session, &Admin::Stub::AdoptCluster, request);
+    };
+  });
+}
+
+}  // namespace
+
+void AddBalancerCommands(CLI::App& app, Action& action) {
+  auto* lb = app.add_subcommand("lb", "Inspects and configures the balancer (see --admin)")
+                 ->require_subcommand(1);
+  lb->add_subcommand("status", "Prints the balancing policy and backend status")
+      ->callback([&action] {
+        action = [](const Session& session) {
+          return CallAdmin(session, &Admin::Stub::GetState, balancer::v1::GetStateRequest());
+        };
+      });
+
+  const auto policy = std::make_shared<std::string>();
+  auto* set_policy =
+      lb->add_subcommand("policy", "Changes the balancing policy without dropping requests");
+  set_policy
+      ->add_option(
+          "name", *policy,
+          "Policy name: round_robin, random, weighted, performance, least_request or ring_hash")
+      ->required();
+  set_policy->callback([policy, &action] {
+    action = [policy](const Session& session) {
+      balancer::v1::SetPolicyRequest request;
+      request.set_policy(*policy);
+      return CallAdmin(session, &Admin::Stub::SetPolicy, request);
+    };
+  });
+
+  const auto weights = std::make_shared<std::string>();
+  auto* set_weights = lb->add_subcommand(
+      "weights", "Sets static weights for the weighted and least_request policies");
+  set_weights
+      ->add_option("weights", *weights, "Comma-separated NAME=WEIGHT pairs, such as n1=5,n2=3,n3=1")
+      ->required();
+  set_weights->callback([weights, &action] {
+    action = [weights](const Session& session) {
+      const auto request = ParseWeights(*weights);
+      if (!request.ok()) return Session::FailInput(request.status());
+      return CallAdmin(session, &Admin::Stub::SetWeights, *request);
+    };
+  });
+
+  AddDrain(*lb, action, "drain", "Stops sending new requests to a backend", &Admin::Stub::Drain);
+  AddDrain(*lb, action, "undrain", "Resumes sending requests to a drained backend",
+           &Admin::Stub::Undrain);
+  AddAdopt(*lb, action);
+}
+
+}  // namespace synod::ctl

@@ -1,0 +1,212 @@
+// member list, endpoint status, health and hashkv: what etcdctl shows of a cluster.
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <chrono>
+#include <iostream>
+#include <nlohmann/json.hpp>
+#include <string>
+#include <vector>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
+#include "absl/strings/str_join.h"
+#include "etcd/cluster.grpc.pb.h"
+#include "etcd/kv.grpc.pb.h"
+#include "etcd/maintenance.grpc.pb.h"
+#include "services/ctl/commands/commands.h"
+#include "services/ctl/output/json.h"
+#include "services/ctl/output/table.h"
+#include "services/ctl/unary_call.h"
+
+namespace synod::ctl {
+namespace {
+
+using etcdserverpb::Cluster;
+using etcdserverpb::KV;
+using etcdserverpb::Maintenance;
+
+std::string FormatBool(bool value) {
+  return value ? "true" : "false";
+}
+
+void PrintRows(const Session& session, const Row& header, const std::vector<Row>& rows) {
+  if (session.output() == "table") {
+    std::cout << FormatTable(header, rows);
+    return;
+  }
+  for (const Row& row : rows) std::cout << absl::StrJoin(row, ", ") << "\n";
+}
+
+ExitCode MemberList(const Session& session, bool linearizable) {
+  etcdserverpb::MemberListRequest request;
+  request.set_linearizable(linearizable);
+  const auto print = [&session](const etcdserverpb::MemberListResponse& response) {
+    std::vector<Row> rows;
+    for (const auto& member : response.members()) {
+      rows.push_back({absl::StrFormat("%x", member.id()),
+                      member.name().empty() ? "unstarted" : "started", member.name(),
+                      absl::StrJoin(member.peerurls(), ","),
+                      absl::StrJoin(member.clienturls(), ","), FormatBool(member.islearner())});
+    }
+    PrintRows(session, {"ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"}, rows);
+  };
+  return CallAndPrint<Cluster>(session, &Cluster::Stub::MemberList, request, print);
+}
+
+// Asks each endpoint for itself and prints a row or, as JSON, what etcdctl calls `name` for each.
+// The exit code is that of the last failure.
+template <class Request, class Response, class MakeRow>
+ExitCode CallEachEndpoint(const Session& session, absl::string_view name,
+                          UnaryMethod<Maintenance, Request, Response> method,
+                          const Request& request, const Row& header, MakeRow make_row) {
+  std::vector<Row> rows;
+  std::vector<std::string> objects;
+  absl::Status failure;
+  for (const std::string& endpoint : session.endpoints()) {
+    const absl::StatusOr<Response> response =
+        Call<Maintenance>(session, session.ConnectTo(endpoint), method, request);
+    if (!response.ok()) {
+      std::cerr << "Failed to get the " << absl::AsciiStrToLower(name) << " of endpoint "
+                << endpoint << " (" << response.status().message() << ")\n";
+      failure = response.status();
+      continue;
+    }
+    // Nothing in host:port needs quoting.
+    objects.push_back(
+        absl::StrCat("{\"Endpoint\":\"", endpoint, "\",\"", name, "\":", ToJson(*response), "}"));
+    rows.push_back(make_row(endpoint, *response));
+  }
+  if (session.json()) {
+    std::cout << "[" << absl::StrJoin(objects, ",") << "]\n";
+  } else {
+    PrintRows(session, header, rows);
+  }
+  return ExitCodeOf(failure);
+}
+
+Row StatusRow(const std::string& endpoint, const etcdserverpb::StatusResponse& status) {
+  const int64_t unused_percent =
+      100 - 100 * status.dbsizeinuse() / std::max<int64_t>(status.dbsize(), 1);
+  return {endpoint,
+          absl::StrFormat("%x", status.header().member_id()),
+          status.version(),
+          status.storageversion(),
+          FormatBytes(status.dbsize()),
+          FormatBytes(status.dbsizeinuse()),
+          absl::StrCat(unused_percent, "%"),
+          FormatBytes(status.dbsizequota()),
+          FormatBool(status.leader() == status.header().member_id()),
+          FormatBool(status.islearner()),
+          absl::StrCat(status.raftterm()),
+          absl::StrCat(status.raftindex()),
+          absl::StrCat(status.raftappliedindex()),
+          absl::StrJoin(status.errors(), ", "),
+          status.downgradeinfo().targetversion(),
+          FormatBool(status.downgradeinfo().enabled())};
+}
+
+ExitCode EndpointStatus(const Session& session) {
+  return CallEachEndpoint(
+      session, "Status", &Maintenance::Stub::Status, etcdserverpb::StatusRequest(),
+      {"ENDPOINT", "ID", "VERSION", "STORAGE VERSION", "DB SIZE", "IN USE", "PERCENTAGE NOT IN USE",
+       "QUOTA", "IS LEADER", "IS LEARNER", "RAFT TERM", "RAFT INDEX", "RAFT APPLIED INDEX",
+       "ERRORS", "DOWNGRADE TARGET VERSION", "DOWNGRADE ENABLED"},
+      StatusRow);
+}
+
+// A linearizable read takes a quorum, so it shows more than a connection does.
+ExitCode EndpointHealth(const Session& session) {
+  etcdserverpb::RangeRequest request;
+  request.set_key("health");
+  std::vector<Row> rows;
+  nlohmann::ordered_json objects = nlohmann::ordered_json::array();
+  bool healthy = true;
+  for (const std::string& endpoint : session.endpoints()) {
+    const auto begin = std::chrono::steady_clock::now();
+    absl::Status status =
+        Call<KV>(session, session.ConnectTo(endpoint), &KV::Stub::Range, request).status();
+    // It took a quorum to say that.
+    if (absl::IsPermissionDenied(status)) status = absl::OkStatus();
+    const std::string took =
+        absl::FormatDuration(absl::FromChrono(std::chrono::steady_clock::now() - begin));
+    healthy = healthy && status.ok();
+    const std::string error(status.message());
+    rows.push_back({endpoint, FormatBool(status.ok()), took, error});
+    objects.push_back({{"endpoint", endpoint}, {"health", status.ok()}, {"took", took}});
+    if (!status.ok()) objects.back()["error"] = error;
+  }
+  if (session.json()) {
+    std::cout << objects.dump() << "\n";
+  } else if (session.output() == "table") {
+    std::cout << FormatTable({"ENDPOINT", "HEALTH", "TOOK", "ERROR"}, rows);
+  } else {
+    for (const Row& row : rows) {
+      const bool ok = row[3].empty();
+      (ok ? std::cout : std::cerr)
+          << row[0]
+          << (ok ? " is healthy: successfully committed proposal: took = " + row[2]
+                 : " is unhealthy: failed to commit proposal: " + row[3])
+          << "\n";
+    }
+  }
+  return healthy ? kOk : kUnhealthy;
+}
+
+ExitCode EndpointHashKv(const Session& session, int64_t revision) {
+  etcdserverpb::HashKVRequest request;
+  request.set_revision(revision);
+  return CallEachEndpoint(
+      session, "HashKV", &Maintenance::Stub::HashKV, request, {"ENDPOINT", "HASH", "HASH REVISION"},
+      [](const std::string& endpoint, const etcdserverpb::HashKVResponse& hash) {
+        return Row{endpoint, absl::StrCat(hash.hash()), absl::StrCat(hash.hash_revision())};
+      });
+}
+
+}  // namespace
+
+std::function<Action(Action)> AddClusterFlag(CLI::App& command) {
+  const CLI::Option* flag =
+      command.add_flag("--cluster")->description("Use all endpoints from the cluster member list");
+  return [flag](Action action) -> Action {
+    if (!flag->as<bool>()) return action;
+    return [action](const Session& session) {
+      const absl::StatusOr<Session> all = session.WithAllMembers();
+      return all.ok() ? action(*all) : Session::Fail(all.status());
+    };
+  };
+}
+
+void AddClusterCommands(CLI::App& app, Action& action) {
+  auto* member = app.add_subcommand("member", "Manages cluster membership")->require_subcommand(1);
+  auto* list = member->add_subcommand("list", "Lists all members of the cluster");
+  const CLI::Option* consistency =
+      list->add_option("--consistency")
+          ->description("Linearizable (l) or serializable (s); s works without a quorum")
+          ->check(CLI::IsMember({"l", "s"}));
+  list->callback([consistency, &action] {
+    action = [consistency](const Session& session) {
+      return MemberList(session, consistency->as<std::string>() != "s");
+    };
+  });
+  AddMemberCommands(app, *member, action);
+  auto* endpoint =
+      app.add_subcommand("endpoint", "Reports the status, health or hash of each endpoint")
+          ->require_subcommand(1);
+  const auto with_cluster_flag = AddClusterFlag(*endpoint);
+  endpoint
+      ->add_subcommand("status",
+                       "Prints the version, database size, role and log position of each endpoint")
+      ->callback([with_cluster_flag, &action] { action = with_cluster_flag(EndpointStatus); });
+  endpoint->add_subcommand("health", "Checks the health of each endpoint with a linearizable read")
+      ->callback([with_cluster_flag, &action] { action = with_cluster_flag(EndpointHealth); });
+  auto* hashkv = endpoint->add_subcommand("hashkv", "Prints the KV history hash of each endpoint");
+  const auto revision = std::make_shared<int64_t>(0);
+  hashkv->add_option("--rev", *revision, "Maximum revision to hash (default: latest revision)");
+  hashkv->callback([with_cluster_flag, revision, &action] {
+    action = with_cluster_flag(
+        [revision](const Session& session) { return EndpointHashKv(session, *revision); });
+  });
+}
+
+}  // namespace synod::ctl

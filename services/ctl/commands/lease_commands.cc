@@ -1,0 +1,186 @@
+// lease grant, revoke, timetolive, list, keep-alive: etcdctl's flags and output.
+#include <CLI/CLI.hpp>
+#include <iostream>
+#include <memory>
+#include <nlohmann/json.hpp>
+#include <string>
+
+#include "absl/strings/escaping.h"
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
+#include "absl/strings/str_join.h"
+#include "absl/time/clock.h"
+#include "etcd/lease.grpc.pb.h"
+#include "services/ctl/commands/commands.h"
+#include "services/ctl/unary_call.h"
+
+namespace synod::ctl {
+namespace {
+
+using namespace etcdserverpb;  // NOLINT: the file speaks of nothing else
+
+using Json = nlohmann::ordered_json;
+
+// Of leases etcdctl prints the header's fields beside the others, under names of its own.
+ExitCode PrintJson(const ResponseHeader& header, const Json& fields) {
+  Json all = Json::parse(ToJson(header));
+  all.update(fields);
+  std::cout << all.dump() << std::endl;
+  return kOk;
+}
+
+std::string LeaseLabel(int64_t id) {
+  return absl::StrFormat("lease %016x", id);
+}
+
+// As etcdctl says what a call for a lease ended with.
+absl::Status WrapLeaseError(const absl::Status& status, absl::string_view verb) {
+  return {status.code(), absl::StrCat("failed to ", verb, " lease (", status.message(), ")")};
+}
+
+// A command whose argument is a lease; `run` gets the lease's id.
+template <class Run>
+CLI::App* AddCommand(CLI::App& lease, Action& action, const std::string& name,
+                     const std::string& description, Run run) {
+  auto* command = lease.add_subcommand(name, description);
+  const auto text = std::make_shared<std::string>();
+  command->add_option("lease", *text, "Lease ID in hexadecimal")->required();
+  command->callback([text, &action, run] {
+    action = [text, run](const Session& session) {
+      int64_t id = 0;
+      if (absl::SimpleHexAtoi(*text, &id)) return run(session, id);
+      Session::Fail(absl::InvalidArgumentError(
+          absl::StrCat("\"", *text, "\" is not a lease ID in hexadecimal")));
+      return kBadArguments;
+    };
+  });
+  return command;
+}
+
+void AddGrant(CLI::App& lease, Action& action) {
+  auto* command = lease.add_subcommand("grant", "Creates a lease");
+  const auto ttl = std::make_shared<int64_t>(0);
+  command->add_option("ttl", *ttl, "Time to live in seconds")->required();
+  command->callback([ttl, &action] {
+    action = [ttl](const Session& session) {
+      LeaseGrantRequest request;
+      request.set_ttl(*ttl);
+      const auto response =
+          Call<Lease>(session, session.Connect(), &Lease::Stub::LeaseGrant, request);
+      if (!response.ok()) return Session::Fail(WrapLeaseError(response.status(), "grant"));
+      if (session.json()) {
+        return PrintJson(
+            response->header(),
+            {{"ID", response->id()}, {"TTL", response->ttl()}, {"Error", response->error()}});
+      }
+      std::cout << LeaseLabel(response->id()) << " granted with TTL(" << response->ttl() << "s)\n";
+      return kOk;
+    };
+  });
+}
+
+ExitCode Revoke(const Session& session, int64_t id) {
+  LeaseRevokeRequest request;
+  request.set_id(id);
+  const auto response = Call<Lease>(session, session.Connect(), &Lease::Stub::LeaseRevoke, request);
+  if (!response.ok()) return Session::Fail(WrapLeaseError(response.status(), "revoke"));
+  return PrintResponse(session, response, [id](const LeaseRevokeResponse&) {
+    std::cout << LeaseLabel(id) << " revoked\n";
+  });
+}
+
+ExitCode TimeToLive(const Session& session, int64_t id, bool with_keys) {
+  LeaseTimeToLiveRequest request;
+  request.set_id(id);
+  request.set_keys(with_keys);
+  const auto lease =
+      Call<Lease>(session, session.Connect(), &Lease::Stub::LeaseTimeToLive, request);
+  if (!lease.ok()) return Session::Fail(lease.status());
+  if (session.json()) {
+    Json keys;  // null when there are none
+    for (const std::string& key : lease->keys()) keys.push_back(absl::Base64Escape(key));
+    return PrintJson(
+        lease->header(),
+        {{"id", id}, {"ttl", lease->ttl()}, {"granted-ttl", lease->grantedttl()}, {"keys", keys}});
+  }
+  if (lease->ttl() == -1) {
+    std::cout << LeaseLabel(id) << " already expired\n";
+    return kOk;
+  }
+  std::cout << LeaseLabel(id) << " granted with TTL(" << lease->grantedttl() << "s), remaining("
+            << lease->ttl() << "s)";
+  if (with_keys) std::cout << ", attached keys([" << absl::StrJoin(lease->keys(), " ") << "])";
+  std::cout << "\n";
+  return kOk;
+}
+
+ExitCode ListLeases(const Session& session) {
+  const auto response =
+      Call<Lease>(session, session.Connect(), &Lease::Stub::LeaseLeases, LeaseLeasesRequest());
+  if (!response.ok()) return Session::Fail(response.status());
+  if (session.json()) {
+    Json fields;
+    fields["leases"] = Json::array();
+    for (const LeaseStatus& lease : response->leases()) {
+      fields["leases"].emplace_back()["id"] = lease.id();
+    }
+    return PrintJson(response->header(), fields);
+  }
+  std::cout << "found " << response->leases_size() << " leases\n";
+  for (const LeaseStatus& lease : response->leases()) {
+    std::cout << absl::StrFormat("%016x\n", lease.id());
+  }
+  return kOk;
+}
+
+// Renews the lease whenever a third of its time has passed, until it ends.
+ExitCode KeepAlive(const Session& session, int64_t id, bool once) {
+  const auto channel = session.Connect();
+  if (!channel.ok()) return Session::Fail(channel.status());
+  grpc::ClientContext context;
+  session.AddToken(context);
+  const auto stream = Lease::NewStub(*channel)->LeaseKeepAlive(&context);
+  LeaseKeepAliveRequest request;
+  request.set_id(id);
+  LeaseKeepAliveResponse response;
+  while (stream->Write(request) && stream->Read(&response)) {
+    if (response.ttl() == 0 && once) {
+      Session::Fail(absl::NotFoundError("etcdserver: requested lease not found"));
+      return kBadConnection;  // as etcdctl
+    }
+    if (response.ttl() == 0) {
+      std::cout << LeaseLabel(id) << " expired or revoked.\n";
+      return kOk;
+    }
+    if (session.json()) {
+      PrintJson(response.header(), {{"ID", id}, {"TTL", response.ttl()}});
+    } else {
+      std::cout << LeaseLabel(id) << " keepalived with TTL(" << response.ttl() << ")" << std::endl;
+    }
+    if (once) return kOk;
+    absl::SleepFor(absl::Seconds(response.ttl()) / 3);
+  }
+  return Session::Fail(ToAbsl(stream->Finish()));
+}
+
+}  // namespace
+
+void AddLeaseCommands(CLI::App& app, Action& action) {
+  auto* lease = app.add_subcommand("lease", "Manages leases")->require_subcommand(1);
+  AddGrant(*lease, action);
+  AddCommand(*lease, action, "revoke", "Revokes a lease and deletes its attached keys", Revoke);
+  const auto keys = std::make_shared<bool>(false);
+  AddCommand(*lease, action, "timetolive", "Prints the remaining TTL of a lease",
+             [keys](const Session& session, int64_t id) { return TimeToLive(session, id, *keys); })
+      ->add_flag("--keys", *keys, "List the keys attached to the lease");
+  const auto once = std::make_shared<bool>(false);
+  AddCommand(*lease, action, "keep-alive", "Keeps a lease alive until interrupted",
+             [once](const Session& session, int64_t id) { return KeepAlive(session, id, *once); })
+      ->add_flag("--once", *once, "Renew the lease once and exit");
+  lease->add_subcommand("list", "Lists all active leases")->callback([&action] {
+    action = ListLeases;
+  });
+}
+
+}  // namespace synod::ctl

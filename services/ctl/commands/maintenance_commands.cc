@@ -1,0 +1,107 @@
+// alarm list, alarm disarm, defrag, downgrade: what etcdctl does about space, damage and versions.
+#include <CLI/CLI.hpp>
+#include <iostream>
+#include <memory>
+#include <string>
+
+#include "etcd/maintenance.grpc.pb.h"
+#include "services/ctl/commands/commands.h"
+#include "services/ctl/unary_call.h"
+
+namespace synod::ctl {
+namespace {
+
+using etcdserverpb::Maintenance;
+
+void PrintAlarms(const etcdserverpb::AlarmResponse& response) {
+  for (const auto& alarm : response.alarms()) {
+    std::cout << "memberID:" << alarm.memberid()
+              << " alarm:" << etcdserverpb::AlarmType_Name(alarm.alarm()) << " \n";
+  }
+}
+
+ExitCode AlarmList(const Session& session) {
+  return CallAndPrint<Maintenance>(session, &Maintenance::Stub::Alarm, {}, PrintAlarms);
+}
+
+// Every alarm that is raised, one by one.
+ExitCode AlarmDisarm(const Session& session) {
+  const auto channel = session.Connect();
+  const auto alarms = Call<Maintenance>(session, channel, &Maintenance::Stub::Alarm, {});
+  if (!alarms.ok()) return Session::Fail(alarms.status());
+  absl::StatusOr<etcdserverpb::AlarmResponse> disarmed(absl::in_place);
+  for (const auto& alarm : alarms->alarms()) {
+    etcdserverpb::AlarmRequest request;
+    request.set_action(etcdserverpb::AlarmRequest::DEACTIVATE);
+    request.set_memberid(alarm.memberid());
+    request.set_alarm(alarm.alarm());
+    const auto response = Call<Maintenance>(session, channel, &Maintenance::Stub::Alarm, request);
+    if (!response.ok()) return Session::Fail(response.status());
+    disarmed->MergeFrom(*response);
+  }
+  return PrintResponse(session, disarmed, PrintAlarms);
+}
+
+ExitCode Defrag(const Session& session) {
+  ExitCode result = kOk;
+  for (const std::string& endpoint : session.endpoints()) {
+    const absl::Status status =
+        Call<Maintenance>(session, session.ConnectTo(endpoint), &Maintenance::Stub::Defragment, {})
+            .status();
+    if (status.ok()) {
+      std::cout << "Finished defragmenting etcd member[" << endpoint << "]\n";
+    } else {
+      std::cerr << "Failed to defragment etcd member[" << endpoint << "] (" << status.message()
+                << ")\n";
+      result = kError;
+    }
+  }
+  return result;
+}
+
+void AddDowngrade(CLI::App& app, Action& action) {
+  using Request = etcdserverpb::DowngradeRequest;
+  auto* downgrade =
+      app.add_subcommand("downgrade", "Downgrade commands (for etcdctl compatibility)")
+          ->require_subcommand(1);
+  const auto add = [&](const char* verb, Request::DowngradeAction downgrade_action,
+                       const char* help) {
+    const auto request = std::make_shared<Request>();
+    request->set_action(downgrade_action);
+    auto* command = downgrade->add_subcommand(verb, help);
+    if (downgrade_action != Request::CANCEL)
+      command->add_option("target", *request->mutable_version(), "Target version, such as 3.6")
+          ->required();
+    const auto print = [verb](const etcdserverpb::DowngradeResponse& response) {
+      std::cout << "Downgrade " << verb << " success, cluster version " << response.version()
+                << "\n";
+    };
+    command->callback([request, print, &action] {
+      action = [request, print](const Session& session) {
+        return CallAndPrint<Maintenance>(session, &Maintenance::Stub::Downgrade, *request, print);
+      };
+    });
+  };
+  add("validate", Request::VALIDATE,
+      "Checks that the target is one minor version below the cluster version");
+  add("enable", Request::ENABLE,
+      "Starts a downgrade (always rejected: Synod does not use etcd's storage format)");
+  add("cancel", Request::CANCEL, "Cancels an ongoing downgrade");
+}
+
+}  // namespace
+
+void AddMaintenanceCommands(CLI::App& app, Action& action) {
+  auto* alarm = app.add_subcommand("alarm", "Lists or disarms alarms")->require_subcommand(1);
+  alarm->add_subcommand("list", "Lists all active alarms")->callback([&action] {
+    action = AlarmList;
+  });
+  alarm->add_subcommand("disarm", "Disarms all alarms (fix their cause first)")
+      ->callback([&action] { action = AlarmDisarm; });
+  auto* defrag = app.add_subcommand(
+      "defrag", "Defragments the storage of each endpoint (may need a longer --command-timeout)");
+  defrag->callback([at_each = AddClusterFlag(*defrag), &action] { action = at_each(Defrag); });
+  AddDowngrade(app, action);
+}
+
+}  // namespace synod::ctl

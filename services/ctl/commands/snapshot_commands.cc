@@ -1,0 +1,271 @@
+// snapshot save, status, restore: backups, which are etcd's snapshots. The last two work on files
+// alone.
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <CLI/CLI.hpp>
+#include <cerrno>
+#include <cstdio>
+#include <filesystem>
+#include <iostream>
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_format.h"
+#include "absl/strings/str_join.h"
+#include "absl/time/clock.h"
+#include "common/base/private_files.h"
+#include "common/base/sha256.h"
+#include "etcd/maintenance.grpc.pb.h"
+#include "services/backup/backup_file.h"
+#include "services/ctl/commands/commands.h"
+#include "services/ctl/output/table.h"
+#include "services/ctl/unary_call.h"
+#include "services/node/restore.h"
+
+namespace synod::ctl {
+namespace {
+
+using etcdserverpb::Maintenance;
+
+// As much as clients of the old cluster can have seen after the backup, for years to come.
+constexpr int64_t kDefaultRevisionBump = 1'000'000'000;
+
+struct SnapshotArguments {
+  std::string file;
+  bool skip_hash_check = false;
+  int64_t revision_bump = kDefaultRevisionBump;
+  // Of restore, as they go on to the node's own parser; empty: not given.
+  std::vector<std::pair<std::string, std::string>> node_flags = {
+      {"name", ""},
+      {"data-dir", ""},
+      {"initial-cluster", ""},
+      {"initial-cluster-token", ""},
+      {"initial-advertise-peer-urls", ""}};
+};
+
+// One line that keeps changing, if somebody looks at it.
+class ProgressMeter {
+ public:
+  explicit ProgressMeter(std::string label) : label_(std::move(label)) {}
+  ~ProgressMeter() {
+    if (shown_) std::cerr << "\n";
+  }
+
+  void Add(uint64_t bytes, uint64_t remaining = 0) {
+    bytes_done_ += bytes;
+    const absl::Time now = absl::Now();
+    if (!is_terminal_ || now < next_update_) return;
+    next_update_ = now + absl::Milliseconds(200);
+    shown_ = true;
+    std::cerr << "\r" << label_ << " " << FormatBytes(bytes_done_)
+              << (remaining > 0 ? absl::StrCat(" of ", FormatBytes(bytes_done_ + remaining)) : "")
+              << "   " << std::flush;
+  }
+
+ private:
+  const std::string label_;
+  const bool is_terminal_ = isatty(STDERR_FILENO) != 0;
+  bool shown_ = false;
+  uint64_t bytes_done_ = 0;
+  absl::Time next_update_;
+};
+
+// --- save --------------------------------------------------------------------------------------
+
+// A file that is there only when it is whole.
+class AtomicFileWriter {
+ public:
+  explicit AtomicFileWriter(std::string path)
+      : path_(std::move(path)), temp_path_(path_ + ".part") {}
+  ~AtomicFileWriter() {
+    if (fd_ < 0) return;
+    close(fd_);
+    unlink(temp_path_.c_str());
+  }
+
+  absl::Status Create() {
+    std::error_code ignored;
+    const auto existing = std::filesystem::status(path_, ignored);
+    if (std::filesystem::exists(existing) && !std::filesystem::is_regular_file(existing)) {
+      return absl::InvalidArgumentError(
+          absl::StrCat(path_, " exists and is not a regular file; choose another path"));
+    }
+    unlink(temp_path_.c_str());  // An existing file would keep its mode.
+    fd_ = open(temp_path_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    return fd_ >= 0 ? absl::OkStatus() : IoError("create");
+  }
+
+  absl::Status Write(absl::string_view bytes) {
+    while (!bytes.empty()) {
+      const ssize_t n = write(fd_, bytes.data(), bytes.size());
+      if (n < 0 && errno == EINTR) continue;
+      if (n <= 0) return IoError("write");
+      bytes.remove_prefix(static_cast<size_t>(n));
+    }
+    return absl::OkStatus();
+  }
+
+  absl::Status Finish() {
+    if (fsync(fd_) != 0 || std::rename(temp_path_.c_str(), path_.c_str()) != 0)
+      return IoError("sync and rename");
+    close(std::exchange(fd_, -1));
+    return absl::OkStatus();
+  }
+
+ private:
+  absl::Status IoError(absl::string_view operation) const {
+    return absl::ErrnoToStatus(errno, absl::StrCat("cannot ", operation, " ", temp_path_));
+  }
+
+  const std::string path_;
+  const std::string temp_path_;
+  int fd_ = -1;
+};
+
+// A backup is work that the leader need not have.
+absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectToFollower(const Session& session) {
+  for (const std::string& endpoint : session.endpoints()) {
+    if (session.endpoints().size() == 1) break;
+    auto channel = session.ConnectTo(endpoint);
+    const auto status = Call<Maintenance>(session, channel, &Maintenance::Stub::Status, {});
+    if (status.ok() && status->leader() != status->header().member_id()) return channel;
+  }
+  return session.Connect();
+}
+
+// Says which format the file has, if the server does.
+absl::StatusOr<std::string> Receive(const Session& session, Maintenance::Stub& stub,
+                                    AtomicFileWriter& file) {
+  grpc::ClientContext context;  // without a deadline, as with etcdctl
+  session.AddToken(context);
+  const auto stream = stub.Snapshot(&context, {});
+  etcdserverpb::SnapshotResponse response;
+  Sha256 hash;
+  ProgressMeter progress("received");
+  std::string last_chunk;  // what came last is the hash of all before
+  absl::Status status;
+  while (status.ok() && stream->Read(&response)) {
+    hash.Add(last_chunk);
+    last_chunk = std::move(*response.mutable_blob());
+    progress.Add(last_chunk.size(), response.remaining_bytes());
+    status = file.Write(last_chunk);
+  }
+  if (!status.ok()) context.TryCancel();
+  const grpc::Status stream_status = stream->Finish();
+  if (!status.ok()) return status;
+  if (!stream_status.ok()) return ToAbsl(stream_status);
+  if (last_chunk != hash.Finish()) {
+    return absl::DataLossError("snapshot SHA-256 checksum mismatch; retry the download");
+  }
+  return response.version();
+}
+
+ExitCode Save(const Session& session, const SnapshotArguments& arguments) {
+  const auto channel = ConnectToFollower(session);
+  if (!channel.ok()) return Session::Fail(channel.status());
+  AtomicFileWriter file(arguments.file);
+  if (auto created = file.Create(); !created.ok()) return Session::Fail(created);
+  const auto version = Receive(session, *Maintenance::NewStub(*channel), file);
+  if (!version.ok()) return Session::Fail(version.status());
+  if (auto finished = file.Finish(); !finished.ok()) return Session::Fail(finished);
+  std::cout << "Snapshot saved at " << arguments.file << "\n";
+  if (!version->empty()) std::cout << "Server version " << *version << "\n";
+  return kOk;
+}
+
+// --- status and restore ------------------------------------------------------------------------
+
+ExitCode FailFile(const SnapshotArguments& arguments, const absl::Status& status) {
+  return Session::Fail({status.code(), absl::StrCat(arguments.file, ": ", status.message())});
+}
+
+ExitCode ShowStatus(const Session& session, const SnapshotArguments& arguments) {
+  ProgressMeter progress("read");
+  const auto file = backup::OpenBackup(arguments.file, backup::HashCheck::kIfPresent,
+                                       [&](uint64_t bytes) { progress.Add(bytes); });
+  if (!file.ok()) return FailFile(arguments, file.status());
+  const auto info = backup::GetBackupStatus(*file);
+  if (!info.ok()) return FailFile(arguments, info.status());
+  const Row row = {absl::StrCat(absl::Hex(info->hash)), absl::StrCat(info->revision),
+                   absl::StrCat(info->keys), FormatBytes(info->bytes), info->version};
+  if (session.json()) {
+    std::cout << absl::StrFormat(
+        "{\"hash\":%d,\"revision\":%d,\"totalKey\":%d,\"totalSize\":%d,\"version\":\"%s\"}\n",
+        info->hash, info->revision, info->keys, info->bytes, info->version);
+  } else if (session.output() == "table") {
+    std::cout << FormatTable({"HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"}, {row});
+  } else {
+    std::cout << absl::StrJoin(row, ", ") << "\n";
+  }
+  return kOk;
+}
+
+ExitCode Restore(const Session&, const SnapshotArguments& arguments) {
+  if (arguments.revision_bump < 1) {
+    return Session::FailInput(absl::InvalidArgumentError(
+        "--bump-revision must be at least 1 so that existing watchers detect the restore"));
+  }
+  ProgressMeter progress("read");
+  const auto check =
+      arguments.skip_hash_check ? backup::HashCheck::kSkipped : backup::HashCheck::kRequired;
+  const auto file =
+      backup::OpenBackup(arguments.file, check, [&](uint64_t bytes) { progress.Add(bytes); });
+  if (!file.ok()) return FailFile(arguments, file.status());
+  node::RestoreOptions options{.flags = {}, .bump_revision = arguments.revision_bump};
+  for (const auto& [flag, value] : arguments.node_flags) {
+    if (!value.empty()) options.flags.push_back(absl::StrCat("--", flag, "=", value));
+  }
+  SetPrivateUmask();
+  const auto dir = node::RestoreDataDir(*file, options);
+  if (!dir.ok()) return Session::Fail(dir.status());
+  std::cout
+      << "Restored into " << *dir << "\n"
+      << "Restore all other members from the same file, then start each member with:\n  synod-node "
+      << absl::StrJoin(options.flags, " ") << " ...\n";
+  return kOk;
+}
+
+}  // namespace
+
+void AddSnapshotCommands(CLI::App& app, Action& action) {
+  auto* snapshot = app.add_subcommand("snapshot", "Saves and restores snapshots in etcd's format")
+                       ->require_subcommand(1);
+  const auto arguments = std::make_shared<SnapshotArguments>();
+  const auto add = [&](const char* name, const char* description, auto command) {
+    auto* subcommand =
+        snapshot->add_subcommand(name, description)->callback([&action, arguments, command] {
+          action = [arguments, command](const Session& session) {
+            return command(session, *arguments);
+          };
+        });
+    subcommand->add_option("file", arguments->file, "Snapshot file")->required();
+    return subcommand;
+  };
+  add("save", "Saves a snapshot to a file, preferably from a follower (ignores --command-timeout)",
+      Save);
+  add("status", "Verifies an etcd or Synod snapshot file and prints its status", ShowStatus);
+  auto* restore =
+      add("restore",
+          "Restores an etcd or Synod snapshot into the data directory of a new cluster member",
+          Restore);
+  for (auto& [flag, value] : arguments->node_flags) {
+    restore->add_option("--" + flag, value, "Value of the restored member's --" + flag + " flag");
+  }
+  restore->add_flag(
+      "--skip-hash-check", arguments->skip_hash_check,
+      "Skip the integrity hash check (required for a file copied from a data directory)");
+  restore
+      ->add_option("--bump-revision", arguments->revision_bump,
+                   "Amount to add to the latest revision after the restore")
+      ->capture_default_str();
+  restore->add_flag("--mark-compacted")
+      ->description(
+          "Ignored; accepted for etcdutl compatibility (restored history is always marked "
+          "compacted)");
+}
+
+}  // namespace synod::ctl

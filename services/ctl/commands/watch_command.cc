@@ -1,0 +1,195 @@
+// watch: etcdctl's flags and output.
+#include <CLI/CLI.hpp>
+#include <iostream>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/algorithm/container.h"
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/time/clock.h"
+#include "common/base/utf8.h"
+#include "common/etcd/metadata.h"
+#include "etcd/watch.grpc.pb.h"
+#include "services/ctl/child_program.h"
+#include "services/ctl/commands/commands.h"
+#include "services/ctl/commands/txn_script.h"
+#include "services/ctl/output/json.h"
+
+namespace synod::ctl {
+namespace {
+
+namespace pb = etcdserverpb;
+
+constexpr absl::Duration kWatchRetryInterval = absl::Milliseconds(500);
+
+struct WatchFlags {
+  std::string key;
+  std::string end;
+  std::vector<std::string> program;  // runs for each event
+  int64_t revision = 0;
+  bool prefix = false;
+  bool prev_kv = false;
+  bool progress = false;
+};
+
+pb::WatchCreateRequest MakeWatch(const WatchFlags& flags) {
+  pb::WatchCreateRequest request;
+  request.set_key(flags.prefix ? PrefixStart(flags.key) : flags.key);
+  request.set_range_end(flags.prefix ? PrefixEnd(flags.key) : flags.end);
+  request.set_start_revision(flags.revision);
+  request.set_prev_kv(flags.prev_kv);
+  request.set_progress_notify(flags.progress);
+  return request;
+}
+
+void PrintKeyValue(const mvccpb::KeyValue& kv) {
+  std::cout << kv.key() << "\n" << kv.value() << "\n";
+}
+
+// The struct that etcdctl prints has Go's names outside.
+std::string WatchJson(const pb::WatchResponse& response) {
+  const auto flag = [](bool value) { return value ? "true" : "false"; };
+  return absl::StrCat(
+      "{\"Header\":", ToJson(response.header()), ",\"Events\":[",
+      absl::StrJoin(response.events(), ",",
+                    [](std::string* out, const mvccpb::Event& event) { *out += ToJson(event); }),
+      "],\"CompactRevision\":", response.compact_revision(),
+      ",\"Canceled\":", flag(response.canceled()), ",\"Created\":", flag(response.created()), "}");
+}
+
+void Print(const Session& session, const pb::WatchResponse& response) {
+  if (response.events().empty()) {
+    std::cout << "progress notify: " << response.header().revision() << "\n";
+  }
+  if (session.json()) std::cout << WatchJson(response) << "\n";
+  for (const mvccpb::Event& event : response.events()) {
+    if (session.json()) break;
+    std::cout << mvccpb::Event::EventType_Name(event.type()) << "\n";
+    if (event.has_prev_kv()) PrintKeyValue(event.prev_kv());
+    PrintKeyValue(event.kv());
+  }
+  std::cout << std::flush;
+}
+
+// As a literal of Go.
+std::string GoQuote(const std::string& text) {
+  constexpr absl::string_view kSpecial = "\a\b\f\n\r\t\v\"\\";
+  constexpr absl::string_view kLetters = "abfnrtv\"\\";
+  const bool utf8 = IsUtf8(text);
+  std::string out = "\"";
+  for (const char c : text) {
+    const auto byte = static_cast<unsigned char>(c);
+    if (const size_t special = kSpecial.find(c); special != kSpecial.npos) {
+      absl::StrAppend(&out, "\\", kLetters.substr(special, 1));
+    } else if (absl::ascii_isprint(byte) || (utf8 && !absl::ascii_isascii(byte))) {
+      out += c;
+    } else {
+      absl::StrAppend(&out, "\\x", absl::Hex(byte, absl::kZeroPad2));
+    }
+  }
+  return out + '"';
+}
+
+// With etcdctl's variables, which are quoted. False when the program has failed.
+bool RunForEvents(const std::vector<std::string>& program, const pb::WatchResponse& response) {
+  const auto quoted = [](absl::string_view name, const std::string& text) {
+    return absl::StrCat(name, "=", GoQuote(text));
+  };
+  return program.empty() || absl::c_all_of(response.events(), [&](const mvccpb::Event& event) {
+           return kOk ==
+                  RunProgram(
+                      program,
+                      {absl::StrCat("ETCD_WATCH_REVISION=", response.header().revision()),
+                       quoted("ETCD_WATCH_EVENT_TYPE", mvccpb::Event::EventType_Name(event.type())),
+                       quoted("ETCD_WATCH_KEY", event.kv().key()),
+                       quoted("ETCD_WATCH_VALUE", event.kv().value())});
+         });
+}
+
+// Until the stream ends, with its status, or the server ends the watch, with Cancelled and the
+// reason. `watch` then begins where this one has come to.
+absl::Status RunWatchStream(const Session& session, const std::shared_ptr<grpc::Channel>& channel,
+                            const std::vector<std::string>& program,
+                            pb::WatchCreateRequest& watch) {
+  grpc::ClientContext context;
+  context.AddMetadata(etcd::kHasLeaderKey, "true");
+  session.AddToken(context);
+  const auto stub = pb::Watch::NewStub(channel);
+  const auto stream = stub->Watch(&context);
+  pb::WatchRequest request;
+  *request.mutable_create_request() = watch;
+  stream->Write(request);
+  const auto cancel_stream = [&](absl::Status status) {
+    context.TryCancel();
+    stream->Finish();
+    return status;
+  };
+  for (pb::WatchResponse response; stream->Read(&response);) {
+    if (response.canceled()) {
+      return cancel_stream(
+          absl::CancelledError(response.compact_revision() != 0
+                                   ? "etcdserver: mvcc: required revision has been compacted"
+                                   : response.cancel_reason()));
+    }
+    if (!response.events().empty()) {
+      watch.set_start_revision(response.events().rbegin()->kv().mod_revision() + 1);
+    } else if (!response.created() || watch.start_revision() == 0) {
+      watch.set_start_revision(response.header().revision() + 1);
+    }
+    if (!response.created()) Print(session, response);
+    if (!RunForEvents(program, response))
+      return cancel_stream(absl::UnknownError("watch stopped because the command failed"));
+  }
+  return ToAbsl(stream->Finish());
+}
+
+ExitCode Watch(const Session& session, const WatchFlags& flags) {
+  if (session.output() == "table") {
+    return Session::FailInput(absl::InvalidArgumentError(
+        "-w table is not supported by this command; use simple or json"));
+  }
+  pb::WatchCreateRequest watch = MakeWatch(flags);
+  auto channel = session.Connect();
+  if (!channel.ok()) return Session::Fail(channel.status());
+  while (true) {
+    absl::Status status = channel.status();
+    if (status.ok()) status = RunWatchStream(session, *channel, flags.program, watch);
+    if (absl::IsCancelled(status)) {
+      std::cerr << "watch was canceled (" << status.message() << ")\n"
+                << "Error: watch is canceled by the server\n";
+      return kInterrupted;
+    }
+    if (!absl::IsUnavailable(status)) return Session::Fail(status);
+    // As etcdctl: goes on as soon as somebody can.
+    absl::SleepFor(kWatchRetryInterval);
+    channel = session.Connect();
+  }
+}
+
+}  // namespace
+
+void AddWatchCommand(CLI::App& app, const std::vector<std::string>& program, Action& action) {
+  auto* command = app.add_subcommand("watch", "Watches a key or a range of keys for events");
+  const auto flags = std::make_shared<WatchFlags>();
+  command->footer(
+      "A command given after -- runs once per event, with ETCD_WATCH_KEY, ETCD_WATCH_VALUE,\n"
+      "ETCD_WATCH_EVENT_TYPE and ETCD_WATCH_REVISION set in its environment.");
+  command->add_option("key", flags->key, "Key")->required();
+  auto* end = command->add_option("range_end", flags->end, "End of the key range (exclusive)");
+  command->add_flag("--prefix", flags->prefix, "Watch all keys with the given prefix")
+      ->excludes(end);
+  command->add_option("--rev", flags->revision, "Revision to start watching from");
+  command->add_flag("--prev-kv", flags->prev_kv,
+                    "Also print the previous key-value pair of each event");
+  command->add_flag("--progress-notify", flags->progress,
+                    "Request periodic progress notifications from the server");
+  command->callback([flags, &program, &action] {
+    flags->program = program;
+    action = [flags](const Session& session) { return Watch(session, *flags); };
+  });
+}
+
+}  // namespace synod::ctl

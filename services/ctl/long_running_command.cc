@@ -1,0 +1,143 @@
+#include "services/ctl/long_running_command.h"
+
+#include <algorithm>
+#include <csignal>
+
+#include "absl/time/clock.h"
+#include "etcd/lease.grpc.pb.h"
+#include "services/ctl/unary_call.h"
+
+namespace synod::ctl {
+namespace {
+
+namespace pb = etcdserverpb;
+
+constexpr absl::Duration kRetryInterval = absl::Milliseconds(500);
+
+sigset_t TerminationSignals() {
+  sigset_t signals;
+  sigemptyset(&signals);
+  sigaddset(&signals, SIGINT);
+  sigaddset(&signals, SIGTERM);
+  return signals;
+}
+
+}  // namespace
+
+void LongRunningCommand::BlockSignals() {
+  const sigset_t signals = TerminationSignals();
+  pthread_sigmask(SIG_BLOCK, &signals, nullptr);
+}
+
+absl::StatusOr<std::unique_ptr<LongRunningCommand>> LongRunningCommand::Start(
+    const Session* session, int64_t ttl) {
+  pb::LeaseGrantResponse granted;
+  if (ttl != 0) {
+    pb::LeaseGrantRequest request;
+    request.set_ttl(ttl);
+    const auto response =
+        ctl::Call<pb::Lease>(*session, session->Connect(), &pb::Lease::Stub::LeaseGrant, request);
+    if (!response.ok()) return response.status();
+    granted = *response;
+  }
+  return std::unique_ptr<LongRunningCommand>(
+      new LongRunningCommand(session, granted.id(), absl::Seconds(granted.ttl())));
+}
+
+LongRunningCommand::LongRunningCommand(const Session* session, int64_t lease, absl::Duration ttl)
+    : session_(*session),
+      lease_(lease),
+      ttl_(ttl),
+      lease_expiry_(clock_.Monotonic() + ttl),
+      thread_([this] { Run(); }) {}
+
+LongRunningCommand::~LongRunningCommand() {
+  {
+    absl::MutexLock lock(&mutex_);
+    stopping_ = true;
+  }
+  pthread_kill(thread_.native_handle(), SIGTERM);  // it waits for one
+  thread_.join();
+}
+
+void LongRunningCommand::Run() {
+  const sigset_t signals = TerminationSignals();
+  const absl::Duration interval = lease_ == 0 ? absl::Hours(1) : ttl_ / 3;
+  absl::Duration delay = interval;
+  while (true) {
+    const timespec wait = absl::ToTimespec(delay);
+    const bool signaled = sigtimedwait(&signals, nullptr, &wait) > 0;
+    {
+      absl::MutexLock lock(&mutex_);
+      if (stopping_) return;
+    }
+    if (signaled) {
+      SetExitReason(ExitReason::kSignal);
+      delay = std::min(delay, interval);
+    } else if (lease_ != 0) {
+      delay = Renew() ? interval : std::min(interval, kRetryInterval);
+      if (clock_.Monotonic() >= lease_expiry_) SetExitReason(ExitReason::kLeaseExpired);
+    }
+  }
+}
+
+bool LongRunningCommand::Renew() {
+  const auto channel = session_.Connect();
+  if (!channel.ok()) return false;
+  const absl::Duration sent_at = clock_.Monotonic();
+  const auto context = session_.NewContext();
+  const auto stream = pb::Lease::NewStub(*channel)->LeaseKeepAlive(context.get());
+  pb::LeaseKeepAliveRequest request;
+  request.set_id(lease_);
+  pb::LeaseKeepAliveResponse response;
+  const bool received = stream->Write(request) && stream->WritesDone() && stream->Read(&response);
+  if (!stream->Finish().ok() || !received) return false;
+  lease_expiry_ = sent_at + absl::Seconds(response.ttl());  // zero when it has ended
+  return true;
+}
+
+void LongRunningCommand::SetExitReason(ExitReason reason) {
+  absl::MutexLock lock(&mutex_);
+  if (exit_reason_ == ExitReason::kNone) exit_reason_ = reason;
+  if (active_context_ != nullptr) active_context_->TryCancel();
+}
+
+LongRunningCommand::ExitReason LongRunningCommand::Wait() {
+  absl::MutexLock lock(&mutex_);
+  const auto ended = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
+    return exit_reason_ != ExitReason::kNone;
+  };
+  mutex_.Await(absl::Condition(&ended));
+  return exit_reason_;
+}
+
+absl::Status LongRunningCommand::Call(Method method) {
+  while (true) {
+    const auto channel = session_.Connect();
+    absl::Status status = channel.status();
+    grpc::ClientContext context;
+    session_.AddToken(context);
+    {
+      absl::MutexLock lock(&mutex_);
+      active_context_ = &context;
+      if (exit_reason_ != ExitReason::kNone) context.TryCancel();
+    }
+    if (channel.ok()) status = ToAbsl(method(*channel, &context));
+    {
+      absl::MutexLock lock(&mutex_);
+      active_context_ = nullptr;
+      if (exit_reason_ != ExitReason::kNone) return absl::CancelledError("context canceled");
+    }
+    if (!absl::IsUnavailable(status)) return status;
+    absl::SleepFor(kRetryInterval);
+  }
+}
+
+absl::Status LongRunningCommand::Revoke() {
+  pb::LeaseRevokeRequest request;
+  request.set_id(lease_);
+  return ctl::Call<pb::Lease>(session_, session_.Connect(), &pb::Lease::Stub::LeaseRevoke, request)
+      .status();
+}
+
+}  // namespace synod::ctl

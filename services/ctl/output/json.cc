@@ -1,0 +1,103 @@
+#include "services/ctl/output/json.h"
+
+#include <google/protobuf/descriptor.h>
+#include <google/protobuf/message.h>
+
+#include <nlohmann/json.hpp>
+#include <vector>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/escaping.h"
+
+namespace synod::ctl {
+namespace {
+
+using google::protobuf::FieldDescriptor;
+using google::protobuf::Message;
+using google::protobuf::Reflection;
+using Json = nlohmann::ordered_json;
+
+Json MessageToJson(const Message& message);
+
+Json StringToJson(const FieldDescriptor& field, const std::string& value) {
+  if (field.type() != FieldDescriptor::TYPE_BYTES) return value;
+  return absl::Base64Escape(value);
+}
+
+Json SingularToJson(const Message& message, const FieldDescriptor& field) {
+  const Reflection& reflection = *message.GetReflection();
+  switch (field.cpp_type()) {
+    case FieldDescriptor::CPPTYPE_INT32:
+      return reflection.GetInt32(message, &field);
+    case FieldDescriptor::CPPTYPE_INT64:
+      return reflection.GetInt64(message, &field);
+    case FieldDescriptor::CPPTYPE_UINT32:
+      return reflection.GetUInt32(message, &field);
+    case FieldDescriptor::CPPTYPE_UINT64:
+      return reflection.GetUInt64(message, &field);
+    case FieldDescriptor::CPPTYPE_DOUBLE:
+      return reflection.GetDouble(message, &field);
+    case FieldDescriptor::CPPTYPE_FLOAT:
+      return reflection.GetFloat(message, &field);
+    case FieldDescriptor::CPPTYPE_BOOL:
+      return reflection.GetBool(message, &field);
+    case FieldDescriptor::CPPTYPE_ENUM:
+      return reflection.GetEnumValue(message, &field);
+    case FieldDescriptor::CPPTYPE_STRING:
+      return StringToJson(field, reflection.GetString(message, &field));
+    case FieldDescriptor::CPPTYPE_MESSAGE:
+      return MessageToJson(reflection.GetMessage(message, &field));
+  }
+  return nullptr;
+}
+
+// Of the repeated fields only strings, messages and maps occur in what synodctl prints.
+Json RepeatedToJson(const Message& message, const FieldDescriptor& field) {
+  const Reflection& reflection = *message.GetReflection();
+  Json list = Json::array();
+  for (int i = 0; i < reflection.FieldSize(message, &field); ++i) {
+    if (field.cpp_type() == FieldDescriptor::CPPTYPE_MESSAGE) {
+      list.push_back(MessageToJson(reflection.GetRepeatedMessage(message, &field, i)));
+    } else if (field.cpp_type() == FieldDescriptor::CPPTYPE_STRING) {
+      list.push_back(StringToJson(field, reflection.GetRepeatedString(message, &field, i)));
+    }
+  }
+  return list;
+}
+
+// target_union as TargetUnion.
+std::string GoName(const std::string& name) {
+  std::string out;
+  bool capitalize = true;
+  for (const char c : name) {
+    if (c != '_')
+      out.push_back(capitalize ? absl::ascii_toupper(static_cast<unsigned char>(c)) : c);
+    capitalize = c == '_';
+  }
+  return out;
+}
+
+Json MessageToJson(const Message& message) {
+  Json object = Json::object();
+  std::vector<const FieldDescriptor*> fields;
+  message.GetReflection()->ListFields(message, &fields);
+  for (const FieldDescriptor* field : fields) {
+    if (const auto* oneof = field->real_containing_oneof()) {
+      // The structs that etcdctl prints have an interface there, with one struct for each choice.
+      object[GoName(oneof->name())][field->name()] = SingularToJson(message, *field);
+      continue;
+    }
+    object[field->name()] =
+        field->is_repeated() ? RepeatedToJson(message, *field) : SingularToJson(message, *field);
+  }
+  return object;
+}
+
+}  // namespace
+
+std::string ToJson(const Message& message) {
+  // Keys are base64 already; what else is not UTF-8 must not throw.
+  return MessageToJson(message).dump(-1, ' ', false, Json::error_handler_t::replace);
+}
+
+}  // namespace synod::ctl

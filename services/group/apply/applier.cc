@@ -1,0 +1,252 @@
+#include "services/group/apply/applier.h"
+
+#include <algorithm>
+#include <list>
+#include <utility>
+
+#include "absl/time/clock.h"
+#include "common/base/check.h"
+
+namespace synod::group {
+namespace {
+
+// Between two pieces of a sweep that somebody waits for, so that the worker gets its turn.
+constexpr absl::Duration kSweepDelay = absl::Milliseconds(1);
+
+size_t CostOf(const paxos::ChosenValue& chosen) {
+  return sizeof chosen + chosen.value.bytes().size();
+}
+
+}  // namespace
+
+Applier::Applier(Options options, const Deps& deps, paxos::ConfigurationHistory configurations,
+                 Workers& workers)
+    : options_(options),
+      deps_(deps),
+      worker_(workers.New(Task::kApply)),
+      flusher_(workers.New(Task::kFlush)),
+      mailbox_(worker_.get()),
+      stall_(deps.clock),
+      applied_(deps.state->Get()->machine->applied().value()),
+      configurations_(std::move(configurations)),
+      durable_(applied()),
+      flush_requested_at_(applied()) {}
+
+void Applier::Start() {
+  worker_->Start([this] { return RunOnce(); });
+  flusher_->Start([this] { return Flush(); });
+}
+
+void Applier::Stop() {
+  worker_->Stop();
+  flusher_->Stop();
+}
+
+void Applier::Post(std::vector<paxos::ChosenValue> chosen) {
+  mailbox_.PostAll(std::move(chosen), CostOf);
+}
+
+absl::Duration Applier::RunOnce() {
+  for (paxos::ChosenValue& chosen : mailbox_.Take()) waiting_.push_back(std::move(chosen));
+  if (!waiting_.empty()) stall_.Begin();
+  absl::MutexLock lock(&mutex_);
+  if (paused_ || failed_) return absl::InfiniteDuration();
+  if (!waiting_.empty()) Apply(TakeBatch());
+  const absl::Duration now = deps_.clock->Monotonic();
+  if (!failed_ && now >= next_check_) CheckDurable(now);
+  if (failed_) return absl::InfiniteDuration();
+  if (!waiting_.empty()) return absl::ZeroDuration();
+  stall_.End();
+  return next_check_ - now;
+}
+
+std::vector<paxos::ChosenValue> Applier::TakeBatch() {
+  std::vector<paxos::ChosenValue> batch;
+  size_t bytes = 0;
+  do {
+    bytes += CostOf(waiting_.front());
+    batch.push_back(std::move(waiting_.front()));
+    waiting_.pop_front();
+  } while (!waiting_.empty() && batch.size() < options_.batch_slots &&
+           bytes < options_.batch_bytes);
+  return batch;
+}
+
+void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
+  const absl::Duration start = deps_.clock->Monotonic();
+  kv::StateMachine& machine = *deps_.state->Get()->machine;
+  const Slot before = machine.applied();
+  std::vector<kv::SlotCommands> batch;
+  std::vector<paxos::CommandId> ids;  // of the requests, which get a result
+  Results results;
+  size_t bytes = 0;
+  std::list<std::string> configurations;  // the state may be written after any slot
+  batch.reserve(slots.size());
+  for (const paxos::ChosenValue& chosen : slots) {
+    bytes += CostOf(chosen);
+    kv::SlotCommands& commands = batch.emplace_back(kv::SlotCommands{chosen.slot, {}});
+    if (chosen.slot <= before) continue;  // part of a snapshot that came in between
+    if (UpdateConfigurations(chosen, results) ||
+        (machine.configurations().empty() && configurations.empty())) {
+      commands.configurations = configurations.emplace_back(configurations_.Encode());
+    }
+    if (chosen.value.kind() == paxos::Value::Kind::kConfiguration) continue;
+    for (const paxos::CommandView& command : chosen.value.Commands()) {
+      commands.commands.push_back(command.payload);
+      ids.push_back(command.id);
+    }
+  }
+  // After a restart nobody waits for what is applied again.
+  const std::vector<bool> awaited = deps_.pending->ArePending(ids);
+  std::vector<size_t> memory(ids.size());
+  auto command_results = machine.Apply(batch, [&](size_t i, size_t result_bytes) {
+    if (!awaited[i] || !deps_.pending->ReserveMemory(result_bytes)) return false;
+    memory[i] = result_bytes;
+    return true;
+  });
+  if (!command_results.ok()) {
+    failed_ = true;
+    deps_.host->OnStateFailure(*deps_.state->Get(), "applying chosen commands",
+                               command_results.status());
+    return;
+  }
+  SYNOD_CHECK(command_results->size() == ids.size())
+      << command_results->size() << " results for " << ids.size() << " commands";
+  deps_.host->OnResults(*command_results);
+  for (size_t i = 0; i < ids.size(); ++i) {
+    if (awaited[i])
+      results.local.push_back({ids[i].sequence, std::move((*command_results)[i]), memory[i]});
+  }
+  mailbox_.Done(bytes);
+  bytes_since_flush_ += bytes;
+  if (!configurations.empty()) deps_.host->OnConfigured(configurations_);
+  Publish(machine.applied(), std::move(results));
+
+  deps_.metrics->commands_applied.Increment(static_cast<double>(ids.size()));
+  deps_.metrics->apply_batch_commands.Observe(static_cast<double>(ids.size()));
+  deps_.metrics->apply_seconds.Observe(absl::ToDoubleSeconds(deps_.clock->Monotonic() - start));
+}
+
+bool Applier::UpdateConfigurations(const paxos::ChosenValue& chosen, Results& results) {
+  const size_t epochs = configurations_.size();
+  const bool took_effect = configurations_.Choose(chosen.slot, chosen.value, options_.window);
+  if (chosen.value.kind() == paxos::Value::Kind::kConfiguration) {
+    const paxos::CommandId id = chosen.value.configuration().id;
+    if (id.origin == options_.self && took_effect) {
+      results.local.push_back({id.sequence, {}});
+    } else if (id.origin == options_.self) {
+      results.superseded.push_back(id.sequence);
+    }
+  }
+  return took_effect || configurations_.size() != epochs;
+}
+
+// What is applied is visible before anybody is told.
+void Applier::Publish(Slot applied, Results results) {
+  applied_.store(applied.value(), std::memory_order_release);
+  deps_.host->OnApplied();
+  deps_.pending->Resolve(std::move(results.local));
+  deps_.pending->Fail(results.superseded, Failure::kSuperseded);
+  deps_.reads->Applied(applied);
+}
+
+Slot Applier::Pause() {
+  absl::MutexLock lock(&mutex_);
+  paused_ = true;
+  return applied();
+}
+
+void Applier::Resume() {
+  {
+    absl::MutexLock lock(&mutex_);
+    paused_ = false;
+  }
+  worker_->Wake();
+}
+
+absl::Status Applier::Replace(std::shared_ptr<State> state) {
+  const Slot installed = state->machine->applied();
+  auto configurations = paxos::ConfigurationHistory::Parse(state->machine->configurations());
+  if (!configurations.ok()) return configurations.status();
+  {
+    absl::MutexLock lock(&mutex_);
+    SYNOD_CHECK(paused_) << "the applier must be paused before its state is replaced";
+    configurations_ = *std::move(configurations);
+    deps_.state->Replace(std::move(state));
+    durable_ = installed;
+    flush_requested_at_ = installed;
+    bytes_since_flush_ = 0;
+    deps_.host->OnConfigured(configurations_);
+    Publish(installed, {});
+    deps_.inbox->PostDurable(installed);
+  }
+  Resume();
+  return absl::OkStatus();
+}
+
+absl::StatusOr<Slot> Applier::Checkpoint(const std::string& dir) {
+  const std::shared_ptr<State> state = deps_.state->Get();
+  // The bulk of the work before anybody has to wait for it.
+  if (auto status = state->engine->Flush(); !status.ok()) return status;
+  absl::MutexLock lock(&mutex_);
+  if (auto status = state->engine->Checkpoint(dir); !status.ok()) return status;
+  return state->machine->applied();
+}
+
+absl::Status Applier::DropHistory() {
+  if (auto status = deps_.state->Get()->engine->Flush(); !status.ok()) return status;
+  absl::StatusOr<bool> more = true;
+  while (more.ok() && *more) {
+    absl::SleepFor(kSweepDelay);
+    absl::MutexLock lock(&mutex_);
+    more = deps_.state->Get()->machine->Sweep();
+  }
+  if (!more.ok()) return more.status();
+  absl::MutexLock lock(&mutex_);
+  return deps_.state->Get()->machine->DurableApplied().status();
+}
+
+void Applier::CheckDurable(absl::Duration now) {
+  next_check_ = now + options_.durable_check_interval;
+  const std::shared_ptr<State> state = deps_.state->Get();
+  const auto durable = state->machine->DurableApplied();
+  if (!durable.ok()) {
+    failed_ = true;
+    deps_.host->OnStateFailure(*state, "reading the durable state", durable.status());
+    return;
+  }
+  if (*durable != durable_) {
+    durable_ = *durable;
+    deps_.inbox->PostDurable(durable_);
+  }
+  const absl::StatusOr<bool> more = state->machine->Sweep();
+  if (!more.ok()) {
+    failed_ = true;
+    deps_.host->OnStateFailure(*state, "deleting obsolete records", more.status());
+    return;
+  }
+  if (*more) next_check_ = now;
+  const Slot applied = state->machine->applied();
+  if (applied - std::max(durable_, flush_requested_at_) >= options_.flush_slots ||
+      bytes_since_flush_ >= options_.flush_bytes) {
+    flush_requested_at_ = applied;
+    bytes_since_flush_ = 0;
+    flush_due_.store(true);
+    flusher_->Wake();
+  }
+}
+
+absl::Duration Applier::Flush() {
+  if (!flush_due_.exchange(false)) return absl::InfiniteDuration();
+  const absl::Duration start = deps_.clock->Monotonic();
+  // Another state may have taken its place by the time that it fails.
+  const std::shared_ptr<State> state = deps_.state->Get();
+  if (auto status = state->engine->Flush(); !status.ok()) {
+    deps_.host->OnStateFailure(*state, "flushing the state engine", status);
+  } else {
+    deps_.metrics->flush_seconds.Observe(absl::ToDoubleSeconds(deps_.clock->Monotonic() - start));
+  }
+  return absl::InfiniteDuration();
+}
+
+}  // namespace synod::group

@@ -1,0 +1,69 @@
+#include "services/group/requests/completion_pool.h"
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+
+#include "absl/container/inlined_vector.h"
+
+namespace synod::group {
+namespace {
+
+// What one worker takes at a time: enough to be worth the lock, few enough that many answers are
+// shared.
+constexpr size_t kCompletionBatchSize = 32;
+
+}  // namespace
+
+CompletionPool::CompletionPool(Workers& workers, size_t count) {
+  for (size_t i = 0; i < count; ++i) workers_.push_back(workers.New(Task::kComplete));
+}
+
+void CompletionPool::Start() {
+  for (size_t i = 0; i < workers_.size(); ++i) {
+    workers_[i]->Start([this, i] { return RunOnce(i); });
+  }
+}
+
+void CompletionPool::StopWorkers() {
+  for (const auto& worker : workers_) worker->Stop();
+}
+
+void CompletionPool::Stop() {
+  StopWorkers();
+  while (RunOnce(0) == absl::ZeroDuration()) {
+  }
+}
+
+void CompletionPool::Post(std::vector<Completion> completions) {
+  if (completions.empty()) return;
+  absl::InlinedVector<size_t, 8> to_wake;
+  absl::ReleasableMutexLock lock(&mutex_);
+  for (auto begin = completions.begin(); begin != completions.end();) {
+    const auto size = std::min<std::ptrdiff_t>(kCompletionBatchSize, completions.end() - begin);
+    batches_.emplace_back(std::make_move_iterator(begin), std::make_move_iterator(begin + size));
+    begin += size;
+    if (idle_.empty()) continue;
+    to_wake.push_back(idle_.back());
+    idle_.pop_back();
+  }
+  lock.Release();  // which they take first thing
+  for (const size_t worker : to_wake) workers_[worker]->Wake();
+}
+
+absl::Duration CompletionPool::RunOnce(size_t worker) {
+  std::vector<Completion> batch;
+  {
+    absl::MutexLock lock(&mutex_);
+    if (batches_.empty()) {
+      idle_.push_back(worker);
+      return absl::InfiniteDuration();
+    }
+    batch = std::move(batches_.front());
+    batches_.pop_front();
+  }
+  for (Completion& completion : batch) completion();
+  return absl::ZeroDuration();
+}
+
+}  // namespace synod::group

@@ -1,0 +1,47 @@
+// Tells clients what became of their calls, in batches and on workers of its own, so that neither
+// consensus nor the state machine waits for the encoding of a result, a short read or a socket.
+//
+// Bounded by what is pending: there is an answer only to a call that was admitted.
+//
+// Thread-safety: Post from any thread.
+#ifndef SYNOD_SERVICES_GROUP_REQUESTS_COMPLETION_POOL_H_
+#define SYNOD_SERVICES_GROUP_REQUESTS_COMPLETION_POOL_H_
+
+#include <cstddef>
+#include <deque>
+#include <memory>
+#include <vector>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/functional/any_invocable.h"
+#include "absl/synchronization/mutex.h"
+#include "services/group/worker.h"
+
+namespace synod::group {
+
+class CompletionPool {
+ public:
+  using Completion = absl::AnyInvocable<void()>;
+
+  CompletionPool(Workers& workers, size_t count);
+  ~CompletionPool() { StopWorkers(); }
+
+  void Start();
+  // Runs what has not been run, on this thread.
+  void Stop();
+
+  void Post(std::vector<Completion> completions);
+
+ private:
+  absl::Duration RunOnce(size_t worker);
+  void StopWorkers();
+
+  std::vector<std::unique_ptr<Worker>> workers_;
+  absl::Mutex mutex_;
+  std::deque<std::vector<Completion>> batches_ ABSL_GUARDED_BY(mutex_);
+  std::vector<size_t> idle_ ABSL_GUARDED_BY(mutex_);  // of the workers
+};
+
+}  // namespace synod::group
+
+#endif  // SYNOD_SERVICES_GROUP_REQUESTS_COMPLETION_POOL_H_

@@ -1,0 +1,136 @@
+#include "services/group/requests/pending_table.h"
+
+#include <algorithm>
+#include <limits>
+#include <utility>
+
+namespace synod::group {
+namespace {
+
+CompletionPool::Completion MakeFailedCompletion(ProposeDone done, Failure failure) {
+  return [done = std::move(done), failure] { done({failure, {}}); };
+}
+
+}  // namespace
+
+std::optional<paxos::CommandId> PendingTable::Add(absl::Duration deadline, ProposeDone& done,
+                                                  absl::FunctionRef<bool(paxos::CommandId)> post) {
+  absl::MutexLock lock(&mutex_);
+  if (pending_.size() >= max_pending_) return std::nullopt;
+  const paxos::CommandId id{self_, next_sequence_};
+  if (!post(id)) return std::nullopt;
+  ++next_sequence_;
+  pending_.emplace(id.sequence, Pending{deadline, std::move(done)});
+  earliest_deadline_ = std::min(earliest_deadline_, deadline);
+  return id;
+}
+
+std::vector<bool> PendingTable::ArePending(absl::Span<const paxos::CommandId> commands) const {
+  std::vector<bool> is_pending(commands.size());
+  absl::MutexLock lock(&mutex_);
+  for (size_t i = 0; i < commands.size(); ++i) {
+    is_pending[i] = commands[i].origin == self_ && pending_.count(commands[i].sequence) != 0;
+  }
+  return is_pending;
+}
+
+bool PendingTable::ReserveMemory(size_t bytes) {
+  if (memory_.fetch_add(bytes) + bytes <= kMaxMemory) return true;
+  memory_.fetch_sub(bytes);
+  return false;
+}
+
+CompletionPool::Completion PendingTable::MakeCompletion(ProposeDone done, Applied applied) {
+  return [this, done = std::move(done), applied = std::move(applied)]() mutable {
+    done({Failure::kNone, std::move(applied.result)});
+    memory_.fetch_sub(applied.memory);
+  };
+}
+
+void PendingTable::Resolve(std::vector<Applied> applied) {
+  std::vector<CompletionPool::Completion> completions;
+  completions.reserve(applied.size());
+  {
+    absl::MutexLock lock(&mutex_);
+    for (Applied& entry : applied) {
+      const auto it = pending_.find(entry.sequence);
+      if (it == pending_.end()) {
+        memory_.fetch_sub(entry.memory);
+        continue;
+      }
+      completions.push_back(MakeCompletion(std::move(it->second.done), std::move(entry)));
+      pending_.erase(it);
+    }
+  }
+  completions_->Post(std::move(completions));
+}
+
+template <class Predicate>
+std::vector<CompletionPool::Completion> PendingTable::FailIf(Predicate predicate, Failure failure) {
+  std::vector<CompletionPool::Completion> completions;
+  earliest_deadline_ = absl::InfiniteDuration();
+  for (auto it = pending_.begin(); it != pending_.end();) {
+    const auto current = it++;
+    if (predicate(current->first, current->second)) {
+      completions.push_back(MakeFailedCompletion(std::move(current->second.done), failure));
+      pending_.erase(current);
+      ++failed_total_;
+    } else {
+      earliest_deadline_ = std::min(earliest_deadline_, current->second.deadline);
+    }
+  }
+  return completions;
+}
+
+void PendingTable::Fail(absl::Span<const uint64_t> sequences, Failure failure) {
+  std::vector<CompletionPool::Completion> completions;
+  {
+    absl::MutexLock lock(&mutex_);
+    for (const uint64_t sequence : sequences) {
+      const auto it = pending_.find(sequence);
+      if (it == pending_.end()) continue;
+      completions.push_back(MakeFailedCompletion(std::move(it->second.done), failure));
+      pending_.erase(it);
+      ++failed_total_;
+    }
+  }
+  completions_->Post(std::move(completions));
+}
+
+void PendingTable::FailThrough(uint64_t sequence, Failure failure) {
+  std::vector<CompletionPool::Completion> completions;
+  {
+    absl::MutexLock lock(&mutex_);
+    completions = FailIf(
+        [sequence](uint64_t candidate, const Pending&) { return candidate <= sequence; }, failure);
+  }
+  completions_->Post(std::move(completions));
+}
+
+void PendingTable::FailAll(Failure failure) {
+  FailThrough(std::numeric_limits<uint64_t>::max(), failure);
+}
+
+void PendingTable::Expire(absl::Duration now) {
+  std::vector<CompletionPool::Completion> completions;
+  {
+    absl::MutexLock lock(&mutex_);
+    if (now < earliest_deadline_) return;
+    completions =
+        FailIf([now](uint64_t, const Pending& pending) { return pending.deadline <= now; },
+               Failure::kTimeout);
+  }
+  completions_->Post(std::move(completions));
+}
+
+size_t PendingTable::size() const {
+  absl::MutexLock lock(&mutex_);
+  return pending_.size();
+}
+
+uint64_t PendingTable::failed_total() const {
+  absl::MutexLock lock(&mutex_);
+  return failed_total_;
+}
+
+}  // namespace synod::group

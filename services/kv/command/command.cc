@@ -1,0 +1,148 @@
+#include "services/kv/command/command.h"
+
+#include <utility>
+
+#include "common/base/bytes.h"
+#include "services/kv/command/command_fields.h"
+
+namespace synod::kv {
+namespace {
+
+constexpr uint8_t kFormat = 4;
+
+// Fields of the header stand before the request. This bit tells them from its kind, so that an
+// empty header costs nothing; each is a tag and its bytes, and tags rise.
+constexpr uint8_t kFieldBit = 0x80;
+constexpr uint8_t kRequestId = kFieldBit | 1;
+constexpr uint8_t kBallot = kFieldBit | 2;
+constexpr uint8_t kPrincipal = kFieldBit | 3;
+constexpr uint8_t kMember = kFieldBit | 4;
+constexpr uint8_t kSession = kFieldBit | 5;
+constexpr uint8_t kClientHash = kFieldBit | 6;
+
+struct RequestKinds {
+  template <class T>
+  static constexpr uint8_t Of() {
+    return static_cast<uint8_t>(KindOf<T>());
+  }
+};
+
+class Encoder final : public FieldWriter<RequestKinds> {
+ public:
+  explicit Encoder(const CommandHeader& header)
+      : FieldWriter(std::string(1, static_cast<char>(kFormat))) {
+    if (!header.request_id.empty()) Field(kRequestId, header.request_id);
+    if (header.ballot_round != 0) {
+      std::string ballot;
+      AppendFixed(ballot, header.ballot_round);
+      AppendFixed(ballot, header.ballot_node.value());
+      Field(kBallot, ballot);
+    }
+    if (!header.principal.user.empty()) {
+      std::string principal;
+      AppendFixed(principal, header.principal.revision);
+      Field(kPrincipal, principal + header.principal.user);
+    }
+    if (header.member) {
+      std::string member;
+      AppendFixed(member, header.member.value());
+      Field(kMember, member);
+    }
+    if (const std::optional<SessionWrite>& write = header.session) {
+      std::string session;
+      for (const int64_t number :
+           {write->session, write->secret, write->sequence, write->first_needed}) {
+        AppendFixed(session, static_cast<uint64_t>(number));
+      }
+      Field(kSession, session);
+    }
+    if (header.client_hash != 0) {
+      Field(kClientHash, std::string(1, static_cast<char>(header.client_hash)));
+    }
+  }
+
+ private:
+  void Field(uint8_t tag, absl::string_view bytes) {
+    AppendFixed(out_, tag);
+    AppendBytes(out_, bytes);
+  }
+};
+
+class Decoder final : public FieldReader<RequestKinds> {
+ public:
+  explicit Decoder(absl::string_view bytes) : FieldReader(bytes, kMaxTxnDepth) {
+    Expect(reader_.Fixed<uint8_t>() == kFormat);
+  }
+
+  // Returns whether the input is exactly one command.
+  bool Read(Command& command) {
+    Header(command.header);
+    OneOf(command.request);
+    return done();
+  }
+
+ private:
+  void Header(CommandHeader& header) {
+    for (uint8_t last = 0; ok() && (NextByte() & kFieldBit) != 0;) {
+      const auto tag = reader_.Fixed<uint8_t>();
+      const absl::string_view bytes = reader_.Bytes();
+      Expect(tag > last && !bytes.empty());
+      if (tag == kRequestId) header.request_id = std::string(bytes);
+      ByteReader field(bytes);
+      if (tag == kBallot) {
+        header.ballot_round = field.Fixed<uint64_t>();
+        header.ballot_node = NodeId(field.Fixed<uint64_t>());
+        Expect(field.done() && header.ballot_round != 0);
+      }
+      if (tag == kPrincipal) {
+        header.principal.revision = field.Fixed<uint64_t>();
+        header.principal.user = std::string(field.remaining());
+        Expect(field.ok() && !header.principal.user.empty());
+      }
+      if (tag == kMember) {
+        header.member = NodeId(field.Fixed<uint64_t>());
+        Expect(field.done() && header.member);
+      }
+      if (tag == kSession) {
+        SessionWrite& write = header.session.emplace();
+        for (int64_t* number :
+             {&write.session, &write.secret, &write.sequence, &write.first_needed}) {
+          *number = static_cast<int64_t>(field.Fixed<uint64_t>());
+        }
+        Expect(field.done());
+      }
+      if (tag == kClientHash) {
+        header.client_hash = field.Fixed<uint8_t>();
+        Expect(field.done() && header.client_hash != 0);
+      }
+      last = tag;
+    }
+  }
+
+  uint8_t NextByte() const { return ByteReader(reader_.remaining()).Fixed<uint8_t>(); }
+};
+
+}  // namespace
+
+std::string EncodeCommand(const Request& request, const CommandHeader& header) {
+  Encoder encoder(header);
+  encoder.OneOf(request);
+  return std::move(encoder).Finish();
+}
+
+absl::StatusOr<Command> DecodeCommand(absl::string_view bytes) {
+  Command command;
+  if (!Decoder(bytes).Read(command)) {
+    return absl::InvalidArgumentError("malformed command");
+  }
+  return command;
+}
+
+bool IsDecodable(absl::string_view bytes) {
+  Decoder decoder(bytes);
+  decoder.ValidateOnly();
+  Command unused;
+  return decoder.Read(unused);
+}
+
+}  // namespace synod::kv

@@ -1,0 +1,189 @@
+#include "services/kv/command/command_runner.h"
+
+#include <optional>
+#include <string>
+#include <utility>
+#include <variant>
+
+#include "absl/strings/str_cat.h"
+#include "services/kv/auth/access.h"
+#include "services/kv/dedup/lookup.h"
+#include "services/kv/dedup/table.h"
+#include "services/kv/leases.h"
+#include "services/kv/txn.h"
+
+namespace synod::kv {
+namespace {
+
+std::string PasswordHashOf(const AuthChange& change) {
+  if (const auto* add = std::get_if<AddUser>(&change)) return add->password_hash;
+  if (const auto* update = std::get_if<ChangePassword>(&change)) return update->password_hash;
+  return "";
+}
+
+}  // namespace
+
+absl::StatusOr<Result> CommandRunner::Run(absl::string_view command) {
+  const absl::StatusOr<Command> decoded = DecodeCommand(command);
+  if (!decoded.ok()) {
+    // Skipping the command would silently diverge from the replicas that can decode it.
+    return absl::FailedPreconditionError(absl::StrCat(
+        "cannot decode a command of ", command.size(), " bytes in slot ",
+        state_.applied.next().value(), "; if a newer release wrote it, upgrade this member"));
+  }
+  response_bytes_ = 0;
+  return decoded->header.deduplicated() ? ExecuteDeduplicated(*decoded) : Execute(*decoded);
+}
+
+absl::StatusOr<Error> CommandRunner::Authorize(const Command& command) const {
+  if (!auth_->enabled() || command.header.internal()) return Error::kNone;
+  return CheckAccess(*auth_, command.header.principal, RequiredAccessFor(command.request), writes_);
+}
+
+absl::StatusOr<Result> CommandRunner::Execute(const Command& command) {
+  const absl::StatusOr<Error> auth_error = Authorize(command);
+  if (!auth_error.ok()) return auth_error.status();
+  if (*auth_error != Error::kNone) return Reject(*auth_error);
+  const Error error = CheckAlarms(alarms_.active(), command.request);
+  if (error != Error::kNone) return Reject(error);
+  writes_.Begin();
+  header_ = command.header;
+  const bool timed = clock_ != nullptr && !std::holds_alternative<PutRequest>(command.request);
+  const absl::Duration start = timed ? clock_->Monotonic() : absl::ZeroDuration();
+  absl::StatusOr<Result> result =
+      std::visit([this](const auto& request) { return Handle(request); }, command.request);
+  if (timed && result.ok()) result->apply_time = clock_->Monotonic() - start;
+  return result;
+}
+
+absl::StatusOr<Result> CommandRunner::ExecuteDeduplicated(const Command& command) {
+  auto retry = FindRetryResult(writes_, *auth_, state_.revision, command);
+  if (!retry.ok()) return retry.status();
+  if (retry->has_value()) {
+    response_bytes_ = (*retry)->large_response_bytes;
+    return std::move((*retry)->result);
+  }
+  absl::StatusOr<Result> result = Execute(command);
+  if (!result.ok()) return result;
+  const absl::Status status = DedupTable(writes_, state_, dedup_limits_).Record(command, *result);
+  if (!status.ok()) return status;
+  return result;
+}
+
+Result CommandRunner::MakeResult(Response response) const {
+  return {.error = Error::kNone, .response = std::move(response), .revision = state_.revision};
+}
+
+Result CommandRunner::Reject(Error error) const {
+  return {.error = error, .response = {}, .revision = state_.revision};
+}
+
+template <class T>
+absl::StatusOr<Result> CommandRunner::Finish(const Mutation& mutation, absl::StatusOr<T> response,
+                                             const RequestBudget& budget) {
+  if (!response.ok()) return response.status();
+  if (budget.error() != Error::kNone) {
+    writes_.Undo();
+    return Reject(budget.error());
+  }
+  response_bytes_ = kMaxResultBytes - budget.response_bytes();
+  state_.revision = mutation.revision();
+  return MakeResult(*std::move(response));
+}
+
+absl::StatusOr<Result> CommandRunner::Handle(const PutRequest& request) {
+  const absl::StatusOr<Error> error = CheckPut(writes_, request);
+  if (!error.ok()) return error.status();
+  if (*error != Error::kNone) return Reject(*error);
+  Mutation mutation(writes_, bounds());
+  RequestBudget budget(kMaxResultBytes);
+  return Finish(mutation, mutation.Put(request, budget), budget);
+}
+
+absl::StatusOr<Result> CommandRunner::Handle(const DeleteRangeRequest& request) {
+  Mutation mutation(writes_, bounds());
+  RequestBudget budget(kMaxResultBytes);
+  return Finish(mutation, mutation.DeleteRange(request, budget), budget);
+}
+
+absl::StatusOr<Result> CommandRunner::Handle(const TxnRequest& request) {
+  RequestBudget budget(kMaxResultBytes, kMaxKeys);
+  const absl::StatusOr<TxnPath> choices = ChooseBranches(writes_, request, budget);
+  if (!choices.ok()) return choices.status();
+  if (budget.error() != Error::kNone) return Reject(budget.error());
+  const absl::StatusOr<Error> error = CheckTxn(writes_, request, *choices, bounds());
+  if (!error.ok()) return error.status();
+  if (*error != Error::kNone) return Reject(*error);
+  Mutation mutation(writes_, bounds());
+  return Finish(mutation, RunTxn(mutation, request, *choices, budget), budget);
+}
+
+// `physical` changes when the caller is answered, not what happens: nothing is rewritten, and
+// history below the floor is unreadable at once.
+absl::StatusOr<Result> CommandRunner::Handle(const CompactRequest& request) {
+  if (request.revision <= state_.floor) return Reject(Error::kCompacted);
+  if (request.revision > state_.revision) return Reject(Error::kFutureRevision);
+  state_.floor = request.revision;
+  return MakeResult(CompactResponse());
+}
+
+absl::StatusOr<Result> CommandRunner::Handle(const AlarmRequest& request) {
+  AlarmResponse response = request.action == AlarmAction::kActivate
+                               ? alarms_.Activate(request.alarm)
+                               : alarms_.Deactivate(request.alarm);
+  if (!response.alarms.empty()) writes_.PutMeta(kAlarmsKey, alarms_.Encode());
+  return MakeResult(std::move(response));
+}
+
+absl::StatusOr<Result> CommandRunner::Handle(const AuthRequest& request) {
+  const auto changed = std::make_shared<AuthStore>(*auth_);
+  const Error error = changed->Apply(request.change);
+  if (error != Error::kNone) return Reject(error);
+  std::string bytes = changed->Encode();
+  if (bytes.size() > AuthStore::kMaxEncodedBytes) return Reject(Error::kAuthStoreTooLarge);
+  writes_.PutMeta(kAuthKey, std::move(bytes));
+  auth_ = changed;
+  if (const auto* deleted = std::get_if<DeleteUser>(&request.change)) {
+    const absl::Status status =
+        DedupTable(writes_, state_, dedup_limits_).RemoveUser(deleted->name);
+    if (!status.ok()) return status;
+  }
+  return MakeResult(AuthResponse{PasswordHashOf(request.change)});
+}
+
+absl::StatusOr<Result> CommandRunner::Handle(const OpenSessionRequest& request) {
+  const absl::StatusOr<int64_t> id = DedupTable(writes_, state_, dedup_limits_)
+                                         .OpenSession(header_.principal.user, request.secret);
+  if (!id.ok()) return id.status();
+  return MakeResult(OpenSessionResponse{*id});
+}
+
+absl::StatusOr<Result> CommandRunner::Handle(const LeaseGrantRequest& request) {
+  const auto existing = ReadLease(writes_, request.id);
+  if (!existing.ok()) return existing.status();
+  if (existing->has_value()) return Reject(Error::kLeaseExists);
+  const absl::StatusOr<LeaseGrantResponse> granted = GrantLease(writes_, request);
+  if (!granted.ok()) return granted.status();
+  return MakeResult(*granted);
+}
+
+absl::StatusOr<Result> CommandRunner::Handle(const LeaseRevokeRequest& request) {
+  const absl::StatusOr<bool> valid = OwnsLeases(writes_, header_);
+  if (!valid.ok()) return valid.status();
+  if (!*valid) return Reject(Error::kLeaderChanged);
+  Mutation mutation(writes_, bounds());
+  const auto revoked = RevokeLease(writes_, mutation, request);
+  if (!revoked.ok()) return revoked.status();
+  if (!revoked->has_value()) return Reject(Error::kLeaseNotFound);
+  state_.revision = mutation.revision();
+  return MakeResult(**revoked);
+}
+
+absl::StatusOr<Result> CommandRunner::Handle(const LeaseCheckpointRequest& request) {
+  const auto response = CheckpointLeases(writes_, header_, request);
+  if (!response.ok()) return response.status();
+  if (!response->has_value()) return Reject(Error::kLeaderChanged);
+  return MakeResult(**response);
+}
+
+}  // namespace synod::kv

@@ -1,0 +1,90 @@
+// Runs commands of the log against the effects of those before them: what the state machine does,
+// but for the engine, snapshots and views.
+//
+// Not thread-safe: of one slot.
+#ifndef SYNOD_SERVICES_KV_COMMAND_COMMAND_RUNNER_H_
+#define SYNOD_SERVICES_KV_COMMAND_COMMAND_RUNNER_H_
+
+#include <cstddef>
+#include <memory>
+
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "common/base/clock.h"
+#include "services/kv/alarms.h"
+#include "services/kv/auth/auth_store.h"
+#include "services/kv/command/command.h"
+#include "services/kv/mvcc/format.h"
+#include "services/kv/mvcc/mutation.h"
+#include "services/kv/mvcc/write_set.h"
+#include "services/kv/read/request_budget.h"
+#include "services/kv/types.h"
+
+namespace synod::kv {
+
+class CommandRunner {
+ public:
+  // What the commands change; outlives the runner.
+  struct Deps {
+    WriteSet& writes;
+    State& state;  // its revision and its floor
+    Alarms& alarms;
+    std::shared_ptr<const AuthStore>& auth;  // replaced: views of earlier states keep theirs
+    const DedupLimits& dedup;
+  };
+
+  // `clock` measures Result::apply_time and may be null.
+  CommandRunner(const Deps& deps, const Clock* clock)
+      : clock_(clock),
+        writes_(deps.writes),
+        state_(deps.state),
+        alarms_(deps.alarms),
+        auth_(deps.auth),
+        dedup_limits_(deps.dedup) {}
+
+  // Returns FailedPrecondition if the command cannot be decoded, or the error of the engine.
+  absl::StatusOr<Result> Run(absl::string_view command);
+
+  // What the pairs in the last answer take.
+  size_t response_bytes() const { return response_bytes_; }
+
+ private:
+  // Why the one who asks may not.
+  absl::StatusOr<Error> Authorize(const Command& command) const;
+  // Authorizes and executes the command.
+  absl::StatusOr<Result> Execute(const Command& command);
+  // Like RunNow, unless the deduplication table has a result for the command.
+  absl::StatusOr<Result> ExecuteDeduplicated(const Command& command);
+
+  Bounds bounds() const { return {.revision = state_.revision, .floor = state_.floor}; }
+  Result MakeResult(Response response) const;
+  Result Reject(Error error) const;
+  template <class T>
+  absl::StatusOr<Result> Finish(const Mutation& mutation, absl::StatusOr<T> response,
+                                const RequestBudget& budget);
+
+  // One for each kind of request.
+  absl::StatusOr<Result> Handle(const PutRequest& request);
+  absl::StatusOr<Result> Handle(const DeleteRangeRequest& request);
+  absl::StatusOr<Result> Handle(const TxnRequest& request);
+  absl::StatusOr<Result> Handle(const CompactRequest& request);
+  absl::StatusOr<Result> Handle(const AlarmRequest& request);
+  absl::StatusOr<Result> Handle(const LeaseGrantRequest& request);
+  absl::StatusOr<Result> Handle(const LeaseRevokeRequest& request);
+  absl::StatusOr<Result> Handle(const LeaseCheckpointRequest& request);
+  absl::StatusOr<Result> Handle(const AuthRequest& request);
+  absl::StatusOr<Result> Handle(const OpenSessionRequest& request);
+
+  const Clock* const clock_;
+  WriteSet& writes_;
+  State& state_;
+  Alarms& alarms_;
+  std::shared_ptr<const AuthStore>& auth_;
+  const DedupLimits& dedup_limits_;
+  CommandHeader header_;  // of the present command
+  size_t response_bytes_ = 0;
+};
+
+}  // namespace synod::kv
+
+#endif  // SYNOD_SERVICES_KV_COMMAND_COMMAND_RUNNER_H_

@@ -1,0 +1,178 @@
+// The fields of what is stored as bytes, stated once for both directions: a function
+//
+//   template <class Codec> void Fields(Codec& codec, Of<Codec, T>& value);
+//
+// names the fields of T in their order. FieldWriter appends them, FieldReader reads them back.
+//
+// `Kinds::Of<T>()` gives the number that stands for T where a value is one of several types; it and
+// the functions Fields belong to one namespace.
+#ifndef SYNOD_SERVICES_KV_COMMAND_FIELD_CODEC_H_
+#define SYNOD_SERVICES_KV_COMMAND_FIELD_CODEC_H_
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <type_traits>
+#include <utility>
+#include <variant>
+#include <vector>
+
+#include "absl/strings/string_view.h"
+#include "common/base/bytes.h"
+#include "common/base/ids.h"
+
+namespace synod::kv {
+
+// A value as `Codec` needs it: const when it is being written.
+template <class Codec, class T>
+using Of = std::conditional_t<Codec::kWrites, const T, T>;
+
+template <class Kinds>
+class FieldWriter {
+ public:
+  static constexpr bool kWrites = true;
+
+  explicit FieldWriter(std::string out) : out_(std::move(out)) {}
+
+  void Bytes(const std::string& value) { AppendBytes(out_, value); }
+  void Bool(bool value) { AppendFixed(out_, static_cast<uint8_t>(value)); }
+
+  // Seven bits a byte, low ones first: most numbers of most requests are zero.
+  void Number(int64_t value) {
+    auto rest = static_cast<uint64_t>(value);
+    for (; rest >= 0x80; rest >>= 7) AppendFixed(out_, static_cast<uint8_t>(rest | 0x80));
+    AppendFixed(out_, static_cast<uint8_t>(rest));
+  }
+
+  void Id(NodeId value) { AppendFixed(out_, value.value()); }
+
+  template <class E>
+  void Enum(E value, E /*last*/) {
+    AppendFixed(out_, static_cast<uint8_t>(value));
+  }
+
+  template <class T>
+  void List(const std::vector<T>& list) {
+    AppendFixed(out_, static_cast<uint32_t>(list.size()));
+    for (const T& item : list) Fields(*this, item);
+  }
+
+  template <class T>
+  void Maybe(const std::optional<T>& value) {
+    Bool(value.has_value());
+    if (value.has_value()) Fields(*this, *value);
+  }
+
+  template <class... T>
+  void OneOf(const std::variant<T...>& value) {
+    std::visit(
+        [this](const auto& alternative) {
+          AppendFixed(out_, Kinds::template Of<std::decay_t<decltype(alternative)>>());
+          Fields(*this, alternative);
+        },
+        value);
+  }
+
+  void Enter() {}
+  void Leave() {}
+
+  std::string Finish() && { return std::move(out_); }
+
+ protected:
+  std::string out_;
+};
+
+// Never reads outside its input. What no FieldWriter wrote makes done() false.
+template <class Kinds>
+class FieldReader {
+ public:
+  static constexpr bool kWrites = false;
+
+  // Values lie in each other at most so deep.
+  FieldReader(absl::string_view bytes, int max_depth) : reader_(bytes), max_depth_(max_depth) {}
+
+  void Bytes(std::string& value) {
+    const absl::string_view bytes = reader_.Bytes();
+    if (!validate_only_) value.assign(bytes.data(), bytes.size());
+  }
+
+  void Bool(bool& value) {
+    const auto byte = reader_.Fixed<uint8_t>();
+    Expect(byte <= 1);
+    value = byte == 1;
+  }
+
+  void Number(int64_t& value) {
+    uint64_t number = 0;
+    for (int shift = 0;; shift += 7) {
+      const auto byte = reader_.Fixed<uint8_t>();
+      // One encoding for each number: no tenth byte above one, no needless zero at the end.
+      Expect(shift < 63 || byte <= 1);
+      Expect(shift == 0 || byte != 0);
+      if (!ok()) return;
+      number |= static_cast<uint64_t>(byte & 0x7f) << shift;
+      if (byte < 0x80) break;
+    }
+    value = static_cast<int64_t>(number);
+  }
+
+  void Id(NodeId& value) { value = NodeId(reader_.Fixed<uint64_t>()); }
+
+  template <class E>
+  void Enum(E& value, E last) {
+    const auto byte = reader_.Fixed<uint8_t>();
+    Expect(byte <= static_cast<uint8_t>(last));
+    if (ok()) value = static_cast<E>(byte);
+  }
+
+  // Memory stays in proportion to the input: items are made one by one as their bytes turn up.
+  template <class T>
+  void List(std::vector<T>& list) {
+    const auto size = reader_.Fixed<uint32_t>();
+    for (uint32_t i = 0; i < size && ok(); ++i) {
+      if (validate_only_) list.clear();
+      Fields(*this, list.emplace_back());
+    }
+  }
+
+  template <class T>
+  void Maybe(std::optional<T>& value) {
+    bool present = false;
+    Bool(present);
+    if (present) Fields(*this, value.emplace());
+  }
+
+  template <class... T>
+  void OneOf(std::variant<T...>& value) {
+    const auto kind = reader_.Fixed<uint8_t>();
+    const bool known =
+        ((kind == Kinds::template Of<T>() && (Fields(*this, value.template emplace<T>()), true)) ||
+         ...);
+    Expect(known);
+  }
+
+  // Makes the reader check its input without copying strings or keeping list items. The values
+  // that it fills are then meaningless; only done() matters.
+  void ValidateOnly() { validate_only_ = true; }
+
+  void Enter() { Expect(++depth_ <= max_depth_); }
+  void Leave() { --depth_; }
+
+  bool done() const { return ok() && reader_.done(); }
+
+ protected:
+  bool ok() const { return valid_ && reader_.ok(); }
+  void Expect(bool condition) { valid_ = valid_ && condition; }
+
+  ByteReader reader_;
+
+ private:
+  const int max_depth_;
+  int depth_ = 0;
+  bool valid_ = true;
+  bool validate_only_ = false;
+};
+
+}  // namespace synod::kv
+
+#endif  // SYNOD_SERVICES_KV_COMMAND_FIELD_CODEC_H_

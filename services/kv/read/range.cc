@@ -1,0 +1,261 @@
+#include "services/kv/read/range.h"
+
+#include <algorithm>
+#include <limits>
+#include <utility>
+
+#include "services/kv/command/validate.h"
+
+namespace synod::kv {
+namespace {
+
+// A value of so many bytes costs as much as another key: as long as both take to read.
+constexpr size_t kValueBytesPerKeyCost = 128;
+
+// Of a version whose value was asked for.
+int64_t CostOf(const Version& version) {
+  return 1 + static_cast<int64_t>(version.value.size() / kValueBytesPerKeyCost);
+}
+
+bool HasRevisionFilters(const RangeRequest& request) {
+  return request.min_mod_revision != 0 || request.max_mod_revision != 0 ||
+         request.min_create_revision != 0 || request.max_create_revision != 0;
+}
+
+bool PassesFilters(const RangeRequest& request, const Version& version) {
+  const auto within = [](Revision revision, Revision min, Revision max) {
+    return (min == 0 || revision >= min) && (max == 0 || revision <= max);
+  };
+  return within(version.mod_revision(), request.min_mod_revision, request.max_mod_revision) &&
+         within(version.create_revision, request.min_create_revision, request.max_create_revision);
+}
+
+// Whether the order asked for is the one keys are stored in. etcd's oddity is kept: without a sort
+// order this holds for every sort target, so that the limit then cuts before the sort below.
+bool IsStoredOrder(SortTarget target, SortOrder order) {
+  return order == SortOrder::kNone || (target == SortTarget::kKey && order == SortOrder::kAscend);
+}
+
+bool Precedes(SortTarget target, const KeyValue& a, const KeyValue& b) {
+  switch (target) {
+    case SortTarget::kKey:
+      return a.key < b.key;
+    case SortTarget::kVersion:
+      return a.version < b.version;
+    case SortTarget::kCreate:
+      return a.create_revision < b.create_revision;
+    case SortTarget::kMod:
+      return a.mod_revision < b.mod_revision;
+    case SortTarget::kValue:
+      return a.value < b.value;
+  }
+  return false;
+}
+
+// Stable, so that equal pairs stay in key order on every replica.
+void Sort(const RangeRequest& request, std::vector<KeyValue>& kvs) {
+  const SortTarget target = request.sort_target;
+  SortOrder order = request.sort_order;
+  if (target != SortTarget::kKey && order == SortOrder::kNone) order = SortOrder::kAscend;
+  if (IsStoredOrder(target, order)) return;
+  const bool descend = order == SortOrder::kDescend;
+  std::stable_sort(kvs.begin(), kvs.end(), [&](const KeyValue& a, const KeyValue& b) {
+    return descend ? Precedes(target, b, a) : Precedes(target, a, b);
+  });
+}
+
+// Gives the pairs of a response away while its range is walked. Where all of the range must be
+// sorted to know the first ones, it keeps about twice as many as the response will have.
+class RangeCollector {
+ public:
+  RangeCollector(const Versions& versions, const RangeRequest& request, RequestBudget& budget,
+                 KeyValueSink sink)
+      : versions_(versions),
+        request_(request),
+        budget_(budget),
+        sink_(sink),
+        // One more than the limit tells whether there are more.
+        fetch_limit_(request.limit > 0 && request.limit < std::numeric_limits<int64_t>::max()
+                         ? static_cast<size_t>(request.limit) + 1
+                         : std::numeric_limits<size_t>::max()),
+        in_order_(IsStoredOrder(request.sort_target, request.sort_order) &&
+                  (request.sort_target == SortTarget::kKey || !HasRevisionFilters(request))),
+        streaming_(request.sort_target == SortTarget::kKey &&
+                   request.sort_order != SortOrder::kDescend),
+        drop_values_(request.keys_only && request.sort_target != SortTarget::kValue) {}
+
+  // Whatever follows, the response is known.
+  bool full() const { return in_order_ && found_ >= fetch_limit_; }
+
+  // False when the range must be given up: there is no room for the pair, or see status().
+  bool Add(absl::string_view key, Version version) {
+    if (!PassesFilters(request_, version)) return budget_.ChargeKeys(1);
+    if (drop_values_) {
+      version.value = {};
+    } else {
+      status_ = FetchValue(versions_, key, &version, &value_);
+    }
+    if (!status_.ok() || !budget_.ChargeKeys(CostOf(version))) return false;
+    if (!streaming_ && (kvs_.size() / 2 >= std::max(fetch_limit_, kMinSortBatch) ||
+                        !budget_.Fits(key, version.value))) {
+      TrimToLimit();
+    }
+    if (!budget_.ChargeResponse(key, version.value)) return false;
+    ++found_;
+    if (!streaming_) {
+      kvs_.push_back(ToKeyValue(key, version));
+    } else if (found_ < fetch_limit_) {
+      Emit(ViewOf(key, version));
+    }
+    return true;
+  }
+
+  const absl::Status& status() const { return status_; }
+
+  // Gives away what is left. True when there are more than were asked for.
+  bool Finish() {
+    Sort(request_, kvs_);
+    if (kvs_.size() >= fetch_limit_) kvs_.resize(fetch_limit_ - 1);
+    for (const KeyValue& kv : kvs_) {
+      Emit({kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease});
+    }
+    return found_ >= fetch_limit_;
+  }
+
+ private:
+  static constexpr size_t kMinSortBatch = 1024;
+
+  void Emit(KeyValueView view) {
+    if (request_.keys_only) view.value = {};
+    sink_(view);
+  }
+
+  void TrimToLimit() {
+    if (kvs_.size() <= fetch_limit_) return;
+    Sort(request_, kvs_);
+    for (size_t i = fetch_limit_; i < kvs_.size(); ++i) budget_.RefundResponse(kvs_[i]);
+    kvs_.resize(fetch_limit_);
+  }
+
+  const Versions& versions_;
+  const RangeRequest& request_;
+  RequestBudget& budget_;
+  const KeyValueSink sink_;
+  const size_t fetch_limit_;
+  const bool in_order_;
+  const bool streaming_;
+  const bool drop_values_;
+  size_t found_ = 0;           // that pass the filters
+  std::vector<KeyValue> kvs_;  // when they are sorted last
+  std::string value_;
+  absl::Status status_;
+};
+
+template <class T>
+bool Holds(CompareResult result, const T& actual, const T& expected) {
+  switch (result) {
+    case CompareResult::kEqual:
+      return actual == expected;
+    case CompareResult::kGreater:
+      return actual > expected;
+    case CompareResult::kLess:
+      return actual < expected;
+    case CompareResult::kNotEqual:
+      return actual != expected;
+  }
+  return true;
+}
+
+bool Holds(const Compare& compare, const Version& version) {
+  switch (compare.target) {
+    case CompareTarget::kVersion:
+      return Holds(compare.result, version.version, compare.number);
+    case CompareTarget::kCreate:
+      return Holds(compare.result, version.create_revision, compare.number);
+    case CompareTarget::kMod:
+      return Holds(compare.result, version.mod_revision(), compare.number);
+    case CompareTarget::kValue:
+      return Holds(compare.result, version.value, absl::string_view(compare.value));
+    case CompareTarget::kLease:
+      return Holds(compare.result, version.lease, compare.number);
+  }
+  return false;
+}
+
+}  // namespace
+
+Error CheckRevision(const RangeRequest& request, Bounds bounds) {
+  if (request.revision > bounds.revision) return Error::kFutureRevision;
+  if (request.revision > 0 && request.revision < bounds.floor) return Error::kCompacted;
+  return Error::kNone;
+}
+
+Error CheckRevisionInTxn(const RangeRequest& request, Bounds bounds) {
+  if (request.revision == 0) return Error::kNone;
+  if (request.revision > bounds.revision) return Error::kFutureRevision;
+  if (request.revision < bounds.floor) return Error::kCompacted;
+  return Error::kNone;
+}
+
+absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const RangeRequest& request,
+                                           Revision newest, RequestBudget& budget,
+                                           KeyValueSink sink) {
+  const KeyRange range{request.key, request.range_end};
+  const bool historical = request.revision > 0 && request.revision < newest;
+  const ReadBound until = historical ? After(request.revision) : kNewest;
+  RangeResponse response;
+  RangeCollector collector(versions, request, budget, sink);
+  if (!IsPointRead(request) && !budget.ChargeKeys(kRangeBaseCost)) return response;
+  bool walked_all = true;
+  absl::Status status = WalkLive(versions, range, {.until = until, .budget = &budget},
+                                 [&](absl::string_view key, const Version& version) {
+                                   walked_all = !request.count_only && !collector.full();
+                                   if (!walked_all) return false;
+                                   ++response.count;
+                                   return collector.Add(key, version);
+                                 });
+  if (status.ok()) status = collector.status();
+  if (!status.ok()) return status;
+  response.more = collector.Finish();
+  if (walked_all || request.skip_count) return response;
+  const absl::StatusOr<int64_t> count = CountLive(versions, range, until, budget);
+  if (!count.ok()) return count.status();
+  response.count = *count;
+  return response;
+}
+
+absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const RangeRequest& request,
+                                           Revision newest, RequestBudget& budget) {
+  std::vector<KeyValue> kvs;
+  absl::StatusOr<RangeResponse> response =
+      ExecuteRange(versions, request, newest, budget,
+                   [&kvs](const KeyValueView& view) { kvs.push_back(ToKeyValue(view)); });
+  if (response.ok()) response->kvs = std::move(kvs);
+  return response;
+}
+
+absl::StatusOr<bool> EvaluateCompares(const Versions& versions,
+                                      const std::vector<Compare>& compares, RequestBudget& budget) {
+  for (const Compare& compare : compares) {
+    if (!budget.ChargeKeys(compare.range_end.empty() ? 0 : kRangeBaseCost)) return false;
+    bool holds = true;
+    bool missing = true;
+    const ReadOptions options{.fetch_values = compare.target == CompareTarget::kValue};
+    const absl::Status status =
+        WalkLive(versions, {compare.key, compare.range_end}, options,
+                 [&](absl::string_view, const Version& version) {
+                   missing = false;
+                   holds = budget.ChargeKeys(options.fetch_values ? CostOf(version) : 1) &&
+                           Holds(compare, version);
+                   return holds;
+                 });
+    if (!status.ok()) return status;
+    // No value can say "missing", so a value never compares with a missing key; every other target
+    // is then zero.
+    if (missing) holds = compare.target != CompareTarget::kValue && Holds(compare, Version());
+    if (!holds) return false;
+  }
+  return true;
+}
+
+}  // namespace synod::kv

@@ -1,0 +1,247 @@
+#include "services/kv/read/read_view.h"
+
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "services/kv/alarms.h"
+#include "services/kv/dedup/lookup.h"
+#include "services/kv/leases.h"
+#include "services/kv/mvcc/format.h"
+#include "services/kv/mvcc/versions.h"
+#include "services/kv/read/range.h"
+#include "services/kv/read/state_hash.h"
+#include "services/kv/txn.h"
+
+namespace synod::kv {
+namespace {
+
+constexpr int kKeysPerCancellationCheck = 256;
+
+// The versions of one read, which end it with Cancelled when nobody waits for it any more. A
+// single key is always read: it costs less than to ask.
+class CancellableVersions final : public Versions {
+ public:
+  CancellableVersions(const Versions& versions, IsCancelled cancelled)
+      : versions_(versions), cancelled_(cancelled) {}
+
+  absl::StatusOr<bool> GetNewest(absl::string_view key, std::string* bytes) const override {
+    return versions_.GetNewest(key, bytes);
+  }
+
+  absl::Status WalkNewest(absl::string_view lower, absl::string_view upper,
+                          BytesVisitor visit) const override {
+    bool aborted = false;
+    absl::Status status =
+        versions_.WalkNewest(lower, upper, [&](absl::string_view key, absl::string_view bytes) {
+          aborted = ++walked_ % kKeysPerCancellationCheck == 0 && cancelled_();
+          return !aborted && visit(key, bytes);
+        });
+    return aborted ? absl::CancelledError("read canceled") : status;
+  }
+
+  absl::Status GetHistory(Position position, absl::string_view key,
+                          std::string* bytes) const override {
+    return versions_.GetHistory(position, key, bytes);
+  }
+
+  absl::Status GetValue(Position position, absl::string_view key,
+                        std::string* value) const override {
+    if (cancelled_()) return absl::CancelledError("read canceled");
+    return versions_.GetValue(position, key, value);
+  }
+
+  absl::Status WalkHistory(Position from, Position to, HistoryVisitor visit) const override {
+    bool aborted = false;
+    absl::Status status = versions_.WalkHistory(
+        from, to, [&](Position position, absl::string_view key, const HistoryRecord& record) {
+          aborted = ++walked_ % kKeysPerCancellationCheck == 0 && cancelled_();
+          return !aborted && visit(position, key, record);
+        });
+    return aborted ? absl::CancelledError("read canceled") : status;
+  }
+
+  absl::StatusOr<bool> GetMeta(absl::string_view key, std::string* bytes) const override {
+    return versions_.GetMeta(key, bytes);
+  }
+
+  absl::Status WalkMeta(absl::string_view lower, absl::string_view upper,
+                        BytesVisitor visit) const override {
+    if (cancelled_()) return absl::CancelledError("read canceled");
+    return versions_.WalkMeta(lower, upper, visit);
+  }
+
+  const Buckets& buckets() const override { return versions_.buckets(); }
+
+ private:
+  const Versions& versions_;
+  const IsCancelled cancelled_;
+  mutable int64_t walked_ = 0;  // keys, by all walks of the read
+};
+
+class SnapshotView final : public ReadView {
+ public:
+  SnapshotView(std::shared_ptr<const storage::EngineReader> snapshot, const State* state,
+               const MemoryState& memory, std::shared_ptr<const std::atomic<Revision>> dropped)
+      : snapshot_(std::move(snapshot)),
+        buckets_(memory.buckets),
+        auth_(memory.auth),
+        cache_(memory.cache),
+        dropped_(std::move(dropped)),
+        state_(state == nullptr ? State() : *state),
+        readable_(state != nullptr) {}
+
+  Slot applied() const override { return state_.applied; }
+  Revision revision() const override { return state_.revision; }
+  Revision compact_revision() const override { return state_.floor; }
+
+  ReadResult<RangeResponse> Range(const RangeRequest& request, ReadLimits limits,
+                                  KeyValueSink sink) const override {
+    if (!readable_) return {Error::kCorrupt, {}};
+    const Error error = CheckRevision(request, bounds());
+    if (error != Error::kNone) return {error, {}};
+    const CancellableVersions versions(versions_, limits.cancelled);
+    RequestBudget budget(limits.max_response_bytes);
+    return Finish(ExecuteRange(versions, request, state_.revision, budget, sink), budget);
+  }
+
+  ReadResult<TxnResponse> Txn(const TxnRequest& request, ReadLimits limits) const override {
+    if (!readable_) return {Error::kCorrupt, {}};
+    const CancellableVersions versions(versions_, limits.cancelled);
+    RequestBudget budget(limits.max_response_bytes);
+    const absl::StatusOr<TxnPath> choices = ChooseBranches(versions, request, budget);
+    if (!choices.ok()) return {ErrorOf(choices.status()), {}};
+    const absl::StatusOr<Error> error = CheckTxn(versions, request, *choices, bounds());
+    if (!error.ok()) return {ErrorOf(error.status()), {}};
+    if (*error != Error::kNone) return {*error, {}};
+    return Finish(RunReadOnlyTxn(versions, request, *choices, bounds(), budget), budget);
+  }
+
+  ReadResult<HashResponse> Hash(Revision revision, IsCancelled cancelled) const override {
+    if (!readable_) return {Error::kCorrupt, {}};
+    if (revision <= 0) revision = state_.revision;
+    if (revision < state_.floor) return {Error::kCompacted, {}};
+    if (revision > state_.revision) return {Error::kFutureRevision, {}};
+    const CancellableVersions versions(versions_, cancelled);
+    const absl::StatusOr<uint32_t> hash = HashStore(versions, {state_.floor, revision});
+    if (!hash.ok()) return {ErrorOf(hash.status()), {}};
+    return {Error::kNone, {*hash, state_.floor, revision}};
+  }
+
+  Error Walk(KeyValueVisitor visit, IsCancelled cancelled) const override {
+    if (!readable_) return Error::kCorrupt;
+    const CancellableVersions versions(versions_, cancelled);
+    const absl::Status status =
+        WalkLiveIn(versions, {}, {.fetch_values = true},
+                   [visit](absl::string_view key, const Version& version) {
+                     return visit(ToKeyValue(key, version), version.position.sub);
+                   });
+    return status.ok() ? Error::kNone : ErrorOf(status);
+  }
+
+  ReadResult<ChangeCursor> Changes(const ChangeCursor& from, ChangeReader& reader) const override {
+    if (!readable_) return {Error::kCorrupt, {}};
+    absl::StatusOr<ChangeCursor> end =
+        WalkChanges(versions_, from, state_.revision, state_.floor, reader);
+    if (!end.ok()) return {ErrorOf(end.status()), {}};
+    return {Error::kNone, *std::move(end)};
+  }
+
+  ReadResult<AlarmResponse> Alarms(AlarmType type) const override {
+    const absl::StatusOr<kv::Alarms> alarms = kv::Alarms::Load(*snapshot_);
+    if (!alarms.ok()) return {Error::kCorrupt, {}};
+    return {Error::kNone, {alarms->List(type)}};
+  }
+
+  const AuthStore& auth() const override { return *auth_; }
+
+  Error Authorize(const Principal& principal, const RequiredAccess& access,
+                  IsCancelled cancelled) const override {
+    const CancellableVersions versions(versions_, cancelled);
+    const absl::StatusOr<Error> error = CheckAccess(*auth_, principal, access, versions);
+    return error.ok() ? *error : ErrorOf(error.status());
+  }
+
+  ReadResult<std::optional<Result>> FindRetryResult(const Command& command) const override {
+    if (!readable_) return {Error::kCorrupt, {}};
+    auto retry = kv::FindRetryResult(versions_, *auth_, state_.revision, command);
+    if (!retry.ok()) return {ErrorOf(retry.status()), {}};
+    if (!retry->has_value()) return {Error::kNone, std::nullopt};
+    return {Error::kNone, std::move((*retry)->result)};
+  }
+
+  ReadResult<std::vector<Lease>> Leases(int64_t after, size_t limit) const override {
+    absl::StatusOr<std::vector<Lease>> leases = ListLeases(versions_, after, limit);
+    if (!leases.ok()) return {ErrorOf(leases.status()), {}};
+    return {Error::kNone, *std::move(leases)};
+  }
+
+  ReadResult<std::optional<Lease>> FindLease(int64_t id) const override {
+    const absl::StatusOr<std::optional<Lease>> lease = kv::FindLease(versions_, id);
+    if (!lease.ok()) return {ErrorOf(lease.status()), {}};
+    return {Error::kNone, *lease};
+  }
+
+  ReadResult<std::vector<std::string>> KeysOfLease(int64_t id, ReadLimits limits) const override {
+    const CancellableVersions versions(versions_, limits.cancelled);
+    RequestBudget budget(limits.max_response_bytes);
+    std::vector<std::string> keys;
+    const absl::Status status = WalkLeaseKeys(versions, id, [&](absl::string_view key) {
+      keys.emplace_back(key);
+      return budget.ChargeResponse(key, {});
+    });
+    if (!status.ok()) return {ErrorOf(status), {}};
+    return Finish<std::vector<std::string>>(std::move(keys), budget);
+  }
+
+ private:
+  Bounds bounds() const { return {.revision = state_.revision, .floor = state_.floor}; }
+
+  template <class T>
+  static ReadResult<T> Finish(absl::StatusOr<T> response, const RequestBudget& budget) {
+    if (budget.error() != Error::kNone) return {budget.error(), {}};
+    if (response.ok()) return {Error::kNone, *std::move(response)};
+    return {ErrorOf(response.status()), {}};
+  }
+
+  static Error ErrorOf(const absl::Status& status) {
+    // A compaction after this view was taken may have dropped what the read was looking for.
+    if (absl::IsOutOfRange(status)) return Error::kCompacted;
+    return absl::IsCancelled(status) ? Error::kCancelled : Error::kCorrupt;
+  }
+
+  const std::shared_ptr<const storage::EngineReader> snapshot_;
+  const std::shared_ptr<const Buckets> buckets_;
+  const std::shared_ptr<const AuthStore> auth_;
+  const std::shared_ptr<const VersionCache> cache_;
+  const std::shared_ptr<const std::atomic<Revision>> dropped_;
+  const State state_;
+  const EngineVersions versions_{*snapshot_, *buckets_, *dropped_, {cache_.get(), state_.batch}};
+  const bool readable_;
+};
+
+}  // namespace
+
+ReadResult<RangeResponse> ReadView::Range(const RangeRequest& request, ReadLimits limits) const {
+  std::vector<KeyValue> kvs;
+  ReadResult<RangeResponse> result =
+      Range(request, limits, [&kvs](const KeyValueView& view) { kvs.push_back(ToKeyValue(view)); });
+  result.response.kvs = std::move(kvs);
+  return result;
+}
+
+std::shared_ptr<const ReadView> OpenView(storage::Engine& engine, const MemoryState& newest,
+                                         const MemoryState& next,
+                                         std::shared_ptr<const std::atomic<Revision>> dropped) {
+  std::shared_ptr<const storage::EngineReader> snapshot = engine.Snapshot();
+  std::string bytes;
+  const absl::StatusOr<bool> found = snapshot->Get(storage::Column::kMeta, kStateKey, &bytes);
+  State state;
+  const bool readable = found.ok() && *found && DecodeState(bytes, &state);
+  const MemoryState& memory = state.batch == next.batch ? next : newest;
+  return std::make_shared<SnapshotView>(std::move(snapshot), readable ? &state : nullptr, memory,
+                                        std::move(dropped));
+}
+
+}  // namespace synod::kv

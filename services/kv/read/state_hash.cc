@@ -1,0 +1,129 @@
+#include "services/kv/read/state_hash.h"
+
+#include <xxhash.h>
+
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "services/kv/mvcc/format.h"
+
+namespace synod::kv {
+namespace {
+
+class Hasher {
+ public:
+  Hasher() { XXH3_64bits_reset(state_.get()); }
+
+  void Add(int64_t number) { XXH3_64bits_update(state_.get(), &number, sizeof number); }
+  void Add(absl::string_view bytes) {
+    Add(static_cast<int64_t>(bytes.size()));
+    XXH3_64bits_update(state_.get(), bytes.data(), bytes.size());
+  }
+  void Add(const Version& version) {
+    Add(version.position.revision);
+    Add(version.position.sub);
+    Add(version.create_revision);
+    Add(version.version);
+    Add(version.lease);
+    Add(version.value);
+  }
+  uint32_t Finish() const { return static_cast<uint32_t>(XXH3_64bits_digest(state_.get())); }
+
+ private:
+  struct Free {
+    void operator()(XXH3_state_t* state) const { XXH3_freeState(state); }
+  };
+  const std::unique_ptr<XXH3_state_t, Free> state_{XXH3_createState()};
+};
+
+constexpr absl::string_view kAllKeys("\0", 1);
+
+absl::Status HashLive(const Versions& versions, Revision revision, Hasher& hasher) {
+  return WalkLive(versions, {kAllKeys, kAllKeys}, {.until = After(revision), .fetch_values = true},
+                  [&hasher](absl::string_view key, const Version& version) {
+                    hasher.Add(key);
+                    hasher.Add(version);
+                    return true;
+                  });
+}
+
+// What the history says, however it says it: a large delete counts as that of each of its keys.
+class HistoryHasher {
+ public:
+  HistoryHasher(const Versions& versions, Revision floor, Hasher& hasher)
+      : versions_(versions), floor_(floor), hasher_(hasher) {}
+
+  absl::Status Add(Position position, absl::string_view key, const HistoryRecord& record) {
+    using Kind = HistoryRecord::Kind;
+    if (record.kind == Kind::kPut || record.kind == Kind::kDelete) {
+      std::optional<ReplacedVersion> replaced = record.replaced;
+      absl::Status status;
+      if (replaced && replaced->dead_since() == Position()) {
+        status = FetchValue(versions_, key, &replaced->version, &value_);
+      }
+      AddChange(position, key, record.kind, replaced);
+      return status;
+    }
+    const ReadOptions before{.until = position, .fetch_values = true};
+    const auto add_deleted = [&](absl::string_view deleted, const Version& version) {
+      AddChange(position, deleted, Kind::kDelete, ReplacedVersion{version, Position()});
+      return true;
+    };
+    if (record.kind == Kind::kDeleteRange) {
+      const Span span{std::string(key), std::string(record.upper)};
+      return WalkLiveIn(versions_, span, before, add_deleted);
+    }
+    absl::Status failure;
+    const absl::Status status = WalkDeletedKeys(record, [&](absl::string_view deleted) {
+      failure = WalkLive(versions_, {deleted, {}}, before, add_deleted);
+      return failure.ok();
+    });
+    return failure.ok() ? status : failure;
+  }
+
+ private:
+  void AddChange(Position position, absl::string_view key, HistoryRecord::Kind kind,
+                 const std::optional<ReplacedVersion>& replaced) {
+    hasher_.Add(position.revision);
+    hasher_.Add(position.sub);
+    hasher_.Add(key);
+    hasher_.Add(static_cast<int64_t>(kind));
+    if (!replaced) return hasher_.Add(Version());
+    const Position gone = replaced->dead_since();
+    if (gone == Position()) return hasher_.Add(replaced->version);
+    // A tombstone, unless it is one that may be swept.
+    hasher_.Add(gone.revision > floor_ ? Version{.position = gone} : Version());
+  }
+
+  const Versions& versions_;
+  const Revision floor_;
+  Hasher& hasher_;
+  std::string value_;
+};
+
+absl::Status HashHistory(const Versions& versions, HashedRange range, Hasher& hasher) {
+  HistoryHasher history(versions, range.floor, hasher);
+  absl::Status failure;
+  const absl::Status status = versions.WalkHistory(
+      After(range.floor), After(range.revision),
+      [&](Position position, absl::string_view key, const HistoryRecord& record) {
+        failure = history.Add(position, key, record);
+        return failure.ok();
+      });
+  return failure.ok() ? status : failure;
+}
+
+}  // namespace
+
+absl::StatusOr<uint32_t> HashStore(const Versions& versions, HashedRange range) {
+  Hasher hasher;
+  hasher.Add(range.revision);
+  hasher.Add(range.floor);
+  absl::Status status = HashLive(versions, range.revision, hasher);
+  if (status.ok()) status = HashHistory(versions, range, hasher);
+  if (!status.ok()) return status;
+  return hasher.Finish();
+}
+
+}  // namespace synod::kv

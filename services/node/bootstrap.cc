@@ -1,0 +1,163 @@
+#include "services/node/bootstrap.h"
+
+#include <future>
+#include <set>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/time/clock.h"
+#include "services/node/data_dir.h"
+#include "services/node/identity.h"
+#include "services/node/membership.h"
+#include "services/peers/calls/join_call.h"
+#include "services/storage/env.h"
+#include "services/storage/log/identity.h"
+
+namespace synod::node {
+namespace {
+
+// Of one question to one member.
+constexpr absl::Duration kJoinCallTimeout = absl::Seconds(3);
+
+constexpr absl::Duration kJoinRetryDelay = absl::Milliseconds(200);
+constexpr absl::Duration kJoinTimeout = absl::Seconds(20);
+
+std::vector<std::string> LocalPeerUrls(const NodeOptions& options) {
+  for (const ClusterMember& member : options.initial_cluster) {
+    if (member.name == options.name) return SortedUrlStrings(member.peer_urls);
+  }
+  return {};
+}
+
+RunningCluster ToRunningCluster(const peers::JoinResult& result) {
+  RunningCluster running{result.cluster, result.member, result.configuration_version, {}};
+  for (const group::Member& member : result.members) {
+    std::vector<Url> urls = ParsePeerUrls(member.peer_urls);
+    if (member.id != result.member && !urls.empty()) running.peers[member.id] = std::move(urls);
+  }
+  running.cluster_uuid = result.cluster_uuid;
+  return running;
+}
+
+// What asking everybody once came to.
+struct DiscoveryRound {
+  std::optional<peers::JoinResult> best;
+  std::set<std::string> cluster_uuids;  // of the clusters that list this node
+  bool member_not_found = false;        // somebody answered that it knows no such member
+  absl::Status failure = absl::UnavailableError("--initial-cluster lists no other member");
+};
+
+DiscoveryRound QueryAllMembers(const NodeOptions& options, const JoinCallbacks& callbacks,
+                               const std::vector<std::string>& local_urls, ClusterUuid expected) {
+  // In parallel, so that a name that does not resolve holds up no other member.
+  std::vector<std::pair<const ClusterMember*, std::future<absl::StatusOr<peers::JoinResult>>>>
+      calls;
+  for (const ClusterMember& member : options.initial_cluster) {
+    if (member.name == options.name || callbacks.stop_requested()) continue;
+    calls.emplace_back(&member, std::async(std::launch::async, callbacks.request_join,
+                                           member.peer_urls.front(), local_urls));
+  }
+  DiscoveryRound round;
+  for (auto& [member, call] : calls) {
+    auto result = call.get();
+    const ClusterUuid uuid = result.ok() ? result->cluster_uuid : ClusterUuid();
+    if (uuid && expected && uuid != expected) {
+      result = absl::UnavailableError(absl::StrCat("it belongs to cluster ", uuid.ToString(),
+                                                   ", not to ", expected.ToString()));
+    }
+    if (result.ok()) {
+      if (uuid) round.cluster_uuids.insert(uuid.ToString());
+      if (!round.best || result->configuration_version > round.best->configuration_version) {
+        round.best = *std::move(result);
+      }
+    } else if (absl::IsNotFound(result.status())) {
+      round.member_not_found = true;
+    } else {
+      round.failure =
+          absl::Status(result.status().code(),
+                       absl::StrCat(member->name, " at ", member->peer_urls.front().ToString(),
+                                    ": ", result.status().message()));
+    }
+  }
+  return round;
+}
+
+}  // namespace
+
+JoinCallbacks NetworkJoinCallbacks(const Clock* clock, std::function<bool()> stop_requested,
+                                   std::shared_ptr<TlsContext> tls) {
+  return {[tls](const Url& url, const std::vector<std::string>& peer_urls) {
+            return peers::RequestJoin(url, tls.get(), peer_urls, kJoinCallTimeout);
+          },
+          [clock, until = clock->Monotonic() + kJoinTimeout] {
+            if (clock->Monotonic() >= until) return false;
+            absl::SleepFor(kJoinRetryDelay);
+            return true;
+          },
+          std::move(stop_requested)};
+}
+
+absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
+                                               const JoinCallbacks& callbacks,
+                                               ClusterUuid expected) {
+  const std::vector<std::string> local_urls = LocalPeerUrls(options);
+  if (options.initial_cluster.size() < 2) {
+    return absl::FailedPreconditionError(
+        "--initial-cluster lists no other member; add the members of the running cluster, or start "
+        "a new cluster with --initial-cluster-state=new");
+  }
+  while (true) {
+    DiscoveryRound round = QueryAllMembers(options, callbacks, local_urls, expected);
+    if (round.cluster_uuids.size() > 1) {
+      return absl::FailedPreconditionError(absl::StrCat(
+          "the members in --initial-cluster belong to different clusters (",
+          absl::StrJoin(round.cluster_uuids, ", "), "); list the members of only one"));
+    }
+    if (round.best) return ToRunningCluster(*round.best);
+    if (round.member_not_found) {
+      return absl::FailedPreconditionError(absl::StrCat(
+          "the cluster has no member with the peer URLs ", absl::StrJoin(local_urls, ","),
+          ": run `etcdctl member add ", options.name, " --peer-urls=",
+          absl::StrJoin(local_urls, ","), "` first, or correct --initial-cluster"));
+    }
+    if (absl::IsFailedPrecondition(round.failure)) return round.failure;
+    if (callbacks.stop_requested())
+      return absl::CancelledError("stop requested before any member responded");
+    if (!callbacks.wait_for_retry()) {
+      return absl::UnavailableError(absl::StrCat(
+          "no member in --initial-cluster responded; last error: ", round.failure.message(),
+          "; check the addresses and the network"));
+    }
+  }
+}
+
+absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCallbacks& callbacks) {
+  const std::string& token = options.initial_cluster_token;
+  const Identity derived = DeriveIdentity(options.name, options.initial_cluster, token);
+  const auto found =
+      storage::ReadIdentity(storage::Env::Posix(), absl::StrCat(options.data_dir, "/log"));
+  if (found.ok()) {
+    const Identity restored =
+        DeriveIdentity(options.name, options.initial_cluster, RestoredClusterToken(token));
+    if (found->node == derived.self && found->cluster == derived.cluster) {
+      return NodeIdentity{found->cluster, found->node, InitialConfiguration(derived), {}};
+    }
+    if (found->node == restored.self && IsRestoredClusterId(found->cluster, restored.cluster)) {
+      return NodeIdentity{found->cluster, found->node, InitialConfiguration(restored), {}, true};
+    }
+    if (options.join_existing) return NodeIdentity{found->cluster, found->node, {}, {}};
+  } else if (absl::IsNotFound(found.status()) && options.join_existing) {
+    // Nobody needs to be asked for that.
+    storage::Env* const env = storage::Env::Posix();
+    if (auto lost = CheckLogNotLost(env, options.data_dir); !lost.ok()) return lost;
+    auto running = DiscoverCluster(options, callbacks);
+    if (!running.ok()) return running.status();
+    return NodeIdentity{running->cluster, running->self, {}, *std::move(running)};
+  }
+  // A directory that is somebody else's, or damaged, is refused when it is opened, with the reason.
+  return NodeIdentity{derived.cluster, derived.self, InitialConfiguration(derived), {}};
+}
+
+}  // namespace synod::node

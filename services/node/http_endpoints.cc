@@ -1,0 +1,67 @@
+#include "services/node/http_endpoints.h"
+
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "common/base/steady_wait.h"
+#include "common/etcd/etcd_version.h"
+#include "common/http/server/health_endpoint.h"
+#include "common/metrics/metrics_endpoint.h"
+#include "services/api/status/view_service.h"
+
+namespace synod::node {
+namespace {
+
+constexpr absl::Duration kReadTimeout = absl::Seconds(1);
+
+// Why a linearizable read is not possible; empty when it is.
+std::string ReadFailureReason(Node& node) {
+  if (!node.Status().leader) return "NO LEADER";
+  // Shared, because the answer may come after we have stopped waiting.
+  struct PendingRead {
+    Event done;
+    group::Failure failure = group::Failure::kNone;
+  };
+  const auto pending = std::make_shared<PendingRead>();
+  node.AwaitReadable(node.Now() + kReadTimeout, [pending](group::Failure failure) {
+    pending->failure = failure;
+    pending->done.Notify();
+  });
+  // The node keeps the deadline itself; the margin is for its clock's tick.
+  if (!pending->done.WaitWithTimeout(2 * kReadTimeout)) return "NOT RESPONDING";
+  return pending->failure == group::Failure::kNone ? "" : "LINEARIZABLE READ FAILED";
+}
+
+HttpResponse Health(Node& node, const HttpQuery& query) {
+  const std::vector<std::string> alarms = api::ActiveAlarms(*node.View());
+  return MakeHealthResponse(query, alarms, [&](bool serializable) {
+    return serializable ? "" : ReadFailureReason(node);
+  });
+}
+
+HttpResponse Live(Node& node) {
+  node.View();
+  return {.body = "ok\n"};
+}
+
+HttpResponse Ready(Node& node) {
+  const std::string reason = ReadFailureReason(node);
+  if (reason.empty()) return {.body = "ok\n"};
+  return {.status = 503, .body = absl::StrCat("[-]linearizable_read: ", reason, "\n")};
+}
+
+}  // namespace
+
+std::map<std::string, HttpHandler> NodeEndpoints(Node* node) {
+  return {
+      {"/metrics", [node](const HttpQuery&) { return MakeMetricsResponse(node->metrics()); }},
+      {"/health", [node](const HttpQuery& query) { return Health(*node, query); }},
+      {"/livez", [node](const HttpQuery&) { return Live(*node); }},
+      {"/readyz", [node](const HttpQuery&) { return Ready(*node); }},
+      {"/version", [](const HttpQuery&) { return MakeVersionResponse(); }},
+  };
+}
+
+}  // namespace synod::node

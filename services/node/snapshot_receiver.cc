@@ -1,0 +1,167 @@
+#include "services/node/snapshot_receiver.h"
+
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
+#include "services/node/data_dir.h"
+
+namespace synod::node {
+namespace {
+
+// Broken connections and files that arrived damaged are tried again so often before the replica
+// asks somebody else.
+constexpr int kMaxDownloadAttempts = 5;
+
+// Nothing has come for so long: the sender makes its copy for nobody. It may be fetched later: a
+// large one takes its time, and is kept.
+constexpr absl::Duration kDownloadStallTimeout = absl::Seconds(30);
+
+// Reads of the old state end within this, or the node has other troubles.
+constexpr absl::Duration kReaderDrainTimeout = absl::Seconds(60);
+constexpr absl::Duration kReaderPollInterval = absl::Milliseconds(5);
+
+}  // namespace
+
+absl::StatusOr<Slot> SnapshotReceiver::Fetch(peers::Callee sender, Slot at_least) {
+  if (cancelled()) return absl::CancelledError("the node is shutting down");
+  if (auto status = Download(sender, at_least); !status.ok()) return status;
+  return Install();
+}
+
+absl::Status SnapshotReceiver::Download(peers::Callee sender, Slot at_least) {
+  const auto& incoming = deps_.directories->incoming();
+  // What an earlier try left may not be far enough any more.
+  if (incoming && incoming->descriptor.slot < at_least) {
+    if (auto status = deps_.directories->Discard(); !status.ok()) return status;
+  }
+  // Kept from try to try: it knows what it has without reading it again.
+  std::unique_ptr<storage::SnapshotDownload> download;
+  absl::Status status;
+  for (int i = 0; i < kMaxDownloadAttempts; ++i) {
+    if (incoming && incoming->complete) return absl::OkStatus();
+    status = DownloadRemaining(sender, at_least, download);
+    if (absl::IsNotFound(status)) {
+      download.reset();
+      if (auto discarded = deps_.directories->Discard(); !discarded.ok()) return discarded;
+    } else if (!absl::IsUnavailable(status) && !absl::IsDataLoss(status) && !status.ok()) {
+      return status;
+    }
+  }
+  return status;
+}
+
+absl::Status SnapshotReceiver::DownloadRemaining(
+    peers::Callee sender, Slot at_least, std::unique_ptr<storage::SnapshotDownload>& download) {
+  peers::SnapshotRequest request{at_least, {}};
+  const auto& incoming = deps_.directories->incoming();
+  const auto start = [&](const storage::SnapshotDescriptor& descriptor) -> absl::Status {
+    auto started = storage::SnapshotDownload::Start(storage::Env::Posix(), deps_.directories,
+                                                    descriptor, [this] { return cancelled(); });
+    if (!started.ok()) return started.status();
+    download = *std::move(started);
+    return absl::OkStatus();
+  };
+  if (incoming) {
+    const storage::SnapshotDescriptor descriptor = incoming->descriptor;
+    if (download == nullptr) {
+      if (auto status = start(descriptor); !status.ok()) return status;
+    }
+    if (const auto next = download->next()) {
+      request.from = {descriptor.id(), static_cast<uint32_t>(next->file), next->offset};
+    } else {
+      return download->Finish();
+    }
+  }
+  uint64_t id = request.from.snapshot;
+  peers::SnapshotSink sink;
+  sink.begin = [&](absl::string_view bytes) -> absl::Status {
+    auto descriptor = storage::SnapshotDescriptor::Parse(bytes);
+    if (!descriptor.ok()) return descriptor.status();
+    if (descriptor->cluster != cluster_ || descriptor->slot < at_least ||
+        (id != 0 && id != descriptor->id())) {
+      return absl::InvalidArgumentError("received snapshot does not match the request");
+    }
+    id = descriptor->id();
+    deps_.log->Info("fetching a snapshot")
+        .With("from", HexId(sender.member))
+        .With("slot", descriptor->slot)
+        .With("bytes", descriptor->TotalBytes());
+    const absl::Status status = download == nullptr ? start(*descriptor) : absl::OkStatus();
+    RecordProgress();
+    return status;
+  };
+  sink.write = [&](uint32_t file, uint64_t offset, absl::string_view data) -> absl::Status {
+    const absl::Status status = download->Write(id, {file, offset}, data);
+    RecordProgress();
+    return status;
+  };
+  if (auto status = Call(sender, request, sink); !status.ok()) return status;
+  if (download == nullptr || download->next()) {
+    return absl::UnavailableError("snapshot stream ended prematurely");
+  }
+  return download->Finish();
+}
+
+absl::Status SnapshotReceiver::Call(peers::Callee sender, const peers::SnapshotRequest& request,
+                                    const peers::SnapshotSink& sink) {
+  RecordProgress();
+  bool stalled = false;
+  const absl::Status status = peers::FetchSnapshot(sender, request, sink, [&] {
+    stalled = deps_.clock->Monotonic() - last_progress_ >= kDownloadStallTimeout;
+    return stalled || cancelled();
+  });
+  if (!stalled) return status;
+  return absl::DeadlineExceededError(
+      absl::StrCat("no snapshot data received for ", absl::FormatDuration(kDownloadStallTimeout)));
+}
+
+absl::StatusOr<Slot> SnapshotReceiver::Install() {
+  storage::StateDirectories& directories = *deps_.directories;
+  const Slot slot = directories.incoming()->descriptor.slot;
+  const std::weak_ptr<group::State> old = deps_.state->Get();
+  absl::Status status = ReplaceState(slot);
+  if (!status.ok()) {
+    // When the node stops its next start goes on with what is there.
+    if (!absl::IsCancelled(status)) directories.Discard().IgnoreError();
+    return status;
+  }
+  // From here on the node serves the new state: there is no way back.
+  const absl::Duration deadline = deps_.clock->Monotonic() + kReaderDrainTimeout;
+  while (!old.expired() && deps_.clock->Monotonic() < deadline) absl::SleepFor(kReaderPollInterval);
+  if (status = directories.Install(); !status.ok()) {
+    fatal_("installing a snapshot", status);
+    return status;
+  }
+  deps_.log->Info("snapshot installed").With("slot", slot);
+  return slot;
+}
+
+absl::Status SnapshotReceiver::ReplaceState(Slot slot) {
+  // What the giver's disk has spoilt has the checksum of the spoilt file.
+  auto state = OpenVerifiedState(deps_.directories->incoming_dir(), [this] { return cancelled(); });
+  if (!state.ok()) return state.status();
+  if (const Slot applied = (*state)->machine->applied(); applied != slot) {
+    return absl::DataLossError(absl::StrCat("snapshot slot mismatch: the descriptor has slot ",
+                                            slot.value(), ", the state has slot ",
+                                            applied.value()));
+  }
+  const Slot applied = deps_.applier->Pause();
+  absl::Status status =
+      applied < slot
+          ? ReplaceWhilePaused(*std::move(state))
+          : absl::FailedPreconditionError("the state has caught up without the snapshot");
+  if (!status.ok()) deps_.applier->Resume();
+  return status;
+}
+
+// Truncates the log once nothing else can fail: a log that was truncated above a state that stays
+// has forgotten what the state may yet lose.
+absl::Status SnapshotReceiver::ReplaceWhilePaused(std::shared_ptr<group::State> state) {
+  const auto members = paxos::ConfigurationHistory::Parse(state->machine->configurations());
+  if (!members.ok()) return members.status();
+  if (auto status = truncate_log_(state->machine->applied()); !status.ok()) return status;
+  return deps_.applier->Replace(std::move(state));
+}
+
+}  // namespace synod::node

@@ -1,0 +1,89 @@
+#include "services/node/status_cache.h"
+
+#include <algorithm>
+
+namespace synod::node {
+
+void StatusCache::Publish(const paxos::ReplicaStatus& status, absl::Duration last_contact) {
+  bool changed = false;
+  {
+    absl::MutexLock lock(&mutex_);
+    changed = status.leader_ballot != status_.leader_ballot ||
+              status.leader_serving != status_.leader_serving;
+    status_ = status;
+    last_contact_ = last_contact;
+  }
+  ballot_round_.store(status.promised.round, std::memory_order_relaxed);
+  if (changed) changed_.Call();
+}
+
+void StatusCache::SetMembers(uint64_t configuration_version, std::vector<group::Member> members) {
+  {
+    absl::MutexLock lock(&mutex_);
+    fixed_.configuration_version = configuration_version;
+    fixed_.members = std::move(members);
+  }
+  changed_.Call();
+}
+
+void StatusCache::SetIntroduction(NodeId node, peers::PeerIntroduction introduction) {
+  {
+    absl::MutexLock lock(&mutex_);
+    peers::PeerIntroduction& known = introductions_[node];
+    if (known.name == introduction.name && known.client_urls == introduction.client_urls) return;
+    known = std::move(introduction);
+  }
+  changed_.Call();
+}
+
+void StatusCache::PublishProgress(std::vector<paxos::MemberProgress> progress) {
+  absl::MutexLock lock(&mutex_);
+  progress_ = std::move(progress);
+}
+
+void StatusCache::SetLink(NodeId peer, bool up, absl::Duration now) {
+  absl::MutexLock lock(&mutex_);
+  if (up) {
+    links_.emplace(peer, now);
+  } else {
+    links_.erase(peer);
+  }
+}
+
+std::map<NodeId, absl::Duration> StatusCache::links() const {
+  absl::MutexLock lock(&mutex_);
+  return links_;
+}
+
+std::vector<paxos::MemberProgress> StatusCache::progress() const {
+  absl::MutexLock lock(&mutex_);
+  return progress_;
+}
+
+std::map<NodeId, std::string> StatusCache::names() const {
+  absl::MutexLock lock(&mutex_);
+  std::map<NodeId, std::string> names;
+  for (const auto& [node, introduction] : introductions_) names[node] = introduction.name;
+  return names;
+}
+
+api::NodeStatus StatusCache::Read(absl::Duration now) const {
+  absl::MutexLock lock(&mutex_);
+  api::NodeStatus status = fixed_;
+  for (group::Member& member : status.members) {
+    const auto introduction = introductions_.find(member.id);
+    if (introduction == introductions_.end()) continue;
+    if (member.name.empty()) member.name = introduction->second.name;
+    member.client_urls = introduction->second.client_urls;
+  }
+  status.leader = status_.leader;
+  const paxos::Ballot& ballot = status_.leader_ballot ? status_.leader_ballot : status_.promised;
+  status.ballot_round = ballot.round;
+  status.ballot_node = ballot.node;
+  status.leading = status_.leader_serving;
+  status.chosen = status_.chosen_through;
+  status.quorum_contact_age = std::max(absl::ZeroDuration(), now - last_contact_);
+  return status;
+}
+
+}  // namespace synod::node

@@ -1,0 +1,51 @@
+#include "services/peers/calls/lease_link.h"
+
+#include <utility>
+#include <vector>
+
+#include "services/peers/calls/peer_calls.h"
+
+namespace synod::peers {
+namespace {
+
+constexpr size_t kMaxQueuedQueries = 16 * kMaxLeaseQueries;
+
+}  // namespace
+
+void LeaseLink::Query(NodeId leader, const group::LeaseQuery& query, Done done) {
+  {
+    absl::MutexLock lock(&mutex_);
+    leader_ = leader;
+    if (queue_.size() < kMaxQueuedQueries) {
+      queue_.push_back({query, std::move(done)});
+      if (!std::exchange(sending_, true)) thread_.Post([this] { SendBatches(); });
+      return;
+    }
+  }
+  done(group::LeaseResult());
+}
+
+void LeaseLink::SendBatches() {
+  while (true) {
+    NodeId leader;
+    std::vector<group::LeaseQuery> queries;
+    std::vector<Done> callbacks;
+    {
+      absl::MutexLock lock(&mutex_);
+      sending_ = !queue_.empty();
+      if (!sending_) return;
+      leader = leader_;
+      for (; !queue_.empty() && queries.size() < kMaxLeaseQueries; queue_.pop_front()) {
+        queries.push_back(queue_.front().query);
+        callbacks.push_back(std::move(queue_.front().done));
+      }
+    }
+    const auto results =
+        QueryLeases({transport_, leader}, queries, timeout_, [this] { return stopping_.load(); });
+    for (size_t i = 0; i < callbacks.size(); ++i) {
+      callbacks[i](results.ok() ? (*results)[i] : group::LeaseResult());
+    }
+  }
+}
+
+}  // namespace synod::peers

@@ -1,0 +1,58 @@
+// Forwards this node's keep-alives and time-to-live requests to the leader. Requests that arrive
+// during one call are batched into the next, so ten thousand renewals cost few calls.
+//
+// Thread-safety: all methods from any thread.
+#ifndef SYNOD_SERVICES_PEERS_CALLS_LEASE_LINK_H_
+#define SYNOD_SERVICES_PEERS_CALLS_LEASE_LINK_H_
+
+#include <atomic>
+#include <deque>
+#include <functional>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "common/base/ids.h"
+#include "common/base/work_pool.h"
+#include "services/group/leader/lease_query.h"
+#include "services/peers/peer_transport.h"
+
+namespace synod::peers {
+
+class LeaseLink {
+ public:
+  // Runs once and must not block. It runs on the link's own thread, so that responding to clients
+  // does not delay Paxos messages, or within Ask when the queue is full.
+  using Done = std::function<void(group::LeaseResult)>;
+
+  // `transport` must outlive the link. `timeout` applies to each call.
+  LeaseLink(PeerTransport* transport, absl::Duration timeout)
+      : transport_(transport), timeout_(timeout) {}
+  // Completes the pending requests with kAskAgain. Ask must not be called any more.
+  ~LeaseLink() { stopping_.store(true); }
+
+  // Sends the request to `leader`. The result is also kAskAgain if the call fails.
+  void Query(NodeId leader, const group::LeaseQuery& query, Done done);
+
+ private:
+  struct Pending {
+    group::LeaseQuery query;
+    Done done;
+  };
+
+  // Runs on the thread until the queue is empty.
+  void SendBatches();
+
+  PeerTransport* const transport_;
+  const absl::Duration timeout_;
+  std::atomic<bool> stopping_{false};
+  absl::Mutex mutex_;
+  NodeId leader_ ABSL_GUARDED_BY(mutex_);  // the callee of the next batch
+  std::deque<Pending> queue_ ABSL_GUARDED_BY(mutex_);
+  bool sending_ ABSL_GUARDED_BY(mutex_) = false;
+  WorkPool thread_{/*threads=*/1, /*max_work=*/2};
+};
+
+}  // namespace synod::peers
+
+#endif  // SYNOD_SERVICES_PEERS_CALLS_LEASE_LINK_H_

@@ -1,0 +1,164 @@
+#include "services/peers/calls/peer_calls.h"
+
+#include <algorithm>
+#include <deque>
+#include <memory>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "common/base/clock.h"
+#include "common/base/steady_wait.h"
+#include "services/peers/codec/member_codec.h"
+#include "synod/paxos/v1/peer.pb.h"
+
+namespace synod::peers {
+namespace {
+
+constexpr absl::Duration kCancellationPollInterval = absl::Milliseconds(20);
+
+// Chunks of at most 1 MiB that the receiver of a snapshot requests in advance.
+constexpr size_t kSnapshotWindow = 4;
+
+// A call in progress. Destroying it cancels the call.
+class PendingCall {
+ public:
+  PendingCall(Callee callee, paxos::v1::Request request)
+      : callee_(callee),
+        id_(callee.transport->Call(callee.member, std::move(request),
+                                   [state = state_](auto result) {
+                                     state->result = std::move(result);
+                                     state->done.Notify();
+                                   })) {}
+  PendingCall(const PendingCall&) = delete;
+  PendingCall& operator=(const PendingCall&) = delete;
+  ~PendingCall() {
+    if (!state_->done.HasBeenNotified()) callee_.transport->CancelCall(callee_.member, id_);
+  }
+
+  // Waits for the response, which must have a body of the `expected` kind. Call at most once.
+  absl::StatusOr<paxos::v1::Response> Wait(paxos::v1::Response::BodyCase expected,
+                                           absl::Duration timeout, kv::IsCancelled is_cancelled) {
+    const SystemClock clock;
+    const absl::Duration deadline = clock.Monotonic() + timeout;
+    do {
+      if (is_cancelled()) return absl::CancelledError("the call was cancelled");
+      if (clock.Monotonic() >= deadline) {
+        return absl::DeadlineExceededError(
+            absl::StrCat("no response within ", absl::FormatDuration(timeout)));
+      }
+    } while (!state_->done.WaitWithTimeout(
+        std::min(kCancellationPollInterval, deadline - clock.Monotonic())));
+    if (state_->result.ok() && state_->result->body_case() != expected) {
+      return absl::InternalError("the response does not match the request");
+    }
+    return std::move(state_->result);
+  }
+
+ private:
+  struct State {
+    absl::StatusOr<paxos::v1::Response> result;
+    Event done;
+  };
+
+  const std::shared_ptr<State> state_ = std::make_shared<State>();
+  const Callee callee_;
+  const uint64_t id_;
+};
+
+paxos::v1::Request RequestWithTimeout(absl::Duration timeout) {
+  paxos::v1::Request request;
+  request.set_timeout_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(timeout)));
+  return request;
+}
+
+absl::Status ReceiveSnapshot(Callee sender, const SnapshotRequest& request,
+                             const SnapshotSink& sink, kv::IsCancelled is_cancelled) {
+  paxos::v1::Request open;
+  open.mutable_open_snapshot()->set_at_least(request.at_least.value());
+  open.mutable_open_snapshot()->set_snapshot(request.from.snapshot);
+  open.mutable_open_snapshot()->set_file(request.from.file);
+  open.mutable_open_snapshot()->set_offset(request.from.offset);
+  const auto opened =
+      PendingCall(sender, std::move(open))
+          .Wait(paxos::v1::Response::kSnapshotDescriptor, absl::InfiniteDuration(), is_cancelled);
+  if (!opened.ok()) return opened.status();
+  if (absl::Status status = sink.begin(opened->snapshot_descriptor()); !status.ok()) return status;
+
+  paxos::v1::Request read;
+  read.mutable_read_snapshot();
+  for (std::deque<PendingCall> window;; window.pop_front()) {
+    while (window.size() < kSnapshotWindow) window.emplace_back(sender, read);
+    const auto response = window.front().Wait(paxos::v1::Response::kSnapshotChunk,
+                                              absl::InfiniteDuration(), is_cancelled);
+    if (!response.ok()) return response.status();
+    const paxos::v1::SnapshotChunk& chunk = response->snapshot_chunk();
+    if (chunk.data().empty()) return absl::OkStatus();
+    if (absl::Status status = sink.write(chunk.file(), chunk.offset(), chunk.data());
+        !status.ok()) {
+      return status;
+    }
+  }
+}
+
+}  // namespace
+
+absl::StatusOr<group::MemberOutcome> ForwardMemberChange(Callee leader,
+                                                         const group::MemberChange& change,
+                                                         absl::Duration timeout,
+                                                         kv::IsCancelled is_cancelled) {
+  paxos::v1::Request request = RequestWithTimeout(timeout);
+  EncodeMemberChange(change, *request.mutable_change_members());
+  const auto response = PendingCall(leader, std::move(request))
+                            .Wait(paxos::v1::Response::kChangeMembers, timeout, is_cancelled);
+  if (!response.ok()) return response.status();
+  return DecodeMemberOutcome(response->change_members());
+}
+
+absl::StatusOr<std::vector<group::LeaseResult>> QueryLeases(
+    Callee leader, const std::vector<group::LeaseQuery>& queries, absl::Duration timeout,
+    kv::IsCancelled is_cancelled) {
+  paxos::v1::Request request = RequestWithTimeout(timeout);
+  for (const group::LeaseQuery& query : queries) {
+    paxos::v1::LeaseQuery& out = *request.mutable_leases()->add_queries();
+    out.set_id(static_cast<uint64_t>(query.id));
+    out.set_renew(query.renew);
+    out.set_grant(query.grant);
+  }
+  const auto response = PendingCall(leader, std::move(request))
+                            .Wait(paxos::v1::Response::kLeases, timeout, is_cancelled);
+  if (!response.ok()) return response.status();
+  std::vector<group::LeaseResult> results;
+  for (const paxos::v1::LeaseResult& in : response->leases().results()) {
+    if (in.kind() > static_cast<uint32_t>(group::LeaseResult::Kind::kSeconds)) break;
+    results.push_back(
+        {static_cast<group::LeaseResult::Kind>(in.kind()), static_cast<int64_t>(in.seconds())});
+  }
+  if (results.size() != queries.size()) {
+    return absl::InternalError("the response does not have a valid result for each lease");
+  }
+  return results;
+}
+
+absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
+                                           absl::Duration timeout, kv::IsCancelled is_cancelled) {
+  paxos::v1::Request request = RequestWithTimeout(timeout);
+  request.mutable_hash_store()->set_revision(revision);
+  request.mutable_hash_store()->set_form(kv::kHashVersion);
+  const auto response = PendingCall(callee, std::move(request))
+                            .Wait(paxos::v1::Response::kHashStore, timeout, is_cancelled);
+  if (!response.ok()) return response.status();
+  const paxos::v1::HashStoreResponse& hash = response->hash_store();
+  return kv::HashResponse{hash.hash(), hash.compact_revision(), revision};
+}
+
+absl::Status FetchSnapshot(Callee sender, const SnapshotRequest& request, const SnapshotSink& sink,
+                           kv::IsCancelled is_cancelled) {
+  const absl::Status status = ReceiveSnapshot(sender, request, sink, is_cancelled);
+  // The sender executes this request even when it is cancelled, so there is no need to wait.
+  paxos::v1::Request close;
+  close.mutable_close_snapshot();
+  const PendingCall closing(sender, std::move(close));
+  return status;
+}
+
+}  // namespace synod::peers

@@ -1,0 +1,30 @@
+// Member changes to and from their wire form between nodes (synod/paxos/v1/peer.proto).
+//
+// Thread-safety: pure functions.
+#ifndef SYNOD_SERVICES_PEERS_CODEC_MEMBER_CODEC_H_
+#define SYNOD_SERVICES_PEERS_CODEC_MEMBER_CODEC_H_
+
+#include "absl/status/statusor.h"
+#include "services/group/requests/member_change.h"
+#include "synod/cluster/v1/cluster.pb.h"
+#include "synod/paxos/v1/peer.pb.h"
+
+namespace synod::peers {
+
+void EncodeMember(const group::Member& member, cluster::v1::Member& out);
+group::Member DecodeMember(const cluster::v1::Member& in);
+
+void EncodeMemberChange(const group::MemberChange& change, paxos::v1::ChangeMembersRequest& out);
+
+// InvalidArgument when it asks for nothing this release knows, or has invalid peer URLs.
+absl::StatusOr<group::MemberChange> DecodeMemberChange(const paxos::v1::ChangeMembersRequest& in);
+
+void EncodeMemberOutcome(const group::MemberOutcome& outcome,
+                         paxos::v1::ChangeMembersResponse& out);
+
+// What this release does not know is a failure with an unknown outcome.
+group::MemberOutcome DecodeMemberOutcome(const paxos::v1::ChangeMembersResponse& in);
+
+}  // namespace synod::peers
+
+#endif  // SYNOD_SERVICES_PEERS_CODEC_MEMBER_CODEC_H_

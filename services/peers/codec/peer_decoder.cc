@@ -1,0 +1,226 @@
+// Paxos messages from the wire: everything is checked, nothing trusted.
+#include <cstdint>
+#include <utility>
+
+#include "absl/status/status.h"
+#include "absl/strings/str_cat.h"
+#include "services/peers/codec/peer_codec.h"
+
+namespace synod::peers {
+namespace {
+
+namespace wire = paxos::v1;
+using paxos::Ballot;
+using paxos::Value;
+
+// Leaves room to add to any number without overflow.
+constexpr uint64_t kLimit = uint64_t{1} << 62;
+
+// Reads fields one by one; the first bad one is remembered and fails the whole.
+class Decoder {
+ public:
+  absl::Status status;
+
+  Ballot RequiredBallot(const wire::Ballot& in, const char* field) {
+    const Ballot ballot{in.round(), NodeId(in.node())};
+    if (!ballot || !ballot.node || in.round() >= kLimit) Fail(field, "is not a valid ballot");
+    return ballot;
+  }
+  Ballot OptionalBallot(const wire::Ballot& in, const char* field) {
+    return in.round() == 0 && in.node() == 0 ? Ballot() : RequiredBallot(in, field);
+  }
+  Slot RequiredSlot(uint64_t in, const char* field) {
+    if (in == 0) Fail(field, "is zero");
+    return OptionalSlot(in, field);
+  }
+  // A slot above `last`, which becomes it.
+  Slot NextSlot(uint64_t in, const char* field, Slot& last) {
+    const Slot slot = RequiredSlot(in, field);
+    Require(slot > last, field, "is out of order");
+    return last = slot;
+  }
+  Slot OptionalSlot(uint64_t in, const char* field) {
+    if (in >= kLimit) Fail(field, "is out of range");
+    return Slot(in);
+  }
+  Value TakeValue(std::string* in, const char* field) {
+    absl::StatusOr<Value> value = Value::Parse(std::move(*in));
+    if (value.ok()) return *std::move(value);
+    Fail(field, value.status().message());
+    return Value();
+  }
+  void Require(bool condition, const char* field, absl::string_view problem) {
+    if (!condition) Fail(field, problem);
+  }
+
+  paxos::MessageBody Body(wire::Message& in);
+
+ private:
+  void Fail(const char* field, absl::string_view problem) {
+    if (!status.ok()) return;
+    status = absl::InvalidArgumentError(absl::StrCat("peer message: ", field, " ", problem));
+  }
+
+  paxos::Promise Promise(wire::Promise& in);
+  paxos::Forward Forward(wire::Forward& in);
+  paxos::Learned Learned(wire::Learned& in);
+  paxos::Heartbeat Heartbeat(const wire::Heartbeat& in);
+  paxos::HeartbeatReply HeartbeatReply(const wire::HeartbeatReply& in);
+};
+
+paxos::Promise Decoder::Promise(wire::Promise& in) {
+  paxos::Promise out{RequiredBallot(in.ballot(), "promise.ballot"),
+                     OptionalSlot(in.chosen_through(), "promise.chosen_through"),
+                     {},
+                     OptionalSlot(in.reported_above(), "promise.reported_above"),
+                     {},
+                     OptionalBallot(in.lost_through(), "promise.lost_through")};
+  Require(out.reported_above >= out.chosen_through, "promise.reported_above",
+          "is below the watermark");
+  out.accepted.reserve(static_cast<size_t>(in.accepted_size()));
+  Slot last_accepted = out.reported_above;
+  for (wire::AcceptedValue& element : *in.mutable_accepted()) {
+    const Slot slot = NextSlot(element.slot(), "promise.accepted.slot", last_accepted);
+    out.accepted.push_back({slot, RequiredBallot(element.ballot(), "promise.accepted.ballot"),
+                            TakeValue(element.mutable_value(), "promise.accepted.value")});
+  }
+  Slot last_withheld = out.reported_above;
+  for (const wire::WithheldVotes& element : in.withheld()) {
+    const Slot first = NextSlot(element.first(), "promise.withheld.first", last_withheld);
+    Require(element.last() >= element.first(), "promise.withheld.last", "is out of order");
+    last_withheld = OptionalSlot(element.last(), "promise.withheld.last");
+    const Ballot bound = element.has_bound()
+                             ? RequiredBallot(element.bound(), "promise.withheld.bound")
+                             : Ballot::Max();
+    out.withheld.push_back({first, last_withheld, bound});
+  }
+  return out;
+}
+
+paxos::Forward Decoder::Forward(wire::Forward& in) {
+  paxos::Forward out{RequiredBallot(in.ballot(), "forward.ballot"), in.boot_id(), in.number(), {}};
+  Require(in.number() != 0, "forward.number", "is zero");
+  Require(in.commands_size() != 0, "forward.commands", "is empty");
+  out.commands.reserve(static_cast<size_t>(in.commands_size()));
+  for (wire::Command& command : *in.mutable_commands()) {
+    Require(command.origin() != 0, "forward.commands.origin", "is zero");
+    out.commands.push_back({{NodeId(command.origin()), command.sequence()},
+                            std::move(*command.mutable_payload()),
+                            command.configuration() ? paxos::CommandKind::kConfiguration
+                                                    : paxos::CommandKind::kRequest});
+  }
+  return out;
+}
+
+paxos::Learned Decoder::Learned(wire::Learned& in) {
+  paxos::Learned out{{}, OptionalSlot(in.chosen_through(), "learned.chosen_through")};
+  out.values.reserve(static_cast<size_t>(in.values_size()));
+  for (wire::ChosenValue& element : *in.mutable_values()) {
+    const Slot slot = RequiredSlot(element.slot(), "learned.values.slot");
+    Require(out.values.empty() || slot == out.values.back().slot.next(), "learned.values.slot",
+            "is not contiguous");
+    out.values.push_back({slot, TakeValue(element.mutable_value(), "learned.values.value")});
+  }
+  return out;
+}
+
+paxos::Heartbeat Decoder::Heartbeat(const wire::Heartbeat& in) {
+  return {RequiredBallot(in.ballot(), "heartbeat.ballot"),
+          OptionalSlot(in.chosen_through(), "heartbeat.chosen_through"),
+          in.read_round(),
+          OptionalSlot(in.truncated_through(), "heartbeat.truncated_through"),
+          in.serves(),
+          OptionalSlot(in.sealed(), "heartbeat.sealed"),
+          in.transferring()};
+}
+
+paxos::HeartbeatReply Decoder::HeartbeatReply(const wire::HeartbeatReply& in) {
+  return {RequiredBallot(in.ballot(), "heartbeat_reply.ballot"),
+          in.read_round(),
+          OptionalSlot(in.chosen_through(), "heartbeat_reply.chosen_through"),
+          OptionalSlot(in.durable_applied(), "heartbeat_reply.durable_applied"),
+          in.incarnation(),
+          OptionalSlot(in.durable_chosen(), "heartbeat_reply.durable_chosen"),
+          OptionalBallot(in.lost_through(), "heartbeat_reply.lost_through"),
+          in.holds_commands()};
+}
+
+paxos::MessageBody Decoder::Body(wire::Message& in) {
+  switch (in.body_case()) {
+    case wire::Message::kPreVote:
+      return paxos::PreVote{
+          RequiredBallot(in.pre_vote().ballot(), "pre_vote.ballot"),
+          OptionalSlot(in.pre_vote().chosen_through(), "pre_vote.chosen_through")};
+    case wire::Message::kPreVoteReply: {
+      const auto& body = in.pre_vote_reply();
+      return paxos::PreVoteReply{
+          RequiredBallot(body.ballot(), "pre_vote_reply.ballot"), body.granted(),
+          OptionalBallot(body.promised(), "pre_vote_reply.promised"),
+          OptionalSlot(body.chosen_through(), "pre_vote_reply.chosen_through")};
+    }
+    case wire::Message::kPrepare:
+      return paxos::Prepare{RequiredBallot(in.prepare().ballot(), "prepare.ballot"),
+                            OptionalSlot(in.prepare().chosen_through(), "prepare.chosen_through")};
+    case wire::Message::kPromise:
+      return Promise(*in.mutable_promise());
+    case wire::Message::kReject:
+      return paxos::Reject{RequiredBallot(in.reject().ballot(), "reject.ballot"),
+                           RequiredBallot(in.reject().promised(), "reject.promised")};
+    case wire::Message::kAccept: {
+      auto& body = *in.mutable_accept();
+      return paxos::Accept{RequiredBallot(body.ballot(), "accept.ballot"),
+                           RequiredSlot(body.slot(), "accept.slot"),
+                           TakeValue(body.mutable_value(), "accept.value"),
+                           OptionalSlot(body.chosen_through(), "accept.chosen_through")};
+    }
+    case wire::Message::kAccepted:
+      return paxos::Accepted{RequiredBallot(in.accepted().ballot(), "accepted.ballot"),
+                             RequiredSlot(in.accepted().slot(), "accepted.slot")};
+    case wire::Message::kHeartbeat:
+      return Heartbeat(in.heartbeat());
+    case wire::Message::kHeartbeatReply:
+      return HeartbeatReply(in.heartbeat_reply());
+    case wire::Message::kReadRequest:
+      return paxos::ReadRequest{RequiredBallot(in.read_request().ballot(), "read_request.ballot"),
+                                in.read_request().read_id(), in.read_request().confirms_leader()};
+    case wire::Message::kReadReply:
+      return paxos::ReadReply{in.read_reply().read_id(),
+                              OptionalSlot(in.read_reply().slot(), "read_reply.slot")};
+    case wire::Message::kForward:
+      return Forward(*in.mutable_forward());
+    case wire::Message::kRejection:
+      return paxos::Rejection{
+          {in.rejection().sequences().begin(), in.rejection().sequences().end()}};
+    case wire::Message::kLearnRequest:
+      return paxos::LearnRequest{
+          OptionalSlot(in.learn_request().first_slot(), "learn_request.first_slot")};
+    case wire::Message::kLearned:
+      return Learned(*in.mutable_learned());
+    case wire::Message::kSnapshotOffer:
+      return paxos::SnapshotOffer{RequiredSlot(in.snapshot_offer().slot(), "snapshot_offer.slot")};
+    case wire::Message::kTakeOver:
+      return paxos::TakeOver{RequiredBallot(in.take_over().ballot(), "take_over.ballot")};
+    case wire::Message::kGreeting: {
+      const auto& body = in.greeting();
+      Require(body.incarnation() != 0, "greeting.incarnation", "is zero");
+      return paxos::Greeting{body.incarnation(), body.may_vote(), body.your_incarnation(),
+                             body.response_wanted()};
+    }
+    case wire::Message::BODY_NOT_SET:
+      break;
+  }
+  Fail("body", "is missing or of an unknown kind");
+  return paxos::PreVote();
+}
+
+}  // namespace
+
+absl::StatusOr<paxos::Message> DecodeMessage(paxos::v1::Message& in, NodeId from, NodeId to) {
+  Decoder decoder;
+  decoder.Require(in.group() != 0, "group", "is zero");
+  paxos::Message message{GroupId(in.group()), from, to, decoder.Body(in)};
+  if (!decoder.status.ok()) return decoder.status;
+  return message;
+}
+
+}  // namespace synod::peers

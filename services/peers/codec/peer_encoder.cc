@@ -1,0 +1,165 @@
+// Paxos messages to the wire.
+#include <variant>
+
+#include "services/peers/codec/peer_codec.h"
+
+namespace synod::peers {
+namespace {
+
+namespace wire = paxos::v1;
+using paxos::Ballot;
+using paxos::Value;
+
+void Put(Ballot ballot, wire::Ballot* out) {
+  out->set_round(ballot.round);
+  out->set_node(ballot.node.value());
+}
+
+void Put(const Value& value, std::string* out) {
+  out->assign(value.bytes().data(), value.bytes().size());
+}
+
+class Encoder {
+ public:
+  explicit Encoder(wire::Message& out) : out_(out) {}
+
+  void operator()(const paxos::PreVote& body) {
+    auto* out = out_.mutable_pre_vote();
+    Put(body.ballot, out->mutable_ballot());
+    out->set_chosen_through(body.chosen_through.value());
+  }
+  void operator()(const paxos::PreVoteReply& body) {
+    auto* out = out_.mutable_pre_vote_reply();
+    Put(body.ballot, out->mutable_ballot());
+    out->set_granted(body.granted);
+    if (body.promised) Put(body.promised, out->mutable_promised());
+    out->set_chosen_through(body.chosen_through.value());
+  }
+  void operator()(const paxos::Prepare& body) {
+    auto* out = out_.mutable_prepare();
+    Put(body.ballot, out->mutable_ballot());
+    out->set_chosen_through(body.chosen_through.value());
+  }
+  void operator()(const paxos::Promise& body) {
+    auto* out = out_.mutable_promise();
+    Put(body.ballot, out->mutable_ballot());
+    out->set_chosen_through(body.chosen_through.value());
+    for (const paxos::AcceptedValue& accepted : body.accepted) {
+      auto* element = out->add_accepted();
+      element->set_slot(accepted.slot.value());
+      Put(accepted.ballot, element->mutable_ballot());
+      Put(accepted.value, element->mutable_value());
+    }
+    out->set_reported_above(body.reported_above.value());
+    for (const paxos::WithheldVotes& withheld : body.withheld) {
+      auto* element = out->add_withheld();
+      element->set_first(withheld.first.value());
+      element->set_last(withheld.last.value());
+      if (withheld.bound != Ballot::Max()) Put(withheld.bound, element->mutable_bound());
+    }
+    if (body.lost_through) Put(body.lost_through, out->mutable_lost_through());
+  }
+  void operator()(const paxos::Reject& body) {
+    auto* out = out_.mutable_reject();
+    Put(body.ballot, out->mutable_ballot());
+    Put(body.promised, out->mutable_promised());
+  }
+  void operator()(const paxos::Accept& body) {
+    auto* out = out_.mutable_accept();
+    Put(body.ballot, out->mutable_ballot());
+    out->set_slot(body.slot.value());
+    Put(body.value, out->mutable_value());
+    out->set_chosen_through(body.chosen_through.value());
+  }
+  void operator()(const paxos::Accepted& body) {
+    auto* out = out_.mutable_accepted();
+    Put(body.ballot, out->mutable_ballot());
+    out->set_slot(body.slot.value());
+  }
+  void operator()(const paxos::Heartbeat& body) {
+    auto* out = out_.mutable_heartbeat();
+    Put(body.ballot, out->mutable_ballot());
+    out->set_chosen_through(body.chosen_through.value());
+    out->set_read_round(body.read_round);
+    out->set_truncated_through(body.truncated_through.value());
+    out->set_serves(body.serves);
+    out->set_sealed(body.sealed.value());
+    out->set_transferring(body.transferring);
+  }
+  void operator()(const paxos::HeartbeatReply& body) {
+    auto* out = out_.mutable_heartbeat_reply();
+    Put(body.ballot, out->mutable_ballot());
+    out->set_read_round(body.read_round);
+    out->set_chosen_through(body.chosen_through.value());
+    out->set_durable_applied(body.durable_applied.value());
+    out->set_incarnation(body.incarnation);
+    out->set_durable_chosen(body.durable_chosen.value());
+    if (body.lost_through) Put(body.lost_through, out->mutable_lost_through());
+    out->set_holds_commands(body.holds_commands);
+  }
+  void operator()(const paxos::ReadRequest& body) {
+    auto* out = out_.mutable_read_request();
+    Put(body.ballot, out->mutable_ballot());
+    out->set_read_id(body.read_id);
+    out->set_confirms_leader(body.confirms_leader);
+  }
+  void operator()(const paxos::ReadReply& body) {
+    auto* out = out_.mutable_read_reply();
+    out->set_read_id(body.read_id);
+    out->set_slot(body.slot.value());
+  }
+  void operator()(const paxos::Forward& body) {
+    auto* out = out_.mutable_forward();
+    Put(body.ballot, out->mutable_ballot());
+    out->set_boot_id(body.boot_id);
+    out->set_number(body.number);
+    for (const paxos::Command& command : body.commands) {
+      auto* element = out->add_commands();
+      element->set_origin(command.id.origin.value());
+      element->set_sequence(command.id.sequence);
+      element->set_payload(command.payload);
+      element->set_configuration(command.kind == paxos::CommandKind::kConfiguration);
+    }
+  }
+  void operator()(const paxos::Rejection& body) {
+    out_.mutable_rejection()->mutable_sequences()->Add(body.sequences.begin(),
+                                                       body.sequences.end());
+  }
+  void operator()(const paxos::LearnRequest& body) {
+    out_.mutable_learn_request()->set_first_slot(body.first_slot.value());
+  }
+  void operator()(const paxos::Learned& body) {
+    auto* out = out_.mutable_learned();
+    out->set_chosen_through(body.chosen_through.value());
+    for (const paxos::ChosenValue& chosen : body.values) {
+      auto* element = out->add_values();
+      element->set_slot(chosen.slot.value());
+      Put(chosen.value, element->mutable_value());
+    }
+  }
+  void operator()(const paxos::SnapshotOffer& body) {
+    out_.mutable_snapshot_offer()->set_slot(body.slot.value());
+  }
+  void operator()(const paxos::TakeOver& body) {
+    Put(body.ballot, out_.mutable_take_over()->mutable_ballot());
+  }
+  void operator()(const paxos::Greeting& body) {
+    auto* out = out_.mutable_greeting();
+    out->set_incarnation(body.incarnation);
+    out->set_may_vote(body.may_vote);
+    out->set_your_incarnation(body.your_incarnation);
+    out->set_response_wanted(body.response_wanted);
+  }
+
+ private:
+  wire::Message& out_;
+};
+
+}  // namespace
+
+void EncodeMessage(const paxos::Message& message, paxos::v1::Message& out) {
+  out.set_group(message.group.value());
+  std::visit(Encoder(out), message.body);
+}
+
+}  // namespace synod::peers

@@ -1,0 +1,45 @@
+#include "services/storage/engine/rocksdb_status.h"
+
+#include <cerrno>
+#include <cstring>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+
+namespace synod::storage {
+namespace {
+
+absl::StatusCode CodeOf(const rocksdb::Status& status) {
+  switch (status.code()) {
+    case rocksdb::Status::kOk:
+      return absl::StatusCode::kOk;
+    case rocksdb::Status::kNotFound:
+      return absl::StatusCode::kNotFound;
+    case rocksdb::Status::kCorruption:
+      return absl::StatusCode::kDataLoss;
+    case rocksdb::Status::kInvalidArgument:
+      return absl::StatusCode::kInvalidArgument;
+    case rocksdb::Status::kNotSupported:
+      return absl::StatusCode::kUnimplemented;
+    case rocksdb::Status::kIOError:
+      return status.IsNoSpace() ? absl::StatusCode::kResourceExhausted
+                                : absl::StatusCode::kInternal;
+    default:
+      return absl::StatusCode::kInternal;
+  }
+}
+
+}  // namespace
+
+absl::Status FromRocksdb(const rocksdb::Status& status, absl::string_view operation) {
+  if (status.ok()) return absl::OkStatus();
+  return absl::Status(CodeOf(status), absl::StrCat("engine: ", operation, ": ", status.ToString()));
+}
+
+absl::Status FromRocksdbRead(const rocksdb::Status& status, absl::string_view operation) {
+  absl::Status mapped = FromRocksdb(status, operation);
+  const bool lost = status.IsIOError() && absl::StrContains(status.ToString(), std::strerror(EIO));
+  return lost ? absl::DataLossError(mapped.message()) : mapped;
+}
+
+}  // namespace synod::storage

@@ -1,0 +1,152 @@
+#include "services/storage/snapshot/snapshot.h"
+
+#include <xxhash.h>
+
+#include <algorithm>
+#include <memory>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "common/base/bytes.h"
+#include "services/storage/sealed.h"
+
+namespace synod::storage {
+namespace {
+
+constexpr absl::string_view kSnapshotMagic = "SYNDSNP2";
+constexpr size_t kMaxNameBytes = 255;
+
+// Names come from another process and become paths here.
+bool IsValidFileName(absl::string_view name) {
+  return !name.empty() && name.size() <= kMaxNameBytes && name[0] != '.' &&
+         std::all_of(name.begin(), name.end(),
+                     [](char c) { return c > ' ' && c <= '~' && c != '/' && c != '\\'; });
+}
+
+absl::Status InvalidDescriptorError(absl::string_view reason) {
+  return absl::InvalidArgumentError(absl::StrCat("snapshot descriptor: ", reason));
+}
+
+}  // namespace
+
+std::string SnapshotDescriptor::Encode() const {
+  std::string out;
+  AppendFixed(out, cluster.value());
+  AppendFixed(out, slot.value());
+  AppendFixed(out, static_cast<uint32_t>(files.size()));
+  for (const SnapshotFile& file : files) {
+    AppendBytes(out, file.name);
+    AppendFixed(out, file.bytes);
+    AppendFixed(out, file.checksum);
+  }
+  return Seal(kSnapshotMagic, out);
+}
+
+absl::StatusOr<SnapshotDescriptor> SnapshotDescriptor::Parse(absl::string_view bytes) {
+  const auto contents = Unseal("snapshot descriptor", kSnapshotMagic, bytes);
+  if (!contents.ok()) return contents.status();
+  ByteReader reader(*contents);
+  SnapshotDescriptor snapshot;
+  snapshot.cluster = ClusterId(reader.Fixed<uint64_t>());
+  snapshot.slot = Slot(reader.Fixed<uint64_t>());
+  const auto count = reader.Fixed<uint32_t>();
+  if (count > kMaxSnapshotFiles) return InvalidDescriptorError("too many files");
+  for (uint32_t i = 0; i < count && reader.ok(); ++i) {
+    SnapshotFile file;
+    file.name = std::string(reader.Bytes());
+    file.bytes = reader.Fixed<uint64_t>();
+    file.checksum = reader.Fixed<uint64_t>();
+    if (!IsValidFileName(file.name)) return InvalidDescriptorError("invalid file name");
+    if (!snapshot.files.empty() && file.name <= snapshot.files.back().name) {
+      return InvalidDescriptorError("files are not sorted by name");
+    }
+    snapshot.files.push_back(std::move(file));
+  }
+  if (!reader.done()) return InvalidDescriptorError("truncated or has trailing bytes");
+  return snapshot;
+}
+
+uint64_t SnapshotDescriptor::id() const {
+  const std::string bytes = Encode();
+  return std::max<uint64_t>(1, XXH3_64bits(bytes.data(), bytes.size()));
+}
+
+uint64_t SnapshotDescriptor::TotalBytes() const {
+  uint64_t total = 0;
+  for (const SnapshotFile& file : files) total += file.bytes;
+  return total;
+}
+
+absl::StatusOr<SnapshotDescriptor> DescribeSnapshot(Env* env, const std::string& dir,
+                                                    ClusterId cluster, Slot slot,
+                                                    const std::atomic<bool>* cancel) {
+  const auto names = env->List(dir);
+  if (!names.ok()) return names.status();
+  if (names->size() > kMaxSnapshotFiles) {
+    return absl::ResourceExhaustedError(absl::StrCat(
+        "snapshot ", dir, ": too many files (", names->size(), ", limit ", kMaxSnapshotFiles, ")"));
+  }
+  SnapshotDescriptor snapshot{cluster, slot, {}};
+  for (const std::string& name : *names) {
+    if (cancel != nullptr && cancel->load()) {
+      return absl::CancelledError(absl::StrCat("snapshot ", dir, ": cancelled"));
+    }
+    auto file = env->Open(absl::StrCat(dir, "/", name));
+    if (!file.ok()) return file.status();
+    const auto bytes = (*file)->Size();
+    if (!bytes.ok()) return bytes.status();
+    const auto checksum = ChecksumOfFile(**file, *bytes);
+    if (!checksum.ok()) return checksum.status();
+    snapshot.files.push_back({name, *bytes, *checksum});
+  }
+  return snapshot;
+}
+
+absl::StatusOr<std::string> ReadSnapshotChunk(Env* env, const std::string& dir,
+                                              const SnapshotDescriptor& snapshot, size_t file,
+                                              uint64_t offset, size_t max_bytes) {
+  if (file >= snapshot.files.size() || offset >= snapshot.files[file].bytes) {
+    return absl::OutOfRangeError(
+        absl::StrCat("snapshot ", dir, ": file ", file, ", offset ", offset, " is out of range"));
+  }
+  const SnapshotFile& entry = snapshot.files[file];
+  const uint64_t size = std::min<uint64_t>(
+      {std::max<size_t>(1, max_bytes), kMaxSnapshotChunkBytes, entry.bytes - offset});
+  const std::string path = absl::StrCat(dir, "/", entry.name);
+  const auto opened = env->Open(path);
+  if (!opened.ok()) return opened.status();
+  auto chunk = (*opened)->ReadAt(offset, size);
+  if (chunk.ok() && chunk->size() != size) {
+    return absl::DataLossError(absl::StrCat(path, ": unexpected end of file"));
+  }
+  return chunk;
+}
+
+absl::StatusOr<uint64_t> ChecksumOfFile(const File& file, uint64_t bytes) {
+  const std::unique_ptr<XXH3_state_t, decltype(&XXH3_freeState)> state(XXH3_createState(),
+                                                                       XXH3_freeState);
+  XXH3_64bits_reset(state.get());
+  for (uint64_t at = 0; at < bytes;) {
+    const auto chunk = file.ReadAt(at, std::min<uint64_t>(kMaxSnapshotChunkBytes, bytes - at));
+    if (!chunk.ok()) return chunk.status();
+    if (chunk->empty()) return absl::DataLossError("unexpected end of file");
+    XXH3_64bits_update(state.get(), chunk->data(), chunk->size());
+    at += chunk->size();
+  }
+  return XXH3_64bits_digest(state.get());
+}
+
+absl::Status RemoveDirectory(Env* env, const std::string& dir) {
+  const auto names = env->List(dir);
+  if (absl::IsNotFound(names.status())) return absl::OkStatus();
+  if (!names.ok()) return names.status();
+  for (const std::string& name : *names) {
+    if (absl::Status status = env->Remove(absl::StrCat(dir, "/", name)); !status.ok()) {
+      return status;
+    }
+  }
+  absl::Status removed = env->Remove(dir);
+  return absl::IsNotFound(removed) ? absl::OkStatus() : removed;
+}
+
+}  // namespace synod::storage

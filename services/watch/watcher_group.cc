@@ -1,0 +1,201 @@
+#include "services/watch/watcher_group.h"
+
+#include <algorithm>
+#include <map>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+
+namespace synod::watch {
+namespace {
+
+size_t SizeOf(const Event& event) {
+  return sizeof event + event.key.size() + event.bytes.size() + event.with_previous.size();
+}
+
+}  // namespace
+
+void WatcherGroup::VisitAll(absl::FunctionRef<void(Watcher*)> visit) const {
+  index_.VisitAll([&](IndexedRange* range) { visit(static_cast<Watcher*>(range)); });
+}
+
+void WatcherGroup::SkipTo(kv::Revision next) {
+  cursor_ = {{next, 0}, {}};
+  mid_revision_ = false;
+  current_revision_ = 0;
+}
+
+void WatcherGroup::Remove(Watcher* watcher) {
+  index_.Remove(watcher);
+  if (watcher->pending_index > 0) pending_[watcher->pending_index - 1] = nullptr;
+  ResetPending(watcher);
+}
+
+void WatcherGroup::ResetPending(Watcher* watcher) {
+  watcher->pending_index = 0;
+  watcher->eviction = Watcher::Eviction::kNone;
+  watcher->evict_at = Watcher::kNever;
+}
+
+kv::Error WatcherGroup::Read(const kv::ReadView& view) {
+  if (next() > view.revision()) return kv::Error::kNone;
+  if (!mid_revision_) page_start_ = next();
+  floor_ = view.compact_revision();
+  page_ = {};
+  kv::ReadResult<kv::ChangeCursor> end = view.Changes(cursor_, *this);
+  if (end.error != kv::Error::kNone) {
+    Rewind();
+    return end.error;
+  }
+  cursor_ = std::move(end.response);
+  mid_revision_ = cursor_.position.revision == current_revision_;
+  if (!mid_revision_) SkipTo(cursor_.position.revision);
+  return kv::Error::kNone;
+}
+
+void WatcherGroup::Rewind() {
+  for (Watcher* watcher : pending_) {
+    if (watcher != nullptr) ResetPending(watcher);
+  }
+  pending_.clear();
+  Clear();
+  SkipTo(page_start_);
+}
+
+std::vector<Watcher*> WatcherGroup::TakePending() {
+  std::vector<Watcher*> pending;
+  pending.swap(pending_);
+  std::erase(pending, nullptr);
+  for (Watcher* watcher : pending) watcher->pending_index = 0;
+  return pending;
+}
+
+void WatcherGroup::FindEvents(const Watcher& watcher, bool first_only,
+                              std::vector<const Event*>& events) const {
+  events.clear();
+  for (size_t i = watcher.first_event; i <= watcher.last_event && i < events_.size(); ++i) {
+    if (watcher.Matches(events_[i])) events.push_back(&events_[i]);
+    if (first_only && !events.empty()) return;
+  }
+}
+
+void WatcherGroup::VisitKey(absl::string_view key, absl::FunctionRef<void(Watcher*)> visit) const {
+  index_.VisitOverlapping(key, absl::StrCat(key, absl::string_view("\0", 1)),
+                          [&](IndexedRange* range) { visit(static_cast<Watcher*>(range)); });
+}
+
+std::vector<Watcher*> WatcherGroup::TakeMostExpensive() {
+  if (!std::exchange(page_.ended_by_visits, false)) return {};
+  std::map<uint64_t, std::vector<Watcher*>> by_principal;
+  VisitKey(page_.busiest_key, [&](Watcher* watcher) {
+    by_principal[watcher->stream->share().principal].push_back(watcher);
+  });
+  std::vector<Watcher*> largest;
+  for (auto& [principal, watchers] : by_principal) {
+    if (watchers.size() > largest.size()) largest = std::move(watchers);
+  }
+  return largest;
+}
+
+// `revision` is that of the next change.
+bool WatcherGroup::IsPageFull(kv::Revision revision) {
+  page_.ended_by_visits = page_.changes > 0 && page_.visits >= limits_.page_visits;
+  if (page_.ended_by_visits) return true;
+  if (revision == current_revision_) {
+    return page_.changes >= limits_.max_page_changes && kind_ == Kind::kUnsynced;
+  }
+  // A page that completes a revision ends there, so that the events that waited are delivered.
+  return mid_revision_ || page_.changes >= limits_.page_changes || bytes_ >= limits_.page_bytes;
+}
+
+WatcherGroup::Interest WatcherGroup::InterestIn(kv::Revision revision, absl::string_view key) {
+  if (IsPageFull(revision)) return Interest::kStop;
+  if (std::exchange(current_revision_, revision) != revision) revision_bytes_ = 0;
+  matching_.clear();
+  bool previous = false;
+  size_t visits = 0;
+  VisitKey(key, [&](Watcher* watcher) {
+    ++visits;
+    if (revision < watcher->next || revision >= watcher->evict_at) return;
+    previous = previous || watcher->request.previous;
+    matching_.push_back(watcher);
+  });
+  ++page_.changes;
+  page_.visits += visits;
+  if (visits > page_.busiest_key_visits) {
+    page_.busiest_key.assign(key.data(), key.size());
+    page_.busiest_key_visits = visits;
+  }
+  if (matching_.empty()) return Interest::kNone;
+  return previous ? Interest::kWithPrevious : Interest::kChange;
+}
+
+bool WatcherGroup::WantsBulkDelete(kv::Revision revision, absl::string_view lower,
+                                   absl::string_view upper) {
+  bool wanted = false;
+  index_.VisitOverlapping(lower, upper, [&](IndexedRange* range) {
+    auto* watcher = static_cast<Watcher*>(range);
+    ++page_.visits;
+    if (!watcher->request.deletes) return;
+    if (revision < watcher->next || revision >= watcher->evict_at) return;
+    if (kind_ == Kind::kSynced) return Evict(watcher, Watcher::Eviction::kDeferred, revision);
+    // The keys may have been swept.
+    if (revision <= floor_) return Evict(watcher, Watcher::Eviction::kCompacted, revision);
+    wanted = true;
+  });
+  return wanted;
+}
+
+void WatcherGroup::OnChange(kv::Change change) {
+  Event event{.revision = change.kv.mod_revision, .key = change.kv.key, .deleted = change.deleted};
+  for (Watcher* watcher : matching_) {
+    if (!watcher->Matches(event)) continue;
+    const bool previous = watcher->request.previous;
+    std::string& bytes = previous ? event.with_previous : event.bytes;
+    if (bytes.empty()) bytes = encode_(change, previous);
+    MarkPending(watcher);
+  }
+  if (event.bytes.empty() && event.with_previous.empty()) return;
+  const size_t bytes = SizeOf(event);
+  events_.push_back(std::move(event));
+  bytes_ += bytes;
+  revision_bytes_ += bytes;
+  if (revision_bytes_ >
+      (kind_ == Kind::kSynced ? limits_.synced_revision_bytes : limits_.revision_bytes)) {
+    DropRevision(current_revision_);
+  }
+}
+
+// Of the event that comes next.
+void WatcherGroup::MarkPending(Watcher* watcher) {
+  watcher->last_event = events_.size();
+  if (watcher->pending_index > 0) return;
+  watcher->first_event = events_.size();
+  pending_.push_back(watcher);
+  watcher->pending_index = pending_.size();
+}
+
+void WatcherGroup::Evict(Watcher* watcher, Watcher::Eviction reason, kv::Revision at) {
+  if (watcher->pending_index == 0) MarkPending(watcher);
+  watcher->eviction = reason;
+  watcher->evict_at = at;
+}
+
+// Whom it concerns reads it later: alone, if it was too large for many.
+void WatcherGroup::DropRevision(kv::Revision revision) {
+  using enum Watcher::Eviction;
+  const Watcher::Eviction reason = kind_ == Kind::kSynced ? kDeferred
+                                   : size() > 1           ? kIsolated
+                                                          : kTooLarge;
+  for (Watcher* watcher : pending_) {
+    if (watcher == nullptr || watcher->eviction != kNone) continue;
+    if (events_[watcher->last_event].revision == revision) Evict(watcher, reason, revision);
+  }
+  while (!events_.empty() && events_.back().revision == revision) {
+    bytes_ -= SizeOf(events_.back());
+    events_.pop_back();
+  }
+  revision_bytes_ = 0;
+}
+
+}  // namespace synod::watch

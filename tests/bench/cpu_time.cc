@@ -1,0 +1,42 @@
+#include "tests/bench/cpu_time.h"
+
+#include <unistd.h>
+
+#include <fstream>
+#include <sstream>
+#include <string>
+#include <vector>
+
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+
+namespace synod::bench {
+
+absl::StatusOr<absl::Duration> ParseProcessCpuTime(absl::string_view stat,
+                                                   int64_t ticks_per_second) {
+  // The second field is the program's name in parentheses, which may hold anything.
+  const size_t name_end = stat.rfind(')');
+  if (name_end == absl::string_view::npos)
+    return absl::InvalidArgumentError("malformed stat line: missing command name");
+  const std::vector<absl::string_view> fields =
+      absl::StrSplit(stat.substr(name_end + 1), ' ', absl::SkipEmpty());
+  constexpr size_t kUser = 14 - 3;  // proc(5) counts from 1, and two fields are gone
+  int64_t user = 0;
+  int64_t system = 0;
+  if (fields.size() <= kUser + 1 || !absl::SimpleAtoi(fields[kUser], &user) ||
+      !absl::SimpleAtoi(fields[kUser + 1], &system)) {
+    return absl::InvalidArgumentError("malformed stat line: missing CPU time");
+  }
+  return absl::Seconds(1) * (user + system) / ticks_per_second;
+}
+
+absl::StatusOr<absl::Duration> ProcessCpuTime(int pid) {
+  std::ifstream file(absl::StrCat("/proc/", pid, "/stat"));
+  if (!file) return absl::NotFoundError(absl::StrCat("no such process: ", pid));
+  std::stringstream text;
+  text << file.rdbuf();
+  return ParseProcessCpuTime(text.str(), sysconf(_SC_CLK_TCK));
+}
+
+}  // namespace synod::bench

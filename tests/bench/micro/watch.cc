@@ -1,0 +1,216 @@
+// What many watchers cost a server of etcd's API, how soon they hear of a put, and how fast one of
+// them reads the history.
+//
+//   watch-bench ADDRESS PID [EVENTS]     PID is the server's. By default 1,000,000 are replayed.
+//
+// 10,000 watchers on 1,000 streams have a key each. Prints a line for each figure: what it is, a
+// tab, the number. Less is better.
+#include <grpcpp/grpcpp.h>
+
+#include <algorithm>
+#include <cstdint>
+#include <cstdio>
+#include <cstdlib>
+#include <fstream>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "common/base/check.h"
+#include "common/base/clock.h"
+#include "common/base/random.h"
+#include "etcd/kv.grpc.pb.h"
+#include "etcd/watch.grpc.pb.h"
+#include "tests/bench/cpu_time.h"
+#include "tests/bench/report/histogram.h"
+
+namespace synod::bench {
+namespace {
+
+namespace pb = etcdserverpb;
+
+constexpr int kWatchers = 10'000;
+constexpr int kStreams = 1'000;
+constexpr int kKeysPerTxn = 100;
+constexpr int kStreamsPerConnection = 500;
+
+std::string KeyOf(uint64_t number) {
+  return absl::StrCat("/watched/", absl::Dec(number, absl::kZeroPad8));
+}
+
+void Print(const std::string& label, double value) {
+  std::printf("%s\t%f\n", label.c_str(), value);
+}
+
+// Events and other responses of all streams.
+class ResponseCounter {
+ public:
+  void Add(int64_t count) {
+    absl::MutexLock lock(&mutex_);
+    count_ += count;
+  }
+  void AwaitMore(int64_t more) {
+    absl::MutexLock lock(&mutex_);
+    awaited_ += more;
+    const auto reached = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS { return count_ >= awaited_; };
+    SYNOD_CHECK(mutex_.AwaitWithTimeout(absl::Condition(&reached), absl::Minutes(4)))
+        << "received " << count_ << " of " << awaited_;
+  }
+
+ private:
+  absl::Mutex mutex_;
+  int64_t count_ ABSL_GUARDED_BY(mutex_) = 0;
+  int64_t awaited_ ABSL_GUARDED_BY(mutex_) = 0;
+};
+
+// Creates its watchers one after the other, and counts what they hear.
+class Stream final : public grpc::ClientBidiReactor<pb::WatchRequest, pb::WatchResponse> {
+ public:
+  Stream(pb::Watch::Stub* stub, std::vector<pb::WatchRequest> requests, ResponseCounter* counter)
+      : requests_(std::move(requests)), counter_(counter) {
+    stub->async()->Watch(&context_, this);
+    StartWrite(&requests_[0]);
+    StartRead(&response_);
+    StartCall();
+  }
+  ~Stream() override {
+    context_.TryCancel();
+    absl::MutexLock lock(&mutex_);
+    mutex_.Await(absl::Condition(&done_));
+  }
+
+ private:
+  void OnWriteDone(bool ok) override {
+    if (ok && ++written_ < requests_.size()) StartWrite(&requests_[written_]);
+  }
+  void OnReadDone(bool ok) override {
+    if (!ok) return;
+    counter_->Add(std::max(1, response_.events_size()));
+    StartRead(&response_);
+  }
+  void OnDone(const grpc::Status&) override {
+    absl::MutexLock lock(&mutex_);
+    done_ = true;
+  }
+
+  grpc::ClientContext context_;
+  const std::vector<pb::WatchRequest> requests_;
+  size_t written_ = 0;
+  pb::WatchResponse response_;
+  ResponseCounter* const counter_;
+  absl::Mutex mutex_;
+  bool done_ ABSL_GUARDED_BY(mutex_) = false;
+};
+
+// Resident, in MiB.
+double ResidentMib(int pid) {
+  std::ifstream file(absl::StrCat("/proc/", pid, "/statm"));
+  int64_t pages = 0;
+  file >> pages >> pages;
+  return static_cast<double>(pages) * 4096 / (1 << 20);
+}
+
+class Bench {
+ public:
+  Bench(const std::string& address, int pid) : pid_(pid), address_(address) {
+    kv_ = pb::KV::NewStub(Connect());
+  }
+
+  void Open() {
+    const double before = ResidentMib(pid_);
+    for (int i = 0; i < kStreams; ++i) {
+      if (i % kStreamsPerConnection == 0) stubs_.push_back(pb::Watch::NewStub(Connect()));
+      std::vector<pb::WatchRequest> requests;
+      for (int key = i; key < kWatchers; key += kStreams) {
+        requests.emplace_back().mutable_create_request()->set_key(KeyOf(key));
+      }
+      streams_.push_back(std::make_unique<Stream>(stubs_.back().get(), requests, &counter_));
+    }
+    counter_.AwaitMore(kWatchers);
+    Print("memory for 10,000 watchers on 1,000 streams, MiB", ResidentMib(pid_) - before);
+  }
+
+  // Writes so many watched keys at once, again and again, and waits until the last watcher has
+  // heard.
+  void MeasureDelivery(const std::string& label, int keys, int times) {
+    Histogram delays;
+    const absl::Duration cpu = *ProcessCpuTime(pid_);
+    for (int i = 0; i < times; ++i) {
+      const absl::Duration start = clock_.Monotonic();
+      Put(random_.Below(kWatchers - keys), keys);
+      counter_.AwaitMore(keys);
+      delays.Add(clock_.Monotonic() - start);
+    }
+    Print(label + ": delivery latency, p99 in ms",
+          absl::ToDoubleMilliseconds(delays.Percentile(0.99)));
+    Print(label + ": CPU time in µs",
+          absl::ToDoubleMicroseconds(*ProcessCpuTime(pid_) - cpu) / times);
+  }
+
+  void Replay(int events) {
+    streams_.clear();
+    pb::WatchRequest request;
+    pb::WatchCreateRequest& all = *request.mutable_create_request();
+    all.set_key(KeyOf(0));
+    all.set_range_end(KeyOf(kWatchers));
+    all.set_start_revision(Put(0, 1) + 1);
+    for (int i = 0; i < events; i += kKeysPerTxn) Put(i % kWatchers, kKeysPerTxn);
+    const absl::Duration start = clock_.Monotonic();
+    const Stream stream(stubs_.back().get(), {request}, &counter_);
+    counter_.AwaitMore(1 + events);
+    Print(absl::StrCat(events, " events replayed from history, s"),
+          absl::ToDoubleSeconds(clock_.Monotonic() - start));
+  }
+
+ private:
+  // Returns the revision.
+  int64_t Put(uint64_t first, int keys) {
+    pb::TxnRequest txn;
+    for (int i = 0; i < keys; ++i) {
+      pb::PutRequest& put = *txn.add_success()->mutable_request_put();
+      put.set_key(KeyOf(first + i));
+      put.set_value(std::string(128, 'v'));
+    }
+    grpc::ClientContext context;
+    pb::TxnResponse response;
+    const grpc::Status status = kv_->Txn(&context, txn, &response);
+    SYNOD_CHECK(status.ok()) << status.error_message();
+    return response.header().revision();
+  }
+
+  std::shared_ptr<grpc::Channel> Connect() const {
+    grpc::ChannelArguments arguments;
+    arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
+    arguments.SetMaxReceiveMessageSize(-1);
+    return grpc::CreateCustomChannel(address_, grpc::InsecureChannelCredentials(), arguments);
+  }
+
+  const int pid_;
+  const std::string address_;
+  const SystemClock clock_;
+  Random random_{1};
+  ResponseCounter counter_;
+  std::unique_ptr<pb::KV::Stub> kv_;
+  std::vector<std::unique_ptr<pb::Watch::Stub>> stubs_;
+  std::vector<std::unique_ptr<Stream>> streams_;
+};
+
+}  // namespace
+}  // namespace synod::bench
+
+int main(int argc, char** argv) {
+  if (argc < 3 || argc > 4) {
+    std::fprintf(stderr, "usage: watch-bench ADDRESS PID [EVENTS]\n");
+    return 1;
+  }
+  absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);  // Debian's is on, and slow
+  synod::bench::Bench bench(argv[1], std::atoi(argv[2]));
+  bench.Open();
+  bench.MeasureDelivery("put matching 1 watcher", 1, 2000);
+  bench.MeasureDelivery("transaction matching 100 watchers", synod::bench::kKeysPerTxn, 200);
+  bench.Replay(argc > 3 ? std::atoi(argv[3]) : 1'000'000);
+  return 0;
+}

@@ -1,0 +1,85 @@
+#include "tests/clients/support/etcd_clusters.h"
+
+#include <algorithm>
+#include <csignal>
+#include <list>
+#include <string>
+
+#include "gtest/gtest.h"
+#include "tests/e2e/support/cluster.h"
+#include "tests/support/await.h"
+
+namespace synod::clients {
+namespace {
+
+constexpr absl::Duration kRunTimeout = absl::Minutes(3);
+
+class RunningClient {
+ public:
+  RunningClient(const Argv& client, const std::string& address)
+      : process_({.argv = client + Argv{"http://" + address, "", directory_ / "stop"}},
+                 directory_ / "log") {}
+
+  // Rounds that are done by now do not count for AwaitRound.
+  void Mark() { mark_ = Log().size(); }
+  void AwaitRound() {
+    const auto done = [this] { return Log().find("round done", mark_) != std::string::npos; };
+    testing::Await(kRunTimeout, [&] { return done() || !process_.Running(); });
+    ASSERT_TRUE(done()) << LogTail();
+  }
+
+  void RequestStop() { testing::WriteFile(directory_ / "stop", ""); }
+  void ExpectSuccess() { EXPECT_EQ(process_.WaitForExit(kRunTimeout), 0) << LogTail(); }
+
+ private:
+  std::string Log() const { return testing::ReadFile(directory_ / "log"); }
+  std::string LogTail() const {
+    const std::string log = Log();
+    return log.substr(log.size() - std::min<size_t>(log.size(), 8000));
+  }
+
+  const testing::TempDir directory_;
+  testing::Process process_;
+  size_t mark_ = 0;
+};
+
+enum class Fault { kKillLeader, kPauseLeader, kPauseFollower };
+
+// It lasts until the balancer has given the node up and the others serve.
+void InjectFault(Fault fault, e2e::Cluster& cluster) {
+  int node = 0;
+  ASSERT_TRUE(testing::Await(kRunTimeout, [&] { return (node = cluster.Leader()) != 0; }));
+  if (fault == Fault::kPauseFollower) node = node % cluster.size() + 1;
+  const bool kill = fault == Fault::kKillLeader;
+  kill ? cluster.KillNode(node) : cluster.process(node).Signal(SIGSTOP);
+  EXPECT_TRUE(
+      testing::Await(kRunTimeout, [&] { return !cluster.AwaitAllReady(absl::ZeroDuration()); }));
+  EXPECT_TRUE(cluster.AwaitServing(kRunTimeout));
+  kill ? cluster.StartNode(node) : cluster.process(node).Signal(SIGCONT);
+  ASSERT_TRUE(cluster.AwaitAllReady(kRunTimeout));
+}
+
+}  // namespace
+
+void EtcdClusters::ExpectClientPasses(const Argv& client) const {
+  for (const e2e::LocalCluster* cluster : {&plain_, &secure_}) {
+    for (int node = 0; node <= 3; ++node) {
+      ExpectSuccess(client + Argv{cluster->endpoint(node), cluster->ca_file()});
+    }
+  }
+}
+
+void ExpectToSurviveFaults(const Argv& client) {
+  e2e::Cluster cluster({});
+  std::list<RunningClient> runners;
+  for (const std::string& address : cluster.endpoints()) runners.emplace_back(client, address);
+  for (const Fault fault : {Fault::kKillLeader, Fault::kPauseLeader, Fault::kPauseFollower}) {
+    for (RunningClient& runner : runners) ASSERT_NO_FATAL_FAILURE(runner.AwaitRound());
+    ASSERT_NO_FATAL_FAILURE(InjectFault(fault, cluster));
+    for (RunningClient& runner : runners) runner.Mark();
+  }
+  for (RunningClient& runner : runners) runner.RequestStop();
+  for (RunningClient& runner : runners) runner.ExpectSuccess();
+}
+
+}  // namespace synod::clients

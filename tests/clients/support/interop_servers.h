@@ -1,0 +1,55 @@
+// Where gRPC's interoperability cases run: Synod's gRPC server with grpc.testing.TestService, and
+// the balancer in front of it, each with and without TLS.
+#ifndef SYNOD_TESTS_CLIENTS_SUPPORT_INTEROP_SERVERS_H_
+#define SYNOD_TESTS_CLIENTS_SUPPORT_INTEROP_SERVERS_H_
+
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "common/base/clock.h"
+#include "common/grpc/service.h"
+#include "common/http/server/server.h"
+#include "common/log/logger.h"
+#include "tests/clients/support/clients.h"
+#include "tests/support/process/process.h"
+#include "tests/support/process/temp_dir.h"
+
+namespace synod::clients {
+
+// The names that every implementation of gRPC knows its cases by.
+const Argv& InteropCases();
+
+class InteropServers {
+ public:
+  struct Target {
+    int port;  // on loopback
+    bool tls;
+  };
+
+  // The test fails unless all of them start.
+  InteropServers();
+
+  const std::vector<Target>& targets() const { return targets_; }
+  // The file of the authority that has signed for them.
+  std::string ca_file() const { return directory_ / "ca.crt"; }
+
+ private:
+  void StartServer();
+  void StartBalancer(Target backend);
+  std::string certificate() const { return directory_ / "server.crt"; }
+  std::string key() const { return directory_ / "server.key"; }
+
+  const testing::TempDir directory_;
+  const SystemClock clock_;
+  Logger log_;
+  const GrpcMethods methods_;
+  const GrpcServerLimits limits_;
+  std::unique_ptr<HttpServer> server_;
+  std::vector<std::unique_ptr<testing::Process>> balancers_;
+  std::vector<Target> targets_;
+};
+
+}  // namespace synod::clients
+
+#endif  // SYNOD_TESTS_CLIENTS_SUPPORT_INTEROP_SERVERS_H_

@@ -1,0 +1,108 @@
+#include "tests/clients/support/random_commands.h"
+
+#include <algorithm>
+#include <string>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
+
+namespace synod::clients {
+namespace {
+
+class CommandGenerator {
+ public:
+  CommandGenerator(Random& random, int64_t revision, bool newest)
+      : random_(random), revision_(revision), newest_(newest) {}
+
+  e2e::Step Command() {
+    const std::string format = Maybe(" -w json");
+    const uint64_t kind = random_.Below(20);
+    if (kind < 6) return StepOf(Get() + (format.empty() ? Maybe(" --keys-only") : format));
+    if (kind < 11) return StepOf(Put() + format);
+    if (kind < 12)
+      return StepOf((newest_ ? "del --range " : "del ") + Range() + Maybe(" --prev-kv") + format);
+    if (kind < 16) return StepOf("txn" + format, Compares() + Operations() + Operations());
+    if (kind < 19) return StepOf(AuthCommand());
+    return StepOf(OneOf({"compaction " + Revision(), "lease revoke " + Lease(),
+                         "lease keep-alive --once " + Lease()}));
+  }
+
+ private:
+  static e2e::Step StepOf(const std::string& line, std::string input = "") {
+    return {absl::StrSplit(line, ' '), std::move(input)};
+  }
+
+  std::string OneOf(const std::vector<std::string>& all) { return all[random_.Below(all.size())]; }
+  std::string Maybe(const std::string& words) { return random_.Chance(0.3) ? words : ""; }
+  std::string Key() { return OneOf({"a", "a/1", "a/2", "a0", "b", "c", "é"}); }
+  std::string Range() { return Key() + OneOf({"", " " + Key(), " --prefix", " --from-key"}); }
+  std::string Number() { return absl::StrCat(random_.Below(4)); }
+  std::string Lease() { return absl::StrCat(random_.Between(1, kMaxCommandLeaseId)); }
+  std::string Revision() {
+    return absl::StrCat(
+        std::max<int64_t>(1, revision_ + 1 - static_cast<int64_t>(random_.Below(20))));
+  }
+
+  std::string Get() {
+    const std::string line = absl::StrCat("get ", Range(), Maybe(" --limit=" + Number()),
+                                          Maybe(" --rev=" + Revision()), Maybe(" --consistency=s"));
+    if (newest_ && random_.Chance(0.2)) return line + " --stream";
+    const std::string filter =
+        absl::StrCat(OneOf({" --min-", " --max-"}), OneOf({"mod", "create"}), "-rev=", Revision());
+    return absl::StrCat(
+        line, Maybe(" --order=" + OneOf({"ASCEND", "DESCEND"})),
+        Maybe(" --sort-by=" + OneOf({"KEY", "VERSION", "CREATE", "MODIFY", "VALUE"})),
+        newest_ ? Maybe(filter) : "");
+  }
+
+  std::string Put() {
+    return absl::StrCat("put ", Key(), " ", random_.Chance(0.1) ? "--ignore-value" : Number(),
+                        Maybe(OneOf({" --lease=" + Lease(), " --ignore-lease"})),
+                        Maybe(" --prev-kv"));
+  }
+
+  std::string Compares() {
+    std::string lines;
+    for (uint64_t remaining = random_.Below(3); remaining > 0; --remaining) {
+      absl::StrAppend(&lines, OneOf({"mod", "create", "version", "value"}), "(\"", Key(), "\") ",
+                      OneOf({"=", "!=", "<", ">"}), " \"", OneOf({Number(), Revision()}), "\"\n");
+    }
+    return lines + "\n";
+  }
+
+  std::string Operations() {
+    std::string lines;
+    for (uint64_t remaining = random_.Below(4); remaining > 0; --remaining) {
+      absl::StrAppend(&lines,
+                      OneOf({absl::StrCat("put ", Key(), " ", Number()),
+                             "get " + Key() + Maybe(" d"), "del " + Key()}),
+                      "\n");
+    }
+    return lines + "\n";
+  }
+
+  std::string AuthCommand() {
+    const std::string user = OneOf({" ann", " bob"});
+    const std::string role = OneOf({" cook", " guard"});
+    const std::string keys = OneOf({"a", "b --prefix", "c d"});  // one range for each key
+    return OneOf(
+        {"user add --no-password" + user, "user delete" + user, "user get" + user, "user list",
+         "user grant-role" + user + role, "user revoke-role" + user + role, "role add" + role,
+         "role delete" + role, "role get" + role, "role list",
+         "role grant-permission" + role + OneOf({" read ", " write ", " readwrite "}) + keys,
+         absl::StrCat("role revoke-permission", role, " ", keys)});
+  }
+
+  Random& random_;
+  const int64_t revision_;
+  const bool newest_;
+};
+
+}  // namespace
+
+e2e::Step RandomCommand(Random& random, int64_t revision, bool newest) {
+  return CommandGenerator(random, revision, newest).Command();
+}
+
+}  // namespace synod::clients

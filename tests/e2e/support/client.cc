@@ -1,0 +1,220 @@
+#include "tests/e2e/support/client.h"
+
+#include "absl/time/clock.h"
+#include "tests/support/process/temp_dir.h"
+
+namespace synod::e2e {
+namespace {
+
+std::shared_ptr<grpc::Channel> Connect(const Endpoint& endpoint) {
+  grpc::ChannelArguments arguments;
+  // A connection of its own, back soon after the other side comes back.
+  arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
+  arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 50);
+  arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 200);
+  arguments.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);
+  arguments.SetMaxReceiveMessageSize(-1);
+  const Credentials& files = endpoint.credentials;
+  const auto credentials = files.ca_file.empty()
+                               ? grpc::InsecureChannelCredentials()
+                               : grpc::SslCredentials({testing::ReadFile(files.ca_file),
+                                                       testing::ReadFile(files.key_file),
+                                                       testing::ReadFile(files.cert_file)});
+  return grpc::CreateCustomChannel(endpoint.address, credentials, arguments);
+}
+
+// Waiting for the connection inside the call matters: gRPC's synchronous client makes progress on
+// a broken connection only while some call waits, and else looks at it every five seconds.
+void Prepare(grpc::ClientContext& context, absl::Time deadline) {
+  context.set_wait_for_ready(true);
+  context.set_deadline(absl::ToChronoTime(deadline));
+}
+
+std::string EndOfPrefix(std::string prefix) {
+  while (!prefix.empty() && prefix.back() == '\xff') prefix.pop_back();
+  if (prefix.empty()) return std::string(1, '\0');
+  ++prefix.back();
+  return prefix;
+}
+
+}  // namespace
+
+Client::Client(const Endpoint& endpoint)
+    : credentials_(endpoint.credentials),
+      channel_(Connect(endpoint)),
+      stubs_(channel_, channel_, channel_, channel_, channel_, channel_) {}
+
+grpc::Status Client::GetToken(absl::Time deadline, std::string* token) {
+  absl::MutexLock lock(&mutex_);
+  if (token_.empty()) {
+    grpc::ClientContext context;
+    Prepare(context, deadline);
+    etcdserverpb::AuthenticateRequest request;
+    request.set_name(credentials_.user);
+    request.set_password(credentials_.password);
+    etcdserverpb::AuthenticateResponse response;
+    const grpc::Status status =
+        std::get<etcdserverpb::Auth::Stub>(stubs_).Authenticate(&context, request, &response);
+    if (!status.ok()) return status;
+    token_ = response.token();
+  }
+  *token = token_;
+  return grpc::Status::OK;
+}
+
+void Client::ClearToken() {
+  absl::MutexLock lock(&mutex_);
+  token_.clear();
+}
+
+grpc::Status Client::Run(const CallOptions& options,
+                         absl::FunctionRef<grpc::Status(grpc::ClientContext&)> call) {
+  const absl::Time deadline = absl::Now() + options.timeout;
+  grpc::ClientContext context;
+  Prepare(context, deadline);
+  if (!options.request_id.empty()) context.AddMetadata("synod-request-id", options.request_id);
+  if (!credentials_.user.empty()) {
+    std::string token;
+    if (grpc::Status status = GetToken(deadline, &token); !status.ok()) return status;
+    context.AddMetadata("token", token);
+  }
+  grpc::Status status = call(context);
+  if (options.outcome != nullptr) {
+    const auto& trailers = context.GetServerTrailingMetadata();
+    const auto found = trailers.find("synod-outcome");
+    if (found != trailers.end())
+      options.outcome->assign(found->second.data(), found->second.size());
+  }
+  if (status.error_code() == grpc::StatusCode::UNAUTHENTICATED) ClearToken();
+  return status;
+}
+
+grpc::Status Client::Put(const std::string& key, const std::string& value, absl::Duration timeout,
+                         const std::string& request_id) {
+  etcdserverpb::PutRequest request;
+  request.set_key(key);
+  request.set_value(value);
+  return Call(&etcdserverpb::KV::Stub::Put, request, {timeout, request_id});
+}
+
+grpc::Status Client::Get(const std::string& key, Read read, absl::Duration timeout,
+                         etcdserverpb::RangeResponse* response) {
+  etcdserverpb::RangeRequest request;
+  request.set_key(key);
+  request.set_serializable(read == Read::kSerializable);
+  return Call(&etcdserverpb::KV::Stub::Range, request, {timeout}, response);
+}
+
+grpc::Status Client::List(const std::string& prefix, Read read, absl::Duration timeout,
+                          etcdserverpb::RangeResponse* response) {
+  etcdserverpb::RangeRequest request;
+  request.set_key(prefix);
+  request.set_range_end(EndOfPrefix(prefix));
+  request.set_serializable(read == Read::kSerializable);
+  return Call(&etcdserverpb::KV::Stub::Range, request, {timeout}, response);
+}
+
+grpc::Status Client::Txn(const etcdserverpb::TxnRequest& request, absl::Duration timeout,
+                         etcdserverpb::TxnResponse* response) {
+  return Call(&etcdserverpb::KV::Stub::Txn, request, {timeout}, response);
+}
+
+grpc::Status Client::Watch(
+    const std::string& prefix, int64_t revision, absl::Duration timeout,
+    absl::FunctionRef<bool(const etcdserverpb::WatchResponse&)> on_response) {
+  etcdserverpb::WatchRequest request;
+  request.mutable_create_request()->set_key(prefix);
+  request.mutable_create_request()->set_range_end(EndOfPrefix(prefix));
+  request.mutable_create_request()->set_start_revision(revision);
+  return Run({timeout}, [&](grpc::ClientContext& context) {
+    const auto stream = std::get<etcdserverpb::Watch::Stub>(stubs_).Watch(&context);
+    stream->Write(request);
+    bool keep_watching = true;
+    for (etcdserverpb::WatchResponse response; stream->Read(&response);) {
+      // A watch reports a rejected token in a response, not in the status of the stream.
+      if (response.canceled()) ClearToken();
+      keep_watching = keep_watching && on_response(response);
+      if (!keep_watching) context.TryCancel();
+    }
+    return stream->Finish();
+  });
+}
+
+grpc::Status Client::LeaseKeepAlive(int64_t id, absl::Duration timeout, int64_t* ttl) {
+  etcdserverpb::LeaseKeepAliveRequest request;
+  request.set_id(id);
+  return Run({timeout}, [&](grpc::ClientContext& context) {
+    const auto stream = std::get<etcdserverpb::Lease::Stub>(stubs_).LeaseKeepAlive(&context);
+    stream->Write(request);
+    etcdserverpb::LeaseKeepAliveResponse response;
+    if (!stream->Read(&response)) {
+      const grpc::Status status = stream->Finish();
+      return status.ok() ? grpc::Status(grpc::StatusCode::UNKNOWN, "no response") : status;
+    }
+    *ttl = response.ttl();
+    stream->WritesDone();
+    stream->Finish();
+    return grpc::Status::OK;
+  });
+}
+
+grpc::Status Client::LeaseGrant(int64_t id, int64_t ttl, absl::Duration timeout) {
+  etcdserverpb::LeaseGrantRequest request;
+  request.set_id(id);
+  request.set_ttl(ttl);
+  return Call(&etcdserverpb::Lease::Stub::LeaseGrant, request, {timeout});
+}
+
+grpc::Status Client::LeaseRevoke(int64_t id, absl::Duration timeout) {
+  etcdserverpb::LeaseRevokeRequest request;
+  request.set_id(id);
+  return Call(&etcdserverpb::Lease::Stub::LeaseRevoke, request, {timeout});
+}
+
+grpc::Status Client::MemberAdd(const std::string& peer_url, absl::Duration timeout,
+                               etcdserverpb::MemberAddResponse* response) {
+  etcdserverpb::MemberAddRequest request;
+  request.add_peerurls(peer_url);
+  return Call(&etcdserverpb::Cluster::Stub::MemberAdd, request, {timeout}, response);
+}
+
+grpc::Status Client::MemberRemove(uint64_t id, absl::Duration timeout) {
+  etcdserverpb::MemberRemoveRequest request;
+  request.set_id(id);
+  return Call(&etcdserverpb::Cluster::Stub::MemberRemove, request, {timeout});
+}
+
+grpc::Status Client::MemberList(absl::Duration timeout,
+                                etcdserverpb::MemberListResponse* response) {
+  etcdserverpb::MemberListRequest request;
+  request.set_linearizable(true);
+  return Call(&etcdserverpb::Cluster::Stub::MemberList, request, {timeout}, response);
+}
+
+grpc::Status Client::MemberStatus(absl::Duration timeout, etcdserverpb::StatusResponse* response) {
+  return Call(&etcdserverpb::Maintenance::Stub::Status, etcdserverpb::StatusRequest(), {timeout},
+              response);
+}
+
+grpc::Status Client::Compact(int64_t revision, absl::Duration timeout) {
+  etcdserverpb::CompactionRequest request;
+  request.set_revision(revision);
+  return Call(&etcdserverpb::KV::Stub::Compact, request, {timeout});
+}
+
+grpc::Status Client::Defragment(absl::Duration timeout) {
+  return Call(&etcdserverpb::Maintenance::Stub::Defragment, etcdserverpb::DefragmentRequest(),
+              {timeout});
+}
+
+grpc::Status Client::Alarm(etcdserverpb::AlarmRequest::AlarmAction action, uint64_t member,
+                           etcdserverpb::AlarmType type, absl::Duration timeout,
+                           etcdserverpb::AlarmResponse* response) {
+  etcdserverpb::AlarmRequest request;
+  request.set_action(action);
+  request.set_memberid(member);
+  request.set_alarm(type);
+  return Call(&etcdserverpb::Maintenance::Stub::Alarm, request, {timeout}, response);
+}
+
+}  // namespace synod::e2e

@@ -1,0 +1,122 @@
+// A client of the etcd v3 API for tests, with its own connection and a timeout on every call.
+//
+// Thread-safe. The client never retries: the test decides what a failed call means. If it has a
+// password, it authenticates before the first call and again after a token was rejected.
+#ifndef SYNOD_TESTS_E2E_SUPPORT_CLIENT_H_
+#define SYNOD_TESTS_E2E_SUPPORT_CLIENT_H_
+
+#include <grpcpp/grpcpp.h>
+
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <tuple>
+#include <utility>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/functional/function_ref.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "etcd/auth.grpc.pb.h"
+#include "etcd/cluster.grpc.pb.h"
+#include "etcd/kv.grpc.pb.h"
+#include "etcd/lease.grpc.pb.h"
+#include "etcd/maintenance.grpc.pb.h"
+#include "etcd/watch.grpc.pb.h"
+
+namespace synod::e2e {
+
+enum class Read { kLinearizable, kSerializable };
+
+struct Credentials {
+  // All three are set for mutual TLS, or none for plain text.
+  std::string ca_file = {};
+  std::string cert_file = {};
+  std::string key_file = {};
+  // Empty for an anonymous client.
+  std::string user = {};
+  std::string password = {};
+};
+
+struct Endpoint {
+  // Implicit, so that an address can stand for an endpoint without TLS or authentication.
+  Endpoint(std::string host_port, Credentials creds = {})  // NOLINT(google-explicit-constructor)
+      : address(std::move(host_port)), credentials(std::move(creds)) {}
+
+  std::string address;
+  Credentials credentials;
+};
+
+struct CallOptions {
+  absl::Duration timeout;
+  // Sent as synod-request-id unless it is empty.
+  std::string request_id = {};
+  // If not null, receives the trailer synod-outcome if the response has one.
+  std::string* outcome = nullptr;
+};
+
+class Client {
+ public:
+  explicit Client(const Endpoint& endpoint);
+
+  // Calls any unary method, for example &etcdserverpb::KV::Stub::Put. `response` may be null.
+  template <class Stub, class Request, class Response>
+  grpc::Status Call(grpc::Status (Stub::*method)(grpc::ClientContext*, const Request&, Response*),
+                    const Request& request, const CallOptions& options,
+                    std::type_identity_t<Response>* response = nullptr) {
+    Response ignored;
+    return Run(options, [&](grpc::ClientContext& context) {
+      return (std::get<Stub>(stubs_).*method)(&context, request, response ? response : &ignored);
+    });
+  }
+
+  // `request_id` is sent as synod-request-id unless it is empty.
+  grpc::Status Put(const std::string& key, const std::string& value, absl::Duration timeout,
+                   const std::string& request_id = "");
+  // The key's value and versions in `response`.
+  grpc::Status Get(const std::string& key, Read read, absl::Duration timeout,
+                   etcdserverpb::RangeResponse* response);
+  // Every key that starts with `prefix`.
+  grpc::Status List(const std::string& prefix, Read read, absl::Duration timeout,
+                    etcdserverpb::RangeResponse* response);
+  grpc::Status Txn(const etcdserverpb::TxnRequest& request, absl::Duration timeout,
+                   etcdserverpb::TxnResponse* response);
+  // Watches `prefix` from `revision` and passes each response to `on_response`, until that returns
+  // false (CANCELLED), the stream fails or `limit` has passed.
+  grpc::Status Watch(const std::string& prefix, int64_t revision, absl::Duration timeout,
+                     absl::FunctionRef<bool(const etcdserverpb::WatchResponse&)> on_response);
+  grpc::Status LeaseGrant(int64_t id, int64_t ttl, absl::Duration timeout);
+  // Renews the lease once. Sets `ttl` to zero if the lease does not exist.
+  grpc::Status LeaseKeepAlive(int64_t id, absl::Duration timeout, int64_t* ttl);
+  grpc::Status LeaseRevoke(int64_t id, absl::Duration timeout);
+  grpc::Status MemberAdd(const std::string& peer_url, absl::Duration timeout,
+                         etcdserverpb::MemberAddResponse* response);
+  grpc::Status MemberRemove(uint64_t id, absl::Duration timeout);
+  grpc::Status MemberList(absl::Duration timeout, etcdserverpb::MemberListResponse* response);
+  grpc::Status MemberStatus(absl::Duration timeout, etcdserverpb::StatusResponse* response);
+  grpc::Status Compact(int64_t revision, absl::Duration timeout);
+  grpc::Status Defragment(absl::Duration timeout);
+  // Raising and disarming are in the name of `member`, which the server does not check.
+  grpc::Status Alarm(etcdserverpb::AlarmRequest::AlarmAction action, uint64_t member,
+                     etcdserverpb::AlarmType type, absl::Duration timeout,
+                     etcdserverpb::AlarmResponse* response);
+
+ private:
+  // Runs `call` with a context that has the deadline and the metadata.
+  grpc::Status Run(const CallOptions& options,
+                   absl::FunctionRef<grpc::Status(grpc::ClientContext&)> call);
+  grpc::Status GetToken(absl::Time deadline, std::string* token);
+  void ClearToken();
+
+  const Credentials credentials_;
+  const std::shared_ptr<grpc::Channel> channel_;
+  std::tuple<etcdserverpb::Auth::Stub, etcdserverpb::Cluster::Stub, etcdserverpb::KV::Stub,
+             etcdserverpb::Lease::Stub, etcdserverpb::Maintenance::Stub, etcdserverpb::Watch::Stub>
+      stubs_;
+  absl::Mutex mutex_;
+  std::string token_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace synod::e2e
+
+#endif  // SYNOD_TESTS_E2E_SUPPORT_CLIENT_H_

@@ -1,0 +1,416 @@
+// This file is long because all operator actions share the ports, flags and credentials of nodes.
+#include "tests/e2e/support/cluster.h"
+
+#include <algorithm>
+#include <csignal>
+#include <cstdlib>
+#include <filesystem>
+#include <set>
+
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "absl/strings/str_replace.h"
+#include "common/base/check.h"
+#include "gtest/gtest.h"
+#include "tests/support/await.h"
+#include "tests/support/process/http_get.h"
+#include "tests/support/process/tcp_ports.h"
+
+namespace synod::e2e {
+namespace {
+
+constexpr absl::Duration kStartTimeout = absl::Seconds(30);
+constexpr absl::Duration kStopTimeout = absl::Seconds(30);
+constexpr absl::Duration kProbeTimeout = absl::Seconds(1);
+
+std::string NameOf(int node) {
+  return absl::StrCat("n", node);
+}
+
+void Append(std::vector<std::string>& to, const std::vector<std::string>& flags) {
+  to.insert(to.end(), flags.begin(), flags.end());
+}
+
+// A test that failed leaves its programs' logs where they can be read.
+void KeepLogs(const std::string& from) {
+  namespace fs = std::filesystem;
+  const auto* test = ::testing::UnitTest::GetInstance()->current_test_info();
+  if (test == nullptr || !test->result()->Failed()) return;
+  const fs::path to =
+      fs::path(SYNOD_LOG_DIR) / absl::StrCat(test->test_suite_name(), ".", test->name());
+  std::error_code error;
+  fs::create_directories(to, error);
+  for (const auto& entry : fs::directory_iterator(from)) {
+    if (entry.path().extension() != ".log") continue;
+    fs::copy_file(entry.path(), to / entry.path().filename(), fs::copy_options::overwrite_existing,
+                  error);
+  }
+  std::cerr << "logs kept in " << to.string() << "\n";
+}
+
+}  // namespace
+
+std::string Program(const std::string& name) {
+  const char* const directory = std::getenv("SYNOD_E2E_BIN_DIR");
+  return absl::StrCat(directory != nullptr ? directory : SYNOD_BIN_DIR, "/", name);
+}
+
+Cluster::Cluster(ClusterOptions options)
+    : options_(std::move(options)),
+      certificates_(options_.security.tls ? PathOf("tls") : ""),
+      root_(certificates_.ClientCredentials()) {
+  SYNOD_CHECK(options_.nodes > 0 && options_.relayed_node <= options_.nodes);
+  for (int node = 1; node <= options_.nodes; ++node) {
+    const std::vector<int> ports = testing::FreePorts(4);
+    const bool relayed = node == options_.relayed_node;
+    nodes_.push_back({ports[0], ports[1], ports[2], relayed ? ports[3] : ports[0]});
+    if (relayed) relay_ = std::make_unique<testing::DelayProxy>(ports[3], ports[0]);
+  }
+  const std::vector<int> ports = testing::FreePorts(3);
+  balancer_port_ = ports[0];
+  admin_port_ = ports[1];
+  admin_grpc_port_ = ports[2];
+  testing::WriteFile(balancer_config_path(), "{}\n");
+  for (int node = 1; node <= options_.nodes; ++node) {
+    nodes_[node - 1].initial_cluster = InitialCluster();
+    if (!options_.backup.empty()) Restore(node, options_.backup);
+  }
+  for (int node = 1; node <= options_.nodes; ++node) StartNode(node);
+  StartBalancer();
+  EXPECT_TRUE(AwaitServing(kStartTimeout)) << "the cluster did not start serving";
+  EXPECT_TRUE(AwaitAllReady(kStartTimeout)) << "the balancer did not discover all nodes";
+  if (options_.security.auth) EnableAuth();
+}
+
+void Cluster::EnableAuth() {
+  for (const std::vector<std::string>& arguments :
+       {std::vector<std::string>{"user", "add", "root:secret"},
+        {"user", "grant-role", "root", "root"},
+        {"auth", "enable"}}) {
+    const auto finished =
+        testing::RunToCompletion(Ctl(Program("synodctl"), 0, arguments), kStartTimeout);
+    EXPECT_EQ(finished.exit_code, 0) << finished.error;
+  }
+  root_.user = "root";
+  root_.password = "secret";
+  // Until a follower has applied the change, its serializable reads do not need a token.
+  for (const int node : members()) {
+    etcdserverpb::RangeResponse response;
+    EXPECT_TRUE(
+        Client(endpoint(node)).Get("a key", Read::kLinearizable, kStartTimeout, &response).ok());
+  }
+}
+
+Cluster::~Cluster() {
+  balancer_.reset();
+  StopNodes();
+  KeepLogs(directory_.path());
+}
+
+std::string Cluster::PathOf(const std::string& name) const {
+  return absl::StrCat(directory_.path(), "/", name);
+}
+
+std::string Cluster::balancer_address() const {
+  return testing::Loopback(balancer_port_);
+}
+std::string Cluster::admin() const {
+  return testing::Loopback(admin_port_);
+}
+std::string Cluster::admin_grpc() const {
+  return testing::Loopback(admin_grpc_port_);
+}
+std::string Cluster::balancer_config_path() const {
+  return PathOf("balancer.json");
+}
+
+std::string Cluster::data_dir(int node) const {
+  return PathOf(NameOf(node));
+}
+
+std::string Cluster::node_address(int node) const {
+  return testing::Loopback(nodes_.at(node - 1).client_port);
+}
+
+std::vector<std::string> Cluster::endpoints() const {
+  std::vector<std::string> all = {balancer_address()};
+  for (int node = 1; node <= size(); ++node) all.push_back(node_address(node));
+  return all;
+}
+
+Endpoint Cluster::endpoint(int node) const {
+  return {node == 0 ? balancer_address() : node_address(node), root_};
+}
+
+std::vector<int> Cluster::members() const {
+  std::vector<int> members;
+  for (int node = 1; node <= size(); ++node) {
+    if (!nodes_[node - 1].removed) members.push_back(node);
+  }
+  return members;
+}
+
+testing::Command Cluster::Ctl(const std::string& program, int node,
+                              std::vector<std::string> arguments) const {
+  std::vector<std::string> argv = {
+      program, "--endpoints=" + Url(node == 0 ? balancer_port_ : nodes_.at(node - 1).client_port)};
+  Append(argv, CtlFlags(root_));
+  Append(argv, arguments);
+  return {.argv = std::move(argv), .environment = {{"ETCDCTL_API", "3"}}};
+}
+
+std::string Cluster::Url(int port) const {
+  return absl::StrCat(options_.security.tls ? "https://" : "http://", testing::Loopback(port));
+}
+
+std::string Cluster::peer_url(int node) const {
+  const std::string url = Url(nodes_.at(node - 1).peer_port);
+  return options_.peers_by_name ? absl::StrReplaceAll(url, {{"127.0.0.1", "localhost"}}) : url;
+}
+
+std::string Cluster::peer_address(int node) const {
+  return testing::Loopback(nodes_.at(node - 1).peer_port);
+}
+
+std::string Cluster::metrics_address(int node) const {
+  return testing::Loopback(nodes_.at(node - 1).metrics_port);
+}
+
+std::string Cluster::InitialCluster() const {
+  std::vector<std::string> entries;
+  for (const int node : members())
+    entries.push_back(absl::StrCat(NameOf(node), "=", peer_url(node)));
+  return absl::StrJoin(entries, ",");
+}
+
+std::string Cluster::Backends() const {
+  std::vector<std::string> backends;
+  for (const int node : members()) {
+    backends.push_back(testing::Loopback(nodes_[node - 1].advertised_port));
+  }
+  return absl::StrJoin(backends, ",");
+}
+
+std::vector<std::string> Cluster::IdentityFlags(int number) const {
+  return {"--name=" + NameOf(number), "--data-dir=" + data_dir(number),
+          "--initial-advertise-peer-urls=" + peer_url(number),
+          "--initial-cluster=" + nodes_.at(number - 1).initial_cluster,
+          "--initial-cluster-token=e2e"};
+}
+
+void Cluster::Restore(int number, const std::string& backup) const {
+  std::vector<std::string> argv = {Program("synodctl"), "snapshot", "restore", backup};
+  Append(argv, IdentityFlags(number));
+  const testing::ProcessResult restored = testing::RunToCompletion({.argv = argv}, kStartTimeout);
+  EXPECT_EQ(restored.exit_code, 0) << restored.error;
+}
+
+std::string Cluster::SaveBackup() {
+  const std::string path = PathOf(absl::StrCat("backup-", ++backups_));
+  const auto saved = testing::RunToCompletion(
+      Ctl(Program("synodctl"), 0, {"snapshot", "save", path}), kStartTimeout);
+  EXPECT_EQ(saved.exit_code, 0) << saved.error;
+  return path;
+}
+
+void Cluster::RestoreFrom(const std::string& backup) {
+  for (const int node : members()) KillNode(node);
+  for (const int node : members()) {
+    std::filesystem::remove_all(data_dir(node));
+    nodes_[node - 1].join_existing = false;
+    nodes_[node - 1].initial_cluster = InitialCluster();
+    Restore(node, backup);
+  }
+  for (const int node : members()) StartNode(node);
+}
+
+void Cluster::SetDnsFailing(bool failing) const {
+  if (failing) {
+    testing::WriteFile(PathOf("dns-fails"), "");
+  } else {
+    std::filesystem::remove(PathOf("dns-fails"));
+  }
+}
+
+void Cluster::UpdateStaleFlags(int number) {
+  Node& node = nodes_.at(number - 1);
+  for (const int other : members()) {
+    if (other != number && absl::StrContains(node.initial_cluster, peer_url(other))) return;
+  }
+  node.initial_cluster = InitialCluster();
+  node.join_existing = true;
+}
+
+void Cluster::StartNode(int number) {
+  Node& node = nodes_.at(number - 1);
+  testing::Command command{
+      .argv = {
+          Program("synod-node"),
+          "--listen-client-urls=" + Url(node.client_port),
+          "--advertise-client-urls=" + Url(node.advertised_port),
+          "--listen-peer-urls=" + Url(node.peer_port),
+          "--listen-metrics-urls=http://" + metrics_address(number),
+          node.join_existing ? "--initial-cluster-state=existing" : "--initial-cluster-state=new",
+      }};
+  Append(command.argv, IdentityFlags(number));
+  Append(command.argv, certificates_.NodeFlags());
+  if (options_.security.auth) command.argv.push_back("--bcrypt-cost=4");
+  Append(command.argv, options_.node_flags);
+  if (options_.peers_by_name) {
+    command.environment = {{"LD_PRELOAD", SYNOD_FAULTY_RESOLVER},
+                           {"FAULTY_RESOLVER_FILE", PathOf("dns-fails")}};
+  }
+  node.process = std::make_unique<testing::Process>(command, PathOf(NameOf(number) + ".log"));
+}
+
+std::optional<etcdserverpb::Member> Cluster::FindMember(int node) const {
+  etcdserverpb::MemberListResponse list;
+  if (!Client(endpoint()).MemberList(kProbeTimeout, &list).ok()) return std::nullopt;
+  for (const etcdserverpb::Member& member : list.members()) {
+    if (member.peerurls(0) == peer_url(node)) return member;
+  }
+  return std::nullopt;
+}
+
+int Cluster::Add(absl::Duration timeout) {
+  const std::vector<int> ports = testing::FreePorts(3);
+  nodes_.push_back({ports[0], ports[1], ports[2], ports[0], /*join_existing=*/true});
+  nodes_.back().initial_cluster = InitialCluster();
+  Client client(endpoint());
+  // The cluster rejects changes for a while after an election, and a call that fails may succeed.
+  const bool added = testing::Await(timeout, [&] {
+    return client.MemberAdd(peer_url(size()), kProbeTimeout, nullptr).ok() || FindMember(size());
+  });
+  if (added) return size();
+  nodes_.pop_back();
+  return 0;
+}
+
+bool Cluster::AwaitVoter(int node, absl::Duration timeout) const {
+  return testing::Await(timeout, [&] {
+    const std::optional<etcdserverpb::Member> member = FindMember(node);
+    return member.has_value() && !member->islearner();
+  });
+}
+
+int Cluster::Grow(absl::Duration timeout) {
+  const int node = Add(timeout);
+  if (node == 0) return 0;
+  StartNode(node);
+  return AwaitVoter(node, timeout) ? node : 0;
+}
+
+bool Cluster::Remove(int node, absl::Duration timeout) {
+  std::optional<etcdserverpb::Member> member;
+  if (!testing::Await(timeout, [&] { return (member = FindMember(node)).has_value(); }))
+    return false;
+  nodes_.at(node - 1).removed = true;
+  const bool running = process(node).Running();
+  Client client(endpoint());
+  const bool removed = testing::Await(timeout, [&] {
+    const grpc::Status status = client.MemberRemove(member->id(), timeout);
+    return status.ok() || status.error_code() == grpc::StatusCode::NOT_FOUND;
+  });
+  return removed && (!running || process(node).WaitForExit(timeout) == 0);
+}
+
+bool Cluster::MoveLeader(int node, absl::Duration timeout) const {
+  return testing::Await(timeout, [&] {
+    const int leader = Leader();
+    const std::optional<etcdserverpb::Member> member = FindMember(node);
+    if (leader == 0 || leader == node || !member.has_value()) return leader == node;
+    etcdserverpb::MoveLeaderRequest request;
+    request.set_targetid(member->id());
+    return Client(endpoint(leader))
+        .Call(&etcdserverpb::Maintenance::Stub::MoveLeader, request, {timeout})
+        .ok();
+  });
+}
+
+std::string Cluster::LogOf(int node) const {
+  return testing::ReadFile(PathOf(NameOf(node) + ".log"));
+}
+
+void Cluster::KillNode(int node) {
+  nodes_.at(node - 1).process->Kill();
+}
+
+void Cluster::StopNodes() {
+  std::vector<int> running;
+  for (int node = 1; node <= size(); ++node) {
+    if (nodes_[node - 1].process != nullptr && process(node).Running()) running.push_back(node);
+  }
+  for (const int node : running) process(node).Signal(SIGTERM);
+  for (const int node : running) {
+    EXPECT_EQ(process(node).WaitForExit(kStopTimeout), 0)
+        << NameOf(node) << " did not exit cleanly on SIGTERM";
+  }
+}
+
+void Cluster::StartBalancer() {
+  testing::Command command{.argv = {
+                               Program("synod-balancer"),
+                               "--listen=" + balancer_address(),
+                               "--backends=" + Backends(),
+                               "--admin-listen=" + admin(),
+                               "--admin-grpc-listen=" + admin_grpc(),
+                               "--config-file=" + balancer_config_path(),
+                           }};
+  Append(command.argv, certificates_.BalancerFlags());
+  if (options_.security.auth && !options_.security.tls) {
+    command.argv.push_back("--backend-user=root:secret");  // To discover members that are added.
+  }
+  Append(command.argv, options_.balancer_flags);
+  balancer_ = std::make_unique<testing::Process>(command, PathOf("balancer.log"));
+}
+
+void Cluster::KillBalancer() {
+  balancer_->Kill();
+}
+
+int Cluster::Leader() const {
+  for (const int node : members()) {
+    etcdserverpb::StatusResponse status;
+    if (!Client(endpoint(node)).MemberStatus(kProbeTimeout, &status).ok()) continue;
+    if (status.leader() != 0 && status.leader() == status.header().member_id()) return node;
+  }
+  return 0;
+}
+
+bool Cluster::AwaitServing(absl::Duration timeout) const {
+  Client client(endpoint());
+  // The balancer routes a transaction like a write, so it needs a node that has reported itself
+  // healthy. A get would pass a few milliseconds earlier.
+  etcdserverpb::TxnRequest read;
+  read.add_success()->mutable_request_range()->set_key("a key");
+  return testing::Await(timeout, [&] { return client.Txn(read, kProbeTimeout, nullptr).ok(); });
+}
+
+bool Cluster::AwaitAllReady(absl::Duration timeout) const {
+  return testing::Await(timeout, [this] {
+    const std::string state = testing::HttpGet(admin(), "/state").body;
+    int ready = 0;
+    for (size_t at = 0; (at = state.find("\"ready\"", at)) != std::string::npos; ++at) ++ready;
+    return ready == std::ssize(members());
+  });
+}
+
+bool Cluster::AwaitEqualRevisions(absl::Duration timeout) const {
+  return testing::Await(timeout, [this] {
+    etcdserverpb::RangeResponse latest;
+    if (!Client(endpoint()).Get("a key", Read::kLinearizable, kProbeTimeout, &latest).ok()) {
+      return false;
+    }
+    std::set<int64_t> revisions;
+    for (const int node : members()) {
+      etcdserverpb::RangeResponse local;
+      Client client(endpoint(node));
+      if (!client.Get("a key", Read::kSerializable, kProbeTimeout, &local).ok()) return false;
+      revisions.insert(local.header().revision());
+    }
+    return revisions.size() == 1 && *revisions.begin() >= latest.header().revision();
+  });
+}
+
+}  // namespace synod::e2e

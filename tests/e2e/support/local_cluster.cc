@@ -1,0 +1,69 @@
+#include "tests/e2e/support/local_cluster.h"
+
+#include <filesystem>
+
+#include "absl/strings/str_cat.h"
+#include "common/base/check.h"
+#include "gtest/gtest.h"
+#include "tests/e2e/support/cluster.h"
+#include "tests/support/process/tcp_ports.h"
+
+namespace synod::e2e {
+namespace {
+
+constexpr absl::Duration kCommandTimeout = absl::Seconds(60);
+
+constexpr int kNodes = 3;
+constexpr int kPortsPerProcess = 4;
+
+bool ClaimPorts(int base_port) {
+  for (int node = 0; node <= kNodes; ++node) {
+    for (int i = 0; i < kPortsPerProcess; ++i) {
+      if (!testing::ClaimPort(node * 10'000 + base_port + i)) return false;
+    }
+  }
+  return true;
+}
+
+// The third node's ports stay below 32768, where those of outgoing connections begin.
+int FindFreeBasePort() {
+  int port = 2400;
+  for (; !ClaimPorts(port); port += kPortsPerProcess) SYNOD_CHECK(port < 2760) << "no free ports";
+  return port;
+}
+
+}  // namespace
+
+LocalCluster::LocalCluster(bool tls) : tls_(tls), port_(FindFreeBasePort()) {
+  std::filesystem::copy(SYNOD_SOURCE_DIR "/deploy", directory_ / "deploy",
+                        std::filesystem::copy_options::recursive);
+  for (const char* step : {"deploy/packages.sh", "deploy/build.sh"}) {
+    testing::WriteFile(directory_ / step, "#!/bin/bash\n");
+  }
+  std::filesystem::create_directories(directory_ / "build/release");
+  std::filesystem::create_symlink(std::filesystem::path(Program("synod-node")).parent_path(),
+                                  directory_ / "build/release/bin");
+  const auto up =
+      Run(absl::StrCat("SYNOD_PORT=", port_, " deploy/local/up.sh", tls_ ? " --tls" : ""));
+  EXPECT_EQ(up.exit_code, 0) << up.output << up.error << Run("tail -n 30 build/local/*.log").output;
+}
+
+LocalCluster::~LocalCluster() {
+  Run("deploy/local/down.sh");
+}
+
+std::string LocalCluster::endpoint(int node) const {
+  return absl::StrCat(tls_ ? "https" : "http", "://127.0.0.1:", port(node));
+}
+
+std::string LocalCluster::ca_file() const {
+  return tls_ ? directory_ / "build/local/tls/ca.crt" : "";
+}
+
+testing::ProcessResult LocalCluster::Run(const std::string& line) const {
+  return testing::RunToCompletion(
+      {.argv = {"/bin/bash", "-c", absl::StrCat("cd ", directory_.path(), " && ", line)}},
+      kCommandTimeout);
+}
+
+}  // namespace synod::e2e

@@ -1,0 +1,101 @@
+#include "tests/e2e/support/read_load.h"
+
+#include <numeric>
+
+#include "absl/strings/match.h"
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_split.h"
+#include "common/base/check.h"
+#include "gtest/gtest.h"
+#include "tests/e2e/support/client.h"
+#include "tests/support/await.h"
+#include "tests/support/process/http_get.h"
+
+namespace synod::e2e {
+namespace {
+
+constexpr absl::Duration kReadTimeout = absl::Seconds(5);
+constexpr absl::Duration kWindowTimeout = absl::Seconds(20);
+
+// The calls of Range that succeeded, as the page's line for them says; without one there were none.
+int64_t RangesServed(const std::string& metrics) {
+  for (const absl::string_view line : absl::StrSplit(metrics, '\n')) {
+    double value = 0;
+    if (absl::StartsWith(line, "synod_calls_total{") && absl::StrContains(line, "Range\"") &&
+        absl::StrContains(line, "code=\"OK\"") && !absl::StrContains(line, "DeleteRange") &&
+        absl::SimpleAtod(line.substr(line.rfind(' ') + 1), &value)) {
+      return static_cast<int64_t>(value);
+    }
+  }
+  return 0;
+}
+
+int64_t Sum(const std::vector<int64_t>& values) {
+  return std::accumulate(values.begin(), values.end(), int64_t{0});
+}
+
+}  // namespace
+
+ReadLoad::ReadLoad(std::string address, int readers, int64_t limit)
+    : address_(std::move(address)), remaining_(limit) {
+  for (int reader = 0; reader < readers; ++reader) {
+    threads_.emplace_back([this] { Read(); });
+  }
+}
+
+ReadLoad::~ReadLoad() {
+  Stop();
+}
+
+void ReadLoad::Read() {
+  Client client(address_);
+  while (remaining_.fetch_sub(1) > 0) {
+    etcdserverpb::RangeResponse response;
+    if (!client.Get("a key", e2e::Read::kSerializable, kReadTimeout, &response).ok()) ++failures_;
+  }
+}
+
+void ReadLoad::Join() {
+  for (std::thread& thread : threads_) thread.join();
+  threads_.clear();
+}
+
+void ReadLoad::Stop() {
+  remaining_ = 0;
+  Join();
+}
+
+std::vector<int64_t> ReadsServed(const Cluster& cluster) {
+  std::vector<int64_t> served;
+  for (int node = 1; node <= cluster.size(); ++node) {
+    const testing::HttpGetResult metrics =
+        testing::HttpGet(cluster.metrics_address(node), "/metrics");
+    SYNOD_CHECK(metrics.status == 200)
+        << "node " << node << " failed to serve /metrics: HTTP " << metrics.status;
+    served.push_back(RangesServed(metrics.body));
+  }
+  return served;
+}
+
+std::vector<double> Shares(const std::vector<int64_t>& before, const std::vector<int64_t>& after) {
+  std::vector<double> shares;
+  const double total = static_cast<double>(Sum(after) - Sum(before));
+  for (size_t i = 0; i < after.size(); ++i) {
+    shares.push_back(static_cast<double>(after[i] - before[i]) / total);
+  }
+  return shares;
+}
+
+std::vector<double> SharesOfNextReads(const Cluster& cluster, int64_t count) {
+  const std::vector<int64_t> before = ReadsServed(cluster);
+  std::vector<int64_t> after = before;
+  EXPECT_TRUE(testing::Await(kWindowTimeout,
+                             [&] {
+                               after = ReadsServed(cluster);
+                               return Sum(after) - Sum(before) >= count;
+                             }))
+      << "only " << Sum(after) - Sum(before) << " reads in " << kWindowTimeout;
+  return Shares(before, after);
+}
+
+}  // namespace synod::e2e

@@ -1,0 +1,12 @@
+synod_test(lint_test
+  SOURCES
+    document_names_test.cc
+    include_direction.cc
+    include_direction_test.cc
+    wall_clock.cc
+    wall_clock_test.cc)
+target_compile_definitions(lint_test PRIVATE SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
+
+synod_command_test(lock_annotations
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/lock_annotations.sh ${CMAKE_BINARY_DIR}/protos
+  BUILD synod_stubs LABELS lint TIMEOUT 600 PROPERTIES PROCESSORS 2)

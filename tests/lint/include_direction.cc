@@ -1,0 +1,184 @@
+#include "tests/lint/include_direction.h"
+
+#include <algorithm>
+#include <filesystem>
+#include <fstream>
+#include <sstream>
+
+namespace synod::lint {
+namespace {
+
+struct Rule {
+  std::string directory;
+  // Besides itself: a folder with everything below it, or one header.
+  std::vector<std::string> may_include;
+};
+
+// docs/ARCHITECTURE.md draws this picture. A folder takes the row of the longest prefix it has.
+const std::vector<Rule>& Rules() {
+  static const auto& rules = *new std::vector<Rule>{
+      {"common", {}},
+      {"services/paxos", {"common"}},
+      {"services/kv", {"common", "services/storage/engine/engine.h"}},
+      {"services/watch", {"common", "services/kv"}},
+      {"services/storage", {"common", "services/paxos"}},
+      {"services/group", {"common", "services/paxos", "services/storage", "services/kv"}},
+      {"services/peers", {"common", "protos", "services/paxos", "services/kv", "services/group"}},
+      {"services/backup", {"common", "protos", "services/kv", "services/storage/engine/engine.h"}},
+      {"services/api",
+       {"common", "protos", "services/kv", "services/watch", "services/group",
+        "services/backup/backup_stream.h", "services/peers/codec/member_codec.h"}},
+      {"services/node", {"common", "services"}},
+      {"services/ctl",
+       {"common", "protos", "services/backup/backup_file.h", "services/node/restore.h"}},
+      {"balancer/view", {"common"}},
+      {"balancer/policies", {"common", "balancer/view"}},
+      {"balancer/proxy", {"common", "balancer/view", "balancer/policies"}},
+      {"balancer/control", {"common", "protos", "balancer"}},
+      {"balancer", {"common"}},
+  };
+  return rules;
+}
+
+struct Library {
+  // An include of exactly this header, or of anything below it when it ends in a slash.
+  std::string header;
+  std::vector<std::string> directories;
+};
+
+const std::vector<Library>& RestrictedLibraries() {
+  static const auto& libraries = *new std::vector<Library>{
+      {"grpc/", {"common/grpc", "services/api", "services/ctl", "balancer/control"}},
+      {"grpcpp/", {"common/grpc", "services/ctl", "balancer/control"}},
+      {"google/protobuf/",
+       {"common/grpc", "services/peers", "services/api", "services/ctl", "balancer/control"}},
+      {"rocksdb/", {"services/storage"}},
+      {"nghttp2/", {"common/http"}},
+      {"spdlog/", {"common/log"}},
+      {"prometheus/", {"common/metrics", "services/group", "services/node", "balancer/control"}},
+  };
+  return libraries;
+}
+
+// Folders that are functions of their inputs: the simulator replays them from a seed.
+const std::vector<std::string>& PureDirectories() {
+  static const auto& directories =
+      *new std::vector<std::string>{"services/paxos", "services/kv",   "services/watch",
+                                    "services/group", "balancer/view", "balancer/policies"};
+  return directories;
+}
+
+const std::vector<std::string>& ImpureHeaders() {
+  static const auto& headers = *new std::vector<std::string>{
+      "chrono",    "condition_variable", "ctime",     "filesystem", "fstream",
+      "future",    "iostream",           "pthread.h", "random",     "sys/socket.h",
+      "semaphore", "stop_token",         "thread",    "time.h",     "fcntl.h",
+      "unistd.h",  "sys/time.h"};
+  return headers;
+}
+
+bool IsUnder(const std::string& path, const std::string& location) {
+  return path == location ||
+         (path.starts_with(location) && (location.ends_with('/') || path[location.size()] == '/'));
+}
+
+bool IsUnderAny(const std::string& path, const std::vector<std::string>& locations) {
+  return std::any_of(locations.begin(), locations.end(),
+                     [&](const std::string& location) { return IsUnder(path, location); });
+}
+
+const Rule* RuleFor(const std::string& path) {
+  const Rule* best = nullptr;
+  for (const Rule& rule : Rules()) {
+    if (IsUnder(path, rule.directory) &&
+        (best == nullptr || best->directory.size() < rule.directory.size())) {
+      best = &rule;
+    }
+  }
+  return best;
+}
+
+// The header an `#include` line names; empty for any other line.
+std::string IncludedHeader(const std::string& line) {
+  size_t at = line.find_first_not_of(" \t");
+  if (at == std::string::npos || line[at] != '#') return "";
+  at = line.find_first_not_of(" \t", at + 1);
+  if (at == std::string::npos || line.compare(at, 7, "include") != 0) return "";
+  size_t open = line.find_first_of("\"<", at + 7);
+  if (open == std::string::npos) return "";
+  size_t close = line.find_first_of("\">", open + 1);
+  if (close == std::string::npos) return "";
+  return line.substr(open + 1, close - open - 1);
+}
+
+// Generated headers are named as protoc names them, not by the folder protos/.
+std::string LocationOf(const std::string& header) {
+  return header.ends_with(".pb.h") ? "protos/" + header : header;
+}
+
+bool IsProjectPath(const std::string& location) {
+  return IsUnderAny(location, {"common", "protos", "services", "balancer", "tests"});
+}
+
+// Why `row`'s folder must not include `header`; empty when it may.
+std::string Violation(const Rule& rule, const std::string& path, const std::string& header) {
+  const std::string location = LocationOf(header);
+  if (IsProjectPath(location) && !IsUnder(location, rule.directory) &&
+      !IsUnderAny(location, rule.may_include)) {
+    std::string allowed = rule.directory;
+    for (const std::string& directory : rule.may_include) allowed += ", " + directory;
+    return "it may include only " + allowed;
+  }
+  for (const Library& library : RestrictedLibraries()) {
+    if (IsUnder(header, library.header) && !IsUnderAny(path, library.directories)) {
+      std::string allowed;
+      for (const std::string& directory : library.directories)
+        allowed += (allowed.empty() ? "" : ", ") + directory;
+      return library.header + " is restricted to " + allowed;
+    }
+  }
+  if (IsUnderAny(path, PureDirectories()) && IsUnderAny(header, ImpureHeaders())) {
+    return "the directory must stay pure: no clocks, threads, files, or unseeded randomness";
+  }
+  return "";
+}
+
+}  // namespace
+
+SourceTree ReadSourceTree(const std::string& root) {
+  namespace fs = std::filesystem;
+  SourceTree tree;
+  for (const char* top : {"common", "services", "balancer"}) {
+    for (const auto& entry : fs::recursive_directory_iterator(fs::path(root) / top)) {
+      const std::string extension = entry.path().extension().string();
+      if (!entry.is_regular_file() || (extension != ".h" && extension != ".cc")) continue;
+      std::stringstream text;
+      text << std::ifstream(entry.path()).rdbuf();
+      tree[fs::relative(entry.path(), root).generic_string()] = text.str();
+    }
+  }
+  return tree;
+}
+
+std::vector<std::string> ForbiddenIncludes(const SourceTree& tree) {
+  std::vector<std::string> found;
+  for (const auto& [path, text] : tree) {
+    const Rule* rule = RuleFor(path);
+    if (rule == nullptr) {
+      found.push_back(path + ": no rule for its directory in tests/lint/include_direction.cc");
+      continue;
+    }
+    std::istringstream lines(text);
+    std::string line;
+    for (int number = 1; std::getline(lines, line); ++number) {
+      const std::string header = IncludedHeader(line);
+      const std::string violation = header.empty() ? "" : Violation(*rule, path, header);
+      if (violation.empty()) continue;
+      found.push_back(path + ":" + std::to_string(number) + ": " + rule->directory +
+                      " must not include " + header + " (" + violation + ")");
+    }
+  }
+  return found;
+}
+
+}  // namespace synod::lint

@@ -1,0 +1,74 @@
+// The tree as it is has no forbidden include, and the check sees those put into a small one.
+#include "tests/lint/include_direction.h"
+
+#include "gmock/gmock.h"
+#include "gtest/gtest.h"
+
+namespace synod::lint {
+namespace {
+
+using ::testing::AllOf;
+using ::testing::ElementsAre;
+using ::testing::HasSubstr;
+using ::testing::IsEmpty;
+using ::testing::StartsWith;
+
+TEST(IncludeDirectionTest, TreeHasNoForbiddenInclude) {
+  const SourceTree tree = ReadSourceTree(SYNOD_SOURCE_DIR);
+  ASSERT_TRUE(tree.contains("common/base/check.h")) << "the sources were not found";
+  EXPECT_THAT(ForbiddenIncludes(tree), IsEmpty());
+}
+
+TEST(IncludeDirectionTest, AcceptsAllowedIncludes) {
+  EXPECT_THAT(ForbiddenIncludes({
+                  {"services/paxos/a.cc", "#include \"services/paxos/a.h\"\n#include <vector>\n"},
+                  {"services/kv/a.cc", "#include \"services/storage/engine/engine.h\"\n"},
+                  {"services/peers/a.cc", "#include \"synod/paxos/v1/peer.pb.h\"\n"},
+                  {"services/node/main.cc", "#include \"services/api/backend.h\"\n"},
+                  {"balancer/main.cc", "#include \"balancer/control/admin.h\"\n"},
+                  {"common/config/flags.cc", "#include \"absl/strings/str_cat.h\"\n"},
+              }),
+              IsEmpty());
+}
+
+struct Forbidden {
+  const char* path;
+  const char* include;
+  const char* reason;
+};
+
+TEST(IncludeDirectionTest, CatchesEachForbiddenInclude) {
+  const Forbidden table[] = {
+      {"common/a.cc", "\"services/paxos/ballot.h\"", "may include only common"},
+      {"services/paxos/a.cc", "\"services/kv/types.h\"", "may include only services/paxos"},
+      {"services/paxos/a.cc", "\"synod/paxos/v1/peer.pb.h\"", "may include only"},
+      {"services/paxos/a.cc", "<thread>", "pure"},
+      {"services/kv/a.cc", "\"services/storage/env.h\"", "services/storage/engine/engine.h"},
+      {"services/kv/a.cc", "<chrono>", "pure"},
+      {"services/group/a.cc", "<thread>", "pure"},
+      {"services/group/a.cc", "\"services/peers/peer_link.h\"", "may include only"},
+      {"services/storage/a.cc", "\"services/api/backend.h\"", "may include only"},
+      {"services/node/a.cc", "\"balancer/view/view.h\"", "may include only"},
+      {"services/node/a.cc", "<grpcpp/grpcpp.h>", "grpcpp/ is restricted to common/grpc"},
+      {"services/node/a.cc", "\"rocksdb/db.h\"", "rocksdb/ is restricted to services/storage"},
+      {"services/ctl/a.cc", "\"services/kv/types.h\"", "may include only"},
+      {"balancer/view/a.h", "\"balancer/policies/policy.h\"", "may include only"},
+      {"balancer/proxy/a.h", "\"balancer/control/admin.h\"", "may include only"},
+      {"balancer/control/a.cc", "\"services/paxos/ballot.h\"", "may include only"},
+      {"balancer/main.cc", "\"tests/support/process/process.h\"", "may include only"},
+  };
+  for (const Forbidden& forbidden : table) {
+    const SourceTree tree = {
+        {forbidden.path, std::string("// text\n  #  include ") + forbidden.include + "\n"}};
+    EXPECT_THAT(ForbiddenIncludes(tree),
+                ElementsAre(AllOf(StartsWith(std::string(forbidden.path) + ":2: "),
+                                  HasSubstr("must not include"), HasSubstr(forbidden.reason))));
+  }
+}
+
+TEST(IncludeDirectionTest, RequiresRuleForEveryDirectory) {
+  EXPECT_THAT(ForbiddenIncludes({{"services/gossip/a.cc", ""}}), ElementsAre(HasSubstr("no rule")));
+}
+
+}  // namespace
+}  // namespace synod::lint

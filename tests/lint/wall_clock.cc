@@ -1,0 +1,75 @@
+#include "tests/lint/wall_clock.h"
+
+#include <algorithm>
+#include <array>
+#include <sstream>
+
+namespace synod::lint {
+namespace {
+
+struct Pattern {
+  const char* text;  // as it stands in a line
+  const char* description;
+};
+
+// Abseil of Debian 12 waits until a point of the wall clock (common/base/steady_wait.h).
+constexpr std::array kPatterns = {
+    Pattern{"absl::Now(", "reads the wall clock"},
+    Pattern{"GetCurrentTimeNanos", "reads the wall clock"},
+    Pattern{"Wall(", "reads the wall clock"},
+    Pattern{"system_clock", "reads the wall clock"},
+    Pattern{"high_resolution_clock", "reads the wall clock"},
+    Pattern{"CLOCK_REALTIME", "reads the wall clock"},
+    Pattern{"gettimeofday", "reads the wall clock"},
+    Pattern{"std::time(", "reads the wall clock"},
+    Pattern{"time(nullptr", "reads the wall clock"},
+    Pattern{"AwaitWithTimeout(", "waits on the wall clock"},
+    Pattern{"AwaitWithDeadline(", "waits on the wall clock"},
+    Pattern{"WhenWithTimeout(", "waits on the wall clock"},
+    Pattern{"WhenWithDeadline(", "waits on the wall clock"},
+    Pattern{"NotificationWithTimeout(", "waits on the wall clock"},
+    Pattern{"NotificationWithDeadline(", "waits on the wall clock"},
+};
+
+// Files or folders that may, and why.
+constexpr std::array kAllowedPaths = {
+    "common/base/clock.h",                     // the seam itself
+    "services/api/",                           // gRPC's deadlines are points of that clock
+    "services/ctl/",                           // likewise
+    "balancer/control/subscription.h",         // likewise
+    "balancer/control/admin/admin_server.cc",  // likewise
+    "balancer/proxy/proxy.cc",                 // seeds a generator
+    // The age of a cluster must survive restarts.
+    "services/node/cluster_identity.cc",
+    // Certificates expire at a point of that clock.
+    "balancer/main.cc",
+    "common/tls/certificates.cc",
+    "services/node/main.cc",
+};
+
+bool IsAllowed(const std::string& path) {
+  return std::any_of(kAllowedPaths.begin(), kAllowedPaths.end(),
+                     [&path](const char* prefix) { return path.starts_with(prefix); });
+}
+
+}  // namespace
+
+std::vector<std::string> WallClockUses(const SourceTree& tree) {
+  std::vector<std::string> found;
+  for (const auto& [path, text] : tree) {
+    if (IsAllowed(path)) continue;
+    std::istringstream lines(text);
+    std::string line;
+    for (int number = 1; std::getline(lines, line); ++number) {
+      const std::string code = line.substr(0, line.find("//"));
+      for (const Pattern& pattern : kPatterns) {
+        if (code.find(pattern.text) == std::string::npos) continue;
+        found.push_back(path + ":" + std::to_string(number) + ": " + pattern.text + " " +
+                        pattern.description);
+      }
+    }
+  }
+  return found;
+}
+
+}  // namespace synod::lint

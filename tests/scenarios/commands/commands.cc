@@ -1,0 +1,147 @@
+#include "tests/scenarios/commands/commands.h"
+
+#include <algorithm>
+
+#include "absl/strings/str_cat.h"
+#include "tests/scenarios/format.h"
+
+namespace synod::scenarios {
+namespace {
+
+// Small, so that a configuration is soon in force.
+constexpr size_t kWindow = 4;
+
+void Bootstrap(Cluster& cluster, Arguments& arguments) {
+  Cluster::Options options;
+  options.voters = static_cast<int>(arguments.Number());
+  options.window = arguments.Skip("window") ? arguments.Number() : kWindow;
+  options.may_vote = !arguments.Skip("unborn");
+  if (!cluster.nodes().empty()) arguments.Fail("the cluster already exists");
+  if (options.voters > 9) arguments.Fail("at most 9 nodes are supported");
+  if (arguments.done()) cluster.Bootstrap(options);
+}
+
+void TickOnce(Cluster& cluster, const std::vector<NodeId>& nodes) {
+  for (const NodeId node : nodes) {
+    if (!cluster.at(node).down() && !cluster.at(node).paused()) cluster.at(node).Tick();
+  }
+}
+
+void Tick(Cluster& cluster, Arguments& arguments) {
+  std::vector<NodeId> nodes;
+  if (arguments.Skip("all")) {
+    nodes = cluster.nodes();
+  } else {
+    nodes.push_back(arguments.RunningNode());
+  }
+  const uint64_t times = arguments.empty() ? 1 : arguments.Number();
+  if (!arguments.done()) return;
+  for (uint64_t i = 0; i < times; ++i) TickOnce(cluster, nodes);
+}
+
+void Campaign(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.RunningNode();
+  if (!arguments.done()) return;
+  if (!cluster.Campaign(node)) {
+    cluster.transcript().Add(Level::kResult,
+                             absl::StrCat(NodeName(node), " does not start an election"));
+  }
+}
+
+void Elect(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.RunningNode();
+  if (!arguments.done()) return;
+  Transcript& transcript = cluster.transcript();
+  const Level previous_level = transcript.SetLevel(Level::kResult);
+  const bool stabilized = cluster.Campaign(node) && cluster.Stabilize();
+  transcript.SetLevel(previous_level);
+  const paxos::ReplicaStatus status = cluster.at(node).status();
+  if (!stabilized || !status.leader_serving) {
+    arguments.Fail(absl::StrCat(NodeName(node), " did not become leader"));
+    return;
+  }
+  transcript.Add(Level::kResult, absl::StrCat(NodeName(node), " serves at ballot ",
+                                              FormatBallot(status.leader_ballot)));
+}
+
+void Stabilize(Cluster& cluster, Arguments& arguments) {
+  if (!arguments.done()) return;
+  if (!cluster.Stabilize()) arguments.Fail("the cluster did not stabilize");
+}
+
+void Run(Cluster& cluster, Arguments& arguments) {
+  const uint64_t ticks = arguments.Number();
+  if (!arguments.done()) return;
+  for (uint64_t i = 0; i < ticks; ++i) {
+    TickOnce(cluster, cluster.nodes());
+    if (!cluster.Stabilize()) return arguments.Fail("the cluster did not stabilize");
+  }
+}
+
+void Deliver(Cluster& cluster, Arguments& arguments) {
+  const MessageFilter filter = arguments.Filter();
+  if (arguments.done()) cluster.Deliver(filter);
+}
+
+void Drop(Cluster& cluster, Arguments& arguments) {
+  const MessageFilter filter = arguments.Filter();
+  if (arguments.done()) cluster.Drop(filter);
+}
+
+void Repeat(Cluster& cluster, Arguments& arguments) {
+  const MessageFilter filter = arguments.Filter();
+  if (arguments.done()) cluster.network().Duplicate(filter);
+}
+
+void Propose(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.RunningNode();
+  const std::string payload = arguments.Text();
+  if (arguments.done()) cluster.at(node).Propose(payload);
+}
+
+void Read(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.RunningNode();
+  const uint64_t read_id = arguments.Number();
+  if (arguments.done()) cluster.at(node).Read(read_id);
+}
+
+}  // namespace
+
+std::vector<Command> BasicCommands() {
+  return {
+      {"nodes COUNT [window SLOTS] [unborn]",
+       "create voters n1, n2, ... with α = SLOTS (default 4); unborn: start before the initial "
+       "handshake",
+       Bootstrap},
+      {"tick NODE|all [TIMES]", "advance the clock without delivering messages", Tick},
+      {"run TICKS", "tick all nodes, delivering all messages after each tick", Run},
+      {"campaign NODE", "tick the node until it starts a pre-vote", Campaign},
+      {"elect NODE", "campaign and stabilize, showing only the result", Elect},
+      {"deliver [FROM->TO] [KIND] [slot SLOT]",
+       "deliver matching in-flight messages; their responses stay in flight", Deliver},
+      {"drop [FROM->TO] [KIND] [slot SLOT]", "drop matching in-flight messages", Drop},
+      {"repeat [FROM->TO] [KIND] [slot SLOT]", "duplicate matching in-flight messages", Repeat},
+      {"stabilize", "deliver messages until none are in flight", Stabilize},
+      {"propose NODE WORD", "submit a write to the node", Propose},
+      {"read NODE NUMBER", "submit a read to the node; NUMBER identifies it in the output", Read},
+  };
+}
+
+const std::vector<Command>& Commands() {
+  static const auto& all = *new std::vector<Command>([] {
+    std::vector<Command> commands = BasicCommands();
+    for (const auto& more : {MembershipCommands(), FaultCommands(), InspectionCommands()}) {
+      commands.insert(commands.end(), more.begin(), more.end());
+    }
+    return commands;
+  }());
+  return all;
+}
+
+const Command* FindCommand(absl::string_view name) {
+  const auto at = std::find_if(Commands().begin(), Commands().end(),
+                               [&](const Command& command) { return command.name() == name; });
+  return at == Commands().end() ? nullptr : &*at;
+}
+
+}  // namespace synod::scenarios

@@ -1,0 +1,118 @@
+// Commands by which something goes wrong, or well again.
+#include "absl/strings/str_cat.h"
+#include "tests/scenarios/commands/commands.h"
+#include "tests/scenarios/disk_damage.h"
+#include "tests/scenarios/format.h"
+
+namespace synod::scenarios {
+namespace {
+
+void Cut(Cluster& cluster, Arguments& arguments) {
+  if (arguments.AtLink()) {
+    const MessageFilter link = arguments.Link();
+    if (!link.from || !link.to) arguments.Fail("both ends of the link are required");
+    if (arguments.done()) cluster.network().Cut(link.from, link.to);
+    return;
+  }
+  const NodeId node = arguments.ExistingNode();
+  if (arguments.done()) cluster.Isolate(node);
+}
+
+void Heal(Cluster& cluster, Arguments& arguments) {
+  const MessageFilter link = arguments.AtLink() ? arguments.Link() : MessageFilter();
+  if (arguments.done()) cluster.network().Heal(link);
+}
+
+void Crash(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.RunningNode();
+  if (arguments.done()) cluster.at(node).Crash();
+}
+
+void Restart(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.DownNode();
+  if (arguments.done()) cluster.at(node).Start().IgnoreError();
+}
+
+void Pause(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.RunningNode();
+  if (arguments.done()) cluster.at(node).Pause(true);
+}
+
+void Resume(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.RunningNode();
+  if (arguments.done()) cluster.at(node).Pause(false);
+}
+
+void HoldLog(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.RunningNode();
+  if (arguments.done()) cluster.at(node).HoldLog(true);
+}
+
+void ReleaseLog(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.RunningNode();
+  if (arguments.done()) cluster.at(node).HoldLog(false);
+}
+
+LogLocation LogLocationOf(Cluster& cluster, NodeId node) {
+  return {cluster.at(node).disk(), kLogDir, kCluster, node};
+}
+
+using CorruptFunction = bool (*)(const LogLocation& log, Slot slot);
+
+void CorruptSlot(Cluster& cluster, Arguments& arguments, NodeId node, CorruptFunction corrupt) {
+  arguments.Literal("slot");
+  const Slot slot(arguments.Number());
+  if (arguments.done() && !corrupt(LogLocationOf(cluster, node), slot)) {
+    arguments.Fail(absl::StrCat(NodeName(node), " has no record of slot ", slot.value()));
+  }
+}
+
+void Damage(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.DownNode();
+  if (!arguments.Skip("promises")) {
+    CorruptSlot(cluster, arguments, node, CorruptValue);
+  } else if (arguments.done()) {
+    CorruptPromises(LogLocationOf(cluster, node));
+  }
+}
+
+void Erase(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.DownNode();
+  CorruptSlot(cluster, arguments, node,
+              [](const LogLocation& log, Slot slot) { return EraseRecord(log, slot); });
+}
+
+void LoseState(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.DownNode();
+  if (arguments.done()) cluster.at(node).LoseState();
+}
+
+void Wipe(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.DownNode();
+  if (arguments.done()) cluster.at(node).Wipe();
+}
+
+}  // namespace
+
+std::vector<Command> FaultCommands() {
+  return {
+      {"cut NODE|FROM->TO", "drop all messages on every link of a node, or on one link", Cut},
+      {"heal [FROM->TO]", "restore all links, or one link", Heal},
+      {"crash NODE", "kill the node, losing unsynced log records", Crash},
+      {"restart NODE", "restart a crashed node from its log", Restart},
+      {"pause NODE", "suspend the node; messages to it are queued", Pause},
+      {"resume NODE", "resume a paused node without advancing its clock", Resume},
+      {"hold-log NODE", "block the node's log writes", HoldLog},
+      {"release-log NODE", "unblock the node's log writes", ReleaseLog},
+      {"damage NODE slot SLOT|promises",
+       "flip a bit in a crashed node's log: in the slot's newest record, or in both copies of the "
+       "promises",
+       Damage},
+      {"erase NODE slot SLOT",
+       "erase the slot's newest record and its identifier from a crashed node's log", Erase},
+      {"lose-state NODE", "delete a crashed node's state but keep its log", LoseState},
+      {"wipe NODE", "erase a crashed node's disk", Wipe},
+  };
+}
+
+}  // namespace synod::scenarios

@@ -1,0 +1,129 @@
+// Commands that change who takes part. A change is computed from the newest configuration that the
+// node knows, as a client's request would be.
+#include <functional>
+#include <set>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "services/paxos/configuration.h"
+#include "tests/scenarios/commands/commands.h"
+#include "tests/scenarios/format.h"
+
+namespace synod::scenarios {
+namespace {
+
+using Members = std::vector<paxos::ConfigMember>;
+
+void ProposeChange(Node& node, const std::function<void(Members&)>& edit) {
+  const paxos::ReplicaStatus status = node.status();
+  Members members = status.configuration->members();
+  edit(members);
+  const paxos::ConfigurationChange change{status.configuration_slot,
+                                          paxos::Configuration(std::move(members))};
+  node.Propose(change.Encode(), paxos::CommandKind::kConfiguration);
+}
+
+// Of the member's log, as the node knows it; 0 when it has not heard the member, or does not lead.
+uint64_t KnownIncarnation(const Node& node, NodeId id) {
+  for (const paxos::MemberProgress& member : node.progress()) {
+    if (member.id == id) return member.incarnation;
+  }
+  return 0;
+}
+
+// True when the node knows a configuration, and it contains `member` or not, as wanted.
+bool CheckMembership(Cluster& cluster, Arguments& arguments, NodeId node, NodeId member,
+                     bool contained) {
+  if (!node || !member) return arguments.done();
+  const auto configuration = cluster.at(node).status().configuration;
+  if (configuration == nullptr) {
+    arguments.Fail(absl::StrCat(NodeName(node), " has no configuration yet"));
+  } else if (configuration->Contains(member) != contained) {
+    arguments.Fail(
+        absl::StrCat(NodeName(member), contained ? " is not a member" : " is already a member"));
+  }
+  return arguments.done();
+}
+
+void Join(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.AnyNode();
+  arguments.Literal("via");
+  const NodeId contact = arguments.ExistingNode();
+  if (node && cluster.Has(node)) arguments.Fail(absl::StrCat(NodeName(node), " already exists"));
+  if (arguments.done()) cluster.Join(node, contact);
+}
+
+void AddNonVoting(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.RunningNode();
+  const NodeId added = arguments.AnyNode();
+  if (!CheckMembership(cluster, arguments, node, added, /*contained=*/false)) return;
+  ProposeChange(cluster.at(node), [&](Members& members) {
+    members.push_back({added, false, 0, ""});
+  });
+}
+
+void Promote(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.RunningNode();
+  const NodeId added = arguments.AnyNode();
+  if (!CheckMembership(cluster, arguments, node, added, /*contained=*/true)) return;
+  const uint64_t incarnation = KnownIncarnation(cluster.at(node), added);
+  if (incarnation == 0) {
+    cluster.transcript().Add(
+        Level::kResult, absl::StrCat(NodeName(node), " has had no contact with ", NodeName(added),
+                                     ", or is not the leader"));
+    return;
+  }
+  ProposeChange(cluster.at(node), [&](Members& members) {
+    for (paxos::ConfigMember& member : members) {
+      if (member.id == added) member = {added, true, incarnation, ""};
+    }
+  });
+}
+
+void Remove(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.RunningNode();
+  const NodeId member = arguments.AnyNode();
+  if (!CheckMembership(cluster, arguments, node, member, /*contained=*/true)) return;
+  ProposeChange(cluster.at(node), [&](Members& members) {
+    std::erase_if(members, [&](const paxos::ConfigMember& entry) { return entry.id == member; });
+  });
+}
+
+void Voters(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.RunningNode();
+  std::set<NodeId> voters;
+  while (!arguments.empty() && arguments.error().empty()) voters.insert(arguments.AnyNode());
+  if (!arguments.done()) return;
+  ProposeChange(cluster.at(node), [&](Members& members) {
+    std::erase_if(members,
+                  [&](const paxos::ConfigMember& entry) { return !voters.contains(entry.id); });
+    for (paxos::ConfigMember& member : members) {
+      if (!member.voter)
+        member = {member.id, true, KnownIncarnation(cluster.at(node), member.id), ""};
+    }
+  });
+}
+
+void TransferLeadership(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.RunningNode();
+  const NodeId to = arguments.ExistingNode();
+  if (arguments.done()) cluster.at(node).TransferLeadership(to);
+}
+
+}  // namespace
+
+std::vector<Command> MembershipCommands() {
+  return {
+      {"join NODE via CONTACT", "start a new node with an empty log that knows only CONTACT", Join},
+      {"add-non-voting NODE MEMBER", "propose adding a non-voting member, which may start later",
+       AddNonVoting},
+      {"promote NODE MEMBER", "propose promoting a member to voter; NODE must be the leader",
+       Promote},
+      {"remove NODE MEMBER", "propose removing a member", Remove},
+      {"voters NODE VOTER...",
+       "propose a configuration with exactly these voters; NODE must be the leader", Voters},
+      {"transfer NODE TO", "transfer leadership from NODE to TO", TransferLeadership},
+  };
+}
+
+}  // namespace synod::scenarios

@@ -1,0 +1,271 @@
+#include "tests/scenarios/format.h"
+
+#include <algorithm>
+#include <array>
+#include <variant>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+
+namespace synod::scenarios {
+namespace {
+
+using paxos::MessageBody;
+
+// In the order of MessageBody.
+constexpr std::array<const char*, std::variant_size_v<MessageBody>> kKinds = {
+    "Probe",    "ProbeReply",   "Prepare",        "Promise",       "Reject",    "Accept",
+    "Accepted", "Heartbeat",    "HeartbeatReply", "ReadRequest",   "ReadReply", "Forward",
+    "Refusal",  "LearnRequest", "Learned",        "SnapshotOffer", "TakeOver",  "Greeting"};
+
+std::string BallotField(const paxos::Ballot& ballot) {
+  return absl::StrCat("ballot ", FormatBallot(ballot));
+}
+std::string ChosenThroughField(Slot slot) {
+  return absl::StrCat(", chosen through ", slot.value());
+}
+std::string SlotField(Slot slot) {
+  return absl::StrCat("slot ", slot.value());
+}
+
+// What a message says behind its kind.
+struct MessageFormatter {
+  std::string operator()(const paxos::PreVote& probe) const {
+    return absl::StrCat(BallotField(probe.ballot), ChosenThroughField(probe.chosen_through));
+  }
+  std::string operator()(const paxos::PreVoteReply& reply) const {
+    return absl::StrCat(BallotField(reply.ballot), reply.granted ? ", granted" : ", denied",
+                        ", promised ", FormatBallot(reply.promised),
+                        ChosenThroughField(reply.chosen_through));
+  }
+  std::string operator()(const paxos::Prepare& prepare) const {
+    return absl::StrCat(BallotField(prepare.ballot), ChosenThroughField(prepare.chosen_through));
+  }
+  std::string operator()(const paxos::Promise& promise) const {
+    std::string text =
+        absl::StrCat(BallotField(promise.ballot), ChosenThroughField(promise.chosen_through));
+    for (const paxos::AcceptedValue& value : promise.accepted) {
+      absl::StrAppend(&text, "; accepted ", SlotField(value.slot), " at ",
+                      FormatBallot(value.ballot), ": ", FormatValue(value.value));
+    }
+    for (const paxos::WithheldVotes& votes : promise.withheld) {
+      absl::StrAppend(&text, "; ", FormatWithheldVotes(votes));
+    }
+    if (promise.lost_through) {
+      absl::StrAppend(&text, "; votes lost in unknown slots up to ballot ",
+                      FormatBallot(promise.lost_through));
+    }
+    return text;
+  }
+  std::string operator()(const paxos::Reject& reject) const {
+    return absl::StrCat(BallotField(reject.ballot), ", promised ", FormatBallot(reject.promised));
+  }
+  std::string operator()(const paxos::Accept& accept) const {
+    return absl::StrCat(BallotField(accept.ballot), ", ", SlotField(accept.slot), ": ",
+                        FormatValue(accept.value), ChosenThroughField(accept.chosen_through));
+  }
+  std::string operator()(const paxos::Accepted& accepted) const {
+    return absl::StrCat(BallotField(accepted.ballot), ", ", SlotField(accepted.slot));
+  }
+  std::string operator()(const paxos::Heartbeat& heartbeat) const {
+    std::string text =
+        absl::StrCat(BallotField(heartbeat.ballot), ChosenThroughField(heartbeat.chosen_through));
+    if (heartbeat.read_round != 0) absl::StrAppend(&text, ", round ", heartbeat.read_round);
+    if (heartbeat.sealed) absl::StrAppend(&text, ", sealed ", SlotField(heartbeat.sealed));
+    if (heartbeat.transferring) absl::StrAppend(&text, ", transferring");
+    return text;
+  }
+  std::string operator()(const paxos::HeartbeatReply& reply) const {
+    std::string text =
+        absl::StrCat(BallotField(reply.ballot), ChosenThroughField(reply.chosen_through));
+    if (reply.durable_chosen != reply.chosen_through) {
+      absl::StrAppend(&text, ", durable through ", reply.durable_chosen.value());
+    }
+    if (reply.lost_through) {
+      absl::StrAppend(&text, ", votes lost through ", FormatBallot(reply.lost_through));
+    }
+    return absl::StrCat(text, ", round ", reply.read_round,
+                        reply.holds_commands ? ", forwarding paused" : "");
+  }
+  std::string operator()(const paxos::ReadRequest& request) const {
+    return absl::StrCat(BallotField(request.ballot),
+                        request.confirms_leader ? "" : ", does not confirm the leader");
+  }
+  std::string operator()(const paxos::ReadReply& reply) const { return SlotField(reply.slot); }
+  std::string operator()(const paxos::Forward& forward) const {
+    return absl::StrCat(BallotField(forward.ballot), ": ",
+                        FormatValue(paxos::Value::OfCommands(forward.commands)));
+  }
+  std::string operator()(const paxos::Rejection& rejection) const {
+    return absl::StrCat("of commands ", absl::StrJoin(rejection.sequences, ", "));
+  }
+  std::string operator()(const paxos::LearnRequest& request) const {
+    return request.first_slot ? absl::StrCat("from ", SlotField(request.first_slot))
+                              : "for a snapshot";
+  }
+  std::string operator()(const paxos::Learned& learned) const {
+    std::vector<std::string> values;
+    for (const paxos::ChosenValue& value : learned.values) {
+      values.push_back(absl::StrCat(SlotField(value.slot), ": ", FormatValue(value.value)));
+    }
+    return absl::StrCat(absl::StrJoin(values, "; "), ChosenThroughField(learned.chosen_through));
+  }
+  std::string operator()(const paxos::SnapshotOffer& offer) const {
+    return absl::StrCat("through ", SlotField(offer.slot));
+  }
+  std::string operator()(const paxos::TakeOver& take_over) const {
+    return BallotField(take_over.ballot);
+  }
+  std::string operator()(const paxos::Greeting& greeting) const {
+    std::string text = absl::StrCat("incarnation ", greeting.incarnation,
+                                    greeting.may_vote ? ", may vote" : ", may not vote");
+    if (greeting.your_incarnation != 0) {
+      absl::StrAppend(&text, ", receiver incarnation ", greeting.your_incarnation);
+    }
+    return text + (greeting.response_wanted ? ", response requested" : "");
+  }
+};
+
+struct RecordFormatter {
+  std::string operator()(const paxos::PromiseRecord& promise) const {
+    return absl::StrCat("promise of ", BallotField(promise.ballot));
+  }
+  std::string operator()(const paxos::AcceptedRecord& accepted) const {
+    return absl::StrCat("accepted ", SlotField(accepted.slot), " at ", BallotField(accepted.ballot),
+                        ": ", FormatValue(accepted.value));
+  }
+  std::string operator()(const paxos::LearnedRecord& learned) const {
+    return absl::StrCat("learned ", SlotField(learned.slot), ": ", FormatValue(learned.value));
+  }
+  std::string operator()(const paxos::PeerIncarnationsRecord& met) const {
+    std::string names;
+    for (const auto& [node, incarnation] : met.incarnations)
+      absl::StrAppend(&names, " ", NodeName(node));
+    return absl::StrCat("incarnations of", names);
+  }
+  std::string operator()(const paxos::MayVoteRecord& /*may_vote*/) const {
+    return "permission to vote";
+  }
+  std::string operator()(const paxos::RepairedRecord& /*repaired*/) const { return "repaired"; }
+};
+
+bool IsPrintable(char c) {
+  return absl::ascii_isprint(static_cast<unsigned char>(c));
+}
+
+std::string MemberNames(const paxos::Configuration& configuration, bool voters) {
+  std::string names;
+  for (const paxos::ConfigMember& member : configuration.members()) {
+    if (member.voter == voters) absl::StrAppend(&names, " ", NodeName(member.id));
+  }
+  return names;
+}
+
+}  // namespace
+
+std::string NodeName(NodeId node) {
+  return absl::StrCat("n", node.value());
+}
+
+std::string FormatBallot(const paxos::Ballot& ballot) {
+  if (!ballot) return "none";
+  return absl::StrCat(ballot.round, ".", ballot.node.value());
+}
+
+std::string FormatValue(const paxos::Value& value) {
+  if (value.is_no_op()) return "no-op";
+  if (value.kind() == paxos::Value::Kind::kConfiguration) {
+    const auto change = paxos::ConfigurationChange::Parse(value.configuration().payload);
+    if (!change.ok()) return "unparsable configuration";
+    return absl::StrCat("configuration of ", FormatConfiguration(change->next), ", based on ",
+                        SlotField(change->based_on));
+  }
+  return absl::StrJoin(value.Commands(), ", ", [](std::string* out, const auto& command) {
+    const auto& payload = command.payload;
+    if (std::all_of(payload.begin(), payload.end(), IsPrintable)) {
+      absl::StrAppend(out, payload);
+    } else {
+      absl::StrAppend(out, NodeName(command.id.origin), "/", command.id.sequence);
+    }
+  });
+}
+
+std::string FormatUnknownVote(const paxos::UnknownVote& vote) {
+  if (vote.bound == paxos::Ballot::Max()) {
+    return absl::StrCat("unknown value in ", SlotField(vote.slot), ", chosen");
+  }
+  if (!vote.bound) return absl::StrCat("unknown value in ", SlotField(vote.slot), ", no vote");
+  return absl::StrCat("unknown vote in ", SlotField(vote.slot), ", up to ballot ",
+                      FormatBallot(vote.bound));
+}
+
+std::string FormatWithheldVotes(const paxos::WithheldVotes& votes) {
+  const std::string slots = votes.first == votes.last ? SlotField(votes.first)
+                                                      : absl::StrCat("slots ", votes.first.value(),
+                                                                     " to ", votes.last.value());
+  return absl::StrCat("withholds ", slots,
+                      votes.bound == paxos::Ballot::Max()
+                          ? std::string(", any votes")
+                          : absl::StrCat(", votes up to ballot ", FormatBallot(votes.bound)));
+}
+
+std::string FormatConfiguration(const paxos::Configuration& configuration) {
+  const std::string non_voting = MemberNames(configuration, /*voters=*/false);
+  return absl::StrCat("voters", MemberNames(configuration, /*voters=*/true),
+                      non_voting.empty() ? "" : ", non-voting", non_voting);
+}
+
+const char* KindOf(const MessageBody& body) {
+  return kKinds[body.index()];
+}
+
+std::vector<absl::string_view> MessageKinds() {
+  return {kKinds.begin(), kKinds.end()};
+}
+
+Slot SlotOf(const MessageBody& body) {
+  return std::visit(
+      [](const auto& message) {
+        if constexpr (requires { message.slot; }) {
+          return message.slot;
+        } else {
+          return Slot();
+        }
+      },
+      body);
+}
+
+std::string FormatMessage(const MessageBody& body) {
+  return absl::StrCat(KindOf(body), " ", std::visit(MessageFormatter(), body));
+}
+
+std::string FormatRecord(const paxos::RecordBody& body) {
+  return std::visit(RecordFormatter(), body);
+}
+
+std::string FormatRecoveredState(const paxos::RecoveredState& recovered) {
+  Slot chosen = recovered.applied;
+  for (const paxos::ChosenValue& value : recovered.chosen) {
+    if (value.slot == chosen.next()) ++chosen;
+  }
+  std::string text = absl::StrCat("recovers: promised ", FormatBallot(recovered.promised),
+                                  ChosenThroughField(chosen));
+  if (recovered.vote_floor > recovered.applied) {
+    absl::StrAppend(&text, "; the log is truncated through slot ", recovered.vote_floor.value());
+  }
+  for (const paxos::AcceptedValue& value : recovered.accepted) {
+    absl::StrAppend(&text, "; accepted slot ", value.slot.value(), " at ",
+                    FormatBallot(value.ballot), ": ", FormatValue(value.value));
+  }
+  for (const paxos::UnknownVote& vote : recovered.unknown) {
+    absl::StrAppend(&text, "; ", FormatUnknownVote(vote));
+  }
+  if (recovered.lost_through) {
+    absl::StrAppend(&text, "; votes lost in unknown slots up to ballot ",
+                    FormatBallot(recovered.lost_through));
+  }
+  return text + (recovered.may_vote ? "" : "; must not vote");
+}
+
+}  // namespace synod::scenarios

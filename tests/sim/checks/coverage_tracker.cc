@@ -1,0 +1,118 @@
+#include "tests/sim/checks/coverage_tracker.h"
+
+#include <algorithm>
+#include <variant>
+
+namespace synod::sim {
+
+int CoverageTracker::Count(paxos::Role role) const {
+  return static_cast<int>(std::count_if(nodes_.begin(), nodes_.end(), [role](const auto& node) {
+    return node.second.joined && node.second.role == role;
+  }));
+}
+
+void CoverageTracker::OnStatus(NodeId node, const paxos::ReplicaStatus& status,
+                               int election_ticks) {
+  NodeState& state = nodes_[node];
+  const paxos::Role before = std::exchange(state.role, status.role);
+  if (before == paxos::Role::kLeader && status.role != paxos::Role::kLeader) {
+    // A leader that stops by itself follows nobody at first.
+    if (!status.leader_ballot && status.promised == state.leader_ballot) {
+      Hit(state.ticks_without_quorum >= election_ticks ? CoveragePoint::kMinorityLeaderStopped
+                                                       : CoveragePoint::kStalledLeaderStopped);
+    }
+  }
+  state.ticks_without_quorum = status.ticks_since_quorum_contact;
+  if (status.role == before) return;
+  if (status.role == paxos::Role::kLeader) {
+    state.leader_ballot = status.leader_ballot;
+    if (Count(paxos::Role::kLeader) > 1) Hit(CoveragePoint::kTwoLeadersAlive);
+  } else if (status.role == paxos::Role::kPreparing && Count(paxos::Role::kPreparing) > 1) {
+    Hit(CoveragePoint::kDuelingProposers);
+  }
+}
+
+void CoverageTracker::OnStarted(NodeId node) {
+  nodes_[node] = NodeState();
+  nodes_[node].running = true;
+}
+
+void CoverageTracker::OnJoined(NodeId node) {
+  nodes_[node].joined = true;
+}
+
+void CoverageTracker::OnDied(NodeId node) {
+  const NodeState& state = nodes_[node];
+  if (!state.joined) Hit(CoveragePoint::kCrashInRecovery);
+  if (state.role == paxos::Role::kLeader) Hit(CoveragePoint::kLeaderCrashed);
+  nodes_[node] = NodeState();
+  const bool any = std::any_of(nodes_.begin(), nodes_.end(),
+                               [](const auto& other) { return other.second.running; });
+  if (!any) Hit(CoveragePoint::kAllDown);
+}
+
+void CoverageTracker::OnPaused(NodeId node) {
+  if (nodes_[node].role == paxos::Role::kLeader) Hit(CoveragePoint::kLeaderPaused);
+}
+
+// Once for each watermark, whoever asks and however often: the cluster has made progress each time.
+void CoverageTracker::OnPrepare(NodeId to, const paxos::Prepare& prepare) {
+  if (!truncated_promises_.contains({prepare.ballot, to})) return;
+  if (prepare.chosen_through <= remainder_requested_above_) return;
+  remainder_requested_above_ = prepare.chosen_through;
+  Hit(CoveragePoint::kPromiseRemainderRequested);
+}
+
+void CoverageTracker::OnPromise(NodeId from, const paxos::Promise& promise) {
+  size_t bytes = 0;
+  for (const paxos::AcceptedValue& accepted : promise.accepted) {
+    bytes += accepted.value.bytes().size();
+    reported_.insert({promise.ballot, accepted.slot});
+    Slot& highest = highest_reported_[promise.ballot];
+    highest = std::max(highest, accepted.slot);
+  }
+  const bool withholds = !promise.withheld.empty();
+  const bool full = withholds && bytes >= max_promise_bytes_;
+  if (full) truncated_promises_.insert({promise.ballot, from});
+  if ((withholds && !full) || promise.lost_through) Hit(CoveragePoint::kRepairInElection);
+}
+
+void CoverageTracker::OnSend(const paxos::Message& message) {
+  if (std::holds_alternative<paxos::Reject>(message.body)) {
+    Hit(CoveragePoint::kPrepareRejected);
+  } else if (const auto* promise = std::get_if<paxos::Promise>(&message.body)) {
+    OnPromise(message.from, *promise);
+  } else if (const auto* prepare = std::get_if<paxos::Prepare>(&message.body)) {
+    OnPrepare(message.to, *prepare);
+  } else if (const auto* accept = std::get_if<paxos::Accept>(&message.body)) {
+    const std::pair at(accept->ballot, accept->slot);
+    if (!accepts_.insert({message.to, at}).second) Hit(CoveragePoint::kAcceptRetransmitted);
+    if (reported_.contains(at)) {
+      Hit(CoveragePoint::kValueReproposed);
+    } else if (const auto highest = highest_reported_.find(accept->ballot);
+               highest != highest_reported_.end() && accept->slot < highest->second) {
+      Hit(CoveragePoint::kGapFilled);
+    }
+  }
+}
+
+void CoverageTracker::OnReceive(const paxos::Message& message) {
+  if (const auto* forward = std::get_if<paxos::Forward>(&message.body)) {
+    if (!forwards_.insert({forward->boot_id, forward->number}).second) {
+      Hit(CoveragePoint::kForwardedTwice);
+    }
+  }
+}
+
+void CoverageTracker::OnDurable(NodeId node, const paxos::Record& record) {
+  if (std::holds_alternative<paxos::LearnedRecord>(record.body))
+    Hit(CoveragePoint::kLearnedFromPeer);
+  if (std::holds_alternative<paxos::RepairedRecord>(record.body)) Hit(CoveragePoint::kRepaired);
+  if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body)) {
+    paxos::Ballot& vote = nodes_[node].votes[accepted->slot];
+    if (vote && vote < accepted->ballot) Hit(CoveragePoint::kVoteReplaced);
+    vote = accepted->ballot;
+  }
+}
+
+}  // namespace synod::sim

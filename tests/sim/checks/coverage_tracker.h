@@ -1,0 +1,61 @@
+// Watches a run for the situations of coverage.h. Judges nothing.
+#ifndef SYNOD_TESTS_SIM_CHECKS_COVERAGE_TRACKER_H_
+#define SYNOD_TESTS_SIM_CHECKS_COVERAGE_TRACKER_H_
+
+#include <cstdint>
+#include <map>
+#include <set>
+#include <utility>
+
+#include "services/paxos/message.h"
+#include "services/paxos/record.h"
+#include "services/paxos/replica.h"
+#include "tests/sim/checks/coverage.h"
+#include "tests/sim/world/world.h"
+
+namespace synod::sim {
+
+class CoverageTracker {
+ public:
+  CoverageTracker(World& world, size_t max_promise_bytes)
+      : world_(world), max_promise_bytes_(max_promise_bytes) {}
+
+  // After each Ready of a node.
+  void OnStatus(NodeId node, const paxos::ReplicaStatus& status, int election_ticks);
+  void OnStarted(NodeId node);
+  void OnJoined(NodeId node);
+  void OnDied(NodeId node);
+  void OnPaused(NodeId node);
+  void OnSend(const paxos::Message& message);
+  void OnReceive(const paxos::Message& message);
+  void OnDurable(NodeId node, const paxos::Record& record);
+
+ private:
+  struct NodeState {
+    bool running = false;
+    bool joined = false;
+    paxos::Role role = paxos::Role::kFollower;
+    paxos::Ballot leader_ballot;
+    int ticks_without_quorum = 0;
+    std::map<Slot, paxos::Ballot> votes;  // of this node, since it started
+  };
+
+  void Hit(CoveragePoint point) { world_.coverage.Hit(point); }
+  int Count(paxos::Role role) const;
+  void OnPrepare(NodeId to, const paxos::Prepare& prepare);
+  void OnPromise(NodeId from, const paxos::Promise& promise);
+
+  World& world_;
+  const size_t max_promise_bytes_;
+  std::map<NodeId, NodeState> nodes_;
+  std::set<std::pair<paxos::Ballot, Slot>> reported_;  // by promises, for the ballot
+  std::map<paxos::Ballot, Slot> highest_reported_;
+  std::set<std::pair<paxos::Ballot, NodeId>> truncated_promises_;
+  Slot remainder_requested_above_;
+  std::set<std::pair<NodeId, std::pair<paxos::Ballot, Slot>>> accepts_;
+  std::set<std::pair<uint64_t, uint64_t>> forwards_;
+};
+
+}  // namespace synod::sim
+
+#endif  // SYNOD_TESTS_SIM_CHECKS_COVERAGE_TRACKER_H_

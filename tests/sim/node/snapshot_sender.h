@@ -1,0 +1,56 @@
+// The giving side of snapshots in a simulated node: the real group::SnapshotStore on the node's
+// disk, and its streams in virtual time. One life long.
+#ifndef SYNOD_TESTS_SIM_NODE_SNAPSHOT_SENDER_H_
+#define SYNOD_TESTS_SIM_NODE_SNAPSHOT_SENDER_H_
+
+#include <functional>
+#include <memory>
+#include <string>
+
+#include "common/base/clock.h"
+#include "common/base/random.h"
+#include "services/group/snapshot/snapshot_store.h"
+#include "tests/sim/node/snapshot_stream.h"
+#include "tests/sim/world/process.h"
+
+namespace synod::sim {
+
+class SnapshotSender {
+ public:
+  struct Options {
+    group::SnapshotStore::Options store;
+    absl::Duration pace = absl::Microseconds(100);  // mean time between pieces
+  };
+  // False when the connection broke over it.
+  using Send = std::function<bool(SnapshotPiece)>;
+
+  // The references and pointers outlive it.
+  SnapshotSender(Process& process, const Clock* clock, storage::Env* env,
+                 group::SnapshotStore::Checkpoint checkpoint, Options options, Random random,
+                 Send send);
+
+  void Serve(const SnapshotRequest& request);
+
+  // Now and then.
+  void RemoveIdle() { store_.RemoveIdle(); }
+
+ private:
+  struct Stream {
+    StreamId id;
+    std::shared_ptr<const group::SnapshotSource> source;
+    group::SnapshotPosition at;
+  };
+
+  void Continue(std::shared_ptr<Stream> stream);
+  void SendNext(const std::shared_ptr<Stream>& stream);
+
+  Process& process_;
+  const Options options_;
+  Random random_;
+  const Send send_;
+  group::SnapshotStore store_;
+};
+
+}  // namespace synod::sim
+
+#endif  // SYNOD_TESTS_SIM_NODE_SNAPSHOT_SENDER_H_

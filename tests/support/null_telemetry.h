@@ -1,0 +1,26 @@
+// What a group counts and logs, where no test reads it.
+#ifndef SYNOD_TESTS_SUPPORT_NULL_TELEMETRY_H_
+#define SYNOD_TESTS_SUPPORT_NULL_TELEMETRY_H_
+
+#include "common/base/clock.h"
+#include "common/log/logger.h"
+#include "services/group/metrics.h"
+
+namespace synod::testing {
+
+struct NullTelemetry {
+  // One for all groups of this thread: it takes long to make.
+  static NullTelemetry& ForThisThread() {
+    thread_local NullTelemetry instance;
+    return instance;
+  }
+
+  SystemClock clock;
+  Logger logger{{.level = LogLevel::kError}, &clock, [](absl::string_view) {}};
+  prometheus::Registry registry;
+  group::GroupMetrics metrics{registry};
+};
+
+}  // namespace synod::testing
+
+#endif  // SYNOD_TESTS_SUPPORT_NULL_TELEMETRY_H_

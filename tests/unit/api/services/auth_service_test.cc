@@ -1,0 +1,334 @@
+// Signing in, and what it is good for: every method as a client with and without a token meets it.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <csignal>
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "common/grpc/credentials.h"
+#include "common/log/logger.h"
+#include "common/tls/tls_context.h"
+#include "etcd/auth.grpc.pb.h"
+#include "etcd/lease.grpc.pb.h"
+#include "etcd/watch.grpc.pb.h"
+#include "services/api/auth/passwords.h"
+#include "tests/support/process/process.h"
+#include "tests/support/process/temp_dir.h"
+#include "tests/unit/api/support/served_kv.h"
+
+namespace synod::api {
+namespace {
+
+namespace pb = etcdserverpb;
+using ::testing::HasSubstr;
+
+constexpr char kUserEmpty[] = "3 etcdserver: user name is empty";
+constexpr char kDenied[] = "7 etcdserver: permission denied";
+constexpr char kInvalidToken[] = "16 etcdserver: invalid auth token";
+
+ClientServerOptions Options() {
+  ClientServerOptions options;
+  options.password_cost = kMinPasswordCost;
+  return options;
+}
+
+// A served node with users root, who may do all, and u, who may read and write "k".
+class AuthEnabledNode {
+ public:
+  AuthEnabledNode() {
+    const std::string hash = *HashPassword("pass", kMinPasswordCost);
+    Change(kv::AddUser{"root", hash});
+    Change(kv::GrantRole{"root", "root"});
+    Change(kv::AddUser{"u", hash});
+    Change(kv::AddRole{"r"});
+    Change(kv::GrantRole{"u", "r"});
+    Change(kv::GrantPermission{"r", {kv::PermissionType::kReadWrite, "k"}});
+    Change(kv::EnableAuth{"secret"});
+  }
+
+  void Change(kv::AuthChange change) { served.node.Apply(kv::AuthRequest{std::move(change)}); }
+
+  std::string Authenticate(const std::string& user, const std::string& password,
+                           std::string* token) {
+    Context context;
+    context.AddMetadata("token", "an old one");
+    pb::AuthenticateRequest request;
+    request.set_name(user);
+    request.set_password(password);
+    pb::AuthenticateResponse response;
+    const grpc::Status status = auth->Authenticate(&context, request, &response);
+    *token = response.token();
+    return Text(status);
+  }
+  std::string Token(const std::string& user) {
+    std::string token;
+    EXPECT_EQ(Authenticate(user, "pass", &token), "OK");
+    return token;
+  }
+
+  std::string Put(const std::string& token, const std::string& key, int64_t lease = 0) {
+    Context context;
+    if (!token.empty()) context.AddMetadata("token", token);
+    pb::PutRequest request;
+    request.set_key(key);
+    request.set_lease(lease);
+    pb::PutResponse response;
+    return Text(kv->Put(&context, request, &response));
+  }
+  std::string Get(const std::string& token, const std::string& key, bool serializable = false) {
+    Context context;
+    if (!token.empty()) context.AddMetadata("token", token);
+    pb::RangeRequest request;
+    request.set_key(key);
+    request.set_serializable(serializable);
+    pb::RangeResponse response;
+    return Text(kv->Range(&context, request, &response));
+  }
+
+  ServedNode served{Options()};
+  std::unique_ptr<pb::Auth::Stub> auth = pb::Auth::NewStub(served.channel);
+  std::unique_ptr<pb::KV::Stub> kv = pb::KV::NewStub(served.channel);
+};
+
+// Leaves authentication enabled without a token key, as a restore does.
+void RemoveTokenKey(AuthEnabledNode& env) {
+  env.Change(kv::DisableAuth());
+  env.Change(kv::EnableAuth());
+}
+
+TEST(AuthServiceTest, RejectsTokensUntilRestoredClusterHasKey) {
+  AuthEnabledNode env;
+  RemoveTokenKey(env);
+  const SystemClock clock;
+  const TokenProvider forger(SigningKey::FromSecret(""), absl::Hours(1), &clock);
+  const std::string forged = forger.Sign("root", env.served.node.View()->auth());
+  EXPECT_EQ(env.Put(forged, "k"), kInvalidToken);
+  EXPECT_EQ(env.Get(forged, "k"), kInvalidToken);
+}
+
+TEST(AuthServiceTest, FirstLoginAfterRestoreGeneratesRandomKey) {
+  AuthEnabledNode first;
+  AuthEnabledNode second;
+  RemoveTokenKey(first);
+  RemoveTokenKey(second);
+  const std::string token = first.Token("root");
+  EXPECT_EQ(first.Put(token, "k"), "OK");
+  EXPECT_EQ(second.Put(second.Token("root"), "k"), "OK");
+  EXPECT_EQ(second.Put(token, "k"), kInvalidToken) << "equal data must not mean equal keys";
+
+  first.Change(kv::InitTokenKey{"from a concurrent login at another member"});
+  EXPECT_EQ(first.Put(token, "k"), "OK");
+}
+
+TEST(AuthServiceTest, TokenGrantsPermissionsOfUserRoles) {
+  AuthEnabledNode env;
+  std::string token;
+  for (const auto& [user, password] :
+       {std::pair("u", "wrong"), std::pair("u", ""), std::pair("nobody", "pass")}) {
+    EXPECT_EQ(env.Authenticate(user, password, &token),
+              "3 etcdserver: authentication failed, invalid user ID or password");
+    EXPECT_EQ(token, "");
+  }
+  token = env.Token("u");
+  EXPECT_EQ(env.Put(token, "k"), "OK");
+  EXPECT_EQ(env.Get(token, "k"), "OK");
+  EXPECT_EQ(env.Put(token, "l"), kDenied);
+  EXPECT_EQ(env.Get(token, "l"), kDenied);
+  EXPECT_EQ(env.Get(token, "l", /*serializable=*/true), kDenied);
+  EXPECT_EQ(env.Put("", "k"), kUserEmpty);
+  EXPECT_EQ(env.Get("", "k"), kUserEmpty);
+  EXPECT_EQ(env.Put("no token", "k"), kInvalidToken);
+  EXPECT_EQ(env.Get("no token", "k"), kInvalidToken);
+  EXPECT_EQ(env.Put(env.Token("root"), "l"), "OK");
+
+  env.Change(kv::ChangePassword{"u", "hash"});
+  EXPECT_EQ(env.Put(token, "k"), kInvalidToken);
+  env.Change(kv::DisableAuth());
+  EXPECT_EQ(env.Put("", "k"), "OK");
+  EXPECT_EQ(env.Put(token, "k"), "OK");
+  EXPECT_EQ(env.Authenticate("u", "pass", &token), "9 etcdserver: authentication is not enabled");
+}
+
+TEST(AuthServiceTest, TokenIsValidOnOtherMembers) {
+  AuthEnabledNode one;
+  AuthEnabledNode other;
+  EXPECT_EQ(other.Put(one.Token("u"), "k"), "OK");
+}
+
+// It was told of a grant by nobody but the log, and is behind there.
+TEST(AuthServiceTest, LaggingMemberCatchesUpBeforeDenying) {
+  AuthEnabledNode env;
+  const std::string token = env.Token("u");
+  const auto apply_late = [&](kv::AuthChange change) {
+    env.served.node.ApplyOnNextSync(kv::AuthRequest{std::move(change)});
+  };
+  const kv::GrantPermission grant{"r", {kv::PermissionType::kRead, "l"}};
+  apply_late(grant);
+  EXPECT_EQ(env.Get(token, "l", /*serializable=*/true), "OK");
+  // A user of whom it has not heard, with a token from a member that has.
+  AuthEnabledNode ahead;
+  ahead.Change(grant);
+  ahead.Change(kv::AddUser{"v", *HashPassword("pass", kMinPasswordCost)});
+  apply_late(kv::AddUser{"v"});
+  EXPECT_EQ(env.Put(ahead.Token("v"), "k"), kDenied);
+}
+
+TEST(AuthServiceTest, UserManagementRequiresRoot) {
+  AuthEnabledNode env;
+  const auto add = [&](const std::string& token, const std::string& name,
+                       const std::string& password) {
+    Context context;
+    context.AddMetadata("token", token);
+    pb::AuthUserAddRequest request;
+    request.set_name(name);
+    request.set_password(password);
+    pb::AuthUserAddResponse response;
+    return Text(env.auth->UserAdd(&context, request, &response));
+  };
+  const std::string root = env.Token("root");
+  EXPECT_EQ(add(env.Token("u"), "v", "one"), kDenied);
+  EXPECT_EQ(add(root, "v", "one"), "OK");
+  EXPECT_EQ(add(root, "v", "one"), "9 etcdserver: user name already exists");
+  EXPECT_EQ(add(root, "w", std::string(73, 'x')), "2 bcrypt: password length exceeds 72 bytes");
+  // The log has the hash alone.
+  const kv::User user = *env.served.node.View()->auth().FindUser("v");
+  EXPECT_TRUE(VerifyPassword("one", user.password_hash));
+
+  Context context;
+  context.AddMetadata("authorization", "Bearer " + root);
+  pb::AuthRoleGetRequest request;
+  request.set_role("r");
+  pb::AuthRoleGetResponse response;
+  ASSERT_EQ(Text(env.auth->RoleGet(&context, request, &response)), "OK");
+  ASSERT_EQ(response.perm_size(), 1);
+  EXPECT_EQ(response.perm(0).permtype(), authpb::Permission::READWRITE);
+  EXPECT_EQ(response.perm(0).key(), "k");
+  EXPECT_EQ(response.header().revision(), 1);
+}
+
+// A stream's answer; "end" when there is none.
+template <class Stream, class Response>
+bool RoundTrip(Stream& stream, const auto& request, Response* response) {
+  return stream->Write(request) && stream->Read(response);
+}
+
+TEST(AuthServiceTest, RevokingPermissionCancelsWatch) {
+  AuthEnabledNode env;
+  const auto stub = pb::Watch::NewStub(env.served.channel);
+  const auto create = [](const std::string& key, const std::string& range_end) {
+    pb::WatchRequest request;
+    request.mutable_create_request()->set_key(key);
+    request.mutable_create_request()->set_range_end(range_end);
+    return request;
+  };
+  Context context;
+  context.AddMetadata("token", env.Token("u"));
+  const auto stream = stub->Watch(&context);
+  pb::WatchResponse response;
+  ASSERT_TRUE(RoundTrip(stream, create("k", std::string(1, '\0')), &response));
+  EXPECT_TRUE(response.created() && response.canceled());
+  EXPECT_EQ(response.watch_id(), -1);
+  EXPECT_EQ(response.cancel_reason(),
+            "rpc error: code = PermissionDenied desc = etcdserver: permission denied");
+  ASSERT_TRUE(RoundTrip(stream, create("k", ""), &response));
+  EXPECT_TRUE(response.created() && !response.canceled());
+  env.served.node.Apply(kv::PutRequest{.key = "k", .value = "seen"});
+  ASSERT_TRUE(stream->Read(&response));
+  EXPECT_EQ(response.events(0).kv().value(), "seen");
+
+  env.Change(kv::RevokeRole{"u", "r"});
+  env.served.node.Apply(kv::PutRequest{.key = "k", .value = "not seen"});
+  ASSERT_TRUE(stream->Read(&response));
+  EXPECT_TRUE(response.canceled());
+  EXPECT_EQ(response.events_size(), 0);
+  EXPECT_THAT(response.cancel_reason(), HasSubstr("permission denied"));
+  context.TryCancel();
+  stream->Finish();
+}
+
+TEST(AuthServiceTest, KeepAliveRequiresWritePermissionOnLeaseKeys) {
+  AuthEnabledNode env;
+  env.served.node.Apply(kv::LeaseGrantRequest{7, 60});
+  env.served.node.Apply(kv::PutRequest{.key = "k", .lease = 7});
+  const auto stub = pb::Lease::NewStub(env.served.channel);
+  const std::string token = env.Token("u");
+  const auto renew = [&](const std::string& caller_token) {
+    Context context;
+    if (!caller_token.empty()) context.AddMetadata("token", caller_token);
+    const auto stream = stub->LeaseKeepAlive(&context);
+    pb::LeaseKeepAliveRequest request;
+    request.set_id(7);
+    pb::LeaseKeepAliveResponse response;
+    if (!RoundTrip(stream, request, &response)) return Text(stream->Finish());
+    stream->WritesDone();
+    EXPECT_EQ(Text(stream->Finish()), "OK");
+    return std::to_string(response.ttl());
+  };
+  EXPECT_EQ(renew(token), "60");
+  EXPECT_EQ(renew(""), kUserEmpty);
+  env.served.node.Apply(kv::PutRequest{.key = "l", .lease = 7});
+  EXPECT_EQ(renew(token), kDenied);
+  EXPECT_EQ(env.Put(token, "k", 7), kDenied);
+
+  // The member has not applied the grant yet.
+  env.served.node.Apply(kv::LeaseRevokeRequest{7});
+  EXPECT_EQ(renew(token), "0");
+  env.served.node.ApplyOnNextSync(kv::LeaseGrantRequest{7, 90});
+  EXPECT_EQ(renew(token), "90");
+
+  // With this many ranges the check does not run on the event loop.
+  for (int i = 0; i < 12; ++i) {
+    env.Change(kv::GrantPermission{"r", {kv::PermissionType::kWrite, absl::StrCat("range", i)}});
+  }
+  EXPECT_EQ(renew(token), "90");
+  env.served.node.Apply(kv::PutRequest{.key = "z", .lease = 7});
+  EXPECT_EQ(renew(token), kDenied);
+}
+
+// With a certificate that one authority has signed, as deploy/local makes them.
+class TestCertificates {
+ public:
+  explicit TestCertificates(const std::vector<std::string>& names) {
+    testing::Command command{{SYNOD_SOURCE_DIR "/deploy/local/certificates.sh", directory_.path()}};
+    command.argv.insert(command.argv.end(), names.begin(), names.end());
+    EXPECT_EQ(testing::RunToCompletion(command, absl::Seconds(30)).exit_code, 0);
+  }
+  TlsFiles operator[](const std::string& name) const {
+    return {directory_ / (name + ".crt"), directory_ / (name + ".key"), directory_ / "ca.crt"};
+  }
+
+ private:
+  testing::TempDir directory_;
+};
+
+TEST(AuthServiceTest, CertificateIdentifiesUserUnlessForwarded) {
+  const TestCertificates files({"node", "root"});
+  const SystemClock clock;
+  Logger log({}, &clock, [](absl::string_view) {});
+  std::signal(SIGPIPE, SIG_IGN);  // as the node does
+  ClientServerOptions options = Options();
+  options.listen = {"https://127.0.0.1:0"};
+  options.tls = *TlsContext::Load(TlsContext::Side::kServer, files["node"], &clock, &log);
+  options.cert_common_name_auth = true;
+  AuthEnabledNode env;
+  const auto server = *ClientServer::Start(std::move(options), &env.served.node);
+  const auto put = [&](const std::string& metadata) {
+    const auto channel = grpc::CreateChannel(absl::StrCat("127.0.0.1:", server->ports().at(0)),
+                                             ChannelCredentials(files["root"]));
+    Context context;
+    if (!metadata.empty()) context.AddMetadata(metadata, "1");
+    pb::PutRequest request;
+    request.set_key("k");
+    pb::PutResponse response;
+    return Text(pb::KV::NewStub(channel)->Put(&context, request, &response));
+  };
+  EXPECT_EQ(put(""), "OK");
+  EXPECT_EQ(put("synod-forwarded"), kUserEmpty);
+  EXPECT_EQ(put("token"), kInvalidToken) << "a token takes precedence over the certificate";
+}
+
+}  // namespace
+}  // namespace synod::api

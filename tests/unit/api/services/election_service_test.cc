@@ -1,0 +1,174 @@
+// Each rule of v3electionpb.Election as a client meets it.
+#include <gtest/gtest.h>
+
+#include <memory>
+#include <string>
+
+#include "etcd/election.grpc.pb.h"
+#include "tests/unit/api/support/candidates_fixture.h"
+
+namespace synod::api {
+namespace {
+
+namespace pb = v3electionpb;
+
+class ElectionServiceTest : public CandidatesTest {
+ protected:
+  using PendingCampaign = AsyncCall<pb::CampaignResponse>;
+
+  std::unique_ptr<PendingCampaign> Campaign(int64_t lease, const std::string& value) {
+    return std::make_unique<PendingCampaign>([=, this](auto* context, auto* response) {
+      pb::CampaignRequest request;
+      request.set_name("e");
+      request.set_lease(lease);
+      request.set_value(value);
+      return election->Campaign(context, request, response);
+    });
+  }
+  // Wins at once.
+  pb::LeaderKey Win(int64_t lease, const std::string& value) {
+    const auto campaign = Campaign(lease, value);
+    EXPECT_EQ(campaign->Wait(), "OK");
+    return campaign->response().leader();
+  }
+  std::string Proclaim(const pb::LeaderKey& leader, const std::string& value) {
+    Context context;
+    pb::ProclaimRequest request;
+    *request.mutable_leader() = leader;
+    request.set_value(value);
+    pb::ProclaimResponse response;
+    return Text(election->Proclaim(&context, request, &response));
+  }
+  std::string Resign(const pb::LeaderKey& leader) {
+    Context context;
+    pb::ResignRequest request;
+    *request.mutable_leader() = leader;
+    pb::ResignResponse response;
+    return Text(election->Resign(&context, request, &response));
+  }
+  // What the leader says, or why nobody does.
+  std::string Leader() {
+    Context context;
+    pb::LeaderResponse response;
+    const grpc::Status status = election->Leader(&context, Request(), &response);
+    return status.ok() ? response.kv().value() : Text(status);
+  }
+  static pb::LeaderRequest Request() {
+    pb::LeaderRequest request;
+    request.set_name("e");
+    return request;
+  }
+
+  struct Observer {
+    explicit Observer(pb::Election::Stub& stub) : stream(stub.Observe(&context, Request())) {}
+
+    // "KEY VALUE @REVISION", or how it ended.
+    std::string Read() {
+      pb::LeaderResponse response;
+      if (!stream->Read(&response)) return Text(stream->Finish());
+      return absl::StrCat(response.kv().key(), " ", response.kv().value(), " @",
+                          response.header().revision());
+    }
+
+    Context context;
+    std::unique_ptr<grpc::ClientReader<pb::LeaderResponse>> stream;
+  };
+
+  std::unique_ptr<pb::Election::Stub> election = pb::Election::NewStub(served.channel);
+};
+
+TEST_F(ElectionServiceTest, CampaignProclaimAndResign) {
+  EXPECT_EQ(Leader(), "2 election: no leader");
+  const pb::LeaderKey leader = Win(1, "one");
+  EXPECT_EQ(leader.name(), "e");
+  EXPECT_EQ(leader.key(), "e/1");
+  EXPECT_EQ(leader.rev(), 2);
+  EXPECT_EQ(leader.lease(), 1);
+  EXPECT_EQ(Leader(), "one");
+  EXPECT_EQ(Proclaim(leader, "two"), "OK");
+  EXPECT_EQ(Leader(), "two");
+  EXPECT_EQ(Resign(leader), "OK");
+  EXPECT_EQ(Leader(), "2 election: no leader");
+  EXPECT_EQ(Proclaim(leader, "three"), "2 election: not leader");
+  EXPECT_EQ(Resign(leader), "OK");
+}
+
+TEST_F(ElectionServiceTest, StaleLeaderKeyCannotAffectRecreatedKey) {
+  const pb::LeaderKey before = Win(1, "one");
+  Resign(before);
+  Win(1, "two");
+  EXPECT_EQ(Proclaim(before, "three"), "2 election: not leader");
+  EXPECT_EQ(Resign(before), "OK");
+  EXPECT_EQ(Leader(), "two");
+}
+
+TEST_F(ElectionServiceTest, RepeatedCampaignUpdatesValue) {
+  const pb::LeaderKey first = Win(1, "one");
+  EXPECT_EQ(Win(1, "two").rev(), first.rev());
+  EXPECT_EQ(Leader(), "two");
+}
+
+TEST_F(ElectionServiceTest, RejectsInvalidRequests) {
+  Context context;
+  pb::ProclaimResponse response;
+  EXPECT_EQ(Text(election->Proclaim(&context, pb::ProclaimRequest(), &response)),
+            "2 \"leader\" field must be provided");
+  EXPECT_EQ(Proclaim(pb::LeaderKey(), ""), "2 etcdserver: key is not provided");
+  EXPECT_EQ(Resign(pb::LeaderKey()), "2 etcdserver: key is not provided");
+  EXPECT_EQ(Campaign(9, "")->Wait(), "2 etcdserver: requested lease not found");
+}
+
+TEST_F(ElectionServiceTest, ExpiredSessionCannotWin) {
+  const pb::LeaderKey leader = Win(1, "one");
+  const auto waiter = Campaign(2, "two");
+  ASSERT_TRUE(AwaitKey("e/2"));
+  Revoke(2);
+  EXPECT_EQ(waiter->Wait(), "2 election: not leader");
+  EXPECT_EQ(Leader(), "one");
+}
+
+TEST_F(ElectionServiceTest, CancelledCampaignDeletesKey) {
+  Win(1, "one");
+  const auto waiter = Campaign(2, "two");
+  ASSERT_TRUE(AwaitKey("e/2"));
+  waiter->Cancel();
+  EXPECT_TRUE(AwaitKey("e/2", false));
+}
+
+TEST_F(ElectionServiceTest, ObserversReceiveEveryLeaderAndProclamation) {
+  Observer early(*election);
+  pb::LeaderKey leader = Win(1, "one");
+  EXPECT_EQ(early.Read(), "e/1 one @2");
+  Proclaim(leader, "two");
+  Proclaim(leader, "three");
+  EXPECT_EQ(early.Read(), "e/1 two @3");
+  EXPECT_EQ(early.Read(), "e/1 three @4");
+  Observer late(*election);
+  EXPECT_EQ(late.Read(), "e/1 three @4");
+  const auto next = Campaign(2, "four");
+  ASSERT_TRUE(AwaitKey("e/2"));
+  Resign(leader);
+  EXPECT_EQ(next->Wait(), "OK");
+  EXPECT_EQ(early.Read(), "e/2 four @6");
+  EXPECT_EQ(late.Read(), "e/2 four @6");
+  served.server->Shutdown(absl::Hours(1));
+  EXPECT_EQ(early.Read(), "14 etcdserver: server stopped");
+}
+
+// What it has not read is not kept for it.
+TEST_F(ElectionServiceTest, SlowObserverMissesNoUpdates) {
+  constexpr int kValues = 200;
+  Observer observer(*election);
+  const pb::LeaderKey leader = Win(1, "one");
+  const std::string filler(90'000, 'x');
+  for (int i = 0; i < kValues; ++i) {
+    served.node.Apply(kv::PutRequest{.key = "e/1", .value = absl::StrCat(i, filler), .lease = 1});
+  }
+  EXPECT_EQ(observer.Read(), "e/1 one @2");
+  for (int i = 0; i < kValues; ++i) {
+    ASSERT_EQ(observer.Read(), absl::StrCat("e/1 ", i, filler, " @", 3 + i));
+  }
+}
+
+}  // namespace
+}  // namespace synod::api

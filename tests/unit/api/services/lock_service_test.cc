@@ -1,0 +1,173 @@
+// Each rule of v3lockpb.Lock as a client meets it.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <memory>
+#include <string>
+
+#include "etcd/lock.grpc.pb.h"
+#include "tests/unit/api/support/candidates_fixture.h"
+
+namespace synod::api {
+namespace {
+
+namespace pb = v3lockpb;
+using ::testing::StartsWith;
+
+class LockServiceTest : public CandidatesTest {
+ protected:
+  using PendingLock = AsyncCall<pb::LockResponse>;
+
+  std::unique_ptr<PendingLock> Lock(int64_t lease) {
+    return std::make_unique<PendingLock>([this, lease](auto* context, auto* response) {
+      pb::LockRequest request;
+      request.set_name("l");
+      request.set_lease(lease);
+      return lock->Lock(context, request, response);
+    });
+  }
+  std::string Unlock(const std::string& key) {
+    Context context;
+    pb::UnlockRequest request;
+    request.set_key(key);
+    pb::UnlockResponse response;
+    return Text(lock->Unlock(&context, request, &response));
+  }
+
+  std::unique_ptr<pb::Lock::Stub> lock = pb::Lock::NewStub(served.channel);
+};
+
+TEST_F(LockServiceTest, CreatesKeyAttachedToLease) {
+  const auto held = Lock(2);
+  ASSERT_EQ(held->Wait(), "OK");
+  EXPECT_EQ(held->response().key(), "l/2");
+  EXPECT_EQ(held->response().header().revision(), 2);
+  const kv::RangeResponse key = served.node.View()->Range({.key = "l/2"}).response;
+  ASSERT_EQ(key.count, 1);
+  EXPECT_EQ(key.kvs[0].lease, 2);
+  EXPECT_EQ(key.kvs[0].value, "");
+  EXPECT_EQ(Unlock("l/2"), "OK");
+  EXPECT_FALSE(Has("l/2"));
+}
+
+TEST_F(LockServiceTest, IsReentrantWithinSession) {
+  EXPECT_EQ(Lock(1)->Wait(), "OK");
+  const auto again = Lock(1);
+  EXPECT_EQ(again->Wait(), "OK");
+  EXPECT_EQ(again->response().key(), "l/1");
+  // The key says so, for the sake of an earlier call that still wants to delete it.
+  EXPECT_EQ(again->response().header().revision(), 3);
+}
+
+TEST_F(LockServiceTest, GrantsDefaultLeaseWhenNoneIsGiven) {
+  const auto held = Lock(0);
+  ASSERT_EQ(held->Wait(), "OK");
+  EXPECT_THAT(held->response().key(), StartsWith("l/"));
+  const auto key = served.node.View()->Range({.key = held->response().key()}).response;
+  ASSERT_EQ(key.count, 1);
+  const auto lease = served.node.View()->FindLease(key.kvs[0].lease).response;
+  ASSERT_TRUE(lease.has_value());
+  EXPECT_EQ(lease->ttl, 60);
+}
+
+TEST_F(LockServiceTest, GrantsWaitersInFifoOrder) {
+  ASSERT_EQ(Lock(2)->Wait(), "OK");
+  const auto second = Lock(3);
+  ASSERT_TRUE(AwaitKey("l/3"));
+  const auto third = Lock(1);
+  ASSERT_TRUE(AwaitKey("l/1"));
+  EXPECT_EQ(Unlock("l/2"), "OK");
+  EXPECT_EQ(second->Wait(), "OK");
+  EXPECT_EQ(second->response().header().revision(), 5)
+      << "revision of the previous holder's unlock";
+  EXPECT_FALSE(third->ended());
+  Revoke(3);
+  EXPECT_EQ(third->Wait(), "OK");
+}
+
+// As etcd's client library does: keys of its own making count.
+TEST_F(LockServiceTest, RespectsLockKeysWrittenDirectly) {
+  served.node.Apply(kv::PutRequest{.key = "l/abc", .lease = 1});
+  const auto waiter = Lock(2);
+  ASSERT_TRUE(AwaitKey("l/2"));
+  served.node.Apply(kv::PutRequest{.key = "l/abc", .value = "still here", .lease = 1});
+  served.node.Apply(kv::PutRequest{.key = "la", .value = "another lock"});
+  EXPECT_FALSE(waiter->ended());
+  Delete("l/abc");
+  EXPECT_EQ(waiter->Wait(), "OK");
+}
+
+TEST_F(LockServiceTest, ExpiredSessionCannotAcquire) {
+  ASSERT_EQ(Lock(1)->Wait(), "OK");
+  const auto waiter = Lock(2);
+  ASSERT_TRUE(AwaitKey("l/2"));
+  Revoke(2);
+  EXPECT_EQ(waiter->Wait(), "2 mutex: session is expired") << "must fail before the holder unlocks";
+  EXPECT_TRUE(Has("l/1"));
+  EXPECT_EQ(Lock(2)->Wait(), "2 etcdserver: requested lease not found");
+}
+
+TEST_F(LockServiceTest, UnlockOfMissingKeySucceeds) {
+  EXPECT_EQ(Unlock("l/1"), "OK");
+  EXPECT_EQ(Unlock(""), "2 etcdserver: key is not provided");
+}
+
+TEST_F(LockServiceTest, CancelledWaiterDoesNotBlockQueue) {
+  ASSERT_EQ(Lock(1)->Wait(), "OK");
+  const auto cancelled_waiter = Lock(2);
+  ASSERT_TRUE(AwaitKey("l/2"));
+  const auto remaining_waiter = Lock(3);
+  ASSERT_TRUE(AwaitKey("l/3"));
+  cancelled_waiter->Cancel();
+  EXPECT_TRUE(AwaitKey("l/2", false));
+  Delete("l/1");
+  EXPECT_EQ(remaining_waiter->Wait(), "OK");
+}
+
+// A try that hung at a paused node is applied after the next one has been granted.
+TEST_F(LockServiceTest, FailedLateAttemptDoesNotReleaseLock) {
+  ASSERT_EQ(Lock(1)->Wait(), "OK");
+  served.node.HoldRanges(true);
+  const auto late = Lock(1);
+  ASSERT_TRUE(served.node.AwaitHeldRanges(1));
+  served.node.Advance(absl::Minutes(2));
+  EXPECT_THAT(late->Wait(), StartsWith("14 "));
+  served.node.HoldRanges(false);
+  EXPECT_TRUE(Has("l/1"));
+}
+
+TEST_F(LockServiceTest, RetriesKeyDeletionUntilClusterRecovers) {
+  ASSERT_EQ(Lock(1)->Wait(), "OK");
+  const auto cancelled_waiter = Lock(2);
+  ASSERT_TRUE(AwaitKey("l/2"));
+  served.node.FailWith(group::Failure::kTimeoutLeaderFailed);
+  cancelled_waiter->Cancel();
+  for (int attempt = 0; attempt < 2; ++attempt) {
+    const absl::Duration before = served.node.last_deadline();
+    ASSERT_TRUE(
+        testing::Await(absl::Seconds(20), [&] { return served.node.last_deadline() > before; }));
+  }
+  served.node.FailWith(group::Failure::kNone);
+  EXPECT_TRUE(AwaitKey("l/2", false));
+}
+
+TEST_F(LockServiceTest, WaitFailsWhenNodeIsIsolated) {
+  ASSERT_EQ(Lock(1)->Wait(), "OK");
+  const auto waiter = Lock(2);
+  ASSERT_TRUE(AwaitKey("l/2"));
+  served.node.SetLeader(NodeId());
+  served.node.Advance(absl::Seconds(4));
+  EXPECT_EQ(waiter->Wait(), "14 etcdserver: no leader");
+}
+
+TEST_F(LockServiceTest, WaitFailsOnShutdown) {
+  ASSERT_EQ(Lock(1)->Wait(), "OK");
+  const auto waiter = Lock(2);
+  ASSERT_TRUE(AwaitKey("l/2"));
+  served.server->Shutdown(absl::Hours(1));
+  EXPECT_EQ(waiter->Wait(), "14 etcdserver: server stopped");
+  EXPECT_FALSE(Has("l/2"));
+}
+
+}  // namespace
+}  // namespace synod::api

@@ -1,0 +1,125 @@
+// etcdserverpb.KV/RangeStream: a range in parts is the range, and costs the memory of a part.
+#include <gtest/gtest.h>
+
+#include <string>
+
+#include "absl/strings/str_cat.h"
+#include "google/protobuf/util/message_differencer.h"
+#include "tests/unit/api/support/served_kv.h"
+
+namespace synod::api {
+namespace {
+
+namespace pb = etcdserverpb;
+
+class RangeStreamTest : public ServedKv {
+ protected:
+  struct ChunkStream {
+    Context context;
+    std::unique_ptr<grpc::ClientReader<pb::RangeStreamResponse>> stream;
+  };
+  std::unique_ptr<ChunkStream> Open(const pb::RangeRequest& request) {
+    auto chunks = std::make_unique<ChunkStream>();
+    chunks->stream = kv->RangeStream(&chunks->context, request);
+    return chunks;
+  }
+
+  // All parts together, as etcd's clients merge them; `count` gets how many there were.
+  std::string Merge(const pb::RangeRequest& request, pb::RangeResponse* all, int* count = nullptr) {
+    const auto chunks = Open(request);
+    pb::RangeStreamResponse chunk;
+    while (chunks->stream->Read(&chunk)) {
+      all->MergeFrom(chunk.range_response());
+      if (count != nullptr) ++*count;
+    }
+    return Text(chunks->stream->Finish());
+  }
+
+  static pb::RangeRequest All() {
+    pb::RangeRequest request = Key("a");
+    request.set_range_end("b");
+    return request;
+  }
+  void Fill(int keys, size_t bytes) {
+    for (int i = 0; i < keys; ++i) {
+      served.node.Apply(
+          kv::PutRequest{.key = absl::StrCat("a", 1000 + i),
+                         .value = std::string(bytes, static_cast<char>('a' + i % 26))});
+    }
+  }
+};
+
+TEST_F(RangeStreamTest, MergedChunksEqualRange) {
+  Fill(300, 2'000);
+  std::vector<pb::RangeRequest> requests(7, All());
+  requests[1].set_limit(25);
+  requests[2].set_limit(300);
+  requests[3].set_keys_only(true);
+  requests[4].set_count_only(true);
+  requests[5].set_revision(100);
+  requests[6] = Key("a1007");
+  for (const pb::RangeRequest& request : requests) {
+    pb::RangeResponse expected;
+    pb::RangeResponse all;
+    ASSERT_EQ(Text(Range(request, &expected)), "OK");
+    ASSERT_EQ(Merge(request, &all), "OK");
+    EXPECT_TRUE(google::protobuf::util::MessageDifferencer::Equals(all, expected))
+        << request.ShortDebugString() << ": " << all.kvs_size() << " of " << expected.kvs_size()
+        << ", count " << all.count() << ", more " << all.more();
+  }
+}
+
+TEST_F(RangeStreamTest, ChunkSizeTracksMaxRequestBytes) {
+  Fill(200, 10'000);  // of requests with at most 100,000 bytes
+  pb::RangeResponse all;
+  int chunks = 0;
+  ASSERT_EQ(Merge(All(), &all, &chunks), "OK");
+  EXPECT_EQ(all.kvs_size(), 200);
+  EXPECT_GE(chunks, 10);
+  EXPECT_LE(chunks, 40);
+}
+
+// What is written meanwhile does not show, and nothing is read before there is room for it.
+TEST_F(RangeStreamTest, SlowClientSeesSingleRevision) {
+  Fill(400, 90'000);
+  const auto chunks = Open(All());
+  pb::RangeStreamResponse chunk;
+  ASSERT_TRUE(chunks->stream->Read(&chunk));
+  served.node.Apply(kv::DeleteRangeRequest{.key = "a", .range_end = "b"});
+  int keys = chunk.range_response().kvs_size();
+  while (chunks->stream->Read(&chunk)) keys += chunk.range_response().kvs_size();
+  EXPECT_EQ(Text(chunks->stream->Finish()), "OK");
+  EXPECT_EQ(keys, 400);
+  EXPECT_EQ(chunk.range_response().count(), 400);
+  EXPECT_EQ(chunk.range_response().header().revision(), 401);
+}
+
+TEST_F(RangeStreamTest, FailsWhenRevisionIsCompacted) {
+  Fill(400, 90'000);
+  const auto chunks = Open(All());
+  pb::RangeStreamResponse chunk;
+  ASSERT_TRUE(chunks->stream->Read(&chunk));
+  served.node.Apply(kv::DeleteRangeRequest{.key = "a", .range_end = "b"});
+  served.node.Apply(kv::CompactRequest{.revision = 402});
+  while (chunks->stream->Read(&chunk)) {
+  }
+  EXPECT_EQ(Text(chunks->stream->Finish()),
+            "11 etcdserver: mvcc: required revision has been compacted");
+}
+
+TEST_F(RangeStreamTest, RejectsInvalidAndUnsupportedRequests) {
+  pb::RangeResponse none;
+  EXPECT_EQ(Merge(Key(""), &none), "3 etcdserver: key is not provided");
+  pb::RangeRequest sorted = All();
+  sorted.set_sort_order(pb::RangeRequest::DESCEND);
+  EXPECT_EQ(Merge(sorted, &none), "12 RangeStream does not support custom sort orders");
+  pb::RangeRequest filtered = All();
+  filtered.set_max_mod_revision(5);
+  EXPECT_EQ(Merge(filtered, &none), "12 RangeStream does not support revision filters");
+  pb::RangeRequest future = All();
+  future.set_revision(5);
+  EXPECT_EQ(Merge(future, &none), "11 etcdserver: mvcc: required revision is a future revision");
+}
+
+}  // namespace
+}  // namespace synod::api

@@ -1,0 +1,127 @@
+// Backups over the wire: their messages, and what becomes of slow and vanished clients. What is in
+// them is tests/unit/backup's.
+#include <gtest/gtest.h>
+
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "etcd/maintenance.grpc.pb.h"
+#include "tests/support/await.h"
+#include "tests/support/process/temp_dir.h"
+#include "tests/unit/api/support/served_kv.h"
+
+namespace synod::api {
+namespace {
+
+namespace pb = etcdserverpb;
+
+constexpr size_t kHashBytes = 32;
+
+class SnapshotServiceTest : public ::testing::Test {
+ protected:
+  struct Download {
+    Context context;
+    std::unique_ptr<grpc::ClientReader<pb::SnapshotResponse>> reader;
+  };
+
+  static ClientServerOptions Options(const std::string& dir) {
+    ClientServerOptions options;
+    options.backups.dir = dir;
+    return options;
+  }
+
+  std::unique_ptr<Download> Begin() {
+    auto download = std::make_unique<Download>();
+    download->reader = maintenance_->Snapshot(&download->context, {});
+    return download;
+  }
+
+  // More than lies between a client that does not read and the node.
+  void Fill() {
+    for (int i = 0; i < 200; ++i) {
+      served_.node.Apply(
+          kv::PutRequest{.key = absl::StrCat("k", i), .value = std::string(100'000, 'v')});
+    }
+  }
+
+  const testing::TempDir dir_;
+  ServedNode served_{Options(dir_.path())};
+  std::unique_ptr<pb::Maintenance::Stub> maintenance_ = pb::Maintenance::NewStub(served_.channel);
+};
+
+TEST_F(SnapshotServiceTest, SendsFileFollowedByHash) {
+  const kv::Revision revision = served_.node.Apply(kv::PutRequest{.key = "a", .value = "1"});
+  const auto download = Begin();
+  std::vector<pb::SnapshotResponse> responses;
+  for (pb::SnapshotResponse response; download->reader->Read(&response);)
+    responses.push_back(response);
+  EXPECT_EQ(Text(download->reader->Finish()), "OK");
+  ASSERT_GE(responses.size(), 2u);
+  uint64_t remaining = 0;
+  EXPECT_EQ(responses.back().blob().size(), kHashBytes);
+  responses.pop_back();
+  for (auto response = responses.rbegin(); response != responses.rend(); ++response) {
+    EXPECT_EQ(response->remaining_bytes(), remaining);
+    EXPECT_EQ(response->version(), "3.6.0");
+    EXPECT_EQ(response->header().revision(), revision);
+    remaining += response->blob().size();
+  }
+  EXPECT_EQ(remaining % 4096, 0u);
+}
+
+TEST_F(SnapshotServiceTest, IncludesAcknowledgedWrites) {
+  served_.node.ApplyOnNextSync(kv::PutRequest{.key = "a", .value = "1"});
+  const auto download = Begin();
+  pb::SnapshotResponse response;
+  ASSERT_TRUE(download->reader->Read(&response));
+  EXPECT_EQ(response.header().revision(), 2);
+}
+
+TEST_F(SnapshotServiceTest, SucceedsWithoutQuorum) {
+  served_.node.FailWith(group::Failure::kNoLeader);
+  const auto download = Begin();
+  pb::SnapshotResponse response;
+  EXPECT_TRUE(download->reader->Read(&response));
+}
+
+// Clients that do not read hold two backups, and no thread: reads go on. When one vanishes there is
+// room again.
+TEST_F(SnapshotServiceTest, LimitsConcurrentBackupsPerConnection) {
+  Fill();
+  pb::SnapshotResponse response;
+  std::vector<std::unique_ptr<Download>> slow;
+  for (int i = 0; i < 2; ++i) {
+    slow.push_back(Begin());
+    ASSERT_TRUE(slow.back()->reader->Read(&response));
+  }
+  const auto rejected = Begin();
+  EXPECT_FALSE(rejected->reader->Read(&response));
+  EXPECT_EQ(rejected->reader->Finish().error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED);
+
+  const auto kv = pb::KV::NewStub(served_.channel);
+  Context context;
+  pb::RangeRequest request;
+  request.set_key("k");
+  request.set_range_end("l");
+  request.set_keys_only(true);
+  pb::RangeResponse range;
+  EXPECT_EQ(Text(kv->Range(&context, request, &range)), "OK");
+  EXPECT_EQ(range.count(), 200);
+
+  slow[0]->context.TryCancel();
+  EXPECT_TRUE(testing::Await(absl::Seconds(20), [&] { return Begin()->reader->Read(&response); }));
+}
+
+TEST_F(SnapshotServiceTest, EndsOnShutdown) {
+  Fill();
+  const auto download = Begin();
+  pb::SnapshotResponse response;
+  ASSERT_TRUE(download->reader->Read(&response));
+  served_.server->Shutdown(absl::ZeroDuration());
+  while (download->reader->Read(&response)) continue;
+  EXPECT_FALSE(download->reader->Finish().ok());
+}
+
+}  // namespace
+}  // namespace synod::api

@@ -1,0 +1,287 @@
+// etcd's Watch service as a client sees it: one test for each of its rules.
+#include "services/api/watch/watch_service.h"
+
+#include <gtest/gtest.h>
+
+#include <memory>
+#include <string>
+
+#include "absl/strings/str_cat.h"
+#include "etcd/watch.grpc.pb.h"
+#include "tests/unit/api/support/served_kv.h"
+
+namespace synod::api {
+namespace {
+
+namespace pb = etcdserverpb;
+
+// "PUT a=1", "DELETE a", each with " (was ...)".
+std::string Text(const mvccpb::Event& event) {
+  const bool put = event.type() == mvccpb::Event::PUT;
+  std::string text = put ? absl::StrCat("PUT ", event.kv().key(), "=", event.kv().value())
+                         : absl::StrCat("DELETE ", event.kv().key());
+  if (event.has_prev_kv()) absl::StrAppend(&text, " (was ", event.prev_kv().value(), ")");
+  return text;
+}
+
+// "ID@REVISION", what it says, and its events.
+std::string Text(const pb::WatchResponse& response) {
+  std::string text = absl::StrCat(response.watch_id(), "@", response.header().revision());
+  if (response.created()) absl::StrAppend(&text, " created");
+  if (response.canceled()) absl::StrAppend(&text, " canceled");
+  if (response.compact_revision() != 0) {
+    absl::StrAppend(&text, " compacted ", response.compact_revision());
+  }
+  if (!response.cancel_reason().empty()) absl::StrAppend(&text, ": ", response.cancel_reason());
+  if (response.fragment()) absl::StrAppend(&text, " fragment");
+  for (const mvccpb::Event& event : response.events()) absl::StrAppend(&text, " ", Text(event));
+  return text;
+}
+
+class Client {
+ public:
+  explicit Client(const std::shared_ptr<grpc::Channel>& channel, bool needs_leader = false)
+      : stub_(pb::Watch::NewStub(channel)) {
+    if (needs_leader) context_.AddMetadata("hasleader", "true");
+    stream_ = stub_->Watch(&context_);
+  }
+  ~Client() {
+    context_.TryCancel();
+    if (!finished_) stream_->Finish();
+  }
+
+  void Create(const pb::WatchCreateRequest& create) {
+    pb::WatchRequest request;
+    *request.mutable_create_request() = create;
+    stream_->Write(request);
+  }
+  void Cancel(int64_t id) {
+    pb::WatchRequest request;
+    request.mutable_cancel_request()->set_watch_id(id);
+    stream_->Write(request);
+  }
+  void RequestProgress() {
+    pb::WatchRequest request;
+    request.mutable_progress_request();
+    stream_->Write(request);
+  }
+  // The next response; "end" when there is none.
+  std::string Read() {
+    pb::WatchResponse response;
+    return stream_->Read(&response) ? Text(response) : "end";
+  }
+  bool Read(pb::WatchResponse* response) { return stream_->Read(response); }
+  // How the stream ends, now.
+  std::string End() {
+    if (const std::string more = Read(); more != "end") return "still open: " + more;
+    finished_ = true;
+    return api::Text(stream_->Finish());
+  }
+  void CloseSend() { stream_->WritesDone(); }
+
+ private:
+  Context context_{absl::Hours(1)};  // beyond the steps of the node's clock
+  bool finished_ = false;
+  std::unique_ptr<pb::Watch::Stub> stub_;
+  std::unique_ptr<grpc::ClientReaderWriter<pb::WatchRequest, pb::WatchResponse>> stream_;
+};
+
+pb::WatchCreateRequest WatchOn(const std::string& key, const std::string& range_end = "") {
+  pb::WatchCreateRequest create;
+  create.set_key(key);
+  create.set_range_end(range_end);
+  return create;
+}
+
+pb::WatchCreateRequest WatchFrom(kv::Revision start, const std::string& key) {
+  pb::WatchCreateRequest create = WatchOn(key);
+  create.set_start_revision(start);
+  return create;
+}
+
+class WatchServiceTest : public ServedKv {
+ protected:
+  void Apply(const kv::Request& request) { served.node.Apply(request); }
+  void Set(const std::string& key, const std::string& value) {
+    Apply(kv::PutRequest{.key = key, .value = value});
+  }
+
+  Client client{served.channel};
+};
+
+TEST_F(WatchServiceTest, DeliversNewEvents) {
+  Set("a", "0");
+  client.Create(WatchOn("a"));
+  EXPECT_EQ(client.Read(), "0@2 created");
+  Set("a", "1");
+  EXPECT_EQ(client.Read(), "0@3 PUT a=1");
+  Apply(kv::DeleteRangeRequest{.key = "a"});
+  EXPECT_EQ(client.Read(), "0@4 DELETE a");
+}
+
+TEST_F(WatchServiceTest, ReplaysFromStartRevision) {
+  Set("a", "1");
+  Set("a", "2");
+  client.Create(WatchFrom(2, "a"));
+  EXPECT_EQ(client.Read(), "0@3 created");
+  EXPECT_EQ(client.Read(), "0@3 PUT a=1 PUT a=2");
+}
+
+TEST_F(WatchServiceTest, SupportsPrevKvAndFilters) {
+  pb::WatchCreateRequest create = WatchOn("a");
+  create.set_prev_kv(true);
+  create.add_filters(pb::WatchCreateRequest::NODELETE);
+  client.Create(create);
+  client.Read();
+  Set("a", "1");
+  EXPECT_EQ(client.Read(), "0@2 PUT a=1");
+  Apply(kv::DeleteRangeRequest{.key = "a"});
+  Set("a", "2");
+  EXPECT_EQ(client.Read(), "0@4 PUT a=2");
+  Set("a", "3");
+  EXPECT_EQ(client.Read(), "0@5 PUT a=3 (was 2)");
+}
+
+TEST_F(WatchServiceTest, DeliversRevisionInOneResponse) {
+  client.Create(WatchOn("a", "z"));
+  client.Read();
+  kv::TxnRequest txn;
+  for (const char* key : {"b", "a", "c"}) {
+    txn.success.emplace_back(kv::PutRequest{.key = key, .value = "1"});
+  }
+  Apply(txn);
+  EXPECT_EQ(client.Read(), "0@2 PUT b=1 PUT a=1 PUT c=1");
+}
+
+TEST_F(WatchServiceTest, FragmentsLargeRevisionOnRequest) {
+  pb::WatchCreateRequest create = WatchOn("a", "z");
+  create.set_fragment(true);
+  client.Create(create);
+  client.Read();
+  kv::TxnRequest txn;  // the test's server has a limit of 100,000 + 512 KiB
+  for (const char* key : {"a", "b", "c", "d"}) {
+    txn.success.emplace_back(kv::PutRequest{.key = key, .value = std::string(250'000, 'x')});
+  }
+  Apply(txn);
+  pb::WatchResponse first;
+  pb::WatchResponse second;
+  ASSERT_TRUE(client.Read(&first));
+  ASSERT_TRUE(client.Read(&second));
+  EXPECT_TRUE(first.fragment());
+  EXPECT_FALSE(second.fragment());
+  EXPECT_EQ(first.events_size(), 2);
+  EXPECT_EQ(second.events_size(), 2);
+}
+
+TEST_F(WatchServiceTest, SupportsClientAndServerAssignedIds) {
+  pb::WatchCreateRequest create = WatchOn("a");
+  create.set_watch_id(7);
+  client.Create(create);
+  EXPECT_EQ(client.Read(), "7@1 created");
+  client.Create(create);
+  EXPECT_EQ(client.Read(),
+            "-1@1 created canceled: mvcc: duplicate watch ID provided on the WatchStream");
+  client.Create(WatchOn("a"));
+  EXPECT_EQ(client.Read(), "0@1 created");
+}
+
+TEST_F(WatchServiceTest, RejectsInvalidCreateRequests) {
+  client.Create(WatchOn("b", "a"));
+  EXPECT_EQ(client.Read(), "-1@1 created canceled: mvcc: watcher range is empty");
+  client.Create(WatchFrom(-1, "a"));
+  EXPECT_EQ(client.Read(),
+            "-1@1 created canceled: etcdserver: mvcc: required revision has been compacted");
+}
+
+TEST_F(WatchServiceTest, CancelsWatcherAndIgnoresUnknownId) {
+  client.Create(WatchOn("a"));
+  client.Read();
+  client.Cancel(5);
+  client.Cancel(0);
+  EXPECT_EQ(client.Read(), "0@1 canceled");
+  Set("a", "1");
+  client.Create(WatchOn("a"));
+  EXPECT_EQ(client.Read(), "1@2 created");
+}
+
+TEST_F(WatchServiceTest, CancelsWatcherAtCompactedRevision) {
+  for (const char* value : {"1", "2", "3"}) Set("a", value);
+  Apply(kv::CompactRequest{.revision = 3});
+  client.Create(WatchFrom(2, "a"));
+  EXPECT_EQ(client.Read(), "0@4 created");
+  EXPECT_EQ(client.Read(), "0@0 canceled compacted 3");
+  client.Create(WatchFrom(3, "a"));
+  EXPECT_EQ(client.Read(), "1@4 created");
+  EXPECT_EQ(client.Read(), "1@4 PUT a=2 PUT a=3");
+}
+
+TEST_F(WatchServiceTest, SendsProgressOnRequest) {
+  client.RequestProgress();  // without a watcher: no answer
+  client.Create(WatchOn("a"));
+  EXPECT_EQ(client.Read(), "0@1 created");
+  Set("b", "1");
+  client.RequestProgress();
+  EXPECT_EQ(client.Read(), "-1@2");
+}
+
+TEST_F(WatchServiceTest, SendsPeriodicProgress) {
+  pb::WatchCreateRequest create = WatchOn("a");
+  create.set_progress_notify(true);
+  client.Create(create);
+  client.Read();
+  served.node.Advance(absl::Minutes(12));
+  EXPECT_EQ(client.Read(), "0@1");
+}
+
+TEST_F(WatchServiceTest, EndsAllStreamsWhenNodeIsIsolated) {
+  Client needs_leader(served.channel, /*needs_leader=*/true);
+  needs_leader.Create(WatchOn("a"));
+  EXPECT_EQ(needs_leader.Read(), "0@1 created");
+  client.Create(WatchOn("a"));
+  client.Read();
+  served.node.SetLeader(NodeId());
+  served.node.Advance(absl::Seconds(4));
+  EXPECT_EQ(needs_leader.End(), "14 etcdserver: no leader");
+  Client another(served.channel, /*needs_leader=*/true);
+  EXPECT_EQ(another.End(), "14 etcdserver: no leader");
+  EXPECT_EQ(client.End(),
+            "14 synod: member lost contact with the cluster; resume the watch on another endpoint");
+}
+
+TEST_F(WatchServiceTest, ContinuesAfterHalfClose) {
+  client.Create(WatchOn("a"));
+  client.Read();
+  client.CloseSend();
+  Set("a", "1");
+  EXPECT_EQ(client.Read(), "0@2 PUT a=1");
+}
+
+TEST_F(WatchServiceTest, EndsOnShutdown) {
+  client.Create(WatchOn("a"));
+  client.Read();
+  served.server->Shutdown(absl::Seconds(1));
+  EXPECT_EQ(client.End(), "14 etcdserver: server stopped");
+}
+
+// What a client does not read stays in the history: far more than may be kept for it.
+TEST_F(WatchServiceTest, SlowClientMissesNoEvents) {
+  constexpr int kPuts = 400;
+  Client slow(served.channel);
+  slow.Create(WatchOn("a"));
+  slow.Read();
+  client.Create(WatchOn("a"));
+  client.Read();
+  for (int i = 0; i < kPuts; ++i) Set("a", absl::StrCat(i, " ", std::string(90'000, 'x')));
+  for (Client* reader : {&client, &slow}) {
+    for (int next = 0; next < kPuts;) {
+      pb::WatchResponse response;
+      ASSERT_TRUE(reader->Read(&response));
+      for (const mvccpb::Event& event : response.events()) {
+        ASSERT_EQ(event.kv().mod_revision(), 2 + next++);
+      }
+    }
+  }
+}
+
+}  // namespace
+}  // namespace synod::api

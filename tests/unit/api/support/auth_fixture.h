@@ -1,0 +1,76 @@
+// A served node with the users root, admin (who has the role root) and u (who may read and write
+// all keys). Their password is "pass".
+#ifndef SYNOD_TESTS_UNIT_API_SUPPORT_AUTH_FIXTURE_H_
+#define SYNOD_TESTS_UNIT_API_SUPPORT_AUTH_FIXTURE_H_
+
+#include <gtest/gtest.h>
+
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <thread>
+#include <utility>
+
+#include "common/base/clock.h"
+#include "services/api/auth/passwords.h"
+#include "services/api/client_server.h"
+#include "tests/support/process/temp_dir.h"
+#include "tests/unit/api/support/raw_client.h"
+#include "tests/unit/api/support/test_node.h"
+
+namespace synod::api {
+
+inline constexpr char kNoUserError[] = "3 etcdserver: user name is empty";
+inline constexpr char kDeniedError[] = "7 etcdserver: permission denied";
+inline constexpr char kInvalidTokenError[] = "16 etcdserver: invalid auth token";
+
+class AuthFixture : public ::testing::Test {
+ protected:
+  AuthFixture() {
+    options_.listen = {"127.0.0.1:0"};
+    options_.backups.dir = directory_.path();
+    options_.password_cost = kMinPasswordCost;
+    options_.tokens = std::make_shared<const TokenProvider>(nullptr, kDefaultTokenTtl, &clock_);
+    const std::string hash = *HashPassword("pass", kMinPasswordCost);
+    for (const char* user : {"root", "admin", "u"}) Change(kv::AddUser{user, hash});
+    for (const char* user : {"root", "admin"}) Change(kv::GrantRole{user, "root"});
+    Change(kv::AddRole{"all"});
+    Change(kv::GrantPermission{"all", {kv::PermissionType::kReadWrite, {'\0'}, {'\0'}}});
+    Change(kv::GrantRole{"u", "all"});
+  }
+
+  void StartServer() { server_ = *ClientServer::Start(options_, &node_); }
+  // Starts the server and waits for its first linearizable read.
+  void Serve() {
+    StartServer();
+    while (!server_->ready()) std::this_thread::yield();
+  }
+  void ServeWithAuth() {
+    Change(EnableAuth());
+    Serve();
+  }
+
+  static kv::AuthChange EnableAuth() { return kv::EnableAuth{"secret"}; }
+  void Change(kv::AuthChange change) { node_.Apply(kv::AuthRequest{std::move(change)}); }
+  // Makes a change that the member applies only when it performs a linearizable read.
+  void ChangeElsewhere(kv::AuthChange change) {
+    node_.ApplyOnNextSync(kv::AuthRequest{std::move(change)});
+  }
+
+  // Opens a new connection, for an anonymous client if `user` is empty.
+  RawClient Connect(const std::string& user = "", test::RawOptions raw = {}) {
+    return RawClient(server_->ports().at(0),
+                     user.empty() ? "" : options_.tokens->Sign(user, node_.View()->auth()),
+                     std::move(raw));
+  }
+
+  const SystemClock clock_;
+  const testing::TempDir directory_;
+  ClientServerOptions options_;
+  TestNode node_;
+  std::unique_ptr<ClientServer> server_;
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_TESTS_UNIT_API_SUPPORT_AUTH_FIXTURE_H_

@@ -1,0 +1,64 @@
+// Clients that wait for a lock or an election at a served TestNode.
+#ifndef SYNOD_TESTS_UNIT_API_SUPPORT_CANDIDATES_FIXTURE_H_
+#define SYNOD_TESTS_UNIT_API_SUPPORT_CANDIDATES_FIXTURE_H_
+
+#include <gtest/gtest.h>
+
+#include <chrono>
+#include <future>
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "tests/support/await.h"
+#include "tests/unit/api/support/served_kv.h"
+
+namespace synod::api {
+
+// One call on a thread of its own.
+template <class Response>
+class AsyncCall {
+ public:
+  // `call` makes it: grpc::Status(grpc::ClientContext*, Response*).
+  template <class Call>
+  explicit AsyncCall(Call call)
+      : status_(std::async(std::launch::async,
+                           [this, call] { return Text(call(&context_, &response_)); })) {}
+
+  bool ended() const {
+    return status_.wait_for(std::chrono::seconds(0)) == std::future_status::ready;
+  }
+  // Waits for the end: "CODE text", or "OK".
+  std::string Wait() { return status_.get(); }
+  const Response& response() const { return response_; }
+  void Cancel() { context_.TryCancel(); }
+
+ private:
+  Context context_{absl::Hours(1)};  // beyond the steps of the node's clock
+  Response response_;
+  std::future<std::string> status_;
+};
+
+class CandidatesTest : public ::testing::Test {
+ protected:
+  CandidatesTest() {
+    for (const int64_t id : {1, 2, 3}) served.node.Apply(kv::LeaseGrantRequest{id, 60});
+  }
+
+  void Revoke(int64_t lease) { served.node.Apply(kv::LeaseRevokeRequest{lease}); }
+  void Delete(const std::string& key) { served.node.Apply(kv::DeleteRangeRequest{.key = key}); }
+
+  bool Has(const std::string& key) const {
+    return served.node.View()->Range({.key = key}).response.count > 0;
+  }
+  // A candidate has taken its place when its key is there.
+  bool AwaitKey(const std::string& key, bool exists = true) const {
+    return testing::Await(absl::Seconds(20), [&] { return Has(key) == exists; });
+  }
+
+  ServedNode served;
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_TESTS_UNIT_API_SUPPORT_CANDIDATES_FIXTURE_H_

@@ -1,0 +1,99 @@
+// Calls any method of a client port over its own connection, by gRPC or by the JSON gateway.
+#ifndef SYNOD_TESTS_UNIT_API_SUPPORT_RAW_CLIENT_H_
+#define SYNOD_TESTS_UNIT_API_SUPPORT_RAW_CLIENT_H_
+
+#include <gtest/gtest.h>
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "common/etcd/methods.h"
+#include "common/grpc/grpc_headers.h"
+#include "common/grpc/message_reader.h"
+#include "tests/support/http2/raw_peer.h"
+
+namespace synod::api {
+
+class RawClient {
+ public:
+  // `token` is sent with every call unless it is empty.
+  explicit RawClient(uint16_t port, std::string token = "", test::RawOptions options = {})
+      : peer_(test::RawPeer::Connect(port, std::move(options))), token_(std::move(token)) {}
+
+  // Starts a gRPC call and returns its stream ID. `frames` are length-prefixed messages.
+  int32_t Start(etcd::Method method, std::string frames, bool end = true, test::Headers more = {}) {
+    more.emplace_back("content-type", "application/grpc");
+    return Post(std::string(etcd::InfoOf(method).path), std::move(frames), end, more);
+  }
+  int32_t StartJson(etcd::Method method, std::string json, const test::Headers& more = {}) {
+    return Post(absl::StrCat("/v3/", etcd::InfoOf(method).gateway_path), std::move(json), true,
+                more);
+  }
+
+  // Waits for the end of the call. Returns "OK", or the status as "CODE text".
+  std::string AwaitStatus(int32_t id) {
+    if (!Await([&] { return stream(id).ended || stream(id).closed; })) return "still open";
+    const std::string code = Metadata(id, "grpc-status");
+    if (code == "0") return "OK";
+    return absl::StrCat(code, " ", PercentDecode(Metadata(id, "grpc-message")));
+  }
+
+  // Waits until `count` messages have arrived or the call has ended, and returns all messages.
+  template <class Message>
+  std::vector<Message> AwaitMessages(int32_t id, size_t count) {
+    std::vector<Message> messages;
+    GrpcMessageReader reader(64 << 20);
+    size_t consumed = 0;
+    EXPECT_TRUE(Await([&] {
+      const std::string& data = stream(id).data;
+      const auto take = [&](absl::string_view bytes) {
+        EXPECT_TRUE(messages.emplace_back().ParseFromString(std::string(bytes)));
+      };
+      EXPECT_TRUE(reader.Read(data.substr(std::exchange(consumed, data.size())), take).ok());
+      return messages.size() >= count || stream(id).ended;
+    }));
+    return messages;
+  }
+
+  // The value of a response header or trailer, or the empty string.
+  std::string Metadata(int32_t id, absl::string_view name) {
+    const std::string trailer = stream(id).Trailer(name);
+    return trailer.empty() ? stream(id).Header(name) : trailer;
+  }
+
+  bool Await(const std::function<bool()>& done) {
+    return test::RunUntil({peer_.get()}, done, absl::Seconds(30));
+  }
+  test::RawStream& stream(int32_t id) { return peer_->stream(id); }
+  test::RawPeer& peer() { return *peer_; }
+
+ private:
+  int32_t Post(std::string path, std::string body, bool end, const test::Headers& more) {
+    test::Headers headers = {{":method", "POST"},
+                             {":scheme", "http"},
+                             {":authority", "localhost:2379"},
+                             {":path", std::move(path)}};
+    if (!token_.empty()) headers.emplace_back("token", token_);
+    headers.insert(headers.end(), more.begin(), more.end());
+    return peer_->Request(headers, std::move(body), end);
+  }
+
+  std::unique_ptr<test::RawPeer> peer_;
+  std::string token_;
+};
+
+// Adds the gRPC length prefix to an encoded message.
+inline std::string Framed(const std::string& message) {
+  std::string frame;
+  AddGrpcPrefix(message.size(), frame);
+  return frame + message;
+}
+
+}  // namespace synod::api
+
+#endif  // SYNOD_TESTS_UNIT_API_SUPPORT_RAW_CLIENT_H_

@@ -1,0 +1,55 @@
+// A TestNode behind a real server on a free loopback port, with stubs for its clients.
+#ifndef SYNOD_TESTS_UNIT_API_SUPPORT_SERVED_NODE_H_
+#define SYNOD_TESTS_UNIT_API_SUPPORT_SERVED_NODE_H_
+
+#include <gtest/gtest.h>
+
+#include <chrono>
+#include <memory>
+#include <string>
+#include <thread>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "grpcpp/client_context.h"
+#include "grpcpp/create_channel.h"
+#include "services/api/client_server.h"
+#include "tests/unit/api/support/test_node.h"
+
+namespace synod::api {
+
+class ServedNode {
+ public:
+  explicit ServedNode(ClientServerOptions options = {}) {
+    options.listen = {"127.0.0.1:0"};
+    auto started = ClientServer::Start(std::move(options), &node);
+    EXPECT_TRUE(started.ok()) << started.status();
+    server = *std::move(started);
+    // The first linearizable read must not run into a failure that the test is about to set up.
+    while (!server->ready()) std::this_thread::yield();
+    channel = grpc::CreateChannel(address(), grpc::InsecureChannelCredentials());
+  }
+
+  std::string address() const { return absl::StrCat("127.0.0.1:", server->ports().at(0)); }
+
+  TestNode node;
+  std::unique_ptr<ClientServer> server;
+  std::shared_ptr<grpc::Channel> channel;
+};
+
+// A context whose call fails rather than hangs.
+class Context : public grpc::ClientContext {
+ public:
+  explicit Context(absl::Duration timeout = absl::Seconds(20)) {
+    set_deadline(std::chrono::system_clock::now() + absl::ToChronoMilliseconds(timeout));
+  }
+  std::string trailer(const char* key) const {
+    const auto& all = GetServerTrailingMetadata();
+    const auto found = all.find(key);
+    return found == all.end() ? "" : std::string(found->second.data(), found->second.size());
+  }
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_TESTS_UNIT_API_SUPPORT_SERVED_NODE_H_

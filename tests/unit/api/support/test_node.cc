@@ -1,0 +1,414 @@
+// This file is long because TestNode implements all of Backend, with fault injection for each call.
+#include "tests/unit/api/support/test_node.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "absl/time/clock.h"
+#include "common/base/check.h"
+#include "services/kv/command/command.h"
+#include "services/kv/command/validate.h"
+#include "tests/support/memory_engine.h"
+
+namespace synod::api {
+
+// Of commands that need no rights.
+const kv::CommandHeader kInternalHeader{.member = NodeId(0xa2)};
+
+// Holds ranges, as HoldRanges says.
+class TestNode::HeldView final : public kv::ReadView {
+ public:
+  HeldView(const TestNode& node, std::shared_ptr<const kv::ReadView> view)
+      : node_(node), view_(std::move(view)) {}
+
+  Slot applied() const override { return view_->applied(); }
+  kv::Revision revision() const override { return view_->revision(); }
+  kv::Revision compact_revision() const override { return view_->compact_revision(); }
+
+  kv::ReadResult<kv::RangeResponse> Range(const kv::RangeRequest& request, kv::ReadLimits limits,
+                                          kv::KeyValueSink take) const override {
+    if (!kv::IsPointRead(request) && !node_.Hold(limits.cancelled))
+      return {kv::Error::kCancelled, {}};
+    return view_->Range(request, limits, take);
+  }
+
+  kv::ReadResult<kv::TxnResponse> Txn(const kv::TxnRequest& request,
+                                      kv::ReadLimits limits) const override {
+    if (!kv::IsPointRead(request) && !node_.Hold(limits.cancelled))
+      return {kv::Error::kCancelled, {}};
+    return view_->Txn(request, limits);
+  }
+
+  kv::ReadResult<kv::HashResponse> Hash(kv::Revision revision,
+                                        kv::IsCancelled is_cancelled) const override {
+    if (!node_.Hold(is_cancelled)) return {kv::Error::kCancelled, {}};
+    return view_->Hash(revision, is_cancelled);
+  }
+
+  kv::Error Walk(KeyValueVisitor visit, kv::IsCancelled is_cancelled) const override {
+    return node_.Hold(is_cancelled) ? view_->Walk(visit, is_cancelled) : kv::Error::kCancelled;
+  }
+
+  kv::ReadResult<kv::ChangeCursor> Changes(const kv::ChangeCursor& from,
+                                           kv::ChangeReader& reader) const override {
+    return view_->Changes(from, reader);
+  }
+
+  kv::ReadResult<kv::AlarmResponse> Alarms(kv::AlarmType type) const override {
+    return view_->Alarms(type);
+  }
+
+  const kv::AuthStore& auth() const override { return view_->auth(); }
+
+  kv::Error Authorize(const kv::Principal& principal, const kv::RequiredAccess& access,
+                      kv::IsCancelled is_cancelled) const override {
+    return view_->Authorize(principal, access, is_cancelled);
+  }
+
+  kv::ReadResult<std::optional<kv::Result>> FindRetryResult(
+      const kv::Command& command) const override {
+    return view_->FindRetryResult(command);
+  }
+
+  kv::ReadResult<std::vector<kv::Lease>> Leases(int64_t after, size_t limit) const override {
+    return view_->Leases(after, limit);
+  }
+
+  kv::ReadResult<std::optional<kv::Lease>> FindLease(int64_t id) const override {
+    return view_->FindLease(id);
+  }
+
+  kv::ReadResult<std::vector<std::string>> KeysOfLease(int64_t id,
+                                                       kv::ReadLimits limits) const override {
+    return view_->KeysOfLease(id, limits);
+  }
+
+ private:
+  const TestNode& node_;
+  const std::shared_ptr<const kv::ReadView> view_;
+};
+
+TestNode::TestNode()
+    : engine_(storage::OpenMemoryEngine(std::make_shared<storage::MemoryDisk>()).value()) {
+  auto machine = kv::StateMachine::Open(engine_.get());
+  SYNOD_CHECK(machine.ok()) << machine.status();
+  machine_ = *std::move(machine);
+  {
+    absl::MutexLock lock(&mutex_);
+    status_.cluster = ClusterId(0xc1);
+    status_.cluster_uuid = ClusterUuid(0xc1, 1);
+    status_.self = NodeId(0xa1);
+    status_.name = "n1";
+    status_.members = {{NodeId(0xa1), "n1", {"http://n1:2380"}, {"http://n1:2379"}, false},
+                       {NodeId(0xa2), "", {"http://n2:2380"}, {}, true}};
+    status_.configuration_version = 3;
+    status_.leader = NodeId(0xa1);
+    status_.ballot_round = 7;
+    status_.ballot_node = NodeId(0xa1);
+    status_.leading = true;
+    status_.db_size_quota_bytes = 8192;
+    status_.load.requests_in_flight = 5;
+  }
+  thread_ = std::thread([this] { Run(); });
+}
+
+TestNode::~TestNode() {
+  {
+    absl::MutexLock lock(&mutex_);
+    stopping_ = true;
+    wake_.SignalAll();
+  }
+  thread_.join();
+}
+
+void TestNode::FailWith(group::Failure failure) {
+  absl::MutexLock lock(&mutex_);
+  failure_ = failure;
+}
+
+void TestNode::Stall(bool stalled) {
+  absl::MutexLock lock(&mutex_);
+  stalled_ = stalled;
+  wake_.SignalAll();
+}
+
+bool TestNode::AwaitStalled(size_t count) {
+  absl::MutexLock lock(&mutex_);
+  const auto reached = [&] { return stalled_ && work_.size() >= count; };
+  return mutex_.AwaitWithTimeout(absl::Condition(&reached), absl::Seconds(20));
+}
+
+void TestNode::HoldRanges(bool held) {
+  absl::MutexLock lock(&mutex_);
+  ranges_held_ = held;
+}
+
+bool TestNode::AwaitHeldRanges(size_t count) {
+  absl::MutexLock lock(&mutex_);
+  const auto reached = [&] { return ranges_waiting_ >= count; };
+  return mutex_.AwaitWithTimeout(absl::Condition(&reached), absl::Seconds(20));
+}
+
+size_t TestNode::ranges_waiting() const {
+  absl::MutexLock lock(&mutex_);
+  return ranges_waiting_;
+}
+
+size_t TestNode::ranges_started() const {
+  absl::MutexLock lock(&mutex_);
+  return ranges_started_;
+}
+
+bool TestNode::Hold(kv::IsCancelled is_cancelled) const {
+  absl::MutexLock lock(&mutex_);
+  ++ranges_started_;
+  ++ranges_waiting_;
+  const auto released = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS { return !ranges_held_; };
+  bool cancelled = false;
+  while (!cancelled &&
+         !mutex_.AwaitWithTimeout(absl::Condition(&released), absl::Milliseconds(1))) {
+    cancelled = is_cancelled();
+  }
+  --ranges_waiting_;
+  return !cancelled;
+}
+
+absl::Duration TestNode::last_deadline() const {
+  absl::MutexLock lock(&mutex_);
+  return last_deadline_;
+}
+
+void TestNode::Change(const std::function<void()>& change) {
+  absl::MutexLock lock(&mutex_);
+  change();
+  if (changed_) changed_();
+}
+
+void TestNode::SetLeader(NodeId leader) {
+  Change([&]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
+    status_.leader = leader;
+    status_.leading = leader == status_.self;
+  });
+}
+
+void TestNode::SetQuorumContactAge(absl::Duration age) {
+  absl::MutexLock lock(&mutex_);  // growing old is no change that anybody is told
+  status_.quorum_contact_age = age;
+}
+
+void TestNode::SetStalledFor(absl::Duration stalled) {
+  absl::MutexLock lock(&mutex_);
+  status_.stalled_for = stalled;
+}
+
+void TestNode::SetMembers(std::vector<group::Member> members) {
+  Change([&]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
+    status_.members = std::move(members);
+    ++status_.configuration_version;
+  });
+}
+
+void TestNode::SetMemberOutcome(group::MemberOutcome outcome) {
+  absl::MutexLock lock(&mutex_);
+  member_outcome_ = std::move(outcome);
+}
+
+void TestNode::SetTransferOutcome(TransferOutcome outcome) {
+  absl::MutexLock lock(&mutex_);
+  transfer_outcome_ = outcome;
+}
+
+group::MemberChange TestNode::last_change() const {
+  absl::MutexLock lock(&mutex_);
+  return last_change_;
+}
+
+NodeId TestNode::last_transferee() const {
+  absl::MutexLock lock(&mutex_);
+  return last_transferee_;
+}
+
+kv::CommandHeader TestNode::last_header() const {
+  absl::MutexLock lock(&mutex_);
+  return last_header_;
+}
+
+absl::Duration TestNode::last_timeout() const {
+  absl::MutexLock lock(&mutex_);
+  return last_timeout_;
+}
+
+absl::Duration TestNode::last_proposal_timeout() const {
+  absl::MutexLock lock(&mutex_);
+  return last_proposal_timeout_;
+}
+
+kv::Revision TestNode::Apply(const kv::Request& request) {
+  return ApplyNext({request, kInternalHeader}).revision;
+}
+
+kv::Result TestNode::ApplyNext(const kv::Command& command) {
+  {
+    absl::MutexLock lock(&mutex_);
+    last_header_ = command.header;
+  }
+  absl::StatusOr<std::vector<kv::Result>> results;
+  {
+    absl::MutexLock lock(&apply_mutex_);
+    const std::string bytes = kv::EncodeCommand(command.request, command.header);
+    const kv::SlotCommands slot{machine_->applied().next(), {bytes}};
+    results = machine_->Apply({slot});
+  }
+  SYNOD_CHECK(results.ok()) << results.status();
+  applied_.Call();
+  return results->front();
+}
+
+void TestNode::Propose(kv::Command command, absl::Duration deadline, group::ProposeDone done) {
+  {
+    absl::MutexLock lock(&mutex_);
+    last_proposal_timeout_ = deadline - Now();
+  }
+  Enqueue(deadline, [this, command = std::move(command),
+                     done = std::move(done)](group::Failure failure) {
+    ApplyDeferred();
+    done(failure == group::Failure::kNone ? group::ProposeOutcome{failure, ApplyNext(command)}
+                                          : group::ProposeOutcome{failure, {}});
+  });
+}
+
+void TestNode::ApplyOnNextSync(const kv::Request& request) {
+  absl::MutexLock lock(&mutex_);
+  deferred_ = request;
+}
+
+void TestNode::ApplyDeferred() {
+  std::optional<kv::Request> deferred;
+  {
+    absl::MutexLock lock(&mutex_);
+    deferred.swap(deferred_);
+  }
+  if (deferred) ApplyNext({*deferred, kInternalHeader});
+}
+
+void TestNode::AwaitReadable(absl::Duration deadline, group::ReadableDone done) {
+  Enqueue(deadline, [this, done = std::move(done)](group::Failure failure) {
+    ApplyDeferred();
+    done(failure);
+  });
+}
+
+// A lease has a second less than its TTL until it is renewed.
+void TestNode::QueryLease(const group::LeaseQuery& query, absl::Duration deadline,
+                          group::LeaseDone done) {
+  Enqueue(deadline, [this, query, done = std::move(done)](group::Failure failure) {
+    using Kind = group::LeaseResult::Kind;
+    const auto lease = machine_->View()->FindLease(query.id).response;
+    if (!lease || (query.grant != 0 && query.grant != lease->grant)) {
+      return done({failure, {Kind::kNoLease, 0}});
+    }
+    done({failure, {Kind::kSeconds, query.renew ? lease->ttl : lease->ttl - 1}});
+  });
+}
+
+void TestNode::ChangeMembers(group::MemberChange change, absl::Duration deadline,
+                             group::MembersDone done) {
+  group::MemberOutcome outcome;
+  {
+    absl::MutexLock lock(&mutex_);
+    last_change_ = std::move(change);
+    outcome = member_outcome_;
+  }
+  Enqueue(deadline, [outcome = std::move(outcome), done = std::move(done)](group::Failure failure) {
+    done(failure == group::Failure::kNone
+             ? outcome
+             : group::MemberOutcome{failure, group::MemberRejection::kNone, {}, {}});
+  });
+}
+
+void TestNode::MoveLeader(NodeId to, absl::Duration deadline, TransferDone done) {
+  TransferOutcome outcome;
+  {
+    absl::MutexLock lock(&mutex_);
+    last_transferee_ = to;
+    outcome = transfer_outcome_;
+  }
+  Enqueue(deadline, [outcome, done = std::move(done)](group::Failure) { done(outcome); });
+}
+
+void TestNode::Enqueue(absl::Duration deadline, Work work) {
+  absl::MutexLock lock(&mutex_);
+  last_timeout_ = deadline - Now();
+  last_deadline_ = std::max(last_deadline_, deadline);
+  work_.emplace(deadline, std::move(work));
+  wake_.SignalAll();
+}
+
+void TestNode::Run() {
+  while (true) {
+    Work work;
+    group::Failure failure = group::Failure::kNone;
+    {
+      absl::MutexLock lock(&mutex_);
+      while (work_.empty() || (stalled_ && !stopping_ && work_.begin()->first > Now())) {
+        if (work_.empty() && stopping_) return;
+        const absl::Duration wait =
+            work_.empty() ? absl::InfiniteDuration() : work_.begin()->first - Now();
+        wake_.WaitWithTimeout(&mutex_, wait);
+      }
+      failure = stopping_  ? group::Failure::kStopped
+                : stalled_ ? group::Failure::kTimeout
+                           : failure_;
+      work = std::move(work_.begin()->second);
+      work_.erase(work_.begin());
+    }
+    work(failure);
+  }
+}
+
+std::shared_ptr<const kv::ReadView> TestNode::View() const {
+  return std::make_shared<HeldView>(*this, machine_->View());
+}
+
+kv::Error TestNode::CheckAdmission(const kv::Request& request,
+                                   const kv::CommandHeader& header) const {
+  return machine_->Precheck(request, header);
+}
+
+void TestNode::SetDefragmentStatus(absl::Status status) {
+  absl::MutexLock lock(&mutex_);
+  defragment_status_ = std::move(status);
+}
+
+bool TestNode::defragment_cancelled() const {
+  absl::MutexLock lock(&mutex_);
+  return cancel_ != nullptr && cancel_->load();
+}
+
+void TestNode::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
+                          std::function<void(absl::Status)> done) {
+  absl::Status status;
+  {
+    absl::MutexLock lock(&mutex_);
+    cancel_ = std::move(cancel);
+    status = defragment_status_;
+  }
+  if (stall_at_defragment_.exchange(false)) Stall(true);
+  Enqueue(Now() + absl::Seconds(10),
+          [status, done = std::move(done)](group::Failure) { done(status); });
+}
+
+NodeStatus TestNode::Status() const {
+  absl::MutexLock lock(&mutex_);
+  NodeStatus status = status_;
+  status.applied = View()->applied();
+  status.chosen = status.applied + 1;
+  return status;
+}
+
+void TestNode::OnChange(std::function<void()> changed) {
+  absl::MutexLock lock(&mutex_);
+  changed_ = std::move(changed);
+}
+
+}  // namespace synod::api

@@ -1,0 +1,22 @@
+// A file that is a string.
+#ifndef SYNOD_TESTS_UNIT_BACKUP_IN_MEMORY_FILE_H_
+#define SYNOD_TESTS_UNIT_BACKUP_IN_MEMORY_FILE_H_
+
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "services/backup/bolt_file.h"
+
+namespace synod::backup {
+
+// `file` outlives the result.
+inline absl::StatusOr<BoltFile> OpenInMemory(const std::string& file) {
+  const auto read = [&file](uint64_t offset, size_t bytes) -> absl::StatusOr<std::string> {
+    return offset < file.size() ? file.substr(offset, bytes) : std::string();
+  };
+  return BoltFile::Open(read, file.size());
+}
+
+}  // namespace synod::backup
+
+#endif  // SYNOD_TESTS_UNIT_BACKUP_IN_MEMORY_FILE_H_

@@ -1,0 +1,27 @@
+#include "balancer/control/from_proto.h"
+
+#include <gtest/gtest.h>
+
+namespace synod::balancer {
+namespace {
+
+TEST(DescribeErrorTest, KeepsRootCause) {
+  const auto describe = [](grpc::StatusCode code, const char* message) {
+    return DescribeError({code, message});
+  };
+  EXPECT_EQ(describe(grpc::StatusCode::UNAVAILABLE, "last error: UNKNOWN: Connection refused"),
+            "cannot be reached: Connection refused");
+  EXPECT_EQ(describe(grpc::StatusCode::UNAVAILABLE, ""), "the connection was closed");
+  EXPECT_EQ(describe(grpc::StatusCode::CANCELLED, "CANCELLED"), "the connection was closed");
+}
+
+// A node may put any bytes into its error; the admin interface can pass on text alone.
+TEST(DescribeErrorTest, EscapesInvalidUtf8) {
+  EXPECT_EQ(DescribeError({grpc::StatusCode::INTERNAL, "no: \xff\xc3\xa4"}),
+            "cannot be reached: \\xff\\xc3\\xa4");
+  EXPECT_EQ(DescribeError({grpc::StatusCode::INTERNAL, "no: \xc3\xa4"}),
+            "cannot be reached: \xc3\xa4");
+}
+
+}  // namespace
+}  // namespace synod::balancer

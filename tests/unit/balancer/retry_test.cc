@@ -1,0 +1,99 @@
+#include "balancer/policies/retry.h"
+
+#include <memory>
+
+#include "gtest/gtest.h"
+#include "tests/unit/balancer/backends.h"
+
+namespace synod::balancer {
+namespace {
+
+// balancing.md, retry throttle: of ten tokens five failures stop retries.
+TEST(RetryBudgetTest, ThrottlesAfterFiveFailuresAndRecovers) {
+  RetryBudget budget;
+  for (int i = 0; i < 4; ++i) EXPECT_TRUE(budget.OnFailure()) << i;
+  EXPECT_FALSE(budget.OnFailure());
+  for (int i = 0; i < 15; ++i) budget.OnSuccess();
+  EXPECT_TRUE(budget.OnFailure());
+}
+
+class RetryStateTest : public ::testing::Test {
+ protected:
+  using Kind = FailedAttempt::Kind;
+  using Verdict = RetryState::Verdict;
+
+  static std::shared_ptr<View> ThreeBackends() {
+    auto view = std::make_shared<View>();
+    view->policy = "round_robin";
+    view->backends = ReadyBackends(3);
+    return view;
+  }
+
+  // Makes one more attempt of `call`, which fails in the given way.
+  Verdict Attempt(RetryState& call, const FailedAttempt& failed) {
+    const Route route = call.Pick(router_, "/etcdserverpb.KV/Put", absl::ZeroDuration());
+    return call.OnFailure(failed, route, budget_);
+  }
+  Verdict FirstAttempt(bool idempotent, const FailedAttempt& failed) {
+    RetryState call(idempotent);
+    return Attempt(call, failed);
+  }
+
+  Router router_{ThreeBackends(), /*seed=*/1};
+  RetryBudget budget_;
+};
+
+TEST_F(RetryStateTest, RetriesPossiblyExecutedCallOnlyIfIdempotent) {
+  for (const Kind kind : {Kind::kUnprocessed, Kind::kNotExecuted}) {
+    EXPECT_EQ(FirstAttempt(/*idempotent=*/false, {kind}), Verdict::kRetry);
+  }
+  for (const Kind kind : {Kind::kUnknown, Kind::kConnectionLost}) {
+    EXPECT_EQ(FirstAttempt(/*idempotent=*/false, {kind}), Verdict::kFail);
+    EXPECT_EQ(FirstAttempt(/*idempotent=*/true, {kind}), Verdict::kRetry);
+  }
+}
+
+TEST_F(RetryStateTest, MaybeExecutedIsSticky) {
+  for (const Kind kind : {Kind::kUnknown, Kind::kConnectionLost}) {
+    RetryState call(/*idempotent=*/true);
+    Attempt(call, {Kind::kUnprocessed});
+    EXPECT_FALSE(call.maybe_executed());
+    Attempt(call, {kind});
+    Attempt(call, {Kind::kNotExecuted});
+    EXPECT_TRUE(call.maybe_executed());
+  }
+}
+
+TEST_F(RetryStateTest, DoesNotRetryCallSuspectedOfCrashingBackend) {
+  FailedAttempt failed{.kind = Kind::kConnectionLost, .time_until_close = kCrashSuspectThreshold};
+  EXPECT_EQ(FirstAttempt(/*idempotent=*/true, failed), Verdict::kSuspectedCrash);
+  failed.time_until_close -= absl::Milliseconds(1);
+  EXPECT_EQ(FirstAttempt(/*idempotent=*/true, failed), Verdict::kRetry);
+}
+
+TEST_F(RetryStateTest, RequiresBufferedRequest) {
+  EXPECT_EQ(
+      FirstAttempt(/*idempotent=*/true, {.kind = Kind::kUnprocessed, .request_buffered = false}),
+      Verdict::kFail);
+}
+
+TEST_F(RetryStateTest, AllowsOneAttemptPerBackendPlusOne) {
+  RetryState call;
+  for (int i = 0; i < 3; ++i) EXPECT_EQ(Attempt(call, {Kind::kUnprocessed}), Verdict::kRetry);
+  EXPECT_FALSE(call.tried_all());
+  EXPECT_EQ(Attempt(call, {Kind::kUnprocessed}), Verdict::kFail);
+  EXPECT_TRUE(call.tried_all());
+}
+
+TEST_F(RetryStateTest, BudgetExemptsUnprocessedAttemptsAndFirstConnectionLoss) {
+  for (int i = 0; i < 4; ++i) EXPECT_EQ(FirstAttempt(true, {Kind::kUnknown}), Verdict::kRetry);
+  EXPECT_EQ(FirstAttempt(true, {Kind::kUnknown}), Verdict::kFail);
+  EXPECT_EQ(FirstAttempt(true, {Kind::kNotExecuted}), Verdict::kFail);
+  EXPECT_EQ(FirstAttempt(true, {Kind::kUnprocessed}), Verdict::kRetry);
+  RetryState call(/*idempotent=*/true);
+  EXPECT_EQ(Attempt(call, {Kind::kConnectionLost}), Verdict::kRetry);
+  EXPECT_EQ(Attempt(call, {Kind::kConnectionLost}), Verdict::kFail);
+}
+
+}  // namespace
+}  // namespace synod::balancer

@@ -1,0 +1,188 @@
+// Pages by HTTP/1.1: asked for by curl, and by clients that misbehave.
+#include "common/http/server/endpoints.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+#include <prometheus/counter.h>
+#include <prometheus/registry.h>
+
+#include <memory>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "common/http/server/server.h"
+#include "common/metrics/metrics_endpoint.h"
+#include "tests/support/http2/raw_peer.h"
+#include "tests/support/process/http_get.h"
+#include "tests/support/stepped_clock.h"
+
+namespace synod {
+namespace {
+
+using test::RawPeer;
+using test::RunUntil;
+using ::testing::HasSubstr;
+using testing::HttpGet;
+
+class EndpointsTest : public ::testing::Test {
+ protected:
+  EndpointsTest() {
+    const auto endpoints = std::make_shared<HttpEndpoints>(
+        std::map<std::string, HttpHandler>{
+            {"/health",
+             [](const HttpQuery& query) {
+               const auto exclude = query.find("exclude");
+               return HttpResponse{503, "application/json",
+                                   exclude == query.end() ? "{}" : exclude->second};
+             }},
+            {"/large", [](const HttpQuery&) { return HttpResponse{.body = Large()}; }}},
+        "Test server.");
+    auto server = HttpServer::Start(
+        {.program = "test", .listen = {"127.0.0.1:0"}, .endpoints = endpoints}, &clock_);
+    EXPECT_TRUE(server.ok()) << server.status();
+    server_ = *std::move(server);
+  }
+
+  static std::string Large() { return std::string(20 << 20, 'l'); }
+
+  testing::HttpGetResult Get(const std::string& path) {
+    return HttpGet(absl::StrCat("127.0.0.1:", server_->ports().front()), path);
+  }
+
+  // Everything that comes back until the server closes.
+  std::string RoundTrip(const std::string& bytes) {
+    const auto client = ConnectRaw();
+    client->WriteRaw(bytes);
+    EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
+    return client->raw_text();
+  }
+
+  std::unique_ptr<RawPeer> ConnectRaw() {
+    auto client = RawPeer::Connect(server_->ports().front());
+    client->parse = false;
+    return client;
+  }
+
+  testing::SteppedClock clock_;
+  std::unique_ptr<HttpServer> server_;
+};
+
+TEST_F(EndpointsTest, RoutesByPath) {
+  EXPECT_EQ(Get("/health").body, "{}");
+  const auto health = Get("/health?a=b&exclude=NO%53PACE+1");
+  EXPECT_EQ(health.status, 503);
+  EXPECT_EQ(health.body, "NOSPACE 1");
+  EXPECT_TRUE(Get("/large").body == Large());  // too long to be printed
+  const auto missing = Get("/nothing");
+  EXPECT_EQ(missing.status, 404);
+  EXPECT_EQ(missing.body, "not found: /nothing\nTest server.\nendpoints: /health /large\n");
+}
+
+TEST_F(EndpointsTest, HandlesOtherMethodsAndMalformedRequests) {
+  const std::string last = " HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n";
+  EXPECT_THAT(RoundTrip("GET /health" + last),
+              ::testing::StartsWith("HTTP/1.1 503 Service Unavailable\r\ncontent-type: "));
+  EXPECT_THAT(RoundTrip("GET /health HTTP/1.0\r\n\r\n"), ::testing::EndsWith("\r\n\r\n{}"));
+  EXPECT_THAT(RoundTrip("HEAD /health" + last), ::testing::EndsWith("\r\n\r\n"));
+  EXPECT_THAT(RoundTrip("DELETE /health" + last), HasSubstr("HTTP/1.1 405"));
+  EXPECT_THAT(RoundTrip("POST /health HTTP/1.1\r\ncontent-length: 99999\r\n\r\n" +
+                        std::string(80'000, 'x')),
+              HasSubstr("HTTP/1.1 405"));
+  EXPECT_THAT(RoundTrip("\x16\x03\x01 a TLS client"), HasSubstr("HTTP/1.1 400"));
+  EXPECT_THAT(RoundTrip("GET /" + std::string(100'000, 'x')), HasSubstr("HTTP/1.1 431"));
+}
+
+TEST_F(EndpointsTest, ServesPipelinedRequests) {
+  const std::string get = "GET /health HTTP/1.1\r\nhost: a\r\n\r\n";
+  const std::string post =
+      "POST / HTTP/1.1\r\nexpect: 100-continue\r\ntransfer-encoding: chunked\r\n\r\n"
+      "3\r\nabc\r\n0\r\ntrailer: x\r\n\r\n";
+  const std::string received = RoundTrip(get + post + get + "nonsense\r\n\r\n");
+  EXPECT_THAT(received,
+              ::testing::ContainsRegex("HTTP/1.1 503[^{]*\\{\\}HTTP/1.1 100 Continue\r\n\r\n"
+                                       "HTTP/1.1 405[^}]*HTTP/1.1 503[^{]*\\{\\}HTTP/1.1 400"));
+}
+
+// curl loses an answer that a reset follows.
+TEST_F(EndpointsTest, RespondsOverHttp2BeforeRequestEnds) {
+  const auto client = RawPeer::Connect(server_->ports().front());
+  const test::Headers headers = {
+      {":method", "POST"}, {":scheme", "http"}, {":path", "/"}, {":authority", "localhost"}};
+  const int32_t id = client->Request(headers, "half", /*end=*/false);
+  const int32_t endless = client->Request(headers, "half", /*end=*/false);
+  const test::RawStream& response = client->stream(id);
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return response.ended; }));
+  ASSERT_TRUE(test::SyncWithServer(*client));
+  EXPECT_EQ(response.Header(":status"), "405");
+  client->Send(id, "the other half", /*end=*/true);
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return response.closed; }));
+  EXPECT_FALSE(response.reset_code.has_value());
+
+  for (int i = 0; i < 4; ++i) {
+    clock_.Advance(absl::Seconds(11));
+    ASSERT_TRUE(test::SyncWithServer(*client));
+  }
+  EXPECT_TRUE(client->stream(endless).reset_code.has_value());
+}
+
+TEST_F(EndpointsTest, RespondsOnceDespiteOversizedTrailers) {
+  const auto client = RawPeer::Connect(server_->ports().front());
+  const int32_t id = client->Request({{":method", "POST"}, {":scheme", "http"}, {":path", "/"}}, "",
+                                     /*end=*/false);
+  client->SendTrailers(id, {{"large", std::string(20'000, 'x')}});
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(id).ended; }));
+  EXPECT_EQ(client->stream(id).Header(":status"), "405");
+  EXPECT_TRUE(client->stream(id).trailers.empty());
+}
+
+TEST_F(EndpointsTest, IdleConnectionsDoNotBlockRequests) {
+  std::vector<std::unique_ptr<RawPeer>> idle;
+  for (int i = 0; i < 50; ++i) {
+    idle.push_back(ConnectRaw());
+    if (i % 2 == 0) idle.back()->WriteRaw("GET /he");
+  }
+  EXPECT_EQ(Get("/health").status, 503);
+  for (int i = 0; i < 6; ++i) {
+    clock_.Advance(absl::Seconds(11));
+    EXPECT_EQ(Get("/health").status, 503);
+  }
+  for (const auto& client : idle)
+    EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
+}
+
+// With the times that would end it otherwise out of reach: else the test hangs.
+TEST(HttpServerTest, IdleConnectionDoesNotDelayDrain) {
+  const SystemClock clock;
+  const auto server =
+      HttpServer::Start({.listen = {"127.0.0.1:0"}, .header_timeout = absl::Hours(1)}, &clock);
+  ASSERT_TRUE(server.ok()) << server.status();
+  const auto client = RawPeer::Connect((*server)->ports().front());
+  client->parse = false;
+  while ((*server)->counters().open == 0) std::this_thread::yield();
+  (*server)->Drain(absl::Hours(1));
+  EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
+}
+
+TEST(HttpServerTest, ReportsAddressInUse) {
+  const SystemClock clock;
+  const auto first = HttpServer::Start({.listen = {"127.0.0.1:0"}}, &clock);
+  ASSERT_TRUE(first.ok()) << first.status();
+  const std::string taken = absl::StrCat("127.0.0.1:", (*first)->ports().front());
+  const auto second = HttpServer::Start({.listen = {taken}}, &clock);
+  EXPECT_EQ(second.status().code(), absl::StatusCode::kFailedPrecondition);
+  EXPECT_THAT(std::string(second.status().message()),
+              HasSubstr("cannot listen on " + taken + ": Address already in use; free the port"));
+}
+
+TEST(MetricsEndpointTest, UsesPrometheusTextFormat) {
+  prometheus::Registry registry;
+  prometheus::BuildCounter().Name("synod_puts_total").Register(registry).Add({}).Increment(3);
+  const HttpResponse response = MakeMetricsResponse(registry.Collect());
+  EXPECT_EQ(response.content_type, "text/plain; version=0.0.4; charset=utf-8");
+  EXPECT_THAT(response.body, HasSubstr("synod_puts_total 3"));
+}
+
+}  // namespace
+}  // namespace synod

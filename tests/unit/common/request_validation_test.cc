@@ -1,0 +1,98 @@
+#include "common/http/request_validation.h"
+
+#include <gtest/gtest.h>
+
+#include <string>
+#include <utility>
+#include <vector>
+
+namespace synod {
+namespace {
+
+using Fields = std::vector<std::pair<std::string, std::string>>;
+
+HeaderList Section(const Fields& fields) {
+  HeaderList headers;
+  for (const auto& [name, value] : fields) headers.Add(name, value);
+  return headers;
+}
+
+const Fields kRequest = {{":method", "POST"}, {":scheme", "http"}, {":path", "/a.B/C"}};
+
+HeaderList RequestWith(const std::string& name, const std::string& value) {
+  Fields fields = kRequest;
+  fields.emplace_back(name, value);
+  return Section(fields);
+}
+
+TEST(RequestValidationTest, AllowsAnyAuthority) {
+  for (const char* authority :
+       {"#initially=[127.0.0.1:2379]", "a b", "x/y", "", " ", "h:1,h:2", "\xc3\xa9", "%2Fsocket"}) {
+    EXPECT_TRUE(AreValidRequestHeaders(RequestWith(":authority", authority))) << authority;
+  }
+  EXPECT_TRUE(AreValidRequestHeaders(Section(kRequest))) << "none";
+}
+
+TEST(RequestValidationTest, AllowsValidMetadata) {
+  const Fields allowed = {{"x", ""},         {"x", " a "},         {"x", "\ta"},
+                          {"x", "\xc3\xa9"}, {"te", "trailers"},   {"te", "Trailers"},
+                          {"host", "a b"},   {"x-data-bin", "/w"}, {"content-length", "0"}};
+  for (const auto& [name, value] : allowed) {
+    EXPECT_TRUE(AreValidRequestHeaders(RequestWith(name, value))) << name << ": " << value;
+    EXPECT_TRUE(AreValidRequestTrailers(Section({{name, value}}))) << name << ": " << value;
+  }
+}
+
+TEST(RequestValidationTest, RejectsInvalidFields) {
+  const Fields invalid = {{"x", "a\nb"},
+                          {"x", "a\r"},
+                          {"x", std::string("a\0b", 3)},
+                          {"x", "\x1b[2J"},
+                          {"x", "\x7f"},
+                          {"X", "a"},
+                          {"x y", "a"},
+                          {"x\n", "a"},
+                          {"", "a"},
+                          {"connection", "close"},
+                          {"keep-alive", "5"},
+                          {"proxy-connection", "close"},
+                          {"transfer-encoding", "chunked"},
+                          {"upgrade", "h2c"},
+                          {"te", "gzip"},
+                          {"content-length", "-1"},
+                          {"content-length", "1, 1"},
+                          {":status", "200"},
+                          {":protocol", "websocket"},
+                          {":", "a"}};
+  for (const auto& [name, value] : invalid) {
+    EXPECT_FALSE(AreValidRequestHeaders(RequestWith(name, value))) << name << ": " << value;
+    EXPECT_FALSE(AreValidRequestTrailers(Section({{name, value}}))) << name << ": " << value;
+  }
+  EXPECT_FALSE(AreValidRequestHeaders(RequestWith(":authority", "a\nb")));
+  EXPECT_FALSE(AreValidRequestTrailers(Section({{":authority", "a"}})));
+}
+
+TEST(RequestValidationTest, RequiresEachPseudoHeaderOnceAndFirst) {
+  EXPECT_FALSE(AreValidRequestHeaders(HeaderList()));
+  for (size_t i = 0; i < kRequest.size(); ++i) {
+    Fields fields = kRequest;
+    fields.push_back(kRequest[i]);
+    EXPECT_FALSE(AreValidRequestHeaders(Section(fields))) << kRequest[i].first << " twice";
+    fields = kRequest;
+    fields.erase(fields.begin() + static_cast<ptrdiff_t>(i));
+    EXPECT_FALSE(AreValidRequestHeaders(Section(fields))) << "without " << kRequest[i].first;
+    fields.emplace_back("x", "a");
+    fields.push_back(kRequest[i]);
+    EXPECT_FALSE(AreValidRequestHeaders(Section(fields))) << kRequest[i].first << " after others";
+  }
+  for (const char* path : {"", "a", "/a b", "/a\n"}) {
+    EXPECT_FALSE(AreValidRequestHeaders(
+        Section({{":method", "POST"}, {":scheme", "http"}, {":path", path}})))
+        << path;
+  }
+  EXPECT_TRUE(AreValidRequestHeaders(Section({{":method", "CONNECT"}, {":authority", "a:1"}})));
+  EXPECT_FALSE(AreValidRequestHeaders(Section({{":method", "CONNECT"}, {":path", "/"}})));
+}
+
+}  // namespace
+}  // namespace synod

@@ -1,0 +1,166 @@
+#include "services/group/leader/corruption_checker.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "services/kv/command/command.h"
+#include "tests/unit/group/empty_state.h"
+#include "tests/unit/group/group_harness.h"
+
+namespace synod::group {
+namespace {
+
+using ::testing::ElementsAre;
+using ::testing::IsEmpty;
+
+MemberHash Hash(uint64_t member, uint32_t hash, kv::Revision compact_revision = -1) {
+  return {NodeId(member), {.hash = hash, .compact_revision = compact_revision, .revision = 9}};
+}
+
+TEST(FindDivergentMembersTest, ReturnsMembersThatDifferFromMajority) {
+  const NodeId one(1), two(2), three(3);
+  EXPECT_THAT(FindDivergentMembers({}, 3), IsEmpty());
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7)}, 3), IsEmpty());
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), Hash(3, 7)}, 3), IsEmpty());
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8), Hash(3, 7)}, 3), ElementsAre(two));
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 8), Hash(2, 7), Hash(3, 7)}, 3), ElementsAre(one))
+      << "the leader";
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), Hash(3, 8), Hash(4, 9), Hash(5, 7)}, 5),
+              ElementsAre(three, NodeId(4)));
+}
+
+TEST(FindDivergentMembersTest, ReturnsAllMembersWithoutMajority) {
+  const NodeId one(1), two(2), three(3);
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8)}, 2), ElementsAre(one, two));
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8)}, 3), ElementsAre(one, two))
+      << "one member is unreachable";
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8), Hash(3, 9)}, 3),
+              ElementsAre(one, two, three));
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), Hash(3, 8)}, 5),
+              ElementsAre(one, two, three));
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), Hash(3, 8), Hash(4, 8)}, 4),
+              ElementsAre(one, two, three, NodeId(4)));
+}
+
+TEST(FindDivergentMembersTest, ChecksNonVotersWithoutCountingThem) {
+  MemberHash non_voting = Hash(4, 8);
+  non_voting.is_voter = false;
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), non_voting}, 3),
+              ElementsAre(NodeId(4)));
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), non_voting}, 1), ElementsAre(NodeId(4)));
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8), non_voting}, 3),
+              ElementsAre(NodeId(1), NodeId(2), NodeId(4)));
+}
+
+// One member had applied a compaction by then: its hash is of something else.
+TEST(FindDivergentMembersTest, ComparesOnlyHashesWithSameCompactRevision) {
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7, 3), Hash(2, 8, 4), Hash(3, 8, 4)}, 3), IsEmpty());
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7, 3), Hash(2, 8, 4), Hash(3, 9, 4)}, 3),
+              ElementsAre(NodeId(2), NodeId(3)));
+}
+
+constexpr absl::Duration kCheckInterval = absl::Minutes(1);
+
+// The group's only voter compares itself with two non-voting members.
+class CorruptionCheckerTest : public ::testing::Test {
+ protected:
+  CorruptionCheckerTest() {
+    Put("v");
+    while (state_.View()->revision() < 2) group_.AdvanceTime(absl::Milliseconds(100));
+  }
+
+  void Put(const std::string& value) {
+    group_->Propose(paxos::CommandKind::kRequest,
+                    kv::EncodeCommand(kv::PutRequest{.key = "k", .value = value}),
+                    absl::InfiniteDuration(), [](const ProposeOutcome&) {});
+    group_.Run();
+  }
+
+  absl::StatusOr<kv::HashResponse> MatchingHash(kv::Revision revision = 2) {
+    return state_.View()->Hash(revision, [] { return false; }).response;
+  }
+  absl::StatusOr<kv::HashResponse> MismatchedHash() {
+    kv::HashResponse hash = *MatchingHash();
+    ++hash.hash;
+    return hash;
+  }
+
+  std::vector<kv::Alarm> ActiveAlarms() {
+    return state_.View()->Alarms(kv::AlarmType::kNone).response.alarms;
+  }
+
+  static constexpr kv::Alarm kAlarm{NodeId(3), kv::AlarmType::kCorrupt};
+
+  AppliedState state_{EmptyState()};
+  GroupHarness group_{&state_, 5'000, 50'000,
+                      paxos::Configuration({{GroupHarness::kSelf, true, 0, {}},
+                                            {NodeId(2), false, 0, {}},
+                                            {NodeId(3), false, 0, {}}})};
+  std::vector<CorruptionChecker::HashQuery> queries_;
+  std::map<NodeId, std::function<absl::StatusOr<kv::HashResponse>()>> responders_ = {
+      {GroupHarness::kSelf, [this] { return MatchingHash(); }},
+      {NodeId(2), [this] { return MatchingHash(); }},
+      {NodeId(3), [this] { return MismatchedHash(); }}};
+  CorruptionChecker checker_{kCheckInterval, &*group_,
+                             [this](CorruptionChecker::HashQuery query, const auto& done) {
+                               queries_.push_back(std::move(query));
+                               done(responders_[queries_.back().member]());
+                             }};
+};
+
+TEST_F(CorruptionCheckerTest, RaisesNoAlarmWhenHashesMatch) {
+  responders_[NodeId(3)] = responders_[NodeId(2)];
+  group_.AdvanceTime(kCheckInterval);
+  ASSERT_EQ(queries_.size(), 3u);
+  for (const CorruptionChecker::HashQuery& query : queries_) EXPECT_EQ(query.revision, 2);
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+}
+
+TEST_F(CorruptionCheckerTest, RaisesAlarmForDivergentMember) {
+  group_.AdvanceTime(kCheckInterval);
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kAlarm));
+}
+
+TEST_F(CorruptionCheckerTest, SkipsMemberWhoseHashFails) {
+  responders_[NodeId(3)] = [] { return absl::DataLossError("failed to read the local store"); };
+  group_.AdvanceTime(kCheckInterval);
+  EXPECT_EQ(queries_.size(), 3u);
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+}
+
+TEST_F(CorruptionCheckerTest, AbortsOnLeaderChange) {
+  responders_[NodeId(2)] = [this] {
+    EXPECT_FALSE(queries_.back().is_cancelled());
+    group_.Receive(NodeId(2), {paxos::Heartbeat{{99, NodeId(2)}, Slot(), 1, Slot()}});
+    group_.Run();
+    EXPECT_TRUE(queries_.back().is_cancelled());
+    return MismatchedHash();
+  };
+  group_.AdvanceTime(kCheckInterval);
+  EXPECT_EQ(queries_.size(), 2u) << "the third member must not be queried";
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+}
+
+TEST_F(CorruptionCheckerTest, RetriesRejectedAlarm) {
+  responders_[NodeId(3)] = [this] {
+    group_.Hold(Task::kLog);
+    Put(std::string(5'000, 'v'));  // from now on commands are refused
+    return MismatchedHash();
+  };
+  group_.AdvanceTime(kCheckInterval);
+  group_.Release(Task::kLog);
+  group_.Run();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+  group_.AdvanceTime(absl::Milliseconds(500));
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kAlarm));
+}
+
+}  // namespace
+}  // namespace synod::group

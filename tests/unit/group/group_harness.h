@@ -1,0 +1,90 @@
+// A group by itself: member 1, of the voters 1, 2 and 3 unless told otherwise, whose log may vote.
+// Its workers take turns and its clock moves when the test says so. The test plays the others.
+//
+// Not thread-safe.
+#ifndef SYNOD_TESTS_UNIT_GROUP_GROUP_HARNESS_H_
+#define SYNOD_TESTS_UNIT_GROUP_GROUP_HARNESS_H_
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <utility>
+#include <vector>
+
+#include "common/base/check.h"
+#include "tests/scenarios/node.h"
+#include "tests/support/configuration_of.h"
+#include "tests/support/null_telemetry.h"
+
+namespace synod::group {
+
+class GroupHarness final {
+ public:
+  static constexpr NodeId kSelf{1};
+
+  // `state`, when given, outlives the group. The bounds are Driver::Options'.
+  explicit GroupHarness(
+      AppliedState* state = nullptr, size_t reject_above = 32 << 20, size_t drop_above = 128 << 20,
+      const paxos::Configuration& members = testing::ConfigurationOf({kSelf, NodeId(2), NodeId(3)}))
+      : node_({.id = kSelf,
+               .initial_configuration = paxos::ConfigurationHistory(members),
+               .may_vote = true,
+               .window = 128,
+               .reject_commands_above = reject_above,
+               .drop_messages_above = drop_above,
+               .state = state},
+              {transcript_, network_, others_}) {
+    SYNOD_CHECK(node_.Start().ok());
+  }
+
+  void Run() { node_.workers().Run(); }
+  void Hold(Task task) { node_.workers().Hold(task); }
+  void Release(Task task) { node_.workers().Release(task); }
+  void AdvanceTime(absl::Duration time) {
+    node_.clock().Advance(time);
+    Run();
+  }
+
+  // All from one node, taken together in the next turn.
+  void Receive(NodeId from, std::vector<paxos::MessageBody> bodies) {
+    std::vector<paxos::Message> messages;
+    for (paxos::MessageBody& body : bodies) {
+      messages.push_back({scenarios::kGroup, from, kSelf, std::move(body)});
+    }
+    node_.group().Receive(std::move(messages));
+  }
+
+  // What was sent of this kind since it was last asked, in order.
+  template <class Body>
+  std::vector<Body> TakeSent() {
+    std::vector<Body> found;
+    while (auto message = network_.TakeFirst([](const paxos::Message& sent) {
+      return std::holds_alternative<Body>(sent.body);
+    })) {
+      found.push_back(std::get<Body>(std::move(message->body)));
+    }
+    return found;
+  }
+
+  void SetResultObserver(std::function<void(absl::Span<const kv::Result>)> observer) {
+    node_.SetResultsCallback(std::move(observer));
+  }
+
+  Group& operator*() { return node_.group(); }
+  Group* operator->() { return &node_.group(); }
+  uint64_t dropped() {
+    node_.group().UpdateMetrics();
+    return static_cast<uint64_t>(
+        testing::NullTelemetry::ForThisThread().metrics.messages_dropped.Value());
+  }
+
+ private:
+  scenarios::Transcript transcript_;
+  scenarios::Network network_;
+  const std::map<NodeId, std::unique_ptr<scenarios::Node>> others_;
+  scenarios::Node node_;
+};
+
+}  // namespace synod::group
+
+#endif  // SYNOD_TESTS_UNIT_GROUP_GROUP_HARNESS_H_

@@ -1,0 +1,205 @@
+// Users, roles and permissions: what each change does, and what etcd refuses.
+#include "services/kv/auth/auth_store.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <string>
+#include <utility>
+
+#include "services/kv/mvcc/format.h"
+#include "tests/unit/kv/support/store.h"
+
+namespace synod::kv {
+namespace {
+
+using ::testing::ElementsAre;
+
+class AuthStoreTest : public ::testing::Test {
+ protected:
+  // As root, once there is one.
+  Error Change(AuthChange change) {
+    const uint64_t now = auth().revision();
+    return store.Apply(AuthRequest{std::move(change)}, {.principal = {"root", now}}).error;
+  }
+  const AuthStore& auth() {
+    view = store.machine().View();
+    return view->auth();
+  }
+  void Enable() {
+    ASSERT_EQ(Change(AddUser{"root", "hash"}), Error::kNone);
+    ASSERT_EQ(Change(GrantRole{"root", "root"}), Error::kNone);
+    ASSERT_EQ(Change(EnableAuth{"secret"}), Error::kNone);
+  }
+
+  Store store;
+  std::shared_ptr<const ReadView> view;
+};
+
+TEST_F(AuthStoreTest, EnableRequiresRootUserWithRootRole) {
+  EXPECT_EQ(auth().revision(), 1u);
+  EXPECT_EQ(Change(EnableAuth{"secret"}), Error::kRootUserNotFound);
+  EXPECT_EQ(Change(AddUser{"root", "hash"}), Error::kNone);
+  EXPECT_EQ(Change(EnableAuth{"secret"}), Error::kRootRoleNotGranted);
+  EXPECT_EQ(Change(GrantRole{"root", "root"}), Error::kNone) << "the root role is implicit";
+  EXPECT_EQ(auth().revision(), 3u);
+  EXPECT_EQ(Change(EnableAuth{"secret"}), Error::kNone);
+  EXPECT_EQ(Change(EnableAuth{"another"}), Error::kNone) << "already enabled";
+  EXPECT_TRUE(auth().enabled());
+  EXPECT_EQ(auth().token_key(), "secret");
+  EXPECT_EQ(auth().revision(), 3u);
+
+  EXPECT_EQ(Change(DeleteUser{"root"}), Error::kInvalidAuthManagement);
+  EXPECT_EQ(Change(RevokeRole{"root", "root"}), Error::kInvalidAuthManagement);
+  EXPECT_EQ(Change(DeleteRole{"root"}), Error::kInvalidAuthManagement);
+
+  EXPECT_EQ(Change(DisableAuth()), Error::kNone);
+  EXPECT_EQ(Change(DisableAuth()), Error::kNone);
+  EXPECT_FALSE(auth().enabled());
+  EXPECT_EQ(auth().token_key(), "");
+  EXPECT_EQ(auth().revision(), 4u);
+  EXPECT_EQ(Change(DeleteUser{"root"}), Error::kNone);
+}
+
+TEST_F(AuthStoreTest, AddsDeletesAndChangesPasswordOfUsers) {
+  EXPECT_EQ(Change(AddUser{""}), Error::kUserEmpty);
+  EXPECT_EQ(Change(AddUser{"a", "one"}), Error::kNone);
+  EXPECT_EQ(Change(AddUser{"a", "two"}), Error::kUserExists);
+  EXPECT_EQ(auth().FindUser("a")->password_hash, "one");
+  EXPECT_EQ(auth().FindUser("a")->credential_revision, 2u);
+  EXPECT_EQ(Change(ChangePassword{"a", "two"}), Error::kNone);
+  EXPECT_EQ(auth().FindUser("a")->password_hash, "two");
+  EXPECT_EQ(auth().FindUser("a")->credential_revision, 3u);
+  EXPECT_EQ(Change(ChangePassword{"b", "two"}), Error::kUserNotFound);
+
+  EXPECT_EQ(Change(AddUser{"certificate", "one", /*no_password=*/true}), Error::kNone);
+  EXPECT_EQ(Change(ChangePassword{"certificate", "two"}), Error::kNone);
+  EXPECT_EQ(auth().FindUser("certificate")->password_hash, "");
+
+  EXPECT_EQ(Change(DeleteUser{"a"}), Error::kNone);
+  EXPECT_EQ(Change(DeleteUser{"a"}), Error::kUserNotFound);
+  EXPECT_EQ(auth().FindUser("a"), nullptr);
+  EXPECT_EQ(auth().revision(), 6u);
+}
+
+TEST_F(AuthStoreTest, KeepsRolesSortedAndRevokesDeletedRoles) {
+  EXPECT_EQ(Change(AddRole{""}), Error::kRoleEmpty);
+  for (const char* role : {"z", "m", "a"}) EXPECT_EQ(Change(AddRole{role}), Error::kNone);
+  EXPECT_EQ(Change(AddRole{"m"}), Error::kRoleExists);
+  EXPECT_EQ(Change(GrantRole{"u", "m"}), Error::kUserNotFound);
+  EXPECT_EQ(Change(AddUser{"u"}), Error::kNone);
+  EXPECT_EQ(Change(GrantRole{"u", "x"}), Error::kRoleNotFound);
+  for (const char* role : {"z", "a", "m"}) EXPECT_EQ(Change(GrantRole{"u", role}), Error::kNone);
+  const uint64_t before = auth().revision();
+  EXPECT_EQ(Change(GrantRole{"u", "m"}), Error::kNone) << "already granted";
+  EXPECT_EQ(auth().revision(), before);
+  EXPECT_THAT(auth().FindUser("u")->roles, ElementsAre("a", "m", "z"));
+
+  EXPECT_EQ(Change(RevokeRole{"u", "a"}), Error::kNone);
+  EXPECT_EQ(Change(RevokeRole{"u", "a"}), Error::kRoleNotGranted);
+  EXPECT_EQ(Change(RevokeRole{"v", "a"}), Error::kUserNotFound);
+  EXPECT_EQ(Change(DeleteRole{"m"}), Error::kNone);
+  EXPECT_EQ(Change(DeleteRole{"m"}), Error::kRoleNotFound);
+  EXPECT_THAT(auth().FindUser("u")->roles, ElementsAre("z"));
+}
+
+TEST_F(AuthStoreTest, PermissionsAreSortedByKeyAndReplaced) {
+  const auto grant = [&](PermissionType type, const char* key, const std::string& range_end) {
+    return Change(GrantPermission{"r", {type, key, range_end}});
+  };
+  EXPECT_EQ(grant(PermissionType::kRead, "k", ""), Error::kRoleNotFound);
+  EXPECT_EQ(grant(PermissionType::kRead, "", ""), Error::kInvalidAuthManagement);
+  EXPECT_EQ(grant(PermissionType::kRead, "k", "a"), Error::kInvalidAuthManagement)
+      << "an empty range";
+  EXPECT_EQ(Change(AddRole{"r"}), Error::kNone);
+  EXPECT_EQ(grant(PermissionType::kRead, "k", ""), Error::kNone);
+  EXPECT_EQ(grant(PermissionType::kReadWrite, "k", "z"), Error::kNone);
+  EXPECT_EQ(grant(PermissionType::kWrite, "a", FromKey()), Error::kNone);
+  EXPECT_EQ(grant(PermissionType::kRead, "k", "z"), Error::kNone) << "narrowed";
+  const Permission from_a{PermissionType::kWrite, "a", FromKey()};
+  const Permission to_z{PermissionType::kRead, "k", "z"};
+  EXPECT_THAT(auth().roles().at("r"),
+              ElementsAre(from_a, Permission{PermissionType::kRead, "k"}, to_z));
+
+  EXPECT_EQ(Change(RevokePermission{"x", "k"}), Error::kRoleNotFound);
+  EXPECT_EQ(Change(RevokePermission{"r", "k", "y"}), Error::kPermissionNotGranted);
+  EXPECT_EQ(Change(RevokePermission{"r", "k"}), Error::kNone);
+  EXPECT_THAT(auth().roles().at("r"), ElementsAre(from_a, to_z));
+}
+
+// The commands of one Apply see what those before them have changed; earlier views do not.
+TEST_F(AuthStoreTest, ChangesTakeEffectFromNextCommand) {
+  Enable();
+  const auto before = store.machine().View();
+  const CommandHeader user{.principal = {"u", 100}};
+  const CommandHeader root{.principal = {"root", 100}};
+  const std::string put = EncodeCommand(PutRequest{.key = "k"}, user);
+  const std::string commands[] = {
+      put,
+      EncodeCommand(AuthRequest{AddUser{"u"}}, root),
+      EncodeCommand(AuthRequest{AddRole{"r"}}, root),
+      EncodeCommand(AuthRequest{GrantRole{"u", "r"}}, root),
+      put,
+      EncodeCommand(AuthRequest{GrantPermission{"r", {PermissionType::kWrite, "k"}}}, root),
+      put,
+      EncodeCommand(AuthRequest{DeleteRole{"r"}}, root),
+      put};
+  std::vector<Error> errors;
+  for (const Result& result : store.ApplyBytes({std::begin(commands), std::end(commands)})) {
+    errors.push_back(result.error);
+  }
+  using enum Error;
+  EXPECT_THAT(errors, ElementsAre(kPermissionDenied, kNone, kNone, kNone, kPermissionDenied, kNone,
+                                  kNone, kNone, kPermissionDenied));
+  EXPECT_EQ(before->auth().FindUser("u"), nullptr);
+}
+
+TEST_F(AuthStoreTest, SurvivesRestart) {
+  Enable();
+  Change(AddRole{"r"});
+  Change(GrantPermission{"r", {PermissionType::kReadWrite, "a", "c"}});
+  Change(AddUser{"u", "hash"});
+  Change(GrantRole{"u", "r"});
+  const std::string bytes = auth().Encode();
+  view.reset();
+  ASSERT_TRUE(store.engine().Flush().ok());
+  store.Reopen();
+  EXPECT_EQ(auth().Encode(), bytes);
+  EXPECT_EQ(store.Apply(PutRequest{.key = "b"}, {.principal = {"u", 100}}).error, Error::kNone);
+  EXPECT_EQ(store.Apply(PutRequest{.key = "c"}, {.principal = {"u", 100}}).error,
+            Error::kPermissionDenied);
+  EXPECT_EQ(store.machine().Precheck(PutRequest{.key = "b"}, {}), Error::kUserEmpty);
+}
+
+TEST_F(AuthStoreTest, LimitsEncodedSize) {
+  const std::string name(1 << 20, 'n');
+  for (const char* last : {"a", "b", "c"}) EXPECT_EQ(Change(AddRole{name + last}), Error::kNone);
+  EXPECT_EQ(Change(AddRole{name}), Error::kAuthStoreTooLarge);
+  EXPECT_EQ(auth().roles().size(), 3u);
+  EXPECT_EQ(Change(DeleteRole{name + "a"}), Error::kNone);
+  EXPECT_EQ(Change(AddRole{name}), Error::kNone);
+}
+
+TEST_F(AuthStoreTest, DetectsCorruptRecord) {
+  Enable();
+  Change(AddRole{"r"});
+  Change(GrantPermission{"r", {PermissionType::kRead, "a", "c"}});
+  const std::string bytes = auth().Encode();
+  const auto load = [&](const std::string& record) {
+    const auto batch = store.engine().NewBatch();
+    batch->Put(storage::Column::kMeta, kAuthKey, record);
+    EXPECT_TRUE(store.engine().Write(*batch).ok());
+    return AuthStore::Load(store.engine());
+  };
+  ASSERT_TRUE(load(bytes).ok());
+  EXPECT_EQ(load(bytes)->Encode(), bytes);
+  for (size_t size = 0; size < bytes.size(); size += 3) {
+    const auto loaded = load(bytes.substr(0, size));
+    // Without its users it is whole.
+    EXPECT_TRUE(!loaded.ok() || loaded->users().empty()) << size;
+  }
+  EXPECT_EQ(load(bytes + "x").status().code(), absl::StatusCode::kDataLoss);
+}
+
+}  // namespace
+}  // namespace synod::kv

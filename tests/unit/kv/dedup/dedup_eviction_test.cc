@@ -1,0 +1,165 @@
+// The deduplication table is bounded and fair, and eviction never locks out a current request ID.
+#include <gtest/gtest.h>
+
+#include <map>
+#include <string>
+#include <vector>
+
+#include "common/base/random.h"
+#include "tests/unit/kv/support/dedup_store.h"
+#include "tests/unit/kv/support/text.h"
+
+namespace synod::kv {
+namespace {
+
+class DedupEvictionTest : public ::testing::Test {
+ protected:
+  const std::string anonymous_ = DedupStore::kAnonymous;
+  const PutRequest put_ = PutWithPrevious("a");
+  DedupStore store_;
+};
+
+TEST_F(DedupEvictionTest, RejectsEvictedIdInsteadOfReexecuting) {
+  store_.Write(anonymous_, "1/old", put_);
+  store_.Flood(anonymous_, 100, put_);
+  EXPECT_EQ(store_.Records("id"), 39u);
+  EXPECT_EQ(store_.Write(anonymous_, "1/old", put_).error, Error::kRequestIdTooOld);
+  EXPECT_EQ(store_.Get("a")[0].version, 101);
+}
+
+TEST_F(DedupEvictionTest, LargeResponsesDoNotEvictIds) {
+  DedupStore store((DedupLimits()));
+  store.Put("large", std::string(65'000, 'x'));
+  store.Write(anonymous_, "2/first", ReadInWriteTxn("large"));
+  store.Write(anonymous_, "2/small", DeleteMissingKey());
+  store.Flood(anonymous_, 1100, ReadInWriteTxn("large"));
+  EXPECT_EQ(store.revision(), 2);
+  EXPECT_LE(store.Records("response"), 1032u);
+
+  EXPECT_EQ(store.Write(anonymous_, "2/first", ReadInWriteTxn("large")).error,
+            Error::kResponseNotStored);
+  EXPECT_EQ(store.Write(anonymous_, "2/small", DeleteMissingKey()).error, Error::kNone);
+  EXPECT_EQ(store.Write(anonymous_, "2/next", put_).error, Error::kNone);
+}
+
+TEST_F(DedupEvictionTest, WriteWithOversizedResponseExecutesOnce) {
+  store_.Put("a", std::string(1001, 'x'));
+  EXPECT_EQ(store_.Write(anonymous_, "2/x", put_).error, Error::kNone);
+  EXPECT_EQ(store_.Write(anonymous_, "2/x", put_).error, Error::kResponseNotStored);
+  EXPECT_EQ(store_.Get("a")[0].version, 2);
+}
+
+TEST_F(DedupEvictionTest, AcceptsCurrentIdsWhenTableTurnsOverWithoutKeyChange) {
+  Revision seen = 1;
+  for (int i = 0; i < 300; ++i) {
+    const Result result = store_.Write(anonymous_, store_.NewId(seen), DeleteMissingKey());
+    ASSERT_EQ(result.error, Error::kNone) << i;
+    seen = result.revision;
+  }
+  EXPECT_EQ(seen, 101) << "one empty revision for every three writes";
+  EXPECT_LE(store_.Records("id"), 40u);
+}
+
+TEST_F(DedupEvictionTest, StoreWorksAtEmptyRevision) {
+  store_.Put("a", "old");
+  store_.Flood(anonymous_, 3, DeleteMissingKey());
+  ASSERT_EQ(store_.revision(), 3);
+  ASSERT_TRUE(store_.engine().Flush().ok());
+  store_.Reopen();
+  EXPECT_EQ(store_.Put("a", "new").revision, 4);
+  EXPECT_EQ(store_.Compact(3), Error::kNone);
+  EXPECT_EQ(store_.Get("a", 3)[0].value, "old");
+  EXPECT_TRUE(store_.machine().Hash().ok());
+}
+
+TEST_F(DedupEvictionTest, FloodEvictsOnlyFromLargestAccount) {
+  store_.EnableAuthentication();
+  for (int i = 0; i < 15; ++i) store_.Write("alice", absl::StrCat("1/", i), put_);
+  store_.Flood("bob", 200, put_);
+  for (int i = 0; i < 15; ++i) {
+    EXPECT_TRUE(store_.Write("alice", absl::StrCat("1/", i), put_).repeated) << i;
+  }
+  EXPECT_EQ(store_.Write("alice", "1/unused", put_).error, Error::kNone);
+  EXPECT_EQ(store_.Write("bob", "1/unused", put_).error, Error::kRequestIdTooOld);
+}
+
+TEST_F(DedupEvictionTest, OtherUsersCannotInvalidateLatestRevision) {
+  store_.EnableAuthentication();
+  store_.Flood("alice", 100, DeleteMissingKey());
+  const Revision seen = store_.revision();
+  for (int i = 0; i < 20; ++i) {
+    const std::string user = absl::StrCat("user", i);
+    store_.AddAdmin(user);
+    store_.Flood(user, 30, i % 2 == 0 ? Request(put_) : Request(DeleteMissingKey()));
+  }
+  EXPECT_LT(store_.Records("id"), 21u * 8);
+  EXPECT_EQ(store_.Write("alice", store_.NewId(seen), put_).error, Error::kNone);
+}
+
+TEST_F(DedupEvictionTest, DeletedUsersAreEvictedFirstAndCompletely) {
+  store_.Put("large", std::string(200, 'x'));
+  store_.EnableAuthentication();
+  store_.Flood("alice", 5, ReadInWriteTxn("large"));
+  store_.Apply(OpenSessionRequest(), {.principal = DedupStore::As("alice")});
+  store_.ChangeAuth(DeleteUser{"alice"});
+  store_.Flood("bob", 40, DeleteMissingKey());
+  EXPECT_EQ(store_.Records("id"), 40u);
+  EXPECT_EQ(store_.Records("account"), 1u);
+  for (const char* kind : {"session", "response", "share"}) EXPECT_EQ(store_.Records(kind), 0u);
+}
+
+TEST_F(DedupEvictionTest, UserKeepsLargeResponseWhenAnotherFloods) {
+  store_.Put("large", std::string(900, 'x'));
+  store_.EnableAuthentication();
+  const std::string first = Text(store_.Write("alice", "2/x", ReadInWriteTxn("large")));
+  store_.Flood("bob", 20, ReadInWriteTxn("large"));
+  EXPECT_EQ(store_.Records("response"), 4u);
+  EXPECT_EQ(Text(store_.Write("alice", "2/x", ReadInWriteTxn("large"))), first);
+}
+
+TEST_F(DedupEvictionTest, AnonymousClientKeepsLargeResponseWhenAnotherFloods) {
+  store_.Put("large", std::string(900, 'x'));
+  const auto write = [&](uint8_t client, const std::string& id) {
+    return store_.Apply(ReadInWriteTxn("large"), {.request_id = id, .client_hash = client});
+  };
+  const std::string first = Text(write(1, "2/x"));
+  for (int i = 0; i < 20; ++i) write(255, store_.NewId(2));
+  EXPECT_EQ(Text(write(3, "2/x")), first) << "retried on another connection";
+}
+
+// Each user builds its IDs from its own latest response, however long ago that was.
+TEST_F(DedupEvictionTest, RandomRetriesExecuteOnceAndDoNotDependOnBatching) {
+  store_.Put("large", std::string(300, 'x'));
+  DedupStore batched;
+  batched.Put("large", std::string(300, 'x'));
+  store_.EnableAuthentication();
+  batched.EnableAuthentication();
+
+  Random random(1);
+  const std::vector<std::string> users = {"alice", "alice", "alice", "bob", "root"};
+  std::map<std::string, Revision> seen = {{"alice", 1}, {"bob", 1}, {"root", 1}};
+  std::vector<std::string> commands;
+  std::vector<std::string> results;
+  for (int i = 0; i < 1500; ++i) {
+    const std::string& user = users[random.Below(users.size())];
+    const bool retry = i > 0 && random.Chance(0.3);
+    const Request request =
+        random.Chance(0.2) ? Request(PutRequest{.key = absl::StrCat(i)}) : ReadInWriteTxn("large");
+    commands.push_back(retry ? commands[random.Below(commands.size())]
+                             : EncodeCommand(request, {.request_id = store_.NewId(seen[user]),
+                                                       .principal = DedupStore::As(user)}));
+    const Result result = store_.ApplyBytes({commands.back()})[0];
+    results.push_back(Text(result));
+    if (retry) {
+      ASSERT_TRUE(result.repeated || result.error == Error::kRequestIdTooOld) << i;
+    } else {
+      ASSERT_EQ(result.error, Error::kNone) << i;
+      seen[user] = result.revision;
+    }
+  }
+  const std::vector<Result> batch_results = batched.ApplyBytes({commands.begin(), commands.end()});
+  for (size_t i = 0; i < results.size(); ++i) ASSERT_EQ(Text(batch_results[i]), results[i]) << i;
+}
+
+}  // namespace
+}  // namespace synod::kv

@@ -1,0 +1,140 @@
+// Answers that would be too large: refused early, by every replica alike, and without a trace.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <string>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "services/kv/command/command.h"
+#include "tests/unit/kv/support/store.h"
+#include "tests/unit/kv/support/text.h"
+
+namespace synod::kv {
+namespace {
+
+using ::testing::ElementsAre;
+using ::testing::Gt;
+using ::testing::IsEmpty;
+
+constexpr int kValues = 20;
+constexpr size_t kValueBytes = 100'000;
+const RangeRequest kBig{.key = "big/", .range_end = "big0"};
+
+void Fill(Store& store) {
+  for (int i = 0; i < kValues; ++i) {
+    store.Put(absl::StrCat("big/", 10 + i), std::string(kValueBytes, 'x'));
+  }
+}
+
+ReadLimits Bytes(size_t bytes) {
+  static constexpr auto kNever = [] { return false; };  // ReadLimits only refers to it.
+  return {kNever, bytes};
+}
+
+TEST(ResponseSizeTest, ReadFailsWhenResponseIsTooLarge) {
+  Store store;
+  Fill(store);
+  const auto view = store.machine().View();
+  EXPECT_EQ(view->Range(kBig, Bytes(kValues * kValueBytes)).error, Error::kResponseTooLarge);
+  EXPECT_EQ(view->Range(kBig, Bytes(kValues * (kValueBytes + 200))).error, Error::kNone);
+  TxnRequest twice{.success = {kBig, kBig}};
+  EXPECT_EQ(view->Txn(twice, Bytes(kValues * (kValueBytes + 200))).error, Error::kResponseTooLarge);
+}
+
+TEST(ResponseSizeTest, KeysOnlyAndCountOnlyFitSmallLimit) {
+  Store store;
+  Fill(store);
+  const auto view = store.machine().View();
+  RangeRequest keys = kBig;
+  keys.keys_only = true;
+  EXPECT_EQ(view->Range(keys, Bytes(kValueBytes)).response.kvs.size(), kValues);
+  RangeRequest count = kBig;
+  count.count_only = true;
+  EXPECT_EQ(view->Range(count, Bytes(0)).response.count, kValues);
+}
+
+// All are looked at, few are kept.
+TEST(ResponseSizeTest, SortedRangeIsChargedOnlyForReturnedKeys) {
+  Store store;
+  Fill(store);
+  const auto view = store.machine().View();
+  RangeRequest newest = kBig;
+  newest.limit = 2;
+  newest.sort_target = SortTarget::kMod;
+  newest.sort_order = SortOrder::kDescend;
+  const auto result = view->Range(newest, Bytes(5 * kValueBytes));
+  ASSERT_EQ(result.error, Error::kNone);
+  EXPECT_EQ(result.response.count, kValues);
+  EXPECT_TRUE(result.response.more);
+  ASSERT_EQ(result.response.kvs.size(), 2u);
+  EXPECT_EQ(result.response.kvs[0].key, "big/29");
+  EXPECT_EQ(result.response.kvs[1].key, "big/28");
+}
+
+// R1, inside the log: a transaction that also writes.
+TEST(ResponseSizeTest, WriteWithOversizedResponseHasNoEffect) {
+  Store store;
+  Fill(store);
+  const Revision before = store.revision();
+  const uint32_t hash = *store.machine().Hash();
+  TxnRequest txn{.success = {PutRequest{.key = "a", .value = "txn"}, PutRequest{.key = "new"},
+                             DeleteRangeRequest{.key = "big/10"}}};
+  txn.success.insert(txn.success.end(), 125, kBig);
+  const std::string first = EncodeCommand(PutRequest{.key = "a", .value = "first"});
+  const std::string rejected = EncodeCommand(txn);
+  const std::string last = EncodeCommand(PutRequest{.key = "a", .value = "last", .prev_kv = true});
+  const auto results = store.ApplyBytes({rejected, first, rejected, last});
+  EXPECT_EQ(results[0].error, Error::kResponseTooLarge);
+  EXPECT_EQ(results[0].revision, before);
+  EXPECT_EQ(results[2].error, Error::kResponseTooLarge);
+  EXPECT_EQ(results[2].revision, before + 1);
+  EXPECT_EQ(std::get<PutResponse>(results[3].response).prev_kv->value, "first");
+  EXPECT_THAT(store.Get("new"), IsEmpty());
+  EXPECT_EQ(store.Range(kBig).count, kValues);
+
+  Store other;
+  Fill(other);
+  EXPECT_EQ(*other.machine().Hash(), hash);
+  other.ApplyBytes({first, last});
+  EXPECT_EQ(*other.machine().Hash(), *store.machine().Hash());
+}
+
+TEST(ResponseSizeTest, DeleteWithOversizedPrevKvsHasNoEffect) {
+  Store store;
+  for (int i = 0; i < 10; ++i) Fill(store);
+  TxnRequest fill;
+  for (int i = 0; i < 200; ++i) {
+    fill.success.emplace_back(
+        PutRequest{.key = absl::StrCat("big/x", i), .value = std::string(kValueBytes, 'x')});
+  }
+  store.Apply(fill);
+  const auto erase = [&](bool prev_kv) {
+    return store.Apply(
+        DeleteRangeRequest{.key = kBig.key, .range_end = kBig.range_end, .prev_kv = prev_kv});
+  };
+  EXPECT_EQ(erase(true).error, Error::kResponseTooLarge);
+  EXPECT_EQ(store.Range(kBig).count, 200 + kValues);
+  EXPECT_EQ(std::get<DeleteRangeResponse>(erase(false).response).deleted, 200 + kValues);
+}
+
+TEST(ResponseSizeTest, DropsResponsesThatCallerDoesNotKeep) {
+  Store store;
+  store.Put("a", "1");
+  const std::string put = EncodeCommand(PutRequest{.key = "a", .value = "2", .prev_kv = true});
+  const SlotCommands slot{store.machine().applied().next(), {put, put}};
+  std::vector<size_t> sizes;
+  const auto results = store.machine().Apply({&slot, 1}, [&](size_t i, size_t bytes) {
+    sizes.push_back(bytes);
+    return i == 1;
+  });
+  ASSERT_TRUE(results.ok());
+  EXPECT_THAT(sizes, ElementsAre(Gt(2), Gt(2)));
+  EXPECT_EQ((*results)[0].error, Error::kResponseDropped);
+  EXPECT_EQ((*results)[0].revision, store.revision() - 1);
+  EXPECT_EQ(std::get<PutResponse>((*results)[0].response).prev_kv, std::nullopt);
+  EXPECT_EQ(std::get<PutResponse>((*results)[1].response).prev_kv->version, 2);
+}
+
+}  // namespace
+}  // namespace synod::kv

@@ -1,0 +1,39 @@
+// Reads changes as text.
+#ifndef SYNOD_TESTS_UNIT_KV_SUPPORT_CHANGE_LIST_H_
+#define SYNOD_TESTS_UNIT_KV_SUPPORT_CHANGE_LIST_H_
+
+#include <cstdint>
+#include <limits>
+#include <string>
+#include <vector>
+
+#include "absl/strings/match.h"
+#include "services/kv/read/changes.h"
+#include "tests/unit/kv/support/text.h"
+
+namespace synod::kv {
+
+struct ChangeList final : public ChangeReader {
+  Interest InterestIn(Revision, absl::string_view key) override {
+    if (!absl::StartsWith(key, prefix)) return Interest::kNone;
+    if (remaining == 0) return Interest::kStop;
+    --remaining;
+    return previous ? Interest::kWithPrevious : Interest::kChange;
+  }
+  bool WantsBulkDelete(Revision, absl::string_view, absl::string_view) override {
+    ++bulk_deletes;
+    return wants_bulk_deletes;
+  }
+  void OnChange(Change change) override { changes.push_back(Text(change)); }
+
+  std::string prefix{};
+  bool previous = true;
+  bool wants_bulk_deletes = true;
+  uint64_t remaining = std::numeric_limits<uint64_t>::max();
+  int bulk_deletes = 0;
+  std::vector<std::string> changes{};
+};
+
+}  // namespace synod::kv
+
+#endif  // SYNOD_TESTS_UNIT_KV_SUPPORT_CHANGE_LIST_H_

@@ -1,0 +1,72 @@
+// The store again, as simply as it can be said: a whole copy of the map for every revision. Shares
+// nothing with the real one but the request types.
+#ifndef SYNOD_TESTS_UNIT_KV_SUPPORT_REFERENCE_MODEL_H_
+#define SYNOD_TESTS_UNIT_KV_SUPPORT_REFERENCE_MODEL_H_
+
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "services/kv/read/changes.h"
+#include "services/kv/state_machine.h"
+#include "services/kv/types.h"
+
+namespace synod::kv {
+
+class ReferenceModel {
+ public:
+  Result Apply(const Request& request);
+  ReadResult<RangeResponse> Range(const RangeRequest& request) const;
+  ReadResult<TxnResponse> ReadOnlyTxn(const TxnRequest& request) const;
+  AlarmResponse AllAlarms() const;
+  std::vector<Lease> Leases() const;
+  std::vector<std::string> KeysOfLease(int64_t id) const;
+  // What the command that made `revision` did, in order; previous pairs as etcd gives them.
+  const std::vector<Change>& ChangesOf(Revision revision) const {
+    return changes_[static_cast<size_t>(revision - 1)];
+  }
+
+  Revision revision() const { return static_cast<Revision>(states_.size()); }
+  Revision floor() const { return floor_; }
+
+ private:
+  using State = std::map<std::string, KeyValue>;
+  struct Attempt {  // one command, undone by forgetting it
+    State state;
+    std::vector<Change> changes{};
+    bool changed = false;
+    Error error = Error::kNone;
+  };
+
+  // The pair before the command.
+  std::optional<KeyValue> Previous(const std::string& key) const;
+  static std::vector<KeyValue> Select(const State& state, const std::string& key,
+                                      const std::string& range_end);
+  static bool Holds(const State& state, const Compare& compare);
+  RangeResponse Read(const RangeRequest& request, const State& newest, bool changed) const;
+
+  PutResponse Put(const PutRequest& request, Attempt& attempt) const;
+  DeleteRangeResponse DeleteRange(const DeleteRangeRequest& request, Attempt& attempt) const;
+  RangeResponse RangeInTxn(const RangeRequest& request, Attempt& attempt) const;
+  TxnResponse Txn(const TxnRequest& request, Attempt& attempt) const;
+  AlarmResponse ApplyAlarm(const AlarmRequest& request);
+  Result ApplyGrant(const LeaseGrantRequest& request);
+  Result ApplyRevoke(const LeaseRevokeRequest& request);
+  // Its outcome is the next revision, if it has changed anything.
+  void Commit(Attempt attempt);
+  Error AlarmError(const Request& request) const;
+
+  const State& before() const { return states_.back(); }
+
+  std::vector<State> states_ = {{}};                 // states_[r - 1]: the store at revision r
+  std::vector<std::vector<Change>> changes_ = {{}};  // likewise
+  Revision floor_ = -1;
+  std::vector<Alarm> alarms_;
+  std::map<int64_t, Lease> leases_;  // by ID
+  int64_t grants_ = 0;
+};
+
+}  // namespace synod::kv
+
+#endif  // SYNOD_TESTS_UNIT_KV_SUPPORT_REFERENCE_MODEL_H_

@@ -1,0 +1,34 @@
+// What a disk does to the files of a state, over the years.
+#ifndef SYNOD_TESTS_UNIT_NODE_CORRUPT_TABLES_H_
+#define SYNOD_TESTS_UNIT_NODE_CORRUPT_TABLES_H_
+
+#include <gtest/gtest.h>
+
+#include <filesystem>
+#include <fstream>
+#include <string>
+
+namespace synod::node {
+
+// Flips a bit of the first data block of each table in `dir`, but of those too small to hold a
+// value of some kilobytes: the directory can still be opened.
+inline void CorruptTables(const std::string& dir) {
+  constexpr uint64_t kMinTableBytes = 4096;
+  constexpr std::streamoff kFirstBlockOffset = 40;
+  int corrupted = 0;
+  for (const auto& entry : std::filesystem::directory_iterator(dir)) {
+    if (entry.path().extension() != ".sst" || entry.file_size() < kMinTableBytes) continue;
+    std::fstream table(entry.path(), std::ios::in | std::ios::out | std::ios::binary);
+    table.seekg(kFirstBlockOffset);
+    const char original = static_cast<char>(table.get());
+    table.seekp(kFirstBlockOffset);
+    table.put(static_cast<char>(original ^ 1));
+    ASSERT_TRUE(table.good());
+    ++corrupted;
+  }
+  ASSERT_GT(corrupted, 0) << "no SST file is large enough to corrupt";
+}
+
+}  // namespace synod::node
+
+#endif  // SYNOD_TESTS_UNIT_NODE_CORRUPT_TABLES_H_

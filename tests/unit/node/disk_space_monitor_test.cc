@@ -1,0 +1,149 @@
+#include "services/node/disk_space_monitor.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <string>
+#include <vector>
+
+#include "tests/unit/api/support/test_node.h"
+
+namespace synod::node {
+namespace {
+
+using ::testing::ElementsAre;
+using ::testing::HasSubstr;
+using ::testing::IsEmpty;
+using ::testing::SizeIs;
+
+class DiskSpaceMonitorTest : public ::testing::Test {
+ protected:
+  // The node's database has 4096 bytes.
+  DiskSpaceMonitor MakeMonitor(DiskSpaceMonitor::Limits limits) {
+    return {limits, {[this] { return free_; }, [this] { return log_space_low_; }}, &node_, &log_};
+  }
+
+  std::vector<kv::Alarm> ActiveAlarms() {
+    return node_.View()->Alarms(kv::AlarmType::kNone).response.alarms;
+  }
+  Slot applied() { return node_.Status().applied; }
+
+  void Disarm() {
+    node_.Apply(kv::AlarmRequest{.action = kv::AlarmAction::kDeactivate, .alarm = kOwnAlarm});
+  }
+
+  static constexpr kv::Alarm kOwnAlarm{NodeId(0xa1), kv::AlarmType::kNoSpace};
+
+  SystemClock clock_;
+  absl::StatusOr<uint64_t> free_ = 100;
+  bool log_space_low_ = false;
+  api::TestNode node_;
+  Logger log_{{}, &clock_, [](absl::string_view) {}};
+};
+
+TEST_F(DiskSpaceMonitorTest, RaisesAlarmBelowReserve) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 100});
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+  free_ = 99;
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+}
+
+TEST_F(DiskSpaceMonitorTest, RaisesAlarmAtQuota) {
+  DiskSpaceMonitor below = MakeMonitor({.quota_bytes = 4097});
+  below.Poll();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+  DiskSpaceMonitor at = MakeMonitor({.quota_bytes = 4096});
+  at.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+}
+
+TEST_F(DiskSpaceMonitorTest, RaisesAlarmWhenLogSpaceIsLow) {
+  DiskSpaceMonitor monitor = MakeMonitor({});
+  log_space_low_ = true;
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+}
+
+TEST_F(DiskSpaceMonitorTest, NeverRaisesAlarmWithoutLimits) {
+  DiskSpaceMonitor monitor = MakeMonitor({});
+  free_ = 0;
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+}
+
+TEST_F(DiskSpaceMonitorTest, RaisesAlarmOnceAndAgainAfterEarlyDisarm) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
+  for (int i = 0; i < 5; ++i) monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+  EXPECT_EQ(applied(), Slot(1));
+  Disarm();
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+}
+
+TEST_F(DiskSpaceMonitorTest, LaggingMemberDoesNotRaiseDuplicateAlarm) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
+  node_.ApplyOnNextSync(kv::AlarmRequest{.alarm = kOwnAlarm});
+  monitor.Poll();
+  EXPECT_EQ(applied(), Slot(1));
+}
+
+TEST_F(DiskSpaceMonitorTest, RechecksFreeSpaceBeforeRaisingAlarm) {
+  // The first probe is older than the disarming, the second is not.
+  int probes = 0;
+  const auto free = [&] { return ++probes == 1 ? 100 : 5000; };
+  DiskSpaceMonitor monitor({.reserve_bytes = 1000}, {free, [] { return false; }}, &node_, &log_);
+  monitor.Poll();
+  EXPECT_EQ(probes, 2);
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+}
+
+TEST_F(DiskSpaceMonitorTest, NeverClearsAlarm) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+  free_ = 5000;
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+  Disarm();
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+}
+
+TEST_F(DiskSpaceMonitorTest, RaisesOwnAlarmDespiteOtherMembersAlarm) {
+  node_.Apply(kv::AlarmRequest{.alarm = {NodeId(0xa2), kv::AlarmType::kNoSpace}});
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), SizeIs(2));
+}
+
+TEST_F(DiskSpaceMonitorTest, RetriesAfterFailure) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
+  node_.FailWith(group::Failure::kNoLeader);
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+  node_.FailWith(group::Failure::kNone);
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+}
+
+TEST_F(DiskSpaceMonitorTest, RaisesNoAlarmWhenFreeSpaceQueryFails) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
+  free_ = absl::InternalError("free space of /x: I/O error");
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+}
+
+TEST(FreeBytesTest, ReportsFreeSpaceOrNotFound) {
+  const auto free = FreeBytes("/");
+  ASSERT_TRUE(free.ok()) << free.status();
+  EXPECT_GT(*free, 0u);
+  const absl::Status absent = FreeBytes("/no such place").status();
+  EXPECT_EQ(absent.code(), absl::StatusCode::kNotFound);
+  EXPECT_THAT(std::string(absent.message()), HasSubstr("/no such place"));
+}
+
+}  // namespace
+}  // namespace synod::node

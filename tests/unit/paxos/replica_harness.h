@@ -1,0 +1,68 @@
+// One replica by itself: the test plays the other voters, and makes durable what it wants logged.
+#ifndef SYNOD_TESTS_UNIT_PAXOS_REPLICA_HARNESS_H_
+#define SYNOD_TESTS_UNIT_PAXOS_REPLICA_HARNESS_H_
+
+#include <cstdint>
+#include <memory>
+#include <utility>
+#include <vector>
+
+#include "services/paxos/replica.h"
+#include "tests/unit/paxos/test_values.h"
+
+namespace synod::paxos {
+
+// Of one of the voters 1, 2 and 3, whose log may vote.
+inline RecoveredState VoterState(Ballot promised = Ballot()) {
+  RecoveredState recovered;
+  recovered.may_vote = true;
+  recovered.promised = promised;
+  recovered.configurations = ConfigurationHistory(kThreeVoters);
+  return recovered;
+}
+
+class ReplicaHarness {
+ public:
+  explicit ReplicaHarness(uint64_t self, RecoveredState recovered = VoterState(),
+                          ReplicaOptions options = {}) {
+    options.self = self_ = NodeId(self);
+    replica_ = Replica::New(std::move(options), std::move(recovered));
+  }
+
+  void Receive(uint64_t from, MessageBody body) {
+    replica_->Step({GroupId(1), NodeId(from), self_, std::move(body)});
+  }
+
+  // Carries out all that is ready, and returns the messages.
+  std::vector<Message> ProcessReady() {
+    std::vector<Message> sent;
+    while (replica_->HasReady()) {
+      Ready ready = replica_->TakeReady();
+      for (auto* messages : {&ready.messages, &ready.messages_after_sync}) {
+        for (Message& message : *messages) sent.push_back(std::move(message));
+      }
+      if (ready.token != 0) replica_->Persisted(ready.token);
+    }
+    return sent;
+  }
+
+  // It runs for leader, and `voter` welcomes and promises as told; returns its ballot.
+  Ballot BecomeLeader(uint64_t voter, Promise promise) {
+    while (replica_->status().role != Role::kPreVoting) replica_->Tick();
+    Receive(voter, PreVoteReply{{replica_->status().promised.round + 1, self_}, true, {}, {}});
+    ProcessReady();
+    promise.ballot = replica_->status().promised;
+    Receive(voter, std::move(promise));
+    return replica_->status().promised;
+  }
+
+  Replica* operator->() { return replica_.get(); }
+
+ private:
+  NodeId self_;
+  std::unique_ptr<Replica> replica_;
+};
+
+}  // namespace synod::paxos
+
+#endif  // SYNOD_TESTS_UNIT_PAXOS_REPLICA_HARNESS_H_

@@ -1,0 +1,38 @@
+// Files as a later release may write them.
+#ifndef SYNOD_TESTS_UNIT_STORAGE_SUPPORT_NEXT_FORMAT_H_
+#define SYNOD_TESTS_UNIT_STORAGE_SUPPORT_NEXT_FORMAT_H_
+
+#include <xxhash.h>
+
+#include <string>
+#include <vector>
+
+#include "absl/strings/str_format.h"
+#include "common/base/bytes.h"
+#include "services/storage/sealed.h"
+
+namespace synod::storage {
+
+// Raises the format of the sealed bytes that `file` begins with; they stay whole. `place` is what
+// their checksum is bound to.
+inline void BumpFormatVersion(std::string& file, const std::vector<uint64_t>& location = {}) {
+  std::string magic = file.substr(0, 8);
+  ++magic[7];
+  const uint64_t seed =
+      location.empty() ? 0 : XXH3_64bits(location.data(), location.size() * sizeof(uint64_t));
+  const std::string sealed =
+      Seal(magic, ByteReader(absl::string_view(file).substr(8)).Bytes(), seed);
+  file.replace(0, sealed.size(), sealed);
+}
+
+// Makes the identity of a log say "format 10" or the like.
+inline void WriteFormat(std::string& identity, absl::string_view format) {
+  identity.replace(identity.find("format 6"), 8, format.data(), format.size());
+  identity.resize(identity.rfind("checksum "));
+  absl::StrAppendFormat(&identity, "checksum %016x\n",
+                        XXH3_64bits(identity.data(), identity.size()));
+}
+
+}  // namespace synod::storage
+
+#endif  // SYNOD_TESTS_UNIT_STORAGE_SUPPORT_NEXT_FORMAT_H_

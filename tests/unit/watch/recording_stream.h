@@ -1,0 +1,71 @@
+// A stream that keeps what it hears, as text.
+#ifndef SYNOD_TESTS_UNIT_WATCH_RECORDING_STREAM_H_
+#define SYNOD_TESTS_UNIT_WATCH_RECORDING_STREAM_H_
+
+#include <map>
+#include <string>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "common/base/check.h"
+#include "services/kv/read/changes.h"
+#include "services/watch/hub.h"
+#include "tests/unit/kv/support/text.h"
+
+namespace synod::watch {
+
+inline std::string EncodeText(const kv::Change& change, bool with_previous) {
+  kv::Change shown = change;
+  if (!with_previous) shown.previous.reset();
+  return kv::Text(shown);
+}
+
+class RecordingStream final : public Stream {
+ public:
+  ClientId share() const override { return client; }
+  bool Deliver(const Watcher& watcher, absl::Span<const Event* const> events) override {
+    if (capacity == 0) return false;
+    --capacity;
+    // All of one revision come together.
+    SYNOD_CHECK(events.front()->revision > last_delivered[watcher.request.id]);
+    std::vector<std::string> texts;
+    for (const Event* event : events) {
+      texts.emplace_back(watcher.BytesOf(*event));
+      events_of[watcher.request.id].push_back({event->revision, texts.back()});
+    }
+    last_delivered[watcher.request.id] = events.back()->revision;
+    received.push_back(absl::StrCat(watcher.request.id, ": ", absl::StrJoin(texts, ", ")));
+    return true;
+  }
+  void OnProgress(const Watcher* watcher, kv::Revision revision) override {
+    received.push_back(
+        absl::StrCat(watcher == nullptr ? -1 : watcher->request.id, ": progress ", revision));
+  }
+  void OnCompacted(const Watcher& watcher, kv::Revision compact_revision) override {
+    compacted[watcher.request.id] = compact_revision;
+    received.push_back(absl::StrCat(watcher.request.id, ": compacted ", compact_revision));
+  }
+  void OnRevisionTooLarge(const Watcher& watcher, kv::Revision revision) override {
+    received.push_back(absl::StrCat(watcher.request.id, ": too large ", revision));
+  }
+
+  // What was heard since the last time.
+  std::vector<std::string> Take() { return std::exchange(received, {}); }
+
+  struct ReceivedEvent {
+    kv::Revision revision;
+    std::string text;
+  };
+
+  ClientId client;
+  int capacity = 1 << 30;  // for so many deliveries
+  std::vector<std::string> received;
+  std::map<int64_t, std::vector<ReceivedEvent>> events_of;
+  std::map<int64_t, kv::Revision> last_delivered;
+  std::map<int64_t, kv::Revision> compacted;
+};
+
+}  // namespace synod::watch
+
+#endif  // SYNOD_TESTS_UNIT_WATCH_RECORDING_STREAM_H_
