@@ -1,6 +1,7 @@
 # Every dependency is a Debian 12 package, installed by deploy/packages.sh, which gives the reasons.
 find_package(Threads REQUIRED)
 find_package(absl CONFIG REQUIRED)
+find_package(Boost 1.81 CONFIG REQUIRED)
 find_package(gRPC CONFIG REQUIRED)
 find_package(RocksDB CONFIG REQUIRED)
 find_package(nlohmann_json CONFIG REQUIRED)

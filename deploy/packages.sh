@@ -33,7 +33,7 @@ build_packages=(
   "libcli11-dev                command-line parsing"
   "libspdlog-dev               logging off the request path"
   "prometheus-cpp-dev          /metrics"
-  "libhttp-parser-dev          parses HTTP/1.1 requests"
+  "libboost1.81-dev            parses HTTP/1.1 requests (Beast; headers only)"
   "libgtest-dev                unit tests"
   "libgmock-dev                test matchers"
   "libjemalloc-dev             memory allocator; glibc malloc took 20 % of write time"

@@ -2,11 +2,13 @@
 synod_library(http
   SOURCES
     server/origin_policy.cc
-    client_connection.cc header_list.cc server/health_endpoint.cc http1_session.cc http2_session.cc
+    client_connection.cc header_list.cc server/health_endpoint.cc http1_parser.cc http1_session.cc http2_session.cc
     http2_session_frames.cc server/endpoint_exchange.cc server/endpoints.cc server/connection_rejector.cc request_validation.cc server/server.cc
     server/server_connection.cc server/server_thread.cc
   DEPS
     synod::net synod::log absl::flat_hash_map absl::inlined_vector absl::span absl::synchronization
     PkgConfig::nghttp2
-  PRIVATE_DEPS absl::cleanup absl::memory http_parser)
+  PRIVATE_DEPS absl::cleanup absl::memory Boost::headers)
+# Keep the Boost headers and their macros out of the other sources.
+set_source_files_properties(http1_parser.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 synod_inline_more(synod_http)

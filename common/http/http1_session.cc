@@ -6,20 +6,20 @@
 #include <array>
 #include <utility>
 
-#include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
 #include "common/http/request_validation.h"
 
 namespace synod {
 namespace {
 
 constexpr size_t kHttp1ReadBytes = 64 << 10;
-// What may wait for the socket, and what one chunk has at most.
+// Limits on buffered response bytes and on the size of one chunk.
 constexpr size_t kOutputLimit = 128 << 10;
 constexpr size_t kChunkBytes = 32 << 10;
-// Of requests that follow before their turn.
+// Limit on buffered bytes of pipelined requests.
 constexpr size_t kMaxPipelinedBytes = 64 << 10;
 
 constexpr absl::string_view kContinueResponse = "HTTP/1.1 100 Continue\r\n\r\n";
@@ -28,54 +28,6 @@ constexpr absl::string_view kLastChunk = "0\r\n\r\n";
 
 }  // namespace
 
-struct Http1Session::Callbacks {
-  static Http1Session* Self(http_parser* parser) {
-    return static_cast<Http1Session*>(parser->data);
-  }
-
-  static int OnText(http_parser* parser, std::string Request::*part, const char* at, size_t size) {
-    Http1Session& self = *Self(parser);
-    if (self.request_.headers_complete) return 0;  // a trailer
-    self.request_.header_bytes += size;
-    if (self.request_.header_bytes > self.options_.max_header_bytes) return 1;
-    (self.request_.*part).append(at, size);
-    return 0;
-  }
-
-  static http_parser_settings Make() {
-    http_parser_settings settings;
-    http_parser_settings_init(&settings);
-    settings.on_url = [](http_parser* parser, const char* at, size_t size) {
-      return OnText(parser, &Request::target, at, size);
-    };
-    settings.on_header_field = [](http_parser* parser, const char* at, size_t size) {
-      if (Self(parser)->request_.in_value) Self(parser)->EndHeader();
-      return OnText(parser, &Request::name, at, size);
-    };
-    settings.on_header_value = [](http_parser* parser, const char* at, size_t size) {
-      Self(parser)->request_.in_value = !Self(parser)->request_.headers_complete;
-      return OnText(parser, &Request::value, at, size);
-    };
-    settings.on_headers_complete = [](http_parser* parser) {
-      parser->upgrade = 0;  // there is nothing to change to
-      // Anything else but 0 would say something about the body.
-      return Self(parser)->BeginRequest() ? 0 : -1;
-    };
-    settings.on_body = [](http_parser* parser, const char* at, size_t size) {
-      Self(parser)->DeliverBody(absl::string_view(at, size));
-      return 0;
-    };
-    settings.on_message_complete = [](http_parser* parser) {
-      Request& request = Self(parser)->request_;
-      request.complete = true;
-      if (request.stream != nullptr) request.stream->OnEnd(HeaderList());
-      http_parser_pause(parser, 1);
-      return 0;
-    };
-    return settings;
-  }
-};
-
 Http1Session::Http1Session(EventLoop* loop, std::unique_ptr<Transport> transport,
                            const SessionOptions& options, Http2Session::Owner* owner)
     : loop_(loop),
@@ -83,10 +35,7 @@ Http1Session::Http1Session(EventLoop* loop, std::unique_ptr<Transport> transport
       options_(options),
       owner_(owner),
       request_start_(loop->now()),
-      last_write_(loop->now()) {
-  http_parser_init(&parser_, HTTP_REQUEST);
-  parser_.data = this;
-}
+      last_write_(loop->now()) {}
 
 void Http1Session::Start(absl::string_view initial_bytes) {
   interest_ = EPOLLIN;
@@ -102,77 +51,74 @@ void Http1Session::ReadSome() {
   const IoResult result = transport_->Read(absl::MakeSpan(buffer));
   if (result.kind == IoResult::kClosed) return End(result.error, /*by_peer=*/true);
   if (result.kind == IoResult::kWouldBlock || lingering_) return;
-  if (input_.empty() && !request_.headers_complete && request_.header_bytes == 0)
-    request_start_ = loop_->now();
   input_.append(buffer.data(), result.bytes);
   Parse();
 }
 
 void Http1Session::Parse() {
-  static const http_parser_settings kSettings = Callbacks::Make();
-  while (!input_.empty() && !request_.complete && !request_.response_complete) {
-    const size_t parsed = http_parser_execute(&parser_, &kSettings, input_.data(), input_.size());
-    const http_errno error = HTTP_PARSER_ERRNO(&parser_);
-    if (error == HPE_PAUSED) {
-      http_parser_pause(&parser_, 0);
-    } else if (error != HPE_OK) {
-      if (request_.header_bytes > options_.max_header_bytes) {
-        SendError(431, "request headers are too large");
-      }
-      SendError(400, "malformed request; expected HTTP/1.1 or HTTP/2");
-      break;
-    }
-    input_.erase(0, parsed);
+  absl::string_view input = input_;
+  // RFC 9112, section 2.2: ignore empty lines before the request line.
+  while (request_.parser == nullptr &&
+         (absl::ConsumePrefix(&input, "\r") || absl::ConsumePrefix(&input, "\n"))) {
   }
+  if (request_.parser == nullptr && !input.empty()) {
+    request_.parser = std::make_unique<Http1Parser>(options_.max_header_bytes);
+    request_start_ = loop_->now();
+  }
+  while (!input.empty() && !request_.complete && !request_.response_complete && !reset_) {
+    const absl::StatusOr<Http1Parser::Step> step = request_.parser->Parse(input);
+    if (absl::IsResourceExhausted(step.status())) {
+      SendError(431, step.status().message());
+    } else if (!step.ok()) {
+      SendError(400, absl::StrCat("malformed HTTP/1.1 request: ", step.status().message()));
+    }
+    if (!step.ok() || step->consumed == 0) break;
+    input.remove_prefix(step->consumed);
+    OnParsed(*step);
+  }
+  input_.erase(0, input_.size() - input.size());
   UpdateInterest();
 }
 
-void Http1Session::EndHeader() {
-  Request& request = request_;
-  request.in_value = false;
-  const std::string name = absl::AsciiStrToLower(std::exchange(request.name, {}));
-  const std::string value(absl::StripAsciiWhitespace(std::exchange(request.value, {})));
-  if (name == "host") {
-    request.host = value;
-  } else if (name == "expect") {
-    request.expects_continue = absl::EqualsIgnoreCase(value, "100-continue");
-  } else if (!IsHopByHopHeader(name) && (name != "te" || value == "trailers")) {
-    request.headers.Add(name, value);
+void Http1Session::OnParsed(const Http1Parser::Step& step) {
+  if (step.head_ready) BeginRequest();
+  if (request_.stream == nullptr) return;
+  if (!step.body.empty()) {
+    request_.held += step.body.size();
+    request_.stream->OnData(step.body);
   }
+  request_.complete = step.request_done;
+  if (request_.complete) request_.stream->OnEnd(HeaderList());
 }
 
-bool Http1Session::BeginRequest() {
-  Request& request = request_;
-  if (request.in_value) EndHeader();
-  request.headers_complete = true;
+void Http1Session::BeginRequest() {
+  request_.headers_complete = true;
+  const Http1RequestHead& head = request_.parser->head();
   HeaderList headers;
-  headers.Add(":method", http_method_str(static_cast<http_method>(parser_.method)));
+  headers.Add(":method", head.method);
   headers.Add(":scheme", transport_->uses_tls() ? "https" : "http");
-  headers.Add(":path", request.target);
-  headers.Add(":authority", request.host);
-  headers.Append(request.headers);
-  request.headers.Clear();
-  // Count as HTTP/2 does, because a proxy forwards the request by HTTP/2.
-  request.header_bytes = headers.wire_size();
-  if (request.header_bytes > options_.max_header_bytes || !AreValidRequestHeaders(headers))
-    return false;
-  request.stream = owner_->OnNewStream(headers);
-  if (request.stream == nullptr) {
-    SendError(503, "server is not accepting new requests on this connection");
-    return false;
+  headers.Add(":path", head.target);
+  headers.Add(":authority", head.headers.Get("host"));
+  for (size_t i = 0; i < head.headers.size(); ++i) {
+    const absl::string_view name = head.headers.name(i);
+    const absl::string_view value = head.headers.value(i);
+    if (name == "host" || name == "expect" || IsHopByHopHeader(name)) continue;
+    if (name != "te" || value == "trailers") headers.Add(name, value);
   }
-  if (request.expects_continue) {
+  // Apply the HTTP/2 rules, because a proxy forwards the request over HTTP/2.
+  if (headers.wire_size() > options_.max_header_bytes) {
+    return SendError(431, "request headers are too large");
+  }
+  if (!AreValidRequestHeaders(headers)) return SendError(400, "invalid request headers");
+  request_.stream = owner_->OnNewStream(headers);
+  if (request_.stream == nullptr) {
+    return SendError(503, "server is not accepting new requests on this connection");
+  }
+  if (absl::EqualsIgnoreCase(head.headers.Get("expect"), "100-continue")) {
     output_.Append(kContinueResponse);
     ScheduleFlush();
   }
-  request.stream->OnHeaders(std::move(headers), /*end_stream=*/false);
-  return true;
-}
-
-void Http1Session::DeliverBody(absl::string_view bytes) {
-  if (request_.stream == nullptr) return;
-  request_.held += bytes.size();
-  request_.stream->OnData(bytes);
+  request_.stream->OnHeaders(std::move(headers), /*end_stream=*/false);
 }
 
 void Http1Session::Release(Http2Stream* stream, size_t n) {
@@ -181,7 +127,7 @@ void Http1Session::Release(Http2Stream* stream, size_t n) {
   UpdateInterest();
 }
 
-// --- answers -------------------------------------------------------------------------------------
+// --- responses -----------------------------------------------------------------------------------
 
 void Http1Session::SubmitResponse(const HeaderList& headers, Http2Stream* stream) {
   if (closed() || stream != request_.stream) return;
@@ -206,10 +152,9 @@ void Http1Session::SendError(int status, absl::string_view text) {
     reset_ = true;
   } else {
     request_.response_complete = true;
-    output_.Append(absl::StrCat(
-        "HTTP/1.1 ", status, " ", http_status_str(static_cast<http_status>(status)),
-        "\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: ", text.size() + 1,
-        "\r\nconnection: close\r\n\r\n", text, "\n"));
+    output_.Append(absl::StrCat("HTTP/1.1 ", status, " ", HttpReasonPhrase(status),
+                                "\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: ",
+                                text.size() + 1, "\r\nconnection: close\r\n\r\n", text, "\n"));
   }
   ScheduleFlush();
 }
@@ -218,13 +163,12 @@ void Http1Session::WriteHead() {
   Request& request = request_;
   const HeaderList& headers = *request.response_headers;
   const OutgoingBody& body = request.stream->body;
-  const bool is_http10 = parser_.http_major == 1 && parser_.http_minor == 0;
-  close_after_response_ = close_after_response_ || is_http10 || !request.complete ||
-                          http_should_keep_alive(&parser_) == 0;
+  const bool is_http10 = request.parser->head().is_http10;
+  close_after_response_ =
+      close_after_response_ || is_http10 || !request.complete || !request.parser->head().keep_alive;
   int status = 0;
   if (!absl::SimpleAtoi(headers.Get(":status"), &status)) status = 500;
-  std::string head = absl::StrCat("HTTP/1.1 ", status, " ",
-                                  http_status_str(static_cast<http_status>(status)), "\r\n");
+  std::string head = absl::StrCat("HTTP/1.1 ", status, " ", HttpReasonPhrase(status), "\r\n");
   for (size_t i = 0; i < headers.size(); ++i) {
     if (absl::StartsWith(headers.name(i), ":")) continue;
     absl::StrAppend(&head, headers.name(i), ": ", headers.value(i), "\r\n");
@@ -291,13 +235,13 @@ void Http1Session::EndRequest() {
   if (close_after_response_ && request_.complete)
     return End("last response sent", /*by_peer=*/false);
   if (close_after_response_) {
-    // What the client still sends is read and thrown away: a reset would take the answer from it.
+    // Read and discard the rest of the request. A TCP reset could make the client lose the
+    // response.
     lingering_ = true;
     transport_->ShutdownWrite();
     return UpdateInterest();
   }
   request_ = Request();
-  request_start_ = loop_->now();
   Parse();
 }
 
@@ -331,7 +275,7 @@ void Http1Session::CheckTimeouts(absl::Duration header_timeout, absl::Duration s
   if (closed()) return;
   const absl::Duration now = loop_->now();
   const bool reading_headers =
-      !request_.headers_complete && !request_.response_complete && request_.header_bytes > 0;
+      !request_.headers_complete && !request_.response_complete && request_.parser != nullptr;
   if ((write_blocked_ || lingering_) && now - last_write_ >= stall_timeout) {
     End("client is not reading", /*by_peer=*/false);
   } else if (reading_headers && now - request_start_ >= header_timeout) {

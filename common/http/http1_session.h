@@ -1,18 +1,16 @@
-// The server's end of one connection by HTTP/1.1. Its requests come one after the other, and each
-// is a stream, so that they are served as those of HTTP/2 are.
+// The server side of an HTTP/1.1 connection. Requests are processed one at a time. Each request is
+// presented as a stream, so that the same handlers serve HTTP/1.1 and HTTP/2.
 //
-// A body of unknown length is sent in chunks, without trailers. A stream that is reset ends the
-// connection: there is no other way to say so.
+// A response body of unknown length is sent in chunks, without trailers. Resetting a stream closes
+// the connection, because HTTP/1.1 has no other way to abort a response.
 //
 // Invariants:
-//  1. A stream is told of its end only by OnFlush and Close, never while it is told something else.
-//  2. Streams are told of the session's end before the owner is, and the owner is told once.
+//  1. Only OnFlush() and Close() close a stream, never from within another callback of the stream.
+//  2. When the session closes, the stream is notified before the owner. The owner is notified once.
 //
-// Thread-safety: none; one event loop owns it.
+// Thread safety: must be used only on its event loop.
 #ifndef SYNOD_COMMON_HTTP_HTTP1_SESSION_H_
 #define SYNOD_COMMON_HTTP_HTTP1_SESSION_H_
-
-#include <http_parser.h>
 
 #include <cstddef>
 #include <cstdint>
@@ -23,6 +21,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "common/http/header_list.h"
+#include "common/http/http1_parser.h"
 #include "common/http/http2_session.h"
 #include "common/http/http2_stream.h"
 #include "common/http/http_session.h"
@@ -34,11 +33,12 @@ namespace synod {
 
 class Http1Session final : public HttpSession, public EventLoop::Handler {
  public:
-  // Of the owner it calls OnNewStream and OnSessionClosed. Loop and owner outlive the session.
+  // Calls only OnNewStream() and OnSessionClosed() on `owner`. `loop` and `owner` must outlive the
+  // session.
   Http1Session(EventLoop* loop, std::unique_ptr<Transport> transport, const SessionOptions& options,
                Http2Session::Owner* owner);
 
-  // `first`: what the client has said already.
+  // Starts serving. `initial_bytes` have already been read from the transport.
   void Start(absl::string_view initial_bytes);
 
   void SubmitResponse(const HeaderList& headers, Http2Stream* stream) override;
@@ -47,53 +47,44 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
   void Release(Http2Stream* stream, size_t n) override;
   bool closed() const override { return transport_ == nullptr; }
 
-  // Takes no more requests, and closes when the one under way is answered.
+  // Stops accepting requests, and closes the connection after the current response.
   void Drain();
-  // Closes now. Not from within a callback of this session.
+  // Closes the connection immediately. Must not be called from a callback of this session.
   void Close(absl::string_view reason) { End(reason, /*by_peer=*/false); }
-  // Refuses a client whose headers have been on their way for longer than `headers`, and closes
-  // when it has read nothing for longer than `stall`.
+  // Rejects a request whose headers are incomplete after `header_timeout`. Closes the connection if
+  // the client has not read anything for `stall_timeout`.
   void CheckTimeouts(absl::Duration header_timeout, absl::Duration stall_timeout);
 
   void OnEvents(uint32_t epoll_events) override;
   void OnFlush() override;
 
  private:
-  struct Callbacks;  // http_parser's, in C
-
-  // The request that is being read or answered.
+  // The request that is being read or responded to.
   struct Request {
-    std::string target;
-    std::string host;
-    std::string name;  // of the header that is arriving
-    std::string value;
-    bool in_value = false;
-    HeaderList headers;
-    size_t header_bytes = 0;
-    bool expects_continue = false;  // before it sends the body
-    bool headers_complete = false;  // all headers are there
-    bool complete = false;          // and so is the body
-    Http2Stream* stream = nullptr;  // from then on, until its answer is written
-    size_t held = 0;                // bytes of its body that the stream has not released
+    std::unique_ptr<Http1Parser> parser;  // Null until the first byte arrives.
+    bool headers_complete = false;
+    bool complete = false;          // The whole body has been read.
+    Http2Stream* stream = nullptr;  // Set from the end of the headers until the response is sent.
+    size_t held = 0;                // Body bytes that the stream has not released.
 
     std::optional<HeaderList> response_headers;
-    bool response_started = false;  // the answer's headers are written
+    bool response_started = false;  // The response headers are in output_.
     bool chunked = false;
-    bool response_complete = false;  // all of the answer is in output_
+    bool response_complete = false;  // The whole response is in output_.
   };
 
   void ReadSome();
-  // Goes through what was read, to the end of a request.
+  // Parses input_, at most up to the end of the current request.
   void Parse();
-  void EndHeader();
-  bool BeginRequest();
-  void DeliverBody(absl::string_view bytes);
+  void OnParsed(const Http1Parser::Step& step);
+  // Creates the stream, or sends an error response.
+  void BeginRequest();
 
-  // Answers in place of a stream, and ends the connection behind that.
+  // Sends an error response without involving the stream, and then closes the connection.
   void SendError(int status, absl::string_view text);
   void WriteHead();
   void BufferResponse();
-  // False when the session closed.
+  // Returns false if the session was closed.
   bool WriteSome();
   void EndRequest();
   void End(absl::string_view reason, bool by_peer);
@@ -101,21 +92,20 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
   void ScheduleFlush() { loop_->ScheduleFlush(this); }
 
   EventLoop* const loop_;
-  std::unique_ptr<Transport> transport_;  // null once closed
+  std::unique_ptr<Transport> transport_;  // Null once closed.
   const SessionOptions options_;
   Http2Session::Owner* const owner_;
 
-  http_parser parser_;
-  std::string input_;  // read, and not parsed
+  std::string input_;  // Bytes that have been read but not parsed.
   Request request_;
-  absl::Duration request_start_;  // when its first byte came
+  absl::Duration request_start_;  // When parsing of the request began.
   ByteQueue output_;
   absl::Duration last_write_;
-  uint32_t interest_ = 0;              // in events of the socket
-  bool write_blocked_ = false;         // it takes no more for now
-  bool close_after_response_ = false;  // the connection ends behind this answer
-  bool reset_ = false;                 // it ends now
-  bool lingering_ = false;             // the last answer is written; what still comes is dropped
+  uint32_t interest_ = 0;       // The registered epoll events.
+  bool write_blocked_ = false;  // The socket's send buffer is full.
+  bool close_after_response_ = false;
+  bool reset_ = false;      // The next flush closes the connection.
+  bool lingering_ = false;  // The last response has been sent. Further input is discarded.
 };
 
 }  // namespace synod

@@ -18,7 +18,7 @@ FROM debian:12-slim
 RUN apt-get -qq update \
  && DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends \
       libgrpc++1.51 libprotobuf32 libjemalloc2 libnghttp2-14 libssl3 libxxhash0 \
-      libspdlog1.10 libfmt9 libprometheus-cpp-core1.0 libhttp-parser2.9 \
+      libspdlog1.10 libfmt9 libprometheus-cpp-core1.0 \
       libgflags2.2 libsnappy1v5 libbz2-1.0 liblz4-1 libzstd1 \
  && rm -rf /var/lib/apt/lists/* \
  && install -d -o 65532 -g 65532 /var/lib/synod

@@ -30,7 +30,7 @@ synod_library(fuzz_targets
     synod::api synod::backup synod::config synod::control synod::ctl synod::fault_env synod::gateway_text
     synod::grpc_service synod::grpc_text synod::kv synod::member_codec synod::memory_engine
     synod::peer_codec synod::proxy synod::storage synod::test_http2 synod::url PkgConfig::xxhash
-    synod::api_test_node synod::etcd synod::test_support OpenSSL::Crypto ZLIB::ZLIB http_parser)
+    synod::api_test_node synod::etcd synod::test_support OpenSSL::Crypto ZLIB::ZLIB Boost::headers)
 
 synod_test(fuzz_replay_test SOURCES mutation.cc replay_test.cc DEPS synod::fuzz_targets
   LABELS integration)

@@ -1,6 +1,7 @@
-// A client that speaks HTTP/1.1, or anything else that is not HTTP/2. What it hears are answers,
-// the last one perhaps in part.
-#include <http_parser.h>
+// Sends arbitrary bytes to an HTTP server, and checks that the server sends well-formed HTTP/1.1
+// responses. The last response may be incomplete.
+#include <boost/beast/http/parser.hpp>
+#include <boost/beast/http/string_body.hpp>
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
@@ -14,20 +15,22 @@ namespace {
 
 void Run(absl::string_view input) {
   const std::string received = Serve(input);
-  if (received.empty() || absl::StartsWith(input.substr(1), "PRI")) return;  // HTTP/2
-  if (absl::StrContains(input, "HEAD")) return;  // announces a body that does not follow
-  http_parser parser;
-  http_parser_init(&parser, HTTP_RESPONSE);
-  http_parser_settings settings;
-  http_parser_settings_init(&settings);
-  http_parser_execute(&parser, &settings, received.data(), received.size());
-  SYNOD_CHECK(HTTP_PARSER_ERRNO(&parser) == HPE_OK)
-      << http_errno_name(HTTP_PARSER_ERRNO(&parser)) << ": " << received;
+  if (received.empty() || absl::StartsWith(input.substr(1), "PRI")) return;  // The HTTP/2 preface.
+  if (absl::StrContains(input, "HEAD")) return;  // The response has a length but no body.
+  namespace http = boost::beast::http;
+  for (boost::asio::const_buffer rest(received.data(), received.size()); rest.size() > 0;) {
+    http::response_parser<http::string_body> parser;
+    parser.eager(true);
+    boost::beast::error_code error;
+    rest += parser.put(rest, error);
+    SYNOD_CHECK(!error || error == http::error::need_more) << error.message() << ": " << received;
+    if (!parser.is_done()) break;
+  }
 }
 
 std::vector<std::string> Seeds() {
   const std::string fast(1, '\0');
-  const std::string slow(1, '\x19');  // a byte each second, and stays
+  const std::string slow(1, '\x19');  // One byte per second, without closing.
   const std::string get = "GET /health?serializable=true&a=%41+b HTTP/1.1\r\nhost: a\r\n\r\n";
   return {
       fast + get,

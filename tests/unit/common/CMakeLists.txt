@@ -10,4 +10,5 @@ synod_test(json_gateway_test SOURCES decoded_size_test.cc json_gateway_test.cc j
 synod_test(endpoints_test SOURCES endpoints_test.cc
   DEPS synod::metrics synod::test_http2 synod::test_support)
 synod_test(server_limits_test SOURCES server_limits_test.cc DEPS synod::http synod::test_http2)
-synod_test(http_rules_test SOURCES origin_policy_test.cc request_validation_test.cc DEPS synod::http)
+synod_test(http_rules_test
+  SOURCES http1_parser_test.cc origin_policy_test.cc request_validation_test.cc DEPS synod::http)

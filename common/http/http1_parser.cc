@@ -1,0 +1,120 @@
+#include "common/http/http1_parser.h"
+
+#include <boost/beast/http/basic_parser.hpp>
+#include <boost/beast/http/error.hpp>
+#include <boost/beast/http/status.hpp>
+#include <cstdint>
+#include <utility>
+
+#include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
+#include "absl/strings/str_cat.h"
+
+namespace synod {
+namespace {
+
+namespace http = boost::beast::http;
+using BeastText = boost::beast::string_view;
+using boost::beast::error_code;
+
+absl::string_view FromBeast(BeastText text) {
+  return {text.data(), text.size()};
+}
+
+}  // namespace
+
+class Http1Parser::Impl final : private http::basic_parser</*isRequest=*/true> {
+ public:
+  explicit Impl(size_t max_header_bytes) : max_header_bytes_(max_header_bytes) {
+    header_limit(static_cast<uint32_t>(max_header_bytes));
+    body_limit(boost::none);  // The recipient of the body applies its own limit.
+  }
+
+  absl::StatusOr<Step> Parse(absl::string_view input) {
+    step_ = Step();
+    const bool in_head = !is_header_done();
+    error_code error;
+    step_.consumed = put(boost::asio::const_buffer(input.data(), input.size()), error);
+    const bool incomplete = error == http::error::need_more;
+
+    // Beast limits only the input of a single call, and does not limit chunk headers or trailers.
+    const size_t examined = incomplete ? input.size() : step_.consumed - step_.body.size();
+    if (error == http::error::header_limit ||
+        (in_head ? head_bytes_ : 0) + examined > max_header_bytes_) {
+      return absl::ResourceExhaustedError(
+          absl::StrCat("request headers exceed the limit of ", max_header_bytes_, " bytes"));
+    }
+    if (error && !incomplete) return absl::InvalidArgumentError(error.message());
+    if (in_head) head_bytes_ += step_.consumed;
+    step_.request_done = is_done();
+    return step_;
+  }
+
+  const Http1RequestHead& head() const { return head_; }
+
+ private:
+  void on_request_impl(http::verb, BeastText method, BeastText target, int version,
+                       error_code&) override {
+    head_.method = std::string(FromBeast(method));
+    head_.target = std::string(FromBeast(target));
+    head_.is_http10 = version == 10;
+  }
+
+  void on_field_impl(http::field field, BeastText name, BeastText text,
+                     error_code& error) override {
+    if (is_header_done()) return;  // A trailer.
+    const absl::string_view value = FromBeast(text);
+    // Beast ignores unknown transfer codings and accepts repeated lengths.
+    if (field == http::field::transfer_encoding && !absl::EqualsIgnoreCase(value, "chunked")) {
+      error = http::error::bad_transfer_encoding;
+    } else if (field == http::field::content_length &&
+               (std::exchange(has_length_, true) || absl::StrContains(value, ','))) {
+      error = http::error::multiple_content_length;
+    }
+    head_.headers.Add(absl::AsciiStrToLower(FromBeast(name)), value);
+  }
+
+  void on_header_impl(error_code&) override {
+    head_.keep_alive = keep_alive();
+    step_.head_ready = true;
+  }
+
+  size_t on_body_impl(BeastText body, error_code&) override {
+    step_.body = FromBeast(body);
+    return body.size();
+  }
+
+  size_t on_chunk_body_impl(uint64_t, BeastText body, error_code& error) override {
+    return on_body_impl(body, error);
+  }
+
+  void on_response_impl(int, BeastText, int, error_code&) override {}
+  void on_body_init_impl(const boost::optional<uint64_t>&, error_code&) override {}
+  void on_chunk_header_impl(uint64_t, BeastText, error_code&) override {}
+  void on_finish_impl(error_code&) override {}
+
+  const size_t max_header_bytes_;
+  Http1RequestHead head_;
+  size_t head_bytes_ = 0;
+  bool has_length_ = false;
+  Step step_;
+};
+
+Http1Parser::Http1Parser(size_t max_header_bytes)
+    : impl_(std::make_unique<Impl>(max_header_bytes)) {}
+
+Http1Parser::~Http1Parser() = default;
+
+absl::StatusOr<Http1Parser::Step> Http1Parser::Parse(absl::string_view input) {
+  return impl_->Parse(input);
+}
+
+const Http1RequestHead& Http1Parser::head() const {
+  return impl_->head();
+}
+
+absl::string_view HttpReasonPhrase(int status) {
+  return FromBeast(http::obsolete_reason(http::int_to_status(static_cast<unsigned>(status))));
+}
+
+}  // namespace synod
