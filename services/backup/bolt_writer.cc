@@ -54,14 +54,6 @@ void BoltWriter::Add(absl::string_view key, absl::string_view value) {
 void BoltWriter::AddTo(size_t level, const Element& element, absl::string_view key,
                        absl::string_view value) {
   if (level == levels_.size()) levels_.emplace_back();
-  const Node& open = levels_[level];
-  const size_t bytes = kPageHeaderBytes + kElementBytes * (open.elements.size() + 1) +
-                       open.bytes.size() + key.size() + value.size();
-  if (!open.elements.empty() && bytes > kPageBytes) {
-    const std::string first = open.bytes.substr(0, open.elements.front().key_bytes);
-    const uint64_t page = Close(level);
-    AddTo(level + 1, {.page = page}, first, {});
-  }
   Node& node = levels_[level];
   node.elements.push_back(element);
   node.elements.back().offset = node.bytes.size();
@@ -69,12 +61,27 @@ void BoltWriter::AddTo(size_t level, const Element& element, absl::string_view k
   node.elements.back().value_bytes = value.size();
   node.bytes.append(key.data(), key.size());
   node.bytes.append(value.data(), value.size());
-}
 
-uint64_t BoltWriter::Close(size_t level) {
-  Node& node = levels_[level];
+  // bbolt requires at least two children on every branch page, even if their keys overflow the
+  // page. Keep two back, because they may be the last elements of this level.
+  const size_t min_elements = level == 0 ? 1 : 2;
   const size_t elements = node.elements.size();
   const size_t bytes = kPageHeaderBytes + kElementBytes * elements + node.bytes.size();
+  if (bytes <= kPageBytes || elements < 2 * min_elements) return;
+  WriteChild(level, elements - min_elements);
+}
+
+void BoltWriter::WriteChild(size_t level, size_t elements) {
+  const Node& node = levels_[level];
+  const std::string first_key = node.bytes.substr(0, node.elements.front().key_bytes);
+  AddTo(level + 1, {.page = WritePage(level, elements)}, first_key, {});
+}
+
+uint64_t BoltWriter::WritePage(size_t level, size_t elements) {
+  Node& node = levels_[level];
+  const size_t data_bytes =
+      elements < node.elements.size() ? node.elements[elements].offset : node.bytes.size();
+  const size_t bytes = kPageHeaderBytes + kElementBytes * elements + data_bytes;
   const uint64_t pages = (bytes + kPageBytes - 1) / kPageBytes;
   const uint64_t id = pages_;
   AppendPageHeader({.id = id,
@@ -94,23 +101,19 @@ uint64_t BoltWriter::Close(size_t level) {
       AppendFixed(out_, element.page);
     }
   }
-  out_.append(node.bytes);
+  out_.append(node.bytes, 0, data_bytes);
   out_.append(pages * kPageBytes - bytes, '\0');
   pages_ += pages;
-  node.elements.clear();
-  node.bytes.clear();
+  node.elements.erase(node.elements.begin(), node.elements.begin() + elements);
+  node.bytes.erase(0, data_bytes);
+  for (Element& element : node.elements) element.offset -= data_bytes;
   return id;
 }
 
 uint64_t BoltWriter::CloseAll() {
-  for (size_t level = 0;; ++level) {
-    const Node& open = levels_[level];
-    const std::string first =
-        open.elements.empty() ? "" : open.bytes.substr(0, open.elements.front().key_bytes);
-    const uint64_t page = Close(level);
-    if (level + 1 == levels_.size()) return page;
-    AddTo(level + 1, {.page = page}, first, {});
-  }
+  size_t level = 0;
+  for (; level + 1 < levels_.size(); ++level) WriteChild(level, levels_[level].elements.size());
+  return WritePage(level, levels_[level].elements.size());
 }
 
 void BoltWriter::EndBucket() {

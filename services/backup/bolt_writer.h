@@ -52,8 +52,10 @@ class BoltWriter {
   };
 
   void AddTo(size_t level, const Element& element, absl::string_view key, absl::string_view value);
-  // Gives the open page of this level out, and returns its id.
-  uint64_t Close(size_t level);
+  // Moves the first `elements` buffered elements of `level` to a new page, and returns its ID.
+  uint64_t WritePage(size_t level, size_t elements);
+  // Like WritePage(), but also adds the page to its parent.
+  void WriteChild(size_t level, size_t elements);
   // Gives out what is open, and returns the root of the tree.
   uint64_t CloseAll();
   void EndBucket();

@@ -11,6 +11,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "common/base/bytes.h"
+#include "services/backup/bolt_page.h"
 #include "services/backup/bolt_writer.h"
 #include "tests/unit/backup/in_memory_file.h"
 
@@ -56,6 +57,26 @@ Records ManyRecords(int count, size_t value_bytes) {
     records[absl::StrFormat("%08d", i)] = std::string(value_bytes, static_cast<char>('a' + i % 26));
   }
   return records;
+}
+
+// bbolt panics when it rebalances a page that has no sibling.
+TEST(BoltFileTest, EveryBranchPageHasTwoChildren) {
+  for (const size_t key_bytes : {1000, 3000, 9000}) {
+    Buckets buckets;
+    for (int count = 1; count <= 40; ++count) {
+      buckets["key"][absl::StrCat(count, std::string(key_bytes, 'k'))] = "v";
+      const std::string bytes = Write(buckets);
+      for (size_t offset = kHeaderBytes; offset < bytes.size();) {
+        const PageHeader page = ReadPageHeader(absl::string_view(bytes).substr(offset));
+        ASSERT_TRUE(page.kind != kBranchPage || page.elements >= 2)
+            << count << " keys of " << key_bytes << " bytes";
+        offset += (page.overflow + 1) * kPage;
+      }
+      const auto read = Read(bytes);
+      ASSERT_TRUE(read.ok()) << read.status();
+      EXPECT_TRUE(*read == buckets);
+    }
+  }
 }
 
 TEST(BoltFileTest, RoundTripsWriterOutput) {
