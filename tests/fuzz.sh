@@ -53,9 +53,9 @@ for target in "${targets[@]}"; do
   else
     broken=$((broken + 1))
     input=$(sed -n 's/.*Test unit written to //p' "$log" | tail -n 1)
-    echo "$target: broken by ${input:-what is in $log}"
+    echo "$target: failed on ${input:-an unknown input; see $log}"
     grep -m 1 -E 'check failed: |runtime error: |ERROR: ' "$log" || tail -n 3 "$log"
-    echo "  again: build/fuzz/bin/synod-fuzz --target=$target $input"
+    echo "  reproduce with: build/fuzz/bin/synod-fuzz --target=$target $input"
   fi
 done
 [ "$broken" = 0 ]

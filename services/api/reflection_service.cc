@@ -97,7 +97,7 @@ class ReflectionStream final : public GrpcCall {
       return RespondWithError(absl::StatusCode::kNotFound,
                               "reflection: no such file, symbol or extension");
     }
-    AddFile(*file, /*asked_for=*/true);
+    AddFile(*file, /*requested=*/true);
   }
 
   // The file and, before anyone asks, what it imports; each import once per stream.

@@ -33,9 +33,9 @@ absl::Status ClusterIdentity::Update(const paxos::Configuration& configuration) 
   absl::MutexLock lock(&mutex_);
   if (const ClusterUuid chosen = configuration.cluster_uuid()) {
     if (uuid_ && uuid_ != chosen) {
-      return absl::DataLossError(absl::StrCat("the replicated state belongs to cluster ",
-                                              chosen.ToString(), ", but the data directory to ",
-                                              uuid_.ToString(), "; replace this member"));
+      return absl::DataLossError(absl::StrCat(
+          "the replicated state belongs to cluster ", chosen.ToString(),
+          ", but the data directory belongs to ", uuid_.ToString(), "; replace this member"));
     }
     uuid_ = chosen;
   }

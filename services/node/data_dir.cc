@@ -250,9 +250,10 @@ absl::Status DataDir::LoadClusterUuid(const paxos::ConfigurationHistory& configu
 absl::Status DataDir::RecordClusterUuid(ClusterUuid uuid) {
   if (!uuid || uuid == cluster_uuid_) return absl::OkStatus();
   if (cluster_uuid_) {
-    return absl::FailedPreconditionError(absl::StrCat(
-        "the log belongs to cluster ", cluster_uuid_.ToString(), ", but the state to cluster ",
-        uuid.ToString(), "; if the state was copied here, delete it so that it is rebuilt"));
+    return absl::FailedPreconditionError(
+        absl::StrCat("the log belongs to cluster ", cluster_uuid_.ToString(),
+                     ", but the state belongs to cluster ", uuid.ToString(),
+                     "; if the state was copied here, delete it so that it is rebuilt"));
   }
   if (auto status = WriteClusterUuid(options_.env, path(), uuid); !status.ok()) return status;
   cluster_uuid_ = uuid;

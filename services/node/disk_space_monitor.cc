@@ -44,7 +44,7 @@ void DiskSpaceMonitor::Poll() {
   log_->Error(
           "low on space; raising NOSPACE alarm to stop writes; free up space, then run 'etcdctl "
           "alarm disarm'")
-      .With("why", reason);
+      .With("reason", reason);
   AwaitResult<group::ProposeOutcome>([&](auto done) {
     backend_->Propose({kv::AlarmRequest{.action = kv::AlarmAction::kActivate,
                                         .alarm = {self_, kv::AlarmType::kNoSpace}},

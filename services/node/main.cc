@@ -189,7 +189,7 @@ int Run(const NodeOptions& options) {
       Node::Start(options, &log, &clock,
                   {ExitOnFatalError, [] { kill(getpid(), kRemovedSignal); }, StopRequested});
   if (absl::IsCancelled(node.status())) {
-    log.Info("stopped").With("why", node.status().message());
+    log.Info("stopped").With("reason", node.status().message());
     return 0;
   }
   if (!node.ok()) return Fail(node.status().message());

@@ -214,7 +214,7 @@ void Node::OnRemoved() {
 
 void Node::StopAfterRemoval(absl::string_view reason) {
   if (stopping_.load() || removed_.exchange(true)) return;
-  log_->Warn("member removed from cluster; shutting down").With("why", reason);
+  log_->Warn("member removed from cluster; shutting down").With("reason", reason);
   callbacks_.removed();
 }
 

@@ -20,7 +20,7 @@ class Thread final : public group::Worker {
   ~Thread() override { Stop(); }
 
   void Start(group::RunOnceFn run_once) override {
-    thread_ = std::thread([this, turn = std::move(run_once)] { Run(turn); });
+    thread_ = std::thread([this, run_once = std::move(run_once)] { Run(run_once); });
   }
 
   // While the thread is awake this costs one atomic exchange.
@@ -73,8 +73,8 @@ class LoopWorker final : public group::Worker, private EventLoop::Handler {
   ~LoopWorker() override { Stop(); }
 
   void Start(group::RunOnceFn run_once) override {
-    loop_->Post([this, turn = std::move(run_once)] {
-      run_once_ = turn;
+    loop_->Post([this, run_once = std::move(run_once)] {
+      run_once_ = run_once;
       loop_->ScheduleFlush(this);
     });
   }

@@ -77,7 +77,7 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
   // Returns false if the connection has been closed instead.
   bool StartStream(Stream& stream, absl::string_view path) {
     if (http_->HasCapacity() && stream.Start(http_.get(), authority_, path)) return true;
-    Close(absl::UnavailableError("the peer accepts no new streams"));
+    Close(absl::UnavailableError("the peer is not accepting new streams"));
     return false;
   }
 
@@ -109,7 +109,7 @@ absl::StatusOr<std::unique_ptr<ClientConnection>> ConnectToPeerPort(
   const bool https = target.url.scheme == "https";
   if (https && tls == nullptr) {
     return absl::UnavailableError(
-        "this node has no peer TLS settings; give it --peer-cert-file, --peer-key-file and "
+        "peer TLS is not configured; set --peer-cert-file, --peer-key-file and "
         "--peer-trusted-ca-file");
   }
   const absl::StatusOr<int> socket = StartConnect(target.address);

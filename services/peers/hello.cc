@@ -22,10 +22,10 @@ absl::Status CheckHelloIdentity(const PeerTransportOptions& options,
   if (!options.accept_identity(sender,
                                {*uuid, hello.incarnation(), hello.receiver_incarnation()})) {
     const auto describe = [](ClusterUuid id) { return id ? id.ToString() : "not chosen yet"; };
-    return HelloRejected(options.self,
-                         "different clusters with the same flags: its cluster UUID is ",
-                         describe(options.identity_for(sender).cluster_uuid), ", that of node ",
-                         absl::Hex(hello.from()), " is ", describe(*uuid), "; run synodctl doctor");
+    return HelloRejected(
+        options.self, "different clusters with the same flags: the local cluster UUID is ",
+        describe(options.identity_for(sender).cluster_uuid), ", but node ", absl::Hex(hello.from()),
+        " has ", describe(*uuid), "; run synodctl doctor");
   }
   return absl::OkStatus();
 }
@@ -69,7 +69,7 @@ absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::He
         "--initial-cluster-state=existing");
   }
   if (NodeId(hello.to()) != self) {
-    return HelloRejected(self, "it is meant for node ", absl::Hex(hello.to()),
+    return HelloRejected(self, "the hello is meant for node ", absl::Hex(hello.to()),
                          "; compare the peer addresses in --initial-cluster");
   }
   return CheckHelloIdentity(options, hello);

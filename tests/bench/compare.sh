@@ -69,11 +69,11 @@ measure() {
   jq -c --arg load "$load" --arg side "$side" --argjson x "$x" \
     --argjson members "$(numbers_to_json ${members[$cluster]})" \
     --argjson proxy "$(numbers_to_json ${proxies[$side]:-})" '
-      .processor_us_per_call as $used
+      .cpu_us_per_call as $used
       | def used($processes): [$processes[] | $used[tostring] // 0] | add // 0;
       . + {$load, $side, $x, members_us: used($members), proxy_us: used($proxy)}
       | .client_us = ([$used[]] | add) - .members_us - .proxy_us
-      | del(.processor_us_per_call)' "$out" >> "$results"
+      | del(.cpu_us_per_call)' "$out" >> "$results"
 }
 
 half_rate() { # half_rate LOAD: half of what etcd did in the first round

@@ -15,9 +15,9 @@ using paxos::MessageBody;
 
 // In the order of MessageBody.
 constexpr std::array<const char*, std::variant_size_v<MessageBody>> kKinds = {
-    "Probe",    "ProbeReply",   "Prepare",        "Promise",       "Reject",    "Accept",
-    "Accepted", "Heartbeat",    "HeartbeatReply", "ReadRequest",   "ReadReply", "Forward",
-    "Refusal",  "LearnRequest", "Learned",        "SnapshotOffer", "TakeOver",  "Greeting"};
+    "PreVote",   "PreVoteReply", "Prepare",        "Promise",       "Reject",    "Accept",
+    "Accepted",  "Heartbeat",    "HeartbeatReply", "ReadRequest",   "ReadReply", "Forward",
+    "Rejection", "LearnRequest", "Learned",        "SnapshotOffer", "TakeOver",  "Greeting"};
 
 std::string BallotField(const paxos::Ballot& ballot) {
   return absl::StrCat("ballot ", FormatBallot(ballot));

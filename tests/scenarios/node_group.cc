@@ -166,7 +166,7 @@ void Node::Apply(Slot slot) {
   if (!deps_.transcript.IsEnabled(Level::kChange)) return;
   std::string text = FormatValue(value);
   if (takes_effect) {
-    absl::StrAppend(&text, ", in force from slot ",
+    absl::StrAppend(&text, ", effective from slot ",
                     state_.configurations.latest().effective_from.value());
   } else if (value.kind() == paxos::Value::Kind::kConfiguration) {
     absl::StrAppend(&text, ", superseded");

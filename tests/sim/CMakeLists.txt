@@ -37,7 +37,7 @@ endfunction()
 
 synod_sim_test(sim_corruption_matrix synod-corruption-matrix)
 # The matrix must detect a log that treats unreadable records as never written.
-synod_sim_test(sim_corruption_matrix_injected synod-corruption-matrix --forget --until-wrong
+synod_sim_test(sim_corruption_matrix_injected synod-corruption-matrix --forget --until-failure
   PROPERTIES PASS_REGULAR_EXPRESSION "unsafe: 1:")
 
 synod_test(sim_checks_test SOURCES checks/checks_test.cc DEPS synod::sim LABELS sim)

@@ -80,14 +80,14 @@ void WatchService::Serve(const LoopEnvironment& environment, GrpcMethods& method
 uint64_t WatchService::Await(ChangeWaits::Request request, ChangeWaits::Callback callback) {
   const uint64_t id = ++last_wait_id_;
   ++open_count_;
-  auto on_done = [this, told = std::move(callback)](const absl::Status& status,
-                                                    std::string events) {
+  auto on_done = [this, callback = std::move(callback)](const absl::Status& status,
+                                                        std::string events) {
     --open_count_;
-    told(status, std::move(events));
+    callback(status, std::move(events));
   };
-  thread_.Post([this, id, request = std::move(request), over = std::move(on_done)]() mutable {
+  thread_.Post([this, id, request = std::move(request), on_done = std::move(on_done)]() mutable {
     change_waits_.Begin(id, std::move(request), environment_.backend->View()->revision(),
-                        std::move(over));
+                        std::move(on_done));
     if (shut_down_) change_waits_.End(id, ToStatus(group::Failure::kStopped));
     Wake();
   });

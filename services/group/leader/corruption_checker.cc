@@ -75,7 +75,7 @@ void CorruptionChecker::FetchNextHash(const std::shared_ptr<Round>& round) {
                 } else if (!is_cancelled()) {
                   deps_.logger->Warn("corruption check: failed to fetch hash from member")
                       .With("node", HexId(member.id))
-                      .With("why", hash.status().message());
+                      .With("reason", hash.status().message());
                 }
                 FetchNextHash(round);
               });

@@ -238,9 +238,9 @@ void Lessor::ProposeCheckpoint(const paxos::Ballot& ballot,
 
 void Lessor::Query(std::vector<LeaseQuery> queries, absl::Duration deadline,
                    LeaseResultsDone done) {
-  group_->AwaitReadable(deadline, [this, asked_at = Now(), questions = std::move(queries),
+  group_->AwaitReadable(deadline, [this, requested_at = Now(), queries = std::move(queries),
                                    done = std::move(done)](Failure failure) {
-    std::vector<LeaseResult> results(questions.size());
+    std::vector<LeaseResult> results(queries.size());
     Deadlines to_clear;
     paxos::Ballot ballot;
     {
@@ -248,12 +248,12 @@ void Lessor::Query(std::vector<LeaseQuery> queries, absl::Duration deadline,
       // A later leader has given at most an election timeout more since it was confirmed that there
       // was none.
       const bool confirmed =
-          failure == Failure::kNone && Now() - asked_at <= options_.election_timeout;
+          failure == Failure::kNone && Now() - requested_at <= options_.election_timeout;
       if (confirmed && expiry_queue_.has_value() && group_->leader_tasks().IsLeaderAt(ballot_)) {
         ballot = ballot_;
         const std::shared_ptr<const kv::ReadView> view = deps_.state->View();
-        for (size_t i = 0; i < questions.size(); ++i) {
-          results[i] = Evaluate(questions[i], *view, to_clear);
+        for (size_t i = 0; i < queries.size(); ++i) {
+          results[i] = Evaluate(queries[i], *view, to_clear);
         }
       }
     }

@@ -57,7 +57,7 @@ class JoinCall final : private GrpcClientCall, private ClientConnection::Observe
 
   void OnReady() override {
     if (!Start(http_.get(), url_.address.ToString(), kJoinPath)) {
-      return Stop(absl::UnavailableError("the peer accepts no new streams"));
+      return Stop(absl::UnavailableError("the peer is not accepting new streams"));
     }
     Send(GrpcFrame(request_));
     CloseSend();

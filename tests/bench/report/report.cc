@@ -88,7 +88,7 @@ std::string ToJson(const LoadResult& result) {
   for (const auto& [name, latency] : LatencyByOperation(result))
     json["operations"][name] = LatencyJson(*latency);
   for (const auto& [pid, time] : result.cpu_time_per_call) {
-    json["processor_us_per_call"][absl::StrCat(pid)] = absl::ToDoubleMicroseconds(time);
+    json["cpu_us_per_call"][absl::StrCat(pid)] = absl::ToDoubleMicroseconds(time);
   }
   return absl::StrCat(json.dump(), "\n");
 }

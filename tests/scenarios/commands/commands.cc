@@ -15,7 +15,7 @@ void Bootstrap(Cluster& cluster, Arguments& arguments) {
   Cluster::Options options;
   options.voters = static_cast<int>(arguments.Number());
   options.window = arguments.Skip("window") ? arguments.Number() : kWindow;
-  options.may_vote = !arguments.Skip("unborn");
+  options.may_vote = !arguments.Skip("unbootstrapped");
   if (!cluster.nodes().empty()) arguments.Fail("the cluster already exists");
   if (options.voters > 9) arguments.Fail("at most 9 nodes are supported");
   if (arguments.done()) cluster.Bootstrap(options);
@@ -109,8 +109,9 @@ void Read(Cluster& cluster, Arguments& arguments) {
 
 std::vector<Command> BasicCommands() {
   return {
-      {"nodes COUNT [window SLOTS] [unborn]",
-       "create voters n1, n2, ... with α = SLOTS (default 4); unborn: start before the initial "
+      {"nodes COUNT [window SLOTS] [unbootstrapped]",
+       "create voters n1, n2, ... with α = SLOTS (default 4); unbootstrapped: start before the "
+       "initial "
        "handshake",
        Bootstrap},
       {"tick NODE|all [TIMES]", "advance the clock without delivering messages", Tick},

@@ -105,7 +105,7 @@ std::vector<Command> InspectionCommands() {
        "set the output level; each level includes those listed after it", Show},
       {"status [NODE]", "print the status of one node or all nodes", Status},
       {"log NODE", "print the contents of the node's log", Log},
-      {"under-way", "print the in-flight messages", ShowInFlight},
+      {"in-flight", "print the in-flight messages", ShowInFlight},
       {"flush NODE", "make the node's state durable", Flush},
       {"truncate-log NODE", "flush, then truncate the log through the applied slot", TruncateLog},
   };

@@ -245,8 +245,8 @@ void Balancer::Open(const std::string& address, BackendMonitor& monitor) {
   monitor.stream = next_stream_++;
   monitor.node_boot_id = nodes_[node]->boot_id();
   world_.loop.After(NextDelay(links_[node].stalled_until, links_[node].last_request),
-                    [this, address, node, life = monitor.node_boot_id, stream = monitor.stream] {
-                      if (nodes_[node]->boot_id() == life) {
+                    [this, address, node, boot_id = monitor.node_boot_id, stream = monitor.stream] {
+                      if (nodes_[node]->boot_id() == boot_id) {
                         nodes_[node]->After(absl::ZeroDuration(),
                                             [this, address, stream] { Publish(address, stream); });
                       }

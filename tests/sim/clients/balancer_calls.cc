@@ -84,9 +84,8 @@ void Balancer::StartAttempt(size_t operation) {
   call.node_boot_id = node.Joined() ? node.boot_id() : 0;
   Link& link = links_[call.node];
   world_.loop.After(NextDelay(link.stalled_until, link.last_request),
-                    [this, operation, id = call.attempt, at = call.node, life = call.node_boot_id] {
-                      Arrive(operation, id, at, life);
-                    });
+                    [this, operation, id = call.attempt, at = call.node,
+                     boot_id = call.node_boot_id] { Arrive(operation, id, at, boot_id); });
 }
 
 // A view that was held up may arrive after its node has died, and looks like any other

@@ -161,7 +161,7 @@ int main(int argc, char** argv) {
                      "Runs every case of the corruption matrix and prints the outcomes.");
   flags.Add("long", &long_form, "Add one slot to each family (much slower)");
   flags.Add("forget", &forget, "Inject a bug: treat unreadable records as never written");
-  flags.Add("until-wrong", &stop_at_failure, "Stop each family at its first failing case");
+  flags.Add("until-failure", &stop_at_failure, "Stop each family at its first failing case");
   flags.Add("examples", &examples, "Number of failing cases to print per family");
   const auto outcome = flags.Parse(argc, argv, synod::ProcessEnvironment());
   if (!outcome.ok()) {

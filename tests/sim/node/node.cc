@@ -220,8 +220,8 @@ void Node::OnStorageError(const absl::Status& status) {
 
 // The code that found the reason to stop is still running.
 void Node::ScheduleCleanup() {
-  world_.loop.After(absl::ZeroDuration(), [this, life = process_.boot_id()] {
-    if (!process_.alive() && process_.boot_id() == life) CleanUpProcess();
+  world_.loop.After(absl::ZeroDuration(), [this, boot_id = process_.boot_id()] {
+    if (!process_.alive() && process_.boot_id() == boot_id) CleanUpProcess();
   });
 }
 

@@ -315,8 +315,7 @@ class Node final : private group::Host {
   std::array<std::function<bool()>, kNumSnapshotStages> snapshot_hooks_;
   bool state_corrupted_ = false;      // since it was last opened
   bool state_was_corrupted_ = false;  // ... and before, since a life last joined
-  Slot truncated_for_;       // truncated through here, durably, for a state that was installed
-  bool sync_drawn_ = false;  // how long what the log's device is at takes
+  Slot truncated_for_;  // truncated through here, durably, for a state that was installed
   std::unique_ptr<BootState> boot_;
 };
 

@@ -95,7 +95,7 @@ class LessorTest : public ::testing::Test {
     return first.kind == Kind::kRetry ? Query(id, /*renew=*/true) : first;
   }
 
-  static constexpr int64_t kUnknownLease = 4711;
+  static constexpr int64_t kUnknownLease = 9999;
 
   uint64_t round_ = 0;
   size_t max_revocations_per_batch_ = 0;  // leases that have ended

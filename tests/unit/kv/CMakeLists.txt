@@ -7,7 +7,7 @@ synod_test(kv_test
     reference_model_test.cc txn_test.cc validate_test.cc version_cache_test.cc support/random_requests.cc support/text.cc
     support/reference_model.cc
   DEPS synod::kv synod::memory_engine Threads::Threads
-  SLOW KeyAllowanceTest.*:LargeRangesTest.*:Seeds/ReferenceModelTest.*)
+  SLOW KeyBudgetTest.*:LargeRangesTest.*:Seeds/ReferenceModelTest.*)
 
 # The only one with threads: tests/tsan.sh runs it.
 synod_test(kv_concurrent_test
