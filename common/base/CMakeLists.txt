@@ -1,4 +1,4 @@
-# What everything stands on. Headers of `base` need Abseil only.
+# Basic utilities used by all other targets. The headers of `base` depend only on Abseil.
 synod_library(base
   SOURCES
     check.cc cluster_uuid.cc descriptor_budget.cc fair_pool.cc fair_share.cc memory_budget.cc
@@ -8,8 +8,8 @@ synod_library(base
 
 synod_library(sha256 DEPS absl::strings OpenSSL::Crypto)
 
-# For programs whose threads free what others have allocated, which glibc is slow at. A sanitizer
-# brings an allocator of its own.
+# Links jemalloc into programs that free memory on a different thread than the one that allocated
+# it, which is slow with glibc. Sanitizer builds use the sanitizer's allocator instead.
 synod_library(allocator)
 if(NOT SYNOD_SANITIZER)
   target_sources(synod_allocator INTERFACE allocator.cc)

@@ -1,7 +1,8 @@
-// The settings of jemalloc, which reads them by this name before main begins.
+// jemalloc options. jemalloc reads this symbol before main() starts.
 //
-// Free pages go back to the system within two seconds, also while the program is idle, and blocks
-// of 8 MiB and more at once: after a few large answers a node must not keep their memory.
+// Free pages are returned to the OS within two seconds, even while the program is idle. Blocks of 8
+// MiB or more are returned immediately. This keeps a node from retaining memory after a few large
+// responses.
 extern "C" {
 const char* malloc_conf = "background_thread:true,max_background_threads:1,dirty_decay_ms:2000";
 }

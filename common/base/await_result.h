@@ -1,6 +1,6 @@
-// Waits for a call that answers by a callback:
+// Blocks until a callback-based call completes:
 //   const Failure failure = AwaitResult<Failure>([&](auto done) { node.Read(deadline, done); });
-// Not for threads that must not block.
+// Do not use it on threads that must not block.
 #ifndef SYNOD_COMMON_BASE_AWAIT_RESULT_H_
 #define SYNOD_COMMON_BASE_AWAIT_RESULT_H_
 
@@ -10,7 +10,8 @@
 
 namespace synod {
 
-// What `done`, which `begin` is given and which must run once, is called with.
+// Calls `begin` with a completion callback and returns the value passed to that callback. The
+// callback must be invoked exactly once.
 template <class Result, class Begin>
 Result AwaitResult(Begin begin) {
   Result result{};

@@ -1,5 +1,5 @@
-// Little-endian fixed-width numbers and length-prefixed strings: the one byte codec of everything
-// Synod stores or hashes. (Wire messages between processes are protobuf.)
+// Encoding of little-endian fixed-width integers and length-prefixed strings. Synod uses it for all
+// data that it stores or hashes. Messages between processes use protobuf.
 #ifndef SYNOD_COMMON_BASE_BYTES_H_
 #define SYNOD_COMMON_BASE_BYTES_H_
 
@@ -20,14 +20,15 @@ void AppendFixed(std::string& out, T value) {
   out.append(reinterpret_cast<const char*>(&value), sizeof value);
 }
 
-// u32 length, then the bytes.
+// Appends a 32-bit length followed by the bytes.
 inline void AppendBytes(std::string& out, absl::string_view bytes) {
   AppendFixed(out, static_cast<uint32_t>(bytes.size()));
   out.append(bytes.data(), bytes.size());
 }
 
-// Reads what the functions above wrote. A read past the end yields zero or "" and makes ok() false
-// for good, so that a decoder checks once, at its end. Views point into the input.
+// Decodes the output of the functions above. A read past the end returns zero or "" and makes ok()
+// permanently false, so a decoder only needs to check once, at the end. Returned views point into
+// the input.
 class ByteReader {
  public:
   explicit ByteReader(absl::string_view input) : remaining_(input) {}
@@ -50,7 +51,7 @@ class ByteReader {
   }
 
   bool ok() const { return ok_; }
-  // True when everything was read and nothing is left over.
+  // Returns true if all reads succeeded and the input is fully consumed.
   bool done() const { return ok_ && remaining_.empty(); }
   absl::string_view remaining() const { return remaining_; }
 

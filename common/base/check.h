@@ -1,9 +1,9 @@
-// CHECK for broken invariants, in release builds too.
+// SYNOD_CHECK asserts an invariant in all build modes.
 //
 //   SYNOD_CHECK(slot > applied) << "slot=" << slot.value();
 //
-// A failed check writes file, line, condition and the streamed text to stderr and aborts. It is for
-// states that cannot be reached unless the code is wrong; bad input gets an absl::Status instead.
+// A failed check writes the file, line, condition, and streamed message to stderr and aborts. Use
+// it only for programming errors. Report invalid input with an absl::Status.
 #ifndef SYNOD_COMMON_BASE_CHECK_H_
 #define SYNOD_COMMON_BASE_CHECK_H_
 

@@ -1,4 +1,4 @@
-// Identifies whose share of a limited resource a request uses (see fair_share.h).
+// Identifies the client that a request's resource usage is charged to (see fair_share.h).
 #ifndef SYNOD_COMMON_BASE_CLIENT_ID_H_
 #define SYNOD_COMMON_BASE_CLIENT_ID_H_
 

@@ -1,4 +1,5 @@
-// Time as an injected dependency: production reads the system, tests and the simulator set it.
+// Injectable time source. Production code uses the system clock. Tests and the simulator use a
+// manually advanced clock.
 #ifndef SYNOD_COMMON_BASE_CLOCK_H_
 #define SYNOD_COMMON_BASE_CLOCK_H_
 
@@ -14,10 +15,12 @@ class Clock {
  public:
   virtual ~Clock() = default;
 
-  // Time since an arbitrary origin; never goes back. For timeouts, latencies and intervals.
+  // Returns the time since an arbitrary origin, which never decreases. Use it for timeouts,
+  // latencies, and intervals.
   virtual absl::Duration Monotonic() const = 0;
 
-  // Wall-clock time; may jump. For what people read and for nothing that safety rests on.
+  // Returns the wall-clock time, which may jump. Use it for display. Safety must never depend on
+  // it.
   virtual absl::Time Wall() const = 0;
 };
 

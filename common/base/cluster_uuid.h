@@ -1,7 +1,7 @@
-// The identity of one cluster. Cluster and member IDs are derived from flags, so two clusters that
-// were founded with the same flags share them. Their UUIDs differ.
+// The unique identity of a cluster. Cluster and member IDs are derived from flags, so two clusters
+// bootstrapped with the same flags have the same IDs. Their UUIDs differ.
 //
-// Thread-safety: an immutable value.
+// Thread-safety: immutable.
 #ifndef SYNOD_COMMON_BASE_CLUSTER_UUID_H_
 #define SYNOD_COMMON_BASE_CLUSTER_UUID_H_
 
@@ -17,20 +17,20 @@ namespace synod {
 
 class ClusterUuid {
  public:
-  // The nil UUID, which means "not known".
+  // Constructs the nil UUID, which means "unknown".
   constexpr ClusterUuid() = default;
   constexpr ClusterUuid(uint64_t high, uint64_t low) : high_(high), low_(low) {}
 
   // Returns a version 7 UUID (RFC 9562): the time in milliseconds and 74 random bits.
   static ClusterUuid Generate(absl::Time now);
 
-  // The inverse of ToString(); also accepts upper case. Returns nullopt for any other text.
+  // Parses the output of ToString(), ignoring case. Returns nullopt for any other text.
   static std::optional<ClusterUuid> Parse(absl::string_view text);
 
   // Returns the 8-4-4-4-12 hexadecimal form, or an empty string for the nil UUID.
   std::string ToString() const;
 
-  // The time that was passed to Generate(), truncated to milliseconds.
+  // Returns the time that was passed to Generate(), truncated to milliseconds.
   absl::Time generated_at() const;
 
   constexpr uint64_t high() const { return high_; }

@@ -1,4 +1,4 @@
-// Keeps passwords, tokens, private keys and the users' data out of core files.
+// Keeps passwords, tokens, private keys, and user data out of core dumps.
 #ifndef SYNOD_COMMON_BASE_CORE_FILES_H_
 #define SYNOD_COMMON_BASE_CORE_FILES_H_
 
@@ -6,9 +6,9 @@
 
 namespace synod {
 
-// From now on a core file of this process holds none of its memory (core(5)). Unlike a limit of its
-// size this also binds the programs that collect core files, and an operator can take it back
-// while the process runs: echo 0x33 > /proc/PID/coredump_filter.
+// Excludes all process memory from core dumps (see core(5)). Unlike RLIMIT_CORE, this also applies
+// when dumps are piped to a collector. An operator can revert it at runtime with
+//   echo 0x33 > /proc/PID/coredump_filter
 inline void ExcludeMemoryFromCoreDumps() {
   std::ofstream("/proc/self/coredump_filter") << 0;
 }

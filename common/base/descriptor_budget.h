@@ -1,5 +1,5 @@
-// Divides the file descriptors of a process among its listeners, its storage and its outgoing
-// connections. The shares are fixed, so no listener can take what the others or the storage need.
+// Divides the file descriptors of a process among its listeners, storage, and outgoing connections.
+// The shares are fixed, so a listener cannot starve other listeners or storage.
 //
 // A process has one listener for clients and at most two control listeners: peers and metrics in a
 // node, the two admin ports in a balancer.
@@ -12,19 +12,20 @@
 
 namespace synod {
 
-// A listener may hold one connection that awaits its rejection for this many that it may serve.
+// A listener may hold one connection pending rejection per this many regular connections.
 inline constexpr size_t kConnectionsPerRejection = 16;
 
 struct DescriptorBudget {
   // Divides `limit` descriptors for a process that serves clients on `threads` event loops.
   static DescriptorBudget Divide(size_t limit, int threads);
 
-  // Raises the soft limit of this process to its hard limit, and divides that.
+  // Raises the soft RLIMIT_NOFILE to the hard limit and divides the result.
   static DescriptorBudget ForProcess(int threads = 1);
 
   size_t client_connections = 0;
   size_t control_connections = 0;  // For each control listener. Independent of `threads`.
-  // What no listener may take: files and peer links in a node, backend connections in a balancer.
+  // Descriptors unavailable to listeners. A node uses them for files and peer connections, and a
+  // balancer for backend connections.
   size_t reserved = 0;
   // The part of `reserved` for one storage engine. Two are open while a snapshot is installed.
   // Independent of `threads`.

@@ -1,4 +1,4 @@
-// A thread pool whose clients take turns, so that a client with a long queue delays only itself.
+// A thread pool that serves clients round-robin, so a client with a long queue delays only itself.
 //
 // FairQueue decides the order, and FairShare divides the queue slots.
 //
@@ -38,7 +38,7 @@ class FairPool {
   absl::Mutex mutex_;
   FairShare slots_ ABSL_GUARDED_BY(mutex_);
   FairQueue<Task> tasks_ ABSL_GUARDED_BY(mutex_);
-  WorkPool threads_;  // Has one RunNext() for each task.
+  WorkPool threads_;  // Holds one RunNext() call per queued task.
 };
 
 }  // namespace synod

@@ -1,8 +1,8 @@
-// A queue whose clients take turns, so that a client with many items delays only itself.
+// A queue that serves clients round-robin, so a client with many items delays only itself.
 //
-// Turns rotate among principals, within a principal among its connections, and so on down the
-// levels of ClientId. The items of one client are removed in the order in which they were added.
-// The queue is unbounded; its owner limits it with a FairShare.
+// The rotation is hierarchical: first among principals, then among the connections of a principal,
+// and so on down the levels of ClientId. The items of a single client are dequeued in FIFO order.
+// The queue is unbounded. Its owner limits it with a FairShare.
 //
 // Thread-safety: none.
 #ifndef SYNOD_COMMON_BASE_FAIR_QUEUE_H_
@@ -37,7 +37,7 @@ class FairQueue {
     group->items_.push_back(std::move(item));
   }
 
-  // Removes and returns the item whose turn it is. Precondition: !empty().
+  // Removes and returns the next item in round-robin order. Precondition: !empty().
   Item Pop() {
     if (!items_.empty()) {
       Item item = std::move(items_.front());
@@ -61,9 +61,9 @@ class FairQueue {
  private:
   using Turn = std::list<uint64_t>::iterator;
 
-  // Every other turn is taken from the back of the rotation, starting at the member that joined
-  // last. Otherwise a burst from many connections of one principal would delay a connection that
-  // arrives near its end until the whole burst has been served.
+  // Alternates between the front and the back of the rotation, starting the back at the most
+  // recently added member. Otherwise, a burst from many connections of one principal would delay a
+  // late-arriving connection until the whole burst has been served.
   Turn NextTurn() {
     served_newest_ = newest_.has_value() && !served_newest_;
     const Turn turn = served_newest_ ? *newest_ : rotation_.begin();
@@ -73,13 +73,13 @@ class FairQueue {
     return turn;
   }
 
-  // Each group is a FairQueue. Only the last level has items, and only the others have members.
+  // Each group is a FairQueue. Only leaf queues have items, and only inner queues have members.
   std::list<Item> items_;
   std::unordered_map<uint64_t, std::unique_ptr<FairQueue>> members_;
-  std::list<uint64_t> rotation_;  // The keys of the members. The front one is next.
+  std::list<uint64_t> rotation_;  // Member keys in round-robin order.
   // The next member to be served out of order. Moves from the latest arrival toward the front.
   std::optional<Turn> newest_;
-  bool served_newest_ = false;  // The previous turn was taken out of order.
+  bool served_newest_ = false;  // Whether the previous Pop() was out of order.
 };
 
 }  // namespace synod

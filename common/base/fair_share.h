@@ -1,10 +1,10 @@
 // Divides a limited resource, such as bytes or slots, among clients without fixed quotas.
 //
-// A request is granted only if it leaves as much free as its client already holds for other
-// requests, up to a reserve. The same rule applies to each wider group of the client (client_id.h),
-// with a smaller reserve. With the default reserves, one connection takes at most three quarters
-// and one principal at most fifteen sixteenths, the next one takes at most half of the rest, and a
-// single request may still take everything.
+// A request is granted only if the remaining free amount is at least what its client already holds
+// for other requests, capped at a reserve. The same rule applies to each enclosing group of the
+// client (client_id.h), with a smaller reserve. With the default reserves, one connection can take
+// at most 3/4 of the capacity and one principal at most 15/16. The next client can take at most
+// half of the remainder. A single request may still take the entire capacity.
 //
 // Source: Choudhury and Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet Switches",
 // 1998.
@@ -23,7 +23,7 @@ namespace synod {
 
 class FairShare {
  public:
-  // For each level of ClientId::groups(), the maximum that a group must leave to the others.
+  // For each level of ClientId::groups(), the maximum amount that a group must leave free.
   using Reserves = std::array<size_t, ClientId::kLevels>;
 
   explicit FairShare(size_t capacity)
@@ -31,15 +31,15 @@ class FairShare {
   FairShare(size_t capacity, const Reserves& reserves)
       : capacity_(capacity), reserves_(reserves), free_(capacity) {}
 
-  // Changes the amount that one request holds from `from` to `to`. Returns false, and changes
-  // nothing, if the request may not have that much. Shrinking always succeeds.
+  // Changes the amount held by one request from `from` to `to`. Returns false without changing
+  // anything if the increase is denied. Shrinking always succeeds.
   bool Resize(const ClientId& client, size_t from, size_t to);
 
   // Shorthands for a request whose amount never changes.
   bool Acquire(const ClientId& client, size_t amount = 1) { return Resize(client, 0, amount); }
   void Release(const ClientId& client, size_t amount = 1) { Resize(client, amount, 0); }
 
-  // The total of all requests of the client.
+  // Returns the total amount held by all requests of `client`.
   size_t HeldBy(const ClientId& client) const;
 
   size_t free() const { return free_; }
@@ -52,7 +52,7 @@ class FairShare {
   const size_t capacity_;
   const Reserves reserves_;
   size_t free_;
-  // By level and group. Groups that hold nothing have no entry.
+  // Amounts held, indexed by level and group. Groups that hold nothing have no entry.
   std::array<std::unordered_map<uint64_t, size_t>, ClientId::kLevels> held_;
 };
 

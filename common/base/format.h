@@ -1,5 +1,5 @@
-// Whatever is written for a later start, or for another node, says in which format; this is how a
-// program refuses one that it does not read.
+// Format version check. All data that is persisted or sent to another node carries a format
+// version, so that a program can reject data that it cannot read.
 #ifndef SYNOD_COMMON_BASE_FORMAT_H_
 #define SYNOD_COMMON_BASE_FORMAT_H_
 
@@ -11,8 +11,8 @@
 
 namespace synod {
 
-// OK when `what` has the format `known`. Otherwise FailedPrecondition: it names both, and which
-// program to start.
+// Returns OK if `found` equals `supported`. Otherwise returns FailedPrecondition with a message
+// that names `what`, both versions, and the release to use.
 inline absl::Status CheckFormat(absl::string_view what, uint64_t found, uint64_t supported) {
   if (found == supported) return absl::OkStatus();
   return absl::FailedPreconditionError(

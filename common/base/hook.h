@@ -1,4 +1,4 @@
-// A function that one part is to call when something happens, and that another one may replace.
+// A replaceable callback that one component invokes and another component sets.
 //
 // Thread-safe.
 #ifndef SYNOD_COMMON_BASE_HOOK_H_
@@ -14,8 +14,8 @@ namespace synod {
 
 class Hook {
  public:
-  // Takes the place of what was set before, which does not run any more when this returns. Null:
-  // nothing.
+  // Replaces the callback. Once Set() returns, the previous callback is not running and will not
+  // run again. Pass null to clear the callback.
   void Set(std::function<void()> function) {
     absl::MutexLock lock(&mutex_);
     function_ = std::move(function);
@@ -27,7 +27,7 @@ class Hook {
   }
 
  private:
-  absl::Mutex mutex_;  // held during the call
+  absl::Mutex mutex_;  // Held while the callback runs.
   std::function<void()> function_ ABSL_GUARDED_BY(mutex_);
 };
 

@@ -1,7 +1,7 @@
-// Distinct types for the numbers that name things, so that no slot is passed for a node.
+// Strongly typed IDs, which prevent mistakes such as passing a slot where a node ID is expected.
 //
-// All are values: cheap to copy, totally ordered. Zero means "none" in each of them: node ids,
-// slots and group ids in use start at 1.
+// All are totally ordered value types that are cheap to copy. Zero means "none". Valid node IDs,
+// slots, and group IDs start at 1.
 #ifndef SYNOD_COMMON_BASE_IDS_H_
 #define SYNOD_COMMON_BASE_IDS_H_
 
@@ -30,23 +30,24 @@ class Id {
   uint64_t value_ = 0;
 };
 
-// As people see ids: hexadecimal, like etcdctl.
+// Formats an ID in hexadecimal, as etcdctl does.
 template <class Tag>
 std::string HexId(Id<Tag> id) {
   return absl::StrCat(absl::Hex(id.value()));
 }
 
-// A consensus replica, for life: etcd's "member ID". A wiped disk never votes again under its id.
+// Permanent ID of a consensus replica (etcd's "member ID"). A replica whose disk was wiped never
+// votes under the same ID again.
 using NodeId = Id<struct NodeIdTag>;
 
-// One Multi-Paxos instance sequence. A process may host several groups; today there is one.
+// Identifies a sequence of Multi-Paxos instances. A process may host several groups but currently
+// hosts only one.
 using GroupId = Id<struct GroupIdTag>;
 
 // etcd's "cluster ID", derived from flags. Only the ClusterUuid identifies a cluster.
 using ClusterId = Id<struct ClusterIdTag>;
 
-// A position in a group's sequence of Paxos instances; the first is 1, Slot() is "before the
-// first".
+// A position in a group's sequence of Paxos instances. The first slot is 1, and Slot() precedes it.
 class Slot {
  public:
   constexpr Slot() = default;
@@ -61,7 +62,7 @@ class Slot {
   }
 
   friend constexpr Slot operator+(Slot slot, uint64_t count) { return Slot(slot.value_ + count); }
-  // Distance in slots; precondition: a >= b.
+  // Returns the distance in slots. Precondition: a >= b.
   friend constexpr uint64_t operator-(Slot a, Slot b) { return a.value_ - b.value_; }
   friend constexpr auto operator<=>(Slot, Slot) = default;
   friend std::ostream& operator<<(std::ostream& out, Slot slot) { return out << slot.value_; }

@@ -22,8 +22,8 @@ class LifetimeGuard {
   // Copyable, and may outlive the guard.
   class Token {
    public:
-    // Runs `function` unless the guard has ended, and returns whether it ran. End() waits for it,
-    // so it must not use this guard or any of its tokens.
+    // Runs `function` unless End() has been called, and returns whether it ran. End() blocks while
+    // `function` runs, so `function` must not use this guard or any of its tokens.
     bool RunIfAlive(absl::FunctionRef<void()> function) const {
       absl::MutexLock lock(&state_->mutex);
       if (state_->alive) function();

@@ -1,4 +1,4 @@
-// The memory that the calls of all clients may hold together, divided by the rule of fair_share.h.
+// A memory limit shared by the calls of all clients and divided as described in fair_share.h.
 #ifndef SYNOD_COMMON_BASE_MEMORY_BUDGET_H_
 #define SYNOD_COMMON_BASE_MEMORY_BUDGET_H_
 
@@ -21,18 +21,18 @@ class MemoryBudget {
   explicit MemoryBudget(size_t bytes) : shares_(bytes) {}
   MemoryBudget(size_t bytes, const FairShare::Reserves& reserves) : shares_(bytes, reserves) {}
 
-  // A call that holds `from` bytes is to hold `to`. False, and nothing changes, when it cannot have
-  // so many.
+  // Changes a call's reservation from `from` to `to` bytes. Returns false without changing anything
+  // if the increase is denied.
   bool Resize(const ClientId& client, size_t from, size_t to);
 
-  // Waits until the client may have `bytes` more, and takes them.
-  // False when `give_up` says that nobody wants them any more.
+  // Blocks until `bytes` more can be reserved for `client`, then reserves them. Returns false if
+  // `is_cancelled` returns true first.
   bool Await(const ClientId& client, size_t bytes, absl::FunctionRef<bool()> is_cancelled);
 
   size_t HeldBy(const ClientId& client) const;
 
-  // How often a call was refused while others held at least as much as its own client; rises while
-  // one is in Await.
+  // Returns the number of reservations denied while other clients held at least as much memory as
+  // the requesting client. The count also keeps increasing while a call is blocked in Await().
   uint64_t shortages() const { return shortages_.load(std::memory_order_relaxed); }
 
  private:
@@ -42,20 +42,21 @@ class MemoryBudget {
   std::atomic<uint64_t> shortages_{0};
 };
 
-// What one call holds; it goes back with it.
+// The memory reserved by one call. The destructor releases it.
 //
 // Thread-safety: one thread at a time.
 class MemoryShare {
  public:
-  // Of no budget there is always enough. A share below `uncounted` bytes takes nothing: the number
-  // of calls bounds those.
+  // A null `budget` is unlimited. Reservations smaller than `uncounted` bytes are not charged,
+  // because the limit on the number of calls already bounds them.
   MemoryShare(MemoryBudget* budget, const ClientId& client, size_t uncounted = 0)
       : budget_(budget), client_(client), uncounted_(uncounted) {}
   MemoryShare(const MemoryShare&) = delete;
   MemoryShare& operator=(const MemoryShare&) = delete;
   ~MemoryShare() { Resize(0); }
 
-  // False, and nothing changes, when the call cannot have so much.
+  // Sets the reservation to `bytes`. Returns false without changing anything if the budget denies
+  // it.
   bool Resize(size_t bytes) {
     if (bytes < uncounted_ || budget_ == nullptr) bytes = 0;
     if (bytes != taken_ && !budget_->Resize(client_, taken_, bytes)) return false;
@@ -63,7 +64,7 @@ class MemoryShare {
     return true;
   }
 
-  // MemoryBudget::Await for so many more. Precondition: there is a budget.
+  // Reserves `bytes` more using MemoryBudget::Await(). Precondition: the budget is not null.
   bool Await(size_t bytes, absl::FunctionRef<bool()> is_cancelled) {
     if (!budget_->Await(client_, bytes, is_cancelled)) return false;
     taken_ += bytes;
@@ -77,9 +78,9 @@ class MemoryShare {
   }
 
   const ClientId& client() const { return client_; }
-  // Of the budget.
+  // Returns the number of bytes charged to the budget.
   size_t taken() const { return taken_; }
-  // The budget's.
+  // Returns MemoryBudget::shortages(), or 0 if there is no budget.
   uint64_t shortages() const { return budget_ == nullptr ? 0 : budget_->shortages(); }
 
  private:

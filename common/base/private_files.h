@@ -1,4 +1,4 @@
-// Keeps the files of a data directory from other users of the machine.
+// Protects the files in a data directory from other users of the machine.
 #ifndef SYNOD_COMMON_BASE_PRIVATE_FILES_H_
 #define SYNOD_COMMON_BASE_PRIVATE_FILES_H_
 
@@ -6,8 +6,8 @@
 
 namespace synod {
 
-// From now on the process creates directories with mode 0700 and files with mode 0600. This uses
-// the umask because RocksDB has no option that covers all the files that it creates.
+// Makes the process create directories with mode 0700 and files with mode 0600. This uses the umask
+// because RocksDB has no option that covers all the files that it creates.
 inline void SetPrivateUmask() {
   umask(S_IRWXG | S_IRWXO);
 }

@@ -41,8 +41,8 @@ uint64_t Random::Next() {
 
 uint64_t Random::Below(uint64_t bound) {
   SYNOD_CHECK(bound > 0);
-  // Values below 2^64 mod bound would make the low residues more likely; draw again. The first
-  // comparison spares that division almost always.
+  // Reject values below 2^64 mod bound to avoid modulo bias. The first comparison almost always
+  // avoids the division.
   uint64_t value = Next();
   while (value < bound && value < -bound % bound) value = Next();
   return value % bound;

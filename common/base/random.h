@@ -1,9 +1,11 @@
 // A small seeded generator (xoshiro256**, Blackman and Vigna 2018; seeded by splitmix64).
 //
-// The standard library's distributions differ between implementations, which would make a seed
-// mean different runs on different machines; this one gives the same numbers everywhere.
+// The standard library's distributions are implementation-defined, so the same seed could produce
+// different runs on different machines. This generator produces the same sequence everywhere.
 //
-// Not for secrets. Thread-safety: one owner.
+// Not cryptographically secure.
+//
+// Thread-safety: none.
 #ifndef SYNOD_COMMON_BASE_RANDOM_H_
 #define SYNOD_COMMON_BASE_RANDOM_H_
 
@@ -12,29 +14,30 @@
 
 namespace synod {
 
-// A number that nobody else has drawn: of the system's entropy, for what must be unique.
+// Returns a random number from the system's entropy source. Use it for values that must be unique.
 uint64_t RandomNumber();
 
 class Random {
  public:
   explicit Random(uint64_t seed);
 
-  // Uniform over all 64-bit values.
+  // Returns a uniformly distributed 64-bit value.
   uint64_t Next();
 
-  // Uniform in [0, bound); precondition: bound > 0.
+  // Returns a uniform value in [0, bound). Precondition: bound > 0.
   uint64_t Below(uint64_t bound);
 
-  // Uniform in [low, high]; precondition: low <= high and the range is narrower than 2^64.
+  // Returns a uniform value in [low, high]. Precondition: low <= high, and the range has fewer than
+  // 2^64 values.
   uint64_t Between(uint64_t low, uint64_t high);
 
-  // Uniform in [0, 1), 53 bits.
+  // Returns a uniform value in [0, 1) with 53 bits of precision.
   double Unit();
 
-  // True with the given probability.
+  // Returns true with the given probability.
   bool Chance(double probability);
 
-  // A generator whose stream is independent of this one's later output.
+  // Returns a new generator whose sequence is independent of this generator's later output.
   Random Fork();
 
  private:

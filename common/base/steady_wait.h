@@ -1,10 +1,10 @@
-// Waits that are measured by the monotonic clock.
+// Timed waits based on the monotonic clock.
 //
-// Abseil of Debian 12 turns a timeout into a point of wall-clock time, and the kernel keeps to it:
-// a wait that is under way when the clock is set back an hour lasts an hour longer. Use
-// these to wait for the next tick, or for anything that keeps a cluster alive.
+// The Abseil version in Debian 12 converts a timeout to a wall-clock deadline. If the clock is set
+// back by an hour during a wait, the wait lasts an hour longer. Use these classes to wait for the
+// next tick and for any wait that cluster liveness depends on.
 //
-// Thread-safety: all members may be called by any thread.
+// Thread-safety: thread-safe.
 #ifndef SYNOD_COMMON_BASE_STEADY_WAIT_H_
 #define SYNOD_COMMON_BASE_STEADY_WAIT_H_
 
@@ -18,13 +18,13 @@
 
 namespace synod {
 
-// As absl::CondVar. Waits may end early.
+// Like absl::CondVar, but uses the monotonic clock. Spurious wakeups are possible.
 class SteadyCondVar {
  public:
   void Signal() { changed_.notify_one(); }
   void SignalAll() { changed_.notify_all(); }
 
-  // Any timeout, zero, negative and infinite ones too. True when it has passed.
+  // Returns true if the timeout expired. `timeout` may be zero, negative, or infinite.
   bool WaitWithTimeout(absl::Mutex* mutex, absl::Duration timeout)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex) {
     Lockable lockable{mutex};
@@ -32,9 +32,9 @@ class SteadyCondVar {
            std::cv_status::timeout;
   }
 
-  // Waits until `condition` holds, or the timeout has passed; returns whether it holds. The thread
-  // that makes it hold must signal.
-  // The analysis of locks cannot know that `condition` requires `mutex`.
+  // Waits until `condition` is true or the timeout expires, and returns the value of `condition`.
+  // The thread that makes the condition true must signal. Thread safety analysis is disabled
+  // because it cannot see that `condition` requires `mutex`.
   template <class Condition>
   bool Await(absl::Mutex* mutex, absl::Duration timeout, Condition condition)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex) ABSL_NO_THREAD_SAFETY_ANALYSIS {
@@ -47,7 +47,7 @@ class SteadyCondVar {
   }
 
  private:
-  // Can be added to the time that it is without overflow.
+  // Small enough to be added to the current time without overflow.
   static constexpr absl::Duration kMaxTimeout = absl::Hours(24 * 365);
 
   struct Lockable {
@@ -59,7 +59,7 @@ class SteadyCondVar {
   std::condition_variable_any changed_;
 };
 
-// As absl::Notification: something that happens once.
+// A one-time event. Like absl::Notification, but uses the monotonic clock.
 class Event {
  public:
   void Notify() {
@@ -73,7 +73,7 @@ class Event {
     return notified_;
   }
 
-  // Returns when it has happened, true, or when `timeout` has passed, false.
+  // Blocks until Notify() is called or `timeout` expires. Returns true if Notify() was called.
   bool WaitWithTimeout(absl::Duration timeout) const {
     absl::MutexLock lock(&mutex_);
     return changed_.Await(&mutex_, timeout,

@@ -11,7 +11,8 @@ struct Bounds {
   uint8_t high;
 };
 
-// Of the byte behind `lead`, which keeps out overlong forms, surrogates and what is too large.
+// Returns the valid range of the byte after `lead`. The range excludes overlong forms, surrogates,
+// and code points above U+10FFFF.
 Bounds SecondByte(uint8_t lead) {
   switch (lead) {
     case 0xe0:
@@ -27,7 +28,8 @@ Bounds SecondByte(uint8_t lead) {
   }
 }
 
-// Of the character that begins with `lead`; 0 when none does.
+// Returns the length of the sequence that starts with `lead`, or 0 if `lead` is not a valid first
+// byte.
 size_t Length(uint8_t lead) {
   if (lead < 0x80) return 1;
   if (lead < 0xc2) return 0;

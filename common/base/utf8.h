@@ -1,4 +1,4 @@
-// Whether bytes are text.
+// UTF-8 validation.
 #ifndef SYNOD_COMMON_BASE_UTF8_H_
 #define SYNOD_COMMON_BASE_UTF8_H_
 
@@ -6,8 +6,8 @@
 
 namespace synod {
 
-// True for well-formed UTF-8 (The Unicode Standard, table 3-7): no overlong forms, no surrogates,
-// nothing above U+10FFFF.
+// Returns true if `bytes` is well-formed UTF-8 (The Unicode Standard, table 3-7). Overlong forms,
+// surrogates, and code points above U+10FFFF are invalid.
 bool IsUtf8(absl::string_view bytes);
 
 }  // namespace synod

@@ -1,7 +1,7 @@
-// A few threads that run what they are given, in order: for work that is rare or may take long,
-// away from the threads that must not wait.
+// A small FIFO thread pool. It runs infrequent or slow work on behalf of threads that must not
+// block.
 //
-// Thread-safety: Post from any thread.
+// Thread-safety: Post() may be called from any thread.
 #ifndef SYNOD_COMMON_BASE_WORK_POOL_H_
 #define SYNOD_COMMON_BASE_WORK_POOL_H_
 
@@ -18,17 +18,17 @@ namespace synod {
 
 class WorkPool {
  public:
-  // `max_work` bounds what waits and what runs together. Precondition: threads >= 1.
+  // `max_work` limits the total number of queued and running tasks. Precondition: threads >= 1.
   WorkPool(int threads, size_t max_work);
   WorkPool(const WorkPool&) = delete;
   WorkPool& operator=(const WorkPool&) = delete;
 
-  // Runs what is queued, then joins.
+  // Runs all queued tasks, then joins the threads.
   ~WorkPool();
 
-  // False when there is too much already: the work is not taken.
+  // Enqueues `work`. Returns false and drops it if the pool is full.
   bool Post(std::function<void()> work);
-  // Waits while there is too much. Not for the pool's own threads.
+  // Like Post(), but blocks while the pool is full. Must not be called from a pool thread.
   void PostBlocking(std::function<void()> work);
 
  private:

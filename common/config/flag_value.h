@@ -1,5 +1,5 @@
-// Text of a flag, environment variable or file key into a typed value. One error wording for all
-// three sources. For flags.h.
+// Parses the text of a flag, environment variable, or config file entry into a typed value. All
+// three sources share the same error messages. Internal to flags.h.
 #ifndef SYNOD_COMMON_CONFIG_FLAG_VALUE_H_
 #define SYNOD_COMMON_CONFIG_FLAG_VALUE_H_
 
@@ -14,16 +14,16 @@
 
 namespace synod {
 
-// Where a flag's value goes.
+// Pointer to the variable that receives a flag's value.
 using FlagTarget = std::variant<std::string*, bool*, int*, int64_t*, absl::Duration*>;
 
-// Parses `text` into the target and leaves it alone on error: InvalidArgument that says what a
-// value of this type looks like, without naming the flag. `allowed`, when not empty, lists the
-// choices.
+// Parses `text` into `target`. On error, leaves `target` unchanged and returns InvalidArgument with
+// a message that describes the expected format but does not name the flag. If `allowed` is not
+// empty, `text` must be one of its elements.
 absl::Status SetFlagValue(absl::string_view text, const std::vector<std::string>& allowed,
                           FlagTarget target);
 
-// The current value as --help shows it.
+// Returns the current value, formatted for --help.
 std::string FlagValueText(FlagTarget target);
 
 }  // namespace synod

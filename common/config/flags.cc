@@ -41,7 +41,7 @@ absl::StatusOr<std::string> ReadWholeFile(const std::string& path) {
   return text.str();
 }
 
-// A JSON scalar as the text that the flag would have on the command line.
+// Converts a JSON scalar to its command-line form.
 std::optional<std::string> ScalarText(const nlohmann::json& value) {
   if (value.is_string()) return value.get<std::string>();
   if (value.is_boolean() || value.is_number()) return value.dump();
@@ -87,8 +87,8 @@ absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
   for (const Values* source : {&*variables, &command_line}) {
     for (const auto& [name, value] : *source) overriding_.insert(name);
   }
-  // The lowest precedence first, so that the later ones win. Every source is checked, even where
-  // another one overrides it: a typo does not hide behind a flag.
+  // Apply the sources in order of increasing precedence. Overridden values are still validated, so
+  // that a flag cannot mask a typo.
   absl::Status status = SetAll(file, [this](const std::string& name) {
     return absl::StrCat("--config-file ", config_file_, ": key \"", name, "\"");
   });
@@ -115,7 +115,7 @@ absl::StatusOr<Flags::Values> Flags::ReadFile() const {
   try {
     document = nlohmann::json::parse(*text, track_keys, true, /*ignore_comments=*/true);
   } catch (const nlohmann::json::exception& error) {
-    // "[json.exception.parse_error.101] parse error at line 1 ...": the number is the library's.
+    // Strip the library's prefix from "[json.exception.parse_error.101] parse error at line 1 ...".
     const std::pair<absl::string_view, absl::string_view> parts =
         absl::StrSplit(error.what(), absl::MaxSplits("] ", 1));
     return FileError(parts.second);
@@ -137,7 +137,7 @@ absl::StatusOr<Flags::Values> Flags::ReadFile() const {
   return values;
 }
 
-// CLI11 would take the next flag for the value that is missing.
+// Rejects flags without a value. CLI11 would otherwise consume the next flag as the value.
 absl::Status Flags::CheckValues(int argc, const char* const* argv) const {
   for (int i = 1; i < argc; ++i) {
     absl::string_view name = argv[i];
@@ -151,7 +151,7 @@ absl::Status Flags::CheckValues(int argc, const char* const* argv) const {
       return absl::InvalidArgumentError(
           absl::StrCat("--", name, ": missing value; use --", name, "=VALUE"));
     }
-    if (!is_switch) ++i;  // its value
+    if (!is_switch) ++i;  // Skip the value.
   }
   return absl::OkStatus();
 }
@@ -200,7 +200,7 @@ absl::StatusOr<FlagsOutcome> Flags::ParseCommandLine(int argc, const char* const
 }
 
 absl::StatusOr<Flags::Values> Flags::ParseEnvironment(const Values& environment) const {
-  Values names;  // variable -> flag
+  Values names;  // Maps variable names to flag names.
   for (const auto& [name, flag] : flags_) names[VariableName(name)] = name;
   Values values;
   for (auto it = environment.lower_bound(prefix_);

@@ -1,13 +1,14 @@
-// Command line, environment and JSON file as one: flag over environment over file over default.
+// Configuration from the command line, the environment, and a JSON file. Flags override environment
+// variables, which override the file, which overrides the defaults.
 //
 //   Flags flags("synod-node", "SYNOD_NODE", "One consensus replica.");
 //   flags.Add("name", &options.name, "Human-readable name of this member");
 //   if (auto parsed = flags.Parse(argc, argv, environment); !parsed.ok()) ...
 //
-// `--data-dir X`, `--data-dir=X`, SYNOD_NODE_DATA_DIR=X and {"data-dir": "X"} (comments allowed) in
-// the file of --config-file mean the same. An unknown flag, environment variable with the prefix,
-// or key, and a value that does not parse, is an InvalidArgument that names it and lists what is
-// allowed. --help, --version and --check-config are always there.
+// `--data-dir X`, `--data-dir=X`, SYNOD_NODE_DATA_DIR=X, and {"data-dir": "X"} in the --config-file
+// are equivalent. The file may contain comments. An unknown flag, prefixed environment variable, or
+// file key results in an InvalidArgument error that names it and lists the valid choices. So does
+// an unparsable value. --help, --version, and --check-config are always defined.
 #ifndef SYNOD_COMMON_CONFIG_FLAGS_H_
 #define SYNOD_COMMON_CONFIG_FLAGS_H_
 
@@ -24,9 +25,9 @@
 namespace synod {
 
 enum class FlagsOutcome {
-  kRun,          // go on
-  kCheckConfig,  // validate further what the program can, print OK, exit 0
-  kExit,         // help or version was printed: exit 0
+  kRun,          // Run the program.
+  kCheckConfig,  // Finish validating the configuration, print OK, and exit with status 0.
+  kExit,         // Help or version was printed. Exit with status 0.
 };
 
 class Flags {
@@ -34,25 +35,26 @@ class Flags {
   Flags(std::string program, std::string environment_prefix, std::string description);
   Flags(const Flags&) = delete;
 
-  // The pointed-to value holds the default and receives the result. A duration is written "1.5s" or
-  // "100ms"; a bare number is milliseconds, as in etcd.
+  // Defines a flag. `value` points to the default and receives the parsed value. Durations are
+  // written as "1.5s" or "100ms". A bare number means milliseconds, as in etcd.
   void Add(absl::string_view name, FlagTarget value, absl::string_view help) {
     AddChoice(name, value, {}, help);
   }
-  // One of `allowed`.
+  // Like Add(), but the value must be one of `allowed`.
   void AddChoice(absl::string_view name, FlagTarget value, std::vector<std::string> allowed,
                  absl::string_view help);
 
-  // By name, as text.
+  // Maps names to unparsed values.
   using Values = std::map<std::string, std::string>;
 
-  // `environment` maps names to values (ProcessEnvironment() for the real one).
+  // Parses all sources. `environment` maps variable names to values. Production code passes
+  // ProcessEnvironment().
   absl::StatusOr<FlagsOutcome> Parse(int argc, const char* const* argv, const Values& environment);
 
-  // Reads the file again: returns its values and changes nothing.
+  // Rereads the config file and returns its values without applying them.
   absl::StatusOr<Values> ReadFile() const;
 
-  // True when the command line or the environment gave this flag: the file's value does not count.
+  // Returns true if the command line or the environment set this flag, overriding the file.
   bool OverridesFile(const std::string& name) const { return overriding_.count(name) != 0; }
 
  private:
@@ -66,7 +68,8 @@ class Flags {
   absl::StatusOr<FlagsOutcome> ParseCommandLine(int argc, const char* const* argv,
                                                 Values& values) const;
   absl::StatusOr<Values> ParseEnvironment(const Values& environment) const;
-  // `where` names a value's source by the flag's name, for people.
+  // Applies `values`. `describe_source` maps a flag name to a description of its source for error
+  // messages.
   template <class DescribeSource>
   absl::Status SetAll(const Values& values, DescribeSource describe_source);
   std::string VariableName(absl::string_view name) const;
@@ -74,11 +77,11 @@ class Flags {
   absl::Status FileError(absl::string_view problem) const;
 
   const std::string program_;
-  const std::string prefix_;  // of environment variables
+  const std::string prefix_;  // Prefix of the environment variables.
   const std::string description_;
   std::string config_file_;
   std::map<std::string, Flag> flags_;
-  std::set<std::string> overriding_;  // given by the command line or the environment
+  std::set<std::string> overriding_;  // Flags set by the command line or the environment.
 };
 
 std::map<std::string, std::string> ProcessEnvironment();

@@ -1,4 +1,4 @@
-# What nodes and balancers must agree on: methods, metadata names and the outcomes of failed calls.
+# Definitions shared by nodes and balancers: methods, metadata names, and outcomes of failed calls.
 synod_library(etcd
   SOURCES methods.cc outcome.cc
   DEPS absl::span absl::status absl::strings

@@ -1,4 +1,5 @@
-// The etcd release whose API is served; clients parse it (Kubernetes wants 3.5.13 or later).
+// The etcd version whose API Synod implements. Clients parse it. For example, Kubernetes requires
+// 3.5.13 or later.
 #ifndef SYNOD_COMMON_ETCD_ETCD_VERSION_H_
 #define SYNOD_COMMON_ETCD_ETCD_VERSION_H_
 
@@ -11,7 +12,7 @@ inline constexpr char kEtcdVersion[] = "3.7.0";
 inline constexpr int kEtcdMajor = 3;
 inline constexpr int kEtcdMinor = 7;
 
-// /version, as etcd has it.
+// Returns the response for /version in etcd's format.
 inline HttpResponse MakeVersionResponse() {
   return {.content_type = "application/json",
           .body = absl::StrCat("{\"etcdserver\":\"", kEtcdVersion, "\",\"etcdcluster\":\"",

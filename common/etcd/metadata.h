@@ -10,7 +10,7 @@ inline constexpr char kAuthorizationKey[] = "authorization";
 inline constexpr char kHasLeaderKey[] = "hasleader";
 inline constexpr char kClientApiVersionKey[] = "client-api-version";
 
-// Identifies a write, so that it takes effect once however often it is sent.
+// Identifies a write, so that it takes effect at most once even if it is retried.
 inline constexpr char kRequestIdKey[] = "synod-request-id";
 // The oldest revision from which a read may be served.
 inline constexpr char kMinRevisionKey[] = "synod-min-revision";

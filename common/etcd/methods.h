@@ -1,5 +1,5 @@
-// The table of all methods on a node's client port. Nodes register their handlers by it, and
-// balancers route and retry by it.
+// The table of all methods on a node's client port. Nodes use it to register handlers, and
+// balancers use it for routing and retry decisions.
 //
 // Thread-safety: all functions are thread-safe.
 #ifndef SYNOD_COMMON_ETCD_METHODS_H_
@@ -69,18 +69,18 @@ enum class Method : uint8_t {
   kReflectionV1Alpha,
 };
 
-// Where a call is best served.
+// Determines how a call is routed.
 enum class MethodKind : uint8_t {
-  kRead,    // Any member serves it.
-  kWrite,   // The leader decides it.
-  kStream,  // Streams messages or waits for other clients, so it has no meaningful latency.
-  kMember,  // Concerns the member that serves it.
+  kRead,    // Any member can serve the call.
+  kWrite,   // The call goes through the leader.
+  kStream,  // Streaming or blocking call, whose latency is not meaningful.
+  kMember,  // The call applies to the member that serves it.
 };
 
-// Whether a call may be sent again after an attempt that may have been executed.
+// Whether a call may be retried after an attempt that may have been executed.
 enum class Replay : uint8_t {
-  kAlways,         // It changes nothing.
-  kWithRequestId,  // Nodes deduplicate it if it carries a request ID.
+  kAlways,         // The call has no side effects.
+  kWithRequestId,  // Nodes deduplicate the call if it carries a request ID.
   kNever,
 };
 
@@ -92,7 +92,7 @@ struct MethodInfo {
   Replay replay;
 };
 
-// All methods, in the order of Method.
+// Returns all methods in enum order.
 absl::Span<const MethodInfo> AllMethods();
 
 const MethodInfo& InfoOf(Method method);
@@ -103,7 +103,7 @@ const MethodInfo* FindMethod(absl::string_view target);
 // Returns whether a request target belongs to the JSON gateway, even if it names no method.
 bool IsGatewayPath(absl::string_view target);
 
-// Returns whether a call has the same effect however often it is executed. `method` may be null.
+// Returns whether a call can safely be executed more than once. `method` may be null.
 bool IsIdempotent(const MethodInfo* method, bool has_request_id);
 
 }  // namespace synod::etcd

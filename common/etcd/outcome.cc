@@ -12,7 +12,7 @@
 namespace synod::etcd {
 namespace {
 
-// The names on the wire, in the order of their enumerations.
+// Wire names, in enum order.
 constexpr absl::string_view kExecutionNames[] = {"not-executed", "unknown"};
 constexpr absl::string_view kFaultNames[] = {"client", "node", "cluster"};
 constexpr absl::string_view kReasonNames[] = {

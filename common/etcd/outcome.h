@@ -1,5 +1,6 @@
-// The outcome of a failed call as data: whether it was executed, why it failed, and whose fault
-// that is. Error texts are for people and for etcd's clients; Synod's own code decides from this.
+// Structured outcome of a failed call: whether it was executed, why it failed, and which party is
+// at fault. Error messages are meant for users and etcd clients. Synod's own code relies only on
+// the outcome.
 //
 // Within a process an outcome is a payload of the absl::Status. On the wire it is the metadata
 //   synod-outcome: not-executed;reason=no-leader;fault=cluster
@@ -18,34 +19,34 @@
 namespace synod::etcd {
 
 enum class Execution : uint8_t {
-  kNotExecuted,  // The call has had no effect and will have none.
-  kUnknown,      // It may have taken effect, in whole or in part, or may do so later.
+  kNotExecuted,  // The call had no effect and never will.
+  kUnknown,      // The call may have taken effect, fully or partially, or may do so later.
 };
 
 enum class Fault : uint8_t {
-  kClient,   // The request, its deadline, or the client's use of a limit.
+  kClient,   // The request, its deadline, or a limit that the client exceeded.
   kNode,     // The responding node. Another node may succeed.
   kCluster,  // Any other node would fail in the same way.
 };
 
 enum class Reason : uint8_t {
-  // The client's fault.
+  // Client faults.
   kRejected,   // Malformed, not permitted, or a precondition does not hold.
   kLimit,      // A size, memory or queue limit was reached.
   kDeadline,   // The client's deadline left too little time, or the client was too slow.
   kCancelled,  // The client cancelled the call.
   kOther,      // Nothing more specific is known.
-  // The node's fault.
-  kUnavailable,  // It cannot serve the call now.
-  kStopping,     // It is shutting down.
-  kIsolated,     // It has lost contact with its quorum.
-  kLagging,      // It did not apply the log in time.
+  // Node faults.
+  kUnavailable,  // The node cannot serve the call right now.
+  kStopping,     // The node is shutting down.
+  kIsolated,     // The node has lost contact with a quorum.
+  kLagging,      // The node did not apply the log in time.
   kInternal,     // An I/O error, for example.
-  // The cluster's fault.
+  // Cluster faults.
   kNoLeader,
   kLeaderChanged,
-  kTimeout,    // The log did not decide in time.
-  kUnhealthy,  // Too few members are in contact, or their data differs.
+  kTimeout,    // Consensus was not reached in time.
+  kUnhealthy,  // Too few members are reachable, or their data is inconsistent.
 };
 
 struct Outcome {
@@ -59,10 +60,11 @@ struct Outcome {
 // The type URL of the status payload. It is not a protobuf message and is never sent as a detail.
 inline constexpr char kOutcomePayload[] = "synod/outcome";
 
-// Returns `status` with this outcome attached. The fault follows from the reason. OK stays OK.
+// Returns `status` with an outcome attached. The fault is derived from `reason`. An OK status is
+// returned unchanged.
 absl::Status WithOutcome(absl::Status status, Reason reason, Execution execution);
 
-// Returns `status` with its reason kept and its execution replaced.
+// Returns `status` with the `execution` field of its outcome replaced. The reason is preserved.
 absl::Status WithExecution(absl::Status status, Execution execution);
 
 // Returns the attached outcome, or else the one that the status code implies. Only the codes that

@@ -3,7 +3,7 @@ synod_library(grpc_credentials
   SOURCES credentials.cc
   DEPS synod::tls gRPC::grpc++)
 
-# What travels in gRPC's headers.
+# Parsing and formatting of gRPC header values.
 synod_library(grpc_text
   SOURCES grpc_headers.cc
   DEPS absl::status absl::strings absl::time)
@@ -14,7 +14,7 @@ synod_library(gateway_text
   DEPS absl::status absl::strings
   PRIVATE_DEPS nlohmann_json::nlohmann_json)
 
-# gRPC on our own HTTP/2: a server, and calls to one. The server for clients that speak JSON.
+# gRPC server and client built on Synod's HTTP/2 stack, and the JSON gateway.
 synod_library(grpc_service
   SOURCES
     client_call.cc decoded_size.cc gateway/json_call.cc gateway/json_gateway.cc gateway/json_codec.cc message_reader.cc

@@ -43,7 +43,8 @@ void GrpcClientCall::CloseSend() {
 void GrpcClientCall::End(absl::Status status) {
   if (status_) return;
   status_ = std::move(status);
-  // The stream may be open still: the server need not have read everything to be done with it.
+  // The stream may still be open, because the server can finish before it has read the whole
+  // request.
   connection_->session().Reset(this, NGHTTP2_CANCEL);
 }
 

@@ -1,5 +1,5 @@
-// One gRPC call at the client, on a connection that may have others: messages both ways, then a
-// status.
+// Client side of a gRPC call. It exchanges messages in both directions and ends with a status.
+// Several calls may share a connection.
 //
 // Source: grpc/grpc, doc/PROTOCOL-HTTP2.md.
 // Thread-safety: none; the connection's event loop owns it.
@@ -23,28 +23,28 @@ class GrpcClientCall : private Http2Stream {
  public:
   explicit GrpcClientCall(size_t max_message_bytes) : reader_(max_message_bytes) {}
 
-  // Calls "/package.Service/Method" of the server that `authority` names. Once; OnDone follows.
-  // False, and it does not, when the connection takes no more calls. Preconditions: it is ready,
-  // and outlives the call.
+  // Starts a call to `path` ("/package.Service/Method") on the server named by `authority`. May be
+  // called only once. If it returns true, OnDone() is eventually called. Returns false if the
+  // connection accepts no more calls. Precondition: `connection` is ready and outlives the call.
   bool Start(ClientConnection* connection, absl::string_view authority, absl::string_view path);
 
-  // `message` comes from GrpcFrame. Does nothing once the call is done.
+  // Sends a message framed by GrpcFrame(). Does nothing once the call is done.
   void Send(std::string message);
 
-  // Tells the server that no more messages follow.
+  // Half-closes the call. No more messages may be sent.
   void CloseSend();
 
   // Replaces the limit on the size of the server's messages for the rest of the call.
   void SetMaxMessageBytes(size_t bytes) { reader_.set_max_message_bytes(bytes); }
 
-  // What was sent and has not left for the connection.
+  // Returns the number of bytes passed to Send() but not yet written to the connection.
   size_t unsent() const { return body.unsent(); }
 
  protected:
   virtual void OnMessage(absl::string_view bytes) = 0;
-  // Some of what was sent has left for the connection.
+  // Called when some buffered bytes have been written to the connection.
   virtual void OnWritable() {}
-  // The server's status, or Unavailable with the reason when the connection was lost before. May
+  // Called with the server's status, or with Unavailable if the connection was lost first. May
   // delete the call.
   virtual void OnDone(const absl::Status& status) = 0;
 
@@ -57,7 +57,7 @@ class GrpcClientCall : private Http2Stream {
   void OnSendComplete() final {}
   void OnClose(const StreamEnd& end) final;
 
-  // Whatever else comes, this is how it ended.
+  // Sets the final status and resets the stream. Only the first call has an effect.
   void End(absl::Status status);
 
   GrpcMessageReader reader_;

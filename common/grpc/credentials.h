@@ -1,4 +1,4 @@
-// TLS for channels of the gRPC library. The files are read again when they change.
+// TLS credentials for gRPC library channels. The files are reloaded when they change.
 #ifndef SYNOD_COMMON_GRPC_CREDENTIALS_H_
 #define SYNOD_COMMON_GRPC_CREDENTIALS_H_
 
@@ -9,8 +9,8 @@
 
 namespace synod {
 
-// `files` must have passed TlsContext::Check: gRPC says nothing about files that it cannot use.
-// It has no way to follow their TlsPolicy.
+// Returns channel credentials for `files`, which must have passed TlsContext::Check() because gRPC
+// silently ignores unusable files. The TlsPolicy is not applied because gRPC does not support it.
 std::shared_ptr<grpc::ChannelCredentials> ChannelCredentials(const TlsFiles& files);
 
 }  // namespace synod

@@ -16,7 +16,7 @@ class Descriptor;
 
 namespace synod {
 
-// What DecodingOverhead() charges for each field, known or unknown.
+// Bytes that DecodingOverhead() charges for each field, known or unknown.
 inline constexpr size_t kFieldOverheadBytes = 64;
 
 // Returns an upper estimate of the bytes that parsing `wire` as `type` allocates in addition to

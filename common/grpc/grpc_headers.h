@@ -1,4 +1,4 @@
-// The few pieces of gRPC over HTTP/2 that a proxy and a server must read or write themselves.
+// Parsing and formatting of the gRPC-over-HTTP/2 headers that proxies and servers handle directly.
 // Source: grpc/grpc, doc/PROTOCOL-HTTP2.md.
 #ifndef SYNOD_COMMON_GRPC_GRPC_HEADERS_H_
 #define SYNOD_COMMON_GRPC_GRPC_HEADERS_H_
@@ -12,22 +12,23 @@
 
 namespace synod {
 
-// The value of `grpc-timeout`: one to eight digits and a unit of H, M, S, m, u, n. Nullopt for
-// anything else.
+// Parses a `grpc-timeout` value, which is one to eight digits followed by a unit (H, M, S, m, u, or
+// n). Returns nullopt if the value is malformed.
 std::optional<absl::Duration> ParseGrpcTimeout(absl::string_view text);
 
-// The finest unit that fits in eight digits; never below 1n, which the callee sees as expired.
+// Formats `timeout` in the finest unit that fits in eight digits. The minimum is 1n, which the
+// server treats as expired.
 std::string FormatGrpcTimeout(absl::Duration timeout);
 
-// `grpc-message`: bytes outside printable ASCII, and '%', as %XX.
+// Encodes a `grpc-message` value. '%' and bytes outside printable ASCII are escaped as %XX.
 std::string PercentEncode(absl::string_view text);
-// Its inverse; what is no %XX stays as it is.
+// Reverses PercentEncode(). Invalid escape sequences are left unchanged.
 std::string PercentDecode(absl::string_view text);
 
-// True for application/grpc and application/grpc+anything.
+// Returns true for application/grpc and application/grpc+<subtype>.
 bool IsGrpcContentType(absl::string_view content_type);
 
-// The number in `grpc-status`; nullopt when it is missing or not one of gRPC's.
+// Parses a `grpc-status` value. Returns nullopt if it is empty or not a valid gRPC status code.
 std::optional<absl::StatusCode> ParseGrpcStatus(absl::string_view text);
 
 }  // namespace synod

@@ -1,5 +1,5 @@
-// Keeps the lines of gRPC's and protobuf's libraries off stderr. For the whole process; before any
-// thread starts.
+// Disables stderr logging by the gRPC and protobuf libraries. The settings are process-wide, so
+// call these functions before starting any threads.
 #ifndef SYNOD_COMMON_GRPC_LIBRARY_LOGGING_H_
 #define SYNOD_COMMON_GRPC_LIBRARY_LOGGING_H_
 
@@ -8,12 +8,12 @@
 
 namespace synod {
 
-// Otherwise every message whose text is no UTF-8 makes a line, and anybody can send them.
+// Protobuf logs every message that contains invalid UTF-8, so any client could flood the log.
 inline void DisableProtobufLogging() {
   google::protobuf::SetLogHandler(nullptr);
 }
 
-// What it tells reaches us as a status.
+// gRPC errors are already reported to the caller as a status.
 inline void DisableGrpcLogging() {
   gpr_set_log_function([](gpr_log_func_args*) {});
   DisableProtobufLogging();

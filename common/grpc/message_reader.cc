@@ -14,8 +14,8 @@
 namespace synod {
 namespace {
 
-// Decompression runs on the event loop. One message may expand up to the size limit, but a stream
-// of them must be paid for in bytes on the wire.
+// Decompression runs on the event loop. A single message may expand up to the size limit, but the
+// compression ratio of the stream as a whole is bounded.
 constexpr size_t kMaxSustainedCompressionRatio = 64;
 
 size_t MessageBytes(absl::string_view prefix) {
@@ -29,7 +29,7 @@ absl::Status TooLarge(size_t bytes, size_t max_bytes) {
       absl::StrCat("grpc: received message larger than max (", bytes, " vs. ", max_bytes, ")"));
 }
 
-// gzip or zlib, which say themselves which they are.
+// Decompresses gzip or zlib data. The format is detected from the header.
 absl::Status Decompress(absl::string_view compressed, size_t max_bytes, std::string& out) {
   z_stream stream{};
   constexpr int kWindowBits = 15;
@@ -94,7 +94,7 @@ absl::Status GrpcMessageReader::Read(absl::string_view bytes,
       partial_.append(bytes.data(), bytes.size());
       break;
     }
-    // As a rule, a message lies in one piece and is not copied.
+    // Usually the message is contiguous and need not be copied.
     absl::string_view framed = bytes.substr(0, missing);
     if (!partial_.empty()) framed = partial_.append(framed.data(), framed.size());
     bytes.remove_prefix(missing);

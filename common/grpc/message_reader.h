@@ -1,4 +1,4 @@
-// Cuts the bytes of a gRPC stream into its messages, and unpacks those that are compressed.
+// Splits the bytes of a gRPC stream into messages and decompresses them if needed.
 //
 // Source: grpc/grpc, doc/PROTOCOL-HTTP2.md, Length-Prefixed-Message.
 // Thread-safety: none.
@@ -22,21 +22,22 @@ class GrpcMessageReader {
  public:
   explicit GrpcMessageReader(size_t max_message_bytes) : max_message_bytes_(max_message_bytes) {}
 
-  // Of the stream's messages that are marked as compressed: the value of grpc-encoding. False when
-  // it is neither identity nor gzip nor deflate.
+  // Sets the encoding of compressed messages from the grpc-encoding header. Returns false unless it
+  // is identity, gzip, or deflate.
   bool SetEncoding(absl::string_view encoding);
 
-  // Gives `take` each message that these bytes complete; it may keep no view of it. Not OK, and the
-  // stream cannot be read any further, when one is too large (ResourceExhausted, with gRPC's words)
-  // or is not what its mark says (Internal).
+  // Calls `on_message` for each message that `bytes` completes. The view is valid only during the
+  // callback. Returns ResourceExhausted, with gRPC's standard message, if a message is too large.
+  // Returns InvalidArgument if the compressed flag is invalid or decompression fails. The reader
+  // must not be used after an error.
   absl::Status Read(absl::string_view bytes, absl::FunctionRef<void(absl::string_view)> on_message);
 
-  // The limit on a message, both on the wire and after decompression.
+  // Returns the message size limit, which applies both before and after decompression.
   size_t max_message_bytes() const { return max_message_bytes_; }
-  // Applies from the next message on. May be called from `take`.
+  // Takes effect with the next message. May be called from `on_message`.
   void set_max_message_bytes(size_t bytes) { max_message_bytes_ = bytes; }
 
-  // What a message that is not complete yet takes.
+  // Returns the memory used by a partially received message.
   size_t buffered_bytes() const { return partial_.empty() ? 0 : partial_.capacity(); }
 
  private:
@@ -44,22 +45,23 @@ class GrpcMessageReader {
                        absl::FunctionRef<void(absl::string_view)> on_message);
 
   size_t max_message_bytes_;
-  bool compressed_ = false;  // by zlib or gzip
+  bool compressed_ = false;  // The encoding is gzip or deflate.
   std::string partial_;
   // Totals of the compressed messages so far.
   size_t compressed_bytes_ = 0;
   size_t decompressed_bytes_ = 0;
 };
 
-// The message as it travels, with its mark and its length before it.
+// Serializes `message` with the gRPC prefix (compressed flag and length).
 std::string GrpcFrame(const google::protobuf::MessageLite& message);
 
-// The same, where some of the message's fields are encoded already, behind kGrpcPrefixBytes of
-// room.
+// Like the above, but some fields are already serialized. `encoded_fields` holds kGrpcPrefixBytes
+// of reserved space followed by those fields.
 std::string GrpcFrame(const google::protobuf::MessageLite& message, std::string encoded_fields);
 inline constexpr size_t kGrpcPrefixBytes = 5;
 
-// Adds to `out` what stands before a message of so many bytes, which the caller adds.
+// Appends the prefix for a message of `message_bytes` bytes to `out`. The caller appends the
+// message.
 void AddGrpcPrefix(size_t message_bytes, std::string& out);
 
 }  // namespace synod

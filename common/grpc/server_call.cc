@@ -29,11 +29,12 @@ const HeaderList& ResponseHeaders() {
   return headers;
 }
 
-// Texts may quote what the client sent, and peers bound their headers.
+// Error messages may quote client input, and clients limit the size of headers.
 constexpr size_t kMaxStatusText = 4 << 10;
 
-// Answers share a connection. One that takes so much, all together, has not stopped reading any of
-// them; but it may not keep one for ever by reading the others.
+// Responses share a connection. A client that reads at least this fast in total is not considered
+// stalled on any of them. The exemption is limited in time, so that a client cannot pin one
+// response forever by reading the others.
 constexpr size_t kBusyBytesPerSecond = 16 << 20;
 constexpr absl::Duration kMaxBusyDuration = absl::Seconds(10);
 
@@ -41,7 +42,8 @@ absl::Status DeadlineExceeded() {
   return absl::DeadlineExceededError("context deadline exceeded");
 }
 
-// The message google.rpc.Status, whose details are google.protobuf.Any; empty without details.
+// Returns a serialized google.rpc.Status with the payloads of `status` as details. Returns an empty
+// string if there are no details.
 std::string EncodeDetails(const absl::Status& status, absl::string_view text) {
   google::protobuf::UnknownFieldSet fields;
   status.ForEachPayload([&](absl::string_view type_url, const absl::Cord& payload) {
@@ -99,7 +101,7 @@ GrpcCall::~GrpcCall() {
 }
 
 void GrpcCall::Finish(const absl::Status& status, HeaderList trailers, std::string message) {
-  // Only a method with a single request can tell that it has had no effect.
+  // Only a method with a single request can determine that it had no effect.
   const bool method_knows = status.ok() || (dispatched() && AwaitsWholeRequest());
   AddStatus(method_knows ? status : WithExecutionSoFar(status), trailers);
   EnqueueOutput(std::move(message), std::move(trailers));
@@ -143,7 +145,7 @@ void GrpcCall::FlushOutbox() {
   const bool last = pending.trailers.has_value();
   finished_ = last;
   if (!closed_ && !responded_) Respond(std::move(pending.messages), std::move(pending.trailers));
-  // Not now: this may be within one of the call's own functions.
+  // Defer deletion, because this may be running inside one of the call's own methods.
   if (last && closed_) connection_->loop().Post([this] { connection_->End(this); });
 }
 
@@ -161,7 +163,7 @@ void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers)
     return session_->Resume(this);
   }
   responding_ = true;
-  if (messages.empty() && trailers.has_value()) {  // headers and trailers are one
+  if (messages.empty() && trailers.has_value()) {  // Trailers-Only response.
     HeaderList headers = ResponseHeaders();
     headers.Append(*trailers);
     body.End(HeaderList());
@@ -226,7 +228,7 @@ absl::StatusOr<size_t> GrpcCall::Decode(absl::string_view bytes,
   if (overhead.has_value()) {
     if (*overhead > limits_.max_decoding_overhead) return TooManyFields();
     const size_t total = bytes.size() + *overhead;
-    // The bytes of a kept message are part of kept_ already.
+    // The bytes of a retained message are already included in retained_bytes_.
     const size_t needed = AwaitsWholeRequest() ? retained_bytes_ + *overhead : total;
     if (!request_memory_.Resize(needed)) return limits_.no_memory;
     if (AwaitsWholeRequest()) retained_bytes_ = needed;
@@ -300,7 +302,8 @@ void GrpcCall::ReadMessages(absl::string_view bytes) {
       retained_bytes_ += message.size();
     } else {
       dispatched_.store(true, std::memory_order_relaxed);
-      if (unsent() == 0) waiting_since_ = connection_->loop().now();  // for the next one
+      // Restart for the next message.
+      if (unsent() == 0) waiting_since_ = connection_->loop().now();
     }
     OnMessage(message);
   });
@@ -331,14 +334,14 @@ void GrpcCall::OnSent(size_t) {
 }
 
 void GrpcCall::OnSendComplete() {
-  // Nobody reads what the client still sends. RFC 9113, section 8.1.
+  // Stop the client from sending the rest of the request (RFC 9113, section 8.1).
   if (!half_closed_) session_->Reset(this, NGHTTP2_NO_ERROR);
 }
 
 void GrpcCall::OnClose(const StreamEnd& end) {
   closed_ = true;
-  session_ = &connection_->session();            // whatever carried the stream may go
-  if (finished_) return connection_->End(this);  // deletes the call
+  session_ = &connection_->session();            // The previous session may be destroyed.
+  if (finished_) return connection_->End(this);  // Deletes this.
   if (end.connection_lost) OnConnectionLost(end.reason);
   Cancel();
 }

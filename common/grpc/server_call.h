@@ -1,14 +1,14 @@
-// One gRPC call at the server. What a method does derives from it: it gets messages, and answers
-// with messages and a status.
+// Server side of a gRPC call. Method handlers derive from this class. They receive messages and
+// respond with messages and a status.
 //
-// A call lives on the event loop of its connection, where its virtual functions run. What other
-// threads send and finish is taken over there, of all calls together at one wake-up. Finish must be
-// called once, whatever has become of the client; the call is deleted when that is done and its
-// stream is closed.
+// A call belongs to the event loop of its connection, and its virtual functions run there. Output
+// from other threads is queued and handed to the loop, which handles the output of all calls in a
+// single wakeup. Finish() must be called exactly once, even if the client has disconnected. The
+// call is deleted once Finish() has been processed and the stream is closed.
 //
 // Source: grpc/grpc, doc/PROTOCOL-HTTP2.md.
-// Thread-safety: cancelled, Send and Finish may be called from any thread, the last two by one at a
-// time; everything else on the loop.
+// Thread-safety: cancelled(), Send(), and Finish() may be called from any thread, but Send() and
+// Finish() must not be called concurrently. All other methods must be called on the loop.
 #ifndef SYNOD_COMMON_GRPC_SERVER_CALL_H_
 #define SYNOD_COMMON_GRPC_SERVER_CALL_H_
 
@@ -40,16 +40,16 @@ class Message;
 
 namespace synod {
 
-// What the calls of one server share.
+// Limits shared by all calls of a server.
 struct GrpcServerLimits {
   size_t max_message_bytes = 4 << 20;
   // Limit on DecodingOverhead() of one message (decoded_size.h).
   size_t max_decoding_overhead = 8 << 20;
-  // For the messages of clients, complete or not, from 4 KiB on; outlives the server.
+  // Budget for complete and partial request messages of 4 KiB or more. Must outlive the server.
   MemoryBudget* requests = nullptr;
-  // What the methods take for large answers; outlives the server.
+  // Budget that methods charge large responses to. Must outlive the server.
   MemoryBudget* responses = nullptr;
-  // What a client hears when there is none left, and when the server shuts down before its answer.
+  // Errors returned when a budget is exhausted and when the server shuts down before responding.
   absl::Status no_memory = absl::ResourceExhaustedError("too many requests");
   absl::Status shut_down = absl::UnavailableError("the server has shut down");
 };
@@ -58,12 +58,12 @@ struct GrpcServerLimits {
 // the metadata "synod-client: HOST/CONNECTION", both parts being opaque.
 ClientId ClientOf(const HeaderList& headers, const ServerConnection* connection);
 
-// What a call is made of.
+// Arguments for constructing a GrpcCall.
 struct GrpcCallArgs {
   const HeaderList& headers;
   ServerConnection* connection;
   const GrpcServerLimits& limits;
-  // What carries the call's stream; null: the connection's own.
+  // Session that carries the call's stream. If null, the connection's session is used.
   HttpSession* session = nullptr;
 };
 
@@ -72,80 +72,83 @@ class GrpcCall : public Exchange, private Http2Stream {
   explicit GrpcCall(const GrpcCallArgs& args);
   ~GrpcCall() override;
 
-  // `message` comes from GrpcFrame.
+  // Sends a message framed by GrpcFrame().
   void Send(std::string message) { EnqueueOutput(std::move(message), std::nullopt); }
-  // Ends the call behind what was sent, and behind `message` if there is one. `trailers` are the
-  // method's own metadata. Payloads of `status` become its details: each is a message, by its
-  // type's URL. A failure is sent with its outcome (common/etcd/outcome.h).
+  // Ends the call after all previously sent messages and the optional final `message`. `trailers`
+  // holds method-specific metadata. Each payload of `status` is a serialized message keyed by its
+  // type URL and is sent as an error detail. An error is sent with its outcome
+  // (common/etcd/outcome.h).
   void Finish(const absl::Status& status, HeaderList trailers = {}, std::string message = {});
 
-  // Whose share of limited resources the call uses.
+  // Returns the client that the call's resource usage is charged to.
   const ClientId& client() const { return request_memory_.client(); }
   size_t max_message_bytes() const { return reader_.max_message_bytes(); }
   bool paused() const { return paused_; }
-  // False once further messages would be dropped.
+  // Returns false once further messages would be dropped.
   bool wants_messages() const { return !responded_ && !cancelled(); }
 
  protected:
-  // All there is of the client's metadata; never changes.
+  // Returns a value of the request metadata, which is immutable.
   absl::string_view Metadata(absl::string_view name) const { return headers_.Get(name); }
-  // How long the client waits for the answer, counted from the call's arrival.
+  // Returns the client's timeout, measured from the arrival of the call.
   absl::Duration timeout() const { return timeout_; }
-  // The client has gone away, or the server gives the call up.
+  // Returns true if the client has disconnected or the server has aborted the call.
   bool cancelled() const { return cancelled_.load(std::memory_order_relaxed); }
-  // What was sent and has not left for the connection.
+  // Returns the number of bytes sent but not yet written to the connection.
   size_t unsent() const { return body.unsent(); }
-  // Runs `task` on the loop. From any thread, as long as Finish has not been called.
+  // Runs `task` on the loop. May be called from any thread until Finish() is called.
   void PostToLoop(std::function<void()> task) { connection_->loop().Post(std::move(task)); }
 
   // Replaces the server's limit on the size of a message for the rest of this call.
   void SetMaxMessageBytes(size_t bytes) { reader_.set_max_message_bytes(bytes); }
 
-  // Sends the response's headers now, with metadata of the method's own. Precondition: nothing is
+  // Sends the response headers immediately, including `metadata`. Precondition: nothing has been
   // sent yet.
   void SendHeaders(const HeaderList& metadata);
 
-  // Holds back OnMessage(), OnHalfClose() and OnCancel(). Up to max_message_bytes() are kept and
-  // count as request memory; more ends the call. Call it from OnStart(). Do not Finish() meanwhile.
+  // Defers OnMessage(), OnHalfClose(), and OnCancel(). Up to max_message_bytes() are buffered and
+  // charged as request memory. Exceeding that limit aborts the call. Call this from OnStart(), and
+  // do not call Finish() while paused.
   void PauseRequest() { paused_ = true; }
-  // Ends the pause, runs `first` unless the call was cancelled, and delivers what was held back.
+  // Ends the pause, runs `first` unless the call was cancelled, and delivers the deferred events.
   void ResumeRequest(absl::FunctionRef<void()> first);
 
-  // Selects whose share the call uses. May be called only before the first message.
+  // Sets the client that the call is charged to. Must be called before the first message.
   void ChargeTo(const ClientId& client) { request_memory_.Reassign(client); }
 
-  // Parses the argument of OnMessage(). The memory that this takes is bounded and reserved first,
-  // and stays reserved as long as that of the message. Returns that memory in bytes. Fails with
-  // InvalidArgument, TooManyFields() or GrpcServerLimits::no_memory.
+  // Parses the argument of OnMessage(). The memory needed for parsing is bounded and reserved up
+  // front. It stays reserved as long as the memory of the message does. Returns the size of that
+  // memory in bytes. Fails with InvalidArgument, TooManyFields(), or GrpcServerLimits::no_memory.
   absl::StatusOr<size_t> Decode(absl::string_view bytes, google::protobuf::Message& message);
   virtual absl::Status TooManyFields() const;
 
-  // Responds in the method's place and cancels the call. The method must still call Finish().
+  // Responds with `status` and cancels the call. The method must still call Finish().
   void AbortWithStatus(const absl::Status& status, HeaderList trailers = {});
 
-  // The metadata are there.
+  // Called when the request metadata has arrived.
   virtual void OnStart() {}
   virtual void OnMessage(absl::string_view bytes) = 0;
-  // Whether the method waits for the request's end. The client must come to it in time, and what
-  // OnMessage gets counts as memory until the call ends. Such a method watches the deadline itself,
-  // so as to say why it has passed; the call does so only every few seconds.
+  // Returns whether the method waits for the end of the request. If so, the client must finish
+  // sending in time, and messages passed to OnMessage() are charged as memory until the call ends.
+  // Such a method enforces the deadline itself so that it can report the cause. The call checks the
+  // deadline only every few seconds.
   virtual bool AwaitsWholeRequest() const { return false; }
-  // The client sends no more messages.
+  // Called when the client has finished sending.
   virtual void OnHalfClose() = 0;
-  // Everything that was sent has left for the connection.
+  // Called when all sent messages have been written to the connection.
   virtual void OnAllSent() {}
-  // Whether the client may take its time to read what is sent before the end. Otherwise a call that
-  // it keeps waiting is ended.
+  // Returns whether the client may be arbitrarily slow to read messages sent before Finish(). If
+  // false, a call whose client stops reading is reset.
   virtual bool AllowsSlowReader() const { return false; }
-  // The connection has ended for `reason` before Finish was called. Precedes OnCancel.
+  // Called before OnCancel() if the connection closes before Finish() is called.
   virtual void OnConnectionLost(absl::string_view /*reason*/) {}
-  // cancelled() has become true: nobody wants the answer. Finish is still to be called.
+  // Called when cancelled() becomes true. The method must still call Finish().
   virtual void OnCancel() = 0;
 
  private:
-  // What other threads said and the loop has not taken over.
+  // Output from other threads that the loop has not processed yet.
   struct Outbox {
-    std::string messages;  // each with its prefix
+    std::string messages;  // Concatenated, length-prefixed messages.
     std::optional<HeaderList> trailers;
     bool posted = false;
   };
@@ -167,12 +170,12 @@ class GrpcCall : public Exchange, private Http2Stream {
   void Respond(std::string messages, std::optional<HeaderList> trailers);
   void ReadMessages(absl::string_view bytes);
   void Cancel();
-  // Whether the method has received something that it may act on.
+  // Returns whether the method has received input that it may act on.
   bool dispatched() const { return dispatched_.load(std::memory_order_relaxed); }
   // Marks the failure as not executed if nothing was dispatched, and otherwise as unknown.
   absl::Status WithExecutionSoFar(const absl::Status& status) const;
-  // While others find no memory, a client must be quick with what it holds of it. Of the answer
-  // once there is one, before of the request.
+  // Under memory pressure, a client that holds memory must make progress quickly. The timer covers
+  // the response once there is one, and the request until then.
   void StartSlowClientTimer();
   void CheckSlowClient();
   const MemoryBudget* memory() const { return responded_ ? limits_.responses : limits_.requests; }
@@ -184,22 +187,23 @@ class GrpcCall : public Exchange, private Http2Stream {
   HeaderList headers_;
   GrpcMessageReader reader_;
   std::string paused_input_;    // Bytes that arrived while paused.
-  size_t retained_bytes_ = 0;   // bytes of messages that the method keeps
-  MemoryShare request_memory_;  // of limits_.requests
+  size_t retained_bytes_ = 0;   // Bytes of messages that the method retains.
+  MemoryShare request_memory_;  // Charged to limits_.requests.
   std::atomic<bool> cancelled_{false};
   std::atomic<bool> dispatched_{false};
-  absl::Duration waiting_since_;  // for the rest of a message, or for the answer to be read
-  size_t waiting_bytes_ = 0;      // of that answer, at first
+  // When the call started waiting for the rest of a message or for the client to read the response.
+  absl::Duration waiting_since_;
+  size_t waiting_bytes_ = 0;  // Unsent response bytes at waiting_since_.
   std::optional<EventLoop::TimerId> slow_client_timer_;
   std::optional<EventLoop::TimerId> deadline_timer_;
-  uint64_t written_before_ = 0;  // HttpSession::written, when the answer began to wait
-  uint64_t shortages_ = 0;       // of memory(), when last looked at
-  bool responding_ = false;      // response headers are submitted
-  bool responded_ = false;       // and so is the end
+  uint64_t written_before_ = 0;  // HttpSession::written() at waiting_since_.
+  uint64_t shortages_ = 0;       // Value of memory()->shortages() at the last check.
+  bool responding_ = false;      // The response headers have been submitted.
+  bool responded_ = false;       // The trailers have been submitted.
   bool half_closed_ = false;
   bool paused_ = false;
-  bool finished_ = false;  // Finish was taken over
-  bool closed_ = false;    // the stream is gone
+  bool finished_ = false;  // The loop has processed Finish().
+  bool closed_ = false;    // The stream is closed.
 
   absl::Mutex mutex_;
   Outbox outbox_ ABSL_GUARDED_BY(mutex_);

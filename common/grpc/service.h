@@ -1,6 +1,6 @@
-// The methods of a gRPC server, by their paths.
+// Dispatches requests to the methods of a gRPC server by path.
 //
-// Thread-safety: immutable but for the calls it makes.
+// Thread-safety: immutable. The calls that it creates are not thread-safe.
 #ifndef SYNOD_COMMON_GRPC_SERVICE_H_
 #define SYNOD_COMMON_GRPC_SERVICE_H_
 
@@ -14,7 +14,7 @@
 
 namespace synod {
 
-// From "/package.Service/Method" to what makes a call of it.
+// Maps "/package.Service/Method" to a factory for calls of that method.
 using GrpcMethods =
     absl::flat_hash_map<std::string, std::function<std::unique_ptr<GrpcCall>(const GrpcCallArgs&)>>;
 
@@ -24,12 +24,12 @@ std::unique_ptr<Exchange> RejectRequest(ServerConnection* connection, HttpRespon
 
 class GrpcService final : public HttpService {
  public:
-  // Both outlive the service.
+  // `methods` and `limits` must outlive the service.
   GrpcService(const GrpcMethods* methods, const GrpcServerLimits* limits)
       : methods_(*methods), limits_(*limits) {}
 
-  // Another path is UNIMPLEMENTED, with its name. A request that is not gRPC gets status 415 at the
-  // path of a method, else 404.
+  // Fails a call to an unknown method with UNIMPLEMENTED. A non-gRPC request gets HTTP status 415
+  // if its path names a method, and 404 otherwise.
   std::unique_ptr<Exchange> Begin(const HeaderList& headers, ServerConnection* connection) override;
 
  private:

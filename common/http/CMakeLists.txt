@@ -1,4 +1,4 @@
-# HTTP/2: connections of either side. A server, which speaks HTTP/1.1, too.
+# HTTP/2 client and server connections, and a server that also supports HTTP/1.1.
 synod_library(http
   SOURCES
     server/origin_policy.cc

@@ -7,14 +7,14 @@
 namespace synod {
 namespace {
 
-// Stream ids are used up at 2^31; a connection retires long before.
+// Stream IDs are exhausted at 2^31. A connection is retired well before that.
 constexpr int32_t kLastStreamId = 1 << 30;
 
-// Half of what our own servers allow (server_connection.cc). A proxy sends the resets of all its
-// clients on one connection.
+// Half of the limits that Synod's servers enforce (server_connection.cc). A proxy sends the resets
+// of all its clients on one connection.
 constexpr double kResetBurst = 5000;
 constexpr double kResetsPerSecond = 500;
-// They pile up while the server does not read.
+// Resets accumulate while the server is not reading.
 constexpr size_t kMaxUnwrittenResets = 5000;
 
 }  // namespace

@@ -1,9 +1,9 @@
-// The client's end of one HTTP/2 connection: its opening, the streams that it has room for, pings
-// that find out whether the server is still there, and a retreat that ends no stream.
+// Client side of an HTTP/2 connection. Handles connection setup, stream capacity, keepalive pings,
+// and graceful retirement.
 //
-// It is ready once the server's SETTINGS are there: from then on it is known how many streams it
-// takes, and one that gets a place never waits for another. It retires by itself before a
-// server would end it, with all its streams, for the number of those that were reset.
+// The connection becomes ready when the server's SETTINGS arrive. The stream limit is known from
+// then on, so an admitted stream never waits for another stream. The connection retires itself
+// before it reaches the server's limit on stream resets, which would terminate all of its streams.
 //
 // Thread-safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_CLIENT_CONNECTION_H_
@@ -25,12 +25,12 @@ namespace synod {
 
 struct ClientConnectionOptions {
   SessionOptions session = {};
-  absl::Duration connect_timeout = absl::Seconds(2);  // until the server's SETTINGS
-  // How long the server may be silent before it is asked by a PING, and then for the answer.
-  // Infinite: never asked; the server may not allow it.
+  absl::Duration connect_timeout = absl::Seconds(2);  // Until the server's SETTINGS arrive.
+  // Idle time before a PING is sent, and time to wait for its acknowledgment. An infinite interval
+  // disables pings, which some servers do not allow.
   absl::Duration ping_interval = absl::InfiniteDuration();
   absl::Duration ping_timeout = absl::Seconds(5);
-  // For the answer when others hear nothing of the server.
+  // PING timeout used by CheckLiveness().
   absl::Duration suspect_ping_timeout = absl::Milliseconds(500);
 };
 
@@ -41,13 +41,14 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   class Observer {
    public:
     virtual ~Observer() = default;
-    // From now on it takes streams.
+    // Called when the connection starts accepting streams.
     virtual void OnReady() = 0;
-    // It is gone, and its streams have been told. Deleting it is the observer's, by DeleteLater.
+    // Called after the connection has closed and its streams have been notified. The observer must
+    // delete the connection with DeleteLater().
     virtual void OnConnectionClosed(ClientConnection* connection, absl::string_view reason) = 0;
   };
 
-  // The transport is still being connected. Loop and observer outlive the connection.
+  // `transport` is still connecting. `loop` and `observer` must outlive the connection.
   ClientConnection(EventLoop* loop, std::unique_ptr<Transport> transport,
                    const ClientConnectionOptions& options, Observer* observer);
   ~ClientConnection() override;
@@ -56,26 +57,28 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
 
   bool uses_tls() const { return uses_tls_; }
 
-  // Closed from the session's end on: also while its streams are being told, who may ask for a
-  // place elsewhere.
+  // Returns kClosed as soon as the session ends, including while its streams are being notified.
+  // Those streams may be retried on another connection at that point.
   State state() const { return session_->closed() ? State::kClosed : state_; }
-  // The server has spoken HTTP/2 on it, now or before it retired or closed.
+  // Returns whether the HTTP/2 handshake ever completed, even if the connection is now retired or
+  // closed.
   bool established() const { return established_; }
   uint32_t streams() const { return streams_; }
-  // True when one more stream may be opened now. The place of one that was reset and detached is
-  // free at once, though the reset is still to be written.
+  // Returns true if another stream can be opened now. A stream that was reset and detached frees
+  // its capacity immediately, even before the RST_STREAM is written.
   bool HasCapacity() const;
 
-  // Opens a stream. Precondition: HasRoom(), or it is ready and one was reset for this one. False
-  // when the session refused it after all.
+  // Opens a stream. Returns false if the session rejects it. Precondition: HasCapacity(), or the
+  // connection is ready and another stream was reset to make room.
   bool Submit(const HeaderList& headers, Http2Stream* stream);
   Http2Session& session() { return *session_; }
 
-  // No new streams; closes after the last one.
+  // Stops accepting new streams and closes the connection after the last stream ends.
   void Retire();
 
-  // Others hear nothing of the server: asks it by a PING at once, and closes unless it answers
-  // soon. Does nothing where pings are not allowed.
+  // Sends a PING immediately and closes the connection unless the server responds within
+  // suspect_ping_timeout. Call this when other evidence suggests that the server is down. Does
+  // nothing if pings are disabled.
   void CheckLiveness();
 
   void OnStreamClosed() override;
@@ -83,7 +86,7 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   void OnFrame(const nghttp2_frame& frame, bool sent) override;
   void OnSessionClosed(absl::string_view reason) override;
 
-  // Closes when retired and empty: outside of the session's callbacks.
+  // Closes a retired connection that has no streams. Runs outside the session's callbacks.
   void OnFlush() override;
 
  private:
@@ -102,9 +105,9 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   bool established_ = false;
   uint32_t streams_ = 0;
   TokenBucket early_resets_;
-  std::optional<absl::Duration> pinged_at_;  // while that PING waits for a sign of life
-  absl::Duration ping_limit_;                // for how long it does
-  EventLoop::TimerId timer_;                 // connecting, then pings
+  std::optional<absl::Duration> pinged_at_;  // Send time of the outstanding PING, if any.
+  absl::Duration ping_limit_;                // Timeout of the outstanding PING.
+  EventLoop::TimerId timer_;                 // Connect timer, later reused as the ping timer.
 };
 
 }  // namespace synod

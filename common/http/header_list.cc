@@ -5,7 +5,7 @@
 namespace synod {
 namespace {
 
-// What a gRPC call's headers take, so that neither block grows while they arrive.
+// Sized for the headers of a typical gRPC call, to avoid reallocation.
 constexpr size_t kTypicalTextBytes = 384;
 constexpr size_t kTypicalFieldCount = 12;
 

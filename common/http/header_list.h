@@ -1,6 +1,8 @@
-// One header section as it came off the wire, in order, names and values byte for byte.
+// An ordered list of HTTP header fields. Names and values are stored exactly as received.
 //
-// All text lies in one block, so that a section costs two allocations however many fields it has.
+// All text is kept in a single buffer, so a list needs two allocations regardless of the number of
+// fields.
+//
 // Thread-safety: none.
 #ifndef SYNOD_COMMON_HTTP_HEADER_LIST_H_
 #define SYNOD_COMMON_HTTP_HEADER_LIST_H_
@@ -19,31 +21,33 @@ namespace synod {
 
 class HeaderList {
  public:
-  // `never_index` is HPACK's mark for values that no hop may put in its table; it travels on.
+  // Appends a field. `never_index` is the HPACK flag that forbids every hop from adding the field
+  // to its dynamic table. The flag is preserved when the field is forwarded.
   void Add(absl::string_view name, absl::string_view value, bool never_index = false);
 
-  // All fields of another list, behind those that are there.
+  // Appends all fields of `other`.
   void Append(const HeaderList& other);
 
   bool empty() const { return fields_.empty(); }
   size_t size() const { return fields_.size(); }
 
-  // Of the field at that place.
+  // Return the name and the value of the field at index `i`.
   absl::string_view name(size_t i) const { return NameOf(fields_[i]); }
   absl::string_view value(size_t i) const { return ValueOf(fields_[i]); }
 
-  // As RFC 9113 section 6.5.2 counts: names, values and 32 bytes per field.
+  // Returns the size as defined in RFC 9113, section 6.5.2: names, values, and 32 bytes per field.
   size_t wire_size() const { return text_.size() + 32 * fields_.size(); }
 
-  // The value of the first field of that name; without one a null view (data() == nullptr).
+  // Returns the value of the first field named `name`, or a null view (data() == nullptr) if there
+  // is none.
   absl::string_view Get(absl::string_view name) const;
 
-  // Replaces the value of the first field of that name. Precondition: there is one.
+  // Replaces the value of the first field named `name`. Precondition: the field exists.
   void Set(absl::string_view name, absl::string_view value);
 
   void Clear();
 
-  // Views into this list for nghttp2's submit functions; valid until it changes.
+  // Views into this list for nghttp2's submit functions. They are valid until the list is modified.
   using NvArray = absl::InlinedVector<nghttp2_nv, 24>;
   NvArray ToNv() const;
 

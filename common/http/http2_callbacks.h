@@ -1,5 +1,5 @@
-// nghttp2's callbacks of an Http2Session: from its C interface to streams and owner. Included by
-// http2_session.cc alone.
+// The nghttp2 callbacks of Http2Session, which forward events from the C API to the streams and the
+// owner. Included only by http2_session.cc.
 #ifndef SYNOD_COMMON_HTTP_HTTP2_CALLBACKS_H_
 #define SYNOD_COMMON_HTTP_HTTP2_CALLBACKS_H_
 
@@ -15,8 +15,9 @@
 
 namespace synod {
 
-// Whether a header differs from call to call. In the table of HPACK it would push out what repeats,
-// and each of its values would be compared with all older ones: a fifth of a proxy's work.
+// Returns whether a header's value differs between calls. Indexing such a header in the HPACK table
+// would evict reusable entries, and each value would be compared with all earlier ones. That would
+// cost a fifth of a proxy's CPU time.
 inline bool IsPerCallHeader(absl::string_view name) {
   return name == "grpc-timeout" || name == etcd::kRevisionKey || name == etcd::kRequestIdKey ||
          name == "traceparent" || name == "grpc-trace-bin";
@@ -76,7 +77,7 @@ struct Http2Session::Callbacks {
 
   static int OnStreamClose(nghttp2_session*, int32_t id, uint32_t code, void* user_data) {
     Http2Session* self = Self(user_data);
-    // A section that was invalid, or whose stream was reset meanwhile, is never received whole.
+    // A header section never completes if it is invalid or its stream is reset.
     if (id == self->headers_stream_) self->headers_stream_ = 0;
     Http2Stream* stream = self->Find(id);
     if (stream != nullptr) {

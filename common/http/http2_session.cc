@@ -15,9 +15,9 @@ namespace synod {
 namespace {
 
 constexpr size_t kReadBytes = 64 << 10;
-constexpr int kMaxReadsPerIteration = 4;  // then the other connections have theirs
+constexpr int kMaxReadsPerIteration = 4;  // Then yield to other connections.
 
-// How every client of HTTP/2 begins.
+// First bytes of the HTTP/2 client connection preface.
 constexpr absl::string_view kPreface = "PRI";
 
 }  // namespace
@@ -46,12 +46,13 @@ void Http2Session::InitNghttp2() {
   SYNOD_CHECK(nghttp2_option_new(&option) == 0);
   nghttp2_option_set_no_auto_window_update(option, 1);
   nghttp2_option_set_no_closed_streams(option, 1);
-  // The owner counts resets itself and answers with ENHANCE_YOUR_CALM.
+  // The owner counts resets itself and responds with ENHANCE_YOUR_CALM.
   nghttp2_option_set_stream_reset_rate_limit(option, 1'000'000, 1'000'000);
-  // Its limit of unsent acknowledgements closes without a GOAWAY; the owner's rate limit is lower.
+  // Exceeding nghttp2's limit on unsent acknowledgments closes the connection without a GOAWAY.
+  // Raise the limit so that the owner's rate limit triggers first.
   nghttp2_option_set_max_outbound_ack(option, 10'000);
-  // A server checks requests by its own rules (request_validation.h). Of what backends answer
-  // nghttp2 is to refuse no metadata that begins or ends with a space.
+  // A server validates requests itself (request_validation.h). A client must accept response
+  // metadata with leading or trailing whitespace.
   nghttp2_option_set_no_http_messaging(option, options_.server);
   nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(option, 1);
   nghttp2_session_callbacks* callbacks = Callbacks::Make();
@@ -108,7 +109,7 @@ void Http2Session::Resume(Http2Stream* stream) {
 void Http2Session::Reset(Http2Stream* stream, uint32_t code) {
   if (closed() || stream->id_ == 0) return;
   nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, stream->id_, code);
-  // The peer may have read the stream's beginning late.
+  // Allow a margin, because the peer may have read the stream's HEADERS late.
   if (loop_->now() - stream->opened_ < 4 * kRapidResetWindow) owner_->OnEarlyReset();
   ScheduleFlush();
 }
@@ -157,8 +158,8 @@ void Http2Session::SubmitGoaway() {
 
 void Http2Session::Terminate(uint32_t code, absl::string_view reason) {
   if (closed() || std::exchange(terminated_, true)) return;
-  // Not by nghttp2_session_terminate_session: its GOAWAY has no place for a reason, and clients
-  // believe the last one.
+  // Avoid nghttp2_session_terminate_session(). Its GOAWAY cannot carry a reason, and clients report
+  // only the last GOAWAY.
   nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE,
                         nghttp2_session_get_last_proc_stream_id(session_), code,
                         reinterpret_cast<const uint8_t*>(reason.data()), reason.size());
@@ -236,7 +237,7 @@ void Http2Session::ReadSome() {
     absl::string_view bytes(buffer.data(), result.bytes);
     if (awaiting_preface_) {
       bytes = initial_bytes_.append(buffer.data(), result.bytes);
-      if (absl::StartsWith(kPreface, bytes) && bytes != kPreface) break;  // it may be either
+      if (absl::StartsWith(kPreface, bytes) && bytes != kPreface) break;  // Need more bytes.
       awaiting_preface_ = false;
       if (!absl::StartsWith(bytes, kPreface)) {
         loop_->Remove(transport_->fd());
@@ -248,7 +249,7 @@ void Http2Session::ReadSome() {
     if (n < 0) {
       const char* const error = nghttp2_strerror(static_cast<int>(n));
       if (!options_.server) return Close(absl::StrCat("HTTP/2: ", error));
-      return Terminate(NGHTTP2_PROTOCOL_ERROR, error);  // a client should learn it
+      return Terminate(NGHTTP2_PROTOCOL_ERROR, error);  // Report the error to the client.
     }
     if (result.bytes < buffer.size()) break;
   }
@@ -261,7 +262,7 @@ void Http2Session::OnFlush() {
   while (more) {
     if (!PullFrames()) return;
     if (output_.empty() || write_blocked_) break;
-    // Frames that stayed behind because the output was full come after this write.
+    // If the buffer was full, more frames may be pending after this write.
     more = output_.size() >= kOutputLimit;
     if (!WriteSome()) return;
   }
@@ -270,7 +271,7 @@ void Http2Session::OnFlush() {
   }
 }
 
-// False when the session closed.
+// Returns false if the session was closed.
 bool Http2Session::PullFrames() {
   while (output_.size() < kOutputLimit) {
     const uint8_t* data;
@@ -286,12 +287,13 @@ bool Http2Session::PullFrames() {
   return true;
 }
 
-// False when the session closed.
+// Returns false if the session was closed.
 bool Http2Session::WriteSome() {
   while (!output_.empty()) {
     const IoResult result = transport_->Write(output_.bytes());
     if (result.kind == IoResult::kClosed) {
-      // What the peer said before it closed, GOAWAY perhaps, decides what becomes of the streams.
+      // Read the remaining input first. It may contain a GOAWAY that determines how the streams
+      // end.
       ReadSome();
       End(result.error, /*by_peer=*/true);
       return false;

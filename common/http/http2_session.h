@@ -1,13 +1,13 @@
-// One HTTP/2 connection, either side: nghttp2's state machine, the transport under it, its place in
-// the event loop, and the streams above it.
+// A client or server HTTP/2 connection. Ties together the nghttp2 state machine, the transport, the
+// event loop, and the streams.
 //
-// Everything that is submitted within one turn of the loop leaves in one write at its end. At most
-// kOutputLimit bytes wait for the socket; beyond that, frames stay with their streams, and the
-// streams' senders feel it through flow control.
+// Everything submitted during one loop iteration is sent in a single write at the end of the
+// iteration. At most kOutputLimit bytes are buffered for the socket. Additional data stays in the
+// streams, which applies backpressure to senders through flow control.
 //
 // Invariants:
-//  1. nghttp2 is entered only from OnEvents, OnFlush and Start; callbacks only submit.
-//  2. Streams are told of the session's end before the owner is, and the owner is told once.
+//  1. nghttp2 is driven only from OnEvents(), OnFlush(), and Start(). Callbacks only submit frames.
+//  2. When the session ends, streams are notified before the owner. The owner is notified once.
 //
 // Thread-safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_HTTP2_SESSION_H_
@@ -30,18 +30,19 @@
 
 namespace synod {
 
-// Its code and the beginning of its text, for people.
+// Returns the error code and the truncated debug data of a GOAWAY frame in human-readable form.
 std::string GoawayReason(const nghttp2_goaway& goaway);
 
 struct SessionOptions {
-  bool server = false;  // otherwise the transport is still being connected
+  bool server = false;  // If false, the transport is still connecting.
   size_t max_header_bytes = 16 << 10;
   uint32_t stream_window = 64 << 10;
   uint32_t connection_window = 1 << 20;
-  uint32_t max_concurrent_streams = 0;  // server: what we grant
-  // While no more than this is held, the connection's window is released as soon as bytes arrive,
-  // so that one stream that is not read stalls no other. What is held beyond it keeps the window
-  // shut: early_release_bytes + connection_window bound what one connection holds.
+  uint32_t max_concurrent_streams = 0;  // Limit that a server advertises.
+  // While streams hold at most this many bytes, the connection window is replenished as soon as
+  // data arrives, so that an unread stream does not stall other streams. Bytes held beyond this
+  // limit consume the window. A connection therefore holds at most early_release_bytes +
+  // connection_window.
   size_t early_release_bytes = 0;
 };
 
@@ -50,25 +51,28 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   class Owner {
    public:
     virtual ~Owner() = default;
-    // Server: the peer has opened a stream by these headers, which it gets next. If they were
-    // too large, only content-type is left. The stream stays the owner's. Null refuses it.
+    // Server only. Called when the peer opens a stream. The returned stream receives the headers
+    // next and remains owned by the owner. If the headers were too large, only content-type is
+    // present. Returning null rejects the stream.
     virtual Http2Stream* OnNewStream(const HeaderList&) { return nullptr; }
-    // A stream is closed, whether its object was detached or not.
+    // Called when a stream closes, even if it was detached.
     virtual void OnStreamClosed() {}
-    // Every frame received and sent; for accounting.
+    // Called for every frame received or sent, for accounting.
     virtual void OnFrame(const nghttp2_frame& frame, bool sent) = 0;
-    // The peer broke a rule of a stream, which is reset for it, or it reset one that is younger
-    // than kRapid before its answer was sent. Ordinary cancels, of deadlines that passed and of
-    // watches, come later.
+    // Called when a stream is reset because the peer violated the protocol. Also called when the
+    // peer resets a stream within kRapidResetWindow of opening it, before the response was sent.
+    // Normal cancellations, such as expired deadlines and cancelled watches, arrive later than
+    // that.
     virtual void OnMisuse() {}
-    // We reset a stream so soon that its peer may take that for misuse.
+    // Called when this side resets a stream so early that the peer may count it as misuse.
     virtual void OnEarlyReset() {}
-    // Server: the peer does not speak HTTP/2. The session has let go of the transport and is
-    // closed; `first` is what came.
+    // Server only. Called if the peer does not speak HTTP/2. The session has released the transport
+    // and is closed. `first` holds the bytes read so far.
     virtual void OnOtherProtocol(std::unique_ptr<Transport>, absl::string_view /*first*/) {}
     // The TLS handshake failed. OnSessionClosed follows.
     virtual void OnHandshakeFailed(absl::string_view /*reason*/) {}
-    // The connection is gone. The session calls nothing afterwards; delete it by DeleteLater.
+    // Called when the connection has closed. No callbacks follow. Delete the session with
+    // DeleteLater().
     virtual void OnSessionClosed(absl::string_view reason) = 0;
   };
 
@@ -78,63 +82,64 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
                Owner* owner);
   ~Http2Session() override;
 
-  // Registers with the loop and queues our SETTINGS.
+  // Registers with the loop and queues the initial SETTINGS frame.
   void Start();
 
-  // Opens a stream (client side), with a body as in SubmitResponse. False when the session takes no
-  // more.
+  // Client only. Opens a stream, taking the body from stream->body as SubmitResponse() does.
+  // Returns false if the session accepts no more streams.
   bool SubmitRequest(const HeaderList& headers, Http2Stream* stream);
   void SubmitResponse(const HeaderList& headers, Http2Stream* stream) override;
   void Resume(Http2Stream* stream) override;
-  // RST_STREAM. The stream's OnClose follows unless it is detached.
+  // Sends RST_STREAM. The stream's OnClose() is called later unless the stream is detached.
   void Reset(Http2Stream* stream, uint32_t code) override;
   int32_t StreamId(const Http2Stream* stream) const { return stream->id_; }
-  // The object wants no more events; what still arrives for the stream is dropped.
+  // Stops delivering events to `stream`. Further data for the stream is discarded.
   void Detach(Http2Stream* stream);
-  // Streams that are neither closed nor detached.
+  // Returns the number of streams that are neither closed nor detached.
   size_t attached() const { return streams_.size(); }
   void Release(Http2Stream* stream, size_t n) override;
-  // The same for bytes whose stream may be gone.
+  // Like Release(), but only for the connection window. The stream may no longer exist.
   void ReleaseConnection(size_t n);
 
   void Ping();
-  // GOAWAY that only announces; streams under way when the peer reads it are still served.
+  // Sends an advisory GOAWAY. Streams that the peer opens before reading it are still served.
   void SubmitShutdownNotice();
-  // GOAWAY with the last stream that was accepted; later ones are refused.
+  // Sends a GOAWAY with the last accepted stream ID. Later streams are rejected.
   void SubmitGoaway();
-  // GOAWAY with an error and a reason for people; reads nothing more and closes once it is written.
-  // A second call does nothing.
+  // Sends a GOAWAY with an error code and a human-readable reason, ignores further input, and
+  // closes the connection once the frame is written. Subsequent calls do nothing.
   void Terminate(uint32_t code, absl::string_view reason);
-  // Closes once everything that is queued is written.
+  // Closes the connection once all queued data has been written.
   void CloseWhenWritten();
-  // Closes now. Not from within a callback of this session.
+  // Closes the connection immediately. Must not be called from a callback of this session.
   void Close(absl::string_view reason) { End(reason, /*by_peer=*/false); }
 
   bool closed() const override { return transport_ == nullptr; }
   uint64_t written() const override { return written_total_; }
   std::string PeerName() const override { return closed() ? "" : transport_->PeerName(); }
   bool opening() const { return opening_; }
-  // Server: the peer has said nothing yet.
+  // Server only. Returns true until the peer's first bytes have identified the protocol.
   bool awaiting_preface() const { return awaiting_preface_; }
   absl::Duration last_read() const { return last_read_; }
   uint32_t peer_max_concurrent_streams() const;
-  // How long the peer has been sending one header section; zero between them.
+  // Returns how long the peer has been sending the current header section, or zero if none is in
+  // progress.
   absl::Duration HeadersOpenFor(absl::Duration now) const;
-  // How long the socket has taken nothing of what waits for it; zero when nothing does.
+  // Returns how long writes to the socket have been blocked, or zero if they are not.
   absl::Duration BlockedFor(absl::Duration now) const;
 
   void OnEvents(uint32_t epoll_events) override;
   void OnFlush() override;
 
  private:
-  // What may wait for the socket.
+  // Maximum number of bytes buffered for the socket.
   static constexpr size_t kOutputLimit = 128 << 10;
-  // Four full DATA frames with their headers: with room for less than one, each would move the
-  // others.
+  // Four full DATA frames including their headers. With less than one frame of spare capacity,
+  // every append would copy the buffer.
   static constexpr size_t kOutputSpare = 4 * ((16 << 10) + 9);
 
-  struct Callbacks;                          // nghttp2's C callbacks
-  static const nghttp2_data_provider kBody;  // reads stream->body
+  struct Callbacks;                          // C callbacks for nghttp2.
+  static const nghttp2_data_provider kBody;  // Reads from stream->body.
 
   void InitNghttp2();
   void End(absl::string_view reason, bool by_peer);
@@ -143,7 +148,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   bool PullFrames();
   bool WriteSome();
   void WantWrite(bool want);
-  // What is held beyond early_release_bytes.
+  // Returns the number of bytes held in excess of early_release_bytes.
   size_t ExcessHeldBytes() const;
   void Register(Http2Stream* stream, int32_t id);
   void Unregister(Http2Stream* stream);
@@ -160,29 +165,28 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   ssize_t ReadBody(int32_t id, size_t length, uint32_t* flags);
 
   EventLoop* loop_;
-  std::unique_ptr<Transport> transport_;  // null once closed
+  std::unique_ptr<Transport> transport_;  // Null once closed.
   const SessionOptions options_;
   Owner* owner_;
   nghttp2_session* session_ = nullptr;
   bool opening_;
-  bool awaiting_preface_;      // until the peer speaks, a server does not know in what protocol to
-                               // answer
-  std::string initial_bytes_;  // what it began with
+  bool awaiting_preface_;      // The server has not detected the protocol yet.
+  std::string initial_bytes_;  // Bytes received during protocol detection.
   bool write_blocked_ = false;
   absl::Duration last_write_;
   bool close_when_written_ = false;
-  bool terminated_ = false;         // what still comes is not looked at
-  std::string peer_goaway_reason_;  // that of its GOAWAY with an error: " after CODE text"
-  int32_t headers_stream_ = 0;      // whose header section is arriving; 0: none
+  bool terminated_ = false;         // Further input is ignored.
+  std::string peer_goaway_reason_;  // " after CODE text" if the peer sent an error GOAWAY.
+  int32_t headers_stream_ = 0;      // Stream whose headers are being received, or 0.
   absl::Duration headers_since_;
-  HeaderList headers_;  // that section; no other frame comes before its end
+  HeaderList headers_;  // Header section being received. No other frames can interleave.
   bool headers_too_large_ = false;
   absl::Duration last_read_;
   std::vector<Http2Stream*> streams_;
-  size_t held_ = 0;  // bytes that streams took and have not released
+  size_t held_ = 0;  // Bytes delivered to streams and not yet released.
   ByteQueue output_{kOutputSpare};
-  uint64_t output_total_ = 0;   // bytes ever put in output_
-  uint64_t written_total_ = 0;  // bytes the kernel took
+  uint64_t output_total_ = 0;   // Total bytes appended to output_.
+  uint64_t written_total_ = 0;  // Total bytes written to the socket.
 };
 
 }  // namespace synod

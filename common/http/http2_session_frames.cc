@@ -1,4 +1,5 @@
-// What the frames of a session say to its streams, and what the streams put into frames.
+// Frame handling for Http2Session: delivers received frames to streams and fills DATA frames from
+// stream bodies.
 #include <algorithm>
 #include <utility>
 
@@ -34,8 +35,8 @@ void Http2Session::DropHeader(absl::string_view name, absl::string_view value) {
 
 int Http2Session::ReceiveFrame(const nghttp2_frame& frame) {
   owner_->OnFrame(frame, /*sent=*/false);
-  // Not even the rest of what was read is looked at: the GOAWAY would wait behind its answers, and
-  // be lost with the socket.
+  // Skip the rest of the input. Otherwise the GOAWAY would be queued after the responses to that
+  // input and be lost when the socket closes.
   if (terminated_) return NGHTTP2_ERR_CALLBACK_FAILURE;
   const bool end_stream = (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
   if (frame.hd.type == NGHTTP2_HEADERS) {
@@ -77,7 +78,8 @@ void Http2Session::ReceiveHeaders(const nghttp2_frame& frame) {
   }
 }
 
-// Of the section that has come: the first one of a request, or its trailers, which must end it.
+// Validates the header section just received. It must be either the request headers or trailers
+// that end the stream.
 bool Http2Session::IsWellFormed(bool opens, bool ends) const {
   if (headers_too_large_) return opens || ends;
   return opens ? AreValidRequestHeaders(headers_) : ends && AreValidRequestTrailers(headers_);
@@ -103,7 +105,7 @@ Http2Stream* Http2Session::OpenStream(int32_t id) {
 
 ssize_t Http2Session::ReadBody(int32_t id, size_t length, uint32_t* flags) {
   Http2Stream* stream = Find(id);
-  if (stream == nullptr) return NGHTTP2_ERR_DEFERRED;  // a reset is on its way
+  if (stream == nullptr) return NGHTTP2_ERR_DEFERRED;  // A reset is pending.
   const size_t unsent = stream->body.unsent();
   const size_t n = std::min(length, unsent);
   if (n == 0 && !stream->body.ended()) {

@@ -1,4 +1,4 @@
-// One end of a call: a stream of one HTTP/2 session, what came in on it, and what waits to go out.
+// An HTTP/2 stream: callbacks for incoming data and a buffer for outgoing data.
 //
 // Thread-safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_HTTP2_STREAM_H_
@@ -20,33 +20,33 @@ namespace synod {
 
 class Http2Session;
 
-// What is still to be sent on a stream. While `keep` is on, bytes that were sent stay at the front,
-// so that Rewind can send them again to somebody else.
+// The outgoing data of a stream. After Keep(), sent bytes are retained so that Rewind() can replay
+// them to another server.
 class OutgoingBody {
  public:
   void Append(absl::string_view bytes) { bytes_.Append(bytes); }
   void Append(std::string&& bytes) { bytes_.Append(std::move(bytes)); }
-  // No more bytes will come; `trailers` may be empty.
+  // Marks the end of the body. `trailers` may be empty.
   void End(HeaderList trailers) {
     trailers_ = std::move(trailers);
     ended_ = true;
   }
 
   bool ended() const { return ended_; }
-  // Neither bytes nor trailers will ever come.
+  // Returns true if the body has ended with no unsent bytes and no trailers.
   bool is_absent() const { return ended_ && unsent() == 0 && trailers_.empty(); }
   size_t unsent() const { return bytes_.size() - sent_; }
   size_t held() const { return bytes_.size(); }
   const HeaderList& trailers() const { return trailers_; }
 
-  // The unsent bytes; valid until the body changes.
+  // Returns the unsent bytes. The view is valid until the body is modified.
   absl::string_view unsent_bytes() const { return bytes_.bytes().substr(sent_); }
-  // The next `n` of them are sent. Precondition: n <= unsent().
+  // Marks the next `n` bytes as sent. Precondition: n <= unsent().
   void MarkSent(size_t n) {
     sent_ += n;
     if (!keep_) DropSent();
   }
-  // Hands the next `n` bytes to `out`. Precondition: n <= unsent().
+  // Appends the next `n` bytes to `out` and marks them as sent. Precondition: n <= unsent().
   void Send(size_t n, ByteQueue& out) {
     out.Append(unsent_bytes().substr(0, n));
     MarkSent(n);
@@ -58,12 +58,12 @@ class OutgoingBody {
     DropSent();
   }
   bool keeping() const { return keep_; }
-  // True while the first byte and all that follow are still here.
+  // Returns true if no bytes have been dropped since the start of the body.
   bool can_rewind() const { return can_rewind_; }
-  // Precondition: whole().
+  // Precondition: can_rewind().
   void Rewind() { sent_ = 0; }
 
-  // Forgets the bytes that wait.
+  // Discards all buffered bytes.
   void Discard() {
     sent_ = bytes_.size();
     StopKeeping();
@@ -77,43 +77,44 @@ class OutgoingBody {
   }
 
   ByteQueue bytes_;
-  size_t sent_ = 0;  // 0 unless keep_
+  size_t sent_ = 0;  // Always 0 unless keep_ is set.
   bool keep_ = false;
   bool can_rewind_ = true;
   bool ended_ = false;
   HeaderList trailers_;
 };
 
-// How a stream came to its end.
+// Describes how a stream ended.
 struct StreamEnd {
-  uint32_t code = 0;             // of RST_STREAM; NO_ERROR when both sides ended in order
-  bool reset_by_peer = false;    // its RST_STREAM came
-  bool connection_lost = false;  // the session ended under it
-  bool closed_by_peer = false;   // ... because the other side closed the connection
-  // The peer has provably not acted on it: refused, above GOAWAY's id, or never written.
+  uint32_t code = 0;             // RST_STREAM error code. NO_ERROR after a clean close.
+  bool reset_by_peer = false;    // The peer sent RST_STREAM.
+  bool connection_lost = false;  // The session ended while the stream was open.
+  bool closed_by_peer = false;   // The session ended because the peer closed the connection.
+  // The peer is known not to have processed the stream. The stream was reset with REFUSED_STREAM,
+  // was above the last stream ID of a GOAWAY, or was never written.
   bool unprocessed = false;
-  std::string reason = {};  // of the loss, for people
+  std::string reason = {};  // Human-readable reason for the connection loss.
 };
 
 class Http2Stream {
  public:
   virtual ~Http2Stream() = default;
 
-  // The first header section; never an interim (1xx) one. Move it out to keep it; the session uses
-  // its memory again otherwise. The same goes for trailers.
+  // Called with the first header section, excluding interim (1xx) responses. Move from `headers` to
+  // keep them. Otherwise the session reuses their memory. The same applies to trailers.
   virtual void OnHeaders(HeaderList&& headers, bool end_stream) = 0;
   virtual void OnData(absl::string_view bytes) = 0;
-  // The peer will send no more; `trailers` may be empty.
+  // Called when the peer has finished sending. `trailers` may be empty.
   virtual void OnEnd(HeaderList&& trailers) = 0;
-  // The peer's header section exceeded the bound; it was not kept.
+  // Called when a header section exceeded the size limit and was discarded.
   virtual void OnHeadersTooLarge() = 0;
 
-  // `n` bytes of `body` went to the connection's output.
+  // Called when `n` bytes of `body` have been moved to the connection's output buffer.
   virtual void OnSent(size_t n) = 0;
-  // Our END_STREAM went to the connection's output.
+  // Called when END_STREAM has been moved to the connection's output buffer.
   virtual void OnSendComplete() = 0;
 
-  // The session has forgotten the stream. Called once, unless the stream was detached. May delete
+  // Called once when the session has removed the stream, unless the stream was detached. May delete
   // the stream.
   virtual void OnClose(const StreamEnd& end) = 0;
 
@@ -126,14 +127,14 @@ class Http2Stream {
 
   bool headers_delivered_ = false;
   bool reset_by_peer_ = false;
-  bool sent_all_ = false;  // our END_STREAM went to the connection's output
+  bool sent_all_ = false;  // END_STREAM was moved to the connection's output buffer.
   absl::Duration opened_;
   std::optional<uint64_t>
-      remaining_length_;   // of a request's content-length; wraps when too much comes
-  bool deferred_ = false;  // nghttp2 waits for Resume
-  int32_t id_ = 0;         // 0: on no session
-  size_t index_ = 0;       // in the session's list
-  uint64_t first_byte_ = kNotSerialized;  // of its HEADERS, counted over the connection's output
+      remaining_length_;   // Remaining content-length. Wraps if the body is too long.
+  bool deferred_ = false;  // nghttp2 is waiting for Resume().
+  int32_t id_ = 0;         // 0 if not attached to a session.
+  size_t index_ = 0;       // Index in Http2Session::streams_.
+  uint64_t first_byte_ = kNotSerialized;  // Offset of the HEADERS in the session's output.
 };
 
 }  // namespace synod

@@ -1,5 +1,5 @@
-// What carries the streams of requests, as those who answer them see it: a session of HTTP/2 or
-// HTTP/1.1, or what calls a method for somebody else (common/grpc/gateway/json_gateway.h).
+// The interface through which request handlers send responses. It is implemented by the HTTP/2 and
+// HTTP/1.1 sessions and by the JSON gateway (common/grpc/gateway/json_gateway.h).
 //
 // Thread-safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_HTTP_SESSION_H_
@@ -14,30 +14,33 @@
 
 namespace synod {
 
-// Its functions submit; what follows reaches the stream later. They do nothing for a stream that is
-// closed.
+// The methods only queue work, and the resulting stream callbacks run later. They do nothing if the
+// stream is closed.
 class HttpSession {
  public:
   virtual ~HttpSession() = default;
 
-  // Takes the body and trailers from stream->body; a body that has ended empty is no body.
+  // Submits the response headers. The body and trailers are read from stream->body. If the body has
+  // ended and is empty, only the headers are sent.
   virtual void SubmitResponse(const HeaderList& headers, Http2Stream* stream) = 0;
-  // stream->body has more to send, or has ended.
+  // Notifies the session that stream->body has more data or has ended.
   virtual void Resume(Http2Stream* stream) = 0;
-  // Ends the stream, for a reason among HTTP/2's codes.
+  // Aborts the stream with an HTTP/2 error code.
   virtual void Reset(Http2Stream* stream, uint32_t code) = 0;
-  // `n` bytes that OnData delivered are no longer held.
+  // Releases `n` bytes delivered by OnData() for flow control.
   virtual void Release(Http2Stream* stream, size_t n) = 0;
-  // The stream has stopped holding back its request (GrpcCall::PauseRequest).
+  // Called when the stream resumes a request paused by GrpcCall::PauseRequest().
   virtual void OnRequestResumed() {}
 
   virtual bool closed() const = 0;
 
-  // Bytes that the peer's connection has taken so far, of all streams; 0 where nobody counts them.
+  // Returns the total bytes written to the connection for all streams, or 0 if the session does not
+  // track them.
   virtual uint64_t written() const { return 0; }
 
-  // The common name in the client's certificate. Empty when there is none, and of clients of the
-  // JSON gateway: as in etcd it does not say who they are.
+  // Returns the common name in the client's certificate, or an empty string if there is none.
+  // Always empty for the JSON gateway because, as in etcd, certificates do not authenticate gateway
+  // clients.
   virtual std::string PeerName() const { return ""; }
 };
 

@@ -37,14 +37,14 @@ bool IsPath(absl::string_view value) {
          nghttp2_check_path(Bytes(value), value.size()) != 0;
 }
 
-// Each pseudo-header once, before all other fields.
+// Each pseudo-header may appear only once and must precede all regular fields.
 struct PseudoHeaders {
   absl::string_view method;
   absl::string_view scheme;
   absl::string_view path;
   absl::string_view authority;
 
-  // False for one that is unknown or comes again.
+  // Returns false if the pseudo-header is unknown or duplicated.
   bool Add(absl::string_view name, absl::string_view value) {
     absl::string_view* const field = name == ":method"      ? &method
                                      : name == ":scheme"    ? &scheme

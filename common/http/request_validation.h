@@ -1,9 +1,10 @@
-// What HTTP/2 asks of the headers and trailers of a request (RFC 9113, sections 8.2 and 8.3), so
-// that nothing malformed is passed on.
+// Validates request headers and trailers according to RFC 9113, sections 8.2 and 8.3, so that
+// malformed requests are never forwarded.
 //
-// Two things are allowed that nghttp2's own checks refuse. The :authority may be any text, or be
-// missing: clients of gRPC put the names of their resolvers there ("#initially=[host:port]"), and
-// no server here reads it. And values may begin or end with a space: they are metadata.
+// The checks are more lenient than nghttp2's in two ways:
+// - :authority may be missing or hold arbitrary text. gRPC clients put resolver names there
+//   ("#initially=[host:port]"), and Synod does not route by it.
+// - Values may have leading or trailing spaces, because they are gRPC metadata.
 //
 // Thread-safety: pure functions.
 #ifndef SYNOD_COMMON_HTTP_REQUEST_VALIDATION_H_
@@ -15,7 +16,7 @@
 namespace synod {
 
 bool AreValidRequestHeaders(const HeaderList& headers);
-// Whether a header is about one connection of HTTP/1.1: no hop may pass it on.
+// Returns whether a header is specific to one HTTP/1.1 connection and must not be forwarded.
 bool IsHopByHopHeader(absl::string_view name);
 bool AreValidRequestTrailers(const HeaderList& trailers);
 

@@ -1,6 +1,6 @@
-// A rate limit for what a peer may do to us.
+// A token bucket for rate-limiting the actions of a peer.
 //
-// Thread-safety: none; one event loop owns each.
+// Thread-safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_TOKEN_BUCKET_H_
 #define SYNOD_COMMON_HTTP_TOKEN_BUCKET_H_
 
@@ -10,13 +10,13 @@
 
 namespace synod {
 
-// Starts full with `burst` tokens and gains `per_second`, never above `burst`.
+// Starts with `burst` tokens and refills at `per_second` tokens per second, up to `burst`.
 class TokenBucket {
  public:
   TokenBucket(double burst, double per_second, absl::Duration now)
       : burst_(burst), per_second_(per_second), tokens_(burst), updated_(now) {}
 
-  // Takes one token; false when there is none.
+  // Takes one token. Returns false if the bucket is empty.
   bool Take(absl::Duration now) {
     tokens_ = std::min(burst_, tokens_ + per_second_ * absl::ToDoubleSeconds(now - updated_));
     updated_ = now;
@@ -25,7 +25,7 @@ class TokenBucket {
     return true;
   }
 
-  // Gives back `tokens`, for work that pays for what the peer will send.
+  // Adds `tokens` to the bucket, up to the burst size.
   void Refund(double tokens) { tokens_ = std::min(burst_, tokens_ + tokens); }
 
  private:

@@ -21,7 +21,7 @@
 namespace synod {
 namespace {
 
-// Only the one thread of the pool writes, so the sink needs no lock.
+// The pool has a single thread, so the sink needs no lock.
 class FunctionSink final : public spdlog::sinks::base_sink<spdlog::details::null_mutex> {
  public:
   FunctionSink(Logger::Sink write, LogFormat format) : write_(std::move(write)) {
@@ -53,7 +53,7 @@ bool NeedsQuotes(absl::string_view value) {
          });
 }
 
-// Bytes that are no UTF-8 are replaced by U+FFFD: the line must stay one that a reader can parse.
+// Replaces invalid UTF-8 with U+FFFD, so that the line remains valid JSON.
 std::string JsonString(absl::string_view value) {
   using Json = nlohmann::json;
   return Json(std::string(value)).dump(-1, ' ', false, Json::error_handler_t::replace);

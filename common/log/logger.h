@@ -1,12 +1,15 @@
-// The log of a process: lines of an event and key=value fields, in text or JSON.
+// Structured logging. Each line consists of an event and key=value fields, in text or JSON.
 //
-//   log.Info("became leader").With("node", self).With("ballot", ballot);
+//   logger.Info("became leader").With("node", self).With("ballot", ballot);
 //
-// The line is written when the statement ends. Writing never blocks: lines wait in a bounded queue
-// for a thread of the log's own, and when the sink cannot keep up the oldest are dropped and
-// counted. Repeats of one event are rate-limited, errors too (`left_out=` tells how many).
+// The line is emitted at the end of the statement. Logging never blocks. Lines are passed to a
+// background thread through a bounded queue. If the sink cannot keep up, the oldest lines are
+// dropped and counted. Repeated events, including errors, are rate-limited, and the `left_out`
+// field reports the number of suppressed lines.
 //
-// Keys are fixed words: node, peer, ballot, slot, error, ... Nothing per request at `info`.
+// Use fixed keys such as node, peer, ballot, slot, and error. Do not log individual requests at the
+// info level.
+//
 // Thread-safety: safe for concurrent use.
 #ifndef SYNOD_COMMON_LOG_LOGGER_H_
 #define SYNOD_COMMON_LOG_LOGGER_H_
@@ -44,27 +47,28 @@ struct LogOptions {
   LogFormat format = LogFormat::kText;
   size_t queue_lines = 8192;
 
-  // Lines of one event per interval.
+  // Maximum number of lines per event and interval.
   int repeat_lines = 10;
   absl::Duration repeat_interval = absl::Seconds(10);
 };
 
-// "debug", "info", "warn", "error".
+// Returns "debug", "info", "warn", or "error".
 absl::string_view LogLevelName(LogLevel level);
-// The other way; nullopt for any other name.
+// Reverses LogLevelName(). Returns nullopt for an unknown name.
 std::optional<LogLevel> ParseLogLevel(absl::string_view name);
 
-// A line under way:
+// A log line under construction:
 //   text: INFO  became leader node=1 ballot=3.1
 //   json: "level":"info","msg":"became leader","node":"1","ballot":"3.1"
-// (The time stamp and JSON's braces are the sink's.)
+// The sink adds the timestamp and the JSON braces.
 class LogEntry {
  public:
   LogEntry(const LogEntry&) = delete;
   LogEntry& operator=(const LogEntry&) = delete;
   ~LogEntry();
 
-  // Keys are plain words of our own; values may hold any bytes.
+  // Adds a field. `key` is not escaped and must be a plain identifier. `value` may contain any
+  // bytes.
   template <class T>
   LogEntry& With(absl::string_view key, const T& value) {
     if (logger_ == nullptr) return *this;
@@ -86,29 +90,29 @@ class LogEntry {
   LogEntry(Logger* logger, LogLevel level, absl::string_view event);
   void Add(absl::string_view key, absl::string_view value);
 
-  Logger* logger_;  // null when the level is off or this is a repeat too many
+  Logger* logger_;  // Null if the level is disabled or the line is rate-limited.
   std::string line_;
 };
 
 class Logger {
  public:
-  // Takes one finished line with its newline; called on the log's thread alone.
+  // Receives one complete line, including the newline. Called only on the logger's thread.
   using Sink = std::function<void(absl::string_view)>;
 
-  // Writes to stderr. The clock outlives the log.
+  // Writes to stderr. `clock` must outlive the logger.
   Logger(LogOptions options, const Clock* clock);
   Logger(LogOptions options, const Clock* clock, Sink sink);
-  // Writes out what is queued; waits for the sink.
+  // Flushes the queued lines and waits for the sink.
   ~Logger();
   Logger(const Logger&) = delete;
   Logger& operator=(const Logger&) = delete;
 
-  // `event` says what happened, in a few fixed words.
+  // `event` is a short, constant description of the event.
   LogEntry Info(absl::string_view event) { return LogEntry(this, LogLevel::kInfo, event); }
   LogEntry Warn(absl::string_view event) { return LogEntry(this, LogLevel::kWarn, event); }
   LogEntry Error(absl::string_view event) { return LogEntry(this, LogLevel::kError, event); }
 
-  // Lines lost because the sink could not keep up.
+  // Returns the number of lines dropped because the sink could not keep up.
   uint64_t dropped_total() const;
 
  private:

@@ -1,5 +1,6 @@
-// Keeps an event that repeats from flooding the log: so many lines of one event per interval, then
-// silence; the first line of the next interval tells how many were left out.
+// Keeps a repeated event from flooding the log. Allows a fixed number of lines per event and
+// interval and suppresses the rest. The first line of the next interval reports the number of
+// suppressed lines.
 //
 // Thread-safety: safe for concurrent use.
 #ifndef SYNOD_COMMON_LOG_REPEAT_LIMITER_H_
@@ -20,11 +21,11 @@ namespace synod {
 
 class RepeatLimiter {
  public:
-  // At most `lines` of one event per `interval`.
+  // Allows at most `lines` lines per event in each `interval`.
   RepeatLimiter(int lines, absl::Duration interval) : lines_(lines), interval_(interval) {}
 
-  // nullopt: leave this line out. Otherwise how many lines of this event were left out since the
-  // last one that was let through. `now` is monotonic.
+  // Returns nullopt if this line must be suppressed. Otherwise returns the number of lines of this
+  // event suppressed since the last admitted line. `now` is a monotonic time.
   std::optional<uint64_t> Admit(absl::string_view event, absl::Duration now);
 
  private:
@@ -34,7 +35,7 @@ class RepeatLimiter {
     uint64_t suppressed = 0;
   };
 
-  // Events are string literals of the program, far fewer than this.
+  // Events are string literals, so their number is far below this limit.
   static constexpr size_t kMaxEvents = 1024;
 
   const int lines_;

@@ -10,8 +10,9 @@
 
 namespace synod {
 
-// Returns `pages` with /certificates added, which `synodctl doctor` reads, and with the gauge
-// synod_certificate_expiry_timestamp_seconds appended to /metrics. `monitor` outlives the handlers.
+// Returns `handlers` with /certificates added, which `synodctl doctor` reads, and with the gauge
+// synod_certificate_expiry_timestamp_seconds appended to /metrics. `monitor` must outlive the
+// handlers.
 std::map<std::string, HttpHandler> WithCertificateEndpoints(
     std::map<std::string, HttpHandler> handlers, const CertificateMonitor* monitor);
 

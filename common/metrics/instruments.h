@@ -1,6 +1,6 @@
-// Short ways to make the instruments of a Prometheus registry, one of a name each.
+// Convenience functions that register unlabeled metrics in a Prometheus registry.
 //
-// Thread-safety: as the registry's.
+// Thread-safety: same as the registry.
 #ifndef SYNOD_COMMON_METRICS_INSTRUMENTS_H_
 #define SYNOD_COMMON_METRICS_INSTRUMENTS_H_
 
@@ -14,7 +14,7 @@ namespace synod {
 prometheus::Counter& NewCounter(prometheus::Registry& registry, const char* name, const char* help);
 prometheus::Gauge& NewGauge(prometheus::Registry& registry, const char* name, const char* help);
 
-// Buckets in powers of two: from 62.5 us to 2 s, and from 1 to 4096.
+// Bucket bounds double from 62.5 us to 2 s for latencies, and from 1 to 4096 for sizes.
 prometheus::Histogram& NewLatencyHistogram(prometheus::Registry& registry, const char* name,
                                            const char* help);
 prometheus::Histogram& NewSizeHistogram(prometheus::Registry& registry, const char* name,

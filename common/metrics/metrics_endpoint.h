@@ -1,4 +1,4 @@
-// The page /metrics, in Prometheus' text format.
+// The /metrics endpoint, in the Prometheus text format.
 #ifndef SYNOD_COMMON_METRICS_METRICS_ENDPOINT_H_
 #define SYNOD_COMMON_METRICS_METRICS_ENDPOINT_H_
 

@@ -2,7 +2,7 @@ synod_library(url
   SOURCES url.cc
   DEPS absl::status absl::statusor absl::strings)
 
-# Sockets and the loop that serves them.
+# Sockets and the event loop.
 synod_library(net
   SOURCES byte_queue.cc event_loop.cc name_lookup.cc socket.cc transport.cc
   DEPS synod::base synod::tls absl::statusor absl::strings absl::synchronization absl::time

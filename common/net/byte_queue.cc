@@ -17,7 +17,7 @@ void ByteQueue::Consume(size_t n) {
   consumed_ = 0;
 }
 
-// A string's own growth would double what flow control allows to wait.
+// std::string's geometric growth could use twice the memory that flow control allows.
 void ByteQueue::Grow(size_t needed) {
   std::string larger;
   larger.reserve(needed + std::min(needed, max_spare_));

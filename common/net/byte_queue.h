@@ -1,7 +1,9 @@
-// Bytes waiting to be sent: appended at the tail, taken from the front.
+// A FIFO buffer of bytes waiting to be sent.
 //
-// They lie in one block, which is at most `most_spare` bytes larger than the most that has waited
-// since the queue was last empty. Thread-safety: none; one event loop owns it.
+// The bytes are stored contiguously. The capacity exceeds the peak size since the queue was last
+// empty by at most `max_spare` bytes.
+//
+// Thread-safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_NET_BYTE_QUEUE_H_
 #define SYNOD_COMMON_NET_BYTE_QUEUE_H_
 
@@ -20,14 +22,14 @@ class ByteQueue {
   size_t size() const { return block_.size() - consumed_; }
   bool empty() const { return size() == 0; }
 
-  // All that waits; valid until the queue changes.
+  // Returns all queued bytes. The view is valid until the queue is modified.
   absl::string_view bytes() const { return absl::string_view(block_.data() + consumed_, size()); }
 
   void Append(absl::string_view bytes) {
     if (block_.size() + bytes.size() > block_.capacity()) Grow(size() + bytes.size());
     block_.append(bytes.data(), bytes.size());
   }
-  // Takes the block over when nothing waits.
+  // Takes over the string's buffer without copying if the queue is empty.
   void Append(std::string&& bytes) {
     if (!empty()) return Append(absl::string_view(bytes));
     block_ = std::move(bytes);
@@ -42,7 +44,7 @@ class ByteQueue {
 
   size_t max_spare_;
   std::string block_;
-  size_t consumed_ = 0;  // of the block, from its front
+  size_t consumed_ = 0;  // Bytes consumed from the front of block_.
 };
 
 }  // namespace synod

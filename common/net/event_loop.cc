@@ -19,11 +19,11 @@ EventLoop::EventLoop(const Clock* clock)
       wake_fd_(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)),
       now_(clock->Monotonic()) {
   SYNOD_CHECK(epoll_fd_ >= 0 && wake_fd_ >= 0) << "errno=" << errno;
-  Add(wake_fd_, EPOLLIN | EPOLLET, nullptr);  // each write is an event: nobody needs to read
+  Add(wake_fd_, EPOLLIN | EPOLLET, nullptr);  // Edge-triggered, so it never needs to be read.
 }
 
 EventLoop::~EventLoop() {
-  // The last task may have run before its Post has returned.
+  // The last task may run before the Post() call that queued it returns.
   while (waking_.load() != 0) std::this_thread::yield();
   close(wake_fd_);
   close(epoll_fd_);
@@ -73,7 +73,8 @@ void EventLoop::Post(std::function<void()> task) {
     if (posted_.size() > 1) return;
     ++waking_;
   }
-  // Not under the mutex: the loop often takes this thread's core, and would wait for it at once.
+  // Wake the loop outside the mutex. The loop often preempts this thread and would immediately
+  // block on the mutex.
   Wake();
   --waking_;
 }
@@ -135,7 +136,8 @@ void EventLoop::RunPosted() {
 
 void EventLoop::FlushAndDelete() {
   while (!to_flush_.empty() || !to_delete_.empty()) {
-    // Flushing one connection may give another something to send; the list grows meanwhile.
+    // Flushing one connection may schedule a flush of another, so the list can grow during the
+    // loop.
     for (size_t i = 0; i < to_flush_.size(); ++i) {
       Handler* handler = to_flush_[i];
       handler->flush_scheduled_ = false;

@@ -1,12 +1,12 @@
-// One thread's loop: descriptors by epoll, timers, work posted from other threads, and a flush at
-// the end of each turn so that many small events make one write.
+// A single-threaded epoll event loop with timers and tasks posted from other threads. A flush phase
+// at the end of each iteration coalesces many small events into one write.
 //
-// A turn is: wait; handle what is ready; run due timers and posted work; flush; delete. Objects are
-// deleted only by DeleteLater at the end of a turn, so a handler may close another that still has
-// an event waiting in the same turn.
+// Each iteration waits for events, dispatches them, runs expired timers and posted tasks, flushes,
+// and finally deletes objects. Handlers are deleted only through DeleteLater(), so a handler may
+// close another handler that still has an event pending in the same iteration.
 //
-// Thread-safety: Post, Stop, stopping, OnItsThread and nothing else from any thread; the rest on
-// the thread of Run, or before it.
+// Thread-safety: Post(), Stop(), stopping(), and IsInLoopThread() may be called from any thread.
+// All other methods must be called on the loop's thread or before Run().
 #ifndef SYNOD_COMMON_NET_EVENT_LOOP_H_
 #define SYNOD_COMMON_NET_EVENT_LOOP_H_
 
@@ -32,10 +32,10 @@ class EventLoop {
   class Handler {
    public:
     virtual ~Handler() = default;
-    // Of the descriptors that were added with it.
+    // Called when a descriptor registered with this handler is ready.
     virtual void OnEvents(uint32_t /*epoll_events*/) {}
-    // At the end of a turn in which ScheduleFlush was called for it; may be called for one that has
-    // closed in the meantime.
+    // Called at the end of an iteration in which ScheduleFlush() was called for this handler. The
+    // handler may have been closed in the meantime.
     virtual void OnFlush() {}
 
    private:
@@ -43,38 +43,39 @@ class EventLoop {
     bool flush_scheduled_ = false;
   };
 
-  using TimerId = std::pair<absl::Duration, uint64_t>;  // when it is due, and a number
+  using TimerId = std::pair<absl::Duration, uint64_t>;  // Expiry time and sequence number.
 
-  explicit EventLoop(const Clock* clock);  // clock outlives the loop
+  explicit EventLoop(const Clock* clock);  // `clock` must outlive the loop.
   ~EventLoop();
   EventLoop(const EventLoop&) = delete;
   EventLoop& operator=(const EventLoop&) = delete;
 
-  // Monotonic time at the start of the turn.
+  // Returns the monotonic time at the start of the current iteration.
   absl::Duration now() const { return now_; }
 
-  // Level-triggered. The handler stays registered until Remove; the descriptor stays the caller's.
+  // Registers `fd` in level-triggered mode until Remove() is called. The caller retains ownership
+  // of `fd`.
   void Add(int fd, uint32_t epoll_events, Handler* handler);
   void Modify(int fd, uint32_t epoll_events, Handler* handler);
   void Remove(int fd);
 
   TimerId AddTimer(absl::Duration delay, std::function<void()> callback);
-  // No effect when the timer has fired already.
+  // Does nothing if the timer has already fired.
   void CancelTimer(TimerId id);
 
   void ScheduleFlush(Handler* handler);
   void DeleteLater(std::unique_ptr<Handler> handler);
 
-  // Runs `task` in the loop's thread, in order. A task that the loop no longer runs because it
-  // stopped is destroyed with the loop.
+  // Runs `task` on the loop's thread. Tasks run in FIFO order. Tasks that are still queued when the
+  // loop stops are destroyed with the loop.
   void Post(std::function<void()> task);
 
   void Run();
-  // True on the thread of Run, while it runs. Any thread.
+  // Returns true if the calling thread is the one that called Run(). Thread-safe.
   bool IsInLoopThread() const { return thread_.load(std::memory_order_relaxed) == pthread_self(); }
-  // Makes Run return at the end of its turn.
+  // Makes Run() return at the end of the current iteration.
   void Stop();
-  // Any thread.
+  // Thread-safe.
   bool stopping() const { return stopping_.load(std::memory_order_relaxed); }
 
  private:
@@ -95,7 +96,7 @@ class EventLoop {
   std::vector<std::unique_ptr<Handler>> to_delete_;
   std::atomic<bool> stopping_{false};
   std::atomic<pthread_t> thread_{};
-  std::atomic<int> waking_{0};  // calls of Post
+  std::atomic<int> waking_{0};  // Number of Post() calls that are waking the loop.
 
   absl::Mutex mutex_;
   std::vector<std::function<void()>> posted_ ABSL_GUARDED_BY(mutex_);

@@ -21,7 +21,7 @@ namespace synod {
 
 class NameLookup {
  public:
-  // At least one address, or the reason why there is none.
+  // A non-empty list of addresses, or an error.
   using Result = absl::StatusOr<std::vector<SocketAddress>>;
   // May block, and may still be running after the lookup and the loop have been destroyed.
   using Resolver = std::function<Result(const std::string& host_port)>;

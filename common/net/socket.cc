@@ -20,8 +20,8 @@ void SetOption(int fd, int level, int name, int value) {
   setsockopt(fd, level, name, &value, sizeof value);
 }
 
-// Empty when `address` is free. It is content with one of a name's addresses when the
-// others are not this machine's.
+// Returns the reason why listening on `address` would fail, or an empty string if it would succeed.
+// If a name has several addresses, non-local ones are ignored as long as one can be bound.
 std::string ProbeListenError(const std::string& address) {
   const auto name = ParseHostPort(address);
   if (!name.ok()) return std::string(name.status().message());
@@ -112,15 +112,15 @@ absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int cou
     }
     sockets.push_back(fd);
     SetOption(fd, SOL_SOCKET, SO_REUSEADDR, 1);
-    // The first one binds without SO_REUSEPORT, which fails if anyone listens there, and shares the
-    // port only afterwards, with the others of this process.
+    // The first socket binds without SO_REUSEPORT, which fails if the port is already in use. It
+    // enables the option afterward so that the remaining sockets can share the port.
     if (i > 0) SetOption(fd, SOL_SOCKET, SO_REUSEPORT, 1);
     if (bind(fd, reinterpret_cast<sockaddr*>(&address.storage), address.size) != 0) {
       return CannotListen(host_port, std::strerror(errno));
     }
     if (i == 0) {
       SetOption(fd, SOL_SOCKET, SO_REUSEPORT, 1);
-      // With port 0, the others follow to the port the first one got.
+      // If the port is 0, the remaining sockets bind to the port assigned to the first.
       getsockname(fd, reinterpret_cast<sockaddr*>(&address.storage), &address.size);
     }
   }
@@ -171,8 +171,8 @@ void SetConnectionOptions(int fd) {
   SetOption(fd, IPPROTO_TCP, TCP_KEEPIDLE, 10);
   SetOption(fd, IPPROTO_TCP, TCP_KEEPINTVL, 5);
   SetOption(fd, IPPROTO_TCP, TCP_KEEPCNT, 2);
-  // While data is under way the kernel sends no such probes, and would try for a quarter of an
-  // hour. Shorter would end the connection of somebody who just does not read for a while.
+  // The kernel sends no keepalive probes while data is unacknowledged, and would retransmit for 15
+  // minutes. A shorter timeout would disconnect peers that merely pause reading.
   SetOption(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, 120'000);
 }
 

@@ -1,4 +1,4 @@
-// TCP sockets the way the data plane wants them: non-blocking, close-on-exec, no Nagle delay.
+// TCP socket utilities. Sockets are non-blocking and close-on-exec, and have TCP_NODELAY set.
 #ifndef SYNOD_COMMON_NET_SOCKET_H_
 #define SYNOD_COMMON_NET_SOCKET_H_
 
@@ -18,22 +18,22 @@ struct SocketAddress {
   sockaddr_storage storage{};
   socklen_t size = 0;
 
-  std::string ToString() const;  // host:port, in numbers
+  std::string ToString() const;  // Returns the numeric host:port.
 };
 
-// Every address of `host:port` (or `[v6]:port`), the system's favourite first. Blocks on its
-// resolver unless `numeric_only`, and then refuses names. InvalidArgument for a malformed address,
-// Unavailable when the name has none.
+// Returns all addresses of `host:port` or `[v6]:port` in the system's order of preference. Blocks
+// on the system resolver unless `numeric_only` is set, in which case host names are rejected.
+// Returns InvalidArgument for a malformed address and Unavailable if the name cannot be resolved.
 absl::StatusOr<std::vector<SocketAddress>> Resolve(absl::string_view host_port, bool numeric_only);
 
 // Returns the name that the certificate of the server at `host_port` must be valid for. That is
 // `resolved_from` if it is not empty and the host is an IP address, and otherwise the host.
 std::string TlsServerName(absl::string_view host_port, absl::string_view resolved_from);
 
-// `count` listening sockets on one address, between which the kernel spreads connections. A port
-// that any other socket listens on is refused even if that socket would share it.
-// FailedPrecondition when it is in use, or not an address of this machine; Unavailable when the
-// system gives no socket. The caller closes them.
+// Returns `count` sockets listening on the same address. The kernel distributes connections among
+// them. Fails if another socket is listening on the port, even one with SO_REUSEPORT. Returns
+// FailedPrecondition if the address is in use or not local, and Unavailable if a socket cannot be
+// created. The caller must close the sockets.
 absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int count);
 
 // Checks that a server could listen on `address` (host:port) now. Returns FailedPrecondition with
@@ -42,14 +42,14 @@ absl::Status CheckCanListen(const std::string& address);
 
 uint16_t LocalPort(int fd);
 
-// host:port of the other end of a connection; "unknown" once it is gone.
+// Returns the host:port of the remote end, or "unknown" if the socket is no longer connected.
 std::string PeerAddress(int fd);
 
-// Starts connecting; the socket becomes writable when that has ended. Unavailable with the reason
-// when it could not even start.
+// Starts a non-blocking connect. The socket becomes writable when the attempt completes. Returns
+// Unavailable if the attempt fails immediately.
 absl::StatusOr<int> StartConnect(const SocketAddress& address);
 
-// Options of every connection, accepted or made: no delay, and probes that find a dead host.
+// Enables TCP_NODELAY and TCP keepalive. Used for both accepted and outgoing connections.
 void SetConnectionOptions(int fd);
 
 // Makes the kernel accept writes only while it holds fewer than `bytes` that it has not sent yet.

@@ -22,7 +22,7 @@ namespace {
 
 constexpr char kClosedByPeer[] = "the peer closed the connection";
 
-// Of a call that returned `n`.
+// Converts the return value of recv() or send() to an IoResult.
 IoResult ToResult(ssize_t n) {
   if (n >= 0) return {.bytes = static_cast<size_t>(n)};
   if (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR) {
@@ -31,7 +31,7 @@ IoResult ToResult(ssize_t n) {
   return {.kind = IoResult::kClosed, .error = std::strerror(errno)};
 }
 
-// Why the session has failed, for people; empties OpenSSL's queue of errors.
+// Returns a human-readable reason for the session's failure and clears OpenSSL's error queue.
 std::string TlsError(const SSL* tls) {
   const auto verified = SSL_get_verify_result(tls);
   const auto error = ERR_peek_last_error();
@@ -53,10 +53,11 @@ std::string TlsError(const SSL* tls) {
 Transport::Transport(int fd, TlsSession tls) : fd_(fd), tls_(std::move(tls)) {}
 
 Transport::~Transport() {
-  // Says that nothing was cut off; what it returns is for those who wait for the other end's word.
+  // Send close_notify. The result is ignored because there is no need to wait for the peer's reply.
   if (tls_ != nullptr && SSL_is_init_finished(tls_.get()) == 1) SSL_shutdown(tls_.get());
   ERR_clear_error();
-  // Closing with unread input sends a RST, which may overtake our last words: discard it first.
+  // Discard unread input first. Otherwise close() sends a RST, and the peer may lose the last data
+  // written.
   shutdown(fd_, SHUT_WR);
   for (int i = 0; i < 16 && recv(fd_, nullptr, 1 << 20, MSG_TRUNC | MSG_DONTWAIT) > 0; ++i) {
   }
@@ -81,13 +82,13 @@ IoResult Transport::Read(absl::Span<char> buffer) {
   return ToResult(n);
 }
 
-// Record after record while another one has room.
+// Reads records as long as the buffer has room for another full record.
 IoResult Transport::ReadTls(absl::Span<char> buffer) {
   size_t read = 0;
   while (buffer.size() - read >= kMinReadBufferBytes) {
     const size_t available = std::min<size_t>(buffer.size() - read, INT_MAX);
     const int n = SSL_read(tls_.get(), buffer.data() + read, static_cast<int>(available));
-    // An end after the last bytes shows again at the next read.
+    // If some bytes were read, return them. The next read reports the EOF or error again.
     if (n <= 0 && read == 0) return TlsResult(n);
     if (n <= 0) break;
     read += static_cast<size_t>(n);
@@ -141,7 +142,7 @@ Transport::OpenResult Transport::Handshake() {
   }
 }
 
-// To somebody who forgot the "s".
+// Responds to a client that used http:// instead of https://.
 void Transport::RejectPlainHttp() {
   constexpr absl::string_view kResponse =
       "HTTP/1.0 400 Bad Request\r\ncontent-type: text/plain\r\n\r\n"

@@ -1,5 +1,5 @@
-// The bytes under a connection: a non-blocking TCP socket, with TLS on it or without, which nothing
-// above can tell. With TLS the process must ignore SIGPIPE: OpenSSL sends without MSG_NOSIGNAL.
+// A non-blocking TCP socket with optional TLS, which is transparent to higher layers. A process
+// that uses TLS must ignore SIGPIPE, because OpenSSL does not send with MSG_NOSIGNAL.
 //
 // Thread-safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_NET_TRANSPORT_H_
@@ -18,37 +18,40 @@ namespace synod {
 struct IoResult {
   enum Kind { kOk, kWouldBlock, kClosed };
   Kind kind = kOk;
-  size_t bytes = 0;        // kOk: at least one
-  std::string error = {};  // kClosed: why, for people
+  size_t bytes = 0;        // At least 1 if kind is kOk.
+  std::string error = {};  // Human-readable reason if kind is kClosed.
 };
 
 class Transport {
  public:
-  // Any buffer to read into has so much room: a record of TLS is taken as a whole, or epoll would
-  // not know of the rest.
+  // Minimum size of a buffer passed to Read(). A TLS record must be read in full, because epoll
+  // does not report data buffered in OpenSSL.
   static constexpr size_t kMinReadBufferBytes = 16 << 10;
 
-  // Takes over the socket. With a session, which is for it, it speaks TLS.
+  // Takes ownership of `fd`. If `tls` is not null, it must be a session for `fd`.
   explicit Transport(int fd, TlsSession tls = nullptr);
   Transport(const Transport&) = delete;
   Transport& operator=(const Transport&) = delete;
   ~Transport();
 
-  // For the event loop.
+  // Returns the socket, for registration with the event loop.
   int fd() const { return fd_; }
   bool uses_tls() const { return tls_ != nullptr; }
-  // The common name in the certificate of the other end; empty when it need not have one.
+  // Returns the common name in the peer's verified certificate, or an empty string if there is
+  // none.
   std::string PeerName() const;
 
   IoResult Read(absl::Span<char> buffer);
   IoResult Write(absl::string_view bytes);
-  // The other end reads to the end of what was written; it can still be read from.
+  // Half-closes the connection. The peer sees EOF after the data written so far. Reading remains
+  // possible.
   void ShutdownWrite();
 
-  // What opening has come to: an accepted socket's handshake, or first a connection attempt's end.
+  // Progress of connection setup, which consists of the TCP connect (for clients) and the TLS
+  // handshake.
   struct OpenResult {
-    uint32_t wait_for = 0;    // epoll events, then ask again; 0: it is open, or failed
-    std::string error = {};   // why it failed
+    uint32_t wait_for = 0;    // epoll events to await before retrying. 0 when done or failed.
+    std::string error = {};   // Not empty if setup failed.
     bool tls_failed = false;  // The error is from TLS itself and not from a closed connection.
   };
   OpenResult Open();
@@ -60,7 +63,7 @@ class Transport {
   void RejectPlainHttp();
 
   const int fd_;
-  const TlsSession tls_;  // may be null
+  const TlsSession tls_;  // Null for plaintext connections.
 };
 
 }  // namespace synod

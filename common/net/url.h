@@ -1,8 +1,9 @@
-// The addresses people write: host:port, etcd's URL lists `http://h:p,http://h:p`, and etcd's
-// clusters `name=url,name=url`.
+// Parsers for user-supplied addresses: host:port, etcd-style URL lists (`http://h:p,http://h:p`),
+// and etcd-style cluster lists (`name=url,name=url`).
 //
-// Hosts are kept as written (names, IPv4, IPv6 in brackets) and resolved when connecting. Every
-// error is InvalidArgument, quotes the text and says what is wrong with it.
+// Hosts (names, IPv4 addresses, or bracketed IPv6 addresses) are kept as written and resolved at
+// connect time. All parse errors are InvalidArgument. They quote the input and describe the
+// problem.
 #ifndef SYNOD_COMMON_NET_URL_H_
 #define SYNOD_COMMON_NET_URL_H_
 
@@ -16,30 +17,30 @@
 namespace synod {
 
 struct HostPort {
-  std::string host;  // without brackets
+  std::string host;  // Without brackets.
   uint16_t port = 0;
 
-  // "host:port"; "[host]:port" when the host is an IPv6 address.
+  // Returns "host:port", or "[host]:port" if the host is an IPv6 address.
   std::string ToString() const;
 
   friend bool operator==(const HostPort&, const HostPort&) = default;
 };
 
-// Port 0 is well-formed: a listener takes it as "any free port".
+// Parses host:port. Port 0 is valid and means "any free port" to a listener.
 absl::StatusOr<HostPort> ParseHostPort(absl::string_view text);
 
-// An address to listen on, and the flag that gave it, without dashes.
+// A listen address and the name of the flag that set it, without leading dashes.
 struct Listener {
   absl::string_view flag;
   HostPort address;
 };
 
-// That no two listeners are in each other's way, the same port on all addresses included. The error
-// names the second flag and the first.
+// Checks that no two listeners conflict. A wildcard address conflicts with every address on the
+// same port. The error names both flags.
 absl::Status CheckNoAddressConflicts(const std::vector<Listener>& listeners);
 
-// The one sentence of every server that cannot listen. FailedPrecondition: which address
-// ("host:port"), why ("Address already in use"), what to do.
+// Returns the FailedPrecondition error that all servers report when they cannot listen. It includes
+// `address` ("host:port"), `reason` ("Address already in use"), and a suggested fix.
 absl::Status CannotListen(absl::string_view address, absl::string_view reason);
 
 struct Url {
@@ -51,10 +52,10 @@ struct Url {
   friend bool operator==(const Url&, const Url&) = default;
 };
 
-// A scheme, a host, a port; no path, query or user.
+// Parses scheme://host:port. The URL must not contain a path, query, or user.
 absl::StatusOr<Url> ParseUrl(absl::string_view text);
 
-// One or more, separated by commas.
+// Parses one or more comma-separated URLs.
 absl::StatusOr<std::vector<Url>> ParseUrlList(absl::string_view text);
 
 // Checks the peer URLs of one member, as given in a membership change, and returns them sorted, in
@@ -69,8 +70,8 @@ struct ClusterMember {
   friend bool operator==(const ClusterMember&, const ClusterMember&) = default;
 };
 
-// One or more `name=url`, separated by commas; a name that comes again adds a URL to its member.
-// In the order of first mention. The same URL twice is an error.
+// Parses one or more comma-separated `name=url` pairs. A repeated name adds a URL to that member.
+// Members are returned in order of first appearance. A duplicate URL is an error.
 absl::StatusOr<std::vector<ClusterMember>> ParseCluster(absl::string_view text);
 
 }  // namespace synod

@@ -29,13 +29,13 @@ struct CertificateExpiry {
   // Soon means within 30 days, and within the last quarter of the lifetime so that short-lived
   // certificates are not reported all the time.
   State StateAt(absl::Time now) const;
-  // "the certificate in --cert-file expired at 2025-01-31T12:00:00Z; replace the file", for
-  // example.
+  // Returns a message such as "the certificate in --cert-file expired at 2025-01-31T12:00:00Z;
+  // replace the file".
   std::string Describe(absl::Time now) const;
 
   bool operator==(const CertificateExpiry&) const = default;
 
-  std::string flag;  // That names the file, without dashes: "peer-cert-file".
+  std::string flag;  // Flag that names the file, without leading dashes, e.g. "peer-cert-file".
   absl::Time not_before;
   absl::Time not_after;
 };
@@ -45,7 +45,7 @@ struct CertificateExpiry {
 std::string FormatExpiries(const std::vector<CertificateExpiry>& expiries);
 std::vector<CertificateExpiry> ParseExpiries(absl::string_view text);
 
-// The files that one group of flags names.
+// The TLS files configured by one group of flags.
 struct FlaggedTlsFiles {
   std::string prefix;  // "peer-" for --peer-cert-file and --peer-trusted-ca-file.
   TlsFiles files;
@@ -62,15 +62,15 @@ class CertificateMonitor {
  public:
   static constexpr absl::Duration kPollInterval = absl::Seconds(2);
 
-  // Polls once. `clock` and `log` outlive the monitor.
+  // Calls Poll() once. `clock` and `logger` must outlive the monitor.
   CertificateMonitor(std::vector<FlaggedTlsFiles> groups, const Clock* clock, Logger* logger);
 
-  // Reads the files again. Like TlsContext, it keeps the previous state while they do not fit
-  // together. Logs a certificate that has expired or expires soon when that changes, and hourly.
-  // Call it every kPollInterval.
+  // Rereads the files. Like TlsContext, keeps the previous state while the files are inconsistent.
+  // Logs a certificate that has expired or expires soon when its state changes, and then hourly.
+  // Call this every kPollInterval.
   void Poll();
 
-  // As of the last Poll.
+  // Returns the expiries as of the last Poll().
   std::vector<CertificateExpiry> expiries() const;
 
  private:

@@ -1,4 +1,4 @@
-// Checks on the other end's certificate beyond its chain: revocation and allowed names.
+// Checks on the peer's certificate in addition to chain verification: revocation and allowed names.
 //
 // Thread-safety: the rules are immutable once installed.
 #ifndef SYNOD_COMMON_TLS_PEER_RULES_H_
@@ -19,8 +19,8 @@ namespace synod {
 // InvalidArgument, naming the file, if the CRL cannot be parsed.
 absl::Status InstallPeerRules(ssl_ctx_st* context, const TlsFiles& files);
 
-// Returns the subject's common name, or an empty string. If there are several, the last one counts,
-// as in Go and therefore in etcd.
+// Returns the subject's common name, or an empty string. If there are several, returns the last
+// one, as Go and therefore etcd do.
 std::string CommonNameOf(const x509_st* certificate);
 
 }  // namespace synod

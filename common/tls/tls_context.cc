@@ -24,13 +24,13 @@ namespace {
 
 constexpr absl::Duration kReloadCheckInterval = absl::Seconds(1);
 
-// By ALPN's format, a length before each.
+// Protocol lists in ALPN wire format, in which each name is length-prefixed.
 constexpr unsigned char kProtocols[] = "\x02h2\x08http/1.1";
 constexpr unsigned char kHttp2[] = "\x02h2";
 
 using SslContext = std::shared_ptr<SSL_CTX>;
 
-// The newest error of OpenSSL's queue, which is emptied.
+// Returns the most recent OpenSSL error and clears the error queue.
 std::string LatestError() {
   const unsigned long error = ERR_peek_last_error();  // NOLINT(google-runtime-int): OpenSSL's
   ERR_clear_error();
@@ -42,7 +42,8 @@ absl::Status FileError(const std::string& path, absl::string_view problem) {
   return absl::InvalidArgumentError(absl::StrCat(path, ": ", problem));
 }
 
-// HTTP/2 where the client knows it. One without ALPN is told apart by its first bytes.
+// Prefers HTTP/2 if the client offers it. Without ALPN, the protocol is detected from the client's
+// first bytes.
 int ChooseProtocol(SSL*, const unsigned char** chosen, unsigned char* size,
                    const unsigned char* offered, unsigned int offered_size, void*) {
   unsigned char* protocol = nullptr;
@@ -58,7 +59,7 @@ absl::Status ApplyPolicy(SSL_CTX* context, const TlsPolicy& policy) {
   std::string ciphers;
   for (const absl::string_view suite :
        absl::StrSplit(policy.cipher_suites, ',', absl::SkipEmpty())) {
-    // Go, and with it etcd, also knows those of ChaCha20 without their hash.
+    // Go, and therefore etcd, also accepts the ChaCha20 suite names without the hash suffix.
     const std::string name =
         absl::StrCat(suite, absl::EndsWith(suite, "_POLY1305") ? "_SHA256" : "");
     const absl::string_view cipher = OPENSSL_cipher_name(name.c_str());
@@ -137,7 +138,7 @@ absl::StatusOr<SslContext> MakeContext(TlsContext::Side side, const TlsFiles& fi
   return context;
 }
 
-// What changes when a file does.
+// File metadata used to detect changes.
 struct FileStamp {
   timespec mtime{};
   ino_t inode = 0;
@@ -223,7 +224,7 @@ class FileContext final : public TlsContext {
   const Clock* const clock_;
   Logger* const logger_;
   absl::Mutex mutex_;
-  FileStamps stamps_ ABSL_GUARDED_BY(mutex_);  // when context_ was made, or could not be
+  FileStamps stamps_ ABSL_GUARDED_BY(mutex_);  // As of the last load attempt.
   absl::Duration checked_at_ ABSL_GUARDED_BY(mutex_);
   SslContext context_ ABSL_GUARDED_BY(mutex_);
 };

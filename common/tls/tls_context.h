@@ -1,9 +1,10 @@
-// TLS by OpenSSL for our own event loops: versions, certificates, and whom to trust.
+// OpenSSL-based TLS configuration for Synod's event loops: protocol versions, certificates, and
+// trusted CAs.
 //
-// Files that change on disk are read again within a second, for the connections from then on; while
-// they do not fit together (a new certificate and still the old key) the ones before stay in use.
-// Sessions are not resumed, so every connection is checked against the current CAs, CRL and allowed
-// names.
+// Files that change on disk are reloaded within a second and apply to new connections. While the
+// files are inconsistent (for example, a new certificate with the old key), the previous
+// configuration stays in use. Sessions are not resumed, so every connection is checked against the
+// current CAs, CRL, and allowed names.
 //
 // Thread-safety: safe for concurrent use; a session belongs to one thread.
 #ifndef SYNOD_COMMON_TLS_TLS_CONTEXT_H_
@@ -24,18 +25,20 @@ class TlsContext {
  public:
   enum class Side { kServer, kClient };
 
-  // What Load would say: before anything starts, and before the gRPC library gets the files.
+  // Validates `files` as Load() would. Call this before startup and before passing the files to the
+  // gRPC library.
   static absl::Status Check(const TlsFiles& files);
 
-  // InvalidArgument, naming the file, when one cannot be read or is not what it should be. `clock`
-  // and `log`, which hears of files that were read again, outlive the context.
+  // Loads `files`. Returns InvalidArgument, naming the file, if a file is unreadable or invalid.
+  // Reloads are logged to `logger`. `clock` and `logger` must outlive the context.
   static absl::StatusOr<std::shared_ptr<TlsContext>> Load(Side side, const TlsFiles& files,
                                                           const Clock* clock, Logger* logger);
   virtual ~TlsContext() = default;
 
-  // For a connection that was accepted.
+  // Returns a server session for the accepted socket `fd`.
   virtual TlsSession Accept(int fd) = 0;
-  // For one to `host`, a name or an address that the server's certificate must be for.
+  // Returns a client session for `fd`. The server's certificate must be valid for `host`, which is
+  // a DNS name or an IP address.
   virtual TlsSession Connect(int fd, const std::string& host) = 0;
 };
 

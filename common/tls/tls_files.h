@@ -1,4 +1,4 @@
-// The files of one end of TLS connections: PEM, as etcd takes them, and by its flags.
+// TLS configuration for one side of a connection. The PEM files and flags are the same as etcd's.
 #ifndef SYNOD_COMMON_TLS_TLS_FILES_H_
 #define SYNOD_COMMON_TLS_TLS_FILES_H_
 
@@ -10,29 +10,29 @@
 
 namespace synod {
 
-// What the other end must speak.
+// Protocol versions and cipher suites that the peer must support.
 struct TlsPolicy {
-  std::string min_version = "TLS1.2";  // or "TLS1.3"
-  // For TLS 1.2: IANA's names with commas between them. Empty: AES-GCM and ChaCha20 with forward
-  // secrecy.
+  std::string min_version = "TLS1.2";  // Or "TLS1.3".
+  // Comma-separated IANA names of TLS 1.2 cipher suites. If empty, AES-GCM and ChaCha20 suites with
+  // forward secrecy are used.
   std::string cipher_suites = {};
 
-  // As --tls-min-version and --cipher-suites.
+  // Registers --tls-min-version and --cipher-suites.
   void AddTo(Flags& flags);
 };
 
 struct TlsFiles {
-  std::string certificate;  // and those between it and its authority's
+  std::string certificate;  // Certificate file, including any intermediate certificates.
   std::string key;
 
-  // Who signs the other end's certificates; a client without it trusts the system's authorities. A
-  // server with it demands a certificate of every client, as etcd does.
+  // CA file used to verify the peer's certificate. If it is empty, a client uses the system's CAs.
+  // If it is set, a server requires a certificate from every client, as etcd does.
   std::string trusted_ca;
 
   TlsPolicy policy = {};
 
-  // Further conditions on the other end's certificate, for servers and clients alike. The gRPC
-  // library's channels do not enforce them.
+  // Additional checks on the peer's certificate, for both servers and clients. gRPC library
+  // channels do not enforce them.
   std::string crl = {};                   // A file of revoked serial numbers, in PEM or DER.
   std::string allowed_common_names = {};  // Comma-separated. Empty allows any.
   std::string allowed_hostnames = {};     // Likewise, for subject alternative names.
@@ -48,11 +48,12 @@ struct ServerTlsFlags {
   TlsFiles files = {};
   bool client_cert_auth = false;
 
-  // `whose` connections: "clients".
+  // Registers the flags. `clients` names the connecting party in the help text, e.g. "clients".
   void AddTo(Flags& flags, absl::string_view clients);
 
-  // InvalidArgument, naming the flags, for a combination that cannot work. `why`: the reason for a
-  // certificate ("--listen-client-urls has an https URL"), or empty.
+  // Returns InvalidArgument, naming the flags, if their combination is invalid. `required_by` is
+  // the reason why a certificate is required ("--listen-client-urls has an https URL"), or empty if
+  // none is.
   absl::Status Check(absl::string_view required_by) const;
 };
 

@@ -1,4 +1,4 @@
-// One connection's TLS, as TlsContext makes it and Transport uses it.
+// The TLS state of one connection. Created by TlsContext and used by Transport.
 #ifndef SYNOD_COMMON_TLS_TLS_SESSION_H_
 #define SYNOD_COMMON_TLS_TLS_SESSION_H_
 

@@ -10,13 +10,13 @@
 
 namespace synod {
 
-// The HTTP status that says the same.
+// Returns the HTTP status that corresponds to `code`.
 int HttpStatusFor(absl::StatusCode code);
 
-// The answer to a call that failed, as JSON. etcd 3.7 tells code and message, older ones the
-// message as `error`, too; clients look for either.
+// Returns the JSON response body for a failed call. etcd 3.7 sends `code` and `message`, and older
+// versions also send the message as `error`. Clients may read either field, so both are included.
 std::string GatewayError(const absl::Status& status);
-// The same as the last line of a stream.
+// Like GatewayError(), but formatted as the last line of a streaming response.
 std::string GatewayStreamError(const absl::Status& status);
 
 }  // namespace synod

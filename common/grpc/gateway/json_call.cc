@@ -17,7 +17,8 @@
 namespace synod {
 namespace {
 
-// Larger messages are read and written on those threads: it takes a millisecond at worst.
+// Larger messages are converted on the conversion pool. Converting a message of this size takes at
+// most a millisecond.
 constexpr size_t kMaxInlineBytes = 4 << 10;
 
 // After this many messages of one stream, the event loop serves other connections.
@@ -25,13 +26,13 @@ constexpr int kMaxMessagesPerIteration = 256;
 
 constexpr char kMetadataPrefix[] = "grpc-metadata-";
 
-// What the method is told of the client's headers.
+// Translates the client's HTTP headers into request headers for the inner call.
 HeaderList HeadersFor(absl::string_view method, const HeaderList& headers) {
   HeaderList result;
   for (size_t i = 0; i < headers.size(); ++i) {
     absl::string_view name = headers.name(i);
-    if (name == "grpc-encoding") continue;  // of a body that nobody here sends
-    // A proxy names its clients, not they themselves.
+    if (name == "grpc-encoding") continue;  // The inner call never gets compressed messages.
+    // Only a proxy may set the client key. Ignore it if the client passes it as metadata.
     if (absl::ConsumePrefix(&name, kMetadataPrefix) && name == etcd::kClientKey) continue;
     result.Add(name, name == ":path" ? method : headers.value(i));
   }
@@ -63,7 +64,7 @@ JsonCall::~JsonCall() {
   if (slow_client_timer_) connection_->loop().CancelTimer(*slow_client_timer_);
 }
 
-// --- the request ---------------------------------------------------------------------------------
+// --- Request -------------------------------------------------------------------------------------
 
 void JsonCall::OnHeaders(HeaderList&& headers, bool end_stream) {
   const std::string path = absl::StrCat("/", method_.service()->full_name(), "/", method_.name());
@@ -105,10 +106,10 @@ void JsonCall::OnEnd(HeaderList&&) {
 }
 
 void JsonCall::ChargeRequestMemory() {
-  if (offloaded_ || finished_) return;  // what comes meanwhile is bounded by the client's window
+  if (offloaded_ || finished_) return;  // Flow control bounds the data that arrives meanwhile.
   if (!call_->wants_messages()) return;
   const size_t held = objects_.buffered_bytes();
-  const size_t max_bytes = call_->max_message_bytes() / 2 * 3;  // base64 takes a third more
+  const size_t max_bytes = call_->max_message_bytes() / 2 * 3;  // Base64 adds a third.
   if (held > max_bytes) {
     Finish(absl::ResourceExhaustedError(
         absl::StrCat("grpc: received message larger than max (", held, " vs. ", max_bytes, ")")));
@@ -159,7 +160,7 @@ void JsonCall::EndRequest() {
   if (!message_delivered_ && objects_.buffered_bytes() > 0) {
     return Finish(absl::InvalidArgumentError("invalid JSON: unexpected end of input"));
   }
-  if (!message_delivered_ && !method_.client_streaming()) {  // nothing is an empty message
+  if (!message_delivered_ && !method_.client_streaming()) {  // An empty body is an empty message.
     message_ = std::string();
     DeliverMessage();
   }
@@ -167,7 +168,7 @@ void JsonCall::EndRequest() {
   inner_stream_->OnEnd(HeaderList());
 }
 
-// --- the answer ----------------------------------------------------------------------------------
+// --- Response ------------------------------------------------------------------------------------
 
 void JsonCall::SubmitResponse(const HeaderList& headers, Http2Stream*) {
   for (size_t i = 0; i < headers.size(); ++i) {
@@ -190,7 +191,7 @@ void JsonCall::Schedule() {
 void JsonCall::ProcessResponse() {
   while (!offloaded_ && !finished_ && body.unsent() == 0) {
     OutgoingBody& response = inner_stream_->body;
-    if (method_.server_streaming() && printed_ > 0) {  // the client has that
+    if (method_.server_streaming() && printed_ > 0) {  // The converted messages have been sent.
       const size_t sent = std::exchange(printed_, 0);
       response.MarkSent(sent);
       response_memory_.Resize(0);
@@ -225,7 +226,7 @@ void JsonCall::Print(absl::string_view frames) {
 void JsonCall::SendPrinted(size_t frame_bytes) {
   if (!print_status_.ok()) return Finish(print_status_);
   printed_ += frame_bytes;
-  if (!method_.server_streaming()) return;  // until the status is known
+  if (!method_.server_streaming()) return;  // Buffer the text until the status is known.
   body.Append(std::exchange(text_, {}));
   waiting_since_ = now();
   StartSlowClientTimer();
@@ -234,7 +235,7 @@ void JsonCall::SendPrinted(size_t frame_bytes) {
 
 void JsonCall::Finish(const absl::Status& status, HeaderList trailers) {
   finished_ = true;
-  CloseInnerCall();  // its answer has memory that others may need sooner than the client reads
+  CloseInnerCall();  // Free the inner call's memory without waiting for the client to read.
   if (!status.ok()) {
     text_ = method_.server_streaming() ? GatewayStreamError(status) : GatewayError(status);
     response_memory_.Resize(text_.size());
@@ -247,7 +248,8 @@ void JsonCall::Finish(const absl::Status& status, HeaderList trailers) {
     outcome.execution = dispatched ? etcd::Execution::kUnknown : etcd::Execution::kNotExecuted;
     trailers.Add(etcd::kOutcomeKey, etcd::FormatOutcome(outcome));
   }
-  // A proxy learns of a failure before it has passed anything on, and may ask another server.
+  // Repeat a failure in the headers, so that a proxy can retry on another server before it forwards
+  // anything.
   const HeaderList failure = status.ok() ? HeaderList() : trailers;
   body.Append(std::exchange(text_, {}));
   body.End(std::move(trailers));
@@ -266,7 +268,7 @@ void JsonCall::Respond(int http_status, const HeaderList& extra_headers) {
   connection_->session().SubmitResponse(headers, this);
 }
 
-// --- slow clients --------------------------------------------------------------------------------
+// --- Slow clients --------------------------------------------------------------------------------
 
 const MemoryShare& JsonCall::memory() const {
   return finished_ || body.unsent() > 0 ? response_memory_ : request_memory_;
@@ -283,7 +285,7 @@ void JsonCall::StartSlowClientTimer() {
 
 void JsonCall::CheckSlowClient() {
   slow_client_timer_.reset();
-  if (offloaded_) return;  // it is not the client that others wait for
+  if (offloaded_) return;  // The delay is not caused by the client.
   const size_t bytes = BytesDue(memory().taken(), body.unsent());
   const absl::Duration timeout = TransferTimeoutUnderPressure(bytes);
   const bool slow = memory().taken() > 0 && now() - waiting_since_ >= timeout;
@@ -300,14 +302,14 @@ void JsonCall::CheckStall(absl::Duration limit) {
       finished_ ? BytesDue(response_memory_.taken(), body.unsent()) : objects_.buffered_bytes();
   const absl::Duration timeout = TransferTimeout(bytes, limit);
   if (now() - waiting_since_ < timeout) return;
-  if (finished_) {  // of an answer that goes on, the method looks after its readers
+  if (finished_) {  // Until then, the inner call handles slow readers.
     connection_->session().Reset(this, NGHTTP2_CANCEL);
   } else if (bytes > 0) {
     Finish(RequestTooSlow(timeout));
   }
 }
 
-// --- the end -------------------------------------------------------------------------------------
+// --- Offloading and teardown ---------------------------------------------------------------------
 
 void JsonCall::RunOrOffload(size_t bytes, const std::function<void()>& work,
                             const std::function<void()>& then) {
@@ -344,7 +346,7 @@ void JsonCall::OnClose(const StreamEnd&) {
 void JsonCall::MaybeDelete() {
   if (offloaded_) return;
   CloseInnerCall();
-  if (!scheduled_) connection_->End(this);  // deletes the call
+  if (!scheduled_) connection_->End(this);  // Deletes this.
 }
 
 }  // namespace synod

@@ -1,9 +1,9 @@
-// One call of a gRPC method by a client that speaks JSON: between the client's stream, which it is,
-// and the method's, whose session it is.
+// Adapts a JSON request to a gRPC call. A JsonCall is the Http2Stream of the client's request and
+// acts as the HttpSession of the inner gRPC call.
 //
-// The method has a call of its own (server_call.h), which the connection owns like any other. One
-// that streams keeps what it has answered until the client has read that, so its own rules for slow
-// clients hold.
+// The inner call (server_call.h) is owned by the connection like any other call. A streaming inner
+// call keeps its responses buffered until the client has read them, so its own slow-client policy
+// still applies.
 //
 // Thread-safety: none; the connection's event loop owns it.
 #ifndef SYNOD_COMMON_GRPC_GATEWAY_JSON_CALL_H_
@@ -34,76 +34,76 @@
 
 namespace synod {
 
-// What the calls of one server share.
+// State shared by all JSON calls of a server.
 struct JsonCallEnvironment {
-  // Of limits.answers they take what the text of their answers needs.
+  // The JSON text of responses is charged to limits.responses.
   const GrpcServerLimits& limits;
   const JsonCodec messages;
-  FairPool conversion_pool;  // for messages that would hold up an event loop
+  FairPool conversion_pool;  // Converts messages that are too large for the event loop.
 };
 
 class JsonCall final : public Exchange, private Http2Stream, private HttpSession {
  public:
-  // All but `start` outlives the call; `make` makes the method's.
+  // All arguments except `start` must outlive the call. `factory` creates the inner call.
   JsonCall(JsonCallEnvironment* environment, const google::protobuf::MethodDescriptor& method,
            const GrpcMethods::mapped_type& factory, const GrpcCallArgs& start);
   ~JsonCall() override;
 
  private:
-  // The client's stream.
+  // Interface to the client's stream.
   Http2Stream* stream() override { return this; }
-  void Abort(absl::string_view) override {}  // the method is told itself
+  void Abort(absl::string_view) override {}  // The inner call is aborted separately.
   void CheckStall(absl::Duration limit) override;
   void OnHeaders(HeaderList&& headers, bool end_stream) override;
   void OnData(absl::string_view bytes) override;
   void OnEnd(HeaderList&& trailers) override;
-  void OnHeadersTooLarge() override { OnEnd(HeaderList()); }  // they are trailers
+  void OnHeadersTooLarge() override { OnEnd(HeaderList()); }  // Only trailers reach this point.
   void OnSent(size_t) override {
     if (body.unsent() == 0 && !finished_) Schedule();
   }
-  // What the client still sends is dropped; see PageExchange.
+  // Remaining request data is discarded. See EndpointExchange.
   void OnSendComplete() override {}
   void OnClose(const StreamEnd& end) override;
 
-  // The method's session.
+  // HttpSession implementation for the inner call.
   void SubmitResponse(const HeaderList& headers, Http2Stream* inner_stream) override;
   void Resume(Http2Stream*) override { Schedule(); }
   void Reset(Http2Stream*, uint32_t code) override { connection_->session().Reset(this, code); }
-  void Release(Http2Stream*, size_t) override {}  // it gets a message at a time
+  void Release(Http2Stream*, size_t) override {}  // The inner call receives whole messages.
   void OnRequestResumed() override;
   bool closed() const override { return closed_; }
 
-  // Gives the method the messages that have come whole.
+  // Delivers all complete request messages to the inner call.
   void ProcessRequest();
   void Parse(absl::string_view json);
   void DeliverMessage();
   void EndRequest();
-  // Charges memory to the client that the method has identified.
+  // Charges memory to the client that the inner call has identified.
   void AdoptClient();
-  // Refuses more than the client may send.
+  // Reserves memory for the buffered request. Fails the call if a limit is exceeded.
   void ChargeRequestMemory();
 
-  // Goes on with the answer, but not from within the method's own functions.
+  // Posts a task that continues processing, so that the inner call is never reentered.
   void Schedule();
   void ProcessResponse();
   void Print(absl::string_view frames);
   void SendPrinted(size_t frame_bytes);
-  // Ends the answer, by an error unless it is OK, and the method's call.
+  // Ends the response, with an error body unless `status` is OK, and closes the inner call.
   void Finish(const absl::Status& status, HeaderList trailers = {});
   void Respond(int http_status, const HeaderList& extra_headers = {});
 
-  // While others find no memory, a client must be quick with what it holds of it: of the answer
-  // once there is some, before of the request.
+  // Under memory pressure, a client that holds memory must make progress quickly. The timer covers
+  // the response once there is one, and the request until then.
   void StartSlowClientTimer();
   void CheckSlowClient();
   const MemoryShare& memory() const;
 
-  // Runs `work` and then `then`: at once, or the first on another thread when it is much. Nothing
-  // else happens to the call in between.
+  // Runs `work` and then `then`. If `bytes` is large, `work` runs on the conversion pool. The call
+  // does no other processing in between.
   void RunOrOffload(size_t bytes, const std::function<void()>& work,
                     const std::function<void()>& then);
   void CloseInnerCall();
-  // Deletes the call once the client has gone and nothing is under way.
+  // Deletes the call once the client's stream is closed and no task is pending.
   void MaybeDelete();
 
   absl::Duration now() const { return connection_->loop().now(); }
@@ -112,27 +112,29 @@ class JsonCall final : public Exchange, private Http2Stream, private HttpSession
   const google::protobuf::MethodDescriptor& method_;
   const GrpcMethods::mapped_type& factory_;
   ServerConnection* const connection_;
-  GrpcCall* call_ = nullptr;             // Valid as long as called_ is set.
-  Http2Stream* inner_stream_ = nullptr;  // the method's, until it is closed
-  bool offloaded_ = false;               // on another thread
+  GrpcCall* call_ = nullptr;             // Valid while inner_stream_ is not null.
+  Http2Stream* inner_stream_ = nullptr;  // Null once the inner call is closed.
+  bool offloaded_ = false;               // Work is running on the conversion pool.
   bool scheduled_ = false;
   bool closed_ = false;
 
   JsonObjectSplitter objects_;
   MemoryShare request_memory_;
-  absl::StatusOr<std::string> message_;  // the last object
-  size_t unreleased_ = 0;                // bytes of the client's window
-  bool message_delivered_ = false;       // the method has had a message
-  bool client_half_closed_ = false;      // the client sends no more
-  bool half_close_delivered_ = false;    // and the method knows
-  absl::Duration waiting_since_;  // for the rest of an object, or for the last answer's reader
+  absl::StatusOr<std::string> message_;  // Result of parsing the last JSON object.
+  size_t unreleased_ = 0;                // Flow-control bytes not yet released.
+  bool message_delivered_ = false;       // The inner call has received a message.
+  bool client_half_closed_ = false;      // The client has finished sending.
+  bool half_close_delivered_ = false;    // The inner call has seen the half-close.
+  // When the call started waiting for the rest of an object or for the client to read a response.
+  absl::Duration waiting_since_;
   std::optional<EventLoop::TimerId> slow_client_timer_;
-  uint64_t shortages_ = 0;  // of memory(), when last looked at
+  uint64_t shortages_ = 0;  // Value of memory().shortages() at the last check.
 
   std::string origin_;   // The browser's origin, which the gateway has allowed. May be empty.
-  HeaderList metadata_;  // in the headers of the method's answer
-  size_t printed_ = 0;   // bytes at the front of its body that text_, or what was sent, is made of
-  std::string frames_copy_;  // a copy of what the method may add to
+  HeaderList metadata_;  // Response headers of the inner call.
+  // Bytes at the front of the inner call's body that have already been converted to JSON.
+  size_t printed_ = 0;
+  std::string frames_copy_;  // Stable copy of frames while the inner call may still append.
   std::string text_;
   absl::Status print_status_;
   MemoryShare response_memory_;

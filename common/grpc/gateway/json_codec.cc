@@ -27,7 +27,7 @@ std::string TypeUrl(const protobuf::Descriptor& type) {
   return absl::StrCat(kTypeUrlPrefix, "/", type.full_name());
 }
 
-// A string that grows as long as there is memory for it.
+// An output stream that appends to a string and charges its growth to a MemoryShare.
 class CountedOutput final : public protobuf::io::ZeroCopyOutputStream {
  public:
   CountedOutput(std::string* out, MemoryShare* memory)
@@ -69,7 +69,7 @@ absl::StatusOr<std::string> JsonCodec::Parse(const protobuf::Descriptor& type,
   const auto status = protobuf::util::JsonToBinaryString(
       types_.get(), TypeUrl(type), {json.data(), json.size()}, &message, options);
   if (status.ok()) return message;
-  // Its text goes on with the place, drawn on lines of their own.
+  // Keep only the first line. The remaining lines point at the error location.
   const absl::string_view text(status.message().data(), status.message().size());
   return absl::InvalidArgumentError(absl::StrCat(
       "invalid JSON: ", absl::StripLeadingAsciiWhitespace(text.substr(0, text.find('\n')))));

@@ -1,8 +1,8 @@
-// The messages of gRPC's methods as JSON, both ways.
+// Converts gRPC messages to and from JSON using the protobuf library.
 //
-// Protobuf's library reads and writes them: bytes as base64, 64-bit numbers as strings, fields that
-// have no value left out, names as in the .proto file, or in lower camel case when they come in.
-// Fields and enum values that it does not know are skipped.
+// Bytes are encoded as base64 and 64-bit integers as strings. Unset fields are omitted. Field names
+// are those of the .proto file, and lowerCamelCase names are also accepted as input. Unknown fields
+// and enum values are ignored.
 #ifndef SYNOD_COMMON_GRPC_GATEWAY_JSON_CODEC_H_
 #define SYNOD_COMMON_GRPC_GATEWAY_JSON_CODEC_H_
 
@@ -24,15 +24,15 @@ namespace synod {
 // Thread-safe.
 class JsonCodec {
  public:
-  // Of the types that are compiled into the program.
+  // Supports all message types that are linked into the program.
   JsonCodec();
 
-  // The message on the wire. InvalidArgument says what is wrong with the text.
+  // Converts `json` to a serialized message. Returns InvalidArgument if the JSON is invalid.
   absl::StatusOr<std::string> Parse(const google::protobuf::Descriptor& type,
                                     absl::string_view json) const;
 
-  // Adds the text of a message to `out`, and keeps `memory` at the size of that. ResourceExhausted
-  // when there is none left for it.
+  // Appends the JSON form of the serialized `message` to `out` and resizes `memory` to match `out`.
+  // Returns ResourceExhausted if the memory cannot be reserved.
   absl::Status Print(const google::protobuf::Descriptor& type, absl::string_view message,
                      MemoryShare& memory, std::string& out) const;
 
@@ -40,8 +40,7 @@ class JsonCodec {
   const std::unique_ptr<google::protobuf::util::TypeResolver> types_;
 };
 
-// Cuts what comes in into the JSON objects that follow one another in it. What lies within them is
-// for others to check.
+// Splits a byte stream into consecutive JSON objects. It does not validate their contents.
 //
 // Thread-safety: none.
 class JsonObjectSplitter {
@@ -55,7 +54,7 @@ class JsonObjectSplitter {
   // the object has too many values or is nested too deeply.
   absl::StatusOr<std::optional<std::string>> Next();
 
-  // What waits for the rest of an object.
+  // Returns the number of buffered bytes that Next() has not returned yet.
   size_t buffered_bytes() const { return text_.size() - begin_; }
 
  private:
@@ -66,8 +65,8 @@ class JsonObjectSplitter {
   std::string text_;
   size_t begin_ = 0;    // The offset of the current object.
   size_t scanned_ = 0;  // The offset of the first byte that has not been scanned.
-  int depth_ = 0;       // Open brackets at seen_.
-  size_t values_ = 0;   // In the current object, up to seen_.
+  int depth_ = 0;       // Number of open brackets at scanned_.
+  size_t values_ = 0;   // Number of values in the current object, up to scanned_.
   bool quoted_ = false;
   bool escaped_ = false;
 };

@@ -21,7 +21,7 @@ std::unique_ptr<Exchange> Reject(ServerConnection* connection, int http_status,
   return RejectRequest(connection, {http_status, "application/json", GatewayError(status)});
 }
 
-// The response to a browser that asks whether a page may send a POST.
+// Responds to a CORS preflight request.
 std::unique_ptr<Exchange> AllowPreflight(ServerConnection* connection, absl::string_view origin) {
   HeaderList headers;
   headers.Add("access-control-allow-origin", origin);

@@ -1,12 +1,12 @@
-// Serves the methods of a gRPC server to clients that speak JSON, as etcd's gateway does: what is
-// posted to /v3/kv/range becomes a call of /etcdserverpb.KV/Range.
+// Exposes the methods of a gRPC server as JSON over HTTP, like etcd's gRPC gateway. For example, a
+// POST to /v3/kv/range becomes a call to /etcdserverpb.KV/Range.
 //
-// It is an ordinary call (server_call.h), whose stream the gateway carries in place of a
-// connection: it has the method, the limits and the end of any other. The client's metadata are its
-// headers, the token that of `authorization`. What a stream answers comes as lines of
-// {"result":...}.
+// Each request creates a regular call (server_call.h) with the same handler, limits, and lifecycle
+// as a gRPC call. The gateway carries its stream instead of a connection. Request headers become
+// metadata, and the `authorization` header supplies the token. A streaming response is a sequence
+// of {"result":...} lines.
 //
-// Thread-safety: thread-safe but for the exchanges that it makes.
+// Thread-safety: thread-safe. The exchanges that it creates are not.
 #ifndef SYNOD_COMMON_GRPC_GATEWAY_JSON_GATEWAY_H_
 #define SYNOD_COMMON_GRPC_GATEWAY_JSON_GATEWAY_H_
 
@@ -23,12 +23,13 @@ namespace synod {
 
 class JsonGateway {
  public:
-  // The limits outlive the gateway, and it outlives the server. limits->answers is for the text of
-  // answers: no budget that the methods take of, or large ones would wait for each other.
-  // Browser requests from an origin that `origins` does not allow get status 403.
+  // `limits` must outlive the gateway, and the gateway must outlive the server. JSON response text
+  // is charged to limits->responses. That budget must be separate from the one that the methods
+  // use, or large responses could deadlock. Browser requests from an origin that `origins` does not
+  // allow get status 403.
   explicit JsonGateway(const GrpcServerLimits* limits, AllowedOrigins origins = {});
 
-  // Returns the exchange for a request on a gateway path. `methods` outlives it.
+  // Returns the exchange for a request on a gateway path. `methods` must outlive the exchange.
   std::unique_ptr<Exchange> Begin(const HeaderList& headers, ServerConnection* connection,
                                   const GrpcMethods& methods);
 

@@ -1,5 +1,6 @@
-// How many connections a server has, and from which hosts. One host gets nine tenths of what the
-// others leave, so that a program that leaks connections does not lock out the operator.
+// Limits the connections of a server, in total and per host. A host may use at most 90% of the
+// capacity that other hosts leave free, so a client that leaks connections cannot lock out the
+// operator.
 //
 // Thread-safety: thread-safe.
 #ifndef SYNOD_COMMON_HTTP_SERVER_CONNECTION_LIMIT_H_
@@ -18,7 +19,7 @@ class ConnectionLimit {
  public:
   explicit ConnectionLimit(size_t max_connections) : free_(max_connections) {}
 
-  // Counts one more connection of the host, or returns false.
+  // Counts a new connection from `host`. Returns false if the limit has been reached.
   bool Admit(const std::string& host) {
     absl::MutexLock lock(&mutex_);
     const auto held = by_host_.find(host);
@@ -35,7 +36,7 @@ class ConnectionLimit {
     return held == by_host_.end() ? 0 : held->second;
   }
 
-  // Of one that was admitted.
+  // Releases a connection that Admit() has counted.
   void Release(const std::string& host) {
     absl::MutexLock lock(&mutex_);
     if (--by_host_[host] == 0) by_host_.erase(host);

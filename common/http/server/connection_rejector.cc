@@ -18,11 +18,11 @@ namespace {
 constexpr absl::Duration kProtocolDetectionTimeout = absl::Seconds(1);
 
 std::string Http2Rejection(absl::string_view text) {
-  // An empty SETTINGS, then GOAWAY without its text, and with its length still to be set: last
-  // stream 0, ENHANCE_YOUR_CALM.
+  // An empty SETTINGS frame, followed by a GOAWAY with last stream ID 0 and ENHANCE_YOUR_CALM. The
+  // length and debug data of the GOAWAY are filled in below.
   constexpr char kFrames[] = {0, 0, 0, 4, 0, 0, 0, 0, 0,  //
                               0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 11};
-  constexpr size_t kGoawayLength = 11;  // its last byte
+  constexpr size_t kGoawayLength = 11;  // Offset of the low byte of the length field.
   constexpr size_t kGoawayFixed = 8;
   std::string frames = absl::StrCat(absl::string_view(kFrames, sizeof kFrames), text);
   frames[kGoawayLength] = static_cast<char>(kGoawayFixed + text.size());
@@ -34,7 +34,7 @@ std::string Http1Rejection(absl::string_view text) {
                       "content-length: ", text.size() + 1, "\r\n\r\n", text, "\n");
 }
 
-// A fresh socket's buffer takes these few bytes; if it does not, the close says enough.
+// The write is best effort. A new socket's send buffer has room for these few bytes.
 void SendRejection(Transport& client, absl::string_view text) {
   std::array<char, Transport::kMinReadBufferBytes> buffer;
   const absl::string_view first(buffer.data(), client.Read(absl::MakeSpan(buffer)).bytes);
@@ -55,7 +55,7 @@ class ConnectionRejector::PendingConnection final : public EventLoop::Handler {
 
   void OnEvents(uint32_t) override { End(); }
 
-  // May be called again in the same turn of the loop.
+  // May be called more than once in the same loop iteration.
   void End() {
     if (!client_) return;
     EventLoop& loop = *owner_->loop_;

@@ -1,6 +1,6 @@
-// Connections beyond a server's limit. Each is told so in the protocol that it begins to speak, and
-// closed: by a GOAWAY in HTTP/2, by a 503 otherwise. One that says nothing for a second, or until
-// too many later ones wait, is taken for HTTP/2.
+// Rejects connections that exceed a server's limit. Each connection gets an error in the protocol
+// that it uses (GOAWAY for HTTP/2, status 503 otherwise) and is then closed. HTTP/2 is assumed if
+// the client sends nothing within a second or too many newer connections are waiting.
 //
 // Thread-safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_SERVER_CONNECTION_REJECTOR_H_
@@ -17,12 +17,12 @@ namespace synod {
 
 class ConnectionRejector {
  public:
-  // The loop outlives it. `text` is what all are told, in less than 247 bytes.
-  // At most `max_waiting` sockets, which must be at least one, are held at a time.
+  // `loop` must outlive the rejector. `text` is the error message and must be shorter than 247
+  // bytes. At most `max_waiting` sockets are held at a time. Precondition: max_waiting >= 1.
   ConnectionRejector(EventLoop* loop, std::string text, size_t max_waiting);
   ~ConnectionRejector();
 
-  // Takes over the socket, which does not speak TLS.
+  // Takes ownership of `fd`, which must not use TLS.
   void Add(int fd);
 
  private:

@@ -16,7 +16,7 @@ void EndpointExchange::OnHeaders(HeaderList&& request, bool) {
     loop->Post([this, response = std::move(response)] {
       response_ = response;
       waiting_ = false;
-      if (closed_) return connection_->End(this);  // deletes the exchange
+      if (closed_) return connection_->End(this);  // Deletes this.
       Respond();
     });
   });
@@ -43,7 +43,7 @@ void EndpointExchange::OnData(absl::string_view bytes) {
 }
 
 void EndpointExchange::OnHeadersTooLarge() {
-  if (waiting_ || body.ended()) return;  // they are trailers, which say nothing about a page
+  if (waiting_ || body.ended()) return;  // Ignore oversized trailers.
   response_ = {.status = 431, .body = "request headers are too large\n"};
   Respond();
 }
@@ -55,7 +55,7 @@ void EndpointExchange::CheckStall(absl::Duration limit) {
 
 void EndpointExchange::OnClose(const StreamEnd&) {
   closed_ = true;
-  if (!waiting_) connection_->End(this);  // deletes the exchange
+  if (!waiting_) connection_->End(this);  // Deletes this.
 }
 
 }  // namespace synod

@@ -1,5 +1,5 @@
-// A request by HTTP/2 whose answer is a page or a line of text: what a browser or curl asks for
-// over TLS, where they choose HTTP/2.
+// Serves a plain HTTP request, such as one from a browser or curl, with the response of an endpoint
+// or with a fixed response.
 //
 // Thread-safety: none; the connection's event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_SERVER_ENDPOINT_EXCHANGE_H_
@@ -18,10 +18,10 @@ namespace synod {
 
 class EndpointExchange final : public Exchange, private Http2Stream {
  public:
-  // The page that is asked for; `pages` outlives the exchange.
+  // Serves the endpoint named by the request path. `endpoints` must outlive the exchange.
   EndpointExchange(ServerConnection* connection, HttpEndpoints* endpoints)
       : connection_(connection), endpoints_(endpoints) {}
-  // A fixed response, with `headers` in addition to the usual ones.
+  // Serves a fixed response, with `headers` in addition to the standard headers.
   EndpointExchange(ServerConnection* connection, HttpResponse response, HeaderList headers = {})
       : connection_(connection), response_(std::move(response)), headers_(std::move(headers)) {}
 
@@ -36,8 +36,8 @@ class EndpointExchange final : public Exchange, private Http2Stream {
   void OnEnd(HeaderList&&) override {}
   void OnHeadersTooLarge() override;
   void OnSent(size_t) override {}
-  // What the client still sends is dropped. A reset would have it stop, but curl takes that for a
-  // failure of the answer.
+  // Remaining request data is discarded. A reset would stop the client from sending, but curl
+  // treats a reset as a failed response.
   void OnSendComplete() override {}
   void OnClose(const StreamEnd&) override;
 
@@ -48,8 +48,8 @@ class EndpointExchange final : public Exchange, private Http2Stream {
   HttpResponse response_;
   const HeaderList headers_ = {};
   absl::Duration responded_at_;
-  bool head_ = false;     // only the headers are wanted
-  bool waiting_ = false;  // for the page, which comes even when its client has gone
+  bool head_ = false;     // This is a HEAD request.
+  bool waiting_ = false;  // The handler is running. It completes even if the client disconnects.
   bool closed_ = false;
 };
 

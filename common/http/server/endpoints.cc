@@ -10,11 +10,11 @@
 namespace synod {
 namespace {
 
-// /health and /readyz wait up to a second for a node that has lost its quorum.
+// /health and /readyz block for up to a second on a node that has lost its quorum.
 constexpr int kThreads = 4;
 constexpr size_t kMaxWaiting = 256;
 
-// %XX and '+'; what is neither stays as it is.
+// Decodes %XX escapes and '+'. All other characters are left unchanged.
 std::string Decode(absl::string_view text) {
   std::string out;
   for (size_t i = 0; i < text.size(); ++i) {

@@ -1,6 +1,8 @@
-// What people and probes ask of a process by a plain GET: /health, /metrics, a status page.
+// Plain HTTP GET endpoints for operators and probes, such as /health, /metrics, and status pages.
 //
-// Handlers may wait, so they run on a few threads of their own. Thread-safety: thread-safe.
+// Handlers may block, so they run on a dedicated thread pool.
+//
+// Thread-safety: thread-safe.
 #ifndef SYNOD_COMMON_HTTP_SERVER_ENDPOINTS_H_
 #define SYNOD_COMMON_HTTP_SERVER_ENDPOINTS_H_
 
@@ -13,7 +15,7 @@
 
 namespace synod {
 
-// What stands behind the question mark, by name.
+// Query parameters, keyed by name.
 using HttpQuery = std::multimap<std::string, std::string>;
 
 struct HttpResponse {
@@ -22,16 +24,17 @@ struct HttpResponse {
   std::string body;
 };
 
-// Several may run at once.
+// Handlers may run concurrently.
 using HttpHandler = std::function<HttpResponse(const HttpQuery&)>;
 
 class HttpEndpoints {
  public:
-  // By exact path. `about` is what the 404 of any other path says: what the port is for.
+  // `handlers` is keyed by exact path. `description` explains the purpose of the port and is
+  // included in the 404 response for any other path.
   HttpEndpoints(std::map<std::string, HttpHandler> handlers, std::string description);
 
-  // Hands the page of a request target ("/health?exclude=NOSPACE") to `done`, on one of the threads
-  // or at once.
+  // Passes the response for a request target ("/health?exclude=NOSPACE") to `done`. `done` runs
+  // either on a pool thread or before Get() returns.
   void Get(absl::string_view target, std::function<void(HttpResponse)> done);
 
  private:

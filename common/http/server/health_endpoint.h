@@ -1,4 +1,4 @@
-// /health as etcd has it, for a node and for the front door.
+// The etcd-compatible /health endpoint, shared by nodes and balancers.
 #ifndef SYNOD_COMMON_HTTP_SERVER_HEALTH_ENDPOINT_H_
 #define SYNOD_COMMON_HTTP_SERVER_HEALTH_ENDPOINT_H_
 
@@ -10,9 +10,10 @@
 
 namespace synod {
 
-// 503 for the first of the `alarms` ("NOSPACE") that the query does not exclude (?exclude=NOSPACE),
-// else for what `why_not` says of reads, linearizable ones unless ?serializable=true; 200 when it
-// says nothing. Reasons are words in capitals, and are not escaped.
+// Returns status 503 for the first of `alarms` ("NOSPACE") that the query does not exclude
+// (?exclude=NOSPACE). Otherwise calls `unhealthy_reason` to check reads, which are linearizable
+// unless the query has ?serializable=true. Returns status 200 if the reason is empty, and 503 if it
+// is not. Reasons are uppercase words and are not escaped.
 HttpResponse MakeHealthResponse(const HttpQuery& query, absl::Span<const std::string> alarms,
                                 absl::FunctionRef<std::string(bool serializable)> unhealthy_reason);
 

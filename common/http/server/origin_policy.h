@@ -16,12 +16,13 @@
 
 namespace synod {
 
-// The flag --host-whitelist.
+// Implements --host-whitelist.
 class AllowedHosts {
  public:
   // Allows every host.
   AllowedHosts() = default;
-  // `list` has host names or IP addresses, separated by commas. An empty list or "*" allows all.
+  // `list` is a comma-separated list of host names or IP addresses. An empty list or "*" allows all
+  // hosts.
   explicit AllowedHosts(absl::string_view list);
 
   // Requests over TLS are always allowed, because the browser has verified the name. So are gRPC
@@ -35,12 +36,13 @@ class AllowedHosts {
   std::vector<std::string> hosts_;
 };
 
-// The flag --cors.
+// Implements --cors.
 class AllowedOrigins {
  public:
-  // Allows no other origin.
+  // Allows only same-origin requests.
   AllowedOrigins() = default;
-  // `list` has origins such as https://example.com, separated by commas. "*" allows all.
+  // `list` is a comma-separated list of origins such as https://example.com. "*" allows all
+  // origins.
   explicit AllowedOrigins(absl::string_view list);
 
   // Requests without an Origin header, and those from the server's own origin, are always allowed.

@@ -55,7 +55,7 @@ absl::StatusOr<std::unique_ptr<HttpServer>> HttpServer::Start(HttpServerOptions 
                                                                   : budget.control_connections);
   auto server = absl::WrapUnique(new HttpServer(std::move(options)));
   const auto count = static_cast<size_t>(server->options_.threads);
-  std::vector<std::vector<ListeningSocket>> sockets(count);  // by thread
+  std::vector<std::vector<ListeningSocket>> sockets(count);  // Indexed by thread.
   auto close_all = absl::MakeCleanup([&sockets] {
     for (const auto& thread_sockets : sockets) {
       for (const ListeningSocket& socket : thread_sockets) close(socket.fd);

@@ -1,6 +1,6 @@
-// An HTTP server: threads with an event loop each, which share nothing but counters. GET is
-// answered by pages (HttpServerOptions), by HTTP/1.1 and HTTP/2; what any other request by HTTP/2
-// means is up to the HttpService that each thread has of its own.
+// A multithreaded HTTP/1.1 and HTTP/2 server. Each thread runs its own event loop, and the threads
+// share only counters. GET requests are served by HttpServerOptions::endpoints. All other requests
+// go to the thread's own HttpService.
 #ifndef SYNOD_COMMON_HTTP_SERVER_SERVER_H_
 #define SYNOD_COMMON_HTTP_SERVER_SERVER_H_
 
@@ -18,12 +18,12 @@
 
 namespace synod {
 
-// What one thread counts, in atomic numbers, and the sum over all of them.
+// Connection statistics. Each thread keeps atomic counters, and HttpServer::counters() sums them.
 template <class Number>
 struct ConnectionCounters {
   Number open{0};
-  Number rejected_total{0};          // beyond max_connections
-  Number closed_for_abuse_total{0};  // ended for resets or frames beyond their rate
+  Number rejected_total{0};          // Rejected because of max_connections.
+  Number closed_for_abuse_total{0};  // Closed for exceeding a reset or frame rate limit.
 };
 
 class ConnectionLimit;
@@ -31,25 +31,26 @@ class HttpServerThread;
 
 class HttpServer {
  public:
-  // Called once for each thread, before any runs. The service is used and deleted on no other
-  // thread while that runs, and the loop outlives it.
+  // Called once per thread before any thread starts. While a thread runs, no other thread uses or
+  // deletes its service. The loop outlives the service.
   using ServiceFactory = std::function<std::unique_ptr<HttpService>(EventLoop*)>;
 
-  // Listens and starts the threads. InvalidArgument for a bad address; FailedPrecondition, with the
-  // address, when it is in use. The clock outlives the server. Without `make_service` there are
-  // only the pages of the options.
+  // Starts listening and starts the threads. Returns InvalidArgument for a malformed address and
+  // FailedPrecondition for an address that is in use. `clock` must outlive the server. If
+  // `make_service` is null, only options.endpoints are served.
   static absl::StatusOr<std::unique_ptr<HttpServer>> Start(
       HttpServerOptions options, const Clock* clock, const ServiceFactory& make_service = nullptr);
   ~HttpServer();
 
-  // Those in use, in the order of the addresses.
+  // Returns the bound ports, in the order of the listen addresses.
   const std::vector<uint16_t>& ports() const { return ports_; }
 
   ConnectionCounters<uint64_t> counters() const;
 
-  // Stops accepting, sends GOAWAY twice, waits for the exchanges up to `grace`, aborts those that
-  // are left, closes, and returns when all have ended. Any thread but the server's. The destructor
-  // does it without grace; a second call does nothing.
+  // Shuts down gracefully. Stops accepting connections, sends two GOAWAYs, waits up to `grace` for
+  // exchanges to finish, aborts the remaining ones, and closes the connections. Returns when all
+  // exchanges have ended. Must not be called from a server thread. Subsequent calls do nothing. The
+  // destructor drains with no grace period.
   void Drain(absl::Duration grace);
 
  private:

@@ -11,11 +11,10 @@
 namespace synod {
 namespace {
 
-// Streams that are cancelled as soon as they are made (CVE-2023-44487) and frames that break a
-// rule. One costs some microseconds, so these bounds keep an attacker from a few percent of a core.
-// They are not lower because calls look like that, too, whose deadlines passed while this process
-// was paused: thousands arrive together with their cancels, from all clients of a proxy by one
-// connection.
+// Rate limit for rapid resets (CVE-2023-44487) and invalid frames. Each costs a few microseconds,
+// so the limit keeps an attacker below a few percent of a core. The limit cannot be much lower,
+// because calls whose deadlines expired while this process was paused also appear as rapid resets.
+// A proxy may deliver thousands of those on one connection, together with their cancellations.
 constexpr double kMisuseBurst = 10'000;
 constexpr double kMisusesPerSecond = 1000;
 
@@ -28,13 +27,13 @@ size_t CostOfHeaders(const HeaderList& headers) {
   return bytes <= kTypicalBytes ? bytes : kTypicalBytes + kExcessFactor * (bytes - kTypicalBytes);
 }
 
-// PING, SETTINGS, and DATA without data; nghttp2 skips PRIORITY. gRPC clients measure their
-// bandwidth with PINGs, about one per round trip while data comes in, so every frame sent to a
-// client pays for one.
+// Rate limit for PING, SETTINGS, and empty DATA frames. nghttp2 ignores PRIORITY frames. gRPC
+// clients estimate bandwidth with about one PING per round trip while receiving data, so each frame
+// sent to a client refunds one token.
 constexpr double kControlBurst = 1000;
 constexpr double kControlPerSecond = 100;
 
-// A client that does not acknowledge the first GOAWAY gets the second one after this.
+// Time after which the second GOAWAY is sent if the client has not acknowledged the first.
 constexpr absl::Duration kDrainRoundTrip = absl::Seconds(1);
 
 SessionOptions ServerSession(const HttpServerOptions& options) {
@@ -129,7 +128,7 @@ void ServerConnection::FinishDrain() {
   drain_state_ = DrainState::kFinal;
   if (session_->awaiting_preface()) return session_->Close("server is shutting down");
   session_->SubmitGoaway();
-  // From the back, as in Abort.
+  // Iterate in reverse, as in Abort().
   for (size_t i = exchanges_.size(); i > 0; --i) exchanges_[i - 1]->OnDrain();
   if (http1_ != nullptr) return http1_->Drain();
   loop_->ScheduleFlush(this);
@@ -138,12 +137,13 @@ void ServerConnection::FinishDrain() {
 void ServerConnection::Abort(absl::string_view reason) {
   Drain();
   FinishDrain();
-  // From the back: one whose stream is closed may end at once, and the last one takes its place.
+  // Iterate in reverse. An exchange whose stream is closed may end immediately, which moves the
+  // last element into its position.
   for (size_t i = exchanges_.size(); i > 0; --i) exchanges_[i - 1]->Abort(reason);
 }
 
 Http2Stream* ServerConnection::OnNewStream(const HeaderList& headers) {
-  // A request that its client has given up may still be at work.
+  // An exchange may still be running after the client has cancelled its stream.
   const bool too_many = exchanges_.size() >= 2 * size_t{options_.max_streams_per_connection};
   if (drain_state_ == DrainState::kFinal || abusive_ || too_many) return nullptr;
   size_t charge = 0;
@@ -183,7 +183,8 @@ void ServerConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
     if (frame.hd.type == NGHTTP2_GOAWAY && frame.goaway.error_code != NGHTTP2_NO_ERROR) {
       RecordAbuse(GoawayReason(frame.goaway));
     }
-    // Behind the announcement, not before it: its answer means that the client has read both.
+    // Send the PING after the first GOAWAY, so that its acknowledgment proves that the client has
+    // read both.
     if (frame.hd.type == NGHTTP2_GOAWAY && drain_state_ == DrainState::kAnnounced) session_->Ping();
   } else if (IsControlFrame(frame)) {
     if (frame.hd.type == NGHTTP2_SETTINGS) settings_received_ = true;
@@ -228,7 +229,7 @@ void ServerConnection::CheckTimeouts() {
   if (http1_ != nullptr) http1_->CheckTimeouts(options_.header_timeout, options_.stall_timeout);
   const absl::Duration limit = options_.header_timeout;
   check_timer_ = loop_->AddTimer(open < limit ? limit - open : limit, [this] { CheckTimeouts(); });
-  // From the back, as in Abort.
+  // Iterate in reverse, as in Abort().
   for (size_t i = exchanges_.size(); i > 0; --i) {
     exchanges_[i - 1]->CheckStall(options_.stall_timeout);
   }

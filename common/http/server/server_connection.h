@@ -1,7 +1,7 @@
-// One connection of a client to a server, and the exchanges on it.
+// Server side of a client connection, and the exchanges on it.
 //
-// What a client may do is bounded here: the time it takes for headers and for reading, streams,
-// resets and control frames per second.
+// Enforces the per-connection limits: timeouts for sending headers and reading responses, the
+// number of streams, and the rates of resets and control frames.
 //
 // Thread-safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_SERVER_SERVER_CONNECTION_H_
@@ -26,36 +26,38 @@ namespace synod {
 
 class ServerConnection;
 
-// What a server does with one request. It lives until it says so by ServerConnection::End, which it
-// must do after its stream has closed, whoever it still waits for.
+// The server's handling of one request. An exchange exists until it calls ServerConnection::End().
+// It must do so after its stream has closed and any pending work has completed.
 class Exchange {
  public:
   virtual ~Exchange() = default;
   virtual Http2Stream* stream() = 0;
-  // The server shuts down, and there will be no new exchange: one that has no end of its own ends.
+  // Called when the server is shutting down and accepts no new exchanges. An exchange that would
+  // otherwise run indefinitely must end.
   virtual void OnDrain() {}
-  // The server shuts down and has waited long enough: answers as well as that is still possible.
+  // Called when the shutdown grace period has expired. Sends a final response if possible.
   virtual void Abort(absl::string_view reason) = 0;
-  // Every few seconds: ends the exchange when its client has kept it waiting for longer than
-  // `limit`.
+  // Called every few seconds. Ends the exchange if it has been waiting for its client for longer
+  // than `limit`.
   virtual void CheckStall(absl::Duration limit) = 0;
-  // Whether nothing but the client keeps the exchange from ending.
+  // Returns whether the exchange is waiting only for the client.
   virtual bool IsComplete() const { return false; }
 
  private:
   friend class ServerConnection;
-  size_t index_ = 0;  // in the connection's list
+  size_t index_ = 0;  // Index in ServerConnection::exchanges_.
   size_t fixed_bytes_ = 0;
   size_t buffer_bytes_ = 0;
 };
 
-// Makes the exchanges of one event loop, but for GET and HEAD, which ask for pages.
+// Creates the exchanges of one event loop. GET and HEAD requests go to HttpEndpoints instead.
 class HttpService {
  public:
   virtual ~HttpService() = default;
-  // The stream receives the headers next. If they were too large, only content-type is left of
-  // them, and the stream gets OnHeadersTooLarge instead. Returning null rejects the request as
-  // unprocessed: REFUSED_STREAM in HTTP/2, status 503 in HTTP/1.1.
+  // Returns the exchange for a new request. Its stream receives the headers next. If the headers
+  // were too large, only content-type is present and the stream gets OnHeadersTooLarge() instead.
+  // Returning null rejects the request as unprocessed, with REFUSED_STREAM in HTTP/2 and status 503
+  // in HTTP/1.1.
   virtual std::unique_ptr<Exchange> Begin(const HeaderList& headers,
                                           ServerConnection* connection) = 0;
 };
@@ -65,9 +67,11 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   class Owner {
    public:
     virtual ~Owner() = default;
-    // It was ended for what the client did; OnGone follows.
+    // Called when the connection is terminated for client misbehavior. OnConnectionClosed()
+    // follows.
     virtual void OnClosedForAbuse() = 0;
-    // It is closed and its exchanges have ended. Deleting it is the owner's, by DeleteLater.
+    // Called when the connection is closed and all its exchanges have ended. The owner must delete
+    // the connection with DeleteLater().
     virtual void OnConnectionClosed(ServerConnection* connection) = 0;
     // Changes the bytes that one connection's exchanges hold. Returns false, and changes nothing,
     // if an increase exceeds the connection's share.
@@ -76,37 +80,38 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
     }
   };
 
-  // All but the transport outlive the connection.
+  // `loop`, `options`, `service`, and `owner` must outlive the connection.
   ServerConnection(EventLoop* loop, std::unique_ptr<Transport> transport, std::string host,
                    const HttpServerOptions& options, HttpService* service, Owner* owner);
   ~ServerConnection() override;
 
   void Start();
 
-  // Two GOAWAYs, the second once the client has seen the first, so that no stream that is on its
-  // way is refused; then closes after the last exchange. Idempotent.
+  // Shuts down gracefully and closes the connection after the last exchange. Sends a second GOAWAY
+  // only after the client has seen the first, so that in-flight streams are not rejected.
+  // Idempotent.
   void Drain();
-  // Aborts the exchanges that are left and closes once their answers are written.
+  // Aborts the remaining exchanges and closes the connection once their responses are written.
   void Abort(absl::string_view reason);
-  // Closes now. Not from within a callback of the session.
+  // Closes the connection immediately. Must not be called from a session callback.
   void Close(absl::string_view reason);
 
   // Exempts the connection from HttpServerOptions::identify_timeout.
   void MarkIdentified() { close_at_ = absl::InfiniteDuration(); }
 
-  // The socket, for setting options while the session is open.
+  // Returns the socket, for setting options while the session is open.
   int fd() const { return fd_; }
   EventLoop& loop() const { return *loop_; }
-  // The client's IP address.
+  // Returns the client's IP address.
   const std::string& host() const { return host_; }
   bool uses_http1() const { return http1_ != nullptr; }
-  // When the connection was opened or last received a request.
+  // Returns the time when the connection was opened or last received a request.
   absl::Duration last_used() const { return last_used_; }
-  // Whether it may be closed to admit another connection; see ListenerRole.
+  // Returns whether the connection may be closed to admit another one. See ListenerRole.
   bool IsEvictable() const;
-  // What carries the streams of the exchanges.
+  // Returns the session that carries the streams of the exchanges.
   HttpSession& session() const;
-  // Has an exchange whose stream is carried by another one.
+  // Takes ownership of an exchange whose stream is carried by another exchange.
   void Adopt(std::unique_ptr<Exchange> exchange);
   // Declares that the exchange now buffers `bytes`. Returns false, and keeps the previous charge,
   // if that exceeds the connection's share of exchange_memory_bytes.
@@ -125,16 +130,16 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   void OnHandshakeFailed(absl::string_view reason) override;
   void OnSessionClosed(absl::string_view reason) override;
 
-  // Closes when drained and empty: outside of the session's callbacks.
+  // Closes a drained connection that has no exchanges. Runs outside the session's callbacks.
   void OnFlush() override;
 
-  // What all connections of one host use on one thread.
+  // Resources used by all connections from one host on one thread.
   struct HostUsage {
     size_t connections = 0;
     size_t exchange_bytes = 0;
   };
 
-  // The owner sets these.
+  // Set by the owner.
   size_t index = 0;
   HostUsage* host_usage = nullptr;
 
@@ -148,9 +153,10 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   // Replaces `charge`, a part of charged_bytes_, with `bytes` if the owner allows it.
   bool Recharge(size_t& charge, size_t bytes);
   void FinishDrain();
-  // Counts and logs, once, that the client has itself to blame for the end of its connection.
+  // Counts and logs, at most once, that the connection is being closed for client misbehavior.
   void RecordAbuse(absl::string_view reason);
-  // Ends it so by a GOAWAY that says why; or at once, for a client that would not read that.
+  // TerminateForAbuse() sends a GOAWAY with the reason. CloseForAbuse() closes immediately and is
+  // for clients that would not read the GOAWAY.
   void TerminateForAbuse(absl::string_view reason);
   void CloseForAbuse(absl::string_view reason);
   void CheckTimeouts();
@@ -162,18 +168,18 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   HttpService* const service_;
   Owner* const owner_;
   const std::string host_;
-  const int fd_;  // the transport's, for the client's address
+  const int fd_;  // Owned by the transport. Used to get the client's address.
   const std::unique_ptr<Http2Session> session_;
-  std::unique_ptr<Http1Session> http1_;  // once the client speaks that
+  std::unique_ptr<Http1Session> http1_;  // Set if the client uses HTTP/1.1.
   std::vector<std::unique_ptr<Exchange>> exchanges_;
   size_t charged_bytes_ = 0;
   absl::Duration last_used_;
   DrainState drain_state_ = DrainState::kNotStarted;
-  bool settings_received_ = false;  // the client's SETTINGS are there
+  bool settings_received_ = false;  // The client's SETTINGS frame has arrived.
   bool abusive_ = false;
   bool session_ended_ = false;
-  absl::Duration pinged_at_ = -absl::InfiniteDuration();  // for its silence
-  absl::Duration close_at_;                               // unless the client is identified by then
+  absl::Duration pinged_at_ = -absl::InfiniteDuration();  // Time of the last keepalive PING.
+  absl::Duration close_at_;                               // Deadline for MarkIdentified().
   TokenBucket misuses_;
   TokenBucket control_frames_;
   EventLoop::TimerId check_timer_;

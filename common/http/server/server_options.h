@@ -1,4 +1,4 @@
-// How an HTTP server listens, and what its clients may do.
+// Listen addresses and client limits of an HTTP server.
 #ifndef SYNOD_COMMON_HTTP_SERVER_SERVER_OPTIONS_H_
 #define SYNOD_COMMON_HTTP_SERVER_SERVER_OPTIONS_H_
 
@@ -24,29 +24,33 @@ enum class ListenerRole : uint8_t {
 };
 
 struct HttpServerOptions {
-  std::string program = {};                       // who speaks in errors: "synod-node"
-  std::vector<std::string> listen = {};           // URLs, or host:port; port 0 picks a free one
-  std::shared_ptr<TlsContext> tls = {};           // for https:// among them
-  int threads = 1;                                // at least one
-  std::shared_ptr<HttpEndpoints> endpoints = {};  // for GET; without them every path is a 404
-  Logger* logger = nullptr;  // hears of clients whose connection was ended for what they did
+  std::string program = {};                       // Prefix of error messages, e.g. "synod-node".
+  std::vector<std::string> listen = {};           // URLs or host:port. Port 0 picks a free port.
+  std::shared_ptr<TlsContext> tls = {};           // Required for https:// addresses.
+  int threads = 1;                                // Must be at least 1.
+  std::shared_ptr<HttpEndpoints> endpoints = {};  // Serves GET. If null, every path returns 404.
+  // Logs connections that are closed for client misbehavior. May be null.
+  Logger* logger = nullptr;
   ListenerRole role = ListenerRole::kControl;
   AllowedHosts allowed_hosts = {};  // Requests for any other host get status 421.
 
-  // Bounds. Each has a counter and a clear refusal.
-  size_t max_connections = 10'000;  // Lowered to the share of the role.
-  // Per thread, for the headers and buffers of exchanges. Beyond it, connections that hold more
-  // than their share get no new streams. Shares are equal among hosts, and then within each host.
+  // Limits. Exceeding a limit increments a counter and returns an explicit error.
+  size_t max_connections = 10'000;  // Capped at the role's share of file descriptors.
+  // Per-thread memory limit for the headers and buffers of exchanges. Once it is exceeded,
+  // connections that hold more than their share cannot open new streams. The memory is divided
+  // equally among hosts, and then among the connections of each host.
   size_t exchange_memory_bytes = 128 << 20;
   uint32_t max_streams_per_connection = 1'000;
   size_t max_header_bytes = 16 << 10;
-  size_t stream_buffer_bytes = 64 << 10;     // the flow-control window we grant
-  size_t connection_buffer_bytes = 1 << 20;  // ditto
-  // Of request bytes that exchanges hold before the connection's window stays shut: so many do not
-  // keep the connection's other streams waiting.
+  size_t stream_buffer_bytes = 64 << 10;     // Flow-control window of a stream.
+  size_t connection_buffer_bytes = 1 << 20;  // Flow-control window of a connection.
+  // Request bytes that exchanges may hold without consuming the connection window. Up to this
+  // amount, unread data does not block other streams on the connection.
   size_t early_release_bytes = 4 << 20;
-  absl::Duration header_timeout = absl::Seconds(10);  // preface, SETTINGS and each header section
-  // How long a client's socket may refuse what is sent, and an exchange may wait for its client.
+  // Time limit for receiving the preface, the SETTINGS frame, and each header section.
+  absl::Duration header_timeout = absl::Seconds(10);
+  // Maximum time that writes to a client may be blocked, or that an exchange may wait for its
+  // client.
   absl::Duration stall_timeout = absl::Seconds(30);
 
   // The following are checked once per header_timeout.

@@ -17,13 +17,13 @@ namespace synod {
 namespace {
 
 constexpr int kMaxAcceptsPerIteration = 64;
-// Bounds the search for a connection to evict, which a flood of connections repeats for each one.
+// Bounds the search for a connection to evict, which runs for every new connection during a flood.
 constexpr size_t kMaxEvictionCandidates = 256;
-// What any connection may hold of the memory for exchanges, however much the others hold.
+// Exchange memory that every connection may use, regardless of the usage of other connections.
 constexpr size_t kGuaranteedExchangeBytes = 32 << 10;
 constexpr absl::Duration kAcceptPause = absl::Milliseconds(100);
 
-// How long exchanges that outlived the grace have for their last answer to be written.
+// Time allowed for writing the final responses of exchanges aborted after the grace period.
 constexpr absl::Duration kFinalWriteTimeout = absl::Milliseconds(500);
 
 std::string RejectionMessage(const HttpServerOptions& options) {
@@ -106,14 +106,14 @@ void HttpServerThread::Accept(const Listener& listener) {
             .With("limit", options_.max_connections);
       }
       if (listener.tls()) {
-        close(fd);  // an answer would cost a handshake
+        close(fd);  // Sending an error would require a TLS handshake.
       } else {
         rejector_.Add(fd);
       }
       continue;
     }
     HttpServerThread* thread = LeastLoaded();
-    // Counted before the thread has it, so that the next one is not given to the same.
+    // Count the connection before the handoff, so that the next LeastLoaded() call sees it.
     ++thread->counters_.open;
     SetConnectionOptions(fd);
     auto transport =
@@ -121,7 +121,8 @@ void HttpServerThread::Accept(const Listener& listener) {
     if (thread == this) {
       Adopt(std::move(transport), host);
     } else {
-      // Shared, because a task is copyable; closes the socket if the other's loop has ended.
+      // Tasks must be copyable, hence the shared_ptr. It closes the socket if the target loop has
+      // stopped.
       auto handed = std::make_shared<std::unique_ptr<Transport>>(std::move(transport));
       thread->loop_.Post([thread, handed, host] { thread->Adopt(std::move(*handed), host); });
     }
@@ -168,7 +169,7 @@ bool HttpServerThread::ChargeMemory(const ServerConnection& connection, size_t b
   return true;
 }
 
-// Without descriptors to accept with, the listeners would stay readable and the loop would spin.
+// When file descriptors are exhausted, the listeners stay readable and the loop would spin.
 void HttpServerThread::PauseAccepting() {
   for (const auto& listener : listeners_) loop_.Modify(listener->fd(), 0, listener.get());
   loop_.AddTimer(kAcceptPause, [this] {

@@ -1,8 +1,9 @@
 // One thread of an HttpServer: an event loop, a listening socket for each address, and the
 // connections it owns.
 //
-// A new connection goes to the thread that has the fewest, whichever socket accepted it: the
-// kernel's spreading by address hash leaves few clients on few threads.
+// A new connection is assigned to the thread with the fewest connections, regardless of which
+// socket accepted it. The kernel distributes by address hash, which is uneven when there are few
+// clients.
 //
 // Thread-safety: the public functions may be called from any thread.
 #ifndef SYNOD_COMMON_HTTP_SERVER_SERVER_THREAD_H_
@@ -30,22 +31,23 @@ namespace synod {
 
 struct ListeningSocket {
   int fd = -1;
-  bool tls = false;  // who connects there speaks it
+  bool tls = false;  // Connections on this socket use TLS.
 };
 
 class HttpServerThread final : public ServerConnection::Owner {
  public:
-  // Takes over the sockets. `options`, `limit` and `clock` outlive the thread.
+  // Takes ownership of the sockets. `options`, `limit`, and `clock` must outlive the thread.
   HttpServerThread(const std::vector<ListeningSocket>& listeners, const HttpServerOptions& options,
                    ConnectionLimit* limit, const Clock* clock,
                    const HttpServer::ServiceFactory& make_service);
   ~HttpServerThread() override;
 
-  // `peers`: all threads of the server, this one among them; they outlive its run.
+  // Starts the thread. `peers` lists all threads of the server, including this one. They must stay
+  // alive while this thread runs.
   void Start(absl::Span<const std::unique_ptr<HttpServerThread>> peers);
 
-  // Begins to drain; the thread ends when the last client is gone, or after `grace` and the time it
-  // takes to tell the exchanges that are left.
+  // Starts draining. The thread exits when the last connection has closed, or after `grace` plus
+  // the time needed to abort the remaining exchanges.
   void Drain(absl::Duration grace);
   void Join();
 
@@ -76,7 +78,7 @@ class HttpServerThread final : public ServerConnection::Owner {
   ConnectionRejector rejector_;
   std::unique_ptr<HttpService> service_;
   absl::Span<const std::unique_ptr<HttpServerThread>> peers_;
-  std::vector<std::unique_ptr<Listener>> listeners_;  // none once it drains
+  std::vector<std::unique_ptr<Listener>> listeners_;  // Empty once draining has started.
   std::vector<std::unique_ptr<ServerConnection>> connections_;
   std::map<std::string, ServerConnection::HostUsage> hosts_;
   size_t eviction_cursor_ = 0;
