@@ -1,10 +1,12 @@
-// synod-balancer: the front door. Parses the flags, starts the control plane, the data plane and
-// the admin listeners, then waits for signals.
+// Entry point of synod-balancer. Parses the flags, starts the control plane, the data plane and the
+// admin listeners, and then waits for signals.
 //
-// SIGTERM, SIGINT: health turns NOT_SERVING, the data plane drains, exit 0; a second one exits now,
-// and so does the first while the start still waits for the nodes.
-// SIGHUP: policy, weights and write-routing are read again from the configuration file, save those
-// that a flag or the environment gave; a file with an error changes nothing.
+// SIGTERM or SIGINT sets the health status to NOT_SERVING, drains the data plane and exits with
+// status 0. The process exits immediately on a second signal, or if it is still waiting for the
+// nodes at startup.
+//
+// SIGHUP reloads policy, weights and write-routing from the configuration file, except for keys
+// overridden by a flag or an environment variable. An invalid file changes nothing.
 #include <atomic>
 #include <csignal>
 #include <cstdio>
@@ -40,8 +42,8 @@
 namespace synod::balancer {
 namespace {
 
-// How long a start waits for the nodes' names, to check the weights, and for a first ready backend,
-// so that clients which reconnect to a restarted balancer are not refused at once.
+// Startup timeouts. The balancer waits for the node names in order to validate the weights. It
+// waits for a ready backend so that clients reconnecting after a restart are not rejected.
 constexpr absl::Duration kNamesTimeout = absl::Seconds(5);
 constexpr absl::Duration kReadyTimeout = absl::Seconds(2);
 
@@ -75,7 +77,7 @@ int CheckConfig(const Options& options) {
   return EXIT_SUCCESS;
 }
 
-// Does `work` on a thread of its own; a SIGTERM or SIGINT meanwhile ends the program with `code`.
+// Runs `work` on a separate thread. Exits with `code` if SIGTERM or SIGINT arrives in the meantime.
 void RunUnlessSignaled(int code, const std::function<void()>& work) {
   const sigset_t signals = MakeSignalSet({SIGTERM, SIGINT});
   std::atomic<bool> done{false};
@@ -90,7 +92,7 @@ void RunUnlessSignaled(int code, const std::function<void()>& work) {
   worker.join();
 }
 
-// The running balancer. Members are destroyed from the last to the first.
+// The running balancer. Members are destroyed in reverse order of declaration.
 class Balancer {
  public:
   Balancer(Options options, const Flags* flags)
@@ -107,7 +109,7 @@ class Balancer {
     return names.ok() ? StartServing() : names;
   }
 
-  // Until a signal ends it.
+  // Handles SIGHUP until SIGTERM or SIGINT arrives.
   void Run() {
     while (Wait() == SIGHUP) Reload();
   }
@@ -172,7 +174,7 @@ class Balancer {
     return StartAdmin(handlers);
   }
 
-  // Pages may be asked for before the proxy has been handed over.
+  // HTTP handlers may run before proxy_ is assigned.
   ProxyCounters Counters() const { return serving_ ? proxy_->counters() : ProxyCounters(); }
 
   absl::Status StartAdmin(const std::map<std::string, HttpHandler>& handlers) {
@@ -199,12 +201,13 @@ class Balancer {
     return absl::OkStatus();
   }
 
-  // The address as given, with the port that was picked when it was 0.
+  // Returns `listen` with its port replaced by the bound port, which differs if port 0 was
+  // requested.
   static std::string HostAndPort(const std::string& listen, uint16_t port) {
     return listen.substr(0, listen.rfind(':') + 1) + std::to_string(port);
   }
 
-  // Returns the next signal, and polls the certificates meanwhile.
+  // Returns the next signal. Polls the certificates while waiting.
   int Wait() {
     const timespec interval = absl::ToTimespec(CertificateMonitor::kPollInterval);
     int signal = 0;
@@ -247,9 +250,9 @@ class Balancer {
   Logger log_{options_.log, &clock_};
   CertificateMonitor certificates_{TlsFilesOf(options_), &clock_, &log_};
   std::atomic<bool> draining_{false};
-  std::atomic<bool> serving_{false};  // proxy_ is there
+  std::atomic<bool> serving_{false};  // True once proxy_ is set.
   std::unique_ptr<Proxy> proxy_;
-  std::unique_ptr<Control> control_;  // after the proxy, which it publishes to
+  std::unique_ptr<Control> control_;  // Publishes to proxy_, so it must be destroyed first.
   std::unique_ptr<HttpServer> http_;
   std::unique_ptr<AdminServer> admin_;
 };
@@ -266,7 +269,7 @@ int Main(int argc, const char* const* argv) {
   if (!options.ok()) return Fail(options.status());
   if (*outcome == FlagsOutcome::kCheckConfig) return CheckConfig(*options);
 
-  // Before any thread starts, so that all of them leave these to Wait.
+  // Block these signals before starting any thread, so that only Wait() receives them.
   pthread_sigmask(SIG_BLOCK, &kHandledSignals, nullptr);
   std::signal(SIGPIPE, SIG_IGN);
   ExcludeMemoryFromCoreDumps();

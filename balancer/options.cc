@@ -17,7 +17,8 @@ absl::Status WithFlagName(absl::string_view flag, const absl::Status& status) {
   return {status.code(), absl::StrCat("--", flag, ": ", status.message())};
 }
 
-// Assigns the parsed value, or keeps the first error with the flag's name.
+// Assigns the parsed value to `target`. On failure, stores the error and the flag name in `status`
+// unless it already holds an error.
 template <class T>
 void AssignOrKeepError(absl::string_view flag, absl::StatusOr<T> parsed, T& target,
                        absl::Status& status) {

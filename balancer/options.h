@@ -1,4 +1,4 @@
-// The flags of synod-balancer, and what they mean once checked.
+// Command-line flags of synod-balancer and the validated options derived from them.
 #ifndef SYNOD_BALANCER_OPTIONS_H_
 #define SYNOD_BALANCER_OPTIONS_H_
 
@@ -15,7 +15,7 @@
 
 namespace synod::balancer {
 
-// As given, with the defaults.
+// Raw flag values and their defaults.
 struct FlagValues {
   std::string listen = "127.0.0.1:2379";
   std::string admin_listen = "127.0.0.1:2381";
@@ -43,7 +43,7 @@ struct Options {
   ProxyOptions proxy;
   HostPort admin_listen;
   HostPort admin_grpc_listen;
-  // Each empty where it is without TLS.
+  // Each is empty if TLS is disabled for those connections.
   TlsFiles client_tls;
   TlsFiles admin_tls;
   TlsFiles backend_tls;
@@ -51,7 +51,8 @@ struct Options {
   LogOptions log;
 };
 
-// InvalidArgument, naming the flag, for what can be told to be wrong without starting anything.
+// Validates the flags without starting any service. Returns InvalidArgument with the name of the
+// invalid flag.
 absl::StatusOr<Options> CheckFlags(const FlagValues& values);
 
 }  // namespace synod::balancer

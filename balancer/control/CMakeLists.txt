@@ -1,4 +1,5 @@
-# The control plane. What decides is pure; around it the streams, the loop and the admin listeners.
+# The control plane. control_core contains the pure decision logic. control adds the backend
+# streams, the control loop and the admin listeners.
 synod_library(control_core
   SOURCES
     cluster_map.cc

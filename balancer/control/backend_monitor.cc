@@ -29,13 +29,14 @@ std::shared_ptr<grpc::Channel> Connect(const std::string& address,
   if (credentials != nullptr && !dns_name.empty()) {
     arguments.SetSslTargetNameOverride(TlsServerName(address, dns_name));
   }
-  // A node that restarts should be back within a second, so the back-off stays short; and channels
-  // must not share connections, or two followers of one node would share their fate.
+  // Keep the backoff short so that a restarted node is detected within a second. Use a local
+  // subchannel pool so that two monitors of the same node do not share a connection and fail
+  // together.
   arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 100);
   arguments.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, 1000);
   arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 1000);
   arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
-  // Backends are reached directly, as calls are, whatever the environment says about proxies.
+  // Ignore proxy environment variables, as the data plane does.
   arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
   arguments.SetInt(GRPC_ARG_SERVICE_CONFIG_DISABLE_RESOLUTION, 1);
   return grpc::CreateCustomChannel(
@@ -75,8 +76,8 @@ class GrpcBackendMonitor final : public BackendMonitor {
   }
 
  private:
-  // True when `call` has ended, if there ever was one, and its time has come; the next follows no
-  // sooner than `interval` after.
+  // Returns true if `call` is null or has finished and `due` has passed. In that case, sets `due`
+  // to `interval` from now.
   template <class Call>
   static bool Due(const std::unique_ptr<Call>& call, absl::Duration now, absl::Duration interval,
                   absl::Duration& due) {
@@ -85,8 +86,8 @@ class GrpcBackendMonitor final : public BackendMonitor {
     return true;
   }
 
-  // Also the way out of a connection whose packets were dropped for a while: TCP may be minutes
-  // from trying again, and a new stream on it would be as mute as the old.
+  // Replaces the channel. This also recovers from a period of packet loss, after which TCP may wait
+  // minutes to retransmit and a new stream on the old connection would stall too.
   void Reconnect() {
     reconnecting_ = true;
     view_stream_.reset();
@@ -100,7 +101,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
     auth_ = etcdserverpb::Auth::NewStub(channel);
   }
 
-  // Logs in if the view is restricted, and restarts the view stream once there is a new token.
+  // Authenticates if the view is restricted, and restarts the view stream with the new token.
   void RenewToken(absl::Duration now) {
     if (login_ != nullptr && login_->ended() && !new_token_.empty()) {
       token_ = std::exchange(new_token_, {});
@@ -175,7 +176,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
         },
         options_.check_timeout,
         [this](const grpc::Status& status, const health::HealthCheckResponse& response) {
-          // The view stream speaks for a node even while its checks are answered.
+          // In cluster mode, only the view stream resets the idle timeout.
           if (options_.generic && status.error_code() != grpc::StatusCode::DEADLINE_EXCEEDED) {
             received_ = true;
           }
@@ -194,11 +195,11 @@ class GrpcBackendMonitor final : public BackendMonitor {
                                                                            : Health::kNotServing);
   }
 
-  // nullopt: it answered, but cannot tell.
+  // `state` is nullopt if the backend responded but does not implement health checks.
   void ReportHealth(std::optional<Health> state) {
     observe_([&](ObservedBackend& observed) {
       if (state) observed.health = *state;
-      // With a view stream, that one tells whether the node is connected.
+      // In cluster mode, the view stream determines whether the node is connected.
       if (!options_.generic) return;
       observed.connected = true;
       observed.timed_out = false;
@@ -232,22 +233,22 @@ class GrpcBackendMonitor final : public BackendMonitor {
 
   etcdserverpb::AuthenticateRequest login_request_;
   std::string token_;
-  std::string new_token_;  // Owned by login_ until that has ended.
+  std::string new_token_;  // Owned by login_ until that call finishes.
   std::atomic<bool> needs_login_{false};
   std::atomic<bool> replacing_view_{false};
   absl::Duration login_due_ = -absl::InfiniteDuration();
 
   cluster::v1::WatchViewRequest view_request_;
-  const health::HealthCheckRequest health_request_;  // "": the whole server
+  const health::HealthCheckRequest health_request_;  // An empty name means the whole server.
   std::atomic<bool> has_watch_{true};
-  std::atomic<bool> received_{true};       // since the last Tick
-  std::atomic<bool> reconnecting_{false};  // what ends meanwhile was ended here
+  std::atomic<bool> received_{true};       // Cleared by each Tick().
+  std::atomic<bool> reconnecting_{false};  // Set while Reconnect() cancels calls.
   absl::Duration last_received_at_;
   absl::Duration view_due_ = -absl::InfiniteDuration();
   absl::Duration health_due_ = -absl::InfiniteDuration();
   absl::Duration check_due_ = -absl::InfiniteDuration();
 
-  // Last, so that they end before what their callbacks use.
+  // Declared last so that they are destroyed before the members that their callbacks use.
   std::unique_ptr<Subscription<cluster::v1::View>> view_stream_;
   std::unique_ptr<Subscription<health::HealthCheckResponse>> health_stream_;
   std::unique_ptr<PendingCall<health::HealthCheckResponse>> check_;

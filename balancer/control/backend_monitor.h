@@ -1,12 +1,14 @@
-// Follows one backend and reports what it hears: its view stream (not in generic mode) and its
-// health by grpc.health.v1, by Watch, or by Check once a second where there is no Watch or no view
-// stream. A service without either counts as serving while it answers at all.
+// Monitors one backend through its view stream (except in generic mode) and grpc.health.v1. Health
+// is tracked with Watch. If the backend does not implement Watch, or in generic mode, the monitor
+// calls Check once per second. A backend that implements neither method is considered healthy as
+// long as it responds.
 //
-// A backend that says nothing, neither view nor answer to a check, is connected to anew. Keepalive
-// pings would not do: gRPC servers take one more often than every five minutes for abuse.
+// The monitor reconnects if it receives no view (in generic mode, no health check response) within
+// the idle timeout. It cannot use keepalive pings, because by default gRPC servers treat more than
+// one ping every five minutes as abuse.
 //
-// Thread-safety: Tick and the destructor from one thread, which must hold no lock that Observe
-// takes.
+// Thread safety: Tick() and the destructor must be called from the same thread, which must not hold
+// any lock that the Observe callback acquires.
 #ifndef SYNOD_BALANCER_CONTROL_BACKEND_MONITOR_H_
 #define SYNOD_BALANCER_CONTROL_BACKEND_MONITOR_H_
 
@@ -27,15 +29,16 @@ namespace synod::balancer {
 
 struct BackendMonitorOptions {
   bool generic = false;
-  // See ProxyOptions::backend_dns_name. The text outlives the follower.
+  // See ProxyOptions::backend_dns_name. The string must outlive the monitor.
   absl::string_view dns_name = {};
-  absl::Duration view_interval = absl::Milliseconds(200);   // asked of the node
-  absl::Duration retry_interval = absl::Milliseconds(200);  // after a stream ended
+  absl::Duration view_interval = absl::Milliseconds(200);   // Requested from the node.
+  absl::Duration retry_interval = absl::Milliseconds(200);  // For reopening a stream.
   absl::Duration check_interval = absl::Seconds(1);
   absl::Duration check_timeout = absl::Seconds(1);
-  absl::Duration idle_timeout = absl::Seconds(2);  // above five view intervals and check_timeout
-  // If `user` is not empty, the follower logs in whenever the node restricts its view. Both
-  // texts outlive the follower.
+  // Must exceed both check_timeout and five view intervals.
+  absl::Duration idle_timeout = absl::Seconds(2);
+  // If `user` is not empty, the monitor authenticates whenever the node sends a restricted view.
+  // Both strings must outlive the monitor.
   absl::string_view user = {};
   absl::string_view password = {};
   absl::Duration login_interval = absl::Seconds(5);
@@ -43,18 +46,19 @@ struct BackendMonitorOptions {
 
 class BackendMonitor {
  public:
-  // Applies a change to what is known of the backend. Called on any thread.
+  // Applies `change` to the observed state of the backend. May be called on any thread.
   using Observe = std::function<void(const std::function<void(ObservedBackend&)>& change)>;
 
-  // What `observe` refers to and `clock` outlive it. Without credentials it speaks no TLS.
+  // Starts monitoring `address`. `clock` and the objects referenced by `observe` must outlive the
+  // monitor. TLS is disabled if `credentials` is null.
   static std::unique_ptr<BackendMonitor> Start(
       const std::string& address, const BackendMonitorOptions& options,
       std::shared_ptr<grpc::ChannelCredentials> credentials, Observe observe, const Clock* clock);
 
-  // Cancels what is under way and waits for its end.
+  // Cancels outstanding calls and waits for them to finish.
   virtual ~BackendMonitor() = default;
 
-  // Starts again what has ended and is due.
+  // Restarts finished streams and health checks whose retry time has passed.
   virtual void Tick() = 0;
 };
 

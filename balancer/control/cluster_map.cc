@@ -64,7 +64,7 @@ void ClusterMap::Adopt(ClusterUuid uuid) {
 void ClusterMap::SelectFromSeeds(const ObservedBackends& observed,
                                  const std::vector<std::string>& seeds) {
   std::map<ClusterUuid, size_t> votes;
-  if (uuid_) votes[uuid_] = 0;  // It has been served, even if no seed reports it anymore.
+  if (uuid_) votes[uuid_] = 0;  // Count the served UUID even if no seed reports it anymore.
   bool seed_pending = false;
   for (const std::string& seed : seeds) {
     const ObservedBackend* backend = Find(observed, seed);
@@ -87,7 +87,7 @@ void ClusterMap::SelectFromSeeds(const ObservedBackends& observed,
 }
 
 ClusterUuid ClusterMap::FindSuccessor(const ObservedBackends& observed) const {
-  // Counts addresses, because several members may advertise the same one.
+  // Count addresses, because several members may advertise the same address.
   std::map<ClusterUuid, std::set<std::string>> addresses;
   for (const Member& member : members_) {
     const auto* replacement = FindReplacement(member, observed);
@@ -120,7 +120,7 @@ void ClusterMap::MergeView(const NodeView& view) {
   if (HasVoter(view.members) && view.configuration_version >= configuration_version_) {
     std::vector<Member> members = view.members;
     if (view.configuration_version == configuration_version_) {
-      // A node that lags behind may not know yet where the others are reached.
+      // A lagging node may not know the other members' addresses yet.
       for (Member& member : members) {
         const auto known = std::find_if(members_.begin(), members_.end(),
                                         [&](const Member& m) { return m.id == member.id; });
@@ -140,7 +140,7 @@ void ClusterMap::MergeView(const NodeView& view) {
 
 void ClusterMap::InferMembers(const ObservedBackends& observed) {
   const NodeView* newest = nullptr;
-  const size_t known_count = members_.size();  // includes placeholders
+  const size_t known_count = members_.size();  // Includes placeholders.
   std::set<uint64_t> responding;
   for (const auto& [address, backend] : observed) {
     if (!backend.connected || !backend.view || !IsFromCluster(*backend.view)) continue;
@@ -158,7 +158,7 @@ void ClusterMap::InferMembers(const ObservedBackends& observed) {
     return members_.resize(std::max(members_.size(), known_count));
   }
   inferred_version_ = newest->configuration_version;
-  // A removed member stops. Which one it was is certain only while all others respond.
+  // A removed member shuts down, so it can be identified only when all remaining members respond.
   const size_t count = newest->restriction->member_count;
   if (responding.size() >= count) {
     std::erase_if(members_, [&](const Member& member) { return !responding.contains(member.id); });

@@ -1,20 +1,20 @@
-// What the nodes' views add up to: which cluster this is, who its members are, who leads it.
+// Merges the nodes' views into the cluster's identity, member list and leader.
 //
 // Invariants:
-// 1. Only the views of one cluster, identified by its UUID, are used. When the cluster changes,
-//    everything that was learned about the previous one is discarded.
-// 2. The members' configuration version never goes back, and an empty list is never applied.
-// 3. The leader's ballot never goes back: the claim with the highest ballot seen wins, from any
-//    node, so that one that was cut off cannot bring an old leader back.
+// 1. Only the views of one cluster, identified by its UUID, are used. When the cluster changes, all
+//    state from the previous cluster is discarded.
+// 2. The configuration version never decreases, and an empty member list is never applied.
+// 3. The leader's ballot never decreases. The highest ballot reported by any node wins, so a
+//    partitioned node cannot reinstate an old leader.
 //
 // The cluster is selected as follows:
 // - A UUID that a majority of the seeds report is pinned.
 // - Until then, a UUID is served if every seed has responded or failed and none has reported a
-//   different one. Once seeds have reported two UUIDs, neither is served.
+//   different UUID. Once seeds have reported two UUIDs, neither is served.
 // - A pinned UUID is replaced only by Adopt(), or when the addresses of a majority of its members
-//   report one other UUID, as they do after a restore.
+//   report the same new UUID, as they do after a restore.
 //
-// Thread-safety: one owner.
+// Not thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_CLUSTER_MAP_H_
 #define SYNOD_BALANCER_CONTROL_CLUSTER_MAP_H_
 
@@ -32,30 +32,32 @@ namespace synod::balancer {
 
 class ClusterMap {
  public:
-  // Takes in what was observed; cheap, called whenever some of it changed.
+  // Merges the latest observations. Cheap enough to call on every change.
   void Update(const ObservedBackends& observed, const std::vector<std::string>& seeds);
 
-  // Pins `uuid`. Precondition: it is not nil.
+  // Pins `uuid`, which must not be nil.
   void Adopt(ClusterUuid uuid);
 
-  // Nil while no cluster is served.
+  // Returns nil if no cluster is served.
   ClusterUuid uuid() const { return uuid_; }
-  // True if no cluster is served because the seeds report different ones.
+  // Returns true if no cluster is served because the seeds report different clusters.
   bool seeds_disagree() const { return selection_ == Selection::kSeedsDisagree; }
-  // 0 while no cluster is served.
+  // Returns 0 if no cluster is served.
   uint64_t cluster_id() const { return cluster_id_; }
   bool IsFromCluster(const NodeView& view) const { return uuid_ && view.cluster_uuid == uuid_; }
 
-  // True when `view` is that of this cluster's member; ids may repeat between clusters.
+  // Returns true if `view` was sent by the given member of this cluster. Member IDs are not unique
+  // across clusters.
   bool IsFromMember(const NodeView& view, uint64_t member_id) const {
     return IsFromCluster(view) && view.member_id == member_id;
   }
 
-  // Empty before a list was learned. While nodes send only restricted views, the list consists of
-  // the members known from before, the nodes that have responded, and placeholders with ID 0.
+  // Returns the member list, which is empty until a node has reported it. While nodes send only
+  // restricted views, the list consists of the previously known members, the nodes that have
+  // responded, and placeholders with ID 0.
   const std::vector<Member>& members() const { return members_; }
 
-  // 0: none known.
+  // Returns 0 if no leader is known.
   uint64_t leader_id() const { return leader_id_; }
   LeaderBallot leader_ballot() const { return leader_ballot_; }
 
@@ -76,22 +78,23 @@ class ClusterMap {
   ClusterUuid uuid_;
   uint64_t cluster_id_ = 0;
   std::vector<Member> members_;
-  // Where each member last responded, by ID. A seed need not be an address that it advertises.
+  // Address at which each member last responded, keyed by member ID. This may be a seed address
+  // that the member does not advertise.
   std::map<uint64_t, std::string> last_addresses_;
   uint64_t configuration_version_ = 0;
-  uint64_t inferred_version_ = 0;  // the highest configuration version in a restricted view
+  uint64_t inferred_version_ = 0;  // Highest configuration version in a restricted view.
   uint64_t leader_id_ = 0;
   LeaderBallot leader_ballot_;
 };
 
-// Where a member is reached: a seed that speaks for it, since the operator vouches for seeds, or
-// else the address it advertises; of two, one that is connected. nullopt when it has told none.
+// Returns the address to use for `member`, or nullopt if none is known. Connected addresses take
+// precedence. Seeds are preferred to advertised addresses because the operator configured them.
 std::optional<std::string> AddressOf(const ClusterMap& cluster, const Member& member,
                                      const ObservedBackends& observed,
                                      const std::vector<std::string>& seeds);
 
-// The seeds always, so that a map gone stale can be learned anew, and every member that no
-// connected seed speaks for.
+// Returns all seeds, plus the address of every member that is not connected through a seed. Seeds
+// are always monitored so that a stale map can be rebuilt.
 std::set<std::string> AddressesToMonitor(const ClusterMap& cluster,
                                          const ObservedBackends& observed,
                                          const std::vector<std::string>& seeds);

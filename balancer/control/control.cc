@@ -111,7 +111,8 @@ class LoopControl final : public Control {
   }
 
  private:
-  // Makes a change under the lock, wakes the loop and returns the generation that will contain it.
+  // Runs `change` under the lock, wakes the loop and returns the generation that will include the
+  // change.
   template <class F>
   uint64_t Change(F change) {
     const absl::MutexLock lock(&mutex_);
@@ -120,7 +121,7 @@ class LoopControl final : public Control {
     return ++desired_generation_;
   }
 
-  // Until the loop has built and published that generation.
+  // Blocks until the loop has built and published `generation`.
   void Await(uint64_t generation) const {
     const auto built = [this, generation]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
       return built_generation_ >= generation || stopping_;
@@ -136,7 +137,8 @@ class LoopControl final : public Control {
       Settings changed = desired_.settings;
       change(changed);
       status = CheckSettings(changed);
-      // Only new names: weights outlive the members they name, and these must not block the rest.
+      // Validate only new names. A leftover weight for a removed member must not block other
+      // changes.
       WeightMap added = changed.weights;
       for (const auto& [name, weight] : desired_.settings.weights) added.erase(name);
       if (status.ok()) status = CheckWeightNames(added, WeightNames(*latest_));
@@ -155,19 +157,19 @@ class LoopControl final : public Control {
                                             absl::StrJoin(BackendNames(*current), ", ")));
   }
 
-  // Asks for the seeds' addresses now and then, away from the loop, because the answer takes time.
+  // Periodically resolves the seed name. Resolution blocks, so it runs on a separate thread.
   void ResolveSeeds(absl::Duration now) {
     const absl::MutexLock lock(&mutex_);
     if (!options_.seeds.dns || now < resolve_at_) return;
-    // Refused while the last question still waits for its answer.
+    // Post() fails while the previous lookup is still pending.
     resolver_.Post([this] { OnResolved(options_.resolve(*options_.seeds.dns)); });
   }
 
-  // An empty or failed answer never replaces an earlier one: a broken name server must not take the
-  // backends away.
+  // Keeps the previous seeds if the lookup failed or returned no addresses, so that a DNS outage
+  // does not remove the backends.
   void OnResolved(absl::StatusOr<std::vector<std::string>> found) {
     {
-      // From the answer on: a dead name server takes longer than the interval to give none.
+      // Measure the interval from the end of the lookup, because a DNS timeout can exceed it.
       const absl::MutexLock lock(&mutex_);
       resolve_at_ = clock_->Monotonic() + options_.resolve_interval;
     }
@@ -196,7 +198,7 @@ class LoopControl final : public Control {
     }
   }
 
-  // One turn of the loop: read, compute, act.
+  // Runs one iteration of the loop: copies the inputs, computes the view and publishes it.
   void Step() {
     DesiredState desired;
     ObservedBackends observed;
@@ -231,7 +233,7 @@ class LoopControl final : public Control {
 
   void SyncMonitors(const std::set<std::string>& addresses) {
     const auto unwanted = [&](const auto& entry) { return !addresses.contains(entry.first); };
-    // Not under the lock: a follower's end waits for its last observation.
+    // Must not hold the lock, because a monitor's destructor waits for its last Observe() call.
     std::erase_if(monitors_, unwanted);
     {
       const absl::MutexLock lock(&mutex_);
@@ -255,7 +257,7 @@ class LoopControl final : public Control {
     }
   }
 
-  // The latest of each address, not a queue: a slow loop misses nothing that still matters.
+  // Stores only the latest state of each address, so updates cannot queue up behind a slow loop.
   void Observe(const std::string& address, const std::function<void(ObservedBackend&)>& change) {
     Change([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { change(observed_.at(address)); });
   }
@@ -264,7 +266,7 @@ class LoopControl final : public Control {
   Logger* const log_;
   const Clock* const clock_;
 
-  // The loop's own.
+  // Accessed only by the loop thread.
   ViewUpdater updater_;
   BackendErrorLog error_log_;
   std::map<std::string, std::unique_ptr<BackendMonitor>> monitors_;
@@ -272,11 +274,11 @@ class LoopControl final : public Control {
   bool initial_view_published_ = false;
 
   mutable absl::Mutex mutex_;
-  SteadyCondVar changed_;            // signalled when observed_ or desired_ changes
-  mutable SteadyCondVar step_done_;  // signalled after each turn
-  ObservedBackends observed_ ABSL_GUARDED_BY(mutex_);  // of every address with a follower
+  SteadyCondVar changed_;            // Signaled when observed_ or desired_ changes.
+  mutable SteadyCondVar step_done_;  // Signaled after each iteration.
+  ObservedBackends observed_ ABSL_GUARDED_BY(mutex_);  // One entry per monitored address.
   DesiredState desired_ ABSL_GUARDED_BY(mutex_);
-  ClusterUuid adopt_ ABSL_GUARDED_BY(mutex_);  // an operator's choice, for the next turn
+  ClusterUuid adopt_ ABSL_GUARDED_BY(mutex_);  // Cluster to adopt in the next iteration.
   absl::Duration resolve_at_ ABSL_GUARDED_BY(mutex_) = -absl::InfiniteDuration();
   Publish publish_ ABSL_GUARDED_BY(mutex_);
   uint64_t desired_generation_ ABSL_GUARDED_BY(mutex_) = 0;
@@ -285,7 +287,8 @@ class LoopControl final : public Control {
   std::shared_ptr<const View> latest_ ABSL_GUARDED_BY(mutex_);
 
   std::thread thread_;
-  WorkPool resolver_{/*threads=*/1, /*max_work=*/1};  // of the seeds' name; ends before the rest
+  // Resolves the seed name. Declared last so that it is destroyed first.
+  WorkPool resolver_{/*threads=*/1, /*max_work=*/1};
 };
 
 }  // namespace

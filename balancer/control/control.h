@@ -1,10 +1,10 @@
-// The control plane's loop: follows the backends, keeps what they said, builds Views and publishes
-// them.
+// The control loop. Monitors the backends, and builds and publishes Views.
 //
-// One thread owns the cluster map, the followers and the ejections. Followers tell what they hear,
-// operators change the settings; both wake the loop, which computes (BuildView) and then acts.
+// One thread owns the cluster map, the backend monitors and the ejection state. Updates from the
+// monitors and changes to the settings wake that thread, which computes a new view with BuildView()
+// and then publishes it.
 //
-// Thread-safety: all members may be called by any thread.
+// Thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_CONTROL_H_
 #define SYNOD_BALANCER_CONTROL_CONTROL_H_
 
@@ -28,19 +28,19 @@ class ChannelCredentials;
 
 namespace synod::balancer {
 
-// host:port for every address of the name; an error says what the system said. May block.
+// Resolves a name to a list of host:port addresses, or returns the resolver's error. May block.
 using ResolveFunction = std::function<absl::StatusOr<std::vector<std::string>>(const HostPort&)>;
 absl::StatusOr<std::vector<std::string>> SystemResolve(const HostPort& name);
 
 struct ControlOptions {
   Seeds seeds;
   bool generic = false;
-  Settings settings;  // checked by CheckSettings
-  // The flag --backend-user. Empty if the balancer does not log in.
+  Settings settings;  // Must pass CheckSettings().
+  // Credentials from --backend-user. Empty if the balancer does not authenticate.
   std::string backend_user = {};
   std::string backend_password = {};
   BackendMonitorOptions monitor;
-  std::shared_ptr<grpc::ChannelCredentials> backend_credentials = {};  // null: without TLS
+  std::shared_ptr<grpc::ChannelCredentials> backend_credentials = {};  // Null disables TLS.
   absl::Duration tick = absl::Milliseconds(50);
   absl::Duration resolve_interval = absl::Seconds(5);
   ResolveFunction resolve = SystemResolve;
@@ -50,38 +50,42 @@ class Control {
  public:
   using Publish = std::function<void(std::shared_ptr<const View>)>;
 
-  // Both outlive it. A first View exists when it returns.
+  // Starts the loop and returns after the first View is built. `log` and `clock` must outlive the
+  // returned object.
   static std::unique_ptr<Control> Start(ControlOptions options, Logger* log, const Clock* clock);
 
-  // Stops the loop and ends all streams.
+  // Stops the loop and cancels all streams.
   virtual ~Control() = default;
 
-  // Hands over the current View now and every later one that routing depends on, on the loop's
-  // thread, in order. Once.
+  // Passes the current View to `publish`, followed by every later View that changes routing. The
+  // callback runs on the loop thread. Must be called at most once.
   virtual void PublishTo(Publish publish) = 0;
 
-  // The latest, with slots and ages of now; its version tells how often routing changed.
+  // Returns the latest View, including current slots and contact ages. Its version changes only
+  // when routing changes.
   virtual std::shared_ptr<const View> view() const = 0;
   virtual Settings settings() const = 0;
 
-  // These take effect, and are published, before they return. InvalidArgument, with what there is,
-  // for an unknown policy or a new weight that names no member; then nothing is changed.
+  // These methods return after the change has been published. They return InvalidArgument and
+  // change nothing if the policy is unknown or a new weight does not match a member. The error
+  // lists the valid values.
   virtual absl::Status Apply(const Settings& settings) = 0;
   virtual absl::Status SetPolicy(absl::string_view name) = 0;
   virtual absl::Status SetWeights(const WeightMap& weights) = 0;
 
-  // By name or address; NotFound, with the names there are, for an unknown backend.
+  // Drains or undrains the backend with the given name or address. Returns NotFound, listing the
+  // valid names, if there is no such backend.
   virtual absl::Status SetDrained(absl::string_view backend, bool drained) = 0;
 
-  // Serves the cluster with this UUID from now on, and ends all calls to the previous one. Returns
-  // NotFound, with the UUIDs that backends report, if no backend reports this one.
+  // Switches to the cluster with this UUID and terminates all calls to the previous cluster.
+  // Returns NotFound, listing the reported UUIDs, if no backend reports `uuid`.
   virtual absl::Status AdoptCluster(absl::string_view uuid) = 0;
 
-  // True once a backend is ready; false after `timeout`.
+  // Waits until a backend is ready. Returns false on timeout.
   virtual bool AwaitReady(absl::Duration timeout) const = 0;
 
-  // Ok once each weight names a member, or when no node could be asked within `timeout`; else the
-  // error of CheckWeightNames.
+  // Waits until every weight matches a member. On timeout, returns the error from
+  // CheckWeightNames(), or OK if no node could be reached.
   virtual absl::Status AwaitWeightNames(absl::Duration timeout) const = 0;
 };
 

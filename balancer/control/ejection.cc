@@ -42,7 +42,7 @@ void Ejection::MaybeUneject(Record& record, BackendStats& stats, absl::Duration 
     if (now < record.until) return;
     record.ejected = false;
     record.decay_at = now + kDecayInterval;
-    // Its old failures must not eject it again before it had a chance.
+    // Reset the count so that old failures do not immediately eject the backend again.
     stats.consecutive_failures.store(0, std::memory_order_relaxed);
   } else if (record.multiplier > 0 && now >= record.decay_at) {
     --record.multiplier;

@@ -1,12 +1,14 @@
-// Ejection: a backend that looks healthy but fails calls one after the other gets none for a while.
+// Outlier detection. Temporarily ejects a backend that appears healthy but fails consecutive calls.
 //
-// After gRPC's proposal A50, with its parts that work for three to five replicas: consecutive
-// failures, and a time out that grows with each ejection and shrinks while all is well. Its success
-// rate rule is left out: among n backends a deviant lies sqrt(n-1) deviations off whatever it does,
-// so the rule never ejects at three or four and always at five. Its share of at most 10 % becomes:
-// never below MinimumInUse.
+// Based on the parts of gRFC A50 that work for three to five replicas. Backends are ejected for
+// consecutive failures, and the ejection time grows with each ejection and shrinks while the
+// backend is healthy.
 //
-// Thread-safety: one owner.
+// The success rate algorithm is omitted. A single outlier among n backends is always sqrt(n-1)
+// standard deviations from the mean, so the algorithm would never eject with three or four backends
+// and always eject with five. The 10% ejection limit is replaced by MinimumInUse().
+//
+// Not thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_EJECTION_H_
 #define SYNOD_BALANCER_CONTROL_EJECTION_H_
 
@@ -25,19 +27,20 @@ namespace synod::balancer {
 class Ejection {
  public:
   static constexpr uint32_t kConsecutiveFailures = 5;
-  static constexpr absl::Duration kBaseTime = absl::Seconds(5);  // times the multiplier
+  static constexpr absl::Duration kBaseTime = absl::Seconds(5);  // Scaled by the multiplier.
   static constexpr absl::Duration kMaxTime = absl::Minutes(5);
-  // Of health, for one step of the multiplier less.
+  // The multiplier decreases by one for each such interval without an ejection.
   static constexpr absl::Duration kDecayInterval = absl::Seconds(10);
 
-  // A backend that would be ready were it not for ejection.
+  // A backend that is ready apart from a possible ejection.
   struct Candidate {
     std::string address;
     std::shared_ptr<BackendStats> stats;
   };
 
-  // Lets those back in whose time is over, then ejects the worst first while more than
-  // `minimum_in_use` stay. Forgets addresses that are not among the candidates.
+  // Unejects backends whose ejection time has elapsed. Then ejects failing backends, worst first,
+  // as long as at least `minimum_in_use` remain. Drops the records of addresses not in
+  // `candidates`.
   void Sweep(const std::vector<Candidate>& candidates, size_t minimum_in_use, absl::Duration now);
 
   bool IsEjected(const std::string& address) const;
@@ -45,8 +48,8 @@ class Ejection {
  private:
   struct Record {
     bool ejected = false;
-    absl::Duration until;     // when ejected
-    absl::Duration decay_at;  // when not: one step of the multiplier less
+    absl::Duration until;     // End of the ejection, if ejected.
+    absl::Duration decay_at;  // Time of the next multiplier decrement, if not ejected.
     int multiplier = 0;
   };
 

@@ -49,8 +49,8 @@ NodeView FromProto(const cluster::v1::View& message) {
   return view;
 }
 
-// gRPC's "failed to connect to all addresses; last error: UNKNOWN: ipv4:...: Failed to connect to
-// remote host: Connection refused" says what matters at its end.
+// Keeps only the last part of the message, which holds the cause. gRPC errors have the form "failed
+// to connect to all addresses; last error: UNKNOWN: ipv4:...: <cause>".
 std::string DescribeError(const grpc::Status& status) {
   const std::string message = status.error_message();
   const size_t colon = message.rfind(": ");

@@ -1,7 +1,7 @@
-// What a node said, as plain values. Whatever it says, all text is UTF-8: the admin interface could
-// pass on nothing else.
+// Converts node responses to plain values. All returned strings are valid UTF-8, as the admin API
+// requires.
 //
-// Thread-safety: pure functions.
+// Thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_FROM_PROTO_H_
 #define SYNOD_BALANCER_CONTROL_FROM_PROTO_H_
 
@@ -14,10 +14,10 @@
 
 namespace synod::balancer {
 
-// Client URLs that are none are left out.
+// Converts a view message, skipping invalid client URLs.
 NodeView FromProto(const cluster::v1::View& message);
 
-// Why a call to a node ended that should not have, for people.
+// Returns a human-readable reason why a call to a node ended unexpectedly.
 std::string DescribeError(const grpc::Status& status);
 
 }  // namespace synod::balancer

@@ -11,7 +11,7 @@ constexpr double kMean = 1000;
 constexpr double kCap = 10 * kMean;
 constexpr double kFloor = kMean / 100;
 
-// Zero: the report says nothing.
+// Returns 0 if the view has no usable load report.
 double Weight(const NodeView& view) {
   const double qps = view.requests_per_second;
   if (!(qps > 0) || !(view.cpu_utilization > 0)) return 0;
@@ -27,7 +27,7 @@ void LoadWeights::Update(const ObservedBackends& observed, absl::Duration now) {
   updated_ = now;
   std::erase_if(reports_, [&](const auto& report) { return observed.count(report.first) == 0; });
   for (const auto& [address, backend] : observed) {
-    if (!backend.connected) reports_.erase(address);  // A node that returns is measured anew.
+    if (!backend.connected) reports_.erase(address);  // Restart the blackout period on reconnect.
     if (!backend.connected || !backend.view || Weight(*backend.view) <= 0) continue;
     Report& report = reports_.try_emplace(address, Report{backend.received_at, backend.received_at})
                          .first->second;

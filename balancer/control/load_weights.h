@@ -1,13 +1,16 @@
-// Weights from the load that nodes report, for the weighted policy without static weights.
+// Derives weights from the load that nodes report. Used by the weighted policy when there are no
+// static weights.
 //
-// gRPC's proposal A58: weight = requests per second / (utilization + errors share x penalty),
-// unusable until reports have flowed for 10 s, so that a node's first seconds do not decide, and
-// 180 s after the last one; recomputed once a second. Fewer than two known weights: none, which
-// makes the policy plain round robin. Weights are scaled so that their mean is 1000 and kept
-// between 1 % and ten times of it. New ones replace the old when one moved by more than 5 %: less
-// is noise, and each change makes a new View.
+// As in gRFC A58, weight = requests per second / (utilization + error ratio * penalty). Weights are
+// recomputed once per second. A weight is ignored for the first 10 s of reports, while the node
+// warms up, and expires 180 s after the last report. If fewer than two weights are known, none are
+// published and the policy falls back to round robin.
 //
-// Thread-safety: one owner.
+// Weights are scaled to a mean of 1000 and clamped to between 1% and 10 times the mean. They are
+// updated only when a weight changes by more than 5%, because smaller changes are noise and every
+// update creates a new View.
+//
+// Not thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_LOAD_WEIGHTS_H_
 #define SYNOD_BALANCER_CONTROL_LOAD_WEIGHTS_H_
 
@@ -28,16 +31,16 @@ class LoadWeights {
   static constexpr double kErrorPenalty = 1;
   static constexpr double kChangeThreshold = 0.05;
 
-  // Looks at the observed loads once a second; calls in between do nothing. Forgets addresses that
-  // are gone.
+  // Recomputes the weights, at most once per kPeriod. Drops addresses that are no longer in
+  // `observed`.
   void Update(const ObservedBackends& observed, absl::Duration now);
 
-  // By address; unknown ones are left out.
+  // Returns the known weights, keyed by address.
   const std::map<std::string, uint32_t>& weights() const { return weights_; }
 
  private:
   struct Report {
-    absl::Duration first;  // of the reports that have flowed since without expiring
+    absl::Duration first;  // Start of the current uninterrupted series of reports.
     absl::Duration last;
     double weight = 0;
   };

@@ -1,5 +1,5 @@
-// What the balancer was told about its backends, as plain values: the input of ClusterMap and
-// BuildView. Numbers and names are those of synod.cluster.v1; addresses are host:port.
+// The observed state of the backends, which is the input to ClusterMap and BuildView(). Fields
+// mirror those of synod.cluster.v1. Addresses have the form host:port.
 #ifndef SYNOD_BALANCER_CONTROL_OBSERVED_H_
 #define SYNOD_BALANCER_CONTROL_OBSERVED_H_
 
@@ -32,21 +32,21 @@ struct LeaderBallot {
 // One message of a node's view stream.
 struct NodeView {
   uint64_t cluster_id = 0;
-  ClusterUuid cluster_uuid = {};  // nil: the node has not learned it yet
+  ClusterUuid cluster_uuid = {};  // Nil if the node has not learned it yet.
   uint64_t member_id = 0;
   std::string name;
   std::vector<Member> members;
   uint64_t configuration_version = 0;
-  uint64_t leader_id = 0;  // 0: the node knows none
+  uint64_t leader_id = 0;  // 0 if the node knows no leader.
   LeaderBallot leader_ballot;
   uint64_t applied_slot = 0;
   absl::Duration quorum_contact_age;
-  double cpu_utilization = -1;  // negative: unknown
+  double cpu_utilization = -1;  // Negative if unknown.
   double requests_per_second = 0;
   double errors_per_second = 0;
   std::vector<std::string> alarms;
 
-  // Set in place of `members` if the node does not show them to the balancer.
+  // Set instead of `members` if the node withholds the member list from the balancer.
   struct Restriction {
     bool non_voting = false;
     size_t member_count = 0;
@@ -56,15 +56,15 @@ struct NodeView {
 
 enum class Health : uint8_t { kUnknown, kServing, kNotServing };
 
-// About one address, as of now.
+// The latest known state of one address.
 struct ObservedBackend {
   bool connected = false;
-  std::string error;       // why it is not connected
-  bool timed_out = false;  // it is not because no answer came in time: nothing refused or ended
+  std::string error;       // Reason why the backend is not connected.
+  bool timed_out = false;  // True if the error was a timeout and not a connection failure.
   Health health = Health::kUnknown;
-  bool has_cluster_service = true;  // false: WatchView is UNIMPLEMENTED there
-  std::optional<NodeView> view;     // the last one, kept after the connection is lost
-  absl::Duration received_at;       // monotonic time of `view`
+  bool has_cluster_service = true;  // False if WatchView returned UNIMPLEMENTED.
+  std::optional<NodeView> view;     // Latest view. Kept after the connection is lost.
+  absl::Duration received_at;       // Monotonic time at which `view` arrived.
 };
 
 using ObservedBackends = std::map<std::string, ObservedBackend>;

@@ -57,7 +57,7 @@ absl::StatusOr<WeightMap> ParseWeights(absl::string_view text) {
   WeightMap weights;
   if (absl::StripAsciiWhitespace(text).empty()) return weights;
   for (const absl::string_view item : absl::StrSplit(text, ',')) {
-    // The last '=', though no name has one: the number is what must parse.
+    // The weight follows the last '='.
     const size_t equals = item.rfind('=');
     uint32_t weight = 0;
     const absl::string_view name = absl::StripAsciiWhitespace(item.substr(0, equals));

@@ -1,7 +1,7 @@
-// What an operator sets: where the backends are, and what may change while the balancer runs.
+// Parses and validates the seed addresses and the settings that can change at run time.
 //
-// Pure: text in, values or InvalidArgument out. Every error quotes the text and says what is
-// allowed.
+// All functions are pure. Invalid input results in an InvalidArgument error that quotes the input
+// and describes the valid values.
 #ifndef SYNOD_BALANCER_CONTROL_SETTINGS_H_
 #define SYNOD_BALANCER_CONTROL_SETTINGS_H_
 
@@ -18,45 +18,48 @@
 
 namespace synod::balancer {
 
-// By node name or address. Zero: no calls while another backend has a weight.
+// Weights keyed by node name or address. A backend with weight 0 receives no calls as long as
+// another backend has a nonzero weight.
 using WeightMap = std::map<std::string, uint32_t>;
 
-// Changeable at run time, by the admin interface or SIGHUP.
+// Settings that can be changed at run time through the admin API or SIGHUP.
 struct Settings {
   std::string policy = "round_robin";
   WriteRouting write_routing = WriteRouting::kLeader;
-  WeightMap weights;  // empty: `weighted` uses the load that nodes report
+  WeightMap weights;  // If empty, the weighted policy uses the load that nodes report.
 };
 
-// Where to begin: fixed addresses, or a name that is resolved again and again.
+// Starting points for discovery: either fixed addresses or a periodically resolved DNS name.
 struct Seeds {
-  std::vector<std::string> addresses;  // host:port, sorted
+  std::vector<std::string> addresses;  // Sorted host:port addresses.
   std::optional<HostPort> dns;
 };
 
-// "host:port,host:port" or "dns:///name:port".
+// Parses "host:port,host:port" or "dns:///name:port".
 absl::StatusOr<Seeds> ParseSeeds(absl::string_view text);
 
-// "n1=5,n2=3"; empty text: no weights. At most 1000 each, so that a round stays short.
+// Parses "n1=5,n2=3". An empty string yields no weights. Weights are limited to 1000 to keep the
+// round-robin cycle short.
 absl::StatusOr<WeightMap> ParseWeights(absl::string_view text);
 
-// "leader" or "policy".
+// Parses "leader" or "policy".
 absl::StatusOr<WriteRouting> ParseWriteRouting(absl::string_view text);
 absl::string_view WriteRoutingName(WriteRouting routing);
 
-// Ok when each weight names one of `known`; otherwise InvalidArgument with the first that does not
-// and the names there are.
+// Returns InvalidArgument if a weight's name is not in `known`. The error contains the first
+// unknown name and the valid names.
 absl::Status CheckWeightNames(const WeightMap& weights, const std::vector<std::string>& known);
 
-// Ok, or InvalidArgument for a policy that does not exist or a weight out of range.
+// Returns InvalidArgument if the policy is unknown or a weight is out of range.
 absl::Status CheckSettings(const Settings& settings);
 
-// `current` with what the configuration file says about it: the keys policy, weights and
-// write-routing. Other keys need a restart and are not looked at here.
+// Returns `current` updated with the configuration file keys policy, weights and write-routing.
+// Other keys require a restart and are ignored.
 absl::StatusOr<Settings> WithFileValues(Settings current,
                                         const std::map<std::string, std::string>& values);
 
-// The other keys whose values differ between the file as it was and as it is, sorted.
+// Returns the sorted keys that differ between two versions of the configuration file and cannot be
+// reloaded.
 std::vector<std::string> KeysRequiringRestart(const std::map<std::string, std::string>& before,
                                               const std::map<std::string, std::string>& after);
 

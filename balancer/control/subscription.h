@@ -1,4 +1,4 @@
-// A server stream that someone listens to, on gRPC's callback API.
+// Wrappers for server-streaming and unary calls on gRPC's callback API.
 #ifndef SYNOD_BALANCER_CONTROL_SUBSCRIPTION_H_
 #define SYNOD_BALANCER_CONTROL_SUBSCRIPTION_H_
 
@@ -14,8 +14,9 @@
 
 namespace synod::balancer {
 
-// Callbacks run on gRPC's threads, one at a time. Destroying it cancels the stream and waits for
-// the last callback, so the destroying thread must hold nothing that a callback waits for.
+// A server-streaming call. Callbacks run on gRPC's threads, one at a time. The destructor cancels
+// the stream and waits for the last callback, so its caller must not hold a lock that a callback
+// acquires.
 template <class Response>
 class Subscription final : public grpc::ClientReadReactor<Response> {
  public:
@@ -55,13 +56,13 @@ class Subscription final : public grpc::ClientReadReactor<Response> {
   absl::Notification ended_;
 };
 
-// One unary call with a deadline, on the same terms.
+// A unary call with a deadline. The threading rules of Subscription apply.
 template <class Response>
 class PendingCall {
  public:
   using OnEnd = std::function<void(const grpc::Status&, const Response&)>;
 
-  // `start` binds it: stub->async()->Method(context, &request, response, on_end).
+  // `start` issues the call: stub->async()->Method(context, &request, response, on_end).
   template <class Start>
   PendingCall(Start start, absl::Duration timeout, OnEnd on_end) {
     context_.set_deadline(absl::ToChronoTime(absl::Now() + timeout));

@@ -31,7 +31,7 @@ void LogTransitions(const View* before, const View& after, Logger& log) {
   }
   for (const Backend& backend : after.backends) {
     const Backend* old = Find(before, backend.address);
-    // Not for a new reason alone: a dead node gives three within a second.
+    // Ignore changes to the reason alone. A crashed node produces three reasons within a second.
     if (old != nullptr && old->state == backend.state && old->role == backend.role) continue;
     log.Info("backend state")
         .With("backend", backend.name)

@@ -1,4 +1,4 @@
-// One log line per change of a backend's state, of the leader, the policy or the weights.
+// Logs changes to the backend states, the leader and the routing settings, one line per change.
 #ifndef SYNOD_BALANCER_CONTROL_TRANSITIONS_H_
 #define SYNOD_BALANCER_CONTROL_TRANSITIONS_H_
 
@@ -15,15 +15,15 @@ namespace synod::balancer {
 // `before` is null for the first view.
 void LogTransitions(const View* before, const View& after, Logger& log);
 
-// Logs why backends are unreachable, which can change while their state stays the same.
-// Thread-safety: none.
+// Logs why backends are unreachable. The reason can change while the state stays the same.
+// Not thread-safe.
 class BackendErrorLog {
  public:
-  // Logs each problem that is not among the last few logged for its backend during this outage.
+  // Logs each error unless it was recently logged for the same backend during the current outage.
   void LogNew(const ObservedBackends& observed, Logger& log);
 
  private:
-  std::map<std::string, std::vector<std::string>> logged_;  // By address, oldest first.
+  std::map<std::string, std::vector<std::string>> logged_;  // Keyed by address, oldest first.
 };
 
 }  // namespace synod::balancer

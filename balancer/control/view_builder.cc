@@ -37,7 +37,7 @@ class Builder {
   void AddMembers(View& view) {
     for (const Member& member : in_.cluster.members()) {
       const auto address = AddressOf(in_.cluster, member, in_.observed, in_.desired.seeds);
-      if (!address) {  // It has not told anyone where it is reached.
+      if (!address) {  // The member has not advertised an address yet.
         voters_without_address_ += !member.non_voting;
         if (!member.name.empty()) view.members_without_address.push_back(member.name);
         continue;
@@ -49,8 +49,9 @@ class Builder {
     }
   }
 
-  // Seeds that turned out not to be members, shown so that the operator sees why. A second address
-  // of a member is no stranger, and one that never spoke may be a voter whose address nobody knows.
+  // Adds the seeds that are not members, so that the operator can see why they are unused. Skips
+  // additional addresses of known members. A seed that has never sent a view may be a voter whose
+  // address is still unknown.
   void AddNonMembers(View& view) {
     for (const std::string& seed : in_.desired.seeds) {
       const bool shown = std::any_of(view.backends.begin(), view.backends.end(),
@@ -102,8 +103,9 @@ class Builder {
     return backend;
   }
 
-  // A backend that static weights do not name has the weight 1: naming one alone has an effect.
-  // Only the weighted policy reads weights from load: to least_request they would be noise.
+  // If there are static weights, unlisted backends default to 1, so that setting a single weight
+  // has an effect. Only the weighted policy uses load-based weights, which would add noise to
+  // least_request.
   std::optional<uint32_t> WeightOf(const Backend& backend) const {
     const WeightMap& weights = in_.desired.settings.weights;
     for (const std::string& key : {backend.name, backend.address}) {
@@ -119,8 +121,8 @@ class Builder {
   void SetState(Backend& backend) const {
     const ObservedBackend& observed = ObservedAt(backend.address);
     std::tie(backend.state, backend.reason) = StateOf(backend, observed);
-    // A node that is alive and of this cluster says for itself what it can answer; and a service
-    // whose health checks are late may answer all else in time.
+    // A reachable node of this cluster rejects the requests that it cannot serve, so it is safe to
+    // try. In generic mode, a backend whose health checks time out may still serve other calls.
     backend.last_resort = in_.generic
                               ? backend.state == BackendState::kConnecting && observed.timed_out
                               : backend.state == BackendState::kUnhealthy && observed.view &&
@@ -157,7 +159,7 @@ class Builder {
     return {kReady, ""};
   }
 
-  // The state of a connected node that does not report the UUID of the served cluster.
+  // Returns the state of a connected node that does not report the UUID of the served cluster.
   std::pair<BackendState, std::string> StateOutsideCluster(const ObservedBackend& observed) const {
     using enum BackendState;
     const std::string uuid = observed.view->cluster_uuid.ToString();
@@ -207,7 +209,7 @@ class Builder {
     if (latest != nullptr) view.alarms = latest->alarms;
   }
 
-  // Only of observed with a view.
+  // Requires `observed.view` to be set.
   absl::Duration QuorumContactAge(const ObservedBackend& observed) const {
     return observed.view->quorum_contact_age + (in_.now - observed.received_at);
   }

@@ -1,5 +1,5 @@
-// From everything the control plane knows to the View that the workers route by. A pure function:
-// the effects (streams, health checks, resolving, publishing) are control.cc's.
+// Computes the View that the workers use for routing. This code is pure. All I/O (streams, health
+// checks, DNS resolution and publishing) is in control.cc.
 #ifndef SYNOD_BALANCER_CONTROL_VIEW_BUILDER_H_
 #define SYNOD_BALANCER_CONTROL_VIEW_BUILDER_H_
 
@@ -17,15 +17,16 @@
 
 namespace synod::balancer {
 
-// A node that heard nothing from its quorum for longer answers no linearizable call. Several
-// election timeouts, so that an election alone does not make all nodes look cut off.
+// A node without quorum contact for longer than this is assumed unable to serve linearizable calls.
+// The value spans several election timeouts, so that an election alone does not mark all nodes
+// unhealthy.
 inline constexpr absl::Duration kQuorumContactTimeout = absl::Seconds(3);
 
-// What operators and the resolver ask for.
+// Inputs provided by the operator and the DNS resolver.
 struct DesiredState {
   Settings settings;
-  std::vector<std::string> seeds;  // host:port, sorted
-  std::set<std::string> drained;   // by name or address
+  std::vector<std::string> seeds;  // Sorted host:port addresses.
+  std::set<std::string> drained;   // Backend names or addresses.
 };
 
 struct ViewInputs {
@@ -33,27 +34,32 @@ struct ViewInputs {
   DesiredState desired;
   ObservedBackends observed;
   ClusterMap cluster;
-  std::map<std::string, uint32_t> load_weights;                // by address
-  std::set<std::string> ejected;                               // by address
-  std::map<std::string, std::shared_ptr<BackendStats>> stats;  // of every address to be shown
+  std::map<std::string, uint32_t> load_weights;                // Keyed by address.
+  std::set<std::string> ejected;                               // Addresses.
+  std::map<std::string, std::shared_ptr<BackendStats>> stats;  // Keyed by address.
   absl::Duration now;
 };
 
-// Which backends there are, and the state of each:
-// - generic: every seed is one, ready while its health is not NOT_SERVING and it answers;
-// - no members learned yet: every seed is one, ready once its view arrived;
-// - else: one per member; non-voting members and strangers are shown and never picked.
-// Draining wins over every other state but for strangers; ejection is the weakest.
-// `version` is left 0. Missing stats are created.
+// Determines the backends and their states:
+// - In generic mode, every seed is a backend. It is ready if it responds and does not report
+//   NOT_SERVING.
+// - Until the members are known, every seed is a backend. It is ready once it has sent a view.
+// - Otherwise there is one backend per member. Non-voting members and seeds that are not members
+//   are listed but never picked.
+//
+// Draining overrides every other state, except for nodes outside the cluster. Ejection has the
+// lowest precedence. Leaves `version` at 0 and creates any missing stats.
 View BuildView(const ViewInputs& inputs);
 
-// True when the workers need not be told: only slots and ages differ.
+// Returns true if `a` and `b` differ only in fields that do not affect routing, such as slots and
+// contact ages.
 bool SameForRouting(const View& a, const View& b);
 
-// Names and addresses by which drains may name a backend, sorted, without repeats.
+// Returns the sorted, unique names and addresses that identify a backend in a drain request.
 std::vector<std::string> BackendNames(const View& view);
 
-// The same for weights, which may also name a member that has been down since the others started.
+// Like BackendNames(), but for weights. Also includes members whose address is unknown because they
+// have been down since the other members started.
 std::vector<std::string> WeightNames(const View& view);
 
 }  // namespace synod::balancer

@@ -28,7 +28,7 @@ std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
   return latest_;
 }
 
-// For every address that BuildView may show; kept as long as it may.
+// Keeps one BackendStats for each address that BuildView() may list, and drops the rest.
 void ViewUpdater::SyncStats(const std::vector<std::string>& seeds) {
   std::set<std::string> addresses(seeds.begin(), seeds.end());
   for (const Member& member : inputs_.cluster.members()) {
@@ -41,7 +41,7 @@ void ViewUpdater::SyncStats(const std::vector<std::string>& seeds) {
   }
 }
 
-// The calls that a backend failed as it died or hung must not eject it when it is back.
+// Calls that failed while a backend was down or hung must not eject it after it reconnects.
 void ViewUpdater::ResetFailuresOnReconnect(const View& view) {
   for (const Backend& backend : view.backends) {
     if (backend.state != BackendState::kReady) continue;
@@ -53,7 +53,7 @@ void ViewUpdater::ResetFailuresOnReconnect(const View& view) {
   }
 }
 
-// For the next view; turns come often enough.
+// Updates the ejections. They take effect in the next view, which follows shortly.
 void ViewUpdater::Eject(const View& view, absl::Duration now) {
   std::vector<Ejection::Candidate> candidates;
   for (const Backend& backend : view.backends) {

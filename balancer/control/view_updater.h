@@ -1,8 +1,8 @@
-// What the control plane remembers from one turn of its loop to the next, and the turn itself as a
-// function of what was heard, what is wanted and the time: who leads, who is out, what to tell the
-// workers. The effects (streams, health checks, publishing) are control.cc's.
+// Holds the state of the control loop and computes one iteration from the observed state, the
+// desired state and the current time. All I/O (streams, health checks and publishing) is in
+// control.cc.
 //
-// Pure: the simulator runs it as it is. Thread-safety: one owner.
+// Deterministic, so the simulator runs it unmodified. Not thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_VIEW_UPDATER_H_
 #define SYNOD_BALANCER_CONTROL_VIEW_UPDATER_H_
 
@@ -24,15 +24,15 @@ class ViewUpdater {
  public:
   explicit ViewUpdater(bool generic) { inputs_.generic = generic; }
 
-  // One turn. The View's version starts at 1 and grows by one when routing changed; otherwise only
-  // slots and ages differ from the view before. Ejections decided now show in the next view.
+  // Runs one iteration and returns the new View. The version starts at 1 and is incremented
+  // whenever routing changes. Ejections take effect in the following view.
   std::shared_ptr<const View> Update(const DesiredState& desired, const ObservedBackends& observed,
                                      absl::Duration now);
 
-  // Serves the cluster `uuid` from the next turn on. Precondition: it is not nil.
+  // Serves the cluster `uuid` starting with the next Update(). `uuid` must not be nil.
   void Adopt(ClusterUuid uuid) { inputs_.cluster.Adopt(uuid); }
 
-  // As of the latest turn.
+  // Returns the cluster map as of the last Update().
   const ClusterMap& cluster() const { return inputs_.cluster; }
 
  private:
@@ -42,7 +42,7 @@ class ViewUpdater {
 
   LoadWeights load_weights_;
   Ejection ejection_;
-  ViewInputs inputs_;  // of the latest turn; the cluster and the statistics live here
+  ViewInputs inputs_;  // Inputs of the last Update(). Owns the cluster map and the stats.
   std::shared_ptr<const View> latest_;
 };
 

@@ -1,4 +1,4 @@
-# Picks the backend of the next call. Pure: time and randomness come in with each pick.
+# Load balancing policies and routing. Pure: the caller supplies the time and the random source.
 synod_library(policies
   SOURCES
     least_request.cc

@@ -1,4 +1,4 @@
-// State a policy keeps per backend, by address, so that it outlives changes of the view.
+// Per-backend state of a policy, keyed by address so that it survives view changes.
 #ifndef SYNOD_BALANCER_POLICIES_BY_ADDRESS_H_
 #define SYNOD_BALANCER_POLICIES_BY_ADDRESS_H_
 
@@ -11,11 +11,12 @@
 
 namespace synod::balancer {
 
-// Thread-safety: none; one policy owns it.
+// Not thread-safe.
 template <class T>
 class ByAddress {
  public:
-  // Null for an address not seen yet. The pointer lasts until the next Insert or Prune.
+  // Returns null if the address is unknown. The pointer is valid until the next Insert() or
+  // Prune().
   T* Find(const Backend& backend) {
     const auto found = states_.find(backend.address);
     return found == states_.end() ? nullptr : &found->second;
@@ -25,8 +26,8 @@ class ByAddress {
     return states_.insert_or_assign(backend.address, std::move(state)).first->second;
   }
 
-  // Bounds the memory where addresses come and go for years: forgets all but `candidates` once
-  // there are many more states than those.
+  // Drops all entries except those of `candidates` once the map is much larger than the candidate
+  // list. This bounds memory usage when addresses change over time.
   void Prune(absl::Span<const Backend* const> candidates) {
     if (states_.size() <= 4 * candidates.size() + 64) return;
     absl::flat_hash_map<std::string, T> kept;

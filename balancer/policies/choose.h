@@ -1,4 +1,4 @@
-// Choosing the cheapest candidate, as performance and least_request do it.
+// Lowest-cost selection, shared by the performance and least_request policies.
 #ifndef SYNOD_BALANCER_POLICIES_CHOOSE_H_
 #define SYNOD_BALANCER_POLICIES_CHOOSE_H_
 
@@ -8,12 +8,12 @@
 
 namespace synod::balancer {
 
-// Up to this many candidates a full scan is cheaper and better than two draws.
+// Up to this many candidates, a full scan is cheaper and more accurate than two random draws.
 inline constexpr size_t kFullScanLimit = 5;
 
-// Index of the candidate with the lowest cost(candidate). Up to kFullScanLimit candidates all are
-// compared and ties broken at random; above, two distinct ones are drawn (power of two choices),
-// so that many balancers do not all run to the same best one.
+// Returns the index of the candidate with the lowest cost(candidate). Compares all candidates if
+// there are at most kFullScanLimit, breaking ties at random. Otherwise compares two random
+// candidates (power of two choices), so that multiple balancers do not all pick the same backend.
 template <class Cost>
 size_t ChooseCheapest(absl::Span<const Backend* const> candidates, Random& random, Cost cost) {
   const size_t count = candidates.size();
@@ -32,7 +32,7 @@ size_t ChooseCheapest(absl::Span<const Backend* const> candidates, Random& rando
       best_cost = current;
       ties = 1;
     } else if (current == best_cost && random.Below(++ties) == 0) {
-      best = i;  // Each of k tied candidates ends up chosen with probability 1/k.
+      best = i;  // Each of k tied candidates is chosen with probability 1/k.
     }
   }
   return best;

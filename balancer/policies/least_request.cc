@@ -29,7 +29,8 @@ class LeastRequest final : public Policy {
       return static_cast<double>(weights.Of(*candidates[i])) /
              (InFlight(*candidates[i], context) + 1.0);
     };
-    // One pass: keeping the i-th with probability share / sum so far draws in proportion.
+    // Weighted reservoir sampling. Keeping candidate i with probability share / running sum selects
+    // each candidate in proportion to its share.
     double sum = 0;
     size_t chosen = 0;
     for (size_t i = 0; i < candidates.size(); ++i) {

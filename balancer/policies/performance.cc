@@ -6,10 +6,10 @@
 namespace synod::balancer {
 namespace {
 
-// What a call to a backend that is being measured for the first time may cost.
+// Assumed latency of a backend that has calls in flight but no samples yet.
 constexpr absl::Duration kNoHistoryPenalty = absl::Seconds(60);
 
-// Below this, latencies are noise: such backends count as equally fast.
+// Latencies below this value are noise and are treated as equal.
 constexpr absl::Duration kLatencyFloor = absl::Microseconds(10);
 
 double Cost(const Backend& backend, const PickContext& context) {

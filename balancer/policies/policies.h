@@ -1,5 +1,4 @@
-// The policies there are, for the registry in policy.cc: one constructor each, one source file
-// each.
+// Factory functions for the policies registered in policy.cc. Each policy has its own source file.
 #ifndef SYNOD_BALANCER_POLICIES_POLICIES_H_
 #define SYNOD_BALANCER_POLICIES_POLICIES_H_
 
@@ -9,29 +8,31 @@
 
 namespace synod::balancer {
 
-// Each in turn: the candidate whose last turn is the longest ago. Every worker starts in an order
-// of its own, so that many of them do not begin at the same backend, and a backend that comes or
-// goes does not restart the round.
+// Picks the least recently picked candidate, so adding or removing a backend does not restart the
+// cycle. Each worker starts with a random order, so that workers do not all begin with the same
+// backend.
 std::unique_ptr<Policy> MakeRoundRobin();
 
-// Each with the same probability, whatever the past.
+// Picks a candidate uniformly at random.
 std::unique_ptr<Policy> MakeRandom();
 
-// Smooth weighted round robin, after nginx' ngx_http_upstream_round_robin: weights 5, 1, 1 give
-// a a b a c a a, and every window of as many picks as the weights sum to is exact. An unknown
-// weight counts as the mean of the known ones; zero means no calls while another candidate has a
-// weight. Left out: nginx' effective weight, which sinks on failures; ejection does that here.
+// Smooth weighted round robin, as in nginx's ngx_http_upstream_round_robin. Weights 5, 1, 1 yield a
+// a b a c a a, and the distribution is exact over any window whose length is the sum of the
+// weights. An unknown weight counts as the mean of the known weights. A candidate with weight 0
+// receives no calls unless all weights are 0. nginx's effective weight, which decreases on
+// failures, is omitted because ejection serves that purpose.
 std::unique_ptr<Policy> MakeWeighted();
 
-// The lowest expected wait: latency x (calls in flight + 1), within the method's class. Latency is
-// the peak-EWMA or, when longer, the mean age of the calls that still wait (a hang shows before any
-// call completes). A backend without history costs nothing while idle, so that one call measures
-// it, and a large penalty until that call returns (Finagle). Streams have no latency: the fewest
-// open ones.
+// Picks the lowest expected wait, latency * (calls in flight + 1), within the method class. Latency
+// is the larger of the peak EWMA and the mean age of the pending calls, which exposes a hang before
+// any call completes. As in Finagle, a backend without samples costs nothing while idle, so that
+// one call probes it, and has a large penalty until that call returns. Streams have no latency and
+// go to the backend with the fewest open streams.
 std::unique_ptr<Policy> MakePerformance();
 
-// The fewest calls in flight in the method's class; with unequal weights, a draw with probability
-// proportional to weight / (in flight + 1) (Envoy's weighted least request, bias 1).
+// Picks the candidate with the fewest calls in flight in the method class. If the weights differ,
+// picks at random with probability proportional to weight / (in flight + 1). This is Envoy's
+// weighted least request with a bias of 1.
 std::unique_ptr<Policy> MakeLeastRequest();
 
 }  // namespace synod::balancer

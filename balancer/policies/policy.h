@@ -1,12 +1,13 @@
-// A balancing policy: picks one of the backends that may be picked. Composed, not inherited from:
-// eligibility (health, draining, leader, vote) is the router's business, not a policy's.
+// Interface of a load balancing policy, which picks one backend from a list of candidates. The
+// Router decides which backends are eligible, based on health, draining, leadership and voting
+// status.
 //
-// Each worker has its own instance, which lives as long as the policy stays the same: state that
-// must survive a change of the view (positions, current weights) is kept by address, so that an
-// update does not send the next call to index 0 again.
+// Each worker has its own instance, which is replaced only when the configured policy changes.
+// State that must survive a view change, such as positions and current weights, is keyed by address
+// so that an update does not restart at index 0.
 //
-// Thread-safety: none; one worker owns it. Pure but for its own state: time and randomness come in
-// by the context.
+// Not thread-safe. Policies are deterministic and take the time and the random source from the
+// PickContext.
 #ifndef SYNOD_BALANCER_POLICIES_POLICY_H_
 #define SYNOD_BALANCER_POLICIES_POLICY_H_
 
@@ -26,7 +27,7 @@ namespace synod::balancer {
 
 struct PickContext {
   MethodClass method_class = MethodClass::kRead;
-  absl::Duration now;  // monotonic
+  absl::Duration now;  // Monotonic time.
   Random* random = nullptr;
 };
 
@@ -34,14 +35,14 @@ class Policy {
  public:
   virtual ~Policy() = default;
 
-  // Index into `candidates`. Precondition: not empty; each lives in one View.
+  // Returns an index into `candidates`, which must be non-empty and belong to a single View.
   virtual size_t Pick(absl::Span<const Backend* const> candidates, const PickContext& context) = 0;
 };
 
-// InvalidArgument, naming the policies that exist, for an unknown name.
+// Creates the named policy. Returns InvalidArgument, listing the valid names, if `name` is unknown.
 absl::StatusOr<std::unique_ptr<Policy>> MakePolicy(absl::string_view name);
 
-// In the order of the documentation: round_robin, random, weighted, performance, least_request.
+// Returns round_robin, random, weighted, performance and least_request, in the documented order.
 std::vector<std::string> PolicyNames();
 
 }  // namespace synod::balancer

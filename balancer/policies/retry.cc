@@ -6,7 +6,7 @@ Route RetryState::Pick(Router& router, absl::string_view path, absl::Duration no
   ++attempts_;
   Route route = router.Pick({.path = path, .tried_addresses = tried_}, now);
   if (route.backend != nullptr || tried_.empty()) return route;
-  // A backend that only closed one connection may serve the call on the next one.
+  // Start over. A backend that closed one connection may still serve the call on a new connection.
   tried_all_ = true;
   tried_.clear();
   return router.Pick({.path = path}, now);

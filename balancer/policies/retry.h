@@ -1,7 +1,7 @@
-// Decides whether a call goes to another backend after a failed attempt, and remembers whether any
-// attempt may have been executed. The proxy and the simulator both run this code.
+// Decides whether to retry a call after a failed attempt, and tracks whether any attempt may have
+// been executed. The proxy and the simulator both run this code.
 //
-// Pure. Thread-safety: none; one worker owns a budget and the states of its calls.
+// Deterministic and not thread-safe. Each worker owns one budget and the states of its calls.
 #ifndef SYNOD_BALANCER_POLICIES_RETRY_H_
 #define SYNOD_BALANCER_POLICIES_RETRY_H_
 
@@ -17,13 +17,14 @@
 
 namespace synod::balancer {
 
-// gRFC A6, "Throttling retry attempts and hedged RPCs", with its recommended numbers: a retryable
-// failure costs one token of ten, a success earns a tenth, and a retry needs more than half.
+// Implements gRFC A6, "Throttling retry attempts and hedged RPCs", with the recommended values. A
+// retryable failure costs one of ten tokens, and a success adds 0.1 tokens. Retries are allowed
+// while more than half of the tokens remain.
 class RetryBudget {
  public:
   void OnSuccess() { tokens_ = std::min(kMaxTokens, tokens_ + kTokenRatio); }
 
-  // Counts the failure; true when it may be retried.
+  // Records a failure. Returns true if a retry is allowed.
   bool OnFailure() {
     tokens_ = std::max(0.0, tokens_ - 1);
     return tokens_ > kMaxTokens / 2;
@@ -35,54 +36,55 @@ class RetryBudget {
   double tokens_ = kMaxTokens;
 };
 
-// A read that a backend worked on for so long when it died may have taken all its memory. Given to
-// the next backend, it would end that one, too. Only a connection that the backend's end closes
-// tells of its death: a silent backend may be cut off, and other reads then wait for their second
-// try.
+// If a backend dies after working on a read for this long, the read may have exhausted its memory,
+// and a retry could crash the next backend too. This applies only if the backend closed the
+// connection. An unresponsive backend may just be partitioned, and its reads must still be retried.
 inline constexpr absl::Duration kCrashSuspectThreshold = absl::Milliseconds(500);
 
 // An attempt that failed before any part of its response was forwarded.
 struct FailedAttempt {
   enum class Kind : uint8_t {
-    kUnprocessed,     // Refused, above GOAWAY's stream ID, or never written.
-    kNotExecuted,     // The backend failed it by its own fault, with the outcome "not executed".
-    kUnknown,         // The backend failed it by its own fault, with any other outcome.
+    kUnprocessed,     // REFUSED_STREAM, above GOAWAY's stream ID, or never written.
+    kNotExecuted,     // Backend fault with the outcome "not executed".
+    kUnknown,         // Backend fault with any other outcome.
     kConnectionLost,  // The connection ended after the request was written.
   };
   Kind kind;
-  bool request_buffered = true;  // The whole request is still buffered and the client still waits.
+  bool request_buffered = true;  // The whole request is buffered and the client is still waiting.
   absl::Duration
-      time_until_close{};  // How long the backend had the call, if it closed the connection.
+      time_until_close{};  // Duration of the attempt, if the backend closed the connection.
 };
 
-// The attempts of one call.
+// Retry state of one call.
 class RetryState {
  public:
   enum class Verdict : uint8_t {
     kRetry,
     kFail,
-    kSuspectedCrash,  // Give up because the call may have killed its backend.
+    kSuspectedCrash,  // Do not retry, because the call may have crashed its backend.
   };
 
-  // `idempotent`: executing the call twice has the same effect as executing it once.
+  // `idempotent` means that executing the call twice has the same effect as executing it once.
   explicit RetryState(bool idempotent = false) : idempotent_(idempotent) {}
 
-  // Routes the next attempt, to a backend that the call has not tried if there is one.
+  // Routes the next attempt, preferring backends that the call has not tried.
   Route Pick(Router& router, absl::string_view path, absl::Duration now);
 
-  // Records the failure of the attempt on `route`, which has a backend.
+  // Records the failure of the attempt on `route`, which must have a backend.
   //
-  // A call gets at most one attempt per backend and one more. An attempt that may have been
-  // executed is repeated only if the call is idempotent. Retries are charged to `budget`, with two
-  // exceptions: unprocessed attempts (gRFC A6, "transparent retries"), and a call's first lost
-  // connection, because all calls of a dead backend fail at once and one retry each is no storm.
+  // The number of attempts is limited to the number of backends plus one. An attempt that may have
+  // been executed is retried only if the call is idempotent.
+  //
+  // Retries are charged to `budget`, except for unprocessed attempts (gRFC A6, "transparent
+  // retries") and a call's first lost connection. All calls to a dead backend fail at once, and a
+  // single retry per call cannot cause a retry storm.
   Verdict OnFailure(const FailedAttempt& failed, const Route& route, RetryBudget& budget);
 
   bool idempotent() const { return idempotent_; }
-  // Whether a failed attempt may have been executed. If so, the client must never be told that the
-  // call was not executed, whatever later attempts report.
+  // Returns true if a failed attempt may have been executed. In that case the call must never be
+  // reported as not executed, regardless of later attempts.
   bool maybe_executed() const { return maybe_executed_; }
-  // Whether every eligible backend has been tried once.
+  // Returns true if every eligible backend has been tried.
   bool tried_all() const { return tried_all_; }
 
  private:

@@ -10,8 +10,8 @@ namespace {
 class RoundRobin final : public Policy {
  public:
   size_t Pick(absl::Span<const Backend* const> candidates, const PickContext& context) override {
-    // A turn per class: were reads and streams to share one, a client that alternates between them
-    // would send all reads to the same half of the backends.
+    // Each method class has its own rotation. With a shared rotation, a client that alternates
+    // between reads and streams would send all reads to the same half of the backends.
     Rotation& rotation = rotations_[static_cast<size_t>(context.method_class)];
     rotation.last.Prune(candidates);
     size_t best = 0;
@@ -30,10 +30,10 @@ class RoundRobin final : public Policy {
  private:
   struct Rotation {
     ByAddress<uint64_t> last;
-    uint64_t sequence = uint64_t{1} << 32;  // above every starting place
+    uint64_t sequence = uint64_t{1} << 32;  // Greater than any initial position.
   };
 
-  // A backend seen for the first time is due, at a random place among those that are.
+  // A new backend gets a random position ahead of all backends that have already been picked.
   static uint64_t LastPickOf(Rotation& rotation, const Backend& backend,
                              const PickContext& context) {
     if (const uint64_t* last_pick = rotation.last.Find(backend)) return *last_pick;

@@ -55,7 +55,7 @@ std::string NoBackendError(const View& view, const Attempt& attempt, MethodClass
       Advice(view, method_class));
 }
 
-// A backup is long work that any member does as well as the leader.
+// Snapshots are expensive and any member can serve them, so keep them off the leader.
 bool AvoidsLeader(absl::string_view path) {
   return etcd::FindMethod(path) == &etcd::InfoOf(etcd::Method::kSnapshot);
 }
@@ -98,8 +98,10 @@ Route Router::Pick(const Attempt& attempt, absl::Duration now) {
   return route;
 }
 
-// In tiers, the first that is not empty: ready backends, with the ejected ones while fewer than the
-// minimum are ready; ejected ones; and, but for writes, those of last resort.
+// Collects the first non-empty tier:
+// 1. Ready backends, plus ejected backends if fewer than the minimum are ready.
+// 2. Ejected backends.
+// 3. Last-resort backends, except for writes.
 void Router::FindCandidates(const Attempt& attempt, MethodClass method_class) {
   const bool panic = view_->ReadyVoters() < MinimumInUse(*view_);
   const auto collect = [&](auto usable) {
@@ -122,7 +124,7 @@ void Router::FindCandidates(const Attempt& attempt, MethodClass method_class) {
   collect([](const Backend& b) { return b.last_resort && b.state != BackendState::kDraining; });
 }
 
-// Precondition: there are candidates.
+// Requires at least one candidate.
 const Backend* Router::Choose(const PickContext& context) {
   const bool to_leader = context.method_class == MethodClass::kMember ||
                          (context.method_class == MethodClass::kWrite &&
@@ -131,7 +133,7 @@ const Backend* Router::Choose(const PickContext& context) {
     const Backend* leader = &view_->backends[*view_->leader];
     if (std::count(candidates_.begin(), candidates_.end(), leader) != 0) return leader;
   }
-  // Without a leader, calls about one member still go to the same one each time.
+  // Without a leader, member-specific calls still go to the same member every time.
   if (candidates_.size() == 1 || context.method_class == MethodClass::kMember) {
     return candidates_.front();
   }

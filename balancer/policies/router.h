@@ -1,7 +1,7 @@
-// From a call to a backend: which class of method it is, who may serve it, and which of those the
-// policy picks. What the data plane asks once per attempt.
+// Routes a call to a backend. The router classifies the method, determines the eligible backends
+// and lets the policy pick one. The data plane calls it once per attempt.
 //
-// Thread-safety: one Router per worker, used by that worker alone.
+// Not thread-safe. Each worker has its own Router.
 #ifndef SYNOD_BALANCER_POLICIES_ROUTER_H_
 #define SYNOD_BALANCER_POLICIES_ROUTER_H_
 
@@ -17,36 +17,40 @@
 
 namespace synod::balancer {
 
-// By the method table (common/etcd/methods.h). Unknown paths are kWrite, because the leader can
-// serve anything.
+// Returns the class of `path` from the method table (common/etcd/methods.h). Unknown paths are
+// kWrite, because the leader can serve any call.
 MethodClass ClassifyMethod(absl::string_view path);
 
 struct Attempt {
   absl::string_view path;                         // /package.Service/Method
-  std::vector<std::string> tried_addresses = {};  // by earlier attempts of the same call
+  std::vector<std::string> tried_addresses = {};  // Backends used by earlier attempts of the call.
 };
 
 struct Route {
-  std::shared_ptr<const View> view;  // keeps `backend` alive
-  const Backend* backend = nullptr;  // null: refuse the call with `error`
+  std::shared_ptr<const View> view;  // Keeps `backend` alive.
+  const Backend* backend = nullptr;  // If null, the call is rejected with `error`.
   MethodClass method_class = MethodClass::kRead;
-  std::string error;  // for UNAVAILABLE: which backends there are, why none will do, what to do
+  // Message for UNAVAILABLE. Lists the backends, why each is unusable and a suggested fix.
+  std::string error;
 };
 
 class Router {
  public:
   Router(std::shared_ptr<const View> view, uint64_t seed);
 
-  // Takes effect for the next call of Pick. A new policy name makes a new policy instance.
+  // Sets the view for subsequent picks. Creates a new policy instance if the policy name changed.
   void SetView(std::shared_ptr<const View> view);
 
-  // The candidates are ready voters that this call has not tried and that are not drained. With
-  // fewer than MinimumInUse of them, ejected ones are used again; with none, backends that are cut
-  // off from their quorum, except for writes, so that reads which allow staleness get an answer.
-  // Writes (unless routed by policy) and calls about one member go to the leader when it is a
-  // candidate; without it, the latter go to the first by address. A call that spares the leader
-  // goes there only when there is no other candidate. All else is the policy's choice. In generic
-  // mode every call is a kRead.
+  // Picks the backend for an attempt.
+  //
+  // The candidates are the ready voters that the call has not tried. If fewer than MinimumInUse()
+  // voters are ready, ejected backends are included. If there are still no candidates, calls other
+  // than writes may go to backends without quorum contact, so that serializable reads keep working.
+  //
+  // Writes (unless routed by policy) and member-specific calls go to the leader if it is a
+  // candidate. Otherwise, member-specific calls go to the candidate with the lowest address.
+  // Snapshot calls go to the leader only if it is the only candidate. The policy decides all other
+  // cases. In generic mode, every call is treated as kRead.
   Route Pick(const Attempt& attempt, absl::Duration now);
 
   const View& view() const { return *view_; }
@@ -59,7 +63,7 @@ class Router {
   std::string policy_name_;
   std::unique_ptr<Policy> policy_;
   Random random_;
-  std::vector<const Backend*> candidates_;  // reused between picks
+  std::vector<const Backend*> candidates_;  // Reused between picks.
 };
 
 }  // namespace synod::balancer

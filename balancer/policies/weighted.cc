@@ -29,8 +29,8 @@ class Weighted final : public Policy {
     for (size_t i = 0; i < candidates.size(); ++i) {
       State* state = states.Find(*candidates[i]);
       if (state->weight == 0) continue;
-      // Credit and debt outlive a change, or at few picks per change the heaviest would win them
-      // all; but they are worth no more than one window of the new weights.
+      // Keep the accumulated credit across weight changes. Otherwise, with frequent changes, the
+      // heaviest backend would win every pick. Clamp the credit to one cycle of the new weights.
       if (changed) state->current = std::clamp(state->current, -total, total);
       state->current += state->weight;
       if (best != nullptr && state->current <= best->current) continue;

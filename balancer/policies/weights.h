@@ -1,4 +1,5 @@
-// Weights as a policy reads them: unknown ones count as the mean of the known ones.
+// Effective weights of a set of candidates. An unknown weight counts as the mean of the known
+// weights.
 #ifndef SYNOD_BALANCER_POLICIES_WEIGHTS_H_
 #define SYNOD_BALANCER_POLICIES_WEIGHTS_H_
 
@@ -10,7 +11,8 @@
 
 namespace synod::balancer {
 
-// Zero is a weight ("no calls"), not "unknown"; when every known weight is zero, all count as 1.
+// A weight of 0 means "no calls", not "unknown". If all known weights are 0, every weight counts as
+// 1.
 class Weights {
  public:
   explicit Weights(absl::Span<const Backend* const> candidates) {

@@ -1,4 +1,4 @@
-# The data plane: HTTP/2 frames between clients and backends.
+# The data plane, which forwards HTTP/2 frames between clients and backends.
 synod_library(proxy
   SOURCES
     backend_pool.cc

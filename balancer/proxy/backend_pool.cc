@@ -15,7 +15,7 @@
 namespace synod::balancer {
 namespace {
 
-// After a failed connection, so that a dead backend is not asked by every call.
+// Backoff after a failed connection attempt, so that not every call dials a dead backend.
 constexpr absl::Duration kFirstBackoff = absl::Milliseconds(50);
 constexpr absl::Duration kMaxBackoff = absl::Seconds(1);
 
@@ -29,7 +29,7 @@ ClientConnectionOptions ConnectionOptions(const ProxyOptions& options, bool ping
   connection.session.max_header_bytes = options.max_header_bytes;
   connection.session.stream_window = static_cast<uint32_t>(options.stream_buffer_bytes);
   connection.session.connection_window = static_cast<uint32_t>(options.connection_buffer_bytes);
-  // The stream windows alone bound it: no client's slow reading may stall the others.
+  // Rely on the stream windows alone, so that one slow client cannot stall the others.
   connection.session.early_release_bytes = std::numeric_limits<size_t>::max();
   connection.connect_timeout = options.connect_timeout;
   if (ping) connection.ping_interval = options.backend_ping_interval;
@@ -59,13 +59,13 @@ class BackendPool::Group final : public ClientConnection::Observer {
   void Grant(Waiter* waiter, ClientConnection* connection);
   void PreemptOrReject(Waiter* waiter);
   ClientConnection* LeastLoaded() const;
-  int Opening() const;  // connections that are not yet ready
-  int Live() const;     // those, and the ready ones
+  int Opening() const;  // Returns the number of connections being established.
+  int Live() const;     // Returns the number of opening or ready connections.
   bool MayOpen() const;
-  bool Open();  // one connection more; false when that failed at once
+  bool Open();  // Opens another connection. Returns false if that fails immediately.
   void StartOpening();
   void OnResolved(const absl::StatusOr<std::vector<SocketAddress>>& addresses);
-  TlsSession NewTls(int fd) const;  // null: without TLS
+  TlsSession NewTls(int fd) const;  // Returns null if TLS is disabled.
   void OnOpenFailed(absl::string_view reason);
   void ServeWaiting();
   void FailWaiting(bool failed, const std::string& reason);
@@ -75,9 +75,9 @@ class BackendPool::Group final : public ClientConnection::Observer {
   const std::string address_;
   std::vector<std::unique_ptr<ClientConnection>> connections_;
   int resolving_ = 0;
-  size_t attempts_ = 0;       // each takes the next of the name's addresses
-  size_t address_count_ = 1;  // so many there were
-  size_t failures_ = 0;       // of attempts, since one succeeded
+  size_t attempts_ = 0;       // Used to rotate through the resolved addresses.
+  size_t address_count_ = 1;  // Number of addresses in the last DNS result.
+  size_t failures_ = 0;       // Failed connection attempts since the last success.
   std::deque<Waiter*> waiting_;
   StreamShares shares_;
   absl::Duration backoff_;
@@ -109,11 +109,11 @@ void BackendPool::Group::PreemptOrReject(Waiter* waiter) {
              waiter->HasTriedAllBackends() ? shares_.FindVictim(*waiter) : nullptr) {
     ClientConnection* const connection = victim->backend();
     if (connection->state() != ClientConnection::State::kReady) {
-      victim->Leave();  // its stream is of no use to anybody else
+      victim->Leave();  // The victim's stream cannot be reused.
       continue;
     }
     victim->Preempt();
-    // The reset may have retired the connection; then another may be opened.
+    // The reset may have retired the connection, in which case a new one can be opened.
     const bool ready = connection->state() == ClientConnection::State::kReady;
     return ready ? Grant(waiter, connection) : Request(waiter);
   }
@@ -178,7 +178,7 @@ int BackendPool::Group::Live() const {
          }));
 }
 
-// Half of the worker's descriptors are kept for the first connection of each group.
+// Half of the worker's descriptors are reserved for the first connection of each group.
 bool BackendPool::Group::MayOpen() const {
   const int live = Live();
   return live < pool_->options_.max_connections_per_backend &&
@@ -192,10 +192,10 @@ bool BackendPool::Group::Open() {
 }
 
 void BackendPool::Group::StartOpening() {
-  // A numeric address, the usual case, needs no resolver and no thread switch.
+  // A numeric address, the common case, does not need the resolver thread.
   const auto numeric = Resolve(address_, /*numeric_only=*/true);
   if (numeric.ok()) return OnResolved(numeric);
-  // The group outlives this: SetView keeps groups that are resolving.
+  // Capturing `this` is safe because SetView() keeps groups with a pending lookup.
   const bool posted = pool_->resolver_->Post([this, loop = pool_->loop_] {
     if (loop->stopping()) return;
     loop->Post([this, resolved = pool_->options_.resolve(address_)] {
@@ -229,7 +229,7 @@ void BackendPool::Group::OnResolved(const absl::StatusOr<std::vector<SocketAddre
 
 void BackendPool::Group::OnOpenFailed(absl::string_view reason) {
   last_error_ = std::string(reason);
-  // The backend may listen at another address of its name.
+  // Try the other addresses that the name resolves to before backing off.
   if (++failures_ % address_count_ != 0 && !waiting_.empty()) return StartOpening();
   backoff_ = std::clamp(backoff_ * 2, kFirstBackoff, kMaxBackoff);
   retry_at_ = pool_->loop_->now() + backoff_;
@@ -304,9 +304,9 @@ void BackendPool::CloseAll(absl::string_view reason) {
 }
 
 void BackendPool::SetView(const View& view) {
-  // Backends of any gRPC service may punish pings (gRFC A8); the cluster's own nodes allow them.
+  // Arbitrary gRPC servers may treat pings as abuse (gRFC A8). Synod nodes allow them.
   ping_ = !view.generic;
-  // A watch or a keep-alive stream must not stay with the previous cluster.
+  // Watch and keep-alive streams must not remain connected to the previous cluster.
   if (cluster_uuid_ != view.cluster_uuid &&
       !std::exchange(cluster_uuid_, view.cluster_uuid).empty()) {
     CloseAll("the balancer no longer serves this cluster");
@@ -324,7 +324,7 @@ void BackendPool::SetView(const View& view) {
         group->Suspect();
       }
     }
-    // Failing a waiter makes it ask again, possibly for a group that is new.
+    // Retire outside the loop above, because a failed waiter retries and may add a group.
     for (Group* group : removed) group->Retire();
   }
 }

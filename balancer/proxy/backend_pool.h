@@ -1,14 +1,14 @@
-// One worker's connections to the backends: opened on demand, kept warm, and more of them when
-// streams run out.
+// One worker's pool of backend connections. Connections are opened on demand and kept open. The
+// pool adds connections when the existing ones reach their stream limit.
 //
-// Calls wait here only while connections are being made: at most connect_timeout, at most
-// kMaxWaiting of them per backend. When every connection has all its streams in use and no more may
-// be opened, the caller is told so at once; one that has nowhere else to go may get the stream of a
-// client that holds many more (stream_shares.h).
+// Calls are queued only while a connection is being established, for at most connect_timeout and up
+// to kMaxWaiting calls per backend. If all streams are in use and no more connections can be
+// opened, the request fails immediately. A call that has tried all backends may instead preempt a
+// stream of a client that holds many more (see stream_shares.h).
 //
-// Long-lived streams have connections of their own: a watch must not starve behind bulk reads.
+// Long-lived streams use separate connections, so that bulk reads cannot starve a watch.
 //
-// Thread-safety: none; one worker owns it.
+// Not thread-safe.
 #ifndef SYNOD_BALANCER_PROXY_BACKEND_POOL_H_
 #define SYNOD_BALANCER_PROXY_BACKEND_POOL_H_
 
@@ -35,26 +35,27 @@ class BackendPool {
   class Waiter : public StreamShares::Holder {
    public:
     using Holder::Holder;
-    // Every backend that it may go to has been asked in vain.
+    // Returns true if the call has already tried every eligible backend.
     virtual bool HasTriedAllBackends() const = 0;
-    // It holds one more stream of the connection, until it leaves.
+    // Grants the waiter one stream on `connection`, which it holds until Leave().
     virtual void OnConnection(ClientConnection* connection) = 0;
-    // `failed`: the backend could not be reached; otherwise it is there, but full.
+    // Reports that no stream is available. `failed` is true if the backend is unreachable and false
+    // if it is at capacity.
     virtual void OnNoConnection(bool failed, absl::string_view reason) = 0;
   };
 
-  // `resolver` looks names up, which blocks; it ends before the loop does.
+  // `resolver` runs the blocking DNS lookups. It must be destroyed before `loop`.
   BackendPool(EventLoop* loop, WorkPool* resolver, const ProxyOptions& options);
   ~BackendPool();
 
-  // Answers the waiter once, before or after it returns.
+  // Requests a stream to `address`. Calls back `waiter` exactly once, possibly before returning.
   void Request(const std::string& address, Lane lane, Waiter* waiter);
-  // The waiter no longer wants an answer.
+  // Cancels a pending request.
   void Cancel(const std::string& address, Lane lane, Waiter* waiter);
 
-  // Retires the connections to backends that are not in the view, and has those tested that lead to
-  // a node which the control plane does not reach: what waits there goes on elsewhere, or learns
-  // that its outcome is unknown. Closes all connections when the view names another cluster.
+  // Retires the connections to backends that are not in `view`. Checks the liveness of connections
+  // to nodes that the control plane cannot reach, so that calls stuck on them are retried or fail
+  // with an unknown outcome. Closes all connections if the cluster has changed.
   void SetView(const View& view);
 
  private:
@@ -67,10 +68,10 @@ class BackendPool {
   WorkPool* resolver_;
   const ProxyOptions& options_;
   const size_t max_connections_;  // This worker's share of the file descriptors.
-  size_t connections_ = 0;        // Connections of all groups, even if retired.
+  size_t connections_ = 0;        // Total across all groups, including retired connections.
   bool ping_ = true;
-  std::string cluster_uuid_;      // from the latest view
-  std::array<Groups, 2> groups_;  // by Lane
+  std::string cluster_uuid_;      // UUID from the latest view.
+  std::array<Groups, 2> groups_;  // Indexed by Lane.
 };
 
 }  // namespace synod::balancer

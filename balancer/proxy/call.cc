@@ -13,7 +13,7 @@
 namespace synod::balancer {
 namespace {
 
-// Of answers that the clients of one worker do not read, before they are given less time for it.
+// Limit on unread response bytes per worker. Above it, the shorter stall timeout applies.
 constexpr size_t kUnreadBytesHighWatermark = 32 << 20;
 constexpr absl::Duration kHighWatermarkStallTimeout = absl::Seconds(1);
 
@@ -42,7 +42,7 @@ Call::Call(Worker* worker, ServerConnection* client, bool grpc)
 }
 
 Call::~Call() {
-  // The client's clock and this one differ a little.
+  // Allow for a small difference between the client's timer and ours.
   const bool expired = worker_->loop.now() - arrived_ >= timeout_ * 0.9;
   AbandonBackend(expired ? CallResult::kDeadlineExceeded : CallResult::kClientCancelled);
   worker_->unread_bytes -= unread_;
@@ -50,12 +50,13 @@ Call::~Call() {
 }
 
 void Call::Abort(absl::string_view reason) {
-  if (client_closed_) return connection_->End(this);  // deletes the call
+  if (client_closed_) return connection_->End(this);  // Deletes the call.
   Fail(absl::StatusCode::kUnavailable, reason);
 }
 
-// A backend has no reason to read for long what it has answered, and a client none to leave an
-// answer unread: each call holds little, but a client may have a thousand.
+// Ends the call if the backend is still reading the request long after responding, or if the client
+// has stopped reading the response. Each call holds little memory, but a client may have a thousand
+// calls.
 void Call::CheckStall(absl::Duration limit) {
   const absl::Duration now = worker_->loop.now();
   if (client_closed_) {
@@ -83,15 +84,15 @@ void Call::StartAttempt() {
                         : absl::StrCat(route_.error, "; previous attempt: ", last_failure_)));
   }
   SetExpectedCluster(route_.view->cluster_uuid, request_headers_);
-  // Kept alive by the view, whose references only this worker counts.
+  // The aliasing pointer uses the view's reference count, which is local to this worker.
   active_ = ActiveCall({route_.view, route_.backend->stats.get()}, route_.method_class);
   StartWaiting();
   waiting_ = true;
   worker_->pool.Request(route_.backend->address, lane(), this);
 }
 
-// The client determines how long a request takes to arrive, and the bcrypt cost how long
-// Authenticate takes. Neither says anything about the backend.
+// The upload time depends on the client, and the duration of Authenticate depends on the bcrypt
+// cost. Neither reflects the backend's latency.
 void Call::StartWaiting() {
   if (!backend_end_.body.ended() || responding_) return;
   if (method_ != nullptr && method_->method == etcd::Method::kAuthenticate) return;
@@ -138,7 +139,7 @@ void Call::Preempt() {
         .With("backend", route_.backend->address)
         .With("client", connection_->host());
   }
-  if (client_closed_) return connection_->End(this);  // deletes the call
+  if (client_closed_) return connection_->End(this);  // Deletes the call.
   if (response_done_) {
     AbandonBackend(CallResult::kCancelled);
     return EndRequest();

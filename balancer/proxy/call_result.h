@@ -1,7 +1,7 @@
-// What the end of an attempt says about its backend. A failure that is not the backend's fault must
-// neither eject the backend nor make it look slow.
+// Classifies the result of an attempt for the backend's statistics. A failure that is not the
+// backend's fault must neither eject the backend nor inflate its latency estimate.
 //
-// Thread-safety: pure functions.
+// Thread-safe.
 #ifndef SYNOD_BALANCER_PROXY_CALL_RESULT_H_
 #define SYNOD_BALANCER_PROXY_CALL_RESULT_H_
 
@@ -17,12 +17,12 @@ namespace synod::balancer {
 // Returns the outcome in a response's headers or trailers, if it has a well-formed one.
 std::optional<etcd::Outcome> OutcomeIn(const HeaderList& section);
 
-// Judges the headers or the trailers of a response by the fault that their outcome names. Without
-// an outcome, as from the backends of generic mode, only UNAVAILABLE and HTTP 502 to 504 are
-// failures: servers also respond to malformed requests with INTERNAL, 500 and 501.
+// Classifies response headers or trailers by the fault in their outcome. If there is no outcome, as
+// in generic mode, only UNAVAILABLE and HTTP 502 to 504 count as failures, because servers also
+// return INTERNAL, 500 and 501 for malformed requests.
 CallResult ResultOf(const HeaderList& section);
 
-// Judges a stream that was closed before its response was complete.
+// Classifies a stream that was closed before its response was complete.
 CallResult ResultOf(const StreamEnd& end);
 
 }  // namespace synod::balancer

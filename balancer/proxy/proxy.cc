@@ -37,7 +37,7 @@ Proxy::Proxy(ProxyOptions options)
     : options_(std::move(options)), resolver_(/*threads=*/1, kMaxNamesToResolve) {}
 
 Proxy::~Proxy() {
-  if (server_ != nullptr) Drain();  // null when it could not start
+  if (server_ != nullptr) Drain();  // server_ is null if Start() failed.
 }
 
 absl::StatusOr<std::unique_ptr<Proxy>> Proxy::Start(ProxyOptions options,

@@ -1,8 +1,7 @@
-// The data plane: HTTP/2 in, HTTP/2 out, thread per core, frames forwarded without parsing
-// messages.
+// The data plane: a thread-per-core HTTP/2 proxy that forwards frames without parsing messages.
 //
-// It knows connections, streams and frames; what a backend is worth it learns from the View, and
-// what it measured it writes to the backends' stats.
+// The proxy reads the state of the backends from the View and records its measurements in their
+// BackendStats.
 #ifndef SYNOD_BALANCER_PROXY_PROXY_H_
 #define SYNOD_BALANCER_PROXY_PROXY_H_
 
@@ -26,62 +25,69 @@
 namespace synod::balancer {
 
 struct ProxyOptions {
-  std::string listen = {};                       // host:port; port 0 picks a free one
-  std::shared_ptr<TlsContext> tls = {};          // for the clients' connections; null: without TLS
-  std::shared_ptr<TlsContext> backend_tls = {};  // for those to backends
-  // The name in dns:///name, if any. Backends that are dialed by IP address must be certified for
-  // it.
+  std::string listen = {};                       // host:port. Port 0 selects a free port.
+  std::shared_ptr<TlsContext> tls = {};          // For client connections. Null disables TLS.
+  std::shared_ptr<TlsContext> backend_tls = {};  // For backend connections. Null disables TLS.
+  // The name in dns:///name, if any. The certificates of backends that are dialed by IP address
+  // must be valid for this name.
   std::string backend_dns_name = {};
-  // Backends see a certificate of the balancer's, which is not its clients': calls say so, by the
-  // metadata synod-forwarded.
+  // True if the balancer presents a client certificate to the backends. Calls then carry the
+  // synod-forwarded metadata, so that nodes do not treat the certificate as the client's identity.
   bool has_certificate = false;
-  std::shared_ptr<HttpEndpoints> endpoints = {};  // for GET on the same port
-  int threads = 1;                                // at least one
-  Logger* log = nullptr;  // hears of connections that end with calls on them
+  std::shared_ptr<HttpEndpoints> endpoints = {};  // HTTP GET endpoints on the same port.
+  int threads = 1;                                // At least 1.
+  Logger* log = nullptr;  // Logs connections that are lost with calls in flight.
   ListenerRole role = ListenerRole::kClients;
   AllowedHosts allowed_hosts = {};
 
-  // The addresses of a backend's name; blocks.
+  // Resolves a backend's name. May block.
   std::function<absl::StatusOr<std::vector<SocketAddress>>(const std::string&)> resolve =
       [](const std::string& name) { return Resolve(name, /*numeric_only=*/false); };
-  // Starts a connection to a backend and returns its socket; does not block.
+  // Starts a non-blocking connection to a backend and returns the socket.
   std::function<absl::StatusOr<int>(const SocketAddress&)> connect = StartConnect;
 
-  // Bounds. Each has a metric and a clear refusal. One client connection makes the proxy hold at
-  // most 4 MiB + connection_buffer_bytes of requests that no backend took yet, and per stream
-  // replay_buffer_bytes of its request and stream_buffer_bytes of the answer that the client does
-  // not read: 5, 63 and 63 MiB by default. Watches share a connection, so streams are many. A call
-  // whose client leaves its answer unread for half a minute ends; where there are many, after a
-  // second. HttpServerOptions::exchange_memory_bytes bounds the sum over all connections.
+  // Resource limits. Exceeding a limit is reported by a metric and an explicit error.
+  //
+  // Per client connection, the proxy buffers at most:
+  // - 4 MiB + connection_buffer_bytes of requests not yet sent to a backend (5 MiB by default)
+  // - replay_buffer_bytes of the request per stream (63 MiB in total by default)
+  // - stream_buffer_bytes of unread response per stream (63 MiB in total by default)
+  //
+  // The stream limit is high because watches share a connection. A call is reset if its client does
+  // not read the response for 30 seconds, or for one second if the worker has many unread bytes.
+  // HttpServerOptions::exchange_memory_bytes limits the total across all connections.
   size_t max_client_connections = 10'000;
   uint32_t max_streams_per_client_connection = 1'000;
   size_t max_header_bytes = 16 << 10;
-  size_t stream_buffer_bytes = 64 << 10;     // per direction: the flow-control window we grant
-  size_t connection_buffer_bytes = 1 << 20;  // per connection: ditto
-  size_t replay_buffer_bytes = 64 << 10;     // of a request kept for transparent replay
-  int max_connections_per_backend = 16;      // per worker; one, until its streams run out
-  absl::Duration connect_timeout = absl::Seconds(2);         // until the backend's HTTP/2 SETTINGS
-  absl::Duration backend_ping_interval = absl::Seconds(10);  // of silence; cluster mode only
+  size_t stream_buffer_bytes = 64 << 10;     // Stream flow-control window, per direction.
+  size_t connection_buffer_bytes = 1 << 20;  // Connection flow-control window.
+  size_t replay_buffer_bytes = 64 << 10;     // Request bytes kept for retries.
+  int max_connections_per_backend = 16;      // Per worker. Opened as streams run out.
+  // Includes receiving the backend's HTTP/2 SETTINGS frame.
+  absl::Duration connect_timeout = absl::Seconds(2);
+  // Idle time before a ping is sent. Not used in generic mode.
+  absl::Duration backend_ping_interval = absl::Seconds(10);
   absl::Duration backend_ping_timeout = absl::Seconds(5);
-  // The same for a node that has fallen silent to the control plane.
+  // Ping timeout for a node that the control plane cannot reach.
   absl::Duration suspect_ping_timeout = absl::Milliseconds(500);
-  absl::Duration header_timeout = absl::Seconds(10);  // a client's preface and first headers
+  // Timeout for a client's preface and first headers.
+  absl::Duration header_timeout = absl::Seconds(10);
   absl::Duration drain_timeout = absl::Seconds(10);
 };
 
-// What one worker counts, in atomic numbers, and the sum over all of them.
+// Call counters. Each worker has an atomic instance, and Proxy::counters() returns their sum.
 template <class Number>
 struct CallCounters {
   Number open{0};
   Number total{0};
-  Number rejections_total{0};   // answered by the balancer itself
-  Number replays_total{0};      // transparent: the backend provably never processed the call
-  Number retries_total{0};      // of methods that change nothing, by budget
-  Number preemptions_total{0};  // gave their stream to another client
+  Number rejections_total{0};   // Calls failed by the balancer itself.
+  Number replays_total{0};      // Transparent retries of attempts that were never processed.
+  Number retries_total{0};      // Retries of attempts that may have reached a backend.
+  Number preemptions_total{0};  // Calls preempted to free a stream for another client.
 };
 
 struct ProxyCounters {
-  ConnectionCounters<uint64_t> connections = {};  // of clients
+  ConnectionCounters<uint64_t> connections = {};  // Client connections.
   CallCounters<uint64_t> calls = {};
 };
 
@@ -89,24 +95,25 @@ struct Worker;
 
 class Proxy {
  public:
-  // Binds and starts the workers. InvalidArgument for a bad address; FailedPrecondition, with the
-  // address, when it is in use.
+  // Binds the listener and starts the workers. Returns InvalidArgument if the address is invalid
+  // and FailedPrecondition if it is in use.
   static absl::StatusOr<std::unique_ptr<Proxy>> Start(ProxyOptions options,
                                                       std::shared_ptr<const View> view,
                                                       const Clock* clock);
   ~Proxy();
 
-  // The port in use.
+  // Returns the bound port.
   uint16_t port() const { return server_->ports().front(); }
 
-  // Swaps the view in for every later pick; calls under way are not disturbed. Any thread.
+  // Sets the view for subsequent picks. In-flight calls are not rerouted. Thread-safe.
   void SetView(std::shared_ptr<const View> view);
 
   ProxyCounters counters() const;
 
-  // Stops accepting, sends GOAWAY twice, waits for the streams up to drain_timeout, ends those that
-  // are left with UNAVAILABLE, closes and joins. Any thread but a worker. The destructor does it,
-  // too; a second call does nothing.
+  // Stops accepting connections, sends GOAWAY twice and waits up to drain_timeout for open streams.
+  // Then fails the remaining streams with UNAVAILABLE, closes the connections and joins the
+  // workers. Idempotent, and also called by the destructor. Must not be called from a worker
+  // thread.
   void Drain() { server_->Drain(options_.drain_timeout); }
 
  private:
@@ -114,8 +121,8 @@ class Proxy {
 
   const ProxyOptions options_;
   std::unique_ptr<HttpServer> server_;
-  std::vector<Worker*> workers_;  // the server's
-  // After the server, so that it is gone before the loops it posts to.
+  std::vector<Worker*> workers_;  // Owned by server_.
+  // Declared after server_ so that it is destroyed before the event loops that it posts to.
   WorkPool resolver_;
 };
 

@@ -8,7 +8,7 @@
 namespace synod::balancer {
 namespace {
 
-// The factor keeps two clients of about one size from taking streams back and forth.
+// The factor of 2 prevents two clients of similar size from repeatedly preempting each other.
 bool ShouldPreempt(size_t held, size_t held_by_requester) {
   return held >= 2 * (held_by_requester + 1);
 }

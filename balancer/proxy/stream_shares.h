@@ -1,13 +1,13 @@
-// Which client holds how many of the streams to one backend, and who yields one when there are no
-// more. While streams are to be had nobody is limited.
+// Tracks how many streams to one backend each client holds, and selects a call to preempt when the
+// streams are exhausted. Clients are not limited while streams are available.
 //
-// The host that holds the most yields, if that is at least twice what the newcomer's host would
-// hold. Otherwise the same rule decides among the connections of the newcomer's own host. So more
-// connections win a host nothing against others. It is longest queue drop (Suter, Lakshman,
-// Stiliadis and Choudhury, "Design considerations for supporting TCP with per-flow queueing",
-// 1998).
+// The victim comes from the host with the most streams, if that host holds at least twice as many
+// as the requester's host would. Otherwise the same rule is applied to the connections of the
+// requester's own host. A host therefore cannot increase its share by opening more connections.
+// This is longest queue drop (Suter, Lakshman, Stiliadis and Choudhury, "Design considerations for
+// supporting TCP with per-flow queueing", 1998).
 //
-// Thread-safety: none; one worker owns it.
+// Not thread-safe.
 #ifndef SYNOD_BALANCER_PROXY_STREAM_SHARES_H_
 #define SYNOD_BALANCER_PROXY_STREAM_SHARES_H_
 
@@ -23,7 +23,8 @@ namespace synod::balancer {
 
 class StreamShares {
  public:
-  // A call. It counts from Add until Leave, which the shares and its client outlive.
+  // A call that holds a stream from Add() until Leave(). The StreamShares and the client connection
+  // must remain valid until Leave().
   class Holder {
    public:
     explicit Holder(const ServerConnection* client) : client_(client) {}
@@ -31,32 +32,32 @@ class StreamShares {
     Holder& operator=(const Holder&) = delete;
     virtual ~Holder() { Leave(); }
 
-    // Where its stream is.
+    // Returns the backend connection that carries the stream.
     virtual ClientConnection* backend() const = 0;
-    // Resets its stream and leaves; it may delete itself.
+    // Resets the stream and calls Leave(). May delete the holder.
     virtual void Preempt() = 0;
-    // No effect when it does not count.
+    // Unregisters the holder. Does nothing if it is not registered.
     void Leave();
 
    private:
     friend class StreamShares;
     const ServerConnection* const client_;
     StreamShares* shares_ = nullptr;
-    size_t index_ = 0;  // among those of its client
+    size_t index_ = 0;  // Position in the client's Holders.
   };
 
-  // Precondition: it does not count yet, here or elsewhere.
+  // Registers `holder`, which must not be registered with any StreamShares.
   void Add(Holder* holder);
 
-  // A call that must yield to `newcomer`, most likely a recent one; or null. Takes a look at all
-  // hosts and at all connections of one.
+  // Returns the call to preempt in favor of `requester`, usually a recent call, or null. Takes time
+  // linear in the number of hosts and the number of connections of one host.
   Holder* FindVictim(const Holder& requester) const;
 
  private:
-  using Holders = absl::InlinedVector<Holder*, 2>;  // never empty
+  using Holders = absl::InlinedVector<Holder*, 2>;  // Never empty.
   struct Host {
     size_t streams = 0;
-    absl::flat_hash_map<const ServerConnection*, Holders> clients;  // never empty
+    absl::flat_hash_map<const ServerConnection*, Holders> clients;  // Never empty.
   };
 
   static const Holders& LargestClient(const Host& host);

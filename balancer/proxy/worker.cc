@@ -9,7 +9,8 @@
 namespace synod::balancer {
 namespace {
 
-// Each call holds a reference to its view, and workers must not share that count.
+// Each call holds a reference to its view. Copy the view so that workers do not contend on the
+// reference count.
 std::shared_ptr<const View> OwnCopy(const View& view) {
   return std::make_shared<View>(view);
 }
@@ -33,7 +34,7 @@ void Worker::SetView(std::shared_ptr<const View> view) {
 }
 
 std::unique_ptr<Exchange> Worker::Begin(const HeaderList& headers, ServerConnection* client) {
-  // Nodes respond in JSON on the gateway's paths, whatever the content type.
+  // Nodes respond with JSON on gateway paths, regardless of the content type.
   const bool gateway = !router.view().generic && etcd::IsGatewayPath(headers.Get(":path"));
   const bool grpc =
       IsGrpcContentType(headers.Get("content-type")) && !gateway && !client->uses_http1();

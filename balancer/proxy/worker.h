@@ -1,7 +1,8 @@
-// What the calls of one thread of the data plane share: a router, the connections to the backends,
-// and counters.
+// State shared by the calls of one data plane thread: the router, the backend connections and the
+// counters.
 //
-// Thread-safety: the counters and SetView are for any thread; everything else is the loop's.
+// Thread safety: `counters` and SetView() may be used from any thread. All other members are
+// confined to the event loop thread.
 #ifndef SYNOD_BALANCER_PROXY_WORKER_H_
 #define SYNOD_BALANCER_PROXY_WORKER_H_
 
@@ -21,7 +22,7 @@
 namespace synod::balancer {
 
 struct Worker final : public HttpService {
-  // `options` outlive the worker; `resolver` ends before it.
+  // `proxy_options` must outlive the worker. `resolver` must be destroyed before the worker.
   Worker(EventLoop* event_loop, const ProxyOptions& proxy_options, WorkPool* resolver,
          std::shared_ptr<const View> view, uint64_t seed);
 
@@ -35,7 +36,7 @@ struct Worker final : public HttpService {
   BackendPool pool;
   RetryBudget retry_budget;
   CallCounters<std::atomic<uint64_t>> counters;
-  size_t unread_bytes = 0;  // bytes of answers that wait for clients
+  size_t unread_bytes = 0;  // Response bytes buffered for clients.
 };
 
 }  // namespace synod::balancer

@@ -1,4 +1,4 @@
-# What the balancer knows: immutable values and the counters that measure backends. Pure.
+# The immutable routing view and the per-backend statistics. Performs no I/O.
 synod_library(view
   SOURCES backend_stats.cc peak_ewma.cc view.cc
   DEPS synod::base synod::etcd)

@@ -9,13 +9,13 @@ namespace {
 
 constexpr int kSumBits = 48;
 
-// What one call adds to ClassStats::waiting. Adding and subtracting it are exact inverses even when
-// the sum overflows, so a wrong reading never outlives its calls.
+// Returns one call's contribution to ClassStats::waiting. Subtraction exactly undoes addition even
+// if the sum overflows, so any error disappears when the calls finish.
 uint64_t WaitingWord(absl::Duration started) {
   return (uint64_t{1} << kSumBits) + static_cast<uint64_t>(absl::ToInt64Milliseconds(started));
 }
 
-// Reads first: all workers share the word, and it seldom changes.
+// Loads first to avoid contention, because all workers share the word and it rarely changes.
 template <class Number>
 void Clear(std::atomic<Number>& word) {
   if (word.load(std::memory_order_relaxed) != 0) word.store(0, std::memory_order_relaxed);
@@ -28,7 +28,8 @@ absl::Duration ClassStats::MeanWait(absl::Duration now) const {
   const uint64_t count = word >> kSumBits;
   if (count == 0) return absl::ZeroDuration();
   const uint64_t mean_start_ms = (word & ((uint64_t{1} << kSumBits) - 1)) / count;
-  // Start times were rounded down, by up to a tick; take one off, or healthy calls look slow.
+  // Start times are rounded down by up to 1 ms. Compensate so that healthy calls do not appear
+  // slow.
   const absl::Duration age = now - absl::Milliseconds(mean_start_ms + 1);
   return std::clamp(age, absl::ZeroDuration(), kMaxMeanWait);
 }
@@ -118,7 +119,7 @@ void ActiveCall::Finish(CallResult result, absl::Duration now) {
   stats_.reset();
 }
 
-// Streams may wait for long before they have anything to say, and calls about a member take long.
+// Ignores streams, which may be idle for a long time, and member-specific calls, which may be slow.
 void ActiveCall::RecordTimeout(absl::Duration now) {
   if (method_class_ != MethodClass::kRead && method_class_ != MethodClass::kWrite) return;
   const int64_t started = std::max<int64_t>(1, absl::ToInt64Milliseconds(started_));

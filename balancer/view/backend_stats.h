@@ -1,11 +1,11 @@
-// What the data plane measures about one backend, shared by all workers and every view that holds
-// the backend. Survives view changes, so that a new view does not forget.
+// Per-backend statistics collected by the data plane. They are shared by all workers and by every
+// view that contains the backend, so they survive view changes.
 //
-// The data plane writes through ActiveCall alone: one per attempt, from the pick to its end. What
-// each call changes is sharded by worker; the rest is written at failures and peaks, or once in a
-// millisecond.
+// The data plane updates them only through ActiveCall, one per attempt. Counters that every call
+// updates are sharded by worker. The other fields are written only on failures and latency peaks,
+// or once per millisecond.
 //
-// Thread-safety: all members are relaxed atomics; readers accept slightly torn pictures.
+// Thread-safe. All fields are relaxed atomics, so readers may see slightly inconsistent values.
 #ifndef SYNOD_BALANCER_VIEW_BACKEND_STATS_H_
 #define SYNOD_BALANCER_VIEW_BACKEND_STATS_H_
 
@@ -21,23 +21,23 @@
 
 namespace synod::balancer {
 
-// Latency of a put says nothing about a get: one estimate each. Streams have no latency, and what
-// they hold open says nothing about calls.
+// Statistics are kept per method class, because write latency does not predict read latency.
+// Streams have no latency, and open streams do not indicate the load from unary calls.
 using MethodClass = etcd::MethodKind;
 inline constexpr int kMethodClasses = 4;
 
 struct ClassStats {
   ShardedCounter in_flight;
-  PeakEwma latency;  // from the end of the request to the first response header
+  PeakEwma latency;  // Time from the end of the request to the response headers.
 
-  // Of the calls in flight, those without a response header yet: how many (high 16 bits) and the
-  // sum of their start times in milliseconds (low 48), in one word so that no reader sees one
-  // without the other. Their mean age shows a hang before any call completes (the idea of nginx'
-  // `inflight`).
+  // In-flight calls that have not received response headers. Packs their count (high 16 bits) and
+  // the sum of their start times in milliseconds (low 48 bits) into one word, so that both are read
+  // together. Their mean age exposes a hang before any call completes, like nginx's `inflight`.
   ShardedCounter waiting;
 
-  // Of the waiting calls; zero when none waits, at most kMaxMeanWait, rounded down.
+  // Upper bound on MeanWait().
   static constexpr absl::Duration kMaxMeanWait = absl::Seconds(5);
+  // Returns the mean age of the waiting calls, rounded down, or zero if there are none.
   absl::Duration MeanWait(absl::Duration now) const;
 };
 
@@ -46,59 +46,61 @@ struct BackendStats {
   ShardedCounter calls_total;
   std::atomic<uint64_t> failures_total{0};
 
-  // Failures since the last success. Drives ejection. Calls whose deadline passed are among them
-  // once the backend has answered nothing at all for kSilence.
+  // Failures since the last success, used for ejection. Timed-out calls count as failures once the
+  // backend has not responded to any call for kUnresponsiveThreshold.
   std::atomic<uint32_t> consecutive_failures{0};
 
   static constexpr absl::Duration kUnresponsiveThreshold = absl::Seconds(1);
-  // An overdue call counts only if the backend had this long, however short its deadline was.
+  // A timed-out call counts only if it waited at least this long, regardless of its deadline.
   static constexpr absl::Duration kMinTimeoutWait = absl::Milliseconds(50);
-  // When the first of those calls began that were overdue since the last answer; 0: none was.
+  // Start time of the first call that timed out since the last response, or 0 if there is none.
   std::atomic<int64_t> unresponsive_since_ms{0};
 
   ClassStats& of(MethodClass method_class) { return by_class[static_cast<size_t>(method_class)]; }
 
-  uint32_t in_flight() const;  // of all classes
+  uint32_t in_flight() const;  // Returns the total across all method classes.
 };
 
 enum class CallResult : uint8_t {
-  kCompleted,         // A success, or an error from a backend that does not say whose fault it is.
-  kClientError,       // The client's fault. It says nothing about the backend's health or speed.
-  kFailed,            // The backend's fault, including a refused or lost connection.
-  kCancelled,         // Ended by the balancer, or failed by the cluster's fault.
-  kClientCancelled,   // the client went away
-  kDeadlineExceeded,  // so it did, because the call's deadline had passed
+  kCompleted,         // Success, or an error that does not indicate whose fault it is.
+  kClientError,       // Client fault. Does not affect the backend's health or latency.
+  kFailed,            // Backend fault, including a failed or lost connection.
+  kCancelled,         // Canceled by the balancer, or failed due to a cluster fault.
+  kClientCancelled,   // The client canceled the call or disconnected.
+  kDeadlineExceeded,  // The client canceled the call because its deadline expired.
 };
 
-// One attempt at one backend. Destroying it before Finish means kCancelled at the last time told.
-// Thread-safety: one owner, which may differ from other calls' owners.
+// Records one attempt in a backend's statistics. Destroying it without calling Finish() records
+// kCancelled at the most recently supplied time.
+//
+// Not thread-safe, but different instances may be used from different threads.
 class ActiveCall {
  public:
   ActiveCall() = default;
-  // Counts the call in. Its latency is not measured before StartWaiting.
+  // Registers the call as in flight. Latency measurement begins with StartWaiting().
   ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_class);
-  // Counts in a call whose request is complete; `now` is monotonic time.
+  // Registers a call whose request is already complete. `now` is monotonic time.
   ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_class, absl::Duration now);
   ActiveCall(ActiveCall&& other) noexcept;
   ActiveCall& operator=(ActiveCall&& other) noexcept;
   ~ActiveCall();
 
-  // The request is complete, so the time from now on is the backend's and not the client's. Call it
-  // at most once, and not after ResponseStarted. Does nothing after Finish.
+  // Starts measuring latency once the request is complete. Must be called at most once, and not
+  // after ResponseStarted(). Does nothing after Finish().
   void StartWaiting(absl::Duration now);
 
-  // The first response header, unless it is the whole answer (trailers-only): then Finish is
-  // enough.
+  // Records the arrival of the response headers. For a trailers-only response, calling Finish() is
+  // sufficient.
   void ResponseStarted(absl::Duration now);
 
-  // Counts the call out, once; later calls do nothing.
+  // Records the result and unregisters the call. Subsequent calls do nothing.
   void Finish(CallResult result, absl::Duration now);
 
  private:
   void StopWaiting();
   void RecordTimeout(absl::Duration now);
 
-  std::shared_ptr<BackendStats> stats_;  // null: finished or moved from
+  std::shared_ptr<BackendStats> stats_;  // Null if finished or moved from.
   MethodClass method_class_ = MethodClass::kRead;
   bool waiting_ = false;
   absl::Duration started_;

@@ -12,7 +12,7 @@ struct Sample {
   uint32_t at_ms = 0;
 };
 
-// Never zero for a sample, which is what tells "no history" from "very fast".
+// Never returns 0, which is reserved for "no samples".
 uint64_t Pack(Sample sample) {
   const float value = std::max(sample.microseconds, 1e-3f);
   return static_cast<uint64_t>(std::bit_cast<uint32_t>(value)) << 32 | sample.at_ms;
@@ -26,8 +26,9 @@ uint32_t Ticks(absl::Duration now) {
   return static_cast<uint32_t>(absl::ToInt64Milliseconds(now));
 }
 
-// How much of the old estimate is left. Ticks wrap around after 50 days, so the difference is what
-// counts; a worker whose clock reading is a little older than the last sample sees no decay.
+// Returns the fraction of the old estimate that remains. Ticks wrap around after 50 days, so only
+// their difference is used. There is no decay if the caller's clock reading is slightly older than
+// the last sample.
 float Retained(Sample last, uint32_t now_ms, absl::Duration tau) {
   const auto age_ms = static_cast<int32_t>(now_ms - last.at_ms);
   if (age_ms <= 0) return 1;
@@ -51,7 +52,7 @@ void PeakEwma::Observe(absl::Duration latency, absl::Duration now) {
       next = Pack({value, now_ms});
     } else {
       const float retained = Retained(last, now_ms, tau_);
-      if (retained == 1) return;  // Within the tick of the last sample: carries no weight.
+      if (retained == 1) return;  // Samples within the same tick have no weight.
       next = Pack({last.microseconds * retained + value * (1 - retained), now_ms});
     }
   } while (!state_.compare_exchange_weak(word, next, std::memory_order_relaxed));

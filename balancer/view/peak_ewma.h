@@ -1,17 +1,19 @@
-// Peak-EWMA: a latency estimate that believes bad news at once and good news slowly.
+// Peak EWMA, a latency estimate that rises immediately and decays slowly.
 //
-// A sample above the estimate replaces it; one below moves it by the share 1 - e^(-dt/tau). Reading
-// observes a sample of zero without storing it, so that an estimate nobody feeds decays: a backend
-// that was slow gets cheap again, is probed by one call, and either recovers or jumps back up.
-// Source: Finagle's PeakEwma and tower's load::PeakEwma, which differ in tau (10 s and 1 s). We
-// take 1 s: a replica that was 20 ms slow among 0.5 ms ones is probed again after 3.7 s instead of
-// 37 s.
+// A sample above the estimate replaces it. A lower sample is blended in with weight 1 -
+// e^(-dt/tau). Reads apply a sample of zero without storing it, so the estimate decays while there
+// is no traffic. A slow backend therefore eventually receives a probe call, after which its
+// estimate either recovers or jumps back up.
 //
-// What it is not: a cost. The performance policy multiplies by the calls in flight.
+// Based on Finagle's PeakEwma (tau = 10 s) and tower's load::PeakEwma (tau = 1 s). We use 1 s, so a
+// 20 ms replica among 0.5 ms replicas is probed again after 3.7 s instead of 37 s.
 //
-// Thread-safety: all members may be called by any number of threads. The whole state is one 64-bit
-// word changed by compare-and-swap. Time has a resolution of 1 ms: of several ordinary samples
-// within one, the first carries the weight of all; peaks are never lost.
+// The estimate does not account for load. The performance policy multiplies it by the number of
+// calls in flight.
+//
+// Thread-safe. The state is a single 64-bit word updated by compare-and-swap. Time has a resolution
+// of 1 ms. Within one millisecond, only the first non-peak sample has an effect. Peaks are never
+// lost.
 #ifndef SYNOD_BALANCER_VIEW_PEAK_EWMA_H_
 #define SYNOD_BALANCER_VIEW_PEAK_EWMA_H_
 
@@ -26,29 +28,31 @@ namespace synod::balancer {
 class PeakEwma {
  public:
   static constexpr absl::Duration kDefaultTau = absl::Seconds(1);
-  // What a failure costs at least, so that a backend that fails fast does not look fast:
-  // max(latency, kFailureFloor) + kFailurePenalty.
+  // A failure is recorded as max(latency, kFailureFloor) + kFailurePenalty, so that a backend that
+  // fails quickly does not appear fast.
   static constexpr absl::Duration kFailureFloor = absl::Milliseconds(30);
   static constexpr absl::Duration kFailurePenalty = absl::Seconds(1);
 
   explicit PeakEwma(absl::Duration tau = kDefaultTau) : tau_(tau) {}
 
-  // A call that the backend answered. `now` is monotonic time.
+  // Records the latency of a completed call. `now` is monotonic time.
   void Observe(absl::Duration latency, absl::Duration now);
 
-  // A call that failed by the backend's fault.
+  // Records a call that failed due to a backend fault.
   void ObserveFailure(absl::Duration latency, absl::Duration now);
 
-  // A call that ended before its answer, by the client's wish: its answer would have taken at least
-  // `elapsed`, so this can only raise the estimate.
+  // Records a call that was canceled before its response. `elapsed` is a lower bound on the
+  // latency, so this can only raise the estimate.
   void ObserveAtLeast(absl::Duration elapsed, absl::Duration now);
 
-  // Decayed to `now`; nullopt before the first sample.
+  // Returns the estimate decayed to `now`, or nullopt if there are no samples.
   std::optional<absl::Duration> Estimate(absl::Duration now) const;
 
  private:
   absl::Duration tau_;
-  std::atomic<uint64_t> state_{0};  // float microseconds | uint32 milliseconds; 0: no history
+  // Packs the estimate (float, microseconds) and its time (uint32, milliseconds). 0 if there are no
+  // samples.
+  std::atomic<uint64_t> state_{0};
 };
 
 }  // namespace synod::balancer

@@ -1,8 +1,8 @@
-// A number that many threads change often and few read: each thread writes a cache line of its own,
-// and a reader adds them up. It wraps around like any unsigned number.
+// A counter for frequent writes and infrequent reads. Each thread writes to its own cache line, and
+// readers sum the shards. The value wraps around like any unsigned integer.
 //
-// Thread-safe. A sum is of no single moment, but it is never below zero as long as each thread
-// takes away only what it has added.
+// Thread-safe. Sum() is not an atomic snapshot, but it never underflows as long as each thread
+// subtracts only what it has added.
 #ifndef SYNOD_BALANCER_VIEW_SHARDED_COUNTER_H_
 #define SYNOD_BALANCER_VIEW_SHARDED_COUNTER_H_
 
@@ -27,7 +27,7 @@ class ShardedCounter {
   }
 
  private:
-  static constexpr size_t kShards = 32;  // more threads share them
+  static constexpr size_t kShards = 32;  // Additional threads share shards.
 
   struct alignas(64) Shard {
     std::atomic<uint64_t> value{0};
@@ -38,7 +38,8 @@ class ShardedCounter {
     return shards_[index].value;
   }
 
-  static inline std::atomic<size_t> writers_{0};  // threads that have ever changed any counter
+  // Number of threads that have written to any counter.
+  static inline std::atomic<size_t> writers_{0};
   std::array<Shard, kShards> shards_;
 };
 

@@ -1,7 +1,7 @@
-// The balancer's picture of the world: an immutable value, built by the control plane, published to
-// the workers by one pointer swap, read without locks.
+// The balancer's view of its backends. The control plane builds a View and publishes it to the
+// workers, which read it without locks.
 //
-// Thread-safety: const after publication.
+// Thread safety: immutable after publication.
 #ifndef SYNOD_BALANCER_VIEW_VIEW_H_
 #define SYNOD_BALANCER_VIEW_VIEW_H_
 
@@ -19,53 +19,55 @@ namespace synod::balancer {
 
 enum class BackendState : uint8_t { kReady, kConnecting, kUnhealthy, kDraining, kEjected };
 
-// Only voters get calls and count towards quorums.
+// Only voters receive calls and count toward quorums.
 enum class BackendRole : uint8_t {
   kVoter,
-  kNonVoting,  // a member that catches up and may not vote yet
-  kNonMember,  // a seed that no member answers at: of another cluster, or not heard of yet
+  kNonVoting,  // A member that is catching up and cannot vote yet.
+  kNonMember,  // A seed that belongs to another cluster or is not known as a member yet.
 };
 
 struct Backend {
-  std::string name;     // node name when known, else the address
-  std::string address;  // host:port; the identity under which stats and connections are kept
+  std::string name;     // Node name if known, otherwise the address.
+  std::string address;  // host:port. Used as the key for stats and connections.
   BackendState state = BackendState::kConnecting;
-  std::string reason;             // why it is not ready
-  std::string cluster_uuid = {};  // the one that it reports; empty if none
+  std::string reason;             // Reason why the backend is not ready.
+  std::string cluster_uuid = {};  // UUID reported by the backend, or empty.
   BackendRole role = BackendRole::kVoter;
-  // Reachable, but cut off from its quorum or not serving: may still answer reads that allow
-  // staleness, which only the node can tell from those that do not. In generic mode: late to answer
-  // health checks, and perhaps not to answer calls.
+  // True if the backend is reachable but has no quorum contact or is not serving. It may still
+  // serve serializable reads, which only the node can distinguish from linearizable reads. In
+  // generic mode, true if health checks time out, because other calls may still succeed.
   bool last_resort = false;
-  std::optional<uint32_t> weight;  // static weight, or derived from reported load; nullopt: unknown
+  std::optional<uint32_t> weight;  // Static or load-based weight, or nullopt if unknown.
   uint64_t applied_slot = 0;
   absl::Duration quorum_contact_age;
-  std::shared_ptr<BackendStats> stats;  // never null
+  std::shared_ptr<BackendStats> stats;  // Never null.
 
-  std::string NameAndAddress() const;  // "n1 (host:port)", for people
+  std::string NameAndAddress() const;  // Returns "n1 (host:port)", for use in messages.
 };
 
 enum class WriteRouting : uint8_t { kLeader, kPolicy };
 
 struct View {
   uint64_t version = 0;
-  std::vector<Backend> backends;  // ordered by address; never empty once the seeds are read
+  std::vector<Backend> backends;  // Sorted by address. Never empty once the seeds are known.
   std::vector<std::string>
-      members_without_address;   // names of members that nobody knows an address of
-  std::optional<size_t> leader;  // index into backends: the highest ballot seen wins
-  // Whether a node that hears its quorum names that leader now. Otherwise it is the last one known:
-  // still the best guess for writes, and no answer to who leads.
+      members_without_address;  // Names of the members whose address is unknown.
+  // Index into `backends` of the leader with the highest ballot seen.
+  std::optional<size_t> leader;
+  // True if a node with quorum contact currently reports `leader`. Otherwise `leader` is the last
+  // known leader, which is still the best target for writes but is not reported as the leader.
   bool leader_confirmed = false;
   uint64_t leader_ballot_round = 0;
-  uint64_t cluster_id = 0;  // 0 in generic mode
-  // The cluster that is served. Empty in generic mode and while no cluster is selected.
+  uint64_t cluster_id = 0;  // 0 in generic mode.
+  // UUID of the served cluster. Empty in generic mode and while no cluster is selected.
   std::string cluster_uuid = {};
-  std::vector<std::string> alarms;  // by the node that has applied the most: "NOSPACE"
-  std::string policy;               // a registered name
+  // Active alarms, such as "NOSPACE", from the node with the highest applied slot.
+  std::vector<std::string> alarms;
+  std::string policy;  // One of PolicyNames().
   WriteRouting write_routing = WriteRouting::kLeader;
-  bool generic = false;  // any gRPC service: no method classes, no leader
+  bool generic = false;  // Balances any gRPC service, without method classes or a leader.
 
-  // The leader, as far as the nodes say; null when none of them can tell.
+  // Returns the leader, or null if no node confirms it.
   const Backend* ConfirmedLeader() const {
     return leader && leader_confirmed ? &backends[*leader] : nullptr;
   }
@@ -73,14 +75,14 @@ struct View {
   size_t ReadyVoters() const;
 };
 
-// ready, connecting, unhealthy, draining, ejected.
+// Returns "ready", "connecting", "unhealthy", "draining" or "ejected".
 absl::string_view BackendStateName(BackendState state);
 
-// voter, non-voting, stranger.
+// Returns "voter", "non-voting" or "non-member".
 absl::string_view BackendRoleName(BackendRole role);
 
-// How many backends must stay in use whatever their failures look like: a quorum of the voting
-// members; in generic mode, where any one backend serves, half of them.
+// Returns the number of backends that must remain in use regardless of failures. This is a quorum
+// of the voters, or half of the backends in generic mode.
 size_t MinimumInUse(const View& view);
 
 }  // namespace synod::balancer

@@ -23,12 +23,12 @@ namespace {
 
 namespace proto = synod::balancer::v1;
 
-// The synchronous API takes a thread for each call in progress.
+// The synchronous API uses one thread per in-flight call.
 constexpr int kMaxThreads = 32;
 constexpr int kMaxConcurrentCalls = 256;
 constexpr int kMaxRequestBytes = 64 << 10;
 
-// The synchronous API: rare calls, some of which wait for the control loop.
+// Uses the synchronous API because admin calls are rare and some block on the control loop.
 class AdminService final : public proto::Admin::Service {
  public:
   AdminService(Control* control, Logger* log, const Clock* clock)
@@ -73,7 +73,7 @@ class AdminService final : public proto::Admin::Service {
  private:
   grpc::Status Respond(const absl::Status& status, proto::State* state) {
     if (!status.ok()) {
-      // The codes have the same numbers by definition.
+      // Abseil and gRPC status codes have the same numeric values.
       return {static_cast<grpc::StatusCode>(status.code()), std::string(status.message())};
     }
     FillState(*control_->view(), clock_->Monotonic(), state);
@@ -85,7 +85,7 @@ class AdminService final : public proto::Admin::Service {
   const Clock* const clock_;
 };
 
-// Returns one end of a new socket pair whose other end `server` serves.
+// Creates a socket pair, passes one end to `server` and returns the other end.
 absl::StatusOr<int> ConnectTo(grpc::Server* server) {
   int fds[2];
   if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, fds) != 0) {
@@ -95,7 +95,8 @@ absl::StatusOr<int> ConnectTo(grpc::Server* server) {
   return fds[0];
 }
 
-// The proxy's only backend. Its address is a placeholder that is never dialed.
+// Returns a view with the admin service as its only backend. The address is a placeholder that is
+// never dialed.
 std::shared_ptr<const View> AdminServiceView() {
   auto view = std::make_shared<View>();
   view->generic = true;

@@ -1,6 +1,7 @@
-// The gRPC admin listener: synod.balancer.v1.Admin, health, reflection (v1alpha) and channelz.
+// The gRPC admin listener. Serves synod.balancer.v1.Admin, health, reflection (v1alpha) and
+// channelz.
 //
-// Every client that reaches it may steer the balancer, so by default it listens on loopback alone.
+// Any client that can connect can reconfigure the balancer, so the default address is loopback.
 //
 // The gRPC library cannot limit its connections and has its own TLS setup, so it does not listen
 // itself. A Proxy accepts the connections and forwards the calls to it over a socket pair.
@@ -23,19 +24,20 @@ namespace synod::balancer {
 
 class AdminServer {
  public:
-  // Port 0 picks a free one. FailedPrecondition, with the address, when it cannot be bound.
-  // `control`, `log` and `clock` outlive it. Without `tls` it speaks no TLS.
+  // Starts the server. Port 0 selects a free port. Returns FailedPrecondition if the address cannot
+  // be bound. `control`, `log` and `clock` must outlive the server. TLS is disabled if `tls` is
+  // null.
   static absl::StatusOr<std::unique_ptr<AdminServer>> Start(const HostPort& listen,
                                                             std::shared_ptr<TlsContext> tls,
                                                             Control* control, Logger* log,
                                                             const Clock* clock);
 
-  // Cancels what is under way.
+  // Cancels in-flight calls.
   ~AdminServer();
 
   uint16_t port() const { return proxy_->port(); }
 
-  // What health tells from now on.
+  // Sets the status reported by the health service.
   void SetServing(bool serving);
 
  private:

@@ -1,4 +1,4 @@
-// The balancer's state as others read it: the admin interface's message, /state's JSON, /metrics.
+// Exports the balancer's state for the admin API, /state and /metrics.
 #ifndef SYNOD_BALANCER_CONTROL_ADMIN_STATE_H_
 #define SYNOD_BALANCER_CONTROL_ADMIN_STATE_H_
 
@@ -15,25 +15,25 @@
 
 namespace synod::balancer {
 
-// What calls to the backend take. Nothing before the first, and nothing when it has been idle for
-// so long that the estimate has decayed to less than any call takes. `now` is monotonic.
+// Returns the backend's estimated latency. Returns nullopt if there are no samples, or if the
+// backend has been idle so long that the estimate has decayed below any realistic value. `now` is
+// monotonic time.
 std::optional<absl::Duration> LatencyOf(const Backend& backend, MethodClass method_class,
                                         absl::Duration now);
 
-// `now` is monotonic: latency estimates decay to it.
+// Fills `state` from `view`. Latency estimates are decayed to the monotonic time `now`.
 void FillState(const View& view, absl::Duration now, v1::State* state);
 
-// One object: version, policy, policies (all there are), write_routing, generic, cluster_id (hex),
-// cluster_uuid, leader ("": no node names one), leader_ballot_round, alarms, minimum_in_use, proxy
-// {client_connections, streams_open, calls_total, refusals_total, replays_total, retries_total,
-// yields_total, connections_refused_total, connections_punished_total} and backends [{name,
-// address, role ("" in generic mode), state, reason, cluster_uuid, leader, weight (null: unknown),
-// calls_in_flight, calls_total, failures_total, read_latency_us, write_latency_us (null: not
-// measured lately), applied_slot, quorum_contact_age_ms}].
+// Returns the JSON object served at /state. It contains the routing settings, the cluster's
+// identity and leader, the proxy counters and one entry per backend.
+//
+// `cluster_id` is hexadecimal, and `leader` is empty if no leader is confirmed. For a backend,
+// `role` is empty in generic mode, `weight` is null if unknown, and the latencies are null if there
+// are no recent samples.
 std::string StateJson(const View& view, const ProxyCounters& counters, absl::Duration now);
 
-// /metrics (metrics.cc): synod_balancer_*: by backend, calls, failures, in flight, latency
-// estimates, ready and leader; and the data plane's counters.
+// Returns the synod_balancer_* metrics served at /metrics: per-backend statistics and the data
+// plane counters. Defined in metrics.cc.
 std::vector<prometheus::MetricFamily> Metrics(const View& view, const ProxyCounters& counters,
                                               absl::Duration now);
 

@@ -11,8 +11,8 @@
 namespace synod::balancer {
 namespace {
 
-// The page for people: one document without outside parts, which reads /state every second.
-// All values go in by textContent: names and reasons come from others.
+// A self-contained status page that polls /state every second. Values are inserted as text, never
+// as HTML, because names and reasons are untrusted.
 constexpr absl::string_view kStatusPageHtml = R"html(<!doctype html>
 <html lang="en">
 <head>
@@ -155,8 +155,8 @@ HttpResponse Ready(const View& view, bool draining) {
   return response;
 }
 
-// As a node says it of itself: whether the cluster serves linearizable reads, or, when asked for
-// serializable ones, any.
+// Reports whether the cluster can serve linearizable reads, or serializable reads if the query
+// requests that check. The format matches a node's /health response.
 HttpResponse ClusterHealth(const View& view, const HttpQuery& query) {
   return MakeHealthResponse(query, view.alarms, [&](bool serializable) -> std::string {
     if (std::none_of(view.backends.begin(), view.backends.end(), CanServe)) {

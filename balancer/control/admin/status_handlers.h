@@ -1,4 +1,4 @@
-// What the balancer answers by HTTP/1.1, at its admin listener and at the front door.
+// HTTP status endpoints of the balancer, served on the admin listener and the client port.
 #ifndef SYNOD_BALANCER_CONTROL_ADMIN_STATUS_HANDLERS_H_
 #define SYNOD_BALANCER_CONTROL_ADMIN_STATUS_HANDLERS_H_
 
@@ -18,15 +18,21 @@ struct StateSource {
   std::function<ProxyCounters()> counters;
 };
 
-// By path. / is a page for people, /state the same as JSON. /healthz and /livez answer 200 while
-// the process lives; /readyz while some backend can answer a call and `draining` is false, quorum
-// or not, else 503 with the reason. /health speaks for the cluster, and /version, as a node's do.
-// What `source` refers to and `clock` outlive the server.
+// Returns the handlers, keyed by path:
+//   /                  HTML status page.
+//   /state             The same data as JSON.
+//   /metrics           Prometheus metrics.
+//   /healthz, /livez   200 as long as the process is running.
+//   /readyz            200 if a backend is available, even without a quorum, and `draining`
+//                      returns false. Otherwise 503 with the reason.
+//   /health, /version  Same format as on a node. /health reports the health of the cluster.
+//
+// `clock` and the objects referenced by `source` must outlive the server.
 std::map<std::string, HttpHandler> StatusHandlers(StateSource source,
                                                   std::function<bool()> draining,
                                                   const Clock* clock);
 
-// Those of them that the front door has: what etcd has on its client port.
+// Returns the subset of `all` that etcd serves on its client port.
 std::map<std::string, HttpHandler> ClientPortHandlers(std::map<std::string, HttpHandler> all);
 
 }  // namespace synod::balancer
