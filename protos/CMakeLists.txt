@@ -25,8 +25,8 @@ set(messages_only
   etcd/stored_lease
   synod/paxos/v1/peer)
 
-# Defines the library synod::NAME from what protoc's GENERATOR (cpp or grpc) writes for the given
-# files, which end in SUFFIX.h and SUFFIX.cc.
+# Defines the library synod::NAME from the output of protoc's GENERATOR (cpp or grpc) for the given
+# files. The generated file names end in SUFFIX.h and SUFFIX.cc.
 function(synod_generated_library name generator suffix)
   set(sources)
   foreach(stem IN LISTS ARGN)
@@ -49,7 +49,7 @@ endfunction()
 # The messages.
 synod_generated_library(protos cpp .pb ${client_services} ${test_services} ${messages_only})
 target_link_libraries(synod_protos PUBLIC protobuf::libprotobuf)
-# Every generated file defines the same two static tables. Give them a suffix for each file.
+# Every generated file defines the same two static tables, so give them a per-file suffix.
 set_target_properties(synod_protos PROPERTIES
   UNITY_BUILD_UNIQUE_ID SYNOD_FILE_ID
   UNITY_BUILD_CODE_BEFORE_INCLUDE [[
