@@ -1,4 +1,4 @@
-# The pure core. Links common alone: no clock, thread, socket or disk.
+# The pure Paxos core. It must not depend on clocks, threads, sockets or disks.
 synod_library(paxos
   SOURCES
     acceptor.cc

@@ -8,7 +8,7 @@
 namespace synod::paxos {
 namespace {
 
-// So many that a promise stays small beside the values that it tells.
+// Limits the withheld ranges so that they stay small relative to the values in a promise.
 constexpr size_t kMaxRanges = 1024;
 
 std::vector<WithheldVotes> ToRanges(const std::map<Slot, Ballot>& slots) {
@@ -19,7 +19,7 @@ std::vector<WithheldVotes> ToRanges(const std::map<Slot, Ballot>& slots) {
     } else if (ranges.size() < kMaxRanges) {
       ranges.push_back({slot, slot, bound});
     } else {
-      // To claim to know less than one does is always safe.
+      // Widen the last range. Overstating what is withheld is always safe.
       ranges.back().last = slot;
       ranges.back().bound = std::max(ranges.back().bound, bound);
     }
@@ -33,7 +33,7 @@ Acceptor::Acceptor(Ballot promised, std::vector<AcceptedValue> accepted, uint64_
     : promised_(promised), horizon_(horizon) {
   for (AcceptedValue& value : accepted) {
     SYNOD_CHECK(value.ballot) << "slot=" << value.slot << " is learned, not accepted";
-    // Accepting at a ballot promises it; the log may hold the vote without a separate promise.
+    // A vote implies a promise of its ballot. The log may have no separate promise record.
     promised_ = std::max(promised_, value.ballot);
     const Slot slot = value.slot;
     accepted_.insert_or_assign(slot, std::move(value));
@@ -59,8 +59,8 @@ Acceptor::PrepareResult Acceptor::OnPrepare(const Prepare& prepare, Slot chosen_
   return {std::move(promise), record};
 }
 
-// Paxos Made Simple, section 2.2, phase 1b: the highest-numbered proposal accepted, for every slot
-// at once (section 3).
+// Phase 1b (Paxos Made Simple, section 2.2): reports the highest-numbered accepted proposal for all
+// slots at once (section 3).
 void Acceptor::ReportVotes(const std::map<Slot, Value>& known, size_t max_bytes,
                            Promise& promise) const {
   const Slot above = promise.reported_above;
@@ -96,9 +96,9 @@ std::optional<Acceptor::AcceptResult> Acceptor::OnAccept(const Accept& accept,
   promised_ = accept.ballot;
   const Accepted reply{accept.ballot, accept.slot};
   AcceptedValue& vote = accepted_[accept.slot];
-  if (vote.ballot == accept.ballot) return AcceptResult{reply, std::nullopt};  // a repetition
+  if (vote.ballot == accept.ballot) return AcceptResult{reply, std::nullopt};  // Duplicate.
   vote = {accept.slot, accept.ballot, accept.value};
-  unknown_.erase(accept.slot);  // no vote of this node was of a higher ballot than this one
+  unknown_.erase(accept.slot);  // No lost vote can have a higher ballot than this one.
   return AcceptResult{reply,
                       AcceptedRecord{accept.slot, accept.ballot, accept.value, chosen_through}};
 }

@@ -1,14 +1,16 @@
-// The acceptor: promises and votes. Paxos Made Simple, section 2.2.
+// The Paxos acceptor, which makes promises and casts votes (Paxos Made Simple, section 2.2).
 //
 // Invariants:
-//   1. promised() never falls, restarts included, as long as the records it asks for are durable
-//      before the answer that goes with them leaves (P1a: nothing below a promise is accepted).
-//   2. It remembers the accepted value of highest ballot for every slot above the chosen watermark;
-//      at or below the watermark the chosen value itself is known and nothing is voted on again.
-//   3. What a damaged log has forgotten it says in every promise, until a later vote or the chosen
-//      value takes its place (UnknownVote, Promise::lost_through).
+//   1. promised() never decreases, even across restarts, provided that the caller makes each
+//      returned record durable before sending the accompanying reply. No proposal below the
+//      promised ballot is accepted (P1a).
+//   2. For every slot above the chosen watermark, the acceptor keeps the accepted value with the
+//      highest ballot. At or below the watermark, the chosen value is known and the acceptor never
+//      votes again.
+//   3. Every promise declares the votes lost to log corruption, until a later vote or the chosen
+//      value supersedes them (see UnknownVote and Promise::lost_through).
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_ACCEPTOR_H_
 #define SYNOD_SERVICES_PAXOS_ACCEPTOR_H_
 
@@ -28,20 +30,23 @@ namespace synod::paxos {
 
 class Acceptor {
  public:
-  // `accepted` as in RecoveredState. `horizon`: votes are given only this many slots beyond the
-  // chosen watermark, so that a node far behind does not hoard what it will learn anyway.
+  // `accepted` is RecoveredState::accepted. The acceptor votes at most `horizon` slots beyond the
+  // chosen watermark, so that a lagging node does not buffer values that it will learn through
+  // catch-up anyway.
   Acceptor(Ballot promised, std::vector<AcceptedValue> accepted, uint64_t horizon);
 
-  // What the log could not read when the process started.
+  // Registers the votes that could not be recovered from the log at startup.
   void SetLostVotes(std::vector<UnknownVote> unknown, Ballot lost_through);
 
-  // The answer, and the record that must be durable before it is sent (none for a repetition or a
-  // refusal). A promise tells of `max_bytes` of values, and of one vote at least; in the slots of
-  // `known`, chosen above a gap, it leaves out what it has no vote for.
+  // The reply, and the record that must be durable before the reply is sent. There is no record for
+  // a duplicate or rejected request.
   struct PrepareResult {
     std::variant<Promise, Reject> reply;
     std::optional<PromiseRecord> record;
   };
+  // Handles a Prepare. The promise reports about `max_bytes` of accepted values, and at least one
+  // vote if there is any. `known` holds the values known to be chosen above a gap. Slots in `known`
+  // that have no local vote are marked as withheld.
   PrepareResult OnPrepare(const Prepare& prepare, Slot chosen_through,
                           const std::map<Slot, Value>& known, size_t max_bytes);
 
@@ -49,19 +54,20 @@ class Acceptor {
     std::variant<Accepted, Reject> reply;
     std::optional<AcceptedRecord> record;
   };
-  // Nothing for a slot that is chosen already or beyond the horizon: silence is always safe.
+  // Handles an Accept. Returns nullopt if the ballot is acceptable but the slot is already chosen
+  // or beyond the horizon. Not replying is always safe.
   std::optional<AcceptResult> OnAccept(const Accept& accept, Slot chosen_through);
 
-  // Slots at or below are chosen and known.
+  // Discards the state of all slots through `chosen_through`, whose chosen values must be known.
   void DiscardThrough(Slot chosen_through);
 
-  // Null when nothing is accepted there (any more).
+  // Returns the vote in `slot`, or null if there is none or it has been discarded.
   const AcceptedValue* Find(Slot slot) const;
 
-  // True when a restart would not find in the log again what Find says of this slot.
+  // Returns true if a restart might not recover the result of Find(slot) from the log.
   bool IsSuspect(Slot slot) const;
 
-  // Votes at ballots up to this one may be missing; Ballot() when none are.
+  // Returns the highest ballot at which votes may have been lost, or Ballot() if none were lost.
   Ballot lost_through() const { return lost_through_; }
   void MarkRepaired() { lost_through_ = Ballot(); }
 
@@ -72,7 +78,7 @@ class Acceptor {
 
   Ballot promised_;
   std::map<Slot, AcceptedValue> accepted_;
-  std::map<Slot, Ballot> unknown_;  // bounds
+  std::map<Slot, Ballot> unknown_;  // Upper bound on the ballot of each lost vote.
   Ballot lost_through_;
   uint64_t horizon_;
 };

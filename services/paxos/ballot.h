@@ -1,5 +1,6 @@
-// A ballot number: (round, node). Totally ordered; the node breaks ties, so that no two proposers
-// ever share a ballot (Paxos Made Simple, section 2.5: proposers choose from disjoint sets).
+// A ballot number is a (round, node) pair. Ballots are totally ordered. The node ID breaks ties, so
+// two proposers never share a ballot (Paxos Made Simple, section 2.5: proposers choose their
+// numbers from disjoint sets).
 #ifndef SYNOD_SERVICES_PAXOS_BALLOT_H_
 #define SYNOD_SERVICES_PAXOS_BALLOT_H_
 
@@ -16,10 +17,10 @@ struct Ballot {
   uint64_t round = 0;
   NodeId node;
 
-  // False for Ballot(), which is below every ballot a proposer uses.
+  // Returns false for Ballot(), which is lower than any ballot that a proposer uses.
   explicit operator bool() const { return round != 0; }
 
-  // Above every ballot a proposer uses: what is chosen outranks every vote.
+  // Returns a ballot higher than any that a proposer uses. It ranks chosen values above all votes.
   static constexpr Ballot Max() {
     constexpr uint64_t kMax = std::numeric_limits<uint64_t>::max();
     return {kMax, NodeId(kMax)};

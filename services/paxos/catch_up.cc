@@ -3,7 +3,7 @@
 namespace synod::paxos {
 
 void CatchUp::ObservePeer(NodeId peer, Slot chosen_through) {
-  // At equal watermarks the latest speaker is the likeliest to be alive.
+  // On a tie, prefer the peer that reported last, since it is the most likely to be alive.
   if (chosen_through < target_) return;
   target_ = chosen_through;
   furthest_ = peer;

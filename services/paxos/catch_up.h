@@ -1,8 +1,8 @@
-// Fetching chosen values that went past this node: one request outstanding, to the peer known to be
-// furthest ahead; when it does not answer in time, to the others in turn: they may have what it
-// lost.
+// Schedules requests for chosen values that this node has missed. At most one request is
+// outstanding, and it goes to the peer with the highest known watermark. After a timeout, the peers
+// are tried in round-robin order, because another peer may still have the values.
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_CATCH_UP_H_
 #define SYNOD_SERVICES_PAXOS_CATCH_UP_H_
 
@@ -20,25 +20,26 @@ class CatchUp {
  public:
   explicit CatchUp(int retry_ticks) : retry_ticks_(retry_ticks) {}
 
-  // The other members, who may be asked.
+  // Sets the peers that may be queried.
   void SetPeers(std::vector<NodeId> peers) { peers_ = std::move(peers); }
 
-  // `peer` knows every slot through `chosen_through`.
+  // Records that `peer` knows the chosen values of all slots through `chosen_through`.
   void ObservePeer(NodeId peer, Slot chosen_through);
 
-  // The peer to ask for chosen_through+1 on, if that is due at `now` (ticks).
+  // Returns the peer to query for the slots above `chosen_through`, or nullopt if no request is due
+  // at `now` (in ticks).
   std::optional<NodeId> PeerToQuery(Slot chosen_through, uint64_t now);
 
-  // An answer came: more may be asked for at once.
+  // Records a response, which allows the next request to be sent immediately.
   void OnResponse();
 
  private:
   std::vector<NodeId> peers_;
   int retry_ticks_;
-  Slot target_;  // the highest slot anybody is known to have
+  Slot target_;  // Highest watermark reported by any peer.
   NodeId furthest_;
   std::optional<uint64_t> requested_at_;
-  size_t consecutive_timeouts_ = 0;  // in a row
+  size_t consecutive_timeouts_ = 0;
 };
 
 }  // namespace synod::paxos

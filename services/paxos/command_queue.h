@@ -1,6 +1,6 @@
-// Commands that wait for a slot (at the leader) or for a leader (elsewhere), in arrival order.
+// A FIFO queue of commands waiting to be proposed (on the leader) or forwarded (on a follower).
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_COMMAND_QUEUE_H_
 #define SYNOD_SERVICES_PAXOS_COMMAND_QUEUE_H_
 
@@ -17,18 +17,18 @@ class CommandQueue {
  public:
   explicit CommandQueue(size_t max_bytes) : max_bytes_(max_bytes) {}
 
-  // False when the bound would be passed.
+  // Appends `command`. Returns false if the queue would exceed its size limit.
   bool Push(Command command);
 
-  // At least one command, then more of the same kind while they fit in `max_bytes`; a change of
-  // configuration comes alone. Precondition: not empty.
+  // Removes and returns the first command, plus subsequent commands of the same kind that fit in
+  // `max_bytes`. A configuration change is never batched. Precondition: !empty().
   std::vector<Command> Take(size_t max_bytes);
 
-  // Drops what other nodes forwarded to this one while it led.
+  // Drops all commands not from `origin`, that is, those forwarded to this node as the leader.
   void KeepOnlyFrom(NodeId origin);
 
   bool empty() const { return commands_.empty(); }
-  // What Take would begin with. Precondition: not empty.
+  // Returns the kind of the first command. Precondition: !empty().
   CommandKind next_kind() const { return commands_.front().kind; }
   size_t bytes() const { return bytes_; }
 

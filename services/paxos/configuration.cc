@@ -16,7 +16,7 @@ bool ById(const ConfigMember& a, const ConfigMember& b) {
   return a.id < b.id;
 }
 
-// What is wrong with members that stand in order; null when nothing is.
+// Returns an error message, or null if `members` is valid and sorted by ID.
 const char* ValidateMembers(const std::vector<ConfigMember>& members) {
   size_t voters = 0;
   for (size_t i = 0; i < members.size(); ++i) {
@@ -126,7 +126,7 @@ ConfigurationHistory::ConfigurationHistory(Configuration first)
 
 std::vector<ConfigurationHistory::Epoch>::const_iterator ConfigurationHistory::BeginAbove(
     Slot chosen_through) const {
-  // The last era that begins at or below the next slot governs it.
+  // The next slot is governed by the last epoch that starts at or before it.
   const auto later =
       std::upper_bound(epochs_.begin(), epochs_.end(), chosen_through.next(),
                        [](Slot slot, const Epoch& epoch) { return slot < epoch.effective_from; });
@@ -169,7 +169,7 @@ std::vector<NodeId> ConfigurationHistory::MembersOf(std::vector<Epoch>::const_it
 }
 
 bool ConfigurationHistory::Choose(Slot slot, const Value& value, uint64_t window) {
-  // What governed only slots chosen by now decides nothing any more; the last such one stays.
+  // Drop the epochs that govern only slots already chosen, except for the most recent of them.
   const auto active = BeginAbove(slot);
   if (active != epochs_.begin()) epochs_.erase(epochs_.begin(), std::prev(active));
   if (value.kind() != Value::Kind::kConfiguration) return false;

@@ -1,6 +1,5 @@
-// The members, and the slot from which they decide: reconfiguration by Paxos' own window of α
-// slots. The configuration chosen at slot i governs from slot i + α (Paxos Made Simple, section 3:
-// "the state machine's state after command i - α"; Lampson 1996, section 5).
+// Cluster membership and reconfiguration with a window of α slots. The configuration chosen in slot
+// i takes effect at slot i + α (Paxos Made Simple, section 3; Lampson 1996, section 5).
 #ifndef SYNOD_SERVICES_PAXOS_CONFIGURATION_H_
 #define SYNOD_SERVICES_PAXOS_CONFIGURATION_H_
 
@@ -20,14 +19,14 @@ namespace synod::paxos {
 
 struct ConfigMember {
   NodeId id;
-  bool voter = true;         // a non-voting member gets every value and has no vote
-  uint64_t incarnation = 0;  // of its log (incarnations.h); 0 when nobody has said
-  std::string attributes;    // names and addresses; opaque to Paxos
+  bool voter = true;         // Non-voting members receive all values but do not vote.
+  uint64_t incarnation = 0;  // Log incarnation (see incarnations.h), or 0 if unknown.
+  std::string attributes;    // Names and addresses. Opaque to Paxos.
 
   friend bool operator==(const ConfigMember&, const ConfigMember&) = default;
 };
 
-// Thread-safety: immutable after construction.
+// Immutable after construction.
 class Configuration {
  public:
   // Preconditions: distinct non-zero ids, 1 to kMaxVoters voters, at most kMaxMembers members.
@@ -36,9 +35,9 @@ class Configuration {
   static constexpr size_t kMaxVoters = 63;
   static constexpr size_t kMaxMembers = 128;
 
-  const std::vector<ConfigMember>& members() const { return members_; }  // ascending by id
-  const std::vector<NodeId>& voters() const { return voters_; }          // ascending
-  const ConfigMember* Find(NodeId node) const;                           // null when absent
+  const std::vector<ConfigMember>& members() const { return members_; }  // Sorted by ID.
+  const std::vector<NodeId>& voters() const { return voters_; }          // Sorted.
+  const ConfigMember* Find(NodeId node) const;                           // Null if absent.
   bool Contains(NodeId node) const { return Find(node) != nullptr; }
   bool IsVoter(NodeId node) const;
 
@@ -46,11 +45,12 @@ class Configuration {
   // ConfigurationHistory::Choose copies it into every later configuration.
   ClusterUuid cluster_uuid() const { return cluster_uuid_; }
 
-  // Any two quorums share a voter.
+  // Returns the size of a majority, so that any two quorums intersect.
   size_t quorum_size() const { return voters_.size() / 2 + 1; }
 
   std::string Encode() const;
-  // InvalidArgument when the bytes are not exactly one configuration that keeps the preconditions.
+  // Returns InvalidArgument unless `bytes` encodes exactly one configuration that satisfies the
+  // constructor's preconditions.
   static absl::StatusOr<Configuration> Parse(absl::string_view bytes);
 
   friend bool operator==(const Configuration& a, const Configuration& b) {
@@ -63,8 +63,9 @@ class Configuration {
   ClusterUuid cluster_uuid_;
 };
 
-// What a command of kind kConfiguration asks for. Void unless `based_on` is still the slot of the
-// newest configuration when it is chosen: it was computed from that one.
+// The payload of a kConfiguration command. `based_on` is the slot of the configuration from which
+// `next` was derived. The change is ignored unless that configuration is still the latest when the
+// change is chosen.
 struct ConfigurationChange {
   Slot based_on;
   Configuration next;
@@ -73,61 +74,65 @@ struct ConfigurationChange {
   static absl::StatusOr<ConfigurationChange> Parse(absl::string_view bytes);
 };
 
-// Nodes that have said yes, each counted once however often it says so.
+// The set of nodes that have acknowledged a request. Each node is counted once.
 class Tally {
  public:
   void Add(NodeId node);
   bool Has(NodeId node) const;
-  // Counts voters alone.
+  // Returns true if the set includes a quorum of `configuration`. Non-voters are not counted.
   bool IsQuorum(const Configuration& configuration) const;
 
  private:
-  std::vector<NodeId> nodes_;  // ascending; few
+  std::vector<NodeId> nodes_;  // Sorted. Expected to be small.
 };
 
-// The configurations that can govern slots not chosen yet, oldest first, and the one before those.
-// Part of the replicated state: equal on all replicas after the same slot.
+// The configurations that can govern slots not yet chosen, plus their immediate predecessor, oldest
+// first. The history is part of the replicated state, so it is identical on all replicas after the
+// same slot.
 //
-// Thread-safety: none; copies are independent.
+// Not thread-safe. Copies are independent.
 class ConfigurationHistory {
  public:
   struct Epoch {
-    Slot chosen_at;  // Slot() for the first configuration of a cluster
+    Slot chosen_at;  // Slot() for the cluster's initial configuration.
     Slot effective_from;
     std::shared_ptr<const Configuration> configuration;
   };
 
-  // Knows nothing: of a node that joins and has no state yet.
+  // Creates an empty history, for a joining node that has no state yet.
   ConfigurationHistory() = default;
-  // Of a cluster that is born.
+  // Creates the history of a new cluster.
   explicit ConfigurationHistory(Configuration first);
 
   bool empty() const { return epochs_.empty(); }
   size_t size() const { return epochs_.size(); }
 
-  // All below: precondition not empty().
+  // This method and the lookups below require !empty().
   const Epoch& latest() const { return epochs_.back(); }
 
-  // The configuration that decides about `slot`. Preconditions: everything through slot - α is
-  // chosen and has been handed to Choose; the slot itself was not when Choose was called last.
+  // Returns the configuration that governs `slot`. Preconditions: all slots through slot - α are
+  // chosen and have been passed to Choose(), and `slot` itself has not been passed to Choose().
   const Configuration& At(Slot slot) const;
 
-  // A quorum of every configuration that may govern a slot above `chosen_through` is in the tally.
+  // Returns true if `tally` includes a quorum of every configuration that may govern a slot above
+  // `chosen_through`.
   bool IsQuorumOfAll(const Tally& tally, Slot chosen_through) const;
   bool IsVoterAbove(NodeId node, Slot chosen_through) const;
-  // Voters and non-voting members of all those configurations, ascending.
+  // Returns the sorted voting and non-voting members of all configurations that may govern a slot
+  // above `chosen_through`.
   std::vector<NodeId> MembersAbove(Slot chosen_through) const;
-  // The same, and of the configuration before: who must be told that it may go.
+  // Like MembersAbove(), but also includes the preceding configuration, whose removed members must
+  // be notified when they can shut down.
   std::vector<NodeId> Members() const;
 
-  // The eras that may govern a slot above `chosen_through`.
+  // Returns the first epoch that may govern a slot above `chosen_through`.
   std::vector<Epoch>::const_iterator BeginAbove(Slot chosen_through) const;
   std::vector<Epoch>::const_iterator begin() const { return epochs_.begin(); }
   std::vector<Epoch>::const_iterator end() const { return epochs_.end(); }
 
-  // The value is chosen at the slot; slots come in order. True when the value is a change that
-  // takes effect: it governs from slot + window. One change at a time: the one before must be in
-  // force.
+  // Records that `value` was chosen in `slot`. Must be called in slot order. Returns true if the
+  // value is a valid configuration change, which then takes effect at slot + window. Only one
+  // change may be pending, so a change is ignored if the previous one is not yet in effect.
   bool Choose(Slot slot, const Value& value, uint64_t window);
 
   std::string Encode() const;

@@ -1,12 +1,13 @@
-// The leader, as far as this node knows, and when this node tries to lead itself.
+// Tracks the current leader and decides when this node starts an election.
 //
-// Safety does not rest on any of this (Paxos Made Simple, section 2.4: progress needs a
-// distinguished proposer, safety does not). Rules:
-//   1. Nobody who hears a live leader is disturbed: a Prepare is sent only after a quorum has said
-//      that a new leader would be welcome.
-//   2. Patience is drawn anew, from a seeded generator, for each attempt, so that duels end.
+// Safety does not depend on this class. A distinguished proposer is needed only for progress (Paxos
+// Made Simple, section 2.4). Rules:
+//   1. A candidate sends Prepare only after a quorum has granted its pre-vote, so it cannot disrupt
+//      nodes that are in contact with a live leader.
+//   2. Each attempt uses a new random timeout from a seeded generator, so that dueling proposers do
+//      not livelock.
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_ELECTION_H_
 #define SYNOD_SERVICES_PAXOS_ELECTION_H_
 
@@ -24,38 +25,42 @@ enum class Role { kFollower, kPreVoting, kPreparing, kLeader };
 
 class Election {
  public:
-  // `configurations` outlives the object. `promised`: from the log.
+  // `configurations` must outlive this object. `promised` is the ballot recovered from the log.
   Election(const ConfigurationHistory* configurations, NodeId self, int election_ticks,
            Ballot promised, Random random);
 
   Role role() const { return role_; }
-  // Ballot() when no leader is known; its node is the leader.
+  // Returns the current leader's ballot, or Ballot() if no leader is known.
   Ballot leader_ballot() const { return leader_ballot_; }
-  // Since the leader (or a candidate this node promised to) was last heard.
+  // Returns the number of ticks since the last contact with the leader, or with a candidate whose
+  // ballot this node promised.
   int ticks_since_contact() const { return ticks_since_contact_; }
 
-  // True while a leader that spoke recently is known: probes are then unwelcome.
+  // Returns true if this node is the leader or had recent contact with the leader. Pre-votes are
+  // rejected in that case.
   bool HasLiveLeader() const;
 
-  // One tick; true when patience is over and a probe should be sent.
+  // Advances time by one tick. Returns true if the election timeout has expired.
   bool Tick();
 
-  // A round anybody uses must be below the next one this node tries.
+  // Ensures that this node's next ballot has a higher round than `ballot`.
   void ObserveBallot(const Ballot& ballot);
 
   PreVote StartPreVote(Slot chosen_through);
-  // True when this reply completes a quorum of welcomes in every configuration that can govern a
-  // slot above `chosen_through`, this node's watermark.
+  // Returns true if a quorum of every configuration that can govern a slot above `chosen_through`
+  // (the local watermark) has now granted the pre-vote.
   bool OnPreVoteReply(NodeId from, const PreVoteReply& reply, Slot chosen_through);
-  // The ballot to prepare: above everything seen.
+  // Starts phase 1 and returns its ballot, which is higher than any ballot observed so far.
   Ballot StartPrepare();
   void OnElected(const Ballot& ballot);
 
-  // Another node leads at this ballot, and spoke.
+  // Called on a message from another node that is the leader at `ballot`.
   void OnLeader(const Ballot& ballot);
-  // This node promised a ballot: its candidate gets time, the old leader is gone.
+  // Called when this node promises `ballot`. For another node's ballot, forgets any previous leader
+  // and resets the election timer to give the candidate time to finish.
   void OnPromised(const Ballot& ballot);
-  // This node stops leading or trying. `silent_ticks`: since it last heard a quorum or a leader.
+  // Reverts to follower. `ticks_since_contact` is the time since the last contact with a quorum or
+  // a leader.
   void StepDown(int ticks_since_contact);
 
  private:

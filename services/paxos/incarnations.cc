@@ -7,7 +7,7 @@ namespace synod::paxos {
 std::vector<NodeId> Incarnations::UnacknowledgedVoters(
     const ConfigurationHistory& configurations) const {
   std::vector<NodeId> missing;
-  // Once the first configuration is history, only a newer one can tell what this log is.
+  // Once the initial configuration is superseded, only a newer configuration can enable voting.
   if (may_vote_ || wiped_ || configurations.latest().chosen_at) return missing;
   const Configuration& first = *configurations.latest().configuration;
   if (!first.IsVoter(self_)) return missing;

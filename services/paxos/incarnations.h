@@ -1,29 +1,34 @@
-// Whether this node's log may vote. A log that was wiped or replaced has forgotten votes and
-// promises; were it to vote again under the old id, two quorums would share nobody who remembers
-// (the reason for stable storage in Paxos Made Simple, section 2.5).
+// Decides whether this node's log may vote. A wiped or replaced log has lost its votes and
+// promises. If it voted again under the old ID, two quorums could intersect only in a node that
+// does not remember its earlier vote. This is why Paxos requires stable storage (Paxos Made Simple,
+// section 2.5).
 //
-// Every log has an incarnation, a random number drawn when it was made. A log that has never voted
-// gains the right to vote, durably, in one of two ways:
-//   1. At the birth of a cluster: every other voter of the first configuration has said that it
-//      knows this log, under this incarnation.
-//   2. It learns a configuration in which it votes with its incarnation: a non-voting member is
-//      promoted, or the first leader of a cluster has named everybody's log (Naming).
+// Every log has an incarnation, a random number generated when the log is created. A log that has
+// never voted durably gains the right to vote in one of two ways:
+//   1. During cluster bootstrap, every other voter of the initial configuration acknowledges this
+//      log's incarnation.
+//   2. The node learns a configuration that lists it as a voter with this incarnation. This happens
+//      when a non-voting member is promoted, or when the cluster's first leader records all
+//      incarnations (see ConfigurationWithIncarnations()).
 //
-// A log remembers the first incarnation of each voter that it hears of, durably before it says so
-// (MetRecord) and whether it may vote itself or not, and never takes another for that voter's.
+// Each log stores the first incarnation that it receives from each voter, whether or not the log
+// itself may vote. It persists the incarnation before acknowledging it (PeerIncarnationsRecord) and
+// never accepts a different one for that voter.
 //
-// Why 1 is enough. Suppose an earlier log of this node could vote. Then every other voter had
-// remembered that one, or a leader had named it that had, and so had the quorum that chose the
-// naming: somebody refuses this one. (Were all of them wiped as well, nobody would be left to tell;
-// that loses data under any protocol.)
+// Why rule 1 is safe: suppose that an earlier log of this node was allowed to vote. Then either
+// every other voter had stored the earlier incarnation, or a leader that had stored it recorded it
+// in a configuration, and the quorum that chose that configuration stored it too. In both cases,
+// some voter rejects the new incarnation. (If all of those voters were wiped as well, the
+// replacement would go undetected, but that loses data under any protocol.)
 //
-// Why 2 is enough. A leader that names may vote and has met every log. Had an earlier log of this
-// node voted, the leader would know that one, and name it. And a non-voting member has never voted.
+// Why rule 2 is safe: a leader records incarnations only if it may vote and knows the incarnation
+// of every log. If an earlier log of this node had voted, the leader would have stored and recorded
+// the earlier incarnation. A non-voting member has never voted.
 //
-// The price: a disk that is replaced after others have met it, and before the cluster is born, is
-// refused like any other. Nothing is lost yet; the cluster can be made anew.
+// Limitation: a disk that is replaced after peers have stored its incarnation is rejected even if
+// bootstrap has not finished. No data exists at that point, so the cluster can be recreated.
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_INCARNATIONS_H_
 #define SYNOD_SERVICES_PAXOS_INCARNATIONS_H_
 
@@ -42,7 +47,8 @@ namespace synod::paxos {
 
 class Incarnations {
  public:
-  // From the log. `incarnations` as in MetRecord or MayVoteRecord.
+  // Restores the state recovered from the log. `incarnations` comes from PeerIncarnationsRecord or
+  // MayVoteRecord.
   Incarnations(NodeId self, uint64_t incarnation, bool may_vote,
                std::map<NodeId, uint64_t> incarnations)
       : self_(self),
@@ -52,26 +58,29 @@ class Incarnations {
 
   bool may_vote() const { return may_vote_; }
 
-  // Somebody knows this node by another log: the disk was wiped or replaced. It never votes.
+  // Returns true if another member knows this node by a different incarnation, which means that the
+  // disk was wiped or replaced. Such a node never votes.
   bool wiped() const { return wiped_; }
 
   uint64_t local_incarnation() const { return incarnation_; }
 
-  // Voters that have not said that they know this log; empty when it may vote, and when there is
-  // nobody to ask.
+  // Returns the voters that have not yet acknowledged this log's incarnation. The result is empty
+  // if this log may vote or if rule 1 does not apply.
   std::vector<NodeId> UnacknowledgedVoters(const ConfigurationHistory& configurations) const;
 
   Greeting MakeGreeting(NodeId peer, bool response_wanted) const;
-  // The record to make durable before the answer, when the sender's log was not known.
+  // Handles a Greeting. If the sender's incarnation is new, returns a record that must be durable
+  // before the response is sent.
   std::optional<PeerIncarnationsRecord> OnGreeting(NodeId from, const Greeting& greeting);
 
-  // The first configuration with everybody's incarnation, to be proposed by a leader, so
-  // that a node that has not met all others need not wait for them. Nothing when that was done, or
-  // some are not known.
+  // Returns the initial configuration with the incarnations of all members filled in. The leader
+  // proposes it so that a node does not have to wait for greetings that it missed. Returns nullopt
+  // if the incarnations are already recorded or if any of them is unknown.
   std::optional<Configuration> ConfigurationWithIncarnations(
       const ConfigurationHistory& configurations) const;
 
-  // The record to make durable before the first vote, when this log has just gained its vote.
+  // Grants this log the right to vote if rule 1 or 2 has just been satisfied. In that case, returns
+  // a record that must be durable before the first vote is sent.
   std::optional<MayVoteRecord> TryEnableVoting(const ConfigurationHistory& configurations);
 
  private:
@@ -80,7 +89,7 @@ class Incarnations {
   bool may_vote_;
   bool wiped_ = false;
   std::map<NodeId, uint64_t> incarnations_;
-  std::set<NodeId> acknowledged_by_;  // who has said so since this process started
+  std::set<NodeId> acknowledged_by_;  // Peers that have acknowledged this log since startup.
 };
 
 }  // namespace synod::paxos

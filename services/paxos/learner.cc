@@ -19,7 +19,7 @@ void Learner::OnWatermark(Slot watermark, const Ballot& ballot, const Acceptor& 
   while (chosen_through_ < watermark) {
     const AcceptedValue* accepted = acceptor.Find(chosen_through_.next());
     if (accepted == nullptr || accepted->ballot != ballot) return;
-    // A restart would not know it again: what catch-up brings goes into the log.
+    // A restart might not recover this vote. Leave the slot to catch-up, which logs the value.
     if (acceptor.IsSuspect(accepted->slot)) return;
     Advance(accepted->slot, accepted->value);
     AdvanceOverWaiting();

@@ -1,8 +1,8 @@
-// The learner: which values are chosen, handed out in slot order without gaps.
+// The Paxos learner, which tracks chosen values and delivers them in slot order without gaps.
 //
-// Invariant: chosen_through() never falls and every value up to it has been handed out once.
+// Invariant: chosen_through() never decreases, and each value up to it is delivered once.
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_LEARNER_H_
 #define SYNOD_SERVICES_PAXOS_LEARNER_H_
 
@@ -21,24 +21,26 @@ class Learner {
  public:
   explicit Learner(Slot chosen_through) : chosen_through_(chosen_through) {}
 
-  // The value of the slot is chosen; slots may come in any order and repeatedly. How many may wait
-  // for a gap to close is the caller's bound (the proposer's window).
+  // Records that `value` is chosen in `slot`. Slots may arrive out of order or more than once.
+  // Values above a gap are buffered, and the caller must bound their number (the proposer's window
+  // does so).
   void Choose(Slot slot, Value value);
 
-  // The leader of `ballot` says that everything through `watermark` is chosen. What this node
-  // accepted at that very ballot is then the chosen value: a ballot proposes one value per slot,
-  // and it is the chosen one if one was chosen below (Paxos Made Simple, section 2.2, P2b). What
-  // was accepted at another ballot proves nothing and is left to catch-up.
+  // Handles an announcement by the leader of `ballot` that all slots through `watermark` are
+  // chosen. A value that this node accepted at exactly that ballot is then the chosen value,
+  // because a ballot proposes only one value per slot and must propose any value chosen at a lower
+  // ballot (Paxos Made Simple, section 2.2, P2b). A value accepted at another ballot proves
+  // nothing, so its slot is left to catch-up.
   void OnWatermark(Slot watermark, const Ballot& ballot, const Acceptor& acceptor);
 
-  // Newly chosen values, contiguous with what was taken before.
+  // Returns the newly chosen values, which are contiguous with those returned earlier.
   std::vector<ChosenValue> TakeChosen();
 
-  // Everything through the slot is chosen and its effect known from elsewhere (a snapshot): nothing
-  // of it is handed out any more. No effect below chosen_through().
+  // Advances the watermark to `slot` after a snapshot has been installed. Values through `slot` are
+  // no longer delivered. Does nothing if `slot` is at or below chosen_through().
   void JumpTo(Slot slot);
 
-  // Chosen, above a gap.
+  // Returns the chosen values that are buffered above a gap.
   const std::map<Slot, Value>& waiting() const { return waiting_; }
 
   Slot chosen_through() const { return chosen_through_; }

@@ -1,7 +1,7 @@
-// What replicas say to one another: one plain struct per kind, each with its own contract.
+// The messages exchanged between replicas, with one plain struct per message type.
 //
-// Messages may be lost, duplicated, delayed and reordered at will; nothing here relies on order.
-// "Chosen watermark" (`chosen_through`) is always the sender's contiguous prefix of chosen slots.
+// Messages may be lost, duplicated, delayed or reordered arbitrarily. The chosen watermark
+// (`chosen_through`) is always the end of the sender's contiguous prefix of chosen slots.
 #ifndef SYNOD_SERVICES_PAXOS_MESSAGE_H_
 #define SYNOD_SERVICES_PAXOS_MESSAGE_H_
 
@@ -28,26 +28,26 @@ struct ChosenValue {
   Value value;
 };
 
-// What an acceptor has forgotten of a slot: votes that it once gave there, at ballots up to
-// `bound`. A bound of Ballot() means that no vote is missing: only whether the value that was
-// accepted is the chosen one.
+// A slot in which an acceptor has lost votes with ballots up to `bound`. A bound of Ballot() means
+// that no vote was lost, only the knowledge of whether the accepted value is the chosen one.
 struct UnknownVote {
   Slot slot;
   Ballot bound;
 };
 
-// "Would a Prepare with this ballot be welcome?" Changes no state; sent before any Prepare so that
-// a node that cannot lead disturbs nobody.
+// Checks whether the receiver would support an election at this ballot. It changes no acceptor
+// state. A candidate sends it before Prepare so that a node that cannot win does not disrupt the
+// cluster.
 struct PreVote {
   Ballot ballot;
   Slot chosen_through;
 };
 
 struct PreVoteReply {
-  Ballot ballot;  // the probe's
+  Ballot ballot;  // Copied from the PreVote.
   bool granted = false;
-  Ballot promised;      // so that the candidate can choose a higher round
-  Slot chosen_through;  // so that it can catch up first
+  Ballot promised;      // Lets the candidate pick a higher round.
+  Slot chosen_through;  // Lets the candidate catch up first.
 };
 
 // Phase 1a, once for all slots above the sender's chosen watermark (Paxos Made Simple, section 3).
@@ -56,37 +56,38 @@ struct Prepare {
   Slot chosen_through;
 };
 
-// Slots of which a promise does not tell all: its sender may have voted there, at ballots up to
-// `bound`, for something that it does not tell.
+// A range of slots for which a promise is incomplete. The sender may have unreported votes in these
+// slots, with ballots up to `bound`.
 struct WithheldVotes {
   Slot first;
   Slot last;
   Ballot bound;
 };
 
-// Phase 1b. `accepted` holds the values that this acceptor has accepted in slots above both
-// watermarks, its own and the Prepare's, ascending. Below them the candidate knows the chosen
-// values, or learns them.
+// Phase 1b. `accepted` holds the acceptor's votes in the slots above both its own watermark and the
+// watermark in the Prepare, in slot order. The candidate already knows or will learn the chosen
+// values of the lower slots.
 //
-// What is left out is said, so that nobody takes silence for "never accepted" (Alagappan et al.
-// 2018, section 3.4): votes that a damaged log has forgotten, votes for which a message has no room
-// (the sender tells of them when it is asked again), and slots whose chosen value the sender knows
-// above a gap without its vote. Of those the bound is Ballot::Max(), and once the gap is closed the
-// sender teaches the value.
+// All omissions are declared, so that a missing vote is never mistaken for "never accepted"
+// (Alagappan et al. 2018, section 3.4). There are three kinds:
+//   - Votes lost to log corruption.
+//   - Votes that do not fit in the message. A repeated Prepare retrieves them.
+//   - Slots above a gap in which the sender knows the chosen value but has no vote. Their bound is
+//     Ballot::Max(). The sender serves these values through catch-up once the gap is closed.
 struct Promise {
   Ballot ballot;
   Slot chosen_through;
   std::vector<AcceptedValue> accepted;
-  Slot reported_above = {};  // the higher watermark of the two; never below chosen_through
-  std::vector<WithheldVotes> withheld = {};  // ascending, not overlapping
-  Ballot lost_through = {};  // votes at ballots up to this one may be missing from any slot
+  Slot reported_above = {};  // The higher of the two watermarks. Never below chosen_through.
+  std::vector<WithheldVotes> withheld = {};  // Sorted and disjoint.
+  Ballot lost_through = {};  // Any slot may be missing votes with ballots up to this one.
 };
 
-// Answers a Prepare, Accept or Heartbeat whose ballot is below the promise. An optimisation
-// (Paxos Made Simple, section 2.5): safety does not need it.
+// The response to a Prepare, Accept or Heartbeat whose ballot is below the promised ballot. This is
+// an optimization and is not required for safety (Paxos Made Simple, section 2.5).
 struct Reject {
-  Ballot ballot;    // the refused one
-  Ballot promised;  // what stands in its way
+  Ballot ballot;    // The rejected ballot.
+  Ballot promised;  // The higher ballot that the sender has promised.
 };
 
 // Phase 2a.
@@ -103,90 +104,93 @@ struct Accepted {
   Slot slot;
 };
 
-// The leader lives; carries the watermark when no Accept does, and starts a read round.
+// Signals that the leader is alive. It also carries the watermark when no Accept is due, and starts
+// read rounds.
 struct Heartbeat {
   Ballot ballot;
   Slot chosen_through;
-  uint64_t read_round = 0;  // 0: the watermark only, no answer wanted
-  Slot truncated_through;   // no member needs log entries at or below this one any more
-  bool serves = false;      // everything chosen at lower ballots lies at or below chosen_through
-  // The configuration chosen at this slot needs no former member any more.
+  uint64_t read_round = 0;  // 0 if the heartbeat only carries the watermark and needs no reply.
+  Slot truncated_through;   // No member needs the log entries through this slot anymore.
+  bool serves = false;      // All values chosen at lower ballots are at or below chosen_through.
+  // The configuration chosen in this slot no longer depends on any removed member.
   Slot sealed = {};
-  // Another node is about to lead: new commands had better wait for it.
+  // True during a leadership transfer. Followers should hold new commands for the next leader.
   bool transferring = false;
 };
 
 struct HeartbeatReply {
   Ballot ballot;
-  uint64_t read_round = 0;  // the heartbeat's
+  uint64_t read_round = 0;  // Copied from the heartbeat.
   Slot chosen_through;
-  Slot durable_applied;      // applied and on disk in the state engine
-  uint64_t incarnation = 0;  // of the sender's log (incarnations.h)
-  // After a crash the sender would still know that everything through here is chosen.
+  Slot durable_applied;      // Highest slot durably applied to the storage engine.
+  uint64_t incarnation = 0;  // Incarnation of the sender's log (see incarnations.h).
+  // The chosen watermark that the sender would recover after a crash.
   Slot durable_chosen = {};
-  // As in Promise. They matter until a leader of a higher ballot has shown otherwise.
+  // Same as in Promise. Lost votes remain relevant until a leader with a higher ballot has shown
+  // that they are not needed.
   Ballot lost_through = {};
-  // The heartbeat's transferring: the sender has forwarded its last command to this leader.
+  // Echoes Heartbeat::transferring. If true, the sender has stopped forwarding to this leader.
   bool holds_commands = false;
 };
 
-// A follower asks its leader for a slot at which a read is linearizable.
+// Sent by a follower to request a slot at which a read is linearizable.
 struct ReadRequest {
-  Ballot ballot;  // of the leader the sender follows
+  Ballot ballot;  // Ballot of the sender's current leader.
   uint64_t read_id = 0;
-  // The sender may vote, and has promised nothing above `ballot`.
+  // True if the sender may vote and has not promised a ballot above `ballot`.
   bool confirms_leader = false;
 };
 
 struct ReadReply {
   uint64_t read_id = 0;
-  Slot slot;  // the read is linearizable once this slot is applied
+  Slot slot;  // The read is linearizable once this slot is applied.
 };
 
-// A follower hands commands to its leader. Void unless the receiver leads at exactly this ballot
-// and has not seen this or a later number of the same life: a duplicate must not be proposed twice,
-// and a late one counts as lost.
+// Carries commands from a follower to its leader. The receiver ignores the message unless it is the
+// leader at exactly this ballot and has not seen this or a higher number with the same boot ID. A
+// duplicate is therefore never proposed twice, and an out-of-order message is treated as lost.
 struct Forward {
   Ballot ballot;
-  uint64_t boot_id = 0;  // random, of the sender's process
-  uint64_t number = 0;   // ascending within a life, from 1
+  uint64_t boot_id = 0;  // Random ID of the sender's process.
+  uint64_t number = 0;   // Starts at 1 and increases for each boot ID.
   std::vector<Command> commands;
 };
 
-// The leader is overloaded and has not taken these commands of a Forward: it never proposes them.
-// The Forward's number is used up all the same, so that no copy of it brings them back, and they
-// came in no other. So the receiver may tell its clients that nothing has happened.
+// Reports the commands of a Forward that an overloaded leader dropped and will never propose. The
+// number of the Forward is still consumed, so a duplicate cannot reintroduce the commands, and no
+// other Forward contains them. The receiver can therefore report a definite failure to its clients.
 struct Rejection {
-  std::vector<uint64_t> sequences;  // of the receiver's command ids
+  std::vector<uint64_t> sequences;  // CommandId::sequence of each rejected command.
 };
 
-// Asks for chosen values from a slot on; answered from memory or log, as many as fit in one
-// message, or with an offer when the log no longer has them. Slot() asks for an offer: the sender
-// has no state at all.
+// Requests the chosen values starting at `first_slot`. The response is a Learned message with as
+// many values as fit, or a SnapshotOffer if the log no longer has them. A sender that has no state
+// passes Slot() to request a SnapshotOffer.
 struct LearnRequest {
   Slot first_slot;
 };
 
 struct Learned {
-  std::vector<ChosenValue> values;  // consecutive slots, ascending
+  std::vector<ChosenValue> values;  // Consecutive slots in ascending order.
   Slot chosen_through;
 };
 
-// "The sender has a snapshot of its state through this slot or a later one"; fetched out of band.
+// Announces that the sender has a snapshot at this slot or later. The receiver fetches the snapshot
+// out of band.
 struct SnapshotOffer {
   Slot slot;
 };
 
-// A leader asks the receiver to lead in its stead, at once and without a probe.
+// Instructs the receiver to start phase 1 immediately, without a pre-vote. Sent by the leader.
 struct TakeOver {
-  Ballot ballot;  // the leader's
+  Ballot ballot;  // The current leader's ballot.
 };
 
-// Whose log is this, and may it vote? (incarnations.h)
+// Exchanges log incarnations, which determine whether a log may vote (see incarnations.h).
 struct Greeting {
-  uint64_t incarnation = 0;       // of the sender's log
-  bool may_vote = false;          // the sender's log may vote
-  uint64_t your_incarnation = 0;  // as the sender knows it, durably; 0 when it does not
+  uint64_t incarnation = 0;       // Incarnation of the sender's log.
+  bool may_vote = false;          // Whether the sender's log may vote.
+  uint64_t your_incarnation = 0;  // Receiver's incarnation as persisted by the sender, or 0.
   bool response_wanted = false;
 };
 
@@ -202,7 +206,8 @@ struct Message {
   MessageBody body;
 };
 
-// What it occupies in memory, the bytes of its values included; on the wire it is hardly longer.
+// Returns the in-memory size of `message` in bytes, including its values. The encoded size is at
+// most slightly larger.
 size_t SizeOf(const Message& message);
 
 }  // namespace synod::paxos

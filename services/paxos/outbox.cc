@@ -57,7 +57,7 @@ Ready Outbox::Take(uint64_t now) {
     ready_.token = ++issued_;
     pending_syncs_.push_back({issued_, now});
   } else if (persisted_ == issued_) {
-    // Nothing to wait for after all.
+    // All records are already durable, so the messages can be sent immediately.
     for (Message& message : ready_.messages_after_sync) {
       ready_.messages.push_back(std::move(message));
     }

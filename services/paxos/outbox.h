@@ -1,9 +1,10 @@
-// Gathers the effects of inputs until the driver takes them, and keeps track of what is durable.
+// Buffers a replica's output until the driver takes it, and tracks which records are durable.
 //
-// Invariant: a message put in with SendAfterSync leaves (or, addressed to this node itself, comes
-// back through TakeDelivered) only when every record put in before it is durable.
+// Invariant: a message passed to SendAfterSync() is sent only after all previously added records
+// are durable. A message to this node itself is returned by TakeDelivered() under the same
+// condition.
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_OUTBOX_H_
 #define SYNOD_SERVICES_PAXOS_OUTBOX_H_
 
@@ -24,20 +25,21 @@ class Outbox {
 
   // Precondition: `to` is another node.
   void Send(NodeId to, MessageBody body);
-  // To this node itself only behind a record: a vote or promise that needs no sync was given
-  // before.
+  // Sends a message once all earlier records are durable. A message to this node itself requires a
+  // pending record, because a vote or promise that needs no sync has already been delivered.
   void SendAfterSync(NodeId to, MessageBody body);
-  // The token that covers the record.
+  // Queues a record and returns the token that covers it.
   PersistToken Persist(RecordBody body);
 
-  // True while records wait to be taken or to become durable.
+  // Returns true if any record is queued or not yet durable.
   bool Syncing() const { return !ready_.records.empty() || persisted_ < issued_; }
   bool IsDurable(PersistToken token) const { return token <= persisted_; }
-  // Since when (ticks) the oldest record taken is not durable; nothing when all are.
+  // Returns the tick at which the oldest unsynced record was taken, or nullopt if all taken records
+  // are durable.
   std::optional<uint64_t> SyncingSince() const;
 
   void OnPersisted(PersistToken token);
-  // The next message of this node to itself whose records are durable.
+  // Returns the next self-addressed message whose preceding records are durable.
   std::optional<MessageBody> TakeDelivered();
 
   void AddRead(SafeRead read) { ready_.reads.push_back(read); }
@@ -48,11 +50,11 @@ class Outbox {
   void AddLearnReply(LearnReply reply) { ready_.learn_replies.push_back(reply); }
 
   bool empty() const;
-  // Everything gathered, but for `chosen`.
+  // Returns all buffered output. The caller fills in Ready::chosen.
   Ready Take(uint64_t now);
 
  private:
-  // The token that covers every record so far; 0 when all of them are durable.
+  // Returns the token that covers all records so far, or 0 if they are all durable.
   PersistToken CoveringToken() const;
 
   struct SelfMessage {

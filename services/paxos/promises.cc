@@ -10,14 +10,15 @@ void Promises::Add(NodeId from, const Promise& promise) {
     auto [it, inserted] = highest_votes_.try_emplace(vote.slot, vote);
     if (!inserted && it->second.ballot < vote.ballot) it->second = vote;
   }
-  // All promises of a node at one ballot speak of the same votes, those below it, of which there
-  // will be no more: each of them is complete by itself, whichever came first.
+  // All promises from one node at one ballot describe the same set of votes, because the node can
+  // no longer vote at lower ballots. Each promise is therefore self-contained, and the order of
+  // arrival does not matter.
   withheld_.erase(from);
   if (!promise.withheld.empty()) withheld_[from] = promise.withheld;
   lost_.erase(from);
   if (promise.lost_through) lost_[from] = promise.lost_through;
-  // Each promise tells of all slots above its sender's watermark and the candidate's: above the
-  // floor, and above what the candidate knew itself, the picture is complete.
+  // Each promise covers all slots above both the sender's and the candidate's watermark. Every
+  // promise therefore covers the slots that are above both the floor and the candidate's watermark.
   chosen_floor_ = std::max(chosen_floor_, promise.chosen_through);
   DiscardThrough(chosen_floor_);
 }

@@ -1,12 +1,13 @@
-// What phase 1 has gathered: who has promised, and what that says about each slot. Paxos Made
-// Simple, section 2.2 (P2c), for all slots at once (section 3).
+// The promises collected in phase 1, and the constraints that they impose on each slot. Implements
+// P2c (Paxos Made Simple, section 2.2) for all slots at once (section 3).
 //
-// A promise does not count for a slot in which it may hide a vote that matters
-// (Alagappan et al. 2018, section 3.4: an entry that cannot be read is discarded only when a
-// majority says that it was never there). It matters no more once a vote at the same or a higher
-// ballot is known in the slot: an equal ballot means the same value, a lower one decides nothing.
+// A promise does not count toward the quorum of a slot in which it may omit a relevant vote. This
+// follows Alagappan et al. 2018, section 3.4, where an unreadable entry is discarded only if a
+// majority reports that it never had the entry. An omitted vote becomes irrelevant once a vote with
+// the same or a higher ballot is known in that slot. An equal ballot implies the same value, and a
+// vote with a lower ballot does not affect the outcome.
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_PROMISES_H_
 #define SYNOD_SERVICES_PAXOS_PROMISES_H_
 
@@ -23,35 +24,36 @@ namespace synod::paxos {
 
 class Promises {
  public:
-  // A later promise of the same node counts instead of an earlier one; votes once told stay told.
+  // Adds a promise. It replaces any earlier promise from the same node, but previously reported
+  // votes are retained.
   void Add(NodeId from, const Promise& promise);
 
   const Tally& promised_by() const { return promised_by_; }
 
-  // Some promise said that everything through here is chosen; values that a node misses of it must
-  // be learned.
+  // Returns the highest chosen watermark in any promise. Values that this node is missing at or
+  // below this slot must be learned through catch-up.
   Slot chosen_floor() const { return chosen_floor_; }
 
-  // True when the node's promise does not tell all of this slot.
+  // Returns true if the promise from `node` may omit votes in `slot`.
   bool HasUnreportedVotes(NodeId node, Slot slot) const {
     return lost_.contains(node) || WithheldBound(node, slot).has_value();
   }
 
-  // The highest slot above the floor in which somebody has voted, or says that it may have; Slot()
-  // when none. Votes lost anywhere are not among them.
+  // Returns the highest slot above chosen_floor() that has a reported or withheld vote, or Slot()
+  // if there is none. Promise::lost_through is not considered.
   Slot last_voted_slot() const;
 
-  // True when a quorum of the configuration knows how it voted in this slot. Precondition: the slot
-  // lies above chosen_floor().
+  // Returns true if a quorum of `configuration` has promised without omitting a relevant vote in
+  // `slot`. Precondition: slot > chosen_floor().
   bool HasCompleteQuorum(const Configuration& configuration, Slot slot) const;
 
-  // True when no promise hides anything.
+  // Returns true if no promise has withheld or lost votes.
   bool AllComplete() const { return withheld_.empty() && lost_.empty(); }
 
-  // The value to propose in the slot; null when nobody voted there.
+  // Returns the value of the highest-ballot vote in `slot`, or null if no vote was reported.
   const Value* ValueToPropose(Slot slot) const;
 
-  // Nothing at or below this slot is asked for again.
+  // Discards the state of all slots through `slot`. They must not be queried afterward.
   void DiscardThrough(Slot slot);
 
  private:
@@ -59,9 +61,9 @@ class Promises {
 
   Tally promised_by_;
   Slot chosen_floor_;
-  std::map<Slot, AcceptedValue> highest_votes_;            // per slot the vote of highest ballot
-  std::map<NodeId, std::vector<WithheldVotes>> withheld_;  // none is empty
-  std::map<NodeId, Ballot> lost_;  // who may have lost votes anywhere, the bound
+  std::map<Slot, AcceptedValue> highest_votes_;            // Highest-ballot vote in each slot.
+  std::map<NodeId, std::vector<WithheldVotes>> withheld_;  // The vectors are never empty.
+  std::map<NodeId, Ballot> lost_;  // Promise::lost_through of each node that reported it.
 };
 
 }  // namespace synod::paxos

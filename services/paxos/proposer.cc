@@ -17,7 +17,7 @@ Proposer::Proposer(const ConfigurationHistory* configurations, Ballot ballot, ui
 bool Proposer::OnPromise(NodeId from, const Promise& promise, Slot chosen_through) {
   const bool needed = !is_leader_ || !promises_.AllComplete() ||
                       !configurations_->IsQuorumOfAll(promises_.promised_by(), chosen_through);
-  // What nobody needs would only bring back values that no quorum voted for.
+  // An unneeded promise could only revive values that no quorum accepted.
   if (!needed || promise.reported_above > std::max(promise.chosen_through, chosen_through)) {
     return false;
   }
@@ -31,8 +31,8 @@ bool Proposer::OnPromise(NodeId from, const Promise& promise, Slot chosen_throug
   SkipTo(std::max(floor, chosen_through).next());
   promises_.DiscardThrough(Slot(next_slot_.value() - 1));
   const Slot barrier = std::max(floor, promises_.last_voted_slot()).next();
-  // A slot that this ballot proposes, though more was learned since Prepare; a later promise moves
-  // it only by votes in slots that are still to be proposed.
+  // The barrier must be a slot that this ballot proposes, even if the watermark has advanced since
+  // the Prepare. A later promise moves the barrier only if it has votes in slots not yet proposed.
   if (first || barrier > next_slot_) barrier_ = std::max({barrier_, barrier, next_slot_});
   return first;
 }
@@ -66,8 +66,9 @@ bool Proposer::RecoveryComplete(Slot chosen_through) const {
 }
 
 bool Proposer::CanPropose(Slot chosen_through) const {
-  // By what this node knows itself, not by the floor: while it still catches up, its own acceptor
-  // would not vote so far ahead, and what it proposes must be in its own log.
+  // The window starts at the local watermark, not at the chosen floor. While this node is catching
+  // up, its own acceptor would not vote that far ahead, and every value that it proposes must be in
+  // its own log.
   return is_leader_ && next_slot_ <= chosen_through + window_ && in_flight_bytes_ < window_bytes_ &&
          HasQuorumForNextSlot();
 }
@@ -115,8 +116,9 @@ void Proposer::DiscardThrough(Slot chosen_through) {
   promises_.DiscardThrough(chosen_through);
 }
 
-// A barrier that others have chosen is none: when promises were forgetful, more may have been
-// chosen behind it. It must be a slot of this ballot, proposed by one who was informed there.
+// A barrier slot that was chosen at another ballot is not a valid barrier. If promises had lost
+// votes, later slots may have been chosen as well. The barrier must be proposed at this ballot,
+// with a quorum of complete promises for its slot.
 void Proposer::SkipTo(Slot next) {
   if (next <= next_slot_) return;
   if (is_leader_ && next_slot_ <= barrier_ && barrier_ < next) barrier_ = next;

@@ -1,16 +1,16 @@
-// The proposer of one ballot: phase 1 for all slots at once, then phase 2 pipelined in a window.
-// Paxos Made Simple, sections 2.2 and 3. A node that tries a new ballot makes a new Proposer.
+// The proposer for a single ballot. It runs phase 1 once for all slots and then pipelines phase 2
+// within a window (Paxos Made Simple, sections 2.2 and 3). Each new ballot gets a new Proposer.
 //
 // Invariants:
-//   1. It proposes one value per slot, and only when a quorum of the configuration that governs the
-//      slot has promised and knows how it voted there (promises.h).
-//   2. In a slot where promises reported votes it proposes the value of highest ballot reported;
-//      in a slot below such a one that no promise reported, a no-op (section 3: filling the gap);
-//      and one more no-op behind them, the barrier.
-//   3. It proposes slot s only when everything through s - window is chosen (the α of section 3),
-//      and nothing new while as many bytes as the window allows are in flight.
+//   1. At most one value is proposed per slot, and only after a quorum of the slot's configuration
+//      has promised without omitting a relevant vote in that slot (see promises.h).
+//   2. In a slot with reported votes, the value with the highest ballot is proposed. Gaps below the
+//      last such slot are filled with no-ops (section 3). One more no-op, the barrier, follows that
+//      slot.
+//   3. Slot s is proposed only after all slots through s - window are chosen (the window is α in
+//      section 3). Nothing is proposed while `window_bytes` or more are in flight.
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_PROPOSER_H_
 #define SYNOD_SERVICES_PAXOS_PROPOSER_H_
 
@@ -29,57 +29,65 @@ namespace synod::paxos {
 
 class Proposer {
  public:
-  // `configurations` outlives the proposer and is told of every chosen slot before it is.
+  // `configurations` must outlive the proposer and must be updated with each chosen slot before the
+  // proposer is.
   Proposer(const ConfigurationHistory* configurations, Ballot ballot, uint64_t window,
            size_t window_bytes);
 
-  // Phase 1. True when this promise makes the ballot lead: a quorum of every configuration that can
-  // govern a slot above `chosen_through`, this node's own watermark. Later promises count where
-  // earlier ones do not suffice: for a configuration chosen since, and where votes are unknown.
+  // Handles a phase 1b message. Returns true if this promise makes the proposer the leader, which
+  // requires a quorum of every configuration that can govern a slot above `chosen_through` (the
+  // local watermark). Later promises are used only if the earlier ones are insufficient, either
+  // because a new configuration has been chosen or because votes were withheld or lost.
   bool OnPromise(NodeId from, const Promise& promise, Slot chosen_through);
   bool is_leader() const { return is_leader_; }
-  // Whose promise may still be missing, or does not tell of the next slot: to be asked again.
+  // Returns the voters that need a Prepare, because their promise is missing or is incomplete for
+  // the next slot.
   std::vector<NodeId> VotersToPrepare(Slot chosen_through) const;
-  // False while promises are missing for the next slot.
+  // Returns true if a quorum has sent promises that are complete for the next slot.
   bool HasQuorumForNextSlot() const;
 
-  // After phase 1: a slot of this ballot's own. Nothing chosen at a lower ballot lies at or above
-  // it; once it is chosen and everything below it applied, this node knows all there is to know and
-  // may serve. It moves on when it turns out to have been chosen by others, which only promises
-  // that forgot votes could hide.
+  // Returns the barrier, a slot proposed at this ballot. Valid after phase 1. No value chosen at a
+  // lower ballot is at or above the barrier. Once the barrier is chosen and all lower slots are
+  // applied, this node has every previously chosen value and may serve requests. The barrier
+  // advances if it turns out to have been chosen at another ballot, which only promises with lost
+  // votes can conceal.
   Slot barrier() const { return barrier_; }
 
-  // True when nothing chosen at a lower ballot lies above `chosen_through`, in whatever
-  // configuration: it is at or above the barrier, and every quorum knows how it voted.
+  // Returns true if no value chosen at a lower ballot, in any configuration, can be above
+  // `chosen_through`. This holds once `chosen_through` has reached the barrier and every
+  // configuration has a quorum of complete promises.
   bool RecoveryComplete(Slot chosen_through) const;
 
   Slot chosen_floor() const { return promises_.chosen_floor(); }
 
-  // Phase 2. `chosen_through` is this node's own watermark.
+  // Returns true if the next slot may be proposed. `chosen_through` is the local watermark.
   bool CanPropose(Slot chosen_through) const;
-  // True while slots up to barrier() remain to be proposed; they come before anything new.
+  // Returns true while slots through barrier() remain to be proposed. They precede any new value.
   bool MustRepropose() const { return next_slot_ <= barrier_; }
-  // The next slot that phase 1 bound. Preconditions: CanPropose and MustRepropose.
+  // Proposes the value that phase 1 determined for the next slot. Preconditions: CanPropose() and
+  // MustRepropose().
   Accept Repropose(Slot chosen_through, uint64_t now);
-  // A new value in the next slot. Preconditions: CanPropose and not MustRepropose.
+  // Proposes a new value in the next slot. Preconditions: CanPropose() and !MustRepropose().
   Accept Propose(Value value, Slot chosen_through, uint64_t now);
   Slot next_slot() const { return next_slot_; }
 
-  // Whether one of the values proposed and not chosen yet is more than a no-op.
+  // Returns true if any in-flight value is not a no-op.
   bool HasCommandsInFlight() const;
 
-  // Phase 2b, in any order. The value when this vote completes the slot's quorum.
+  // Handles a phase 2b message. Votes may arrive in any order. Returns the chosen value if this
+  // vote completes the slot's quorum.
   std::optional<ChosenValue> OnAccepted(NodeId from, Slot slot);
 
-  // Everything through the slot is chosen, by this ballot or another.
+  // Discards the state of all slots through `chosen_through`, which were chosen at any ballot.
   void DiscardThrough(Slot chosen_through);
 
   struct Resend {
     NodeId to;
     Accept accept;
   };
-  // For the lowest `limit` slots that were sent `patience` ticks ago or earlier: an Accept to each
-  // voter that has not answered. They count as sent at `now`.
+  // Returns the Accepts to retransmit for the lowest `limit` slots last sent at least
+  // `timeout_ticks` ago, one for each voter that has not responded. Resets the send time of these
+  // slots to `now`.
   std::vector<Resend> TakeOverdue(uint64_t now, uint64_t timeout_ticks, size_t limit,
                                   Slot chosen_through);
 
@@ -106,8 +114,8 @@ class Proposer {
   Slot barrier_;
 
   Slot next_slot_{1};
-  std::map<Slot, InFlight> in_flight_;  // proposed, not chosen yet; at most `window`
-  size_t in_flight_bytes_ = 0;          // of their values
+  std::map<Slot, InFlight> in_flight_;  // Proposed but not yet chosen. At most window_.
+  size_t in_flight_bytes_ = 0;          // Total size of the values in in_flight_.
 };
 
 }  // namespace synod::paxos

@@ -1,15 +1,16 @@
-// Linearizable reads without a write: the leader fixes the slot, then a quorum confirms that nobody
-// has replaced it. Ongaro 2014, section 6.4; the ballot stands where that text has a term.
+// Linearizable reads without a log write. The leader records its watermark, and a quorum then
+// confirms that it is still the leader. See Ongaro 2014, section 6.4, with ballots in place of
+// terms.
 //
 // Invariants:
-//   1. The confirming round starts after the read arrived: an answer to an earlier heartbeat says
-//      nothing about a leader elected since.
-//   2. The slot is taken when the round starts, before anything else is looked at.
+//   1. The confirmation round starts after the read arrives. A reply to an earlier heartbeat does
+//      not rule out a leader elected since then.
+//   2. The read slot is recorded when the round starts, before any acknowledgment is processed.
 //
-// Where the leader and one follower are a quorum, the follower's question takes the round's place
-// (Replica::Core, On ReadRequest).
+// If the leader and one follower form a quorum, the follower's ReadRequest replaces the round (see
+// the ReadRequest handler in Replica::Core).
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_READ_INDEX_H_
 #define SYNOD_SERVICES_PAXOS_READ_INDEX_H_
 
@@ -24,7 +25,8 @@
 
 namespace synod::paxos {
 
-// The leader's side: one round at a time, shared by all reads that were waiting when it started.
+// The leader side of the protocol. One round runs at a time and serves all reads that were waiting
+// when it started.
 class ReadRounds {
  public:
   struct Reader {
@@ -38,28 +40,28 @@ class ReadRounds {
 
   explicit ReadRounds(size_t max_waiting) : max_waiting_(max_waiting) {}
 
-  // False when too many wait.
+  // Queues a read for the next round. Returns false if the queue is full.
   bool Add(Reader reader);
 
-  // True when reads wait and no round is under way.
+  // Returns true if reads are waiting and no round is in progress.
   bool ShouldStart() const { return !in_progress_ && !waiting_.empty(); }
 
-  // Starts a round at `slot` for everyone waiting; its heartbeats must go out. `configuration`
-  // governs the slot behind it: a leader of a higher ballot needed its quorum to choose that slot.
-  // Precondition: Due().
+  // Starts a round at `slot` for all waiting reads. The caller must then send heartbeats.
+  // `configuration` must govern slot + 1, because a leader with a higher ballot would have needed a
+  // quorum of that configuration to choose that slot. Precondition: ShouldStart().
   void Start(Slot slot, std::shared_ptr<const Configuration> configuration);
 
-  // A voter (the leader itself included) stands by the leader in this round. The readers when that
-  // completes a quorum.
+  // Records that a voter, possibly the leader itself, has acknowledged `round`. Returns the
+  // confirmed reads if this completes a quorum.
   std::optional<Confirmed> OnAck(NodeId from, uint64_t round);
 
-  // What heartbeats carry: the round under way, or the last one.
+  // Returns the current or most recent round number, which is sent in heartbeats.
   uint64_t round() const { return round_; }
 
  private:
   size_t max_waiting_;
   std::vector<Reader> waiting_;
-  uint64_t round_ = 1;  // 0 on the wire means "no answer wanted"
+  uint64_t round_ = 1;  // On the wire, 0 means that no reply is needed.
   bool in_progress_ = false;
   Slot slot_;
   std::shared_ptr<const Configuration> configuration_;
@@ -67,21 +69,21 @@ class ReadRounds {
   Tally acks_;
 };
 
-// The asking side, on every node: reads without an answer yet. Ids on the wire carry a nonce of
-// this life, so that an answer to a question of an earlier life is not taken for one of this
-// life's.
+// The requesting side of the protocol, which tracks a node's outstanding reads. Wire IDs start at a
+// random value in each process, so that a reply to a request from before a restart is not mistaken
+// for a reply to a current request.
 class ReadRequests {
  public:
   ReadRequests(uint64_t first_wire_id, size_t max_open)
       : next_wire_id_(first_wire_id), max_open_(max_open) {}
 
-  // The id to send; nothing when too many are open.
+  // Registers a read and returns its wire ID, or nullopt if too many reads are outstanding.
   std::optional<uint64_t> Open(uint64_t read_id);
 
-  // The driver's id that the answer belongs to; nothing for a repetition.
+  // Completes a read and returns the driver's ID for it, or nullopt for a duplicate reply.
   std::optional<uint64_t> Close(uint64_t wire_id);
 
-  // Ids that are still open, to be asked again.
+  // Returns the wire IDs of all outstanding reads, for retransmission.
   std::vector<uint64_t> OpenIds() const;
 
   void Clear() { open_.clear(); }
@@ -89,7 +91,7 @@ class ReadRequests {
  private:
   uint64_t next_wire_id_;
   size_t max_open_;
-  std::map<uint64_t, uint64_t> open_;  // wire id -> driver's id
+  std::map<uint64_t, uint64_t> open_;  // Maps wire IDs to the driver's read IDs.
 };
 
 }  // namespace synod::paxos

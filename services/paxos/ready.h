@@ -1,19 +1,19 @@
-// What a replica wants done after some inputs. The driver carries it out and owns every effect:
+// The output of a replica. The driver performs all side effects, as follows:
 //
-//   1. hand `messages` to the transport at once;
-//   2. make `records` durable in order, behind all earlier ones; when that is done send
-//      `messages_after_sync` and call Replica::Persisted(token). Many Readys may share one sync;
-//   3. apply `chosen` in order, and tell Replica::Applied when that is durable;
-//   4. answer each read of `reads` once its slot is applied;
-//   5. fail the commands of this node's clients with these sequences: `refused`, by the leader;
-//   6. for each of `learn_replies`, read values from the log and send them in a Learned message.
-//      Read behind the records of this and all earlier Readys: before that the log may still show
-//      a value that was accepted in the slot and lost to the chosen one. When first_slot has been
-//      truncated from the log (or is Slot()), send a SnapshotOffer instead;
-//   7. carry out `snapshot_fetch` beside all else.
+//   1. Send `messages` immediately.
+//   2. Persist `records` in order, after all earlier records. Once they are durable, send
+//      `messages_after_sync` and call Replica::Persisted(token). Several Readys may share one sync.
+//   3. Apply `chosen` in order, and call Replica::Applied() once the result is durable.
+//   4. Serve each read in `reads` once its slot is applied.
+//   5. Fail the local commands whose sequence numbers are in `rejected`. The leader dropped them.
+//   6. For each entry in `learn_replies`, read the values from the log and send them in a Learned
+//      message. Read only after the records of this and all earlier Readys are written. Until then,
+//      the log may still hold an accepted value that differs from the chosen one. If first_slot has
+//      been truncated from the log or is Slot(), send a SnapshotOffer instead.
+//   7. Run `snapshot_fetch` in the background.
 //
-// A Ready whose record list is empty has no token and no messages_after_sync of its own, unless
-// earlier records are still unsynced: then messages_after_sync waits for those.
+// A Ready without records has no token. It has messages_after_sync only if earlier records are
+// still unsynced, in which case these messages must wait for the earlier records.
 #ifndef SYNOD_SERVICES_PAXOS_READY_H_
 #define SYNOD_SERVICES_PAXOS_READY_H_
 
@@ -27,23 +27,25 @@
 
 namespace synod::paxos {
 
-// Ascending; persisting token t implies that all tokens below t are durable.
+// Tokens increase monotonically. If token t is durable, then so are all lower tokens.
 using PersistToken = uint64_t;
 
 struct SafeRead {
   uint64_t read_id = 0;
-  Slot slot;  // linearizable once applied
+  Slot slot;  // The read is linearizable once this slot is applied.
 };
 
-// "Send `to` the chosen values from first_slot up to last_slot", as many as fit in one message.
+// Instructs the driver to send the chosen values from first_slot through last_slot to `to`, or as
+// many of them as fit in one message.
 struct LearnReply {
   NodeId to;
   Slot first_slot;
   Slot last_slot;
 };
 
-// "Fetch a snapshot from this node and install it": of a slot at or above at_least. The driver ends
-// it with Replica::Installed or Replica::FetchFailed; there is never more than one.
+// Instructs the driver to fetch a snapshot at slot `at_least` or later from `from` and install it.
+// The driver reports the result with Replica::Installed() or Replica::FetchFailed(). At most one
+// fetch is in progress at a time.
 struct SnapshotFetch {
   NodeId from;
   Slot at_least;
@@ -53,9 +55,11 @@ struct Ready {
   std::vector<Message> messages;
   std::vector<Record> records;
   std::vector<Message> messages_after_sync;
-  PersistToken token = 0;  // of `records` and messages_after_sync; 0 when there is nothing to sync
-  // Contiguous with what was handed out before, each durable in its own log: the applied state may
-  // become durable at any time, and must not get ahead of the log.
+  // Covers `records` and `messages_after_sync`. 0 if there is nothing to sync.
+  PersistToken token = 0;
+  // Values to apply, contiguous with those in earlier Readys. Each value is already durable in the
+  // local log, because the applied state may become durable at any time and must not get ahead of
+  // the log.
   std::vector<ChosenValue> chosen;
   std::vector<SafeRead> reads;
   std::vector<uint64_t> rejected;

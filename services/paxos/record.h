@@ -1,4 +1,4 @@
-// What an acceptor must remember: the records its log makes durable, and the state they add up to.
+// The acceptor's persistent state: the log record types and the state recovered from them.
 #ifndef SYNOD_SERVICES_PAXOS_RECORD_H_
 #define SYNOD_SERVICES_PAXOS_RECORD_H_
 
@@ -15,14 +15,14 @@
 
 namespace synod::paxos {
 
-// "I promise to accept nothing below this ballot" (phase 1b). Before a candidate sends Prepare it
-// makes the promise to itself: no restart may use a ballot twice.
+// A promise not to accept any proposal below `ballot` (phase 1b). A candidate persists its own
+// promise before sending Prepare, so that a ballot is never reused after a restart.
 struct PromiseRecord {
   Ballot ballot;
 };
 
-// "I accepted this value at this ballot" (phase 2b). Implies a promise of the ballot.
-// chosen_through is a hint for restart; it may lag.
+// A vote for `value` at `ballot` (phase 2b), which implies a promise of that ballot. chosen_through
+// is a hint for recovery and may lag.
 struct AcceptedRecord {
   Slot slot;
   Ballot ballot;
@@ -30,27 +30,29 @@ struct AcceptedRecord {
   Slot chosen_through;
 };
 
-// "This value is chosen", learned from a peer. Replaces whatever was accepted in the slot. Written
-// only for the slot next to the node's own chosen prefix: it proves that what the log holds in
-// every slot up to this one is chosen.
+// A chosen value learned from a peer. It replaces any value accepted in the slot. The record is
+// written only for the slot immediately after the local chosen prefix, so it proves that the logged
+// values of all slots through `slot` are chosen.
 struct LearnedRecord {
   Slot slot;
   Value value;
 };
 
-// "These are the other voters' logs that this one has met": remembered before it tells them so,
-// also by a log that may not vote yet (incarnations.h).
+// The known incarnations of the other voters. They are persisted before being acknowledged, even by
+// a log that may not vote yet (see incarnations.h).
 struct PeerIncarnationsRecord {
   std::map<NodeId, uint64_t> incarnations;
 };
 
-// "This log may vote" (incarnations.h). `incarnations`: the logs of the other voters, as far as
-// this node knows them; one that calls itself differently later has lost its memory.
+// Marks this log as allowed to vote (see incarnations.h). `incarnations` holds the known
+// incarnations of the other voters. A voter that later presents a different incarnation has lost
+// its log.
 struct MayVoteRecord {
   std::map<NodeId, uint64_t> incarnations;
 };
 
-// "Votes that damage may have hidden no longer matter": ends RecoveredState::lost_through.
+// Records that votes lost to corruption are no longer relevant. Clears
+// RecoveredState::lost_through.
 struct RepairedRecord {};
 
 using RecordBody = std::variant<PromiseRecord, AcceptedRecord, LearnedRecord,
@@ -61,35 +63,35 @@ struct Record {
   RecordBody body;
 };
 
-// One group's state after reading its log.
+// The state of one group, as recovered from its log.
 struct RecoveredState {
   Ballot promised;
 
-  // Applied and durable in the state engine when the process started.
+  // Highest slot durably applied to the storage engine at startup.
   Slot applied;
 
-  // At or below this slot the log has forgotten its votes, since all there is chosen; above
-  // `applied` when the state engine was lost, and then a snapshot must come.
+  // The log has discarded its votes through this slot because all of these slots are chosen. If the
+  // storage engine's state was lost, this exceeds `applied` and the node needs a snapshot.
   Slot vote_floor;
 
-  // Known to be chosen, above `applied`, ascending. Gaps are allowed: what damage took must be
-  // learned again.
+  // Values above `applied` that are known to be chosen, in slot order. Corruption may leave gaps,
+  // which must be filled through catch-up.
   std::vector<ChosenValue> chosen;
 
-  // Votes in other slots above `applied`, ascending; per slot the highest ballot's value.
+  // The highest-ballot vote in each remaining slot above `applied`, in slot order.
   std::vector<AcceptedValue> accepted;
 
-  // What the log can no longer read (message.h).
+  // Votes lost to log corruption (see message.h).
   std::vector<UnknownVote> unknown;
   Ballot lost_through;
 
-  // incarnations.h
+  // See incarnations.h.
   uint64_t incarnation = 0;
   bool may_vote = false;
   std::map<NodeId, uint64_t> incarnations;
 
-  // As of `applied`. Empty for a node that joins and has no state yet; `contacts` are then the
-  // members it may ask for a snapshot.
+  // The configuration history as of `applied`. It is empty for a joining node that has no state
+  // yet. In that case, `contacts` lists the members from which the node can request a snapshot.
   ConfigurationHistory configurations;
   std::vector<NodeId> contacts;
 };

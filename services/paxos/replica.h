@@ -1,11 +1,12 @@
-// One replica of one Paxos group: acceptor, proposer, learner, election and read index tied
-// together. A pure function of its inputs: no clock, thread, socket, disk, log line or hidden
-// randomness. The same code runs in production and in the simulator.
+// A replica of one Paxos group. It combines the acceptor, proposer, learner, election and read
+// index. A replica is a pure function of its inputs and uses no clocks, threads, sockets, disks,
+// logging or unseeded randomness. The same code runs in production and in the simulator.
 //
-// Use: feed inputs (Step, Tick, Propose, Read, Persisted, Applied), then TakeReady and carry it out
-// (ready.h). Inputs may be fed while the effects of earlier Readys are still under way.
+// Usage: supply inputs (Step, Tick, Propose, Read, Persisted, Applied), then call TakeReady() and
+// process the result as described in ready.h. New inputs may be supplied while earlier Readys are
+// still being processed.
 //
-// Thread-safety: none; one thread owns it.
+// Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_REPLICA_H_
 #define SYNOD_SERVICES_PAXOS_REPLICA_H_
 
@@ -29,21 +30,22 @@ struct ReplicaOptions {
   GroupId group{1};
   NodeId self;
 
-  // In ticks; the driver says how long a tick is.
+  // Timeouts in ticks. The driver defines the length of a tick.
   int heartbeat_ticks = 1;
-  int election_ticks = 10;   // a follower's patience is drawn from [1, 1.5) times this
-  int log_stall_ticks = 20;  // a leader whose own log takes longer than this steps down
+  int election_ticks = 10;   // The election timeout is randomized in [1, 1.5) times this value.
+  int log_stall_ticks = 20;  // A leader steps down if a log sync takes longer than this.
 
-  // α: slots proposed beyond the chosen watermark, and between the choice of a configuration and
-  // its first slot. The same on all members, for ever.
+  // α, the maximum number of slots proposed beyond the chosen watermark. It is also the number of
+  // slots after which a chosen configuration takes effect. Must be the same on all members and must
+  // never change.
   size_t window = 128;
-  size_t window_bytes = 32 << 20;       // of values in flight
-  size_t max_promise_bytes = 8 << 20;   // of values in one promise; what is left is asked for
-  size_t max_batch_bytes = 256 << 10;   // per slot; one larger command has a slot of its own
-  size_t max_pending_bytes = 64 << 20;  // commands waiting for a slot; beyond it, kOverloaded
-  size_t max_pending_reads = 4096;      // reads waiting for a round; beyond it, kOverloaded
+  size_t window_bytes = 32 << 20;       // Limit on in-flight values.
+  size_t max_promise_bytes = 8 << 20;   // Limit on values per promise; the rest follow later.
+  size_t max_batch_bytes = 256 << 10;   // Limit per slot. A larger command gets its own slot.
+  size_t max_pending_bytes = 64 << 20;  // Queued commands beyond this get kOverloaded.
+  size_t max_pending_reads = 4096;      // Queued reads beyond this get kOverloaded.
 
-  // For election timeouts and the nonces of this life: different on each node and in each life.
+  // Seed for election timeouts and nonces. Must differ between nodes and between restarts.
   uint64_t seed = 1;
 
   // Proposed as the cluster's UUID if this replica leads before one has been chosen.
@@ -51,88 +53,93 @@ struct ReplicaOptions {
 };
 
 enum class Admission {
-  kAdmitted,    // under way; not a promise that it will be chosen
-  kNoLeader,    // nobody to hand it to, or the leader is about to change; nothing was sent
-  kOverloaded,  // a bound is reached; nothing was sent
+  kAdmitted,    // In progress, but not guaranteed to be chosen.
+  kNoLeader,    // There is no leader, or a transfer is in progress. Nothing was sent.
+  kOverloaded,  // A limit was reached. Nothing was sent.
 };
 
 struct ReplicaStatus {
   Role role = Role::kFollower;
   Ballot promised;
-  Ballot leader_ballot;  // of the leader this replica follows or is; Ballot() when there is none
-  NodeId leader;         // NodeId() when there is none
-  bool leader_serving = false;    // leading, with a slot of its own ballot chosen
-  bool accepts_commands = false;  // Propose would not say kNoLeader
+  Ballot leader_ballot;           // The current leader's ballot, or Ballot() if there is no leader.
+  NodeId leader;                  // NodeId() if there is no leader.
+  bool leader_serving = false;    // This node is the leader and its barrier is chosen.
+  bool accepts_commands = false;  // Propose() would not return kNoLeader.
   Slot chosen_through;
-  int ticks_since_quorum_contact = 0;  // leader: of a quorum; follower: of its leader
+  int ticks_since_quorum_contact = 0;  // On a follower, ticks since contact with the leader.
 
-  bool may_vote = false;  // the log may vote (incarnations.h)
-  bool wiped = false;     // others know this node by another log: stop, it must not take part
-  bool removed = false;   // not a member any more, and nobody needs this node's log: it may go
-  // The newest one chosen, in force or not yet; null before a joining node has its first snapshot.
+  bool may_vote = false;  // The log may vote (see incarnations.h).
+  bool wiped = false;     // Peers know a different incarnation of this node. It must stop.
+  bool removed = false;   // This node was removed and its log is not needed. It may shut down.
+  // The latest chosen configuration, which may not be in effect yet. Null until a joining node has
+  // installed its first snapshot.
   Slot configuration_slot;
   std::shared_ptr<const Configuration> configuration;
-  // The newest configuration that needs no former member, as far as this node has heard.
+  // Slot of the latest configuration known to be sealed, that is, independent of removed members.
   Slot sealed;
 };
 
-// What a leader knows of another member.
+// The leader's view of another member.
 struct MemberProgress {
   NodeId id;
-  uint64_t incarnation = 0;  // of its log; 0 until it has answered a heartbeat
+  uint64_t incarnation = 0;  // Log incarnation, or 0 before the first heartbeat reply.
   Slot chosen_through;
   int ticks_since_contact = 0;
 };
 
 class Replica {
  public:
-  // `recovered.chosen` is handed out again in the first Ready, up to its first gap.
+  // Creates a replica. The first Ready redelivers `recovered.chosen` up to its first gap.
   static std::unique_ptr<Replica> New(ReplicaOptions options, RecoveredState recovered);
 
   virtual ~Replica() = default;
 
-  // A message of this group addressed to this node, from any node of the cluster: one that this
-  // replica has not heard of may have joined since. Only members' votes are counted.
+  // Processes a message addressed to this group and node. The sender may be unknown to this
+  // replica, since it may have joined recently. Only votes from members are counted.
   virtual void Step(Message message) = 0;
 
-  // One unit of the injected time has passed.
+  // Advances the logical clock by one tick.
   virtual void Tick() = 0;
 
-  // Queues a command, or forwards it to the leader. The outcome shows when (if) it is in a chosen
-  // value; a command admitted by a leader that falls may be lost or may be chosen later.
+  // Queues a command to be proposed or forwarded to the leader. The outcome is known only when the
+  // command appears in a chosen value. If the leader fails, an admitted command may be lost or may
+  // still be chosen later.
   //
-  // A change of configuration is a command like any other. Whether it takes effect shows when it is
-  // chosen (ConfigurationHistory::Choose); a leader fills the window with no-ops so that it soon
-  // governs, and a leader that it leaves out transfers leadership.
+  // Configuration changes are proposed like any other command. Whether a change is valid is
+  // determined when it is chosen (see ConfigurationHistory::Choose). The leader then fills the
+  // window with no-ops so that the change takes effect promptly. If the new configuration excludes
+  // the leader, it transfers leadership.
   virtual Admission Propose(Command command) = 0;
 
-  // From now on commands are refused as kOverloaded, those that others forward to this node, too;
-  // or no more.
+  // Sets whether new commands, including forwarded ones, are rejected with kOverloaded.
   virtual void SetRejectCommands(bool reject) = 0;
 
-  // Asks `to` to lead in this node's stead, and for an election timeout at most takes no commands,
-  // nor do the others. `to` is asked when the commands that were there before are chosen, so that
-  // nobody's is lost with this leadership; or when that has taken half of this time. No effect when
-  // this node does not lead or `to` is no other voter.
+  // Transfers leadership to `to`. All members stop accepting commands for up to one election
+  // timeout. To avoid losing commands, the leader sends TakeOver only after all earlier commands
+  // are chosen, or after half of that timeout has elapsed. Does nothing unless this node is the
+  // leader and `to` is another voter.
   virtual void TransferLeadership(NodeId to) = 0;
 
-  // Asks for a slot at which a read that starts now is linearizable (Ongaro 2014, section 6.4,
-  // "read index", here for ballots). It appears in Ready::reads; it may never do so when there is
-  // no quorum, and the driver gives up on it by CancelReads.
+  // Requests a slot at which a read that starts now is linearizable (the read index of Ongaro 2014,
+  // section 6.4, adapted to ballots). The result appears in Ready::reads. Without a quorum, it may
+  // never appear, and the driver can abandon the read with CancelReads().
   virtual Admission Read(uint64_t read_id) = 0;
 
-  // Forgets all reads that have not been answered yet.
+  // Cancels all outstanding reads.
   virtual void CancelReads() = 0;
 
-  // Everything up to this token is durable.
+  // Reports that all records through `token` are durable.
   virtual void Persisted(PersistToken token) = 0;
 
-  // The state engine holds everything through this slot, and would after a crash.
+  // Reports that the storage engine has durably applied all slots through `durable`.
   virtual void Applied(Slot durable) = 0;
 
-  // Ends Ready::snapshot_fetch. Installed: the state engine holds, durably, everything through
-  // `slot`, where `configurations` are in force, and the log has been truncated through it, durably
-  // and before the engine changed. FetchFailed: another offer is welcome.
+  // These methods complete a Ready::snapshot_fetch.
+  //
+  // Installed() reports that the storage engine durably holds the state through `slot`, with
+  // `configurations` as the history at that slot. The log must have been durably truncated through
+  // `slot` before the engine was modified. FetchFailed() allows the replica to accept another
+  // offer.
   virtual void Installed(Slot slot, ConfigurationHistory configurations) = 0;
   virtual void FetchFailed() = 0;
 
@@ -140,15 +147,15 @@ class Replica {
   virtual Ready TakeReady() = 0;
 
   virtual ReplicaStatus status() const = 0;
-  // Of the other members, ascending by id; empty unless this node leads.
+  // Returns the progress of the other members, sorted by ID. Empty unless this node is the leader.
   virtual std::vector<MemberProgress> progress() const = 0;
 
-  // The highest slot that every member has durably applied, as far as known: the log may be
-  // truncated through it. Slot() until all members have been heard.
+  // Returns the highest slot known to be durably applied on every member. The log may be truncated
+  // through this slot. Returns Slot() until all members have reported.
   virtual Slot truncated_through() const = 0;
 
  protected:
-  class Core;  // replica_core.h
+  class Core;  // Defined in replica_core.h.
 };
 
 }  // namespace synod::paxos

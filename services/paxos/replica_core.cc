@@ -9,9 +9,10 @@
 namespace synod::paxos {
 namespace {
 
-// A node may vote for the whole window of a leader whose watermark is one window ahead of its own.
+// The acceptor's horizon, in windows. It lets a node vote in the entire window of a leader whose
+// watermark is up to three windows ahead of its own.
 constexpr uint64_t kHorizonWindows = 4;
-// Accepts repeated per tick, so that a silent follower costs little.
+// Maximum number of slots retransmitted per tick. Bounds the cost of an unresponsive follower.
 constexpr size_t kResendLimit = 16;
 
 }  // namespace
@@ -52,8 +53,8 @@ Replica::Core::Core(ReplicaOptions options, RecoveredState recovered)
 void Replica::Core::Step(Message message) {
   if (message.group != options_.group || message.to != options_.self) return;
   if (message.from == options_.self) return;
-  // Without a configuration nothing but a snapshot makes sense. A member that speaks can be asked
-  // for one: those that this node was told of may all have been replaced.
+  // Without a configuration, only a snapshot offer can be processed. Remember the sender as a
+  // snapshot source, because the initial contacts may all have been replaced.
   if (history_.empty() && !std::holds_alternative<SnapshotOffer>(message.body)) {
     const bool known = std::count(contacts_.begin(), contacts_.end(), message.from) != 0;
     if (!known) contacts_.push_back(message.from);
@@ -71,7 +72,7 @@ void Replica::Core::Tick() {
   if (is_leader()) {
     TickLeader();
   } else if (election_.Tick()) {
-    // A node that may not lead stops believing in a silent leader all the same.
+    // Forget an unresponsive leader even if this node cannot become the leader itself.
     StepDown();
     if (MayLead()) StartPreVote();
   }
@@ -160,7 +161,7 @@ bool Replica::Core::HasApplicable() const {
 std::vector<ChosenValue> Replica::Core::TakeApplicable() {
   std::vector<ChosenValue> applicable;
   while (!chosen_.empty()) {
-    // What is not in the map was in the log when the process started.
+    // A slot without an entry was already in the log at startup.
     const auto logged = logged_by_.find(chosen_.front().slot);
     if (logged != logged_by_.end()) {
       if (!outbox_.IsDurable(logged->second)) break;
@@ -189,7 +190,7 @@ ReplicaStatus Replica::Core::status() const {
   status.configuration_slot = history_.latest().chosen_at;
   status.configuration = history_.latest().configuration;
   status.sealed = is_leader() && leadership_->sealed ? history_.latest().chosen_at : sealed_;
-  // Of a later configuration this node does not know yet whether it is in there.
+  // If a later configuration is sealed, this node cannot know yet whether it is a member of it.
   status.removed = status.sealed && status.sealed == status.configuration_slot &&
                    !status.configuration->Contains(options_.self);
   return status;
@@ -199,7 +200,8 @@ bool Replica::Core::is_serving() const {
   return is_leader() && learner_.chosen_through() >= leadership_->proposer.barrier();
 }
 
-// A configuration that this ballot has just met may have acknowledged more than this node knows.
+// Reads wait for recovery to complete. A configuration that this ballot has only just discovered
+// may have acknowledged writes that this node does not know about.
 bool Replica::Core::ShouldStartReadRound() const {
   return leadership_->reads.ShouldStart() &&
          leadership_->proposer.RecoveryComplete(learner_.chosen_through());
@@ -215,7 +217,7 @@ void Replica::Core::TickLeader() {
     return;
   }
   TransferIfNotVoter();
-  // A transfer's time stands still while commands are on their way through the logs.
+  // Pause the transfer timer while commands are still being replicated or synced.
   const bool working =
       leadership_->proposer.HasCommandsInFlight() || (!queue_.empty() && outbox_.Syncing());
   if (leadership_->successor && working) ++leadership_->transfer_deadline;
@@ -227,15 +229,17 @@ void Replica::Core::TickLeader() {
   if (now_ % resend_ticks == 0) SendPrepare();
   for (Proposer::Resend& resend : leadership_->proposer.TakeOverdue(
            now_, resend_ticks, kResendLimit, learner_.chosen_through())) {
-    // Its own vote comes when its log is done; repeating the request would not hurry it.
+    // The local vote arrives when the log sync completes, so a retransmission would not help.
     if (resend.to != options_.self) outbox_.Send(resend.to, std::move(resend.accept));
   }
 }
 
-// True when this leader has got nowhere for a while and somebody else might: slots that a promise
-// called chosen are missing here and nobody has taught them (the node that knew them may be gone;
-// the next phase 1 finds their values among the votes of the others), or too many votes in the next
-// slot are unknown to the nodes that answer this one.
+// Returns true if the watermark has not advanced for an election timeout and another leader might
+// make progress. There are two cases:
+//   1. A promise reported slots as chosen that this node has been unable to learn. The node that
+//      knew their values may be down. The next phase 1 recovers the values from the other nodes'
+//      votes.
+//   2. The reachable nodes do not form a quorum of complete promises for the next slot.
 bool Replica::Core::IsStuck() {
   const Slot watermark = learner_.chosen_through();
   if (watermark != leadership_->watermark) {
@@ -280,30 +284,31 @@ bool Replica::Core::MayProposeBatch() const {
   if (!proposer.CanPropose(learner_.chosen_through())) return false;
   if (proposer.MustRepropose() || leadership_->incarnations_proposal || MustFillWindow())
     return true;
-  // A successor that has been asked would find too late what is proposed now.
+  // Once TakeOver has been sent, a new proposal could reach the successor too late.
   if (queue_.empty() || (!AcceptsCommands() && !leadership_->successor)) return false;
   if (queue_.next_kind() == CommandKind::kConfiguration && !MayChangeConfiguration()) return false;
-  // At once when the log is idle; while it syncs, gather, unless a full batch has come together.
+  // Propose immediately if the log is idle. During a sync, wait unless a full batch is available.
   return !outbox_.Syncing() || queue_.bytes() >= options_.max_batch_bytes;
 }
 
-// A configuration is chosen and not in force or not sealed, and nobody has anything better to
-// propose: the next change waits for it (Paxos Made Simple, section 3, on filling with no-ops).
+// Returns true if the leader should propose a no-op because the latest configuration is not yet in
+// effect or not yet sealed, and no regular command is next in the queue. The next change has to
+// wait until then. See Paxos Made Simple, section 3, on filling slots with no-ops.
 bool Replica::Core::MustFillWindow() const {
   if (!queue_.empty() && queue_.next_kind() != CommandKind::kConfiguration) return false;
   return leadership_->needs_seal ||
          leadership_->proposer.next_slot() < history_.latest().effective_from;
 }
 
-// After another change the logs could not be named any more, and a node that missed the first
-// greetings would never vote.
+// The incarnations must be recorded before any other change. They cannot be recorded afterward, so
+// a node that missed the initial greetings would never be able to vote.
 bool Replica::Core::MayChangeConfiguration() const {
   return history_.latest().chosen_at ? leadership_->sealed
                                      : !incarnations_.ConfigurationWithIncarnations(history_);
 }
 
 bool Replica::Core::MustAnnounce() const {
-  // With commands waiting, the next Accept will carry the watermark.
+  // If commands are queued, the next Accept will carry the watermark.
   return leadership_->announced < learner_.chosen_through() && queue_.empty();
 }
 

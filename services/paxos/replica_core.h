@@ -1,6 +1,6 @@
-// The inside of Replica: which role gets which input, and what follows from its answer.
-// Inputs and outputs are in replica_core.cc, the answers to messages in replica_messages.cc, and
-// what changes who takes part, snapshots included, in replica_membership.cc.
+// The implementation of Replica, which dispatches inputs to the Paxos roles and acts on the
+// results. Inputs and outputs are handled in replica_core.cc, messages in replica_messages.cc, and
+// membership changes and snapshots in replica_membership.cc.
 #ifndef SYNOD_SERVICES_PAXOS_REPLICA_CORE_H_
 #define SYNOD_SERVICES_PAXOS_REPLICA_CORE_H_
 
@@ -48,39 +48,40 @@ class Replica::Core final : public Replica {
   Slot truncated_through() const override { return truncated_through_; }
 
  private:
-  // What only a leader has, or a candidate; gone when it steps down.
+  // State of a candidate or leader. Destroyed when the node steps down.
   struct Leadership {
     Leadership(const ConfigurationHistory* configurations, Ballot ballot,
                const ReplicaOptions& options)
         : proposer(configurations, ballot, options.window, options.window_bytes),
           reads(options.max_pending_reads) {}
 
-    // What another member has said of itself in this leadership.
+    // The state that a peer has reported at this ballot.
     struct Peer {
-      uint64_t last_contact = 0;  // ticks
+      uint64_t last_contact = 0;  // In ticks.
       uint64_t incarnation = 0;
       Slot chosen_through;
       std::optional<Slot> durable_applied;
       Slot durable_chosen;
-      bool log_intact = false;  // its log has lost no votes
+      bool log_intact = false;  // The peer's log has no lost votes.
     };
 
     Proposer proposer;
     ReadRounds reads;
-    uint64_t elected_at = 0;  // ticks
+    uint64_t elected_at = 0;  // In ticks.
     std::map<NodeId, Peer> peers;
-    std::map<std::pair<NodeId, uint64_t>, uint64_t> forwards;  // (node, life) -> last number
-    uint64_t transfer_deadline = 0;       // ticks; commands wait elsewhere before
-    NodeId successor;                     // to be asked to take over
-    Tally forwarding_paused;              // who forwards nothing more before that
-    std::set<NodeId> transfer_attempted;  // who was to take over, and has not
+    // Last Forward number seen for each (node, boot ID).
+    std::map<std::pair<NodeId, uint64_t>, uint64_t> forwards;
+    uint64_t transfer_deadline = 0;       // Tick until which a transfer blocks new commands.
+    NodeId successor;                     // Transfer target, until TakeOver is sent.
+    Tally forwarding_paused;              // Members that stopped forwarding for the transfer.
+    std::set<NodeId> transfer_attempted;  // Transfer targets already tried.
     bool incarnations_proposed = false;
-    std::optional<Value> incarnations_proposal;  // to be proposed, before anything else that is new
-    bool sealed = false;                         // the newest configuration
-    bool needs_seal = false;  // one no-op, so that logs learn how far the slots are chosen
-    Slot announced;           // the watermark that went out to everybody
-    Slot prepared_at;         // the watermark that the last Prepare carried
-    Slot watermark;           // own, when it last moved, and when that was (ticks)
+    std::optional<Value> incarnations_proposal;  // Proposed before any other new value.
+    bool sealed = false;                         // The latest configuration is sealed.
+    bool needs_seal = false;  // A no-op is needed to get the watermark into the logs.
+    Slot announced;           // Last watermark broadcast to the members.
+    Slot prepared_at;         // Watermark sent in the last Prepare.
+    Slot watermark;           // Local watermark as of the tick watermark_moved_at.
     uint64_t watermark_moved_at = 0;
   };
 
@@ -103,23 +104,24 @@ class Replica::Core final : public Replica {
   void On(NodeId from, const TakeOver& take_over);
   void On(NodeId from, const Greeting& greeting);
 
-  // What a proposer says comes from the node that its ballot names.
+  // Returns true if a proposer's message was not sent by the node that owns its ballot.
   template <class Phase>
   static bool HasWrongSender(NodeId from, const Phase& phase) {
     return phase.ballot.node != from;
   }
 
-  // The leadership if it has this ballot and, with `leading`, has finished phase 1.
+  // Returns the candidate or leader state if it belongs to `ballot`, or null otherwise.
   Leadership* LeadershipFor(const Ballot& ballot);
   bool is_leader() const { return leadership_ && leadership_->proposer.is_leader(); }
   bool is_serving() const;
   bool ShouldStartReadRound() const;
   bool AcceptsCommands() const;
 
-  // Whether this node's votes count anywhere, and may be given at all.
+  // Returns true if this node's log is allowed to vote (see incarnations.h).
   bool may_vote() const { return incarnations_.may_vote(); }
   bool MayLead() const;
-  // At or below this slot nothing is voted on: chosen and known here, or forgotten by the log.
+  // Returns the slot through which this node no longer votes. These slots are either known to be
+  // chosen or truncated from the log.
   Slot floor() const { return std::max(learner_.chosen_through(), vote_floor_); }
 
   void StartPreVote();
@@ -163,13 +165,13 @@ class Replica::Core final : public Replica {
   void ResendReadRequests();
   void SendReadRequest(uint64_t wire_id);
 
-  // Puts a slot's record in the log and remembers which sync covers it.
-  // `hint`: through where the record says that slots are chosen.
+  // Queues the log record for `slot` and tracks the token that covers it. `hint` is the chosen
+  // watermark that recovery can derive from the record.
   void Log(Slot slot, Slot hint, RecordBody record) {
     logged_by_[slot] = outbox_.Persist(std::move(record));
     hints_.push_back({logged_by_[slot], hint});
   }
-  // Moves what is newly chosen behind the log, and gives what the log holds durably.
+  // A chosen value is applicable once its log record is durable.
   bool HasApplicable() const;
   std::vector<ChosenValue> TakeApplicable();
 
@@ -181,34 +183,37 @@ class Replica::Core final : public Replica {
   const ReplicaOptions options_;
   uint64_t now_ = 0;  // ticks
 
-  ConfigurationHistory history_;  // knows every slot through the learner's watermark
-  std::vector<NodeId> others_;    // members of any configuration still to decide; not this node
-  std::vector<NodeId> contacts_;  // while the history is empty
+  ConfigurationHistory history_;  // Up to date through the learner's watermark.
+  std::vector<NodeId> others_;    // Members of all configurations in history_, except self.
+  std::vector<NodeId> contacts_;  // Snapshot sources, used while history_ is empty.
   size_t next_contact_ = 0;
   Incarnations incarnations_;
   Acceptor acceptor_;
   Slot vote_floor_;
-  std::optional<Slot> repair_through_;  // once known here, lost votes matter no more
+  // Lost votes are irrelevant once the local watermark reaches this slot.
+  std::optional<Slot> repair_through_;
   Learner learner_;
   CatchUp catch_up_;
   Election election_;
   Outbox outbox_;
   CommandQueue queue_;
   bool reject_commands_ = false;
-  Ballot transferring_ballot_;  // of a leader that transfers leadership
+  Ballot transferring_ballot_;  // Ballot of the leader, if it is transferring leadership.
   ReadRequests open_reads_;
   std::optional<Leadership> leadership_;
 
-  // The state must never be durable ahead of the log: after a crash the log would teach others what
-  // it held in a slot before. So a value is handed out only when its own record is durable.
-  std::map<Slot, PersistToken> logged_by_;  // of slots not handed out yet
-  std::deque<ChosenValue> chosen_;          // in slot order, not handed out yet
+  // The applied state must never become durable ahead of the log. Otherwise, after a crash, the log
+  // could serve a stale value for a slot to a peer that is catching up. A value is therefore
+  // delivered only after its record is durable.
+  std::map<Slot, PersistToken> logged_by_;  // Tokens of undelivered slots.
+  std::deque<ChosenValue> chosen_;          // Undelivered values, in slot order.
 
   uint64_t boot_id_;
   uint64_t forward_number_ = 0;
-  bool fetching_ = false;  // a snapshot
+  bool fetching_ = false;  // A snapshot fetch is in progress.
   Slot durable_applied_;
-  // What this node would still know to be chosen after a crash, and what will be added to that.
+  // The chosen watermark that this node would recover after a crash. Each entry in hints_ advances
+  // it once the entry's token is durable.
   Slot durable_chosen_;
   std::deque<std::pair<PersistToken, Slot>> hints_;
   Slot sealed_;

@@ -1,4 +1,4 @@
-// Members and their state: incarnations, configurations, transfer, snapshots, repair.
+// Membership handling: incarnations, reconfiguration, leadership transfer, snapshots and repair.
 #include <algorithm>
 #include <utility>
 
@@ -6,7 +6,8 @@
 
 namespace synod::paxos {
 
-// The history keeps pace with the watermark, ahead of what the driver applies.
+// Collects newly chosen values. The configuration history advances with the watermark, ahead of the
+// state that the driver has applied.
 void Replica::Core::TakeChosen() {
   bool changed = false;
   for (ChosenValue& chosen : learner_.TakeChosen()) {
@@ -15,7 +16,7 @@ void Replica::Core::TakeChosen() {
     changed |= history_.size() != epoch_count;
     chosen_.push_back(std::move(chosen));
   }
-  // The history no longer knows the configurations of the slots that it has left behind.
+  // Drop the proposer's state for chosen slots, whose configurations may have left the history.
   if (leadership_) leadership_->proposer.DiscardThrough(learner_.chosen_through());
   if (changed) OnConfiguration();
 }
@@ -26,7 +27,7 @@ void Replica::Core::OnConfiguration() {
   catch_up_.SetPeers(others_);
   MaybeEnableVoting();
   if (leadership_) leadership_->sealed = false;
-  // Voters who have just come in must promise before they are asked to vote.
+  // New voters must promise before they are sent proposals to vote on.
   if (leadership_) SendPrepare();
 }
 
@@ -39,7 +40,7 @@ void Replica::Core::MaybeEnableVoting() {
 void Replica::Core::MaybeSendGreetings() {
   if (now_ % static_cast<uint64_t>(options_.heartbeat_ticks) != 0) return;
   for (const NodeId peer : incarnations_.UnacknowledgedVoters(history_)) {
-    // "I know you" only when that is durable.
+    // A greeting may acknowledge an incarnation only after that incarnation is durable.
     outbox_.SendAfterSync(peer, incarnations_.MakeGreeting(peer, /*response_wanted=*/true));
   }
 }
@@ -50,19 +51,20 @@ void Replica::Core::On(NodeId from, const Greeting& greeting) {
     outbox_.Persist(*record);
   }
   MaybeEnableVoting();
-  // "I know you" and "I may vote" only when that is durable.
+  // The acknowledged incarnation and the right to vote must be durable before they are reported.
   if (greeting.response_wanted) {
     outbox_.SendAfterSync(from, incarnations_.MakeGreeting(from, /*response_wanted=*/false));
   }
 }
 
-// Lost votes at ballots below a settled leader's matter only in slots that it knew to be chosen.
-// Once this node knows those too, its lost votes matter no more.
+// Once a leader has completed recovery, lost votes with lower ballots are relevant only in the
+// slots that the leader knew to be chosen at that point. They become irrelevant when this node has
+// learned all of those slots too.
 void Replica::Core::MaybeMarkRepaired() {
   if (!acceptor_.lost_through()) return;
   const Slot watermark = learner_.chosen_through();
   const bool caught_up = repair_through_ && watermark >= *repair_through_;
-  // A leader needs nobody to tell it.
+  // The leader receives no heartbeats, so it checks its own recovery state.
   const bool recovered_as_leader = is_leader() &&
                                    leadership_->proposer.ballot() > acceptor_.lost_through() &&
                                    leadership_->proposer.RecoveryComplete(watermark);
@@ -78,15 +80,15 @@ void Replica::Core::MaybeProposeIncarnations() {
           incarnations_.ConfigurationWithIncarnations(history_)) {
     const ConfigurationChange change{
         Slot(), Configuration(configuration->members(), options_.candidate_uuid)};
-    // Nobody waits for it, so that any number of this life will do.
+    // No client waits for this command, so any sequence number unique to this process will do.
     leadership_->incarnations_proposal = Value::OfCommands(
         {{{options_.self, boot_id_}, change.Encode(), CommandKind::kConfiguration}});
   }
 }
 
-// Former members may go when a quorum of the new configuration would still know after a crash that
-// everything before its first slot is chosen. Else those slots would be open again, and only the
-// former members could close them.
+// Seals the latest configuration once a quorum of it durably knows that all slots before its first
+// slot are chosen. Removed members may shut down only after that. Otherwise, a crash could leave
+// those slots unresolved, and only a quorum of the old configuration could recover them.
 void Replica::Core::MaybeSealConfiguration() {
   const ConfigurationHistory::Epoch& latest = history_.latest();
   if (leadership_->sealed || !latest.chosen_at || !is_serving()) return;
@@ -98,7 +100,7 @@ void Replica::Core::MaybeSealConfiguration() {
     if (peer.durable_chosen >= last_before) durable.Add(node);
   }
   leadership_->sealed = durable.IsQuorum(*latest.configuration);
-  // The records of one more slot carry how far each log knows the slots to be chosen.
+  // Proposing one more slot makes each member log its current watermark.
   leadership_->needs_seal = !leadership_->sealed;
 }
 
@@ -114,8 +116,8 @@ void Replica::Core::TransferLeadership(NodeId to) {
   BroadcastHeartbeat(leadership_->reads.round());
 }
 
-// Ongaro 2014, section 3.10, "leadership transfer": the old leader proposes nothing new and brings
-// its successor up to date. Here others hand it commands, too, and have to stop first.
+// As in Ongaro 2014, section 3.10, the old leader stops accepting new commands and brings its
+// successor up to date. In addition, the followers must first stop forwarding commands.
 bool Replica::Core::ShouldSendTakeOver() const {
   if (!leadership_->successor) return false;
   const auto timeout_ticks = static_cast<uint64_t>(options_.election_ticks);
@@ -132,10 +134,10 @@ void Replica::Core::TransferIfNotVoter() {
   if (latest.IsVoter(options_.self)) return;
   const auto timeout_ticks = static_cast<uint64_t>(options_.election_ticks);
   const uint64_t deadline = leadership_->transfer_deadline;
-  // Between two attempts as long as one lasts, so that writes go on when nobody takes over.
+  // Wait one election timeout between attempts, so that writes can proceed if the transfer fails.
   if (deadline != 0 && now_ < deadline + timeout_ticks) return;
-  // To the voter that is furthest; it will not have much to catch up. Each in turn: some may be
-  // dead, others may not lead.
+  // Prefer the most up-to-date voter, which has the least catching up to do. Try each voter once,
+  // because some may be down or unable to become the leader.
   const std::pair<const NodeId, Leadership::Peer>* furthest = nullptr;
   for (const auto& peer : leadership_->peers) {
     if (!latest.IsVoter(peer.first) || now_ - peer.second.last_contact > timeout_ticks ||
@@ -149,12 +151,13 @@ void Replica::Core::TransferIfNotVoter() {
   if (furthest != nullptr) {
     TransferLeadership(furthest->first);
   } else {
-    leadership_->transfer_attempted.clear();  // from the beginning, at the next tick
+    leadership_->transfer_attempted.clear();  // Start over on the next tick.
   }
 }
 
 void Replica::Core::On(NodeId from, const TakeOver& take_over) {
-  // Only the present leader can ask, and only once a ballot: a late duplicate finds another leader.
+  // Only the current leader may send TakeOver. A delayed duplicate is ignored because the leader
+  // ballot has changed by then.
   if (take_over.ballot != election_.leader_ballot() || take_over.ballot.node != from) return;
   if (MayLead()) StartPrepare();
 }
@@ -183,7 +186,7 @@ void Replica::Core::Installed(Slot slot, ConfigurationHistory configurations) {
   durable_applied_ = std::max(durable_applied_, slot);
   durable_chosen_ = std::max(durable_chosen_, slot);
   vote_floor_ = std::max(vote_floor_, slot);
-  // What was not handed out yet is in the snapshot. More may be known by now, and wait for the log.
+  // The snapshot covers undelivered values through `slot`. Later values still wait for the log.
   while (!chosen_.empty() && chosen_.front().slot <= slot) chosen_.pop_front();
   logged_by_.erase(logged_by_.begin(), logged_by_.upper_bound(slot));
   if (slot <= learner_.chosen_through() && !history_.empty()) return;

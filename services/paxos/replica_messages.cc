@@ -1,5 +1,5 @@
-// How a replica answers each kind of message. Messages of this node to itself come the same way,
-// once the records they stand for are durable.
+// The replica's message handlers. Self-addressed messages go through the same handlers once their
+// records are durable.
 #include <algorithm>
 #include <limits>
 #include <utility>
@@ -10,7 +10,8 @@
 namespace synod::paxos {
 namespace {
 
-// Lives of one peer process within one leadership; a peer does not restart this often in earnest.
+// Maximum number of (node, boot ID) pairs tracked per ballot. Peers do not restart this often in
+// practice.
 constexpr size_t kMaxForwardBootIds = 1024;
 
 }  // namespace
@@ -22,7 +23,7 @@ Replica::Core::Leadership* Replica::Core::LeadershipFor(const Ballot& ballot) {
 // Election.
 
 bool Replica::Core::MayLead() const {
-  // With its state lost it could not even say what is chosen; it waits for a snapshot.
+  // A node that has lost its state does not know the chosen values and must wait for a snapshot.
   return may_vote() && vote_floor_ <= learner_.chosen_through() &&
          history_.IsVoterAbove(options_.self, learner_.chosen_through());
 }
@@ -56,13 +57,14 @@ void Replica::Core::SendPrepare() {
   const Prepare prepare{leadership_->proposer.ballot(), learner_.chosen_through()};
   leadership_->prepared_at = prepare.chosen_through;
   for (const NodeId voter : leadership_->proposer.VotersToPrepare(learner_.chosen_through())) {
-    // Only after its own promise: a restart must not find this ballot unused and use it again.
+    // Send only after the local promise is durable, so that a restart cannot reuse this ballot.
     if (voter != options_.self) outbox_.SendAfterSync(voter, prepare);
   }
 }
 
-// A promise has room for the votes of some slots only. When all that was told is chosen, the voters
-// are asked for the rest at once: a leader serves nothing before it has re-proposed every vote.
+// A promise may have room for only some of the votes. Once all reported slots are chosen, request
+// the remaining votes immediately, because the leader cannot serve until it has reproposed them
+// all.
 void Replica::Core::MaybeRequestMoreVotes() {
   const Slot watermark = learner_.chosen_through();
   if (is_leader() && leadership_->prepared_at != watermark &&
@@ -74,7 +76,7 @@ void Replica::Core::MaybeRequestMoreVotes() {
 
 void Replica::Core::On(NodeId from, const Prepare& prepare) {
   if (HasWrongSender(from, prepare) || !may_vote()) return;
-  // What it tells itself goes over no network.
+  // A self-addressed promise does not cross the network, so it needs no size limit.
   const size_t max_bytes =
       from == options_.self ? std::numeric_limits<size_t>::max() : options_.max_promise_bytes;
   Acceptor::PrepareResult result =
@@ -117,8 +119,8 @@ void Replica::Core::StepDown() {
   election_.StepDown(is_leader() ? TicksSinceQuorumContact() : election_.ticks_since_contact());
   if (!leadership_) return;
   leadership_.reset();
-  // What others forwarded was addressed to this leadership; they have learnt, or will, that it is
-  // over. What this node's own clients asked for has not been proposed and may still be.
+  // Drop forwarded commands, which were addressed to this ballot. Their senders will detect the
+  // leader change. Local commands have not been proposed yet and can go to the next leader.
   queue_.KeepOnlyFrom(options_.self);
 }
 
@@ -126,8 +128,8 @@ void Replica::Core::StepDown() {
 
 void Replica::Core::On(NodeId from, const Accept& accept) {
   if (HasWrongSender(from, accept)) return;
-  // Chosen, and waiting above a gap: what the log holds there must stay that value. Silence is
-  // safe; a vote for the same value may be needed to choose it again.
+  // If the slot is known to be chosen above a gap, the log must keep the chosen value. Ignoring a
+  // different value is safe. A vote for the same value may be needed to choose it again.
   const auto known = learner_.waiting().find(accept.slot);
   if (known != learner_.waiting().end() && !(known->second == accept.value)) return;
   std::optional<Acceptor::AcceptResult> result = acceptor_.OnAccept(accept, floor());
@@ -139,7 +141,7 @@ void Replica::Core::On(NodeId from, const Accept& accept) {
     if (from != options_.self) outbox_.Send(from, std::get<Reject>(result->reply));
     return;
   }
-  // A non-voting member logs what it is sent; its vote would not be counted, nor may it be given.
+  // A node that may not vote logs the value but must not acknowledge it.
   if (result && may_vote()) outbox_.SendAfterSync(from, std::get<Accepted>(result->reply));
   if (from != options_.self && accept.ballot >= acceptor_.promised()) {
     FollowLeader(accept.ballot, accept.chosen_through);
@@ -172,7 +174,7 @@ void Replica::Core::On(NodeId from, const Heartbeat& heartbeat) {
   sealed_ = std::max(sealed_, heartbeat.sealed);
   transferring_ballot_ = heartbeat.transferring ? heartbeat.ballot : Ballot();
   if (heartbeat.read_round == 0) return;
-  // Round 0 confirms nothing: a log that may not vote has perhaps forgotten a newer leader.
+  // Round 0 confirms nothing. A log that may not vote could have lost a promise to a newer leader.
   const uint64_t confirmed = may_vote() ? heartbeat.read_round : 0;
   outbox_.Send(
       from, HeartbeatReply{heartbeat.ballot, confirmed, learner_.chosen_through(), durable_applied_,
@@ -227,10 +229,11 @@ void Replica::Core::On(NodeId from, const HeartbeatReply& reply) {
   if (reply.lost_through >= reply.ballot) MaybeRaiseBallot();
 }
 
-// A member has lost votes of this very ballot. They count as lost until a settled leader of a
-// higher ballot is heard; it could as well be this one, or else a cluster in which every member was
-// damaged once under one leader would be left without a promise that is whole. Not before a quorum
-// of whole promises is in reach: a ballot without one would serve nobody.
+// Called when a member has lost votes at the current ballot. They count as lost until a leader with
+// a higher ballot completes recovery, so this leader moves to a higher ballot itself. Otherwise, if
+// every member suffered corruption once under the same leader, no complete promise would remain.
+// The leader waits until a quorum of intact logs is reachable, because the new ballot could not
+// serve requests without one.
 void Replica::Core::MaybeRaiseBallot() {
   const Slot watermark = learner_.chosen_through();
   if (!leadership_->proposer.RecoveryComplete(watermark) || !MayLead()) return;
@@ -256,7 +259,8 @@ void Replica::Core::On(NodeId from, const Learned& learned) {
   const Slot before = learner_.chosen_through();
   for (const ChosenValue& chosen : learned.values) {
     if (chosen.slot <= learner_.chosen_through()) continue;
-    // Only in order: a gap would have to be remembered, and its end will be asked for anyway.
+    // Learn values only in order. Values after a gap would need buffering and are requested again
+    // anyway.
     if (chosen.slot != learner_.chosen_through().next()) break;
     const AcceptedValue* accepted = acceptor_.Find(chosen.slot);
     if (accepted == nullptr || !(accepted->value == chosen.value) ||
@@ -265,7 +269,7 @@ void Replica::Core::On(NodeId from, const Learned& learned) {
     }
     learner_.Choose(chosen.slot, chosen.value);
   }
-  // An answer that helps nothing must not be followed by another question at once.
+  // If the response made no progress, wait for the retry timeout before sending another request.
   if (learner_.chosen_through() > before) catch_up_.OnResponse();
   OnWatermarkAdvanced();
 }
@@ -275,8 +279,8 @@ void Replica::Core::On(NodeId from, const Learned& learned) {
 void Replica::Core::On(NodeId from, const ReadRequest& request) {
   if (!is_leader()) return;
   const Slot watermark = learner_.chosen_through();
-  // Sent after the read began, the question says as much as the answer to a heartbeat would. It
-  // says nothing for reads of others, which may have begun later.
+  // The request was sent after the read began, so it is equivalent to a heartbeat reply for this
+  // read. It does not confirm other nodes' reads, which may have begun later.
   if (request.confirms_leader && LeadershipFor(request.ballot) != nullptr &&
       leadership_->proposer.RecoveryComplete(watermark)) {
     Tally acks;
@@ -295,7 +299,7 @@ void Replica::Core::On(NodeId from, const ReadReply& reply) {
   if (const auto read_id = open_reads_.Close(reply.read_id)) {
     outbox_.AddRead({*read_id, reply.slot});
   }
-  // The leader's watermark came before, unless it was lost.
+  // The leader sent its watermark before this reply. Catch up in case that message was lost.
   if (from != options_.self && reply.slot > learner_.chosen_through()) {
     catch_up_.ObservePeer(from, reply.slot);
     MaybeRequestCatchUp();
@@ -319,7 +323,8 @@ void Replica::Core::On(NodeId from, Forward& forward) {
   Leadership* leadership = LeadershipFor(forward.ballot);
   if (leadership == nullptr || !is_leader()) return;
   if (leadership->forwards.size() >= kMaxForwardBootIds) {
-    // A new ballot voids every forward under way, and the table with them.
+    // Stepping down clears the table. This is safe because a new ballot invalidates all in-flight
+    // forwards.
     StepDown();
     return;
   }

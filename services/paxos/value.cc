@@ -16,7 +16,7 @@ CommandView ReadCommand(ByteReader& reader) {
   return {{origin, sequence}, reader.Bytes()};
 }
 
-// No-ops are frequent after elections and all alike.
+// All no-ops share one buffer, since they are common after elections.
 std::shared_ptr<const std::string> NoOpBytes() {
   static const auto* const bytes = new std::shared_ptr<const std::string>(
       std::make_shared<const std::string>(1, static_cast<char>(Value::Kind::kNoOp)));

@@ -1,12 +1,13 @@
-// What a slot chooses: a no-op, a batch of commands, or a configuration.
+// The value chosen in a slot: a no-op, a batch of commands, or a configuration change.
 //
-// A value is encoded once, where it is proposed; log and peers carry the same bytes, and the
-// commands are looked at again only when they are applied. Copies share the bytes.
+// A value is encoded once, by its proposer. The same bytes are logged and sent to peers, and the
+// commands are decoded only when they are applied. Copies share the underlying bytes.
 //
-// Encoding: one kind byte, then for kCommands per command
-//   origin u64, sequence u64, length u32 (little-endian), payload,
-// and for kConfiguration exactly one such command, whose payload is a ConfigurationChange.
-// Thread-safety: immutable after construction.
+// The encoding starts with a kind byte. For kCommands, each command follows as
+//   origin u64, sequence u64, length u32 (little-endian), payload
+// For kConfiguration, exactly one such command follows, and its payload is a ConfigurationChange.
+//
+// Values are immutable after construction.
 #ifndef SYNOD_SERVICES_PAXOS_VALUE_H_
 #define SYNOD_SERVICES_PAXOS_VALUE_H_
 
@@ -22,8 +23,8 @@
 
 namespace synod::paxos {
 
-// Names one command for ever. The origin never uses a sequence twice, restarts included (drivers
-// start each life from a random 64-bit number).
+// Uniquely identifies a command. The origin never reuses a sequence number, even across restarts,
+// because the driver starts from a random 64-bit number in each process.
 struct CommandId {
   NodeId origin;
   uint64_t sequence = 0;
@@ -32,23 +33,24 @@ struct CommandId {
 };
 
 enum class CommandKind : uint8_t {
-  kRequest = 0,        // the payload is opaque to Paxos
-  kConfiguration = 1,  // the payload is a ConfigurationChange; has a slot of its own
+  kRequest = 0,        // The payload is opaque to Paxos.
+  kConfiguration = 1,  // The payload is a ConfigurationChange. Never batched.
 };
 
-// A command as its origin hands it over.
+// A command as submitted by its origin.
 struct Command {
   CommandId id;
   std::string payload;
   CommandKind kind = CommandKind::kRequest;
 };
 
-// What it occupies in memory: a queue of tiny payloads is not free.
+// Returns the in-memory size of `command` in bytes. Includes the fixed overhead, which dominates
+// for small payloads.
 inline size_t SizeOf(const Command& command) {
   return sizeof command + command.payload.size();
 }
 
-// A command inside a value; the payload points into the value's bytes.
+// A command inside a Value. The payload points into the value's bytes.
 struct CommandView {
   CommandId id;
   absl::string_view payload;
@@ -58,25 +60,28 @@ class Value {
  public:
   enum class Kind : uint8_t { kNoOp = 0, kCommands = 1, kConfiguration = 2 };
 
-  // A no-op.
+  // Creates a no-op.
   Value();
 
-  // Precondition: not empty; either all are requests, or there is one, for a configuration.
+  // Precondition: `commands` holds either one or more requests or a single configuration change.
   static Value OfCommands(const std::vector<Command>& commands);
 
-  // Takes bytes() of another process. InvalidArgument when they are not a whole, well-framed value.
+  // Parses the output of bytes(). Returns InvalidArgument if the encoding is truncated or
+  // malformed.
   static absl::StatusOr<Value> Parse(std::string bytes);
 
   Kind kind() const { return static_cast<Kind>((*bytes_)[0]); }
   bool is_no_op() const { return kind() == Kind::kNoOp; }
 
-  // The whole encoding, kind byte included; never empty.
+  // Returns the full encoding, including the kind byte. Never empty.
   absl::string_view bytes() const { return *bytes_; }
 
-  // The commands in order; empty for other kinds. The views live as long as a copy of this value.
+  // Returns the commands in order, or an empty vector unless kind() is kCommands. The views remain
+  // valid as long as any copy of this value exists.
   std::vector<CommandView> Commands() const;
 
-  // Precondition: kind() is kConfiguration. The view lives as long as a copy of this value.
+  // Returns the configuration change command. The view remains valid as long as any copy of this
+  // value exists. Precondition: kind() is kConfiguration.
   CommandView configuration() const;
 
   friend bool operator==(const Value& a, const Value& b) {
