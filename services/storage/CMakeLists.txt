@@ -1,9 +1,9 @@
-# Three targets, so that the state machine and its tests link no RocksDB.
+# There are three targets so that the state machine and its tests do not link RocksDB.
 
-# The engine's interface.
+# The engine interface.
 synod_library(engine DEPS synod::base absl::status absl::statusor absl::strings)
 
-# The filesystem seam, the acceptor log and snapshots.
+# The filesystem abstraction, the acceptor log and snapshots.
 synod_library(storage
   SOURCES
     durable_file.cc posix_env.cc sealed.cc snapshot/snapshot.cc snapshot/snapshot_download.cc snapshot/state_directories.cc
@@ -13,8 +13,9 @@ synod_library(storage
   DEPS synod::base synod::paxos absl::btree absl::synchronization Threads::Threads
   PRIVATE_DEPS PkgConfig::xxhash)
 
-# The production engine. Debian's RocksDB, the static library: the shared one asks the loader for a
-# thread-local counter at each comparison of keys, which costs a node a fifth of its speed.
+# The production engine. It links Debian's static RocksDB library. The shared library calls into the
+# dynamic loader for a thread-local counter on every key comparison, which slows a node down by
+# about 20%.
 synod_library(rocksdb_engine
   SOURCES engine/rocksdb_engine.cc engine/rocksdb_options.cc engine/rocksdb_status.cc
   DEPS synod::engine

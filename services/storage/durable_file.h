@@ -1,4 +1,4 @@
-// Small files that are written whole.
+// Atomic replacement of small files.
 #ifndef SYNOD_SERVICES_STORAGE_DURABLE_FILE_H_
 #define SYNOD_SERVICES_STORAGE_DURABLE_FILE_H_
 
@@ -10,8 +10,8 @@
 
 namespace synod::storage {
 
-// Writes `<dir>/<name>` durably and in one step: afterwards, and after a crash at any point, it
-// holds `contents` or what it held before.
+// Writes `<dir>/<name>` atomically and durably. After a crash at any point, the file holds either
+// `contents` or its previous contents.
 absl::Status WriteDurably(Env* env, const std::string& dir, absl::string_view name,
                           absl::string_view contents);
 

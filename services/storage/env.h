@@ -1,9 +1,10 @@
-// The few things Synod's own storage asks of a filesystem, so that the simulator can stand in for
-// it: torn writes, lost syncs, bit rot, EIO and ENOSPC are injected here and nowhere else.
+// The minimal filesystem interface used by Synod's own storage code. The simulator replaces it, and
+// it is the only place where torn writes, lost syncs, bit rot, EIO and ENOSPC are injected.
 //
-// Durability contract, as POSIX leaves it: WriteAt is volatile until Sync of the same file returns
-// OK; Create, Rename and Remove are volatile until SyncDir of the directory returns OK.
-// After a failed Sync the file's durable content is unknown; callers stop the process.
+// The durability contract follows POSIX. WriteAt() is not durable until Sync() on the same file
+// returns OK. CreateZeroed(), Rename() and Remove() are not durable until SyncDir() on the
+// directory returns OK. After a failed Sync(), the durable contents of the file are unknown and the
+// caller must stop the process.
 #ifndef SYNOD_SERVICES_STORAGE_ENV_H_
 #define SYNOD_SERVICES_STORAGE_ENV_H_
 
@@ -18,7 +19,7 @@
 
 namespace synod::storage {
 
-// Thread-safety: one writer at a time; ReadAt may run beside it.
+// Thread safety: one writer at a time. ReadAt() may run concurrently with the writer.
 class File {
  public:
   virtual ~File() = default;
@@ -26,40 +27,40 @@ class File {
   // Writes all of `data` or fails.
   virtual absl::Status WriteAt(uint64_t offset, absl::string_view data) = 0;
 
-  // Reads up to `size` bytes; fewer only at the end of the file.
+  // Reads up to `size` bytes. Returns fewer bytes only at the end of the file.
   virtual absl::StatusOr<std::string> ReadAt(uint64_t offset, size_t size) const = 0;
 
-  // fdatasync: what was written before the call is durable when it returns OK.
+  // Calls fdatasync. If it returns OK, everything written before the call is durable.
   virtual absl::Status Sync() = 0;
 
   virtual absl::StatusOr<uint64_t> Size() const = 0;
 };
 
-// Thread-safety: safe for concurrent use on different paths.
+// Thread safety: safe for concurrent use on different paths.
 class Env {
  public:
   virtual ~Env() = default;
 
-  // NotFound when it does not exist.
+  // Opens an existing file. Returns NotFound if the file does not exist.
   virtual absl::StatusOr<std::unique_ptr<File>> Open(const std::string& path) = 0;
 
-  // A new file of `size` bytes that read as zero and whose blocks are allocated and written, so
-  // that a later sync has no metadata to flush. AlreadyExists when the path is taken. Not durable
-  // before Sync and SyncDir.
+  // Creates a file of `size` zero bytes. Its blocks are allocated and written so that later syncs
+  // have no metadata to flush. Returns AlreadyExists if the path exists. The file is not durable
+  // until Sync() and SyncDir() have been called.
   virtual absl::StatusOr<std::unique_ptr<File>> CreateZeroed(const std::string& path,
                                                              uint64_t size) = 0;
 
   // Replaces `to` if it exists.
   virtual absl::Status Rename(const std::string& from, const std::string& to) = 0;
-  // A file, or an empty directory; NotFound when there is neither.
+  // Removes a file or an empty directory. Returns NotFound if the path does not exist.
   virtual absl::Status Remove(const std::string& path) = 0;
   virtual absl::Status SyncDir(const std::string& dir) = 0;
   virtual absl::Status CreateDirs(const std::string& dir) = 0;
 
-  // Names (without the directory) in ascending order; NotFound when there is no such directory.
+  // Returns the sorted base names of the entries in `dir`, or NotFound if `dir` does not exist.
   virtual absl::StatusOr<std::vector<std::string>> List(const std::string& dir) = 0;
 
-  // The operating system's filesystem. Lives for ever.
+  // Returns the Env for the operating system's filesystem. It is never destroyed.
   static Env* Posix();
 };
 

@@ -1,4 +1,4 @@
-// Env on the operating system's filesystem. Every error names the operation, the path and errno.
+// The POSIX implementation of Env. Every error includes the operation, the path and errno.
 #include <dirent.h>
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -40,16 +40,16 @@ class PosixFile final : public File {
     return Write(offset, data);
   }
 
-  // Waits for the device to take each block. Left to the sync, all of them would stand in its queue
-  // at once, and the syncs of the acceptor log behind them.
+  // Waits for writeback after each block. Otherwise the final sync would submit all blocks at once,
+  // and acceptor log syncs would queue behind them.
   absl::Status FillWithZeros(uint64_t size) {
     const std::string zeros(static_cast<size_t>(std::min<uint64_t>(size, kZeroBlock)), '\0');
     for (uint64_t done = 0; done < size; done += zeros.size()) {
       const absl::string_view block = absl::string_view(zeros).substr(0, size - done);
       if (absl::Status status = Write(done, block); !status.ok()) return status;
       constexpr unsigned kWriteAndWait = SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
-      // A failure of the device that is told here is not told again by the sync. Where the call
-      // itself is not offered, the sync does all the work.
+      // A device error reported here is not reported again by the sync, so it must be returned. If
+      // sync_file_range is unsupported, the sync does all the writeback.
       if (::sync_file_range(fd_, static_cast<off_t>(done), static_cast<off_t>(block.size()),
                             kWriteAndWait) != 0 &&
           errno != ENOSYS && errno != EPERM && errno != EINVAL && errno != EOPNOTSUPP) {
@@ -76,8 +76,8 @@ class PosixFile final : public File {
     return data;
   }
 
-  // Never retried, not even on EINTR: after a failed sync the kernel may have dropped the dirty
-  // pages and would report success for bytes that are gone.
+  // Never retries, even on EINTR. After a failed sync, the kernel may have dropped the dirty pages,
+  // and a retry would report success for lost data.
   absl::Status Sync() override {
     if (::fdatasync(fd_) != 0) return ErrnoError("sync", path_, errno);
     return absl::OkStatus();
@@ -90,8 +90,9 @@ class PosixFile final : public File {
   }
 
  private:
-  // The kernel reads a page that it does not hold before a part of it can be written, and it may
-  // hold none of a segment that was made long ago. So the pages ahead of a writer are read early.
+  // A partial write to an uncached page makes the kernel read that page first, and a segment
+  // created long ago may not be cached at all. Prefetch the pages ahead of the writer to avoid that
+  // stall.
   void ReadAhead(uint64_t begin, uint64_t end) {
     if (begin / kReadAhead == end / kReadAhead) return;
     ::posix_fadvise(fd_, static_cast<off_t>(end), 2 * kReadAhead, POSIX_FADV_WILLNEED);
@@ -127,17 +128,18 @@ class PosixEnv final : public Env {
     const int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0) return ErrnoError("create", path, errno);
     auto file = std::make_unique<PosixFile>(path, fd);
-    // All or nothing, and at once: a nearly full disk is not filled up first. A filesystem that
-    // cannot do so says so.
+    // Allocate all space up front so that creation fails without first filling a nearly full disk.
+    // Filesystems without fallocate support return EOPNOTSUPP.
     if (size > 0 && ::fallocate(fd, 0, 0, static_cast<off_t>(size)) != 0 && errno != EOPNOTSUPP &&
         errno != EINTR) {
       const int error = errno;
       ::unlink(path.c_str());
       return ErrnoError("allocate", path, error);
     }
-    // Real zeros: a merely reserved block is marked written at its first sync, which is metadata.
+    // Write actual zeros. The first sync of a block that is only reserved requires a metadata
+    // update.
     if (absl::Status status = file->FillWithZeros(size); !status.ok()) {
-      ::unlink(path.c_str());  // a full disk gets its blocks back
+      ::unlink(path.c_str());  // Release the space in case the disk is full.
       return status;
     }
     return file;
@@ -163,7 +165,7 @@ class PosixEnv final : public Env {
     return error == 0 ? absl::OkStatus() : ErrnoError("sync directory", dir, error);
   }
 
-  // Each new directory's entry is synced in its parent, so that a crash cannot lose the whole tree.
+  // Syncs the parent of each new directory so that a crash cannot lose the whole tree.
   absl::Status CreateDirs(const std::string& dir) override {
     const std::filesystem::path path = std::filesystem::absolute(dir);
     std::filesystem::path prefix;

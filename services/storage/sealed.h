@@ -1,7 +1,9 @@
-// Binary files and messages that are read whole: magic, length and contents, under one checksum.
+// Framing for binary files and messages that are read in one piece. A single checksum covers the
+// magic, the length and the contents.
 //
-// The magic is seven letters for the kind and a digit for its format. It is under the checksum, so
-// damage is never taken for another format. Pure functions.
+// The magic consists of seven letters for the type and one digit for the format version. Because
+// the checksum covers the magic, corruption is never mistaken for a different format version. The
+// functions are pure.
 #ifndef SYNOD_SERVICES_STORAGE_SEALED_H_
 #define SYNOD_SERVICES_STORAGE_SEALED_H_
 
@@ -13,12 +15,12 @@
 
 namespace synod::storage {
 
-// `seed` binds the checksum to the place that the bytes are for.
+// Frames `contents`. `seed` ties the checksum to the location where the bytes will be stored.
 std::string Seal(absl::string_view magic, absl::string_view contents, uint64_t seed = 0);
 
-// The contents that `bytes` begin with. DataLoss when they are damaged, or of another kind or
-// place; FailedPrecondition, as CheckFormat, when they are whole and of another format. `what` is
-// the file, for the message.
+// Returns the contents of the frame at the start of `bytes`. Returns DataLoss if the frame is
+// corrupt or has the wrong type or seed. Returns FailedPrecondition (see CheckFormat()) if it is
+// intact but has a different format version. `name` identifies the file in error messages.
 absl::StatusOr<absl::string_view> Unseal(absl::string_view name, absl::string_view magic,
                                          absl::string_view bytes, uint64_t seed = 0);
 

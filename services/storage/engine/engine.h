@@ -1,10 +1,12 @@
-// The ordered key-value engine under the state machine: RocksDB in production, a map in the
-// simulator.
+// The ordered key-value storage engine beneath the state machine. It is RocksDB in production and
+// an in-memory map in the simulator.
 //
-// Writes are atomic per batch and volatile until a flush: the Paxos log is the log, the engine has
-// none of its own. What survives a crash is a prefix of the batches, never a part of one.
+// Each batch is written atomically and is not durable until a flush. The engine has no write-ahead
+// log because the Paxos log serves that purpose. A crash preserves a prefix of the batches and
+// never a partial batch.
 //
-// Thread-safety: one writer; Get, snapshots and iterators from any thread.
+// Thread safety: there must be a single writer. Get(), snapshots and iterators may be used from any
+// thread.
 #ifndef SYNOD_SERVICES_STORAGE_ENGINE_ENGINE_H_
 #define SYNOD_SERVICES_STORAGE_ENGINE_ENGINE_H_
 
@@ -29,7 +31,7 @@ class EngineBatch {
   virtual void Delete(Column column, absl::string_view key) = 0;
 };
 
-// Walks [lower, upper) of one column; an empty upper bound means "to the end".
+// Iterates over the range [lower, upper) of one column. An empty upper bound means unbounded.
 //   for (it->SeekToFirst(); it->Valid(); it->Next()) ...   then check status().
 class EngineIterator {
  public:
@@ -38,15 +40,15 @@ class EngineIterator {
   virtual void SeekToLast() = 0;
   virtual bool Valid() const = 0;
   virtual void Next() = 0;
-  virtual absl::string_view key() const = 0;    // until the next move
-  virtual absl::string_view value() const = 0;  // until the next move
+  virtual absl::string_view key() const = 0;    // Valid until the iterator moves.
+  virtual absl::string_view value() const = 0;  // Valid until the iterator moves.
   virtual absl::Status status() const = 0;
 };
 
 class EngineReader {
  public:
   virtual ~EngineReader() = default;
-  // False when absent. A read error or bad checksum is DataLoss.
+  // Returns false if the key does not exist, and DataLoss on a read error or checksum mismatch.
   virtual absl::StatusOr<bool> Get(Column column, absl::string_view key,
                                    std::string* value) const = 0;
   virtual std::unique_ptr<EngineIterator> NewIterator(Column column, absl::string_view lower,
@@ -57,35 +59,38 @@ class Engine : public EngineReader {
  public:
   virtual std::unique_ptr<EngineBatch> NewBatch() = 0;
 
-  // Atomic over all columns; visible to later reads when it returns.
+  // Applies the batch atomically across all columns. It is visible to reads once this call returns.
   virtual absl::Status Write(EngineBatch& batch) = 0;
 
-  // A frozen view of all columns. May outlive later writes, not the engine.
+  // Returns a point-in-time view of all columns. The view must not outlive the engine.
   virtual std::shared_ptr<const EngineReader> Snapshot() = 0;
 
-  // Makes all writes so far durable, columns together. Blocks; for start, stop and log truncation.
+  // Makes all previous writes durable, atomically across columns. Blocks. Used at startup, at
+  // shutdown and for log truncation.
   virtual absl::Status Flush() = 0;
 
-  // The value that `key` of kMeta has in the durable state; false when it has none there. How the
-  // state machine learns which applied slot would survive a crash now.
+  // Reads `key` from the durable state of kMeta. Returns false if the key does not exist there. The
+  // state machine uses this to determine which applied slot would survive a crash.
   virtual absl::StatusOr<bool> GetDurableMeta(absl::string_view key, std::string* value) = 0;
 
-  // Lets go of the keys of [lower, upper), which the caller reads no more, neither now nor through
-  // an older snapshot nor after a crash: frees the files that hold nothing else, at once and for
-  // good, and rewrites none. What is left shares a file with other keys or is not flushed yet, may
-  // still be seen, and goes when a later call covers it.
+  // Immediately and permanently deletes the files that contain only keys in [lower, upper). No
+  // files are rewritten. The caller must never read these keys again, including through an older
+  // snapshot or after a crash. Keys that are not yet flushed or that share a file with other keys
+  // may remain visible until a later call removes them.
   virtual absl::Status DropRange(Column column, absl::string_view lower,
                                  absl::string_view upper) = 0;
 
-  // Rewrites files until nothing erased or replaced takes room any more, as far as snapshots allow.
-  // Takes long and some space for a while; others read and write meanwhile. Cancelled soon after
-  // `*cancel` turns true. Any thread.
+  // Rewrites files to reclaim the space of deleted and overwritten entries that no snapshot
+  // references. This is slow and needs temporary disk space, but does not block reads or writes.
+  // Returns Cancelled soon after `*cancel` becomes true. Thread-safe.
   virtual absl::Status Defragment(std::atomic<bool>* cancel) = 0;
 
-  // A consistent copy at `dir` (must not exist) that shares files with this one.
+  // Creates a consistent copy in `dir`, which must not exist. The copy shares files with this
+  // engine.
   virtual absl::Status Checkpoint(const std::string& dir) = 0;
 
-  // Bytes on disk and in memory tables: etcd's dbSize; and of live data: dbSizeInUse.
+  // SizeBytes() returns the bytes on disk and in memtables (etcd's dbSize). SizeInUseBytes()
+  // returns the bytes of live data (etcd's dbSizeInUse).
   virtual uint64_t SizeBytes() const = 0;
   virtual uint64_t SizeInUseBytes() const = 0;
 };

@@ -22,7 +22,7 @@ namespace {
 
 using Handles = std::array<rocksdb::ColumnFamilyHandle*, kColumns>;
 
-constexpr size_t kMaxBatchReserveBytes = 2 << 20;  // for a batch
+constexpr size_t kMaxBatchReserveBytes = 2 << 20;
 
 rocksdb::Slice ToSlice(absl::string_view bytes) {
   return {bytes.data(), bytes.size()};
@@ -45,7 +45,7 @@ class RocksdbBatch final : public EngineBatch {
   }
 
   rocksdb::WriteBatch& batch() { return batch_; }
-  // The first change that could not be taken in: keys and values are limited to 4 GiB.
+  // Returns the first error from Put() or Delete(). Keys and values are limited to 4 GiB.
   const rocksdb::Status& status() const { return status_; }
 
  private:
@@ -82,7 +82,7 @@ class RocksdbIterator final : public EngineIterator {
   absl::Status status() const override { return FromRocksdbRead(it_->status(), "scan"); }
 
  private:
-  // RocksDB points at the slices as long as the iterator lives.
+  // RocksDB keeps pointers to the slices for the lifetime of the iterator.
   const std::string lower_;
   const std::string upper_;
   const rocksdb::Slice lower_slice_;
@@ -90,7 +90,8 @@ class RocksdbIterator final : public EngineIterator {
   std::unique_ptr<rocksdb::Iterator> it_;
 };
 
-// Reads of the state that `options` name: the newest, a snapshot's, or what is on disk.
+// Reads the state selected by `options`, which is the latest state, a snapshot or the on-disk
+// state.
 class RocksdbReader : public EngineReader {
  public:
   RocksdbReader(rocksdb::DB* db, const Handles& handles, const rocksdb::ReadOptions& options)
@@ -175,7 +176,7 @@ class RocksdbEngine final : public Engine {
     return FromRocksdb(db_->Flush(rocksdb::FlushOptions(), columns), "flush");
   }
 
-  // The persisted tier skips the memory tables, since there is no write-ahead log behind them.
+  // With the write-ahead log disabled, reads from the persisted tier skip the memtables.
   absl::StatusOr<bool> GetDurableMeta(absl::string_view key, std::string* value) override {
     rocksdb::ReadOptions options;
     options.read_tier = rocksdb::kPersistedTier;
@@ -239,12 +240,12 @@ class RocksdbEngine final : public Engine {
   const std::unique_ptr<rocksdb::DB> db_;
   const Handles handles_;
   const RocksdbReader newest_;
-  size_t last_batch_bytes_ = 0;  // the next one is much like it, and is not copied while it grows
+  size_t last_batch_bytes_ = 0;  // Used to presize the next batch, which avoids reallocations.
 };
 
 absl::Status OpenError(const rocksdb::Status& status, const std::string& dir) {
   const std::string text = status.ToString();
-  // The system's refusal, or RocksDB's own when the other owner is in this process.
+  // The lock error comes from the OS, or from RocksDB itself if this process holds the lock.
   if (status.IsIOError() && (absl::StrContains(text, "Resource temporarily unavailable") ||
                              absl::StrContains(text, "lock hold by current process"))) {
     return absl::FailedPreconditionError(absl::StrCat(
@@ -259,9 +260,9 @@ absl::Status OpenError(const rocksdb::Status& status, const std::string& dir) {
   return FromRocksdb(status, absl::StrCat("open ", dir));
 }
 
-// As DB::VerifyChecksum, which nobody can end.
+// Like DB::VerifyChecksum(), but cancellable.
 absl::Status Verify(rocksdb::DB* db, const Handles& handles, const RocksdbEngineOptions& options) {
-  // A compaction may be done with one of these tables before they have all been read.
+  // Prevent compactions from deleting SST files before they have been read.
   rocksdb::Status status = db->DisableFileDeletions();
   std::vector<rocksdb::LiveFileMetaData> tables;
   db->GetLiveFilesMetaData(&tables);

@@ -1,10 +1,11 @@
-// The Engine on RocksDB.
+// The RocksDB implementation of Engine.
 //
-// Its write-ahead log is off: the Paxos log is the log. The columns are flushed together
-// (atomic_flush), in the background too, so what is on disk is always the state after some whole
-// batch. Closing flushes nothing: a stop without Flush is a crash.
+// RocksDB's write-ahead log is disabled because the Paxos log serves that purpose. All flushes,
+// including background flushes, are atomic across columns (atomic_flush), so the on-disk state
+// always ends at a batch boundary. Closing the engine does not flush. A shutdown without Flush() is
+// equivalent to a crash.
 //
-// Thread-safety: as Engine. RocksDB's own threads flush and compact.
+// Thread safety: see Engine. Flushes and compactions run on RocksDB's background threads.
 #ifndef SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_ENGINE_H_
 #define SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_ENGINE_H_
 
@@ -18,20 +19,21 @@
 
 namespace synod::storage {
 
-// Memory is about block_cache_bytes + 4 * write_buffer_bytes, however many keys there are. The
-// defaults suit several nodes on one machine.
+// Memory usage is about block_cache_bytes + 4 * write_buffer_bytes, regardless of the number of
+// keys. The defaults are suitable for running several nodes on one machine.
 struct RocksdbEngineOptions {
-  std::string dir;  // created when absent, with its parents
+  std::string dir;  // Created if missing, along with its parents.
   size_t block_cache_bytes = 64 << 20;
-  size_t write_buffer_bytes = 16 << 20;  // per column; a full one flushes all columns
-  bool verify = false;  // read every block, which takes long, and compare its checksum
+  // Size of each column's memtable. When one memtable is full, all columns are flushed.
+  size_t write_buffer_bytes = 16 << 20;
+  bool verify = false;  // Whether to verify the checksum of every block on open, which is slow.
 
-  // Asked between two tables of a verification; true ends it, with Cancelled.
+  // Polled between SST files during verification. Returning true aborts it with Cancelled.
   std::function<bool()> cancelled = [] { return false; };
 };
 
-// FailedPrecondition when another process has the directory open or a newer program wrote it;
-// DataLoss when its contents are damaged.
+// Opens the engine. Returns FailedPrecondition if another process has the directory open or a newer
+// version wrote it, and DataLoss if its contents are corrupt.
 absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOptions& options);
 
 }  // namespace synod::storage

@@ -25,7 +25,7 @@ rocksdb::BlockBasedTableOptions TableOptions(const RocksdbEngineOptions& options
   rocksdb::BlockBasedTableOptions table;
   table.block_cache = rocksdb::NewLRUCache(options.block_cache_bytes);
   table.block_size = kBlockBytes;
-  // Index and filters live in the cache too, so that memory does not grow with the data.
+  // Keep index and filter blocks in the cache so that memory usage does not grow with the data.
   table.cache_index_and_filter_blocks = true;
   table.cache_index_and_filter_blocks_with_high_priority = true;
   table.pin_l0_filter_and_index_blocks_in_cache = true;
@@ -41,11 +41,11 @@ rocksdb::ColumnFamilyOptions ColumnOptions(const RocksdbEngineOptions& options,
   column.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
   column.write_buffer_size = options.write_buffer_bytes;
   column.max_write_buffer_number = 2;
-  // The keys of a batch ascend: each insert starts from where the last one ended.
+  // The keys of a batch are sorted, so each insert can start from the previous insert position.
   column.memtable_insert_with_hint_prefix_extractor.reset(rocksdb::NewCappedPrefixTransform(0));
   column.target_file_size_base = options.write_buffer_bytes;
   column.max_bytes_for_level_base = 4 * options.write_buffer_bytes;
-  // Young data is rewritten soon: compressing it would cost more than it saves.
+  // Data in the upper levels is rewritten soon, so compressing it is not worthwhile.
   column.num_levels = kLevels;
   column.compression_per_level.assign(kLevels, rocksdb::kLZ4Compression);
   for (int level = 0; level < kUncompressedLevels; ++level) {
@@ -64,10 +64,10 @@ rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options) {
   database.avoid_flush_during_shutdown = true;
   database.db_write_buffer_size = 3 * options.write_buffer_bytes;
   database.max_background_jobs = kBackgroundJobs;
-  // A file reaches the disk in pieces, so that no sync of the acceptor log waits behind all of it.
+  // Write files back incrementally so that acceptor log syncs do not queue behind a whole file.
   database.bytes_per_sync = kWriteBackBytes;
   database.max_open_files = static_cast<int>(DescriptorBudget::ForProcess().engine_files);
-  // There is one writer, and the insert hint works without concurrent writes only.
+  // Insert hints require that writes are not concurrent, and there is only one writer.
   database.allow_concurrent_memtable_write = false;
   database.info_log_level = rocksdb::WARN_LEVEL;
   database.max_log_file_size = kInfoLogBytes;
@@ -81,11 +81,12 @@ std::vector<rocksdb::ColumnFamilyDescriptor> ColumnDescriptors(
     const RocksdbEngineOptions& options) {
   const rocksdb::BlockBasedTableOptions table = TableOptions(options);
   const rocksdb::ColumnFamilyOptions common = ColumnOptions(options, table);
-  // Most keys that are read were not written lately.
+  // Most reads are for keys that are not in the memtable.
   rocksdb::ColumnFamilyOptions current = common;
   current.memtable_whole_key_filtering = true;
   current.memtable_prefix_bloom_size_ratio = kMemtableFilterShare;
-  // The history's files do not overlap, and nobody asks it for a record that is not there.
+  // History needs no Bloom filter. Its files do not overlap, and lookups are only for existing
+  // keys.
   rocksdb::BlockBasedTableOptions unfiltered = table;
   unfiltered.filter_policy = nullptr;
   return {{rocksdb::kDefaultColumnFamilyName, common},

@@ -1,4 +1,4 @@
-// How RocksDB is set up for each column, and why.
+// RocksDB tuning for the database and for each column.
 #ifndef SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_OPTIONS_H_
 #define SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_OPTIONS_H_
 
@@ -12,7 +12,7 @@ namespace synod::storage {
 
 rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options);
 
-// One per Column, in its order.
+// Returns one descriptor per Column, in enum order.
 std::vector<rocksdb::ColumnFamilyDescriptor> ColumnDescriptors(const RocksdbEngineOptions& options);
 
 }  // namespace synod::storage

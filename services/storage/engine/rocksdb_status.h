@@ -1,4 +1,4 @@
-// RocksDB's errors as Abseil's.
+// Conversion from rocksdb::Status to absl::Status.
 #ifndef SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_STATUS_H_
 #define SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_STATUS_H_
 
@@ -9,12 +9,13 @@
 
 namespace synod::storage {
 
-// OK for ok. Corruption is DataLoss, a full disk ResourceExhausted, any other IO error Internal.
-// `operation` opens the message.
+// Converts `status` and prefixes its message with `operation`. Corruption maps to DataLoss, a full
+// disk to ResourceExhausted, and any other I/O error to Internal.
 absl::Status FromRocksdb(const rocksdb::Status& status, absl::string_view operation);
 
-// The same, except that what the device cannot read counts as lost: EIO is DataLoss too. Other IO
-// errors may pass (too many open files, no memory), and nothing is given up for them.
+// Like FromRocksdb(), but also maps EIO to DataLoss, because unreadable data counts as lost. Other
+// I/O errors (too many open files, out of memory) may be transient and must not cause data to be
+// discarded.
 absl::Status FromRocksdbRead(const rocksdb::Status& status, absl::string_view operation);
 
 }  // namespace synod::storage

@@ -1,4 +1,4 @@
-// The acceptor log: the write path and its bookkeeping. Recovery is log_recovery.cc.
+// The write path and bookkeeping of the acceptor log. See log_recovery.cc for recovery.
 #include "services/storage/log/acceptor_log.h"
 
 #include <algorithm>
@@ -25,7 +25,7 @@ constexpr uint64_t kSegmentUnit = 4096;
 
 using Segments = std::deque<std::shared_ptr<Segment>>;
 
-// The value that a record holds, if any, as the segments keep it.
+// Converts a record to its segment representation. Returns nullopt if it carries no value.
 std::optional<LogRecord> ValueOf(const paxos::Record& record) {
   if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body)) {
     const RecordKey key{RecordKind::kAccepted, record.group, accepted->slot, accepted->ballot};
@@ -33,13 +33,13 @@ std::optional<LogRecord> ValueOf(const paxos::Record& record) {
   }
   if (const auto* learned = std::get_if<paxos::LearnedRecord>(&record.body)) {
     const RecordKey key{RecordKind::kLearned, record.group, learned->slot, paxos::Ballot()};
-    // Written only next to the chosen prefix, so it is a hint of it too.
+    // A learned record always extends the chosen prefix, so its slot also serves as the hint.
     return LogRecord{key, learned->slot, learned->value};
   }
   return std::nullopt;
 }
 
-// What a record means for the manifest.
+// Applies a record to the group's manifest entry.
 void ApplyTo(GroupManifest& group, const paxos::Record& record) {
   if (const auto* promise = std::get_if<paxos::PromiseRecord>(&record.body)) {
     group.promised = std::max(group.promised, promise->ballot);
@@ -87,7 +87,7 @@ class SegmentedLog final : public AcceptorLog {
   uint64_t SizeBytes() const override;
 
  private:
-  // The first failure, for good: what reached the disk after it is unknown.
+  // Returns the first failure. It is permanent because the on-disk state is unknown afterward.
   absl::Status LatchedError() const {
     absl::MutexLock lock(&mutex_);
     return failure_;
@@ -95,7 +95,7 @@ class SegmentedLog final : public AcceptorLog {
   absl::Status LatchError(absl::Status status) {
     if (status.ok()) return status;
     absl::MutexLock lock(&mutex_);
-    // Under its own code a full disk would invite the caller to try again.
+    // Do not latch ResourceExhausted, because the caller would treat it as retryable.
     const bool full = absl::IsResourceExhausted(status);
     failure_.Update(full ? absl::UnavailableError(status.message()) : status);
     return failure_;
@@ -108,35 +108,37 @@ class SegmentedLog final : public AcceptorLog {
   absl::Status Truncate(GroupId group, Slot slot, TruncationKind kind);
   ManifestState NextManifest() const;
 
-  // A record's bytes and the segment that holds them, which outlives its place in the log.
+  // A record's location and its segment. The reference keeps the segment alive after truncation.
   using PinnedRecord = std::pair<RecordDescriptor, std::shared_ptr<const Segment>>;
   std::vector<PinnedRecord> Pin(const std::vector<RecordLocation>& locations) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  // Appends the records' values, up to the first that cannot be read.
+  // Appends the records' values to `values`, stopping at the first unreadable record.
   static absl::Status Read(const std::vector<PinnedRecord>& records,
                            std::vector<paxos::AcceptedValue>& values);
 
   const uint64_t segment_bytes_;
   const std::vector<std::string> damage_;
 
-  // The log writer's.
+  // Owned by the log writer thread.
   const std::unique_ptr<Manifest> manifest_;
-  std::map<GroupId, GroupManifest> groups_;  // as the manifest will hold them after the next Sync
-  std::set<GroupId> repaired_;               // by what is pending
+  std::map<GroupId, GroupManifest> groups_;  // Group entries that the next Sync() will store.
+  std::set<GroupId> repaired_;               // Groups with a pending RepairedRecord.
   std::vector<LogRecord> pending_;
   uint64_t next_sequence_;
-  bool awaiting_space_ = false;  // the last Sync found the disk full, before it wrote anything
+  // Whether the last Sync() stopped before a batch because the disk was full.
+  bool awaiting_space_ = false;
   SegmentPool pool_;
 
-  // Written by the log writer under the mutex, so that it alone may read without it.
+  // Only the log writer modifies these fields, under the mutex, so it may read them without
+  // locking.
   mutable absl::Mutex mutex_;
-  Segments segments_;  // oldest first; the last one is written to
+  Segments segments_;  // Oldest first. Batches are appended to the last segment.
   SlotIndex index_ ABSL_GUARDED_BY(mutex_);
   absl::Status failure_ ABSL_GUARDED_BY(mutex_);
 };
 
-// Behind a damaged segment a new one begins before anybody relies on this log: the manifest then
-// says for ever how many batches the damaged one had, so that none of them can vanish unnoticed.
+// If the last segment is corrupt, starts a new segment before the log is used. The manifest then
+// permanently records how many batches the corrupt segment had, so none can be lost undetected.
 absl::Status SegmentedLog::Start() {
   if (segments_.empty() || segments_.back()->damaged()) return Rotate();
   pool_.Reserve();
@@ -191,7 +193,7 @@ absl::Status SegmentedLog::Sync() {
 
 absl::Status SegmentedLog::SyncPending() {
   if (absl::Status failure = LatchedError(); !failure.ok()) return failure;
-  // Promises first: no record on disk may exceed its group's promise there.
+  // Persist promises first. No record on disk may have a ballot above its group's durable promise.
   if (absl::Status status = StoreGroups(); !status.ok()) return status;
   size_t written = 0;
   absl::Status status;
@@ -203,19 +205,19 @@ absl::Status SegmentedLog::SyncPending() {
   }
   pending_.erase(pending_.begin(), pending_.begin() + static_cast<ptrdiff_t>(written));
   if (!status.ok()) return status;
-  // Last: a group counts as repaired by what was learned before, and that is durable only now.
+  // Mark groups as repaired last. The repair relies on learned values that only now are durable.
   for (const GroupId group : repaired_) groups_[group].repaired = true;
   repaired_.clear();
   return StoreGroups();
 }
 
-// Nothing to do as long as ballots stand still, which is nearly always.
+// This is a no-op unless a group's entry has changed (such as by a higher ballot), which is rare.
 absl::Status SegmentedLog::StoreGroups() {
   if (groups_ == manifest_->state().groups) return absl::OkStatus();
   return manifest_->Store(NextManifest());
 }
 
-// What the manifest should say by now, with the segments as they are.
+// Returns the current manifest with the pending group changes applied.
 ManifestState SegmentedLog::NextManifest() const {
   ManifestState next = manifest_->state();
   next.groups = groups_;
@@ -232,8 +234,8 @@ absl::Status SegmentedLog::WriteOneBatch(absl::Span<const LogRecord> records) {
   return absl::OkStatus();
 }
 
-// The manifest names the new segment before anything is written into it, and what is in the old one
-// is durable by then, identifiers included.
+// Starts a new segment. The old segment, including its identifiers, is made durable first. The
+// manifest lists the new segment before any batch is written to it.
 absl::Status SegmentedLog::Rotate() {
   if (!segments_.empty()) {
     if (absl::Status status = segments_.back()->SyncIdentifiers(); !status.ok()) return status;
@@ -263,13 +265,14 @@ absl::Status SegmentedLog::Truncate(GroupId group, Slot slot, TruncationKind kin
     const auto truncated = [&](const auto& highest) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
       return highest.second <= index_.truncated_through(highest.first);
     };
-    // From the oldest on and never the last one, which is being written.
+    // Free segments oldest first. Never free the last segment, which is still being written.
     for (size_t i = 0; i + 1 < segments_.size(); ++i) {
       const auto& highest = segments_[i]->highest();
       if (!std::all_of(highest.begin(), highest.end(), truncated)) break;
       obsolete.push_back(segments_[i]);
     }
-    // Of every group: what a damaged segment held is not known in full.
+    // Persist every group's truncation, because a corrupt segment may have held records of any
+    // group.
     if (!obsolete.empty()) {
       for (auto& [id, state] : groups_) state.truncated_through = index_.truncated_through(id);
     }
@@ -277,8 +280,7 @@ absl::Status SegmentedLog::Truncate(GroupId group, Slot slot, TruncationKind kin
       groups_[group].truncated_through = index_.truncated_through(group);
     }
   }
-  // A truncation that frees no segment need not be remembered: until then the records are still
-  // there.
+  // A lazy truncation that frees no segment need not be persisted, because the records still exist.
   if (obsolete.empty()) return kind == TruncationKind::kDurable ? StoreGroups() : absl::OkStatus();
   ManifestState next = NextManifest();
   next.segments.erase(next.segments.begin(),
@@ -313,7 +315,7 @@ absl::StatusOr<std::vector<paxos::AcceptedValue>> SegmentedLog::ReadValues(Group
   std::vector<paxos::AcceptedValue> values;
   const absl::Status status = Read(records, values);
   if (status.ok() || !values.empty()) return values;
-  // Damaged since it was opened; or recycled under this read.
+  // The record was corrupted after Open(), or its segment was recycled during this read.
   return unavailable(status.message());
 }
 

@@ -1,22 +1,23 @@
-// The acceptors' memory: one log for all groups of a process, in zero-filled, preallocated,
-// recycled segments. Format: docs/storage.md.
+// Durable acceptor state. All groups of a process share one log, which is stored in zero-filled,
+// preallocated, recycled segments. See docs/storage.md for the format.
 //
-// Not a state machine log: it knows promises, accepted and learned values, and which of them are
-// truncated; it does not know what is chosen beyond the hint in the records.
+// This is not a state machine log. It tracks promises, accepted and learned values, and the
+// truncation point. The hint in each record is its only information about which slots are chosen.
 //
 // Invariants:
-//   1. When Sync returns OK, every record appended before is read back by every later Open, or that
-//      Open says that it is lost: its slot and ballot (GroupLogState::unknown), or, where not even
-//      those are left, up to which ballot anything may be missing (lost_through).
-//   2. A record is never changed in place; the newest record of a slot with the highest ballot
-//      wins, and a learned value wins over all.
-//   3. Nothing above TruncateThrough's slot is ever dropped.
+//   1. Once Sync() returns OK, every later Open() either reads back each previously appended
+//      record or reports it as lost. The report gives its slot and ballot (GroupLogState::unknown)
+//      or, if those are lost too, the highest ballot of any missing vote (lost_through).
+//   2. Records are never modified in place. Within a slot, a learned value takes precedence.
+//      Otherwise the newest record with the highest ballot wins.
+//   3. No slot above the one passed to TruncateThrough() is ever dropped.
 //
-// Errors: the first failed write or sync is remembered and returned by every later call; what it
-// left on disk is unknown, and the process must stop. A full disk is no such failure: space is
-// allocated before anything is written into it, so Sync finds out before it begins (see there).
+// Errors: the first write or sync failure is latched and returned by all later calls. The on-disk
+// state is then unknown, and the process must stop. A full disk is not such a failure. Space is
+// allocated in advance, so Sync() detects a full disk before it starts writing a batch.
 //
-// Thread-safety: State, Append, Sync and TruncateThrough from one thread; the others from any.
+// Thread safety: State(), Append(), Sync() and TruncateThrough() must be called from a single
+// thread. The other methods are thread-safe.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_ACCEPTOR_LOG_H_
 #define SYNOD_SERVICES_STORAGE_LOG_ACCEPTOR_LOG_H_
 
@@ -39,101 +40,106 @@ struct AcceptorLogOptions {
   std::string dir;
   ClusterId cluster;
   NodeId node;
-  uint64_t segment_bytes = 64 << 20;  // 16 KiB to 1 GiB, a multiple of 4096; bounds a value
+  // Segment size. Must be a multiple of 4096 between 16 KiB and 1 GiB. Also limits the value size.
+  uint64_t segment_bytes = 64 << 20;
 
-  // Segments zero-filled ahead of need by a thread of the log's own. With 0 there is no thread: one
-  // is kept ahead all the same, and made inside Sync.
+  // Number of segments that a background thread preallocates. With 0 there is no background thread,
+  // and one spare segment is preallocated inside Sync() instead.
   int spare_segments = 1;
 
-  // The incarnation of a log that is created now: the caller's random number.
+  // Incarnation to use if a new log is created. The caller supplies a random number.
   uint64_t new_incarnation = 0;
 };
 
-// What one group's records add up to. The caller (the node) combines it with the engine's applied
-// slot into a paxos::RecoveredState.
+// The state reconstructed from one group's records. The node combines it with the engine's applied
+// slot to build a paxos::RecoveredState.
 struct GroupLogState {
   paxos::Ballot promised;
-  // Highest chosen_through in any record, or slot of a learned one: the log's values through it are
-  // chosen (record.h).
+  // The highest chosen_through or learned slot in any record. The log's values up to and including
+  // this slot are chosen (see paxos/record.h).
   Slot chosen_hint;
   Slot truncated_through;
 
-  bool may_vote = false;                    // by a MayVoteRecord
-  std::map<NodeId, uint64_t> incarnations;  // the newest MetRecord's or MayVoteRecord's
+  bool may_vote = false;  // Set by a MayVoteRecord.
+  // Peer incarnations from the latest PeerIncarnationsRecord or MayVoteRecord.
+  std::map<NodeId, uint64_t> incarnations;
 
-  // Slots above truncated_through of which the newest record is lost, ascending, each with a ballot
-  // up to which votes may be missing; Ballot() when it was a learned value and no vote is. An older
-  // record of the slot, if there is one, is a vote; it is not the chosen value, whatever the hint
-  // says. Of every other slot from there through chosen_hint the log holds the value, but for
-  // `reopened`.
+  // Slots above truncated_through whose newest record is lost, in ascending order. Each has a
+  // ballot up to which votes may be missing, or Ballot() if only a learned value was lost. An older
+  // record for such a slot is only a vote and must not be treated as chosen, regardless of the
+  // hint. For every other slot in (truncated_through, chosen_hint], except those in `reopened`, the
+  // log holds the chosen value.
   std::vector<paxos::UnknownVote> unknown;
-  // Slots through chosen_hint, ascending, in which the log's value is a vote all the same: damage
-  // had taken what was chosen there, and a vote was cast before that was known again.
+  // Slots at or below chosen_hint whose value in the log is nevertheless only a vote, in ascending
+  // order. The chosen value was lost to corruption, and a vote was cast before it was learned
+  // again.
   std::vector<Slot> reopened;
-  // Votes up to this ballot may be missing in any slot above truncated_through; until a
+  // Votes up to this ballot may be missing in any slot above truncated_through. Cleared by a
   // RepairedRecord.
   paxos::Ballot lost_through;
 };
 
 enum class TruncationKind {
-  kLazy,     // remembered when it frees a segment; a restart may come back to an earlier slot
-  kDurable,  // durable when TruncateThrough returns
+  kLazy,     // Persisted only if it frees a segment. A restart may revert to an earlier slot.
+  kDurable,  // Durable when TruncateThrough() returns.
 };
 
 class AcceptorLog {
  public:
-  // Opens or creates the log in options.dir. Damaged, short and missing segments do not keep it
-  // from opening: what is lost in them is reported by State and damage. A torn tail of
-  // unacknowledged bytes is dropped. The caller has locked the directory (node/data_dir.h).
+  // Opens or creates the log in options.dir. Corrupt, truncated or missing segments do not cause a
+  // failure. State() and damage() report what was lost in them. A torn tail of unacknowledged bytes
+  // is dropped. The caller must hold the directory lock (node/data_dir.h).
   //
-  // FailedPrecondition when the directory belongs to another cluster or node or has a newer format.
-  // DataLoss when it must not vote again: both copies of the promises or the identity are lost, or
-  // its files are of different times. ResourceExhausted when the disk is full and a new segment is
-  // needed before this log may be relied on.
+  // Returns FailedPrecondition if the directory belongs to another cluster or node or has an
+  // unsupported format. Returns DataLoss if the node must never vote again, because the identity or
+  // both copies of the promises are lost or because the manifest is older than the segments.
+  // Returns ResourceExhausted if the disk is full and a new segment is required before the log is
+  // safe to use.
   static absl::StatusOr<std::unique_ptr<AcceptorLog>> Open(Env* env, AcceptorLogOptions options);
 
   virtual ~AcceptorLog() = default;
 
-  // Which log this is: drawn when the directory was made, the same for ever. 0 when its maker gave
-  // none.
+  // Returns the ID of this log instance, which is assigned when the directory is created and never
+  // changes. Returns 0 if none was supplied at creation.
   virtual uint64_t incarnation() const = 0;
 
-  // What Open found damaged, a line for each place, for the operator; empty when all is well.
+  // Returns an operator-readable line for each corruption that Open() found. Empty if none.
   virtual std::vector<std::string> damage() const = 0;
 
-  // Empty state for a group the log has never seen.
+  // Returns the state of `group`, or an empty state if the log has no records for it.
   virtual GroupLogState State(GroupId group) const = 0;
 
-  // Buffers the records behind all earlier ones; durable after the next Sync. ResourceExhausted,
-  // with nothing taken, after a Sync that found no space and before one that did.
+  // Buffers the records after all earlier records. They become durable with the next Sync(). If the
+  // last Sync() failed because the disk was full, returns ResourceExhausted and buffers nothing.
   virtual absl::Status Append(absl::Span<const paxos::Record> records) = 0;
 
-  // Writes and syncs what was appended: one sync however many records and groups.
+  // Writes and syncs all appended records. Records of all groups share one sync.
   //
-  // ResourceExhausted when the disk is full: what did not fit is still buffered and the log is
-  // sound, so the caller tells nobody and tries again when there may be space. After any other
-  // error the log refuses everything; the process must stop.
+  // Returns ResourceExhausted if the disk is full. The records that did not fit stay buffered and
+  // the log remains consistent. The caller must not acknowledge the records and should retry when
+  // space may be available. After any other error, all calls fail and the process must stop.
   virtual absl::Status Sync() = 0;
 
-  // The disk is full, and what the log still takes goes into its reserve: a whole segment when this
-  // turns true. Callers refuse what need not be written. It turns false when there is space again.
+  // Returns true while the disk is full and appends consume the log's reserve, which initially is
+  // one whole segment. Callers should reject nonessential writes until space is available again.
   virtual bool low_on_space() const = 0;
 
-  // The values of consecutive slots from `first` on, each with its ballot (Ballot() for learned
-  // ones), at most through `last` and about `max_bytes` (at least one). Stops before the first slot
-  // without a record or whose newest record is lost or cannot be read. OutOfRange when `first` is
-  // such a slot or has been truncated: a member that needs it needs a snapshot. (A chosen slot
-  // without a record is one that damage has taken without a trace; the state may still hold its
-  // effect.)
+  // Returns the values of consecutive slots starting at `first`, each with its ballot (Ballot() for
+  // learned values). Reads no further than `last` and about `max_bytes`, but returns at least one
+  // value. Stops before the first slot that has no record or whose newest record is lost or
+  // unreadable. Returns OutOfRange if `first` is such a slot or has been truncated. A member that
+  // needs that slot must fetch a snapshot. (A chosen slot has no record only if corruption
+  // destroyed every trace of it. The state machine may still reflect that slot.)
   virtual absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadValues(GroupId group, Slot first,
                                                                        Slot last,
                                                                        size_t max_bytes) const = 0;
 
-  // Slots above `first` that the log holds, ascending, gaps included; for recovery.
+  // Returns the values of all slots above `first` in ascending order, skipping over gaps. Used for
+  // recovery.
   virtual absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadAbove(GroupId group,
                                                                       Slot first) const = 0;
 
-  // Records of the group at or below `slot` are no longer needed; segments that hold nothing else
+  // Discards the group's records at or below `slot`. Segments that contain only discarded records
   // are recycled.
   virtual absl::Status TruncateThrough(GroupId group, Slot slot,
                                        TruncationKind kind = TruncationKind::kLazy) = 0;

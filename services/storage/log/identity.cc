@@ -21,8 +21,8 @@ namespace {
 
 constexpr size_t kMaxIdentityBytes = 4096;
 
-// The format stands on a line of its own before everything that a later format may change, and the
-// checksum of it all on the last one.
+// The format version is on its own line, before anything that a later format may change. The last
+// line holds the checksum of all preceding lines.
 constexpr absl::string_view kFirstLine = "synod acceptor log\nformat ";
 
 std::string ChecksumLine(absl::string_view text) {

@@ -1,4 +1,5 @@
-// The file that says whose acceptor log a directory holds. Text, for people; written once.
+// The identity file, which records the cluster and node that own an acceptor log directory. It is
+// human-readable text and is written once.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_IDENTITY_H_
 #define SYNOD_SERVICES_STORAGE_LOG_IDENTITY_H_
 
@@ -12,8 +13,9 @@
 
 namespace synod::storage {
 
-// Of the directory: which files there are and what they hold, commands included. It is looked at
-// before anything is touched, so it rises whenever an older program would misread something.
+// Format version of the directory, covering the set of files and their contents, including
+// commands. It is checked before anything is modified. Increment it whenever an older release would
+// misread the data.
 inline constexpr uint32_t kLogFormat = 6;
 
 struct LogIdentity {
@@ -23,16 +25,15 @@ struct LogIdentity {
   friend bool operator==(const LogIdentity&, const LogIdentity&) = default;
 };
 
-// Writes the identity durably and in one step: the new one is there whole, or what was there
-// before.
+// Writes the identity atomically and durably.
 absl::Status WriteIdentity(Env* env, const std::string& dir, const LogIdentity& identity);
 
-// Whose directory it is. NotFound when it has no identity; FailedPrecondition when it has another
-// format; DataLoss when the file is damaged.
+// Returns the identity of the directory. Returns NotFound if there is no identity file,
+// FailedPrecondition if it has a different format, and DataLoss if it is corrupt.
 absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir);
 
-// OK when the directory is `expected`'s. Otherwise as ReadIdentity, and FailedPrecondition when it
-// is another cluster's or node's.
+// Returns OK if the directory belongs to `expected`, and FailedPrecondition if it belongs to
+// another cluster or node. Other errors are the same as for ReadIdentity().
 absl::Status CheckIdentity(Env* env, const std::string& dir, const LogIdentity& expected);
 
 }  // namespace synod::storage

@@ -1,4 +1,4 @@
-// What the files of an acceptor log's directory are called.
+// Names of the files in an acceptor log directory.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_LOG_FILES_H_
 #define SYNOD_SERVICES_STORAGE_LOG_LOG_FILES_H_
 
@@ -13,11 +13,11 @@ namespace synod::storage {
 inline constexpr absl::string_view kIdentityName = "identity";
 
 std::string IdentityPath(const std::string& dir);
-std::string ManifestPath(const std::string& dir, char copy);            // copy: 'a' or 'b'
-std::string RecordsPath(const std::string& dir, uint64_t segment);      // the batches
-std::string IdentifiersPath(const std::string& dir, uint64_t segment);  // the identifiers
+std::string ManifestPath(const std::string& dir, char copy);  // `copy`: 'a' or 'b'.
+std::string RecordsPath(const std::string& dir, uint64_t segment);
+std::string IdentifiersPath(const std::string& dir, uint64_t segment);
 
-// The segment that a file of this name belongs to; nothing for other files.
+// Returns the segment ID in a file name, or nullopt if it is not a segment file.
 std::optional<uint64_t> SegmentOfFile(absl::string_view name);
 
 }  // namespace synod::storage

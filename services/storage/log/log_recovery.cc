@@ -14,8 +14,8 @@ namespace {
 
 constexpr size_t kMaxDamageLines = 100;
 
-// Without an identity no log was ever opened here, since the identity is written before the first
-// segment; with segments, then, the identity is lost.
+// Creates a log in a directory that has no identity file. The identity is written before the first
+// segment, so existing segments mean that the identity was lost.
 absl::Status CreateLog(Env* env, const std::string& dir, const LogIdentity& identity,
                        uint64_t new_incarnation) {
   if (absl::Status status = env->CreateDirs(dir); !status.ok()) return status;
@@ -36,8 +36,8 @@ absl::Status CreateLog(Env* env, const std::string& dir, const LogIdentity& iden
   return WriteIdentity(env, dir, identity);
 }
 
-// Files of segments that the manifest does not name: spares, and freed segments waiting to be used
-// again. They are made anew when needed.
+// Removes the files of segments that the manifest does not list, which are spares and freed
+// segments awaiting reuse. They are recreated on demand.
 absl::Status RemoveOrphanFiles(Env* env, const std::string& dir, const ManifestState& manifest) {
   const auto names = env->List(dir);
   if (!names.ok()) return names.status();
@@ -52,12 +52,13 @@ absl::Status RemoveOrphanFiles(Env* env, const std::string& dir, const ManifestS
   return absl::OkStatus();
 }
 
-// What all segments add up to: an index of what can be read, which votes are lost, and whether
-// batches are lost of which nothing is known. Reads the segments of `log.manifest` and fills in the
-// rest of `log`. Batches found lost without a trace are put into the manifest, durably, once: its
-// groups' lost_through rise to their promises.
+// Reads the segments listed in `log.manifest` and fills in the rest of `log`. This builds the index
+// of readable records, identifies lost votes, and detects lost batches whose contents are unknown.
+// Each such batch is durably recorded in the manifest once, which raises every group's lost_through
+// to its promise.
 //
-// DataLoss when a ballot exceeds its group's promise: the directory's files are of different times.
+// Fails with DataLoss if a ballot exceeds its group's promise, which means that the manifest is
+// older than the segments.
 class LogReplayer {
  public:
   LogReplayer(Env* env, const std::string& dir, const LogIdentity& identity, RecoveredLog& log)
@@ -66,7 +67,7 @@ class LogReplayer {
   absl::Status Run() {
     for (const auto& [group, state] : manifest_.groups) {
       log_.index.TruncateThrough(group, state.truncated_through);
-      // The segments that lost them may be gone.
+      // The segments that contained the lost batches may have been freed since.
       log_.index.MarkSuspect(group, state.lost_through);
     }
     for (size_t i = 0; i < manifest_.segments.size(); ++i) {
@@ -103,7 +104,7 @@ class LogReplayer {
   }
 
   absl::Status ReplayBatch(uint64_t segment, const ScannedBatch& batch) {
-    // First of all: a record whose name is known may follow the nameless one, and rest on it.
+    // Record the loss first, because a known record may follow an unknown one and depend on it.
     if (!batch.complete) RecordLoss(batch.sequences);
     for (const ScannedRecord& record : batch.records) {
       if (absl::Status status = CheckPromise(record.descriptor.key); !status.ok()) return status;
@@ -124,7 +125,7 @@ class LogReplayer {
     }
   }
 
-  // The promise is durable before any record of its ballot.
+  // A promise is always made durable before any record with its ballot.
   absl::Status CheckPromise(const RecordKey& key) const {
     if (key.ballot == paxos::Ballot()) return absl::OkStatus();
     const auto group = manifest_.groups.find(key.group);
@@ -138,7 +139,7 @@ class LogReplayer {
         "from the cluster and add it again with a new ID and an empty data directory"));
   }
 
-  // Each lost batch once: when its damage is repaired, the next start must not undo that.
+  // Persists each lost batch only once, so that a restart does not undo a completed repair.
   absl::Status PersistLosses() {
     if (!new_losses_.empty()) {
       ManifestState next = manifest_;
@@ -151,8 +152,8 @@ class LogReplayer {
       if (!status.ok()) return status;
     }
     for (const auto& [group, state] : manifest_.groups) {
-      // Also when the segment that lost them has been truncated since: it may have held slots
-      // above.
+      // This also applies if the segment with the lost batches has since been freed, because it may
+      // have held slots above the truncation point.
       if (state.lost_through || !manifest_.lost.ranges().empty()) {
         log_.index.MarkGapsLost(group, state.lost_through);
       }
@@ -160,8 +161,9 @@ class LogReplayer {
     return absl::OkStatus();
   }
 
-  // The last batch may have come from the page cache without ever having reached the disk. One of a
-  // damaged segment is left as it is: should it vanish, its number in the sequence tells.
+  // The last batch may have been read from the page cache without ever reaching the disk. A corrupt
+  // segment is not rewritten. If its last batch is lost later, the gap in the sequence numbers
+  // reveals the loss.
   absl::Status RewriteTail() {
     if (log_.segments.empty() || log_.segments.back()->damaged()) return absl::OkStatus();
     return log_.segments.back()->RewriteTail(last_);
@@ -181,7 +183,7 @@ class LogReplayer {
 
 absl::StatusOr<RecoveredLog> RecoverLog(Env* env, const std::string& dir,
                                         const LogIdentity& identity, uint64_t new_incarnation) {
-  absl::Status ready = CheckIdentity(env, dir, identity);  // before anything is written
+  absl::Status ready = CheckIdentity(env, dir, identity);  // Must precede any write.
   if (absl::IsNotFound(ready)) ready = CreateLog(env, dir, identity, new_incarnation);
   if (!ready.ok()) return ready;
   auto manifest = Manifest::Open(env, dir, identity);

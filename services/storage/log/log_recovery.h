@@ -1,5 +1,5 @@
-// Opening an acceptor log's directory: whose it is, what its manifest promises, and every record of
-// every segment verified.
+// Recovery of an acceptor log directory. Checks the identity, loads the manifest and verifies every
+// record of every segment.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_LOG_RECOVERY_H_
 #define SYNOD_SERVICES_STORAGE_LOG_LOG_RECOVERY_H_
 
@@ -20,15 +20,15 @@ namespace synod::storage {
 
 struct RecoveredLog {
   std::unique_ptr<Manifest> manifest;
-  std::deque<std::shared_ptr<Segment>> segments;  // the manifest's, oldest first
+  std::deque<std::shared_ptr<Segment>> segments;  // In manifest order, oldest first.
   SlotIndex index;
-  std::vector<std::string> damage;  // as AcceptorLog::damage
+  std::vector<std::string> damage;  // See AcceptorLog::damage().
   uint64_t next_sequence = 1;
   uint64_t next_segment = 1;
 };
 
-// Creates the log when the directory holds none. Errors as AcceptorLog::Open; a directory that is
-// refused because it is someone else's is left untouched.
+// Recovers the log in `dir`, or creates it if there is none. See AcceptorLog::Open() for errors. A
+// directory that belongs to another cluster or node is not modified.
 absl::StatusOr<RecoveredLog> RecoverLog(Env* env, const std::string& dir,
                                         const LogIdentity& identity, uint64_t new_incarnation);
 

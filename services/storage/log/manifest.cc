@@ -15,21 +15,20 @@
 namespace synod::storage {
 namespace {
 
-// Allocated beforehand, so that a full disk never stands in the way of a promise: room for the list
-// of some three thousand segments.
+// The file is preallocated so that a full disk never prevents storing a promise. This size is
+// enough for about 3,000 segments.
 constexpr uint64_t kInitialBytes = 64 << 10;
 constexpr std::array<char, 2> kCopies = {'a', 'b'};
 
 constexpr absl::string_view kMagic = "SYNODMN3";
 
-// One of the two copies.
+// The contents of one of the two copies.
 struct ManifestCopy {
   uint64_t generation = 0;
   ManifestState state;
 };
 
-// Each copy, 0 or 1, has a seed of its own, so that a write that strays into the other file does
-// not count.
+// Each copy (0 or 1) has its own seed, so a write misdirected to the other file fails verification.
 uint64_t LocationSeed(const LogIdentity& identity, size_t copy) {
   const std::array<uint64_t, 3> location = {identity.cluster.value(), identity.node.value(), copy};
   return XXH3_64bits(location.data(), sizeof location);
@@ -99,7 +98,7 @@ std::string EncodeManifest(const ManifestCopy& contents, const LogIdentity& iden
   return Seal(kMagic, EncodeBody(contents), LocationSeed(identity, copy));
 }
 
-// Errors as Unseal (sealed.h).
+// See Unseal() in sealed.h for errors.
 absl::StatusOr<ManifestCopy> DecodeManifest(const std::string& path, absl::string_view bytes,
                                             const LogIdentity& identity, size_t copy) {
   const auto body = Unseal(path, kMagic, bytes, LocationSeed(identity, copy));
@@ -127,7 +126,8 @@ absl::StatusOr<ManifestCopy> DecodeManifest(const std::string& path, absl::strin
   return contents;
 }
 
-// A missing file is a bad copy, made anew empty; any other error is the caller's.
+// Opens a copy. A missing file counts as a corrupt copy and is recreated empty. Other errors are
+// returned.
 absl::StatusOr<std::unique_ptr<File>> OpenCopy(Env* env, const std::string& dir, size_t copy) {
   const std::string path = ManifestPath(dir, kCopies[copy]);
   auto file = env->Open(path);
@@ -167,7 +167,7 @@ absl::StatusOr<std::unique_ptr<Manifest>> Manifest::Open(Env* env, const std::st
     if (!file.ok()) return file.status();
     const auto size = (*file)->Size();
     if (!size.ok()) return size.status();
-    // What cannot be read is as good as damaged.
+    // Treat an unreadable copy as corrupt.
     const auto bytes = (*file)->ReadAt(0, *size);
     auto decoded =
         DecodeManifest(ManifestPath(dir, kCopies[copy]), bytes.value_or(""), identity, copy);
@@ -184,9 +184,10 @@ absl::StatusOr<std::unique_ptr<Manifest>> Manifest::Open(Env* env, const std::st
   const size_t newer = !found[0] || (found[1] && found[1]->generation >= found[0]->generation);
   manifest->generation_ = found[newer]->generation;
   manifest->state_ = std::move(found[newer]->state);
-  // The copy written last may be in the page cache only: its process was killed before the sync, or
-  // the sync failed. The other one was durable before, so the last one is written again first. If
-  // the other one is broken, it goes first: an intact copy is there at every moment.
+  // The newer copy may exist only in the page cache, if the process was killed before the sync or
+  // the sync failed. The older copy was already durable, so rewrite the newer copy first. If the
+  // other copy is corrupt, rewrite that copy first instead. Either way, an intact copy exists at
+  // all times.
   const size_t first = found[1 - newer] ? newer : 1 - newer;
   for (const size_t copy : {first, 1 - first}) {
     if (absl::Status status = manifest->WriteCopy(copy); !status.ok()) return status;

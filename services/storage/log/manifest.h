@@ -1,12 +1,13 @@
-// What an acceptor must never forget besides values: each group's promise, and which segments make
-// up the log. Two files with the same contents, written and synced one after the other, so that at
-// any moment at most one of them is being changed: no crash leaves both unreadable, and one rotten
-// copy is survived. Both unreadable is DataLoss: the replica must not vote again.
+// The manifest holds the durable acceptor state other than values, mainly each group's promise and
+// the list of segments. It is stored in two copies that are written and synced one after the other.
+// At most one copy is being modified at any time, so a crash cannot corrupt both, and bit rot in
+// one copy is tolerated. If both copies are unreadable, the result is DataLoss and the replica must
+// never vote again.
 //
-// Two syncs per change: changes are as rare as elections, full segments and recycled segments. The
-// bytes are specified in docs/storage.md.
+// Each update costs two syncs, but updates are rare (elections, segment rotation and segment
+// recycling). See docs/storage.md for the format.
 //
-// Thread-safety: one owner.
+// Thread safety: not thread-safe.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_MANIFEST_H_
 #define SYNOD_SERVICES_STORAGE_LOG_MANIFEST_H_
 
@@ -31,10 +32,10 @@ struct GroupManifest {
   paxos::Ballot promised;
   Slot truncated_through;
   bool may_vote = false;
-  std::map<NodeId, uint64_t> incarnations;  // of the other voters' logs
+  std::map<NodeId, uint64_t> incarnations;  // Incarnations of the other voters' logs.
 
-  // The promise when batches were last found lost without a trace; votes up to it may be missing
-  // until that is repaired.
+  // The promise at the time when batches with unknown contents were last found to be lost. Votes up
+  // to this ballot may be missing until `repaired` is set.
   paxos::Ballot lost_through;
   bool repaired = false;
 
@@ -43,15 +44,16 @@ struct GroupManifest {
 
 struct SegmentManifest {
   uint64_t id = 0;
-  uint64_t first_sequence = 0;  // of the first batch in it
+  uint64_t first_sequence = 0;  // Sequence number of the segment's first batch.
 
   friend bool operator==(const SegmentManifest&, const SegmentManifest&) = default;
 };
 
 struct ManifestState {
-  uint64_t incarnation = 0;               // of the log, for ever
-  std::vector<SegmentManifest> segments;  // oldest first; batches go to the last
-  SequenceRanges lost;  // batches of these segments that are in some group's lost_through already
+  uint64_t incarnation = 0;               // The log's incarnation. Never changes.
+  std::vector<SegmentManifest> segments;  // Oldest first. Batches are appended to the last one.
+  // Lost batches of these segments that are already reflected in lost_through.
+  SequenceRanges lost;
   std::map<GroupId, GroupManifest> groups;
 
   friend bool operator==(const ManifestState&, const ManifestState&) = default;
@@ -59,19 +61,20 @@ struct ManifestState {
 
 class Manifest {
  public:
-  // An otherwise empty state in both copies, replacing what an unfinished creation left.
+  // Writes an empty state with `incarnation` to both copies. Replaces any files left by an
+  // interrupted creation.
   static absl::Status Create(Env* env, const std::string& dir, const LogIdentity& identity,
                              uint64_t incarnation);
 
-  // Reads both copies, takes the newer intact one and writes both again. DataLoss when neither is
-  // intact; FailedPrecondition when one is of another format.
+  // Reads both copies, selects the newer intact one and rewrites both. Returns DataLoss if neither
+  // copy is intact, and FailedPrecondition if either has a different format.
   static absl::StatusOr<std::unique_ptr<Manifest>> Open(Env* env, const std::string& dir,
                                                         const LogIdentity& identity);
 
   const ManifestState& state() const { return state_; }
 
-  // Durable when it returns OK. After an error the state on disk is the old or the new one; the
-  // caller stops.
+  // Stores `state`, which is durable if this returns OK. After an error, the disk holds either the
+  // old or the new state, and the caller must stop.
   absl::Status Store(ManifestState state);
 
  private:
@@ -80,7 +83,7 @@ class Manifest {
 
   const LogIdentity identity_;
   std::array<std::unique_ptr<File>, 2> files_;
-  uint64_t generation_ = 0;  // of the copy written last
+  uint64_t generation_ = 0;  // Generation of the most recently written copy.
   ManifestState state_;
 };
 

@@ -16,7 +16,7 @@ constexpr absl::string_view kSegmentMagic = "SYNODSG2";
 constexpr uint32_t kBatchMagic = 0x424e5953;  // "SYNB"
 constexpr size_t kChecksumBytes = 8;
 
-// One seed per purpose and place.
+// Derives a distinct seed for each purpose and location.
 uint64_t Seed(std::initializer_list<uint64_t> parts) {
   return XXH3_64bits(parts.begin(), parts.size() * sizeof(uint64_t));
 }
@@ -67,7 +67,7 @@ RecordDescriptor ReadDescriptor(ByteReader& reader) {
   return record;
 }
 
-// The checksum of head and descriptors comes first in the head; it covers all that follows it.
+// The header starts with a checksum that covers the rest of the header and the descriptors.
 uint64_t HeadChecksum(const SegmentIdentity& segment, uint64_t offset, absl::string_view batch,
                       size_t records) {
   const size_t end = kBatchHeadBytes + records * kDescriptorBytes;
@@ -117,7 +117,7 @@ EncodedBatch EncodeBatch(const SegmentIdentity& segment, uint64_t offset, uint64
 
   std::string& out = batch.bytes;
   out.reserve(RoundUpToSector(size));
-  AppendFixed<uint64_t>(out, 0);  // the checksum's place
+  AppendFixed<uint64_t>(out, 0);  // Placeholder for the checksum.
   AppendFixed(out, kBatchMagic);
   AppendFixed(out, static_cast<uint32_t>(records.size()));
   AppendFixed(out, sequence);
@@ -183,7 +183,8 @@ std::optional<RecordIdentifier> DecodeIdentifier(const SegmentIdentity& segment,
   ByteReader reader(bytes);
   RecordIdentifier identifier;
   identifier.sequence = reader.Fixed<uint64_t>();
-  if (identifier.sequence == 0) return std::nullopt;  // never written, as most of a young file
+  // Fast path for entries that were never written.
+  if (identifier.sequence == 0) return std::nullopt;
   identifier.batch_offset = static_cast<uint32_t>(reader.Fixed<uint64_t>());
   identifier.record = ReadDescriptor(reader);
   const absl::string_view body = bytes.substr(0, kIdentifierBytes - kChecksumBytes);

@@ -1,9 +1,10 @@
-// The bytes of a log segment: batches of records, and the identifiers kept apart from them. Pure
-// functions over byte strings; the layout is specified in docs/storage.md.
+// Encoding of log segments, which consist of batches of records and separately stored record
+// identifiers. All functions are pure. See docs/storage.md for the layout.
 //
-// Every checksum is XXH3-64 seeded with what the bytes claim to be (cluster, node, segment, offset,
-// and for values also kind, group, slot and ballot), so bytes in the wrong place never verify: not
-// in another file, not at another offset, not in a recycled segment's next life.
+// Every checksum is XXH3-64 seeded with the location of the bytes (cluster, node, segment and
+// offset) and, for values, also with the kind, group, slot and ballot. Misplaced bytes therefore
+// never verify, whether they are in another file, at another offset or left over in a recycled
+// segment.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_RECORD_CODEC_H_
 #define SYNOD_SERVICES_STORAGE_LOG_RECORD_CODEC_H_
 
@@ -22,14 +23,14 @@
 
 namespace synod::storage {
 
-inline constexpr uint64_t kMaxSegmentBytes = 1 << 30;  // offsets within a segment are 32 bits
-inline constexpr size_t kSectorBytes = 512;            // batches start on these
-inline constexpr size_t kSegmentHeaderBytes = 4096;    // before the first batch
+inline constexpr uint64_t kMaxSegmentBytes = 1 << 30;  // Offsets within a segment are 32 bits.
+inline constexpr size_t kSectorBytes = 512;            // Alignment of batches.
+inline constexpr size_t kSegmentHeaderBytes = 4096;    // Offset of the first batch.
 inline constexpr size_t kBatchHeadBytes = 32;
 inline constexpr size_t kDescriptorBytes = 64;
 inline constexpr size_t kIdentifierBytes = 88;
 
-// What a segment's checksums are bound to. Ids are never used twice in one log.
+// The values that seed a segment's checksums. Segment IDs are never reused within a log.
 struct SegmentIdentity {
   ClusterId cluster;
   NodeId node;
@@ -38,7 +39,7 @@ struct SegmentIdentity {
 
 enum class RecordKind : uint8_t { kAccepted = 1, kLearned = 2 };
 
-// What a record is about; learned records have no ballot.
+// Identifies a record. Learned records have no ballot.
 struct RecordKey {
   RecordKind kind = RecordKind::kAccepted;
   GroupId group;
@@ -54,24 +55,24 @@ struct LogRecord {
   paxos::Value value;
 };
 
-// A record without its value, and where in the segment the value lies.
+// A record's metadata and the location of its value in the segment.
 struct RecordDescriptor {
   RecordKey key;
   Slot chosen_through;
   uint32_t offset = 0;
   uint32_t length = 0;
-  uint64_t checksum = 0;  // of the value
+  uint64_t checksum = 0;  // Checksum of the value.
 
   friend bool operator==(const RecordDescriptor&, const RecordDescriptor&) = default;
 };
 
 struct BatchHead {
-  uint64_t sequence = 0;  // consecutive over the whole log
-  uint32_t bytes = 0;     // head, descriptors and values, without the padding
+  uint64_t sequence = 0;  // Consecutive across the whole log.
+  uint32_t bytes = 0;     // Size of the header, descriptors and values, excluding padding.
   std::vector<RecordDescriptor> records;
 };
 
-// A record's identifier: written only after the sync that made the record durable.
+// A record's identifier. It is written only after the sync that made the record durable.
 struct RecordIdentifier {
   uint64_t sequence = 0;
   uint32_t batch_offset = 0;
@@ -84,33 +85,34 @@ constexpr uint64_t RoundUpToSector(uint64_t bytes) {
   return (bytes + kSectorBytes - 1) / kSectorBytes * kSectorBytes;
 }
 
-// Exactly kSectorBytes.
+// Returns a header of exactly kSectorBytes.
 std::string EncodeSegmentHeader(const SegmentIdentity& segment, uint64_t segment_bytes);
 
-// The segment's size, by the header that `bytes` begin with. Errors as Unseal (sealed.h).
+// Returns the segment size from the header at the start of `bytes`. See Unseal() in sealed.h for
+// errors.
 absl::StatusOr<uint64_t> DecodeSegmentHeader(const std::string& path,
                                              const SegmentIdentity& segment,
                                              absl::string_view bytes);
 
 struct EncodedBatch {
-  std::string bytes;  // padded to a sector
+  std::string bytes;  // Padded to a sector boundary.
   BatchHead head;
 };
 
-// Precondition: the batch fits into 4 GiB from `offset`.
+// Precondition: `offset` plus the size of the batch is less than 4 GiB.
 EncodedBatch EncodeBatch(const SegmentIdentity& segment, uint64_t offset, uint64_t sequence,
                          absl::Span<const LogRecord> records);
 
-// The head and descriptors of the batch at `offset` of the segment's bytes, or nothing when no
-// intact one starts there. The values are not looked at, but do lie inside the segment.
+// Decodes the header and descriptors of the batch at `offset`. Returns nullopt if no intact header
+// starts there. The values are not verified, but are guaranteed to lie within the segment.
 std::optional<BatchHead> DecodeBatchHead(const SegmentIdentity& segment, uint64_t offset,
                                          absl::string_view segment_bytes);
 
-// Whether `value` is what the descriptor's record holds.
+// Returns whether `value` matches the length and checksum in `record`.
 bool ValueIntact(const SegmentIdentity& segment, const RecordDescriptor& record,
                  absl::string_view value);
 
-// `ordinal` counts the records of the segment from 0; the identifier lies at that place.
+// `ordinal` is the record's zero-based index in the segment and determines the identifier's offset.
 std::string EncodeIdentifier(const SegmentIdentity& segment, uint64_t ordinal,
                              const RecordIdentifier& identifier);
 std::optional<RecordIdentifier> DecodeIdentifier(const SegmentIdentity& segment, uint64_t ordinal,

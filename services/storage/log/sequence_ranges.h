@@ -1,7 +1,7 @@
-// A set of batch sequences, kept as ranges: which batches of the log were acknowledged and are
-// lost. Nearly always empty.
+// A set of batch sequence numbers, stored as ranges. It tracks the acknowledged batches that have
+// been lost, and is almost always empty.
 //
-// Thread-safety: none.
+// Thread safety: not thread-safe.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_SEQUENCE_RANGES_H_
 #define SYNOD_SERVICES_STORAGE_LOG_SEQUENCE_RANGES_H_
 
@@ -10,7 +10,7 @@
 
 namespace synod::storage {
 
-// first .. end-1.
+// The half-open range [first, end).
 struct SequenceRange {
   uint64_t first = 0;
   uint64_t end = 0;
@@ -24,7 +24,7 @@ class SequenceRanges {
   bool Contains(SequenceRange range) const;
   void EraseBelow(uint64_t sequence);
 
-  // Ascending; neither overlapping nor adjacent nor empty.
+  // Returns the ranges in ascending order. They are non-empty, disjoint and non-adjacent.
   const std::vector<SequenceRange>& ranges() const { return ranges_; }
 
   friend bool operator==(const SequenceRanges&, const SequenceRanges&) = default;

@@ -24,14 +24,14 @@ void SlotIndex::Add(uint64_t segment, const RecordDescriptor& record) {
 
 void SlotIndex::MarkLost(const RecordDescriptor& record) {
   Group& group = groups_[record.key.group];
-  // What the record said about other slots was true, and its descriptor is intact.
+  // The descriptor is intact, so the record's hint about other slots is still valid.
   UpdateChosenHint(group, record);
   if (record.key.slot <= group.truncated_through) return;
   const auto existing = group.slots.find(record.key.slot);
   if (existing != group.slots.end() && existing->second.kind == RecordKind::kLearned) return;
   if (record.key.kind == RecordKind::kLearned) {
-    // Learning is no vote. Those of this slot have records of their own, as far as they left a
-    // trace.
+    // A learned record is not a vote. Votes in this slot have their own records, unless those were
+    // among the unidentifiable losses.
     paxos::Ballot& bound = group.lost[record.key.slot];
     bound = std::max(bound, group.unidentified_loss_bound);
   } else if (existing == group.slots.end() || existing->second.ballot < record.key.ballot) {
@@ -43,8 +43,8 @@ void SlotIndex::MarkSuspect(GroupId id, paxos::Ballot bound) {
   Group& group = groups_[id];
   group.unidentified_loss_bound = std::max(group.unidentified_loss_bound, bound);
   for (auto it = group.slots.upper_bound(group.chosen_hint); it != group.slots.end(); ++it) {
-    // A slot whose newest record is lost anyway keeps its tighter bound: as long as the bound for
-    // all slots stands, it covers this one.
+    // A slot that is already marked as lost keeps its tighter bound. The group-wide bound also
+    // covers that slot for as long as it is in effect.
     if (it->second.kind == RecordKind::kAccepted) group.lost.try_emplace(it->first, bound);
   }
   for (const Slot slot : group.reopened) group.lost.try_emplace(slot, bound);
@@ -62,15 +62,15 @@ void SlotIndex::MarkGapsLost(GroupId id, paxos::Ballot bound) {
   }
 }
 
-// The node that wrote this record knew what is chosen in these slots, and had it in the log or
-// nothing else there.
+// The node that wrote this record knew the chosen values of these slots. For each slot, its log
+// held either the chosen value or no value.
 void SlotIndex::ClearReopened(Group& group, const RecordDescriptor& record) {
   auto& reopened = group.reopened;
   reopened.erase(reopened.begin(), reopened.upper_bound(record.chosen_through));
   if (record.key.kind == RecordKind::kLearned) reopened.erase(record.key.slot);
 }
 
-// record.h: a learned record proves that everything before it is chosen too.
+// A learned record proves that all earlier slots are chosen too (see paxos/record.h).
 void SlotIndex::UpdateChosenHint(Group& group, const RecordDescriptor& record) {
   group.chosen_hint = std::max(group.chosen_hint, record.chosen_through);
   if (record.key.kind == RecordKind::kLearned) {

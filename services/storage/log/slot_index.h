@@ -1,12 +1,13 @@
-// Where each group's values lie: slot -> newest record that counts; and of which slots the newest
-// record is lost. In memory, bounded by the log.
+// An in-memory index from each group's slots to the locations of their current records. It also
+// tracks the slots whose newest record is lost. Its size is bounded by the size of the log.
 //
-// Of the records of one slot a learned one wins over all, then the highest ballot, then the newest.
+// Within a slot, a learned record takes precedence, then the highest ballot, then the newest
+// record.
 //
-// Records are told in the order in which they were written. An acceptor's ballots never fall from
-// one record to the next, so a newer record of a slot makes up for an older one that is lost.
+// Records must be added in the order in which they were written. An acceptor's ballots never
+// decrease from one record to the next, so a newer record for a slot supersedes a lost older one.
 //
-// Thread-safety: none; the log guards it.
+// Thread safety: not thread-safe. The log's mutex guards the index.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_SLOT_INDEX_H_
 #define SYNOD_SERVICES_STORAGE_LOG_SLOT_INDEX_H_
 
@@ -30,47 +31,48 @@ struct RecordLocation {
 
 class SlotIndex {
  public:
-  // Ignored when the slot has been truncated.
+  // Adds a record. The record is not indexed if its slot has been truncated.
   void Add(uint64_t segment, const RecordDescriptor& record);
 
-  // This record was acknowledged and its value cannot be read.
+  // Notes that `record` was acknowledged but its value is unreadable.
   void MarkLost(const RecordDescriptor& record);
 
-  // Here, or in segments that have been freed, stood records that are lost without a trace, with
-  // ballots up to `bound`. So whatever is held above the chosen prefix, as known here, may have
-  // been outvoted or replaced.
+  // Notes that unidentifiable records with ballots up to `bound` were lost, either at this point in
+  // the log or in freed segments. Any vote above the currently known chosen prefix may therefore
+  // have been superseded by a higher ballot or a learned value.
   void MarkSuspect(GroupId group, paxos::Ballot bound);
 
-  // After the last record: marks the slots of the chosen prefix of which nothing is held. Their
-  // records are lost without a trace, too.
+  // Marks the slots of the chosen prefix that have no record as lost. Their records were among the
+  // unidentifiable ones. Must be called after the last record has been added.
   void MarkGapsLost(GroupId group, paxos::Ballot bound);
 
-  // Forgets the group's slots at or below `slot`; a lower slot than before changes nothing.
+  // Removes the group's slots at or below `slot`. Does nothing if they are already truncated.
   void TruncateThrough(GroupId group, Slot slot);
 
   Slot truncated_through(GroupId group) const;
-  Slot chosen_hint(GroupId group) const;  // never below truncated_through
+  Slot chosen_hint(GroupId group) const;  // Never below truncated_through().
 
   bool IsLost(GroupId group, Slot slot) const;
 
-  // Slots at or below the hint of which the newest record is a vote that was written after the
-  // hint, ascending: damage had opened the slot again. Until a later record's hint covers it, or
-  // the slot is learned, that vote proves nothing.
+  // Returns, in ascending order, the slots at or below the hint whose newest record is a vote
+  // written after that hint. Corruption reopened these slots. Such a vote must not be treated as
+  // chosen until a later record's hint covers the slot or the slot is learned.
   std::vector<Slot> reopened(GroupId group) const;
 
-  // As GroupLogState::unknown.
+  // See GroupLogState::unknown.
   std::vector<paxos::UnknownVote> unknown(GroupId group) const;
 
-  // Consecutive slots from `first` through `last`, up to the first gap or unknown vote and, after
-  // the first record, to `max_bytes` of values.
+  // Returns the records of consecutive slots in [first, last]. Stops at the first gap or unknown
+  // vote, or before the values exceed `max_bytes`. The first record is exempt from the size limit.
   std::vector<RecordLocation> Consecutive(GroupId group, Slot first, Slot last,
                                           size_t max_bytes) const;
 
-  // All slots above `slot`, ascending.
+  // Returns the records of all slots above `slot`, in ascending order.
   std::vector<RecordLocation> Above(GroupId group, Slot slot) const;
 
  private:
-  // Leaner than RecordLocation: group and slot are the keys, and the hint is kept once per group.
+  // Smaller than RecordLocation because group and slot are map keys and the hint is stored per
+  // group.
   struct Entry {
     uint64_t segment;
     uint64_t checksum;
@@ -81,9 +83,10 @@ class SlotIndex {
   };
   struct Group {
     absl::btree_map<Slot, Entry> slots;
-    absl::btree_map<Slot, paxos::Ballot> lost;  // the newest record; votes up to there are missing
+    // Slots whose newest record is lost, each with the ballot up to which votes may be missing.
+    absl::btree_map<Slot, paxos::Ballot> lost;
     absl::btree_set<Slot> reopened;
-    paxos::Ballot unidentified_loss_bound;  // votes up to there may be missing in any slot
+    paxos::Ballot unidentified_loss_bound;  // Votes up to this ballot may be missing in any slot.
     Slot truncated_through;
     Slot chosen_hint;
   };

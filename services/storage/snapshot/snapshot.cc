@@ -16,7 +16,7 @@ namespace {
 constexpr absl::string_view kSnapshotMagic = "SYNDSNP2";
 constexpr size_t kMaxNameBytes = 255;
 
-// Names come from another process and become paths here.
+// File names come from another process and are used in paths, so they must be validated.
 bool IsValidFileName(absl::string_view name) {
   return !name.empty() && name.size() <= kMaxNameBytes && name[0] != '.' &&
          std::all_of(name.begin(), name.end(),

@@ -1,10 +1,11 @@
-// A snapshot: the engine's files after some slot, and a descriptor by which another node fetches
-// and verifies them. This is the giving side; snapshot_download.h is the taking one, and
-// state_directories.h puts what was fetched in the engine's place.
+// A snapshot consists of the engine's files as of some slot, plus a descriptor that another node
+// uses to fetch and verify them. This file implements the sending side. snapshot_download.h
+// implements the receiving side, and state_directories.h installs a downloaded snapshot.
 //
-// To make one: Engine::Checkpoint into a new directory between two Applies, so that the slot is
-// known; then DescribeSnapshot, which reads every file, from any thread. Files of a checkpoint
-// never change, so chunks may be read from any thread, and the directory removed when nobody reads.
+// To create a snapshot, call Engine::Checkpoint() with a new directory between two Apply() calls,
+// so that the slot is known. Then call DescribeSnapshot(), which reads every file and may run on
+// any thread. Checkpoint files are immutable, so chunks may be read from any thread. The directory
+// may be removed once there are no readers.
 #ifndef SYNOD_SERVICES_STORAGE_SNAPSHOT_SNAPSHOT_H_
 #define SYNOD_SERVICES_STORAGE_SNAPSHOT_SNAPSHOT_H_
 
@@ -26,7 +27,7 @@ inline constexpr size_t kMaxSnapshotFiles = 1 << 16;
 inline constexpr size_t kMaxSnapshotChunkBytes = 1 << 20;
 
 struct SnapshotFile {
-  std::string name;  // without a directory
+  std::string name;  // Base name, without a directory.
   uint64_t bytes = 0;
   uint64_t checksum = 0;  // XXH3-64 of the contents
 
@@ -35,36 +36,37 @@ struct SnapshotFile {
 
 struct SnapshotDescriptor {
   ClusterId cluster;
-  Slot slot;                        // the state after exactly the slots through this one
-  std::vector<SnapshotFile> files;  // ascending by name
+  Slot slot;  // The state reflects exactly the slots up to and including this one.
+  std::vector<SnapshotFile> files;  // Sorted by name.
 
-  // Tells this snapshot from every other one, also of the same slot. Never 0.
+  // Returns a nonzero ID that distinguishes this snapshot from all others, even at the same slot.
   uint64_t id() const;
   uint64_t TotalBytes() const;
 
   std::string Encode() const;
-  // Errors as Unseal (sealed.h), and InvalidArgument when it names impossible files.
+  // Returns the errors of Unseal() in sealed.h, or InvalidArgument if the file list is invalid.
   static absl::StatusOr<SnapshotDescriptor> Parse(absl::string_view bytes);
 
   friend bool operator==(const SnapshotDescriptor&, const SnapshotDescriptor&) = default;
 };
 
-// Describes the checkpoint in `dir`. Cancelled when `*cancel` turns true between two files.
+// Builds the descriptor of the checkpoint in `dir`. Checks `*cancel` between files and returns
+// Cancelled if it is true.
 absl::StatusOr<SnapshotDescriptor> DescribeSnapshot(Env* env, const std::string& dir,
                                                     ClusterId cluster, Slot slot,
                                                     const std::atomic<bool>* cancel = nullptr);
 
-// Bytes of the file files[file] from `offset` on: at most `max_bytes` and kMaxSnapshotChunkBytes,
-// never none. OutOfRange when there is no such file or place in it; DataLoss when the file has
-// become shorter.
+// Reads a non-empty chunk of files[file] at `offset`, limited by `max_bytes` and
+// kMaxSnapshotChunkBytes. Returns OutOfRange if the file index or offset is invalid, and DataLoss
+// if the file has been truncated.
 absl::StatusOr<std::string> ReadSnapshotChunk(Env* env, const std::string& dir,
                                               const SnapshotDescriptor& snapshot, size_t file,
                                               uint64_t offset, size_t max_bytes);
 
-// The XXH3-64 of a whole file.
+// Returns the XXH3-64 checksum of a whole file.
 absl::StatusOr<uint64_t> ChecksumOfFile(const File& file, uint64_t bytes);
 
-// Removes a flat directory with its files; one that is not there is no error.
+// Removes a directory and its files, without recursing. Returns OK if it does not exist.
 absl::Status RemoveDirectory(Env* env, const std::string& dir);
 
 }  // namespace synod::storage

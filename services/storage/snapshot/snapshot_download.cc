@@ -67,8 +67,8 @@ absl::Status SnapshotDownload::CompleteFile() {
       "snapshot: ", file().name, " does not match its checksum; it will be downloaded again"));
 }
 
-// Moves on to the first file that has to be fetched. Of a file that is not whole nothing is kept:
-// it cannot be told how much of it is right.
+// Advances to the first file that must be fetched. Partial files are deleted because they cannot be
+// verified.
 absl::Status SnapshotDownload::SkipCompleteFiles() {
   for (; position_.file < snapshot().files.size(); ++position_.file) {
     if (cancelled_()) return absl::CancelledError("snapshot: download cancelled");
@@ -90,14 +90,14 @@ absl::StatusOr<bool> SnapshotDownload::HasValidFile(const SnapshotFile& expected
   const auto bytes = (*found)->Size();
   if (!bytes.ok()) return bytes.status();
   if (*bytes != expected.bytes) return false;
-  // What cannot be read is as good as wrong.
+  // Treat an unreadable file as invalid.
   const auto checksum = ChecksumOfFile(**found, *bytes);
   return checksum.ok() && *checksum == expected.checksum;
 }
 
 absl::Status SnapshotDownload::Finish() {
   SYNOD_CHECK(!next());
-  // A file of an earlier life may have been read from the page cache only.
+  // A file written before a restart may exist only in the page cache.
   for (const SnapshotFile& entry : snapshot().files) {
     auto found = env_->Open(Path(entry));
     if (!found.ok()) return found.status();

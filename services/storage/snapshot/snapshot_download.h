@@ -1,10 +1,10 @@
-// Takes in a snapshot piece by piece, from any peer, and survives interruptions: of the connection
-// at the byte, of the process at the file.
+// Receives a snapshot in chunks from any peer. A download resumes at the same byte after a lost
+// connection, and at the first incomplete file after a restart.
 //
-// Nothing is believed that the checksums of the descriptor do not confirm. The descriptor itself is
-// the sender's word, as its chosen values are.
+// All data is verified against the checksums in the descriptor. The descriptor itself is trusted,
+// just like the chosen values that the sender provides.
 //
-// Thread-safety: one owner.
+// Thread safety: not thread-safe.
 #ifndef SYNOD_SERVICES_STORAGE_SNAPSHOT_SNAPSHOT_DOWNLOAD_H_
 #define SYNOD_SERVICES_STORAGE_SNAPSHOT_SNAPSHOT_DOWNLOAD_H_
 
@@ -24,9 +24,9 @@
 
 namespace synod::storage {
 
-// Which byte of a snapshot.
+// A byte position in a snapshot.
 struct SnapshotPosition {
-  size_t file = 0;  // in SnapshotDescriptor::files
+  size_t file = 0;  // Index into SnapshotDescriptor::files.
   uint64_t offset = 0;
 
   friend bool operator==(const SnapshotPosition&, const SnapshotPosition&) = default;
@@ -34,25 +34,25 @@ struct SnapshotPosition {
 
 class SnapshotDownload {
  public:
-  // Begins, or goes on with what an earlier life left of the same snapshot: its whole files are
-  // kept, which means that they are read: between two of them `cancelled` is asked, and when it is
-  // true this, or Write, ends with Cancelled. The directories outlive this, and no other download
-  // into them is alive.
+  // Starts a download, or resumes an earlier download of the same snapshot. Complete files are
+  // verified and kept. `cancelled` is polled between files. If it returns true, Start() or Write()
+  // fails with Cancelled. `directories` must outlive the download and must not be used by another
+  // download at the same time.
   static absl::StatusOr<std::unique_ptr<SnapshotDownload>> Start(
       Env* env, StateDirectories* directories, const SnapshotDescriptor& snapshot,
       std::function<bool()> cancelled = [] { return false; });
 
-  // What is needed next; nothing when every file is there.
+  // Returns the next position to fetch, or nullopt if all files are complete.
   std::optional<SnapshotPosition> next() const;
 
-  // Takes the bytes at next(). InvalidArgument, and nothing changes, when they are another
-  // snapshot's, from another place, none, or too many. DataLoss when they complete a file whose
-  // checksum is wrong: next() is its beginning then. ResourceExhausted when the disk is full; what
-  // was taken in stays.
+  // Writes `bytes` at next(). Returns InvalidArgument and has no effect if the chunk is empty, is
+  // too long, or has the wrong snapshot ID or position. Returns DataLoss if the chunk completes a
+  // file whose checksum does not match, and resets next() to the start of that file. Returns
+  // ResourceExhausted if the disk is full, and keeps the data received so far.
   absl::Status Write(uint64_t snapshot_id, const SnapshotPosition& at, absl::string_view bytes);
 
-  // Makes all files and their names durable and declares the snapshot complete. Precondition:
-  // next() is nothing.
+  // Makes all files and directory entries durable and marks the snapshot as complete. Precondition:
+  // next() returns nullopt.
   absl::Status Finish();
 
  private:
@@ -69,7 +69,7 @@ class SnapshotDownload {
   StateDirectories* const directories_;
   const std::function<bool()> cancelled_;
   SnapshotPosition position_;
-  std::unique_ptr<File> open_;  // the file at position_, once it has been begun
+  std::unique_ptr<File> open_;  // The file at position_. Null until its first chunk arrives.
 };
 
 }  // namespace synod::storage

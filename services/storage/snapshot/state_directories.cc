@@ -16,7 +16,8 @@ constexpr std::array<absl::string_view, 2> kDirectories = {"state", "state-2"};
 constexpr absl::string_view kControl = "state-control";
 constexpr absl::string_view kStateMagic = "SYNDTAT2";
 
-// Which directory is the engine's u8; is something coming in u8; is it complete u8, its descriptor.
+// Encodes the index of the active directory (u8) and whether there is an incoming snapshot (u8). If
+// there is one, its complete flag (u8) and its descriptor follow.
 std::string Encode(size_t current, const std::optional<IncomingSnapshot>& incoming) {
   std::string body;
   AppendFixed(body, static_cast<uint8_t>(current));
@@ -54,7 +55,7 @@ absl::Status StateDirectories::Load() {
   const std::string path = absl::StrCat(root_, "/", kControl);
   const auto file = env_->Open(path);
   if (absl::IsNotFound(file.status())) {
-    // It is there before anything is put into the second directory.
+    // The control file is always written before the second directory is used.
     const auto second = env_->List(Path(1));
     if (second.ok() && !second->empty()) return ControlFileError("missing");
   } else if (!file.ok()) {
@@ -67,7 +68,7 @@ absl::Status StateDirectories::Load() {
     if (absl::IsFailedPrecondition(body.status())) return body.status();
     if (!body.ok() || !Decode(*body, current_, incoming_)) return ControlFileError("damaged");
   }
-  // What an interrupted installation left. If it stays it costs space only, and Begin tries again.
+  // Clean up after an interrupted installation. A failure only wastes space, and Begin() retries.
   if (!incoming_) RemoveDirectory(env_, incoming_dir()).IgnoreError();
   return absl::OkStatus();
 }
@@ -111,12 +112,12 @@ absl::Status StateDirectories::Complete() {
 absl::Status StateDirectories::Install() {
   SYNOD_CHECK(incoming_ && incoming_->complete);
   if (absl::Status status = Store(1 - current_, std::nullopt); !status.ok()) return status;
-  RemoveDirectory(env_, incoming_dir()).IgnoreError();  // tried again at the next Open
+  RemoveDirectory(env_, incoming_dir()).IgnoreError();  // Retried by the next Open().
   return absl::OkStatus();
 }
 
 absl::Status StateDirectories::Discard() {
-  // Forgotten first: what is half removed must not count as complete.
+  // Update the control file first, so that a partially deleted snapshot is never seen as complete.
   if (incoming_) {
     if (absl::Status status = Store(current_, std::nullopt); !status.ok()) return status;
   }

@@ -1,12 +1,12 @@
-// Where a node keeps its engine, and how a snapshot takes its place. In the data directory:
+// Tracks the engine's directory and replaces it with a snapshot. The data directory contains:
 //
-//   state, state-2   two directories: one is the engine's, a snapshot comes in at the other
-//   state-control    which is which, and what is coming in; written whole, by rename
+//   state, state-2   One directory holds the engine, and the other receives snapshots.
+//   state-control    Records the active directory and the incoming snapshot. Replaced by rename.
 //
-// So the change from one state to the other is a single rename, whatever the engine's files are,
-// and at any moment exactly one of the two is the engine's. Without a control file it is `state`.
+// Switching to a new state is therefore a single rename, regardless of the engine's files, and
+// exactly one directory is active at any time. Without a control file, `state` is active.
 //
-// Thread-safety: one owner at a time. A data directory belongs to one process (node/data_dir.h).
+// Thread safety: not thread-safe. Only one process may use a data directory (node/data_dir.h).
 #ifndef SYNOD_SERVICES_STORAGE_SNAPSHOT_STATE_DIRECTORIES_H_
 #define SYNOD_SERVICES_STORAGE_SNAPSHOT_STATE_DIRECTORIES_H_
 
@@ -25,35 +25,36 @@
 
 namespace synod::storage {
 
-// A snapshot that is not installed (yet).
+// A snapshot that has not been installed yet.
 struct IncomingSnapshot {
   SnapshotDescriptor descriptor;
-  bool complete = false;  // every file is there, verified and durable
+  bool complete = false;  // Whether all files are present, verified and durable.
 };
 
 class StateDirectories {
  public:
-  // Creates `root` when there is none. DataLoss when the control file is damaged or missing, so
-  // that it is not known which directory counts; FailedPrecondition when it has another format.
+  // Opens `root`, creating it if necessary. Returns DataLoss if the active directory is unknown
+  // because the control file is corrupt or missing. Returns FailedPrecondition if the control file
+  // has a different format.
   static absl::StatusOr<std::unique_ptr<StateDirectories>> Open(Env* env, std::string root);
 
-  std::string current() const;       // the engine's
-  std::string incoming_dir() const;  // the other one
+  std::string current() const;       // The engine's directory.
+  std::string incoming_dir() const;  // The directory that receives snapshots.
   const std::optional<IncomingSnapshot>& incoming() const { return incoming_; }
 
-  // Declares that this snapshot's files will be in incoming_dir(), and empties the directory unless
-  // they are there already.
+  // Records that `snapshot` is being downloaded into incoming_dir(). Clears that directory unless
+  // it already holds files of the same snapshot.
   absl::Status Begin(const SnapshotDescriptor& snapshot);
 
-  // Declares the incoming snapshot complete.
+  // Marks the incoming snapshot as complete.
   absl::Status Complete();
 
-  // Makes the incoming snapshot the engine's state: durably, at once or not at all. Then removes
-  // the old one. Preconditions: it is complete; no engine is open in current(); the log's
-  // truncation through the snapshot's slot is durable.
+  // Atomically and durably makes the incoming snapshot the engine's state, then removes the old
+  // state. The snapshot must be complete, no engine may be open in current(), and the log must be
+  // durably truncated through the snapshot's slot.
   absl::Status Install();
 
-  // Gives up what is coming in, and frees its space.
+  // Discards the incoming snapshot and frees its disk space.
   absl::Status Discard();
 
  private:
@@ -69,12 +70,12 @@ class StateDirectories {
   std::optional<IncomingSnapshot> incoming_;
 };
 
-// What a start does about a snapshot that it finds.
+// The action to take on an incoming snapshot that is found at startup.
 enum class IncomingAction {
-  kNone,     // there is none
-  kDiscard,  // it is no use: of another cluster, or not ahead of the engine
-  kResume,   // offer it to SnapshotDownload again, if a peer still has it
-  kInstall,  // truncate the log durably through its slot, then Install
+  kNone,     // There is no incoming snapshot.
+  kDiscard,  // The snapshot belongs to another cluster or is not ahead of the engine.
+  kResume,   // Resume the SnapshotDownload if a peer still has the snapshot.
+  kInstall,  // Durably truncate the log through the snapshot's slot, then call Install().
 };
 IncomingAction ChooseIncomingAction(const std::optional<IncomingSnapshot>& incoming,
                                     ClusterId cluster, Slot applied);

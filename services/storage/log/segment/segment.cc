@@ -103,7 +103,8 @@ absl::Status Segment::RewriteTail(const SegmentScan& scan) {
 
 absl::StatusOr<paxos::Value> Segment::ReadValue(const RecordDescriptor& record) const {
   const std::string path = RecordsPath(dir_, id());
-  // As the scan at the start did: zeros in a sector that cannot be read may be what stood there.
+  // Like the startup scan, substitute zeros for unreadable sectors. The value may still verify if
+  // those sectors held zeros.
   TolerantRead read = ReadTolerantly(*records_, record.offset, record.length);
   if (!ValueIntact(identity_, record, read.bytes)) {
     return UnreadableRecordError(

@@ -1,9 +1,11 @@
-// One segment of the acceptor log: a file of batches and a file of their records' identifiers, both
-// zero-filled when made. Knows how to write a batch durably and to read a value back.
+// A segment of the acceptor log. It consists of a file of batches and a file of record identifiers,
+// both zero-filled at creation. Supports writing a batch durably and reading a value back.
 //
-// A damaged segment is read as far as it goes, never written, and its files are not used again.
+// The intact parts of a corrupt segment remain readable, but the segment is never written and its
+// files are never recycled.
 //
-// Thread-safety: ReadValue and the accessors of constants from any thread; the rest from the log's.
+// Thread safety: ReadValue() and the accessors of const fields are thread-safe. All other methods
+// must be called from the log writer thread.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SEGMENT_H_
 #define SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SEGMENT_H_
 
@@ -26,38 +28,38 @@ namespace synod::storage {
 
 class Segment {
  public:
-  // Both files are prepared for this identity and empty; or Restore follows. A file that is missing
-  // is null.
+  // Both files must be empty and initialized for `identity`, unless Restore() is called next. Pass
+  // null for a missing file.
   Segment(std::string dir, SegmentIdentity identity, uint64_t bytes, std::unique_ptr<File> records,
           std::unique_ptr<File> identifiers);
   Segment(const Segment&) = delete;
   Segment& operator=(const Segment&) = delete;
 
-  // Takes over what a scan of the files found.
+  // Initializes the segment from a scan of its files.
   void Restore(const SegmentScan& scan, bool damaged);
 
   uint64_t id() const { return identity_.id; }
   uint64_t bytes() const { return bytes_; }
   bool damaged() const { return damaged_; }
 
-  // How many of `records`, from the first on, one batch here can still take; none when damaged.
+  // Returns how many leading `records` fit into this segment as one batch, or 0 if it is corrupt.
   size_t CountFitting(absl::Span<const LogRecord> records) const;
 
-  // One write, one sync; then the identifiers, which nobody waits for.
+  // Appends a batch with one write and one sync, then writes its identifiers without syncing them.
   absl::StatusOr<std::vector<RecordDescriptor>> WriteBatch(uint64_t sequence,
                                                            absl::Span<const LogRecord> records);
 
-  // Makes the identifiers durable; the segment will not be written again.
+  // Makes the identifiers durable. Called after the last write to the segment.
   absl::Status SyncIdentifiers();
 
-  // Writes the last recovered batch and its identifiers once more and syncs both: they may have
-  // come from the page cache without ever having reached the disk.
+  // Rewrites and syncs the last recovered batch and the identifiers. They may have been read from
+  // the page cache without ever reaching the disk.
   absl::Status RewriteTail(const SegmentScan& scan);
 
-  // DataLoss when the bytes do not verify.
+  // Reads a record's value. Returns DataLoss if verification fails.
   absl::StatusOr<paxos::Value> ReadValue(const RecordDescriptor& record) const;
 
-  // The highest slot of each group with a record here, readable or not.
+  // Returns the highest slot of each group in this segment, including unreadable records.
   const std::map<GroupId, Slot>& highest() const { return highest_; }
 
  private:
@@ -68,21 +70,21 @@ class Segment {
   const uint64_t bytes_;
   const std::unique_ptr<File> records_;
   const std::unique_ptr<File> identifiers_;
-  uint64_t end_ = kSegmentHeaderBytes;  // where the next batch goes
-  uint64_t count_ = 0;                  // records so far
+  uint64_t end_ = kSegmentHeaderBytes;  // Offset of the next batch.
+  uint64_t count_ = 0;                  // Number of records.
   bool damaged_ = false;
   std::map<GroupId, Slot> highest_;
 };
 
-// Bytes of the identifiers' file beside a records' file of `segment_bytes`.
+// Returns the size of the identifier file for a record file of `segment_bytes`.
 constexpr uint64_t IdentifiersBytes(uint64_t segment_bytes) {
   return segment_bytes / 8;
 }
 
-// How messages name a record.
+// Returns a description of a record for use in messages.
 std::string Describe(const RecordKey& key);
 
-// The largest value that a segment of this size can take.
+// Returns the size of the largest value that fits into a segment of this size.
 uint64_t MaxValueBytes(uint64_t segment_bytes);
 
 }  // namespace synod::storage

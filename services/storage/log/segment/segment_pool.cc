@@ -30,7 +30,7 @@ SegmentPool::~SegmentPool() {
 void SegmentPool::Reserve() {
   absl::MutexLock lock(&mutex_);
   if (worker_.joinable() || !ready_.empty()) return;
-  // Without one the log goes on as long as it can; Take tries again.
+  // On failure, the log continues in its current segment and Take() retries.
   auto segment = PrepareUnlocked();
   if (segment.ok()) ready_.push_back(*std::move(segment));
 }
@@ -53,7 +53,7 @@ void SegmentPool::Recycle(const Segment& segment) {
     if (!segment.damaged() && segment.bytes() == options_.segment_bytes &&
         retired_.size() < max_retired) {
       retired_.push_back(segment.id());
-      failed_ = false;  // it can be the next one even if the disk is full
+      failed_ = false;  // A recycled segment is usable even if the disk is full.
       work_.Signal();
       return;
     }
@@ -86,7 +86,7 @@ void SegmentPool::WorkerLoop() {
   }
 }
 
-// Releases the mutex around the file operations; `preparing_` keeps a second one away meanwhile.
+// Releases the mutex during file operations. `preparing_` prevents concurrent calls.
 absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::PrepareUnlocked() {
   const uint64_t id = next_id_++;
   std::optional<uint64_t> retired;

@@ -1,15 +1,15 @@
-// Supplies the acceptor log with empty segments, and takes back those it has freed: their blocks
-// are allocated and written already, so they become the next segments under new ids.
+// Supplies the acceptor log with empty segments and recycles freed segments. The blocks of a freed
+// segment are already allocated and written, so it is reused under a new ID.
 //
-// There is always one segment ahead of need. It is the reserve for a full disk: when no further one
-// can be made, the log learns of it with a whole empty segment before it, enough for what makes
-// room again.
+// One segment is always preallocated as the reserve for a full disk. When an allocation fails, the
+// log still has a whole empty segment, which is enough for the operations that free up space.
 //
-// With spares wanted, a thread of the pool's own zero-fills and renames off the write path. With
-// none wanted there is no thread, one is kept all the same, and everything happens inside Reserve,
-// Take and Recycle, which suits a simulator.
+// If `spares` is positive, a background thread zero-fills and renames files off the write path. If
+// it is 0, there is no thread, but one spare is still kept. All work then happens inside Reserve(),
+// Take() and Recycle(), which suits the simulator.
 //
-// Thread-safety: Reserve, Take and Recycle from the log's thread; short_of_space from any.
+// Thread safety: Reserve(), Take() and Recycle() must be called from the log writer thread.
+// low_on_space() is thread-safe.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SEGMENT_POOL_H_
 #define SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SEGMENT_POOL_H_
 
@@ -35,7 +35,7 @@ struct SegmentPoolOptions {
   LogIdentity identity;
   uint64_t segment_bytes = 0;
   int spares = 0;
-  uint64_t next_id = 1;  // above the ids of all segments that ever held a record
+  uint64_t next_id = 1;  // Must exceed the ID of every segment that ever held a record.
 };
 
 class SegmentPool {
@@ -45,19 +45,19 @@ class SegmentPool {
   SegmentPool(const SegmentPool&) = delete;
   SegmentPool& operator=(const SegmentPool&) = delete;
 
-  // Tries to have a segment ahead of need, if there is no thread to do so.
+  // Tries to preallocate a segment. Does nothing if there is a background thread.
   void Reserve();
 
-  // An empty segment whose files are durable. Waits for one under way; makes one when there is
-  // none. ResourceExhausted when the disk is full.
+  // Returns an empty segment whose files are durable. Waits for an allocation in progress, and
+  // creates a segment if none is ready. Returns ResourceExhausted if the disk is full.
   absl::StatusOr<std::shared_ptr<Segment>> Take();
 
-  // The log needs this segment no more and says so durably. Its files are used again, or removed
-  // when enough are at hand or they are damaged; failing to do so costs space only and is tried
-  // again at the next Open.
+  // Recycles a segment that has been durably removed from the manifest. Its files are deleted
+  // instead if they are corrupt or the pool already has enough. A failure only wastes space, and
+  // the deletion is retried by the next Open().
   void Recycle(const Segment& segment);
 
-  // The last attempt to make a segment failed for lack of space.
+  // Returns whether the last attempt to create a segment failed because the disk was full.
   bool low_on_space() const;
 
  private:
@@ -73,12 +73,13 @@ class SegmentPool {
   Env* const env_;
   const SegmentPoolOptions options_;
   mutable absl::Mutex mutex_;
-  SteadyCondVar work_;  // there may be some for the thread
+  SteadyCondVar work_;  // Signaled when the background thread may have work.
   uint64_t next_id_ ABSL_GUARDED_BY(mutex_);
   std::deque<std::shared_ptr<Segment>> ready_ ABSL_GUARDED_BY(mutex_);
-  std::deque<uint64_t> retired_ ABSL_GUARDED_BY(mutex_);  // ids of files to be used again
+  std::deque<uint64_t> retired_ ABSL_GUARDED_BY(mutex_);  // IDs of segments to reuse.
   bool preparing_ ABSL_GUARDED_BY(mutex_) = false;
-  bool failed_ ABSL_GUARDED_BY(mutex_) = false;  // the thread's last attempt; it waits a while
+  // Whether the background thread's last attempt failed, in which case it waits before retrying.
+  bool failed_ ABSL_GUARDED_BY(mutex_) = false;
   bool low_on_space_ ABSL_GUARDED_BY(mutex_) = false;
   bool stop_ ABSL_GUARDED_BY(mutex_) = false;
   std::thread worker_;

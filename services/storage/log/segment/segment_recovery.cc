@@ -10,12 +10,12 @@
 namespace synod::storage {
 namespace {
 
-// One of the two files, as far as it is there and can be read.
+// The readable contents of one of a segment's two files.
 struct LoadedFile {
   std::string path;
-  std::unique_ptr<File> file;   // null when missing
-  std::string bytes;            // zeros stand where nothing could be read
-  uint64_t unreadable_end = 0;  // offset behind the last unreadable byte; 0 when there is none
+  std::unique_ptr<File> file;   // Null if the file is missing.
+  std::string bytes;            // Unreadable bytes are replaced with zeros.
+  uint64_t unreadable_end = 0;  // End offset of the last unreadable range, or 0 if there is none.
   std::vector<std::string> damage;
 };
 
@@ -41,7 +41,7 @@ absl::StatusOr<LoadedFile> ReadFile(Env* env, std::string path) {
   return found;
 }
 
-// Reports a file that has not the size it was made with.
+// Reports damage if the file does not have the size that it was created with.
 void CheckSize(LoadedFile& found, uint64_t size) {
   if (found.file == nullptr || found.bytes.size() == size) return;
   found.damage.push_back(
@@ -88,7 +88,7 @@ absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir
     out.damage.push_back(FormatDamage(records->path, damage));
   }
 
-  // A torn tail is one only if nothing is gone that could say otherwise.
+  // The tail counts as a torn write only if no evidence of an acknowledgment can have been lost.
   const uint64_t next = out.scan.next_sequence;
   const bool tail_missing = !header.ok() || records->bytes.size() != *header ||
                             records->unreadable_end > out.scan.known_bytes ||

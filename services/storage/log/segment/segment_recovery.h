@@ -1,4 +1,4 @@
-// Opening one segment of the acceptor log, in whatever state its files are.
+// Recovery of one acceptor log segment, whose files may be corrupt or missing.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SEGMENT_RECOVERY_H_
 #define SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SEGMENT_RECOVERY_H_
 
@@ -18,15 +18,17 @@ namespace synod::storage {
 struct RecoveredSegment {
   std::shared_ptr<Segment> segment;
   SegmentScan scan;
-  std::vector<std::string> damage;  // a line per damaged place
+  std::vector<std::string> damage;  // One line per corrupt region.
 };
 
-// The segment's batches are first_sequence .. end_sequence-1; without an end it is the log's last
-// segment. If bytes of that one are gone in which further batches may have stood, or were gone
-// before (`lost`), the scan ends with a lost batch that stands for them.
+// Recovers the segment that holds the batches [first_sequence, end_sequence). `end_sequence` is
+// nullopt for the last segment of the log. If that segment has lost bytes that may have held
+// further batches, now or in an earlier recovery (`lost`), the scan ends with a placeholder for the
+// lost batches.
 //
-// Missing, short, unreadable and overwritten files are damage, reported in the result. An error is
-// something else in the way, which may be mended: no permission, no file descriptors.
+// Missing, truncated, unreadable and overwritten files are reported as damage in the result. Errors
+// are reserved for problems that the operator can fix, such as missing permissions or file
+// descriptor exhaustion.
 absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir,
                                                 const SegmentIdentity& identity,
                                                 uint64_t first_sequence,

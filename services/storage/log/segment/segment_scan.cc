@@ -16,7 +16,7 @@ using Identifiers = std::map<uint64_t, RecordIdentifier>;
 struct Head {
   uint64_t offset = 0;
   BatchHead head;
-  std::vector<bool> intact;  // per record
+  std::vector<bool> intact;  // One entry per record.
 };
 
 class Scanner {
@@ -42,8 +42,8 @@ class Scanner {
   }
 
  private:
-  // A head verifies only at the place it was written to, so each one found is a batch of this
-  // segment; their sequences rise with their offsets.
+  // A header verifies only at the location where it was written, so every header found belongs to a
+  // batch of this segment. Sequence numbers increase with the offset.
   void FindHeads() {
     for (uint64_t at = kSegmentHeaderBytes; at < records_.size();) {
       auto head = DecodeBatchHead(segment_, at, records_);
@@ -74,7 +74,8 @@ class Scanner {
     }
   }
 
-  // The last batch, if its head is all that is left of it and nobody was told of it.
+  // Drops the last batch if any of its values is corrupt and no identifier proves that it was
+  // acknowledged.
   void DropTornTail() {
     if (heads_.empty()) return;
     const auto& [sequence, head] = *heads_.rbegin();
@@ -88,7 +89,7 @@ class Scanner {
     return heads_.empty() ? next : std::max(next, heads_.rbegin()->first + 1);
   }
 
-  // Takes in the batch of this sequence, or the gap that begins with it; returns what comes next.
+  // Adds the batch or gap that starts at `sequence`. Returns the next sequence number to scan.
   uint64_t ScanNext(uint64_t sequence) {
     const auto head = heads_.find(sequence);
     if (head != heads_.end()) {
@@ -132,8 +133,9 @@ class Scanner {
       const uint64_t end = uint64_t{identifier.record.offset} + identifier.record.length;
       scan_.known_bytes = std::max(scan_.known_bytes, RoundUpToSector(end));
     }
-    // The first value lies right behind the descriptors, so its place tells how many there are. A
-    // later value lies further back and would tell of more than there are identifiers.
+    // The first value immediately follows the descriptors, so its offset gives the number of
+    // records. If the first identifier is lost, a later value's offset implies more records than
+    // there are identifiers, so the batch is still detected as incomplete.
     const RecordIdentifier& first = identifiers.begin()->second;
     batch.complete = first.record.offset ==
                      first.batch_offset + kBatchHeadBytes + lost.size() * kDescriptorBytes;
@@ -170,9 +172,10 @@ class Scanner {
   const SequenceRange range_;
   const absl::string_view records_;
   const absl::string_view identifiers_;
-  std::map<uint64_t, Head> heads_;                        // by sequence
-  std::map<uint64_t, Identifiers> identifiers_by_batch_;  // of batches without a head
-  uint64_t acknowledged_ = 0;  // batches below this sequence, as the identifiers prove
+  std::map<uint64_t, Head> heads_;                        // Keyed by sequence number.
+  std::map<uint64_t, Identifiers> identifiers_by_batch_;  // Only for batches without a header.
+  // Identifiers prove that all batches below this sequence number were acknowledged.
+  uint64_t acknowledged_ = 0;
   uint64_t ordinal_ = 0;
   SegmentScan scan_;
 };

@@ -1,12 +1,13 @@
-// What the bytes of a segment say: every record of it that was acknowledged, intact or only named,
-// and where something was acknowledged that cannot even be named. A pure function, so that every
-// damage can be tried on it.
+// Scans the bytes of a segment. The scan finds every acknowledged record that is intact or at least
+// identifiable, and the places where acknowledged records can no longer be identified. It is a pure
+// function, so it can be tested against every kind of corruption.
 //
-// How a torn tail is told from damage (the ideas are those of Alagappan et al., "Protocol-Aware
-// Recovery for Consensus-Based Storage", FAST 2018, section 3.3; docs/storage.md has the cases):
-// batches are written one at a time, each after the sync of the one before. So a batch that cannot
-// be read was acknowledged if its identifiers exist, which are written only after its sync, or if
-// the head of any later batch exists. Otherwise it is the one whose write a crash cut short.
+// A torn tail is distinguished from corruption following Alagappan et al., "Protocol-Aware Recovery
+// for Consensus-Based Storage", FAST 2018, section 3.3. See docs/storage.md for the cases. Each
+// batch is written only after the previous batch has been synced, and its identifiers are written
+// only after its own sync. An unreadable batch was therefore acknowledged if any of its identifiers
+// exists or if the header of any later batch exists. Otherwise it is a write that was torn by a
+// crash.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SEGMENT_SCAN_H_
 #define SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SEGMENT_SCAN_H_
 
@@ -23,41 +24,41 @@ namespace synod::storage {
 
 struct ScannedRecord {
   RecordDescriptor descriptor;
-  bool intact = false;  // its value can be read
+  bool intact = false;  // Whether the value is readable.
 };
 
-// A batch that was acknowledged, or is intact. Its records are known from its head or, when that is
-// unreadable, from the identifiers; then perhaps not all of them. Batches of which nothing at all
-// is known stand here as one without records.
+// A batch that was acknowledged or is intact. Its records come from its header. If the header is
+// unreadable, they come from the identifiers and may be incomplete. A run of batches with unknown
+// contents is represented by one entry without records.
 struct ScannedBatch {
   SequenceRange sequences;
-  bool complete = false;  // every record is known
+  bool complete = false;  // Whether all of the batch's records are known.
   std::vector<ScannedRecord> records;
 };
 
-// Something acknowledged that cannot be read.
+// Acknowledged data that cannot be read.
 struct SegmentDamage {
-  uint64_t offset = 0;            // in the file of records
-  std::optional<RecordKey> key;   // the first record hit, when it is known
-  size_t additional_records = 0;  // records hit besides that one
+  uint64_t offset = 0;            // Offset in the record file.
+  std::optional<RecordKey> key;   // The first affected record, if known.
+  size_t additional_records = 0;  // Number of other affected records.
   std::string reason;
 };
 
 struct SegmentScan {
-  std::vector<ScannedBatch> batches;  // ascending, without gaps
-  std::vector<SegmentDamage> damage;  // empty: the segment is whole and may be written on
+  std::vector<ScannedBatch> batches;  // In ascending order, without gaps.
+  std::vector<SegmentDamage> damage;  // Empty if the segment is intact and can be appended to.
 
-  uint64_t next_sequence = 0;  // behind the last batch that was acknowledged or is intact
-  uint64_t known_bytes = 0;    // nothing of the batches found lies at or behind this offset
+  uint64_t next_sequence = 0;  // Follows the last acknowledged or intact batch.
+  uint64_t known_bytes = 0;    // All known batch data lies below this offset.
 
-  // For a segment that is whole.
-  uint64_t end = 0;         // offset behind the last batch, on a sector
-  std::string last_batch;   // bytes of the last batch; empty when there is none
-  std::string identifiers;  // of all records of the batches, as they should be on disk
+  // The following fields are valid only for an intact segment.
+  uint64_t end = 0;         // Sector-aligned end offset of the last batch.
+  std::string last_batch;   // Bytes of the last batch, or empty if there is none.
+  std::string identifiers;  // Expected on-disk identifiers of all records.
 };
 
-// The segment's batches are first_sequence .. end_sequence-1; without an end it is the log's last
-// segment. What lies outside of them is ignored: it was never acknowledged.
+// Scans the batches [first_sequence, end_sequence). `end_sequence` is nullopt for the last segment
+// of the log. Batches outside of the range were never acknowledged and are ignored.
 SegmentScan ScanSegment(const SegmentIdentity& segment, uint64_t first_sequence,
                         std::optional<uint64_t> end_sequence, absl::string_view records,
                         absl::string_view identifiers);

@@ -9,7 +9,7 @@ namespace {
 
 constexpr uint64_t kChunkBytes = 1 << 20;
 
-// Appends up to `size` bytes at `offset`; false when they cannot be read.
+// Appends up to `size` bytes read at `offset` to `out`. Returns false on a read error.
 bool AppendRead(const File& file, uint64_t offset, uint64_t size, std::string& out) {
   const auto read = file.ReadAt(offset, size);
   if (!read.ok()) return false;
@@ -35,7 +35,7 @@ TolerantRead ReadTolerantly(const File& file, uint64_t offset, uint64_t size) {
   for (uint64_t chunk = offset, next; chunk < end; chunk = next) {
     next = std::min(chunk + kChunkBytes, end);
     if (AppendRead(file, chunk, next - chunk, out.bytes)) {
-      if (offset + out.bytes.size() < next) break;  // the file is shorter
+      if (offset + out.bytes.size() < next) break;  // End of file.
       continue;
     }
     for (uint64_t at = chunk, sector_end; at < next; at = sector_end) {

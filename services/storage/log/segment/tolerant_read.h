@@ -1,4 +1,4 @@
-// Reads a file of which some sectors may be unreadable: the rest is read all the same.
+// Reads a file while skipping over unreadable sectors.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_SEGMENT_TOLERANT_READ_H_
 #define SYNOD_SERVICES_STORAGE_LOG_SEGMENT_TOLERANT_READ_H_
 
@@ -11,16 +11,16 @@
 namespace synod::storage {
 
 struct UnreadableBytes {
-  uint64_t first = 0;  // offset in the file
+  uint64_t first = 0;  // Offset in the file.
   uint64_t end = 0;
 };
 
 struct TolerantRead {
-  std::string bytes;                        // zeros stand where nothing could be read
-  std::vector<UnreadableBytes> unreadable;  // ascending
+  std::string bytes;                        // Unreadable bytes are replaced with zeros.
+  std::vector<UnreadableBytes> unreadable;  // In ascending order.
 };
 
-// Up to `size` bytes from `offset`; fewer only when the file is shorter.
+// Reads up to `size` bytes at `offset`. Returns fewer bytes only at the end of the file.
 TolerantRead ReadTolerantly(const File& file, uint64_t offset, uint64_t size);
 
 }  // namespace synod::storage
