@@ -1,4 +1,5 @@
-# The replicated state. Links common and the engine's interface: no thread, socket or disk.
+# The replicated state machine. Depends only on common and the engine interface. It uses no threads,
+# sockets or disk I/O of its own.
 synod_library(kv
   SOURCES
     alarms.cc read/changes.cc command/command.cc command/command_runner.cc key_range.cc key_set.cc

@@ -1,8 +1,10 @@
-// The alarms that members have raised, and what may not run meanwhile: etcd's rules
-// (etcdserver/apply, the capped and the corrupt applier).
+// The alarms that members have raised, and the requests that an active alarm blocks. Follows etcd's
+// capped and corrupt appliers (etcdserver/apply).
 //
-// Replicated state beside the store: it has no revision, and the store's hash leaves it out, but it
-// is in the engine and so in every snapshot. Values; not thread-safe.
+// Alarms are replicated state outside the key space. They have no revision and are excluded from
+// the store hash, but they are stored in the engine and are therefore part of every snapshot.
+//
+// Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_ALARMS_H_
 #define SYNOD_SERVICES_KV_ALARMS_H_
 
@@ -17,7 +19,7 @@
 
 namespace synod::kv {
 
-// Which kinds at least one member has raised.
+// The alarm types that at least one member has raised.
 struct ActiveAlarms {
   bool no_space = false;
   bool corrupt = false;
@@ -25,33 +27,35 @@ struct ActiveAlarms {
 
 class Alarms {
  public:
-  // Anybody may raise alarms in any member's name, so there is a bound; what goes beyond it has no
-  // effect, as one alarm of a kind has the effect of all.
+  // Limit on stored alarms, needed because a client can raise an alarm for any member ID. Further
+  // alarms are ignored. One alarm of a type has the same effect as many.
   static constexpr size_t kMaxAlarms = 1024;
 
-  // Both answer with the alarm: if it is raised now, or if it was raised before. Else with none.
+  // Activate() returns the alarm if it is active after the call. Deactivate() returns the alarm if
+  // it was active before the call. Otherwise the response is empty.
   AlarmResponse Activate(Alarm alarm);
   AlarmResponse Deactivate(Alarm alarm);
 
-  // Those of `type`, or all for kNone; by member.
+  // Returns the alarms of `type`, or all alarms for kNone, sorted by member ID.
   std::vector<Alarm> List(AlarmType type) const;
   ActiveAlarms active() const;
 
-  // The bytes under kAlarmsKey, and what they say there. Status codes: versions.h.
+  // Encode and load the record stored under kAlarmsKey. See versions.h for status codes.
   std::string Encode() const;
   static absl::StatusOr<Alarms> Load(const storage::EngineReader& reader);
 
  private:
-  // False for bytes that Encode did not write.
+  // Returns false if `bytes` is malformed.
   bool Decode(absl::string_view bytes);
 
   std::set<Alarm> alarms_;
 };
 
-// kNone, or why `request` may not run. Without space: no put, nor a transaction with a put in
-// either branch at any depth (etcd overlooks those of nested transactions), nor a new lease, while
-// what frees space and what reads runs. With corrupt data: nothing that writes. Alarms themselves
-// always run.
+// Returns the error with which an active alarm rejects `request`, or kNone.
+//
+// NOSPACE rejects puts, lease grants, and transactions with a put in either branch at any depth
+// (etcd does not check nested transactions). Reads and requests that free space are allowed.
+// CORRUPT rejects all writes. Alarm requests and InitTokenKey are always allowed.
 Error CheckAlarms(ActiveAlarms active, const Request& request);
 
 }  // namespace synod::kv

@@ -1,6 +1,6 @@
-// Ranges of keys, as requests name them and by their bounds.
+// Key ranges, in the form used by etcd requests and as explicit bounds.
 //
-// Thread-safety: pure functions.
+// Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_KV_KEY_RANGE_H_
 #define SYNOD_SERVICES_KV_KEY_RANGE_H_
 
@@ -10,15 +10,16 @@
 
 namespace synod::kv {
 
-// The keys an etcd request names.
+// A key range as specified in an etcd request.
 struct KeyRange {
   absl::string_view key;
-  absl::string_view range_end;  // empty: `key` alone; "\0": all from `key` on; else excluded
+  // Exclusive upper bound. Empty means only `key`, and "\0" means all keys >= `key`.
+  absl::string_view range_end;
 };
 
 bool Contains(const KeyRange& range, absl::string_view key);
 
-// A range by its bounds; an empty `upper` means "to the end".
+// The half-open range [lower, upper). An empty `upper` means no upper bound.
 struct Span {
   std::string lower;
   std::string upper;

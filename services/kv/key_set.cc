@@ -7,7 +7,7 @@
 namespace synod::kv {
 namespace {
 
-// Of upper bounds, the empty one being the last.
+// Returns true if `key` <= `upper`, treating an empty `upper` as infinity.
 bool Reaches(absl::string_view upper, absl::string_view key) {
   return upper.empty() || key <= upper;
 }

@@ -1,6 +1,6 @@
-// A set of keys, as ranges that neither overlap nor touch.
+// A set of keys, stored as disjoint, non-adjacent ranges.
 //
-// Values; not thread-safe.
+// Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_KEY_SET_H_
 #define SYNOD_SERVICES_KV_KEY_SET_H_
 
@@ -17,23 +17,23 @@ namespace synod::kv {
 
 class KeySet {
  public:
-  // An empty span adds nothing.
+  // Adding an empty span is a no-op.
   void Add(Span span);
   void Add(const KeySet& other);
 
   bool Contains(absl::string_view key) const;
-  // Its lower bound and every key up to the upper one.
+  // Returns true if the set contains every key in `span`.
   bool Covers(const Span& span) const;
 
-  // Returns the first maximal span at or after `from` that has no key of the set, or nullopt if the
-  // set contains every key from there on.
+  // Returns the first maximal span at or after `from` that contains no key of the set, or nullopt
+  // if the set contains all keys >= `from`.
   std::optional<Span> NextGap(absl::string_view from) const;
 
  private:
-  // From the lower bound to the upper one, which is empty at the end of all keys.
+  // Maps each lower bound to its exclusive upper bound. An empty upper bound means no bound.
   using Ranges = std::map<std::string, std::string, std::less<>>;
 
-  // The range that `key` lies in, or the end.
+  // Returns the range that contains `key`, or end().
   Ranges::const_iterator Find(absl::string_view key) const;
 
   Ranges ranges_;

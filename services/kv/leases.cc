@@ -43,7 +43,8 @@ Lease ToLease(const LeaseRecord& record, int64_t time_ms) {
   return lease;
 }
 
-// Advances `span.lower` past buckets that have no live key. Returns false if none is left.
+// Advances `span.lower` past buckets that have no live key. Returns false if no bucket in the span
+// has a live key.
 bool SkipDeadBuckets(const Buckets& buckets, Span& span) {
   std::optional<std::string> lower;
   buckets.Visit(span.lower, span.upper, /*only_live=*/true, [&](const Buckets::Segment& segment) {
@@ -130,8 +131,8 @@ absl::StatusOr<bool> ContainsLeaseKeys(const KeySet& allowed, const Versions& ve
   const absl::StatusOr<std::optional<LeaseRecord>> lease = ReadGrant(versions, id, grant);
   if (!lease.ok()) return lease.status();
   if (!lease->has_value()) return true;
-  // Each search stops at the end of its gap, so it never steps over the deleted records that the
-  // user can leave in the allowed ranges.
+  // Each search stops at the end of its gap, so it never scans the deleted records that the user
+  // may have left in the allowed ranges.
   for (auto gap = allowed.NextGap(""); gap.has_value(); gap = allowed.NextGap(gap->upper)) {
     bool found = false;
     const absl::Status status = WalkIndex(versions, **lease, *gap, [&](absl::string_view) {

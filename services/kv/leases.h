@@ -1,19 +1,19 @@
-// The replicated state of leases: which leases exist and which keys are attached to each. The
-// leader decides when a lease expires (group/leader/lease_keeper.h) and proposes its revocation.
+// The replicated lease state, which records the existing leases and the keys attached to each. The
+// leader decides when a lease expires (group/leader/lessor.h) and proposes its revocation.
 //
 // Grant numbers. Clients may reuse a lease ID, so every grant gets a unique number. A command that
-// was decided on earlier state carries that number and never affects a later lease with the same
-// ID.
+// is based on earlier state carries that number and never affects a later lease with the same ID.
 //
-// Lease time. Checkpoints are expressed in a logical clock, in milliseconds, that leaders advance
-// through the log and that stands still between leaders. A lease's deadline is written once; after
-// that, one small command updates the remaining TTL of all leases.
+// Lease time. Checkpoints use a logical clock, in milliseconds, that leaders advance through the
+// log and that is paused while there is no leader. A lease's deadline is written once. After that,
+// one small command updates the remaining TTL of all leases.
 //
-// Key index. The engine has a record for each key whose newest version has a lease, and WriteSet
-// maintains it. The record of a key that was deleted in bulk (buckets.h) stays until the key is
-// swept or overwritten. Replicas may differ in such stale records, so results never depend on them.
+// Key index. The engine has a record for each key whose newest version has a lease. WriteSet
+// maintains these records. The record of a bulk-deleted key (buckets.h) remains until the key is
+// swept or overwritten. Such stale records may differ between replicas, so results never depend on
+// them.
 //
-// Thread-safety: functions of their arguments. Status codes: versions.h.
+// Thread safety: all functions are stateless. See versions.h for status codes.
 #ifndef SYNOD_SERVICES_KV_LEASES_H_
 #define SYNOD_SERVICES_KV_LEASES_H_
 
@@ -62,15 +62,15 @@ struct RevocationLimits {
 };
 
 // Revokes a lease and deletes its keys. Returns nullopt if the request has no grant number and the
-// lease does not exist. The lease survives, and the response has `more` set, in two cases:
-//   - It is large and the request does not allow that. Nothing changes.
-//   - It exceeds `limits`. Its first keys are deleted.
+// lease does not exist. The lease is kept, and the response has `more` set, in two cases:
+//   - The lease is large and `request.large` is not set. Nothing changes.
+//   - The lease exceeds `limits`. Only the keys within the limits are deleted.
 absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes, Mutation& mutation,
                                                                const LeaseRevokeRequest& request,
                                                                RevocationLimits limits = {});
 
-// Whether what a leader decided at the ballot in `header` still counts: it has taken over the
-// leases, and nobody has after it. Always for what a client asked for.
+// Returns true if the ballot in `header` belongs to the leader that most recently took over the
+// leases. Always returns true for client commands, which have no ballot.
 absl::StatusOr<bool> OwnsLeases(const Versions& versions, const CommandHeader& header);
 
 // Applies a checkpoint and makes its leader the owner of the leases. Ignores entries for grants

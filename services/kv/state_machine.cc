@@ -29,7 +29,7 @@ constexpr size_t kBatchBytes = 8 << 20;
 
 class MvccStateMachine final : public StateMachine {
  public:
-  // What stands beside the keys.
+  // Replicated state outside the key space.
   struct Metadata {
     Alarms alarms;
     AuthStore auth;
@@ -109,8 +109,8 @@ class MvccStateMachine final : public StateMachine {
   }
 
  private:
-  // Takes as many of `slots` as make one write of the engine: small commands may have large
-  // effects.
+  // Applies and removes as many of `slots` as fit in one engine write. The limit applies to the
+  // bytes written, because a small command can have a large effect.
   absl::Status ApplyBatch(absl::Span<const SlotCommands>& slots, KeepResponse keep,
                           std::vector<Result>& results) {
     State state = state_;
@@ -149,8 +149,8 @@ class MvccStateMachine final : public StateMachine {
     return absl::OkStatus();
   }
 
-  // A view that is opened meanwhile may show the state before or after the write; it needs the
-  // buckets that belong to it.
+  // A view that is opened concurrently may show the state before or after the write, so the buckets
+  // of both states must be available.
   absl::Status Write(WriteSet& writes, State state) {
     ++state.batch;
     const bool changed = buckets_.changed();
@@ -166,8 +166,8 @@ class MvccStateMachine final : public StateMachine {
     const absl::Status status = engine_.Write(**batch);
     if (!status.ok()) return status;
     state_ = state;
-    // The next View() opens a new one. The old one, which pins engine files, lives on only where it
-    // is in use; it is not destroyed under the lock.
+    // The next View() call opens a new view. The old view pins engine files, so release it here,
+    // but destroy it outside the lock.
     std::shared_ptr<const ReadView> old;
     absl::MutexLock lock(&mutex_);
     newest_ = next;
@@ -175,18 +175,20 @@ class MvccStateMachine final : public StateMachine {
     return absl::OkStatus();
   }
 
-  // Only below a floor that would survive a crash: else a restart could come back to a state whose
-  // reads, and whose replayed transactions, still need what is gone. The floor's own changes stay:
-  // watches may begin there.
+  // Drops history only below a durable floor. Otherwise a restart could recover a state whose reads
+  // and replayed transactions need the dropped records. The changes at the floor itself are kept,
+  // because a watch may start there.
   absl::Status DropHistory(Revision durable_floor) {
     if (durable_floor < 0) return absl::OkStatus();
     dropped_->store(durable_floor - 1);
-    // For the same floor again and again: a file that was just being rewritten stays at first.
+    // Repeat this even if the floor is unchanged. A file that the engine was rewriting survives the
+    // first attempt.
     return engine_.DropRange(Column::kHistory, "", HistoryKey({durable_floor, 0}));
   }
 
   storage::Engine& engine_;
-  // Readers must see the rise before the records go. What an earlier life dropped is not known.
+  // Must be raised before the records are dropped. How much was dropped before a restart is
+  // unknown, so the initial value assumes everything below the floor.
   const std::shared_ptr<std::atomic<Revision>> dropped_;
   const Options options_;
   Buckets buckets_;
@@ -196,18 +198,18 @@ class MvccStateMachine final : public StateMachine {
   Sweeper sweeper_;
   State state_;
   Alarms alarms_;
-  std::atomic<ActiveAlarms> active_alarms_;  // of alarms_
+  std::atomic<ActiveAlarms> active_alarms_;  // mirrors alarms_.active()
   std::shared_ptr<const AuthStore> auth_;
-  std::atomic<bool> auth_enabled_;  // rights_ are enabled
+  std::atomic<bool> auth_enabled_;  // mirrors auth_->enabled()
   std::string configurations_;
 
   mutable absl::Mutex mutex_;
   MemoryState newest_ ABSL_GUARDED_BY(mutex_);
-  MemoryState next_ ABSL_GUARDED_BY(mutex_);  // while it is being written
-  mutable std::shared_ptr<const ReadView> view_ ABSL_GUARDED_BY(mutex_);  // null: stale
+  MemoryState next_ ABSL_GUARDED_BY(mutex_);                              // the batch being written
+  mutable std::shared_ptr<const ReadView> view_ ABSL_GUARDED_BY(mutex_);  // null if stale
 };
 
-// The format and state records of `engine`, written first when it is empty.
+// Reads the format and state records. Writes them first if the engine is empty.
 absl::StatusOr<State> LoadState(storage::Engine* engine) {
   std::string format_bytes;
   std::string state_bytes;
@@ -235,8 +237,8 @@ absl::StatusOr<State> LoadState(storage::Engine* engine) {
   return state;
 }
 
-// Whether the newest history record is the one the state speaks of. At or below the floor the
-// engine may have dropped any of them. An empty revision has none.
+// Checks that the newest history record matches the revision in `state`. Records at or below the
+// floor may have been dropped, and an empty revision has no record.
 absl::Status CheckHistoryEnd(const storage::Engine& engine, const State& state) {
   const auto it = engine.NewIterator(Column::kHistory, "", "");
   it->SeekToLast();

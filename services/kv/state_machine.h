@@ -1,13 +1,15 @@
-// The replicated state: etcd's MVCC store over an Engine. Deterministic: the same commands at the
-// same slots give the same state and the same results on every replica.
+// The replicated state machine, which implements etcd's MVCC store on an Engine. It is
+// deterministic, so the same commands in the same slots produce the same state and results on every
+// replica.
 //
 // Invariants:
-//   1. An atomic engine write holds the effects of whole slots, and the last one as applied.
-//   2. A view shows the state after some such write, never between.
-//   3. Apply of a slot at or below applied() changes nothing (replay after a crash).
+//   1. Each atomic engine write contains the effects of whole slots and records the last of them as
+//      applied.
+//   2. A view shows the state after such a write, never an intermediate state.
+//   3. Applying a slot at or below applied() is a no-op (replay after a crash).
 //
-// Thread-safety: View, Refuses and Hash from any thread; the first two never wait for an Apply. All
-// else from one.
+// Thread safety: View(), Precheck(), and Hash() may be called from any thread, and the first two
+// never wait for Apply(). All other methods must be called from a single thread.
 #ifndef SYNOD_SERVICES_KV_STATE_MACHINE_H_
 #define SYNOD_SERVICES_KV_STATE_MACHINE_H_
 
@@ -35,25 +37,25 @@
 
 namespace synod::kv {
 
-// A read that failed: etcd's refusals only; a failing disk is kCorrupt.
+// The result of a read. Storage failures are reported as kCorrupt.
 template <class T>
 struct ReadResult {
   Error error = Error::kNone;
   T response;
 };
 
-// Whether nobody waits for a read any more. Asked every few hundred keys that it looks at, on the
-// thread that reads; true ends it with kGivenUp.
+// Returns true if the read has been canceled, which ends it with kCancelled. Called on the reading
+// thread every few hundred keys.
 using IsCancelled = absl::FunctionRef<bool()>;
 
 struct ReadLimits {
   IsCancelled cancelled;
   size_t max_response_bytes =
-      std::numeric_limits<size_t>::max();  // more ends it with kAnswerTooLarge
+      std::numeric_limits<size_t>::max();  // A larger response fails with kResponseTooLarge.
 };
 
-// The store frozen after one Apply. Thread-safe; cheap to hold for the length of a request, not
-// longer (it pins engine files).
+// An immutable view of the store after one Apply(). Thread-safe. A view pins engine files, so it
+// should be held only for the duration of a request.
 class ReadView {
  public:
   virtual ~ReadView() = default;
@@ -61,11 +63,11 @@ class ReadView {
   virtual Revision revision() const = 0;
   virtual Revision compact_revision() const = 0;
 
-  // The pairs go to `take`, the rest into the response; when there is an error, all of it is worth
-  // nothing. Precondition: Validate(request) is kNone.
+  // Passes the key-value pairs to `sink` and returns the other fields in the response. On error,
+  // all output is invalid. Precondition: Validate(request) is kNone.
   virtual ReadResult<RangeResponse> Range(const RangeRequest& request, ReadLimits limits,
                                           KeyValueSink sink) const = 0;
-  // The same with the pairs in the response.
+  // Like the overload above, but returns the key-value pairs in the response.
   ReadResult<RangeResponse> Range(const RangeRequest& request, ReadLimits limits) const;
   ReadResult<RangeResponse> Range(const RangeRequest& request) const {
     return Range(request, {[] { return false; }});
@@ -77,40 +79,44 @@ class ReadView {
     return Txn(request, {[] { return false; }});
   }
 
-  // Over the keys as they were at `revision`, or the newest for 0 and less, and over every change
-  // from the compaction floor up to it. Equal on replicas that were asked for the same revision and
-  // have the same floor, whatever they have applied since; not etcd's number. Reads everything, in
-  // constant memory. kCompacted also when a compaction came while it read.
+  // Hashes the keys at `revision` and every change from the compaction floor up to `revision`. A
+  // `revision` <= 0 means the newest. Replicas with the same floor return the same hash for the
+  // same revision, regardless of what they have applied since. The hash differs from etcd's. Reads
+  // the whole store in constant memory. Also returns kCompacted if a concurrent compaction drops
+  // the required history.
   virtual ReadResult<HashResponse> Hash(Revision revision, IsCancelled cancelled) const = 0;
 
-  // Visits all live keys, ascending, until `visit` returns false. `sub` tells the changes of one
-  // revision apart. Reads the newest revision alone, in constant memory.
+  // Visits all keys that are live at the newest revision, in ascending order, until `visit` returns
+  // false. `sub` orders the changes within one revision. Uses constant memory.
   using KeyValueVisitor = absl::FunctionRef<bool(const KeyValue& kv, uint32_t sub)>;
   virtual Error Walk(KeyValueVisitor visit, IsCancelled cancelled) const = 0;
 
-  // WalkChanges (changes.h) up to revision(). What lies below compact_revision() may still be there
-  // for a while; kCompacted when it is not.
+  // Runs WalkChanges() (changes.h) up to revision(). History below compact_revision() may remain
+  // readable for a while. Returns kCompacted once it has been dropped.
   virtual ReadResult<ChangeCursor> Changes(const ChangeCursor& from,
                                            ChangeReader& reader) const = 0;
 
-  // The alarms of `type`, or all for kNone; by member.
+  // Returns the alarms of `type`, or all alarms for kNone, sorted by member ID.
   virtual ReadResult<AlarmResponse> Alarms(AlarmType type) const = 0;
 
-  // Who may do what.
+  // Returns the users and roles.
   virtual const AuthStore& auth() const = 0;
-  // Whether `asker` may, while authentication is on: kNone, or why not. Only access to the keys of
-  // leases reads the engine; `give_up` is called before each seek.
+  // Returns kNone if `principal` has the required access, or the authorization error otherwise.
+  // Assumes that authentication is enabled. Reads the engine only to check the keys of leases, and
+  // calls `cancelled` before each seek.
   virtual Error Authorize(const Principal& principal, const RequiredAccess& access,
                           IsCancelled cancelled) const = 0;
 
-  // The result that applying `command` to this state would return without executing it, or nullopt
-  // if its write has not executed yet (dedup/lookup.h). Precondition: the header is deduplicated().
+  // Returns the result that applying `command` to this state would produce without executing it, or
+  // nullopt if its write has not executed yet (dedup/lookup.h). Precondition:
+  // command.header.deduplicated().
   virtual ReadResult<std::optional<Result>> FindRetryResult(const Command& command) const = 0;
 
-  // The leases behind `after` by their ids as unsigned numbers (none is 0), at most so many.
+  // Returns up to `limit` leases with IDs above `after`. IDs are ordered as unsigned numbers and
+  // are never 0.
   virtual ReadResult<std::vector<Lease>> Leases(int64_t after, size_t limit) const = 0;
   virtual ReadResult<std::optional<Lease>> FindLease(int64_t id) const = 0;
-  // Ascending.
+  // Returns the keys attached to the lease, in ascending order.
   virtual ReadResult<std::vector<std::string>> KeysOfLease(int64_t id, ReadLimits limits) const = 0;
 };
 
@@ -119,27 +125,28 @@ struct SlotCommands {
   Slot slot;
   std::vector<absl::string_view> commands;
 
-  // What StateMachine::configurations() is from this slot on; empty: what it was.
+  // The value of StateMachine::configurations() from this slot on. Empty means unchanged.
   absl::string_view configurations = {};
 };
 
 class StateMachine {
  public:
   struct Options {
-    // These affect only speed.
-    size_t cache_bytes = 16 << 20;  // of recently written versions
-    uint32_t bucket_keys = 512;     // at most, in a bucket (buckets.h)
-    size_t large_value = 4096;  // bytes; one with more lies apart, written once and never copied
+    // These options affect only performance.
+    size_t cache_bytes = 16 << 20;  // capacity of the cache of recently written versions
+    uint32_t bucket_keys = 512;     // maximum number of keys per bucket (buckets.h)
+    // Values larger than this many bytes are stored out of line, written once, and never copied.
+    size_t large_value = 4096;
 
-    // Not this: replicas must agree on it. Others than these are for tests.
+    // Affects results and must be the same on all replicas. Only tests change the defaults.
     DedupLimits dedup{};
 
     // Measures Result::apply_time and never affects the state. May be null.
     const Clock* clock = nullptr;
   };
 
-  // Loads what the engine holds. DataLoss when that does not add up; FailedPrecondition when it has
-  // another format. The engine outlives the state machine.
+  // Loads the state from `engine`, which must outlive the state machine. Returns DataLoss if the
+  // stored state is inconsistent, and FailedPrecondition if it has a different format.
   static absl::StatusOr<std::unique_ptr<StateMachine>> Open(storage::Engine* engine,
                                                             const Options& options);
   static absl::StatusOr<std::unique_ptr<StateMachine>> Open(storage::Engine* engine) {
@@ -150,18 +157,18 @@ class StateMachine {
 
   virtual Slot applied() const = 0;
 
-  // The members of the cluster, part of the state, as bytes that the state machine does not read.
-  // Empty until they were given.
+  // Returns the cluster membership, which the state machine stores as opaque bytes. Empty until a
+  // slot sets it.
   virtual const std::string& configurations() const = 0;
 
-  // Applies consecutive slots, the first being applied()+1 or lower (replays are skipped). Results
-  // in order, one per command of the slots that were not skipped. Returns FailedPrecondition if a
-  // command cannot be decoded, or the error of the engine. After an error the caller must stop: the
-  // failed slot is not applied, and the state machine must not be used again.
+  // Applies consecutive slots. The first slot must be at most applied() + 1, and slots that are
+  // already applied are skipped. Returns one result per command of the remaining slots, in order.
+  // Returns FailedPrecondition if a command cannot be decoded, or the engine's error. After an
+  // error, the failed slot is not applied and the state machine must not be used again.
   //
-  // Responses may be large. `keep(i, bytes)` says whether there is a use and room for the i-th,
-  // whose pairs take so much; without it that result is kAnswerDropped. It is not asked about those
-  // without pairs.
+  // Responses may be large. `keep(i, bytes)` is called for each result `i` that contains key-value
+  // pairs, with their size. If it returns false, the response is discarded and the result is
+  // kResponseDropped.
   using KeepResponse = absl::FunctionRef<bool(size_t result, size_t bytes)>;
   virtual absl::StatusOr<std::vector<Result>> Apply(absl::Span<const SlotCommands> slots,
                                                     KeepResponse keep) = 0;
@@ -171,20 +178,20 @@ class StateMachine {
 
   virtual std::shared_ptr<const ReadView> View() const = 0;
 
-  // What Apply would answer now because of an alarm, or because nobody says who asks (kUserEmpty);
-  // kNone when neither stands against it. Cheap, so that a write that is bound to be refused need
-  // not take room in the log first.
+  // Returns the error that Apply() would currently return because of an alarm or a missing
+  // principal (kUserEmpty), or kNone. This check is cheap and keeps writes that would be rejected
+  // out of the log.
   virtual Error Precheck(const Request& request, const CommandHeader& header) const = 0;
 
-  // The applied slot that would survive a crash now. Also lets go of the history below a compaction
-  // floor that would survive; call it now and then, from the thread that applies.
+  // Returns the last applied slot that would survive a crash. Also drops the history below the
+  // durable compaction floor. Call periodically from the apply thread.
   virtual absl::StatusOr<Slot> DurableApplied() = 0;
 
-  // Erases some of what a compaction has left without a reader. True when there is more. From the
-  // thread that applies.
+  // Erases some of the data that compaction has made unreachable. Returns true if more remains.
+  // Call from the apply thread.
   virtual absl::StatusOr<bool> Sweep() = 0;
 
-  // ReadView::Hash of the newest revision, for tests and the simulator.
+  // Returns ReadView::Hash() of the newest revision. For tests and the simulator.
   virtual absl::StatusOr<uint32_t> Hash() const = 0;
 };
 

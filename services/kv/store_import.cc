@@ -11,7 +11,7 @@ namespace synod::kv {
 namespace {
 
 constexpr size_t kImportBatchBytes = 4 << 20;
-constexpr size_t kRecordOverheadBytes = 128;  // what a record takes beside its key and value
+constexpr size_t kRecordOverheadBytes = 128;  // per record, in addition to its key and value
 
 // Imported leases have distinct IDs, so they can share the first grant number.
 constexpr int64_t kImportedGrant = 1;

@@ -1,8 +1,8 @@
-// Fills an empty engine with a store that comes from elsewhere: the newest version of each key with
-// its revisions, and the leases. What they replaced is left behind, so the store begins as if it
-// had just been compacted.
+// Imports a store into an empty engine. Only the leases and the newest version of each key, with
+// its revisions, are imported. Older versions are discarded, so the store starts as if it had just
+// been compacted.
 //
-// Status codes are the engine's, unless said otherwise. Thread-safety: none.
+// Errors come from the engine unless noted otherwise. Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_STORE_IMPORT_H_
 #define SYNOD_SERVICES_KV_STORE_IMPORT_H_
 
@@ -28,30 +28,31 @@ namespace synod::kv {
 
 class StoreImport {
  public:
-  // The engine outlives it.
+  // `engine` must outlive this object.
   explicit StoreImport(storage::Engine* engine) : engine_(*engine) {}
 
-  // Versions of a key come in the order in which they were written, and the last one counts. `sub`
-  // is the number of the change within its revision. Precondition: a live version of a key.
+  // The versions of a key must be added in the order in which they were written, and the last one
+  // wins. `sub` is the index of the change within its revision. Precondition: `kv` is not a
+  // tombstone.
   absl::Status Put(const KeyValue& kv, uint32_t sub);
   absl::Status Delete(absl::string_view key);
   absl::Status AddLease(const Lease& lease);
-  // InvalidArgument when they take more than Rights::kMostBytes.
+  // Returns InvalidArgument if the encoded size exceeds AuthStore::kMaxEncodedBytes.
   absl::Status SetAuthStore(const AuthStore& auth);
 
-  // What the store is then. Its revision is above those of all keys, so that whoever wants to know
-  // what led to it is told that this was compacted.
+  // The state of the store after the import. `revision` is above the revisions of all keys, so a
+  // request for earlier history fails as compacted.
   struct InitialState {
     Revision revision = 0;
     Slot applied;
     std::string configurations;  // StateMachine::configurations
   };
-  // Last of all; everything is durable when it returns.
+  // Must be called last. All data is durable when it returns.
   absl::Status Finish(const InitialState& initial);
 
  private:
   WriteSet& writes();
-  // The newest version so far is none any more.
+  // Erases the current version of `key`, if there is one.
   absl::Status EraseIfPresent(absl::string_view key);
   absl::Status MaybeFlush(size_t bytes);
   absl::Status Write(const State& state);
@@ -63,7 +64,7 @@ class StoreImport {
   VersionCache cache_{options_.cache_bytes};
   const EngineVersions stored_{engine_, buckets_, dropped_, {&cache_}};
   std::optional<WriteSet> writes_;
-  size_t pending_bytes_ = 0;  // of writes_
+  size_t pending_bytes_ = 0;  // approximate size of writes_
 };
 
 }  // namespace synod::kv

@@ -8,7 +8,7 @@
 namespace synod::kv {
 namespace {
 
-// Walks a transaction tree along its choices.
+// Walks a transaction tree along its chosen branches.
 class BranchCursor {
  public:
   explicit BranchCursor(const TxnPath& path) : next_(path.begin()) {}
@@ -38,7 +38,7 @@ absl::Status AppendBranches(const Versions& versions, const TxnRequest& request,
   return absl::OkStatus();
 }
 
-// The checks of one transaction tree, operation by operation in the order they would run.
+// Checks the operations of a transaction tree in execution order.
 class TxnChecker {
  public:
   TxnChecker(const Versions& versions, Bounds bounds, const TxnPath& path)
@@ -61,9 +61,9 @@ class TxnChecker {
     return Error::kNone;
   }
 
-  // etcd checks a put against the state before the transaction only. Validate lets a delete of "all
-  // from this key" go before a put of a key it covers; if that put wants to keep what has just been
-  // deleted, etcd's server panics and we say that the key is not there.
+  // etcd checks a put only against the state before the transaction. Validate() allows an
+  // open-ended delete to precede a put of a key in its range. If that put sets ignore_value or
+  // ignore_lease, the etcd server panics. We return kKeyNotFound instead.
   absl::StatusOr<Error> operator()(const PutRequest& request) {
     absl::StatusOr<Error> error = CheckPut(versions_, request);
     if (!error.ok() || *error != Error::kNone) return error;
@@ -82,7 +82,7 @@ class TxnChecker {
   std::vector<KeyRange> deletes_;
 };
 
-// Runs one transaction tree. `mutation` is null when it only reads.
+// Runs one transaction tree. `mutation` is null for a read-only transaction.
 class TxnRunner {
  public:
   TxnRunner(const Versions& versions, Revision revision, Mutation* mutation, const TxnPath& path,

@@ -1,8 +1,9 @@
-// Transactions, in etcd's three steps (etcdserver/txn/txn.go): choose every branch from the state
-// before the transaction, check what would run, run it. A check that fails leaves no effect; after
-// the checks only the engine can fail.
+// Executes transactions in the same three steps as etcd (etcdserver/txn/txn.go):
+//   1. Choose every branch based on the state before the transaction.
+//   2. Check the chosen operations. A failed check has no side effects.
+//   3. Run the operations. Only an engine error or an exceeded budget can stop this step.
 //
-// Thread-safety: functions of their arguments. Status codes: versions.h.
+// Thread safety: all functions are stateless. See versions.h for status codes.
 #ifndef SYNOD_SERVICES_KV_TXN_H_
 #define SYNOD_SERVICES_KV_TXN_H_
 
@@ -16,26 +17,26 @@
 
 namespace synod::kv {
 
-// Whether a Put may run: the lease exists, and what it wants to keep is there.
+// Checks that the lease of a put exists, and that the key exists if `ignore_value` or
+// `ignore_lease` is set.
 absl::StatusOr<Error> CheckPut(const Versions& versions, const PutRequest& request);
 
-// For each transaction of the tree, in preorder and along chosen branches only, whether its
-// compares held: every one of them looks at the state before the outermost transaction. Worth
-// nothing when `allowance` is exceeded.
+// The outcome of the compares of each transaction along the chosen branches, in preorder. All
+// compares are evaluated against the state before the outermost transaction. The path is invalid if
+// `budget` is exceeded.
 using TxnPath = std::vector<bool>;
 absl::StatusOr<TxnPath> ChooseBranches(const Versions& versions, const TxnRequest& request,
                                        RequestBudget& budget);
 
-// Whether the chosen operations may run.
+// Checks whether the chosen operations may run.
 absl::StatusOr<Error> CheckTxn(const Versions& versions, const TxnRequest& request,
                                const TxnPath& path, Bounds bounds);
 
-// Runs the chosen operations. When `allowance` is exceeded it ends early, and the response is worth
-// nothing.
+// Runs the chosen operations. If `budget` is exceeded, stops early and the response is invalid.
 absl::StatusOr<TxnResponse> RunTxn(Mutation& mutation, const TxnRequest& request,
                                    const TxnPath& path, RequestBudget& budget);
 
-// The same for a transaction that IsReadOnly.
+// Like RunTxn(), for a transaction for which IsReadOnly() is true.
 absl::StatusOr<TxnResponse> RunReadOnlyTxn(const Versions& versions, const TxnRequest& request,
                                            const TxnPath& path, Bounds bounds,
                                            RequestBudget& budget);

@@ -1,8 +1,9 @@
-// etcd's data model as plain values: what the state machine takes and gives.
+// etcd's data model as plain value types, which are the inputs and outputs of the state machine.
 //
-// Field meanings and limits are etcd v3's (README.md lists what is served). No protobuf here:
-// api translates. Every field has an initialiser, so that designated ones may be left out.
-// Revisions are int64 as on etcd's wire; the empty store has revision 1.
+// Field meanings and limits follow etcd v3. README.md lists the supported API. The api layer
+// converts to and from protobuf. Every field has a default initializer, so designated initializers
+// may omit fields. Revisions are int64, as in etcd's wire format, and an empty store has revision
+// 1.
 #ifndef SYNOD_SERVICES_KV_TYPES_H_
 #define SYNOD_SERVICES_KV_TYPES_H_
 
@@ -34,7 +35,7 @@ struct KeyValue {
   friend bool operator==(const KeyValue&, const KeyValue&) = default;
 };
 
-// A pair where it lies: good for as long as the one who gives it says.
+// A key-value pair that does not own its strings. The producer defines their lifetime.
 struct KeyValueView {
   absl::string_view key{};
   absl::string_view value{};
@@ -44,7 +45,7 @@ struct KeyValueView {
   int64_t lease = 0;
 };
 
-// Gets the pairs of a range one by one, in its order. They are gone when it returns.
+// Receives the pairs of a range one at a time, in order. `view` is valid only during the call.
 using KeyValueSink = absl::FunctionRef<void(const KeyValueView& view)>;
 
 enum class SortOrder : uint8_t { kNone, kAscend, kDescend };
@@ -64,8 +65,7 @@ struct RangeRequest {
   Revision max_mod_revision = 0;
   Revision min_create_revision = 0;
   Revision max_create_revision = 0;
-  bool skip_count =
-      false;  // of a read only: nobody wants to know how many there are beyond `limit`
+  bool skip_count = false;  // Reads only. If set, the keys beyond `limit` are not counted.
 };
 
 struct RangeResponse {
@@ -137,7 +137,7 @@ struct CompactResponse {};
 
 enum class AlarmType : uint8_t { kNone, kNoSpace, kCorrupt };
 
-// What a member complains of, or somebody in its name. In force until it is deactivated.
+// An alarm raised by a member or on its behalf. It stays active until it is deactivated.
 struct Alarm {
   NodeId member;
   AlarmType type = AlarmType::kNone;
@@ -156,24 +156,24 @@ struct AlarmResponse {
   std::vector<Alarm> alarms{};
 };
 
-// A lease as the log knows it. How long it really has left only the leader knows
-// (group/leader/lease_keeper.h).
+// The replicated state of a lease. Only the leader knows the exact remaining TTL
+// (group/leader/lessor.h).
 struct Lease {
-  int64_t id = 0;         // not zero
-  int64_t ttl = 0;        // seconds, as granted
-  int64_t remaining = 0;  // of them at the last checkpoint; zero: all
+  int64_t id = 0;         // nonzero
+  int64_t ttl = 0;        // granted TTL, in seconds
+  int64_t remaining = 0;  // remaining TTL at the last checkpoint; zero means the full TTL
   int64_t grant = 0;      // grant number: distinguishes leases that reuse an ID; starts at 1
 
   friend bool operator==(const Lease&, const Lease&) = default;
 };
 
-inline constexpr int64_t kMaxLeaseTtl = 9'000'000'000;  // etcd's
+inline constexpr int64_t kMaxLeaseTtl = 9'000'000'000;  // same as in etcd
 
-// The one who asks has chosen the id and raised the TTL to the least that there is.
+// The proposer has already chosen the ID and raised the TTL to the minimum.
 struct LeaseGrantRequest {
   int64_t id = 0;
   int64_t ttl = 0;
-  bool generated_id = false;  // the client left the ID to the member, so a retry has another one
+  bool generated_id = false;  // the member generated the ID, so a retry has a different one
 };
 
 struct LeaseGrantResponse {
@@ -182,32 +182,32 @@ struct LeaseGrantResponse {
   int64_t grant = 0;  // Lease::grant
 };
 
-// Ends a lease and deletes its keys, all at one revision. Of a leader (CommandHeader), because its
-// time is over, it is void once another leader has taken over the leases.
+// Revokes a lease and deletes its keys in one revision. A revocation that a leader proposed because
+// the lease expired (see CommandHeader) is rejected once another leader has taken over the leases.
 struct LeaseRevokeRequest {
   int64_t id = 0;
   // Zero revokes the current lease with this ID. Any other value revokes only that grant, and
   // succeeds without effect if the grant has already ended.
   int64_t grant = 0;
   // Required to revoke a lease with more than kMaxSmallLeaseKeys keys. The proposer schedules such
-  // a command as an expensive one.
+  // a command as expensive.
   bool large = false;
 };
 
 struct LeaseRevokeResponse {
   int64_t id = 0;
-  int64_t keys = 0;   // deleted
-  bool more = false;  // the lease still exists: propose a large revocation of `grant`
+  int64_t keys = 0;   // number of keys deleted
+  bool more = false;  // the lease still exists; propose a large revocation of `grant`
   int64_t grant = 0;
 };
 
-// Proposed only by a leader, which thereby takes over the leases. Tells the next leader how much
-// TTL remains. Times are lease time (leases.h).
+// Records the remaining TTLs for the next leader. Proposed only by a leader, which thereby takes
+// over the leases. Times are in lease time (leases.h).
 struct LeaseCheckpointRequest {
   struct Deadline {
     int64_t id = 0;
     int64_t grant = 0;
-    int64_t time_ms = 0;  // zero clears the deadline: the lease has its full TTL
+    int64_t time_ms = 0;  // zero clears the deadline and restores the full TTL
   };
   std::vector<Deadline> leases{};
   int64_t time_ms = 0;  // advances the lease time to at least this value
@@ -222,8 +222,8 @@ struct AuthRequest {
 };
 
 struct AuthResponse {
-  // The hash in the request that executed, if it set a password. Hashes are salted, so only the API
-  // layer can tell from it whether a repeated request has the same password.
+  // The password hash in the executed request, if it set a password. Hashes are salted, so only the
+  // API layer can check whether a repeated request has the same password.
   std::string password_hash{};
 };
 
@@ -236,18 +236,18 @@ struct OpenSessionResponse {
   int64_t id = 0;
 };
 
-// What goes into a store's hash. Members that hash otherwise cannot be compared: it rises with
-// every change of state_hash.cc.
+// Version of the store hash. Hashes with different versions are not comparable. Increment it
+// whenever state_hash.cc changes.
 inline constexpr uint32_t kHashVersion = 2;
 
-// One number for what can be read of the store from the compaction floor to a revision.
+// The hash of the readable data between the compaction floor and a revision.
 struct HashResponse {
   uint32_t hash = 0;
   Revision compact_revision = 0;
   Revision revision = 0;
 };
 
-// What can travel through the log. (Read-only transactions and ranges never do.)
+// The requests that are replicated through the log. Ranges and read-only transactions are not.
 using Request = std::variant<PutRequest, DeleteRangeRequest, TxnRequest, CompactRequest,
                              AlarmRequest, LeaseGrantRequest, LeaseRevokeRequest,
                              LeaseCheckpointRequest, AuthRequest, OpenSessionRequest>;
@@ -255,8 +255,9 @@ using Response = std::variant<PutResponse, DeleteRangeResponse, TxnResponse, Com
                               AlarmResponse, LeaseGrantResponse, LeaseRevokeResponse,
                               LeaseCheckpointResponse, AuthResponse, OpenSessionResponse>;
 
-// Why the state machine refuses a request; api/error_table gives etcd's code and text for each.
-// Sessions store these numbers, so renumbering them changes the state format.
+// Reasons for which the state machine rejects a request. api/core/error_table.h maps each to etcd's
+// status code and message. Sessions store these numbers, so renumbering them changes the state
+// format.
 enum class Error : uint8_t {
   kNone,
   kEmptyKey,
@@ -271,14 +272,14 @@ enum class Error : uint8_t {
   kLeaseNotFound,
   kLeaseExists,
   kLeaseTtlTooLarge,
-  kLeaderChanged,  // a leader's only: another one has taken over what it decided about
+  kLeaderChanged,  // leader commands only: another leader has taken over the leases
   kUndecodable,    // the command was not proposed because replicas could not decode it
-  kNoSpace,        // an alarm is raised: alarms.h
-  kCorrupt,    // an alarm is raised; or the engine could not read its own data, and the node stops
-  kCancelled,  // a read only: its caller gave up (GiveUp, state_machine.h)
-  kResponseTooLarge,  // it would take more than kMaxResultBytes, or than the read was allowed
-  kTooManyKeys,       // a write only: it would look at more than kMaxKeys
-  kResponseDropped,   // a write only: it is done, and what it returns was not kept
+  kNoSpace,        // a NOSPACE alarm is active (alarms.h)
+  kCorrupt,  // a CORRUPT alarm is active, or the engine could not read its data and the node stops
+  kCancelled,         // reads only: the caller canceled the read (IsCancelled, state_machine.h)
+  kResponseTooLarge,  // the response exceeds kMaxResultBytes or the limit of the read
+  kTooManyKeys,       // writes only: the request would examine more than kMaxKeys keys
+  kResponseDropped,   // writes only: the write was applied, but its response was discarded
 
   // Deduplication; see dedup/lookup.h.
   kResponseNotStored,
@@ -287,11 +288,11 @@ enum class Error : uint8_t {
   kSessionNotFound,
   kSessionWindowFull,
 
-  // Of rights (auth_store.h, access.h).
+  // Authentication and authorization; see auth_store.h and access.h.
   kRootUserNotFound,
-  kRootRoleNotGranted,  // to the user root
+  kRootRoleNotGranted,  // the root user does not have the root role
   kUserExists,
-  kUserEmpty,  // or: nobody says who asks
+  kUserEmpty,  // the user name is empty, or the request is unauthenticated
   kUserNotFound,
   kRoleExists,
   kRoleEmpty,
@@ -300,13 +301,13 @@ enum class Error : uint8_t {
   kPermissionNotGranted,
   kInvalidAuthManagement,
   kPermissionDenied,
-  kAuthOldRevision,    // the user has a new password, or name, since it signed in
-  kAuthStoreTooLarge,  // they would take more than Rights::kMostBytes
+  kAuthOldRevision,    // the user was recreated or the password changed after authentication
+  kAuthStoreTooLarge,  // users and roles would exceed AuthStore::kMaxEncodedBytes
 };
 
-// What the answer to one command may take, pairs counted with what they take beside their bytes
-// (request_budget.h); and how many keys it may look at: other writes wait a second for as many.
-// Part of the state machine: replicas must refuse alike.
+// Limits on the response size of one command, including per-pair overhead (request_budget.h), and
+// on the number of keys that it examines. Examining kMaxKeys keys blocks other writes for about a
+// second. These limits affect results and must be the same on all replicas.
 inline constexpr size_t kMaxResultBytes = 16 << 20;
 inline constexpr int64_t kMaxKeys = 1 << 20;
 
@@ -327,13 +328,13 @@ struct DedupLimits {
   int64_t large_responses_bytes = 64 << 20;  // total for responses between those two sizes
 };
 
-// The outcome of one applied command; the same on every replica, but for kAnswerDropped and
-// `apply_time`.
+// The outcome of one applied command. It is the same on every replica, except for kResponseDropped
+// and `apply_time`.
 struct Result {
   Error error = Error::kNone;
   Response response;      // meaningful when error is kNone
-  Revision revision = 0;  // of the store after the command: the response header's revision
-  bool repeated = false;  // the answer of an earlier try: this command has changed nothing
+  Revision revision = 0;  // store revision after the command, for the response header
+  bool repeated = false;  // the result of an earlier attempt; this command changed nothing
   // Execution time on this replica (StateMachine::Options::clock). Not measured for puts.
   absl::Duration apply_time{};
 };

@@ -11,19 +11,19 @@ namespace {
 
 constexpr size_t kLeasesPerPage = 1024;
 
-// Adds up what a request and all that it contains need. One function for each kind; what has none
-// is root's.
+// Accumulates the access required by a request and its nested operations. A request type without
+// its own overload requires the root role.
 class AccessCollector {
  public:
   void operator()(const RangeRequest& request) { RequireKeys(PermissionType::kRead, request); }
   void operator()(const Compare& compare) { RequireKeys(PermissionType::kRead, compare); }
   void operator()(const WatchKeys& watch) {
-    // "\0" is the smallest key, as for etcd.
+    // As in etcd, "\0" is the smallest key.
     RequireKeys(PermissionType::kRead,
                 WatchKeys{watch.key.empty() ? std::string(1, '\0') : watch.key, watch.range_end});
   }
 
-  // The lease will take the key along when it ends: who cannot end it must not bind a key to it.
+  // Revoking a lease deletes its keys, so attaching a key requires permission to revoke the lease.
   void operator()(const PutRequest& put) {
     const Span key = SpanOf({put.key, {}});
     RequireKeys(PermissionType::kWrite, key);
@@ -36,7 +36,7 @@ class AccessCollector {
     if (request.prev_kv) RequireKeys(PermissionType::kRead, request);
   }
 
-  // Of both branches: which one runs tells what the compares have found.
+  // Checks both branches, because the branch that runs reveals the result of the compares.
   void operator()(const TxnRequest& txn) {
     RequireAuthentication();
     for (const Compare& compare : txn.compare) (*this)(compare);

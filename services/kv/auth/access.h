@@ -1,9 +1,9 @@
-// What a request needs of the one who asks, while authentication is on: etcd's rules
-// (server/etcdserver/apply/auth.go, v3_server.go), in one place for everything that can be asked.
+// The permissions that each request requires while authentication is enabled. Collects etcd's rules
+// (server/etcdserver/apply/auth.go, v3_server.go) for the whole API in one place.
 //
-// What no rule here allows needs the role root.
+// A request that has no rule here requires the root role.
 //
-// Thread-safety: functions of their arguments.
+// Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_KV_AUTH_ACCESS_H_
 #define SYNOD_SERVICES_KV_AUTH_ACCESS_H_
 
@@ -23,34 +23,34 @@ namespace synod::kv {
 
 class Versions;
 
-// A user with the role root needs nothing of it.
+// The requirements that a principal must meet. A user with the root role meets all of them.
 struct RequiredAccess {
   enum class Level : uint8_t { kRoot, kAuthenticated, kPublic };
 
-  // Every key of the range, whether it is there or not.
+  // Permission on every key in the span, whether or not the key exists.
   struct Keys {
     PermissionType type = PermissionType::kRead;  // or kWrite
     Span span{};
   };
-  // Every key that the lease has.
+  // Permission on every key attached to a lease.
   struct LeaseKeys {
     PermissionType type = PermissionType::kRead;
-    int64_t lease = 0;  // 0: of all leases
+    int64_t lease = 0;  // 0 means all leases
     int64_t grant = 0;  // if nonzero, another grant of `lease` needs no permission
   };
 
   Level level = Level::kRoot;
-  // Of kUsers: all of these ...
+  // Permissions required at level kAuthenticated.
   std::vector<Keys> keys{};
   std::vector<LeaseKeys> leases{};
-  // ... and to be this user, and to have this role, if they are named.
+  // If set, the caller must also be this user or have this role.
   std::optional<std::string> user{};
   std::optional<std::string> role{};
 };
 
-// What is asked beside reads and writes of keys.
+// API calls that are neither a Request nor a read of keys.
 struct WatchKeys {
-  std::string key{};  // empty: from the first one on
+  std::string key{};  // empty means the smallest key
   std::string range_end{};
 };
 struct RenewLease {
@@ -67,9 +67,9 @@ struct ShowUser {
 struct ShowRole {
   std::string name{};
 };
-struct ShowMembers {};     // and how each of them is, and its alarms
-struct ShowAuthStatus {};  // whether it is on; and signing in
-struct AdminAction {};     // everything else: members, defragmentation, hashes, snapshots, ...
+struct ShowMembers {};     // member list, member status, and alarm list
+struct ShowAuthStatus {};  // AuthStatus and Authenticate
+struct AdminAction {};     // everything else: membership, defragmentation, hashes, snapshots, etc.
 
 using ApiAction = std::variant<WatchKeys, RenewLease, ShowLease, ShowLeases, ShowUser, ShowRole,
                                ShowMembers, ShowAuthStatus, AdminAction>;
@@ -79,7 +79,8 @@ RequiredAccess RequiredAccessFor(const RangeRequest& request);
 RequiredAccess RequiredAccessFor(const TxnRequest& request);
 RequiredAccess RequiredAccessFor(const ApiAction& action);
 
-// kNone, or why not. `versions` are of the state that the request is for, and so are `rights`.
+// Returns kNone if `principal` has the required access, or the authorization error otherwise.
+// `auth` and `versions` must belong to the state that the request executes against.
 absl::StatusOr<Error> CheckAccess(const AuthStore& auth, const Principal& principal,
                                   const RequiredAccess& access, const Versions& versions);
 

@@ -1,7 +1,7 @@
-// Changes of who may do what: users, the roles that they have, and the keys that these open.
-// Values.
+// Value types that describe changes to users, roles, and key permissions.
 //
-// Meanings are etcd's (server/auth/store.go); auth_store.h makes the changes. Names are any bytes.
+// The semantics are those of etcd (server/auth/store.go). AuthStore (auth_store.h) applies the
+// changes. Names are arbitrary byte strings.
 #ifndef SYNOD_SERVICES_KV_AUTH_AUTH_CHANGE_H_
 #define SYNOD_SERVICES_KV_AUTH_AUTH_CHANGE_H_
 
@@ -11,9 +11,9 @@
 
 namespace synod::kv {
 
-enum class PermissionType : uint8_t { kRead, kWrite, kReadWrite };  // etcd's numbers
+enum class PermissionType : uint8_t { kRead, kWrite, kReadWrite };  // same values as in etcd
 
-// To one key, or to a range as a RangeRequest names it.
+// A permission on one key or a key range. `key` and `range_end` are as in RangeRequest.
 struct Permission {
   PermissionType type = PermissionType::kRead;
   std::string key{};
@@ -22,8 +22,8 @@ struct Permission {
   friend bool operator==(const Permission&, const Permission&) = default;
 };
 
-// From then on every request is checked. The key signs tokens (api/auth/tokens.h): random, so that
-// none of an earlier time counts.
+// Enables authorization of all later requests. `token_key` signs tokens (api/auth/tokens.h). It is
+// random, so tokens issued before authentication was last disabled are invalid.
 struct EnableAuth {
   std::string token_key{};
 };
@@ -36,11 +36,11 @@ struct InitTokenKey {
   std::string token_key{};
 };
 
-// A password travels and rests as its hash only.
+// Only the hash of a password is replicated and stored.
 struct AddUser {
   std::string name{};
   std::string password_hash{};
-  bool no_password = false;  // signs in by certificate
+  bool no_password = false;  // the user authenticates with a client certificate
 };
 
 struct DeleteUser {
@@ -75,7 +75,7 @@ struct GrantPermission {
   Permission permission{};
 };
 
-// Of whatever kind.
+// Revokes the permission on the range, regardless of its type.
 struct RevokePermission {
   std::string role{};
   std::string key{};

@@ -32,7 +32,7 @@ const User* AuthStore::FindUser(absl::string_view name) const {
   return found == users_.end() ? nullptr : &found->second;
 }
 
-// One function for each kind of change. A change that has an effect raises the revision.
+// Applies each type of change. A change to users or roles increments the revision.
 struct AuthStore::ChangeApplier {
   AuthStore& auth;
 
@@ -176,7 +176,7 @@ void AuthStore::RebuildKeySets(User& user) const {
   user.writable = {};
   for (const std::string& name : user.roles) {
     const auto role = roles_.find(name);
-    if (role == roles_.end()) continue;  // root's need not be there
+    if (role == roles_.end()) continue;  // the root role does not have to exist
     for (const Permission& permission : role->second) {
       const Span span = SpanOf({permission.key, permission.range_end});
       if (permission.type != PermissionType::kWrite) user.readable.Add(span);

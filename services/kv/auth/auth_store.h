@@ -1,7 +1,9 @@
-// Who may do what: etcd's users and roles (server/auth/store.go).
+// Users, roles, and their permissions, as in etcd (server/auth/store.go).
 //
-// Replicated state beside the store, as alarms are: it has a revision of its own, and is in the
-// engine and so in every snapshot. Values; thread-safe while nobody changes them.
+// Like alarms, the auth store is replicated state outside the key space. It has its own revision.
+// It is stored in the engine and is therefore part of every snapshot.
+//
+// Thread safety: const methods may be called concurrently.
 #ifndef SYNOD_SERVICES_KV_AUTH_AUTH_STORE_H_
 #define SYNOD_SERVICES_KV_AUTH_AUTH_STORE_H_
 
@@ -24,25 +26,26 @@ namespace synod::kv {
 struct User {
   std::string password_hash{};
   bool no_password = false;
-  std::vector<std::string> roles{};  // ascending
-  // The revision of the rights that gave the user its name or its present password. Whoever signed
-  // in before that must do so again.
+  std::vector<std::string> roles{};  // sorted
+  // Auth revision at which the user was created or the password last changed. A client that
+  // authenticated at an earlier revision must authenticate again.
   uint64_t credential_revision = 0;
 
-  // What the roles open, together.
+  // Union of the permissions of the user's roles.
   KeySet readable{};
   KeySet writable{};
 };
 
-// Ascending by key; those with one key in the order in which they were granted.
+// Sorted by key. Permissions with the same key are in the order in which they were granted.
 using Role = std::vector<Permission>;
 
 class AuthStore {
  public:
-  // The user without whom authentication cannot be on, and the role that may do everything.
+  // Name of the user that must exist to enable authentication, and of the role that has all
+  // permissions.
   static constexpr char kRoot[] = "root";
 
-  // Of Encode: each change writes everything.
+  // Limit on the size of Encode()'s result. Every change rewrites the whole record.
   static constexpr size_t kMaxEncodedBytes = 4 << 20;
 
   template <class T>
@@ -55,25 +58,26 @@ class AuthStore {
   const ByName<User>& users() const { return users_; }
   const ByName<Role>& roles() const { return roles_; }
 
-  // Null when there is none.
+  // Returns null if the user does not exist.
   const User* FindUser(absl::string_view name) const;
 
-  // Makes the change, or says why not: nothing has changed then. As etcd but for one thing: a
-  // permission that is granted again is replaced whatever others its key has, so that it can be
-  // narrowed.
+  // Applies `change`, or returns an error and leaves the store unmodified. Differs from etcd in one
+  // respect. Granting a permission again replaces it even if other permissions have the same key,
+  // so that a permission can always be narrowed.
   Error Apply(const AuthChange& change);
 
-  // Of rights that come from elsewhere: who signed in there before must do so again.
+  // Raises the revision of an imported auth store, so that clients that authenticated with the
+  // source cluster must authenticate again.
   void AdvanceRevision(uint64_t revision) { revision_ = std::max(revision_, revision); }
 
-  // The bytes under kRightsKey, and what they say there. Status codes: versions.h.
+  // Encode and load the record stored under kAuthKey. See versions.h for status codes.
   std::string Encode() const;
   static absl::StatusOr<AuthStore> Load(const storage::EngineReader& reader);
 
  private:
   struct ChangeApplier;
 
-  // False for bytes that Encode did not write.
+  // Returns false if `bytes` is malformed.
   bool Decode(absl::string_view bytes);
   void RebuildKeySets(User& user) const;
 

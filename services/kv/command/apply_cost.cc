@@ -11,8 +11,8 @@ constexpr size_t kBytesPerCostUnit = 8 << 10;
 constexpr int64_t kValueCompareCost = 8;
 // Only the keys in the buckets at both ends of the range are deleted individually.
 constexpr int64_t kRangeDeleteCost = kMaxApplyCost / 4;
-// Most leases have very few keys, and a put has paid for each. Ending a session or releasing a lock
-// should not wait for a turn among expensive writes.
+// Most leases have very few keys, and each key was already charged for when it was put. Closing a
+// session or releasing a lock should not queue with expensive writes.
 constexpr int64_t kSmallRevocationCost = kMaxSmallLeaseKeys / 4;
 // A response with more stored values than this may be very large.
 constexpr int64_t kMaxPredictableValues = 4;

@@ -1,7 +1,8 @@
-// Estimates how long a request occupies the applier, from the request alone. Used to schedule
-// writes before they are proposed (api/write_scheduler.h). It never affects a result.
+// Estimates how long a request occupies the applier, from the request alone. The estimate is used
+// to schedule writes before they are proposed (api/core/write_scheduler.h) and never affects a
+// result.
 //
-// Thread-safety: pure function.
+// Thread safety: the function is stateless.
 #ifndef SYNOD_SERVICES_KV_COMMAND_APPLY_COST_H_
 #define SYNOD_SERVICES_KV_COMMAND_APPLY_COST_H_
 
@@ -11,8 +12,8 @@
 
 namespace synod::kv {
 
-// The cost of about ten milliseconds of work, and of every request whose work depends so much on
-// the store that it cannot be predicted.
+// Corresponds to about 10 ms of work. Also used for requests whose cost depends on the contents of
+// the store and cannot be predicted.
 inline constexpr int64_t kMaxApplyCost = 1024;
 
 // Returns a cost from 1 to kMaxApplyCost. The unit is one put of a small value.

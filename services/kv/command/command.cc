@@ -10,8 +10,8 @@ namespace {
 
 constexpr uint8_t kFormat = 4;
 
-// Fields of the header stand before the request. This bit tells them from its kind, so that an
-// empty header costs nothing; each is a tag and its bytes, and tags rise.
+// Header fields precede the request. Each field is a tag followed by its bytes, in ascending tag
+// order. This bit distinguishes a tag from a request kind, so an empty header takes no space.
 constexpr uint8_t kFieldBit = 0x80;
 constexpr uint8_t kRequestId = kFieldBit | 1;
 constexpr uint8_t kBallot = kFieldBit | 2;

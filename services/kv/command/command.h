@@ -1,14 +1,15 @@
-// The bytes of a command in the log: a header, mostly empty, and a request. Compact, versioned, the
-// same on every platform.
+// The log encoding of a command, which consists of a usually empty header and a request. The
+// encoding is compact, versioned, and platform-independent.
 //
-// Replicas must make the same of one log, whatever releases they run, and a restart replays what an
-// older release wrote. So it grows in one of two ways:
-//   1. A new field of the header changes neither the state nor a result. Programs that do not know
-//      it skip it.
-//   2. Anything else is a new format: a new kind of request, or a field that takes effect, as those
-//      of who asks do. Commands of older formats keep their meaning.
-//      The peer protocol (peers/peer_codec.h) and the log's directory (storage/log/identity.h) get
-//      a new version with it, so that no program applies what it would take for something else.
+// Replicas must interpret a log identically even if they run different releases, and a restart
+// replays commands written by an older release. The encoding can therefore be extended in only two
+// ways:
+//   1. A new header field that affects neither the state nor a result. Older releases skip it.
+//   2. A new format, which is required for any other change, such as a new request type or a field
+//      that affects execution (like the principal). Commands in older formats keep their meaning.
+//      The versions of the peer protocol (peers/codec/peer_codec.h) and the log directory
+//      (storage/log/identity.h) must be incremented too, so that no release applies a command that
+//      it would misinterpret.
 #ifndef SYNOD_SERVICES_KV_COMMAND_COMMAND_H_
 #define SYNOD_SERVICES_KV_COMMAND_COMMAND_H_
 
@@ -23,10 +24,10 @@
 
 namespace synod::kv {
 
-// A client that has signed in.
+// An authenticated client.
 struct Principal {
-  std::string user{};     // empty: nobody
-  uint64_t revision = 0;  // of the rights (auth_store.h) when it did
+  std::string user{};     // empty if the client is anonymous
+  uint64_t revision = 0;  // auth revision (auth_store.h) at the time of authentication
 
   friend bool operator==(const Principal&, const Principal&) = default;
 };
@@ -44,31 +45,31 @@ struct SessionWrite {
   friend bool operator==(const SessionWrite&, const SessionWrite&) = default;
 };
 
-// What a command says beside its request.
+// Metadata that accompanies the request in a command.
 struct CommandHeader {
-  // Chosen by the client, and the same in every attempt of a write (dedup/table.h); empty: none.
+  // Client-chosen ID that is the same in every attempt of a write (dedup/table.h). May be empty.
   std::string request_id{};
 
-  // Of a command that no client asked for: the ballot of the leader that decided it. Round 0: none.
-  // It takes effect for requests about leases alone (types.h), which came with it.
+  // Ballot of the leader that originated the command. The round is 0 for other commands. The ballot
+  // is checked only for lease requests (types.h).
   uint64_t ballot_round = 0;
   NodeId ballot_node{};
 
-  // Who must have the rights for the request while authentication is on.
+  // The principal that is authorized for the request while authentication is enabled.
   Principal principal{};
 
-  // Of a command that a member wants for itself, whoever leads: which one.
+  // The member that originated the command on its own behalf, independently of the leader.
   NodeId member{};
 
   // Takes precedence over request_id.
   std::optional<SessionWrite> session{};
 
-  // A hash of the connection of an anonymous client. It divides the space for stored responses.
+  // Hash of an anonymous client's connection. Partitions the space for stored responses.
   uint8_t client_hash = 0;
 
   bool deduplicated() const { return session || !request_id.empty(); }
 
-  // Whether the cluster itself asks, whom no rights bind.
+  // Returns true if the cluster itself issued the command. Such commands bypass authorization.
   bool internal() const { return ballot_round != 0 || member; }
 
   friend bool operator==(const CommandHeader&, const CommandHeader&) = default;
@@ -81,8 +82,8 @@ struct Command {
 
 std::string EncodeCommand(const Request& request, const CommandHeader& header = {});
 
-// InvalidArgument when the bytes are not exactly one command; never reads outside them, never
-// recurses deeper than kMaxTxnDepth.
+// Returns InvalidArgument unless `bytes` is exactly one command. Never reads out of bounds and
+// never recurses deeper than kMaxTxnDepth.
 absl::StatusOr<Command> DecodeCommand(absl::string_view bytes);
 
 // Returns whether DecodeCommand would succeed. Runs the same decoder without copying keys or

@@ -1,5 +1,5 @@
-// What each request consists of in a command's bytes: the kind that stands before it, and its
-// fields in their order, stated once for both directions. A part of command.cc.
+// The encoding of each request type: its kind byte, followed by its fields in order. The same
+// definitions serve both encoding and decoding. Internal to command.cc.
 #ifndef SYNOD_SERVICES_KV_COMMAND_COMMAND_FIELDS_H_
 #define SYNOD_SERVICES_KV_COMMAND_COMMAND_FIELDS_H_
 
@@ -22,7 +22,7 @@ enum class Kind : uint8_t {
   kLeaseRevoke = 8,
   kLeaseCheckpoint = 9,
   kAuth = 10,
-  // Within the one above.
+  // Auth changes, nested in kAuth.
   kEnableAuth = 11,
   kDisableAuth = 12,
   kAddUser = 13,
@@ -35,7 +35,7 @@ enum class Kind : uint8_t {
   kGrantPermission = 20,
   kRevokePermission = 21,
   kInitTokenKey = 22,
-  // A request again.
+  // Top-level requests, continued.
   kOpenSession = 23,
 };
 

@@ -118,8 +118,8 @@ absl::StatusOr<Result> CommandRunner::Handle(const TxnRequest& request) {
   return Finish(mutation, RunTxn(mutation, request, *choices, budget), budget);
 }
 
-// `physical` changes when the caller is answered, not what happens: nothing is rewritten, and
-// history below the floor is unreadable at once.
+// `physical` affects only when the response is sent. Compaction rewrites no data, and history below
+// the floor becomes unreadable immediately.
 absl::StatusOr<Result> CommandRunner::Handle(const CompactRequest& request) {
   if (request.revision <= state_.floor) return Reject(Error::kCompacted);
   if (request.revision > state_.revision) return Reject(Error::kFutureRevision);

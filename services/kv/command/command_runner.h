@@ -1,7 +1,7 @@
-// Runs commands of the log against the effects of those before them: what the state machine does,
-// but for the engine, snapshots and views.
+// Executes log commands, each of which sees the effects of the previous ones. This is the part of
+// the state machine that does not deal with the engine, snapshots, or views.
 //
-// Not thread-safe: of one slot.
+// A runner is used for a single slot. Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_COMMAND_COMMAND_RUNNER_H_
 #define SYNOD_SERVICES_KV_COMMAND_COMMAND_RUNNER_H_
 
@@ -24,12 +24,12 @@ namespace synod::kv {
 
 class CommandRunner {
  public:
-  // What the commands change; outlives the runner.
+  // The state that commands modify. Must outlive the runner.
   struct Deps {
     WriteSet& writes;
-    State& state;  // its revision and its floor
+    State& state;  // the runner updates the revision and the compaction floor
     Alarms& alarms;
-    std::shared_ptr<const AuthStore>& auth;  // replaced: views of earlier states keep theirs
+    std::shared_ptr<const AuthStore>& auth;  // copy-on-write, so older views are unaffected
     const DedupLimits& dedup;
   };
 
@@ -45,15 +45,15 @@ class CommandRunner {
   // Returns FailedPrecondition if the command cannot be decoded, or the error of the engine.
   absl::StatusOr<Result> Run(absl::string_view command);
 
-  // What the pairs in the last answer take.
+  // Returns the size of the key-value pairs in the last response, in bytes.
   size_t response_bytes() const { return response_bytes_; }
 
  private:
-  // Why the one who asks may not.
+  // Returns the authorization error for the command's principal, or kNone.
   absl::StatusOr<Error> Authorize(const Command& command) const;
   // Authorizes and executes the command.
   absl::StatusOr<Result> Execute(const Command& command);
-  // Like RunNow, unless the deduplication table has a result for the command.
+  // Like Execute(), but returns the result from the deduplication table if there is one.
   absl::StatusOr<Result> ExecuteDeduplicated(const Command& command);
 
   Bounds bounds() const { return {.revision = state_.revision, .floor = state_.floor}; }
@@ -63,7 +63,7 @@ class CommandRunner {
   absl::StatusOr<Result> Finish(const Mutation& mutation, absl::StatusOr<T> response,
                                 const RequestBudget& budget);
 
-  // One for each kind of request.
+  // One overload per request type.
   absl::StatusOr<Result> Handle(const PutRequest& request);
   absl::StatusOr<Result> Handle(const DeleteRangeRequest& request);
   absl::StatusOr<Result> Handle(const TxnRequest& request);
@@ -81,7 +81,7 @@ class CommandRunner {
   Alarms& alarms_;
   std::shared_ptr<const AuthStore>& auth_;
   const DedupLimits& dedup_limits_;
-  CommandHeader header_;  // of the present command
+  CommandHeader header_;  // header of the current command
   size_t response_bytes_ = 0;
 };
 

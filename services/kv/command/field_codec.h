@@ -1,11 +1,11 @@
-// The fields of what is stored as bytes, stated once for both directions: a function
+// Serialization in which one function defines both encoding and decoding. The function
 //
 //   template <class Codec> void Fields(Codec& codec, Of<Codec, T>& value);
 //
-// names the fields of T in their order. FieldWriter appends them, FieldReader reads them back.
+// lists the fields of T in order. FieldWriter appends the fields, and FieldReader parses them.
 //
-// `Kinds::Of<T>()` gives the number that stands for T where a value is one of several types; it and
-// the functions Fields belong to one namespace.
+// `Kinds::Of<T>()` returns the tag that identifies T in a variant. `Kinds` and the Fields()
+// overloads must be in the same namespace.
 #ifndef SYNOD_SERVICES_KV_COMMAND_FIELD_CODEC_H_
 #define SYNOD_SERVICES_KV_COMMAND_FIELD_CODEC_H_
 
@@ -23,7 +23,7 @@
 
 namespace synod::kv {
 
-// A value as `Codec` needs it: const when it is being written.
+// `const T` for a writer and `T` for a reader.
 template <class Codec, class T>
 using Of = std::conditional_t<Codec::kWrites, const T, T>;
 
@@ -37,7 +37,7 @@ class FieldWriter {
   void Bytes(const std::string& value) { AppendBytes(out_, value); }
   void Bool(bool value) { AppendFixed(out_, static_cast<uint8_t>(value)); }
 
-  // Seven bits a byte, low ones first: most numbers of most requests are zero.
+  // Appends a varint, because most numbers in most requests are zero.
   void Number(int64_t value) {
     auto rest = static_cast<uint64_t>(value);
     for (; rest >= 0x80; rest >>= 7) AppendFixed(out_, static_cast<uint8_t>(rest | 0x80));
@@ -82,13 +82,13 @@ class FieldWriter {
   std::string out_;
 };
 
-// Never reads outside its input. What no FieldWriter wrote makes done() false.
+// Never reads out of bounds. If the input is malformed, done() returns false.
 template <class Kinds>
 class FieldReader {
  public:
   static constexpr bool kWrites = false;
 
-  // Values lie in each other at most so deep.
+  // `max_depth` limits the nesting depth of values.
   FieldReader(absl::string_view bytes, int max_depth) : reader_(bytes), max_depth_(max_depth) {}
 
   void Bytes(std::string& value) {
@@ -106,7 +106,8 @@ class FieldReader {
     uint64_t number = 0;
     for (int shift = 0;; shift += 7) {
       const auto byte = reader_.Fixed<uint8_t>();
-      // One encoding for each number: no tenth byte above one, no needless zero at the end.
+      // Accept only the canonical encoding: no overflow in the tenth byte and no trailing zero
+      // byte.
       Expect(shift < 63 || byte <= 1);
       Expect(shift == 0 || byte != 0);
       if (!ok()) return;
@@ -125,7 +126,8 @@ class FieldReader {
     if (ok()) value = static_cast<E>(byte);
   }
 
-  // Memory stays in proportion to the input: items are made one by one as their bytes turn up.
+  // Adds items as they are parsed instead of trusting the count, so that memory use stays
+  // proportional to the input size.
   template <class T>
   void List(std::vector<T>& list) {
     const auto size = reader_.Fixed<uint32_t>();
@@ -151,8 +153,8 @@ class FieldReader {
     Expect(known);
   }
 
-  // Makes the reader check its input without copying strings or keeping list items. The values
-  // that it fills are then meaningless; only done() matters.
+  // Makes the reader validate its input without copying strings or keeping list items. The output
+  // values are then unspecified, and only done() is meaningful.
   void ValidateOnly() { validate_only_ = true; }
 
   void Enter() { Expect(++depth_ <= max_depth_); }

@@ -12,11 +12,11 @@
 namespace synod::kv {
 namespace {
 
-// What one branch and everything nested in it may put and delete.
+// The keys that a branch, including its nested transactions, may put and delete.
 class Footprint {
  public:
-  // `range_end` is taken literally, as etcd does: "\0" is no infinity here, so that a delete of
-  // "all from this key" overlaps no put.
+  // As in etcd, `range_end` is taken literally. "\0" does not mean infinity here, so an open-ended
+  // delete does not overlap any put.
   void AddDelete(const DeleteRangeRequest& request) {
     deleted_.Add(
         Span{request.key, request.range_end.empty() ? request.key + '\0' : request.range_end});
@@ -24,10 +24,11 @@ class Footprint {
 
   void AddDeletes(const Footprint& other) { deleted_.Add(other.deleted_); }
 
-  // False when the key is put twice, or also deleted.
+  // Returns false if the key is already put or deleted.
   bool AddPut(absl::string_view key) { return !deleted_.Contains(key) && puts_.insert(key).second; }
 
-  // The puts of the two branches of a nested transaction, only one of which will run.
+  // Adds the puts of both branches of a nested transaction. Only one branch runs, so both may put
+  // the same key.
   bool AddPuts(const Footprint& then, const Footprint& otherwise) {
     for (const absl::string_view key : then.puts_) {
       if (!AddPut(key)) return false;
@@ -39,13 +40,14 @@ class Footprint {
   }
 
  private:
-  std::set<absl::string_view> puts_;  // into the request
+  std::set<absl::string_view> puts_;  // points into the request
   KeySet deleted_;
 };
 
-// The order of the passes is etcd's and decides what is refused: this level's deletes first, then
-// nested transactions one by one, then this level's puts. So a nested put before a sibling's nested
-// delete of the same key passes, the other way round it does not.
+// The order of the passes matches etcd and determines which transactions are rejected. Deletes at
+// this level come first, then each nested transaction, then puts at this level. A nested put
+// followed by a sibling's nested delete of the same key is therefore accepted, but the reverse
+// order is not.
 bool Overlaps(const std::vector<Operation>& branch, Footprint* footprint) {
   for (const Operation& operation : branch) {
     if (const auto* request = std::get_if<DeleteRangeRequest>(&operation)) {
@@ -76,7 +78,8 @@ bool Overlaps(const std::vector<Operation>& branch) {
 
 Error CheckFields(const TxnRequest& request, int max_ops, int depth);
 
-// The fields of one operation of a transaction at `depth`, which leaves `max_ops` to nested ones.
+// Validates one operation of a transaction at `depth`. `max_ops` is the remaining limit for nested
+// transactions.
 struct OperationChecker {
   int max_ops;
   int depth;
@@ -90,7 +93,8 @@ struct OperationChecker {
   }
 };
 
-// Limits and fields of a transaction and all it contains; overlaps come after, as in etcd.
+// Recursively checks the limits and fields of a transaction. As in etcd, overlaps are checked
+// afterward.
 Error CheckFields(const TxnRequest& request, int max_ops, int depth) {
   const size_t longest =
       std::max({request.compare.size(), request.success.size(), request.failure.size()});
@@ -109,8 +113,8 @@ Error CheckFields(const TxnRequest& request, int max_ops, int depth) {
   return Error::kNone;
 }
 
-// True when `accept` holds for every compare and every range of the transaction, of both branches
-// and at any depth, and nothing else is there.
+// Returns true if the transaction contains no writes and `accept` holds for every compare and range
+// in both branches, at any depth.
 template <class Accept>
 bool OnlyReads(const TxnRequest& request, const Accept& accept) {
   if (!std::all_of(request.compare.begin(), request.compare.end(), accept)) return false;

@@ -1,5 +1,5 @@
-// Whether a request is well-formed, before it costs anything: etcd's checks in etcd's order
-// (v3rpc/key.go). Pure; needs no store.
+// Request validation that does not depend on the store. Performs the same checks as etcd
+// (v3rpc/key.go), in the same order. All functions are stateless.
 #ifndef SYNOD_SERVICES_KV_COMMAND_VALIDATE_H_
 #define SYNOD_SERVICES_KV_COMMAND_VALIDATE_H_
 
@@ -11,25 +11,28 @@ Error Validate(const RangeRequest& request);
 Error Validate(const PutRequest& request);
 Error Validate(const DeleteRangeRequest& request);
 
-// `max_ops` bounds compares, success and failure each; nested transactions draw on what is left.
-// A key may be put at most once, and not put and deleted, per branch, nested levels included. One
-// rule of our own: more than kMaxTxnDepth levels are kTooManyOps.
+// `max_ops` limits the compare, success, and failure lists separately. Nested transactions use the
+// remainder of the limit. Within a branch, including its nested transactions, a key must not be put
+// twice or be both put and deleted. Unlike etcd, returns kTooManyOps if transactions are nested
+// deeper than kMaxTxnDepth.
 Error Validate(const TxnRequest& request, int max_ops);
 
-// True when neither branch, at any depth, contains a put or a delete.
+// Returns true if neither branch contains a put or a delete at any depth.
 bool IsReadOnly(const TxnRequest& request);
 
-// True when the transaction is read-only and every range in it is serializable.
+// Returns true if the transaction is read-only and every range in it is serializable.
 bool IsSerializable(const TxnRequest& request);
 
-// Returns true if the read looks up only a few single keys, so it is short whatever the store
-// holds.
+// Returns true if the read accesses only a few individual keys, so that it is fast regardless of
+// the contents of the store.
 bool IsPointRead(const RangeRequest& request);
 bool IsPointRead(const TxnRequest& request);
 
-// The work of a request is bounded in keys, so a key must be bounded in bytes. Our own rule.
+// The work of a request is limited by key count, so the key size must be limited too. etcd has no
+// such limit.
 inline constexpr size_t kMaxKeyBytes = 8 << 10;
-// Of the keys that the request may put, at any depth; zero without one.
+// Returns the length of the longest key that the request may put at any depth, or 0 if the request
+// has no put.
 size_t LongestKeyPut(const Request& request);
 
 }  // namespace synod::kv

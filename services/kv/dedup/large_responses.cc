@@ -34,8 +34,8 @@ int64_t ChargeOf(absl::string_view key, absl::string_view response) {
 // The space used by all responses, or by one share.
 struct LargeResponses::Usage {
   int64_t bytes = 0;
-  int64_t responses_added = 0;  // total only; numbers the responses
-  std::string scan_from{};      // share only; none of its responses has a smaller key
+  int64_t responses_added = 0;  // total only; used to number the responses
+  std::string scan_from{};      // share only; lower bound on the keys of its responses
 
   static void Fields(auto& codec, auto& usage) {
     codec.Number(usage.bytes);

@@ -1,8 +1,8 @@
-// Stored responses that are too large for their entries. Internal to this directory.
+// Stored responses that are too large to be inlined in their entries. Internal to this directory.
 //
-// They have a budget of their own, so that a few large responses cannot evict entries: a retry
-// whose response is gone is still recognized and not executed again. The budget is divided into
-// shares. When it is exceeded, the largest shares lose their oldest responses.
+// Large responses have a separate budget, so that a few of them cannot evict entries. A retry whose
+// response was evicted is still recognized and is not executed again. The budget is divided into
+// shares. When it is exceeded, the oldest responses of the largest shares are evicted.
 //
 // Not thread-safe. Read failures are reported through the RecordReader.
 #ifndef SYNOD_SERVICES_KV_DEDUP_LARGE_RESPONSES_H_
@@ -33,7 +33,7 @@ class LargeResponses {
  private:
   struct Usage;
 
-  // Erases responses of at least `bytes` in total, and returns their actual total.
+  // Erases at least `bytes` of responses and returns the number of bytes freed.
   int64_t Evict(int64_t bytes);
   void SaveShare(const std::string& key, const Usage& share);
 

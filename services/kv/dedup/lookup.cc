@@ -29,7 +29,8 @@ class RetryLookup {
       if (const auto entry = FindEntry(*account, *id)) return Compare(*entry);
       horizon = std::max(horizon, account->horizon);
     }
-    // Here a different request under the same ID is no conflict: it may be another client's.
+    // A different request with the same ID is not a conflict here, because it may have come from
+    // another client.
     for (const DedupAccount& account : AccountsBeforeAuthChange(totals, *id)) {
       const std::optional<DedupEntry> entry = FindEntry(account, *id);
       if (entry && entry->fingerprint == Fingerprint(command_.request)) return Replay(*entry);
@@ -65,8 +66,8 @@ class RetryLookup {
     return reader_.Get<DedupEntry>(RequestIdKey(account.number, id));
   }
 
-  // If authentication was enabled or disabled between two attempts, the first one was recorded for
-  // another principal. Returns the accounts that it may be in.
+  // Returns the other accounts that may hold the entry for `id`. If authentication was enabled or
+  // disabled between two attempts, the first attempt was recorded under another principal.
   std::vector<DedupAccount> AccountsBeforeAuthChange(const DedupTotals& totals,
                                                      const RequestId& id) {
     const std::string anonymous = AccountKey("");

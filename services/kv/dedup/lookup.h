@@ -1,6 +1,6 @@
-// The read side of the deduplication table (table.h): decides whether a write may execute.
+// The read side of the deduplication table (table.h). Decides whether a write may execute.
 //
-// Thread-safety: a function of its arguments.
+// Thread safety: the function is stateless.
 #ifndef SYNOD_SERVICES_KV_DEDUP_LOOKUP_H_
 #define SYNOD_SERVICES_KV_DEDUP_LOOKUP_H_
 
@@ -25,14 +25,15 @@ struct RetryResult {
 // returns the result of its first execution, marked as repeated, or one of these errors:
 //   kResponseNotStored  the write has executed, but its response was too large or was evicted
 //   kRequestIdInUse     the request ID or sequence number belongs to a different request
-//   kRequestIdTooOld    the write may have executed, and its entry is gone
-//   kFutureRevision     the request ID has a revision above `revision`, the store's current one
+//   kRequestIdTooOld    the write may have executed, but its entry has been removed
+//   kFutureRevision     the revision in the request ID is above the current `revision`
 //   kSessionNotFound    the principal has no such session; the write may have executed
 //   kSessionWindowFull  the sequence number is too far ahead of the first one still needed
-// A request ID is easy to guess, so the principal must be authorized for the request to learn any
-// of this; otherwise the result is the authorization error. A session is protected by its secret.
+// A request ID is easy to guess, so these results are returned only if the principal is authorized
+// for the request. Otherwise the result is the authorization error. A session is protected by its
+// secret.
 //
-// Precondition: command.header.deduplicated(). Status codes: versions.h.
+// Precondition: command.header.deduplicated(). See versions.h for status codes.
 absl::StatusOr<std::optional<RetryResult>> FindRetryResult(const Versions& versions,
                                                            const AuthStore& auth, Revision revision,
                                                            const Command& command);

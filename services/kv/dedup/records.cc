@@ -7,7 +7,8 @@ namespace {
 
 constexpr size_t kKeyNumberBytes = 8;
 
-// Returns the smallest key above all keys that start with `prefix`, which starts with text.
+// Returns the smallest key greater than all keys that start with `prefix`. `prefix` must contain a
+// byte other than 0xff.
 std::string PrefixEnd(absl::string_view prefix) {
   std::string end(prefix);
   while (end.back() == '\xff') end.pop_back();

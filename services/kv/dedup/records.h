@@ -23,7 +23,7 @@ namespace synod::kv {
 inline constexpr char kDedupTotalsKey[] = "kv.dedup.totals";
 
 struct DedupTotals {
-  int64_t counter = 0;  // numbers accounts and sessions, and orders the uses of sessions
+  int64_t counter = 0;  // source of account numbers, session IDs, and session LRU order
   int64_t entries = 0;  // sum over all accounts
   int64_t evictable_accounts = 0;
   Revision restore_horizon = 0;     // applies to every account
@@ -38,14 +38,14 @@ struct DedupTotals {
   }
 };
 
-// What one principal holds in the table.
+// The usage and eviction state of one principal.
 struct DedupAccount {
   int64_t number = 0;  // part of the keys of its entries
   int64_t id_entries = 0;
   int64_t sessions = 0;
   int64_t session_entries = 0;  // one for each session and one for each result in it
-  Revision horizon = 0;         // highest revision in an evicted request ID
-  std::string last_evicted{};   // key of that ID, where the next eviction starts
+  Revision horizon = 0;         // highest revision of any evicted request ID
+  std::string last_evicted{};   // key of the last evicted ID; the next eviction starts here
   Revision last_revision = 0;   // store revision after the last write with a request ID
   int64_t ids_at_last_revision = 0;
   bool deleted = false;    // the user no longer exists
@@ -72,8 +72,8 @@ struct DedupEntry {
   std::string fingerprint{};
   int64_t error = 0;  // an Error
   Revision revision = 0;
-  // At most one of these is set. Neither is if the response exceeded the size limit.
-  std::string response{};      // EncodeResponse
+  // At most one of these fields is set. Both are empty if the response exceeded the size limit.
+  std::string response{};      // result of EncodeResponse()
   std::string response_key{};  // see large_responses.h
 
   static void Fields(auto& codec, auto& entry) {
@@ -98,7 +98,7 @@ Revision RevisionOfRequestIdKey(absl::string_view key);
 std::string SessionPrefix(int64_t account);
 std::string SessionKey(int64_t account, int64_t session);
 
-// Returns `prefix` followed by `number` in eight bytes.
+// Returns `prefix` followed by the 8-byte big-endian encoding of `number`.
 std::string NumberedKey(absl::string_view prefix, int64_t number);
 
 template <class Record>
@@ -108,8 +108,8 @@ std::string EncodeRecord(const Record& record) {
   return std::move(writer).Finish();
 }
 
-// Reads records and remembers the first failure, so that an operation checks status() once at its
-// end. A record that cannot be read appears to be absent.
+// Reads records and remembers the first failure, so that an operation needs to check status() only
+// once, at the end. A record that cannot be read is treated as absent.
 class RecordReader {
  public:
   // `versions` must outlive the reader.
@@ -123,7 +123,7 @@ class RecordReader {
     return bytes ? Decode<Record>(key, *bytes) : std::nullopt;
   }
 
-  // `key` only serves the error message.
+  // `key` is used only in the error message.
   template <class Record>
   std::optional<Record> Decode(absl::string_view key, absl::string_view bytes) {
     FieldReader<void> reader(bytes, /*max_depth=*/0);

@@ -1,6 +1,6 @@
-// How a retry is recognized: by the ID that the client chose, and by a fingerprint of the request.
+// Identification of retries by the client-chosen request ID and a fingerprint of the request.
 //
-// Thread-safety: pure functions.
+// Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_KV_DEDUP_REQUEST_ID_H_
 #define SYNOD_SERVICES_KV_DEDUP_REQUEST_ID_H_
 
@@ -18,12 +18,12 @@ struct RequestId {
   absl::string_view name{};  // not empty; points into the parsed text
 };
 
-// Returns nullopt if `text` has another form.
+// Returns nullopt if `text` is malformed.
 std::optional<RequestId> ParseRequestId(absl::string_view text);
 
-// Returns the SHA-256 of what the client sent. It excludes the values that the receiving member
-// generates again for each attempt: a lease ID that the client left open, a token key, and a salted
-// password hash. The API layer compares passwords instead (RightsResponse::password_hash).
+// Returns the SHA-256 of the request as the client sent it. Excludes the values that the receiving
+// member regenerates for each attempt: a server-assigned lease ID, a token key, and a salted
+// password hash. The API layer compares passwords instead (AuthResponse::password_hash).
 std::string Fingerprint(const Request& request);
 
 }  // namespace synod::kv

@@ -1,4 +1,4 @@
-// The stored form of a response. Thread-safety: pure functions.
+// The storage encoding of a response. All functions are stateless.
 #ifndef SYNOD_SERVICES_KV_DEDUP_RESPONSE_CODEC_H_
 #define SYNOD_SERVICES_KV_DEDUP_RESPONSE_CODEC_H_
 
@@ -13,8 +13,8 @@ namespace synod::kv {
 // The result is never empty.
 std::string EncodeResponse(const Response& response);
 
-// Returns nullopt unless `bytes` encode a response of the kind that `request` produces, so a caller
-// can never receive another alternative than it expects.
+// Returns nullopt unless `bytes` encodes a response of the type that `request` produces, so the
+// caller never receives an unexpected variant alternative.
 std::optional<Response> DecodeResponseTo(const Request& request, absl::string_view bytes);
 
 }  // namespace synod::kv

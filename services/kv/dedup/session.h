@@ -39,9 +39,9 @@ struct SessionRecord {
   }
 
   int64_t secret = 0;
-  int64_t last_use = 0;  // DedupTotals::counter at that time
+  int64_t last_use = 0;  // value of DedupTotals::counter at the last use
   int64_t first_needed = 0;
-  std::string entries{};  // each a sequence number and a length-prefixed entry
+  std::string entries{};  // concatenated pairs of sequence number and length-prefixed entry
 };
 
 }  // namespace synod::kv

@@ -84,7 +84,7 @@ void DedupTable::AddRequestId(DedupAccount& account, const Command& command, Res
   if (account.last_revision != state_.revision) account.ids_at_last_revision = 0;
   if (id.revision == state_.revision &&
       ++account.ids_at_last_revision >= limits_.guaranteed_entries / 2) {
-    // The write changed no key, or the revision would be above the ID's.
+    // The write changed no key. Otherwise the store revision would be above the ID's revision.
     state_.last_empty_revision = ++state_.revision;
     result.revision = state_.revision;
     account.ids_at_last_revision = 0;

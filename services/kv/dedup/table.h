@@ -1,31 +1,32 @@
-// The deduplication table: a write that is identified by a request ID or by a session executes at
-// most once, however often it appears in the log, and every attempt gets the same result. This file
-// has the write side; lookup.h has the read side.
+// The deduplication table. A write that is identified by a request ID or by a session executes at
+// most once, no matter how often it appears in the log, and every attempt gets the same result.
+// This file contains the write side. See lookup.h for the read side.
 //
-// Each principal has an account with entries of two kinds:
-//   - Request IDs, "REVISION/NAME". They are evicted in the order of REVISION. The highest evicted
-//     REVISION is the account's horizon. An unknown ID above the horizon has never executed. An
-//     unknown ID at or below it may have, and is rejected.
-//   - Sessions, which are opened through the log. A session holds the results from the first
-//     sequence number that its owner still needs, and is evicted as a whole, least recently used
-//     first. A write in an unknown session is rejected.
+// Each principal has an account with two kinds of entries:
+//   - Request IDs of the form "REVISION/NAME". They are evicted in REVISION order. The highest
+//     evicted REVISION is the account's horizon. An unknown ID above the horizon has never
+//     executed. An unknown ID at or below the horizon may have executed and is rejected.
+//   - Sessions, which are opened through the log. A session holds the results starting at the first
+//     sequence number that its owner still needs. Sessions are evicted whole, in LRU order. A write
+//     in an unknown session is rejected.
 //
 // Invariants:
-//   1. When the table is full, the largest account loses entries. Every account keeps the
-//      DedupLimits::guaranteed_entries request IDs with the highest revisions. Accounts of deleted
-//      users go first and have no guarantee.
-//   2. Fewer than half of the guaranteed entries of an account have the current revision in their
-//      IDs. If writes that change no key would break this, the store advances by an empty revision.
-//   3. Therefore the horizon stays below the revision of the principal's latest write, whatever
-//      other principals send. An ID built from a current response is accepted until the same
-//      principal has made another guaranteed_entries / 2 writes.
+//   1. When the table is full, entries are evicted from the largest account. Every account keeps
+//      the DedupLimits::guaranteed_entries request IDs with the highest revisions. Accounts of
+//      deleted users are evicted first and have no guarantee.
+//   2. Fewer than half of an account's guaranteed entries have the current revision in their IDs.
+//      If writes that change no key would violate this, the store advances by an empty revision.
+//   3. The horizon therefore stays below the revision of the principal's latest write, regardless
+//      of what other principals send. An ID built from a current response is accepted until the
+//      same principal has made another guaranteed_entries / 2 writes.
 //
-// Without authentication, all clients are one principal, because a retry may arrive on another
-// connection, from another address, and at another member.
+// Without authentication, all clients share one principal, because a retry may arrive on another
+// connection, from another address, or at another member.
 //
-// The table keeps no state in memory and uses no clock, so replicas agree and snapshots contain it.
+// The table keeps no state in memory and uses no clock, so it is identical on all replicas and is
+// included in snapshots.
 //
-// Not thread-safe. Status codes: versions.h. After an error the WriteSet must be discarded.
+// Not thread-safe. See versions.h for status codes. After an error, the WriteSet must be discarded.
 #ifndef SYNOD_SERVICES_KV_DEDUP_TABLE_H_
 #define SYNOD_SERVICES_KV_DEDUP_TABLE_H_
 
@@ -54,12 +55,12 @@ class DedupTable {
   // all request IDs with earlier revisions are rejected.
   static void InitRestored(WriteSet& writes, Revision revision);
 
-  // Stores the result of a command for which FindRetryResult returned nullopt. May advance the
+  // Stores the result of a command for which FindRetryResult() returned nullopt. May advance the
   // revision of the state and of `result` (invariant 2).
   //
-  // Under a request ID, a rejection is not stored, so that the client can retry after fixing the
-  // cause. In a session it is, so that a delayed attempt cannot execute after the client has seen
-  // the rejection.
+  // A rejection is not stored under a request ID, so that the client can retry after fixing the
+  // cause. It is stored in a session, so that a delayed attempt cannot execute after the client has
+  // seen the rejection.
   absl::Status Record(const Command& command, Result& result);
 
   // Opens a session for `user` (empty: anonymous) and returns its ID, which is never reused.
@@ -69,9 +70,11 @@ class DedupTable {
   absl::Status RemoveUser(absl::string_view user);
 
  private:
-  // Runs `change` on the account of `user`, which is created if necessary, and then evicts.
+  // Runs `change` on the account of `user`, creating the account if necessary. Then evicts entries
+  // if the table is full.
   absl::Status Update(absl::string_view user, absl::FunctionRef<void(DedupAccount&)> change);
-  // Also brings the totals up to date. `entries_before` is what they count for this account.
+  // Writes the account and updates the totals. `entries_before` is the number of entries that the
+  // totals currently include for this account.
   void SaveAccount(const std::string& key, DedupAccount account, int64_t entries_before);
 
   void AddRequestId(DedupAccount& account, const Command& command, Result& result);

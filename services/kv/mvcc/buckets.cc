@@ -8,7 +8,7 @@
 namespace synod::kv {
 namespace {
 
-// Keys are not empty, so no key is lower.
+// The smallest possible key, because keys are never empty.
 constexpr absl::string_view kMinKey("\0", 1);
 
 }  // namespace
@@ -108,7 +108,7 @@ void Buckets::Visit(absl::string_view lower, absl::string_view upper, bool only_
     const Bucket& bucket = At(at);
     if (!upper.empty() && *bucket.lower >= upper) break;
     const bool skipped = only_live && bucket.live == 0;
-    // A stretch ends with its chunk, too: a read of few keys need not look at all buckets.
+    // A segment also ends at a chunk boundary, so that a short read does not scan all buckets.
     const bool ends = skipped || at.bucket == 0 || segment.deletions || bucket.deletions;
     if (open && ends) {
       if (!visit(segment)) return;

@@ -1,16 +1,19 @@
-// The keys of the store in buckets of some hundred neighbours: how many live keys each has, and
-// which of them large deletes took. So a range is counted, and deleted, in steps of buckets.
+// Partitions the key space into buckets of a few hundred adjacent keys. Each bucket tracks its
+// number of live keys and the bulk deletes that affected it, so a range can be counted or deleted
+// one bucket at a time.
 //
-// A bucket stands for the records of kCurrent from its lower key up to the next bucket's. Deleting
-// a whole bucket leaves these records as they are and notes the position here: a version older than
-// a deletion of its bucket is not live from that position on. A deletion is kept as long as it took
-// the newest version of some key; when such a key is written again, its history says what became of
-// the older version. The revocation of a large lease is a deletion that applies only to the
-// versions with that lease.
+// A bucket covers the kCurrent records from its lower bound to the lower bound of the next bucket.
+// Deleting a whole bucket leaves these records unchanged and stores only the position of the
+// deletion. A version that is older than a deletion in its bucket is dead from that position on. A
+// deletion is kept while it applies to the newest version of some key. When such a key is written
+// again, its history record stores when the older version was deleted. The revocation of a large
+// lease is a deletion that applies only to versions with that lease.
 //
-// Where buckets begin and end shows in no answer; replicas need not agree on it.
+// Bucket boundaries never affect a result, so they may differ between replicas.
 //
-// Memory: about one key in 256. Thread-safety: one writer; any thread may use what Freeze gave.
+// Memory use is about one key for every 256 keys in the store.
+//
+// Thread safety: single writer. The result of Freeze() may be used from any thread.
 #ifndef SYNOD_SERVICES_KV_MVCC_BUCKETS_H_
 #define SYNOD_SERVICES_KV_MVCC_BUCKETS_H_
 
@@ -39,75 +42,76 @@ Position DeletedAfter(const Deletions* deletions, const Version& version);
 
 class Buckets {
  public:
-  // One bucket, without a key.
+  // Creates a single empty bucket.
   Buckets();
 
-  // As Write left them. Status codes: versions.h.
+  // Loads the buckets saved by Write(). See versions.h for status codes.
   static absl::StatusOr<Buckets> Load(const storage::EngineReader& reader);
 
-  // Null when none of them took the newest version of a key near `key`.
+  // Returns the deletions of the bucket that contains `key`, or null if it has none.
   const Deletions* DeletionsAt(absl::string_view key) const;
 
-  // Neighbouring keys with the same deletions.
+  // A range of adjacent keys that have the same deletions.
   struct Segment {
     absl::string_view lower;
-    absl::string_view upper;  // excluded; empty: to the end
+    absl::string_view upper;  // exclusive; empty means no bound
     const Deletions* deletions = nullptr;
   };
-  // Visits stretches that cover [lower, upper), in order, until `visit` returns false. `only_live`
-  // leaves out buckets without a live key.
+  // Visits the segments that cover [lower, upper), in order, until `visit` returns false. If
+  // `only_live` is set, skips buckets that have no live key.
   void Visit(absl::string_view lower, absl::string_view upper, bool only_live,
              absl::FunctionRef<bool(const Segment&)> visit) const;
 
-  // The buckets that lie wholly within a range, and their live keys. Without one `lower` and
-  // `upper` are equal.
+  // The buckets that are fully contained in a range, and their number of live keys. If there is no
+  // such bucket, `lower` equals `upper`.
   struct CoveredRange {
     absl::string_view lower;
-    absl::string_view upper;  // excluded; empty: to the end
+    absl::string_view upper;  // exclusive; empty means no bound
     int64_t live = 0;
   };
   // Precondition: lower < upper, or `upper` is empty.
   CoveredRange FindCovered(absl::string_view lower, absl::string_view upper) const;
 
-  // The first bucket, at or behind the one of `from`, that has a key which is not live; false when
-  // there is none.
+  // Finds the first bucket that has a dead key, starting at the bucket that contains `from`.
+  // Returns false if there is none.
   bool FindWithDeadKeys(absl::string_view from, Segment* found) const;
 
-  // --- writing ----------------------------------------------------------------------------------
+  // Mutators.
 
-  // The newest version of `key` changes from `before` to `after`; null: there is none.
+  // Records that the newest version of `key` changes from `before` to `after`. Null means that
+  // there is no version.
   void Update(absl::string_view key, const Version* before, const Version* after);
 
-  // Makes a bucket begin at `key`. Looks at the keys of the bucket that holds it.
+  // Creates a bucket boundary at `key`. Scans the bucket that contains `key`.
   absl::Status SplitAt(const Versions& versions, absl::string_view key);
 
-  // Takes every live key of `inside`.
+  // Deletes every live key in `covered`.
   void Delete(const CoveredRange& covered, Position position);
 
   // Deletes the keys of `lease` with one update per bucket. Precondition: `keys` are ascending and
   // include every live key of the lease in each bucket that holds one of them.
   void DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys, Position position);
 
-  // Undo takes back what has changed since Begin.
+  // Undo() reverts all changes made since the last Begin().
   void Begin() { undo_.clear(); }
   void Undo();
 
   bool changed() const { return changed_; }
 
-  // Adds to `batch` what has changed since the last call, after splitting buckets of more than
-  // `most` keys and joining small ones.
+  // Splits buckets that have more than `max_keys` keys and merges small buckets. Then adds the
+  // changes since the last call to `batch`.
   absl::Status Write(const Versions& versions, uint32_t max_keys, storage::EngineBatch& batch);
 
-  // A copy that never changes.
+  // Returns an immutable copy.
   std::shared_ptr<const Buckets> Freeze();
 
  private:
   struct Bucket {
     std::shared_ptr<const std::string> lower;
-    uint32_t keys = 0;  // that have a record in kCurrent
+    uint32_t keys = 0;  // number of records in kCurrent
     uint32_t live = 0;
-    std::shared_ptr<const Deletions> deletions{};  // null: none
-    bool changed = false;                          // since the last Write
+    std::shared_ptr<const Deletions> deletions{};  // null if there are none
+    bool changed = false;                          // modified since the last Write()
   };
   struct Totals {
     int64_t keys = 0;
@@ -116,7 +120,7 @@ class Buckets {
 
     void Add(const Bucket& bucket, int sign);
   };
-  // Copied as a whole when one of its buckets changes for the first time after a Freeze.
+  // A group of buckets that is copied on the first write after Freeze().
   struct Chunk {
     std::vector<Bucket> buckets;  // never empty
     Totals totals;
@@ -129,14 +133,14 @@ class Buckets {
     size_t bucket = 0;
   };
 
-  // Where a bucket is split: behind every so many keys, or at one.
+  // Specifies a split either after every `every` keys or at the key `at`.
   struct SplitPoints {
     uint32_t every = std::numeric_limits<uint32_t>::max();
     absl::string_view at{};
   };
   struct UndoRecord {
     Bucket bucket;
-    bool absent = false;  // there was no such bucket
+    bool absent = false;  // the bucket did not exist
   };
 
   static std::shared_ptr<Chunk> MakeChunk(std::vector<Bucket> buckets);
@@ -161,7 +165,7 @@ class Buckets {
   Chunks chunks_;  // never empty
   Totals totals_;
   bool changed_ = false;
-  std::vector<UndoRecord> undo_;  // in the order of their changes
+  std::vector<UndoRecord> undo_;  // oldest change first
 };
 
 }  // namespace synod::kv

@@ -1,4 +1,4 @@
-// How buckets change; what they tell is in buckets.cc.
+// The mutators of Buckets. The read-only methods are in buckets.cc.
 #include <algorithm>
 #include <utility>
 
@@ -10,7 +10,8 @@ namespace {
 
 constexpr size_t kChunkBuckets = 64;
 
-// What is left when one of the versions that the deletion at `position` took is gone.
+// Returns a copy of `deletions` in which the deletion at `position` has one key fewer. Drops
+// deletions that have no keys left, and returns null if none remains.
 std::shared_ptr<const Deletions> DecrementDeletion(const Deletions& deletions, Position position) {
   Deletions remaining;
   for (const Deletion& deletion : deletions) {
@@ -132,7 +133,7 @@ absl::Status Buckets::Write(const Versions& versions, uint32_t max_keys,
                             storage::EngineBatch& batch) {
   undo_.clear();
   changed_ = false;
-  // From the end, so that a chunk that is cut does not move those that are still to come.
+  // Iterate backward, so that splitting a chunk does not shift the unvisited chunks.
   for (size_t chunk = chunks_.size(); chunk-- > 0;) {
     if (!chunks_[chunk]->changed) continue;
     const absl::Status status = RebalanceBuckets(versions, max_keys, chunk, batch);
@@ -142,7 +143,7 @@ absl::Status Buckets::Write(const Versions& versions, uint32_t max_keys,
   return absl::OkStatus();
 }
 
-// Splits and joins the buckets of one chunk, and writes what has changed.
+// Splits and merges the buckets of one chunk, and adds the modified buckets to `batch`.
 absl::Status Buckets::RebalanceBuckets(const Versions& versions, uint32_t max_keys, size_t chunk,
                                        storage::EngineBatch& batch) {
   const auto can_merge = [max_keys](const Bucket& a, const Bucket& b) {
@@ -227,7 +228,7 @@ absl::Status Buckets::Split(const Versions& versions, SplitPoints points, const 
   return absl::OkStatus();
 }
 
-// Cuts a chunk that has become large, or adds a small one to the one before.
+// Splits a large chunk, or merges a small chunk into its predecessor.
 void Buckets::RebalanceChunk(size_t chunk) {
   std::vector<Bucket>& buckets = chunks_[chunk]->buckets;
   if (buckets.size() > 2 * kChunkBuckets) {

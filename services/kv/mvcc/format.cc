@@ -11,7 +11,7 @@ constexpr absl::string_view kReplacedPrefix = "kv.replaced.";
 constexpr absl::string_view kLeasePrefix = "kv.lease.";
 constexpr absl::string_view kAttachedPrefix = "kv.attached.";
 constexpr size_t kPositionBytes = 12;
-constexpr size_t kVersionBytes = 49;  // without the value
+constexpr size_t kVersionBytes = 49;  // excluding the value
 
 template <std::unsigned_integral T>
 void AppendBigEndian(std::string& out, T value) {
@@ -49,7 +49,7 @@ Position ReadPosition(ByteReader& reader) {
   return position;
 }
 
-// All of a version but its position.
+// Appends all fields of `version` except its position.
 void AppendContent(std::string& out, const Version& version) {
   AppendNumber(out, version.create_revision);
   AppendNumber(out, version.version);

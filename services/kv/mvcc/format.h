@@ -1,26 +1,26 @@
-// The bytes of the state machine in the engine. docs/storage.md, "MVCC layout", has the tables.
+// The encoding of the state machine's records in the engine. See "MVCC layout" in docs/storage.md.
 //
 //   kCurrent  key                      -> the key's newest version or tombstone, and its skip path
-//   kHistory  position, key            -> what happened, and the version that it replaced
-//             position, key            -> for a large delete: from this key up to which one
+//   kHistory  position, key            -> the kind of change, and the version that it replaced
+//             position, key            -> for a bulk delete: the upper bound of the range
 //             position, key            -> for a large revocation: a page of the deleted keys
-//   kValues   position, key            -> a large value, where a put wrote it
+//   kValues   position, key            -> a large value, keyed by the position of its put
 //   kMeta     "kv.format", "kv.state"  -> format number; applied slot, revision, compaction floor
-//             "kv.alarms"              -> the alarms; absent when there never was one
-//             "kv.rights"              -> users and roles (auth_store.h); likewise
-//             "kv.bucket." key         -> the keys from this one on (buckets.h)
+//             "kv.alarms"              -> the alarms; absent until one is raised
+//             "kv.rights"              -> users and roles (auth_store.h); absent until modified
+//             "kv.bucket." key         -> the bucket that starts at this key (buckets.h)
 //             "kv.replaced." position, position, key
-//                                      -> from when on no newer state needs a large value, which
+//                                      -> empty; marks a large value replaced at the first position
 //             "kv.lease." id           -> a lease
 //             "kv.attached." id, grant, key
 //                                      -> position of the key's newest version, which has the lease
 //             "kv.lease_state"         -> the leader's ballot, number of grants, lease time
 //             "kv.dedup." ...          -> the deduplication table (dedup/records.h)
-//             "kv.configurations"      -> who the members are (StateMachine::configurations)
+//             "kv.configurations"      -> cluster membership (StateMachine::configurations)
 //
-// Numbers in values are little-endian (common/base/bytes.h); positions in keys are big-endian, so
-// that bytewise order is numeric order. Decoders never read outside their input and return false
-// for bytes that no encoder wrote; what they return points into the input.
+// Numbers in values are little-endian (common/base/bytes.h). Positions in keys are big-endian, so
+// that bytewise order matches numeric order. Decoders never read out of bounds and return false for
+// malformed input. Decoded string views point into the input.
 #ifndef SYNOD_SERVICES_KV_MVCC_FORMAT_H_
 #define SYNOD_SERVICES_KV_MVCC_FORMAT_H_
 
@@ -45,15 +45,15 @@ inline constexpr char kAuthKey[] = "kv.rights";
 inline constexpr char kLeaseStateKey[] = "kv.lease_state";
 inline constexpr char kConfigurationsKey[] = "kv.configurations";
 
-// One version of a key: what a put wrote, or the tombstone of a delete.
+// One version of a key, either written by a put or the tombstone of a delete.
 struct Version {
   Position position;
   Revision create_revision = 0;
-  int64_t version = 0;  // zero: a tombstone, with no lease and no value
+  int64_t version = 0;  // zero for a tombstone, which has no lease and no value
   int64_t lease = 0;
   int64_t grant = 0;          // Lease::grant of `lease`
-  absl::string_view value{};  // empty when it lies apart
-  Position value_position{};  // where a large value lies in kValues; Position(): nowhere
+  absl::string_view value{};  // empty if the value is stored out of line
+  Position value_position{};  // location of a large value in kValues; Position() if inline
 
   bool live() const { return version != 0; }
   Revision mod_revision() const { return position.revision; }
@@ -67,50 +67,54 @@ inline KeyValue ToKeyValue(absl::string_view key, const Version& version) {
 
 struct NewestRecord {
   Version version;
-  absl::string_view path;  // SkipPath's bytes
+  absl::string_view path;  // encoded SkipPath
 };
 std::string EncodeNewest(const NewestRecord& newest);
 bool DecodeNewest(absl::string_view bytes, NewestRecord* newest);
 
-// A version that another one replaced, and what had become of it by then.
+// A version that was overwritten, and its state at that time.
 struct ReplacedVersion {
   Version version;
-  Position bulk_deleted_at;  // when a large delete took it; Position(): it was live, or a tombstone
+  Position bulk_deleted_at;  // position of the bulk delete that removed it, or Position()
 
-  // From when on no read finds it; Position() while it was live until it was replaced.
+  // Returns the position from which the version is invisible to reads, or Position() if it was live
+  // until it was replaced.
   Position dead_since() const { return version.live() ? bulk_deleted_at : version.position; }
 };
 
-// What a command did to one key, or to all live ones of a range. The version written is not in it:
-// it is in kCurrent while it is the newest, afterwards in the key's next record.
+// A command's change to one key, or to all live keys in a range. The record does not contain the
+// new version. That version is stored in kCurrent while it is the newest, and afterward in the
+// key's next history record.
 struct HistoryRecord {
   enum class Kind : uint8_t { kPut, kDelete, kDeleteRange, kDeleteKeys };
 
   Kind kind = Kind::kPut;
   Position jump{};  // SkipPath::jump
   std::optional<ReplacedVersion>
-      replaced{};             // none: no read above the floor finds an older version
-  absl::string_view upper{};  // kDeleteRange, kDeleteKeys: excluded; empty: to the end
+      replaced{};  // Unset if no older version is visible to reads above the compaction floor.
+  absl::string_view upper{};  // kDeleteRange and kDeleteKeys; exclusive, empty if unbounded
   absl::string_view keys{};   // kDeleteKeys only: ascending, encoded with AppendBytes
 };
-// Position and key are not in the value: they are the key. Keys of kValues have the same form.
+// The position and the user key form the engine key and are not repeated in the value. Keys in
+// kValues have the same form.
 std::string EncodeHistory(const HistoryRecord& record);
 bool DecodeHistory(absl::string_view bytes, HistoryRecord* record);
 std::string HistoryKey(Position position, absl::string_view key = {});
 bool DecodeHistoryKey(absl::string_view bytes, Position* position, absl::string_view* key);
 
-// A large value that the version at `replaced` did without: of use to reads below it only.
+// Returns the key that marks a large value as replaced at `replaced`. Only reads below that
+// position need the value.
 std::string ReplacedValueKey(Position replaced, absl::string_view value_key = {});
-// The key in kValues, of a key that ReplacedValueKey made.
+// Extracts the kValues key from a result of ReplacedValueKey().
 absl::string_view ValueKeyOf(absl::string_view replaced_value_key);
 
-// Many keys deleted at one position.
+// A bulk delete of the keys in a bucket at one position.
 struct Deletion {
   Position position;
-  uint32_t keys = 0;  // whose newest version it took
+  uint32_t keys = 0;  // number of keys whose newest version it deleted
   int64_t lease = 0;  // if nonzero, only keys attached to this lease were deleted
 };
-using Deletions = std::vector<Deletion>;  // ascending
+using Deletions = std::vector<Deletion>;  // sorted by position
 
 struct BucketRecord {
   uint32_t keys = 0;
@@ -121,7 +125,7 @@ std::string EncodeBucket(uint32_t keys, uint32_t live, const Deletions* deletion
 bool DecodeBucket(absl::string_view bytes, BucketRecord* record);
 std::string BucketKey(absl::string_view lower);
 absl::string_view LowerBoundOfBucket(absl::string_view key);
-// Above the keys of all buckets.
+// Returns a key greater than all bucket keys.
 std::string BucketKeysEnd();
 
 // The stored form of a lease. The ID is in the record's key; IDs sort as unsigned numbers.
@@ -135,19 +139,19 @@ struct LeaseRecord {
 std::string EncodeLease(const LeaseRecord& lease);
 bool DecodeLease(absl::string_view key, absl::string_view bytes, LeaseRecord* lease);
 std::string LeaseKey(int64_t id);
-// Above the keys of all leases.
+// Returns a key greater than all lease keys.
 std::string LeaseKeysEnd();
 
 // Key and value of a record in the index of a lease's keys.
 std::string AttachedKey(int64_t lease, int64_t grant, absl::string_view key = {});
 std::string EncodeAttached(Position position);
 bool DecodeAttached(absl::string_view bytes, Position* position);
-// The user's key, of a key that AttachedKey made.
+// Extracts the user key from a result of AttachedKey().
 absl::string_view KeyOfAttached(absl::string_view attached_key);
 
 // The ballot of a leader: its round and its node.
 struct LeaderBallot {
-  uint64_t round = 0;  // zero: none
+  uint64_t round = 0;  // zero if there is no ballot
   NodeId node;
 
   friend auto operator<=>(const LeaderBallot&, const LeaderBallot&) = default;
@@ -155,20 +159,20 @@ struct LeaderBallot {
 
 // State that all leases share.
 struct LeaseState {
-  LeaderBallot ballot{};  // the leader that took over the leases last
+  LeaderBallot ballot{};  // the leader that most recently took over the leases
   int64_t grants = 0;     // the highest grant number so far
   int64_t time_ms = 0;    // lease time (leases.h)
 };
 std::string EncodeLeaseState(const LeaseState& state);
 bool DecodeLeaseState(absl::string_view bytes, LeaseState* state);
 
-// What every batch rewrites.
+// The state record, which is rewritten in every batch.
 struct State {
   Slot applied;
-  uint64_t batch = 0;  // their number
+  uint64_t batch = 0;  // number of batches written
   Revision revision = 1;
-  Revision floor = -1;               // of compaction: etcd's compact revision, -1 before the first
-  Revision last_empty_revision = 0;  // the newest one that changed no key (dedup/table.h)
+  Revision floor = -1;               // compaction floor (etcd's compact revision); initially -1
+  Revision last_empty_revision = 0;  // newest revision that changed no key (dedup/table.h)
 };
 std::string EncodeState(const State& state);
 bool DecodeState(absl::string_view bytes, State* state);

@@ -12,7 +12,8 @@
 namespace synod::kv {
 namespace {
 
-// What deleting a key by itself costs, in keys; so many at most in the buckets at both ends.
+// Cost of deleting one key individually, in budget keys, and the maximum number of such deletes in
+// the buckets at both ends of a range.
 constexpr int64_t kKeyDeleteCost = 4;
 constexpr int64_t kMaxIndividualDeletes = 1024;
 
@@ -97,7 +98,7 @@ absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeReque
   if (!last.ok()) return last.status();
   response.deleted = *first + covered.live + *last;
   if (response.deleted > 0) ++changes_;
-  // Replicas must count alike, wherever their buckets end.
+  // The charge must be the same on all replicas, so it cannot depend on bucket boundaries.
   budget.ChargeKeys(kKeyDeleteCost * std::min(response.deleted, kMaxIndividualDeletes));
   return response;
 }
@@ -155,7 +156,7 @@ absl::Status Mutation::Write(absl::string_view key, const NewestRecord* current,
     const Deletions* deletions = writes_.buckets().DeletionsAt(key);
     const Version& old = current->version;
     const ReplacedVersion replaced{old, DeletedAfter(deletions, old)};
-    // What no read above the floor can find may be swept at any time: as good as not there.
+    // A version that is invisible above the floor may be swept at any time, so treat it as absent.
     const bool readable =
         replaced.dead_since() == Position() || replaced.dead_since().revision > bounds_.floor;
     if (readable) record.replaced = replaced;

@@ -1,7 +1,7 @@
-// The puts and deletes of one command. All of them share the next revision; the command makes that
-// revision only when it changes something.
+// The puts and deletes of one command. They all share the next revision, which is created only if
+// the command changes a key.
 //
-// Not thread-safe. Status codes: versions.h.
+// Not thread-safe. See versions.h for status codes.
 #ifndef SYNOD_SERVICES_KV_MVCC_MUTATION_H_
 #define SYNOD_SERVICES_KV_MVCC_MUTATION_H_
 
@@ -20,35 +20,37 @@ namespace synod::kv {
 
 class Mutation {
  public:
-  // `bounds`: the store before the command.
+  // `bounds` describes the store before the command.
   Mutation(WriteSet& writes, Bounds bounds) : writes_(writes), bounds_(bounds) {}
 
-  // Precondition of a put: CheckPut (txn.h) passed. When `allowance` is exceeded the response is
-  // worth nothing, and what was written of the command must be undone.
+  // Put() requires that CheckPut() (txn.h) has passed. If `budget` is exceeded, the response is
+  // invalid and the caller must undo the command's writes.
   absl::StatusOr<PutResponse> Put(const PutRequest& request, RequestBudget& budget);
   absl::StatusOr<DeleteRangeResponse> DeleteRange(const DeleteRangeRequest& request,
                                                   RequestBudget& budget);
 
-  // Deletes `keys`, which are all the live keys of `lease` below `upper`, ascending. An empty
-  // `upper` means no bound.
+  // Deletes `keys`, which must be all live keys of `lease` below `upper`, in ascending order. An
+  // empty `upper` means no bound.
   absl::Status DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
                                absl::string_view upper);
 
   const Versions& versions() const { return writes_; }
 
-  // The newest revision now: what later operations of the command read, and its result's revision.
+  // Returns the current revision, including this command's changes. Later operations of the command
+  // read at this revision, and the result reports it.
   Revision revision() const { return bounds_.revision + (changes_ > 0 ? 1 : 0); }
 
  private:
-  // Makes `next` the newest version of `key`; `current` is the present one, null when there is
+  // Makes `next` the newest version of `key`. `current` is the existing record, or null if there is
   // none.
   absl::Status Write(absl::string_view key, const NewestRecord* current, const Version& next);
 
-  // Prepares `lease`, which must exist, for a key that it does not have yet. Returns its grant
-  // number.
+  // Updates the record of `lease`, which must exist, for a newly attached key. Returns the grant
+  // number of the lease.
   absl::StatusOr<int64_t> Attach(int64_t lease, const std::string& key);
 
-  // Deletes the live keys of a part of one or two buckets. Gives their number.
+  // Deletes the live keys in `span`, which overlaps at most two buckets. Returns the number of keys
+  // deleted.
   absl::StatusOr<int64_t> DeleteEdge(const Span& span, Position position);
   absl::Status Delete(absl::string_view key, Position position);
 
@@ -56,7 +58,7 @@ class Mutation {
 
   WriteSet& writes_;
   const Bounds bounds_;
-  uint32_t changes_ = 0;  // a delete is one, whatever the number of its keys
+  uint32_t changes_ = 0;  // a delete counts as one change regardless of its key count
 };
 
 }  // namespace synod::kv

@@ -23,8 +23,8 @@ absl::Status PendingRecords::Walk(
   auto pending = records_.lower_bound(lower);
   const auto end = upper.empty() ? records_.end() : records_.lower_bound(upper);
   bool stopped = false;
-  // Visits what is pending below `key`, and at it; false when the walk is over. `*replaces` says
-  // that `key` itself is pending.
+  // Visits the pending records up to and including `key`. Returns false if the walk was stopped.
+  // Sets `*replaces` if `key` itself is pending.
   const auto visit_pending = [&](const absl::string_view* key, bool* replaces) {
     while (pending != end && (key == nullptr || pending->first <= *key)) {
       if (key != nullptr && pending->first == *key) *replaces = true;

@@ -1,5 +1,5 @@
-// Records of one column that an Apply has written or erased and the engine does not have yet: later
-// commands read through them.
+// Uncommitted writes and deletes of one column during an Apply(). Later commands see these records
+// overlaid on those of the engine.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_MVCC_PENDING_RECORDS_H_
@@ -19,20 +19,21 @@ namespace synod::kv {
 
 class PendingRecords {
  public:
-  using Bytes = std::optional<std::string>;  // none: erased
+  using Bytes = std::optional<std::string>;  // nullopt if the record is erased
   using Map = absl::btree_map<std::string, Bytes>;
 
-  // Null when the engine's record counts.
+  // Returns null if `key` has no pending change.
   const Bytes* Find(absl::string_view key) const;
   void Set(absl::string_view key, Bytes bytes);
 
-  // Visits what there is in [lower, upper), in order, until `visit` returns false; `walk_stored`
-  // does so with the engine's records alone. Nothing may be set meanwhile.
+  // Visits the merged records in [lower, upper), in order, until `visit` returns false.
+  // `walk_stored` must visit the engine's records in the same range. Set() must not be called
+  // during the walk.
   absl::Status Walk(absl::string_view lower, absl::string_view upper,
                     absl::FunctionRef<absl::Status(Versions::BytesVisitor)> walk_stored,
                     Versions::BytesVisitor visit) const;
 
-  // Undo takes back what was set since Begin.
+  // Undo() reverts all calls to Set() since the last Begin().
   void Begin() { overwritten_.clear(); }
   void Undo();
 
@@ -43,7 +44,7 @@ class PendingRecords {
  private:
   struct Overwritten {
     std::string key;
-    std::optional<Bytes> before;  // none: it was not pending
+    std::optional<Bytes> before;  // nullopt if the key had no pending change
   };
 
   Map records_;

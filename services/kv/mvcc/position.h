@@ -1,4 +1,4 @@
-// Where a version stands in the history of the whole store.
+// The position of a version in the history of the store.
 #ifndef SYNOD_SERVICES_KV_MVCC_POSITION_H_
 #define SYNOD_SERVICES_KV_MVCC_POSITION_H_
 
@@ -9,8 +9,8 @@
 
 namespace synod::kv {
 
-// The `sub`-th change, from zero, of the command that made `revision`. The default value means
-// "nowhere" and is below every real position.
+// Identifies change number `sub` (zero-based) of the command that created `revision`. The default
+// value means "no position" and sorts before every valid position.
 struct Position {
   Revision revision = 0;
   uint32_t sub = 0;

@@ -1,15 +1,17 @@
-// Pointers by which a read of an old revision crosses many versions of one key in few steps.
+// Skip pointers that let a historical read traverse many versions of one key in a few steps.
 //
-// The records of one key form a list, newest first. Each record also points to one record further
-// back, chosen as in a skew-binary random-access list: the path below holds the roots of complete
-// binary trees over the list, newest first, only the two newest of which may have equal height. A
-// new record becomes the root over those two, else a tree of its own, and points to the next root.
-// The record just above a revision is then reached in O(log n) steps, and a write needs to read no
-// record: the path, O(log n) long, is kept beside the newest version.
+// The history records of a key form a list, newest first. Each record also points to an older
+// record, chosen as in a skew-binary random-access list. The path holds the roots of complete
+// binary trees over the list, and only the two newest trees may have equal height. If they do, a
+// new record becomes their common root. Otherwise it forms a tree of its own. In both cases it
+// points to the next root.
+//
+// The first record above a given revision is reached in O(log n) steps. A write reads no history
+// records, because the path has O(log n) entries and is stored with the newest version.
 //
 // Source: Myers, "An applicative random-access stack", Information Processing Letters 17 (1983).
 //
-// A value. Not thread-safe.
+// Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_MVCC_SKIP_PATH_H_
 #define SYNOD_SERVICES_KV_MVCC_SKIP_PATH_H_
 
@@ -24,16 +26,17 @@ namespace synod::kv {
 
 class SkipPath {
  public:
-  // Adds the record at `position`, newer than all before. Forgets roots at or below `floor`: no
-  // read goes there any more.
+  // Adds the record at `position`, which must be newer than all previous records. Drops roots at or
+  // below `floor`, because reads no longer visit them.
   void Push(Position position, Revision floor);
 
-  // What the newest record stores: the next root, or Position() when there is none.
+  // Returns the skip pointer of the newest record, which is the next root, or Position() if there
+  // is none.
   Position jump() const;
 
   void AppendTo(std::string& out) const;
 
-  // False unless `bytes` is exactly one path.
+  // Returns false unless `bytes` is exactly one encoded path.
   bool Parse(absl::string_view bytes);
 
  private:
@@ -42,7 +45,7 @@ class SkipPath {
     uint8_t height = 1;  // its tree holds 2^height - 1 records
   };
 
-  absl::InlinedVector<Root, 8> roots_;  // oldest first, so that a push works at the end
+  absl::InlinedVector<Root, 8> roots_;  // oldest first, so that Push() appends
 };
 
 }  // namespace synod::kv

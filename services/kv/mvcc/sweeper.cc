@@ -11,7 +11,7 @@
 namespace synod::kv {
 namespace {
 
-// Of each kind in one piece, which others wait for.
+// Maximum number of keys, and of values, per Sweep() call. Writes are blocked during the call.
 constexpr int kSweepBatchSize = 1024;
 
 constexpr absl::string_view kFirstKey("\0", 1);
@@ -80,7 +80,7 @@ absl::StatusOr<bool> Sweeper::SweepBucket(Revision floor, WriteSet& writes, int&
 
 absl::Status Sweeper::SweepValues(const storage::EngineReader& engine, Revision floor,
                                   WriteSet& writes) {
-  // From where it has come, not from the first: what was erased would have to be passed again.
+  // Resume where the last pass ended, to avoid scanning the tombstones of erased records.
   const std::string first = std::max(values_.next, ReplacedValueKey(Position()));
   if (!Begin(floor, first, values_)) return absl::OkStatus();
   const std::string end = ReplacedValueKey(After(floor));

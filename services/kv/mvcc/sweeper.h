@@ -1,8 +1,8 @@
-// Erases what nobody can read any more, piece by piece: the keys that were deleted before the
-// compaction floor, and the large values that were replaced before it.
+// Incrementally erases data that compaction has made unreachable: keys that were deleted and large
+// values that were replaced at or below the compaction floor.
 //
-// Invisible: no read at or above the floor, no result and no hash tells how far it has come. So
-// replicas may be at different points, and a restart may begin anew.
+// Sweeping does not affect any result, hash, or read at or above the floor. Its progress may
+// therefore differ between replicas, and it can start over after a restart.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_MVCC_SWEEPER_H_
@@ -20,23 +20,23 @@ namespace synod::kv {
 
 class Sweeper {
  public:
-  // Adds the next erasures to `writes`. `engine` is what these will change. False when nothing is
-  // left to erase below this floor.
+  // Adds the next batch of erasures to `writes`, which must be based on `engine`. Returns false if
+  // nothing is left to erase below `floor`.
   absl::StatusOr<bool> Sweep(const storage::EngineReader& engine, Revision floor, WriteSet& writes);
 
  private:
   absl::Status SweepKeys(Revision floor, WriteSet& writes);
-  // Looks at some keys of one bucket. False when there is nothing left in this round.
+  // Scans keys of one bucket, up to `budget`. Returns false if the pass is complete.
   absl::StatusOr<bool> SweepBucket(Revision floor, WriteSet& writes, int& budget);
   absl::Status SweepValues(const storage::EngineReader& engine, Revision floor, WriteSet& writes);
 
-  // Each goes through all that there is, again after each rise of the floor.
+  // One full scan. A new pass runs after the floor advances.
   struct Pass {
-    Revision floor = -1;  // when it began
+    Revision floor = -1;  // compaction floor at the start of the pass
     bool in_progress = false;
-    std::string next;  // key to look at
+    std::string next;  // next key to examine
   };
-  // True when there is something to do.
+  // Starts a new pass if one is needed. Returns true if a pass is in progress.
   static bool Begin(Revision floor, absl::string_view first, Pass& pass);
 
   Pass keys_;

@@ -13,9 +13,9 @@
 namespace synod::kv {
 namespace {
 
-// Few enough entries that nobody waits long while half of them leave.
+// Small enough that evicting half of a shard does not block readers for long.
 constexpr size_t kShardBytes = 512 << 10;
-constexpr size_t kEntryOverheadBytes = 128;  // slot of the table, allocator
+constexpr size_t kEntryOverheadBytes = 128;  // hash table slot and allocator overhead
 
 size_t CostOf(absl::string_view key, absl::string_view bytes) {
   return key.size() + bytes.size() + kEntryOverheadBytes;
@@ -23,9 +23,9 @@ size_t CostOf(absl::string_view key, absl::string_view bytes) {
 
 }  // namespace
 
-// Writes go to the young generation. When that is full it becomes the old one, and the old one
-// leaves as a whole: unlike a list in the order of use, this costs a hit nothing. A young entry
-// hides an old one of the same key.
+// Writes go to the young generation. When it is full, it replaces the old generation, which is
+// evicted as a whole. Unlike an LRU list, this needs no bookkeeping on a hit. A young entry shadows
+// an old entry with the same key.
 class alignas(ABSL_CACHELINE_SIZE) VersionCache::Shard {
  public:
   bool Find(absl::string_view key, uint64_t batch, std::string* bytes) const {
@@ -87,7 +87,8 @@ VersionCache::VersionCache(size_t capacity_bytes)
 
 VersionCache::~VersionCache() = default;
 
-// Not by Abseil's hash, which differs from process to process: a seed of the simulator repeats.
+// Uses XXH3 because Abseil's hash varies between processes, and simulator runs must be reproducible
+// from their seed.
 VersionCache::Shard& VersionCache::ShardOf(absl::string_view key) const {
   return shards_[XXH3_64bits(key.data(), key.size()) % shard_count_];
 }

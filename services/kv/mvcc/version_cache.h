@@ -1,11 +1,11 @@
-// The newest versions of recently written keys, so that overwriting or reading them costs no engine
-// lookup. Holds encoded Newest records; bounded in bytes, whatever the number of keys.
+// Caches the newest versions of recently written keys, so that overwriting or reading them needs no
+// engine lookup. Entries are encoded NewestRecords. The cache is bounded by size in bytes.
 //
-// Invariant: the writer tells the cache of every record of a batch before the engine has that
-// batch. So no entry is older than the record in any snapshot of the engine, and an entry that is
-// not newer than a snapshot equals the record there.
+// Invariant: the writer updates the cache with every record of a batch before writing the batch to
+// the engine. An entry is therefore never older than the record in any engine snapshot, and an
+// entry that is not newer than a snapshot equals the record in that snapshot.
 //
-// Thread-safety: any thread. Keys are spread over shards with a mutex each.
+// Thread-safe. Keys are distributed over shards, each with its own mutex.
 #ifndef SYNOD_SERVICES_KV_MVCC_VERSION_CACHE_H_
 #define SYNOD_SERVICES_KV_MVCC_VERSION_CACHE_H_
 
@@ -23,11 +23,12 @@ class VersionCache {
   explicit VersionCache(size_t capacity_bytes);
   ~VersionCache();
 
-  // The record of `key` in the state after `batch` (State::batch). False when it is not known here.
+  // Looks up the record of `key` in the state after `batch` (State::batch). Returns false on a
+  // cache miss.
   bool Find(absl::string_view key, uint64_t batch, std::string* bytes) const;
 
-  // What `batch` writes or erases. Entries that have not been written for long leave when there is
-  // no room.
+  // Records a write or an erasure by `batch`. When the cache is full, the least recently written
+  // entries are evicted.
   void Insert(absl::string_view key, uint64_t batch, std::string bytes);
   void Erase(absl::string_view key);
 

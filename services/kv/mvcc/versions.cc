@@ -14,11 +14,12 @@ namespace {
 
 using storage::Column;
 
-// What a version of an older state costs, in keys.
+// Cost of reading a historical version, in budget keys.
 constexpr int64_t kHistoricalReadCost = 8;
 
-// Follows `version` of `key`, which is not below `until`, back to the one before that. Every record
-// reached is above the floor. False when there was none. `bytes` holds what `*found` points into.
+// Walks the history of `key` backward from `version`, which must be at or above `until`, to the
+// newest version below `until`. Returns false if there is no such version. Every record visited is
+// above the compaction floor. `*found` points into `*bytes`.
 absl::StatusOr<bool> StepBack(const Versions& versions, absl::string_view key, Position version,
                               ReadBound until, ReplacedVersion* found, std::string* bytes) {
   Position position = version;
@@ -40,19 +41,20 @@ absl::StatusOr<bool> StepBack(const Versions& versions, absl::string_view key, P
   }
 }
 
-// Looks at records of kCurrent and visits those keys that were live.
+// Decodes kCurrent records and visits the keys that were live at the read bound.
 class LiveVisitor {
  public:
   LiveVisitor(const Versions& versions, const ReadOptions& options, VersionVisitor visit)
       : versions_(versions), options_(options), visit_(visit) {}
 
-  // False when the walk is over. `deletions`: of the key's bucket.
+  // Returns false to end the walk. `deletions` belongs to the key's bucket.
   bool operator()(absl::string_view key, absl::string_view bytes, const Deletions* deletions) {
     NewestRecord newest;
     if (!DecodeNewest(bytes, &newest)) return Fail(CorruptRecordError("version", key));
     ReplacedVersion visible{newest.version, DeletedAfter(deletions, newest.version)};
     const ReadBound until = options_.until;
-    // Whether the key was deleted by itself or with others depends on the replica's buckets.
+    // Charge individual and bulk deletes equally, because the choice between them depends on the
+    // replica's buckets.
     const bool changed_since = std::max(visible.version.position, visible.dead_since()) >= until;
     stopped_ = changed_since && options_.budget != nullptr &&
                !options_.budget->ChargeKeys(kHistoricalReadCost);
@@ -158,7 +160,7 @@ absl::Status EngineVersions::WalkHistory(Position from, Position to, HistoryVisi
     if (!visit(position, key, record)) break;
   }
   if (!it->status().ok()) return it->status();
-  // Some of what it should have seen may have gone before it came there.
+  // Some records may have been dropped before the iterator reached them.
   if (dropped_.load() < from.revision) return absl::OkStatus();
   return absl::OutOfRangeError(absl::StrCat("revision ", from.revision, " has been compacted"));
 }
@@ -166,7 +168,7 @@ absl::Status EngineVersions::WalkHistory(Position from, Position to, HistoryVisi
 std::array<Span, 2> EdgesOf(const Span& span, const Buckets::CoveredRange& covered) {
   const std::string lower(covered.lower);
   const std::string upper(covered.upper);
-  // Buckets up to the end leave nothing behind them.
+  // If the covered buckets extend to the end of the key space, the right edge is empty.
   const Span empty_span{span.lower, span.lower};
   return {Span{span.lower, lower}, upper.empty() ? empty_span : Span{upper, span.upper}};
 }
@@ -242,8 +244,8 @@ absl::StatusOr<int64_t> CountByWalking(const Versions& versions, const Span& spa
   return count;
 }
 
-// How many more keys of `span` were live at `until` than are now. Nothing when that takes a look at
-// more than `most_records`.
+// Returns the number of keys in `span` that were live at `until`, minus the number that are live
+// now. Returns nullopt if this requires examining more than `max_records` records.
 absl::StatusOr<std::optional<int64_t>> CountDeltaSince(const Versions& versions, const Span& span,
                                                        ReadBound until, int64_t max_records) {
   int64_t records = 0;
@@ -291,8 +293,8 @@ absl::StatusOr<int64_t> CountLive(const Versions& versions, KeyRange range, Read
                                   RequestBudget& budget) {
   const Span span = SpanOf(range);
   if (span.empty()) return 0;
-  // What follows costs more or less with how buckets and history were written, and replicas must
-  // pay alike.
+  // The cost of the fast path below depends on the layout of the buckets and the history, but the
+  // charge must be the same on all replicas.
   if (until != kNewest && budget.has_key_limit()) {
     return CountByWalking(versions, span, {.until = until, .budget = &budget});
   }

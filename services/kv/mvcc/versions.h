@@ -1,9 +1,9 @@
-// Where the versions of keys are read from: the engine, or the engine beneath a batch that is still
-// being built (write_set.h). And what every read is made of: a walk over the keys that were live at
-// a revision.
+// The interface for reading versions of keys, either from the engine or from a pending batch
+// overlaid on the engine (write_set.h). Also defines the basic read operation, a walk over the keys
+// that were live at a revision.
 //
-// Status codes of all calls: DataLoss when stored bytes are missing or damaged; OutOfRange when the
-// history asked for has been dropped since the view was taken; else the engine's own.
+// All calls return DataLoss if stored data is missing or corrupt, and OutOfRange if the requested
+// history was dropped after the view was created. Other errors come from the engine.
 #ifndef SYNOD_SERVICES_KV_MVCC_VERSIONS_H_
 #define SYNOD_SERVICES_KV_MVCC_VERSIONS_H_
 
@@ -34,46 +34,48 @@ class Versions {
 
   virtual ~Versions() = default;
 
-  // The encoded Newest of `key`; false when there is none.
+  // Reads the encoded NewestRecord of `key`. Returns false if there is none.
   virtual absl::StatusOr<bool> GetNewest(absl::string_view key, std::string* bytes) const = 0;
 
-  // The same for every key of [lower, upper), in order; an empty `upper` means "to the end".
+  // Visits the encoded NewestRecord of every key in [lower, upper), in order. An empty `upper`
+  // means no bound.
   virtual absl::Status WalkNewest(absl::string_view lower, absl::string_view upper,
                                   BytesVisitor visit) const = 0;
 
-  // The encoded HistoryRecord of `key` at `position`, which a newer version refers to: it must be
-  // there.
+  // Reads the encoded HistoryRecord of `key` at `position`. The record must exist, because a newer
+  // version refers to it.
   virtual absl::Status GetHistory(Position position, absl::string_view key,
                                   std::string* bytes) const = 0;
 
-  // The large value that a put of `key` wrote at `position`: it must be there.
+  // Reads the large value that a put of `key` wrote at `position`. The value must exist.
   virtual absl::Status GetValue(Position position, absl::string_view key,
                                 std::string* value) const = 0;
 
-  // Every record from `from` up to `to`, in order.
+  // Visits every history record in [from, to), in order.
   using HistoryVisitor = absl::FunctionRef<bool(Position position, absl::string_view key,
                                                 const HistoryRecord& record)>;
   virtual absl::Status WalkHistory(Position from, Position to, HistoryVisitor visit) const = 0;
 
-  // Records of kMeta: what stands beside the keys.
+  // Accessors for the records in the kMeta column.
   virtual absl::StatusOr<bool> GetMeta(absl::string_view key, std::string* bytes) const = 0;
   virtual absl::Status WalkMeta(absl::string_view lower, absl::string_view upper,
                                 BytesVisitor visit) const = 0;
 
-  // Of the same state.
+  // Returns the buckets that belong to the same state.
   virtual const Buckets& buckets() const = 0;
 };
 
-// Versions of an engine or of a snapshot of one.
+// Reads versions from an engine or an engine snapshot.
 class EngineVersions final : public Versions {
  public:
-  // Newest versions that the engine need not be asked for, and the last batch that `reader` shows.
+  // An optional cache of newest versions, and the last batch that is visible through `reader`.
   struct CacheRef {
     const VersionCache* cache = nullptr;
     uint64_t batch = std::numeric_limits<uint64_t>::max();
   };
 
-  // `dropped`: the highest revision whose history may have been dropped; it may rise meanwhile.
+  // `dropped` is the highest revision whose history may have been dropped. It may increase
+  // concurrently.
   EngineVersions(const storage::EngineReader& reader, const Buckets& buckets,
                  const std::atomic<Revision>& dropped, CacheRef cached)
       : reader_(reader), buckets_(buckets), dropped_(dropped), cached_(cached) {}
@@ -101,14 +103,15 @@ class EngineVersions final : public Versions {
   const CacheRef cached_;
 };
 
-// The state that a read sees: what was written below this position.
+// A read sees everything that was written below this position.
 using ReadBound = Position;
 inline constexpr ReadBound kNewest{std::numeric_limits<Revision>::max(), 0};
 constexpr ReadBound After(Revision revision) {
   return {revision + 1, 0};
 }
 
-// Puts the value of `version` into it when it lies apart; `bytes` holds it then.
+// If the value of `version` is stored out of line, reads it into `*bytes` and points
+// `version->value` at it.
 absl::Status FetchValue(const Versions& versions, absl::string_view key, Version* version,
                         std::string* bytes);
 
@@ -119,27 +122,28 @@ absl::StatusOr<std::optional<LeaseRecord>> ReadLease(const Versions& versions, i
 absl::Status WalkDeletedKeys(const HistoryRecord& record,
                              absl::FunctionRef<bool(absl::string_view key)> visit);
 
-// How a walk reads.
+// Options for WalkLive() and WalkLiveIn().
 struct ReadOptions {
-  ReadBound until = kNewest;        // its revision is not below the compaction floor
-  bool fetch_values = false;        // those that lie apart
-  RequestBudget* budget = nullptr;  // pays for steps into the history; the walk ends with it
+  ReadBound until = kNewest;        // must not be below the compaction floor
+  bool fetch_values = false;        // also read values that are stored out of line
+  RequestBudget* budget = nullptr;  // charged for history reads; the walk stops when exceeded
 };
 
-// Calls `visit` in key order for every key of `range` that was live then, until it returns false. A
-// read of the newest state touches no history.
+// Calls `visit` in key order for every key in `range` that was live at `options.until`, until
+// `visit` returns false. A read of the newest state does not access the history.
 using VersionVisitor = absl::FunctionRef<bool(absl::string_view key, const Version& version)>;
 absl::Status WalkLive(const Versions& versions, KeyRange range, const ReadOptions& options,
                       VersionVisitor visit);
 
-// How many keys were live then. Of the newest state in time that hardly grows with their number; of
-// an older one in the time to look at what has happened since, or at all of them, if that is less.
+// Returns the number of keys in `range` that were live at `until`. For the newest state, the
+// running time is nearly independent of the count. For an older state, it is proportional to the
+// number of later changes or the number of keys, whichever is smaller.
 absl::StatusOr<int64_t> CountLive(const Versions& versions, KeyRange range, ReadBound until,
                                   RequestBudget& budget);
 
 absl::Status WalkLiveIn(const Versions& versions, const Span& span, const ReadOptions& options,
                         VersionVisitor visit);
-// The parts of `span` before and behind the buckets that lie wholly in it.
+// Returns the parts of `span` before and after the buckets that it fully contains.
 std::array<Span, 2> EdgesOf(const Span& span, const Buckets::CoveredRange& covered);
 
 absl::Status CorruptRecordError(absl::string_view what, absl::string_view key);

@@ -12,8 +12,9 @@ using storage::Column;
 
 namespace {
 
-// In values that are just not large: what deletes may copy as long as there is little here, and
-// what they always may. The latter bounds the number of buckets that deletes make.
+// Limits on the data that deletes copy, in multiples of the largest inline value. The first limit
+// applies to the whole batch. A delete within the second limit may always copy, which bounds the
+// number of buckets that deletes create.
 constexpr size_t kMaxCopiedValuesPerBatch = 1024;
 constexpr size_t kAlwaysCopiedValues = 8;
 

@@ -1,7 +1,7 @@
-// The effects of one Apply before they are written: later commands of the same Apply read through
-// it, then everything goes to the engine in one atomic batch.
+// Buffers the effects of one Apply(). Later commands of the same Apply() see the buffered writes,
+// which are then committed to the engine in one atomic batch.
 //
-// Memory is bounded by the Apply, not by the store. Not thread-safe.
+// Memory use depends on the size of the Apply(), not on the size of the store. Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_MVCC_WRITE_SET_H_
 #define SYNOD_SERVICES_KV_MVCC_WRITE_SET_H_
 
@@ -21,8 +21,8 @@ namespace synod::kv {
 
 class WriteSet final : public Versions {
  public:
-  // `stored` reads `engine`; `buckets` change with what is written here. All outlive this. Values
-  // of more than `large_value` bytes lie apart.
+  // `stored` must read from `engine`. Writes update `buckets` in place. All three must outlive this
+  // object. Values larger than `large_value` bytes are stored out of line.
   WriteSet(storage::Engine& engine, const Versions& stored, Buckets& buckets, size_t large_value)
       : engine_(engine), stored_(stored), buckets_(buckets), large_value_(large_value) {}
 
@@ -39,49 +39,51 @@ class WriteSet final : public Versions {
                         BytesVisitor visit) const override;
   const Buckets& buckets() const override { return buckets_; }
 
-  // A command begins; Undo forgets what it has changed.
+  // Begin() marks the start of a command. Undo() reverts the changes of that command.
   void Begin();
   void Undo();
 
-  // `before`: the version that is replaced or erased; null when there is none. The index of the
-  // keys of a lease (leases.h) follows.
+  // `before` is the version being replaced or erased, or null if there is none. Both methods also
+  // update the index of lease keys (leases.h).
   void PutNewest(absl::string_view key, const Version* before, const NewestRecord& newest);
   void EraseNewest(absl::string_view key, const Version& before);
 
-  // Takes the live keys of whole buckets, and appends that to the history.
+  // Deletes the live keys of the buckets in `covered` and appends a history record.
   void DeleteCovered(const Buckets::CoveredRange& covered, Position position);
 
-  // Whether keys with so many bytes may be deleted one by one, which copies them. If not,
-  // DeleteTogether takes the live keys of [lower, upper) as whole buckets.
+  // MayCopy() returns true if keys with a total size of `bytes` may be deleted individually, which
+  // copies them to the history. Otherwise use BulkDelete(), which deletes the live keys in [lower,
+  // upper) as whole buckets.
   bool MayCopy(size_t bytes) const;
   absl::Status BulkDelete(absl::string_view lower, absl::string_view upper, Position position);
 
-  // Deletes `keys` without reading or rewriting their versions, and appends that to the history.
-  // Precondition: `keys` are all the live keys of `lease` below `upper`, ascending. An empty
+  // Deletes `keys` without reading or rewriting their versions, and appends history records.
+  // Precondition: `keys` are all live keys of `lease` below `upper`, in ascending order. An empty
   // `upper` means no bound.
   absl::Status DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
                                absl::string_view upper, Position position);
 
-  // Precondition: position and key are above all appended before.
+  // Precondition: (position, key) is greater than that of every record appended before.
   void AppendHistory(Position position, absl::string_view key, const HistoryRecord& record);
 
-  // Records of kMeta that have a writer of their own.
+  // Write and erase kMeta records that other modules encode.
   void PutMeta(absl::string_view key, std::string bytes) { meta_.Set(key, std::move(bytes)); }
   void EraseMeta(absl::string_view key) { meta_.Set(key, std::nullopt); }
 
-  // The value that a key of ReplacedValueKey names has no reader any more.
+  // Erases a large value that is no longer readable, given its ReplacedValueKey().
   void EraseReplacedValue(std::string replaced_value_key);
 
-  // About how much has been written here.
+  // Returns the approximate number of bytes buffered.
   size_t bytes() const { return bytes_; }
 
-  // Whether no key is written or erased here.
+  // Returns true if no key or large value has been written or erased.
   bool empty() const { return newest_.empty() && erased_replaced_values_.empty(); }
 
-  // Everything, and `state`, in one batch. `bucket_keys`: see Buckets::Write.
+  // Returns a batch with all buffered changes and `state`. See Buckets::Write() for `bucket_keys`.
   absl::StatusOr<std::unique_ptr<storage::EngineBatch>> MakeBatch(const State& state,
                                                                   uint32_t bucket_keys);
-  // After MakeBatch, and before the engine has the batch. No key can be read here afterwards.
+  // Moves the newest versions into `cache`. Must be called after MakeBatch() and before the batch
+  // is written. Keys cannot be read from this object afterward.
   void MoveTo(VersionCache& cache, uint64_t batch);
 
  private:
@@ -89,7 +91,7 @@ class WriteSet final : public Versions {
     std::string key;
     std::string bytes;
   };
-  using Records = std::vector<Record>;  // ascending
+  using Records = std::vector<Record>;  // sorted by key
 
   static const Record* Find(const Records& records, const std::string& key);
 
@@ -102,11 +104,11 @@ class WriteSet final : public Versions {
   PendingRecords meta_;
   Records history_;
   Records values_;
-  std::vector<std::string> replaced_values_;         // as ReplacedValueKey makes them
-  std::vector<std::string> erased_replaced_values_;  // likewise: with their values
-  std::vector<std::string> erased_values_;           // keys of kValues
+  std::vector<std::string> replaced_values_;         // results of ReplacedValueKey()
+  std::vector<std::string> erased_replaced_values_;  // same form; erased with their values
+  std::vector<std::string> erased_values_;           // keys in kValues
 
-  // Where the records of the present command begin.
+  // Sizes of the vectors at the start of the current command.
   size_t history_before_ = 0;
   size_t values_before_ = 0;
   size_t replaced_values_before_ = 0;

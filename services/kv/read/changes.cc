@@ -18,7 +18,7 @@ class ChangeWalker {
                ChangeReader& reader)
       : versions_(versions), from_(from), floor_(floor), reader_(reader) {}
 
-  // False when the walk is over: ended() or not status().ok().
+  // Returns false if the walk is over, in which case stopped() is true or status() is an error.
   bool Visit(Position position, absl::string_view key, const HistoryRecord& record) {
     if (record.kind == HistoryRecord::Kind::kDeleteRange) {
       return VisitDeletedRange(position, key, record.upper);
@@ -51,7 +51,7 @@ class ChangeWalker {
     return {.deleted = true, .kv = {.key = std::string(key), .mod_revision = position.revision}};
   }
 
-  // The keys as they were just before they went.
+  // Visits the keys that were live immediately before the delete.
   bool VisitDeletedRange(Position position, absl::string_view lower, absl::string_view upper) {
     Span span{std::string(lower), std::string(upper)};
     if (position == from_.position) span.lower = std::max(span.lower, from_.key);
@@ -94,8 +94,9 @@ class ChangeWalker {
     return !stopped() && status_.ok();
   }
 
-  // False when there is nothing to tell, or status_ says why not. The version is what a read finds
-  // that sees all up to the put. Of the floor's own revision only its end is readable.
+  // Reads the version that the put at `position` wrote. Returns false if there is no event to
+  // report, or on an error, which is stored in status_. For the revision at the compaction floor,
+  // only the final state is readable.
   bool ReadPut(Position position, absl::string_view key, Change& change) {
     const ReadBound until = position.revision == floor_
                                 ? After(position.revision)
@@ -109,12 +110,13 @@ class ChangeWalker {
                    return true;
                  });
     if (status.ok() && (found || position.revision == floor_)) return found;
-    // A sweep has been there.
+    // The version has been swept.
     if (position.revision < floor_) return Fail(CompactedError(position.revision));
     return Fail(status.ok() ? CorruptRecordError("history record (missing version)", key) : status);
   }
 
-  // `replaced` was live until the change; it may be of the same command.
+  // Sets `change.previous`. `replaced` was live until this change, and may have been written by the
+  // same command.
   void ReadPrevious(Position position, absl::string_view key, const Version& replaced,
                     Change& change) {
     if (position.revision <= floor_) return;

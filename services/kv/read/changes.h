@@ -1,6 +1,6 @@
-// The changes of keys, as watches tell them: a walk over the history of the store.
+// Walks the history of the store to produce the events that watches deliver.
 //
-// Thread-safety: functions of their arguments.
+// Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_KV_READ_CHANGES_H_
 #define SYNOD_SERVICES_KV_READ_CHANGES_H_
 
@@ -17,14 +17,15 @@ namespace synod::kv {
 
 class Versions;
 
-// What a command did to one key: etcd's event.
+// A command's change to one key. Corresponds to an etcd event.
 struct Change {
   bool deleted = false;
-  KeyValue kv{};                       // of a deleted key: `key` and `mod_revision` only
-  std::optional<KeyValue> previous{};  // as it was before the revision, if asked for
+  KeyValue kv{};                       // only `key` and `mod_revision` are set for a delete
+  std::optional<KeyValue> previous{};  // state before the revision, if requested
 };
 
-// Where a walk begins, or has ended: before the changes at `position` of `key` and of those behind.
+// A point in the history, immediately before the change of `key` at `position`. Marks where a walk
+// starts or has stopped.
 struct ChangeCursor {
   Position position{};
   std::string key{};
@@ -41,21 +42,24 @@ class ChangeReader {
 
   virtual ~ChangeReader() = default;
 
-  // Asked about each change before it is read.
+  // Called for each change before it is read.
   virtual Interest InterestIn(Revision revision, absl::string_view key) = 0;
 
-  // Asked before the keys of a large delete: all that were live in [lower, upper); an empty `upper`
-  // means "to the end". False passes over them without a look.
+  // Called before the keys of a bulk delete in [lower, upper) are visited. An empty `upper` means
+  // no bound. Returning false skips these keys without reading them.
   virtual bool WantsBulkDelete(Revision revision, absl::string_view lower,
                                absl::string_view upper) = 0;
 
   virtual void OnChange(Change change) = 0;
 };
 
-// Walks over the changes from `from` up to revision `last`, in the order in which they were made;
-// those of one delete by key. Returns where it ended: at the revision behind `last` unless the
-// reader ended it. Up to `floor`, that of compaction, there are no previous versions, and at it
-// only what the revision left behind. OutOfRange when what is needed has gone.
+// Visits the changes from `from` through revision `last` in the order in which they were made. The
+// keys of one delete are visited in key order. Returns the cursor at which the walk stopped, which
+// is the start of revision `last` + 1 unless the reader stopped it earlier.
+//
+// Previous versions are unavailable at or below the compaction floor `floor`. For the revision at
+// the floor, only its final state is readable. Returns OutOfRange if the required history has been
+// dropped.
 absl::StatusOr<ChangeCursor> WalkChanges(const Versions& versions, const ChangeCursor& from,
                                          Revision last, Revision floor, ChangeReader& reader);
 

@@ -9,10 +9,10 @@
 namespace synod::kv {
 namespace {
 
-// A value of so many bytes costs as much as another key: as long as both take to read.
+// Number of value bytes that take about as long to read as one key, and are charged as one key.
 constexpr size_t kValueBytesPerKeyCost = 128;
 
-// Of a version whose value was asked for.
+// Returns the cost of reading a version and its value, in budget keys.
 int64_t CostOf(const Version& version) {
   return 1 + static_cast<int64_t>(version.value.size() / kValueBytesPerKeyCost);
 }
@@ -30,8 +30,8 @@ bool PassesFilters(const RangeRequest& request, const Version& version) {
          within(version.create_revision, request.min_create_revision, request.max_create_revision);
 }
 
-// Whether the order asked for is the one keys are stored in. etcd's oddity is kept: without a sort
-// order this holds for every sort target, so that the limit then cuts before the sort below.
+// Returns true if the requested order is the storage order. Preserves an etcd quirk: without a sort
+// order this is true for every sort target, so the limit is applied before sorting.
 bool IsStoredOrder(SortTarget target, SortOrder order) {
   return order == SortOrder::kNone || (target == SortTarget::kKey && order == SortOrder::kAscend);
 }
@@ -52,7 +52,7 @@ bool Precedes(SortTarget target, const KeyValue& a, const KeyValue& b) {
   return false;
 }
 
-// Stable, so that equal pairs stay in key order on every replica.
+// Uses a stable sort, so that equal pairs stay in key order on every replica.
 void Sort(const RangeRequest& request, std::vector<KeyValue>& kvs) {
   const SortTarget target = request.sort_target;
   SortOrder order = request.sort_order;
@@ -64,8 +64,8 @@ void Sort(const RangeRequest& request, std::vector<KeyValue>& kvs) {
   });
 }
 
-// Gives the pairs of a response away while its range is walked. Where all of the range must be
-// sorted to know the first ones, it keeps about twice as many as the response will have.
+// Passes the pairs of a response to the sink while the range is walked. If the whole range must be
+// sorted first, buffers about twice as many pairs as the response will contain.
 class RangeCollector {
  public:
   RangeCollector(const Versions& versions, const RangeRequest& request, RequestBudget& budget,
@@ -74,7 +74,7 @@ class RangeCollector {
         request_(request),
         budget_(budget),
         sink_(sink),
-        // One more than the limit tells whether there are more.
+        // Fetch one extra pair to determine `more`.
         fetch_limit_(request.limit > 0 && request.limit < std::numeric_limits<int64_t>::max()
                          ? static_cast<size_t>(request.limit) + 1
                          : std::numeric_limits<size_t>::max()),
@@ -84,10 +84,11 @@ class RangeCollector {
                    request.sort_order != SortOrder::kDescend),
         drop_values_(request.keys_only && request.sort_target != SortTarget::kValue) {}
 
-  // Whatever follows, the response is known.
+  // Returns true if further keys cannot change the returned pairs.
   bool full() const { return in_order_ && found_ >= fetch_limit_; }
 
-  // False when the range must be given up: there is no room for the pair, or see status().
+  // Returns false if the read must be aborted, because the budget is exceeded or status() is an
+  // error.
   bool Add(absl::string_view key, Version version) {
     if (!PassesFilters(request_, version)) return budget_.ChargeKeys(1);
     if (drop_values_) {
@@ -112,7 +113,7 @@ class RangeCollector {
 
   const absl::Status& status() const { return status_; }
 
-  // Gives away what is left. True when there are more than were asked for.
+  // Emits the buffered pairs. Returns true if the range has more pairs than the limit.
   bool Finish() {
     Sort(request_, kvs_);
     if (kvs_.size() >= fetch_limit_) kvs_.resize(fetch_limit_ - 1);
@@ -145,8 +146,8 @@ class RangeCollector {
   const bool in_order_;
   const bool streaming_;
   const bool drop_values_;
-  size_t found_ = 0;           // that pass the filters
-  std::vector<KeyValue> kvs_;  // when they are sorted last
+  size_t found_ = 0;           // number of pairs that passed the filters
+  std::vector<KeyValue> kvs_;  // buffered pairs, if not streaming
   std::string value_;
   absl::Status status_;
 };
@@ -250,8 +251,8 @@ absl::StatusOr<bool> EvaluateCompares(const Versions& versions,
                    return holds;
                  });
     if (!status.ok()) return status;
-    // No value can say "missing", so a value never compares with a missing key; every other target
-    // is then zero.
+    // No value represents a missing key, so a value compare on a missing key always fails. All
+    // other targets are treated as zero.
     if (missing) holds = compare.target != CompareTarget::kValue && Holds(compare, Version());
     if (!holds) return false;
   }

@@ -1,6 +1,6 @@
-// Reads of one state of the store: ranges and the compares of transactions, as etcd executes them.
+// Executes ranges and transaction compares against one state of the store, with etcd's semantics.
 //
-// Thread-safety: functions of their arguments. Status codes: versions.h.
+// Thread safety: all functions are stateless. See versions.h for status codes.
 #ifndef SYNOD_SERVICES_KV_READ_RANGE_H_
 #define SYNOD_SERVICES_KV_READ_RANGE_H_
 
@@ -11,35 +11,36 @@
 
 namespace synod::kv {
 
-// What a state of the store lets a read ask for.
+// The range of revisions that can be read in a state of the store.
 struct Bounds {
-  Revision revision = 1;  // newest
-  Revision floor = -1;    // of compaction; itself readable
+  Revision revision = 1;  // newest revision
+  Revision floor = -1;    // compaction floor, which is itself readable
 };
 
-// What the two buckets at the ends of a range cost, in keys.
+// Cost of the two buckets at the ends of a range, in budget keys.
 inline constexpr int64_t kRangeBaseCost = 128;
 
-// Whether a Range on its own may read at request.revision. Not above the newest; zero and negative
-// mean the newest; not below the floor. (etcd: mvcc/kvstore_txn.go, rangeKeys.)
+// Checks that the revision of a standalone Range is within `bounds`. Zero and negative values mean
+// the newest revision. (etcd: mvcc/kvstore_txn.go, rangeKeys.)
 Error CheckRevision(const RangeRequest& request, Bounds bounds);
 
-// The same inside a transaction, where only zero means the newest. (etcd: txn/range.go,
-// checkRange.)
+// Like CheckRevision(), but for a range in a transaction, where only zero means the newest
+// revision. (etcd: txn/range.go, checkRange.)
 Error CheckRevisionInTxn(const RangeRequest& request, Bounds bounds);
 
-// The pairs go to `take`; the response has all else. Precondition: one of the checks above passed.
-// When `allowance` is exceeded all of it is worth nothing. (etcd: txn/range.go, executeRange.)
+// Passes the key-value pairs to `sink` and returns the other fields in the response. If `budget` is
+// exceeded, all output is invalid. Precondition: one of the checks above passed. (etcd:
+// txn/range.go, executeRange.)
 absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const RangeRequest& request,
                                            Revision newest, RequestBudget& budget,
                                            KeyValueSink sink);
 
-// The same with the pairs in the response.
+// Like the overload above, but returns the key-value pairs in the response.
 absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const RangeRequest& request,
                                            Revision newest, RequestBudget& budget);
 
-// True when all of `compares` hold now. When `allowance` is exceeded the answer is worth nothing.
-// (etcd: txn/txn.go, applyCompares.)
+// Returns true if all `compares` hold in the newest state. If `budget` is exceeded, the result is
+// invalid. (etcd: txn/txn.go, applyCompares.)
 absl::StatusOr<bool> EvaluateCompares(const Versions& versions,
                                       const std::vector<Compare>& compares, RequestBudget& budget);
 

@@ -19,8 +19,8 @@ namespace {
 
 constexpr int kKeysPerCancellationCheck = 256;
 
-// The versions of one read, which end it with Cancelled when nobody waits for it any more. A
-// single key is always read: it costs less than to ask.
+// Wraps Versions for one read and returns Cancelled once the read is canceled. Single-key lookups
+// skip the check, which would cost more than the lookup.
 class CancellableVersions final : public Versions {
  public:
   CancellableVersions(const Versions& versions, IsCancelled cancelled)
@@ -77,7 +77,7 @@ class CancellableVersions final : public Versions {
  private:
   const Versions& versions_;
   const IsCancelled cancelled_;
-  mutable int64_t walked_ = 0;  // keys, by all walks of the read
+  mutable int64_t walked_ = 0;  // keys visited by all walks of this read
 };
 
 class SnapshotView final : public ReadView {
@@ -206,7 +206,7 @@ class SnapshotView final : public ReadView {
   }
 
   static Error ErrorOf(const absl::Status& status) {
-    // A compaction after this view was taken may have dropped what the read was looking for.
+    // A compaction after this view was created may have dropped the history that the read needs.
     if (absl::IsOutOfRange(status)) return Error::kCompacted;
     return absl::IsCancelled(status) ? Error::kCancelled : Error::kCorrupt;
   }

@@ -1,4 +1,4 @@
-// The store as one engine snapshot shows it.
+// A ReadView backed by an engine snapshot.
 #ifndef SYNOD_SERVICES_KV_READ_READ_VIEW_H_
 #define SYNOD_SERVICES_KV_READ_READ_VIEW_H_
 
@@ -14,17 +14,17 @@
 
 namespace synod::kv {
 
-// What is in memory of the state after some batch.
+// The in-memory part of the state after a batch.
 struct MemoryState {
   uint64_t batch = 0;  // State::batch
   std::shared_ptr<const Buckets> buckets;
   std::shared_ptr<const AuthStore> auth;
-  std::shared_ptr<const VersionCache> cache;  // of later batches, too
+  std::shared_ptr<const VersionCache> cache;  // may also contain entries of later batches
 };
 
-// Takes a snapshot; what it shows, the state record included, is one whole batch: `newest`, or
-// already `next`, which is being written. A snapshot that cannot be read gives a view whose every
-// answer is kCorrupt. `dropped`: see EngineVersions.
+// Takes an engine snapshot and returns a view of it. The snapshot, including the state record,
+// reflects a complete batch. That is either `newest` or `next`, the batch being written. If the
+// snapshot cannot be read, all reads of the view return kCorrupt. See EngineVersions for `dropped`.
 std::shared_ptr<const ReadView> OpenView(storage::Engine& engine, const MemoryState& newest,
                                          const MemoryState& next,
                                          std::shared_ptr<const std::atomic<Revision>> dropped);

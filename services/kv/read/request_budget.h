@@ -1,5 +1,5 @@
-// What a request may still take: bytes for its answer, and keys to look at. What would take more
-// ends early, instead of filling the memory or holding up the writes behind it.
+// The remaining limits of a request on response bytes and keys examined. A request that exceeds a
+// limit is aborted, so that it cannot exhaust memory or block later writes.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_READ_REQUEST_BUDGET_H_
@@ -19,10 +19,11 @@ class RequestBudget {
   explicit RequestBudget(size_t response_bytes, int64_t keys = kUnlimitedKeys)
       : response_bytes_(response_bytes), keys_(keys), has_key_limit_(keys != kUnlimitedKeys) {}
 
-  // Whether it matters what Look is told. Replicas must then tell it the same.
+  // Returns true if the number of keys is limited. In that case, all replicas must charge the same
+  // amounts to ChargeKeys().
   bool has_key_limit() const { return has_key_limit_; }
 
-  // False when these are too many: the request must be given up.
+  // Returns false if the budget is exceeded, in which case the request must be aborted.
   bool ChargeKeys(int64_t keys) {
     if (keys > keys_) SetError(Error::kTooManyKeys);
     keys_ -= keys;
@@ -33,7 +34,8 @@ class RequestBudget {
     return CostOf(key, value) <= response_bytes_;
   }
 
-  // A pair joins the answer. False when it does not fit: the request must be given up.
+  // Charges for a pair in the response. Returns false if the budget is exceeded, in which case the
+  // request must be aborted.
   bool ChargeResponse(absl::string_view key, absl::string_view value) {
     if (!Fits(key, value)) SetError(Error::kResponseTooLarge);
     if (error_ == Error::kNone) response_bytes_ -= CostOf(key, value);
@@ -41,16 +43,16 @@ class RequestBudget {
   }
   bool ChargeResponse(const KeyValue& kv) { return ChargeResponse(kv.key, kv.value); }
 
-  // For a pair that was taken and will not be part of the answer after all.
+  // Refunds a pair that was charged but is dropped from the response.
   void RefundResponse(const KeyValue& kv) { response_bytes_ += CostOf(kv.key, kv.value); }
 
-  // What was exceeded first; kNone: nothing.
+  // Returns the error for the first limit that was exceeded, or kNone.
   Error error() const { return error_; }
   size_t response_bytes() const { return response_bytes_; }
 
  private:
   static constexpr int64_t kUnlimitedKeys = std::numeric_limits<int64_t>::max();
-  // What a pair takes beside its bytes: many small ones take more memory than they have bytes.
+  // Memory overhead per pair, which dominates when pairs are small.
   static constexpr size_t kKeyValueOverheadBytes = 128;
 
   static size_t CostOf(absl::string_view key, absl::string_view value) {

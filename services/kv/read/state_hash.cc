@@ -48,7 +48,8 @@ absl::Status HashLive(const Versions& versions, Revision revision, Hasher& hashe
                   });
 }
 
-// What the history says, however it says it: a large delete counts as that of each of its keys.
+// Hashes the history independently of its representation. A bulk delete hashes the same as
+// individual deletes of its keys.
 class HistoryHasher {
  public:
   HistoryHasher(const Versions& versions, Revision floor, Hasher& hasher)
@@ -92,7 +93,7 @@ class HistoryHasher {
     if (!replaced) return hasher_.Add(Version());
     const Position gone = replaced->dead_since();
     if (gone == Position()) return hasher_.Add(replaced->version);
-    // A tombstone, unless it is one that may be swept.
+    // Hash a tombstone. A tombstone that may already have been swept is hashed as absent.
     hasher_.Add(gone.revision > floor_ ? Version{.position = gone} : Version());
   }
 

@@ -1,4 +1,4 @@
-// One number for all that a replica can still be asked about.
+// A hash of all data that clients can still read from a replica.
 #ifndef SYNOD_SERVICES_KV_READ_STATE_HASH_H_
 #define SYNOD_SERVICES_KV_READ_STATE_HASH_H_
 
@@ -10,15 +10,15 @@
 
 namespace synod::kv {
 
-// Which part of the history counts: everything that can be read at a revision of [floor, revision].
+// The hash covers everything that is readable at a revision in [floor, revision].
 struct HashedRange {
   Revision floor = -1;
   Revision revision = 0;
 };
 
-// Over the bounds, the keys live at `revision` and every change above the floor up to it; not over
-// slots, dropped history, swept keys or what came later, nor over how a delete is stored. XXH3,
-// lower 32 bits. Status codes: versions.h.
+// Returns the lower 32 bits of an XXH3 hash of the bounds, the keys that are live at `revision`,
+// and every change in (floor, revision]. The hash does not depend on slots, dropped history, swept
+// keys, later changes, or how a delete is stored. See versions.h for status codes.
 absl::StatusOr<uint32_t> HashStore(const Versions& versions, HashedRange range);
 
 }  // namespace synod::kv
