@@ -1,4 +1,4 @@
-# Who hears of which change of the store. Pure: no clock, thread or socket.
+# Dispatches store changes to watchers. Must not depend on clocks, threads or sockets.
 synod_library(watch
   SOURCES watcher_group.cc hub.cc range_index.cc
   DEPS synod::base synod::kv absl::function_ref absl::span)

@@ -22,7 +22,7 @@ const std::string& FromKey() {
 
 }  // namespace
 
-// --- what clients ask --------------------------------------------------------------------------
+// Client requests.
 
 Hub::CreateResult Hub::Create(Stream* stream, WatchRequest request, kv::Revision now) {
   // etcd: v3rpc/watch.go, recvLoop; mvcc/watcher.go, Watch.
@@ -74,7 +74,8 @@ void Hub::Close(Stream* stream) {
 
 void Hub::Resume(Stream* stream) {
   if (!std::exchange(stream->full_, false)) return;
-  // Those who have heard more wait for the others, who would find no room behind them.
+  // If any watcher is behind, resume all of them as unsynced. Otherwise, the up-to-date watchers
+  // could fill the stream again and starve the lagging ones.
   bool any_unsynced = false;
   for (const auto& [id, watcher] : stream->watchers_)
     any_unsynced = any_unsynced || watcher->next <= newest_;
@@ -96,7 +97,7 @@ void Hub::OnProgressTimer(Stream* stream) {
   stream->progress_due_ = true;
 }
 
-// --- where watchers are ------------------------------------------------------------------------
+// Watcher state transitions.
 
 void Hub::Enroll(Watcher* watcher) {
   if (watcher->stream->full_) return SetState(watcher, State::kBlocked);
@@ -165,7 +166,7 @@ void Hub::AdmitWaiting(Lane& lane) {
       first_isolated = watcher;
     }
   });
-  // In turn with the others.
+  // Alternate between isolated watchers and the rest.
   lane.isolated = first_isolated != nullptr && (admitted.empty() || !lane.isolated);
   if (lane.isolated) admitted = {first_isolated};
   kv::Revision first = newest_ + 1;  // A throttled watcher may start in the future.
@@ -183,7 +184,7 @@ void Hub::PromoteCaughtUp(Lane& lane) {
   if (unsynced.mid_revision() ||
       unsynced.next() < synced_.next() + (synced_.mid_revision() ? 1 : 0))
     return;
-  // The live cohort visits watchers even for revisions that they have already read.
+  // The synced group visits watchers even for revisions that they have already read.
   if (&lane == &throttled_ && unsynced.next() > synced_.next()) return;
   std::vector<Watcher*> caught_up;
   unsynced.VisitAll([&](Watcher* watcher) { caught_up.push_back(watcher); });
@@ -193,7 +194,7 @@ void Hub::PromoteCaughtUp(Lane& lane) {
   }
 }
 
-// --- what they hear ----------------------------------------------------------------------------
+// Event delivery.
 
 Hub::RunResult Hub::RunOnce(const kv::ReadView& view) {
   newest_ = std::max(newest_, view.revision());
@@ -222,7 +223,7 @@ void Hub::ThrottleMostExpensive(WatcherGroup& group) {
 }
 
 bool Hub::ReadPage(WatcherGroup& group, const kv::ReadView& view) {
-  // Those who are live may read below the floor for the moment that it takes to get there.
+  // The synced group may briefly read below the compaction revision until it catches up.
   const kv::Revision floor = view.compact_revision();
   if (&group != &synced_ && !group.mid_revision() && group.next() < floor) {
     CancelCompacted(group, floor);
@@ -230,7 +231,8 @@ bool Hub::ReadPage(WatcherGroup& group, const kv::ReadView& view) {
   if (group.size() == 0) return true;
   const kv::Error error = group.Read(view);
   if (error == kv::Error::kCompacted) {
-    // Otherwise by a compaction since the view was taken: the next one knows of it.
+    // Otherwise, the compaction happened after the view was taken, and the next view will reflect
+    // it.
     if (group.next() < floor) CancelCompacted(group, floor);
     return true;
   }
@@ -312,7 +314,7 @@ void Hub::SendProgress() {
 }
 
 bool Hub::SendProgress(Stream* stream) {
-  bool all_started = true;  // all of them
+  bool all_started = true;  // No watcher starts at a future revision.
   for (const auto& [id, watcher] : stream->watchers_) {
     const bool started = watcher->request.start <= newest_;
     all_started = all_started && started;

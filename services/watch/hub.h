@@ -1,22 +1,24 @@
-// The watchers of a node's clients: reads the changes of the store once for all whom they concern.
+// Manages all watchers on a node. Each change is read from the store once per group of watchers and
+// dispatched to the matching ones. A watcher is in one of four states:
 //
-//   live      has heard everything up to a moment ago
-//   behind    reads the history together with others, from where the one that is furthest back was
-//   waiting   for that to end, since it begins further back than they have come
-//   held      its stream has no room
+//   synced    follows new revisions as they are applied
+//   unsynced  reads history in a group, starting at the lowest revision that the group needs
+//   waiting   needs a revision that the unsynced group has passed, and waits for its next pass
+//   blocked   belongs to a stream whose buffer is full
 //
-// So a watcher that is slow, or begins in the past, costs a place in the history and holds up
-// nobody; and the work for a change grows with those whom it concerns.
+// A slow watcher, or one that starts at an old revision, holds only a position in the history and
+// does not delay other watchers. The cost of a change is proportional to the number of matching
+// watchers.
 //
-// Watchers that are not live catch up in one of two lanes. If one principal's watchers make a page
-// too expensive (ReadLimits::page_visits), they move to the throttled lane until they have caught
-// up. The live watchers and each lane get one page per turn.
+// Unsynced watchers catch up in one of two lanes. If one principal's watchers make a page too
+// expensive (ReadLimits::page_visits), they move to the throttled lane until they have caught up.
+// Each RunOnce() call reads one page for the synced group and one for each lane.
 //
-// Invariants, of each watcher: it hears each change that it asked for once, in the order in which
-// they were made, all of one revision together, or that it has ended and why. A notice of progress
-// comes behind everything up to its revision.
+// Invariants: a watcher receives each matching change exactly once and in order, or is canceled
+// with a reason. All of its events for one revision are delivered together. A progress notification
+// is sent only after all events through its revision.
 //
-// Not thread-safe; no clock, thread or socket of its own.
+// Not thread-safe. The hub uses no clocks, threads or sockets.
 #ifndef SYNOD_SERVICES_WATCH_HUB_H_
 #define SYNOD_SERVICES_WATCH_HUB_H_
 
@@ -39,41 +41,48 @@ class Hub {
         normal_(encode, limits),
         throttled_(encode, limits) {}
 
-  // The memory for all watchers, divided among clients by FairShare.
+  // Memory limit for all watchers. FairShare divides it among clients.
   static constexpr size_t kMaxWatcherBytes = 256 << 20;
 
-  // kTooMany: the client's share of the watcher memory is used up.
+  // kMemoryLimit means that the client has exhausted its share of the watcher memory.
   enum class Rejection : uint8_t { kNone, kEmptyRange, kDuplicateId, kMemoryLimit };
   struct CreateResult {
     Rejection rejection = Rejection::kNone;
     int64_t id = -1;
   };
-  // The stream hears of it from the next Turn on, and outlives it or calls Close. `now` is the
-  // store's revision.
+  // Creates a watcher. Events are delivered to `stream` starting with the next RunOnce() call. The
+  // stream must stay alive until the watcher is canceled or Close() is called. `now` is the current
+  // store revision.
   CreateResult Create(Stream* stream, WatchRequest request, kv::Revision now);
 
-  // False when there is none.
+  // Cancels a watcher. Returns false if the stream has no watcher with this ID.
   bool Cancel(Stream* stream, int64_t id);
 
-  // Those that it has.
+  // Returns the watchers of `stream`.
   std::vector<const Watcher*> WatchersOf(const Stream& stream) const;
 
-  // Ends all its watchers. It hears nothing more.
+  // Cancels all watchers of `stream`. The stream receives no further callbacks.
   void Close(Stream* stream);
 
-  // The stream has room again.
+  // Unblocks the watchers of `stream` once it has buffer space again.
   void Resume(Stream* stream);
 
-  // Tells the stream how far it has heard, at the end of a turn, if it has watchers: all of them
-  // together as soon as they are live, unless one begins later; or each that wants to hear of it,
-  // is live, and was told nothing since the last time.
+  // These methods schedule progress notifications, which are sent at the end of RunOnce(). They do
+  // nothing if the stream has no watchers.
+  //
+  // RequestProgress() sends one notification for the whole stream once all of its watchers are
+  // synced. The request is dropped if any watcher starts at a future revision. OnProgressTimer()
+  // notifies each synced watcher that enabled progress notifications and has received no events
+  // since the previous timer.
   void RequestProgress(Stream* stream);
   void OnProgressTimer(Stream* stream);
 
   enum class RunResult : uint8_t { kIdle, kMore, kUnreadable };
-  // Reads a page for those who are live and one for each lane. `view` is never older
-  // than the last one. kMore: there is more to read; kIdle: not until the store changes, or one of
-  // the calls above; kUnreadable: the store cannot be read, and nobody will hear anything more.
+  // Reads one page for the synced group and one for each lane. `view` must not be older than the
+  // view in the previous call. Returns:
+  //   - kMore if there is more to read.
+  //   - kIdle if there is no work until the store changes or one of the methods above is called.
+  //   - kUnreadable if the store cannot be read. No further events will be delivered.
   RunResult RunOnce(const kv::ReadView& view);
 
   size_t size() const { return size_; }
@@ -81,32 +90,34 @@ class Hub {
  private:
   using State = Watcher::State;
 
-  // Watchers that catch up with the live ones.
+  // Watchers that are catching up with the synced group.
   struct Lane {
     Lane(const EventEncoder& encode, const ReadLimits& limits)
         : unsynced(WatcherGroup::Kind::kUnsynced, encode, limits) {}
     bool empty() const { return unsynced.size() == 0 && waiting.size() == 0; }
 
     WatcherGroup unsynced;
-    bool isolated = false;  // `behind` has a single watcher, and no other may join it.
+    bool isolated = false;  // `unsynced` has a single watcher, and no other may join it.
     RangeIndex waiting;
   };
 
   Lane& LaneOf(const Watcher& watcher) { return watcher.throttled ? throttled_ : normal_; }
 
-  // Where the watcher waits for what it has not heard.
+  // Places the watcher in the group or state that matches its position and its stream.
   void Enroll(Watcher* watcher);
   void AddUnsynced(Watcher* watcher);
-  // `next`: where the live ones go on if there is none; the watcher has heard everything below.
+  // If the synced group is empty, it resumes at `next`. The watcher must have received all events
+  // below `next`.
   void AddSynced(Watcher* watcher, kv::Revision next);
   void Withdraw(Watcher* watcher);
   void SetState(Watcher* watcher, State state);
   void Destroy(Watcher* watcher);
 
-  // False when the store is unreadable.
+  // Returns false if the store is unreadable.
   bool ReadPage(WatcherGroup& group, const kv::ReadView& view);
   void Deliver(WatcherGroup& group);
-  // Gives it what the page has for it, or has it leave before that.
+  // Delivers the watcher's events from the current page. If the stream is full, marks the watcher
+  // for eviction at the first of these events.
   void DeliverTo(Watcher* watcher, const WatcherGroup& group);
   void HandleEviction(Watcher* watcher);
   void CancelCompacted(WatcherGroup& group, kv::Revision compact_revision);
@@ -115,15 +126,15 @@ class Hub {
   void AdmitWaiting(Lane& lane);
   void PromoteCaughtUp(Lane& lane);
   void SendProgress();
-  // False when it has to wait.
+  // Returns false if the notification must wait for unsynced watchers.
   bool SendProgress(Stream* stream);
 
-  kv::Revision newest_ = 0;  // of the store, as far as known
+  kv::Revision newest_ = 0;  // Latest known store revision.
   WatcherGroup synced_;
   Lane normal_;
   Lane throttled_;
-  std::vector<Stream*> progress_queue_;  // of their progress
-  std::vector<const Event*> events_;     // of one watcher
+  std::vector<Stream*> progress_queue_;  // Streams with a pending progress notification.
+  std::vector<const Event*> events_;     // Scratch buffer for one watcher's events.
   size_t size_ = 0;
   FairShare memory_{kMaxWatcherBytes};
 };

@@ -7,7 +7,7 @@
 namespace synod::watch {
 namespace {
 
-// Whether a range with this end has keys at or behind `key`.
+// Returns true if a range with the upper bound `upper` extends past `key`.
 bool EndsAfter(absl::string_view upper, absl::string_view key) {
   return upper.empty() || upper > key;
 }
@@ -100,7 +100,7 @@ void RangeIndex::Visit(IndexedRange* tree, absl::string_view lower, absl::string
                        VisitRange visit) {
   if (tree == nullptr || !EndsAfter(tree->max_upper_->upper_, lower)) return;
   Visit(tree->left_, lower, upper, visit);
-  if (!upper.empty() && tree->lower_ >= upper) return;  // and so are those to the right
+  if (!upper.empty() && tree->lower_ >= upper) return;  // The right subtree is out of range too.
   if (EndsAfter(tree->upper_, lower)) visit(tree);
   Visit(tree->right_, lower, upper, visit);
 }

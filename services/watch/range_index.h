@@ -1,8 +1,9 @@
-// Ranges of keys, to find those that hold a key without a look at the others.
+// An index of key ranges that finds the ranges containing a key without scanning all of them.
 //
-// An interval tree (Cormen et al., Introduction to Algorithms, section 14.3), balanced as a treap.
-// The priorities are unpredictable, so a client cannot choose keys that make the tree a chain. The
-// order of visits is deterministic: by lower end, and equal ones in the order of their addition.
+// The index is an interval tree (Cormen et al., Introduction to Algorithms, section 14.3), balanced
+// as a treap. The priorities are unpredictable, so a client cannot choose keys that degenerate the
+// tree into a list. Ranges are visited in a deterministic order: by lower bound, then by insertion
+// order.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_WATCH_RANGE_INDEX_H_
@@ -19,10 +20,10 @@
 
 namespace synod::watch {
 
-// What an index holds derives from it. In one index at a time.
+// Base class for the entries of a RangeIndex. An entry can be in only one index at a time.
 class IndexedRange {
  public:
-  // The keys of [lower, upper); an empty `upper` means "to the end".
+  // Covers the keys in [lower, upper). An empty `upper` means that there is no upper bound.
   IndexedRange(std::string lower, std::string upper)
       : lower_(std::move(lower)), upper_(std::move(upper)) {}
   IndexedRange(const IndexedRange&) = delete;
@@ -37,11 +38,11 @@ class IndexedRange {
 
   const std::string lower_;
   const std::string upper_;
-  uint64_t order_ = 0;     // of its addition
-  uint64_t priority_ = 0;  // not below those of its children
+  uint64_t order_ = 0;     // Insertion sequence number.
+  uint64_t priority_ = 0;  // At least as high as the priorities of the children.
   IndexedRange* left_ = nullptr;
   IndexedRange* right_ = nullptr;
-  const IndexedRange* max_upper_ = nullptr;  // of those below and itself, that with the highest end
+  const IndexedRange* max_upper_ = nullptr;  // Range with the highest upper bound in this subtree.
 };
 
 class RangeIndex {
@@ -50,12 +51,12 @@ class RangeIndex {
 
   size_t size() const { return size_; }
 
-  // It stays the caller's, and is removed before it is destroyed.
+  // Adds `range` without taking ownership. The caller must remove it before destroying it.
   void Add(IndexedRange* range);
-  // Precondition: it was added.
+  // Precondition: `range` is in this index.
   void Remove(IndexedRange* range);
 
-  // Those that have a key in common with [lower, upper). `visit` does not change the index.
+  // Visits the ranges that overlap [lower, upper). `visit` must not modify the index.
   void VisitOverlapping(absl::string_view lower, absl::string_view upper, VisitRange visit) const;
   void VisitAll(VisitRange visit) const { VisitOverlapping({}, {}, visit); }
 
@@ -64,7 +65,7 @@ class RangeIndex {
 
   static bool Less(const IndexedRange& a, const IndexedRange& b);
   static void Update(IndexedRange* range);
-  // Those before `at`, and the others.
+  // Splits `tree` into the ranges ordered before `at` and the remaining ranges.
   static Halves Split(IndexedRange* tree, const IndexedRange& at);
   static IndexedRange* Join(IndexedRange* before, IndexedRange* after);
   static IndexedRange* Insert(IndexedRange* tree, IndexedRange* range);

@@ -1,6 +1,6 @@
-// What one client waits for, and the stream that its events go to.
+// A watcher, and the stream interface that receives its events.
 //
-// Not thread-safe: a hub's.
+// Not thread-safe. These objects are accessed only on the hub's thread.
 #ifndef SYNOD_SERVICES_WATCH_WATCHER_H_
 #define SYNOD_SERVICES_WATCH_WATCHER_H_
 
@@ -22,26 +22,26 @@ namespace synod::watch {
 
 class Stream;
 
-// What a client asks for, as etcd means it.
+// The parameters of a watch, with the semantics of etcd's WatchCreateRequest.
 struct WatchRequest {
-  int64_t id = 0;  // 0: the hub chooses
+  int64_t id = 0;  // If 0, the hub assigns an ID.
   std::string key{};
   std::string range_end{};
-  kv::Revision start = 0;  // the first one of interest; 0: what comes next
-  bool previous = false;   // also the pair as it was before
+  kv::Revision start = 0;  // First revision to watch, or 0 for the next revision.
+  bool previous = false;   // Include the previous key-value pair in events.
   bool puts = true;
   bool deletes = true;
-  bool progress = false;  // wants to hear now and then how far it has heard
-  bool fragment = false;  // takes the events of one revision in pieces: the stream's affair
+  bool progress = false;  // Send periodic progress notifications.
+  bool fragment = false;  // Allow the stream to split a revision across responses.
 };
 
-// A change as it travels: encoded once for all who hear of it.
+// A change in wire format. It is encoded once and shared by all matching watchers.
 struct Event {
   kv::Revision revision = 0;
   std::string key{};
   bool deleted = false;
-  std::string bytes{};          // empty: nobody wants it without the previous pair
-  std::string with_previous{};  // empty: nobody wants it with that
+  std::string bytes{};          // Encoding without the previous pair. Empty if not needed.
+  std::string with_previous{};  // Encoding with the previous pair. Empty if not needed.
 };
 
 class Watcher final : public IndexedRange {
@@ -57,7 +57,7 @@ class Watcher final : public IndexedRange {
            (event.deleted ? request.deletes : request.puts) && Contains(event.key);
   }
 
-  // Of `event`, which it wants.
+  // Returns the encoding of `event` that this watcher requested. The event must match the watcher.
   absl::string_view BytesOf(const Event& event) const {
     return request.previous ? event.with_previous : event.bytes;
   }
@@ -67,43 +67,49 @@ class Watcher final : public IndexedRange {
   Stream* const stream;
   const WatchRequest request;
 
-  // It has all that concerns it below this revision, and below that of the cohort it is in.
+  // The watcher has received all matching events below this revision, as well as those below its
+  // group's position.
   kv::Revision next;
 
-  // The rest is its cohort's, or the hub's (hub.h).
+  // The remaining members are managed by WatcherGroup and Hub (see hub.h).
   enum class State : uint8_t { kSynced, kUnsynced, kWaiting, kBlocked };
   enum class Eviction : uint8_t { kNone, kDeferred, kIsolated, kCompacted, kTooLarge };
 
   State state = State::kWaiting;
-  bool isolated = false;                // reads the history by itself
-  bool throttled = false;               // It catches up in the lane for expensive watchers.
-  Eviction eviction = Eviction::kNone;  // the cohort, and why
-  kv::Revision evict_at = kNever;       // what it is not given any more
-  size_t pending_index = 0;             // its number among those for which there are events, from 1
-  size_t first_event = 0;               // of these events
+  bool isolated = false;                // Must catch up in a group of its own.
+  bool throttled = false;               // Catches up in the lane for expensive watchers.
+  Eviction eviction = Eviction::kNone;  // Why the watcher must leave its group.
+  kv::Revision evict_at = kNever;       // First revision that the group does not deliver.
+  size_t pending_index = 0;             // 1-based index in the group's pending list, or 0.
+  size_t first_event = 0;               // Index range of this watcher's events in the page.
   size_t last_event = 0;
-  bool sent_events = false;  // something since the last notice of progress
+  bool sent_events = false;  // Events were sent since the last progress timer.
 };
 
-// One client's, with many watchers. What it is told goes out in that order.
+// A client's watch stream, which can have many watchers. Implementations must send responses in the
+// order of the callbacks.
 class Stream {
  public:
   virtual ~Stream() = default;
 
-  // Whose share of the watcher memory the stream uses. Must not change while it has watchers.
+  // Returns the client whose share of the watcher memory this stream uses. The result must not
+  // change while the stream has watchers.
   virtual ClientId share() const { return {}; }
 
-  // All of one revision come together. False, and nothing is taken, when there is no room: all the
-  // stream's watchers wait for Hub::Resume then, so that none of them gets behind the others.
+  // Delivers events to a watcher. A revision is never split across calls. Returns false without
+  // consuming any event if the stream is full. All watchers of the stream are then blocked until
+  // Hub::Resume(), so that none of them falls behind the others.
   virtual bool Deliver(const Watcher& watcher, absl::Span<const Event* const> events) = 0;
 
-  // It has heard everything up to `revision`; all the stream's watchers have when it is null.
+  // Reports that `watcher` has received all events through `revision`. If `watcher` is null, this
+  // applies to all watchers of the stream.
   virtual void OnProgress(const Watcher* watcher, kv::Revision revision) = 0;
 
-  // The watcher has ended, since what it would hear next has been compacted; `readable` has not.
+  // Reports that the watcher was canceled because its next revision has been compacted.
+  // `compact_revision` is the oldest revision that can still be watched.
   virtual void OnCompacted(const Watcher& watcher, kv::Revision compact_revision) = 0;
 
-  // The watcher has ended: this revision alone has more for it than fits into the memory.
+  // Reports that the watcher was canceled because its events in `revision` exceed the memory limit.
   virtual void OnRevisionTooLarge(const Watcher& watcher, kv::Revision revision) = 0;
 
  private:
@@ -111,10 +117,10 @@ class Stream {
 
   std::map<int64_t, std::unique_ptr<Watcher>> watchers_;
   int64_t next_id_ = 0;
-  size_t unsynced_watchers_ = 0;  // watchers that are not live
+  size_t unsynced_watchers_ = 0;  // Number of watchers in any state but kSynced.
   bool full_ = false;
-  bool progress_requested_ = false;  // for the progress of all
-  bool progress_due_ = false;        // is that of those who want to hear of it
+  bool progress_requested_ = false;  // Set by Hub::RequestProgress().
+  bool progress_due_ = false;        // Set by Hub::OnProgressTimer().
 };
 
 }  // namespace synod::watch

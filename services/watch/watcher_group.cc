@@ -97,14 +97,14 @@ std::vector<Watcher*> WatcherGroup::TakeMostExpensive() {
   return largest;
 }
 
-// `revision` is that of the next change.
+// `revision` is the revision of the next change.
 bool WatcherGroup::IsPageFull(kv::Revision revision) {
   page_.ended_by_visits = page_.changes > 0 && page_.visits >= limits_.page_visits;
   if (page_.ended_by_visits) return true;
   if (revision == current_revision_) {
     return page_.changes >= limits_.max_page_changes && kind_ == Kind::kUnsynced;
   }
-  // A page that completes a revision ends there, so that the events that waited are delivered.
+  // End the page as soon as a partially read revision is complete, to deliver its buffered events.
   return mid_revision_ || page_.changes >= limits_.page_changes || bytes_ >= limits_.page_bytes;
 }
 
@@ -139,7 +139,7 @@ bool WatcherGroup::WantsBulkDelete(kv::Revision revision, absl::string_view lowe
     if (!watcher->request.deletes) return;
     if (revision < watcher->next || revision >= watcher->evict_at) return;
     if (kind_ == Kind::kSynced) return Evict(watcher, Watcher::Eviction::kDeferred, revision);
-    // The keys may have been swept.
+    // Compaction may already have removed the deleted keys.
     if (revision <= floor_) return Evict(watcher, Watcher::Eviction::kCompacted, revision);
     wanted = true;
   });
@@ -166,7 +166,7 @@ void WatcherGroup::OnChange(kv::Change change) {
   }
 }
 
-// Of the event that comes next.
+// Marks the watcher as a recipient of the next event appended to events_.
 void WatcherGroup::MarkPending(Watcher* watcher) {
   watcher->last_event = events_.size();
   if (watcher->pending_index > 0) return;
@@ -181,7 +181,9 @@ void WatcherGroup::Evict(Watcher* watcher, Watcher::Eviction reason, kv::Revisio
   watcher->evict_at = at;
 }
 
-// Whom it concerns reads it later: alone, if it was too large for many.
+// Drops the events of an oversized revision and evicts the matching watchers. Synced watchers retry
+// in an unsynced group, and unsynced watchers retry in isolation. A watcher that was already alone
+// in its unsynced group is canceled.
 void WatcherGroup::DropRevision(kv::Revision revision) {
   using enum Watcher::Eviction;
   const Watcher::Eviction reason = kind_ == Kind::kSynced ? kDeferred

@@ -1,7 +1,9 @@
-// Watchers that read the history together: each change is looked at once, whoever it concerns.
+// A group of watchers that share a cursor into the history. Each change is read once, regardless of
+// how many watchers match it.
 //
-// History is read in pages. A page normally ends between two revisions. A revision with a very
-// large delete or very many watchers takes several pages, and its events wait until it is complete.
+// History is read in pages. A page normally ends at a revision boundary. A revision with a very
+// large delete or very many watchers spans several pages, and its events are buffered until the
+// revision has been read completely.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_WATCH_WATCHER_GROUP_H_
@@ -23,21 +25,23 @@
 
 namespace synod::watch {
 
-// A change as clients read it, with the previous pair or without it.
+// Encodes a change in wire format, with or without the previous key-value pair.
 using EventEncoder = std::function<std::string(const kv::Change&, bool with_previous)>;
 
 struct ReadLimits {
-  // A page ends with the revision in which it has so many changes, or bytes of events: some
-  // milliseconds of work, and a response that is no larger than clients take (4 MiB by default)
-  // unless one revision is.
+  // A page ends at the next revision boundary after this many changes or event bytes. This limits a
+  // page to a few milliseconds of work. It also keeps responses below the clients' size limit (4
+  // MiB by default), unless a single revision exceeds that limit.
   size_t page_changes = 1024;
   size_t page_bytes = 512 << 10;
-  // ... and within a revision when it has so many. Only large deletes change more.
+  // An unsynced group's page ends even within a revision after this many changes. Only large
+  // deletes reach this limit.
   size_t max_page_changes = 4096;
-  // A page also ends, even within a revision, after this many pairs of a change and a watcher of
-  // its key. Filtered changes produce no events, so no other limit covers this work.
+  // A page also ends, even within a revision, after this many (change, watcher) pairs have been
+  // visited. Filtered changes produce no events, so no other limit covers this work.
   size_t page_visits = 64 << 10;
-  // The events of one revision, which are to leave together: for those who are live, and at all.
+  // Limits on the buffered events of a single revision, which must be delivered together. The first
+  // limit applies to the synced group and the second to unsynced groups.
   size_t synced_revision_bytes = 8 << 20;
   size_t revision_bytes = 64 << 20;
 };
@@ -45,8 +49,8 @@ struct ReadLimits {
 class WatcherGroup final : private kv::ChangeReader {
  public:
   enum class Kind : uint8_t {
-    kSynced,    // nobody waits for long: those whom a very large revision concerns leave before it
-    kUnsynced,  // takes the time
+    kSynced,    // Must not stall. Watchers that match a very large revision are evicted first.
+    kUnsynced,  // May spend several pages on a large revision.
   };
 
   WatcherGroup(Kind kind, EventEncoder encode, const ReadLimits& limits)
@@ -55,31 +59,36 @@ class WatcherGroup final : private kv::ChangeReader {
   size_t size() const { return index_.size(); }
   void VisitAll(absl::FunctionRef<void(Watcher*)> visit) const;
 
-  // The first revision that has not been read to its end.
+  // Returns the first revision that has not been read completely.
   kv::Revision next() const { return cursor_.position.revision; }
-  // Whether it has been read in part.
+  // Returns true if revision next() has been read partially.
   bool mid_revision() const { return mid_revision_; }
-  // Its watchers have been given everything below: what was read since waits for the rest.
+  // Returns the revision below which all events have been delivered. Events read since then are
+  // buffered until the current revision is complete.
   kv::Revision first_undelivered() const { return mid_revision_ ? page_start_ : next(); }
-  // Goes on there. Precondition: no watcher wants anything of what lies between.
+  // Moves the cursor to `next`. Precondition: no watcher needs any of the skipped revisions.
   void SkipTo(kv::Revision next);
 
-  // Precondition: what it wants is not behind next(), nor in it when that is read in part.
+  // Precondition: the watcher needs no revision below next(), and does not need next() itself if
+  // mid_revision() is true.
   void Add(Watcher* watcher) { index_.Add(watcher); }
-  // Forgets what was read for it.
+  // Removes the watcher and discards its pending events.
   void Remove(Watcher* watcher);
 
-  // kNone or an error of ReadView::Changes: goes back to given() then.
+  // Reads one page. If ReadView::Changes() fails, rewinds to first_undelivered() and returns the
+  // error.
   kv::Error Read(const kv::ReadView& view);
 
-  // If the last page ended at ReadLimits::page_visits, returns the watchers that cost the most: on
-  // the key with the most watchers, those of the principal that has the most. Otherwise none.
+  // If the last page ended at ReadLimits::page_visits, returns the most expensive watchers. These
+  // are the watchers of the principal that has the most watchers on the page's busiest key.
+  // Otherwise, returns an empty vector.
   std::vector<Watcher*> TakeMostExpensive();
 
-  // Those for whom there is something, or who leave; empties the page's list of them. Precondition:
-  // not within a revision.
+  // Returns the watchers that have pending events or were evicted, and clears the pending list.
+  // Precondition: !mid_revision().
   std::vector<Watcher*> TakePending();
-  // In order. Until Clear. Finds only the first one if `first_only` is set.
+  // Stores the watcher's events in `events`, in order, or only the first event if `first_only` is
+  // set. The pointers are valid until Clear() is called.
   void FindEvents(const Watcher& watcher, bool first_only, std::vector<const Event*>& events) const;
   void Clear() { events_.clear(), bytes_ = 0; }
 
@@ -89,7 +98,7 @@ class WatcherGroup final : private kv::ChangeReader {
                        absl::string_view upper) override;
   void OnChange(kv::Change change) override;
 
-  // The work of one call of Read().
+  // Statistics for one Read() call.
   struct PageWork {
     size_t changes = 0;
     size_t visits = 0;
@@ -114,15 +123,15 @@ class WatcherGroup final : private kv::ChangeReader {
   kv::ChangeCursor cursor_;
   bool mid_revision_ = false;
   kv::Revision page_start_ = 0;
-  kv::Revision current_revision_ = 0;  // the last one that was asked about
-  kv::Revision floor_ = 0;             // of the view that is read
+  kv::Revision current_revision_ = 0;  // Last revision passed to InterestIn().
+  kv::Revision floor_ = 0;             // Compaction revision of the view being read.
   PageWork page_;
-  std::vector<Watcher*> matching_;  // whom the change that is read may concern
+  std::vector<Watcher*> matching_;  // Watchers that may match the current change.
 
   std::vector<Event> events_;
-  size_t bytes_ = 0;               // of them
-  size_t revision_bytes_ = 0;      // of those of the revision that is read
-  std::vector<Watcher*> pending_;  // null: removed since
+  size_t bytes_ = 0;               // Total size of events_.
+  size_t revision_bytes_ = 0;      // Size of the events of the current revision.
+  std::vector<Watcher*> pending_;  // Removed watchers leave null entries.
 };
 
 }  // namespace synod::watch
