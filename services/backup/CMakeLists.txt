@@ -1,4 +1,4 @@
-# Backups: the store as an etcd snapshot, and back. Knows no client, no node and no consensus.
+# Converts the store to and from etcd snapshots. Independent of the API, node and consensus code.
 synod_library(backup
   SOURCES
     backup_file.cc backup_stream.cc bolt_file.cc bolt_page.cc bolt_writer.cc etcd_store.cc

@@ -24,12 +24,12 @@
 namespace synod::backup {
 namespace {
 
-// A file is a whole number of pages, and the hash behind it is not.
+// A bbolt file's size is a multiple of this value, so a remainder indicates a hash trailer.
 constexpr uint64_t kSectorBytes = 512;
 
 constexpr size_t kReadBytes = 1 << 20;
 
-// Far from where numbers end: 2^60.
+// Leaves ample headroom before revisions overflow.
 constexpr kv::Revision kMaxRevision = kv::Revision{1} << 60;
 
 absl::Status CorruptionError(absl::string_view what) {
@@ -62,7 +62,7 @@ class OpenFile {
   const int descriptor_;
 };
 
-// `bytes` without the hash.
+// Verifies the SHA-256 trailer. `bytes` is the file size without the trailer.
 absl::Status CheckHash(const BoltFile::ReadAt& read, uint64_t bytes) {
   Sha256 hash;
   for (uint64_t at = 0; at < bytes;) {
@@ -114,7 +114,8 @@ absl::StatusOr<std::string> Find(const BoltFile& backup, const std::string& buck
   return found;
 }
 
-// Of the last compaction, or 0. The store was there, whatever is left of it.
+// Returns the revision of the last compaction, or 0. The store had reached this revision even if no
+// remaining record has it.
 absl::StatusOr<kv::Revision> CompactedRevision(const BoltFile& backup) {
   kv::Revision newest = 0;
   for (const char* name : {kFinishedCompaction, kScheduledCompaction}) {
@@ -128,8 +129,8 @@ absl::StatusOr<kv::Revision> CompactedRevision(const BoltFile& backup) {
   return newest;
 }
 
-// Visits what was written to keys, in order. etcdutl raises a revision by a version of no key:
-// `pair.key` is empty then.
+// Visits all key versions in revision order. `kv.key()` is empty for the placeholder record that
+// etcdutl writes to bump the revision.
 absl::Status WalkVersions(
     const BoltFile& backup,
     absl::FunctionRef<absl::Status(const RevisionKey& at, const mvccpb::KeyValue& kv)> visit) {
@@ -208,7 +209,7 @@ absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check, On
   auto bytes = static_cast<uint64_t>(file_stat.st_size);
   const bool has_hash = bytes % kSectorBytes == Sha256::kBytes;
   if (has_hash) bytes -= Sha256::kBytes;
-  // What is wrong with a file that is none is better said by the reader.
+  // Parse the file before checking the hash, to get a clearer error if it is not a snapshot at all.
   absl::StatusOr<BoltFile> backup = BoltFile::Open(read, bytes);
   if (!backup.ok() || check == HashCheck::kSkipped) return backup;
   if (!has_hash && check == HashCheck::kRequired) {
@@ -241,7 +242,7 @@ absl::StatusOr<BackupStatus> GetBackupStatus(const BoltFile& backup) {
   const absl::StatusOr<uint32_t> hash = HashRecords(backup);
   if (!hash.ok()) return hash.status();
   BackupStatus found;
-  absl::flat_hash_set<uint64_t> live;  // hashes of keys
+  absl::flat_hash_set<uint64_t> live;  // Hashes of the live keys.
   const absl::Status status =
       WalkVersions(backup, [&](const RevisionKey& at, const mvccpb::KeyValue& kv) {
         found.revision = std::max(found.revision, at.revision);

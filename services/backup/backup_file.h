@@ -1,10 +1,9 @@
-// A backup on disk: an etcd snapshot, of etcd or of Synod. What is in it, and how it becomes the
-// store of a new cluster.
+// Inspects and imports a backup file, which is an etcd snapshot written by either etcd or Synod.
 //
-// Errors name no path: callers do. They are those of BoltFile, and DataLoss when what etcd or Synod
-// would not have written is in the file.
+// These functions return the errors of BoltFile, or DataLoss if the file has content that neither
+// etcd nor Synod would write. Error messages omit the path, which the caller should add.
 //
-// Thread-safety: free functions; they block.
+// The functions are thread-safe and perform blocking I/O.
 #ifndef SYNOD_SERVICES_BACKUP_BACKUP_FILE_H_
 #define SYNOD_SERVICES_BACKUP_BACKUP_FILE_H_
 
@@ -21,41 +20,41 @@
 
 namespace synod::backup {
 
-// What is made of the SHA-256 that a snapshot ends with. A copy of a member's database has none.
+// How to treat the snapshot's SHA-256 trailer. A copy of a member's database file has no trailer.
 enum class HashCheck { kRequired, kIfPresent, kSkipped };
 
-// Hears how many bytes more were read: each of the file once for the hash, and once for what is
-// done with it.
+// Progress callback that receives the size of each read. The file is read once to verify the hash
+// and again to process its contents.
 using OnRead = std::function<void(uint64_t bytes)>;
 
-// The file stays open for as long as the result lives. FailedPrecondition when it has no hash and
-// must have one; DataLoss when that is wrong.
+// Opens a backup. The file stays open for the lifetime of the result. Returns FailedPrecondition if
+// a required hash is missing, or DataLoss if the hash does not match.
 absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check, OnRead on_read);
 
-// The CRC-32C of all records.
+// Returns the CRC-32C of all records.
 absl::StatusOr<uint32_t> HashRecords(const BoltFile& backup);
 
-// What etcdutl says of a snapshot, too, but that it counts a version of no key. Takes some 16 bytes
-// of memory for each key.
+// The information reported by `etcdutl snapshot status`, except that placeholder records with an
+// empty key are not counted as keys. Computing it takes about 16 bytes of memory per key.
 struct BackupStatus {
-  uint32_t hash = 0;          // HashRecords
-  kv::Revision revision = 1;  // an empty store's
-  int64_t keys = 0;           // live
+  uint32_t hash = 0;          // See HashRecords().
+  kv::Revision revision = 1;  // An empty store is at revision 1.
+  int64_t keys = 0;           // Number of live keys.
   uint64_t bytes = 0;
-  std::string version;  // of the format; none before 3.6
+  std::string version;  // Storage version. Empty before etcd 3.6.
 };
 absl::StatusOr<BackupStatus> GetBackupStatus(const BoltFile& backup);
 
 struct ImportOptions {
-  // How far the new store's revision is above the backup's: at least 1. Clients of the old cluster
-  // may have seen revisions that came after the backup, and must not meet them again.
+  // Amount added to the backup's revision. Must be at least 1. Clients of the old cluster may have
+  // seen revisions newer than the backup, and the new cluster must not reuse those revisions.
   kv::Revision revision_bump = 1;
   Slot applied{};
-  std::string configurations{};  // kv::StateMachine::configurations
+  std::string configurations{};  // See kv::StateMachine::configurations.
 };
 
-// Makes the newest state that the backup has the one of `engine`, which is empty, durably. Alarms
-// stay behind: they are the old members'.
+// Durably imports the latest state in the backup into `engine`, which must be empty. Alarms are not
+// imported because they refer to members of the old cluster.
 absl::Status Import(const BoltFile& backup, const ImportOptions& options, storage::Engine* engine);
 
 }  // namespace synod::backup

@@ -18,7 +18,8 @@ namespace {
 constexpr size_t kChunkBytes = 64 << 10;
 constexpr size_t kLeaseBatchSize = 1024;
 
-// By name. While the records of all are sorted, the place in this list stands before their keys.
+// Bucket names in sorted order. For sorting, each record's key is prefixed with its bucket's index
+// in this list.
 constexpr std::array<const char*, 6> kBuckets = {kAuthBucket, kRoleBucket,  kUserBucket,
                                                  kKeyBucket,  kLeaseBucket, kMetaBucket};
 enum Bucket : char { kAuth, kRoles, kUsers, kKeys, kLeases, kMetas };
@@ -33,7 +34,7 @@ class RecordCopier {
  public:
   explicit RecordCopier(SortedRecords& records) : records_(records) {}
 
-  // False when it failed.
+  // Returns false on failure, in which case status() has the error.
   bool Add(Bucket bucket, absl::string_view key, absl::string_view value) {
     key_.assign(1, bucket);
     key_.append(key.data(), key.size());
@@ -82,18 +83,18 @@ class RecordCopier {
 
 }  // namespace
 
-// The sorted records as pages.
+// Converts the sorted records into bbolt pages.
 class BackupStream::Pages {
  public:
   explicit Pages(const SortedRecords& records) : reader_(records), writer_(&out_) {}
 
-  // The next ones, about kPieceBytes; none at the end.
+  // Returns about kChunkBytes of pages, or an empty string at the end.
   absl::StatusOr<std::string> Next() {
     while (!finished_ && out_.size() < kChunkBytes) {
       const absl::StatusOr<bool> more = reader_.Next();
       if (!more.ok()) return more.status();
       const size_t bucket = *more ? static_cast<size_t>(reader_.key()[0]) : kBuckets.size() - 1;
-      // The empty ones, too.
+      // Empty buckets must be written too.
       while (buckets_started_ <= bucket) writer_.BeginBucket(kBuckets[buckets_started_++]);
       if (*more) {
         writer_.Add(reader_.key().substr(1), reader_.value());
@@ -111,7 +112,7 @@ class BackupStream::Pages {
   SortedRecords::Reader reader_;
   std::string out_;
   BoltWriter writer_;
-  size_t buckets_started_ = 0;  // of kBuckets
+  size_t buckets_started_ = 0;  // Index of the next bucket in kBuckets.
   bool finished_ = false;
 };
 
@@ -140,8 +141,9 @@ absl::Status BackupStream::Copy(const kv::ReadView& view, kv::IsCancelled cancel
       cancelled);
   if (!copier.status().ok()) return copier.status();
   if (error != kv::Error::kNone) return ToStatus(error);
-  // etcdutl takes the last version's revision for the store's, and raises that. Where it left no
-  // key behind, a version of no key stands for it, as etcdutl's own do.
+  // etcdutl derives the store's revision from the last key version when it bumps the revision. If
+  // no live key has the current revision, add a placeholder record with an empty key, as etcdutl
+  // does.
   if (newest < view.revision() && !copier.Add(kKeys, EncodeRevisionKey({view.revision()}), "")) {
     return copier.status();
   }
@@ -163,7 +165,7 @@ absl::Status BackupStream::Copy(const kv::ReadView& view, kv::IsCancelled cancel
   return copier.status();
 }
 
-// The file begins with how long it is.
+// The file header contains the page count, so a dry run is needed to compute it.
 absl::Status BackupStream::ComputeSize(kv::IsCancelled cancelled) {
   Pages pages(records_);
   for (;;) {

@@ -1,11 +1,11 @@
-// The store as one view shows it, as the bytes of an etcd snapshot: a bbolt file and its SHA-256.
+// Streams a view of the store as an etcd snapshot, which is a bbolt file followed by its SHA-256.
 //
-// The file has the newest version of each key and says that everything before was compacted: what
-// led to it stays behind. It wants the versions in the order of their revisions, which the store
-// does not keep; so they are copied and sorted first (sorted_records.h), and the view is free again
-// when Make returns.
+// The snapshot contains only the latest version of each key and marks all earlier history as
+// compacted. The format requires versions in revision order, which is not the store's order, so
+// they are first copied and sorted (see sorted_records.h). The view is no longer needed after
+// Create() returns.
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_SERVICES_BACKUP_BACKUP_STREAM_H_
 #define SYNOD_SERVICES_BACKUP_BACKUP_STREAM_H_
 
@@ -20,23 +20,24 @@
 
 namespace synod::backup {
 
-// Of the format that the file has, in etcd's words: the oldest release that says one. Newer ones
-// raise it when they start.
+// The etcd storage version of the file. 3.6 is the first release that records a storage version.
+// Newer releases upgrade it at startup.
 inline constexpr char kBackupVersion[] = "3.6.0";
 
 class BackupStream {
  public:
-  // Reads the whole store. Cancelled soon after `give_up` says so; DataLoss when the store cannot
-  // be read; otherwise as SortedRecords.
+  // Reads the entire store. Returns Cancelled shortly after `cancelled` returns true, DataLoss if
+  // the store cannot be read, or any error from SortedRecords.
   static absl::StatusOr<std::unique_ptr<BackupStream>> Create(const kv::ReadView& view,
                                                               SortedRecords::Options options,
                                                               kv::IsCancelled cancelled);
   ~BackupStream();
 
-  // The next bytes, some 64 KiB; the last ones are the SHA-256 of all before, alone; then none.
+  // Returns the next chunk of about 64 KiB. The last chunk holds only the SHA-256 of all preceding
+  // bytes. After that, returns an empty string.
   absl::StatusOr<std::string> Next();
 
-  // Of the file that Next has not given out yet.
+  // Returns the number of bytes of the bbolt file that Next() has not returned yet.
   uint64_t bytes_left() const { return bytes_left_; }
 
  private:
@@ -49,9 +50,9 @@ class BackupStream {
   SortedRecords records_;
   std::unique_ptr<Pages> pages_;
   uint64_t bytes_left_ = 0;
-  std::string header_;  // of the file, before all pages
+  std::string header_;  // The file header, which precedes all data pages.
   Sha256 hash_;
-  bool hash_sent_ = false;  // the hash was given out
+  bool hash_sent_ = false;
 };
 
 }  // namespace synod::backup

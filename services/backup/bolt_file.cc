@@ -10,14 +10,15 @@
 namespace synod::backup {
 namespace {
 
-// bbolt's pages are the operating system's.
+// bbolt uses the page size of the operating system that created the file.
 constexpr uint32_t kMinPageBytes = 1 << 10;
 constexpr uint32_t kMaxPageBytes = 1 << 16;
 
-// With what belongs to it: far more than the largest request that etcd can be told to take.
+// Maximum size of a page including its overflow pages. Far exceeds any practical etcd request size
+// limit.
 constexpr uint64_t kMaxNodeBytes = 1 << 30;
 
-// Two children each make this more than there are pages.
+// Even with only two children per branch, a deeper tree would need more pages than can exist.
 constexpr int kMaxTreeDepth = 64;
 constexpr size_t kMaxBuckets = 1 << 10;
 
@@ -29,8 +30,8 @@ bool IsPageSize(uint32_t bytes) {
   return bytes >= kMinPageBytes && bytes <= kMaxPageBytes && (bytes & (bytes - 1)) == 0;
 }
 
-// The copy of the meta page that counts. The second one stands a page behind the first; when that
-// is damaged, any size of a page may be the right one.
+// Returns the valid meta page with the highest transaction ID. The second copy is one page after
+// the first. The page size is unknown if the first copy is corrupt, so all page sizes are tried.
 absl::StatusOr<std::optional<Meta>> FindMeta(const BoltFile::ReadAt& read) {
   std::optional<Meta> found;
   for (uint32_t offset = 0; offset <= kMaxPageBytes;
@@ -51,11 +52,11 @@ absl::StatusOr<std::optional<Meta>> FindMeta(const BoltFile::ReadAt& read) {
 }  // namespace
 
 struct BoltFile::WalkState {
-  // `flags` of the element.
+  // Called for each leaf element with the element's flags.
   absl::FunctionRef<absl::Status(uint32_t flags, absl::string_view key, absl::string_view value)>
       visit;
-  uint64_t bytes = 0;      // of the pages seen so far
-  std::string last_key{};  // key
+  uint64_t bytes = 0;      // Total size of the pages visited so far.
+  std::string last_key{};  // Used to verify the key order.
 };
 
 absl::StatusOr<BoltFile> BoltFile::Open(ReadAt read, uint64_t bytes) {
@@ -110,7 +111,7 @@ absl::Status BoltFile::WalkTree(absl::string_view bucket, WalkState& state) cons
 absl::Status BoltFile::WalkPage(uint64_t id, int depth, WalkState& state) const {
   const absl::StatusOr<std::string> page = ReadPage(id);
   if (!page.ok()) return page.status();
-  // Each page has one place in the tree.
+  // A valid tree references each page only once, so a traversal cannot exceed the file size.
   state.bytes += page->size();
   if (state.bytes > bytes() || depth > kMaxTreeDepth)
     return CorruptPageError(id, "is part of a cycle");
@@ -142,7 +143,7 @@ absl::Status BoltFile::WalkElements(absl::string_view page, uint64_t id, int dep
   if (!leaf && header.kind != kBranchPage)
     return CorruptPageError(id, "is neither a leaf nor a branch");
   ByteReader elements(page.substr(kPageHeaderBytes));
-  uint64_t used = 0;  // each byte belongs to one element
+  uint64_t used = 0;  // Elements must not overlap, so their total size must fit in the page.
   for (size_t i = 0; i < header.elements; ++i) {
     const uint32_t flags = leaf ? elements.Fixed<uint32_t>() : 0;
     const uint64_t position = elements.Fixed<uint32_t>();

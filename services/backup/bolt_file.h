@@ -1,10 +1,10 @@
-// Reads a bbolt file that anybody may have written: every number in it is checked before it is
-// used, and no file makes a walk longer than the file is.
+// Reads an untrusted bbolt file. Every offset and length is validated before use, and the work of a
+// traversal is bounded by the file size.
 //
-// Errors: DataLoss when the file is damaged, which says where; InvalidArgument when it is none of
-// bbolt's; those of the bytes' reader.
+// Methods return DataLoss with the location if the file is corrupt, InvalidArgument if it is not a
+// bbolt file, or any error from the ReadAt function.
 //
-// Thread-safety: that of the bytes' reader.
+// Thread-safe if the ReadAt function is thread-safe.
 #ifndef SYNOD_SERVICES_BACKUP_BOLT_FILE_H_
 #define SYNOD_SERVICES_BACKUP_BOLT_FILE_H_
 
@@ -24,21 +24,21 @@ namespace synod::backup {
 
 class BoltFile {
  public:
-  // So many bytes from `offset` on; fewer only where the file ends.
+  // Reads `bytes` bytes at `offset`. The result is shorter only at the end of the file.
   using ReadAt = std::function<absl::StatusOr<std::string>(uint64_t offset, size_t bytes)>;
 
   // `bytes` is the size of the file.
   static absl::StatusOr<BoltFile> Open(ReadAt read, uint64_t bytes);
 
-  // By name; what Walk takes. The values are for this class.
+  // Returns the buckets, keyed by the name to pass to Walk(). The values are opaque to callers.
   const std::map<std::string, std::string>& buckets() const { return buckets_; }
 
-  // Visits the records of a bucket by their keys, until `visit` returns an error. One that the file
-  // does not have is empty.
+  // Walk() visits the records of a bucket in key order and stops if `visit` returns an error. A
+  // missing bucket is treated as empty.
   using Visit = absl::FunctionRef<absl::Status(absl::string_view key, absl::string_view value)>;
   absl::Status Walk(const std::string& bucket, Visit visit) const;
 
-  // Of all pages.
+  // Returns the total size of all pages.
   uint64_t bytes() const { return meta_.pages * meta_.page_bytes; }
 
  private:

@@ -41,7 +41,7 @@ void AppendMeta(const Meta& meta, std::string& out) {
   AppendFixed(out, meta.page_bytes);
   AppendFixed(out, uint32_t{0});  // flags
   AppendFixed(out, meta.root);
-  AppendFixed(out, uint64_t{0});  // sequence of the bucket of buckets
+  AppendFixed(out, uint64_t{0});  // sequence of the root bucket
   AppendFixed(out, meta.freelist_page);
   AppendFixed(out, meta.pages);
   AppendFixed(out, meta.txid);

@@ -1,16 +1,18 @@
-// The pages of a bbolt file, which is what etcd stores in and what its snapshots are.
+// The page format of bbolt, which etcd uses for its database and its snapshots.
 //
-//   page       id u64, kind u16, number of elements u16, overflow u32: so many more pages belong to
-//              it; the elements; their bytes
-//   element    of a leaf: flags u32, place u32, key length u32, value length u32
-//              of a branch: place u32, key length u32, page u64
-//              `place` counts from the element's own first byte
-//   bucket     a leaf's value with kBucketElement: root page u64, sequence u64. Root 0: the bucket
-//              is so small that its only page follows right here
-//   pages 0, 1 `Meta` behind the page's head: two copies, the one with the higher transaction
-//   counts
+//   page            ID u64, kind u16, element count u16, overflow page count u32,
+//                   followed by the elements and then their keys and values
+//   leaf element    flags u32, position u32, key length u32, value length u32
+//   branch element  position u32, key length u32, child page u64
+//   bucket          root page u64, sequence u64; the value of a leaf element with kBucketElement
+//   pages 0 and 1   a page header followed by Meta
 //
-// Numbers are little-endian. Each bucket is a B+tree; the one of all buckets begins at Meta::root.
+// `position` is the offset of the key from the start of the element. A root page of 0 denotes an
+// inline bucket, whose only page directly follows the bucket header. Of the two meta pages, the one
+// with the higher transaction ID is current.
+//
+// Integers are little-endian. Each bucket is a B+tree. Meta::root is the root page of the root
+// bucket, which contains all other buckets.
 //
 // Source: etcd-io/bbolt, internal/common.
 #ifndef SYNOD_SERVICES_BACKUP_BOLT_PAGE_H_
@@ -47,8 +49,8 @@ struct PageHeader {
 struct Meta {
   uint32_t page_bytes = 0;
   uint64_t root = 0;
-  uint64_t freelist_page = 0;  // the page that lists them
-  uint64_t pages = 0;          // of the file
+  uint64_t freelist_page = 0;  // ID of the page that lists the free pages.
+  uint64_t pages = 0;          // Number of pages in the file.
   uint64_t txid = 0;
 };
 inline constexpr size_t kMetaBytes = 64;
@@ -56,9 +58,9 @@ inline constexpr size_t kMetaBytes = 64;
 void AppendPageHeader(const PageHeader& header, std::string& out);
 void AppendMeta(const Meta& meta, std::string& out);
 
-// Precondition: kPageHeadBytes.
+// Precondition: bytes.size() >= kPageHeaderBytes.
 PageHeader ReadPageHeader(absl::string_view bytes);
-// False unless `bytes` begin with an intact one.
+// Returns false unless `bytes` starts with a valid Meta.
 bool ReadMeta(absl::string_view bytes, Meta* meta);
 
 }  // namespace synod::backup

@@ -7,7 +7,7 @@
 namespace synod::backup {
 namespace {
 
-// Two copies of the meta page, and the list of free pages, which is empty.
+// The file header consists of two meta pages and an empty freelist page.
 constexpr uint64_t kHeaderPages = 3;
 constexpr uint64_t kFreelistPageId = 2;
 
@@ -23,7 +23,7 @@ BoltWriter::BoltWriter(std::string* out) : out_(*out), pages_(kHeaderPages) {}
 
 std::string BoltWriter::FileHeader(uint64_t pages) {
   std::string header;
-  // The bucket of buckets is the last one that is written, and has one page.
+  // The root bucket is written last and fits in one page.
   Meta meta{.page_bytes = kPageBytes,
             .root = pages - 1,
             .freelist_page = kFreelistPageId,

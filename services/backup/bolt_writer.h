@@ -1,11 +1,10 @@
-// Builds a bbolt file out of records that come in order, in one pass and in memory that does not
-// grow with them: a page is given out as soon as the next record does not fit into it, and only one
-// open page for each level of the tree is kept.
+// Builds a bbolt file from sorted records in a single pass with bounded memory. A page is emitted
+// as soon as the next record does not fit, so only one page per tree level is buffered.
 //
-// What a file begins with tells where it ends. So whoever cannot go back in what was written runs
-// the writer twice: first to learn the number of pages.
+// The file header contains the total page count. A caller that cannot seek in its output must run
+// the writer twice, using the first run to count the pages.
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_SERVICES_BACKUP_BOLT_WRITER_H_
 #define SYNOD_SERVICES_BACKUP_BOLT_WRITER_H_
 
@@ -23,28 +22,30 @@ class BoltWriter {
  public:
   static constexpr size_t kPageBytes = 4096;
 
-  // Appends whole pages to `out`, which the caller empties whenever it likes; it outlives this.
+  // The writer appends whole pages to `out`, which must outlive it. The caller may drain `out` at
+  // any time.
   explicit BoltWriter(std::string* out);
 
-  // Names ascend, and so do the keys of a bucket; a key is not empty.
+  // Bucket names, and the keys within a bucket, must be in ascending order. Keys must not be empty.
   void BeginBucket(absl::string_view name);
   void Add(absl::string_view key, absl::string_view value);
-  // Last of all. There is at least one bucket.
+  // Completes the file. Must be called last, after at least one BeginBucket() call.
   void Finish();
 
-  // Of the file so far, its head included.
+  // Returns the number of pages written so far, including the file header.
   uint64_t pages() const { return pages_; }
 
-  // What stands before all that is appended to `out`. `pages` of the finished file.
+  // Returns the header that must precede the data appended to `out`. `pages` is the page count of
+  // the finished file.
   static std::string FileHeader(uint64_t pages);
 
  private:
   struct Element {
     uint32_t flags = 0;
-    size_t offset = 0;  // of its key, in Node::bytes
+    size_t offset = 0;  // Offset of the key in Node::bytes.
     size_t key_bytes = 0;
     size_t value_bytes = 0;
-    uint64_t page = 0;  // of a branch
+    uint64_t page = 0;  // Child page ID, for branch elements.
   };
   struct Node {
     std::vector<Element> elements;
@@ -56,15 +57,15 @@ class BoltWriter {
   uint64_t WritePage(size_t level, size_t elements);
   // Like WritePage(), but also adds the page to its parent.
   void WriteChild(size_t level, size_t elements);
-  // Gives out what is open, and returns the root of the tree.
+  // Writes all buffered elements and returns the ID of the root page.
   uint64_t CloseAll();
   void EndBucket();
 
   std::string& out_;
   uint64_t pages_;
-  std::vector<Node> levels_;                               // from the leaves up
-  std::string bucket_;                                     // the open one's name
-  std::vector<std::pair<std::string, uint64_t>> buckets_;  // the finished ones' names and roots
+  std::vector<Node> levels_;                               // Open page per level, leaf first.
+  std::string bucket_;                                     // Name of the current bucket.
+  std::vector<std::pair<std::string, uint64_t>> buckets_;  // Finished buckets and their roots.
 };
 
 }  // namespace synod::backup

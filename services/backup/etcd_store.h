@@ -1,15 +1,15 @@
-// How etcd lays its store out in buckets, as far as a backup needs it.
+// The parts of etcd's bucket schema that backups use.
 //
 //   bucket  key                                      value
-//   key     a revision key                           the version: mvccpb.KeyValue
-//           a revision key and 't'                   the key that was deleted: mvccpb.KeyValue
-//   lease   its id, big-endian                       leasepb.Lease
-//   meta    finishedCompactRev, scheduledCompactRev  a revision key: that of the last compaction
-//           storageVersion                           text such as 3.6.0
-//   auth, authRoles, authUsers                       stored_auth.h
+//   key     revision key                             mvccpb.KeyValue
+//           revision key followed by 't'             mvccpb.KeyValue (tombstone)
+//   lease   lease ID, big-endian                     leasepb.Lease
+//   meta    finishedCompactRev, scheduledCompactRev  revision key of the last compaction
+//           storageVersion                           version string, such as 3.6.0
+//   auth, authRoles, authUsers                       see stored_auth.h
 //
-// A revision key is the revision (i64, big-endian), '_', and the number of the change within it
-// (the same), so that changes stand in the order in which they were made.
+// A revision key consists of the main revision, '_' and the sub-revision. Both numbers are
+// big-endian i64, so the keys sort in the order in which the changes were made.
 //
 // Source: etcd-io/etcd, server/storage/schema and server/storage/mvcc/revision.go.
 #ifndef SYNOD_SERVICES_BACKUP_ETCD_STORE_H_
@@ -40,7 +40,7 @@ struct RevisionKey {
   bool deleted = false;
 };
 std::string EncodeRevisionKey(const RevisionKey& key);
-// False for anything but one with numbers that are not negative.
+// Returns false if `bytes` is not a revision key or contains a negative number.
 bool DecodeRevisionKey(absl::string_view bytes, RevisionKey* key);
 
 std::string LeaseIdKey(int64_t id);

@@ -16,7 +16,7 @@
 namespace synod::backup {
 namespace {
 
-// Of key and value, u32 each, which stand before them in a record.
+// Size of the record header, which holds the key length and the value length as u32.
 constexpr size_t kLengthBytes = 8;
 
 constexpr size_t kMinReadBytes = 4 << 10;
@@ -26,7 +26,7 @@ absl::Status TempFileError(absl::string_view what, absl::string_view dir) {
   return absl::ErrnoToStatus(errno, absl::StrCat(what, " a temporary file in ", dir));
 }
 
-// A file that no directory names.
+// Creates an unlinked temporary file and returns its descriptor.
 absl::StatusOr<int> CreateTempFile(const std::string& dir) {
   std::string path = dir + "/backup-XXXXXX";
   const int file = mkostemp(path.data(), O_CLOEXEC);
@@ -97,7 +97,7 @@ absl::Status SortedRecords::Write(absl::string_view bytes) {
   return absl::OkStatus();
 }
 
-// One piece of the file, read record by record.
+// Reads one sorted run, record by record.
 class SortedRecords::Reader::RunReader {
  public:
   RunReader(int file, Range range, size_t read_bytes)
@@ -123,10 +123,10 @@ class SortedRecords::Reader::RunReader {
   }
 
  private:
-  // Of the present record; none before the first.
+  // Returns the size of the current record, or 0 before the first record.
   size_t record_bytes() const { return started_ ? kLengthBytes + key_bytes_ + value_bytes_ : 0; }
 
-  // Has so many bytes from the present record on in the buffer.
+  // Ensures that the buffer holds `bytes` bytes from the start of the current record.
   absl::Status FillBuffer(size_t bytes) {
     started_ = true;
     if (buffer_.size() - consumed_ >= bytes) return absl::OkStatus();
@@ -145,11 +145,11 @@ class SortedRecords::Reader::RunReader {
   }
 
   const int file_;
-  uint64_t next_;  // in the file, behind the buffer
+  uint64_t next_;  // File offset of the first byte not yet buffered.
   const uint64_t end_;
   const size_t read_bytes_;
   std::string buffer_;
-  size_t consumed_ = 0;  // of the buffer: records before the present one
+  size_t consumed_ = 0;  // Offset of the current record in buffer_.
   bool started_ = false;
   size_t key_bytes_ = 0;
   size_t value_bytes_ = 0;

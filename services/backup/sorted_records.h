@@ -1,10 +1,11 @@
-// Puts records in the order of their keys, however many they are, in bounded memory: what does not
-// fit is sorted in pieces, which lie in a file until they are merged.
+// An external merge sort that orders records by key with bounded memory. Sorted runs are spilled to
+// a temporary file and merged on read.
 //
-// The file has no name: it goes with this object, and with the process if that dies. It is written
-// only while its disk keeps a reserve free, so that nothing else runs out of space because of it.
+// The file is unlinked on creation, so its space is reclaimed when this object is destroyed or the
+// process exits. A run is written only if it leaves Options::reserve_bytes free, so that sorting
+// does not exhaust the disk for other users.
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_SERVICES_BACKUP_SORTED_RECORDS_H_
 #define SYNOD_SERVICES_BACKUP_SORTED_RECORDS_H_
 
@@ -23,9 +24,9 @@ namespace synod::backup {
 class SortedRecords {
  public:
   struct Options {
-    std::string dir;  // where the file is made; must exist
+    std::string dir;  // Directory for the temporary file. Must exist.
     uint64_t reserve_bytes = 0;
-    size_t memory_bytes = 16 << 20;  // about so many, while records come and while they are read
+    size_t memory_bytes = 16 << 20;  // Approximate memory limit for adding and for reading.
   };
 
   explicit SortedRecords(Options options) : options_(std::move(options)) {}
@@ -33,33 +34,34 @@ class SortedRecords {
   SortedRecords(const SortedRecords&) = delete;
   SortedRecords& operator=(const SortedRecords&) = delete;
 
-  // Keys are distinct. ResourceExhausted when the disk is too full.
+  // Adds a record. Keys must be unique. Returns ResourceExhausted if disk space is too low.
   absl::Status Add(absl::string_view key, absl::string_view value);
 
-  // After the last Add.
+  // Flushes the buffered records. Must be called after the last Add().
   absl::Status Seal() { return buffer_.empty() ? absl::OkStatus() : SpillRun(); }
 
-  // Reads all of them in order; any number of times, one after the other or at once. The records
-  // outlive the reader.
+  // Iterates over all records in key order. Multiple readers may exist at the same time. The
+  // SortedRecords object must outlive its readers.
   class Reader {
    public:
     explicit Reader(const SortedRecords& records);
     ~Reader();
 
-    // False behind the last one.
+    // Advances to the next record. Returns false if there are no more records.
     absl::StatusOr<bool> Next();
-    absl::string_view key() const;    // until the next Next
-    absl::string_view value() const;  // ditto
+    absl::string_view key() const;    // Valid until the next call to Next().
+    absl::string_view value() const;  // Valid until the next call to Next().
 
    private:
     class RunReader;
-    std::vector<std::unique_ptr<RunReader>> waiting_;  // for their next record to be read
-    std::vector<std::unique_ptr<RunReader>> merging_;  // a heap: the one with the lowest key first
+    // Runs that must advance to their next record.
+    std::vector<std::unique_ptr<RunReader>> waiting_;
+    std::vector<std::unique_ptr<RunReader>> merging_;  // Min-heap ordered by current key.
   };
 
  private:
   struct BufferedRecord {
-    size_t offset;  // in buffer_
+    size_t offset;  // Offset in buffer_.
     size_t bytes;
     size_t key_bytes;
   };
@@ -72,11 +74,11 @@ class SortedRecords {
   absl::Status Write(absl::string_view bytes);
 
   const Options options_;
-  std::string buffer_;                    // records, as they came
-  std::vector<BufferedRecord> buffered_;  // theirs
+  std::string buffer_;                    // Encoded records in insertion order.
+  std::vector<BufferedRecord> buffered_;  // Locations of the records in buffer_.
   int file_ = -1;
   uint64_t written_ = 0;
-  std::vector<Range> runs_;  // of the file, each in order
+  std::vector<Range> runs_;  // File ranges of the sorted runs.
 };
 
 }  // namespace synod::backup

@@ -30,7 +30,7 @@ absl::Status InvalidRecordError(absl::string_view what, absl::string_view name) 
   return absl::DataLossError(absl::StrCat("corrupt snapshot: invalid ", what, " '", name, "'"));
 }
 
-// Makes the changes that lead to what is stored.
+// Rebuilds an AuthStore by applying the changes that produce the stored users and roles.
 class AuthStoreBuilder {
  public:
   absl::Status AddRole(const std::string& name, const std::string& bytes) {

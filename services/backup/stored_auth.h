@@ -1,13 +1,14 @@
-// Users and roles as etcd stores them, both ways.
+// Converts users and roles to and from etcd's storage format.
 //
-//   bucket     key          value
-//   auth       authEnabled  one byte
-//              authRevision big-endian u64
-//   authRoles  its name     authpb.Role
-//   authUsers  its name     authpb.User: the password's hash is bcrypt's here and there
+//   bucket     key           value
+//   auth       authEnabled   one byte
+//              authRevision  big-endian u64
+//   authRoles  role name     authpb.Role
+//   authUsers  user name     authpb.User (both etcd and Synod hash passwords with bcrypt)
 //
 // Source: etcd-io/etcd, server/storage/schema/auth*.go.
-// Thread-safety: functions of their arguments.
+//
+// The functions are stateless and thread-safe.
 #ifndef SYNOD_SERVICES_BACKUP_STORED_AUTH_H_
 #define SYNOD_SERVICES_BACKUP_STORED_AUTH_H_
 
@@ -20,7 +21,7 @@
 namespace synod::backup {
 
 struct StoredAuth {
-  using Records = std::map<std::string, std::string>;  // what a bucket has
+  using Records = std::map<std::string, std::string>;  // The contents of one bucket.
   Records auth;
   Records roles;
   Records users;
@@ -28,8 +29,8 @@ struct StoredAuth {
 
 StoredAuth ToStored(const kv::AuthStore& auth_store);
 
-// The result has no token key: the new cluster chooses a random one (kv::InitTokenKey).
-// DataLoss when etcd would not have written this.
+// Converts etcd's records to an AuthStore. The result has no token key, because the new cluster
+// generates a random one (kv::InitTokenKey). Returns DataLoss if the records are invalid.
 absl::StatusOr<kv::AuthStore> FromStored(const StoredAuth& stored);
 
 }  // namespace synod::backup
