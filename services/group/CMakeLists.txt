@@ -1,5 +1,5 @@
-# One Paxos group at work. No thread, clock, disk or socket but what it is given: the simulator runs
-# this very code. `threads` are the production workers.
+# The replication pipeline of one Paxos group. Threads, the clock, the disk and the network are
+# injected, so the simulator runs this same code. The production workers are in node/threads.h.
 synod_library(group
   SOURCES
     requests/completion_pool.cc apply/applied_state.cc apply/applier.cc driver.cc group.cc inbox.cc log_writer.cc metrics.cc

@@ -11,7 +11,7 @@
 namespace synod::group {
 namespace {
 
-// How often `leader_patience` may pass before the question what survived a leader is given up.
+// Timeout of the read barrier after a leader change, as a multiple of `no_leader_timeout`.
 constexpr int kBarrierTimeoutFactor = 3;
 
 absl::string_view RoleName(paxos::Role role) {
@@ -47,7 +47,7 @@ void Driver::ProcessInputs(Inputs& inputs) {
   const size_t backlog = Backlog();
   core_->SetRejectCommands(backlog > options_.reject_commands_above);
   if (inputs.empty()) return;
-  // What others have done for us first: it makes room and moves the watermark.
+  // Process completions first because they free capacity and advance the watermark.
   if (inputs.persisted != 0) core_->Persisted(inputs.persisted);
   if (inputs.durable_applied) {
     durable_applied_ = inputs.durable_applied;
@@ -79,7 +79,7 @@ size_t Driver::Backlog() const {
   return std::max(deps_.log->backlog_bytes(), deps_.applier->backlog_bytes());
 }
 
-// Only what adds work is ever dropped: without heartbeats and votes overload would become an
+// Only messages that add work are dropped. Dropping heartbeats or votes would turn overload into an
 // outage.
 size_t Driver::BacklogLimit(const paxos::Message& message) const {
   if (std::holds_alternative<paxos::Accept>(message.body) ||
@@ -125,7 +125,7 @@ void Driver::ProcessReady() {
       deps_.reads->Confirmed(read.read_id, read.slot);
     }
     if (!ready.rejected.empty()) deps_.pending->Fail(ready.rejected, Failure::kOverloaded);
-    // Reads that arrived during the round that just ended.
+    // Start a round for the reads that arrived during the previous round.
     if (!ready.reads.empty()) StartReads();
   }
 }
@@ -185,7 +185,7 @@ void Driver::CheckWipedOrRemoved(const paxos::ReplicaStatus& status) {
 }
 
 void Driver::Propose(paxos::Command command) {
-  // Asked first, because the core keeps the command even when it refuses it.
+  // Check first because the core consumes the command even if it rejects it.
   if (!accepts_commands_) {
     const size_t size = SizeOf(command);
     if (leaderless_timed_out_) {
@@ -223,7 +223,7 @@ void Driver::StartReads() {
   const auto round = deps_.reads->StartRound();
   if (!round) return;
   deps_.metrics->read_rounds.Increment();
-  // Without a leader the reads wait for one, or are given up on with the commands.
+  // Without a leader, the reads keep waiting until a leader is elected or the timeout expires.
   if (core_->Read(*round) != paxos::Admission::kAdmitted) deps_.reads->Abandon(*round);
 }
 
@@ -233,7 +233,7 @@ void Driver::CheckNoLeaderTimeout(absl::Duration now) {
     leaderless_timed_out_ = true;
     deps_.logger->Warn("no leader; rejecting writes and linearizable reads")
         .With("for", absl::FormatDuration(options_.no_leader_timeout));
-    // What went to a leader that is gone may have been chosen.
+    // Commands sent to the failed leader may have been chosen, so their outcome is unknown.
     deps_.pending->FailThrough(last_proposed_, Failure::kTimeoutLeaderFailed);
   }
   std::vector<uint64_t> rejected;
@@ -256,10 +256,11 @@ void Driver::OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now)
   last_leader_ = status.leader_ballot;
   if (!replaced || deps_.pending->size() == 0) return;
 
-  // A read through the new leader names a slot behind everything that survived the old one. Once it
-  // is applied here, what went to the old one and is still pending has been lost, or is on its way
-  // again: its client should not wait for the deadline to hear that the outcome is unknown.
-  // The commands also fail if the read does, because those of a leader's tasks have no deadline.
+  // Use a read through the new leader as a barrier. Its slot is after every command that survived
+  // the old leader. Once that slot is applied locally, any command that was sent to the old leader
+  // and is still pending has been lost or is being resent. Fail these commands with an unknown
+  // outcome instead of making their clients wait for the deadline. Fail them even if the read
+  // fails, because commands proposed by leader tasks have no deadline.
   ReadableDone barrier = [pending = deps_.pending,
                           through = last_proposed_to_old_leader_](Failure) {
     pending->FailThrough(through, Failure::kTimeoutLeaderFailed);

@@ -1,15 +1,15 @@
-// The driver owns the consensus core: it feeds it what is in the inbox and the passing of time, and
-// carries out what the core wants done (paxos/ready.h), or hands it to those who do.
+// The driver owns the consensus core. It feeds inbox contents and ticks to the core, and executes
+// or dispatches the resulting work (paxos/ready.h).
 //
-// It also decides what clients' commands and reads do without a leader. For up to three election
-// timeouts they wait for one, so that an election is a pause and not an error; after that they fail
-// at once, until a leader is known again.
+// While there is no leader, commands and reads wait for up to three election timeouts, so that
+// clients see an election as a delay and not as an error. After that, they fail immediately until a
+// leader is known again.
 //
-// Overload is refused where work enters: while the log or the state machine are far behind,
-// commands are refused, those that other nodes forward, too; while they are very far behind, peers'
-// messages are dropped as well.
+// The driver also performs admission control. When the backlog of the log or the state machine
+// exceeds a first threshold, commands are rejected, including forwarded commands. Above a second
+// threshold, peer messages that carry values are dropped as well.
 //
-// Thread-safety: one worker takes its turns.
+// Thread safety: not thread-safe. The driver runs on a single worker.
 #ifndef SYNOD_SERVICES_GROUP_DRIVER_H_
 #define SYNOD_SERVICES_GROUP_DRIVER_H_
 
@@ -38,24 +38,25 @@ class Driver {
   struct Options {
     GroupId group;
     Ticks ticks;
-    absl::Duration no_leader_timeout;  // how long clients wait for a leader
-    uint64_t max_log_bytes = 1 << 30;  // beyond it, half goes though a member may still need it
+    absl::Duration no_leader_timeout;  // How long clients wait for a leader.
+    // Above this size, half of the log is truncated even if a member still needs it.
+    uint64_t max_log_bytes = 1 << 30;
     size_t max_waiting_bytes = 16 << 20;
 
-    // Of the larger of the two backlogs. Above the first, commands are refused; above the second,
-    // values of peers are dropped. Heartbeats and votes always get through.
+    // Thresholds for the larger of the log and apply backlogs, in bytes. Heartbeats and votes are
+    // never dropped.
     size_t reject_commands_above = 32 << 20;
     size_t drop_messages_above = 128 << 20;
   };
 
-  // Outlive the driver.
+  // All dependencies must outlive the driver.
   struct Deps {
     Inbox* inbox;
     PendingTable* pending;
     ReadBatcher* reads;
     LeaderTasks* leader_tasks;
     LogWriter* log;
-    LogWriter::Client* log_client;  // what had to wait for the log
+    LogWriter::Client* log_client;  // Notified when records are durable.
     Applier* applier;
     Host* host;
     GroupMetrics* metrics;
@@ -63,7 +64,7 @@ class Driver {
     const Clock* clock;
   };
 
-  // `truncated_through`: through where the log has been truncated.
+  // `truncated_through` is the last slot that has been truncated from the log.
   Driver(Options options, const Deps& deps, std::unique_ptr<paxos::Replica> core,
          Slot truncated_through);
 
@@ -90,25 +91,25 @@ class Driver {
   const Options options_;
   const Deps deps_;
   const std::unique_ptr<paxos::Replica> core_;
-  Slot truncated_through_;  // of the log
-  Inputs inputs_;           // kept for its room
+  Slot truncated_through_;  // Last slot truncated from the log.
+  Inputs inputs_;           // Reused to avoid allocations.
 
   absl::Duration last_tick_;
   bool ticked_ = false;
-  bool accepts_commands_ = false;  // the core, after the last messages and ticks
+  bool accepts_commands_ = false;  // Core status after the latest messages and ticks.
   Slot durable_applied_;
-  bool stop_requested_ = false;  // the host has been told to stop
+  bool stop_requested_ = false;  // OnWiped() or OnRemoved() has been called.
 
-  paxos::ReplicaStatus last_status_;   // at the last look
-  paxos::Ballot last_leader_;          // the last leader known
-  absl::Duration leaderless_since_;    // meaningful while no leader is known
-  bool leaderless_timed_out_ = false;  // clients have been given up on since then
-  uint64_t last_proposed_ = 0;         // highest sequence given to the core
-  paxos::Ballot proposal_ballot_;      // the leader that commands are given to
-  // Highest sequence given to an earlier one.
+  paxos::ReplicaStatus last_status_;   // Status in the previous iteration.
+  paxos::Ballot last_leader_;          // Ballot of the last known leader.
+  absl::Duration leaderless_since_;    // Valid only while no leader is known.
+  bool leaderless_timed_out_ = false;  // `no_leader_timeout` has expired.
+  uint64_t last_proposed_ = 0;         // Highest sequence number proposed to the core.
+  paxos::Ballot proposal_ballot_;      // Ballot of the leader that receives proposals.
+  // Highest sequence number proposed to a previous leader.
   uint64_t last_proposed_to_old_leader_ = 0;
 
-  std::deque<paxos::Command> waiting_;  // for a leader
+  std::deque<paxos::Command> waiting_;  // Commands waiting for a leader.
   size_t waiting_bytes_ = 0;
 };
 

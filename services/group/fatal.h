@@ -1,5 +1,4 @@
-// What a node does when it must not go on: a replica that forgets a promise is worse than a dead
-// one.
+// Handling of unrecoverable errors. It is safer for a replica to crash than to lose a promise.
 #ifndef SYNOD_SERVICES_GROUP_FATAL_H_
 #define SYNOD_SERVICES_GROUP_FATAL_H_
 
@@ -10,8 +9,8 @@
 
 namespace synod::group {
 
-// Called at most once per thread, with what was being done and why it failed; ends the process in
-// production. The calling thread does nothing more when it returns.
+// Called at most once per thread with the failed operation and its error. Terminates the process in
+// production. If the handler returns, the calling thread does no further work.
 using FatalHandler = std::function<void(absl::string_view operation, const absl::Status& error)>;
 
 }  // namespace synod::group

@@ -1,15 +1,15 @@
-// One Paxos group at work in this process: its consensus core and state machine, and the calls that
-// wait for them.
+// The local replica of one Paxos group, including its consensus core, its state machine and its
+// pending requests.
 //
-//   clients --commands, reads--> inbox --> driver --records--> log writer (the process')
+//   clients --commands, reads--> inbox --> driver --records--> log writer (one per process)
 //   peers --------messages-----> inbox      |  ^                    | after the sync
 //                                           |  +---- persisted -----+--> peers
-//                                           +--chosen--> applier --results--> answers --> clients
+//                                           +--chosen--> applier --> completion pool --> clients
 //
-// Each arrow is a queue, each box has workers of its own. Where the queues begin, the driver
-// refuses what is too much; behind it nothing can be refused.
+// Each arrow is a queue, and each stage has its own workers. The driver rejects excess load at the
+// start of the pipeline. Later stages cannot reject work.
 //
-// Thread-safety: all methods from any thread, but for Start and Stop.
+// Thread safety: all methods except Start() and Stop() are thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_GROUP_H_
 #define SYNOD_SERVICES_GROUP_GROUP_H_
 
@@ -43,14 +43,15 @@ class Group final : private LogWriter::Client {
     NodeId self;
     Driver::Options driver;
     Applier::Options applier;
-    uint64_t first_sequence = 1;  // of command ids: no earlier life of this node used it, or above
+    // First sequence number for command IDs. Must exceed all those used before a restart.
+    uint64_t first_sequence = 1;
     size_t completion_workers = 1;
     // Whether the state machine can decode a request. A chosen request that it cannot decode stops
     // every replica, so such requests are never proposed.
     bool (*is_decodable)(absl::string_view request) = kv::IsDecodable;
   };
 
-  // Outlive the group.
+  // All dependencies must outlive the group.
   struct Deps {
     Workers* workers;
     const storage::AcceptorLog* log;
@@ -62,38 +63,40 @@ class Group final : private LogWriter::Client {
     const Clock* clock;
   };
 
-  // What the core was recovered from, as far as the group needs it.
+  // The parts of the recovered state that the group needs.
   struct Recovered {
-    Slot truncated_through;                      // through where the log is truncated
-    paxos::ConfigurationHistory configurations;  // those of the state
+    Slot truncated_through;                      // Last slot truncated from the log.
+    paxos::ConfigurationHistory configurations;  // As of the last applied slot.
   };
 
   Group(const Options& options, const Deps& deps, std::unique_ptr<paxos::Replica> core,
         Recovered recovered);
-  // Like a crash: nobody is told anything.
+  // Behaves like a crash. Pending callbacks are not invoked.
   ~Group();
 
   void Start();
-  // Ends all work, and fails what clients still wait for as Refuse does.
+  // Stops all workers and fails pending requests as RejectCalls() does.
   void Stop();
 
-  // Fails with kStopped what clients wait for and what they ask from now on.
+  // Fails all pending and future requests with kStopped.
   void RejectCalls();
 
-  // Proposes on this replica or through its leader; `done` runs when this replica has applied the
-  // command, or not later than `deadline` (monotonic) with a failure. The command's id, unless it
-  // was refused at once. A request that cannot be decoded gets the result kUndecodable.
+  // Proposes a command, forwarding it to the leader if necessary. `done` runs when this replica has
+  // applied the command, or with a failure no later than `deadline` (monotonic). Returns the
+  // command ID, or nullopt if the command was rejected immediately. A request that cannot be
+  // decoded gets the result kUndecodable.
   std::optional<paxos::CommandId> Propose(paxos::CommandKind kind, std::string payload,
                                           absl::Duration deadline, ProposeDone done);
 
-  // `done` runs once the state shows every write acknowledged anywhere before this call.
+  // Runs `done` once the local state reflects every write that any member acknowledged before this
+  // call.
   void AwaitReadable(absl::Duration deadline, ReadableDone done);
 
   // Queues messages from peers. Drops forwarded requests that cannot be decoded; their callers time
   // out.
   void Receive(std::vector<paxos::Message> messages);
   void TransferLeadership(NodeId to) { inbox_.PostTransfer(to); }
-  // Ends Host::Fetch.
+  // Reports the result of Host::Fetch().
   void OnFetchDone(FetchResult result) { inbox_.PostFetchResult(std::move(result)); }
 
   const Deps& deps() const { return deps_; }
@@ -101,7 +104,7 @@ class Group final : private LogWriter::Client {
   Applier& applier() { return applier_; }
   const Applier& applier() const { return applier_; }
 
-  // Brings up to date what is only worth knowing when asked.
+  // Updates the metrics that are computed on demand.
   void UpdateMetrics();
 
  private:
@@ -111,7 +114,7 @@ class Group final : private LogWriter::Client {
   const Deps deps_;
   bool (*const is_decodable_)(absl::string_view request);
   std::atomic<bool> rejecting_{false};
-  PendingTable pending_;  // answers give memory back to it
+  PendingTable pending_;  // Must outlive the completions, which release memory to it.
   CompletionPool completions_;
   ReadBatcher reads_;
   LeaderTasks leader_tasks_;

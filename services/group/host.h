@@ -1,6 +1,6 @@
-// What a group asks of the process that it lives in, and tells it.
+// The interface between a group and the process that hosts it.
 //
-// Called on the group's workers; no method may block.
+// All methods are called on the group's workers and must not block.
 #ifndef SYNOD_SERVICES_GROUP_HOST_H_
 #define SYNOD_SERVICES_GROUP_HOST_H_
 
@@ -23,32 +23,34 @@ class Host {
  public:
   virtual ~Host() = default;
 
-  // To other members. Messages may get lost.
+  // Sends messages to other members. Delivery is best effort.
   virtual void Send(std::vector<paxos::Message> messages) = 0;
 
-  // Fetches a snapshot and puts it in the place of the state (applier.h); Group::FetchEnded ends
-  // it.
+  // Starts fetching a snapshot to replace the state (applier.h). The host reports the result with
+  // Group::OnFetchDone().
   virtual void Fetch(const paxos::SnapshotFetch& request) = 0;
 
-  // The replica as it is now. `contact` is when a quorum (leader) or the leader (follower) was last
-  // heard, monotonic. `progress`: of the other members, at each tick of a leader.
+  // Reports the current replica status. `last_contact` is the monotonic time of the last contact
+  // with a quorum (on the leader) or with the leader (on a follower).
   virtual void OnStatus(const paxos::ReplicaStatus& status, absl::Duration last_contact) = 0;
+  // Reports the progress of the other members. Called on every tick of a leader.
   virtual void OnProgress(std::vector<paxos::MemberProgress> progress) = 0;
 
-  // What came of the commands just applied, in order, before anybody else is told.
+  // Reports the results of newly applied commands, in order, before any waiter is notified.
   virtual void OnResults(absl::Span<const kv::Result> /*results*/) {}
-  // The state shows more than before.
+  // Called when the applied slot has advanced.
   virtual void OnApplied() = 0;
 
-  // The members, as of the last slot applied.
+  // Reports the membership as of the last applied slot.
   virtual void OnConfigured(const paxos::ConfigurationHistory& configurations) = 0;
 
-  // This member must not take part any more: others know it by another log (OnWiped), or it was
-  // removed. At most one of them is called, once.
+  // Called when this member must stop participating, either because its peers know it by a
+  // different log incarnation (OnWiped) or because it was removed. At most one call is made in
+  // total.
   virtual void OnWiped() = 0;
   virtual void OnRemoved() = 0;
 
-  // `state` failed while the group was `doing` something with it, which it does not do any more.
+  // Called when `operation` fails on `state`. The group does not retry the operation.
   virtual void OnStateFailure(const State& state, absl::string_view operation,
                               const absl::Status& error) = 0;
 };

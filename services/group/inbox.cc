@@ -31,7 +31,7 @@ void Inbox::PostMessages(std::vector<paxos::Message> messages) {
   for (const paxos::Message& message : messages) size += SizeOf(message);
   {
     absl::MutexLock lock(&mutex_);
-    // Messages larger than the bound come alone: a promise must get through whatever its size.
+    // An empty queue accepts an oversized batch because a promise of any size must be delivered.
     if (!inputs_.messages.empty() && message_bytes_ + size > limits_.message_bytes) {
       CountDropped(messages.size());
       return;

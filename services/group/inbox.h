@@ -1,10 +1,10 @@
-// The bounded queue in front of the driver: client commands, peers' messages, and news from the
-// workers that work for it.
+// The driver's bounded input queue. It holds client commands, peer messages and notifications from
+// other workers.
 //
-// Bounds are in bytes. A full queue refuses commands and drops messages (the protocol does not
-// mind); news are kept as their newest value and take no room.
+// Limits are in bytes. A full queue rejects commands and drops messages, which the protocol
+// tolerates. Notifications are coalesced to their latest value and do not count toward the limits.
 //
-// Thread-safety: Take from the driver, the rest from any thread.
+// Thread safety: only the driver calls Take(). All other methods are thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_INBOX_H_
 #define SYNOD_SERVICES_GROUP_INBOX_H_
 
@@ -24,25 +24,25 @@
 
 namespace synod::group {
 
-// How fetching a snapshot ended.
+// Result of a snapshot fetch.
 struct FetchResult {
-  Slot installed;                              // Slot() when it failed
-  paxos::ConfigurationHistory configurations;  // as of that slot
+  Slot installed;                              // Slot() if the fetch failed.
+  paxos::ConfigurationHistory configurations;  // As of slot `installed`.
 };
 
 struct Inputs {
   std::vector<paxos::Message> messages;
   std::vector<paxos::Command> commands;
-  paxos::PersistToken persisted = 0;        // the newest; 0 when there is none
-  Slot durable_applied;                     // the newest; Slot() when there is none
-  NodeId transfer_to;                       // the newest; NodeId() when there is none
-  std::optional<FetchResult> fetch_result;  // of Ready::snapshot_fetch
+  paxos::PersistToken persisted = 0;        // Latest token, or 0 if none.
+  Slot durable_applied;                     // Latest durable slot, or Slot() if none.
+  NodeId transfer_to;                       // Latest transfer target, or NodeId() if none.
+  std::optional<FetchResult> fetch_result;  // Result of Ready::snapshot_fetch.
 
   bool empty() const {
     return messages.empty() && commands.empty() && persisted == 0 && !durable_applied &&
            !transfer_to && !fetch_result;
   }
-  // Keeps the room of the vectors for the next round.
+  // Resets all fields but retains the capacity of the vectors.
   void Clear();
 };
 
@@ -53,29 +53,29 @@ struct InboxLimits {
 
 class Inbox {
  public:
-  // `driver`, which takes from it, outlives it.
+  // `driver` is the consuming worker and must outlive the inbox.
   Inbox(InboxLimits limits, Worker* driver) : limits_(limits), driver_(driver) {}
 
-  // False when the queue is full.
+  // Returns false if the queue is full.
   bool PostCommand(paxos::Command command);
 
-  // Drops and counts what does not fit.
+  // Queues the messages, or drops and counts them if they do not fit.
   void PostMessages(std::vector<paxos::Message> messages);
 
-  // Messages taken but not used count as dropped, too.
+  // Counts messages that the driver dropped after dequeuing them.
   void CountDropped(size_t messages) {
     messages_dropped_.fetch_add(messages, std::memory_order_relaxed);
   }
 
   void PostPersisted(paxos::PersistToken token);
 
-  // Does not wake the driver: nobody waits for it.
+  // Does not wake the driver because the update is not latency-sensitive.
   void PostDurable(Slot applied);
 
   void PostTransfer(NodeId to);
   void PostFetchResult(FetchResult result);
 
-  // Swaps everything into `inputs`.
+  // Moves all queued inputs into `inputs`.
   void Take(Inputs& inputs);
 
   uint64_t messages_dropped_total() const {

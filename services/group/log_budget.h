@@ -1,5 +1,5 @@
-// How far the log is truncated when it takes more room than it may, so that a member that stays
-// away does not fill the others' disks: it gets a snapshot when it returns.
+// Computes the truncation point for a log that exceeds its size limit. The limit prevents an
+// unavailable member from filling the disks of its peers. That member catches up from a snapshot.
 #ifndef SYNOD_SERVICES_GROUP_LOG_BUDGET_H_
 #define SYNOD_SERVICES_GROUP_LOG_BUDGET_H_
 
@@ -10,19 +10,19 @@
 namespace synod::group {
 
 struct LogUsage {
-  Slot truncated_through;  // of what it holds: the slots above this one ...
-  Slot chosen_through;     // ... through this one
+  Slot truncated_through;  // The log holds the slots in (truncated_through, chosen_through].
+  Slot chosen_through;
   uint64_t bytes = 0;
 };
 
-// The slot to truncate through so that about half of `max_bytes` is kept, were all slots of one
-// size; `use.truncated_through` when the log fits.
+// Returns the slot to truncate through so that about half of `max_bytes` is retained, assuming that
+// all slots have the same size. Returns `usage.truncated_through` if the log is within the limit.
 inline Slot TruncateToFit(const LogUsage& usage, uint64_t max_bytes) {
   if (usage.bytes <= max_bytes || usage.chosen_through <= usage.truncated_through) {
     return usage.truncated_through;
   }
   const uint64_t slots = usage.chosen_through - usage.truncated_through;
-  // Slots times bytes does not fit into 64 bits.
+  // Use floating point because slots * bytes can overflow 64 bits.
   const double fraction = static_cast<double>(max_bytes) / 2 / static_cast<double>(usage.bytes);
   return usage.truncated_through +
          (slots - static_cast<uint64_t>(static_cast<double>(slots) * fraction));

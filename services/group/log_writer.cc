@@ -76,7 +76,7 @@ absl::Duration LogWriter::RunOnce() {
     return Fail("truncating the acceptor log", status);
   }
   const absl::Duration until_retry = retry_at_ - deps_.clock->Monotonic();
-  // Whatever comes in meanwhile, at this pace only.
+  // While the disk is full, new items must not trigger an early retry.
   const absl::Duration wait =
       disk_full_ && until_retry > absl::ZeroDuration() ? until_retry : Persist();
   size_bytes_.store(deps_.log->SizeBytes(), std::memory_order_relaxed);
@@ -146,7 +146,7 @@ absl::Duration LogWriter::WaitForSpace(const absl::Status& status) {
   return disk_full_retry_interval_;
 }
 
-// What several Readys of one group had to hold back goes out together.
+// Merges consecutive releases for the same group into a single callback.
 void LogWriter::ReleaseHeld() {
   std::vector<Item> items = std::exchange(held_, {});
   appended_ = 0;

@@ -1,11 +1,13 @@
-// The log writer owns the acceptor log, for all groups of a process: it makes records durable, many
-// Readys to one sync, and then releases what had to wait for that.
+// The log writer owns the acceptor log, which all groups in a process share. It persists the
+// records of several Ready batches with a single sync (group commit), and then releases the work
+// that depends on them.
 //
-// One turn writes and syncs, the next one releases. A failed write or sync ends the process
-// (fatal.h). A full disk does not: what could not be written is held back, with everything that
-// waits for it, until there is space. Truncations go on meanwhile, since they may make some.
+// One iteration writes and syncs, and the next iteration releases. A failed write or sync
+// terminates the process (fatal.h), unless the disk is full. In that case, the unwritten records
+// and all dependent work are held until space is available. Truncations continue in the meantime
+// because they may free space.
 //
-// Thread-safety: Post, the truncations and the numbers from any thread.
+// Thread safety: Post(), the truncation methods and the accessors are thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_LOG_WRITER_H_
 #define SYNOD_SERVICES_GROUP_LOG_WRITER_H_
 
@@ -31,26 +33,27 @@ namespace synod::group {
 
 class LogWriter {
  public:
-  // What had to wait for records, out of one Ready or several. Learn replies are among it because
-  // they are read from the log: before a learned value is in it, it may still show one that was
-  // accepted, but never chosen.
+  // Work from one or more Ready batches that must wait until their records are durable. This
+  // includes learn replies because they are read from the log. Until a learned value is written,
+  // the log may still return a value that was accepted but never chosen.
   struct Release {
     paxos::PersistToken token = 0;
     std::vector<paxos::Message> messages;
     std::vector<paxos::LearnReply> learn_replies;
   };
 
-  // A group, as the log sees it.
+  // Callback interface that each group implements.
   class Client {
    public:
-    // The records before this are durable. On the log writer's worker; must not block.
+    // Called when all records posted up to and including `release` are durable. Runs on the log
+    // writer's worker and must not block.
     virtual void OnDurable(Release release) = 0;
 
    protected:
     ~Client() = default;
   };
 
-  // Outlive the writer.
+  // All dependencies must outlive the writer.
   struct Deps {
     storage::AcceptorLog* log;
     GroupMetrics* metrics;
@@ -58,42 +61,42 @@ class LogWriter {
     const Clock* clock;
   };
 
-  // While the disk is full it tries again every `space_retry`.
+  // While the disk is full, writes are retried every `disk_full_retry_interval`.
   LogWriter(const Deps& deps, std::unique_ptr<Worker> worker, FatalHandler fatal,
             absl::Duration disk_full_retry_interval = absl::Seconds(1));
 
   void Start();
-  // Writes nothing more; what was posted and is not durable is forgotten, as by a crash.
+  // Stops writing. Records that are not yet durable are discarded, as in a crash.
   void Stop() { worker_->Stop(); }
 
-  // `client` outlives the writer's last turn.
+  // `client` must remain valid until the writer has stopped.
   void Post(Client* client, std::vector<paxos::Record> records, Release release);
 
-  // Slots at or below are needed by nobody.
+  // Lazily truncates all slots up to and including `slot`.
   void TruncateThrough(GroupId group, Slot slot);
 
-  // The same, durably; runs `done` on the worker when it is. Not even a full disk holds it up: of
-  // what was posted before, and waits for space, nothing at or below is needed either.
+  // Like TruncateThrough(), but runs `done` on the worker once the truncation is durable. A full
+  // disk does not delay the truncation, because held records at or below `slot` are obsolete too.
   void TruncateDurably(GroupId group, Slot slot, std::function<void()> done);
 
-  // Of records posted and not durable yet.
+  // Returns the size of the records that have been posted but are not yet durable.
   size_t backlog_bytes() const { return mailbox_.backlog(); }
   uint64_t size_bytes() const { return size_bytes_.load(std::memory_order_relaxed); }
 
-  // The same, but nothing while a truncation is under way, which may make it less.
+  // Like size_bytes(), but returns nullopt while a pending truncation may still reduce the size.
   std::optional<uint64_t> settled_bytes() const;
 
-  // How long the oldest of what it has taken up has waited to become durable.
+  // Returns how long the oldest held record has been waiting to become durable.
   absl::Duration stalled_for() const { return stall_.Age(); }
 
  private:
   struct Truncation {
     GroupId group;
-    Slot slot;                   // none: this is no truncation
-    std::function<void()> done;  // when it must be durable
+    Slot slot;                   // Unset if the item is not a truncation.
+    std::function<void()> done;  // Set if the truncation must be durable.
   };
   struct Item {
-    Client* client = nullptr;  // none: a truncation
+    Client* client = nullptr;  // Null for a truncation.
     std::vector<paxos::Record> records;
     Release release;
     Truncation truncation;
@@ -101,11 +104,12 @@ class LogWriter {
   };
 
   absl::Duration RunOnce();
-  // Carries out the truncations among the items held from `first` on.
+  // Executes the truncations in `held_`, starting at index `first`.
   absl::Status TruncateHeld(size_t first);
-  // Makes durable what is held, unless the disk is full.
+  // Makes the held records durable, unless the disk is full.
   absl::Duration Persist();
-  // The log takes no records until it has synced those that it has.
+  // Appends the held records. After a failed sync, the log accepts no records until a sync
+  // succeeds.
   absl::Status AppendHeld();
   absl::Duration WaitForSpace(const absl::Status& status);
   void ReleaseHeld();
@@ -117,11 +121,11 @@ class LogWriter {
   const std::unique_ptr<Worker> worker_;
   Mailbox<Item> mailbox_;
 
-  // The worker's.
-  std::vector<Item> held_;  // not released yet, in order
-  size_t appended_ = 0;     // of those, to the log
-  bool synced_ = false;     // all that is held; it is released in the next turn
-  std::vector<std::function<void()>> truncations_done_;  // to be told in the next turn
+  // The following fields are accessed only by the worker.
+  std::vector<Item> held_;  // Unreleased items, in order.
+  size_t appended_ = 0;     // Number of held items already appended to the log.
+  bool synced_ = false;     // All held items are durable and ready to be released.
+  std::vector<std::function<void()>> truncations_done_;  // Run in the next iteration.
   bool disk_full_ = false;
   bool failed_ = false;
   absl::Duration retry_at_;

@@ -1,10 +1,12 @@
-// How work reaches a worker: many post, the worker takes everything at once.
+// A multi-producer, single-consumer queue that feeds a worker. The worker dequeues all items at
+// once.
 //
-// The box counts what its items cost until the worker says that they are done. It has no bound of
-// its own: what is chosen or promised cannot be refused half-way, so the driver looks at backlog()
-// before it lets work into the group.
+// The mailbox tracks the total cost of its items until the worker marks them as done. It is
+// unbounded because chosen values and promises cannot be rejected in the middle of the pipeline.
+// Instead, the driver checks backlog() before it admits new work.
 //
-// Thread-safety: Post, PostAll and backlog from any thread; Take and Done from the worker.
+// Thread safety: Post(), PostAll() and backlog() are thread-safe. Only the worker calls Take() and
+// Done().
 #ifndef SYNOD_SERVICES_GROUP_MAILBOX_H_
 #define SYNOD_SERVICES_GROUP_MAILBOX_H_
 
@@ -23,12 +25,12 @@ namespace synod::group {
 template <class T>
 class Mailbox {
  public:
-  // The worker outlives the box.
+  // `worker` must outlive the mailbox.
   explicit Mailbox(Worker* worker) : worker_(worker) {}
 
-  // `cost` counts towards backlog() until Done.
+  // Queues `item`. `cost` counts toward backlog() until it is passed to Done().
   void Post(T item, size_t cost = 1) {
-    // Before the worker can see the item, and be done with it.
+    // Add the cost before publishing the item, so that Done() cannot underflow the backlog.
     backlog_.fetch_add(cost, std::memory_order_relaxed);
     {
       absl::MutexLock lock(&mutex_);
@@ -37,7 +39,7 @@ class Mailbox {
     worker_->Wake();
   }
 
-  // Posts each of `items` at the cost that `cost_of` gives it.
+  // Queues all `items`, using `cost_of` to compute the cost of each item.
   template <class CostOf>
   void PostAll(std::vector<T> items, CostOf cost_of) {
     size_t cost = 0;
@@ -54,13 +56,13 @@ class Mailbox {
     worker_->Wake();
   }
 
-  // Everything that has been posted since the last call.
+  // Removes and returns all queued items.
   std::vector<T> Take() {
     absl::MutexLock lock(&mutex_);
     return std::exchange(items_, {});
   }
 
-  // The work of items with this total cost is done.
+  // Marks items with a total cost of `cost` as processed.
   void Done(size_t cost) { backlog_.fetch_sub(cost, std::memory_order_relaxed); }
 
   size_t backlog() const { return backlog_.load(std::memory_order_relaxed); }

@@ -1,4 +1,4 @@
-// What a group counts. All are safe to update from any thread.
+// Prometheus metrics of a group. All metrics are thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_METRICS_H_
 #define SYNOD_SERVICES_GROUP_METRICS_H_
 
@@ -10,7 +10,7 @@
 namespace synod::group {
 
 struct GroupMetrics {
-  // The registry outlives the object.
+  // `registry` must outlive this object.
   explicit GroupMetrics(prometheus::Registry& registry);
 
   // Clients.

@@ -19,7 +19,7 @@ paxos::RecoveredState Recover(const storage::GroupLogState& log, uint64_t incarn
   recovered.incarnations = log.incarnations;
   recovered.configurations = std::move(configurations);
 
-  // The log's value may not be its last one there, or nothing more than a vote.
+  // Slots for which the value in the log may be outdated, or accepted but not chosen.
   std::set<Slot> uncertain(log.reopened.begin(), log.reopened.end());
   for (const paxos::UnknownVote& vote : log.unknown) {
     uncertain.insert(vote.slot);

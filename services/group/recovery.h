@@ -1,4 +1,4 @@
-// What a replica knows after a restart: its log and its state engine put together.
+// Rebuilds the state of a replica from its log and state engine after a restart.
 #ifndef SYNOD_SERVICES_GROUP_RECOVERY_H_
 #define SYNOD_SERVICES_GROUP_RECOVERY_H_
 
@@ -13,14 +13,17 @@
 
 namespace synod::group {
 
-// `log` is the group's state in the log of `incarnation`, `values` the log's values above
-// `applied`, ascending; `applied` is what the engine holds, `configurations` those of that slot.
+// `log` is the group's state in the log identified by `incarnation`. `applied` is the last slot in
+// the engine, and `configurations` is the history as of that slot. `values` holds the log's values
+// after `applied`, in ascending order.
 //
-// Values through the log's hint are chosen (acceptor_log.h) unless damage may hide a newer one of
-// their slot, or had opened it to votes again; all others are handed on as accepted. An engine that
-// is behind the log's truncation is legal: the replica then waits for a snapshot.
+// Values up to the log's chosen hint (acceptor_log.h) are recovered as chosen, unless corruption
+// may hide a newer value for the slot or had reopened the slot for voting. All other values are
+// recovered as accepted. The engine may lag behind the log's truncation point, in which case the
+// replica waits for a snapshot.
 //
-// It never refuses: what the log has lost it names, and a log that must not vote does not open.
+// Never fails. The log reports any lost records, and a log that is unsafe to vote with fails to
+// open.
 paxos::RecoveredState Recover(const storage::GroupLogState& log, uint64_t incarnation, Slot applied,
                               paxos::ConfigurationHistory configurations,
                               std::vector<paxos::AcceptedValue> values);

@@ -1,6 +1,7 @@
-// How long a thread has been at one piece of its work: where a disk that hangs, or is full, shows.
+// Measures how long a thread has spent on its current unit of work. Used to detect a hung or full
+// disk.
 //
-// Thread-safety: Begin and End from the thread; Age from any.
+// Thread safety: only the measured thread calls Begin() and End(). Age() is thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_STALL_METER_H_
 #define SYNOD_SERVICES_GROUP_STALL_METER_H_
 
@@ -14,16 +15,16 @@ namespace synod::group {
 
 class StallMeter {
  public:
-  // The clock outlives the meter, which begins idle.
+  // The meter is initially idle. `clock` must outlive the meter.
   explicit StallMeter(const Clock* clock) : clock_(clock) {}
 
-  // Another piece begins; the one before, if any, is done.
+  // Marks the start of a unit of work and the end of the previous unit, if any.
   void Begin() { since_ns_.store(Now(), std::memory_order_relaxed); }
 
-  // There is nothing to do.
+  // Marks the thread as idle.
   void End() { since_ns_.store(kIdle, std::memory_order_relaxed); }
 
-  // Zero when idle.
+  // Returns the time since the last Begin(), or zero if the thread is idle.
   absl::Duration Age() const {
     const int64_t since = since_ns_.load(std::memory_order_relaxed);
     return since == kIdle ? absl::ZeroDuration() : absl::Nanoseconds(Now() - since);

@@ -1,11 +1,12 @@
-// Time as the core counts it.
+// Converts durations to the logical ticks of the consensus core.
 //
-// A tick is a quarter of the heartbeat interval, so that election timeouts have many distinct
-// values to be drawn from. A follower's patience is drawn from [1, 1.5) times election_ticks
-// (replica.h); election_ticks is two thirds of --election-timeout, which makes that flag the
-// longest wait. With etcd's defaults (100 ms, 1000 ms) a dead leader is missed after 0.65 to 0.98
-// s; probe, phase 1 and the first slot are three round trips and two syncs, some 10 ms: writes
-// resume within about a second, half of what is promised.
+// A tick is a quarter of the heartbeat interval, so that randomized election timeouts have many
+// distinct values. A follower draws its timeout from [1, 1.5) * election_ticks (replica.h).
+// election_ticks is two thirds of --election-timeout, which makes that flag the upper bound.
+//
+// With etcd's defaults (100 ms and 1000 ms), a leader failure is detected after 0.65 to 0.98 s.
+// Pre-vote, phase 1 and the first slot take three round trips and two syncs, or about 10 ms. Writes
+// therefore resume within about one second, which is half of the failover target.
 #ifndef SYNOD_SERVICES_GROUP_TICKS_H_
 #define SYNOD_SERVICES_GROUP_TICKS_H_
 
@@ -27,7 +28,7 @@ class Ticks {
         election_ticks_(static_cast<int>(2 * election_timeout / (3 * tick_))),
         timeout_ticks_(static_cast<int>(election_timeout / tick_)) {}
 
-  // The core counts as it is told to.
+  // Sets the tick duration and the election timeout in ticks directly.
   Ticks(absl::Duration tick, int election_ticks)
       : tick_(tick), election_ticks_(election_ticks), timeout_ticks_(3 * election_ticks / 2) {}
 
@@ -40,11 +41,12 @@ class Ticks {
     options.log_stall_ticks = timeout_ticks_;
   }
 
-  // How many ticks are due at `now`, the last one having been at `last`, which moves on by as many.
-  // After a long pause (a stopped process, a stalled machine) at most half an election timeout's
-  // worth: the others' messages of that time are still unread, and what they say comes first.
+  // Returns the number of ticks that are due between `last` and `now`, and advances `last`
+  // accordingly. After a long pause, such as a suspended process or a stalled machine, the result
+  // is capped at half an election timeout. This lets the core process queued peer messages before
+  // it times out.
   int TakeDue(absl::Duration now, absl::Duration& last) const {
-    if (now - last < tick_) return 0;  // mostly, and a division takes long
+    if (now - last < tick_) return 0;  // Fast path that avoids an expensive division.
     const auto due = (now - last) / tick_;
     last += due * tick_;
     return static_cast<int>(std::min<int64_t>(due, election_ticks_ / 2));

@@ -1,8 +1,8 @@
-// The threads that a group works on, as its parts see them: each part takes turns, is woken when
-// there is something to do, and says when it wants the next turn otherwise.
+// The threading abstraction of a group. A worker repeatedly calls a component's RunOnce() function,
+// either when it is woken or after the delay that the previous call returned.
 //
-// Production gives every worker a thread (threads.h). The simulator gives it events in virtual time
-// and so runs the same code.
+// In production, each worker has its own thread (threads.h). The simulator runs the same components
+// as events in virtual time.
 #ifndef SYNOD_SERVICES_GROUP_WORKER_H_
 #define SYNOD_SERVICES_GROUP_WORKER_H_
 
@@ -14,35 +14,36 @@
 
 namespace synod::group {
 
-// Does some work and returns how long the next turn may wait unless the worker is woken: zero when
-// there is more to do, infinite when there is nothing.
+// Performs one iteration of work and returns the maximum delay until the next iteration. The delay
+// is zero if more work is ready, and infinite if the component is idle until it is woken.
 using RunOnceFn = std::function<absl::Duration()>;
 
-// Thread-safety: Wake from any thread, turns included; the rest from one, outside of turns.
+// Thread safety: Wake() may be called from any thread, including the worker itself. The other
+// methods must be called from a single thread other than the worker.
 class Worker {
  public:
   virtual ~Worker() = default;
 
-  // The first turn comes at once. Called once.
+  // Starts the worker and schedules the first iteration immediately. Must be called only once.
   virtual void Start(RunOnceFn run_once) = 0;
 
-  // A turn begins after this call, however many calls come before it.
+  // Guarantees that an iteration starts after this call. Multiple calls may be coalesced.
   virtual void Wake() = 0;
 
-  // Waits for the turn under way; there are no more.
+  // Waits for the current iteration to finish and prevents further iterations.
   virtual void Stop() = 0;
 };
 
-// What a worker is for: the simulator gives each kind delays of its own.
+// The purpose of a worker. The simulator injects different delays for each kind.
 enum class Task : uint8_t {
-  kDrive,        // the consensus core
-  kLog,          // writes and syncs of the acceptor log
-  kApply,        // writes of the state machine
-  kFlush,        // of the state engine
-  kCatchUp,      // old values for members that are behind
-  kLead,         // what only the leader does (leader_tasks.h)
-  kComplete,     // to clients
-  kMaintenance,  // what the process has besides its groups: space, idle snapshots
+  kDrive,        // Consensus core.
+  kLog,          // Acceptor log writes and syncs.
+  kApply,        // State machine writes.
+  kFlush,        // State engine flushes.
+  kCatchUp,      // Catch-up responses to lagging members.
+  kLead,         // Leader tasks (leader_tasks.h).
+  kComplete,     // Client completion callbacks.
+  kMaintenance,  // Process-wide tasks, such as disk space checks and snapshot cleanup.
 };
 
 class Workers {

@@ -1,7 +1,7 @@
-// The configurations as of the last slot applied here, for all threads that need to know who is a
-// member.
+// Publishes the configuration history as of the last applied slot to threads that need the cluster
+// membership.
 //
-// Thread-safety: all methods from any thread; Set is the applier's.
+// Thread safety: all methods are thread-safe. Only the applier calls Set().
 #ifndef SYNOD_SERVICES_GROUP_APPLY_APPLIED_MEMBERS_H_
 #define SYNOD_SERVICES_GROUP_APPLY_APPLIED_MEMBERS_H_
 
@@ -15,14 +15,14 @@
 
 namespace synod::group {
 
-// Rises with each configuration, from 1; 0 when none is known.
+// Returns a version that starts at 1 and increases with each configuration, or 0 if none is known.
 inline uint64_t VersionOf(const paxos::ConfigurationHistory& history) {
   return history.empty() ? 0 : history.latest().chosen_at.value() + 1;
 }
 
 class AppliedMembers {
  public:
-  // `told`: the version that a joining node was told it is a member by.
+  // `join_version` is the configuration version that a joining node received in its join response.
   AppliedMembers(NodeId self, paxos::ConfigurationHistory history, uint64_t join_version)
       : self_(self), version_(join_version) {
     Set(std::move(history));
@@ -41,7 +41,7 @@ class AppliedMembers {
     return history_;
   }
 
-  // Of the newest configuration that has this node as a member, as far as it knows.
+  // Returns the version of the latest known configuration that includes this node.
   uint64_t version() const { return version_.load(std::memory_order_relaxed); }
 
  private:

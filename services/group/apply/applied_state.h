@@ -1,8 +1,9 @@
-// The applied state: an engine and the state machine in it. It is replaced as a whole when a
-// snapshot is installed; a read that is under way keeps the old one until it has ended.
+// The applied state, which consists of a storage engine and the state machine on top of it.
+// Installing a snapshot replaces both. A read in progress keeps the old state alive until it
+// completes.
 //
-// Thread-safety: AppliedState's methods from any thread; Replace only from where nothing is being
-// applied (applier.h).
+// Thread safety: AppliedState is thread-safe. Replace() may be called only while the applier is
+// paused (applier.h).
 #ifndef SYNOD_SERVICES_GROUP_APPLY_APPLIED_STATE_H_
 #define SYNOD_SERVICES_GROUP_APPLY_APPLIED_STATE_H_
 
@@ -20,7 +21,7 @@ namespace synod::group {
 struct State {
   std::string dir;
   std::unique_ptr<storage::Engine> engine;
-  std::unique_ptr<kv::StateMachine> machine;  // in the engine
+  std::unique_ptr<kv::StateMachine> machine;  // Stores its data in `engine`.
 };
 
 class AppliedState {
@@ -32,7 +33,7 @@ class AppliedState {
     return state_;
   }
 
-  // The newest view; it keeps its state.
+  // Returns the latest view. The view keeps the underlying state alive.
   std::shared_ptr<const kv::ReadView> View() const;
 
   void Replace(std::shared_ptr<State> state) {

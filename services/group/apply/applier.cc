@@ -10,7 +10,7 @@
 namespace synod::group {
 namespace {
 
-// Between two pieces of a sweep that somebody waits for, so that the worker gets its turn.
+// Delay between the steps of a blocking sweep, so that the apply worker can acquire the mutex.
 constexpr absl::Duration kSweepDelay = absl::Milliseconds(1);
 
 size_t CostOf(const paxos::ChosenValue& chosen) {
@@ -77,15 +77,16 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
   kv::StateMachine& machine = *deps_.state->Get()->machine;
   const Slot before = machine.applied();
   std::vector<kv::SlotCommands> batch;
-  std::vector<paxos::CommandId> ids;  // of the requests, which get a result
+  std::vector<paxos::CommandId> ids;  // IDs of the requests, one per result.
   Results results;
   size_t bytes = 0;
-  std::list<std::string> configurations;  // the state may be written after any slot
+  // Kept per slot because the state may be written after any slot.
+  std::list<std::string> configurations;
   batch.reserve(slots.size());
   for (const paxos::ChosenValue& chosen : slots) {
     bytes += CostOf(chosen);
     kv::SlotCommands& commands = batch.emplace_back(kv::SlotCommands{chosen.slot, {}});
-    if (chosen.slot <= before) continue;  // part of a snapshot that came in between
+    if (chosen.slot <= before) continue;  // Already covered by an installed snapshot.
     if (UpdateConfigurations(chosen, results) ||
         (machine.configurations().empty() && configurations.empty())) {
       commands.configurations = configurations.emplace_back(configurations_.Encode());
@@ -96,7 +97,7 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
       ids.push_back(command.id);
     }
   }
-  // After a restart nobody waits for what is applied again.
+  // Commands that are replayed after a restart have no waiting client.
   const std::vector<bool> awaited = deps_.pending->ArePending(ids);
   std::vector<size_t> memory(ids.size());
   auto command_results = machine.Apply(batch, [&](size_t i, size_t result_bytes) {
@@ -141,7 +142,7 @@ bool Applier::UpdateConfigurations(const paxos::ChosenValue& chosen, Results& re
   return took_effect || configurations_.size() != epochs;
 }
 
-// What is applied is visible before anybody is told.
+// Advances the applied slot before notifying any waiter.
 void Applier::Publish(Slot applied, Results results) {
   applied_.store(applied.value(), std::memory_order_release);
   deps_.host->OnApplied();
@@ -186,7 +187,7 @@ absl::Status Applier::Replace(std::shared_ptr<State> state) {
 
 absl::StatusOr<Slot> Applier::Checkpoint(const std::string& dir) {
   const std::shared_ptr<State> state = deps_.state->Get();
-  // The bulk of the work before anybody has to wait for it.
+  // Flush first, so that most of the work is done without holding the mutex.
   if (auto status = state->engine->Flush(); !status.ok()) return status;
   absl::MutexLock lock(&mutex_);
   if (auto status = state->engine->Checkpoint(dir); !status.ok()) return status;
@@ -239,7 +240,7 @@ void Applier::CheckDurable(absl::Duration now) {
 absl::Duration Applier::Flush() {
   if (!flush_due_.exchange(false)) return absl::InfiniteDuration();
   const absl::Duration start = deps_.clock->Monotonic();
-  // Another state may have taken its place by the time that it fails.
+  // Keep a reference because the state may be replaced before the flush fails.
   const std::shared_ptr<State> state = deps_.state->Get();
   if (auto status = state->engine->Flush(); !status.ok()) {
     deps_.host->OnStateFailure(*state, "flushing the state engine", status);

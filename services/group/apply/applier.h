@@ -1,11 +1,11 @@
-// The applier owns the state machine's writes: it applies chosen slots in order, many to one engine
-// write, and settles what this node's clients wait for. It also knows which changes of the members
-// took effect, and keeps the configurations in the state, with the slot that brought them.
+// The applier is the only writer of the state machine. It applies chosen slots in order, batching
+// several slots per engine write, and completes this node's pending requests. It also determines
+// which membership changes take effect, and stores each configuration atomically with its slot.
 //
-// It decides when the engine is made durable, too, so that the log can be truncated; the flush
-// itself has a worker of its own. When the engine fails, nothing more is applied (host.h).
+// The applier schedules engine flushes so that the log can be truncated. Flushes run on a separate
+// worker. After an engine failure, no further slots are applied (host.h).
 //
-// Thread-safety: all public methods from any thread.
+// Thread safety: all public methods are thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_APPLY_APPLIER_H_
 #define SYNOD_SERVICES_GROUP_APPLY_APPLIER_H_
 
@@ -41,15 +41,15 @@ class Applier {
   struct Options {
     NodeId self;
     uint64_t window = 0;             // paxos::ReplicaOptions::window
-    size_t batch_slots = 256;        // one engine write holds at most so many slots ...
-    size_t batch_bytes = 1 << 20;    // ... and about so many bytes
-    uint64_t flush_slots = 100'000;  // flush when so many slots ...
-    size_t flush_bytes = 128 << 20;  // ... or bytes of values would be lost by a crash
-    absl::Duration durable_check_interval =
-        absl::Seconds(1);  // between two looks at what would be lost
+    size_t batch_slots = 256;        // Maximum number of slots per engine write.
+    size_t batch_bytes = 1 << 20;    // Approximate size limit of an engine write.
+    uint64_t flush_slots = 100'000;  // Number of unflushed slots that triggers a flush.
+    size_t flush_bytes = 128 << 20;  // Size of unflushed values that triggers a flush.
+    // Interval between checks of the durable slot.
+    absl::Duration durable_check_interval = absl::Seconds(1);
   };
 
-  // Outlive the applier.
+  // All dependencies must outlive the applier.
   struct Deps {
     AppliedState* state;
     PendingTable* pending;
@@ -60,49 +60,50 @@ class Applier {
     const Clock* clock;
   };
 
-  // `configurations` are those of the state.
+  // `configurations` is the configuration history as of the last applied slot.
   Applier(Options options, const Deps& deps, paxos::ConfigurationHistory configurations,
           Workers& workers);
 
   void Start();
   void Stop();
 
-  // Slots contiguous with those posted before.
+  // Queues slots to be applied. They must be contiguous with the previously posted slots.
   void Post(std::vector<paxos::ChosenValue> chosen);
 
-  // How a snapshot takes the state's place, while reads go on: after Hold nothing more is applied,
-  // until the state has been replaced by one that is durable and newer, or Resume. Values posted
-  // before may be in the new one already. Hold returns the slot that is applied.
+  // Stops applying slots until Replace() or Resume() is called, and returns the last applied slot.
+  // Reads are not affected. Used to install a snapshot, which may already cover some of the queued
+  // slots.
   Slot Pause();
   void Resume();
-  // Precondition: Hold. DataLoss, with nothing changed, when the new state does not say who the
-  // members are.
+  // Replaces the state with a newer, durable state and resumes applying. Returns DataLoss, and
+  // changes nothing, if the new state has no valid configuration history.
+  // Precondition: the applier is paused.
   absl::Status Replace(std::shared_ptr<State> state);
 
-  // Makes a copy of the durable state in `dir`, which must not exist, and says of which slot it is.
+  // Copies the durable state to `dir`, which must not exist. Returns the applied slot of the copy.
   absl::StatusOr<Slot> Checkpoint(const std::string& dir);
 
-  // Makes what is applied durable, and lets go of the history that only a crash could have brought
-  // back into use: what lies below the compaction floor. Blocks.
+  // Flushes the applied state and deletes the history below the compaction floor, which was
+  // retained only for crash recovery. Blocks.
   absl::Status DropHistory();
 
-  // Of values posted and not applied yet.
+  // Returns the size of the values that have been posted but not yet applied.
   size_t backlog_bytes() const { return mailbox_.backlog(); }
-  // How long it has been at the same few slots, or at a look at what is durable.
+  // Returns the time spent so far on the current batch or durability check.
   absl::Duration stalled_for() const { return stall_.Age(); }
   Slot applied() const { return Slot(applied_.load(std::memory_order_acquire)); }
 
  private:
-  // Of this node's own commands.
+  // Results of the commands that this node proposed.
   struct Results {
     std::vector<PendingTable::Applied> local;
-    std::vector<uint64_t> superseded;  // sequences of changes of the members that are void
+    std::vector<uint64_t> superseded;  // Sequence numbers of superseded membership changes.
   };
 
   absl::Duration RunOnce();
   std::vector<paxos::ChosenValue> TakeBatch();
   void Apply(const std::vector<paxos::ChosenValue>& slots) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  // True when the configurations changed.
+  // Returns true if the configuration history changed.
   bool UpdateConfigurations(const paxos::ChosenValue& chosen, Results& results)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Publish(Slot applied, Results results);
@@ -117,16 +118,16 @@ class Applier {
   StallMeter stall_;
   std::atomic<uint64_t> applied_;
   std::atomic<bool> flush_due_{false};
-  std::deque<paxos::ChosenValue> waiting_;  // the worker's
+  std::deque<paxos::ChosenValue> waiting_;  // Accessed only by `worker_`.
 
-  absl::Mutex mutex_;  // held while something is applied or replaced
+  absl::Mutex mutex_;  // Held while applying slots or replacing the state.
   bool paused_ ABSL_GUARDED_BY(mutex_) = false;
   bool failed_ ABSL_GUARDED_BY(mutex_) = false;
   paxos::ConfigurationHistory configurations_ ABSL_GUARDED_BY(mutex_);
   absl::Duration next_check_ ABSL_GUARDED_BY(mutex_);
   Slot durable_ ABSL_GUARDED_BY(mutex_);
-  Slot flush_requested_at_ ABSL_GUARDED_BY(mutex_);  // applied slot when a flush was last asked for
-  size_t bytes_since_flush_ ABSL_GUARDED_BY(mutex_) = 0;  // of values
+  Slot flush_requested_at_ ABSL_GUARDED_BY(mutex_);       // Applied slot at the last flush request.
+  size_t bytes_since_flush_ ABSL_GUARDED_BY(mutex_) = 0;  // Counts value bytes.
 };
 
 }  // namespace synod::group

@@ -51,7 +51,7 @@ kv::Revision Compactor::NextCompactRevision() const {
 
 void Compactor::Compact(const paxos::Ballot& ballot, kv::Revision revision,
                         std::function<void()> done) {
-  // Without it the command would be a client's, who must have signed in.
+  // Without a ballot, the command would be treated as a client request and require authentication.
   const kv::CommandHeader header{.ballot_round = ballot.round, .ballot_node = ballot.node};
   group_->Propose(
       paxos::CommandKind::kRequest,

@@ -1,9 +1,9 @@
-// Compacts the history by itself, as etcd does: what is older than a time, or than so many
-// revisions. A duty of the leader (leader_tasks.h); but every member remembers how far the store
-// had come, so that the next leader goes on where this one stops.
+// Implements etcd's periodic and revision-based auto-compaction. Compaction is a leader task
+// (leader_tasks.h), but every member samples the current revision so that a new leader can continue
+// the schedule.
 //
 // Source: etcd, server/etcdserver/api/v3compactor.
-// Thread-safety: it runs on the group's workers.
+// Thread safety: runs on the group's workers.
 #ifndef SYNOD_SERVICES_GROUP_LEADER_COMPACTOR_H_
 #define SYNOD_SERVICES_GROUP_LEADER_COMPACTOR_H_
 
@@ -18,29 +18,30 @@ namespace synod::group {
 
 class Compactor {
  public:
-  // What stays readable; one of them is not zero.
+  // Amount of history to retain. One of the fields must be nonzero.
   struct Retention {
-    absl::Duration time{};       // looked at ten times in it, or each six minutes if it is longer
-    kv::Revision revisions = 0;  // looked at each five minutes
+    // Checked every tenth of this period, or every six minutes if that is shorter.
+    absl::Duration time{};
+    kv::Revision revisions = 0;  // Checked every five minutes.
   };
 
-  // Outlives all that the group does.
+  // The compactor must remain alive until the group has stopped.
   Compactor(const Retention& retention, Group* group);
 
  private:
   void SampleRevision();
-  // The newest revision that nobody is to read below; zero: none yet.
+  // Returns the revision to compact to, or zero if no compaction is due.
   kv::Revision NextCompactRevision() const;
   void Compact(const paxos::Ballot& ballot, kv::Revision revision, std::function<void()> done);
 
   const Retention retention_;
   Group* const group_;
   const Group::Deps& deps_;
-  const absl::Duration interval_;       // between two looks
-  std::deque<kv::Revision> revisions_;  // at the last looks, as far as they are to be kept
-  kv::Revision compacted_ = 0;          // by this member, as far as it knows
-  absl::Duration compacted_at_;         // when, or when it started
-  absl::Duration period_;               // until the next time
+  const absl::Duration interval_;       // Interval between checks.
+  std::deque<kv::Revision> revisions_;  // Samples within the retention period.
+  kv::Revision compacted_ = 0;          // Last revision that this member compacted to.
+  absl::Duration compacted_at_;         // Time of the last compaction, or the start time.
+  absl::Duration period_;               // Delay until the next compaction.
 };
 
 }  // namespace synod::group

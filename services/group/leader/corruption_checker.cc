@@ -9,7 +9,7 @@
 namespace synod::group {
 namespace {
 
-// Of one proposal, between two, and how many there are.
+// Retry policy for alarm proposals.
 constexpr absl::Duration kAlarmProposalTimeout = absl::Seconds(1);
 constexpr absl::Duration kAlarmRetryDelay = absl::Milliseconds(500);
 constexpr int kMaxAlarmAttempts = 10;
@@ -43,7 +43,7 @@ struct CorruptionChecker::Round {
   paxos::ReplicaStatus leader_status;
   kv::Revision revision = 0;
   std::function<void()> done;
-  size_t next_member = 0;  // of the members
+  size_t next_member = 0;  // Index of the next member to query.
   std::vector<MemberHash> hashes{};
 };
 

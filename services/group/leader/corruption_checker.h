@@ -1,16 +1,17 @@
-// Compares what the members hold and raises etcd's CORRUPT alarm for a member that deviates.
-// From then on nothing is written until an operator has disarmed the alarm.
+// Compares the data of all members and raises etcd's CORRUPT alarm for any member that diverges.
+// Writes are then rejected until an operator disarms the alarm.
 //
-// It compares hashes of one revision (kv::ReadView::Hash), so members are asked one after the
-// other, while the cluster goes on. It sees what no checksum can: values that were wrong before
-// they were stored, or that a replica made of the same log otherwise. A member that does not
-// answer, or cannot read its own blocks, is left out: that is no sign of other data.
+// The check compares hashes at a fixed revision (kv::ReadView::Hash), so members can be queried
+// sequentially while the cluster keeps serving. It detects errors that checksums cannot, such as
+// values that were corrupted before they were stored or a log that was applied differently. A
+// member that does not respond or cannot read its own blocks is skipped, because neither failure is
+// evidence of divergence.
 //
-// A duty of the leader. A comparison ends with its ballot. What it has found by then is a fact
-// about one revision and holds under any leader, so its alarms are raised through the next one,
-// too.
+// The check is a leader task and is canceled when the leader's ballot ends. A mismatch that has
+// already been found remains valid under any leader, so its alarms may be proposed through the next
+// leader.
 //
-// Thread-safety: it runs on the group's workers and on those that answer its questions.
+// Thread safety: runs on the group's workers and on the threads that complete hash requests.
 #ifndef SYNOD_SERVICES_GROUP_LEADER_CORRUPTION_CHECKER_H_
 #define SYNOD_SERVICES_GROUP_LEADER_CORRUPTION_CHECKER_H_
 
@@ -28,29 +29,31 @@ namespace synod::group {
 
 struct MemberHash {
   NodeId member;
-  kv::HashResponse hash;  // of the same revision for all
+  kv::HashResponse hash;  // Computed at the same revision on all members.
   bool is_voter = true;
 };
 
-// Whose data cannot be trusted, ascending. Where hashes differ that can be compared, as their
-// compaction floors are the same: everybody but those whose hash more than half of all `voters`
-// have. Without such a majority that is everybody who was compared.
+// Returns the members whose data cannot be trusted, in ascending order. Hashes are comparable only
+// if they have the same compaction revision. If comparable hashes differ, every member whose hash
+// is not shared by a majority of all `voters` is divergent. Without such a majority, all compared
+// members are divergent.
 std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, size_t voters);
 
 class CorruptionChecker {
  public:
-  // What a member, this one too, holds as of a revision that this one has applied.
+  // Request for the hash of a member, possibly this one, at a locally applied revision.
   struct HashQuery {
     NodeId member;
     kv::Revision revision = 0;
-    std::function<bool()> is_cancelled;  // nobody waits for the answer any more
+    std::function<bool()> is_cancelled;  // Returns true once the result is no longer needed.
   };
-  // Must not block. `done` runs once, from any thread, before the group is gone.
+  // Must not block. The callback must run exactly once, on any thread, before the group is
+  // destroyed.
   using HashFetcher =
       std::function<void(HashQuery query, std::function<void(absl::StatusOr<kv::HashResponse>)>)>;
 
-  // Compares all members each `interval` while this one leads others. Outlives all that the group
-  // does.
+  // Runs the check every `interval` while this member leads a multi-member cluster. The checker
+  // must remain alive until the group has stopped.
   CorruptionChecker(absl::Duration interval, Group* group, HashFetcher fetch_hash);
 
  private:
@@ -58,8 +61,8 @@ class CorruptionChecker {
 
   void FetchNextHash(const std::shared_ptr<Round>& round);
   void CompareHashes(const Round& round);
-  // `decided` is the ballot at which the difference was found. Tries so often and no more: an alarm
-  // that comes much later could name a member that has been replaced since.
+  // `ballot` is the ballot at which the mismatch was found. The number of attempts is limited
+  // because a much later alarm could name a member that has since been replaced.
   void RaiseAlarm(NodeId member, const paxos::Ballot& ballot, int attempts);
 
   Group* const group_;

@@ -1,11 +1,11 @@
-// What only the leader does beside deciding slots: it compares the members' data, and gives members
-// that have caught up their vote. One worker for all of it.
+// Schedules background tasks that run only on the leader, such as corruption checks and the
+// promotion of members that have caught up. All tasks share one worker.
 //
-// A duty is told the ballot at which this replica leads and serves. It must not block: it is called
-// back by what it waits for, and asks Leads before it goes on, because what it has begun is void
-// once that ballot is over. The next leader has the same duties.
+// A task receives the ballot at which this replica is the serving leader. It must use callbacks
+// instead of blocking, and must check IsLeaderAt() before it continues, because its work becomes
+// invalid when that ballot ends. The next leader runs the same tasks.
 //
-// Thread-safety: all methods from any thread; Start and Stop from one at a time.
+// Thread safety: thread-safe, except that Start() and Stop() must not be called concurrently.
 #ifndef SYNOD_SERVICES_GROUP_LEADER_LEADER_TASKS_H_
 #define SYNOD_SERVICES_GROUP_LEADER_LEADER_TASKS_H_
 
@@ -25,12 +25,12 @@ namespace synod::group {
 
 class LeaderTasks {
  public:
-  // `status.leader_ballot` is this replica's own. `done` runs once, from any thread, when nothing
-  // of the duty is under way any more.
+  // `status.leader_ballot` is this replica's ballot. The task must call `done` exactly once, on any
+  // thread, after all of its work has finished.
   using PeriodicTask =
       std::function<void(const paxos::ReplicaStatus& status, std::function<void()> done)>;
 
-  // The clock outlives this.
+  // `clock` must outlive this object.
   LeaderTasks(const Clock* clock, std::unique_ptr<Worker> worker)
       : clock_(clock), worker_(std::move(worker)) {}
 
@@ -39,20 +39,22 @@ class LeaderTasks {
   }
   void Stop() { worker_->Stop(); }
 
-  // No duty begins any more, and what has begun is void. Runs what After has taken, at once.
+  // Prevents new tasks from starting and invalidates running tasks. Immediately runs all work that
+  // was scheduled with RunAfter().
   void Shutdown();
 
-  // Looks each `interval`, counted from the end of the last time, whether this replica leads, and
-  // runs the duty if so.
+  // Runs `task` every `interval` while this replica is the leader. The interval is measured from
+  // the end of the previous run.
   void RunEvery(absl::Duration interval, PeriodicTask task);
 
-  // Runs `work` once, also when another one leads by then. False, and not at all, after Refuse.
+  // Runs `work` once after `delay`, even if this replica is not the leader. After Shutdown(),
+  // returns false without running `work`.
   bool RunAfter(absl::Duration delay, std::function<void()> work);
 
-  // The replica as it is now; the driver's.
+  // Updates the replica status. Called by the driver.
   void OnStatus(const paxos::ReplicaStatus& status);
 
-  // Whether this replica still leads and serves at `ballot`.
+  // Returns whether this replica is still the serving leader at `ballot`.
   bool IsLeaderAt(const paxos::Ballot& ballot) const {
     const paxos::ReplicaStatus status = Status();
     return status.leader_serving && status.leader_ballot == ballot;
@@ -60,14 +62,14 @@ class LeaderTasks {
 
  private:
   absl::Duration RunOnce();
-  paxos::ReplicaStatus Status() const;  // that of one that does not lead, after Refuse
+  paxos::ReplicaStatus Status() const;  // Returns a non-leader status after Shutdown().
 
   const Clock* const clock_;
   mutable absl::Mutex mutex_;
   bool shut_down_ ABSL_GUARDED_BY(mutex_) = false;
   paxos::ReplicaStatus status_ ABSL_GUARDED_BY(mutex_);
   std::multimap<absl::Duration, std::function<void()>> scheduled_
-      ABSL_GUARDED_BY(mutex_);  // by time
+      ABSL_GUARDED_BY(mutex_);  // Keyed by due time.
   const std::unique_ptr<Worker> worker_;
 };
 

@@ -7,7 +7,7 @@
 namespace synod::group {
 namespace {
 
-// Goes into one command of the log.
+// Maximum number of leases per checkpoint command.
 constexpr size_t kMaxCheckpointPage = 1000;
 
 // Bounds on how long a lease that is not renewed goes without a checkpoint.

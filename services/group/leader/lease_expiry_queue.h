@@ -1,13 +1,14 @@
-// When leases end: what the leader knows and the log does not. A value without a clock of its own.
+// Tracks lease expiration times, which are kept in the leader's memory and are not replicated. The
+// caller supplies the current time.
 //
-// A lease is running, or its time is over and its end is being carried out through the log: then
-// nobody can renew it any more.
+// A lease is either active or expired. An expired lease is being revoked through the log and can no
+// longer be renewed.
 //
-// The log may hold a deadline for a lease (a checkpoint), which the next leader honors. It must be
-// cleared before a renewal is acknowledged, or the next leader would expire the lease too early.
-// This class therefore tracks what the log holds.
+// The log may hold a deadline for a lease (a checkpoint), which the next leader honors. The
+// checkpoint must be cleared before a renewal is acknowledged, or the next leader would expire the
+// lease too early. This class therefore tracks the checkpoint state of each lease.
 //
-// Memory: some hundred bytes a lease. Not thread-safe.
+// Uses on the order of 100 bytes per lease. Not thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_LEADER_LEASE_EXPIRY_QUEUE_H_
 #define SYNOD_SERVICES_GROUP_LEADER_LEASE_EXPIRY_QUEUE_H_
 
@@ -24,8 +25,8 @@
 
 namespace synod::group {
 
-// Identifies one grant of a lease ID (kv::Lease::grant). LeaseClock ignores a reference to a grant
-// that has ended, even if the ID is in use again.
+// Identifies one grant of a lease ID (kv::Lease::grant). LeaseExpiryQueue ignores a reference to a
+// grant that has ended, even if the ID is in use again.
 struct GrantRef {
   int64_t id = 0;
   int64_t grant = 0;
@@ -35,52 +36,54 @@ struct GrantRef {
 
 class LeaseExpiryQueue {
  public:
-  // What the log says of a lease's rest: all of its TTL, less, or about to change.
+  // Whether the log holds a checkpoint for a lease. kPending means that an update is in flight.
   enum class CheckpointState : uint8_t { kNone, kStored, kPending };
 
   struct Entry {
     int64_t grant = 0;
     int64_t ttl = 0;                 // seconds
     absl::Duration expiry{};         // monotonic
-    absl::Duration checkpoint_at{};  // when its checkpoint is due
-    bool revoking = false;           // given by TakeEnded
+    absl::Duration checkpoint_at{};  // Time at which a checkpoint is due.
+    bool revoking = false;           // Set once TakeExpired() has returned the lease.
     CheckpointState checkpoint_state = CheckpointState::kNone;
   };
 
-  // Null when it is not known.
+  // Returns null if the lease is unknown.
   const Entry* Find(int64_t id) const;
   size_t size() const { return leases_.size(); }
 
-  // A lease begins, whatever was known by that id.
+  // Starts tracking a new lease, replacing any existing entry with the same ID.
   void Grant(GrantRef ref, int64_t ttl, absl::Duration now);
-  // A lease of an earlier leader. Does nothing when it is known.
+  // Starts tracking a lease that was granted under a previous leader, unless it is already tracked.
   void TakeOver(const kv::Lease& lease, absl::Duration now, absl::Duration extension);
-  // Precondition: known, and neither ending nor kChanging.
+  // Restores the full TTL. Precondition: the lease is known, is not being revoked, and its
+  // checkpoint state is not kPending.
   void Renew(int64_t id, absl::Duration now);
   void Remove(GrantRef ref);
 
-  // At most so many of those whose time is over, the longest first; they are ending from now on.
+  // Returns up to `limit` expired leases, earliest expiry first, and marks them as being revoked.
   std::vector<GrantRef> TakeExpired(absl::Duration now, size_t limit);
-  // Ending one has failed; it comes again, at that time.
+  // Reschedules a lease whose revocation failed. TakeExpired() returns it again at time `at`.
   void RetryExpiry(GrantRef ref, absl::Duration at);
 
   // Scans one page of leases, starting at ID `from`, and returns those whose checkpoint is due.
-  // They are kChanging until Note() is called. A checkpoint is due
-  //   - at once for a lease that was taken over,
+  // They remain kPending until SetCheckpointState() is called. A checkpoint is due
+  //   - immediately for a lease that was taken over,
   //   - two seconds after a grant, and
-  //   - half a TTL, but at most five minutes, after a renewal. Clients renew after a third.
+  //   - half a TTL, but at most five minutes, after a renewal. Clients renew after a third of the
+  //     TTL.
   struct CheckpointPage {
     struct Due {
       GrantRef ref;
       absl::Duration expiry;
     };
     std::vector<Due> due;
-    // The earliest end among the page's leases that already have a checkpoint.
+    // Earliest expiry among the leases in the page that already have a checkpoint.
     std::optional<absl::Duration> earliest_expiry;
     std::optional<int64_t> next;  // first ID of the next page, if there is one
   };
   CheckpointPage TakeCheckpoints(int64_t from, absl::Duration now);
-  // What the log holds of it now.
+  // Records whether the log now holds a checkpoint for the lease.
   void SetCheckpointState(GrantRef ref, CheckpointState checkpoint_state);
 
  private:
@@ -90,7 +93,7 @@ class LeaseExpiryQueue {
   void Schedule(Leases::iterator lease, absl::Duration expiry, absl::Duration checkpoint_at);
 
   Leases leases_;
-  absl::btree_set<std::pair<absl::Duration, int64_t>> expiries_;  // of those that are not ending
+  absl::btree_set<std::pair<absl::Duration, int64_t>> expiries_;  // Excludes revocations in flight.
 };
 
 }  // namespace synod::group

@@ -1,4 +1,5 @@
-// What only the leader knows of a lease: how long it has left. Asked for by clients anywhere.
+// Queries for the remaining TTL of a lease. Any member accepts them, but only the leader can
+// evaluate them.
 #ifndef SYNOD_SERVICES_GROUP_LEADER_LEASE_QUERY_H_
 #define SYNOD_SERVICES_GROUP_LEADER_LEASE_QUERY_H_
 
@@ -12,30 +13,30 @@ namespace synod::group {
 
 struct LeaseQuery {
   int64_t id = 0;
-  bool renew = false;  // gives it all of its TTL again; else it is only asked about
+  bool renew = false;  // If true, restores the full TTL. Otherwise, the query is read-only.
   int64_t grant = 0;   // if nonzero, any other grant of `id` yields kNoLease (kv::Lease::grant)
 };
 
 struct LeaseResult {
-  // The numbers travel between nodes.
+  // The numeric values are part of the peer protocol.
   enum class Kind : uint8_t {
-    kRetry = 0,  // soon: another replica leads, or this one cannot say yet
+    kRetry = 0,  // This replica is not the leader or is not ready. Retry shortly.
     kNoLease = 1,
     kSeconds = 2,
   };
   Kind kind = Kind::kRetry;
-  int64_t seconds = 0;  // its TTL when it was renewed, else what is left
+  int64_t seconds = 0;  // Granted TTL for a renewal, otherwise the remaining TTL.
 
   friend bool operator==(const LeaseResult&, const LeaseResult&) = default;
 };
 
-// Given an answer for each question, in order.
+// Receives one result per query, in order.
 using LeaseResultsDone = std::function<void(std::vector<LeaseResult>)>;
 
-// How a client's question ends.
+// Final outcome of a client's lease query.
 struct LeaseOutcome {
   Failure failure = Failure::kNone;
-  LeaseResult result;  // when failure is kNone; never kAskAgain
+  LeaseResult result;  // Valid if `failure` is kNone. Never kRetry.
 };
 using LeaseDone = std::function<void(LeaseOutcome)>;
 

@@ -10,7 +10,7 @@
 namespace synod::group {
 namespace {
 
-// How late the end of a lease is noticed, at most.
+// Maximum delay in detecting an expired lease.
 constexpr absl::Duration kExpiryPollInterval = absl::Milliseconds(200);
 // Minimum interval between two checkpoints.
 constexpr absl::Duration kCheckpointInterval = absl::Seconds(1);
@@ -22,10 +22,10 @@ constexpr int kCheckpointLagDivisor = 16;
 // Limit on revocations of small leases in flight.
 constexpr size_t kMaxSmallRevocations = 64;
 
-// When a revocation that was refused is tried again.
+// Delay before a failed revocation is retried.
 constexpr absl::Duration kRevokeRetryDelay = absl::Seconds(1);
 
-// Leases read at once: the applier waits for as many.
+// Number of leases loaded per step. The applier is blocked while a page is loaded.
 constexpr size_t kLeaseLoadPageSize = 1000;
 
 bool Succeeded(const ProposeOutcome& outcome) {
@@ -55,7 +55,7 @@ void Lessor::Propose(const paxos::Ballot& ballot, const kv::Request& request, Pr
                   absl::InfiniteDuration(), std::move(done));
 }
 
-// --- a new leader ------------------------------------------------------------------------------
+// --- takeover ----------------------------------------------------------------------------------
 
 bool Lessor::HasTakenOver(const paxos::Ballot& ballot) {
   absl::MutexLock lock(&mutex_);
@@ -83,7 +83,8 @@ void Lessor::TakeOver(const paxos::Ballot& ballot, Done done) {
 void Lessor::Load(const paxos::Ballot& ballot, int64_t after, Done done) {
   size_t lease_count = 0;
   {
-    // Held while the page is read: a lease that is in it cannot have been forgotten by OnApplied.
+    // Hold the mutex while reading the page, so that a lease removed by OnApplied() is not
+    // re-added.
     absl::MutexLock lock(&mutex_);
     if (!IsActiveAt(ballot)) return done();
     const auto page = deps_.state->View()->Leases(after, kLeaseLoadPageSize);
@@ -110,7 +111,7 @@ void Lessor::OnApplied(absl::Span<const kv::Result> results) {
     if (granted == nullptr && revoked == nullptr) continue;
     absl::MutexLock lock(&mutex_);
     if (!expiry_queue_.has_value()) continue;
-    // Its memory is of no use to one that does not lead any more.
+    // Free the queue after losing leadership.
     if (!group_->leader_tasks().IsLeaderAt(ballot_)) {
       expiry_queue_.reset();
     } else if (granted != nullptr) {
@@ -121,7 +122,7 @@ void Lessor::OnApplied(absl::Span<const kv::Result> results) {
   }
 }
 
-// --- leases that are over ----------------------------------------------------------------------
+// --- expiry ------------------------------------------------------------------------------------
 
 void Lessor::RevokeExpired() {
   std::vector<kv::LeaseRevokeRequest> requests;
@@ -164,7 +165,7 @@ void Lessor::OnRevoked(const paxos::Ballot& ballot, const kv::LeaseRevokeRequest
     }
   }
   if (request.large) {
-    // Leave the applier to other writes for as long as this revocation took.
+    // Yield the applier to other writes for as long as this revocation took.
     group_->leader_tasks().RunAfter(succeeded ? outcome.result.apply_time : kRevokeRetryDelay,
                                     [this, ballot] { AllowLargeRevocation(ballot); });
   } else if (succeeded) {  // After a rejection the next revocation would be rejected too.
@@ -234,7 +235,7 @@ void Lessor::ProposeCheckpoint(const paxos::Ballot& ballot,
           });
 }
 
-// --- questions ---------------------------------------------------------------------------------
+// --- queries -----------------------------------------------------------------------------------
 
 void Lessor::Query(std::vector<LeaseQuery> queries, absl::Duration deadline,
                    LeaseResultsDone done) {
@@ -245,8 +246,8 @@ void Lessor::Query(std::vector<LeaseQuery> queries, absl::Duration deadline,
     paxos::Ballot ballot;
     {
       absl::MutexLock lock(&mutex_);
-      // A later leader has given at most an election timeout more since it was confirmed that there
-      // was none.
+      // A new leader extends leases by only one election timeout, so an older leadership
+      // confirmation is not safe to use.
       const bool confirmed =
           failure == Failure::kNone && Now() - requested_at <= options_.election_timeout;
       if (confirmed && expiry_queue_.has_value() && group_->leader_tasks().IsLeaderAt(ballot_)) {
@@ -267,7 +268,7 @@ LeaseResult Lessor::Evaluate(const LeaseQuery& query, const kv::ReadView& view,
   using Kind = LeaseResult::Kind;
   const LeaseExpiryQueue::Entry* lease = expiry_queue_->Find(query.id);
   if (lease == nullptr) {
-    // Perhaps it is not loaded yet.
+    // The lease may not have been loaded yet.
     const auto stored = view.FindLease(query.id);
     const bool not_found = stored.error == kv::Error::kNone && !stored.response.has_value();
     return {not_found ? Kind::kNoLease : Kind::kRetry, 0};
@@ -275,11 +276,12 @@ LeaseResult Lessor::Evaluate(const LeaseQuery& query, const kv::ReadView& view,
   if (query.grant != 0 && query.grant != lease->grant) return {Kind::kNoLease, 0};
   const absl::Duration now = Now();
   if (!query.renew) {
-    // A new leader may leave a lease more than it was granted; clients are not told.
+    // A takeover may extend a lease beyond its granted TTL. Hide the extension from clients.
     const int64_t remaining = absl::ToInt64Seconds(lease->expiry - now);
     return {Kind::kSeconds, std::clamp<int64_t>(remaining, 0, lease->ttl)};
   }
-  // Its end is under way: the answer is that there is no such lease, but not before that is true.
+  // The lease has expired. Make the caller retry, so that "not found" is reported only after the
+  // revocation has been applied.
   if (lease->revoking || lease->expiry <= now) return {};
   if (lease->checkpoint_state == LeaseExpiryQueue::CheckpointState::kPending) return {};
   expiry_queue_->Renew(query.id, now);

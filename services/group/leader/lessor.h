@@ -1,27 +1,26 @@
-// Ends the leases whose time is over, and answers how long the others have left: duties of the
-// leader (leader_tasks.h).
+// Revokes expired leases, renews leases and reports their remaining TTL. Active only on the leader
+// (leader_tasks.h).
 //
-//   take-over   A new leader says through the log that the leases are its own. Then it gives each
-//               its TTL again, or what was noted of it, and an election timeout more.
-//   renewal     It is answered when a quorum has confirmed, after the question came, that this
-//               replica leads. Nothing goes through the log.
-//   expiry      An expired lease is revoked through the log. Small leases go a few at a time and
-//               large ones one at a time, so that other writes are applied in between.
+//   takeover    A new leader claims the leases through the log. It then resets each lease to its
+//               full or checkpointed TTL, plus one election timeout.
+//   renewal     A renewal is acknowledged once a quorum has confirmed this replica's leadership
+//               after the request arrived. Nothing is written to the log.
+//   expiry      An expired lease is revoked through the log. Small leases are revoked in batches
+//               and large leases one at a time, so that other writes are applied in between.
 //   checkpoint  The deadline of a lease that is not being renewed is written to the log once. While
 //               such leases exist, the leader advances the lease time (kv/leases.h), so that the
 //               next leader continues their TTLs instead of restarting them.
 //
 // Invariants:
-//   1. A lease does not end before its TTL has passed since the last renewal was acknowledged,
-//      whoever leads: what an earlier leader decided is void once the leases are taken over
-//      (kv/leases.h), and a later one gives an election timeout more than any acknowledgement could
-//      be late.
-//   2. The log holds no shorter rest than an acknowledged renewal gave. So the first renewal after
-//      a checkpoint does go through the log, as in etcd.
+//   1. A lease does not expire until its TTL has elapsed since the last acknowledged renewal, even
+//      across leader changes. The takeover invalidates the decisions of previous leaders
+//      (kv/leases.h), and the extra election timeout covers the maximum delay of an acknowledgment.
+//   2. The log never holds an earlier deadline than an acknowledged renewal granted. The first
+//      renewal after a checkpoint therefore goes through the log, as in etcd.
 //   3. Every proposal names the grant that it refers to, because a lease ID can be revoked and
 //      granted again while the proposal is in flight.
 //
-// Thread-safety: all methods from any thread.
+// Thread safety: all methods are thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_LEADER_LESSOR_H_
 #define SYNOD_SERVICES_GROUP_LEADER_LESSOR_H_
 
@@ -48,32 +47,32 @@ class Lessor {
     absl::Duration election_timeout;
   };
 
-  // Outlives all that the group does.
+  // The lessor must remain alive until the group has stopped.
   Lessor(const Options& options, Group* group);
 
-  // `done` runs once, not later than `deadline`.
+  // Evaluates the queries and runs `done` exactly once, no later than `deadline`.
   void Query(std::vector<LeaseQuery> queries, absl::Duration deadline, LeaseResultsDone done);
 
-  // Hears of every result, in order (Host::OnResults).
+  // Must be called with every applied result, in order (Host::OnResults).
   void OnApplied(absl::Span<const kv::Result> results);
 
  private:
   using Done = std::function<void()>;
   using Deadlines = std::vector<kv::LeaseCheckpointRequest::Deadline>;
 
-  // State that starts over with each takeover.
+  // State that is reset on each takeover.
   struct Term {
     absl::Duration start{};            // monotonic time of the takeover
     absl::Duration origin{};           // monotonic time that corresponds to lease time zero
     absl::Duration last_checkpoint{};  // monotonic
     size_t small_revocations = 0;      // in flight
-    bool large_revocation = false;     // one is in flight, or the pause after it is running
-    std::deque<GrantRef> large{};      // expired leases that wait for a large revocation
+    bool large_revocation = false;     // One is in flight, or the pause after it has not ended.
+    std::deque<GrantRef> large{};      // Expired leases waiting for a large revocation.
   };
 
   bool HasTakenOver(const paxos::Ballot& ballot);
   void TakeOver(const paxos::Ballot& ballot, Done done);
-  // Gives a time to those leases of the state that have none.
+  // Adds the stored leases with IDs greater than `after` to the expiry queue, one page at a time.
   void Load(const paxos::Ballot& ballot, int64_t after, Done done);
   void RevokeExpired();
   void OnRevoked(const paxos::Ballot& ballot, const kv::LeaseRevokeRequest& request,
@@ -81,14 +80,15 @@ class Lessor {
   void AllowLargeRevocation(const paxos::Ballot& ballot);
   // Writes the checkpoints that are due, page by page, starting at lease ID `from`.
   void Checkpoint(const paxos::Ballot& ballot, int64_t from, Done done);
-  // Precondition: the leases in `request` are kChanging.
+  // Precondition: the checkpoint state of the leases in `request` is kPending.
   void ProposeCheckpoint(const paxos::Ballot& ballot, const kv::LeaseCheckpointRequest& request,
                          Done done);
   // Adds to `to_clear` the checkpoint that must be cleared before the lease can be renewed.
   LeaseResult Evaluate(const LeaseQuery& query, const kv::ReadView& view, Deadlines& to_clear)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
-  // Decided at this ballot. Its outcome is known unless this replica does not lead any more.
+  // Proposes `request`, tagged with `ballot`. The outcome is known unless this replica loses
+  // leadership.
   void Propose(const paxos::Ballot& ballot, const kv::Request& request, ProposeDone done);
   bool IsActiveAt(const paxos::Ballot& ballot) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
     return expiry_queue_.has_value() && ballot_ == ballot;
@@ -100,9 +100,9 @@ class Lessor {
   const Group::Deps& deps_;
 
   absl::Mutex mutex_;
-  paxos::Ballot ballot_ ABSL_GUARDED_BY(mutex_);  // of the last take-over
+  paxos::Ballot ballot_ ABSL_GUARDED_BY(mutex_);  // Ballot of the last takeover.
   std::optional<LeaseExpiryQueue> expiry_queue_
-      ABSL_GUARDED_BY(mutex_);  // none when that ballot is over
+      ABSL_GUARDED_BY(mutex_);  // Reset when `ballot_` has ended.
   Term term_ ABSL_GUARDED_BY(mutex_);
 };
 

@@ -9,8 +9,8 @@
 namespace synod::group {
 namespace {
 
-// What one worker takes at a time: enough to be worth the lock, few enough that many answers are
-// shared.
+// Number of completions that a worker dequeues at a time. Large enough to amortize locking, and
+// small enough to spread a burst across workers.
 constexpr size_t kCompletionBatchSize = 32;
 
 }  // namespace
@@ -47,7 +47,7 @@ void CompletionPool::Post(std::vector<Completion> completions) {
     to_wake.push_back(idle_.back());
     idle_.pop_back();
   }
-  lock.Release();  // which they take first thing
+  lock.Release();  // Unlock first because woken workers immediately acquire the mutex.
   for (const size_t worker : to_wake) workers_[worker]->Wake();
 }
 

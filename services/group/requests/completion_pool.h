@@ -1,9 +1,9 @@
-// Tells clients what became of their calls, in batches and on workers of its own, so that neither
-// consensus nor the state machine waits for the encoding of a result, a short read or a socket.
+// Runs client completion callbacks in batches on dedicated workers, so that neither consensus nor
+// the state machine waits for response encoding, short reads or socket writes.
 //
-// Bounded by what is pending: there is an answer only to a call that was admitted.
+// The queue is implicitly bounded because only admitted requests have a completion.
 //
-// Thread-safety: Post from any thread.
+// Thread safety: Post() is thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_REQUESTS_COMPLETION_POOL_H_
 #define SYNOD_SERVICES_GROUP_REQUESTS_COMPLETION_POOL_H_
 
@@ -27,7 +27,7 @@ class CompletionPool {
   ~CompletionPool() { StopWorkers(); }
 
   void Start();
-  // Runs what has not been run, on this thread.
+  // Stops the workers and runs the remaining completions on the calling thread.
   void Stop();
 
   void Post(std::vector<Completion> completions);
@@ -39,7 +39,7 @@ class CompletionPool {
   std::vector<std::unique_ptr<Worker>> workers_;
   absl::Mutex mutex_;
   std::deque<std::vector<Completion>> batches_ ABSL_GUARDED_BY(mutex_);
-  std::vector<size_t> idle_ ABSL_GUARDED_BY(mutex_);  // of the workers
+  std::vector<size_t> idle_ ABSL_GUARDED_BY(mutex_);  // Indexes of the idle workers.
 };
 
 }  // namespace synod::group

@@ -1,5 +1,4 @@
-// Members of the cluster as clients see them, and what clients may ask to change about them: etcd's
-// Cluster service as plain values.
+// Value types for etcd's Cluster service, which lists the members and changes the membership.
 #ifndef SYNOD_SERVICES_GROUP_REQUESTS_MEMBER_CHANGE_H_
 #define SYNOD_SERVICES_GROUP_REQUESTS_MEMBER_CHANGE_H_
 
@@ -16,14 +15,14 @@ namespace synod::group {
 
 struct Member {
   NodeId id;
-  std::string name;  // empty until it has started
+  std::string name;  // Empty until the member has started.
   std::vector<std::string> peer_urls;
-  std::vector<std::string> client_urls;  // empty until it has been heard of
+  std::vector<std::string> client_urls;  // Empty until the member has reported them.
   bool non_voting = false;
 };
 
-// The new member follows without a vote. Unless it is to stay `non_voting`, it gets its vote by
-// itself as soon as it has caught up.
+// Adds a member without a vote. Unless `non_voting` is set, the member is promoted automatically
+// once it has caught up.
 struct AddMember {
   std::vector<std::string> peer_urls;
   bool non_voting = false;
@@ -44,26 +43,26 @@ struct PromoteMember {
 
 using MemberChange = std::variant<AddMember, RemoveMember, UpdateMember, PromoteMember>;
 
-// Why a change is refused; nothing was changed. error_table.h has etcd's words for each. The
-// numbers travel between nodes.
+// Reason why a membership change was rejected. error_table.h maps each value to an etcd error. The
+// numeric values are part of the peer protocol.
 enum class MemberRejection : uint8_t {
   kNone = 0,
   kNotFound = 1,
   kPeerUrlExists = 2,
   kIsVoter = 3,
-  kNotReady = 4,          // too far behind, or never heard of
-  kTooManyNonVoting = 5,  // one that is to stay without a vote at a time
-  kNotEnoughStarted = 6,  // the members that have started would be no majority afterwards
-  kUnhealthy = 7,         // too few members are connected for the change to be safe
+  kNotReady = 4,          // The member is too far behind or has never connected.
+  kTooManyNonVoting = 5,  // The limit on non-voting members or on cluster size was reached.
+  kNotEnoughStarted = 6,  // The started members would no longer form a majority.
+  kUnhealthy = 7,         // Too few members are connected for the change to be safe.
 };
 
 struct MemberOutcome {
   Failure failure = Failure::kNone;
-  MemberRejection rejection = MemberRejection::kNone;  // meaningful when failure is kNone
+  MemberRejection rejection = MemberRejection::kNone;  // Valid if `failure` is kNone.
 
-  // When neither failed nor refused.
+  // Valid only if the change succeeded.
   NodeId added;
-  std::vector<Member> members;  // afterwards
+  std::vector<Member> members;  // Membership after the change.
 };
 
 using MembersDone = std::function<void(MemberOutcome)>;

@@ -1,4 +1,4 @@
-// How a client's call on a group ends.
+// Outcomes of client requests to a group.
 #ifndef SYNOD_SERVICES_GROUP_REQUESTS_OUTCOME_H_
 #define SYNOD_SERVICES_GROUP_REQUESTS_OUTCOME_H_
 
@@ -9,25 +9,25 @@
 
 namespace synod::group {
 
-// Why the group, not the state machine, failed a call. api/error_table.h has etcd's words for each.
-// The numbers travel between nodes.
+// Failures that originate in the group rather than in the state machine. api/core/error_table.h
+// maps each value to an etcd error. The numeric values are part of the peer protocol.
 enum class Failure : uint8_t {
   kNone = 0,
-  kNoLeader = 1,             // no quorum in sight; nothing was proposed
-  kTimeout = 2,              // outcome unknown
-  kTimeoutLeaderFailed = 3,  // outcome unknown; the leader it went to has been replaced
-  kOverloaded = 4,           // refused at once; nothing was proposed
-  kStopped = 5,              // the node is shutting down
-  kSuperseded = 6,           // another change of the members came first; nothing was changed
-  kTimeoutNotApplied = 7,    // of a read: this node was too late to apply what it must show
+  kNoLeader = 1,             // No quorum is reachable. Nothing was proposed.
+  kTimeout = 2,              // The outcome is unknown.
+  kTimeoutLeaderFailed = 3,  // The leader changed, and the outcome is unknown.
+  kOverloaded = 4,           // Rejected immediately. Nothing was proposed.
+  kStopped = 5,              // The node is shutting down.
+  kSuperseded = 6,           // Another membership change took effect instead.
+  kTimeoutNotApplied = 7,    // A read timed out waiting for its slot to be applied locally.
 };
 
 struct ProposeOutcome {
   Failure failure = Failure::kNone;
-  kv::Result result;  // when failure is kNone
+  kv::Result result;  // Valid if `failure` is kNone.
 };
 
-// Run once, on a thread that answers clients (completion_pool.h).
+// Callbacks that run exactly once, on a completion worker (completion_pool.h).
 using ProposeDone = std::function<void(ProposeOutcome)>;
 using ReadableDone = std::function<void(Failure)>;
 

@@ -1,9 +1,9 @@
-// Proposals of this node's clients that have not been answered yet.
+// Tracks the outstanding proposals of this node's clients.
 //
-// Each is answered exactly once: when this replica applies its command, when its deadline passes,
-// or when its leader has been replaced and the command did not make it.
+// Each proposal completes exactly once: when this replica applies the command, when the deadline
+// expires, or when the command is lost in a leader change.
 //
-// Thread-safety: all methods from any thread.
+// Thread safety: all methods are thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_REQUESTS_PENDING_TABLE_H_
 #define SYNOD_SERVICES_GROUP_REQUESTS_PENDING_TABLE_H_
 
@@ -30,11 +30,11 @@ namespace synod::group {
 
 class PendingTable {
  public:
-  // For answers that are made and have not reached their clients' calls.
+  // Memory limit for results that have been produced but not yet delivered, in bytes.
   static constexpr size_t kMaxMemory = 128 << 20;
 
-  // Sequences count upwards from `first_sequence`, which no earlier life of this node used.
-  // `answers` outlives the table.
+  // Sequence numbers start at `first_sequence` and must not have been used before a restart.
+  // `completions` must outlive the table.
   PendingTable(NodeId self, uint64_t first_sequence, size_t max_pending,
                CompletionPool* completions)
       : self_(self),
@@ -42,35 +42,36 @@ class PendingTable {
         completions_(completions),
         next_sequence_(first_sequence) {}
 
-  // Proposes by `post`, which is called in the order of the ids and must not come back here. The
-  // command's id; nothing when the table is full or `post` says no, and `done` is left alone.
+  // Assigns a command ID, submits the proposal by calling `post`, and returns the ID. `post` is
+  // called in ID order and must not reenter the table. Returns nullopt, without consuming `done`,
+  // if the table is full or `post` returns false.
   std::optional<paxos::CommandId> Add(absl::Duration deadline, ProposeDone& done,
                                       absl::FunctionRef<bool(paxos::CommandId)> post);
 
-  // For each command whether a client of this node waits for its result.
+  // Returns, for each command, whether a local client is waiting for its result.
   std::vector<bool> ArePending(absl::Span<const paxos::CommandId> commands) const;
 
-  // Takes memory for an answer from when it is made until its client's call has it. False when
-  // there is none left: answers are made faster than they are told.
+  // Reserves memory for a result until the result is delivered. Returns false if the limit would be
+  // exceeded, which happens when results are produced faster than they are delivered.
   bool ReserveMemory(size_t bytes);
 
-  // The result of an applied command; one that is not pending any more is ignored.
+  // Result of an applied command. Resolve() ignores commands that are no longer pending.
   struct Applied {
     uint64_t sequence = 0;
     kv::Result result;
-    size_t memory = 0;  // taken for it
+    size_t memory = 0;  // Bytes reserved with ReserveMemory().
   };
   void Resolve(std::vector<Applied> applied);
 
-  // Fails those with these sequences.
+  // Fails the proposals with the given sequence numbers.
   void Fail(absl::Span<const uint64_t> sequences, Failure failure);
 
-  // Fails those with a sequence at or below this one.
+  // Fails all proposals with a sequence number up to and including `sequence`.
   void FailThrough(uint64_t sequence, Failure failure);
 
   void FailAll(Failure failure);
 
-  // Fails with kTimeout what is past its deadline. Cheap when nothing is.
+  // Fails expired proposals with kTimeout. Cheap if no proposal has expired.
   void Expire(absl::Duration now);
 
   size_t size() const;
@@ -89,13 +90,13 @@ class PendingTable {
   const NodeId self_;
   const size_t max_pending_;
   CompletionPool* const completions_;
-  std::atomic<size_t> memory_{0};  // taken
+  std::atomic<size_t> memory_{0};  // Bytes currently reserved.
 
   mutable absl::Mutex mutex_;
   uint64_t next_sequence_ ABSL_GUARDED_BY(mutex_);
   std::map<uint64_t, Pending> pending_ ABSL_GUARDED_BY(mutex_);
   uint64_t failed_total_ ABSL_GUARDED_BY(mutex_) = 0;
-  // No pending deadline is earlier; it may be that of one already answered.
+  // Lower bound on the pending deadlines. May belong to a proposal that has already completed.
   absl::Duration earliest_deadline_ ABSL_GUARDED_BY(mutex_) = absl::InfiniteDuration();
 };
 

@@ -26,7 +26,7 @@ void ReadBatcher::Abandon(uint64_t round) {
   absl::MutexLock lock(&mutex_);
   if (!round_in_flight_ || round != round_) return;
   round_in_flight_ = false;
-  // They were there first.
+  // Keep the abandoned reads ahead of the reads that arrived later.
   std::move(waiting_.begin(), waiting_.end(), std::back_inserter(in_round_));
   waiting_.clear();
   waiting_.swap(in_round_);

@@ -1,13 +1,13 @@
-// Linearizable reads of this node's clients: many share one read of the core, and each is answered
-// when this replica has applied the slot that the core names.
+// Batches the linearizable reads of this node's clients into rounds. Each round requests one read
+// index from the core, and its reads complete when this replica has applied that slot.
 //
-// A read:  waiting --StartRound--> in the round under way --Confirmed(slot)--> until applied --> ok
+//   waiting --StartRound()--> in round --Confirmed(slot)--> awaiting apply --Applied()--> done
 //
 // Invariant: a read joins a round only if it arrived before the round started (Ongaro 2014, section
-// 6.4). One round is under way at a time; reads that arrive meanwhile form the next.
+// 6.4). At most one round is in flight. Reads that arrive in the meantime form the next round.
 //
-// Thread-safety: all methods from any thread; StartRound, Confirmed and Abandon are the
-// driver's, Applied the applier's.
+// Thread safety: all methods are thread-safe. The driver calls StartRound(), Confirmed() and
+// Abandon(). The applier calls Applied().
 #ifndef SYNOD_SERVICES_GROUP_REQUESTS_READ_BATCHER_H_
 #define SYNOD_SERVICES_GROUP_REQUESTS_READ_BATCHER_H_
 
@@ -28,36 +28,37 @@ namespace synod::group {
 
 class ReadBatcher {
  public:
-  // `applied`: what the state machine holds at the start. `answers` outlives this.
+  // `applied` is the initial applied slot. `completions` must outlive this object.
   ReadBatcher(size_t max_reads, Slot applied, CompletionPool* completions)
       : max_reads_(max_reads), completions_(completions), applied_(applied) {}
 
   enum class Added {
-    kFirst,   // a round may have to be started: wake the driver
-    kJoined,  // somebody else has seen to that
-    kFull,    // refused; `done` is left alone
+    kFirst,   // The caller must wake the driver to start a round.
+    kJoined,  // The driver does not need to be woken.
+    kFull,    // The read was rejected, and `done` was not consumed.
   };
   Added Add(absl::Duration deadline, ReadableDone& done);
 
-  // Starts a round for everyone waiting and returns its id, unless nobody waits or a round is under
-  // way.
+  // Starts a round for all waiting reads and returns its ID. Returns nullopt if no read is waiting
+  // or a round is already in flight.
   std::optional<uint64_t> StartRound();
 
-  // The core has not taken the round: its reads wait again.
+  // Requeues the reads of a round that the core rejected.
   void Abandon(uint64_t round);
 
-  // The reads of this round are linearizable once `slot` is applied. An old round is ignored.
+  // Records that the reads of `round` are linearizable once `slot` is applied. Ignores stale
+  // rounds.
   void Confirmed(uint64_t round, Slot slot);
 
   void Applied(Slot slot);
 
-  // Fails everything that does not yet wait for a slot, and ends the round under way.
+  // Fails all reads that have no confirmed slot, and ends the round in flight.
   void FailUnconfirmed(Failure failure);
 
   void FailAll(Failure failure);
 
-  // Fails what is past its deadline: with kTimeoutNotApplied what waits for a slot, so that this
-  // node's own lateness shows; the rest with kTimeout.
+  // Fails expired reads. Reads that are waiting for their slot to be applied fail with
+  // kTimeoutNotApplied, which indicates local apply lag. All other reads fail with kTimeout.
   void Expire(absl::Duration now);
 
   size_t size() const;
@@ -85,11 +86,11 @@ class ReadBatcher {
   size_t size_ ABSL_GUARDED_BY(mutex_) = 0;
   Slot applied_ ABSL_GUARDED_BY(mutex_);
   Batch waiting_ ABSL_GUARDED_BY(mutex_);
-  uint64_t round_ ABSL_GUARDED_BY(mutex_) = 0;  // the last one started
+  uint64_t round_ ABSL_GUARDED_BY(mutex_) = 0;  // ID of the most recent round.
   bool round_in_flight_ ABSL_GUARDED_BY(mutex_) = false;
   Batch in_round_ ABSL_GUARDED_BY(mutex_);
   std::map<Slot, Batch> awaiting_apply_ ABSL_GUARDED_BY(mutex_);
-  // No deadline is earlier; it may be that of one already answered.
+  // Lower bound on the pending deadlines. May belong to a read that has already completed.
   absl::Duration earliest_deadline_ ABSL_GUARDED_BY(mutex_) = absl::InfiniteDuration();
 };
 

@@ -6,7 +6,7 @@ namespace synod::group {
 namespace {
 
 constexpr size_t kMaxQueuedReplies = 64;
-constexpr size_t kMaxLearnedBytes = 1 << 20;  // in one answer
+constexpr size_t kMaxLearnedBytes = 1 << 20;  // Limit per response.
 
 size_t ReplyCost(const paxos::LearnReply&) {
   return 1;
@@ -45,7 +45,7 @@ void CatchUpSender::SendReply(const paxos::LearnReply& reply) {
     values = deps_.log->ReadValues(group_, reply.first_slot, reply.last_slot, kMaxLearnedBytes);
   }
   if (!reply.first_slot || absl::IsOutOfRange(values.status())) {
-    // A node without a state has no snapshot: another member will be asked.
+    // A node with an empty state has no snapshot to offer. The peer will try another member.
     const Slot applied = deps_.applier->applied();
     if (applied) deps_.host->Send({{group_, self_, reply.to, paxos::SnapshotOffer{applied}}});
   } else if (!values.ok()) {

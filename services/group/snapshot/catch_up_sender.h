@@ -1,10 +1,10 @@
-// Answers members that are behind: with chosen values out of the log, or with the offer of a
-// snapshot when the log no longer has them (Ready::learn_replies).
+// Serves catch-up requests from lagging members (Ready::learn_replies). Sends chosen values from
+// the log, or offers a snapshot if those values have been truncated.
 //
-// Reading takes time, so it has a worker of its own; only so many questions wait for it, since a
-// member that gets no answer asks again.
+// Log reads can be slow, so they run on a dedicated worker. Excess requests are dropped because a
+// member retries if it gets no response.
 //
-// Thread-safety: Post from any thread.
+// Thread safety: Post() is thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_SNAPSHOT_CATCH_UP_SENDER_H_
 #define SYNOD_SERVICES_GROUP_SNAPSHOT_CATCH_UP_SENDER_H_
 
@@ -25,7 +25,7 @@ namespace synod::group {
 
 class CatchUpSender {
  public:
-  // Outlive the teacher.
+  // All dependencies must outlive the sender.
   struct Deps {
     const storage::AcceptorLog* log;
     const Applier* applier;

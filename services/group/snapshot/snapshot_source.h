@@ -1,4 +1,5 @@
-// A snapshot of the applied state as another node fetches it: a descriptor and files.
+// Read interface to a snapshot of the applied state. A snapshot consists of a descriptor and a list
+// of files.
 #ifndef SYNOD_SERVICES_GROUP_SNAPSHOT_SNAPSHOT_SOURCE_H_
 #define SYNOD_SERVICES_GROUP_SNAPSHOT_SNAPSHOT_SOURCE_H_
 
@@ -9,26 +10,27 @@
 
 namespace synod::group {
 
-// Which byte of a snapshot.
+// Byte position within a snapshot.
 struct SnapshotPosition {
-  uint64_t snapshot = 0;  // its id; 0: of any, from its first byte on
+  uint64_t snapshot = 0;  // Snapshot ID. Zero selects the start of any snapshot.
   uint32_t file = 0;
   uint64_t offset = 0;
 };
 
-// Thread-safety: safe for concurrent use.
+// Thread safety: thread-safe.
 class SnapshotSource {
  public:
   virtual ~SnapshotSource() = default;
 
-  // The encoded descriptor.
+  // Returns the encoded descriptor.
   virtual std::string descriptor() const = 0;
 
   virtual uint32_t files() const = 0;
   virtual uint64_t FileBytes(uint32_t file) const = 0;
 
-  // Bytes from `offset` on, at most 1 MiB, never none. Precondition: there are some. DataLoss when
-  // the file cannot be read.
+  // Reads between 1 byte and 1 MiB, starting at `offset`. Returns DataLoss if the file cannot be
+  // read.
+  // Precondition: `offset` is less than the file size.
   virtual absl::StatusOr<std::string> Read(uint32_t file, uint64_t offset) const = 0;
 };
 

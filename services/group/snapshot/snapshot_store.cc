@@ -6,7 +6,7 @@
 
 namespace synod::group {
 
-// Its files go with it.
+// Deletes its files on destruction.
 class SnapshotStore::Snapshot final : public SnapshotSource {
  public:
   Snapshot(storage::Env* env, std::string dir, size_t chunk_bytes,
@@ -16,7 +16,7 @@ class SnapshotStore::Snapshot final : public SnapshotSource {
         chunk_bytes_(chunk_bytes),
         descriptor_(std::move(descriptor)) {}
   ~Snapshot() override {
-    // What cannot be removed now is removed at the next start.
+    // Any leftover files are deleted at the next startup.
     storage::RemoveDirectory(env_, dir_).IgnoreError();
   }
 
@@ -54,7 +54,7 @@ SnapshotStore::~SnapshotStore() = default;
 
 absl::StatusOr<std::shared_ptr<const SnapshotSource>> SnapshotStore::Open(Slot at_least,
                                                                           uint64_t id) {
-  // A member that asks while one is made waits for it and shares it.
+  // Concurrent callers wait for the snapshot that is being created and then share it.
   absl::MutexLock lock(&mutex_);
   last_used_ = clock_->Monotonic();
   if (newest_ != nullptr && (id == 0 ? newest_->slot() >= at_least : newest_->id() == id)) {
@@ -88,8 +88,8 @@ absl::StatusOr<std::shared_ptr<const SnapshotStore::Snapshot>> SnapshotStore::Cr
 }
 
 void SnapshotStore::RemoveIdle() {
-  std::shared_ptr<const Snapshot> idle;  // its files are removed without the lock
-  if (!mutex_.TryLock()) return;         // one is being made: it takes as long as it takes
+  std::shared_ptr<const Snapshot> idle;  // Destroyed after the mutex is released.
+  if (!mutex_.TryLock()) return;         // Do not block while a snapshot is being created.
   if (newest_ != nullptr) {
     const absl::Duration now = clock_->Monotonic();
     if (newest_.use_count() > 1) {

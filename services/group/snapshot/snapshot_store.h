@@ -1,8 +1,8 @@
-// Snapshots of this node's state for members that are too far behind: made when asked for, shared
-// by all who ask meanwhile, and removed some time after the last use. One that nobody has read of
-// stays longer: to make it may take more time than the one who asked had patience.
+// Provides snapshots of this node's state to members that are too far behind. A snapshot is created
+// on demand, shared between requests, and deleted after an idle timeout. An unread snapshot is
+// retained longer, because the request may have timed out while the snapshot was being created.
 //
-// Thread-safety: all methods from any thread; Open blocks.
+// Thread safety: all methods are thread-safe. Open() blocks.
 #ifndef SYNOD_SERVICES_GROUP_SNAPSHOT_SNAPSHOT_STORE_H_
 #define SYNOD_SERVICES_GROUP_SNAPSHOT_SNAPSHOT_STORE_H_
 
@@ -26,37 +26,40 @@ namespace synod::group {
 
 class SnapshotStore {
  public:
-  // Makes a copy of the durable state in a directory and says of which slot it is.
+  // Copies the durable state to a directory and returns the applied slot of the copy.
   using Checkpoint = std::function<absl::StatusOr<Slot>(const std::string& dir)>;
 
   struct Options {
-    std::string dir;  // this store's alone; what an earlier life left in it is removed
+    std::string dir;  // Owned by this store. Leftovers from a previous run are deleted.
     ClusterId cluster;
     size_t chunk_bytes = storage::kMaxSnapshotChunkBytes;
-    // A member whose connection broke comes back for the rest well within this.
+    // Long enough for a member to reconnect and resume an interrupted transfer.
     absl::Duration idle_timeout = absl::Seconds(30);
-    // A member that gave up while a large one was made asks all the others before it comes back.
-    // Until then the copy costs what has changed in the meantime.
+    // A member that timed out while a large snapshot was being created tries all other members
+    // before it retries this one. Retaining the snapshot costs only the space of the data that
+    // changes in the meantime.
     absl::Duration unread_timeout = absl::Minutes(10);
   };
 
-  // The pointers outlive it.
+  // `env` and `clock` must outlive the store.
   SnapshotStore(Options options, storage::Env* env, Checkpoint checkpoint, const Clock* clock);
   ~SnapshotStore();
 
-  // One of this slot or later; with an id exactly that one, NotFound when it is gone.
+  // Returns a snapshot at slot `at_least` or later. If `id` is nonzero, returns exactly that
+  // snapshot, or NotFound if it no longer exists.
   absl::StatusOr<std::shared_ptr<const SnapshotSource>> Open(Slot at_least, uint64_t id);
 
-  // Ends an Open that reads its snapshot, however large, and those to come: with Cancelled.
+  // Makes current and future Open() calls return Cancelled instead of scanning a new snapshot.
   void Stop() { stopping_.store(true); }
 
-  // Removes what has not been in use for a while. Call it every few seconds.
+  // Deletes the snapshot if it has been idle for too long. Should be called every few seconds.
   void RemoveIdle();
 
  private:
   class Snapshot;
 
-  // A new one in `dir`; FailedPrecondition when the state is not there yet.
+  // Creates a snapshot in `dir`. Returns FailedPrecondition if the state has not reached
+  // `at_least`.
   absl::StatusOr<std::shared_ptr<const Snapshot>> Create(const std::string& dir, Slot at_least);
 
   const Options options_;
@@ -69,7 +72,7 @@ class SnapshotStore {
   absl::Mutex mutex_;
   uint64_t created_count_ ABSL_GUARDED_BY(mutex_) = 0;
   std::shared_ptr<const Snapshot> newest_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration last_used_ ABSL_GUARDED_BY(mutex_);  // asked for, or seen in use
+  absl::Duration last_used_ ABSL_GUARDED_BY(mutex_);  // Time of the last request or observed use.
 };
 
 }  // namespace synod::group
