@@ -1,9 +1,9 @@
-# Paxos messages as protobuf; no gRPC service, so that the simulator can use it.
+# Protobuf encoding of Paxos messages. It does not depend on gRPC, so the simulator can use it.
 synod_library(peer_codec
   SOURCES codec/peer_decoder.cc codec/peer_encoder.cc
   DEPS synod::paxos synod::protos)
 
-# Members and their changes as protobuf.
+# Protobuf encoding of members and membership changes.
 synod_library(member_codec
   SOURCES codec/member_codec.cc
   DEPS synod::base synod::group synod::protos absl::status absl::statusor

@@ -74,7 +74,7 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
     Open();
   }
 
-  // Returns false if the connection has been closed instead.
+  // Starts `stream`. On failure, closes the connection and returns false.
   bool StartStream(Stream& stream, absl::string_view path) {
     if (http_->HasCapacity() && stream.Start(http_.get(), authority_, path)) return true;
     Close(absl::UnavailableError("the peer is not accepting new streams"));

@@ -1,6 +1,6 @@
-// The connections that this node dials.
+// Outbound peer connections.
 //
-// Thread-safety: none; everything runs on the event loop.
+// Thread safety: not thread-safe. Everything runs on the event loop.
 #ifndef SYNOD_SERVICES_PEERS_DIALED_CONNECTION_H_
 #define SYNOD_SERVICES_PEERS_DIALED_CONNECTION_H_
 
@@ -18,8 +18,8 @@
 namespace synod::peers {
 
 struct DialTarget {
-  Url url;                // selects TLS, and names the host that the certificate must be valid for
-  SocketAddress address;  // one of the host's addresses
+  Url url;  // Determines whether TLS is used and which host name the certificate must match.
+  SocketAddress address;  // One of the host's addresses.
 };
 
 // Starts an HTTP/2 connection to a peer port. Returns Unavailable if it cannot be started, which
@@ -28,8 +28,8 @@ absl::StatusOr<std::unique_ptr<ClientConnection>> ConnectToPeerPort(
     EventLoop* loop, const DialTarget& target, TlsContext* tls,
     ClientConnection::Observer* observer);
 
-// Connects to `peer` and runs the dialer's side of the handshake. Errors as for ConnectToPeerPort.
-// The observer is not called before this returns.
+// Connects to `peer` and runs the dialer's side of the handshake. See ConnectToPeerPort() for
+// errors. The observer is not called before this function returns.
 absl::StatusOr<std::unique_ptr<PeerConnection>> DialPeer(const LinkDeps& deps, NodeId peer,
                                                          const DialTarget& target,
                                                          PeerConnection::Observer* observer);

@@ -79,7 +79,7 @@ absl::Status UnknownPeerError(NodeId self, std::optional<uint64_t> configuration
                               const paxos::v1::Hello& hello) {
   if (!configuration_version) return absl::UnavailableError("the peer is starting or stopping");
   if (hello.configuration_version() < *configuration_version) {
-    // No proxy or firewall produces NotFound: a response that is not gRPC becomes Unavailable.
+    // A proxy or firewall cannot cause NotFound, because non-gRPC responses map to Unavailable.
     return absl::NotFoundError(
         absl::StrCat("node ", absl::Hex(hello.from()), " has been removed from the cluster"));
   }

@@ -1,6 +1,6 @@
-// The hello that each member sends first on a connection, and the checks that it must pass.
+// The hello message that each member sends first on a connection, and its validation.
 //
-// Thread-safety: pure functions, apart from the callbacks of the options that they call.
+// Thread safety: the functions are pure, except that they invoke callbacks in the options.
 #ifndef SYNOD_SERVICES_PEERS_HELLO_H_
 #define SYNOD_SERVICES_PEERS_HELLO_H_
 
@@ -15,7 +15,7 @@
 
 namespace synod::peers {
 
-// Limit on a message from a caller whose hello has not been accepted.
+// Maximum size of a message from a caller whose hello has not been accepted.
 inline constexpr size_t kMaxHelloBytes = 16 << 10;
 
 // Returns this node's hello to the member `to`.
@@ -26,12 +26,12 @@ paxos::v1::Hello MakeHello(const PeerTransportOptions& options, NodeId to);
 absl::Status CheckProtocolVersion(NodeId self, uint32_t version);
 
 // Returns FailedPrecondition unless the hello comes from a node of the same protocol version and
-// cluster and is addressed to this node. Both the dialer and the acceptor run this check.
+// cluster and is addressed to this node. Both sides of a connection run this check.
 absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::Hello& hello);
 
-// Returns the acceptor's rejection of a hello whose sender is not one of its peers. NotFound means
-// that the sender has been removed, and makes it shut down. `configuration_version` is that of the
-// acceptor's peers, or nullopt while it is starting or stopping.
+// Returns the error for rejecting a hello from an unknown peer. NotFound means that the sender has
+// been removed from the cluster, and causes the sender to shut down. `configuration_version` is the
+// version of this node's peer set, or nullopt while this node is starting or stopping.
 absl::Status UnknownPeerError(NodeId self, std::optional<uint64_t> configuration_version,
                               const paxos::v1::Hello& hello);
 

@@ -1,7 +1,7 @@
 // Decides which events of a link to report. Every transition between up and down is reported, and
 // so is every new reason why the link is down. Failures that repeat with each attempt are not.
 //
-// Thread-safety: none.
+// Thread safety: not thread-safe.
 #ifndef SYNOD_SERVICES_PEERS_LINK_REPORTER_H_
 #define SYNOD_SERVICES_PEERS_LINK_REPORTER_H_
 
@@ -18,8 +18,8 @@ namespace synod::peers {
 
 class LinkReporter {
  public:
-  // Reasons can alternate, for example between two addresses of a peer. A reason that returns is
-  // reported again only after this time.
+  // Reasons can alternate, for example between two addresses of a peer. A recurring reason is
+  // reported again only after this interval.
   static constexpr absl::Duration kRepeatInterval = absl::Seconds(30);
 
   explicit LinkReporter(std::function<void(const absl::Status&)> report)
@@ -42,7 +42,8 @@ class LinkReporter {
  private:
   std::function<void(const absl::Status&)> report_;
   std::optional<absl::Status> last_;
-  std::map<std::string, absl::Duration> reported_at_;  // recent failures since the link was up
+  // Recent failures since the link was last up.
+  std::map<std::string, absl::Duration> reported_at_;
 };
 
 }  // namespace synod::peers

@@ -11,7 +11,7 @@
 namespace synod::peers {
 namespace {
 
-// Limits on what one peer's requests may hold. A correct peer stays far below both.
+// Limits on the resources used by one peer's requests. A correct peer stays far below both.
 constexpr size_t kMaxIncomingCalls = 64;
 constexpr size_t kMaxUnsentResponseBytes = 32 << 20;
 
@@ -175,7 +175,7 @@ void PeerConnection::Respond(Channel channel, uint64_t id,
 
 void PeerConnection::CompleteCall(const paxos::v1::Response& response) {
   const auto call = outgoing_.extract(response.id());
-  if (call.empty()) return;  // cancelled
+  if (call.empty()) return;  // The call was cancelled.
   if (response.code() != 0) return call.mapped().done(StatusOf(response));
   call.mapped().done(response);
 }

@@ -1,10 +1,10 @@
-// One connection to a peer, in the part that is the same whichever side dialed it: Paxos messages
-// and calls in both directions. The subclasses supply the streams and the handshake
-// (dialed_connection.h, peer_server.h).
+// Base class for inbound and outbound peer connections. It carries Paxos messages and calls in both
+// directions. The subclasses provide the streams and the handshake (dialed_connection.h,
+// peer_server.h).
 //
 //   handshake --Open()--> open --Close()--> closed
 //
-// Thread-safety: none; the transport's event loop owns it.
+// Thread safety: not thread-safe. The transport's event loop owns the connection.
 #ifndef SYNOD_SERVICES_PEERS_PEER_CONNECTION_H_
 #define SYNOD_SERVICES_PEERS_PEER_CONNECTION_H_
 
@@ -35,23 +35,25 @@ inline constexpr char kExchangePath[] = "/synod.paxos.v1.Peer/Exchange";
 inline constexpr char kSnapshotsPath[] = "/synod.paxos.v1.Peer/Snapshots";
 inline constexpr char kJoinPath[] = "/synod.paxos.v1.Peer/Join";
 
-// Target size of an envelope: large enough to amortize framing, small enough to bound latency.
+// Target size of an envelope. It is large enough to amortize framing and small enough to bound
+// latency.
 inline constexpr size_t kEnvelopeBytes = 1 << 20;
-// Members are trusted with any size, because one message may carry everything that a node missed.
+// Envelopes from members have no practical size limit, because one message may carry everything
+// that a node missed.
 inline constexpr size_t kMaxEnvelopeBytes = std::numeric_limits<int>::max();
 
-// HTTP/2 flow-control windows, large enough for a distant peer.
+// HTTP/2 flow-control windows, sized for high-latency links.
 inline constexpr uint32_t kStreamWindowBytes = 8 << 20;
 inline constexpr uint32_t kConnectionWindowBytes = 16 << 20;
-// Bounds the snapshot data in the socket that a heartbeat has to wait for.
+// Limits how much snapshot data can be queued in the socket ahead of a heartbeat.
 inline constexpr int kMaxUnsentSocketBytes = 128 << 10;
 
-// A peer that is silent for this long is sent a PING, and has as long again to respond.
+// Idle time after which a peer is sent a PING. Also the timeout for its response.
 inline constexpr absl::Duration kPingInterval = absl::Seconds(2);
 // Limit on the time from connecting to the end of the handshake.
 inline constexpr absl::Duration kHandshakeTimeout = absl::Seconds(4);
 
-// Shared by all links and connections of a transport, and outlives them.
+// Dependencies shared by all links and connections of a transport. Must outlive them.
 struct LinkDeps {
   const PeerTransportOptions& options;
   const PeerTransport::Receiver& receiver;
@@ -66,18 +68,18 @@ class PeerConnection : public EventLoop::Handler {
   class Observer {
    public:
     virtual ~Observer() = default;
-    // The handshake is complete.
+    // Called when the handshake is complete.
     virtual void OnOpen(PeerConnection* connection) = 0;
-    // Everything that was queued on the Exchange stream has been handed to the socket.
+    // Called when all data queued on the Exchange stream has been written to the socket.
     virtual void OnDrained() = 0;
     // Called once. The observer must delete the connection with EventLoop::DeleteLater.
     virtual void OnClosed(PeerConnection* connection, const absl::Status& reason) = 0;
   };
 
-  // Whether SendMessages should wait for OnDrained.
+  // Returns whether the caller should wait for OnDrained() before calling SendMessages().
   bool full() const { return Unsent(kExchange) >= kEnvelopeBytes; }
 
-  // The following three require an open connection. See PeerTransport for their meaning.
+  // The following three methods require an open connection. See PeerTransport for their semantics.
   void SendMessages(const std::vector<paxos::Message>& messages);
   void Call(paxos::v1::Request request, PeerTransport::ResponseCallback done);
   void CancelCall(uint64_t id);
@@ -85,11 +87,11 @@ class PeerConnection : public EventLoop::Handler {
   // Ignores the peer's messages and rejects its requests from now on. Requests in progress are
   // marked as cancelled, but their responses are still sent.
   void Retire();
-  // Whether a request of the peer is in progress.
+  // Returns whether a request from the peer is in progress.
   bool serving() const { return !incoming_.empty(); }
 
-  // Fails the calls in progress and notifies the observer. The socket closes at the end of the
-  // loop's turn. Idempotent.
+  // Fails the calls in progress and notifies the observer. The socket is closed at the end of the
+  // event loop iteration. Idempotent.
   void Close(const absl::Status& reason);
 
  protected:
@@ -101,12 +103,12 @@ class PeerConnection : public EventLoop::Handler {
 
   // Sends this node's hello.
   void SendHello();
-  // Reports the introduction in the peer's hello, which must have passed its checks.
+  // Reports the introduction in the peer's hello, which must have been validated.
   void AcceptHello(const paxos::v1::Hello& hello);
   // Completes the handshake. Both streams must exist.
   void Open();
 
-  // Events of the streams.
+  // Stream event handlers.
   void OnEnvelope(Channel channel, absl::string_view bytes);
   void OnDrained(Channel channel) {
     if (channel == kExchange) observer_->OnDrained();
@@ -115,7 +117,7 @@ class PeerConnection : public EventLoop::Handler {
   // Queues a framed gRPC message on a stream.
   virtual void Write(Channel channel, std::string frame) = 0;
   virtual size_t Unsent(Channel channel) const = 0;
-  // Stops using the streams, and tells the peer the reason where that is possible.
+  // Stops using the streams and sends `reason` to the peer if possible.
   virtual void EndStreams(const absl::Status& /*reason*/) {}
   // Runs after Close, outside of the HTTP/2 session's callbacks.
   virtual void CloseSocket() = 0;
@@ -128,13 +130,13 @@ class PeerConnection : public EventLoop::Handler {
     PeerTransport::ResponseCallback done;
   };
 
-  // An envelope in memory that is reused for the next one.
+  // An envelope whose memory is reused between messages.
   class ScratchEnvelope {
    public:
     paxos::v1::Envelope& Reset();
 
    private:
-    alignas(8) std::array<char, 4096> block_;  // enough for the envelopes of an idle cluster
+    alignas(8) std::array<char, 4096> block_;  // Large enough for an idle cluster's envelopes.
     google::protobuf::Arena arena_{block_.data(), block_.size()};
   };
 
@@ -154,7 +156,7 @@ class PeerConnection : public EventLoop::Handler {
   ScratchEnvelope receiving_;
   std::map<uint64_t, OutgoingCall> outgoing_;
   std::map<uint64_t, std::shared_ptr<IncomingCall>> incoming_;
-  std::array<size_t, 2> unsent_response_bytes_{};  // upper bound, by channel
+  std::array<size_t, 2> unsent_response_bytes_{};  // Upper bound, indexed by channel.
   const std::shared_ptr<SnapshotCursor> snapshot_ = std::make_shared<SnapshotCursor>();
   TaskScope scope_;
 };

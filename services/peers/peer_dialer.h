@@ -1,7 +1,7 @@
-// Decides when and where to dial one peer: waits out the backoff, resolves the name, and rotates
-// through the peer's URLs and their addresses.
+// Schedules connection attempts to one peer. Applies the backoff, resolves the host name, and
+// rotates through the peer's URLs and their addresses.
 //
-// Thread-safety: none; the event loop owns it.
+// Thread safety: not thread-safe. The event loop owns the dialer.
 #ifndef SYNOD_SERVICES_PEERS_PEER_DIALER_H_
 #define SYNOD_SERVICES_PEERS_PEER_DIALER_H_
 
@@ -24,9 +24,9 @@ namespace synod::peers {
 class PeerDialer {
  public:
   struct Callbacks {
-    // Makes an attempt. Call Schedule again if it fails.
+    // Starts a connection attempt. Call Schedule() again if it fails.
     std::function<void(const DialTarget& target)> dial;
-    // Name resolution has failed or is slow. The dialer keeps trying.
+    // Called when name resolution fails or is slow. The dialer keeps trying.
     std::function<void(const absl::Status& reason)> lookup_failed;
   };
 
@@ -37,10 +37,10 @@ class PeerDialer {
   // and the next one has no backoff. `urls` must not be empty.
   bool SetUrls(std::vector<Url> urls);
 
-  // The URL of the latest attempt.
+  // Returns the URL of the latest attempt.
   const Url& url() const { return urls_[attempt_ % urls_.size()]; }
 
-  // Arranges for one attempt after the backoff, unless one is already pending.
+  // Schedules one attempt after the backoff, unless one is already pending.
   void Schedule();
   // Cancels the pending attempt and resets the backoff.
   void Cancel();
@@ -55,9 +55,9 @@ class PeerDialer {
   std::vector<Url> urls_;
   size_t attempt_ = 0;
   bool pending_ = false;
-  absl::Duration backoff_;  // zero before the first attempt
+  absl::Duration backoff_;  // Zero before the first attempt.
   Random random_;
-  std::optional<EventLoop::TimerId> timer_;  // for the backoff, then for a slow lookup
+  std::optional<EventLoop::TimerId> timer_;  // Backoff timer, then slow-lookup timer.
   // Survives Cancel, so that a hung resolver holds only one thread per peer.
   std::optional<NameLookup> lookup_;
 };

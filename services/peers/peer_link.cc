@@ -48,7 +48,7 @@ void PeerLink::Accept(std::unique_ptr<PeerConnection> connection) {
   Discard(std::exchange(accepting_, std::move(connection)), Replaced());
   if (dialing_ != nullptr && deps_.options.self > peer_) {
     Discard(std::move(dialing_), Replaced());
-    dialer_.Schedule();  // in case the peer does not complete the handshake
+    dialer_.Schedule();  // In case the peer does not complete the handshake.
   }
 }
 
@@ -110,7 +110,8 @@ void PeerLink::Send(paxos::Message message) {
   const size_t bytes = SizeOf(message);
   absl::MutexLock lock(&mutex_);
   if (!queue_open_) return;
-  // A message larger than the queue goes alone: it would never get through otherwise.
+  // An empty queue accepts a message of any size. Otherwise an oversized message could never be
+  // sent.
   if (!queue_.empty() && queued_bytes_ + bytes > deps_.options.max_queue_bytes) return;
   queue_.push_back(std::move(message));
   queued_bytes_ += bytes;

@@ -1,14 +1,16 @@
-// The link to one peer: keeps one connection open, dialed by either side, and queues Paxos messages
-// for it.
+// The link to one peer. It keeps one connection open, dialed by either side, and queues Paxos
+// messages for the peer.
 //
 // Both members dial while they have no connection. A connection that completes its handshake
-// replaces all others, because the peer would not have dialed if its old one still worked. When
-// both dial at once, the member with the higher ID abandons its attempt on receiving the other's
-// hello.
+// replaces all others, because the peer would not have dialed if its old connection still worked.
+// If both dial at once, the member with the higher ID abandons its attempt when it receives the
+// other member's hello.
 //
-// Messages are dropped while there is no connection: they would be stale when the peer returns.
+// Messages are dropped while there is no connection, because they would be stale by the time the
+// peer reconnects.
 //
-// Thread-safety: Send and Flush may be called from any thread, the rest only on the event loop.
+// Thread safety: Send() and Flush() are thread-safe. All other methods must be called on the event
+// loop.
 #ifndef SYNOD_SERVICES_PEERS_PEER_LINK_H_
 #define SYNOD_SERVICES_PEERS_PEER_LINK_H_
 
@@ -39,11 +41,11 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
   // Sets the URLs to dial, and starts dialing unless a connection is open.
   void SetUrls(std::vector<Url> urls);
 
-  // Takes over a connection that the peer dialed, whose hello has been accepted and whose observer
-  // is this link.
+  // Takes ownership of an inbound connection. Its hello must have been accepted, and its observer
+  // must be this link.
   void Accept(std::unique_ptr<PeerConnection> connection);
 
-  // The open connection, or null.
+  // Returns the open connection, or null if there is none.
   PeerConnection* connection() const { return open_.get(); }
 
   // Queues the message, or drops it when there is no connection or the queue is full.
@@ -51,10 +53,10 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
   // Schedules the queued messages to be written at the end of the loop iteration.
   void Flush();
 
-  // Stops dialing and reporting, because the peer is no longer a member. The connection stays open
-  // for the responses that the peer is waiting for, such as the one to its own removal.
+  // Stops dialing and reporting because the peer is no longer a member. The connection stays open
+  // to deliver outstanding responses, such as the response to the peer's own removal request.
   void Retire();
-  // Closes all connections without a report. Delete the link with EventLoop::DeleteLater.
+  // Closes all connections without reporting it. Delete the link with EventLoop::DeleteLater.
   void Close(const absl::Status& reason);
 
  private:
@@ -65,7 +67,7 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
 
   void Dial(const DialTarget& target);
   void OnDialFailed(const absl::Status& reason);
-  // Closes a connection that the link no longer holds.
+  // Closes and deletes a connection that has been detached from the link.
   void Discard(std::unique_ptr<PeerConnection> connection, const absl::Status& reason);
   void StopConnecting();
   void SetQueueOpen(bool open);
@@ -76,9 +78,9 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
   LinkReporter reporter_;
   PeerDialer dialer_;
   std::unique_ptr<PeerConnection> open_;
-  std::unique_ptr<PeerConnection> dialing_;    // in its handshake; null while open_ is set
-  std::unique_ptr<PeerConnection> accepting_;  // in its handshake
-  bool blocked_ = false;                       // waits for OnDrained
+  std::unique_ptr<PeerConnection> dialing_;    // Outbound handshake. Null while open_ is set.
+  std::unique_ptr<PeerConnection> accepting_;  // Inbound handshake.
+  bool blocked_ = false;                       // Whether sending is waiting for OnDrained().
   bool retired_ = false;
 
   absl::Mutex mutex_;

@@ -15,19 +15,19 @@
 namespace synod::peers {
 namespace {
 
-// Members need one connection each. A flood that takes the rest does not isolate this node, because
-// it also dials out.
+// Each member needs one connection. A flood that exhausts the limit does not isolate this node,
+// because the node also dials out.
 constexpr size_t kMaxPeerConnections = 128;
 constexpr uint32_t kMaxStreamsPerConnection = 4;
 
 class AcceptedStream;
 class AcceptedConnection;
 
-// What the streams of the peer port share.
+// State shared by all streams on the peer port.
 struct ServerState {
   const LinkDeps& deps;
   const FindLink find_link;
-  // The connections whose hello has been accepted, until they are closed.
+  // Open connections whose hello has been accepted.
   std::map<ServerConnection*, AcceptedConnection*> connections = {};
 };
 
@@ -50,16 +50,16 @@ class AcceptedConnection final : public PeerConnection {
   void Write(Channel channel, std::string frame) override;
   size_t Unsent(Channel channel) const override;
   void EndStreams(const absl::Status& reason) override;
-  // The server deletes `http_` no earlier than at the end of the turn in which the streams end.
+  // The server keeps `http_` alive until the end of the loop iteration in which the streams end.
   void CloseSocket() override { http_->Close("closed by this node"); }
 
   ServerState* const server_;
   ServerConnection* const http_;
-  std::array<AcceptedStream*, 2> streams_{};  // by channel
+  std::array<AcceptedStream*, 2> streams_{};  // Indexed by channel.
 };
 
-// An Exchange or Snapshots stream. It belongs to the HTTP server, and is attached to a connection
-// from its step of the handshake until that connection closes.
+// An Exchange or Snapshots stream, owned by the HTTP server. It is attached to a connection during
+// the handshake and stays attached until the connection closes.
 class AcceptedStream final : public GrpcCall {
  public:
   AcceptedStream(const GrpcCallArgs& start, ServerState* server, PeerConnection::Channel channel)
@@ -117,7 +117,7 @@ class AcceptedStream final : public GrpcCall {
   void OnAllSent() override {
     if (connection_ != nullptr) connection_->OnDrained(channel_);
   }
-  // Pings detect a dead peer, and the link bounds what waits for a slow one.
+  // Pings detect a dead peer, and the link limits the data queued for a slow peer.
   bool AllowsSlowReader() const override { return true; }
 
   void OnHalfClose() override { Fail("the peer ended the stream"); }
@@ -239,7 +239,7 @@ HttpServerOptions PeerServerOptions(const PeerTransportOptions& options) {
   server.max_streams_per_connection = kMaxStreamsPerConnection;
   server.stream_buffer_bytes = kStreamWindowBytes;
   server.connection_buffer_bytes = kConnectionWindowBytes;
-  server.header_timeout = kPingInterval;  // also the interval at which the timeouts are checked
+  server.header_timeout = kPingInterval;  // Also the interval between timeout checks.
   server.ping_interval = kPingInterval;
   server.ping_timeout = kPingInterval;
   server.identify_timeout = kHandshakeTimeout;

@@ -1,9 +1,9 @@
-// Serves the peer port: runs the acceptor's side of the handshake, and responds to joining nodes.
+// Serves the peer port. Runs the server side of the handshake and responds to joining nodes.
 //
-// Anyone who can connect may be hostile until a hello has been accepted. Until then a connection
-// has a few streams, messages of kMaxHelloBytes and kHandshakeTimeout to live.
+// A connection is untrusted until its hello has been accepted. Until then, it is limited to a few
+// streams, messages of at most kMaxHelloBytes, and a lifetime of kHandshakeTimeout.
 //
-// Thread-safety: the server runs on one event loop, where all callbacks are called.
+// Thread safety: the server and all of its callbacks run on one event loop.
 #ifndef SYNOD_SERVICES_PEERS_PEER_SERVER_H_
 #define SYNOD_SERVICES_PEERS_PEER_SERVER_H_
 
@@ -20,13 +20,14 @@
 
 namespace synod::peers {
 
-// Returns the link to the sender of a hello that has passed CheckHello, or the rejection.
+// Returns the link to the sender of a hello that has passed CheckHello(), or an error to reject it.
 using FindLink = std::function<absl::StatusOr<PeerLink*>(const paxos::v1::Hello& hello)>;
 
 // Returns the options of the HTTP server for the peer port.
 HttpServerOptions PeerServerOptions(const PeerTransportOptions& options);
 
-// Returns the service of that server. It must outlive the connections that it passes to links.
+// Returns the HTTP service for the peer port. It must outlive the connections that it passes to
+// links.
 std::unique_ptr<HttpService> MakePeerServer(const LinkDeps& deps, FindLink find_link);
 
 }  // namespace synod::peers

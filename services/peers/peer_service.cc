@@ -12,11 +12,11 @@
 namespace synod::peers {
 namespace {
 
-// Limits on requests that are queued or running, from all peers together.
+// Limits on queued and running requests, across all peers.
 constexpr size_t kMaxSnapshotRequests = 128;
 constexpr size_t kMaxHashRequests = 2;
 
-// Longer than a client's request may take with the largest election timeout.
+// Exceeds the client request timeout even with the maximum election timeout.
 constexpr uint64_t kMaxTimeoutMs = 300'000;
 
 absl::Duration TimeoutOf(const paxos::v1::Request& request) {

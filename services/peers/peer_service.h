@@ -1,6 +1,6 @@
 // Executes the requests that peers send over their connections.
 //
-// Thread-safety: Serve is called on the transport's event loop. Work that may block runs on the
+// Thread safety: Serve() is called on the transport's event loop. Work that may block runs on the
 // service's own threads.
 #ifndef SYNOD_SERVICES_PEERS_PEER_SERVICE_H_
 #define SYNOD_SERVICES_PEERS_PEER_SERVICE_H_
@@ -16,13 +16,13 @@
 
 namespace synod::peers {
 
-// The snapshot transfer of one connection. Only the service's snapshot thread accesses it.
+// State of one connection's snapshot transfer. Only the service's snapshot thread accesses it.
 struct SnapshotCursor {
-  std::shared_ptr<const group::SnapshotSource> source;  // null between transfers
+  std::shared_ptr<const group::SnapshotSource> source;  // Null between transfers.
   group::SnapshotPosition next;
 };
 
-// A peer's request while it is being executed.
+// A request from a peer that is being executed.
 struct IncomingCall {
   paxos::v1::Request request;
   std::shared_ptr<SnapshotCursor> snapshot;
@@ -53,7 +53,7 @@ class PeerService final {
   Result CloseSnapshot(const IncomingCall& call) const;
 
   const PeerTransportOptions& options_;
-  WorkPool snapshots_;  // one thread, so that the requests of a transfer run in order
+  WorkPool snapshots_;  // Single-threaded, so that the requests of a transfer run in order.
   WorkPool hashes_;
 };
 

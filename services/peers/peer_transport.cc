@@ -145,7 +145,8 @@ class LoopPeerTransport final : public PeerTransport {
   }
 
   void CloseLinks() {
-    configuration_version_.reset();  // otherwise a late hello would be rejected as removed
+    // Otherwise a late hello would be rejected as coming from a removed member.
+    configuration_version_.reset();
     const absl::Status reason = absl::UnavailableError("the peer has shut down");
     for (auto& [peer, link] : ReplaceLinks({})) DeleteLink(std::move(link), reason);
     for (auto& link : std::exchange(retired_, {})) DeleteLink(std::move(link), reason);
@@ -160,8 +161,8 @@ class LoopPeerTransport final : public PeerTransport {
   const Receiver receiver_;
   const SystemClock clock_;
   PeerService service_;
-  LinkDeps deps_{options_, receiver_, &service_, /*loop=*/nullptr};  // complete after Start
-  std::unique_ptr<HttpServer> server_;                               // its one thread runs the loop
+  LinkDeps deps_{options_, receiver_, &service_, /*loop=*/nullptr};  // Start() sets `loop`.
+  std::unique_ptr<HttpServer> server_;  // Its only thread runs the loop.
   std::atomic<uint64_t> next_call_id_{1};
 
   // Accessed only on the loop.

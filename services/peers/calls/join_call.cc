@@ -19,7 +19,7 @@ namespace {
 
 constexpr size_t kMaxJoinResponseBytes = 1 << 20;
 
-// Runs one call on an event loop of its own, and tries the host's addresses in order.
+// Runs one call on a dedicated event loop, trying the host's addresses in order.
 class JoinCall final : private GrpcClientCall, private ClientConnection::Observer {
  public:
   JoinCall(const Url& url, TlsContext* tls, const paxos::v1::JoinRequest& request)
@@ -73,7 +73,7 @@ class JoinCall final : private GrpcClientCall, private ClientConnection::Observe
   }
   void OnDone(const absl::Status& status) override { Stop(status); }
 
-  // The first result counts.
+  // Stops the event loop. Only the first result is kept.
   void Stop(const absl::Status& result) {
     if (!result_) result_ = result;
     loop_.Stop();

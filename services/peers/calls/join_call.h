@@ -1,7 +1,7 @@
-// The call with which a starting node learns its IDs from a running cluster. The node has no IDs to
-// put in a hello yet, so the call uses a short-lived connection of its own.
+// The RPC that a starting node uses to obtain its IDs from a running cluster. The node has no IDs
+// to put in a hello yet, so the RPC uses a dedicated, short-lived connection.
 //
-// Thread-safety: may be called from any thread.
+// Thread safety: may be called from any thread.
 #ifndef SYNOD_SERVICES_PEERS_CALLS_JOIN_CALL_H_
 #define SYNOD_SERVICES_PEERS_CALLS_JOIN_CALL_H_
 
@@ -16,11 +16,11 @@
 
 namespace synod::peers {
 
-// Asks the member at `url` which member has `peer_urls`. `tls` is used for an https URL and may be
-// null. Blocks for at most `timeout`, which includes name resolution. Errors:
-//   NotFound                       it knows no such member;
-//   FailedPrecondition             it runs another version of the peer protocol;
-//   Unavailable, DeadlineExceeded  it cannot be reached or does not respond.
+// Queries the member at `url` for the member that has `peer_urls`. `tls` is used for an https URL
+// and may be null. Blocks for at most `timeout`, which includes name resolution. Errors:
+//   NotFound                       No member has these peer URLs.
+//   FailedPrecondition             The peer uses a different version of the peer protocol.
+//   Unavailable, DeadlineExceeded  The peer is unreachable or does not respond.
 absl::StatusOr<JoinResult> RequestJoin(const Url& url, TlsContext* tls,
                                        const std::vector<std::string>& peer_urls,
                                        absl::Duration timeout);

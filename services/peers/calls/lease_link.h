@@ -1,7 +1,7 @@
-// Forwards this node's keep-alives and time-to-live requests to the leader. Requests that arrive
-// during one call are batched into the next, so ten thousand renewals cost few calls.
+// Forwards this node's keep-alive and time-to-live requests to the leader. Requests that arrive
+// during one call are batched into the next, so thousands of renewals need only a few calls.
 //
-// Thread-safety: all methods from any thread.
+// Thread safety: all methods are thread-safe.
 #ifndef SYNOD_SERVICES_PEERS_CALLS_LEASE_LINK_H_
 #define SYNOD_SERVICES_PEERS_CALLS_LEASE_LINK_H_
 
@@ -21,17 +21,17 @@ namespace synod::peers {
 
 class LeaseLink {
  public:
-  // Runs once and must not block. It runs on the link's own thread, so that responding to clients
-  // does not delay Paxos messages, or within Ask when the queue is full.
+  // Called once and must not block. It runs on the link's thread, so that responding to clients
+  // does not delay Paxos messages. If the queue is full, it runs inside Query() instead.
   using Done = std::function<void(group::LeaseResult)>;
 
   // `transport` must outlive the link. `timeout` applies to each call.
   LeaseLink(PeerTransport* transport, absl::Duration timeout)
       : transport_(transport), timeout_(timeout) {}
-  // Completes the pending requests with kAskAgain. Ask must not be called any more.
+  // Completes the pending requests with kRetry. Query() must no longer be called.
   ~LeaseLink() { stopping_.store(true); }
 
-  // Sends the request to `leader`. The result is also kAskAgain if the call fails.
+  // Sends the request to `leader`. If the call fails, the result is kRetry.
   void Query(NodeId leader, const group::LeaseQuery& query, Done done);
 
  private:
@@ -40,14 +40,14 @@ class LeaseLink {
     Done done;
   };
 
-  // Runs on the thread until the queue is empty.
+  // Runs on `thread_` until the queue is empty.
   void SendBatches();
 
   PeerTransport* const transport_;
   const absl::Duration timeout_;
   std::atomic<bool> stopping_{false};
   absl::Mutex mutex_;
-  NodeId leader_ ABSL_GUARDED_BY(mutex_);  // the callee of the next batch
+  NodeId leader_ ABSL_GUARDED_BY(mutex_);  // Destination of the next batch.
   std::deque<Pending> queue_ ABSL_GUARDED_BY(mutex_);
   bool sending_ ABSL_GUARDED_BY(mutex_) = false;
   WorkPool thread_{/*threads=*/1, /*max_work=*/2};

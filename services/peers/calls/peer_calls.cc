@@ -16,7 +16,7 @@ namespace {
 
 constexpr absl::Duration kCancellationPollInterval = absl::Milliseconds(20);
 
-// Chunks of at most 1 MiB that the receiver of a snapshot requests in advance.
+// Number of chunks (at most 1 MiB each) that the snapshot receiver requests in advance.
 constexpr size_t kSnapshotWindow = 4;
 
 // A call in progress. Destroying it cancels the call.

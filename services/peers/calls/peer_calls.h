@@ -4,7 +4,7 @@
 // sent, and with Unavailable if the connection ends before the response. `is_cancelled` is polled
 // about fifty times per second and ends the call with Cancelled.
 //
-// Thread-safety: the functions may be called from any thread except the transport's event loop.
+// Thread safety: the functions may be called from any thread except the transport's event loop.
 #ifndef SYNOD_SERVICES_PEERS_CALLS_PEER_CALLS_H_
 #define SYNOD_SERVICES_PEERS_CALLS_PEER_CALLS_H_
 
@@ -24,26 +24,27 @@
 
 namespace synod::peers {
 
-// A member to call, and the transport that reaches it.
+// The member to call and the transport to use.
 struct Callee {
   PeerTransport* transport;
   NodeId member;
 };
 
-// Forwards a membership change to the leader. After FailedPrecondition, which includes a callee
-// that is not the leader, nothing has changed. After any other error the outcome is unknown.
+// Forwards a membership change to the leader. FailedPrecondition, which is also returned if the
+// callee is not the leader, guarantees that nothing has changed. After any other error, the outcome
+// is unknown.
 absl::StatusOr<group::MemberOutcome> ForwardMemberChange(Callee leader,
                                                          const group::MemberChange& change,
                                                          absl::Duration timeout,
                                                          kv::IsCancelled is_cancelled);
 
-// Forwards at most kMaxLeaseQuestions to the leader and returns one result for each, in order.
+// Forwards at most kMaxLeaseQueries queries to the leader and returns their results in order.
 absl::StatusOr<std::vector<group::LeaseResult>> QueryLeases(
     Callee leader, const std::vector<group::LeaseQuery>& queries, absl::Duration timeout,
     kv::IsCancelled is_cancelled);
 
-// Returns the hash of the callee's store at a revision that this node has applied. OutOfRange if
-// the callee has compacted the revision, DataLoss if it cannot read its store.
+// Returns the hash of the callee's store at a revision that this node has applied. Returns
+// OutOfRange if the callee has compacted the revision, and DataLoss if it cannot read its store.
 absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
                                            absl::Duration timeout, kv::IsCancelled is_cancelled);
 
@@ -54,13 +55,13 @@ struct SnapshotRequest {
 
 // Receives a snapshot on the calling thread. An error ends the transfer.
 struct SnapshotSink {
-  std::function<absl::Status(absl::string_view descriptor)> begin;  // called once, first
+  std::function<absl::Status(absl::string_view descriptor)> begin;  // Called once, before `write`.
   std::function<absl::Status(uint32_t file, uint64_t offset, absl::string_view data)> write;
 };
 
-// Passes the callee's snapshot, from the requested position to its end, to `sink`. The sender stays
-// at most a few chunks ahead of the sink. Returns the sink's error, or the sender's: NotFound if
-// the snapshot to resume is gone. There is no timeout.
+// Streams the sender's snapshot to `sink`, starting at the requested position. The sender stays at
+// most a few chunks ahead of the sink. Returns any error from the sink or the sender, such as
+// NotFound if the snapshot to resume no longer exists. There is no timeout.
 absl::Status FetchSnapshot(Callee sender, const SnapshotRequest& request, const SnapshotSink& sink,
                            kv::IsCancelled is_cancelled);
 

@@ -1,6 +1,6 @@
-// Member changes to and from their wire form between nodes (synod/paxos/v1/peer.proto).
+// Encoding and decoding of membership changes for the peer protocol (synod/paxos/v1/peer.proto).
 //
-// Thread-safety: pure functions.
+// Thread safety: all functions are pure.
 #ifndef SYNOD_SERVICES_PEERS_CODEC_MEMBER_CODEC_H_
 #define SYNOD_SERVICES_PEERS_CODEC_MEMBER_CODEC_H_
 
@@ -16,13 +16,13 @@ group::Member DecodeMember(const cluster::v1::Member& in);
 
 void EncodeMemberChange(const group::MemberChange& change, paxos::v1::ChangeMembersRequest& out);
 
-// InvalidArgument when it asks for nothing this release knows, or has invalid peer URLs.
+// Returns InvalidArgument if the change is missing, is of an unknown kind or has invalid peer URLs.
 absl::StatusOr<group::MemberChange> DecodeMemberChange(const paxos::v1::ChangeMembersRequest& in);
 
 void EncodeMemberOutcome(const group::MemberOutcome& outcome,
                          paxos::v1::ChangeMembersResponse& out);
 
-// What this release does not know is a failure with an unknown outcome.
+// Decodes unrecognized failure and rejection codes as a failure with an unknown outcome.
 group::MemberOutcome DecodeMemberOutcome(const paxos::v1::ChangeMembersResponse& in);
 
 }  // namespace synod::peers

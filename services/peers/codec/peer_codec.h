@@ -1,10 +1,10 @@
-// Paxos messages to and from their wire form, synod.paxos.v1.Message.
+// Encoding and decoding of Paxos messages as synod.paxos.v1.Message.
 //
-// The sender and the receiver of a message are properties of the stream it travels on and are not
-// part of its bytes. Decoding trusts nothing: whatever it accepts keeps the contracts of
-// services/paxos/message.h, so that the core need not look twice.
+// The sender and receiver are implied by the stream and are not encoded. The decoder treats its
+// input as untrusted. Every message that it accepts satisfies the contracts in
+// services/paxos/message.h, so the Paxos core does not need to validate it again.
 //
-// Thread-safety: pure functions.
+// Thread safety: all functions are pure.
 #ifndef SYNOD_SERVICES_PEERS_CODEC_PEER_CODEC_H_
 #define SYNOD_SERVICES_PEERS_CODEC_PEER_CODEC_H_
 
@@ -17,18 +17,21 @@
 
 namespace synod::peers {
 
-// Raised when the meaning of a message changes, and when a new kind of message or a new format of
-// commands (kv/command.h) comes: replicas that read one log differently must not form one cluster.
-// Peers of another version are refused (docs/operations.md, "Rolling restart").
+// Increment this when the meaning of a message changes or when a message type or command format
+// (kv/command/command.h) is added. Replicas that interpret the log differently must not form a
+// cluster, so peers with a different version are rejected (docs/operations.md, "Rolling restart").
 inline constexpr uint32_t kPeerProtocolVersion = 8;
 
-// Fills `out`, which must be empty; the bytes of values and commands are copied.
+// Encodes `message` into `out`, which must be empty. Values and commands are copied.
 void EncodeMessage(const paxos::Message& message, paxos::v1::Message& out);
 
-// InvalidArgument, naming the field, when `in` is no message a correct peer could send: no or an
-// unknown body, a zero group, slot or ballot where one is needed, half a ballot, slots
-// and rounds at or above 2^62, bytes that are no Value, slots out of order or, in a promise, not
-// above its watermark. Moves the byte fields out of `in`.
+// Decodes `in` and moves its byte fields into the result. Returns InvalidArgument, naming the
+// field, for any message that a correct peer could not have sent:
+//   - The body is missing or of an unknown kind.
+//   - A required group, slot or ballot is zero, or a ballot is only partially set.
+//   - A slot or round is 2^62 or greater.
+//   - A value cannot be parsed.
+//   - Slots are out of order or, in a promise, are not above the watermark.
 absl::StatusOr<paxos::Message> DecodeMessage(paxos::v1::Message& in, NodeId from, NodeId to);
 
 }  // namespace synod::peers

@@ -1,4 +1,4 @@
-// Paxos messages from the wire: everything is checked, nothing trusted.
+// Decodes and validates Paxos messages, which are treated as untrusted input.
 #include <cstdint>
 #include <utility>
 
@@ -13,10 +13,10 @@ namespace wire = paxos::v1;
 using paxos::Ballot;
 using paxos::Value;
 
-// Leaves room to add to any number without overflow.
+// Limit on slots and rounds. It leaves enough headroom that additions cannot overflow.
 constexpr uint64_t kLimit = uint64_t{1} << 62;
 
-// Reads fields one by one; the first bad one is remembered and fails the whole.
+// Decodes fields one at a time. The first invalid field sets `status` and fails the whole message.
 class Decoder {
  public:
   absl::Status status;
@@ -33,7 +33,7 @@ class Decoder {
     if (in == 0) Fail(field, "is zero");
     return OptionalSlot(in, field);
   }
-  // A slot above `last`, which becomes it.
+  // Decodes a slot that must be greater than `last`, and updates `last`.
   Slot NextSlot(uint64_t in, const char* field, Slot& last) {
     const Slot slot = RequiredSlot(in, field);
     Require(slot > last, field, "is out of order");

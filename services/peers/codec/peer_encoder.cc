@@ -1,4 +1,4 @@
-// Paxos messages to the wire.
+// Encodes Paxos messages.
 #include <variant>
 
 #include "services/peers/codec/peer_codec.h"
