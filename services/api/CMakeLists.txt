@@ -1,7 +1,7 @@
-# Whose turn it is at a lock; the simulator asks, too.
+# Queue order of lock and election candidates. A separate target because the simulator also uses it.
 synod_library(candidates SOURCES locks/candidates.cc DEPS synod::kv)
 
-# The client port: etcd's services, the cluster view, health and reflection.
+# The client API: etcd's services, the cluster view, health checking and reflection.
 synod_library(api
   SOURCES
     core/admitted_call.cc core/call.cc core/call_writes.cc client_server.cc etcd/cluster_service.cc core/error_table.cc

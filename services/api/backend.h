@@ -1,7 +1,8 @@
-// What the gRPC adapters need of the node they serve; services/node implements it, tests fake it.
+// The interface between the gRPC services and the node. Implemented in services/node and faked in
+// tests.
 //
-// Thread-safety: every method from any thread. Callbacks run exactly once, on the node's threads
-// for answers, where a short read is welcome.
+// Thread safety: all methods may be called from any thread. Completion callbacks run exactly once,
+// on the node's completion pool, and may perform short reads.
 #ifndef SYNOD_SERVICES_API_BACKEND_H_
 #define SYNOD_SERVICES_API_BACKEND_H_
 
@@ -32,23 +33,23 @@ struct LoadReport {
   uint32_t requests_in_flight = 0;
 };
 
-// A consistent-enough copy for Status, view streams and response headers.
+// Approximate snapshot of the node's state for Status, view streams and response headers.
 struct NodeStatus {
   ClusterId cluster;
-  ClusterUuid cluster_uuid = {};  // nil until the node has learned it; then it never changes
+  ClusterUuid cluster_uuid = {};  // Nil until the node learns it, then immutable.
   NodeId self;
   std::string name;
-  std::vector<group::Member> members;  // ascending by id
-  uint64_t configuration_version = 0;  // rises with each change of the members; 0: none known yet
-  NodeId leader;                       // NodeId() when unknown
-  uint64_t ballot_round = 0;           // etcd's raft_term
+  std::vector<group::Member> members;  // Sorted by ID.
+  uint64_t configuration_version = 0;  // Increases with each membership change. 0 if unknown.
+  NodeId leader;                       // NodeId() if unknown.
+  uint64_t ballot_round = 0;           // Reported as etcd's raft_term.
   NodeId ballot_node;
-  bool leading = false;  // and may serve
+  bool leading = false;  // True if this node is the leader and may serve requests.
   Slot chosen;
   Slot applied;
   absl::Duration quorum_contact_age;
-  absl::Duration stalled_for;        // how long log or state machine have been at one piece of work
-  uint64_t db_size_quota_bytes = 0;  // zero: none
+  absl::Duration stalled_for;        // Age of the current log write or apply operation.
+  uint64_t db_size_quota_bytes = 0;  // 0 means no quota.
   LoadReport load;
 };
 
@@ -57,12 +58,12 @@ struct DatabaseSize {
   uint64_t in_use_bytes = 0;
 };
 
-// How asking this member to pass its leadership on ended.
+// Outcome of a leadership transfer.
 enum class TransferOutcome : uint8_t {
-  kDone,           // the other one leads
-  kNotLeader,      // this member does not lead, or not any more
-  kBadTransferee,  // no member, or one without a vote
-  kTimeout,        // the other one did not take over
+  kDone,           // The transferee is now the leader.
+  kNotLeader,      // This member is not, or is no longer, the leader.
+  kBadTransferee,  // The transferee is not a voting member.
+  kTimeout,        // The transferee did not take over in time.
 };
 
 class Backend {
@@ -71,57 +72,57 @@ class Backend {
 
   virtual ~Backend() = default;
 
-  // Proposes on this replica or through its leader; `done` runs when this replica has applied the
-  // command, or not later than `deadline` (monotonic) with a failure. Preconditions: the request is
+  // Proposes `command`, forwarding it to the leader if necessary. `done` runs when this replica has
+  // applied the command, or with a failure no later than `deadline`. Precondition: the request is
   // valid and within the size limit.
   virtual void Propose(kv::Command command, absl::Duration deadline, group::ProposeDone done) = 0;
 
-  // `done` runs once View() shows every write acknowledged anywhere before this call.
+  // Runs `done` once View() reflects every write acknowledged by any member before this call.
   virtual void AwaitReadable(absl::Duration deadline, group::ReadableDone done) = 0;
 
-  // Asks the leader about a lease, or has it renewed. `done` runs not later than `deadline`.
+  // Queries or renews a lease on the leader. `done` runs no later than `deadline`.
   virtual void QueryLease(const group::LeaseQuery& query, absl::Duration deadline,
                           group::LeaseDone done) = 0;
 
-  // Changes the members, through the leader if need be; `done` runs when the change has been
-  // applied there, was refused, or not later than `deadline` with a failure. Precondition: peer
-  // URLs are well-formed and at least one.
+  // Submits a membership change to the leader. `done` runs when the leader has applied or rejected
+  // the change, or with a failure no later than `deadline`. Precondition: if the change has a list
+  // of peer URLs, the list is nonempty and well-formed.
   virtual void ChangeMembers(group::MemberChange change, absl::Duration deadline,
                              group::MembersDone done) = 0;
 
-  // Makes `to` the leader, if this member leads.
+  // Transfers leadership to `to`. This member must be the leader.
   virtual void MoveLeader(NodeId to, absl::Duration deadline, TransferDone done) = 0;
 
-  // The newest applied state; enough for serializable reads.
+  // Returns the latest applied state, which is sufficient for serializable reads.
   virtual std::shared_ptr<const kv::ReadView> View() const = 0;
 
-  // What an alarm that this replica knows of has against the command, or that nobody says who asks
-  // (StateMachine::Refuses); kNone when nothing.
+  // Checks a request against the local state (see StateMachine::Precheck). Returns an error if an
+  // active alarm blocks the request or a required principal is missing, and kNone otherwise.
   virtual kv::Error CheckAdmission(const kv::Request& request,
                                    const kv::CommandHeader& header) const = 0;
 
-  // Gives back to the disk what erased data still takes of this member's database. That may take
-  // minutes; Cancelled soon after `*cancel` turns true. FailedPrecondition while another one is
-  // under way.
+  // Reclaims the disk space of deleted data in this member's database, which may take minutes.
+  // Completes with Cancelled soon after `*cancel` becomes true, or with FailedPrecondition if a
+  // defragmentation is already in progress.
   virtual void Defragment(std::shared_ptr<std::atomic<bool>> cancel,
                           std::function<void(absl::Status)> done) = 0;
 
   virtual NodeStatus Status() const = 0;
 
-  // Asks the engine, which looks through all its files: only for a call that wants to know.
+  // Returns the database size. Expensive, because the storage engine inspects all of its files.
   virtual DatabaseSize Size() const = 0;
 
-  // Cheap: for response headers.
+  // Returns the current ballot round. Cheap enough to call for every response header.
   virtual uint64_t ballot_round() const = 0;
 
-  // Calls `changed` (quick, non-blocking) whenever members, leader or role may have changed, in
-  // place of what was given before; null: nothing. What is replaced does not run any more.
+  // Sets the callback that runs whenever the membership, leader or role may have changed. The
+  // callback must not block and may be null. The previous callback does not run after this returns.
   virtual void OnChange(std::function<void()> changed) = 0;
 
-  // The same for whenever View() may show more than before.
+  // Like OnChange(), but the callback runs whenever View() may have advanced.
   virtual void OnNewState(std::function<void()> applied) = 0;
 
-  // Monotonic time of the node's clock: what deadlines above are measured in.
+  // Returns the node's monotonic time. All deadlines in this interface use this clock.
   virtual absl::Duration Now() const = 0;
 };
 

@@ -23,20 +23,19 @@
 namespace synod::api {
 namespace {
 
-// A request above the limit gets etcd's words as long as it is above it by no more than this;
-// beyond, it is refused unread (RESOURCE_EXHAUSTED), as in etcd.
+// A request that exceeds the size limit by at most this many bytes fails with etcd's "request is
+// too large" error. As in etcd, larger requests fail with RESOURCE_EXHAUSTED without being read.
 constexpr size_t kGrpcOverheadBytes = 512 << 10;
 
-// Flow-control windows: what a client may send ahead. Nothing of it waits here but what is not yet
-// a whole message.
+// HTTP/2 flow-control windows. The server buffers only incomplete messages.
 constexpr size_t kStreamBytes = 1 << 20;
 constexpr size_t kConnectionBytes = 4 << 20;
 
-// Of answers as JSON that clients have not read; as much as the answers themselves may take.
+// Memory limit for unread JSON responses. Equal to the limit for gRPC responses.
 constexpr size_t kJsonBytes = 192 << 20;
 
-// Decoding one request may take this much for each operation that --max-txn-ops allows. Nested
-// transactions may have 64 times that many operations (etcd_codec.cc), of up to 1 KiB each.
+// Memory allowed for decoding a request, per operation permitted by --max-txn-ops. Nested
+// transactions may contain 64 times that many operations (see etcd_codec.cc) of up to 1 KiB each.
 constexpr size_t kDecodingBytesPerTxnOp = 64 << 10;
 
 constexpr absl::Duration kHealthInterval = absl::Milliseconds(200);
@@ -58,7 +57,7 @@ HttpServerOptions ServerOptions(const ClientServerOptions& options) {
   return server;
 }
 
-// What one event loop serves with.
+// The services of one event loop.
 class LoopService final : public HttpService {
  public:
   LoopService(EventLoop* loop, CallEnvironment& shared, const GrpcServerLimits* limits,
@@ -101,7 +100,7 @@ class LoopService final : public HttpService {
     return expected == cluster_uuid_;
   }
 
-  std::string cluster_uuid_;  // cached once the node knows it
+  std::string cluster_uuid_;  // Cached once the node has learned it.
   ReadGate gate_;
   RevocationMonitor revocations_;
   const LoopEnvironment environment_;
@@ -110,7 +109,7 @@ class LoopService final : public HttpService {
   JsonGateway& gateway_;
 };
 
-// The node's clock, for its clients' connections.
+// Adapts the backend's clock for use by client connections.
 class NodeClock final : public Clock {
  public:
   explicit NodeClock(const Backend* backend) : backend_(backend) {}
@@ -193,7 +192,7 @@ class GrpcClientServer final : public ClientServer {
   JsonGateway gateway_{&json_limits_, environment_.options.allowed_origins};
   std::unique_ptr<HttpServer> server_;
   absl::Duration leader_seen_at_ =
-      -absl::InfiniteDuration();  // the feed's: when a leader was last known
+      -absl::InfiniteDuration();  // When a leader was last known. Used only by `feed_`.
   std::optional<StatusFeed> feed_;
 };
 

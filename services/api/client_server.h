@@ -1,5 +1,5 @@
-// The gRPC server on a node's client port: etcd's services, also as JSON, cluster view, health,
-// reflection.
+// The gRPC server on a node's client port. Serves the etcd API (including the JSON gateway), the
+// cluster view, health checking and reflection.
 #ifndef SYNOD_SERVICES_API_CLIENT_SERVER_H_
 #define SYNOD_SERVICES_API_CLIENT_SERVER_H_
 
@@ -23,76 +23,78 @@
 namespace synod::api {
 
 struct ClientServerOptions {
-  std::vector<std::string> listen;       // URLs, or host:port; port 0 picks a free one
-  std::shared_ptr<TlsContext> tls;       // for https:// among them
-  std::shared_ptr<HttpEndpoints> pages;  // for HTTP/1.1 on the same ports
+  std::vector<std::string> listen;       // URLs or host:port. Port 0 picks a free port.
+  std::shared_ptr<TlsContext> tls;       // Used for https:// listen URLs.
+  std::shared_ptr<HttpEndpoints> pages;  // HTTP/1.1 endpoints served on the same ports.
   AllowedHosts allowed_hosts;
   AllowedOrigins allowed_origins;
   size_t max_request_bytes = 1'572'864;
   int max_txn_ops = 128;
-  int64_t min_lease_ttl = 2;                // seconds; shorter ones are raised to it
-  uint32_t max_concurrent_streams = 1'000;  // per connection
-  size_t max_long_lived_calls = 128 << 10;  // Streams and lock waiters of all clients together.
+  int64_t min_lease_ttl = 2;                          // In seconds. Shorter TTLs are rounded up.
+  uint32_t max_concurrent_streams = 1'000;            // Per connection.
+  size_t max_long_lived_calls = 128 << 10;            // Total limit on streams and lock waiters.
   absl::Duration request_timeout = absl::Seconds(7);  // etcd: 5 s + 2 election timeouts
 
-  // Health: a node that has been without quorum contact for longer is NOT_SERVING, ...
+  // The node reports NOT_SERVING after this long without contact with a quorum.
   absl::Duration quorum_contact_limit = absl::Seconds(3);
 
-  // ... one that has known no leader for longer, since calls wait while one leader follows another,
-  // ...
+  // The node reports NOT_SERVING after this long without a known leader. Shorter gaps are tolerated
+  // because calls wait during a leader change.
   absl::Duration leaderless_limit = absl::Seconds(1);
 
-  // ... and one whose log or state machine has: its disk hangs, or is full, and what comes in
-  // waits.
+  // The node reports NOT_SERVING if its log or state machine is stalled for this long, for example
+  // because the disk is hung or full.
   absl::Duration stall_limit = absl::Seconds(3);
 
-  // Watch streams whose clients ask for a leader end when the node has known none for longer than
-  // quorum_contact_limit, or is late by one of the last two limits.
+  // Watch streams are closed when quorum_contact_limit or stall_limit is exceeded, or when no
+  // leader has been known for longer than quorum_contact_limit.
 
-  // Between two notices of progress to watchers that want them, and up to a tenth more.
+  // Interval between watch progress notifications. Up to 10% of jitter is added.
   absl::Duration watch_progress_interval = absl::Minutes(10);
 
-  // Where a backup is put in order while it is sent (backup/sorted_records.h), and how much room
-  // its disk keeps; without a directory there are no backups.
+  // Scratch directory for sorting a backup while it is sent (see backup/sorted_records.h), and the
+  // amount of disk space to keep free. An empty `dir` disables backups.
   struct {
     std::string dir;
     uint64_t reserve_bytes = 0;
   } backups;
 
-  // Who has signed in; null: simple tokens with their default TTL.
+  // Issues and verifies auth tokens. If null, simple tokens with the default TTL are used.
   std::shared_ptr<const TokenProvider> tokens;
-  // A client without a token is the user that the common name of its certificate says.
+  // If true, a client without a token is authenticated by the common name of its certificate.
   bool cert_common_name_auth = false;
   int password_cost = kDefaultPasswordCost;
-  // Threads for passwords, each of which takes some 50 ms.
+  // Number of threads for password hashing, which takes about 50 ms per password.
   int password_threads = 1;
 
-  // Threads that serve connections.
+  // Number of event loop threads that serve connections.
   int serving_threads = 1;
-  // Threads for ranges.
+  // Number of threads for range reads.
   int read_threads = 2;
-  // A range that takes longer makes room for others: it begins anew among the large reads.
+  // A range read that takes longer is restarted as a large read so that it does not block others.
   absl::Duration max_small_read_duration = absl::Milliseconds(500);
 
-  CallObserver* observer = nullptr;  // outlives the server
-  Logger* log = nullptr;             // ditto; hears of clients that misbehave
+  CallObserver* observer = nullptr;  // Must outlive the server.
+  Logger* log = nullptr;             // Reports misbehaving clients. Must outlive the server.
 };
 
 class ClientServer {
  public:
-  // FailedPrecondition, with the address, when a port is in use. The backend outlives the server.
+  // Starts the server. Returns FailedPrecondition if an address is already in use. `backend` must
+  // outlive the server.
   static absl::StatusOr<std::unique_ptr<ClientServer>> Start(ClientServerOptions options,
                                                              Backend* backend);
   virtual ~ClientServer() = default;
 
   virtual std::vector<uint16_t> ports() const = 0;
 
-  // Whether a linearizable read has succeeded since the start (startup_gate.h).
+  // Returns whether a linearizable read has succeeded since startup (see core/startup_gate.h).
   virtual bool ready() const = 0;
 
-  // Health turns NOT_SERVING and streams end; calls under way may finish until the deadline, then
-  // are cancelled. Returns when all are done, which a cancelled call is only once the backend has
-  // answered: let it answer with kStopped by then. The destructor does this without grace.
+  // Sets the health status to NOT_SERVING and closes all streams. In-flight calls may run for up to
+  // `grace` and are then canceled. Blocks until all calls have finished. A canceled call still
+  // waits for its backend callback, so the backend should fail pending requests with kStopped by
+  // then. The destructor shuts down without a grace period.
   virtual void Shutdown(absl::Duration grace) = 0;
 };
 

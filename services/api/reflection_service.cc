@@ -20,11 +20,11 @@ using google::protobuf::DescriptorPool;
 using google::protobuf::FieldDescriptor;
 using google::protobuf::FileDescriptor;
 
-// What a client may leave unread of its answers.
+// Limit on unread response bytes per stream.
 constexpr size_t kMaxUnsentBytes = 64 << 10;
-constexpr size_t kMaxRequestBytes = 4 << 10;  // an answer quotes it twice
+constexpr size_t kMaxRequestBytes = 4 << 10;  // A response echoes the request up to twice.
 
-// One stream: answers each question at once.
+// A reflection stream. Responds to each request synchronously.
 template <class Request, class Response>
 class ReflectionStream final : public GrpcCall {
  public:
@@ -47,7 +47,7 @@ class ReflectionStream final : public GrpcCall {
     *response_.mutable_original_request() = request_;
     HandleRequest();
     Send(GrpcFrame(response_));
-    // Clear() would keep the memory of unknown fields for the life of the stream.
+    // Clear() would retain the memory of unknown fields for the lifetime of the stream.
     Request().Swap(&request_);
     Response().Swap(&response_);
   }
@@ -100,7 +100,7 @@ class ReflectionStream final : public GrpcCall {
     AddFile(*file, /*requested=*/true);
   }
 
-  // The file and, before anyone asks, what it imports; each import once per stream.
+  // Adds `file` and its transitive imports to the response. Each import is sent once per stream.
   void AddFile(const FileDescriptor& file, bool requested) {
     const bool is_new = sent_.insert(&file).second;
     if (!is_new && !requested) return;

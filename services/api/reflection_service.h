@@ -1,5 +1,5 @@
-// Server reflection, v1 and v1alpha, answered from the descriptors compiled into the program.
-// (Newer clients ask for v1 first, older ones know v1alpha alone.)
+// gRPC server reflection, served from the descriptors compiled into the binary. Newer clients try
+// v1 first, and older clients support only v1alpha.
 #ifndef SYNOD_SERVICES_API_REFLECTION_SERVICE_H_
 #define SYNOD_SERVICES_API_REFLECTION_SERVICE_H_
 
@@ -7,7 +7,8 @@
 
 namespace synod::api {
 
-// Adds both versions. Their list of services is that of `methods`, which outlive the calls.
+// Registers v1 and v1alpha. The service list is derived from `methods`, which must outlive the
+// calls.
 void ServeReflection(GrpcMethods& methods);
 
 }  // namespace synod::api

@@ -15,7 +15,7 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-// --- signing in --------------------------------------------------------------------------------
+// --- Authenticate ------------------------------------------------------------------------------
 
 class AuthenticateCall final : public UnaryCall<pb::AuthenticateRequest, pb::AuthenticateResponse> {
  public:
@@ -39,8 +39,9 @@ class AuthenticateCall final : public UnaryCall<pb::AuthenticateRequest, pb::Aut
       return Fail(absl::UnknownError(
           "auth: authentication failed, password was given for no password user"));
     }
-    // Logins are anonymous. Those of one host share by the name that they claim, with one share for
-    // all unknown names, so that failed logins as one user do not delay another user.
+    // Authenticate calls are anonymous, so calls from one host are scheduled by the claimed user
+    // name. All unknown names use a single share. Failed logins as one user therefore do not delay
+    // another user.
     ClientId share = client();
     share.principal = absl::HashOf(share.principal, user == nullptr ? "" : request_.name());
     SchedulePasswordHash(share, [this, hash = user == nullptr ? "" : user->password_hash] {
@@ -50,7 +51,7 @@ class AuthenticateCall final : public UnaryCall<pb::AuthenticateRequest, pb::Aut
     });
   }
 
-  // Signing may take milliseconds, so it follows the password check, on the same thread.
+  // Signing may take milliseconds, so it runs on the password thread after the password check.
   void IssueToken(const std::string& checked_hash) {
     const std::shared_ptr<const kv::ReadView> view = backend().View();
     const kv::AuthStore& auth_store = view->auth();
@@ -67,7 +68,7 @@ class AuthenticateCall final : public UnaryCall<pb::AuthenticateRequest, pb::Aut
     return kv::RequiredAccessFor(kv::ShowAuthStatus());
   }
 
-  // The first login after a restore chooses the key through the log, and then starts over.
+  // After a restore, the first login proposes a new token key and then restarts the call.
   void ChooseTokenKey() {
     kv::Command command{kv::AuthRequest{kv::InitTokenKey{NewTokenKey()}},
                         {.member = backend().Status().self}};
@@ -79,7 +80,7 @@ class AuthenticateCall final : public UnaryCall<pb::AuthenticateRequest, pb::Aut
   }
 };
 
-// --- changes -----------------------------------------------------------------------------------
+// --- Mutations ---------------------------------------------------------------------------------
 
 kv::AuthChange ToAuthChange(const pb::AuthEnableRequest&) {
   return kv::EnableAuth{NewTokenKey()};
@@ -121,7 +122,7 @@ absl::Status Check(const pb::AuthRoleGrantPermissionRequest& request) {
   return request.has_perm() && known ? absl::OkStatus() : ToStatus(errors::kPermissionNotGiven);
 }
 
-// One that needs no time before it is proposed.
+// An auth mutation that requires no password hashing before it is proposed.
 template <class Request, class Response>
 class AuthChangeCall final : public UnaryCall<Request, Response> {
  public:
@@ -137,8 +138,8 @@ class AuthChangeCall final : public UnaryCall<Request, Response> {
   void OnApplied(kv::Result result) override { this->Reply(result.revision); }
 };
 
-// Whether the request has a password that must be hashed here. As etcd's servers do: who adds a
-// user gives the password itself, who changes it may give its hash.
+// Returns whether the request contains a plaintext password that must be hashed. As in etcd,
+// UserAdd takes a plaintext password, while UserChangePassword also accepts a hash.
 bool NeedsHash(const pb::AuthUserAddRequest& request) {
   return !request.options().no_password();
 }
@@ -163,7 +164,7 @@ kv::AuthChange ToAuthChange(const pb::AuthUserChangePasswordRequest& request,
   return kv::ChangePassword{request.name(), hash};
 }
 
-// Looks first whether its client may: a hash takes time.
+// UserAdd and UserChangePassword. Authorizes the caller first because hashing is expensive.
 template <class Request, class Response>
 class PasswordCall final : public UnaryCall<Request, Response> {
  public:
@@ -208,7 +209,7 @@ class PasswordCall final : public UnaryCall<Request, Response> {
   }
 };
 
-// --- questions ---------------------------------------------------------------------------------
+// --- Queries -----------------------------------------------------------------------------------
 
 kv::ApiAction ToAuthQuery(const pb::AuthStatusRequest&) {
   return kv::ShowAuthStatus();

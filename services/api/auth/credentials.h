@@ -1,6 +1,6 @@
-// By what a call says who makes it, and who that is.
+// Client credentials and their resolution to a principal.
 //
-// Thread-safety: pure functions.
+// Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_API_AUTH_CREDENTIALS_H_
 #define SYNOD_SERVICES_API_AUTH_CREDENTIALS_H_
 
@@ -17,16 +17,18 @@
 namespace synod::api {
 
 struct Credentials {
-  // Of the call's metadata, where etcd's clients and its JSON gateway put the token; null: not
-  // there.
+  // The metadata values in which etcd clients and the JSON gateway send the token. data() is null
+  // if the key is absent.
   absl::string_view token{};
   absl::string_view authorization{};
-  // The common name in the client's certificate; empty: there is none, or names do not count.
+  // Common name of the client certificate. Empty if there is no certificate or common name
+  // authentication is disabled.
   absl::string_view certificate_name{};
 };
 
-// Nobody without credentials, and while authentication is off. A token counts before a certificate;
-// one that does not hold is an error.
+// Returns the principal that `credentials` identify. The principal is empty if there are no
+// credentials or authentication is disabled. A token takes precedence over a certificate, and an
+// invalid token is an error.
 absl::StatusOr<kv::Principal> ResolvePrincipal(const Credentials& credentials,
                                                const TokenProvider& tokens,
                                                const kv::AuthStore& auth_store);
@@ -34,7 +36,7 @@ absl::StatusOr<kv::Principal> ResolvePrincipal(const Credentials& credentials,
 // Returns whether the user exists and has not changed its password since it authenticated.
 bool IsCurrent(const kv::Principal& principal, const kv::AuthStore& auth_store);
 
-// Differs between two states if authentication or authorization may differ between them.
+// Version of the auth store. Changes whenever authentication or authorization results may change.
 struct AuthVersion {
   bool enabled = false;
   uint64_t revision = 0;

@@ -14,10 +14,10 @@ namespace {
 
 constexpr size_t kMaxPasswordBytes = 72;
 
-// What to hash with when there is nothing to compare with.
+// Cost and salt to use when there is no valid hash to compare against.
 constexpr char kDummyBcryptSetting[] = "$2b$10$abcdefghijklmnopqrstuu";
 
-// Empty when `setting` is none.
+// Returns the hash, or an empty string if `setting` is invalid.
 std::string Crypt(const std::string& password, const std::string& setting) {
   const auto scratch = std::make_unique<crypt_data>();
   const char* const hash = crypt_r(password.c_str(), setting.c_str(), scratch.get());
@@ -29,7 +29,7 @@ std::string Crypt(const std::string& password, const std::string& setting) {
 }  // namespace
 
 absl::StatusOr<std::string> HashPassword(const std::string& password, int cost) {
-  // As etcd's library says it, and without a code of its own.
+  // Matches etcd, which returns the bcrypt library's message with code Unknown.
   if (password.size() > kMaxPasswordBytes) {
     return absl::UnknownError("bcrypt: password length exceeds 72 bytes");
   }
@@ -47,7 +47,7 @@ absl::StatusOr<std::string> HashPassword(const std::string& password, int cost) 
 bool VerifyPassword(const std::string& password, const std::string& hash) {
   // A client may set the hash directly, and libcrypt has other methods with unbounded memory use.
   const bool is_valid = absl::StartsWith(hash, "$2") && password.find('\0') == std::string::npos;
-  // Go's "2a" is what libcrypt calls "2b".
+  // Go's "2a" variant is equivalent to libcrypt's "2b".
   std::string expected = is_valid ? hash : kDummyBcryptSetting;
   if (absl::string_view(expected).substr(0, 4) == "$2a$") expected[2] = 'b';
   const std::string actual = Crypt(password, expected);

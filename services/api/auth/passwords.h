@@ -1,9 +1,9 @@
-// Passwords, as bcrypt keeps them: libcrypt's, whose hashes etcd reads and the other way round.
+// Password hashing with libcrypt's bcrypt. The hashes are interchangeable with etcd's.
 //
-// A hash takes as long as its cost says: some 50 ms for 10, twice that for each more. So it is work
-// for threads that serve nobody else.
+// Hashing takes about 50 ms at cost 10, and each increment doubles the time, so it should run on
+// dedicated threads.
 //
-// Thread-safety: pure functions, but for the salt.
+// Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_API_AUTH_PASSWORDS_H_
 #define SYNOD_SERVICES_API_AUTH_PASSWORDS_H_
 
@@ -17,13 +17,14 @@ inline constexpr int kMinPasswordCost = 4;
 inline constexpr int kDefaultPasswordCost = 10;
 inline constexpr int kMaxPasswordCost = 31;
 
-// Refuses a password that bcrypt would cut short.
+// Hashes `password` with a random salt. Rejects passwords that bcrypt would truncate.
 absl::StatusOr<std::string> HashPassword(const std::string& password, int cost);
 
-// Takes as long for a user that there is not, whose hash is empty.
+// Returns whether `password` matches `hash`. For an empty hash (an unknown user), computes a dummy
+// hash at the default cost to mitigate timing attacks.
 bool VerifyPassword(const std::string& password, const std::string& hash);
 
-// Overwrites a password that is not needed any more.
+// Securely erases `password`.
 void WipePassword(std::string* password);
 
 }  // namespace synod::api

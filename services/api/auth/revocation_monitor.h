@@ -1,9 +1,9 @@
 // Rechecks the credentials of an event loop's long-lived calls whenever users or roles change, so
 // that an idle stream does not survive a password change or the deletion of its user.
 //
-// The monitor polls. Calls therefore also check for themselves before they disclose new data.
+// Because the monitor polls, calls must also check their credentials before they send new data.
 //
-// Thread-safety: none; the event loop owns it.
+// Thread safety: not thread-safe. Owned by the event loop.
 #ifndef SYNOD_SERVICES_API_AUTH_REVOCATION_MONITOR_H_
 #define SYNOD_SERVICES_API_AUTH_REVOCATION_MONITOR_H_
 
@@ -22,11 +22,12 @@ class RevocationMonitor {
   class Call {
    public:
     virtual ~Call() = default;
-    // Ends the call if `rights`, in which authentication is enabled, do not accept its caller.
+    // Ends the call if its credentials are no longer valid. Requires that authentication is enabled
+    // in `auth_store`.
     virtual void CheckCredentials(const kv::AuthStore& auth_store) = 0;
   };
 
-  // Both outlive the monitor, which outlives its calls.
+  // `backend` and `loop` must outlive the monitor, and the monitor must outlive its calls.
   RevocationMonitor(const Backend* backend, EventLoop* loop) : backend_(*backend), loop_(*loop) {}
 
   void Add(Call* call);

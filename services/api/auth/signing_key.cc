@@ -20,8 +20,8 @@ namespace {
 struct Algorithm {
   absl::string_view name;
   int key_type;
-  const EVP_MD* (*digest)();  // null: the algorithm has its own
-  int curve_bytes = 0;        // of an elliptic curve's numbers
+  const EVP_MD* (*digest)();  // Null if the algorithm has a built-in digest.
+  int curve_bytes = 0;        // Size of the ECDSA values r and s, in bytes.
   bool pss = false;
 };
 
@@ -51,8 +51,8 @@ unsigned char* Bytes(std::string& text) {
   return reinterpret_cast<unsigned char*>(text.data());
 }
 
-// OpenSSL has the two numbers of an elliptic curve's signature in ASN.1, tokens have them side by
-// side.
+// Converts an ECDSA signature from OpenSSL's DER encoding to the JWT encoding, which is the
+// concatenation of r and s.
 std::string DerToRawSignature(absl::string_view asn1, int curve_bytes) {
   const unsigned char* from = Bytes(asn1);
   const Signature signature(d2i_ECDSA_SIG(nullptr, &from, static_cast<int64_t>(asn1.size())));
@@ -63,7 +63,7 @@ std::string DerToRawSignature(absl::string_view asn1, int curve_bytes) {
   return out;
 }
 
-// Empty when it is none.
+// Inverse of DerToRawSignature(). Returns an empty string if `raw` has the wrong size.
 std::string RawToDerSignature(absl::string_view raw, int curve_bytes) {
   if (raw.size() != 2 * static_cast<size_t>(curve_bytes)) return "";
   const Signature signature(ECDSA_SIG_new());
@@ -142,7 +142,7 @@ absl::StatusOr<std::string> ReadFile(const std::string& path) {
   return bytes;
 }
 
-// A key for that algorithm, in PEM.
+// Reads a PEM key and checks that it matches `algorithm`.
 absl::StatusOr<Key> ReadKey(const std::string& path, bool is_private, const Algorithm& algorithm) {
   const auto bytes = ReadFile(path);
   if (!bytes.ok()) return bytes.status();

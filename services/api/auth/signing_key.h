@@ -1,6 +1,6 @@
-// Keys that sign tokens, by the algorithms of JSON web tokens (RFC 7518, section 3; RFC 8037).
+// Keys for signing tokens with the JSON Web Token algorithms (RFC 7518, section 3; RFC 8037).
 //
-// Thread-safety: immutable.
+// Thread safety: immutable.
 #ifndef SYNOD_SERVICES_API_AUTH_SIGNING_KEY_H_
 #define SYNOD_SERVICES_API_AUTH_SIGNING_KEY_H_
 
@@ -14,19 +14,19 @@ namespace synod::api {
 
 class SigningKey {
  public:
-  // Files of keys in PEM, as etcd takes them; of a secret for HS256 and its like, the bytes of
-  // `private_file`. With a public key alone signatures can be checked, not made.
+  // Paths of PEM key files, as in etcd. For the HMAC algorithms, `private_file` contains the raw
+  // secret. A public key without a private key can only verify signatures.
   struct Files {
     std::string public_file{};
     std::string private_file{};
   };
 
-  // InvalidArgument, in a line that says what to do, for an unknown algorithm and for files that do
-  // not fit it or each other.
+  // Loads a key. Returns InvalidArgument if the algorithm is unknown, or if the keys do not match
+  // the algorithm or each other.
   static absl::StatusOr<std::shared_ptr<const SigningKey>> Load(const std::string& algorithm,
                                                                 const Files& files);
 
-  // HS256 with this secret.
+  // Returns an HS256 key with the given secret.
   static std::shared_ptr<const SigningKey> FromSecret(absl::string_view secret);
 
   virtual ~SigningKey() = default;

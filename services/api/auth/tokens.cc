@@ -17,17 +17,17 @@ namespace {
 
 using nlohmann::json;
 
-// etcd's, of tokens with keys of the operator's.
+// etcd's default TTL for --auth-token=jwt.
 constexpr absl::Duration kDefaultJwtTtl = absl::Minutes(5);
 
 constexpr size_t kMaxCachedTokens = 4096;
 
 std::string EncodeJwtSegment(const json& claims) {
-  // Names that are no text belong to nobody who could sign in.
+  // Replacing invalid UTF-8 is safe because a user with such a name cannot authenticate.
   return absl::WebSafeBase64Escape(claims.dump(-1, ' ', false, json::error_handler_t::replace));
 }
 
-// Empty when it is no object.
+// Returns an empty object if `part` does not encode a JSON object.
 json DecodeJwtSegment(absl::string_view part) {
   std::string text;
   if (!absl::WebSafeBase64Unescape(part, &text)) return json::object();
@@ -117,11 +117,11 @@ std::optional<TokenProvider::Claims> TokenProvider::Verify(const std::string& to
   const std::vector<absl::string_view> parts = absl::StrSplit(token, '.');
   std::string signature;
   if (parts.size() != 3 || !absl::WebSafeBase64Unescape(parts[2], &signature)) return std::nullopt;
-  // The decoder ignores padding and white space, which would give one token many spellings.
+  // The decoder ignores padding and whitespace, so reject non-canonical encodings.
   if (absl::WebSafeBase64Escape(signature) != parts[2]) return std::nullopt;
   const absl::string_view text = absl::string_view(token).substr(0, token.rfind('.'));
   if (!key->Verify(text, signature)) return std::nullopt;
-  // Only signed text reaches the JSON library, which copies nested values recursively.
+  // Parse only after verifying the signature. The JSON library copies nested values recursively.
   if (DecodeJwtSegment(parts[0]).value("alg", json()) != key->algorithm()) return std::nullopt;
   const json claims = DecodeJwtSegment(parts[1]);
   const json name = claims.value("username", json());

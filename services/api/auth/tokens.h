@@ -1,11 +1,11 @@
-// Tokens that say who has signed in: JSON web tokens (RFC 7519) with etcd's claims.
+// Auth tokens, implemented as JSON Web Tokens (RFC 7519) with etcd's claims.
 //
-// No member remembers them, so they hold at every member, also after a restart, or at none. Those
-// of --auth-token=simple are signed with a secret that belongs to the rights (kv::EnableAuth) and
-// so is the same everywhere; with "jwt" the operator gives keys. A token ends when its time is
-// over, and when its user gets a new password or is deleted.
+// Tokens are stateless, so they are valid on every member and survive restarts. With
+// --auth-token=simple, they are signed with a replicated secret in the auth store (see
+// kv::EnableAuth). With --auth-token=jwt, the operator provides the keys. A token becomes invalid
+// when it expires, when the user's password changes, or when the user is deleted.
 //
-// Thread-safety: safe for concurrent use.
+// Thread safety: safe for concurrent use.
 #ifndef SYNOD_SERVICES_API_AUTH_TOKENS_H_
 #define SYNOD_SERVICES_API_AUTH_TOKENS_H_
 
@@ -26,18 +26,20 @@
 
 namespace synod::api {
 
-// Of simple tokens. etcd's end after five minutes without use, which one member cannot know of
-// another; so these must last long enough for clients that sign in once.
+// Default TTL of simple tokens. etcd expires them after five idle minutes, but a member cannot
+// observe token use on other members. The TTL is therefore fixed and must be long enough for
+// clients that authenticate only once.
 inline constexpr absl::Duration kDefaultTokenTtl = absl::Hours(24);
 
-// Returns 256 bits from OpenSSL's cryptographic generator, to sign simple tokens with.
+// Returns a key for signing simple tokens: 256 bits from OpenSSL's CSPRNG.
 std::string NewTokenKey();
 
 class TokenProvider {
  public:
-  // What etcd's --auth-token may say: "simple", or
-  // "jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m". `ttl` is that of simple ones.
-  // InvalidArgument for anything else. The clock, whose wall time counts, outlives the tokens.
+  // Creates a provider from the value of etcd's --auth-token flag, which is either "simple" or of
+  // the form "jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m". Returns InvalidArgument for
+  // any other value. `ttl` applies only to simple tokens. Expiry is based on the wall time of
+  // `clock`, which must outlive the provider.
   static absl::StatusOr<std::shared_ptr<const TokenProvider>> Create(absl::string_view option,
                                                                      absl::Duration ttl,
                                                                      const Clock* clock);
@@ -45,20 +47,20 @@ class TokenProvider {
   TokenProvider(std::shared_ptr<const SigningKey> key, absl::Duration ttl, const Clock* clock)
       : key_(std::move(key)), ttl_(ttl), clock_(clock) {}
 
-  // False when there is only a public key: others sign.
+  // Returns false if only a public key is configured.
   bool can_sign() const { return key_ == nullptr || key_->can_sign(); }
 
-  // False while a restored cluster has not chosen its key yet. No token is valid until then.
+  // Returns false if a restored cluster has no token key yet. No token is valid until it has one.
   bool HasKey(const kv::AuthStore& auth_store) const {
     return key_ != nullptr || !auth_store.token_key().empty();
   }
 
-  // For a user who has shown the password that these rights know. Preconditions: can_sign() and
-  // HasKey(rights).
+  // Issues a token for a user whose password was verified against `auth_store`. Preconditions:
+  // can_sign() and HasKey(auth_store).
   std::string Sign(const std::string& user, const kv::AuthStore& auth_store) const;
 
-  // Whose token it is; nothing when it is none, or does not hold any more, or not yet as far as
-  // these rights know.
+  // Returns the principal that `token` identifies. Returns nullopt if the token is invalid, expired
+  // or revoked, or if its user is not in `auth_store` (which may be stale).
   std::optional<kv::Principal> Authenticate(absl::string_view token,
                                             const kv::AuthStore& auth_store) const;
 
@@ -71,15 +73,15 @@ class TokenProvider {
   };
 
   std::shared_ptr<const SigningKey> KeyFor(const kv::AuthStore& auth_store) const;
-  // What the token says, if it is signed.
+  // Returns the token's claims if its signature is valid.
   std::optional<Claims> Verify(const std::string& token, const kv::AuthStore& auth_store) const;
 
-  const std::shared_ptr<const SigningKey> key_;  // null: the rights have it
+  const std::shared_ptr<const SigningKey> key_;  // Null if the key comes from the auth store.
   const absl::Duration ttl_;
   const Clock* const clock_;
 
-  // The last one that rights had; and tokens that were signed with it, or with the operator's key,
-  // because a client shows the same one with each call.
+  // Caches of the auth store's most recent key and of verified tokens. Clients send the same token
+  // with every call.
   mutable absl::Mutex mutex_;
   mutable std::string secret_ ABSL_GUARDED_BY(mutex_);
   mutable std::shared_ptr<const SigningKey> secret_key_ ABSL_GUARDED_BY(mutex_);

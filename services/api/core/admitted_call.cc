@@ -12,18 +12,19 @@
 namespace synod::api {
 namespace {
 
-// Limit on each message, after decompression, of a caller that is admitted without credentials.
+// Maximum decompressed message size for callers that are admitted without credentials.
 constexpr size_t kMaxAnonymousMessageBytes = 64 << 10;
 
-// The part of the client's timeout that admission may take, so that a rejection arrives in time.
+// Fraction of the client's timeout that admission may use, so that a rejection arrives in time.
 constexpr double kAdmissionTimeoutFraction = 0.8;
 
-// These ignore credentials, because clients send their old token when they ask for a new one.
+// Public methods ignore credentials because clients send their old token when requesting a new one.
 bool IsPublic(Method method) {
   return method == Method::kAuthenticate || method == Method::kAuthStatus;
 }
 
-// As in etcd, a Watch stream stays open and denies each watcher. Clients then renew their token.
+// As in etcd, an unauthenticated Watch stream stays open and each create request is denied. Clients
+// then refresh their token.
 bool RequiresUser(Method method) {
   return !IsPublic(method) && method != Method::kWatch;
 }
@@ -90,7 +91,7 @@ void AdmittedCall::AdmitWhileStarting(std::optional<group::Failure> read) {
     server.startup.Open();
     return TryAdmit(read);
   }
-  if (is_status) return Accept(/*anonymous=*/true);  // It has a minimal form for this case.
+  if (is_status) return Accept(/*anonymous=*/true);  // Status has a minimal response for this case.
   const bool has_etcd_text =
       *read == group::Failure::kNoLeader || *read == group::Failure::kStopped;
   Reject(has_etcd_text ? ToStatus(*read) : StillStarting());

@@ -1,11 +1,11 @@
-// The base of every call of an etcd service. It admits or rejects the call from its metadata alone,
-// before any message is decompressed or parsed and before the method reserves anything.
+// Base class of all etcd API calls. Admits or rejects a call based only on its metadata, before any
+// message is decompressed or parsed and before the method reserves any resources.
 //
-// Admission authenticates the caller and selects the share of limited resources that the call uses.
-// It does not authorize: that needs the request, so the methods do it. A member that would reject a
-// call first performs a linearizable read, because it may be behind.
+// Admission authenticates the caller and selects the resource share that the call is charged to.
+// Authorization depends on the request, so it is left to each method. Because the local state may
+// be stale, a member performs a linearizable read before it rejects a call.
 //
-// Thread-safety: as GrpcCall. The const methods may be called from any thread after admission.
+// Thread safety: same as GrpcCall. The const methods may be called from any thread after admission.
 #ifndef SYNOD_SERVICES_API_CORE_ADMITTED_CALL_H_
 #define SYNOD_SERVICES_API_CORE_ADMITTED_CALL_H_
 
@@ -34,7 +34,7 @@ bool IsQuorumUnavailable(group::Failure failure);
 
 class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
  public:
-  // `environment` outlives the call.
+  // `environment` must outlive the call.
   AdmittedCall(const LoopEnvironment& environment, etcd::Method method, const GrpcCallArgs& start);
   ~AdmittedCall() override;
 
@@ -43,19 +43,20 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   }
 
  protected:
-  // Whether the call was admitted without the credentials that other calls need.
+  // Returns whether the call was admitted without authentication.
   bool anonymous() const { return anonymous_; }
 
-  // Runs before the first message, unless the call is rejected or cancelled first.
+  // Runs before the first message, unless the call is rejected or canceled first.
   virtual void OnAdmitted() {}
   // Ends a call that was not admitted. By default this responds and then runs OnCancel().
   virtual void Reject(const absl::Status& status) { AbortWithStatus(status); }
 
-  // Returns the caller according to `rights`; errors are those of FindAsker(). A call outlives the
-  // expiry of the token that it was admitted with.
+  // Returns the caller's principal according to `auth_store`, or an error from ResolvePrincipal().
+  // An admitted call remains valid after its token expires.
   absl::StatusOr<kv::Principal> Identify(const kv::AuthStore& auth_store) const;
 
-  // Returns OK if `view` grants `access` to the caller, and Cancelled if `give_up` returned true.
+  // Returns OK if `view` grants `access` to the caller. Returns Cancelled if `is_cancelled` returns
+  // true.
   absl::Status Authorize(const kv::RequiredAccess& access, const kv::ReadView& view,
                          kv::IsCancelled is_cancelled) const;
 
@@ -63,7 +64,7 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   void OnStart() final;
   void CheckCredentials(const kv::AuthStore& auth_store) final;
 
-  // `read` is the result of the linearizable read that this call waited for, if it did.
+  // `read` is the result of the linearizable read that the call waited for, if any.
   void TryAdmit(std::optional<group::Failure> read);
   // Handles a call that arrives before the member's first linearizable read. The call waits briefly
   // for such a read, so that a client that connects during the first election sees no error.

@@ -16,40 +16,41 @@
 namespace synod::api {
 namespace {
 
-// Reads of one kind that wait for a thread.
+// Queue limits of the thread pools.
 constexpr size_t kMaxQueuedReads = 16'384;
 constexpr size_t kMaxQueuedLargeReads = 1'024;
-// Of the whole store, one after the other.
 constexpr size_t kMaxQueuedFullScans = 16;
 constexpr size_t kMaxQueuedPasswords = 1'024;
 
-// Of all calls together: a request until it is answered, an answer until the client has it.
+// Memory limits shared by all calls. A request is charged until its call completes, and a response
+// until it has been sent.
 constexpr size_t kRequestBudgetBytes = 128 << 20;
 constexpr size_t kResponseBudgetBytes = 192 << 20;
 constexpr size_t kResponseBytesPerClient = 32 << 20;
 
-// One connection may have two backups at a time, and one principal three.
+// A connection may run two concurrent backups, and a principal may run three.
 constexpr size_t kMaxBackups = 4;
 constexpr FairShare::Reserves kBackupReserves = {1, 2, 2, 2};
 
-// The part of a client's deadline, and its most, that is left for our answer to travel.
+// A tenth of the client's timeout, up to kMaxMargin, is reserved for delivering the response.
 constexpr int kMarginDivisor = 10;
 constexpr absl::Duration kMaxMargin = absl::Milliseconds(250);
 
-// A timeout is the client's fault if its deadline leaves less time than this. Otherwise a client
-// could make a healthy node look slow.
+// A timeout is attributed to the client if its deadline allows less time than this. Otherwise a
+// client could make a healthy node appear slow.
 constexpr absl::Duration kMinFairTimeout = absl::Milliseconds(800);
 
-// A read holds one of few threads, and the files of a state that a snapshot may have replaced. One
-// of the whole store has a thread of its own and takes as long as its client waits.
+// Reads are time-limited because each occupies a pool thread and pins the files of a state that a
+// snapshot may have replaced. Full scans have a dedicated thread and are limited only by the
+// client's deadline.
 constexpr absl::Duration kMaxReadDuration = absl::Seconds(60);
 constexpr size_t kMaxSmallResponseBytes = 4 << 20;
 constexpr size_t kMaxLargeResponseBytes = 128 << 20;
 
-// Room for two UUIDs. Every write may carry one, and replicas will have to remember it.
+// Large enough for two UUIDs. Kept small because replicas store the IDs of recent writes.
 constexpr size_t kMaxRequestIdBytes = 80;
 
-// How long the client of a call that arrives now waits for the answer to leave.
+// Returns the client's timeout minus the margin for delivering the response.
 absl::Duration TimeoutWithMargin(absl::Duration timeout) {
   return timeout - std::min(timeout / kMarginDivisor, kMaxMargin);
 }
@@ -81,7 +82,7 @@ CallEnvironment::CallEnvironment(ClientServerOptions server_options, Backend* no
   name = status.name;
 }
 
-// What another program passes on is not the doing of the one that its certificate names.
+// The certificate of a forwarded request identifies the proxy, not the client, so it is ignored.
 std::string CallEnvironment::CertificateName(const GrpcCallArgs& start) const {
   if (!options.cert_common_name_auth) return "";
   for (const char* forwarder : {etcd::kForwardedKey, "grpcgateway-accept"}) {
@@ -175,7 +176,7 @@ void Call::BeginRead(bool linearizable, ReadKind kind) {
   });
 }
 
-// Only so many of them run at once, of all clients together.
+// The pools bound the number of concurrent reads across all clients.
 void Call::PostRead() {
   const auto read = [this] { ReadLatest(); };
   const bool posted = read_kind_ == ReadKind::kLarge ? environment_.large_reads.Post(client(), read)
@@ -224,7 +225,7 @@ void Call::OnResponseDropped() {
 
 void Call::ReadLatest() {
   if (IsAbandoned()) {
-    // A large read has waited for its turn in vain, which is no sign of a sick node.
+    // A large read that expires in the queue indicates overload, not an unhealthy node.
     if (read_kind_ == ReadKind::kLarge) return Fail(FailureToStatus(group::Failure::kOverloaded));
     return FailRead(kv::Error::kCancelled);
   }
@@ -264,7 +265,7 @@ void Call::RecheckAfterRead(const absl::Status& denial) {
 }
 
 void Call::SchedulePasswordHash(const ClientId& share, std::function<void()> work) {
-  // One who has gone must not keep the others waiting.
+  // Skip abandoned calls so that they do not delay other calls.
   const bool posted = environment_.passwords.Post(share, [this, work = std::move(work)] {
     if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
     if (backend().Now() >= deadline_) return Fail(FailureToStatus(group::Failure::kTimeout));
@@ -323,7 +324,7 @@ void Call::SendResponse(const absl::Status& status, std::string message, HeaderL
   if (options().observer != nullptr) {
     options().observer->Finished(method_, status, backend().Now() - started_);
   }
-  // A later step of a call says nothing about the writes of its earlier steps.
+  // The failure of a later step does not undo the writes of earlier steps.
   const bool partly_executed = has_written_ && !status.ok();
   Finish(partly_executed ? etcd::WithExecution(status, etcd::Execution::kUnknown) : status,
          std::move(trailers), std::move(message));

@@ -1,12 +1,15 @@
-// One unary etcd call from its arrival to its answer, and the conventions that all of them follow:
-// admission, deadlines, response headers and metadata.
-// And who may make it: while authentication is on, a read runs when its client may do what Needs
-// says, and a write says who asks, so that the state machine can check it (kv/auth/access.h).
+// Base class of unary etcd calls. Implements admission, deadlines, metadata, response headers and
+// authorization.
 //
-// A client that goes away, or a deadline that passes, ends a read at its next step; a write goes
-// on, and its answer is thrown away.
+// When authentication is enabled, a read runs only if the caller has the permissions returned by
+// RequiredAccess(). A write carries the caller's principal so that the state machine can authorize
+// it (see kv/auth/access.h).
 //
-// Thread-safety: one thread at a time; the node's answers and the pools for ranges hand it on.
+// If the client disconnects or the deadline expires, a read stops at its next step. A write
+// continues, and its response is discarded.
+//
+// Thread safety: used by one thread at a time. A call is handed off between the event loop, the
+// backend's completion pool and the read pools.
 #ifndef SYNOD_SERVICES_API_CORE_CALL_H_
 #define SYNOD_SERVICES_API_CORE_CALL_H_
 
@@ -42,33 +45,34 @@
 
 namespace synod::api {
 
-// What the calls of one server share; outlives them.
+// State shared by all calls of a server. Must outlive the calls.
 struct CallEnvironment {
-  // The backend outlives it.
+  // `node_backend` must outlive this object.
   CallEnvironment(ClientServerOptions server_options, Backend* node_backend);
 
-  // The client's name by its certificate, when such names count.
+  // Returns the common name of the client certificate, or an empty string if the name must not be
+  // used for authentication.
   std::string CertificateName(const GrpcCallArgs& start) const;
 
   Backend* const backend;
   const ClientServerOptions options;
 
-  // Of the backend's status; they never change.
+  // Immutable fields copied from the backend's status.
   ClusterId cluster;
   NodeId self;
   std::string name;
 
   StartupGate startup;
 
-  // Each may use those before it.
+  // Declaration order matters: each member may depend on earlier ones.
   MemoryBudget requests;
   MemoryBudget responses;
   MemoryBudget streams;            // One unit for each long-lived call.
   MemoryBudget anonymous_streams;  // Replaces `streams` for callers that failed to authenticate.
-  MemoryBudget backups;            // One unit for each backup that is being made or sent.
+  MemoryBudget backups;            // One unit for each backup in progress.
   LargeReads large_reads;
   FairPool range_reads;
-  FairPool full_scans;  // of the whole store
+  FairPool full_scans;  // Reads of the entire store.
   WriteScheduler writes;
   FairPool passwords;
 
@@ -76,13 +80,13 @@ struct CallEnvironment {
   const std::shared_ptr<const TokenProvider> tokens;
 };
 
-// What every response of etcd's begins with.
+// Populates the header of an etcd response.
 void FillHeader(const CallEnvironment& environment, kv::Revision revision,
                 etcdserverpb::ResponseHeader* header);
 
 class WatchService;
 
-// What those of one of its event loops share.
+// State shared by the calls of one event loop.
 struct LoopEnvironment {
   CallEnvironment& server;
   ReadGate& gate;
@@ -96,100 +100,98 @@ class Call : public AdmittedCall {
   ~Call() override;
 
  protected:
-  // The request is there. Ends in Complete or Fail, now or later.
+  // Called when the request has been received. Must eventually call Complete() or Fail().
   virtual void Begin() = 0;
-  // The client went away, or the server stops, after Begin.
+  // Called if the client disconnects or the server stops after Begin().
   virtual void OnAbandon() {}
 
   Backend& backend() { return *environment_.backend; }
   const ClientServerOptions& options() const { return environment_.options; }
   bool starting() const { return !environment_.startup.is_open(); }
 
-  // Reads the request's metadata. Not OK: complete the call with it.
-  //   client-api-version    must be UTF-8; nothing else is made of it
-  //   hasleader: true       refuse at once when no leader is known
-  //   synod-min-revision    see BeginRead
-  //   synod-request-id      the client's name for a write, which goes into the log with it
+  // Parses the request metadata. On error, the caller must fail the call with the returned status.
+  //   client-api-version    Must be valid UTF-8. Otherwise ignored.
+  //   hasleader: true       Fails the call immediately if no leader is known.
+  //   synod-min-revision    See BeginRead().
+  //   synod-request-id      Client-chosen ID for deduplicating a write. Stored in the log entry.
   absl::Status ParseMetadata();
 
-  // kWhole: of the whole store, one at a time. kLarge: what a point or a range turns into when its
-  // answer is large, when there is no memory for it yet, or when it takes long.
+  // kFullScan reads the entire store, and only one runs at a time. A kPoint or kRange read is
+  // restarted as kLarge if its response is large, no response memory is available, or it is slow.
   enum class ReadKind : uint8_t { kNone, kPoint, kRange, kLarge, kFullScan };
 
-  // Runs Read with a view: the newest one, or, when `linearizable`, one that shows every write
-  // acknowledged before now. Waits likewise when the view is older than the client's
-  // synod-min-revision. Completes the call itself when there is no such view. A range waits for a
-  // thread in any case, so that few run at once however many are asked for.
+  // Calls Read() with the latest view. If `linearizable` is true, or if the view is older than the
+  // client's synod-min-revision, first waits until the view reflects all acknowledged writes. Fails
+  // the call if no suitable view is available. Range reads always run on a thread pool, which
+  // bounds their concurrency.
   //
-  // This is also how a call begins that must know whether its client may make it, and reads
-  // nothing.
+  // Calls that need authorization but read no data also start here.
   void BeginRead(bool linearizable, ReadKind kind = ReadKind::kPoint);
   virtual void Read(const kv::ReadView& view);
-  // What the client needs for Read; a call that does not say it is the administrator's.
+  // Returns the permissions that Read() requires. The default is administrator access.
   virtual kv::RequiredAccess RequiredAccess() const {
     return kv::RequiredAccessFor(kv::AdminAction());
   }
 
-  // Whether the client still has what it needs. If not, the call is completed, or begins again with
-  // a newer view. For those who go on without Read.
+  // Returns whether the caller still has the required access. If not, fails the call or restarts
+  // the read with a newer view. For subclasses that continue outside of Read().
   bool AuthorizeRead(const kv::ReadView& view);
 
-  // How large an answer Read may build, and whether it must end: it asks while it walks.
+  // Limits for Read(), which must poll IsReadCancelled() while it iterates.
   size_t max_response_bytes() const;
   bool IsReadCancelled() const;
 
-  // Completes the call with the error of a read, or reads again as kLarge.
+  // Fails the call with a read error, or retries the read as kLarge.
   void FailRead(kv::Error error);
 
-  // Takes memory for an answer until the client has it; a large read waits for that. When there is
-  // none, let go of the answer and call LoseAnswer.
+  // Reserves memory for a response until it has been sent. Large reads block until memory is
+  // available. If this returns false, discard the response and call OnResponseDropped().
   bool ReserveResponseMemory(size_t bytes);
   void OnResponseDropped();
 
-  // Sends a part of the answer, of framed messages, for which KeepAnswer was called. When the
-  // client has taken it the memory is given back, and OnPartSent runs on the event loop; or Fail,
-  // when the client has gone away.
+  // Sends framed messages as one chunk of the response. Requires a prior ReserveResponseMemory().
+  // Once the chunk has been sent, the memory is released and OnChunkSent() runs on the event loop.
+  // If the client has disconnected, Fail() runs instead.
   void SendChunk(std::string messages);
   virtual void OnChunkSent();
 
-  // Runs work that takes a password's time, or completes the call when too much of it waits. Tokens
-  // are the server's.
+  // Runs `work` on the password hashing pool. Fails the call if the pool's queue is full.
   void SchedulePasswordHash(const ClientId& share, std::function<void()> work);
   const TokenProvider& tokens() const { return *environment_.tokens; }
 
-  // Runs Written once the request is applied here, or completes the call with the reason why not. A
-  // request that an alarm blocks is rejected without being proposed. A request may have
-  // to wait for its client's turn (write_scheduler.h).
+  // Proposes `request` and calls OnApplied() once it has been applied locally. Fails the call on
+  // error. A request that an alarm blocks is rejected without being proposed. The request may be
+  // queued for fairness (see write_scheduler.h).
   void Propose(kv::Request request);
   virtual void OnApplied(kv::Result result);
-  // Proposes without a look at the alarms: from any thread, for one who has passed them before.
+  // Like Propose(), but skips the alarm check. For follow-up proposals of a call that already
+  // passed it. May be called from any thread.
   void ScheduleProposal(kv::Request request);
 
-  // When the node must have answered: after the server's timeout, or before the client loses
-  // patience.
+  // Returns the deadline for backend operations. This is the earlier of the server's request
+  // timeout and the client's deadline, less a margin.
   absl::Duration Deadline() const { return deadline_; }
 
-  // What the call has waited for others does not count: the node's own work has its whole time
-  // again.
+  // Restarts the server's request timeout, so that time spent waiting for clients is not counted.
   void ResetDeadline();
-  // Like BeginAnew(), for cleanup after the client. Its deadline and its permissions, which may
-  // have been revoked, no longer apply.
+  // Like ResetDeadline(), but for cleanup on behalf of the client. The client's deadline and
+  // permissions, which may have been revoked, no longer apply.
   void DetachFromClient();
 
-  // What the client is told.
+  // Converts `failure` to the status that is returned to the client.
   absl::Status FailureToStatus(group::Failure failure) const;
 
   void FillHeader(kv::Revision revision, etcdserverpb::ResponseHeader* header) const {
     api::FillHeader(environment_, revision, header);
   }
 
-  // Answer the client; the call must not be touched afterwards.
+  // Complete() and Fail() send the response. The call must not be accessed afterward.
   void Complete(kv::Revision revision);
   virtual void Fail(const absl::Status& status) { SendResponse(status, std::string()); }
 
  private:
   virtual google::protobuf::Message& request_message() = 0;
-  // Framed; the response is empty afterwards.
+  // Returns the framed response and clears the response message.
   virtual std::string TakeResponse() = 0;
 
   void OnAdmitted() final { response_memory_.Reassign(client()); }
@@ -201,22 +203,23 @@ class Call : public AdmittedCall {
   void OnAllSent() final;
   bool AllowsSlowReader() const final { return response_memory_.taken() == 0; }
   void ReadLatest();
-  // Authorizes again after a linearizable read. Without a quorum, the local denial stands.
+  // Authorizes again after a linearizable read. Without a quorum, fails the call with `denial`.
   void RecheckAfterRead(const absl::Status& denial);
-  // Why there is no use in proposing the request now. Finds out who asks when that matters.
+  // Returns an error if the local state shows that the write would be rejected. Resolves the
+  // caller's principal if one is required.
   absl::Status PrecheckWrite(const kv::Request& request);
-  // Completes a write with a request ID under the NOSPACE alarm, without using the log: with its
-  // stored result if it has executed, or else with the alarm's error. The view must be current.
+  // Completes a write with a request ID under the NOSPACE alarm, without using the log. Responds
+  // with the stored result if the write was already applied, and with the alarm's error otherwise.
+  // The view must be current.
   void ReplayWithoutSpace(kv::Request request);
   void ProposeNow(kv::Request request, group::ProposeDone done);
   void OnProposeOutcome(group::ProposeOutcome outcome);
   void SendResponse(const absl::Status& status, std::string message, HeaderList trailers = {});
   void PostRead();
   void ReleaseResponseMemory();
-  // Whether the client went away, or was to be answered by now. As in etcd the server's own timeout
-  // does not count for a read that has begun: the node has done its part.
+  // Returns whether the client has disconnected or the read's deadline has expired. As in etcd, the
+  // server's request timeout does not apply to a read that has already started.
   bool IsAbandoned() const;
-  // Of a point or a range.
   bool small_read() const {
     return read_kind_ == ReadKind::kPoint || read_kind_ == ReadKind::kRange;
   }
@@ -225,10 +228,10 @@ class Call : public AdmittedCall {
   ReadGate& gate_;
   const Method method_;
   absl::Duration client_deadline_;
-  absl::Duration started_;  // when the request was there, or BeginAnew was called
+  absl::Duration started_;  // Time of the last ResetDeadline().
   absl::Duration deadline_;
   ReadKind read_kind_ = ReadKind::kNone;
-  bool caught_up_ = false;  // the view shows every write acknowledged before the call
+  bool caught_up_ = false;  // The view reflects all writes acknowledged before the call.
   absl::Duration read_started_;
   kv::Revision min_revision_ = 0;
   kv::CommandHeader header_;
@@ -239,14 +242,14 @@ class Call : public AdmittedCall {
   bool begun_ = false;
 };
 
-// A call with its messages; `Base` is a Call.
+// A call with typed request and response messages. `Base` must be Call or a subclass of it.
 template <class RequestMessage, class ResponseMessage, class Base = Call>
 class UnaryCall : public Base {
  public:
   using Base::Base;
 
  protected:
-  // Answers with what has been put into the response, and a header.
+  // Fills in the header and sends the response.
   void Reply(kv::Revision revision) {
     this->FillHeader(revision, response_.mutable_header());
     if (this->ReserveResponseMemory(encoded_.size() + response_.ByteSizeLong())) {
@@ -255,7 +258,7 @@ class UnaryCall : public Base {
     DropResponse();
     this->OnResponseDropped();
   }
-  // Clearing them would keep their memory.
+  // Frees the response. Clear() would retain its memory.
   void DropResponse() {
     ResponseMessage().Swap(&response_);
     std::string(kGrpcPrefixBytes, '\0').swap(encoded_);
@@ -263,7 +266,7 @@ class UnaryCall : public Base {
 
   RequestMessage request_;
   ResponseMessage response_;
-  // Of the response what is encoded at once: it is sent before the rest (GrpcFrame).
+  // Response fields that are already encoded. They are sent before `response_` (see GrpcFrame).
   std::string encoded_ = std::string(kGrpcPrefixBytes, '\0');
 
  private:
@@ -275,7 +278,7 @@ class UnaryCall : public Base {
   }
 };
 
-// Answers the method by calls of that type. The environment outlives them.
+// Registers `CallType` as the handler for `method`. `environment` must outlive the calls.
 template <class CallType>
 void Serve(const LoopEnvironment& environment, Method method, GrpcMethods& methods) {
   methods[etcd::InfoOf(method).path] = [&environment, method](const GrpcCallArgs& start) {

@@ -1,4 +1,4 @@
-// Counts client calls; the node implements it for its metrics and its load report.
+// Observer of client calls. The node implements it to collect metrics and its load report.
 #ifndef SYNOD_SERVICES_API_CORE_CALL_OBSERVER_H_
 #define SYNOD_SERVICES_API_CORE_CALL_OBSERVER_H_
 
@@ -11,20 +11,20 @@ namespace synod::api {
 
 using etcd::Method;
 
-// The observer receives the methods that precede the long-lived streams in Method.
+// Number of observed methods, which precede the long-lived streams in the Method enum.
 inline constexpr int kMethodCount = static_cast<int>(Method::kSnapshot);
 
-// As on the wire, without the leading slash: "etcdserverpb.KV/Range".
+// Returns the method's path without the leading slash, e.g. "etcdserverpb.KV/Range".
 inline absl::string_view MethodName(Method method) {
   return etcd::InfoOf(method).path.substr(1);
 }
 
-// Thread-safety: called from any thread, on the request path; must be quick.
+// Thread safety: called from any thread on the request path. Implementations must be fast.
 class CallObserver {
  public:
   virtual ~CallObserver() = default;
   virtual void Started(Method method) = 0;
-  // Once per Started; the status is what the client gets.
+  // Called once for each Started(), with the status that is returned to the client.
   virtual void Finished(Method method, const absl::Status& status, absl::Duration latency) = 0;
 };
 

@@ -13,8 +13,8 @@ namespace synod::api {
 
 void Call::Propose(kv::Request request) {
   if (PrecheckWrite(request).ok()) return ScheduleProposal(std::move(request));
-  // This replica may be behind: the alarm may have ended, or the user may have gained permission.
-  // Check again after a linearizable read, which does not use the log.
+  // The local state may be stale: the alarm may have been cleared, or the user may have been
+  // granted permission. Check again after a linearizable read, which does not use the log.
   gate_.Await(client(), Deadline(),
               [this, request = std::move(request)](group::Failure failure) mutable {
                 if (failure != group::Failure::kNone) return Fail(FailureToStatus(failure));
@@ -91,7 +91,7 @@ void Call::ScheduleProposal(kv::Request request) {
 }
 
 void Call::ProposeNow(kv::Request request, group::ProposeDone done) {
-  // A call may propose again, in the name of the same client.
+  // Keep the principal, because the call may propose again on behalf of the same client.
   kv::Command command{std::move(request),
                       {.request_id = std::exchange(header_.request_id, {}),
                        .principal = header_.principal,

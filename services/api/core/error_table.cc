@@ -20,7 +20,7 @@ absl::Status MaybeExecuted(Reason reason, absl::Status status) {
   return etcd::WithOutcome(std::move(status), reason, etcd::Execution::kUnknown);
 }
 
-// Of rights; and what has no other word.
+// Converts auth errors. Any other error is reported as corruption.
 absl::Status AuthErrorToStatus(kv::Error error) {
   switch (error) {
     case kv::Error::kRootUserNotFound:
@@ -150,7 +150,7 @@ absl::Status ToStatus(group::MemberRejection rejection) {
     case group::MemberRejection::kTooManyNonVoting:
       return {kFailedPrecondition, "etcdserver: too many learner members in cluster"};
     case group::MemberRejection::kNotEnoughStarted:
-      // etcd sends the error that its clients make of this one, which has lost its code.
+      // etcd returns the client-side form of this error, which has no gRPC status code.
       return NotExecuted(
           Reason::kRejected,
           {kUnknown, "etcdserver: re-configuration failed due to not enough started members"});

@@ -1,7 +1,8 @@
-// etcd's refusals: code and text, byte for byte. Clients compare both with ==.
+// Maps errors to etcd's status codes and messages. Both must match etcd exactly because clients
+// compare them for equality.
 //
 // Source: etcd's api/v3rpc/rpctypes/error.go.
-// Thread-safety: pure functions.
+// Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_API_CORE_ERROR_TABLE_H_
 #define SYNOD_SERVICES_API_CORE_ERROR_TABLE_H_
 
@@ -13,12 +14,12 @@
 
 namespace synod::api {
 
-// OK for kNone. kAnswerTooLarge is a write's.
+// These return OK for kNone. kResponseTooLarge is reported with the size limit for writes.
 absl::Status ToStatus(kv::Error error);
 absl::Status ToStatus(group::MemberRejection rejection);
 absl::Status ToStatus(group::Failure failure);
 
-// What has no value in those enumerations.
+// An etcd error that has no counterpart in the enums above.
 struct EtcdError {
   absl::StatusCode code;
   const char* text;
@@ -51,7 +52,7 @@ inline constexpr EtcdError kPermissionNotGiven{kInvalidArgument,
 inline constexpr EtcdError kWatchCanceled{kCancelled, "etcdserver: watch canceled"};
 }  // namespace errors
 
-// Ours: etcd's answers have no limit.
+// Returns a Synod-specific error. etcd does not limit the size of responses.
 absl::Status ResponseTooLarge(size_t max_bytes);
 
 }  // namespace synod::api

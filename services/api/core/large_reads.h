@@ -1,6 +1,6 @@
-// The reads whose answers are large: they run one after the other, and clients take turns. A client
-// whose unread answers fill its share of the memory loses its turn until it has read some, so it
-// waits alone.
+// Runs reads with large responses one at a time, in round-robin order across clients. A client
+// whose unread responses fill its memory share is skipped until it consumes some of them, so it
+// does not delay other clients.
 //
 // Thread-safe.
 #ifndef SYNOD_SERVICES_API_CORE_LARGE_READS_H_
@@ -23,30 +23,30 @@ namespace synod::api {
 class LargeReads {
  public:
   struct Limits {
-    size_t share_bytes;  // one answer may go beyond it
+    size_t share_bytes;  // Per-client memory limit. May be exceeded by one response.
     size_t reads_per_client;
     size_t reads;
   };
 
-  // `answers` outlives it.
+  // `responses` must outlive this object.
   LargeReads(const Limits& limits, const MemoryBudget* responses)
       : limits_(limits), responses_(*responses), slots_(limits.reads) {}
 
-  // Runs `read` in the client's turn. False when too many wait: it is not taken.
+  // Queues `read` for the client. Returns false and drops `read` if the queue is full.
   bool Post(ClientId id, std::function<void()> read);
 
-  // The client has given back memory of its answers.
+  // Must be called when the client has released response memory.
   void OnReleased(ClientId id);
-  // Whether the client holds less than its share.
+  // Returns whether the client is below its memory limit.
   bool HasCapacity(ClientId id) const { return responses_.HeldBy(id) < limits_.share_bytes; }
 
  private:
   struct Client {
     std::deque<std::function<void()>> reads;
-    bool scheduled = false;  // one of its reads is with the thread
+    bool scheduled = false;  // One of the client's reads has been posted to `thread_`.
   };
 
-  // Gives the client a turn if it is due one, and forgets a client that has nothing here.
+  // Schedules the client's next read if it is eligible. Removes the client if it is idle.
   void Advance(ClientId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const Limits limits_;

@@ -36,7 +36,7 @@ void ReadGate::OnBatchDone(std::shared_ptr<Batch> batch, group::Failure failure)
     return failure == group::Failure::kTimeout || failure == group::Failure::kTimeoutNotApplied;
   };
   if (timed_out()) {
-    // The time of the first is over; the others ask again.
+    // The earliest deadline has expired. Retry the reads that still have time left.
     const absl::Duration now = backend_->Now();
     const auto unexpired = std::partition(batch->begin(), batch->end(),
                                           [now](const Read& read) { return read.deadline <= now; });

@@ -1,8 +1,9 @@
-// Linearizable reads of one event loop: those that arrive in one turn of it ask the cluster
-// together, and go on together on the loop when it has answered. So the hand-offs between threads
-// are paid once for many reads, and their answers leave in one write.
+// Batches the linearizable reads of one event loop. Reads that arrive in the same loop iteration
+// share one AwaitReadable() call and resume together on the loop. This amortizes the thread
+// handoffs and allows the responses to be sent in a single write.
 //
-// Thread-safety: none; the event loop owns it. It is not deleted while a read waits.
+// Thread safety: not thread-safe. Owned by the event loop. Must not be destroyed while reads are
+// pending.
 #ifndef SYNOD_SERVICES_API_CORE_READ_GATE_H_
 #define SYNOD_SERVICES_API_CORE_READ_GATE_H_
 
@@ -22,19 +23,20 @@ namespace synod::api {
 
 class ReadGate final : public EventLoop::Handler {
  public:
-  // Runs on the loop.
+  // Runs on the event loop.
   using Done = absl::AnyInvocable<void(group::Failure)>;
 
-  // Limits on the waiting reads. The first ones are not charged to a client, which saves time.
+  // Limits on pending reads. As an optimization, the first kMaxUnchargedReads are not charged to a
+  // client.
   static constexpr size_t kMaxUnchargedReads = 4 << 10;
   static constexpr size_t kMaxChargedReads = 60 << 10;
 
-  // Both outlive the gate.
+  // `backend` and `loop` must outlive the gate.
   ReadGate(Backend* backend, EventLoop* loop) : backend_(backend), loop_(loop) {}
 
-  // `done` runs once the backend's view shows every write acknowledged anywhere before this call,
-  // or with a failure: soon after `deadline` (the backend's clock), or at once with kOverloaded if
-  // `client` has used up its share of the waiting reads.
+  // Runs `done` once the backend's view reflects every write acknowledged by any member before this
+  // call. Fails soon after `deadline` (on the backend's clock), or immediately with kOverloaded if
+  // `client` has exhausted its share of the pending reads.
   void Await(const ClientId& client, absl::Duration deadline, Done done);
 
   void OnFlush() override;
@@ -52,7 +54,7 @@ class ReadGate final : public EventLoop::Handler {
 
   Backend* const backend_;
   EventLoop* const loop_;
-  Batch arrived_;  // in this turn
+  Batch arrived_;  // Reads that arrived in the current loop iteration.
   size_t uncharged_ = 0;
   FairShare charged_{kMaxChargedReads};
 };

@@ -3,7 +3,7 @@
 // Until then the local state may be arbitrarily old, or empty, and may show authentication as
 // disabled although the cluster has enabled it. Once open, the gate never closes.
 //
-// Thread-safety: all methods may be called from any thread.
+// Thread safety: all methods may be called from any thread.
 #ifndef SYNOD_SERVICES_API_CORE_STARTUP_GATE_H_
 #define SYNOD_SERVICES_API_CORE_STARTUP_GATE_H_
 
@@ -36,7 +36,7 @@ class StartupGate {
   const std::shared_ptr<State> state_ = std::make_shared<State>();
 };
 
-// The error of a member whose gate is closed.
+// Returns the error for calls that are rejected while the gate is closed.
 absl::Status StillStarting();
 
 }  // namespace synod::api

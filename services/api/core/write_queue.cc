@@ -12,10 +12,10 @@ namespace {
 constexpr int64_t kMaxClientCostInFlight = kv::kMaxApplyCost;
 constexpr int64_t kMaxTotalCostInFlight = 4 * kv::kMaxApplyCost;
 
-// The apply time that kv::kMaxApplyCost stands for.
+// Expected apply time of a write that costs kv::kMaxApplyCost.
 constexpr absl::Duration kPredictedApplyTime = absl::Milliseconds(10);
 constexpr int kPauseFactor = 3;
-// Keeps a stall of the process or its disk from locking a client out.
+// Prevents a process or disk stall from locking a client out.
 constexpr absl::Duration kMaxClientPause = absl::Seconds(3);
 
 }  // namespace
@@ -44,7 +44,7 @@ std::vector<WriteQueue::Write> WriteQueue::TakeReady(absl::Duration now) {
   while (next_ != nullptr || !run_queue_.empty()) {
     if (next_ == nullptr) next_ = run_queue_.Pop();
     Account& account = *next_;
-    // While it waited for its turn, the account may have been paused or lost writes to expiry.
+    // While it was queued, the account may have been paused or its writes may have expired.
     if (account.CanStart(now)) {
       const Charge charge = account.waiting.front().charge;
       // Cheaper writes must not overtake this one, or it might never fit.

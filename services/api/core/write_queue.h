@@ -1,17 +1,18 @@
-// Decides when expensive writes are proposed, so that the applier's time is divided among clients.
+// Decides when expensive writes are proposed, so that clients share the applier's time fairly.
 //
 // The log is applied in order, so a write waits for everything that was proposed before it.
 // Fairness therefore has to be enforced before proposing:
-//   1. A client's writes in flight cost at most kv::kMaxApplyCost together. A write of
-//      unpredictable cost has that maximum, so a client has one of those in flight at a time.
-//   2. All writes in flight cost at most four times as much. Waiting clients take turns
-//      (FairQueue), so more connections or proxied names do not gain a principal more turns.
-//   3. When a write takes longer to apply than any estimate stands for, its client pauses for three
-//      times the excess. One client thus gets about a quarter of the applier through each member.
+//   1. The total cost of a client's in-flight writes is at most kv::kMaxApplyCost. A write of
+//      unpredictable cost is charged that maximum, so each client runs one such write at a time.
+//   2. The total cost of all in-flight writes is at most four times that maximum. Waiting clients
+//      are served round-robin (FairQueue), so a principal cannot increase its share by using more
+//      connections or proxied names.
+//   3. If a write takes longer to apply than the maximum estimate, its client is paused for three
+//      times the excess. A client thus gets about a quarter of the applier's time per member.
 //
 // The writes of one client start in the order in which they were added.
 //
-// Not thread-safe, and has no clock. WriteScheduler adds both.
+// This class is not thread-safe and has no clock. WriteScheduler provides locking and time.
 #ifndef SYNOD_SERVICES_API_CORE_WRITE_QUEUE_H_
 #define SYNOD_SERVICES_API_CORE_WRITE_QUEUE_H_
 
@@ -31,7 +32,7 @@ namespace synod::api {
 
 class WriteQueue {
  public:
-  // Who pays for a write, and how much.
+  // The cost of a write and the client that it is charged to.
   struct Charge {
     ClientId client{};
     int64_t cost = 0;  // kv::EstimateApplyCost()
@@ -39,8 +40,8 @@ class WriteQueue {
 
   struct Write {
     Charge charge{};
-    absl::Duration deadline{};  // monotonic
-    // For the owner of the queue, which calls one of them.
+    absl::Duration deadline{};  // Monotonic time.
+    // The owner of the queue calls exactly one of these callbacks.
     std::function<void()> start{};
     std::function<void()> expire{};
   };
@@ -54,19 +55,19 @@ class WriteQueue {
   // Removes and returns the writes that may start. Finish() must be called for each of them.
   std::vector<Write> TakeReady(absl::Duration now);
 
-  // Removes and returns the waiting writes whose deadline has passed. Also ends the pauses that are
-  // over and forgets idle clients. Takes time proportional to the size of the queue.
+  // Removes and returns the waiting writes whose deadline has passed. Also resumes clients whose
+  // pause has ended and removes idle clients. Runs in time linear in the size of the queue.
   std::vector<Write> Poll(absl::Duration now);
 
   // Reports that a write is no longer in flight.
   void Finish(const Charge& charge, absl::Duration apply_time, absl::Duration now);
 
-  // Returns true if no client has a write or a pause.
+  // Returns true if no client is paused or has a waiting or in-flight write.
   bool empty() const { return accounts_.empty(); }
 
  private:
   struct Account {
-    // Whether the limits of this account allow its first waiting write to start.
+    // Returns whether the account's limits allow its first waiting write to start.
     bool CanStart(absl::Duration now) const;
     bool IsIdle(absl::Duration now) const {
       return waiting.empty() && !scheduled && cost_in_flight == 0 && paused_until <= now;
@@ -75,16 +76,16 @@ class WriteQueue {
     std::list<Write> waiting;
     int64_t cost_in_flight = 0;
     absl::Duration paused_until = -absl::InfiniteDuration();
-    bool scheduled = false;  // It is in `turns_` or is `next_`.
+    bool scheduled = false;  // The account is in `run_queue_` or is `next_`.
   };
 
-  // Queues a turn for the account if it has none and may start a write.
+  // Adds the account to the run queue if it can start a write and is not already scheduled.
   void Schedule(Account& account, absl::Duration now);
 
   FairShare slots_;
   std::map<ClientId, Account> accounts_;
   FairQueue<Account*> run_queue_;
-  Account* next_ = nullptr;  // Its turn has come, but the total in flight leaves no room yet.
+  Account* next_ = nullptr;  // Next account to run. Blocked by the limit on total cost.
   int64_t cost_in_flight_ = 0;
 };
 

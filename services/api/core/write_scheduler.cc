@@ -8,10 +8,10 @@ namespace {
 
 constexpr size_t kMaxWaitingWrites = 32'768;
 
-// How late the end of a pause or a deadline is noticed at most.
+// Interval between checks for expired pauses and deadlines.
 constexpr absl::Duration kWritePollInterval = absl::Milliseconds(10);
 
-// How long a write stays in flight after its client's deadline.
+// Maximum time that a write counts as in flight after its deadline.
 constexpr absl::Duration kMaxTimeInFlight = absl::Seconds(3);
 
 }  // namespace
@@ -64,8 +64,8 @@ void WriteScheduler::FinishUnqueued(int64_t cost, const group::ProposeOutcome& o
   AfterApplierCatchesUp(release);
 }
 
-// Leaves the next start to the scheduler's thread. A start can fail at once and call Finish(), so
-// starting here could recurse through the whole queue.
+// Leaves it to the scheduler's thread to start the next write. A write can fail synchronously and
+// call Finish(), so starting it here could recurse through the entire queue.
 void WriteScheduler::Release(const WriteQueue::Charge& charge, absl::Duration apply_time) {
   absl::MutexLock lock(&mutex_);
   queue_.Finish(charge, apply_time, backend_->Now());

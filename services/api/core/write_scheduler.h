@@ -1,8 +1,8 @@
-// Decides when writes are proposed. A cheap write is proposed at once while few of them are in
-// flight. Every other write waits until its WriteQueue allows it, so no client can fill the queues
-// of the replication pipeline.
+// Decides when writes are proposed. Cheap writes are proposed immediately as long as few are in
+// flight. All other writes wait in a WriteQueue, so no client can fill the queues of the
+// replication pipeline.
 //
-// Thread-safety: all methods may be called from any thread. Callbacks run without a lock, on the
+// Thread safety: all methods may be called from any thread. Callbacks run with no lock held, on the
 // scheduler's thread or on a thread that calls Submit().
 #ifndef SYNOD_SERVICES_API_CORE_WRITE_SCHEDULER_H_
 #define SYNOD_SERVICES_API_CORE_WRITE_SCHEDULER_H_
@@ -25,9 +25,9 @@ namespace synod::api {
 
 class WriteScheduler {
  public:
-  // The highest cost (kv::EstimateApplyCost) of a cheap write.
+  // Maximum cost (kv::EstimateApplyCost) of a cheap write.
   static constexpr int64_t kMaxCheapCost = 16;
-  // The total cost of the writes that may be in flight without having been queued.
+  // Limit on the total cost of in-flight writes that bypassed the queue.
   static constexpr int64_t kMaxUnqueuedCost = 2048;
 
   // `backend` must outlive this object.
@@ -38,17 +38,17 @@ class WriteScheduler {
   // Precondition: every submitted write has expired or finished.
   ~WriteScheduler();
 
-  // Returns true if a write of this cost may be proposed at once. FinishUnqueued() must then be
-  // called for it. Takes no lock.
+  // Returns true if a write of this cost may be proposed immediately. The caller must then call
+  // FinishUnqueued() for it. Lock-free.
   bool TryStartUnqueued(int64_t cost);
 
-  // Calls `write.start` when it is the write's turn, or `write.expire` if its deadline passes
+  // Calls `write.start` when the write is scheduled, or `write.expire` if its deadline passes
   // first. Returns false, and calls neither, if the client's share of the queue is full.
   bool Submit(WriteQueue::Write write);
 
-  // Report the outcome of a write that was started. A write that timed out may still
-  // be in the log, so it stays in flight until a linearizable read has completed. Otherwise short
-  // deadlines would let a client fill the log with slow writes.
+  // Reports the outcome of a started write. A write that timed out may still be in the log, so it
+  // counts as in flight until a linearizable read has completed. Otherwise a client could use short
+  // deadlines to fill the log with slow writes.
   void Finish(const WriteQueue::Charge& charge, const group::ProposeOutcome& outcome);
   void FinishUnqueued(int64_t cost, const group::ProposeOutcome& outcome);
 

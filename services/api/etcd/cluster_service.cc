@@ -15,7 +15,7 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-// As in etcd, answers about members name no revision of the keys.
+// As in etcd, the headers of membership responses carry no revision.
 constexpr kv::Revision kNoRevision = 0;
 
 void Fill(const group::Member& member, pb::Member& out) {
@@ -47,7 +47,7 @@ class MemberListCall final : public UnaryCall<pb::MemberListRequest, pb::MemberL
   }
 };
 
-// What a request asks for; nothing when its URLs are none.
+// Converts a request to a membership change. Returns nullopt if the peer URLs are invalid.
 std::optional<group::MemberChange> ToMemberChange(const pb::MemberAddRequest& request) {
   auto urls = NormalizePeerUrls({request.peerurls().begin(), request.peerurls().end()});
   if (!urls.ok()) return std::nullopt;
@@ -65,7 +65,7 @@ std::optional<group::MemberChange> ToMemberChange(const pb::MemberPromoteRequest
   return group::PromoteMember{NodeId(request.id())};
 }
 
-// One of the four changes; they differ in what they ask for and in MemberAdd's answer.
+// MemberAdd, MemberRemove, MemberUpdate and MemberPromote.
 template <class Request, class Response>
 class MemberChangeCall final : public UnaryCall<Request, Response> {
  public:
@@ -105,8 +105,8 @@ class MemberChangeCall final : public UnaryCall<Request, Response> {
 
 }  // namespace
 
-// A member that is added gets its vote by itself once it has caught up (member_change.h); until
-// then it is shown as a learner.
+// A new voting member is reported as a learner until it has caught up. It is then promoted
+// automatically (see member_change.h).
 void ServeCluster(const LoopEnvironment& environment, GrpcMethods& methods) {
   Serve<MemberListCall>(environment, Method::kMemberList, methods);
   Serve<MemberChangeCall<pb::MemberAddRequest, pb::MemberAddResponse>>(environment,

@@ -14,7 +14,7 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-// --- fields on the wire, by hand where there are many; empty ones take no room ------------------
+// --- Manual wire encoding for large responses (empty fields are omitted) -----------------------
 
 using Output = google::protobuf::io::CodedOutputStream;
 
@@ -28,7 +28,7 @@ size_t SizeOf(int64_t number) {
   return number == 0 ? 0 : 1 + Output::VarintSize64(static_cast<uint64_t>(number));
 }
 
-// Of a field below 16.
+// Requires `field` < 16, so that the tag fits in one byte.
 uint8_t* WriteTag(int field, int type, uint8_t* to) {
   *to = static_cast<uint8_t>(field << 3 | type);
   return to + 1;
@@ -43,9 +43,9 @@ uint8_t* Write(int field, int64_t number, uint8_t* to) {
   return Output::WriteVarint64ToArray(static_cast<uint64_t>(number), WriteTag(field, kVarint, to));
 }
 
-// --- requests -----------------------------------------------------------------------------------
+// --- Requests ----------------------------------------------------------------------------------
 
-// Our enumerations have etcd's numbers. Anything else becomes 255, which no check lets through.
+// The kv enums use etcd's values. Out-of-range values become 255, which fails validation.
 template <class Enum>
 Enum FromNumber(int number, int max_value) {
   return static_cast<Enum>(number < 0 || number > max_value ? 255 : number);
@@ -61,7 +61,7 @@ absl::Status Translate(const pb::Compare& in, kv::Compare& out) {
   out.target = static_cast<kv::CompareTarget>(in.target());
   out.key = in.key();
   out.range_end = in.range_end();
-  // A value given for another target than the named one counts as absent, as in etcd.
+  // As in etcd, a value that does not match the comparison's target is treated as unset.
   switch (out.target) {
     case kv::CompareTarget::kVersion:
       out.number = in.version();
@@ -92,8 +92,8 @@ absl::Status TranslateLeaf(const In& in, kv::Operation& out) {
   return absl::OkStatus();
 }
 
-// Nested transactions may have so many times the operations of one level: each takes far more
-// memory than the two bytes that it can have in a request.
+// A transaction may contain this many times `max_ops` operations in total, including nested ones.
+// The limit is needed because a two-byte encoded operation takes far more memory once converted.
 constexpr int kMaxNestedOpsFactor = 64;
 
 int CountOperations(const pb::TxnRequest& txn) {
@@ -108,7 +108,7 @@ int CountOperations(const pb::TxnRequest& txn) {
 
 absl::Status Translate(const pb::TxnRequest& in, int max_ops, kv::TxnRequest& out);
 
-// `max_ops`: what is left for a nested transaction.
+// `max_ops` is the remaining operation limit for a nested transaction.
 absl::Status Translate(const pb::RequestOp& in, int max_ops, kv::Operation& out) {
   switch (in.request_case()) {
     case pb::RequestOp::kRequestRange:
@@ -146,8 +146,8 @@ absl::Status Translate(const pb::TxnRequest& in, int max_ops, kv::TxnRequest& ou
   return status.ok() ? translate(in.failure(), out.failure) : status;
 }
 
-// Writes the responses of a transaction in order, keeping account of the revision: it steps up
-// once, with the first operation that has an effect.
+// Converts the responses of a transaction in order and tracks the revision. The revision increases
+// once, at the first operation that modifies the store.
 class TxnWriter {
  public:
   TxnWriter(const kv::TxnResponse& txn, kv::Revision after)
@@ -191,7 +191,7 @@ class TxnWriter {
   }
   void Add(kv::TxnResponse in, pb::ResponseOp& out) {
     auto& response = *out.mutable_response_txn();
-    response.mutable_header();  // present and empty
+    response.mutable_header();  // As in etcd, the header is present but empty.
     Write(std::move(in), response);
   }
 

@@ -1,10 +1,10 @@
-// etcd's requests and responses to and from the state machine's.
+// Conversions between etcd's protobuf messages and the state machine's requests and responses.
 //
-// Requests are translated, not judged: kv/validate.h does that, and values of enumerations that
-// etcd does not have become values that it refuses. What of a transaction cannot be translated is
-// refused here, where etcd would.
+// Validation is left to kv/command/validate.h. Unknown enum values are converted to values that
+// fail validation. Transactions that cannot be converted are rejected here, in etcd's order of
+// checks.
 //
-// Thread-safety: pure functions.
+// Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_API_ETCD_ETCD_CODEC_H_
 #define SYNOD_SERVICES_API_ETCD_ETCD_CODEC_H_
 
@@ -20,23 +20,23 @@ kv::RangeRequest FromProto(const etcdserverpb::RangeRequest& in);
 kv::PutRequest FromProto(const etcdserverpb::PutRequest& in);
 kv::DeleteRangeRequest FromProto(const etcdserverpb::DeleteRangeRequest& in);
 
-// The first that is wrong is named, in etcd's order and words (v3rpc/key.go, checkTxnRequest): more
-// than `max_ops` operations, before they cost memory; an operation that is none; and what comes
-// before it, as kv::Validate finds it. InvalidArgument, too, for a comparison that is none (etcd
-// takes it as true). Overlaps of what is well-formed are left to kv::Validate.
+// Converts a transaction. Returns the first error, using etcd's order and messages (v3rpc/key.go,
+// checkTxnRequest). Rejects more than `max_ops` operations before allocating memory for them, empty
+// operations, and operations that fail kv::Validate(). Returns InvalidArgument for an unknown
+// comparison, which etcd evaluates as true. Overlapping writes are left to kv::Validate().
 absl::Status FromProto(const etcdserverpb::TxnRequest& in, int max_ops, kv::TxnRequest& out);
 
-// Strings are moved out of the first argument. Headers of the outermost messages are left alone.
+// These move the strings out of `in`. They do not set the top-level response header.
 void ToProto(kv::KeyValue in, mvccpb::KeyValue& out);
 void ToProto(kv::RangeResponse in, etcdserverpb::RangeResponse& out);
 void ToProto(kv::PutResponse in, etcdserverpb::PutResponse& out);
 void ToProto(kv::DeleteRangeResponse in, etcdserverpb::DeleteRangeResponse& out);
 
-// Appends the pair to an encoded RangeResponse.
+// Appends a key-value pair to an encoded RangeResponse.
 void AppendPair(const kv::KeyValueView& pair, std::string& response);
 
-// `revision`: the store's after the transaction. As in etcd, the header of an inner response has
-// the revision at which that operation ran and nothing else.
+// `revision` is the store revision after the transaction. As in etcd, the header of a nested
+// response contains only the revision at which that operation ran.
 void ToProto(kv::TxnResponse in, kv::Revision revision, etcdserverpb::TxnResponse& out);
 
 }  // namespace synod::api

@@ -1,5 +1,5 @@
-// etcd's services, as far as they are served: each function adds the methods of one to those of the
-// client port. The environment outlives them.
+// Each function registers the methods of one etcd service in `methods`. `environment` must outlive
+// the registered methods.
 #ifndef SYNOD_SERVICES_API_ETCD_ETCD_SERVICES_H_
 #define SYNOD_SERVICES_API_ETCD_ETCD_SERVICES_H_
 
@@ -11,17 +11,17 @@ namespace synod::api {
 // Range, RangeStream, Put, DeleteRange, Txn and Compact.
 void ServeKv(const LoopEnvironment& environment, GrpcMethods& methods);
 
-// All of them; leases end by themselves (group/leader/lease_keeper.h).
+// All Lease methods. Expiry is handled by the leader (see group/leader/lessor.h).
 void ServeLease(const LoopEnvironment& environment, GrpcMethods& methods);
 
-// The members, and changes of them.
+// MemberList, MemberAdd, MemberRemove, MemberUpdate and MemberPromote.
 void ServeCluster(const LoopEnvironment& environment, GrpcMethods& methods);
 
-// All of them.
+// All Auth methods.
 void ServeAuth(const LoopEnvironment& environment, GrpcMethods& methods);
 
-// Status, Defragment, Hash, HashKV and MoveLeader of this member, Alarm and Downgrade of the
-// cluster.
+// Status, Defragment, Hash, HashKV and MoveLeader, which apply to this member, and Alarm and
+// Downgrade, which apply to the cluster.
 void ServeMaintenance(const LoopEnvironment& environment, GrpcMethods& methods);
 
 // Lock and Unlock.
@@ -30,7 +30,7 @@ void ServeLock(const LoopEnvironment& environment, GrpcMethods& methods);
 // Campaign, Proclaim, Leader, Observe and Resign.
 void ServeElection(const LoopEnvironment& environment, GrpcMethods& methods);
 
-// The backup that Maintenance gives (services/backup).
+// The Snapshot method of the Maintenance service (see services/backup).
 void ServeSnapshot(const LoopEnvironment& environment, GrpcMethods& methods);
 
 }  // namespace synod::api

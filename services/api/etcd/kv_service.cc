@@ -15,8 +15,8 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-// What etcd puts around a request to propose it, and measures with it: tag and length of up to 2
-// MiB, and a header with the id of the request.
+// Size of the envelope that etcd adds to a proposal and counts toward the size limit. It consists
+// of a tag, a length of up to 2 MiB, and a header with the request ID.
 constexpr size_t kEnvelopeBytes = 4 + 14;
 
 template <class Request, class Response>
@@ -25,8 +25,8 @@ class KvCall : public UnaryCall<Request, Response> {
   using UnaryCall<Request, Response>::UnaryCall;
 
  protected:
-  // Call::Propose, unless the request is too large: what goes to the log is measured, and last of
-  // all checks, as in etcd.
+  // Like Propose(), but rejects requests that are too large. As in etcd, the limit applies to the
+  // size of the log entry and is checked last.
   void ProposeWithSizeCheck(kv::Request request) {
     if (this->request_.ByteSizeLong() + kEnvelopeBytes > this->options().max_request_bytes) {
       return this->Fail(ToStatus(errors::kRequestTooLarge));
@@ -66,9 +66,10 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
   kv::RangeRequest range_;
 };
 
-// A range in parts, each read when the client has taken the one before it: so it costs no more
-// memory than one part, however large the range is. All are of one revision; a client that is too
-// slow for the compactions is told so. (etcd: server/etcdserver/v3_server.go, rangeStream.)
+// Streams a range in chunks. Each chunk is read only after the previous one has been sent, so
+// memory use is bounded by the chunk size. All chunks are read at the same revision. The call fails
+// if that revision is compacted in the meantime. See rangeStream in etcd's
+// server/etcdserver/v3_server.go.
 class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStreamResponse> {
  public:
   using UnaryCall::UnaryCall;
@@ -135,7 +136,7 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
     SendChunk(std::move(message));
   }
 
-  // Parts are to be about as large as a request may be.
+  // Adjusts the key limit so that the chunk size approaches the maximum request size.
   void AdjustLimit(size_t bytes) {
     const size_t target_bytes = options().max_request_bytes;
     if (bytes < target_bytes / 2) range_.limit *= 2;
@@ -145,10 +146,10 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
 
   void OnChunkSent() override { BeginRead(/*linearizable=*/false, ReadKind::kRange); }
 
-  kv::RangeRequest range_;  // of the next part
+  kv::RangeRequest range_;  // Request for the next chunk.
   int64_t remaining_ = std::numeric_limits<int64_t>::max();
-  kv::Revision revision_ = 0;  // the store's, at the first part
-  int64_t count_ = 0;          // of the whole range
+  kv::Revision revision_ = 0;  // Store revision when the first chunk was read.
+  int64_t count_ = 0;          // Number of keys in the entire range.
 };
 
 // Put and DeleteRange.

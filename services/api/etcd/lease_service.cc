@@ -57,8 +57,8 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
   void OnApplied(kv::Result result) override {
     const auto* revoked = std::get_if<kv::LeaseRevokeResponse>(&result.response);
     if (revoked == nullptr || !revoked->more) return Reply(result.revision);
-    // A retry with the same request ID gets the stored first result and so names the same grant.
-    // The follow-up is therefore idempotent and needs no request ID.
+    // A retry with the same request ID receives the stored result and thus refers to the same
+    // grant. The follow-up proposal is therefore idempotent and needs no request ID.
     ScheduleProposal(
         kv::LeaseRevokeRequest{.id = revoked->id, .grant = revoked->grant, .large = true});
   }
@@ -75,7 +75,8 @@ class LeaseTimeToLiveCall final
   }
 
  private:
-  // The state knows what was granted and the keys, the leader how long is left.
+  // The granted TTL and the keys come from the local state. The remaining TTL comes from the
+  // leader.
   void Read(const kv::ReadView& view) override {
     response_.Clear();
     response_.set_id(request_.id());
@@ -114,7 +115,7 @@ class LeaseTimeToLiveCall final
   }
 };
 
-// Linearizable, where etcd's member says what it knows itself: a lease that was granted is there.
+// Unlike in etcd, the listing is linearizable, so it includes every lease that has been granted.
 class LeaseLeasesCall final : public UnaryCall<pb::LeaseLeasesRequest, pb::LeaseLeasesResponse> {
  public:
   using UnaryCall::UnaryCall;
@@ -126,7 +127,7 @@ class LeaseLeasesCall final : public UnaryCall<pb::LeaseLeasesRequest, pb::Lease
 
  private:
   static constexpr size_t kLeasesPerPage = 1024;
-  static constexpr size_t kBytesPerLease = 64;  // in the response before it is encoded
+  static constexpr size_t kBytesPerLease = 64;  // Estimated size in the unencoded response.
 
   void Read(const kv::ReadView& view) override {
     pb::LeaseLeasesResponse response;
@@ -149,10 +150,11 @@ class LeaseLeasesCall final : public UnaryCall<pb::LeaseLeasesRequest, pb::Lease
   }
 };
 
-// Renewals as they come, answered in their order as in etcd, but all asked for at once: a client
-// that keeps ten thousand leases alive sends as many together.
+// A LeaseKeepAlive stream. As in etcd, responses are sent in request order. Renewals are processed
+// concurrently because a client with thousands of leases sends them all at once.
 //
-// It lives on its event loop, where answers are taken over; it ends when none is outstanding.
+// The call runs on its event loop, and backend results are posted to that loop. It finishes only
+// when no renewals are outstanding.
 class LeaseKeepAliveCall final : public AdmittedCall {
  public:
   LeaseKeepAliveCall(const LoopEnvironment& environment, const GrpcCallArgs& start)
@@ -163,17 +165,18 @@ class LeaseKeepAliveCall final : public AdmittedCall {
         memory_(&server_.requests, client(), kCountedResponseBytes) {}
 
  private:
-  // Beyond either the stream ends: its client asks faster than it takes the answers.
+  // The stream is closed if the client sends requests faster than it reads responses and exceeds
+  // either limit.
   static constexpr size_t kMaxPendingRenewals = 64 << 10;
   static constexpr size_t kMaxUnsentResponseBytes = 4 << 20;
-  // The approximate memory of a renewal that is in progress.
+  // Approximate memory use of a pending renewal.
   static constexpr size_t kBytesPerRenewal = 256;
 
   // A permission check that needs more seeks than this moves off the event loop.
   static constexpr int kMaxSeeksOnLoop = 8;
   static constexpr uint64_t kChecksPerBatch = 64;
 
-  // The progress of one renewal.
+  // Identifies a renewal by its sequence number and lease ID.
   struct Attempt {
     uint64_t number = 0;
     int64_t id = 0;
@@ -202,23 +205,25 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     }
     Renewal& renewal = renewals_.emplace_back();
     renewal.response.set_id(request.id());
-    // Before the renewal, as in etcd: at the revision that the client is told the lease was there.
+    // As in etcd, fill the header before renewing, so that the lease existed at the reported
+    // revision.
     const std::shared_ptr<const kv::ReadView> view = server_.backend->View();
     FillHeader(server_, view->revision(), renewal.response.mutable_header());
     ++outstanding_;
     CatchUp();
   }
 
-  // A renewal changes when a lease ends, so it is authorized against linearizable state, even if
-  // the local state shows authentication as disabled. One read covers all renewals that wait.
+  // A renewal extends a lease, so it is authorized against linearizable state, even if the local
+  // state shows authentication as disabled. A single read covers all waiting renewals.
   void CatchUp() {
     const uint64_t end = first_ + renewals_.size();
     if (next_unchecked_ == end || std::exchange(catching_up_, true)) return;
     gate_.Await(client(), Deadline(), [this, end](group::Failure read) { CheckUntil(end, read); });
   }
 
-  // Continues the renewals before number `end`, whose linearizable read ended with `read`. Returns
-  // to the event loop between batches, so that a long backlog does not delay other clients.
+  // Processes the renewals with sequence numbers below `end`. `read` is the result of their
+  // linearizable read. Yields to the event loop between batches, so that a long backlog does not
+  // delay other clients.
   void CheckUntil(uint64_t end, group::Failure read) {
     const uint64_t batch_end = std::min(end, next_unchecked_ + kChecksPerBatch);
     while (next_unchecked_ < batch_end) {
@@ -285,7 +290,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     --outstanding_;
     if (outcome.failure == group::Failure::kNone) {
       Renewal& renewal = renewals_[number - first_];
-      renewal.response.set_ttl(outcome.result.seconds);  // zero without a lease
+      renewal.response.set_ttl(outcome.result.seconds);  // Zero if the lease does not exist.
       renewal.completed = true;
       SendResponses();
     } else {
@@ -307,7 +312,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   void OnDrain() override { End(ToStatus(group::Failure::kStopped)); }
   void OnCancel() override { End(absl::CancelledError()); }
 
-  // Takes no more requests, and ends when the last one is answered.
+  // Stops accepting requests. The call finishes once all outstanding renewals have completed.
   void End(const absl::Status& status) {
     SetEnd(status);
     FinishWhenDone();
@@ -326,11 +331,11 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   ReadGate& gate_;
   EventLoop& loop_;
   MemoryShare memory_;
-  std::deque<Renewal> renewals_;  // whose answers have not been sent
-  uint64_t first_ = 0;            // the number of the first of them
+  std::deque<Renewal> renewals_;  // Renewals whose responses have not been sent.
+  uint64_t first_ = 0;            // Sequence number of renewals_.front().
   uint64_t next_unchecked_ = 0;   // The first renewal that still needs a linearizable read.
   bool catching_up_ = false;
-  size_t outstanding_ = 0;  // answers of the backend
+  size_t outstanding_ = 0;  // Number of renewals that have not completed.
   std::optional<absl::Status> end_;
   bool finished_ = false;
 };

@@ -19,10 +19,10 @@ namespace pb = etcdserverpb;
 
 void Write(const kv::Alarm& alarm, pb::AlarmMember& out) {
   out.set_memberid(alarm.member.value());
-  out.set_alarm(static_cast<pb::AlarmType>(alarm.type));  // the numbers are etcd's
+  out.set_alarm(static_cast<pb::AlarmType>(alarm.type));  // The enum values match etcd's.
 }
 
-// As etcd prints an alarm, the space at the end included.
+// Formats an alarm exactly as etcd does, including the trailing space.
 std::string FormatAlarm(const kv::Alarm& alarm) {
   return absl::StrCat("memberID:", alarm.member.value(),
                       " alarm:", pb::AlarmType_Name(static_cast<pb::AlarmType>(alarm.type)), " ");
@@ -32,8 +32,8 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
  public:
   using UnaryCall::UnaryCall;
 
-  // Answered from what this member knows, leader or not; hence no Admit. As a range, because the
-  // size is looked for in all files.
+  // Served from local state even without a leader, so ParseMetadata() is skipped. Runs as a range
+  // read because computing the database size inspects all files.
   void Begin() override {
     starting() ? ReplyWhileStarting() : BeginRead(/*linearizable=*/false, ReadKind::kRange);
   }
@@ -74,7 +74,7 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
     for (const kv::Alarm& alarm : view.Alarms(kv::AlarmType::kNone).response.alarms) {
       response_.add_errors(FormatAlarm(alarm));
     }
-    response_.mutable_downgradeinfo();  // there never is one under way
+    response_.mutable_downgradeinfo();  // Always empty because downgrades are not supported.
     FillHeader(view.revision(), response_.mutable_header());
     Complete(view.revision());
   }
@@ -83,8 +83,9 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
   }
 };
 
-// As in etcd, the member is free: anybody may raise or disarm an alarm in anybody's name, GET gives
-// those of all members, and disarming one that is not raised has an empty answer.
+// As in etcd, the member ID is not validated, so a caller may activate or deactivate an alarm for
+// any member. GET returns the alarms of all members. Deactivating an inactive alarm returns an
+// empty response.
 class AlarmCall final : public UnaryCall<pb::AlarmRequest, pb::AlarmResponse> {
  public:
   using UnaryCall::UnaryCall;
@@ -95,7 +96,7 @@ class AlarmCall final : public UnaryCall<pb::AlarmRequest, pb::AlarmResponse> {
         !pb::AlarmType_IsValid(request_.alarm())) {
       return Fail({absl::StatusCode::kInvalidArgument, "etcdserver: unknown alarm action or type"});
     }
-    // etcd sends even this through its log.
+    // GET is linearizable because etcd also sends it through the log.
     if (request_.action() == pb::AlarmRequest::GET) return BeginRead(/*linearizable=*/true);
     kv::AlarmRequest change;
     change.action = request_.action() == pb::AlarmRequest::ACTIVATE ? kv::AlarmAction::kActivate
@@ -105,7 +106,7 @@ class AlarmCall final : public UnaryCall<pb::AlarmRequest, pb::AlarmResponse> {
   }
 
  private:
-  // The numbers are etcd's.
+  // The enum values match etcd's.
   kv::AlarmType type() const { return static_cast<kv::AlarmType>(request_.alarm()); }
 
   void Read(const kv::ReadView& view) override {
@@ -127,19 +128,19 @@ class AlarmCall final : public UnaryCall<pb::AlarmRequest, pb::AlarmResponse> {
   }
 };
 
-// Unlike etcd's it stops nobody: reads and writes go on meanwhile. It ends when the client goes
-// away: give it time enough.
+// Unlike in etcd, defragmentation does not block reads or writes. It is canceled when the client
+// disconnects, so clients should use a long timeout.
 class DefragmentCall final : public UnaryCall<pb::DefragmentRequest, pb::DefragmentResponse> {
  public:
   using UnaryCall::UnaryCall;
 
   void Begin() override { BeginRead(/*linearizable=*/true); }
 
-  // Also when the server stops, which waits for this call.
+  // Also called on server shutdown, which waits for this call.
   void OnAbandon() override { cancel_->store(true); }
 
  private:
-  // etcd's answer has no header.
+  // As in etcd, the response has no header.
   void Read(const kv::ReadView&) override {
     backend().Defragment(cancel_, [this](const absl::Status& status) {
       if (status.ok()) return Complete(backend().View()->revision());
@@ -150,8 +151,9 @@ class DefragmentCall final : public UnaryCall<pb::DefragmentRequest, pb::Defragm
   const std::shared_ptr<std::atomic<bool>> cancel_ = std::make_shared<std::atomic<bool>>(false);
 };
 
-// Hash and HashKV. Equal for members that give the same compact_revision for the same revision, if
-// all is well. The number is not etcd's. They, too, end when the client goes away.
+// Hash and HashKV. Consistent members return the same hash for the same revision and
+// compact_revision. The hash is not comparable to etcd's. The scan is canceled when the client
+// disconnects.
 template <class Request, class Response>
 class HashCall : public UnaryCall<Request, Response> {
  public:
@@ -163,7 +165,7 @@ class HashCall : public UnaryCall<Request, Response> {
   }
 
  private:
-  virtual kv::Revision revision() const = 0;  // up to which; zero: the newest
+  virtual kv::Revision revision() const = 0;  // Last revision to hash. 0 means the latest.
   virtual void FillResponse(const kv::HashResponse& hash) = 0;
 
   void Read(const kv::ReadView& view) final {
@@ -176,7 +178,7 @@ class HashCall : public UnaryCall<Request, Response> {
   }
 };
 
-// Of the whole store.
+// Hashes the entire store.
 class StoreHashCall final : public HashCall<pb::HashRequest, pb::HashResponse> {
  public:
   using HashCall::HashCall;
@@ -198,7 +200,7 @@ class HashKvCall final : public HashCall<pb::HashKVRequest, pb::HashKVResponse> 
   }
 };
 
-// To be sent to the leader itself, as with etcd.
+// As in etcd, the request must be sent to the leader.
 class MoveLeaderCall final : public UnaryCall<pb::MoveLeaderRequest, pb::MoveLeaderResponse> {
  public:
   using UnaryCall::UnaryCall;
@@ -209,7 +211,7 @@ class MoveLeaderCall final : public UnaryCall<pb::MoveLeaderRequest, pb::MoveLea
   }
 
  private:
-  // The answer is empty, as etcd's is.
+  // As in etcd, the response is empty.
   void Read(const kv::ReadView&) override {
     const NodeId to(request_.targetid());
     backend().MoveLeader(to, Deadline(), [this](TransferOutcome outcome) {
@@ -227,8 +229,8 @@ class MoveLeaderCall final : public UnaryCall<pb::MoveLeaderRequest, pb::MoveLea
   }
 };
 
-// As etcd of the version whose API is served, but that no downgrade can begin: the data of this
-// cluster is not etcd's.
+// Behaves like the emulated etcd version, except that a downgrade cannot be enabled because the
+// storage format differs from etcd's.
 class DowngradeCall final : public UnaryCall<pb::DowngradeRequest, pb::DowngradeResponse> {
  public:
   using UnaryCall::UnaryCall;
@@ -256,7 +258,7 @@ class DowngradeCall final : public UnaryCall<pb::DowngradeRequest, pb::Downgrade
     Reply(view.revision());
   }
 
-  // etcd goes down by one minor version at a time.
+  // etcd downgrades by one minor version at a time.
   absl::Status CheckTarget() const {
     const std::vector<std::string> parts =
         absl::StrSplit(request_.version(), absl::MaxSplits('.', 3));

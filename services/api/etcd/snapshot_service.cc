@@ -1,8 +1,8 @@
-// Maintenance/Snapshot: a backup, streamed while this member serves.
+// Maintenance/Snapshot, which streams an online backup.
 //
-// A thread copies the store; from then on one works only when the client has taken what was sent
-// before, for as long as the next piece takes. So a slow client costs the room of that copy on the
-// disk, and some memory.
+// A worker thread first copies the store. After that, each chunk is produced on a pool thread once
+// the previous chunk has been sent. A slow client therefore holds the disk space of the copy and
+// some memory, but no thread.
 #include <memory>
 #include <string>
 #include <utility>
@@ -20,8 +20,8 @@
 namespace synod::api {
 namespace {
 
-// A backup has all that was acknowledged before it was asked for, if that can be found out by then.
-// A member without a quorum gives what it has: that may be all there is left.
+// Timeout of the linearizable read that makes a backup include all acknowledged writes. If the read
+// fails, the member sends its local state, which may be the only surviving copy.
 constexpr absl::Duration kBackupReadTimeout = absl::Seconds(2);
 
 class SnapshotCall final : public AdmittedCall {
@@ -72,12 +72,13 @@ class SnapshotCall final : public AdmittedCall {
     if (StartWork()) Post(environment_.range_reads, [this] { SendNext(); });
   }
 
-  // Whoever works finds out by itself. The copy goes away on a thread that may take its time.
+  // An active worker detects the cancellation itself. Otherwise, end the call on a pool thread
+  // because deleting the copy may be slow.
   void OnCancel() override {
     if (StartWork()) Post(environment_.range_reads, [this] { End(ClientCancelled()); });
   }
 
-  // False when somebody is at work or the call has ended.
+  // Marks the call as working. Returns false if a worker is already active or the call has ended.
   bool StartWork() {
     absl::MutexLock lock(&mutex_);
     if (phase_ != Phase::kWaiting) return false;
@@ -128,7 +129,7 @@ class SnapshotCall final : public AdmittedCall {
     End({status.code(), absl::StrCat("synod: backup failed: ", status.message())});
   }
 
-  // Last of all: the call may be gone when it returns.
+  // Finishes the call. The object may be destroyed by the time this returns.
   void End(const absl::Status& status) {
     stream_.reset();
     slot_.Resize(0);
@@ -143,7 +144,7 @@ class SnapshotCall final : public AdmittedCall {
 
   CallEnvironment& environment_;
   ReadGate& gate_;
-  // Of the one at work.
+  // Accessed only by the active worker.
   MemoryShare slot_;
   kv::Revision revision_ = 0;
   std::unique_ptr<backup::BackupStream> stream_;

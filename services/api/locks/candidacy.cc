@@ -12,16 +12,17 @@
 namespace synod::api {
 namespace {
 
-// Of a lease that the client did not bring (etcd: client/v3/concurrency/session.go).
+// Lease TTL, in seconds, if the client provides no lease (etcd: client/v3/concurrency/session.go).
 constexpr int64_t kDefaultSessionTtl = 60;
 
-// How often the entry repeats the name and the value, and what comes to the name: a slash and the
-// lease.
+// Used to estimate the size of the log entry, which contains several copies of the name and the
+// value. kLeaseBytes covers the slash and the lease ID that are appended to the name.
 constexpr size_t kNameCopies = 5;
 constexpr size_t kValueCopies = 3;
 constexpr size_t kLeaseBytes = 18;
 
-// While the cluster has no leader, say. Most leases have ended after as many attempts.
+// Withdrawal is retried, for example while there is no leader. Most leases expire within this many
+// attempts.
 constexpr int kMaxWithdrawAttempts = 60;
 constexpr absl::Duration kWithdrawRetryInterval = absl::Seconds(1);
 
@@ -54,8 +55,7 @@ kv::TxnRequest Candidacy::BuildEnqueueTxn() {
   const kv::PutRequest put{.key = key_, .value = value_.value_or(""), .lease = lease_};
   kv::TxnRequest txn = IfCreatedAt(0, key_, put);
   txn.failure.emplace_back(kv::RangeRequest{.key = key_, .keys_only = true});
-  // The key is this call's from now on, not that of an earlier one that may still want to delete
-  // it.
+  // Overwrite an existing key to take ownership of it, so that an earlier call cannot delete it.
   kv::PutRequest overwrite = put;
   overwrite.ignore_value = !value_.has_value();
   txn.failure.emplace_back(std::move(overwrite));
@@ -72,7 +72,7 @@ void Candidacy::OnApplied(kv::Result result) {
   create_revision_ = txn.succeeded
                          ? enqueue_revision_
                          : std::get<kv::RangeResponse>(txn.responses[0]).kvs.at(0).create_revision;
-  // This node has applied the entry, so its newest view will do.
+  // This node has applied the entry, so a serializable read is sufficient.
   PostToLoop([this] { BeginRead(/*linearizable=*/false, ReadKind::kRange); });
 }
 
@@ -104,7 +104,7 @@ void Candidacy::Fail(const absl::Status& status) {
     failure_ = status;
     return Withdraw();
   }
-  // It could not leave. A client that waits has waited long enough.
+  // The withdrawal failed. Retry only if the client is no longer waiting for a response.
   const bool stopped = etcd::OutcomeOf(status).reason == etcd::Reason::kStopping;
   if (stopped || !cancelled() || ++withdraw_attempts_ >= kMaxWithdrawAttempts) {
     return WaitingCall::Fail(*failure_);

@@ -1,16 +1,17 @@
-// A call that takes its place among the candidates for a lock or an election, waits for its turn,
-// and is answered when that has come: Lock and Campaign.
+// Base class of Lock and Campaign. The call joins the queue of candidates for a lock or an election
+// and responds when it reaches the front.
 //
 // Invariants:
-//   1. It is granted only when its own key is there and no older one, at one revision that is not
-//      older than the end of its wait.
-//   2. When the call fails, or its client has gone away, its key is deleted: a candidate that
-//      nobody answers for would keep the others waiting. Where the cluster cannot be reached, the
-//      lease deletes it.
-//   3. But never a key that another call of the same session may have been granted: one that a
-//      later call has written, or that an earlier one made and that has nobody before it any more.
+//   1. The call succeeds only if its key exists and no older key does. Both are checked at a single
+//      revision that is not older than the end of the wait.
+//   2. If the call fails or its client disconnects, its key is deleted, because an orphaned key
+//      would block the other candidates. If the cluster is unreachable, the key is deleted when its
+//      lease expires.
+//   3. As an exception, a key is never deleted if another call of the same session may hold it.
+//      This is the case if a later call has overwritten the key, or if an earlier call created the
+//      key and it no longer has a predecessor.
 //
-// Thread-safety: as WaitingCall.
+// Thread safety: same as WaitingCall.
 #ifndef SYNOD_SERVICES_API_LOCKS_CANDIDACY_H_
 #define SYNOD_SERVICES_API_LOCKS_CANDIDACY_H_
 
@@ -30,20 +31,24 @@ class Candidacy : public WaitingCall {
   using WaitingCall::WaitingCall;
 
  protected:
-  // Candidates with the same name and lease are one, as in etcd. Without a lease (0) it gets one of
-  // a minute. `value` is what the key says, also when it is there; without one it is empty, and
-  // stays what it is. Ends in Granted or Fail.
+  // Joins the queue for `name`. As in etcd, calls with the same name and lease share a key. If
+  // `lease` is 0, a lease with a TTL of 60 seconds is granted. If `value` is set, it is written
+  // even if the key exists. Otherwise a new key is empty and an existing key keeps its value.
+  // Eventually calls OnGranted() or Fail().
   void Enqueue(const std::string& name, int64_t lease, std::optional<std::string> value);
 
-  // `revision`: of the store, when that was found.
+  // Called when the candidate is first in the queue. `revision` is the store revision of that
+  // check.
   virtual void OnGranted(kv::Revision revision) = 0;
-  // What the client hears when its key is deleted while it waits: its lease has ended.
+  // Returns the error to report if the key is deleted during the wait, typically by lease expiry.
   virtual absl::Status SessionExpiredError() const = 0;
 
+  // create_revision() is the key's creation revision. enqueue_revision() is the store revision
+  // after this call wrote the key.
   const std::string& key() const { return key_; }
   int64_t lease() const { return lease_; }
-  kv::Revision create_revision() const { return create_revision_; }    // the key
-  kv::Revision enqueue_revision() const { return enqueue_revision_; }  // the store's, after that
+  kv::Revision create_revision() const { return create_revision_; }
+  kv::Revision enqueue_revision() const { return enqueue_revision_; }
 
   void Fail(const absl::Status& status) final;
 
@@ -54,16 +59,17 @@ class Candidacy : public WaitingCall {
   kv::RequiredAccess RequiredAccess() const final { return candidates_->RequiredAccess(); }
   void OnChanged(const std::string& events) final;
   void Withdraw();
-  bool shares_key() const { return create_revision_ != enqueue_revision_; }  // with an earlier call
+  // Returns whether an earlier call created the key.
+  bool shares_key() const { return create_revision_ != enqueue_revision_; }
 
   std::optional<Candidates> candidates_;
   std::optional<std::string> value_;
   std::string key_;
   int64_t lease_ = 0;
   kv::Revision enqueue_revision_ = 0;
-  kv::Revision create_revision_ = 0;         // zero: there is no key of this call's to delete
-  std::optional<kv::KeyValue> predecessor_;  // at the last look
-  std::optional<absl::Status> failure_;      // why it leaves
+  kv::Revision create_revision_ = 0;         // 0 if this call has no key to delete.
+  std::optional<kv::KeyValue> predecessor_;  // As of the most recent read.
+  std::optional<absl::Status> failure_;      // Status to return after withdrawing.
   int withdraw_attempts_ = 0;
 };
 

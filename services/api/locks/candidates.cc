@@ -16,7 +16,7 @@ Candidate FirstKeyValue(kv::ReadResult<kv::RangeResponse> result) {
 }  // namespace
 
 Candidates::Candidates(absl::string_view name)
-    : begin(absl::StrCat(name, "/")), end(absl::StrCat(name, "0")) {  // '0' comes after '/'
+    : begin(absl::StrCat(name, "/")), end(absl::StrCat(name, "0")) {  // '0' is '/' + 1.
 }
 
 kv::RequiredAccess Candidates::RequiredAccess() const {
@@ -24,7 +24,7 @@ kv::RequiredAccess Candidates::RequiredAccess() const {
 }
 
 std::string Candidates::KeyOf(int64_t lease) const {
-  // As Go prints it, which knows no two's complement.
+  // Match Go's %x, which prints negative numbers with a sign rather than in two's complement.
   if (lease < 0) return absl::StrCat(begin, "-", absl::Hex(-static_cast<uint64_t>(lease)));
   return absl::StrCat(begin, absl::Hex(lease));
 }

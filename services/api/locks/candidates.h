@@ -1,10 +1,10 @@
-// The keys of etcd's locks and elections, as its client library lays them out and follows them by
-// itself: NAME/LEASE, the lease in hexadecimal, created once and deleted with the lease or by its
-// holder. The oldest key of a name holds the lock, or the election; the others wait in the order in
-// which they were created.
+// The key layout of locks and elections, compatible with etcd's client library. Each candidate
+// creates the key NAME/LEASE, where LEASE is the lease ID in hexadecimal. The key is deleted by its
+// owner or along with its lease. The oldest key under a name holds the lock or leadership. The
+// other candidates wait in creation order.
 //
 // Source: etcd, client/v3/concurrency.
-// Thread-safety: pure functions.
+// Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_API_LOCKS_CANDIDATES_H_
 #define SYNOD_SERVICES_API_LOCKS_CANDIDATES_H_
 
@@ -24,32 +24,33 @@ struct Candidates {
 
   std::string KeyOf(int64_t lease) const;
 
-  // What a client needs to follow them.
+  // Returns the permissions required to read the candidates' keys.
   kv::RequiredAccess RequiredAccess() const;
 
-  // All their keys: [begin, end).
+  // The key range of the candidates, [begin, end).
   std::string begin;
   std::string end;
 };
 
 using Candidate = kv::ReadResult<std::optional<kv::KeyValue>>;
 
-// The one that holds the lock; empty when there is none.
+// Returns the key-value pair of the lock holder, or nullopt if the lock is not held.
 Candidate FindHolder(const kv::ReadView& view, const Candidates& candidates, kv::ReadLimits limits);
 
-// Where a candidate stands. It holds the lock when it is there and nobody is before it.
+// A candidate's position in the queue. The candidate holds the lock if its key exists and has no
+// predecessor.
 struct QueuePosition {
-  bool exists = false;  // its key; the end of its lease deletes it
-  // The last one that was created before it, without its value: the one whose end it waits for. So
-  // one that leaves wakes one other, not all.
+  bool exists = false;  // False if the key was deleted, for example by lease expiry.
+  // The most recently created older key, without its value. Each candidate waits only for its
+  // predecessor, which avoids a thundering herd.
   std::optional<kv::KeyValue> predecessor{};
 };
-// `own`: its key and the revision that created it.
+// `own` must contain the candidate's key and creation revision.
 kv::ReadResult<QueuePosition> FindQueuePosition(const kv::ReadView& view,
                                                 const Candidates& candidates,
                                                 const kv::KeyValue& own, kv::ReadLimits limits);
 
-// Does the operation if the key is still the one that was created then.
+// Returns a transaction that runs `operation` if the creation revision of `key` equals `created`.
 kv::TxnRequest IfCreatedAt(kv::Revision created, const std::string& key, kv::Operation operation);
 
 }  // namespace synod::api

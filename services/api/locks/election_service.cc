@@ -32,11 +32,11 @@ class CampaignCall final
     leader.set_lease(lease());
     Reply(enqueue_revision());
   }
-  // etcd elects it all the same.
+  // In etcd, Campaign succeeds even if the session has expired.
   absl::Status SessionExpiredError() const override { return NotLeader(); }
 };
 
-// Proclaim and Resign: what the leader does to its key, if it still is that.
+// Base class of Proclaim and Resign, which modify the leader key if its creation revision matches.
 template <class Request, class Response>
 class LeaderKeyCall : public UnaryCall<Request, Response, WaitingCall> {
  public:
@@ -115,8 +115,8 @@ class LeaderCall final
   }
 };
 
-// Sends what the leader says, and then each change of that, at the client's pace: while it reads,
-// the call keeps its place in the history and no more.
+// Streams the leader's current value and each subsequent change. While the client is slow to read,
+// the call retains only its position in the history.
 class ObserveCall final
     : public UnaryCall<v3electionpb::LeaderRequest, v3electionpb::LeaderResponse, WaitingCall> {
  public:
@@ -144,7 +144,7 @@ class ObserveCall final
     SendChunk(std::move(message));
   }
 
-  // The leader's key; or the first one that comes, when there is none.
+  // Watches the leader's key. If there is no leader, waits for the first candidate.
   void WatchLeader() {
     if (!leader_.empty()) return Await({{.key = leader_, .start = next_}});
     const Candidates all(request_.name());
@@ -165,7 +165,7 @@ class ObserveCall final
       if (first) leader_ = event.kv().key();
       next_ = revision + 1;
       messages += EncodeResponse(std::move(*event.mutable_kv()), revision);
-      if (first) break;  // the others may be of other candidates
+      if (first) break;  // The remaining events may belong to other candidates.
     }
     if (messages.empty()) return OnChunkSent();
     if (!ReserveResponseMemory(messages.size())) return Fail(ToStatus(group::Failure::kOverloaded));
@@ -184,9 +184,9 @@ class ObserveCall final
     BeginRead(/*linearizable=*/false, ReadKind::kRange);
   }
 
-  std::string leader_;     // its key; empty: there is none
-  kv::Revision next_ = 0;  // the first one whose changes the client has not been sent
-  bool ended_ = false;     // that leader's time, or what is known of it
+  std::string leader_;     // The leader's key. Empty if there is no leader.
+  kv::Revision next_ = 0;  // First revision that has not been sent to the client.
+  bool ended_ = false;     // The leader key was deleted, or events were lost.
 };
 
 }  // namespace

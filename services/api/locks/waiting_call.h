@@ -1,7 +1,7 @@
-// A call of etcd's lock and election services. While it waits for other clients it is a watcher of
-// the node, no thread, and nothing but the client's own deadline ends it.
+// Base class for calls of etcd's Lock and Election services. A call that waits for other clients
+// uses a watcher rather than a thread. The server's request timeout does not apply to the wait.
 //
-// Thread-safety: as Call. Changed and OnAbandon run on the event loop.
+// Thread safety: same as Call. OnChanged() and OnAbandon() run on the event loop.
 #ifndef SYNOD_SERVICES_API_LOCKS_WAITING_CALL_H_
 #define SYNOD_SERVICES_API_LOCKS_WAITING_CALL_H_
 
@@ -25,17 +25,18 @@ class WaitingCall : public Call {
         watches_(environment.watches) {}
 
  protected:
-  // Begin, of a call that was admitted.
+  // Called by Begin() once the metadata has been parsed.
   virtual void Start() = 0;
 
-  // Waits for something that one of the requests asks for. Ends in Changed, with the events that
-  // ChangeWaits::Told gets; or in Fail, when the client goes away, the server stops, or the node
-  // loses touch with the cluster. From any thread.
+  // Waits for an event that matches any of the requests, then calls OnChanged() with the events as
+  // described at ChangeWaits::Callback. Calls Fail() instead if the client disconnects, the server
+  // stops, or the node loses contact with the cluster. May be called from any thread.
   void Await(std::vector<watch::WatchRequest> any_of);
   virtual void OnChanged(const std::string& events);
 
-  // In etcd these services are clients of the server, whose errors lose their codes on the way: a
-  // refusal is UNKNOWN. Here a failure that may pass still says so.
+  // etcd implements these services with an internal client, which loses status codes, so rejections
+  // are reported as UNKNOWN. This method does the same but preserves the codes of transient and
+  // internal errors.
   void Fail(const absl::Status& status) override;
 
   void OnAbandon() override;
@@ -47,7 +48,7 @@ class WaitingCall : public Call {
 
   EventLoop& loop_;
   WatchService& watches_;
-  std::optional<uint64_t> wait_;  // the loop's
+  std::optional<uint64_t> wait_;  // Accessed only on the event loop.
 };
 
 }  // namespace synod::api

@@ -71,7 +71,7 @@ void HealthService::OnOpen(Watch* watch, const Request& request) {
   const bool served = services_.contains(request.service());
   watches_[watch] = served;
   Response response = State();
-  // For good: the set of services is fixed.
+  // This status is permanent because the set of services is fixed.
   if (!served) response.set_status(Response::SERVICE_UNKNOWN);
   watch->Publish(std::move(response));
   if (shut_down_) watch->End(ToStatus(group::Failure::kStopped));

@@ -1,7 +1,9 @@
-// grpc.health.v1.Health: SERVING while the node can serve linearizable reads and writes.
+// grpc.health.v1.Health. Reports SERVING while the node can serve linearizable reads and writes.
 //
-// The server as a whole ("") and each of its services share one state; other names are unknown.
-// Thread-safety: SetServing and Shutdown from any thread.
+// The server as a whole ("") and all of its services share one status. Other service names are
+// unknown.
+//
+// Thread safety: SetServing() and Shutdown() may be called from any thread.
 #ifndef SYNOD_SERVICES_API_STATUS_HEALTH_SERVICE_H_
 #define SYNOD_SERVICES_API_STATUS_HEALTH_SERVICE_H_
 
@@ -23,15 +25,15 @@ class HealthService final : public LatestStream<grpc::health::v1::HealthCheckReq
   using Request = grpc::health::v1::HealthCheckRequest;
   using Response = grpc::health::v1::HealthCheckResponse;
 
-  // Not serving until told otherwise. `services`: the names that are known besides "".
+  // The initial status is NOT_SERVING. `services` lists the known service names other than "".
   explicit HealthService(std::set<std::string> services);
 
-  // Adds Check and Watch; the service outlives their calls.
+  // Registers Check and Watch. The service must outlive their calls.
   void Serve(GrpcMethods& methods);
 
   void SetServing(bool serving);
 
-  // NOT_SERVING for good; ends the watches.
+  // Permanently sets the status to NOT_SERVING and closes all Watch streams.
   void Shutdown();
 
  private:
@@ -48,7 +50,8 @@ class HealthService final : public LatestStream<grpc::health::v1::HealthCheckReq
   absl::Mutex mutex_;
   bool serving_ ABSL_GUARDED_BY(mutex_) = false;
   bool shut_down_ ABSL_GUARDED_BY(mutex_) = false;
-  std::map<Watch*, bool> watches_ ABSL_GUARDED_BY(mutex_);  // and whether their service is served
+  // Maps each stream to whether its service is known.
+  std::map<Watch*, bool> watches_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod::api

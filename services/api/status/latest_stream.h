@@ -1,7 +1,8 @@
-// A server stream of values of which only the newest matters. While one waits to be sent the next
-// ones replace each other, so that a slow reader costs two values and gets the newest.
+// A server stream in which only the latest value matters. While a send is in progress, each new
+// value replaces the pending one. A slow reader therefore buffers at most two values and always
+// receives the latest.
 //
-// Thread-safety: Publish and End from any thread.
+// Thread safety: Publish() and End() may be called from any thread.
 #ifndef SYNOD_SERVICES_API_STATUS_LATEST_STREAM_H_
 #define SYNOD_SERVICES_API_STATUS_LATEST_STREAM_H_
 
@@ -23,12 +24,13 @@ namespace synod::api {
 template <class Request, class Value>
 class LatestStream final : public GrpcCall {
  public:
-  // What the stream belongs to; outlives it.
+  // Receives the stream's lifecycle events. Must outlive the stream.
   class Owner {
    public:
     virtual ~Owner() = default;
     virtual void OnOpen(LatestStream* stream, const Request& request) = 0;
-    // Last of all, also without OnOpen: neither Publish nor End may be called from then on.
+    // Called on destruction, even if OnOpen() was not. Publish() and End() must not be called
+    // afterward.
     virtual void OnDestroyed(LatestStream* stream) = 0;
   };
 
@@ -53,7 +55,7 @@ class LatestStream final : public GrpcCall {
     SendNext();
   }
 
-  // Ends the stream behind the last value published.
+  // Ends the stream after sending the last published value.
   void End(const absl::Status& status) {
     absl::MutexLock lock(&mutex_);
     if (std::exchange(ended_, true)) return;
@@ -63,7 +65,8 @@ class LatestStream final : public GrpcCall {
   }
 
  private:
-  static constexpr size_t kMaxRequestBytes = 4 << 10;  // kept as long as the stream lasts
+  // The request is retained until the stream ends.
+  static constexpr size_t kMaxRequestBytes = 4 << 10;
 
   bool AllowsSlowReader() const override { return true; }
   void OnMessage(absl::string_view bytes) override { request_ = std::string(bytes); }

@@ -1,5 +1,5 @@
-// A thread that looks at the node's status when it has changed, and now and then: the source of
-// health and of the cluster view.
+// A thread that polls the node's status periodically and on every change. It drives the health
+// service and the cluster view.
 #ifndef SYNOD_SERVICES_API_STATUS_STATUS_FEED_H_
 #define SYNOD_SERVICES_API_STATUS_STATUS_FEED_H_
 
@@ -16,16 +16,16 @@ namespace synod::api {
 
 class StatusFeed {
  public:
-  // Told whether members, leader or role may have changed since the last look; returns how long
-  // nobody needs another one unless they do.
+  // `changed` is true if the membership, leader or role may have changed since the last poll.
+  // Returns the maximum delay until the next poll.
   using PollCallback = std::function<absl::Duration(bool changed)>;
 
-  // The first look is at once. The backend outlives the feed.
+  // Polls for the first time immediately. `backend` must outlive the feed.
   StatusFeed(Backend* backend, PollCallback poll);
   StatusFeed(const StatusFeed&) = delete;
   StatusFeed& operator=(const StatusFeed&) = delete;
 
-  // Waits for the end of the look under way.
+  // Waits for any poll in progress to finish.
   ~StatusFeed();
 
  private:

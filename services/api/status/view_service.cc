@@ -46,8 +46,8 @@ wire::View ViewOf(const Backend& backend) {
   return view;
 }
 
-// Removes what only MemberList and Status disclose. The node's own ID and name remain, because
-// every response carries them, including that of AuthStatus.
+// Removes the fields that otherwise only MemberList and Status disclose. The node's own ID and name
+// remain because every response carries them, including the public AuthStatus response.
 wire::View Restrict(wire::View view, bool starting) {
   wire::Restriction& restriction = *view.mutable_restriction();
   restriction.set_starting(starting);
@@ -71,7 +71,9 @@ struct ViewService::Views {
         restricted(Restrict(full, starting)),
         state(environment.backend->View()) {}
 
-  const bool starting;  // Read first, so that `state` is at least as new as the first read.
+  // Initialized first, so that if it is false, `state` is at least as new as the first linearizable
+  // read.
+  const bool starting;
   const wire::View full;
   const wire::View restricted;
   const std::shared_ptr<const kv::ReadView> state;
@@ -84,7 +86,7 @@ const wire::View& ViewService::Select(const Views& views, const Stream& stream,
                                       Schedule& schedule) const {
   schedule.sent_while_starting = views.starting;
   const Credentials credentials = stream.credentials();
-  // The name need not be that of a user, so a balancer needs nothing but its certificate.
+  // The common name need not match a user, so a certificate is sufficient for a balancer.
   if (!credentials.certificate_name.empty()) return views.full;
   if (views.starting) return views.restricted;
   const kv::AuthStore& auth_store = views.state->auth();
@@ -166,7 +168,7 @@ absl::Duration ViewService::Publish(bool to_all) {
     }
     next = std::min(next, schedule.due - now);
   }
-  return std::max(next, kMinInterval);  // each call looks at all streams
+  return std::max(next, kMinInterval);  // Each call iterates over all streams.
 }
 
 void ViewService::Shutdown() {

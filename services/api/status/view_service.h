@@ -4,7 +4,7 @@
 // callers while authentication is disabled. Other callers get a restricted view, which is enough
 // for a balancer to route among the addresses that it already knows.
 //
-// Thread-safety: all methods from any thread.
+// Thread safety: all methods may be called from any thread.
 #ifndef SYNOD_SERVICES_API_STATUS_VIEW_SERVICE_H_
 #define SYNOD_SERVICES_API_STATUS_VIEW_SERVICE_H_
 
@@ -26,7 +26,7 @@
 
 namespace synod::api {
 
-// The kinds of the alarms that are raised, each once, by etcd's names: "NOSPACE", "CORRUPT".
+// Returns the distinct types of the active alarms, using etcd's names ("NOSPACE", "CORRUPT").
 std::vector<std::string> ActiveAlarms(const kv::ReadView& state);
 
 struct CallEnvironment;
@@ -34,23 +34,23 @@ struct CallEnvironment;
 class ViewService final
     : public LatestStream<cluster::v1::WatchViewRequest, cluster::v1::View>::Owner {
  public:
-  // More streams at a time are refused with RESOURCE_EXHAUSTED, but for the first of a connection:
-  // a balancer must get one, whatever others hold.
+  // Streams beyond this limit are rejected with RESOURCE_EXHAUSTED. The first stream of each
+  // connection is exempt, so that other clients cannot lock out a balancer.
   static constexpr size_t kMaxStreams = 256;
-  // The streams of one host share this rate: many of them get longer intervals than they ask for.
+  // Rate limit shared by the streams of one host. Their intervals are lengthened to stay within it.
   static constexpr int kMaxViewsPerSecondPerHost = 2000;
 
-  // The environment outlives the service.
+  // `environment` must outlive the service.
   explicit ViewService(const CallEnvironment* environment);
 
-  // Adds WatchView; the service outlives its calls.
+  // Registers WatchView. The service must outlive its calls.
   void Serve(GrpcMethods& methods);
 
-  // Sends the view as it is now to the streams whose interval has passed, or to all. Returns how
-  // long to wait before the next call. (A new stream gets its first view at once.)
+  // Sends the current view to the streams that are due, or to all streams if `to_all` is true.
+  // Returns the delay until the next call. New streams receive their first view immediately.
   absl::Duration Publish(bool to_all);
 
-  // Ends all streams, later ones at once.
+  // Closes all streams and rejects new ones.
   void Shutdown();
 
  private:
@@ -61,15 +61,15 @@ class ViewService final
 
   struct Schedule {
     std::string host;
-    absl::Duration interval;  // as asked for
-    absl::Duration due;       // of the backend's clock
-    // The state of authentication in which the caller's token was last checked, and the result.
+    absl::Duration interval;  // Interval requested by the client.
+    absl::Duration due;       // Time of the next send, on the backend's clock.
+    // Auth version at which the caller's token was last checked, and the result of that check.
     std::optional<AuthVersion> checked;
     bool authenticated = false;
     bool sent_while_starting = false;  // The last view predates the end of startup.
   };
 
-  // The two forms of the view at one moment.
+  // The full and restricted views at one point in time.
   struct Views;
   const cluster::v1::View& Select(const Views& views, const Stream& stream,
                                   Schedule& schedule) const;

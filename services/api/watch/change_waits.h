@@ -1,7 +1,7 @@
-// Calls that wait for a key to change, beside the clients' watch streams: each costs a watcher or
-// two of the hub.
+// Lets calls other than Watch wait for a key to change. Each wait uses one or two watchers in the
+// hub.
 //
-// Not thread-safe: the watch thread's.
+// Not thread-safe. Used only on the watch thread.
 #ifndef SYNOD_SERVICES_API_WATCH_CHANGE_WAITS_H_
 #define SYNOD_SERVICES_API_WATCH_CHANGE_WAITS_H_
 
@@ -23,28 +23,29 @@ namespace synod::api {
 
 class ChangeWaits {
  public:
-  // OK: something has changed. `events` are the first of that, as the events of a WatchResponse;
-  // none when they cannot be told any more, because of a compaction or a lack of memory: the keys
-  // must be read. Otherwise the wait has ended without a change. Runs once, and must be quick.
+  // Called once when the wait ends. Must be fast. An OK status means that a key changed, and
+  // `events` holds the first events, encoded as a WatchResponse. `events` is empty if the events
+  // were compacted or did not fit in memory, in which case the keys must be read again. Any other
+  // status means that the wait ended without a change.
   using Callback = std::function<void(const absl::Status&, std::string events)>;
 
-  // Large events are charged to `event_memory`. Both arguments outlive this object.
+  // Large events are charged to `event_memory`. Both arguments must outlive this object.
   ChangeWaits(watch::Hub* hub, MemoryBudget* event_memory);
   ~ChangeWaits();
 
-  // Waits for the first event that one of the requests asks for. `now` is the store's revision.
-  // Ends with ResourceExhausted if the client's share of the watcher memory is used up.
+  // Begin() waits for the first event that matches any of the requests. `now` is the current store
+  // revision. The wait fails with ResourceExhausted if the client's watcher memory is exhausted.
   struct Request {
     ClientId client{};
     std::vector<watch::WatchRequest> any_of{};
   };
   void Begin(uint64_t id, Request request, kv::Revision now, Callback callback);
 
-  // Precondition: the status is not OK. No effect when there is no such wait any more.
+  // Ends a wait with `status`, which must not be OK. Does nothing if the wait has already ended.
   void End(uint64_t id, const absl::Status& status);
   void EndAll(const absl::Status& status);
 
-  // Tells those for whom the last turn of the hub had something.
+  // Completes the waits that were triggered by the hub's last RunOnce().
   void NotifyChanged();
 
  private:

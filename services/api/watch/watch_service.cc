@@ -13,11 +13,11 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-// Of events above 64 KiB that clients have not read.
+// Memory limit for unread events larger than 64 KiB.
 constexpr size_t kLargeEventBudgetBytes = 192 << 20;
 
-// Notices of progress are spread over a tenth of their interval: streams that were opened together,
-// by a client that came back, need not all be told at once.
+// Progress notifications are jittered by up to a tenth of their interval, so that streams opened
+// together, for example after a reconnect, are not all notified at once.
 constexpr int kJitterDivisor = 10;
 
 watch::WatchRequest FromProto(const pb::WatchCreateRequest& in) {
@@ -35,7 +35,6 @@ watch::WatchRequest FromProto(const pb::WatchCreateRequest& in) {
   return out;
 }
 
-// OK, or why not.
 absl::Status AuthorizeWatch(const kv::ReadView& view, const kv::Principal& principal,
                             const std::string& key, const std::string& range_end) {
   if (!view.auth().enabled()) return absl::OkStatus();
@@ -43,7 +42,7 @@ absl::Status AuthorizeWatch(const kv::ReadView& view, const kv::Principal& princ
   return ToStatus(view.Authorize(principal, access, [] { return false; }));
 }
 
-// As the errors of etcd's server print themselves.
+// Formats `status` as the Error() method of a Go gRPC error does, to match etcd.
 std::string FormatAsGoRpcError(const absl::Status& status) {
   absl::string_view code = "InvalidArgument";
   if (absl::IsPermissionDenied(status)) code = "PermissionDenied";
@@ -111,11 +110,11 @@ void WatchService::Shutdown() {
   });
 }
 
-// --- on the event loops ------------------------------------------------------------------------
+// --- Called on the event loops -----------------------------------------------------------------
 
 void WatchService::OnOpen(WatchStream* stream) {
   ++open_count_;
-  // It lives until End.
+  // `stream` remains valid until End() is called.
   thread_.Post([this, stream] {
     streams_[stream->id()] = {stream, NextProgress()};
     if (shut_down_) End(*stream, ToStatus(group::Failure::kStopped));
@@ -150,7 +149,7 @@ void WatchService::Post(uint64_t stream, std::function<void(WatchStream&)> task)
   });
 }
 
-// --- on the thread -----------------------------------------------------------------------------
+// --- Called on the watch thread ----------------------------------------------------------------
 
 void WatchService::HandleBacklog(StreamState& open, size_t caught_up) {
   for (size_t handled = 0; !open.backlog.empty(); ++handled) {
@@ -175,7 +174,7 @@ bool WatchService::Handle(WatchStream& stream, const pb::WatchRequest& request, 
     pb::WatchResponse response;
     response.set_watch_id(request.cancel_request().watch_id());
     response.set_canceled(true);
-    if (!hub_.Cancel(&stream, response.watch_id())) return true;  // as etcd: no answer
+    if (!hub_.Cancel(&stream, response.watch_id())) return true;  // etcd does not respond either.
     stream.SendResponse(environment_.backend->View()->revision(), std::move(response));
   } else if (request.has_progress_request()) {
     hub_.RequestProgress(&stream);
@@ -230,7 +229,7 @@ bool WatchService::Create(WatchStream& stream, const pb::WatchCreateRequest& req
   return true;
 }
 
-// A stream outlives the expiry of its token, but not the password that the token was issued for.
+// A stream survives the expiry of its token, but not a password change.
 void WatchService::RecheckPermissions(const kv::ReadView& view) {
   const kv::AuthStore& auth_store = view.auth();
   const AuthVersion version = VersionOf(auth_store);
@@ -258,8 +257,8 @@ void WatchService::RecheckPermissions(const kv::ReadView& view) {
 
 void WatchService::EndAllOnIsolation() {
   const absl::Status no_leader = ToStatus(group::Failure::kNoLeader);
-  // etcd's clients give that error to the program that has asked for it; after any other they
-  // connect again by themselves.
+  // etcd clients return the "no leader" error to the application, so it is sent only to streams
+  // that require a leader. After the error below, clients reconnect automatically.
   const absl::Status isolated = absl::UnavailableError(
       "synod: member lost contact with the cluster; resume the watch on another endpoint");
   while (!streams_.empty()) {
@@ -307,7 +306,7 @@ void WatchService::Wake() {
 void WatchService::RunOnce() {
   run_scheduled_ = false;
   if (hub_.size() == 0) return;
-  // Before the look: what is applied from now on wakes this thread again.
+  // Set the flag before fetching the view, so that any later apply wakes this thread again.
   awaiting_apply_.store(true);
   const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
   RecheckPermissions(*view);

@@ -1,13 +1,14 @@
-// etcd's Watch service: the streams of this node's clients, and the thread that serves them.
+// etcd's Watch service. Manages this node's watch streams and the thread that serves them.
 //
-// The thread owns the hub (services/watch/hub.h). It is woken when the state machine has applied
-// something, reads the changes from the newest view, and hands the events to the event loops. So
-// neither the writes nor the loops wait for a watcher.
+// The watch thread owns the hub (services/watch/hub.h). It wakes up after the state machine applies
+// entries, reads the changes from the latest view, and passes the events to the event loops.
+// Watchers therefore block neither writes nor the event loops.
 //
-// While authentication is on, a watcher sees what its client may read now: unlike etcd's it ends
-// when the right does. A stream ends when its user is deleted or gets a new password.
+// When authentication is enabled, watchers are checked against the current permissions. Unlike in
+// etcd, a watcher is canceled when its permission is revoked. A stream is closed when its user is
+// deleted or the user's password changes.
 //
-// Thread-safety: all methods from any thread.
+// Thread safety: all methods may be called from any thread.
 #ifndef SYNOD_SERVICES_API_WATCH_WATCH_SERVICE_H_
 #define SYNOD_SERVICES_API_WATCH_WATCH_SERVICE_H_
 
@@ -40,36 +41,37 @@ namespace synod::api {
 
 class WatchService final : private WatchStream::Owner {
  public:
-  // The environment outlives the service.
+  // `environment` must outlive the service.
   explicit WatchService(const CallEnvironment* environment);
   ~WatchService() override;
 
-  // Adds the method; the service outlives its calls.
+  // Registers the Watch method. The service must outlive its calls.
   void Serve(const LoopEnvironment& environment, GrpcMethods& methods);
 
-  // ChangeWaits::Begin on the service's thread, where `told` runs. Returns the wait's id.
+  // Calls ChangeWaits::Begin() on the watch thread, where `callback` also runs. Returns the wait
+  // ID.
   uint64_t Await(ChangeWaits::Request request, ChangeWaits::Callback callback);
-  // Ends it with Cancelled, unless it has ended.
+  // Ends the wait with Cancelled. Does nothing if the wait has already ended.
   void CancelWait(uint64_t wait);
 
-  // To be called several times a second: sends the notices of progress that are due. `in_touch`:
-  // this node hears what the cluster decides, or has not been without that for long. Otherwise all
-  // streams and waits end.
+  // Sends the progress notifications that are due. Must be called several times per second.
+  // `connected` is false if this node has been out of contact with the cluster for too long, in
+  // which case all streams and waits are ended.
   void Poll(bool connected);
 
-  // Ends all streams and waits, later ones at once.
+  // Ends all streams and waits, and rejects new ones.
   void Shutdown();
 
  private:
   struct StreamState {
     WatchStream* stream = nullptr;
-    absl::Duration next_progress;  // of the backend's clock
+    absl::Duration next_progress;  // On the backend's clock.
     kv::Principal principal{};     // The creator of the watchers; empty without authentication.
-    // Why the stream's token was rejected, so that its signature is not verified for each request.
+    // Cached token error, which avoids verifying a rejected token's signature for each request.
     absl::Status token_error{};
     AuthVersion token_checked{};
-    // Clients match responses to requests by order, so requests wait here while the first of them
-    // waits for a linearizable read.
+    // Clients match responses to requests by order, so later requests are queued here while the
+    // first one waits for a linearizable read.
     std::list<WatchStream::Request> backlog{};
   };
 
@@ -78,18 +80,19 @@ class WatchService final : private WatchStream::Owner {
   void OnWritable(uint64_t stream) override;
   void OnCloseRequested(uint64_t stream, const absl::Status& status) override;
 
-  // Runs it on the thread, unless the stream has ended by then.
+  // Runs `task` on the watch thread, unless the stream has ended by then.
   void Post(uint64_t stream, std::function<void(WatchStream&)> task);
 
-  // What follows is the thread's.
-  // Handles requests in order until one must wait. The first `caught_up` of them arrived before a
-  // linearizable read that has completed.
+  // The methods below run on the watch thread.
+  //
+  // Handles requests in order until one has to wait. The first `caught_up` requests arrived before
+  // a linearizable read that has since completed.
   void HandleBacklog(StreamState& open, size_t caught_up);
   // These return false, without any effect, if the request would be denied and `caught_up` is
   // false.
   bool Handle(WatchStream& stream, const etcdserverpb::WatchRequest& request, bool caught_up);
   bool Create(WatchStream& stream, const etcdserverpb::WatchCreateRequest& request, bool caught_up);
-  // Ends the watchers whose clients may not see any more what they watch.
+  // Cancels the watchers whose clients no longer have permission to read the watched keys.
   void RecheckPermissions(const kv::ReadView& view);
   void SendDueProgress();
   void EndAllOnIsolation();
@@ -100,17 +103,17 @@ class WatchService final : private WatchStream::Owner {
   void RunOnce();
 
   const CallEnvironment& environment_;
-  MemoryBudget large_event_memory_;  // of the events that slow clients have not read
+  MemoryBudget large_event_memory_;  // Budget for large events that slow clients have not read.
   watch::Hub hub_;
   ChangeWaits change_waits_{&hub_, &large_event_memory_};
   std::map<uint64_t, StreamState> streams_;
   Random random_;
-  AuthVersion checked_auth_version_;  // that the watchers were checked by
+  AuthVersion checked_auth_version_;  // Version at which the watchers were last authorized.
   bool shut_down_ = false;
-  bool run_scheduled_ = false;               // a turn is on its way
-  std::atomic<bool> awaiting_apply_{false};  // for the state machine to apply something
+  bool run_scheduled_ = false;               // A call to RunOnce() has been posted.
+  std::atomic<bool> awaiting_apply_{false};  // If set, the next apply wakes the watch thread.
   std::atomic<uint64_t> last_wait_id_{0};
-  std::atomic<size_t> open_count_{0};  // streams and waits
+  std::atomic<size_t> open_count_{0};  // Number of open streams and waits.
   LifetimeGuard lifetime_;  // A linearizable read may complete after the service is destroyed.
   WorkPool thread_;
 };

@@ -16,17 +16,17 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-// What may wait for a client that does not read, before it is given no more events ...
+// Event delivery pauses when this many bytes are buffered for the client.
 constexpr size_t kMaxBufferedEventBytes = 256 << 10;
-// ... and before it is told nothing more at all: it asks, and does not read the answers.
+// The stream is closed when more than this many bytes of control responses are buffered.
 constexpr size_t kMaxBufferedControlBytes = 4 << 20;
 
-// Of requests that wait to be dealt with; one always may.
+// Limits on the size of unhandled requests. A single request may exceed them.
 constexpr size_t kMaxPendingBytes = 16 << 20;
 constexpr size_t kMaxAnonymousPendingBytes = 64 << 10;
-constexpr size_t kQueuedRequestBytes = 128;  // The cost of queueing an empty request.
+constexpr size_t kQueuedRequestBytes = 128;  // Memory overhead of each queued request.
 
-// Beside --max-request-bytes, where fragments end (etcd: embed/config.go).
+// Added to --max-request-bytes to obtain the maximum fragment size (etcd: embed/config.go).
 constexpr size_t kFragmentOverhead = 512 << 10;
 
 uint64_t NextId() {
@@ -55,7 +55,7 @@ WatchStream::WatchStream(const GrpcCallArgs& start, const LoopEnvironment& envir
       pending_memory_(&environment.server.requests, client(), kCountedRequestBytes),
       control_memory_(large, client(), kCountedRequestBytes) {}
 
-// --- the client's ------------------------------------------------------------------------------
+// --- Called on the event loop ------------------------------------------------------------------
 
 void WatchStream::OnAdmitted() {
   {
@@ -114,13 +114,13 @@ void WatchStream::OnAllSent() {
   owner_->OnWritable(id_);
 }
 
-// A client may wait for days between two events, but not keep memory from others.
+// A client may be slow for any length of time, unless it holds part of the shared memory budget.
 bool WatchStream::AllowsSlowReader() const {
   absl::MutexLock lock(&mutex_);
   return large_event_memory_.taken() == 0;
 }
 
-// --- the watch thread's ------------------------------------------------------------------------
+// --- Called on the watch thread ----------------------------------------------------------------
 
 void WatchStream::OnRequestHandled(const Request& request) {
   absl::MutexLock lock(&mutex_);
@@ -177,7 +177,7 @@ void WatchStream::AddResponse(const watch::Watcher& watcher,
   frames.reserve(frames.size() + size + 8);
   AddGrpcPrefix(size, frames);
   frames.append(head);
-  // Messages written one behind the other are read as one.
+  // Concatenated protobuf encodings are parsed as a single merged message.
   for (const watch::Event* event : events) absl::StrAppend(&frames, watcher.BytesOf(*event));
 }
 
@@ -224,7 +224,7 @@ void WatchStream::OnProgress(const watch::Watcher* watcher, kv::Revision revisio
   SendResponse(revision, std::move(response));
 }
 
-// As etcd: no reason, and a header without a revision.
+// As in etcd, the response has no cancel reason and no header revision.
 void WatchStream::OnCompacted(const watch::Watcher& watcher, kv::Revision readable) {
   pb::WatchResponse response;
   response.set_watch_id(watcher.request.id);

@@ -1,12 +1,11 @@
-// One client's Watch stream: its requests on their way to the service, its responses on their way
-// to the client.
+// A client's Watch stream. Forwards requests to the service and buffers responses for the client.
 //
-// What the client has not read yet is bounded: while there is no room, Deliver refuses, and the
-// owner hears when there is again. Events that are too large to be kept by every slow client share
-// a budget, and a client that holds some of it must read, or is disconnected.
+// The buffer is bounded. Deliver() returns false while it is full, and the owner is notified when
+// space becomes available. Large events are charged to a budget that all streams share. A client
+// that holds part of this budget is disconnected if it stops reading.
 //
-// Thread-safety: what GrpcCall demands; watch::Stream's functions, Tell and End are the watch
-// thread's.
+// Thread safety: same as GrpcCall. The watch::Stream methods, SendResponse() and End() are called
+// on the watch thread.
 #ifndef SYNOD_SERVICES_API_WATCH_WATCH_STREAM_H_
 #define SYNOD_SERVICES_API_WATCH_WATCH_STREAM_H_
 
@@ -30,44 +29,46 @@
 
 namespace synod::api {
 
-// An event, as a piece of a WatchResponse.
+// Encodes an event as a partial WatchResponse that can be concatenated with others.
 std::string EncodeEvent(const kv::Change& change, bool with_previous);
 
 class WatchStream final : public AdmittedCall, public watch::Stream {
  public:
   struct Request {
     etcdserverpb::WatchRequest message;
-    size_t bytes = 0;  // The memory that it takes, charged until Handled().
+    size_t bytes = 0;  // Memory use, charged until OnRequestHandled().
   };
 
-  // What the stream belongs to; outlives it. Called on the event loop; must be quick.
+  // Receives the stream's events on the event loop. Must not block, and must outlive the stream.
   class Owner {
    public:
     virtual ~Owner() = default;
     virtual void OnOpen(WatchStream* stream) = 0;
-    // `stream` names it from now on: it may be gone when the owner gets there.
+    // These take a stream ID because the stream may be destroyed before the owner handles the
+    // event.
     virtual void OnRequest(uint64_t stream, Request request) = 0;
     virtual void OnWritable(uint64_t stream) = 0;
-    // To be answered by End.
+    // The owner must respond by calling End().
     virtual void OnCloseRequested(uint64_t stream, const absl::Status& status) = 0;
   };
 
-  // `large` is what large events of all streams may take; both outlive the stream.
+  // `large` is the shared budget for large events. The pointer arguments must outlive the stream.
   WatchStream(const GrpcCallArgs& start, const LoopEnvironment& environment, MemoryBudget* large,
               Owner* owner);
 
   uint64_t id() const { return id_; }
   ClientId share() const override { return client(); }
-  // The client wants no events from a node that has lost touch with the cluster.
+  // Returns whether the client requires a leader, as with etcd's clientv3.WithRequireLeader().
   bool needs_leader() const { return Metadata(etcd::kHasLeaderKey) == "true"; }
 
-  // A response with a header of this revision, whether there is room or not.
+  // Sends a control response with `revision` in its header, even if the event buffer is full.
   void SendResponse(kv::Revision revision, etcdserverpb::WatchResponse response);
-  // A request has been dealt with.
+  // Releases the memory that was charged for `request`.
   void OnRequestHandled(const Request& request);
-  // Last of all: the stream may be gone when this returns.
+  // Finishes the call. The stream may be destroyed by the time this returns.
   void End(const absl::Status& status);
-  // Whether Deliver refused for want of memory that others have, not of room: nobody will tell.
+  // Returns true, once, if Deliver() failed because other streams exhausted the shared budget. The
+  // owner must poll for this case because OnWritable() is not called.
   bool TakeStarved();
 
   bool Deliver(const watch::Watcher& watcher,
@@ -77,7 +78,7 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   void OnRevisionTooLarge(const watch::Watcher& watcher, kv::Revision revision) override;
 
  private:
-  // Frames, and what they have taken of the budget.
+  // Buffered frames and the memory that is charged for them.
   struct Frames {
     std::string bytes{};
     size_t large = 0;
@@ -87,7 +88,7 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   bool AllowsSlowReader() const override;
   void OnAdmitted() override;
   void OnMessage(absl::string_view bytes) override;
-  // etcd's streams go on when the client has nothing more to ask.
+  // As in etcd, the stream stays open after the client half-closes it.
   void OnHalfClose() override {}
   void OnAllSent() override;
   void OnCancel() override;
@@ -101,12 +102,13 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   const CallEnvironment& environment_;
   Owner* const owner_;
   const uint64_t id_;
-  bool opened_ = false;  // The owner knows the stream. Used on the event loop only.
+  bool opened_ = false;  // OnOpen() has been called. Accessed only on the event loop.
 
   mutable absl::Mutex mutex_;
   Frames waiting_ ABSL_GUARDED_BY(mutex_);
-  MemoryShare large_event_memory_ ABSL_GUARDED_BY(mutex_);  // of what waits, and what is being sent
-  size_t pending_bytes_ ABSL_GUARDED_BY(mutex_) = 0;        // Requests that have not been handled.
+  // Large events that are buffered or being sent.
+  MemoryShare large_event_memory_ ABSL_GUARDED_BY(mutex_);
+  size_t pending_bytes_ ABSL_GUARDED_BY(mutex_) = 0;  // Size of the unhandled requests.
   MemoryShare pending_memory_ ABSL_GUARDED_BY(mutex_);
   size_t control_bytes_ ABSL_GUARDED_BY(mutex_) = 0;  // Frames::control, waiting or being sent.
   MemoryShare control_memory_ ABSL_GUARDED_BY(mutex_);
