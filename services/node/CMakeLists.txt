@@ -1,4 +1,4 @@
-# The node without its main function, so that tests can run whole clusters in one process.
+# The node without main(), so that tests can run a whole cluster in one process.
 synod_library(node
   SOURCES
     cluster_files.cc cluster_identity.cc

@@ -18,7 +18,7 @@
 namespace synod::node {
 namespace {
 
-// Of one question to one member.
+// Timeout of a single join request.
 constexpr absl::Duration kJoinCallTimeout = absl::Seconds(3);
 
 constexpr absl::Duration kJoinRetryDelay = absl::Milliseconds(200);
@@ -41,17 +41,17 @@ RunningCluster ToRunningCluster(const peers::JoinResult& result) {
   return running;
 }
 
-// What asking everybody once came to.
+// Result of querying every member once.
 struct DiscoveryRound {
   std::optional<peers::JoinResult> best;
-  std::set<std::string> cluster_uuids;  // of the clusters that list this node
-  bool member_not_found = false;        // somebody answered that it knows no such member
+  std::set<std::string> cluster_uuids;  // UUIDs of the clusters that list this node.
+  bool member_not_found = false;        // At least one member returned NotFound.
   absl::Status failure = absl::UnavailableError("--initial-cluster lists no other member");
 };
 
 DiscoveryRound QueryAllMembers(const NodeOptions& options, const JoinCallbacks& callbacks,
                                const std::vector<std::string>& local_urls, ClusterUuid expected) {
-  // In parallel, so that a name that does not resolve holds up no other member.
+  // Query in parallel so that a slow DNS lookup does not delay the other requests.
   std::vector<std::pair<const ClusterMember*, std::future<absl::StatusOr<peers::JoinResult>>>>
       calls;
   for (const ClusterMember& member : options.initial_cluster) {
@@ -149,14 +149,14 @@ absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCal
     }
     if (options.join_existing) return NodeIdentity{found->cluster, found->node, {}, {}};
   } else if (absl::IsNotFound(found.status()) && options.join_existing) {
-    // Nobody needs to be asked for that.
+    // Check for a lost log before contacting the cluster.
     storage::Env* const env = storage::Env::Posix();
     if (auto lost = CheckLogNotLost(env, options.data_dir); !lost.ok()) return lost;
     auto running = DiscoverCluster(options, callbacks);
     if (!running.ok()) return running.status();
     return NodeIdentity{running->cluster, running->self, {}, *std::move(running)};
   }
-  // A directory that is somebody else's, or damaged, is refused when it is opened, with the reason.
+  // If the directory is corrupt or belongs to another member, DataDir::Open() reports the error.
   return NodeIdentity{derived.cluster, derived.self, InitialConfiguration(derived), {}};
 }
 

@@ -1,14 +1,14 @@
-// Decides which member this node is, before it opens or asks anything that depends on it.
+// Determines the identity of this node at startup.
 //
-//   data directory  state     is
-//   empty           new       a member of the cluster that the flags found
-//   empty           existing  the member that the running cluster knows by its URLs
-//   a member's      new       that member, if the flags are those that founded it
-//   a member's      existing  that member
+//   data directory  state     identity
+//   empty           new       a founding member, derived from the flags
+//   empty           existing  the member of the running cluster that has this node's peer URLs
+//   initialized     new       the stored member, if it matches the flags
+//   initialized     existing  the stored member
 //
-// where "state" is --initial-cluster-state.
+// The "state" column is the value of --initial-cluster-state.
 //
-// Thread-safety: free functions; asking blocks.
+// Thread safety: these are free functions that may block on the network.
 #ifndef SYNOD_SERVICES_NODE_BOOTSTRAP_H_
 #define SYNOD_SERVICES_NODE_BOOTSTRAP_H_
 
@@ -27,39 +27,42 @@
 
 namespace synod::node {
 
-// What the members of a running cluster say to a node that knows nothing of it.
+// Information that a joining node obtains from the running cluster.
 struct RunningCluster {
   ClusterId cluster;
   NodeId self;
   uint64_t configuration_version = 0;
-  peers::PeerUrls peers;  // the other members
+  peers::PeerUrls peers;  // Excludes this node.
   ClusterUuid cluster_uuid = {};
 };
 
-// How members are asked.
+// Callbacks used to query the members of a running cluster.
 struct JoinCallbacks {
-  // Asks the member at `url` who has these peer URLs; as peers::AskWhoIAm. Must be thread-safe.
+  // Queries `url` for the member that has `peer_urls`, like peers::RequestJoin(). Must be
+  // thread-safe.
   std::function<absl::StatusOr<peers::JoinResult>(const Url& url,
                                                   const std::vector<std::string>& peer_urls)>
       request_join;
-  // Called when nobody answered: pauses. False when that was the last time.
+  // Called when no member has responded. Waits before the next attempt, or returns false to stop
+  // retrying.
   std::function<bool()> wait_for_retry;
-  // True once this node has been told to stop.
+  // Returns true once shutdown has been requested.
   std::function<bool()> stop_requested;
 };
 
-// Members that start at the same time need a moment before they answer: for 20 s from now on. The
-// clock outlives it. `tls` is used for https URLs and may be null.
+// Returns callbacks that use the network. They retry for 20 s from now, because the other members
+// may still be starting. `clock` must outlive the callbacks. `tls` is used for https URLs and may
+// be null.
 JoinCallbacks NetworkJoinCallbacks(const Clock* clock, std::function<bool()> stop_requested,
                                    std::shared_ptr<TlsContext> tls);
 
-// Asks the members that --initial-cluster names for the member with this node's URLs; of several
-// answers the one that knows the newest configuration counts. Errors say what to do:
-// FailedPrecondition when this node is no member yet, or runs another release; Unavailable when
-// nobody answers as long as there are pauses; Cancelled when it was told to stop.
+// Queries the members in --initial-cluster for the member that has this node's peer URLs, and uses
+// the response with the newest configuration. Returns FailedPrecondition if this node is not a
+// member yet or runs a different release, Unavailable if no member responds before the retries are
+// exhausted, and Cancelled on shutdown.
 //
-// If `expected` is not nil, responses from other clusters are ignored. Otherwise responses from two
-// clusters are a FailedPrecondition error.
+// If `expected` is not nil, responses from other clusters are ignored. Otherwise, responses from
+// two clusters cause a FailedPrecondition error.
 absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
                                                const JoinCallbacks& callbacks,
                                                ClusterUuid expected = {});
@@ -68,21 +71,21 @@ struct NodeIdentity {
   ClusterId cluster;
   NodeId self;
 
-  // The configuration that the cluster was founded with, if the flags are those that founded it.
+  // Initial configuration of the cluster. Set only if the flags match those used to create it.
   std::optional<paxos::Configuration> initial_configuration;
 
-  // When the cluster had to be asked.
+  // Set if the identity was obtained from a running cluster.
   std::optional<RunningCluster> running;
 
-  // Whether the data directory was made from a backup.
+  // Whether the data directory was restored from a backup.
   bool restored = false;
 
-  // Of the configuration that a joining node was told it is a member by; 0 when it was not.
+  // Returns the configuration version in the join response, or 0 if no join request was sent.
   uint64_t join_version() const { return running ? running->configuration_version : 0; }
 };
 
-// By the table above. Errors are those of AskRunningCluster, and of a data directory that cannot be
-// read.
+// Determines the identity according to the table above. Fails if DiscoverCluster() fails or the
+// data directory cannot be read.
 absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCallbacks& callbacks);
 
 }  // namespace synod::node

@@ -1,11 +1,11 @@
 // The two files in a data directory that record which cluster it belongs to:
 //
-//   log/cluster-uuid    A copy of the cluster UUID, so that a member that loses its state still
-//                       knows its cluster before it talks to a peer.
-//   duplicate-cluster   Present if the node stopped because it had founded a second cluster with
-//                       the flags of an existing one. Holds the error message.
+//   log/cluster-uuid    A copy of the cluster UUID, so that a member that loses its state can
+//                       still identify its cluster before it connects to a peer.
+//   duplicate-cluster   Present if the node stopped because it had bootstrapped a second cluster
+//                       with the flags of an existing cluster. Holds the error message.
 //
-// Thread-safety: free functions that block on the disk.
+// Thread safety: these are free functions that block on the disk.
 #ifndef SYNOD_SERVICES_NODE_CLUSTER_FILES_H_
 #define SYNOD_SERVICES_NODE_CLUSTER_FILES_H_
 
@@ -19,7 +19,7 @@
 
 namespace synod::node {
 
-// Returns the nil UUID if there is no file, and DataLoss if the file is damaged.
+// Returns the nil UUID if there is no file, and DataLoss if the file is corrupt.
 absl::StatusOr<ClusterUuid> ReadClusterUuid(storage::Env* env, const std::string& data_dir);
 
 // Writes the file atomically and durably. Precondition: log/ exists.

@@ -62,10 +62,11 @@ ClusterIdentity::Verdict ClusterIdentity::Check(NodeId peer,
           : !listed_with_other_log && !IsOtherLog(IncarnationOf(peer), remote.incarnation);
   if (same_cluster) return Verdict::kSameCluster;
   if (!listed_with_other_log || options_.restored) return Verdict::kOtherCluster;
-  // A sole founder needs no peer, so it would found its cluster after a restart.
+  // A single founding member needs no peers, so it would create the duplicate cluster after a
+  // restart.
   if (!uuid_) return members_.size() == 1 ? Verdict::kDuplicateCluster : Verdict::kWiped;
-  // If both clusters list each other's node, nothing shows which one is the original. The peer
-  // may be running on a stale disk.
+  // If each cluster lists the other's node, the original cannot be determined. The peer may be
+  // running on a stale disk.
   const bool newly_founded =
       members_ == options_.founders && clock_->Wall() - uuid_.generated_at() < kNewClusterPeriod;
   return newly_founded && !members_.contains(peer) ? Verdict::kDuplicateCluster

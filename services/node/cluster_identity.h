@@ -1,10 +1,10 @@
-// Decides whether a peer belongs to this node's cluster or to another one with the same IDs.
+// Decides whether a peer belongs to this node's cluster or to another cluster with the same IDs.
 //
-// Two members that both know their cluster UUID compare it. A founding member does not know the
-// UUID until it has applied the first leader's configuration, so in that case the members compare
-// log incarnations instead: neither may know the other by a different log.
+// If both members know their cluster UUID, they compare UUIDs. A founding member does not know the
+// UUID until it has applied the first leader's configuration. In that case, the members compare log
+// incarnations instead, and each must match the incarnation that the other has recorded.
 //
-// Thread-safety: thread-safe.
+// Thread safety: thread-safe.
 #ifndef SYNOD_SERVICES_NODE_CLUSTER_IDENTITY_H_
 #define SYNOD_SERVICES_NODE_CLUSTER_IDENTITY_H_
 
@@ -26,8 +26,8 @@ namespace synod::node {
 
 class ClusterIdentity {
  public:
-  // How long a cluster counts as newly founded. An older cluster never stops for another one, so a
-  // forgotten member of its predecessor cannot cause an outage.
+  // How long a cluster is considered new. An older cluster never shuts down in favor of another
+  // cluster, so a leftover member of its predecessor cannot cause an outage.
   static constexpr absl::Duration kNewClusterPeriod = absl::Hours(1);
 
   struct Options {
@@ -37,17 +37,18 @@ class ClusterIdentity {
     std::map<NodeId, uint64_t> peer_incarnations = {};
     // The members of the first configuration. Empty if this node joined later.
     std::set<NodeId> founders = {};
-    bool restored = false;  // this node's data directory was made from a backup
+    bool restored = false;  // Whether the data directory was restored from a backup.
   };
 
   enum class Verdict {
     kSameCluster,
     // Reject the peer and keep running.
     kOtherCluster,
-    // Stop. The peer's cluster knows this node by an earlier log, and this node has no cluster.
+    // Stop. The peer's cluster has recorded an earlier log incarnation for this node, and this node
+    // has no cluster UUID.
     kWiped,
-    // Stop permanently. This node founds, or has just founded, a second cluster with the flags of
-    // the peer's cluster, which has since added members and still lists this node.
+    // Stop permanently. This node is bootstrapping, or has just bootstrapped, a second cluster with
+    // the flags of the peer's cluster, which has since added members and still lists this node.
     kDuplicateCluster,
   };
 
@@ -57,21 +58,21 @@ class ClusterIdentity {
   // Returns a new UUID for this node to propose if it becomes the cluster's first leader.
   ClusterUuid GenerateCandidate() const;
 
-  // Nil until it is known. It never changes afterward.
+  // Returns the cluster UUID, or nil if it is not known yet. Once set, the UUID never changes.
   ClusterUuid uuid() const;
 
-  // Takes the UUID and the members from the newest applied configuration. Returns DataLoss, and
-  // changes nothing, if the configuration has a different UUID than the known one.
+  // Updates the UUID and the members from the latest applied configuration. Returns DataLoss, and
+  // changes nothing, if the configuration's UUID differs from the known UUID.
   absl::Status Update(const paxos::Configuration& configuration);
 
-  // Returns what this node sends to `peer`.
+  // Returns the identity that this node sends to `peer`.
   peers::PeerIdentity IdentityFor(NodeId peer) const;
 
-  // Checks what `peer` has sent.
+  // Checks the identity received from `peer`.
   Verdict Check(NodeId peer, const peers::PeerIdentity& remote) const;
 
-  // Whether a peer's statement that this node was removed can be believed. A restored member that
-  // does not know its UUID yet may have reached a member of the cluster that it replaces.
+  // Returns whether to trust a peer's report that this node was removed. A restored member that
+  // does not know its UUID yet may have connected to a member of the cluster that it replaces.
   bool AcceptsRemoval() const { return !options_.restored || uuid(); }
 
  private:

@@ -30,7 +30,8 @@ absl::Status DataDirError(absl::StatusCode code, const std::string& path,
   return absl::Status(code, absl::StrCat("--data-dir ", path, ": ", problem));
 }
 
-// In the directory of a state, so that it goes where that goes. It holds what was found.
+// Marker file that holds the error message. It is stored in the state directory so that it moves
+// with the state.
 constexpr absl::string_view kCorruptMarkerFile = "DAMAGED";
 constexpr size_t kMaxReasonBytes = 1 << 10;
 
@@ -42,12 +43,12 @@ absl::Status CheckNotMarkedCorrupt(const std::string& dir) {
   return absl::DataLossError(reason.ok() ? *reason : "the state is marked as corrupt");
 }
 
-// States that were found damaged, put aside as <data-dir>/state.damaged-<n> for an operator to
-// examine: a higher number is a newer one.
+// Corrupt states are moved to <data-dir>/state.damaged-<n> for inspection. Higher numbers are
+// newer.
 constexpr absl::string_view kQuarantinePrefix = "state.damaged-";
 constexpr size_t kMaxQuarantinedStates = 2;
 
-// By number.
+// Returns the paths of the quarantined states, keyed by number.
 absl::StatusOr<std::map<uint64_t, std::string>> ListQuarantinedStates(storage::Env* env,
                                                                       const std::string& data_dir) {
   const auto names = env->List(data_dir);
@@ -63,7 +64,7 @@ absl::StatusOr<std::map<uint64_t, std::string>> ListQuarantinedStates(storage::E
   return found;
 }
 
-// Moves `state`, a directory in `data_dir`, aside, durably; says where to.
+// Durably moves `state`, a subdirectory of `data_dir`, into quarantine and returns its new path.
 absl::StatusOr<std::string> Quarantine(storage::Env* env, const std::string& data_dir,
                                        const std::string& state) {
   const auto found = ListQuarantinedStates(env, data_dir);
@@ -76,8 +77,8 @@ absl::StatusOr<std::string> Quarantine(storage::Env* env, const std::string& dat
   return quarantine_dir;
 }
 
-// The directory's own descriptor carries the lock: no file is made in a directory that may turn out
-// to be somebody else's.
+// Locks the directory itself, to avoid creating a lock file in a directory that may belong to
+// another member.
 absl::StatusOr<int> Lock(const std::string& path) {
   const int descriptor = open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (descriptor < 0 || access(path.c_str(), R_OK | W_OK | X_OK) != 0) {
@@ -97,7 +98,7 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenWith(
   if (auto status = CheckNotMarkedCorrupt(options.dir); !status.ok()) return status;
   auto state = std::make_shared<group::State>();
   state->dir = options.dir;
-  // Durably, before the log is truncated on the strength of what is in it.
+  // The directory must be durable before the log is truncated based on its contents.
   if (auto status = storage::Env::Posix()->CreateDirs(options.dir); !status.ok()) return status;
   auto engine = storage::OpenRocksdbEngine(options);
   if (!engine.ok()) return engine.status();
@@ -127,7 +128,8 @@ absl::Status MarkCorrupt(const group::State& state, absl::string_view reason) {
   return storage::WriteDurably(storage::Env::Posix(), state.dir, kCorruptMarkerFile, reason);
 }
 
-// Promises are made before anything is applied: a state without a log had one.
+// Promises are logged before anything is applied, so a state without a log implies that the log was
+// lost.
 absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir) {
   const auto identity = storage::ReadIdentity(env, data_dir + "/log");
   if (!absl::IsNotFound(identity.status())) return absl::OkStatus();
@@ -168,11 +170,12 @@ DataDir::~DataDir() {
 
 absl::Status DataDir::Load() {
   if (auto status = CheckNotDuplicateCluster(options_.env, path()); !status.ok()) return status;
-  // The log first: it knows whose directory this is.
+  // Load the log first because it verifies the owner of the directory.
   if (auto status = LoadLog(); !status.ok()) return status;
   if (auto status = LoadState(); !status.ok()) return status;
   const Slot applied = state_->Get()->machine->applied();
-  // What the log has not, because it was truncated, is in the state: neither needs a damaged one.
+  // Quarantined states are not needed if the log is intact and the state covers all truncated
+  // slots.
   if (log_->damage().empty() && applied >= log_->State(kGroup).truncated_through) {
     for (std::string& warning : PruneCorruptStates()) warnings_.push_back(std::move(warning));
   }
@@ -260,7 +263,7 @@ absl::Status DataDir::RecordClusterUuid(ClusterUuid uuid) {
   return absl::OkStatus();
 }
 
-// The log and the other members have everything that a lost state had.
+// A corrupt state can be rebuilt from the log and the other members.
 absl::StatusOr<std::shared_ptr<group::State>> DataDir::OpenOrReplaceState() {
   const std::string dir = directories_->current();
   auto state = OpenState(dir);
@@ -272,14 +275,15 @@ absl::StatusOr<std::shared_ptr<group::State>> DataDir::OpenOrReplaceState() {
   return OpenState(dir);
 }
 
-// A disk that fails again and again must not fill itself with copies of the database.
+// Prevents a disk with recurring corruption from filling up with copies of the database.
 std::vector<std::string> DataDir::PruneCorruptStates() const {
   std::vector<std::string> warnings;
   auto found = ListQuarantinedStates(options_.env, options_.path);
   if (!found.ok()) return warnings;
   for (; found->size() > kMaxQuarantinedStates; found->erase(found->begin())) {
     const std::string& oldest = found->begin()->second;
-    if (!storage::RemoveDirectory(options_.env, oldest).ok()) continue;  // tried again next time
+    // Retried on the next call.
+    if (!storage::RemoveDirectory(options_.env, oldest).ok()) continue;
     warnings.push_back(absl::StrCat(
         "removed ", oldest, "; the current state is intact and newer corrupt copies are retained"));
   }
@@ -300,7 +304,7 @@ absl::Status DataDir::FinishInstalling() {
 absl::StatusOr<paxos::ConfigurationHistory> DataDir::Configurations() const {
   const std::string& stored = state_->Get()->machine->configurations();
   if (!stored.empty()) return paxos::ConfigurationHistory::Parse(stored);
-  // Whatever changed since the first slot is in the log, unless its beginning was cut off.
+  // An untruncated log contains every change since the initial configuration.
   const bool untruncated = !log_->State(kGroup).truncated_through;
   if (untruncated && options_.initial_configuration)
     return paxos::ConfigurationHistory(*options_.initial_configuration);

@@ -1,13 +1,13 @@
-// Everything a node keeps on disk, opened and put together:
+// Opens and recovers the persistent state of a node:
 //
-//   <data-dir>/log/                       the acceptor log (identity included)
-//   <data-dir>/log/cluster-uuid           a copy of the cluster UUID (cluster_files.h)
-//   <data-dir>/state/, state-2/           the state engine, and where a snapshot comes in
-//   <data-dir>/state-control              which is which (storage/state_directories.h)
-//   <data-dir>/state.damaged-<n>/         a damaged state, kept for inspection
-//   <data-dir>/snapshots/                 copies made for other members
+//   <data-dir>/log/                the acceptor log, including the member identity
+//   <data-dir>/log/cluster-uuid    a copy of the cluster UUID (cluster_files.h)
+//   <data-dir>/state/, state-2/    the current state and the target of an incoming snapshot
+//   <data-dir>/state-control       which state is current (storage/snapshot/state_directories.h)
+//   <data-dir>/state.damaged-<n>/  a corrupt state, retained for inspection
+//   <data-dir>/snapshots/          snapshots created for other members
 //
-// The directory is locked against a second process for as long as this lives.
+// The directory is locked against other processes for the lifetime of the DataDir object.
 #ifndef SYNOD_SERVICES_NODE_DATA_DIR_H_
 #define SYNOD_SERVICES_NODE_DATA_DIR_H_
 
@@ -30,23 +30,23 @@
 
 namespace synod::node {
 
-// The only group of today.
+// A node currently hosts a single group.
 inline constexpr GroupId kGroup{1};
 
-// The engine in this directory, made when there is none, and its state machine. DataLoss when it is
-// damaged, or was found to be so before (MarkDamaged).
+// Opens or creates the engine in `dir`, together with its state machine. Returns DataLoss if the
+// state is corrupt or was marked with MarkCorrupt().
 absl::StatusOr<std::shared_ptr<group::State>> OpenState(const std::string& dir);
 
-// The same, once every block of the database has been read; Cancelled soon after `cancelled` has
-// turned true.
+// Like OpenState(), but also verifies every block of the database. Returns Cancelled soon after
+// `cancelled` returns true.
 absl::StatusOr<std::shared_ptr<group::State>> OpenVerifiedState(const std::string& dir,
                                                                 std::function<bool()> cancelled);
 
-// Notes durably that this state is damaged, and why it is thought to be: found while it was in use,
-// in a block that an opening does not read. The next start puts it aside.
+// Durably marks `state` as corrupt, so that the next startup quarantines it. Used for corruption
+// that is detected at run time in a block that OpenState() does not read.
 absl::Status MarkCorrupt(const group::State& state, absl::string_view reason);
 
-// DataLoss, with what to do, when the directory has a state but no log.
+// Returns DataLoss, with recovery instructions, if the directory has a state but no log.
 absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir);
 
 class DataDir {
@@ -56,26 +56,28 @@ class DataDir {
     ClusterId cluster;
     NodeId self;
 
-    // The configuration that the cluster was founded with, when that is known; only a log that
-    // begins with the first slot can start from it.
+    // Initial configuration of the cluster, if known. Used only if the log has never been
+    // truncated.
     std::optional<paxos::Configuration> initial_configuration;
 
-    uint64_t new_incarnation = 0;  // random; names the log if it is made now
+    uint64_t new_incarnation = 0;  // Random incarnation to use if a new log is created.
 
     std::function<bool()> stop_requested = [] { return false; };
 
-    // What the log and the directories of the states are kept with; an engine has its own ways.
+    // File system for the log and the state directories. The engine does its own I/O.
     storage::Env* env = storage::Env::Posix();
-    storage::AcceptorLogOptions log = {};  // its segments; the rest is filled in
+    storage::AcceptorLogOptions log = {};  // Segment options. Open() sets the other fields.
   };
 
-  // FailedPrecondition, with nothing touched, when another process uses the directory, when it
-  // belongs to another cluster or member, or has a newer format; PermissionDenied when it cannot be
-  // used; DataLoss when the log cannot say what this node promised, or is gone while the state is
-  // there; Cancelled: it was told to stop.
+  // Opens and locks the directory. Errors:
+  //   - FailedPrecondition: the directory is in use, belongs to another cluster or member, or has a
+  //     newer format. It is left unmodified.
+  //   - PermissionDenied: the directory is not accessible.
+  //   - DataLoss: this node's promises cannot be recovered, or there is a state but no log.
+  //   - Cancelled: shutdown was requested.
   //
-  // A state that is lost or damaged is not an error: it is put aside, and comes back out of the log
-  // or from another member. A snapshot whose installation was interrupted is installed.
+  // A missing or corrupt state is not an error. A corrupt state is quarantined, and the state is
+  // rebuilt from the log or from another member. An interrupted snapshot installation is completed.
   static absl::StatusOr<std::unique_ptr<DataDir>> Open(Options options);
 
   ~DataDir();
@@ -87,22 +89,23 @@ class DataDir {
   group::AppliedState* state() const { return state_.get(); }
   storage::StateDirectories* state_directories() const { return directories_.get(); }
 
-  // The UUID of the cluster that the directory belongs to, or nil if none is recorded yet.
+  // Returns the UUID of the directory's cluster, or nil if none is recorded yet.
   ClusterUuid cluster_uuid() const { return cluster_uuid_; }
 
   // Durably records the UUID unless it is nil or already recorded. Returns FailedPrecondition if
   // another UUID is recorded. Must not run concurrently with itself or cluster_uuid().
   absl::Status RecordClusterUuid(ClusterUuid uuid);
 
-  // What log and engine add up to, for the replica; once. Its configurations are empty when only
-  // another member can say who the members are.
+  // Returns the replica state recovered from the log and the engine. May be called only once. The
+  // configuration history is empty if the membership must be obtained from another member.
   paxos::RecoveredState TakeRecovered() { return std::move(recovered_); }
 
-  // What was found amiss and dealt with, a line each, for the operator.
+  // Returns one line for each problem that was found and handled during recovery.
   const std::vector<std::string>& warnings() const { return warnings_; }
 
-  // Removes all damaged states but the newest two; says so, a line each. To be called only when the
-  // present state and log are whole: until then one of these may be the only copy there is.
+  // Deletes all quarantined states except the newest two, and returns one message per deletion.
+  // Call this only if the current state and log are intact. Otherwise, a quarantined state may be
+  // the only copy of the data.
   std::vector<std::string> PruneCorruptStates() const;
 
  private:
@@ -116,7 +119,7 @@ class DataDir {
   absl::StatusOr<paxos::ConfigurationHistory> Configurations() const;
 
   const Options options_;
-  const int lock_;  // descriptor of the locked directory
+  const int lock_;  // File descriptor of the locked directory.
   std::unique_ptr<storage::AcceptorLog> log_;
   std::unique_ptr<storage::StateDirectories> directories_;
   std::unique_ptr<group::AppliedState> state_;

@@ -12,7 +12,7 @@
 namespace synod::node {
 namespace {
 
-// Of a read and of a proposal; what fails is done again.
+// Timeout of each read and proposal. The next poll retries after a failure.
 constexpr absl::Duration kAlarmCallTimeout = absl::Seconds(1);
 
 }  // namespace
@@ -34,8 +34,8 @@ DiskSpaceMonitor::DiskSpaceMonitor(Limits limits, Probes probes, api::Backend* b
 
 void DiskSpaceMonitor::Poll() {
   if (LowSpaceReason().empty() || IsAlarmActive()) return;
-  // This member may be behind, and room may have been made and the alarm disarmed. So: is it not
-  // raised, as far as anybody knows, and is space short even so?
+  // The local state may be stale, and the operator may have freed space and disarmed the alarm.
+  // Recheck both conditions after a linearizable read.
   const auto read_failure = AwaitResult<group::Failure>(
       [&](auto done) { backend_->AwaitReadable(backend_->Now() + kAlarmCallTimeout, done); });
   if (read_failure != group::Failure::kNone || IsAlarmActive()) return;

@@ -1,10 +1,10 @@
-// Looks after the room for this member's data and raises etcd's NOSPACE alarm in its name while
-// there is still enough for what must go on: the log, compactions, deletes, flushes.
+// Monitors disk space and raises etcd's NOSPACE alarm for this member while there is still enough
+// space for log writes, compactions, deletes and flushes.
 //
-// It never disarms. As in etcd the operator does, once there is room; an alarm that is disarmed too
-// early is raised again at the next look.
+// The monitor never disarms the alarm. As in etcd, the operator does so after freeing space. An
+// alarm that is disarmed too early is raised again by the next poll.
 //
-// Thread-safety: one thread at a time.
+// Thread safety: not thread-safe.
 #ifndef SYNOD_SERVICES_NODE_DISK_SPACE_MONITOR_H_
 #define SYNOD_SERVICES_NODE_DISK_SPACE_MONITOR_H_
 
@@ -19,33 +19,33 @@
 
 namespace synod::node {
 
-// What unprivileged users may still take of the file system that `path` is on. The error names the
-// path.
+// Returns the space available to unprivileged users on the file system that contains `path`. Error
+// messages include the path.
 absl::StatusOr<uint64_t> FreeBytes(const std::string& path);
 
 class DiskSpaceMonitor {
  public:
-  // Zero: no limit. Whatever they are, the alarm is raised when the log uses up its own reserve.
+  // Zero disables a limit. The alarm is always raised when the log exhausts its own reserve.
   struct Limits {
-    uint64_t reserve_bytes = 0;  // raise when less is free
-    uint64_t quota_bytes = 0;    // raise when the database is as large
+    uint64_t reserve_bytes = 0;  // Minimum free disk space.
+    uint64_t quota_bytes = 0;    // Database size at which the alarm is raised.
   };
   struct Probes {
     std::function<absl::StatusOr<uint64_t>()> free_bytes;
-    std::function<bool()> log_low_on_space;  // storage::AcceptorLog::short_of_space
+    std::function<bool()> log_low_on_space;  // See storage::AcceptorLog.
   };
 
-  // The pointers outlive this.
+  // `backend` and `log` must outlive this object.
   DiskSpaceMonitor(Limits limits, Probes probes, api::Backend* backend, Logger* log);
 
-  // Looks, and raises the alarm when space is short and the cluster has no such alarm. Waits for
-  // the cluster's answers, some seconds at most; without them it is left to the next look. Call it
-  // often: what is written between two looks comes out of the reserve.
+  // Raises the alarm if space is low and the alarm is not already active. Blocks for at most a few
+  // seconds. If the cluster does not respond, the next call retries. Call this frequently, because
+  // writes between two calls consume the reserve.
   void Poll();
 
  private:
-  std::string LowSpaceReason();  // empty when it is not
-  bool IsAlarmActive() const;    // as far as this member knows
+  std::string LowSpaceReason();  // Returns an empty string if there is enough space.
+  bool IsAlarmActive() const;    // Checks only the local state.
 
   const Limits limits_;
   const Probes probes_;

@@ -16,10 +16,10 @@ namespace {
 
 constexpr absl::Duration kReadTimeout = absl::Seconds(1);
 
-// Why a linearizable read is not possible; empty when it is.
+// Attempts a linearizable read. Returns the reason for the failure, or an empty string on success.
 std::string ReadFailureReason(Node& node) {
   if (!node.Status().leader) return "NO LEADER";
-  // Shared, because the answer may come after we have stopped waiting.
+  // Shared with the callback, which may run after the wait has timed out.
   struct PendingRead {
     Event done;
     group::Failure failure = group::Failure::kNone;
@@ -29,7 +29,7 @@ std::string ReadFailureReason(Node& node) {
     pending->failure = failure;
     pending->done.Notify();
   });
-  // The node keeps the deadline itself; the margin is for its clock's tick.
+  // The node enforces the deadline. The margin allows for tick granularity.
   if (!pending->done.WaitWithTimeout(2 * kReadTimeout)) return "NOT RESPONDING";
   return pending->failure == group::Failure::kNone ? "" : "LINEARIZABLE READ FAILED";
 }

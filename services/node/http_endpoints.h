@@ -1,4 +1,4 @@
-// What a node answers over HTTP: /metrics, and etcd's /health, /livez, /readyz and /version.
+// The HTTP endpoints of a node: /metrics, and etcd's /health, /livez, /readyz and /version.
 #ifndef SYNOD_SERVICES_NODE_HTTP_ENDPOINTS_H_
 #define SYNOD_SERVICES_NODE_HTTP_ENDPOINTS_H_
 
@@ -10,13 +10,14 @@
 
 namespace synod::node {
 
-// - /health: {"health":"true","reason":""}, or "false", why, and status 503. Healthy is a node that
-//   knows a leader and can serve a linearizable read within a second; with ?serializable=true, one
-//   that can serve a local read.
-// - /livez: can serve a local read; restart what is not live.
-// - /readyz: as /health; send no clients to what is not ready.
+// Returns the handlers, keyed by path. `node` must outlive them.
 //
-// The node outlives the handlers.
+// - /health returns {"health":"true","reason":""}, or status 503 with "false" and a reason. A node
+//   is healthy if it has a leader and can serve a linearizable read within one second. With
+//   ?serializable=true, a local read is sufficient.
+// - /livez checks that the node can serve a local read. Restart the node if this check fails.
+// - /readyz checks a linearizable read, like /health. Do not route clients to the node if this
+//   check fails.
 std::map<std::string, HttpHandler> NodeEndpoints(Node* node);
 
 }  // namespace synod::node

@@ -13,7 +13,8 @@
 namespace synod::node {
 namespace {
 
-// Of a restored cluster's id; the others follow from the flags alone.
+// Bits of a restored cluster's ID that depend on the backup. The other bits depend only on the
+// flags.
 constexpr uint64_t kContentsBits = 0xffff'ffff;
 
 uint64_t Sha1Prefix(const std::string& text) {

@@ -1,9 +1,9 @@
-// The ids of cluster and members, which every member derives from the same flags by itself.
+// Derives the cluster and member IDs. Every member computes the same IDs from the same flags.
 //
-// As etcd does (server/etcdserver/api/membership): a member id is the first 64 bits, big-endian, of
-// SHA-1 over its peer URLs, sorted and joined, then the cluster token; the cluster id the same over
-// all member ids, sorted, eight big-endian bytes each. So a cluster that moves over from etcd keeps
-// its ids.
+// The algorithm matches etcd (server/etcdserver/api/membership), so a cluster that is migrated from
+// etcd keeps its IDs. A member ID is the first 64 bits, big-endian, of the SHA-1 hash of the
+// member's sorted peer URLs followed by the cluster token. The cluster ID is the same hash of all
+// sorted member IDs, each encoded as eight big-endian bytes.
 #ifndef SYNOD_SERVICES_NODE_IDENTITY_H_
 #define SYNOD_SERVICES_NODE_IDENTITY_H_
 
@@ -20,28 +20,28 @@ namespace synod::node {
 struct IdentifiedMember {
   NodeId id;
   std::string name;
-  std::vector<std::string> peer_urls;  // ascending
+  std::vector<std::string> peer_urls;  // Sorted.
 };
 
 struct Identity {
   ClusterId cluster;
   NodeId self;
-  std::vector<IdentifiedMember> members;  // ascending by id; contains self
+  std::vector<IdentifiedMember> members;  // Sorted by ID. Includes `self`.
 };
 
-// Precondition: `members` contains `name` once and has no URL twice.
+// Precondition: `members` contains `name` exactly once and has no duplicate URLs.
 Identity DeriveIdentity(absl::string_view name, const std::vector<ClusterMember>& members,
                         absl::string_view token);
 
-// Of the cluster that members with this token make when they begin with a backup. One that begins
-// with nothing, or with the old data, is none of them, though its flags are the same: else those
-// without the backup could agree among themselves.
+// Returns the token for a cluster that is restored from a backup. The distinct token excludes nodes
+// that have the same flags but an empty or old data directory. Otherwise, those nodes could form a
+// quorum without the restored data.
 std::string RestoredClusterToken(absl::string_view token);
 
-// The id of that cluster also depends on the state that it begins with, which `contents` stands
-// for: members that have restored different backups must refuse each other.
+// Returns the ID of a restored cluster. The ID depends on `contents`, which identifies the restored
+// state, so that members restored from different backups reject each other.
 ClusterId RestoredClusterId(ClusterId derived, absl::string_view contents);
-// Whether `found` is such an id, of any contents.
+// Returns whether `found` equals RestoredClusterId(derived, contents) for some `contents`.
 bool IsRestoredClusterId(ClusterId found, ClusterId derived);
 
 std::vector<std::string> SortedUrlStrings(const std::vector<Url>& urls);

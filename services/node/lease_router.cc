@@ -8,7 +8,7 @@ namespace {
 
 using group::Failure;
 
-// Between two tries: it doubles, because after a change of leader many wait.
+// Retries use exponential backoff because many queries may be waiting after a leader change.
 constexpr absl::Duration kMinLeaseBackoff = absl::Milliseconds(10);
 constexpr absl::Duration kMaxLeaseBackoff = absl::Milliseconds(160);
 

@@ -1,8 +1,8 @@
-// Questions of this node's clients about leases, which only the leader can answer: asks it, here or
-// over the link, again and again until it can or the time is over. So clients hear nothing of a
-// change of leader but that it takes a moment.
+// Routes lease queries from this node's clients to the leader, either locally or over a peer link.
+// Queries are retried until they succeed or their deadline expires, so clients see a leader change
+// only as a delay.
 //
-// Thread-safety: Ask from any thread. It never blocks; `done` may run before it returns.
+// Thread safety: Query() is thread-safe and never blocks. `done` may run before Query() returns.
 #ifndef SYNOD_SERVICES_NODE_LEASE_ROUTER_H_
 #define SYNOD_SERVICES_NODE_LEASE_ROUTER_H_
 
@@ -20,7 +20,7 @@ namespace synod::node {
 
 class LeaseRouter {
  public:
-  // Outlive this.
+  // All dependencies must outlive the router.
   struct Deps {
     group::LeaderTasks* leader_tasks;
     group::Lessor* lessor;

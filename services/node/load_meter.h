@@ -1,6 +1,6 @@
-// How busy this node is, over the last second or so: what balancers weigh replicas by.
+// Measures the load of this node over roughly the last second. Balancers use it to weight replicas.
 //
-// Thread-safety: safe for concurrent use.
+// Thread safety: thread-safe.
 #ifndef SYNOD_SERVICES_NODE_LOAD_METER_H_
 #define SYNOD_SERVICES_NODE_LOAD_METER_H_
 
@@ -11,12 +11,12 @@
 
 namespace synod::node {
 
-// User and system time this process has used.
+// Returns the user and system CPU time that this process has used.
 absl::Duration ProcessCpuTime();
 
 class LoadMeter {
  public:
-  // `cores`: how many this process may use.
+  // `cores` is the number of CPU cores available to this process.
   explicit LoadMeter(int cores) : cores_(cores) {}
 
   // Totals since the process started.
@@ -26,8 +26,8 @@ class LoadMeter {
     double errors = 0;
   };
 
-  // Rates since the last call that was at least a second after the one before it; in-flight and
-  // queue numbers are the caller's to fill in.
+  // Returns the rates for the latest sampling interval. A new sample is taken at most once per
+  // second. The caller fills in the in-flight and queue counts.
   api::LoadReport Report(absl::Duration now, const Totals& totals);
 
  private:

@@ -34,10 +34,10 @@
 namespace synod::node {
 namespace {
 
-// How long calls under way may finish after a request to stop.
+// Time allowed for in-flight RPCs to finish after a shutdown request.
 constexpr absl::Duration kShutdownGrace = absl::Seconds(3);
 
-// What it takes to tell them that they did not.
+// Additional time for sending error responses to the RPCs that did not finish.
 constexpr absl::Duration kFinalResponseGrace = absl::Milliseconds(500);
 
 int Fail(absl::string_view reason) {
@@ -50,8 +50,8 @@ std::vector<FlaggedTlsFiles> TlsFilesOf(const NodeOptions& options) {
   return {{"", options.client_tls}, {"peer-", options.peer_tls}};
 }
 
-// The peer port has no other authentication than TLS, and gives access to all data and to the
-// membership. Returns a warning if the flags open it to clients.
+// The peer port is authenticated only by TLS, and gives access to all data and to the membership.
+// Returns a warning if the flags expose it to clients.
 std::vector<std::string> PeerPortWarnings(const NodeOptions& options) {
   const TlsFiles& peer = options.peer_tls;
   const bool tls = options.listen_peer_url.scheme == "https";
@@ -79,15 +79,15 @@ int CheckConfig(const NodeOptions& options) {
   return 0;
 }
 
-// Past the log and without clean-up: after a failed sync nothing that runs may be trusted to make
-// things better.
+// Bypasses the logger and skips cleanup, because it is not safe to run more code after a failed
+// sync.
 void ExitOnFatalError(absl::string_view operation, const absl::Status& reason) {
   Fail(absl::StrCat("stopped: ", operation, " failed: ", reason.message()));
   _exit(1);
 }
 
-// How the node tells this process that it is no member any more: one that stays blocked, so that it
-// cannot do harm when the process is stopping already. SIGTERM would.
+// Signal by which the node notifies the main thread of its removal. Unlike SIGTERM, this signal
+// stays blocked, so it cannot kill a process that is already shutting down.
 const int kRemovedSignal = SIGRTMIN;
 
 sigset_t MakeSignalSet(std::initializer_list<int> numbers) {
@@ -97,15 +97,15 @@ sigset_t MakeSignalSet(std::initializer_list<int> numbers) {
   return signals;
 }
 
-// While they are blocked.
+// Returns whether SIGTERM or SIGINT is pending. Both signals must be blocked.
 bool StopRequested() {
   sigset_t pending;
   sigpending(&pending);
   return sigismember(&pending, SIGTERM) == 1 || sigismember(&pending, SIGINT) == 1;
 }
 
-// Waits for SIGTERM, SIGINT or the removal; from then on the next of the first two ends the process
-// at once. Polls the certificates meanwhile.
+// Waits for SIGTERM, SIGINT or kRemovedSignal, and polls the certificates in the meantime.
+// Afterward, SIGTERM or SIGINT terminates the process immediately.
 int AwaitStop(Logger& log, CertificateMonitor& certificates) {
   const sigset_t signals = MakeSignalSet({SIGTERM, SIGINT, SIGHUP, kRemovedSignal});
   int signal = 0;
@@ -121,7 +121,7 @@ int AwaitStop(Logger& log, CertificateMonitor& certificates) {
   return signal;
 }
 
-// Asked before the data directory is made, so that a port in use leaves nothing behind.
+// Called before the data directory is created, so that a port conflict leaves no files behind.
 absl::Status CheckPortsAvailable(const NodeOptions& options) {
   std::vector<Url> urls = options.listen_client_urls;
   urls.push_back(options.listen_peer_url);
@@ -132,8 +132,8 @@ absl::Status CheckPortsAvailable(const NodeOptions& options) {
   return absl::OkStatus();
 }
 
-// In order, so that clients notice little: another node leads before this one is gone, and
-// calls that still wait at the end fail with etcd's words instead of gRPC's.
+// Shuts down gracefully. Leadership is transferred first. RPCs that are still pending after the
+// grace period fail with an etcd error instead of a generic gRPC error.
 void StopServing(api::ClientServer& clients, Node& node) {
   node.Resign();
   Event done;
@@ -145,7 +145,7 @@ void StopServing(api::ClientServer& clients, Node& node) {
   watchdog.join();
 }
 
-// The options of the client server that follow from the flags alone.
+// Returns the client server options that depend only on the flags.
 api::ClientServerOptions ServeOptions(const NodeOptions& options) {
   api::ClientServerOptions serve;
   serve.cert_common_name_auth = options.client_cert_auth;
@@ -157,15 +157,15 @@ api::ClientServerOptions ServeOptions(const NodeOptions& options) {
   serve.max_request_bytes = options.max_request_bytes;
   serve.max_txn_ops = options.max_txn_ops;
   serve.watch_progress_interval = options.watch_progress_notify_interval;
-  // etcd: 5 s for the disk and the network, and an election or two.
+  // As in etcd: 5 s for disk and network latency, plus two election timeouts.
   serve.request_timeout = absl::Seconds(5) + 2 * options.election_timeout;
-  // etcd's rule: a lease must outlast an election.
+  // As in etcd, a lease must outlast an election.
   serve.min_lease_ttl =
       absl::ToInt64Seconds(absl::Ceil(1.5 * options.election_timeout, absl::Seconds(1)));
   serve.quorum_contact_limit = 3 * options.election_timeout;
   serve.leaderless_limit = options.election_timeout;
   serve.stall_limit = serve.quorum_contact_limit;
-  // Twice what the node itself stops at: a backup must not bring it near to that.
+  // Require twice the disk reserve, so that a backup cannot trigger the NOSPACE alarm.
   serve.backups = {options.data_dir, 2 * static_cast<uint64_t>(options.disk_reserve_bytes)};
   serve.serving_threads = std::max(1, static_cast<int>(std::thread::hardware_concurrency()));
   return serve;
@@ -173,7 +173,7 @@ api::ClientServerOptions ServeOptions(const NodeOptions& options) {
 
 int Run(const NodeOptions& options) {
   if (auto status = CheckPortsAvailable(options); !status.ok()) return Fail(status.message());
-  // Before any thread starts, so that all inherit it and only AwaitStop sees the signals.
+  // Block the signals before starting any thread, so that only AwaitStop() receives them.
   const sigset_t signals = MakeSignalSet({SIGTERM, SIGINT, SIGHUP, kRemovedSignal});
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
   std::signal(SIGPIPE, SIG_IGN);
@@ -194,7 +194,7 @@ int Run(const NodeOptions& options) {
   }
   if (!node.ok()) return Fail(node.status().message());
 
-  // Each listener has its own threads for pages, so that clients cannot delay health checks.
+  // Each listener has its own HTTP handler threads, so that clients cannot delay health checks.
   const auto make_endpoints = [&] {
     return std::make_shared<HttpEndpoints>(
         WithCertificateEndpoints(NodeEndpoints(node->get()), &certificates),
@@ -258,7 +258,7 @@ int Main(int argc, char** argv) {
 }  // namespace synod::node
 
 int main(int argc, char** argv) {
-  // Debian's Abseil looks for deadlocks at each lock, which costs some 4 % of the node's time.
+  // Debian's Abseil build runs deadlock detection on every lock, which costs about 4% of CPU time.
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   synod::DisableProtobufLogging();
   return synod::node::Main(argc, argv);

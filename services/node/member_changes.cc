@@ -12,17 +12,17 @@ namespace {
 
 using group::Failure;
 
-// Each that waits looks again and again: more than this are refused.
+// Limit on concurrent changes. Each pending change polls, so excess requests are rejected.
 constexpr int kMaxChangesInFlight = 256;
 
-// Between two looks at something that will change soon.
+// Polling interval for transient conditions.
 constexpr absl::Duration kChangeRetryDelay = absl::Milliseconds(10);
 
-// How long a connection must have held to count as steady, in election timeouts: etcd's five
-// seconds (HealthInterval) at its default for those.
+// Minimum age of a stable connection, in election timeouts. With the default election timeout, this
+// equals etcd's HealthInterval of five seconds.
 constexpr int kSteadyTimeouts = 5;
 
-// How long a non-voting member's promotion may take before it is tried again.
+// Timeout of an automatic promotion, after which it is retried.
 constexpr absl::Duration kPromotionTimeout = absl::Seconds(5);
 
 group::MemberOutcome FailedOutcome(Failure failure) {
@@ -36,12 +36,12 @@ struct MemberChanges::Call {
   absl::Duration deadline;
   bool forwarded = false;
   group::MembersDone done;
-  bool transfer_attempted = false;  // tried to, because the leader itself is to go
+  bool transfer_attempted = false;  // Used when the leader itself is being removed.
 };
 
 MemberChanges::MemberChanges(Options options, Deps deps, Callbacks callbacks)
     : options_(options), deps_(deps), callbacks_(std::move(callbacks)) {
-  // Often enough that nobody waits for a vote longer than for an election.
+  // Poll often enough that a promotion is delayed by less than an election timeout.
   deps_.leader_tasks->RunEvery(options_.election_timeout / 4,
                                [this](const paxos::ReplicaStatus&, std::function<void()> done) {
                                  PromoteReadyMember(std::move(done));
@@ -77,7 +77,7 @@ void MemberChanges::RetryLater(const CallPtr& call, Failure failure) {
 }
 
 void MemberChanges::AttemptAsLeader(const CallPtr& call) {
-  // Refusals must not come from a state that others know to be old.
+  // Use a linearizable read so that a change is never rejected based on a stale configuration.
   callbacks_.await_readable(call->deadline, [this, call](Failure failure) {
     if (failure == Failure::kNoLeader) return RetryLater(call, failure);
     if (failure != Failure::kNone) return call->done(FailedOutcome(failure));
@@ -87,7 +87,7 @@ void MemberChanges::AttemptAsLeader(const CallPtr& call) {
 
 void MemberChanges::ValidateAndPropose(const CallPtr& call) {
   const paxos::ConfigurationHistory history = deps_.members->Get();
-  // One change at a time: the one before must be in force.
+  // Only one change may be in progress. Wait until the previous change has taken effect.
   if (history.empty() ||
       deps_.status_cache->Read(Now()).chosen.next() < history.latest().effective_from) {
     return RetryLater(call, Failure::kSuperseded);
@@ -97,7 +97,7 @@ void MemberChanges::ValidateAndPropose(const CallPtr& call) {
   if (!next.configuration) return call->done({Failure::kNone, next.rejection, {}, {}});
   if (current.IsVoter(options_.self) && !next.configuration->Contains(options_.self) &&
       !std::exchange(call->transfer_attempted, true)) {
-    // What follows goes through the new leader.
+    // The next attempt is forwarded to the new leader.
     const NodeId successor = Successor(*next.configuration);
     if (successor)
       return TransferLeadership(successor, call->deadline, [this, call] { Attempt(call); });
@@ -115,7 +115,7 @@ void MemberChanges::ValidateAndPropose(const CallPtr& call) {
 void MemberChanges::ForwardToLeader(NodeId leader, const CallPtr& call) {
   callbacks_.forward_change(leader, call->change, call->deadline,
                             [this, call](absl::StatusOr<group::MemberOutcome> result) {
-                              // Nothing was proposed: there may be another leader by now.
+                              // Nothing was proposed, so it is safe to retry with a new leader.
                               if (absl::IsFailedPrecondition(result.status()) ||
                                   (result.ok() && result->failure == Failure::kNoLeader)) {
                                 return RetryLater(call, Failure::kNoLeader);
@@ -199,7 +199,8 @@ ObservedMembers MemberChanges::Observe() const {
   const std::map<NodeId, absl::Duration> links = deps_.status_cache->links();
   const absl::Duration steady_since = Now() - kSteadyTimeouts * options_.election_timeout;
   for (const paxos::MemberProgress& member : deps_.status_cache->progress()) {
-    // Of one that it has never heard a leader knows only since when it leads: not that it is there.
+    // A new leader starts `ticks_since_contact` at its election even for members that have never
+    // responded, so also require an established link.
     const auto link = links.find(member.id);
     if (link != links.end() && member.ticks_since_contact <= options_.max_silent_ticks) {
       observed.connected.insert(member.id);

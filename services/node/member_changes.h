@@ -1,16 +1,16 @@
-// Changes of the members that clients ask for, and of the leader on request.
+// Handles membership changes and leadership transfers.
 //
-// The leader makes every change; another node that is asked for one sends it there. The leader
-// reads the newest configuration (a linearizable read), applies the rules (membership.h) and
-// proposes the result; when another change came first, it starts anew. A leader that is to be
-// removed transfers leadership first.
+// The leader makes all membership changes, and other nodes forward their requests to it. The leader
+// reads the latest configuration with a linearizable read, validates the change (membership.h) and
+// proposes the result. If another change takes effect first, the leader retries. A leader that is
+// being removed transfers leadership first.
 //
-// It is a duty of the leader (leader_tasks.h) to give non-voting members that wait for it their
-// vote. No change needs to say at which ballot it was decided: it is void unless it follows the
-// newest configuration.
+// A leader task (leader_tasks.h) promotes non-voting members that are marked for automatic
+// promotion. Changes are not tagged with a ballot, because a change takes effect only if it is
+// based on the latest configuration.
 //
-// Thread-safety: the public methods from any thread. None blocks; `done` may run before they
-// return.
+// Thread safety: all public methods are thread-safe and non-blocking. `done` may run before the
+// method returns.
 #ifndef SYNOD_SERVICES_NODE_MEMBER_CHANGES_H_
 #define SYNOD_SERVICES_NODE_MEMBER_CHANGES_H_
 
@@ -37,10 +37,10 @@ class MemberChanges {
   struct Options {
     NodeId self;
     absl::Duration election_timeout;
-    int max_silent_ticks = 0;  // a member that has been silent for longer is not connected
+    int max_silent_ticks = 0;  // A member that is silent for longer is considered disconnected.
   };
 
-  // Outlive this.
+  // All dependencies must outlive this object.
   struct Deps {
     group::LeaderTasks* leader_tasks;
     const group::AppliedMembers* members;
@@ -49,15 +49,16 @@ class MemberChanges {
     const Clock* clock;
   };
 
-  // Must not block. What they are given to run they run once, before this is gone.
+  // The callbacks must not block. Each `done` must run exactly once, before this object is
+  // destroyed.
   struct Callbacks {
     std::function<void(absl::Duration deadline, group::ReadableDone done)> await_readable;
     // `payload` is an encoded paxos::ConfigurationChange.
     std::function<void(std::string payload, absl::Duration deadline, group::ProposeDone done)>
         propose;
     std::function<void(NodeId to)> transfer;
-    // Hands the change to the leader; ends as peers::AskForChange, and with Cancelled
-    // soon after the node has begun to stop.
+    // Forwards the change to the leader. Returns the errors of peers::ForwardMemberChange(), or
+    // Cancelled shortly after shutdown begins.
     std::function<void(NodeId leader, group::MemberChange change, absl::Duration deadline,
                        std::function<void(absl::StatusOr<group::MemberOutcome>)> done)>
         forward_change;
@@ -65,13 +66,14 @@ class MemberChanges {
 
   MemberChanges(Options options, Deps deps, Callbacks callbacks);
 
-  // See api::Backend. `handed_on`: by another node, which takes this one for the leader.
+  // See api::Backend. `forwarded` is true if another node sent the change to this node as the
+  // leader.
   void Change(group::MemberChange change, absl::Duration deadline, bool forwarded,
               group::MembersDone done);
   void MoveLeader(NodeId to, absl::Duration deadline, api::Backend::TransferDone done);
 
-  // Transfers leadership if this node leads and another one can take over. Then runs `done`; not
-  // later than the deadline.
+  // Transfers leadership if this node is the leader and a successor is available. Runs `done`
+  // afterward, no later than `deadline`.
   void Resign(absl::Duration deadline, std::function<void()> done);
 
  private:
@@ -79,16 +81,16 @@ class MemberChanges {
   using CallPtr = std::shared_ptr<Call>;
 
   void Attempt(const CallPtr& call);
-  // When there is no time left, it ends with `failure`.
+  // Schedules another attempt, or fails the call with `failure` if its deadline has expired.
   void RetryLater(const CallPtr& call, group::Failure failure);
   void AttemptAsLeader(const CallPtr& call);
   void ValidateAndPropose(const CallPtr& call);
   void ForwardToLeader(NodeId leader, const CallPtr& call);
   void PromoteReadyMember(std::function<void()> done);
 
-  // Of the voters that are there, the one that has least to catch up; NodeId() when none is.
+  // Returns the most up-to-date connected voter, or NodeId() if there is none.
   NodeId Successor(const paxos::Configuration& configuration) const;
-  // `then` runs when another one leads, or an election timeout later.
+  // Runs `done` when another member becomes the leader, or after at most one election timeout.
   void TransferLeadership(NodeId to, absl::Duration deadline, std::function<void()> done);
   void AwaitSuccessor(absl::Duration deadline, std::function<void()> done);
   ObservedMembers Observe() const;
@@ -97,7 +99,7 @@ class MemberChanges {
   const Options options_;
   const Deps deps_;
   const Callbacks callbacks_;
-  std::atomic<int> in_flight_{0};  // changes without an answer yet
+  std::atomic<int> in_flight_{0};  // Number of changes in progress.
 };
 
 }  // namespace synod::node

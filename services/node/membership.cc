@@ -14,15 +14,15 @@ using paxos::Configuration;
 
 constexpr uint32_t kAttributesFormat = 1;
 
-// etcd's default for --max-non-voting members.
+// etcd's default for --max-learners.
 constexpr int kMaxNonVoting = 1;
 
-// A non-voting member that lacks more than a tenth of what is chosen would make the cluster wait
-// for it.
+// A member must have at least 90% of the chosen slots to be promoted. Otherwise, it could stall the
+// cluster while it catches up.
 constexpr uint64_t kReadyNumerator = 9;
 constexpr uint64_t kReadyDenominator = 10;
 
-// One that waits for its vote gets it when it lacks no more than so many slots.
+// Maximum lag for automatic promotion, in slots.
 constexpr uint64_t kReadySlots = 1024;
 
 MemberAttributes AttributesOf(const ConfigMember& member) {
@@ -30,7 +30,6 @@ MemberAttributes AttributesOf(const ConfigMember& member) {
   return attributes.ok() ? *std::move(attributes) : MemberAttributes();
 }
 
-// Has a vote, or is going to have one.
 bool IsOrWillBeVoter(const ConfigMember& member) {
   return member.voter || AttributesOf(member).auto_promote;
 }
@@ -47,7 +46,7 @@ bool IsSteady(NodeId member, const ObservedMembers& observed) {
   return member == observed.self || observed.steady.count(member) != 0;
 }
 
-// Of the members that vote, or are going to, without `except`.
+// Counts of current and future voters.
 struct VoterCount {
   size_t members = 0;
   size_t started = 0;
@@ -116,7 +115,8 @@ class ChangeVisitor {
         return RejectChange(MemberRejection::kTooManyNonVoting);
       }
     } else if (const VoterCount count = CountVoters(current_, observed_, NodeId());
-               // A cluster of one may always grow: there is no other way to mend it.
+               // A single-member cluster may always grow, because there is no other way to repair
+               // it.
                count.members > 1 && !IsQuorum(count.started, count.members + 1)) {
       return RejectChange(MemberRejection::kNotEnoughStarted);
     }
@@ -141,11 +141,12 @@ class ChangeVisitor {
     if (member == nullptr) return RejectChange(MemberRejection::kNotFound);
     if (member->voter) {
       const VoterCount remaining = CountVoters(current_, observed_, change.id);
-      // Nobody would be left to decide anything, or those who decide have never been seen.
+      // Reject the change if no voter would remain or if too few of the remaining voters have
+      // started.
       if (current_.voters().size() == 1 || !IsQuorum(remaining.started, remaining.members)) {
         return RejectChange(MemberRejection::kNotEnoughStarted);
       }
-      // One that is down was no part of the working quorum.
+      // A disconnected member is not part of the active quorum, so removing it is safe.
       if (IsConnected(change.id, observed_) &&
           SteadyVoters() < 1 + QuorumOf(current_.voters().size() - 1)) {
         return RejectChange(MemberRejection::kUnhealthy);

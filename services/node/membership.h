@@ -1,12 +1,12 @@
-// The members as replicated state: what a configuration says of each of them, and what a
-// client's change makes of it. etcd's rules and refusals (server/etcdserver/server.go,
-// api/membership/cluster.go), its strict check of reconfigurations always on.
+// Defines the member attributes that are stored in a configuration, and the rules for membership
+// changes. The rules match etcd (server/etcdserver/server.go, api/membership/cluster.go) with
+// --strict-reconfig-check always enabled.
 //
-// Where we differ from etcd, and why: a member that is added follows without a vote until it has
-// caught up and gets its vote then by itself, so that growing never costs a quorum (AddMember,
-// MemberAttributes). For etcd's counts it is the voter that it is going to be.
+// Unlike in etcd, a new member starts without a vote and is promoted automatically once it has
+// caught up, so that adding a member never causes a loss of quorum (AddMember, MemberAttributes).
+// etcd's quorum checks already count such a member as a voter.
 //
-// Thread-safety: pure functions.
+// Thread safety: all functions are pure.
 #ifndef SYNOD_SERVICES_NODE_MEMBERSHIP_H_
 #define SYNOD_SERVICES_NODE_MEMBERSHIP_H_
 
@@ -27,65 +27,65 @@
 
 namespace synod::node {
 
-// ConfigMember::attributes. Where a member serves clients, and the name of one that has no vote
-// yet, travel in the peers' hellos instead.
+// The contents of ConfigMember::attributes. Client URLs and the names of non-voting members are
+// exchanged in the peer handshake instead.
 struct MemberAttributes {
-  std::string name;                    // empty until it votes
-  std::vector<std::string> peer_urls;  // ascending, at least one
-  bool auto_promote = false;           // a non-voting member that waits for its vote
+  std::string name;                    // Empty until the member is a voter.
+  std::vector<std::string> peer_urls;  // Sorted and nonempty.
+  bool auto_promote = false;           // Promote the member once it has caught up.
 
   std::string Encode() const;
-  // DataLoss when the bytes are not exactly such attributes.
+  // Returns DataLoss if `bytes` is not a valid encoding.
   static absl::StatusOr<MemberAttributes> Parse(absl::string_view bytes);
 };
 
-// The configuration that a cluster is born with: everybody votes.
+// Returns the first configuration of a new cluster, in which all members are voters.
 paxos::Configuration InitialConfiguration(const Identity& identity);
 
-// Members as clients see them, without what hellos say. Members whose attributes cannot be read are
-// shown without.
+// Returns the members as reported to clients, without the information from peer handshakes. A
+// member whose attributes cannot be parsed is returned with empty attributes.
 std::vector<group::Member> MembersOf(const paxos::Configuration& configuration);
 
 // Parses peer URLs and omits those that are malformed.
 std::vector<Url> ParsePeerUrls(const std::vector<std::string>& texts);
 
-// The newest peer URLs of every member of any configuration in `history`.
+// Returns the latest peer URLs of every member of any configuration in `history`.
 std::map<NodeId, std::vector<Url>> PeerUrlsOf(const paxos::ConfigurationHistory& history);
 
-// The member with exactly these peer URLs, in any order; NodeId() when there is none.
+// Returns the member with exactly these peer URLs, in any order, or NodeId() if there is none.
 NodeId FindByPeerUrls(const paxos::Configuration& configuration,
                       std::vector<std::string> peer_urls);
 
-// How far a non-voting member has come, as the leader knows it.
+// Replication progress of a non-voting member, as seen by the leader.
 struct NonVotingProgress {
-  uint64_t incarnation = 0;  // of its log; 0 until it has been heard of
+  uint64_t incarnation = 0;  // Log incarnation, or 0 until the member has responded.
   Slot chosen_through;
 };
 
-// What the leader knows beside the configuration.
+// The leader's runtime view of the members, which is not part of the configuration.
 struct ObservedMembers {
-  NodeId self;                          // the leader
-  std::map<NodeId, std::string> names;  // of members that have been heard of
-  std::set<NodeId> connected;           // without self
-  std::set<NodeId> steady;              // of these, for as long as etcd wants to see it
+  NodeId self;                          // The leader.
+  std::map<NodeId, std::string> names;  // Names received in peer handshakes.
+  std::set<NodeId> connected;           // Excludes `self`.
+  std::set<NodeId> steady;              // Connected for at least etcd's HealthInterval.
   std::map<NodeId, NonVotingProgress> non_voting;
   Slot chosen_through;
 };
 
-// A change that is allowed becomes the next configuration.
+// Result of validating a membership change.
 struct NextConfiguration {
   group::MemberRejection rejection = group::MemberRejection::kNone;
-  std::optional<paxos::Configuration> configuration;  // when not refused
+  std::optional<paxos::Configuration> configuration;  // Set unless the change was rejected.
   NodeId added;
 };
 
-// `random` makes the id of a new member: no member ever had it, so that nobody who was removed
-// comes back with an old disk.
+// Validates `change` and computes the next configuration. The ID of a new member is derived from
+// `random`. IDs are therefore not reused, and a removed member cannot rejoin with an old disk.
 NextConfiguration ApplyChange(const paxos::Configuration& current,
                               const group::MemberChange& change, const ObservedMembers& observed,
                               uint64_t random);
 
-// A non-voting member that waits for its vote and is ready for it; NodeId() when there is none.
+// Returns a member that is ready for automatic promotion, or NodeId() if there is none.
 NodeId FindPromotableMember(const paxos::Configuration& current, const ObservedMembers& observed);
 
 }  // namespace synod::node

@@ -45,7 +45,7 @@ void CallMetrics::Finished(api::Method method, const absl::Status& status, absl:
     method_metrics.succeeded->Increment();
     return;
   }
-  // Balancers lower the weight of a node that reports errors, so clients must not cause any.
+  // Balancers lower the weight of a node that reports errors, so client errors are not counted.
   if (etcd::OutcomeOf(status).fault != etcd::Fault::kClient) {
     errors_.fetch_add(1, std::memory_order_relaxed);
   }
@@ -53,7 +53,7 @@ void CallMetrics::Finished(api::Method method, const absl::Status& status, absl:
 }
 
 uint32_t CallMetrics::in_flight() const {
-  // The two are read apart; never below zero.
+  // The counters are not read atomically together, so clamp the difference at zero.
   const uint64_t finished = finished_.load(std::memory_order_relaxed);
   const uint64_t started = started_.load(std::memory_order_relaxed);
   return started > finished ? static_cast<uint32_t>(started - finished) : 0;

@@ -1,4 +1,4 @@
-// What a node counts. All are safe to update from any thread.
+// Prometheus metrics of a node. All metrics are thread-safe.
 #ifndef SYNOD_SERVICES_NODE_METRICS_H_
 #define SYNOD_SERVICES_NODE_METRICS_H_
 
@@ -17,17 +17,17 @@
 
 namespace synod::node {
 
-// Client calls by method: how many, how they ended, how long they took.
+// Records the count, status code and latency of client calls, by method.
 class CallMetrics final : public api::CallObserver {
  public:
-  // The registry outlives the object.
+  // `registry` must outlive this object.
   explicit CallMetrics(prometheus::Registry& registry);
 
   void Started(api::Method method) override;
   void Finished(api::Method method, const absl::Status& status, absl::Duration latency) override;
 
   uint64_t finished_total() const { return finished_.load(std::memory_order_relaxed); }
-  // Those that the node, not the client, is to blame for.
+  // Returns the number of failed calls, excluding client errors.
   uint64_t errors_total() const { return errors_.load(std::memory_order_relaxed); }
   uint32_t in_flight() const;
 
@@ -47,7 +47,7 @@ class CallMetrics final : public api::CallObserver {
 struct NodeMetrics {
   NodeMetrics();
 
-  prometheus::Registry registry;  // in which the others live
+  prometheus::Registry registry;  // Owns the metrics below.
 
   CallMetrics calls;
   group::GroupMetrics group;
@@ -55,7 +55,7 @@ struct NodeMetrics {
   prometheus::Gauge& log_bytes;
   prometheus::Gauge& log_backlog_bytes;
   prometheus::Gauge& database_bytes;
-  prometheus::Gauge& cpu_seconds;  // of the process
+  prometheus::Gauge& cpu_seconds;  // CPU time of the whole process.
   prometheus::Gauge& log_lines_dropped;
 };
 

@@ -16,7 +16,7 @@ namespace {
 
 constexpr int kNoLeaderTimeoutFactor = 3;
 
-// Between two looks at the space left. A fast disk can take in some tens of MiB meanwhile.
+// Interval between disk space checks. A fast disk can write tens of MiB in this time.
 constexpr absl::Duration kMaintenanceInterval = absl::Milliseconds(250);
 
 int Cores() {
@@ -68,7 +68,7 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
   for (const std::string& warning : (*data)->warnings()) log->Warn(warning);
   paxos::RecoveredState recovered = (*data)->TakeRecovered();
   if (recovered.configurations.empty() && !self->running) {
-    // With patience of its own: a large log or snapshot may have taken minutes to be read.
+    // Use a new timeout because reading a large log or snapshot may have taken minutes.
     auto running =
         DiscoverCluster(options, NetworkJoinCallbacks(clock, callbacks.stop_requested, client_tls),
                         (*data)->cluster_uuid());
@@ -224,7 +224,7 @@ void Node::StartGroup(paxos::RecoveredState recovered) {
                              log_, clock_},
       [this](Slot slot) { return TruncateLogDurably(slot); }, callbacks_.fatal);
 
-  // Peers and clients come in last: by then everybody they are handed to is there.
+  // Create all handlers before accepting requests from peers and clients.
   defragmenter_.emplace(1, 1);
   connector_.emplace(1, 2);
   fetcher_.emplace(1, 2);
@@ -261,7 +261,7 @@ void Node::StartLeaderTasks() {
                  const auto& done) {
             const bool posted = peer_call_pool_->Post([=, this] {
               const absl::Duration remaining = deadline - clock_->Monotonic();
-              // Its caller has given up, and must not find it done later.
+              // The caller has timed out, so the change must not take effect later.
               if (remaining <= absl::ZeroDuration())
                 return done(absl::FailedPreconditionError(
                     "deadline exceeded before the change was forwarded"));
@@ -298,7 +298,7 @@ absl::Duration Node::RunMaintenance() {
   return kMaintenanceInterval;
 }
 
-// A failure is not fatal: the replicated state holds the UUID, and the write is retried.
+// A failure is not fatal because the replicated state holds the UUID and the write is retried.
 void Node::RecordClusterUuid() {
   if (auto status = data_->RecordClusterUuid(identity_.uuid()); !status.ok()) {
     log_->Warn("cannot record the cluster UUID").With("error", status.message());
@@ -314,7 +314,7 @@ Node::~Node() {
   if (fetch_) fetch_->Cancel();
   defragmenter_.reset();
   for (const auto& [id, group] : groups_) group->Stop();
-  fetcher_.reset();  // until now the group may have asked for a snapshot
+  fetcher_.reset();  // The group can request a snapshot until it has stopped.
   peer_call_pool_.reset();
   lease_link_.reset();
   log_writer_.Stop();

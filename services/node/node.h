@@ -1,8 +1,8 @@
-// One node: what a process has once - disk, log, links to the other members, members, watchdogs -
-// and the Paxos group that it hosts (services/group). Also the backend that etcd's API is served
-// from.
+// A node owns the per-process resources (data directory, log, peer connections, membership and
+// monitors) and hosts the Paxos group (services/group). It also implements the backend of the etcd
+// API.
 //
-// Thread-safety: see api::Backend.
+// Thread safety: see api::Backend.
 #ifndef SYNOD_SERVICES_NODE_NODE_H_
 #define SYNOD_SERVICES_NODE_NODE_H_
 
@@ -48,31 +48,32 @@ namespace synod::node {
 
 class Node final : public api::Backend, private group::Host {
  public:
-  // What ends a node.
+  // Shutdown callbacks.
   struct Callbacks {
-    // These two from the inside, from any of its threads.
+    // `fatal` and `removed` may be called from any of the node's threads.
     group::FatalHandler fatal;
-    // It has been removed from the cluster: stop it. Called once.
+    // Called once when the node has been removed from the cluster. The owner must then stop the
+    // node.
     std::function<void()> removed;
-    // Asked while Start waits for a running cluster.
+    // Polled during Start(), which is canceled if this returns true.
     std::function<bool()> stop_requested = [] { return false; };
   };
 
-  // Finds out who it is (bootstrap.h), opens the data directory, listens for peers and starts the
-  // threads. Errors are those of these steps, fit to be shown; Cancelled: it was told to stop.
-  // `log` and `clock` outlive the node.
+  // Determines the node's identity (bootstrap.h), opens the data directory, listens for peers and
+  // starts the threads. Error messages are suitable for display to the user. Returns Cancelled if
+  // shutdown was requested. `log` and `clock` must outlive the node.
   static absl::StatusOr<std::unique_ptr<Node>> Start(const NodeOptions& options, Logger* log,
                                                      const Clock* clock, Callbacks callbacks);
 
-  // Fails what is pending with kStopped, stops the threads, and flushes the engine, so that the
-  // next start has nothing to replay. No call may be under way.
+  // Fails pending requests with kStopped, stops the threads, and flushes the engine so that the
+  // next startup has nothing to replay. No method call may be in progress.
   ~Node() override;
 
-  // Passes the leadership on, if this node has it and somebody can take it. Waits for no longer
-  // than an election timeout.
+  // Transfers leadership if this node is the leader and a successor is available. Blocks for at
+  // most one election timeout.
   void Resign();
 
-  // Fails with kStopped what clients wait for and what they ask from now on.
+  // Fails all pending and future client requests with kStopped.
   void RejectClients();
 
   void Propose(kv::Command command, absl::Duration deadline, group::ProposeDone done) override;
@@ -96,10 +97,10 @@ class Node final : public api::Backend, private group::Host {
   void OnNewState(std::function<void()> applied) override { applied_.Set(std::move(applied)); }
   absl::Duration Now() const override { return clock_->Monotonic(); }
 
-  // The numbers, with those that are only worth knowing when asked brought up to date.
+  // Updates the on-demand metrics and returns all metrics.
   std::vector<prometheus::MetricFamily> metrics();
 
-  // For the server of the client port.
+  // Returns the observer that the client server uses to record call metrics.
   api::CallObserver* call_observer() { return &metrics_.calls; }
 
  private:
@@ -111,7 +112,7 @@ class Node final : public api::Backend, private group::Host {
   absl::Duration RunMaintenance();
   void RecordClusterUuid();
 
-  // What the group tells and asks.
+  // group::Host implementation.
   void Send(std::vector<paxos::Message> messages) override;
   void Fetch(const paxos::SnapshotFetch& fetch_request) override;
   void OnStatus(const paxos::ReplicaStatus& status, absl::Duration last_contact) override;
@@ -124,7 +125,7 @@ class Node final : public api::Backend, private group::Host {
   void OnStateFailure(const group::State& state, absl::string_view operation,
                       const absl::Status& error) override;
 
-  // What the links tell and ask.
+  // Peer transport callbacks.
   void Receive(std::vector<paxos::Message> messages);
   bool AcceptIdentity(NodeId peer, const peers::PeerIdentity& identity);
   void OnLink(NodeId peer, const absl::Status& status);
@@ -142,7 +143,7 @@ class Node final : public api::Backend, private group::Host {
   group::FetchResult FetchAndInstall(const paxos::SnapshotFetch& fetch_request);
   absl::Status TruncateLogDurably(Slot slot);
 
-  // The group that holds the keys.
+  // Returns the group that replicates the key-value store.
   group::Group& kv_group() const { return *groups_.at(kGroup); }
 
   const NodeOptions options_;
@@ -151,7 +152,7 @@ class Node final : public api::Backend, private group::Host {
   const Clock* const clock_;
   const Callbacks callbacks_;
 
-  // Built and destroyed in the order in which they need one another.
+  // Declared in dependency order.
   const std::unique_ptr<DataDir> data_;
   ClusterIdentity identity_;
   NodeMetrics metrics_;
@@ -163,19 +164,19 @@ class Node final : public api::Backend, private group::Host {
   group::LogWriter log_writer_;
   std::atomic<bool> stopping_{false};
   std::atomic<bool> removed_{false};
-  std::atomic<bool> identity_conflict_{false};  // the node stops because of another cluster
+  std::atomic<bool> identity_conflict_{false};  // Stopping due to a conflict with another cluster.
   group::SnapshotStore snapshots_;
   std::unique_ptr<peers::PeerTransport> transport_;
   std::optional<Threads> group_threads_;
-  // One is started, kGroup. The map does not change after the start.
+  // Contains only kGroup. Immutable after startup.
   std::map<GroupId, std::unique_ptr<group::Group>> groups_;
   std::optional<SnapshotReceiver> fetch_;
-  std::atomic<bool> started_{false};  // what comes over the links finds everybody there
+  std::atomic<bool> started_{false};  // Set once peer requests can be handled.
   std::optional<WorkPool> defragmenter_;
-  std::optional<WorkPool> connector_;  // to the members
+  std::optional<WorkPool> connector_;  // Runs ConnectToMembers().
   std::optional<WorkPool> fetcher_;
-  std::optional<WorkPool>
-      peer_call_pool_;  // of long questions to one member at a time, this one too
+  // Runs long blocking calls to members, including this one, one call at a time.
+  std::optional<WorkPool> peer_call_pool_;
   std::optional<MemberChanges> changes_;
   std::optional<peers::LeaseLink> lease_link_;
   std::optional<group::Lessor> lessor_;

@@ -1,4 +1,4 @@
-// What a node does for its clients and for other members; its threads are in node.cc.
+// Node's handlers for client and peer requests. Startup and shutdown are in node.cc.
 #include <algorithm>
 #include <utility>
 #include <vector>
@@ -15,13 +15,13 @@
 namespace synod::node {
 namespace {
 
-// Between two looks at whether the node stops.
+// Interval at which blocking waits check for shutdown.
 constexpr absl::Duration kStopPollInterval = absl::Milliseconds(20);
 
-// The member that asks has reached a quorum a moment ago.
+// Timeout of the linearizable read before hashing. The requester recently reached a quorum.
 constexpr absl::Duration kReadableTimeout = absl::Seconds(10);
 
-// A store of a hundred gigabytes; a connection that breaks ends a call within seconds.
+// Long enough to hash a 100 GB store. A broken connection fails the call within seconds.
 constexpr absl::Duration kHashTimeout = absl::Hours(1);
 
 }  // namespace
@@ -74,8 +74,9 @@ kv::Error Node::CheckAdmission(const kv::Request& request, const kv::CommandHead
 void Node::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
                       std::function<void(absl::Status)> done) {
   const bool posted = defragmenter_->Post([this, cancel = std::move(cancel), done] {
-    // History goes by whole files: those that are old enough need not be rewritten, and those that
-    // were just written are old enough afterwards. So a compaction just before counts.
+    // History is dropped in whole files. Drop it before defragmenting so that obsolete files are
+    // not rewritten, and again afterward to cover newly written files. This ensures that the space
+    // freed by a recent compaction is reclaimed.
     absl::Status status = kv_group().applier().DropHistory();
     if (status.ok()) status = data_->state()->Get()->engine->Defragment(cancel.get());
     if (status.ok()) status = kv_group().applier().DropHistory();
@@ -113,7 +114,7 @@ std::vector<prometheus::MetricFamily> Node::metrics() {
   return metrics_.registry.Collect();
 }
 
-// --- the group ---------------------------------------------------------------------------------
+// --- group -------------------------------------------------------------------------------------
 
 void Node::Receive(std::vector<paxos::Message> messages) {
   if (started_.load()) kv_group().Receive(std::move(messages));
@@ -135,7 +136,7 @@ void Node::OnResults(absl::Span<const kv::Result> results) {
   lessor_->OnApplied(results);
 }
 
-// The next start must not run into the same block: it builds the state again.
+// Marks a corrupt state so that the next startup rebuilds it instead of failing on the same block.
 void Node::OnStateFailure(const group::State& state, absl::string_view operation,
                           const absl::Status& error) {
   if (absl::IsDataLoss(error)) {
@@ -159,7 +160,7 @@ void Node::PublishMembers(const paxos::ConfigurationHistory& configurations) {
 void Node::OnConfigured(const paxos::ConfigurationHistory& configurations) {
   members_.Set(configurations);
   PublishMembers(configurations);
-  // When it is full, one that is queued will see these configurations too.
+  // If the queue is full, a task that is already queued will pick up these configurations.
   connector_->Post([this] { ConnectToMembers(); });
 }
 
@@ -262,7 +263,8 @@ void Node::Fetch(const paxos::SnapshotFetch& fetch_request) {
 }
 
 group::FetchResult Node::FetchAndInstall(const paxos::SnapshotFetch& fetch_request) {
-  // A snapshot from before this node was a member would tell it that it is none.
+  // A snapshot that predates this node's membership would make the node conclude that it was
+  // removed.
   const uint64_t join_version = self_.join_version();
   const Slot at_least =
       std::max(fetch_request.at_least, Slot(join_version == 0 ? 0 : join_version - 1));
@@ -286,10 +288,10 @@ absl::Status Node::TruncateLogDurably(Slot slot) {
   return absl::OkStatus();
 }
 
-// --- hashes of whole stores: this member's for others, and others' for this one ----------------
+// --- store hashes for the corruption check -----------------------------------------------------
 
-// The revision is there when this member has applied what any member had before the question: that
-// is what a linearizable read waits for.
+// The linearizable read ensures that this member has applied every revision that any member had
+// applied before the request.
 absl::StatusOr<kv::HashResponse> Node::HashStore(kv::Revision revision,
                                                  kv::IsCancelled is_cancelled) {
   const auto read_failure = AwaitResult<group::Failure>(

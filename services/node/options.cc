@@ -11,7 +11,7 @@
 namespace synod::node {
 namespace {
 
-// Those flags that NodeOptions has in another form, as they were given.
+// Raw values of the flags that must be converted before they are stored in NodeOptions.
 struct RawOptions {
   std::string listen_client_urls = "http://localhost:2379";
   std::string advertise_client_urls;
@@ -238,7 +238,7 @@ absl::Status CheckNumbers(NodeOptions& options) {
   if (options.heartbeat_interval < absl::Milliseconds(1)) {
     return FlagError("heartbeat-interval", "must be at least 1ms");
   }
-  // etcd's own rule and bound.
+  // The same lower and upper bounds as in etcd.
   if (options.election_timeout < 5 * options.heartbeat_interval) {
     return FlagError("election-timeout",
                      absl::StrCat("must be at least five times --heartbeat-interval, ",
@@ -252,12 +252,12 @@ absl::Status CheckNumbers(NodeOptions& options) {
   if (options.disk_reserve_bytes < 0) {
     return FlagError("disk-reserve-bytes", "must not be negative");
   }
-  // Two segments of the log are the least that can be truncated.
+  // The log needs at least two segments before it can be truncated.
   constexpr int64_t kMinLogBytes = 128 << 20;
   if (options.max_log_bytes < kMinLogBytes) {
     return FlagError("max-log-bytes", absl::StrCat("must be at least ", kMinLogBytes));
   }
-  // etcd, too, takes less for this.
+  // As in etcd, smaller values are raised to the minimum.
   options.watch_progress_notify_interval =
       std::max(options.watch_progress_notify_interval, absl::Milliseconds(100));
   if (options.auth_token_ttl < 1) return FlagError("auth-token-ttl", "must be at least 1");
@@ -266,7 +266,7 @@ absl::Status CheckNumbers(NodeOptions& options) {
                                                  api::kMaxPasswordCost));
   }
   if (options.max_txn_ops < 1) return FlagError("max-txn-ops", "must be at least 1");
-  // A request travels in one slot, and the log and the peers bound what a slot may hold.
+  // A request must fit in one slot, and the log and the peer protocol limit the size of a slot.
   constexpr int64_t kRequestBytesLimit = 10 << 20;
   if (options.max_request_bytes < 1 || options.max_request_bytes > kRequestBytesLimit) {
     return FlagError("max-request-bytes", absl::StrCat("must be from 1 to ", kRequestBytesLimit));

@@ -1,5 +1,5 @@
-// What a node is told: its flags, with etcd's names, syntax and defaults wherever the idea is the
-// same.
+// The configuration of a node. Flags use etcd's names, syntax and defaults wherever the concept is
+// the same.
 #ifndef SYNOD_SERVICES_NODE_OPTIONS_H_
 #define SYNOD_SERVICES_NODE_OPTIONS_H_
 
@@ -26,56 +26,56 @@ struct NodeOptions {
   std::vector<Url> listen_client_urls;
   std::vector<Url> advertise_client_urls;
   Url listen_peer_url;
-  std::vector<Url> listen_metrics_urls;  // empty: no HTTP listener
+  std::vector<Url> listen_metrics_urls;  // If empty, there is no metrics listener.
 
-  TlsFiles client_tls;            // for the https URLs among those above
-  bool client_cert_auth = false;  // the certificates of clients name users
-  TlsFiles peer_tls;              // of both ends of the links between members
+  TlsFiles client_tls;            // Used for the https client and metrics URLs.
+  bool client_cert_auth = false;  // Authenticate users by their client certificates.
+  TlsFiles peer_tls;              // Used for both incoming and outgoing peer connections.
   bool may_dial_tls = false;      // https peer URLs can be dialed, using peer_tls
 
-  std::vector<ClusterMember> initial_cluster;  // contains this node
+  std::vector<ClusterMember> initial_cluster;  // Includes this node.
   std::string initial_cluster_token = "etcd-cluster";
   bool join_existing = false;  // --initial-cluster-state=existing
 
   absl::Duration heartbeat_interval = absl::Milliseconds(100);
 
-  // The longest a follower waits for its leader before it looks for another one. The shortest is
-  // two thirds of it.
+  // Maximum time that a follower waits for the leader before starting an election. The minimum is
+  // two thirds of this value.
   absl::Duration election_timeout = absl::Seconds(1);
 
-  // The state engine is flushed at the latest after so many applied slots, so that the log can be
-  // truncated and a restart has little to replay.
+  // Maximum number of applied slots between state engine flushes. Flushing allows the log to be
+  // truncated and limits the replay after a restart.
   int64_t snapshot_count = 100'000;
 
-  // The member raises NOSPACE when its database is as large; zero: no limit. (etcd's default is
-  // 2 GiB, for the sake of its engine.)
+  // Database size at which the member raises NOSPACE. Zero means no limit. (etcd defaults to 2 GiB
+  // because of its storage engine.)
   int64_t quota_backend_bytes = 0;
 
-  // ... or when the data directory's file system has less room for it; zero: never. Enough for two
-  // segments of the log, a flush of the engine and its compactions, and what comes in between two
-  // looks.
+  // The member also raises NOSPACE when free space in the data directory falls below this size.
+  // Zero disables the check. The default covers two log segments, an engine flush with its
+  // compactions, and the writes between two checks.
   int64_t disk_reserve_bytes = 512 << 20;
 
-  // A log beyond this is truncated to half of it even though an absent member may still need the
-  // rest: that one gets a snapshot.
+  // A log that exceeds this size is truncated to half of it, even if an unavailable member still
+  // needs the truncated slots. That member then catches up from a snapshot.
   int64_t max_log_bytes = 1 << 30;
 
-  // Between two comparisons of the members' data (group/leader/comparison.h); zero: none. (etcd's
-  // default is none. Here a gigabyte costs each member some four seconds of one core.)
+  // Interval between corruption checks (group/leader/corruption_checker.h). Zero disables them,
+  // which is etcd's default. A check costs each member about four CPU seconds per gigabyte.
   absl::Duration corrupt_check_time = absl::Hours(12);
 
-  // What of the history the node keeps by itself (group/leader/compactor.h); zero: all of it.
+  // History retained by auto-compaction (group/leader/compactor.h). Zero retains all history.
   absl::Duration retention_period;
   int64_t retention_revisions = 0;
 
-  // Between two notices to watchers that want to know how far they have heard.
+  // Interval between progress notifications to watchers that request them.
   absl::Duration watch_progress_notify_interval = absl::Minutes(10);
 
   std::string auth_token = "simple";                                     // api/auth/tokens.h
-  int64_t auth_token_ttl = absl::ToInt64Seconds(api::kDefaultTokenTtl);  // of simple ones
+  int64_t auth_token_ttl = absl::ToInt64Seconds(api::kDefaultTokenTtl);  // Simple tokens only.
   int bcrypt_cost = api::kDefaultPasswordCost;
 
-  // Lists as in common/http/server/origin_policy.h.
+  // Comma-separated lists. See common/http/server/origin_policy.h.
   std::string host_whitelist = "*";
   std::string cors;
 
@@ -90,9 +90,9 @@ struct ParsedOptions {
   NodeOptions options;  // complete and consistent unless outcome is kExit
 };
 
-// Reads flags, environment (SYNOD_NODE_...) and file. InvalidArgument, in one line that says what
-// to do, for anything unknown, malformed or contradictory, and for a flag of etcd's that this
-// version does not serve: it is never silently ignored.
+// Parses the flags, the environment (SYNOD_NODE_...) and the configuration file. Returns
+// InvalidArgument, with a one-line actionable message, for unknown, malformed or conflicting
+// options. Unsupported etcd flags are also rejected instead of being silently ignored.
 absl::StatusOr<ParsedOptions> ParseNodeOptions(
     int argc, const char* const* argv, const std::map<std::string, std::string>& environment);
 

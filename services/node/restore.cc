@@ -16,7 +16,7 @@
 namespace synod::node {
 namespace {
 
-// What the backup stands for in the new cluster's log.
+// The slot that the backup represents in the new cluster's log.
 constexpr Slot kRestoredSlot{1};
 
 absl::StatusOr<NodeOptions> ParseFlags(const std::vector<std::string>& flags) {
@@ -67,7 +67,7 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
   identity.cluster =
       RestoredClusterId(identity.cluster, absl::StrCat(*hash, " ", options.bump_revision));
   const paxos::ConfigurationHistory members(InitialConfiguration(identity));
-  // The log comes last: without it no node starts with what is there.
+  // Create the log last. A node does not start without a log, so a partial restore is never used.
   const std::string state = dir + "/state";
   absl::Status status = FillState(backup, state,
                                   {.revision_bump = options.bump_revision,

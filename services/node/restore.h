@@ -1,10 +1,10 @@
-// A data directory for a member of a new cluster that begins with what a backup holds.
+// Creates a data directory from a backup, for a member of a new cluster.
 //
-// The members of the cluster restore the same backup, each its own directory, with the flags that
-// they are then started with. The backup stands for the first slot: a member that loses its state
-// asks the others for it, since no log has that slot, and one that joins does so, too.
+// Every member restores the same backup into its own directory, using the flags that it will be
+// started with. The backup takes the place of the first slot. No log contains that slot, so a
+// member that joins later or loses its state must fetch a snapshot from another member.
 //
-// Thread-safety: a free function; blocks.
+// Thread safety: this is a free function that blocks on the disk.
 #ifndef SYNOD_SERVICES_NODE_RESTORE_H_
 #define SYNOD_SERVICES_NODE_RESTORE_H_
 
@@ -18,14 +18,16 @@
 namespace synod::node {
 
 struct RestoreOptions {
-  // synod-node's flags, "--name=n1": those that say who this member is and where its data lie.
+  // The synod-node flags that determine the member's identity and data directory, such as
+  // "--name=n1".
   std::vector<std::string> flags;
-  // How far the revision rises above the backup's; at least 1 (backup/backup_file.h).
+  // Amount added to the backup's revision. Must be at least 1 (backup/backup_file.h).
   int64_t bump_revision = 1;
 };
 
-// Says where the directory is. Errors of the flags are those of the node. FailedPrecondition when
-// the directory is not empty; after any error of the backup it is empty again.
+// Restores `backup` and returns the path of the data directory. Invalid flags cause the same errors
+// as in synod-node. Returns FailedPrecondition if the directory is not empty. If the backup cannot
+// be imported, the directory is left empty.
 absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
                                            const RestoreOptions& options);
 

@@ -9,15 +9,15 @@
 namespace synod::node {
 namespace {
 
-// Broken connections and files that arrived damaged are tried again so often before the replica
-// asks somebody else.
+// Number of attempts, after broken connections or corrupt files, before the replica tries another
+// member.
 constexpr int kMaxDownloadAttempts = 5;
 
-// Nothing has come for so long: the sender makes its copy for nobody. It may be fetched later: a
-// large one takes its time, and is kept.
+// A download is aborted if no data arrives for this long. The sender may still be creating a large
+// snapshot. It retains that snapshot, so a later attempt can fetch it.
 constexpr absl::Duration kDownloadStallTimeout = absl::Seconds(30);
 
-// Reads of the old state end within this, or the node has other troubles.
+// Maximum time to wait for reads of the old state to finish.
 constexpr absl::Duration kReaderDrainTimeout = absl::Seconds(60);
 constexpr absl::Duration kReaderPollInterval = absl::Milliseconds(5);
 
@@ -31,11 +31,11 @@ absl::StatusOr<Slot> SnapshotReceiver::Fetch(peers::Callee sender, Slot at_least
 
 absl::Status SnapshotReceiver::Download(peers::Callee sender, Slot at_least) {
   const auto& incoming = deps_.directories->incoming();
-  // What an earlier try left may not be far enough any more.
+  // A snapshot left by an earlier attempt may now be too old.
   if (incoming && incoming->descriptor.slot < at_least) {
     if (auto status = deps_.directories->Discard(); !status.ok()) return status;
   }
-  // Kept from try to try: it knows what it has without reading it again.
+  // Reused across attempts to avoid rereading the files that have already been downloaded.
   std::unique_ptr<storage::SnapshotDownload> download;
   absl::Status status;
   for (int i = 0; i < kMaxDownloadAttempts; ++i) {
@@ -122,11 +122,11 @@ absl::StatusOr<Slot> SnapshotReceiver::Install() {
   const std::weak_ptr<group::State> old = deps_.state->Get();
   absl::Status status = ReplaceState(slot);
   if (!status.ok()) {
-    // When the node stops its next start goes on with what is there.
+    // On shutdown, keep the files so that the next startup can resume the installation.
     if (!absl::IsCancelled(status)) directories.Discard().IgnoreError();
     return status;
   }
-  // From here on the node serves the new state: there is no way back.
+  // The node now serves the new state, so the installation cannot be rolled back.
   const absl::Duration deadline = deps_.clock->Monotonic() + kReaderDrainTimeout;
   while (!old.expired() && deps_.clock->Monotonic() < deadline) absl::SleepFor(kReaderPollInterval);
   if (status = directories.Install(); !status.ok()) {
@@ -138,7 +138,8 @@ absl::StatusOr<Slot> SnapshotReceiver::Install() {
 }
 
 absl::Status SnapshotReceiver::ReplaceState(Slot slot) {
-  // What the giver's disk has spoilt has the checksum of the spoilt file.
+  // Transfer checksums do not detect corruption that was already on the sender's disk, so verify
+  // every block.
   auto state = OpenVerifiedState(deps_.directories->incoming_dir(), [this] { return cancelled(); });
   if (!state.ok()) return state.status();
   if (const Slot applied = (*state)->machine->applied(); applied != slot) {
@@ -155,8 +156,8 @@ absl::Status SnapshotReceiver::ReplaceState(Slot slot) {
   return status;
 }
 
-// Truncates the log once nothing else can fail: a log that was truncated above a state that stays
-// has forgotten what the state may yet lose.
+// Truncates the log only when nothing else can fail. If the old state were kept after the
+// truncation, a crash could lose its unflushed slots.
 absl::Status SnapshotReceiver::ReplaceWhilePaused(std::shared_ptr<group::State> state) {
   const auto members = paxos::ConfigurationHistory::Parse(state->machine->configurations());
   if (!members.ok()) return members.status();

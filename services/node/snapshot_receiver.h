@@ -1,17 +1,19 @@
-// Getting a snapshot from another member and putting it in the place of this node's state.
+// Fetches a snapshot from another member and installs it as this node's state:
 //
-//   1. all files come in, are verified and durable, and are declared complete;
-//   2. the new state is opened beside the old one, and every block of it read: rot does not
-//      spread. From here on nothing more is applied to the old one;
-//   3. the log is truncated through the snapshot's slot, durably: a value that it holds there may
-//      not be the chosen one, and nobody may be taught it;
-//   4. the state is replaced; reads go on, first on the old one, then on the new;
-//   5. the directories are exchanged by one rename.
-// A crash before 3 changes nothing, one behind it looks like a lost state and is finished at the
-// start (data_dir.h). A snapshot that turns out to be of no use before 3 leaves the log as it is:
-// the state that stays may have applied more than is durable, and only the log has that.
+//   1. All files are downloaded, verified and synced, and the download is marked as complete.
+//   2. The new state is opened alongside the old state, and every block is verified so that
+//      corruption does not spread. The applier is then paused.
+//   3. The log is durably truncated through the snapshot's slot. Values in that range may not be
+//      the chosen values, and must not be served to other members.
+//   4. The state is replaced. Reads continue throughout, first on the old state and then on the new
+//      state.
+//   5. The directories are swapped with a single rename.
 //
-// Thread-safety: Fetch on one thread; Cancel from any.
+// A crash before step 3 changes nothing. After a later crash, the old state appears to be lost, and
+// the installation is completed at startup (data_dir.h). If the snapshot is rejected before step 3,
+// the log is left intact, because it may hold the only durable copy of recently applied slots.
+//
+// Thread safety: Fetch() must be called from a single thread. Cancel() is thread-safe.
 #ifndef SYNOD_SERVICES_NODE_SNAPSHOT_RECEIVER_H_
 #define SYNOD_SERVICES_NODE_SNAPSHOT_RECEIVER_H_
 
@@ -36,16 +38,16 @@ namespace synod::node {
 
 class SnapshotReceiver {
  public:
-  // Outlive the fetch.
+  // All dependencies must outlive the receiver.
   struct Deps {
-    storage::StateDirectories* directories;  // this object's alone from now on
+    storage::StateDirectories* directories;  // Used exclusively by the receiver.
     group::AppliedState* state;
     group::Applier* applier;
     Logger* log;
     const Clock* clock;
   };
 
-  // Truncates the log durably through the slot; OK when it is.
+  // Truncates the log through `slot`. Returns OK once the truncation is durable.
   using TruncateLog = std::function<absl::Status(Slot slot)>;
 
   SnapshotReceiver(ClusterId cluster, const Deps& deps, TruncateLog truncate_log,
@@ -55,17 +57,17 @@ class SnapshotReceiver {
         truncate_log_(std::move(truncate_log)),
         fatal_(std::move(fatal)) {}
 
-  // Blocks. The slot of the state that was installed; not OK: nothing has changed, and what has
-  // come in is kept for the next try. DeadlineExceeded if the sender has stalled: its disk may hang
-  // while its connection stays alive.
+  // Fetches and installs a snapshot, and returns its slot. Blocks. On error, the state is unchanged
+  // and a partial download is kept for the next attempt. Returns DeadlineExceeded if the sender
+  // stalls, for example because its disk hangs while the connection stays alive.
   absl::StatusOr<Slot> Fetch(peers::Callee sender, Slot at_least);
 
-  // Ends the fetch under way, and all later ones, soon.
+  // Cancels the current fetch and all future fetches. Does not wait.
   void Cancel() { cancelled_.store(true); }
 
  private:
   absl::Status Download(peers::Callee sender, Slot at_least);
-  // Goes on with `download`, or makes it.
+  // Resumes `download`, or creates it if it is null.
   absl::Status DownloadRemaining(peers::Callee sender, Slot at_least,
                                  std::unique_ptr<storage::SnapshotDownload>& download);
   absl::Status Call(peers::Callee sender, const peers::SnapshotRequest& request,

@@ -1,6 +1,8 @@
-// What the node tells others about itself: written by the threads that know, read by all.
+// Caches the node's status. Each part is written by the thread that owns it and can be read from
+// any thread.
 //
-// Thread-safety: all methods from any thread; Publish and PublishProgress are the driver's.
+// Thread safety: all methods are thread-safe. Only the driver calls Publish() and
+// PublishProgress().
 #ifndef SYNOD_SERVICES_NODE_STATUS_CACHE_H_
 #define SYNOD_SERVICES_NODE_STATUS_CACHE_H_
 
@@ -24,36 +26,38 @@ namespace synod::node {
 
 class StatusCache {
  public:
-  // `fixed`: cluster, self and name.
+  // `fixed` holds the fields that never change, such as the cluster ID, member ID and name.
   explicit StatusCache(api::NodeStatus fixed) : fixed_(std::move(fixed)) {}
 
-  // The members of the newest configuration applied, as MembersOf gives them; tells of the change.
+  // Sets the members of the latest applied configuration (see MembersOf()) and runs the change
+  // callback.
   void SetMembers(uint64_t configuration_version, std::vector<group::Member> members);
 
-  // The replica's state after some inputs; tells of the change when leader or role changed.
-  // `contact` is when a quorum (leader) or the leader (follower) was last heard, monotonic.
+  // Sets the replica status, and runs the change callback if the leader or the role has changed.
+  // `last_contact` is the monotonic time of the last contact with a quorum (on the leader) or with
+  // the leader (on a follower).
   void Publish(const paxos::ReplicaStatus& status, absl::Duration last_contact);
 
-  // What the replica knows of the others; nothing when it does not lead.
+  // Sets the progress of the other members. `progress` is empty unless this replica is the leader.
   void PublishProgress(std::vector<paxos::MemberProgress> progress);
 
-  // What a node, this one too, says of itself; tells of the change when that is news of a member.
+  // Sets the name and client URLs of `node`, which may be this node. Runs the change callback if
+  // they have changed.
   void SetIntroduction(NodeId node, peers::PeerIntroduction introduction);
 
-  // Whether this node has a connection to the peer, from now on.
+  // Records that the connection to `peer` went up or down at time `now`.
   void SetLink(NodeId peer, bool up, absl::Duration now);
 
-  // Since when there has been a connection to each peer without a break; nobody else.
+  // Returns, for each connected peer, the time at which the current connection was established.
   std::map<NodeId, absl::Duration> links() const;
 
-  // Of the last PublishProgress.
+  // Returns the value from the last PublishProgress() call.
   std::vector<paxos::MemberProgress> progress() const;
 
-  // The names of those who have introduced themselves since the start.
+  // Returns the names received through SetIntroduction() since startup.
   std::map<NodeId, std::string> names() const;
 
-  // The fixed part with what was last published; applied slot, stall, sizes and load are the
-  // caller's.
+  // Returns the latest status. The caller fills in the applied slot, stall time, sizes and load.
   api::NodeStatus Read(absl::Duration now) const;
 
   uint64_t ballot_round() const { return ballot_round_.load(std::memory_order_relaxed); }
@@ -65,7 +69,7 @@ class StatusCache {
   std::atomic<uint64_t> ballot_round_{0};
 
   mutable absl::Mutex mutex_;
-  api::NodeStatus fixed_ ABSL_GUARDED_BY(mutex_);  // and the members
+  api::NodeStatus fixed_ ABSL_GUARDED_BY(mutex_);  // Also holds the members.
   std::map<NodeId, peers::PeerIntroduction> introductions_ ABSL_GUARDED_BY(mutex_);
   paxos::ReplicaStatus status_ ABSL_GUARDED_BY(mutex_);
   std::vector<paxos::MemberProgress> progress_ ABSL_GUARDED_BY(mutex_);

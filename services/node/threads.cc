@@ -23,11 +23,12 @@ class Thread final : public group::Worker {
     thread_ = std::thread([this, run_once = std::move(run_once)] { Run(run_once); });
   }
 
-  // While the thread is awake this costs one atomic exchange.
+  // Costs a single atomic exchange if a wakeup is already pending.
   void Wake() override {
     if (woken_.exchange(true)) return;
-    // Afterwards the thread has seen it or sleeps. It is woken without the mutex, since it often
-    // takes this thread's core and would wait for it at once.
+    // After this critical section, the worker has either seen the flag or is waiting. Notify
+    // without holding the mutex, because the worker often preempts this thread and would
+    // immediately block on the mutex.
     { const std::lock_guard lock(mutex_); }
     changed_.notify_one();
   }
@@ -42,13 +43,12 @@ class Thread final : public group::Worker {
  private:
   void Run(const group::RunOnceFn& run_once) {
     while (!stopping_.load()) {
-      // Before the turn looks at its work: a thread that posts after that finds this false and
-      // wakes.
+      // Clear the flag before checking for work, so that any later post triggers another iteration.
       woken_.store(false);
       const absl::Duration wait = run_once();
       if (wait <= absl::ZeroDuration()) continue;
       std::unique_lock lock(mutex_);
-      // The wake-up of Stop may have come just before it was cleared above.
+      // Also check `stopping_` because the store above may have cleared the wakeup from Stop().
       const auto woken = [this] { return woken_.load() || stopping_.load(); };
       if (wait == absl::InfiniteDuration()) {
         changed_.wait(lock, woken);
@@ -60,13 +60,13 @@ class Thread final : public group::Worker {
 
   std::atomic<bool> woken_{false};
   std::atomic<bool> stopping_{false};
-  std::mutex mutex_;  // of the sleep alone
+  std::mutex mutex_;  // Used only with `changed_`.
   std::condition_variable changed_;
   std::thread thread_;
 };
 
-// Takes its turns where the loop flushes: behind the messages that have arrived together, and
-// before what it sends is written.
+// Runs in the flush phase of the event loop, after a batch of messages has been received and before
+// outgoing messages are written.
 class LoopWorker final : public group::Worker, private EventLoop::Handler {
  public:
   explicit LoopWorker(EventLoop* loop) : loop_(loop) {}
@@ -83,7 +83,7 @@ class LoopWorker final : public group::Worker, private EventLoop::Handler {
     if (woken_.exchange(true)) return;
     absl::MutexLock lock(&mutex_);
     if (stopped_) return;
-    // By itself not again before the loop has looked at its sockets.
+    // If the worker wakes itself, defer the iteration until the loop has polled its sockets.
     if (loop_->IsInLoopThread() && !running_) return loop_->ScheduleFlush(this);
     loop_->Post([this] { loop_->ScheduleFlush(this); });
   }
@@ -97,18 +97,18 @@ class LoopWorker final : public group::Worker, private EventLoop::Handler {
     loop_->Post([&] {
       run_once_ = nullptr;
       if (timer_) loop_->CancelTimer(*timer_);
-      // A flush may be due at the end of this turn of the loop.
+      // A flush may still be scheduled for the end of this loop iteration.
       loop_->Post([&] { done.Notify(); });
     });
     done.WaitWithTimeout(absl::InfiniteDuration());
   }
 
  private:
-  // The loop's timers are no finer.
+  // Granularity of the event loop's timers.
   static constexpr absl::Duration kTimerResolution = absl::Milliseconds(1);
 
   void OnFlush() override {
-    // Before the turn looks at its work: who posts after that wakes it again.
+    // Clear the flag before checking for work, so that any later post triggers another iteration.
     woken_.store(false);
     if (!run_once_) return;
     running_ = true;
@@ -128,7 +128,7 @@ class LoopWorker final : public group::Worker, private EventLoop::Handler {
   absl::Mutex mutex_;
   bool stopped_ ABSL_GUARDED_BY(mutex_) = false;
 
-  // The loop's.
+  // The following fields are accessed only on the loop thread.
   group::RunOnceFn run_once_;
   bool running_ = false;
   std::optional<EventLoop::TimerId> timer_;

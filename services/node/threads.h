@@ -1,4 +1,4 @@
-// Workers that are threads, or take their turns on an event loop that has one.
+// Production workers, which run either on a dedicated thread or on an event loop.
 #ifndef SYNOD_SERVICES_NODE_THREADS_H_
 #define SYNOD_SERVICES_NODE_THREADS_H_
 
@@ -13,8 +13,9 @@ namespace synod::node {
 class Threads final : public group::Workers {
  public:
   Threads() = default;
-  // With it, the consensus core works on the loop that its messages arrive at and leave from: a
-  // round between members costs no hand-off. The loop runs until the last worker has been stopped.
+  // Runs the consensus core on `messages`, the event loop that sends and receives peer messages, so
+  // that a round trip requires no thread handoff. The loop must keep running until all workers have
+  // stopped.
   explicit Threads(EventLoop* messages) : messages_(messages) {}
 
   std::unique_ptr<group::Worker> New(group::Task task) override;
