@@ -1,4 +1,4 @@
-# The command line: a client like any other, knows the cluster by the wire alone.
+# synodctl is an ordinary client. It accesses the cluster only through the public API.
 synod_library(ctl
   SOURCES
     commands/auth_commands.cc
@@ -28,7 +28,7 @@ synod_library(ctl
   PRIVATE_DEPS synod::backup synod::grpc_credentials synod::net synod::node synod::url absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)
 target_compile_definitions(synod_ctl PRIVATE SYNOD_VERSION="${PROJECT_VERSION}")
 # Every command includes CLI11, which is header-only and slow to compile, so this library is always
-# a unity build. It waits for the network, so it is not worth optimizing.
+# a unity build. The code is network-bound, so it is not worth optimizing.
 set_target_properties(synod_ctl PROPERTIES UNITY_BUILD ON)
 target_compile_options(synod_ctl PRIVATE -O0)
 synod_binary(synodctl SOURCES main.cc DEPS synod::ctl)

@@ -1,4 +1,4 @@
-// Runs the program that a user has named behind `lock` or `watch`.
+// Runs the child process of the `lock` and `watch` commands.
 #ifndef SYNOD_SERVICES_CTL_CHILD_PROGRAM_H_
 #define SYNOD_SERVICES_CTL_CHILD_PROGRAM_H_
 
@@ -9,8 +9,9 @@
 
 namespace synod::ctl {
 
-// Runs it to its end, with no signal blocked and with `environment` (NAME=value) on top of this
-// program's. Returns its exit code, and says on stderr when it has failed.
+// Runs `program` with no signals blocked and waits for it to exit. The NAME=value entries in
+// `environment` are added to the inherited environment and take precedence. Returns the exit code
+// of the child. Failures are also reported on stderr.
 ExitCode RunProgram(std::vector<std::string> program, std::vector<std::string> environment);
 
 }  // namespace synod::ctl

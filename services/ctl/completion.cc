@@ -1,5 +1,5 @@
-// completion: scripts for bash, zsh and fish. They know nothing themselves and ask the program what
-// may come next, so they never get out of date.
+// The completion command, which prints scripts for bash, zsh and fish. The scripts get their
+// candidates from `synodctl __complete`, so they never go out of date.
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <map>
@@ -59,7 +59,7 @@ const CLI::App* FindCommand(const CLI::App& app, absl::Span<const char* const> w
   bool expects_value = false;
   for (const std::string word : words) {
     const CLI::Option* flag = app.get_option_no_throw(word);
-    // bash takes --flag=value for three words.
+    // bash splits --flag=value into three words.
     const bool is_value =
         std::exchange(expects_value, word == "=" || (flag != nullptr && flag->get_expected() > 0));
     if (is_value || word == "help") continue;

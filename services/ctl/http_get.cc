@@ -23,7 +23,7 @@ namespace {
 
 constexpr size_t kMaxHttpResponseBytes = 64 << 10;
 
-// One request on one connection.
+// A single HTTP request and response on a dedicated connection.
 class HttpExchange {
  public:
   HttpExchange(int fd, TlsSession tls, absl::Duration timeout)
@@ -40,7 +40,8 @@ class HttpExchange {
   }
 
   absl::StatusOr<std::string> Send(absl::string_view request) {
-    // A new socket takes a short request at once. If it was closed, reading gives the reason.
+    // A short request always fits in the send buffer of a new socket. If the connection was closed,
+    // the read below reports the error.
     transport_.Write(request);
     std::string response;
     std::array<char, Transport::kMinReadBufferBytes> buffer;

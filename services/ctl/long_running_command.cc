@@ -56,7 +56,7 @@ LongRunningCommand::~LongRunningCommand() {
     absl::MutexLock lock(&mutex_);
     stopping_ = true;
   }
-  pthread_kill(thread_.native_handle(), SIGTERM);  // it waits for one
+  pthread_kill(thread_.native_handle(), SIGTERM);  // Wakes the thread from sigtimedwait().
   thread_.join();
 }
 
@@ -92,7 +92,7 @@ bool LongRunningCommand::Renew() {
   pb::LeaseKeepAliveResponse response;
   const bool received = stream->Write(request) && stream->WritesDone() && stream->Read(&response);
   if (!stream->Finish().ok() || !received) return false;
-  lease_expiry_ = sent_at + absl::Seconds(response.ttl());  // zero when it has ended
+  lease_expiry_ = sent_at + absl::Seconds(response.ttl());  // The TTL is 0 if the lease is gone.
   return true;
 }
 

@@ -1,7 +1,7 @@
-// A command that runs until a signal ends it: its calls wait for others, and a lease lives as long
-// as it does.
+// Support for commands that run until they receive a signal, such as lock and elect. Provides
+// blocking calls that a signal cancels, and keeps a lease alive for the duration of the command.
 //
-// Thread-safety: none; it has a thread of its own for the signals and the lease.
+// Not thread-safe. An internal thread handles signals and renews the lease.
 #ifndef SYNOD_SERVICES_CTL_LONG_RUNNING_COMMAND_H_
 #define SYNOD_SERVICES_CTL_LONG_RUNNING_COMMAND_H_
 
@@ -24,10 +24,12 @@ namespace synod::ctl {
 
 class LongRunningCommand {
  public:
-  // Keeps SIGINT and SIGTERM for a LongCommand. To be called before any thread starts.
+  // Blocks SIGINT and SIGTERM so that the internal thread can wait for them. Must be called before
+  // any thread is started.
   static void BlockSignals();
 
-  // With a lease of so many seconds, or without one (0). The session outlives it.
+  // Grants a lease of `ttl` seconds, or no lease if `ttl` is 0, and starts the internal thread.
+  // `session` must outlive the returned object.
   static absl::StatusOr<std::unique_ptr<LongRunningCommand>> Start(const Session* session,
                                                                    int64_t ttl);
   ~LongRunningCommand();
@@ -36,23 +38,23 @@ class LongRunningCommand {
 
   enum class ExitReason : uint8_t { kNone, kSignal, kLeaseExpired };
 
-  // Until a signal comes or the lease ends.
+  // Blocks until a signal arrives or the lease expires.
   ExitReason Wait();
 
-  // A call that may take as long as the command. When no server can answer it is made again.
-  // Cancelled when the command ends before the answer.
+  // Call() runs `method` without a deadline and retries it while it fails with Unavailable. Returns
+  // Cancelled if a signal arrives or the lease expires before the call completes.
   using Method =
       absl::FunctionRef<grpc::Status(const std::shared_ptr<grpc::Channel>&, grpc::ClientContext*)>;
   absl::Status Call(Method method);
 
-  // Ends the lease, and deletes its keys.
+  // Revokes the lease, which deletes its keys.
   absl::Status Revoke();
 
  private:
   LongRunningCommand(const Session* session, int64_t lease, absl::Duration ttl);
 
   void Run();
-  // Whether the lease is still there, as far as anybody knows.
+  // Sends one keep-alive request and updates `lease_expiry_`. Returns false if the request fails.
   bool Renew();
   void SetExitReason(ExitReason reason);
 
@@ -60,7 +62,7 @@ class LongRunningCommand {
   const int64_t lease_;
   const absl::Duration ttl_;
   const SystemClock clock_;
-  absl::Duration lease_expiry_;  // of that clock; the thread's
+  absl::Duration lease_expiry_;  // Monotonic time. Accessed only by `thread_`.
 
   absl::Mutex mutex_;
   ExitReason exit_reason_ ABSL_GUARDED_BY(mutex_) = ExitReason::kNone;

@@ -1,4 +1,4 @@
-// Passwords that a person types, without an echo.
+// Password prompts with terminal echo disabled.
 #ifndef SYNOD_SERVICES_CTL_PASSWORD_H_
 #define SYNOD_SERVICES_CTL_PASSWORD_H_
 
@@ -8,10 +8,11 @@
 
 namespace synod::ctl {
 
-// At the terminal, or without one from standard input.
+// Reads a password from the terminal, or from stdin if there is no terminal.
 std::string ReadPassword(const std::string& prompt);
 
-// Twice, as etcdctl; InvalidArgument when it is empty or not the same.
+// Prompts for the password twice, like etcdctl. Returns InvalidArgument if the password is empty or
+// the two entries differ.
 absl::StatusOr<std::string> ReadNewPassword(const std::string& user);
 
 }  // namespace synod::ctl

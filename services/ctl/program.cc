@@ -51,7 +51,7 @@ void AddGlobalFlags(CLI::App& app, GlobalFlags& flags) {
       ->capture_default_str();
 }
 
-// How many letters must be inserted, removed or replaced to make `a` of `b`.
+// Returns the Levenshtein distance between `a` and `b`.
 size_t EditDistance(const std::string& a, const std::string& b) {
   std::vector<size_t> row(b.size() + 1);
   std::iota(row.begin(), row.end(), size_t{0});
@@ -66,7 +66,8 @@ size_t EditDistance(const std::string& a, const std::string& b) {
   return row.back();
 }
 
-// CLI11 says only that a subcommand is missing. Empty when that is not what is wrong.
+// Returns an error message for a missing or unknown subcommand, because CLI11 reports only that a
+// subcommand is required. Returns an empty string if the parse error has another cause.
 std::string MissingCommandError(const CLI::App& app) {
   const CLI::App* current = &app;
   while (!current->get_subcommands().empty()) current = current->get_subcommands().back();
@@ -88,7 +89,7 @@ std::string MissingCommandError(const CLI::App& app) {
                           : available);
 }
 
-// `help member add` prints what `member add --help` does.
+// Adds the help command. `help member add` is equivalent to `member add --help`.
 void AddHelpCommand(CLI::App& app, Action& action) {
   const auto words = std::make_shared<std::vector<std::string>>();
   auto* help = app.add_subcommand("help", "Prints help for a command");
@@ -113,8 +114,8 @@ void AddHelpCommand(CLI::App& app, Action& action) {
   });
 }
 
-// Takes what stands behind "--" off the command line of lock or watch. CLI11 must not see it: it
-// would read "[a,b]" as a list.
+// For lock and watch, removes "--" and the arguments after it from `words` and returns those
+// arguments. They must bypass CLI11, which would parse "[a,b]" as a list.
 std::vector<std::string> ExtractChildCommand(const CLI::App& app,
                                              absl::Span<const char* const>& words) {
   const auto dashes = std::find(words.begin(), words.end(), absl::string_view("--"));
@@ -134,7 +135,7 @@ ExitCode Run(int argc, const char* const* argv) {
   GlobalFlags flags;
   Action action;
   AddGlobalFlags(app, flags);
-  app.fallthrough();  // Global flags may stand behind the verb, as with etcdctl.
+  app.fallthrough();  // Allow global flags after the subcommand, as etcdctl does.
   app.require_subcommand(1);
   app.set_version_flag("--version", "synodctl " SYNOD_VERSION);
   app.add_subcommand("version", "Prints the version of synodctl")->callback([&action] {

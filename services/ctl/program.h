@@ -1,4 +1,4 @@
-// synodctl: etcdctl's verbs, and Synod's own.
+// Entry point of synodctl, which implements etcdctl's commands plus Synod-specific ones.
 #ifndef SYNOD_SERVICES_CTL_PROGRAM_H_
 #define SYNOD_SERVICES_CTL_PROGRAM_H_
 
@@ -6,7 +6,7 @@
 
 namespace synod::ctl {
 
-// The whole program: parses, runs one command, prints to stdout and stderr.
+// Parses the command line, runs one command and returns its exit code. Writes to stdout and stderr.
 ExitCode Run(int argc, const char* const* argv);
 
 }  // namespace synod::ctl

@@ -31,9 +31,9 @@ absl::StatusOr<absl::Duration> ParseTimeout(absl::string_view flag, const std::s
 
 constexpr absl::string_view kTlsScheme = "https://";
 
-// host:port, with https:// before it when it is to be called by TLS.
+// Normalizes an endpoint to host:port, prefixed with https:// if it uses TLS.
 absl::StatusOr<std::string> ParseEndpoint(absl::string_view text, bool tls) {
-  // etcd's clients take URLs too.
+  // Accept URLs as well, like etcd clients.
   if (absl::ConsumePrefix(&text, kTlsScheme)) {
     tls = true;
   } else if (absl::ConsumePrefix(&text, "http://")) {
@@ -44,7 +44,7 @@ absl::StatusOr<std::string> ParseEndpoint(absl::string_view text, bool tls) {
   return absl::StrCat(tls ? kTlsScheme : "", address->ToString());
 }
 
-// What else it may be. gRPC keeps the reason to itself.
+// Returns a hint for a failed connection, because gRPC does not expose TLS handshake errors.
 absl::string_view TlsHint(bool tls) {
   return tls ? "; check that --cacert matches the server's CA and whether the server requires "
                "--cert and --key"
@@ -84,7 +84,7 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
   if (flags.tls.certificate.empty() != flags.tls.key.empty()) {
     return absl::InvalidArgumentError("--cert and --key must be specified together");
   }
-  if (tls) {  // without files it would read the system's authorities, for a tenth of a second
+  if (tls) {  // Skip the check if no file is set, since loading the system CAs takes about 100 ms.
     const absl::Status files = TlsContext::Check(flags.tls);
     if (!files.ok()) return files;
   }
@@ -159,11 +159,11 @@ absl::Status Session::Authenticate(const std::shared_ptr<grpc::Channel>& channel
 absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Dial(const std::string& endpoint) const {
   grpc::ChannelArguments arguments;
   arguments.SetMaxReceiveMessageSize(-1);
-  // gRPC would ask the environment's proxy even for this machine.
+  // By default, gRPC uses the proxy from the environment even for localhost.
   arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
   arguments.SetInt(GRPC_ARG_SERVICE_CONFIG_DISABLE_RESOLUTION, 1);
-  // A server that vanishes without a word must not be waited for: etcd's servers allow a ping every
-  // 5 s.
+  // Use keepalive pings to detect a server that disappears without closing the connection. etcd
+  // servers allow at most one ping every 5 s.
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, 10'000);
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, 6'000);
   arguments.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);

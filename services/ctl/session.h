@@ -1,6 +1,6 @@
-// What every command needs: the global flags, connections, and how it may end.
+// State shared by all commands: global flags, connections and exit codes.
 //
-// Thread-safety: none; a command runs on the main thread.
+// Not thread-safe. Commands run on the main thread.
 #ifndef SYNOD_SERVICES_CTL_SESSION_H_
 #define SYNOD_SERVICES_CTL_SESSION_H_
 
@@ -17,7 +17,7 @@
 
 namespace synod::ctl {
 
-// etcdctl's, so that scripts need not tell the two apart.
+// Exit codes match etcdctl, so that scripts work with either tool.
 enum ExitCode : int {
   kOk = 0,
   kError = 1,
@@ -25,34 +25,36 @@ enum ExitCode : int {
   kInvalidInput = 3,
   kServerError = 4,
   kUnhealthy = 5,
-  kInterrupted = 5,  // etcdctl's number for both
+  kInterrupted = 5,  // etcdctl uses 5 for both.
   kBadArguments = 128,
 };
 
-// What a call ends with. As with etcdctl it is kError when the server refuses what it was asked;
-// kBadConnection when there is no answer, or no quorum for one, or the user is not let in;
-// kServerError when the server itself failed. (What is refused before it is sent is kInvalidInput,
-// Session::FailInput.)
+// Maps the status of an RPC to an exit code:
+//   - kBadConnection if there is no response or no quorum, or if authentication fails.
+//   - kServerError if the server failed internally.
+//   - kError if the server rejected the request, as in etcdctl.
+// Input that is rejected before it is sent yields kInvalidInput. See Session::FailInput().
 ExitCode ExitCodeOf(const absl::Status& status);
 
 struct GlobalFlags {
   std::string endpoints = "127.0.0.1:2379";
-  std::string admin = "127.0.0.1:2382";  // the balancer's gRPC admin listener
+  std::string admin = "127.0.0.1:2382";  // The balancer's gRPC admin listener.
   std::string dial_timeout = "2s";
   std::string command_timeout = "5s";
-  std::string output = "simple";  // simple, json, table
-  std::string user;               // who signs in: name, or name:password; empty: nobody
+  std::string output = "simple";  // One of simple, json or table.
+  std::string user;               // NAME or NAME:PASSWORD. Empty for no authentication.
   std::string password;
-  TlsFiles tls;  // with any of them every endpoint is called by TLS
+  TlsFiles tls;  // If any file is set, endpoints without a scheme use TLS.
 };
 
 class Session {
  public:
-  // InvalidArgument for an endpoint or duration that does not parse, and for files that are not
-  // what they should be. Endpoints are host:port, http://host:port or https://host:port.
+  // Creates a session. Endpoints have the form host:port, http://host:port or https://host:port.
+  // Returns InvalidArgument for a malformed endpoint or duration, or an invalid TLS file.
   static absl::StatusOr<Session> Make(const GlobalFlags& flags);
 
-  // The same with the client URLs of all members as its endpoints. Asks the cluster.
+  // Fetches the member list and returns a copy of this session whose endpoints are the client URLs
+  // of all members.
   absl::StatusOr<Session> WithAllMembers() const;
 
   const std::vector<std::string>& endpoints() const { return endpoints_; }
@@ -60,42 +62,45 @@ class Session {
   const std::string& output() const { return output_; }
   bool json() const { return output_ == "json"; }
 
-  // The first endpoint that accepts a connection within the dial timeout. Unavailable, naming all
-  // of them, when none does; the server's words when it does not let the user in.
+  // Returns a channel to the first endpoint that accepts a connection within the dial timeout.
+  // Returns Unavailable, listing all endpoints, if none does. Returns Unauthenticated with the
+  // server's message if authentication fails.
   absl::StatusOr<std::shared_ptr<grpc::Channel>> Connect() const;
-  // Exactly this one, which the error does not name: callers do.
+  // Like Connect(), but for a specific endpoint. The error does not include the endpoint, so
+  // callers should add it.
   absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectTo(const std::string& endpoint) const;
 
-  // Returns the body of an HTTP endpoint, or the reason why the connection failed.
+  // Returns the response body of an HTTP GET of `path`, or the reason the request failed.
   absl::StatusOr<std::string> FetchHttp(const std::string& endpoint, absl::string_view path) const;
 
-  // A context with the command timeout as deadline.
+  // Returns a context with the auth token and a deadline based on the command timeout.
   std::unique_ptr<grpc::ClientContext> NewContext() const;
-  // Says in the call's metadata who has signed in.
+  // Adds the auth token, if there is one, to the call's metadata.
   void AddToken(grpc::ClientContext& context) const;
 
-  // Writes "Error: ..." to stderr and returns the exit code that goes with it.
+  // Writes "Error: ..." to stderr and returns the exit code for `status`.
   static ExitCode Fail(const absl::Status& status);
-  // The same for what cannot be sent: kInvalidInput.
+  // Like Fail(), but for input that is rejected before it is sent. Returns kInvalidInput.
   static ExitCode FailInput(const absl::Status& status);
 
  private:
   Session() = default;
 
   absl::StatusOr<std::shared_ptr<grpc::Channel>> Dial(const std::string& endpoint) const;
-  // Once, where there is a user. Nothing happens while authentication is off.
+  // Obtains an auth token if a user is set and there is no token yet. Succeeds without a token if
+  // authentication is disabled.
   absl::Status Authenticate(const std::shared_ptr<grpc::Channel>& channel) const;
 
   std::vector<std::string> endpoints_;
   std::string admin_;
   std::string output_;
-  std::shared_ptr<grpc::ChannelCredentials> tls_;  // for https endpoints
+  std::shared_ptr<grpc::ChannelCredentials> tls_;  // Used for https endpoints.
   TlsFiles tls_files_;
   absl::Duration dial_timeout_;
   absl::Duration command_timeout_;
   std::string user_;
   std::string password_;
-  mutable std::string token_;  // all nodes take it
+  mutable std::string token_;  // Auth token. Valid on all nodes.
 };
 
 absl::Status ToAbsl(const grpc::Status& status);

@@ -1,4 +1,4 @@
-// One unary call of a command.
+// Functions for making a unary RPC and printing its response.
 #ifndef SYNOD_SERVICES_CTL_UNARY_CALL_H_
 #define SYNOD_SERVICES_CTL_UNARY_CALL_H_
 
@@ -17,7 +17,8 @@ template <class Service, class Request, class Response>
 using UnaryMethod = grpc::Status (Service::Stub::*)(grpc::ClientContext*, const Request&,
                                                     Response*);
 
-// The answer within the command timeout, or what is wrong with the call or with the channel.
+// Calls `method` with the command timeout. Returns the response, or the error of `channel` or of
+// the RPC.
 template <class Service, class Request, class Response>
 absl::StatusOr<Response> Call(const Session& session,
                               const absl::StatusOr<std::shared_ptr<grpc::Channel>>& channel,
@@ -32,7 +33,8 @@ absl::StatusOr<Response> Call(const Session& session,
   return response;
 }
 
-// Prints the answer as JSON, or by `print(response)`; or what went wrong.
+// Prints `response` as JSON or with `print`, depending on the output format. Prints the error
+// instead if `response` is not OK.
 template <class Response, class Print>
 ExitCode PrintResponse(const Session& session, const absl::StatusOr<Response>& response,
                        Print print) {
@@ -45,7 +47,7 @@ ExitCode PrintResponse(const Session& session, const absl::StatusOr<Response>& r
   return kOk;
 }
 
-// Asks the first endpoint that there is, and prints the answer.
+// Calls `method` on the first reachable endpoint and prints the response.
 template <class Service, class Request, class Response, class Print>
 ExitCode CallAndPrint(const Session& session, UnaryMethod<Service, Request, Response> method,
                       const Request& request, Print print) {

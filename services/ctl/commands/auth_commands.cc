@@ -1,4 +1,4 @@
-// auth enable, disable, status: etcdctl's output.
+// The auth enable, disable and status commands. The output matches etcdctl.
 #include <CLI/CLI.hpp>
 #include <iostream>
 
@@ -9,11 +9,12 @@
 namespace synod::ctl {
 namespace {
 
-using namespace etcdserverpb;  // NOLINT: the file speaks of nothing else
+using namespace etcdserverpb;  // NOLINT
 
 constexpr char kRoot[] = "root";
 
-// Gives the user root its role first if that is all that is missing, as etcdctl does.
+// Enables authentication. Like etcdctl, first creates and grants the root role if the root user
+// exists but lacks that role.
 ExitCode Enable(const Session& session) {
   const auto channel = session.Connect();
   const auto enable = [&] {
@@ -22,7 +23,7 @@ ExitCode Enable(const Session& session) {
   absl::Status status = enable();
   AuthUserGetRequest user;
   user.set_name(kRoot);
-  // AuthEnable has two preconditions: the user exists, and it has the role.
+  // AuthEnable requires that the root user exists and has the root role.
   if (absl::IsFailedPrecondition(status) &&
       Call<Auth>(session, channel, &Auth::Stub::UserGet, user).ok()) {
     AuthRoleAddRequest role;

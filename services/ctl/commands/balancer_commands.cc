@@ -1,4 +1,4 @@
-// lb: the balancer's admin interface.
+// The lb commands, which call the balancer's admin service.
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <memory>
@@ -20,7 +20,7 @@ namespace {
 using balancer::v1::Admin;
 using balancer::v1::State;
 
-// Zero: not measured lately.
+// A latency of zero means that there is no recent measurement.
 std::string FormatLatency(double microseconds) {
   return microseconds == 0 ? "-" : absl::StrFormat("%.2f ms", microseconds / 1000);
 }
@@ -57,7 +57,7 @@ void PrintState(const State& state) {
                            rows);
 }
 
-// Every method of the balancer answers with its state.
+// Calls an admin method and prints the result. Every admin method returns the balancer's state.
 template <class Request>
 ExitCode CallAdmin(const Session& session, UnaryMethod<Admin, Request, State> method,
                    const Request& request) {

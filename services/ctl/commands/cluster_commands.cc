@@ -1,4 +1,5 @@
-// member list, endpoint status, health and hashkv: what etcdctl shows of a cluster.
+// The member list command and the endpoint status, health and hashkv commands. The output matches
+// etcdctl.
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <chrono>
@@ -54,8 +55,8 @@ ExitCode MemberList(const Session& session, bool linearizable) {
   return CallAndPrint<Cluster>(session, &Cluster::Stub::MemberList, request, print);
 }
 
-// Asks each endpoint for itself and prints a row or, as JSON, what etcdctl calls `name` for each.
-// The exit code is that of the last failure.
+// Calls `method` on each endpoint and prints one row per endpoint. In JSON output, each response is
+// stored under the key `name`, as in etcdctl. Returns the exit code of the last failure, if any.
 template <class Request, class Response, class MakeRow>
 ExitCode CallEachEndpoint(const Session& session, absl::string_view name,
                           UnaryMethod<Maintenance, Request, Response> method,
@@ -72,7 +73,7 @@ ExitCode CallEachEndpoint(const Session& session, absl::string_view name,
       failure = response.status();
       continue;
     }
-    // Nothing in host:port needs quoting.
+    // A host:port string needs no JSON escaping.
     objects.push_back(
         absl::StrCat("{\"Endpoint\":\"", endpoint, "\",\"", name, "\":", ToJson(*response), "}"));
     rows.push_back(make_row(endpoint, *response));
@@ -115,7 +116,7 @@ ExitCode EndpointStatus(const Session& session) {
       StatusRow);
 }
 
-// A linearizable read takes a quorum, so it shows more than a connection does.
+// Checks each endpoint with a linearizable read, which verifies that it can reach a quorum.
 ExitCode EndpointHealth(const Session& session) {
   etcdserverpb::RangeRequest request;
   request.set_key("health");
@@ -126,7 +127,7 @@ ExitCode EndpointHealth(const Session& session) {
     const auto begin = std::chrono::steady_clock::now();
     absl::Status status =
         Call<KV>(session, session.ConnectTo(endpoint), &KV::Stub::Range, request).status();
-    // It took a quorum to say that.
+    // A permission error also proves that the endpoint reached a quorum.
     if (absl::IsPermissionDenied(status)) status = absl::OkStatus();
     const std::string took =
         absl::FormatDuration(absl::FromChrono(std::chrono::steady_clock::now() - begin));

@@ -1,5 +1,6 @@
-// The command groups of synodctl. Each adds its subcommands to the program; when one was given, its
-// action is stored in `action` and main runs it with the session.
+// The command groups of synodctl. Each Add function registers subcommands with the parser. Parsing
+// stores the action of the selected subcommand in `action`, and Run() then invokes it with the
+// session.
 #ifndef SYNOD_SERVICES_CTL_COMMANDS_COMMANDS_H_
 #define SYNOD_SERVICES_CTL_COMMANDS_COMMANDS_H_
 
@@ -18,43 +19,45 @@ namespace synod::ctl {
 
 using Action = std::function<ExitCode(const Session&)>;
 
-// get, put, del, txn, compaction.
+// Adds get, put, del, txn and compaction.
 void AddKvCommands(CLI::App& app, Action& action);
-// lease grant, revoke, timetolive, list, keep-alive.
+// Adds lease grant, revoke, timetolive, list and keep-alive.
 void AddLeaseCommands(CLI::App& app, Action& action);
-// watch. `program` has the words behind "--" by the time that the command line is parsed.
+// Adds watch. `program` must hold the arguments after "--" before the command line is parsed.
 void AddWatchCommand(CLI::App& app, const std::vector<std::string>& program, Action& action);
-// lock, elect; `program` likewise.
+// Adds lock and elect. `program` is the same as for AddWatchCommand().
 void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Action& action);
-// member list, endpoint status, endpoint health.
+// Adds the member commands, move-leader, and endpoint status, health and hashkv.
 void AddClusterCommands(CLI::App& app, Action& action);
-// alarm list, alarm disarm, defrag, downgrade.
+// Adds alarm list, alarm disarm, defrag and downgrade.
 void AddMaintenanceCommands(CLI::App& app, Action& action);
-// snapshot save, status, restore.
+// Adds snapshot save, status and restore.
 void AddSnapshotCommands(CLI::App& app, Action& action);
-// auth enable, disable, status.
+// Adds auth enable, disable and status.
 void AddAuthCommands(CLI::App& app, Action& action);
-// user add, delete, get, list, passwd, grant-role, revoke-role.
+// Adds user add, delete, get, list, passwd, grant-role and revoke-role.
 void AddUserCommands(CLI::App& app, Action& action);
-// role add, delete, get, list, grant-permission, revoke-permission.
+// Adds role add, delete, get, list, grant-permission and revoke-permission.
 void AddRoleCommands(CLI::App& app, Action& action);
-// member add, remove, update, promote; move-leader. `member` is the group of the first four.
+// Adds the add, remove, update and promote subcommands to `member`, and move-leader to `app`.
 void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action);
-// lb status, policy, weights, drain, undrain.
+// Adds lb status, policy, weights, drain, undrain and adopt.
 void AddBalancerCommands(CLI::App& app, Action& action);
-// paxos status, doctor.
+// Adds paxos status and doctor.
 void AddNodeCommands(CLI::App& app, Action& action);
-// completion bash, zsh, fish.
+// Adds completion bash, zsh and fish.
 void AddCompletionCommand(CLI::App& app, Action& action);
 
-// The command that the first words of a command line name; null when a flag's value comes next.
+// Returns the command selected by the partial command line `words`, or null if the next word must
+// be a flag value.
 const CLI::App* FindCommand(const CLI::App& app, absl::Span<const char* const> words);
 
-// What those scripts ask: a line "WORD<tab>HELP" for each word that the last of `words` may become.
+// Prints a "WORD<tab>HELP" line for each completion of the last element of `words`. The shell
+// completion scripts consume this output.
 void PrintCompletions(const CLI::App& app, absl::Span<const char* const> words);
 
-// Gives `command` the flag --cluster. An action that went through the result is run with the client
-// URLs of all members as endpoints when the flag is set.
+// Adds the --cluster flag to `command` and returns a function that wraps an action. If the flag is
+// set, the wrapped action uses the client URLs of all members as its endpoints.
 std::function<Action(Action)> AddClusterFlag(CLI::App& command);
 
 }  // namespace synod::ctl

@@ -1,4 +1,4 @@
-// get, put, del, txn, compaction: etcdctl's flags and output.
+// The get, put, del, txn and compaction commands. Flags and output match etcdctl.
 #include <CLI/CLI.hpp>
 #include <functional>
 #include <iostream>
@@ -16,7 +16,7 @@
 namespace synod::ctl {
 namespace {
 
-using namespace etcdserverpb;  // NOLINT: the file speaks of nothing else
+using namespace etcdserverpb;  // NOLINT
 
 struct RangeFlags {
   std::string key;
@@ -45,7 +45,7 @@ std::string RangeStart(const RangeFlags& flags) {
   return flags.prefix || flags.from_key ? PrefixStart(flags.key) : flags.key;
 }
 
-// As CallAndPrint; without a call when asked for a form that there is not.
+// Like CallAndPrint(), but rejects an unsupported output format before sending the request.
 template <class Request, class Response, class Print>
 ExitCode CallKv(const Session& session, UnaryMethod<KV, Request, Response> method,
                 const Request& request, Print print) {
@@ -97,7 +97,7 @@ struct GetFlags {
   bool count_only = false;
   bool value_only = false;
   bool stream = false;
-  RangeRequest filters;  // of revisions
+  RangeRequest filters;  // Holds the create and mod revision filters.
 };
 
 RangeRequest GetRequest(const GetFlags& flags) {
@@ -119,7 +119,8 @@ RangeRequest GetRequest(const GetFlags& flags) {
   return request;
 }
 
-// Prints each part as it comes; JSON is one object, and waits for the last part.
+// Prints each chunk as it arrives. JSON output is a single object, so it is buffered until the
+// stream ends.
 ExitCode GetStreaming(const Session& session, const GetFlags& flags) {
   const auto channel = session.Connect();
   if (!channel.ok()) return Session::Fail(channel.status());

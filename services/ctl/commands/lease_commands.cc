@@ -1,4 +1,5 @@
-// lease grant, revoke, timetolive, list, keep-alive: etcdctl's flags and output.
+// The lease grant, revoke, timetolive, list and keep-alive commands. Flags and output match
+// etcdctl.
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <memory>
@@ -18,11 +19,11 @@
 namespace synod::ctl {
 namespace {
 
-using namespace etcdserverpb;  // NOLINT: the file speaks of nothing else
+using namespace etcdserverpb;  // NOLINT
 
 using Json = nlohmann::ordered_json;
 
-// Of leases etcdctl prints the header's fields beside the others, under names of its own.
+// Prints the header fields and `fields` as one flat object, as etcdctl does for lease responses.
 ExitCode PrintJson(const ResponseHeader& header, const Json& fields) {
   Json all = Json::parse(ToJson(header));
   all.update(fields);
@@ -34,12 +35,12 @@ std::string LeaseLabel(int64_t id) {
   return absl::StrFormat("lease %016x", id);
 }
 
-// As etcdctl says what a call for a lease ended with.
+// Formats the error of a lease RPC the way etcdctl does.
 absl::Status WrapLeaseError(const absl::Status& status, absl::string_view verb) {
   return {status.code(), absl::StrCat("failed to ", verb, " lease (", status.message(), ")")};
 }
 
-// A command whose argument is a lease; `run` gets the lease's id.
+// Adds a subcommand that takes a lease ID argument and passes the parsed ID to `run`.
 template <class Run>
 CLI::App* AddCommand(CLI::App& lease, Action& action, const std::string& name,
                      const std::string& description, Run run) {
@@ -98,7 +99,7 @@ ExitCode TimeToLive(const Session& session, int64_t id, bool with_keys) {
       Call<Lease>(session, session.Connect(), &Lease::Stub::LeaseTimeToLive, request);
   if (!lease.ok()) return Session::Fail(lease.status());
   if (session.json()) {
-    Json keys;  // null when there are none
+    Json keys;  // Stays null if there are no keys.
     for (const std::string& key : lease->keys()) keys.push_back(absl::Base64Escape(key));
     return PrintJson(
         lease->header(),
@@ -134,7 +135,7 @@ ExitCode ListLeases(const Session& session) {
   return kOk;
 }
 
-// Renews the lease whenever a third of its time has passed, until it ends.
+// Renews the lease every TTL/3 until it expires or is revoked.
 ExitCode KeepAlive(const Session& session, int64_t id, bool once) {
   const auto channel = session.Connect();
   if (!channel.ok()) return Session::Fail(channel.status());
@@ -147,7 +148,7 @@ ExitCode KeepAlive(const Session& session, int64_t id, bool once) {
   while (stream->Write(request) && stream->Read(&response)) {
     if (response.ttl() == 0 && once) {
       Session::Fail(absl::NotFoundError("etcdserver: requested lease not found"));
-      return kBadConnection;  // as etcdctl
+      return kBadConnection;  // Matches etcdctl.
     }
     if (response.ttl() == 0) {
       std::cout << LeaseLabel(id) << " expired or revoked.\n";

@@ -1,4 +1,4 @@
-// lock and elect: etcdctl's flags and output.
+// The lock and elect commands. Flags and output match etcdctl.
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <memory>
@@ -36,7 +36,7 @@ ExitCode FailUsage(absl::string_view message) {
   return kBadArguments;
 }
 
-// What holds the lock or the election, as `get` prints it.
+// Prints the key that owns the lock or the leadership, in the same format as `get`.
 absl::Status PrintKey(const Session& session, const std::string& key) {
   pb::RangeRequest request;
   request.set_key(key);
@@ -45,7 +45,7 @@ absl::Status PrintKey(const Session& session, const std::string& key) {
   return response.status();
 }
 
-// Prints the key, and keeps what it stands for until a signal comes.
+// Prints `key` and holds the lock or the leadership until a signal arrives or the lease expires.
 ExitCode HoldUntilSignal(const Session& session, LongRunningCommand& command,
                          const std::string& key, absl::string_view expired_message) {
   if (const absl::Status status = PrintKey(session, key); !status.ok()) {
@@ -81,7 +81,7 @@ ExitCode Lock(const Session& session, const LockFlags& flags) {
     return v3lockpb::Lock::NewStub(channel)->Lock(context, request, &lock);
   });
   if (!status.ok()) {
-    (*command)->Revoke().IgnoreError();  // it ends by itself
+    (*command)->Revoke().IgnoreError();  // On failure, the lease expires anyway.
     return Session::Fail(status);
   }
   if (flags.command.empty())
@@ -96,7 +96,7 @@ ExitCode Lock(const Session& session, const LockFlags& flags) {
 // --- elect -------------------------------------------------------------------------------------
 
 struct ElectFlags {
-  std::vector<std::string> arguments;  // the election's name, and what to say as its leader
+  std::vector<std::string> arguments;  // Election name and optional proposal.
   bool listen = false;
 };
 
@@ -112,13 +112,14 @@ ExitCode Campaign(const Session& session, const ElectFlags& flags) {
     return v3electionpb::Election::NewStub(channel)->Campaign(context, request, &response);
   });
   if (!status.ok()) {
-    (*command)->Revoke().IgnoreError();  // it ends by itself
+    (*command)->Revoke().IgnoreError();  // On failure, the lease expires anyway.
     return Session::Fail(status);
   }
   return HoldUntilSignal(session, **command, response.leader().key(), "elect: session expired");
 }
 
-// Prints each leader, and what it says, once; also when another server has to go on with it.
+// Prints each leader and its proposal exactly once, even if the stream fails over to another
+// server.
 ExitCode Observe(const Session& session, const std::string& name) {
   if (const auto channel = session.Connect(); !channel.ok()) {
     return Session::Fail(channel.status());

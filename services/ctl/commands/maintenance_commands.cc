@@ -1,4 +1,4 @@
-// alarm list, alarm disarm, defrag, downgrade: what etcdctl does about space, damage and versions.
+// The alarm list, alarm disarm, defrag and downgrade commands, modeled on etcdctl.
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <memory>
@@ -24,7 +24,7 @@ ExitCode AlarmList(const Session& session) {
   return CallAndPrint<Maintenance>(session, &Maintenance::Stub::Alarm, {}, PrintAlarms);
 }
 
-// Every alarm that is raised, one by one.
+// Disarms all active alarms, one request per alarm.
 ExitCode AlarmDisarm(const Session& session) {
   const auto channel = session.Connect();
   const auto alarms = Call<Maintenance>(session, channel, &Maintenance::Stub::Alarm, {});

@@ -1,4 +1,4 @@
-// member add, remove, update, promote, and move-leader: changes of who takes part and who leads.
+// The member add, remove, update and promote commands, and the move-leader command.
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <memory>
@@ -20,7 +20,7 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-// What the commands are given; each uses some of it.
+// Arguments shared by these commands. Each command uses a subset.
 struct MemberArguments {
   std::string name;
   std::string id;
@@ -39,7 +39,7 @@ std::string Hex(uint64_t id) {
   return absl::StrFormat("%x", id);
 }
 
-// The settings that the new node is to be started with, as etcdctl prints them.
+// Prints the flags needed to start the new member.
 void PrintStartupFlags(const MemberArguments& arguments, const pb::MemberAddResponse& response) {
   const std::string& name = arguments.name;
   std::vector<std::string> cluster;
@@ -76,7 +76,8 @@ ExitCode MemberAdd(const Session& session, const MemberArguments& arguments) {
       [&](const pb::MemberAddResponse& response) { PrintStartupFlags(arguments, response); });
 }
 
-// Changes the member that `arguments` name and says that it was `changed`, such as "removed from".
+// Calls `method` for the member in `arguments` and prints a confirmation that contains `verb`, such
+// as "removed from".
 template <class Request, class Response>
 ExitCode ChangeMember(const Session& session, const MemberArguments& arguments,
                       UnaryMethod<pb::Cluster, Request, Response> method, Request request,
@@ -106,7 +107,7 @@ ExitCode MemberPromote(const Session& session, const MemberArguments& arguments)
                       pb::MemberPromoteRequest(), "promoted in");
 }
 
-// The leader among the endpoints; only it can transfer leadership.
+// Returns a channel to the endpoint that is the leader. Only the leader can transfer leadership.
 absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectToLeader(const Session& session) {
   for (const std::string& endpoint : session.endpoints()) {
     auto channel = session.ConnectTo(endpoint);

@@ -1,4 +1,4 @@
-// paxos status and doctor: what the nodes themselves say of their cluster.
+// The paxos status and doctor commands, which report each node's view of the cluster.
 #include <CLI/CLI.hpp>
 #include <cstdint>
 #include <iostream>
@@ -25,7 +25,8 @@
 namespace synod::ctl {
 namespace {
 
-// A node's view of its cluster, as it streams it to balancers: the first one that it sends.
+// Returns the first message of the node's WatchView stream, which is the stream that balancers
+// subscribe to.
 absl::StatusOr<cluster::v1::View> FetchView(const Session& session, const std::string& endpoint) {
   const auto channel = session.ConnectTo(endpoint);
   if (!channel.ok()) return channel.status();
@@ -79,15 +80,15 @@ ExitCode PaxosStatus(const Session& session) {
 constexpr uint64_t kMaxQuorumContactAgeMs = 3000;
 constexpr uint64_t kMaxLagSlots = 1000;
 
-// Where to ask a member itself: through a balancer the endpoint is nobody in particular. Empty when
-// it has told nobody.
+// Returns the address for reaching `member` directly, since a balancer endpoint may route to any
+// member. Returns an empty string if the member has not published its client URLs.
 std::string EndpointOf(const cluster::v1::Member& member) {
   if (member.client_urls_size() == 0) return "";
   return std::string(absl::StripPrefix(member.client_urls(0), "http://"));
 }
 
-// Looks at every endpoint and at what they say of one another; says what is wrong and what to do
-// about it.
+// Checks every endpoint and every member that the endpoints list. Prints each problem with a
+// suggested fix.
 class ClusterDoctor {
  public:
   explicit ClusterDoctor(const Session& session) : session_(session) {}
@@ -107,7 +108,7 @@ class ClusterDoctor {
     for (const auto& [key, member] : members_) CheckMember(key.second, member);
     CheckConsistency();
     for (const auto& [endpoint, view] : views_) {
-      if (CheckAlarms(endpoint)) break;  // one answer speaks for all
+      if (CheckAlarms(endpoint)) break;  // Alarms are cluster-wide, so one response is enough.
     }
     if (members_.empty() && healthy_) {
       ReportProblem("no endpoint returned a member list; set --endpoints to running nodes");
@@ -163,7 +164,7 @@ class ClusterDoctor {
     clusters_[view.cluster_uuid()].insert(absl::StrCat(view.name(), " (", endpoint, ")"));
   }
 
-  // Members by id; a view that knows more of one adds it.
+  // Merges the members in `view` into `members_`, filling in missing names and endpoints.
   void RecordMembers(const cluster::v1::View& view) {
     for (const auto& listed : view.members()) {
       Member& member = members_[{view.cluster_uuid(), listed.id()}];
@@ -174,7 +175,7 @@ class ClusterDoctor {
 
   void CheckMember(uint64_t id, const Member& member) {
     const std::string& endpoint = member.endpoint;
-    if (reported_.contains(endpoint)) return;  // told already
+    if (reported_.contains(endpoint)) return;
     if (endpoint.empty()) {
       const std::string name =
           member.name.empty() ? absl::StrCat("member ", absl::Hex(id)) : member.name;
@@ -214,7 +215,7 @@ class ClusterDoctor {
     }
   }
 
-  // Members of two clusters, and members far behind.
+  // Reports nodes that belong to different clusters and members that lag far behind.
   void CheckConsistency() {
     uint64_t max_chosen_slot = 0;
     for (const auto& [endpoint, view] : views_) {
@@ -236,7 +237,7 @@ class ClusterDoctor {
     }
   }
 
-  // False when the member has no answer, as without a quorum.
+  // Reports the active alarms. Returns false if the request fails, for example without a quorum.
   bool CheckAlarms(const std::string& endpoint) {
     using etcdserverpb::Maintenance;
     const auto response =
@@ -254,10 +255,10 @@ class ClusterDoctor {
   }
 
   const Session& session_;
-  std::map<std::pair<std::string, uint64_t>, Member> members_;  // by cluster UUID and member ID
-  std::map<std::string, std::set<std::string>> clusters_;       // the nodes that report each UUID
-  std::map<std::string, cluster::v1::View> views_;              // by endpoint
-  std::set<std::string> reported_;                              // of --endpoints
+  std::map<std::pair<std::string, uint64_t>, Member> members_;  // Keyed by cluster UUID and ID.
+  std::map<std::string, std::set<std::string>> clusters_;       // Nodes by cluster UUID.
+  std::map<std::string, cluster::v1::View> views_;              // Keyed by endpoint.
+  std::set<std::string> reported_;  // Endpoints already reported as unreachable or restricted.
   std::set<std::string> certificates_checked_;  // Endpoints whose certificates were checked.
   bool healthy_ = true;
 };

@@ -1,4 +1,5 @@
-// role add, delete, get, list, grant-permission, revoke-permission: etcdctl's flags and output.
+// The role add, delete, get, list, grant-permission and revoke-permission commands. Flags and
+// output match etcdctl.
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <memory>
@@ -15,7 +16,7 @@
 namespace synod::ctl {
 namespace {
 
-using namespace etcdserverpb;  // NOLINT: the file speaks of nothing else
+using namespace etcdserverpb;  // NOLINT
 
 struct RoleFlags {
   std::string name;
@@ -32,7 +33,8 @@ const std::string& OpenRangeEnd() {
   return end;
 }
 
-// The range as permissions have it: no key is "", so that stands for the first one.
+// Returns the start key of the permission. Keys cannot be empty, so an empty argument means the
+// smallest possible key.
 std::string RangeStart(const RoleFlags& flags) {
   return flags.key.empty() ? std::string(1, '\0') : flags.key;
 }
@@ -41,7 +43,7 @@ std::string RangeEnd(const RoleFlags& flags) {
   return flags.prefix ? PrefixEnd(flags.key) : flags.end;
 }
 
-// "[a, b)", "[a, <open ended>".
+// Formats a range as "[a, b)" or "[a, <open ended>".
 std::string FormatRange(const std::string& key, const std::string& end) {
   return end == OpenRangeEnd() ? absl::StrCat("[", key, ", <open ended>")
                                : absl::StrCat("[", key, ", ", end, ")");
@@ -125,7 +127,7 @@ ExitCode Revoke(const Session& session, const RoleFlags& flags) {
       });
 }
 
-// With the role's name as its first argument.
+// Adds a subcommand that takes a role name as its first argument.
 CLI::App* AddCommand(CLI::App& group, Action& action, const std::shared_ptr<RoleFlags>& flags,
                      const std::string& name, const std::string& description, RoleCommand run) {
   auto* command = group.add_subcommand(name, description);

@@ -1,5 +1,5 @@
-// snapshot save, status, restore: backups, which are etcd's snapshots. The last two work on files
-// alone.
+// The snapshot save, status and restore commands. Backups use etcd's snapshot format. The status
+// and restore commands work offline.
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -31,14 +31,15 @@ namespace {
 
 using etcdserverpb::Maintenance;
 
-// As much as clients of the old cluster can have seen after the backup, for years to come.
+// Large enough to exceed any revision that clients of the old cluster could have seen, even years
+// after the backup.
 constexpr int64_t kDefaultRevisionBump = 1'000'000'000;
 
 struct SnapshotArguments {
   std::string file;
   bool skip_hash_check = false;
   int64_t revision_bump = kDefaultRevisionBump;
-  // Of restore, as they go on to the node's own parser; empty: not given.
+  // Flags that restore forwards to the node's flag parser. An empty value means unset.
   std::vector<std::pair<std::string, std::string>> node_flags = {
       {"name", ""},
       {"data-dir", ""},
@@ -47,7 +48,7 @@ struct SnapshotArguments {
       {"initial-advertise-peer-urls", ""}};
 };
 
-// One line that keeps changing, if somebody looks at it.
+// A progress line on stderr that is updated in place. Shown only if stderr is a terminal.
 class ProgressMeter {
  public:
   explicit ProgressMeter(std::string label) : label_(std::move(label)) {}
@@ -76,7 +77,7 @@ class ProgressMeter {
 
 // --- save --------------------------------------------------------------------------------------
 
-// A file that is there only when it is whole.
+// Writes a temporary file and renames it in Finish(), so that `path` never holds a partial file.
 class AtomicFileWriter {
  public:
   explicit AtomicFileWriter(std::string path)
@@ -126,7 +127,7 @@ class AtomicFileWriter {
   int fd_ = -1;
 };
 
-// A backup is work that the leader need not have.
+// Connects to a follower if there is one, to keep the backup load off the leader.
 absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectToFollower(const Session& session) {
   for (const std::string& endpoint : session.endpoints()) {
     if (session.endpoints().size() == 1) break;
@@ -137,16 +138,17 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectToFollower(const Session& 
   return session.Connect();
 }
 
-// Says which format the file has, if the server does.
+// Downloads the snapshot into `file` and verifies its checksum. Returns the storage version
+// reported by the server, which may be empty.
 absl::StatusOr<std::string> Receive(const Session& session, Maintenance::Stub& stub,
                                     AtomicFileWriter& file) {
-  grpc::ClientContext context;  // without a deadline, as with etcdctl
+  grpc::ClientContext context;  // No deadline, as in etcdctl.
   session.AddToken(context);
   const auto stream = stub.Snapshot(&context, {});
   etcdserverpb::SnapshotResponse response;
   Sha256 hash;
   ProgressMeter progress("received");
-  std::string last_chunk;  // what came last is the hash of all before
+  std::string last_chunk;  // The last chunk is the SHA-256 hash of all preceding chunks.
   absl::Status status;
   while (status.ok() && stream->Read(&response)) {
     hash.Add(last_chunk);

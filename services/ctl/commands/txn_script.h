@@ -1,13 +1,13 @@
-// The little language in which etcdctl reads a transaction: three paragraphs, each ended by an
+// Parser for etcdctl's transaction syntax. The input has three sections, each terminated by an
 // empty line or the end of input:
 //
-//   mod("key") > "0"                compares: mod, create, version, value, lease;  =  !=  <  >
-//                                   (lease IDs are hexadecimal)
+//   mod("key") > "0"        compares (targets: mod, create, version, value, lease;
+//                           operators: =, !=, <, >; lease IDs are hexadecimal)
 //
-//   put "key" "value"               when all compares hold
+//   put "key" "value"       requests to run if all compares succeed
 //   get key --prefix
 //
-//   del key                         otherwise
+//   del key                 requests to run otherwise
 #ifndef SYNOD_SERVICES_CTL_COMMANDS_TXN_SCRIPT_H_
 #define SYNOD_SERVICES_CTL_COMMANDS_TXN_SCRIPT_H_
 
@@ -24,18 +24,18 @@ class TxnRequest;
 
 namespace synod::ctl {
 
-// InvalidArgument, quoting the line, for anything else.
+// Parses a transaction. Returns InvalidArgument, quoting the offending line, on a syntax error.
 absl::StatusOr<etcdserverpb::TxnRequest> ReadTxn(std::istream& input);
 
-// Words of a line; double quotes hold a word together and take C escapes (\n, \x00, \").
+// Splits `line` at whitespace. A double-quoted word may contain whitespace and C escape sequences.
 absl::StatusOr<std::vector<std::string>> SplitWords(absl::string_view line);
 
-// Where the range of all keys that begin with `prefix` begins: for the empty one, at the first key
-// there can be.
+// Returns the start key of the range of all keys with `prefix`. For an empty prefix, this is the
+// smallest possible key.
 std::string PrefixStart(std::string prefix);
 
-// The end of the range of all keys that begin with `prefix`; "\0" ("to the end") when there is
-// none.
+// Returns the exclusive end of the range of all keys with `prefix`, or "\0" if the range has no
+// upper bound.
 std::string PrefixEnd(std::string prefix);
 
 }  // namespace synod::ctl

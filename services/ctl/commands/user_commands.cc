@@ -1,4 +1,5 @@
-// user add, delete, get, list, passwd, grant-role, revoke-role: etcdctl's flags and output.
+// The user add, delete, get, list, passwd, grant-role and revoke-role commands. Flags and output
+// match etcdctl.
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <memory>
@@ -14,7 +15,7 @@
 namespace synod::ctl {
 namespace {
 
-using namespace etcdserverpb;  // NOLINT: the file speaks of nothing else
+using namespace etcdserverpb;  // NOLINT
 
 struct UserFlags {
   std::string name;
@@ -31,7 +32,7 @@ ExitCode FailArguments(const absl::Status& status) {
   return kBadArguments;
 }
 
-// Typed by a person, or one word of standard input.
+// Prompts for a new password, or reads one word from stdin in non-interactive mode.
 absl::StatusOr<std::string> NewPassword(const UserFlags& flags) {
   if (flags.interactive) return ReadNewPassword(flags.name);
   std::string password;
@@ -137,7 +138,7 @@ ExitCode RevokeRole(const Session& session, const UserFlags& flags) {
       });
 }
 
-// With the user's name as its first argument.
+// Adds a subcommand that takes a user name as its first argument.
 CLI::App* AddCommand(CLI::App& group, Action& action, const std::shared_ptr<UserFlags>& flags,
                      const std::string& name, const std::string& description, UserCommand run) {
   auto* command = group.add_subcommand(name, description);

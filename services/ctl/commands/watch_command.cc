@@ -1,4 +1,4 @@
-// watch: etcdctl's flags and output.
+// The watch command. Flags and output match etcdctl.
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <memory>
@@ -28,7 +28,7 @@ constexpr absl::Duration kWatchRetryInterval = absl::Milliseconds(500);
 struct WatchFlags {
   std::string key;
   std::string end;
-  std::vector<std::string> program;  // runs for each event
+  std::vector<std::string> program;  // Command to run for each event.
   int64_t revision = 0;
   bool prefix = false;
   bool prev_kv = false;
@@ -49,7 +49,7 @@ void PrintKeyValue(const mvccpb::KeyValue& kv) {
   std::cout << kv.key() << "\n" << kv.value() << "\n";
 }
 
-// The struct that etcdctl prints has Go's names outside.
+// Formats `response` as JSON. As in etcdctl, the top-level keys are Go field names.
 std::string WatchJson(const pb::WatchResponse& response) {
   const auto flag = [](bool value) { return value ? "true" : "false"; };
   return absl::StrCat(
@@ -74,7 +74,7 @@ void Print(const Session& session, const pb::WatchResponse& response) {
   std::cout << std::flush;
 }
 
-// As a literal of Go.
+// Returns `text` as a quoted Go string literal.
 std::string GoQuote(const std::string& text) {
   constexpr absl::string_view kSpecial = "\a\b\f\n\r\t\v\"\\";
   constexpr absl::string_view kLetters = "abfnrtv\"\\";
@@ -93,7 +93,8 @@ std::string GoQuote(const std::string& text) {
   return out + '"';
 }
 
-// With etcdctl's variables, which are quoted. False when the program has failed.
+// Runs `program` once per event, with the same environment variables and quoting as etcdctl.
+// Returns false if the program fails.
 bool RunForEvents(const std::vector<std::string>& program, const pb::WatchResponse& response) {
   const auto quoted = [](absl::string_view name, const std::string& text) {
     return absl::StrCat(name, "=", GoQuote(text));
@@ -109,8 +110,9 @@ bool RunForEvents(const std::vector<std::string>& program, const pb::WatchRespon
          });
 }
 
-// Until the stream ends, with its status, or the server ends the watch, with Cancelled and the
-// reason. `watch` then begins where this one has come to.
+// Prints events until the stream ends, and returns the stream's status. Returns Cancelled with the
+// reason if the server cancels the watch. Advances the start revision of `watch` so that the caller
+// can resume on a new stream.
 absl::Status RunWatchStream(const Session& session, const std::shared_ptr<grpc::Channel>& channel,
                             const std::vector<std::string>& program,
                             pb::WatchCreateRequest& watch) {
@@ -163,7 +165,7 @@ ExitCode Watch(const Session& session, const WatchFlags& flags) {
       return kInterrupted;
     }
     if (!absl::IsUnavailable(status)) return Session::Fail(status);
-    // As etcdctl: goes on as soon as somebody can.
+    // Like etcdctl, resume the watch as soon as an endpoint is available.
     absl::SleepFor(kWatchRetryInterval);
     channel = session.Connect();
   }

@@ -1,4 +1,4 @@
-// A role as etcdctl prints it.
+// Formats a role and its permissions the way etcdctl does.
 #ifndef SYNOD_SERVICES_CTL_OUTPUT_FORMAT_ROLE_H_
 #define SYNOD_SERVICES_CTL_OUTPUT_FORMAT_ROLE_H_
 

@@ -51,7 +51,7 @@ Json SingularToJson(const Message& message, const FieldDescriptor& field) {
   return nullptr;
 }
 
-// Of the repeated fields only strings, messages and maps occur in what synodctl prints.
+// Handles only strings, messages and maps. synodctl prints no other repeated fields.
 Json RepeatedToJson(const Message& message, const FieldDescriptor& field) {
   const Reflection& reflection = *message.GetReflection();
   Json list = Json::array();
@@ -65,7 +65,7 @@ Json RepeatedToJson(const Message& message, const FieldDescriptor& field) {
   return list;
 }
 
-// target_union as TargetUnion.
+// Converts a proto name to a Go name, for example target_union to TargetUnion.
 std::string GoName(const std::string& name) {
   std::string out;
   bool capitalize = true;
@@ -83,7 +83,8 @@ Json MessageToJson(const Message& message) {
   message.GetReflection()->ListFields(message, &fields);
   for (const FieldDescriptor* field : fields) {
     if (const auto* oneof = field->real_containing_oneof()) {
-      // The structs that etcdctl prints have an interface there, with one struct for each choice.
+      // Go represents a oneof as an interface field that holds a wrapper struct, so etcdctl prints
+      // an extra level of nesting.
       object[GoName(oneof->name())][field->name()] = SingularToJson(message, *field);
       continue;
     }
@@ -96,7 +97,8 @@ Json MessageToJson(const Message& message) {
 }  // namespace
 
 std::string ToJson(const Message& message) {
-  // Keys are base64 already; what else is not UTF-8 must not throw.
+  // Bytes fields are already base64-encoded. Replace invalid UTF-8 in other fields instead of
+  // throwing.
   return MessageToJson(message).dump(-1, ' ', false, Json::error_handler_t::replace);
 }
 

@@ -1,5 +1,5 @@
-// Protobuf messages as the JSON that etcdctl prints: proto field names, byte strings in base64,
-// 64-bit integers and enums as numbers, defaults left out.
+// Converts protobuf messages to etcdctl's JSON format. Keys are proto field names, bytes are
+// base64-encoded, 64-bit integers and enums are numbers, and default values are omitted.
 #ifndef SYNOD_SERVICES_CTL_OUTPUT_JSON_H_
 #define SYNOD_SERVICES_CTL_OUTPUT_JSON_H_
 
@@ -11,7 +11,7 @@ class Message;
 
 namespace synod::ctl {
 
-// (protobuf's own JSON writes 64-bit integers as strings, which etcdctl does not.)
+// Protobuf's own JSON printer is not used because it writes 64-bit integers as strings.
 std::string ToJson(const google::protobuf::Message& message);
 
 }  // namespace synod::ctl

@@ -1,4 +1,4 @@
-// A table with borders, as etcdctl draws it.
+// Table and size formatting that matches etcdctl.
 #ifndef SYNOD_SERVICES_CTL_OUTPUT_TABLE_H_
 #define SYNOD_SERVICES_CTL_OUTPUT_TABLE_H_
 
@@ -10,10 +10,11 @@ namespace synod::ctl {
 
 using Row = std::vector<std::string>;
 
-// Rows as long as the header; headings are centred, cells flush right as etcdctl's.
+// Returns a table with borders, centered headers and right-aligned cells. Every row must have as
+// many cells as `header`.
 std::string FormatTable(const Row& header, const std::vector<Row>& rows);
 
-// As etcdctl prints sizes: "2.1 GB".
+// Formats a size in SI units, such as "2.1 GB".
 std::string FormatBytes(uint64_t bytes);
 
 }  // namespace synod::ctl
