@@ -1,12 +1,13 @@
 #!/bin/bash
-# Looks for inputs that break a parser of foreign bytes: libFuzzer with AddressSanitizer and UBSan
-# over the targets of tests/fuzz/targets, one after the other.
+# Fuzzes the parsers of untrusted input. Runs the targets in tests/fuzz/targets sequentially under
+# libFuzzer with AddressSanitizer and UBSan.
 #
-#   tests/fuzz.sh                              all of them, 60 seconds each
-#   tests/fuzz.sh --seconds 600 etcd_requests  some, longer
+#   tests/fuzz.sh                              all targets, 60 seconds each
+#   tests/fuzz.sh --seconds 600 etcd_requests  selected targets, 600 seconds each
 #
-# What each target has learned stays in build/fuzz/corpus and is where the next run begins. An input
-# that breaks something fails the run, which names it and says how to see it again.
+# The corpus of each target is kept in build/fuzz/corpus and seeds the next run. If an input
+# triggers a failure, the script prints its path and a command to reproduce it, and exits with an
+# error.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -41,7 +42,7 @@ for target in "${targets[@]}"; do
   for input in tests/fuzz/regressions/"$target"-*; do
     if [ -e "$input" ]; then cp "$input" "$corpus"; fi
   done
-  # On the large targets, the entropic power schedule takes more time than the inputs do.
+  # On the large targets, the entropic power schedule costs more time than executing the inputs.
   if build/fuzz/bin/synod-fuzz --target="$target" --seeds="$corpus" -max_total_time="$seconds" \
     -timeout=10 -entropic=0 -print_final_stats=1 -artifact_prefix="$found/$target-" "$corpus" \
     > "$log" 2>&1; then

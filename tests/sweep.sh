@@ -1,6 +1,6 @@
 #!/bin/bash
-# A long sweep of the simulator, by a program that is optimised with a profile of its own runs. It is
-# built twice, which pays from about 100,000 seeds on. Arguments go to synod-sim.
+# Runs a long simulator sweep with a binary built with profile-guided optimization. This requires
+# two builds, which pays off above about 100,000 seeds. Arguments are passed to synod-sim.
 #
 #   tests/sweep.sh --random 100000 --coverage
 set -euo pipefail

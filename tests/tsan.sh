@@ -1,10 +1,12 @@
 #!/bin/bash
-# Looks for data races and locks taken in both orders: ThreadSanitizer over the tests with threads.
-# Arguments go to ctest. Reports are left in build/tsan/reports, and fail the run.
+# Runs the multithreaded tests under ThreadSanitizer to detect data races and lock order inversions.
+# Arguments are passed to ctest. Reports are written to build/tsan/reports, and any report fails the
+# run.
 #
-# Debian's Abseil does not tell the sanitizer about its mutexes, so every field under one would be
-# a race. Its own sources, built with the sanitizer, take its place at run time: for Synod, and for
-# the libraries of Debian that lock with it, too. tsan_grpc.cc does the same for gRPC's atomics.
+# Debian's Abseil is built without sanitizer annotations, so every access to a mutex-guarded field
+# would be reported as a race. This script builds an instrumented Abseil from source and substitutes
+# it at run time, both for Synod and for the Debian libraries that use Abseil mutexes. tsan_grpc.cc
+# provides the equivalent annotations for gRPC's atomics.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -35,7 +37,8 @@ ninja -C "$abseil/build" >> "$abseil/build.log"
 g++ -O2 -shared -fPIC tests/tsan_grpc.cc -o "$abseil/lib/tsan_grpc.so"
 deploy/build.sh tsan "${tests[@]}"
 
-# Not of what libraries read and write through libc: what orders that is hidden in them.
+# Ignore accesses made through libc interceptors. Uninstrumented libraries synchronize them in ways
+# that the sanitizer cannot see.
 options="suppressions=$PWD/tests/tsan.supp ignore_interceptors_accesses=1"
 rm -rf "$reports"
 mkdir "$reports"

@@ -1,7 +1,7 @@
-// Tells ThreadSanitizer what gRPC promises: whatever comes before the start of an operation comes
-// before its callback. gRPC keeps the promise by atomics, which Debian's build hides.
+// Annotates gRPC for ThreadSanitizer. gRPC guarantees that the start of an operation happens before
+// its callback, but implements this with atomics that are not instrumented in Debian's build.
 //
-// Preloaded into all that tsan.sh runs, programs without the sanitizer too.
+// tsan.sh preloads this library into every process, including those built without the sanitizer.
 #include <dlfcn.h>
 #include <grpc/grpc.h>
 
@@ -10,7 +10,7 @@ extern "C" {
 [[gnu::weak]] void __tsan_release(void* address);
 }
 
-// Where gRPC 1.51 notes that an operation starts.
+// gRPC 1.51 calls this function when an operation starts.
 void grpc_cq_begin_op(grpc_completion_queue* queue, void* tag) {
   static const auto next = reinterpret_cast<decltype(&grpc_cq_begin_op)>(
       dlsym(RTLD_NEXT, "_Z16grpc_cq_begin_opP21grpc_completion_queuePv"));
@@ -18,7 +18,7 @@ void grpc_cq_begin_op(grpc_completion_queue* queue, void* tag) {
   next(queue, tag);
 }
 
-// Where the threads that run callbacks learn that one has ended.
+// gRPC's callback threads call this function to dequeue completed operations.
 grpc_event grpc_completion_queue_next(grpc_completion_queue* queue, gpr_timespec deadline,
                                       void* reserved) {
   static const auto next = reinterpret_cast<decltype(&grpc_completion_queue_next)>(

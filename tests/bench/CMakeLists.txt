@@ -12,7 +12,7 @@ synod_test(bench_test
   DEPS synod::bench synod::grpc_service synod::protos nlohmann_json::nlohmann_json
   LABELS integration)
 
-# By hand only (docs/benchmarks.md).
+# Microbenchmarks that are only run manually (see docs/benchmarks.md).
 synod_binary(log-sync-bench SOURCES micro/log_sync.cc DEPS synod::storage)
 synod_binary(kv-apply-bench
   SOURCES micro/kv_apply.cc DEPS synod::kv synod::rocksdb_engine absl::str_format)

@@ -12,7 +12,7 @@ namespace {
 
 constexpr absl::Duration kReconnectDelay = absl::Milliseconds(50);
 
-// Large enough that no answer waits for the client's windows: what is measured is the server.
+// Large enough that the client's flow control never delays a response and skews the measurement.
 constexpr uint32_t kStreamWindow = 16 << 20;
 constexpr uint32_t kConnectionWindow = 256 << 20;
 
@@ -58,7 +58,8 @@ void ClientConnection::OnStreamClosed() {
   if (!ready_) loop_->ScheduleFlush(this);
 }
 
-// After a GOAWAY, once the last call has ended: outside of the session's callbacks.
+// Closes the session after a GOAWAY once the last call has ended. This must happen outside the
+// session's callbacks.
 void ClientConnection::OnFlush() {
   if (!ready_ && streams_ == 0 && session_ != nullptr) session_->Close("received GOAWAY");
 }

@@ -1,8 +1,9 @@
-// Unary gRPC calls on common/http: one HTTP/2 connection, which is made again when it is lost, and
-// calls that are used over and over.
+// A minimal client for unary gRPC calls, built on common/http. A ClientConnection is one HTTP/2
+// connection that reconnects automatically. UnaryCall objects are reusable.
 //
-// Source: grpc/grpc, doc/PROTOCOL-HTTP2.md.
-// Thread-safety: none; one event loop owns a connection and its calls.
+// Protocol reference: doc/PROTOCOL-HTTP2.md in grpc/grpc.
+//
+// Not thread-safe. One event loop owns a connection and its calls.
 #ifndef SYNOD_TESTS_BENCH_CLIENT_H_
 #define SYNOD_TESTS_BENCH_CLIENT_H_
 
@@ -22,7 +23,7 @@
 
 namespace synod::bench {
 
-// An address with its name for people and for requests.
+// A resolved address and its name, which is used in error messages and as the :authority header.
 struct Endpoint {
   std::string name;  // host:port
   SocketAddress address;
@@ -33,18 +34,18 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   class Observer {
    public:
     virtual ~Observer() = default;
-    // It takes calls from now on: once connected, and each time it is connected again.
+    // Called when the connection becomes ready for calls, including after each reconnect.
     virtual void OnReady(ClientConnection* connection) = 0;
   };
 
-  // With `tls` it speaks that. All that is pointed to outlives the connection.
+  // Uses TLS if `tls` is not null. All pointer arguments must outlive the connection.
   ClientConnection(EventLoop* loop, const Endpoint& endpoint, TlsContext* tls, Observer* observer);
 
   void Connect();
 
   bool ready() const { return ready_ && !session_->closed(); }
   const std::string& authority() const { return endpoint_.name; }
-  // Why it was lost, or not made, when last that happened.
+  // Returns the reason for the most recent disconnect or failed connection attempt.
   const std::string& last_error() const { return last_error_; }
 
   void OnStreamClosed() override;
@@ -59,10 +60,10 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
 
   EventLoop* const loop_;
   const Endpoint endpoint_;
-  TlsContext* const tls_;  // may be null
+  TlsContext* const tls_;  // May be null.
   Observer* const observer_;
-  std::unique_ptr<Http2Session> session_;  // null between two
-  bool ready_ = false;                     // the server's SETTINGS are there, and no GOAWAY
+  std::unique_ptr<Http2Session> session_;  // Null while disconnected.
+  bool ready_ = false;                     // Received SETTINGS and no GOAWAY.
   uint32_t streams_ = 0;
   std::string last_error_;
 };
@@ -73,18 +74,19 @@ class UnaryCall : private Http2Stream {
 
   ClientConnection* connection() const { return connection_; }
 
-  // Sends a request, whose frame begins with gRPC's prefix; OnDone follows. Precondition: the
-  // connection is ready, and the last call is done.
+  // Sends a request. `frame` must include the gRPC length prefix. The call ends with OnDone() or
+  // OnUnprocessed(). Requires that the connection is ready and the previous call has ended.
   void Start(const HeaderList& headers, std::string frame);
-  // Gives up on it, with this error; OnDone follows.
+  // Cancels the call. OnDone() is then called with `error`.
   void Cancel(absl::string_view error);
 
  protected:
-  // The answer's message has `bytes` with its prefix. `error` is empty for a call that went well,
-  // otherwise gRPC's status ("14 no leader") or what went wrong below it. May start the next call.
+  // Called when the call ends. `bytes` is the size of the response message, including its prefix.
+  // `error` is empty on success. Otherwise it holds the gRPC status ("14 no leader") or a transport
+  // error. The callback may start the next call.
   virtual void OnDone(size_t bytes, const std::string& error) = 0;
-  // Instead of OnDone: the connection was on its way out, and the server has not acted on the call,
-  // which can be started again.
+  // Called instead of OnDone() if the connection was closing and the server did not process the
+  // call. The call is safe to retry.
   virtual void OnUnprocessed() = 0;
 
  private:
@@ -100,12 +102,12 @@ class UnaryCall : private Http2Stream {
 
   ClientConnection* const connection_;
   size_t bytes_ = 0;
-  bool sent_ = false;  // something of its message
+  bool sent_ = false;  // True once part of the request message has been sent.
   bool has_status_ = false;
   std::string error_;
 };
 
-// The headers of a call. `timeout` is what the server hears of the client's patience.
+// Returns the request headers for a call. `timeout` is sent as grpc-timeout.
 HeaderList RequestHeaders(absl::string_view authority, absl::string_view path,
                           absl::Duration timeout);
 

@@ -1,14 +1,15 @@
-# What tests/bench/compare.sh measures, on loopback with data below $work: clusters of Synod and of
-# etcd, and the proxies in front of them. To be sourced; expects $bin, $etcd, $work and fail.
+# Functions that start the Synod clusters, etcd clusters and proxies for tests/bench/compare.sh. All
+# processes listen on loopback and store their data under $work. Source this file after defining
+# $bin, $etcd, $work and fail.
 
-declare -A members=()   # by side, synod or etcd: the processes of its cluster
-declare -A addresses=() # by side: host:port of each member, with commas
-declare -A proxies=()   # by proxy: its processes
-declare -A running=()   # all processes, by their ids
-tls=                    # a folder of certificates: clusters started from now on speak TLS to clients
-client_flags=()         # of synod-bench, for them
+declare -A members=()   # Member PIDs by side (synod or etcd).
+declare -A addresses=() # Comma-separated host:port list by side.
+declare -A proxies=()   # PIDs by proxy name.
+declare -A running=()   # Names of all running processes by PID.
+tls=                    # Certificate directory. If set, new clusters serve clients over TLS.
+client_flags=()         # synod-bench flags needed to connect to the clusters.
 
-run() { # run NAME PROGRAM ARGUMENT...: in the background; its process id is in $pid
+run() { # run NAME PROGRAM ARGUMENT...: starts PROGRAM in the background and sets $pid.
   local name=$1
   shift
   "$@" > "$work/$name.log" 2>&1 < /dev/null &
@@ -16,7 +17,7 @@ run() { # run NAME PROGRAM ARGUMENT...: in the background; its process id is in 
   running[$pid]=$name
 }
 
-stop() { # stop PROCESS...: those that run started, once
+stop() { # stop PID...: stops processes started by run. Ignores those already stopped.
   local process stopped=()
   for process in "$@"; do
     [ -n "${running[$process]:-}" ] || continue
@@ -27,15 +28,15 @@ stop() { # stop PROCESS...: those that run started, once
   for process in "${stopped[@]}"; do wait "$process" 2> /dev/null || true; done
 }
 
-enable_tls() { # clusters and clients do from now on
+enable_tls() { # Enables TLS for all clusters and clients started afterward.
   tls=$work/tls
   "$root/deploy/local/certificates.sh" "$tls" member
   client_flags=("--trusted-ca-file=$tls/ca.crt")
 }
 
-start_cluster() { # start_cluster SIDE COUNT: with no data; stops the one that the side had
+start_cluster() { # start_cluster SIDE COUNT: replaces the side's cluster with an empty one.
   local side=$1 count=$2 port i cluster='' pid arguments scheme=http${tls:+s}
-  # shellcheck disable=SC2086 # Process ids are words.
+  # shellcheck disable=SC2086 # Word splitting is intended.
   stop ${members[$side]:-}
   rm -rf "${work:?}/$side"
   mkdir -p "$work/$side"
@@ -67,7 +68,7 @@ start_cluster() { # start_cluster SIDE COUNT: with no data; stops the one that t
   await "${addresses[$side]}"
 }
 
-await() { # await ADDRESSES: until the cluster behind them takes writes
+await() { # await ADDRESSES: waits until the cluster at ADDRESSES accepts writes.
   local attempt
   for attempt in 1 2 3 4 5 6 7 8 9 10; do
     timeout 30 "$bin/synod-bench" "--endpoints=$1" "${client_flags[@]}" --warmup=0s --duration=100ms \
@@ -78,12 +79,13 @@ await() { # await ADDRESSES: until the cluster behind them takes writes
   fail "$1 is not serving after $attempt attempts: $(tail -qn 1 "$work"/*.log)"
 }
 
-leader_of() { # leader_of SIDE: its address
+leader_of() { # leader_of SIDE: prints the address of the leader.
   ETCDCTL_API=3 etcdctl "--endpoints=${addresses[$1]}" endpoint status -w json |
     jq -r '.[] | select(.Status.leader == .Status.header.member_id) | .Endpoint'
 }
 
-haproxy_configuration() { # haproxy_configuration PORT HOST:PORT...: HTTP/2 on both sides
+# haproxy_configuration PORT HOST:PORT...: uses HTTP/2 for both the frontend and the backends.
+haproxy_configuration() {
   local port=$1 address n=0
   shift
   cat << END
@@ -131,16 +133,16 @@ $(for address in "$@"; do echo "    server $address;"; done)
 END
 }
 
-start_proxies() { # in front of both clusters, which run
+start_proxies() { # Starts all proxies. Both clusters must be running.
   local etcd_members=${addresses[etcd]//,/ } synod_members=${addresses[synod]//,/ } pid
   run synod-balancer "$bin/synod-balancer" --listen=127.0.0.1:4700 "--backends=${addresses[synod]}" \
     --admin-listen=127.0.0.1:4701 --admin-grpc-listen=127.0.0.1:4702
   proxies[synod-balancer]=$pid
-  # shellcheck disable=SC2086 # Addresses are words.
+  # shellcheck disable=SC2086 # Word splitting is intended.
   haproxy_configuration 4800 $etcd_members > "$work/haproxy.cfg"
   run haproxy haproxy -db -f "$work/haproxy.cfg"
   proxies[haproxy]=$pid
-  # Any proxy in front of any gRPC service: both in front of the same one, the faster.
+  # To compare generic gRPC proxying, put both proxies in front of the faster backend, Synod.
   run plain-balancer "$bin/synod-balancer" --generic --listen=127.0.0.1:4703 \
     "--backends=${addresses[synod]}" --admin-listen=127.0.0.1:4704 --admin-grpc-listen=127.0.0.1:4705
   proxies[plain-balancer]=$pid

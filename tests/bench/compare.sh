@@ -1,15 +1,16 @@
 #!/bin/bash
-# Synod beside the newest etcd, HAProxy and nginx: the same loads by the same client on the same
-# machine and disk. The sides take turns, round after round, so that a noisy machine disturbs all
-# alike. Writes docs/benchmarks.md and its plots.
+# Benchmarks Synod against the latest etcd, HAProxy and nginx with the same workloads, client,
+# machine and disk. The systems alternate within each round, so that background noise affects them
+# equally. Writes docs/benchmarks.md and its plots.
 #
 #   tests/bench/compare.sh                       5 rounds, about 30 minutes
-#   tests/bench/compare.sh --quick               3 short rounds, done in 3 minutes
-#   ... --quick --seconds=2 --keys=1000000       longer runs; the size of the large store
-#   tests/bench/compare.sh --output=/tmp/page    somewhere else than docs
+#   tests/bench/compare.sh --quick               3 short rounds, about 3 minutes
+#   ... --quick --seconds=2 --keys=1000000       set the run duration and the maximum key count
+#   tests/bench/compare.sh --output=/tmp/page    write to a directory other than docs
 #
-# Needs build/release; installs or unpacks what else is missing (deploy/packages.sh bench), and
-# builds etcd the first time (newest_etcd.sh). All figures stay in build/bench/results.jsonl.
+# Requires build/release. Installs or unpacks other missing dependencies (deploy/packages.sh bench)
+# and builds etcd on the first run (newest_etcd.sh). Raw results are kept in
+# build/bench/results.jsonl.
 set -euo pipefail
 shopt -s inherit_errexit
 
@@ -52,12 +53,13 @@ results=$root/build/bench/results.jsonl
 source "$here/clusters.sh"
 trap 'stop "${!running[@]}"; rm -rf "$work"' EXIT
 
-numbers_to_json() { # numbers_to_json NUMBER...: an array
+numbers_to_json() { # numbers_to_json NUMBER...: prints a JSON array.
   jq -cn '[$ARGS.positional[] | tonumber]' --args "$@"
 }
 
-# measure LOAD SIDE CLUSTER X ENDPOINTS FLAG...: a line of results. CLUSTER: whose members work for
-# it. X: the round, or what the cost grows with.
+# measure LOAD SIDE CLUSTER X ENDPOINTS FLAG...: runs synod-bench and appends one line to $results.
+# CLUSTER is the cluster that serves the load. X is the round number or the value of the scaling
+# parameter.
 measure() {
   local load=$1 side=$2 cluster=$3 x=$4 endpoints=$5 out=$work/out.json processes
   shift 5
@@ -65,7 +67,7 @@ measure() {
   timeout 300 "$bin/synod-bench" "--endpoints=$endpoints" "${client_flags[@]}" "--warmup=${warmup}s" --format=json \
     "--processes=$(tr -s ' ' , <<< "${processes% }")" "$@" > "$out" 2>> "$work/failures" ||
     echo "  $load, $side: $(jq -c .failures "$out" || tail -n 1 "$work/failures")" >&2
-  # shellcheck disable=SC2086 # Process ids are words.
+  # shellcheck disable=SC2086 # Word splitting is intended.
   jq -c --arg load "$load" --arg side "$side" --argjson x "$x" \
     --argjson members "$(numbers_to_json ${members[$cluster]})" \
     --argjson proxy "$(numbers_to_json ${proxies[$side]:-})" '
@@ -76,11 +78,11 @@ measure() {
       | del(.cpu_us_per_call)' "$out" >> "$results"
 }
 
-half_rate() { # half_rate LOAD: half of what etcd did in the first round
+half_rate() { # half_rate LOAD: prints half of etcd's throughput in the first round.
   jq -s --arg load "$1" 'map(select(.load == $load and .side == "etcd"))[0].calls_per_second / 2 | floor' "$results"
 }
 
-# Side by side: load|where|flags.
+# Workloads that run against both systems, in the format name|target|flags.
 many='--connections=8 --in-flight=32'
 one='--connections=1 --in-flight=1'
 loads=(
@@ -107,7 +109,7 @@ one_round() { # one_round NUMBER
     for side in synod etcd; do
       endpoints=${addresses[$side]}
       [ "$where" = all ] || endpoints=$(leader_of "$side")
-      # shellcheck disable=SC2086 # The flags are words.
+      # shellcheck disable=SC2086 # Word splitting is intended.
       measure "$load" "$side" "$side" "$round" "$endpoints" "--duration=${seconds}s" --fill=false $flags
     done
   done
@@ -140,7 +142,7 @@ tls_round() { # tls_round NUMBER
   done
 }
 
-growth() { # growth WITH X FLAG...: the cost of gets and puts at one point
+growth() { # growth PARAMETER X FLAG...: measures gets and puts at one value of PARAMETER.
   local with=$1 x=$2 side round operation fill=true
   shift 2
   for ((round = 1; round <= growth_rounds; round++)); do
@@ -154,7 +156,8 @@ growth() { # growth WITH X FLAG...: the cost of gets and puts at one point
   done
 }
 
-memory() { # memory LOAD KEYS SIDE...: of the largest member, in bytes: all, and without mapped files
+# Memory LOAD KEYS SIDE...: records the RSS of each member in bytes, with and without mapped files.
+memory() {
   local side process
   for side in "${@:3}"; do
     for process in ${members[$side]}; do
@@ -165,14 +168,16 @@ memory() { # memory LOAD KEYS SIDE...: of the largest member, in bytes: all, and
   done
 }
 
-watchers() { # watchers SIDE ROUND: at a new cluster of one, whose process does all the work
+# Watchers SIDE ROUND: runs watch-bench against a new single-member cluster, so that one process
+# does all the work.
+watchers() {
   start_cluster "$1" 1
   timeout 600 "$bin/watch-bench" "${addresses[$1]}" "${members[$1]}" "$max_keys" |
     jq -cR --arg side "$1" --argjson x "$2" \
       'split("\t") | {load: "watch \(.[0])", $side, $x, figure: (.[1] | tonumber)}' >> "$results"
 }
 
-busy() { # the share of this machine's processors that others use, in percent, over two seconds
+busy() { # Prints the machine's CPU utilization over two seconds, in percent.
   { grep '^cpu ' /proc/stat && sleep 2 && grep '^cpu ' /proc/stat; } |
     awk '{ all = 0; for (i = 2; i <= 9; i++) all += $i; idle = $5 + $6 }
       NR == 1 { all1 = all; idle1 = idle } END { printf "%.0f", 100 - 100 * (idle - idle1) / (all - all1) }'
@@ -193,10 +198,10 @@ for ((round = 1; round <= rounds; round++)); do
   log "round $round of $rounds"
   one_round "$round"
 done
-# shellcheck disable=SC2086 # Process ids are words.
+# shellcheck disable=SC2086 # Word splitting is intended.
 stop ${proxies[synod-balancer]} ${proxies[haproxy]} ${proxies[nginx]%% *} ${proxies[plain-balancer]} ${proxies[plain-haproxy]}
 
-# shellcheck disable=SC2086 # The flags are words.
+# shellcheck disable=SC2086 # Word splitting is intended.
 {
   log "scaling with connection count"
   for count in 1 8 64 256; do

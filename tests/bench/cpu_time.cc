@@ -15,13 +15,13 @@ namespace synod::bench {
 
 absl::StatusOr<absl::Duration> ParseProcessCpuTime(absl::string_view stat,
                                                    int64_t ticks_per_second) {
-  // The second field is the program's name in parentheses, which may hold anything.
+  // The second field is the command name in parentheses, which may contain any character.
   const size_t name_end = stat.rfind(')');
   if (name_end == absl::string_view::npos)
     return absl::InvalidArgumentError("malformed stat line: missing command name");
   const std::vector<absl::string_view> fields =
       absl::StrSplit(stat.substr(name_end + 1), ' ', absl::SkipEmpty());
-  constexpr size_t kUser = 14 - 3;  // proc(5) counts from 1, and two fields are gone
+  constexpr size_t kUser = 14 - 3;  // utime is field 14 in proc(5), and `fields` starts at field 3.
   int64_t user = 0;
   int64_t system = 0;
   if (fields.size() <= kUser + 1 || !absl::SimpleAtoi(fields[kUser], &user) ||

@@ -1,4 +1,4 @@
-// What the processes under a load cost.
+// Measures the CPU time of the processes under test.
 #ifndef SYNOD_TESTS_BENCH_CPU_TIME_H_
 #define SYNOD_TESTS_BENCH_CPU_TIME_H_
 
@@ -8,12 +8,12 @@
 
 namespace synod::bench {
 
-// Processor time that a process has used, in user and kernel mode, all threads together, to a
-// hundredth of a second. NotFound when there is no such process.
+// Returns the user and system CPU time of all threads of a process, with a resolution of 10 ms.
+// Returns NotFound if the process does not exist.
 absl::StatusOr<absl::Duration> ProcessCpuTime(int pid);
 
-// The same out of the text of /proc/PID/stat, at `ticks_per_second`; InvalidArgument when it is
-// none.
+// Parses the CPU time from the contents of /proc/PID/stat. Returns InvalidArgument if `stat` is
+// malformed.
 absl::StatusOr<absl::Duration> ParseProcessCpuTime(absl::string_view stat,
                                                    int64_t ticks_per_second);
 

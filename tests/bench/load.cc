@@ -30,7 +30,7 @@ absl::StatusOr<std::vector<Endpoint>> ResolveAll(const std::vector<std::string>&
   return endpoints;
 }
 
-// Puts every key once, by transactions that no server finds too large.
+// Preloads all keys, in transactions small enough to stay within any server's limits.
 absl::Status PutAllKeys(const LoadOptions& options, const Endpoint& endpoint, TlsContext* tls) {
   constexpr int64_t kMaxTxnBytes = 512 << 10;
   Dataset dataset = options.dataset;
@@ -75,7 +75,7 @@ Workers MakeWorkers(const LoadOptions& options, const std::vector<Endpoint>& end
     for (int c = i; c < options.connections; c += options.threads) {
       worker.connections.push_back(endpoints[static_cast<size_t>(c) % endpoints.size()]);
     }
-    // The threads' calls are due by turns.
+    // Stagger the schedules so that the calls of all threads are evenly spaced.
     const Schedule schedule(begin + interval * i / options.threads, measure_from + options.duration,
                             interval);
     const auto workload = std::make_shared<Workload>(
@@ -86,7 +86,7 @@ Workers MakeWorkers(const LoadOptions& options, const std::vector<Endpoint>& end
   return workers;
 }
 
-// What has been done and used by some moment.
+// Call count and CPU times at one point in time.
 struct Sample {
   uint64_t calls = 0;
   std::map<int, absl::Duration> cpu_time;
@@ -98,7 +98,7 @@ Sample TakeSample(const LoadOptions& options, const Workers& workers) {
   std::vector<int> processes = options.processes;
   processes.push_back(getpid());
   for (const int pid : processes) {
-    // One that has died used nothing since.
+    // Skip processes that have exited.
     if (const auto time = ProcessCpuTime(pid); time.ok()) sample.cpu_time[pid] = *time;
   }
   return sample;
@@ -108,7 +108,7 @@ void SleepUntil(absl::Duration until) {
   std::this_thread::sleep_for(absl::ToChronoNanoseconds(until - SystemClock().Monotonic()));
 }
 
-// Watches the workers from `begin` to `end`.
+// Blocks until `end`, calling `progress` once per second. Elapsed time is relative to `begin`.
 void Report(const Workers& workers, absl::Duration begin, absl::Duration end,
             const std::function<void(const Progress&)>& progress) {
   for (absl::Duration now = SystemClock().Monotonic(); now < end;) {

@@ -1,5 +1,5 @@
-// Drives etcd's KV service and measures it: calls kept in flight over several connections, each
-// latency from when the call was due (schedule.h) to when its answer was read.
+// Load generator for etcd's KV service. Keeps calls in flight on several connections. Latency is
+// measured from the scheduled start of a call (see schedule.h) until its response has been read.
 #ifndef SYNOD_TESTS_BENCH_LOAD_H_
 #define SYNOD_TESTS_BENCH_LOAD_H_
 
@@ -18,38 +18,38 @@
 namespace synod::bench {
 
 struct LoadOptions {
-  std::vector<std::string> endpoints;  // host:port; connections go round them
-  std::string trusted_ca;              // a file: who signs their certificates; empty: without TLS
+  std::vector<std::string> endpoints;  // host:port. Connections are assigned round-robin.
+  std::string trusted_ca;              // Path of the CA file. Empty disables TLS.
   std::vector<WeightedOperation> mix = {{Operation::kPut, 1}};
   Dataset dataset;
-  bool fill = true;     // put every key first, outside the measurement; reads need them
-  int connections = 8;  // in all
-  int in_flight = 32;   // per connection
-  int threads = 1;      // no more than connections
+  bool fill = true;     // Put every key before the measurement. Required for reads.
+  int connections = 8;  // Total across all threads.
+  int in_flight = 32;   // Per connection.
+  int threads = 1;      // Must not exceed `connections`.
 
-  double rate = 0;  // calls per second over all connections; 0: a closed loop
+  double rate = 0;  // Total calls per second, or 0 for a closed loop.
 
   absl::Duration warmup = absl::Seconds(2);
   absl::Duration duration = absl::Seconds(10);
   absl::Duration call_timeout = absl::Seconds(10);
-  std::vector<int> processes;  // whose processor time to measure
+  std::vector<int> processes;  // PIDs whose CPU time is measured.
   uint64_t seed = 1;
 };
 
-// How far a run is.
+// Progress of a run.
 struct Progress {
-  absl::Duration elapsed;  // since the warm-up began
-  uint64_t calls = 0;      // that have ended since then
-  uint64_t failures = 0;   // of these
+  absl::Duration elapsed;  // Time since the start of the warm-up.
+  uint64_t calls = 0;      // Completed calls, including failed ones.
+  uint64_t failures = 0;   // Failed calls.
 };
 
 struct LoadResult {
   absl::Duration measured;
-  Histogram latency;  // of the calls that succeeded
+  Histogram latency;  // Successful calls only.
   std::array<Histogram, kOperations> by_operation;
-  std::map<std::string, uint64_t> failures;  // by status text
-  uint64_t not_started = 0;                  // due, but all places were taken to the end
-  // By process, this one among them; to a hundredth of a second over all calls.
+  std::map<std::string, uint64_t> failures;  // Counts by error text.
+  uint64_t not_started = 0;                  // Scheduled calls that never got a free slot.
+  // Keyed by PID, including this process. The total CPU time has a resolution of 10 ms.
   std::map<int, absl::Duration> cpu_time_per_call;
 
   double CallsPerSecond() const {
@@ -57,9 +57,9 @@ struct LoadResult {
   }
 };
 
-// Blocks until the last call has ended. `progress`, if any, hears of it once a second.
-// InvalidArgument for an endpoint that is no address, or a file that is no authority; NotFound for
-// a process that does not exist; Unavailable when a name has no address, or a key cannot be put.
+// Runs the load and blocks until the last call has ended. Calls `progress`, if set, once per
+// second. Returns InvalidArgument for a malformed endpoint or CA file, NotFound if a process does
+// not exist, and Unavailable if a name cannot be resolved or the keys cannot be preloaded.
 absl::StatusOr<LoadResult> RunLoad(const LoadOptions& options,
                                    const std::function<void(const Progress&)>& progress = nullptr);
 

@@ -1,4 +1,4 @@
-// The client against a small gRPC server that knows no more than what an answer looks like.
+// Tests the load generator against a minimal gRPC server that returns canned responses.
 #include "tests/bench/load.h"
 
 #include <gmock/gmock.h>
@@ -28,15 +28,15 @@ using ::testing::Pair;
 
 constexpr int64_t kValueBytes = 16;
 
-// What the server does with reads.
+// Controls how the server handles reads. Reads are numbered from 1.
 struct Behavior {
   std::atomic<int> reads{0};
-  int lose_connection_at = 0;  // this read closes its connection
-  int send_goaway_at = 0;      // this one has its connection drained
-  int delay_response_at = 0;   // this one, and all after it on its loop, wait for `late`
+  int lose_connection_at = 0;  // Read that closes its connection.
+  int send_goaway_at = 0;      // Read that triggers a GOAWAY.
+  int delay_response_at = 0;   // Read whose response is delayed by `delay`.
   absl::Duration delay;
   absl::Status status = absl::OkStatus();
-  bool empty = false;  // finds no key
+  bool empty = false;  // Respond without any keys.
 };
 
 class Read final : public GrpcCall {
@@ -79,7 +79,7 @@ class Read final : public GrpcCall {
   etcdserverpb::RangeRequest request_;
 };
 
-// Counts the keys that transactions put.
+// Counts the puts in Txn requests.
 class Txn final : public GrpcCall {
  public:
   Txn(const GrpcCallArgs& start, std::atomic<int>* puts) : GrpcCall(start), puts_(*puts) {}
@@ -131,7 +131,7 @@ class LoadTest : public ::testing::Test {
     return result.ok() ? *std::move(result) : LoadResult();
   }
 
-  // So many gets on one connection, however long they take.
+  // Runs `calls` gets on one connection, with no limit on the total duration.
   std::unique_ptr<Worker> RunGets(int calls) {
     WorkerOptions options{
         .connections = {{"test", Resolve(options_.endpoints[0], /*numeric_only=*/true)->front()}},
@@ -178,7 +178,8 @@ TEST_F(LoadTest, OpenLoopMeasuresFromScheduledTime) {
   behavior_.delay = absl::Milliseconds(100);
   const LoadResult result = Run();
   EXPECT_EQ(result.latency.count() + result.not_started, 100u);
-  // Of the calls that were due while the eleventh kept the only place, half waited 50 ms or more.
+  // Half of the calls that were scheduled while the 11th call held the only slot waited at least 50
+  // ms.
   EXPECT_GE(result.latency.Percentile(0.85), absl::Milliseconds(50));
 }
 

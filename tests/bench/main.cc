@@ -1,4 +1,5 @@
-// synod-bench: load on an etcd v3 KV service, with honest percentiles.
+// synod-bench is a load generator for the etcd v3 KV service. In open-loop mode, its latency
+// percentiles account for coordinated omission.
 #include <unistd.h>
 
 #include <algorithm>
@@ -89,7 +90,7 @@ absl::Status Complete(Settings& settings) {
   return CheckNumbers(load);
 }
 
-// One line that is written over and over, on a terminal.
+// Updates the progress line on the terminal in place.
 void ShowProgress(const LoadOptions& load, const Progress& progress, uint64_t& calls_before) {
   std::fprintf(stderr, "\r\033[K%.0f of %.0f s%s: %llu calls/s, %llu failed",
                absl::ToDoubleSeconds(progress.elapsed),
@@ -110,7 +111,7 @@ bool WriteFile(const std::string& path, const std::string& text) {
 }
 
 int Run(const Settings& settings) {
-  // A long run must not end with nowhere to put its result.
+  // Check that the output files are writable before starting a long run.
   if (!WriteFile(settings.json, "") || !WriteFile(settings.svg, "")) return 1;
   std::function<void(const Progress&)> show;
   uint64_t calls_before = 0;
@@ -129,7 +130,7 @@ int Run(const Settings& settings) {
       !WriteFile(settings.svg, ToSvg(LatencyPlot(*result)))) {
     return 1;
   }
-  // A figure with failures in it is not the figure that was asked for.
+  // A run with failed calls is not a valid measurement.
   return result->failures.empty() ? 0 : 2;
 }
 

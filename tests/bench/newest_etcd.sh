@@ -1,6 +1,7 @@
 #!/bin/bash
-# Prints the path of the newest etcd to be had: built from its Go module where Go is, else Debian's,
-# which deploy/packages.sh has unpacked. Built once; remove build/peers/newest-etcd to renew it.
+# Prints the path of the latest available etcd binary. Builds etcd from its Go module if Go is
+# installed, and otherwise falls back to the Debian package unpacked by deploy/packages.sh. The
+# build is cached. Remove build/peers/newest-etcd to rebuild.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 dir=$root/build/peers/newest-etcd
@@ -12,7 +13,8 @@ build() {
   echo "building the newest etcd, which takes a few minutes" >&2
   rm -rf "$dir"
   mkdir -p "$dir"
-  # A module of our own: its go.mod replaces parts of itself, which "go install" refuses.
+  # Build from a wrapper module, because "go install" rejects the replace directives in etcd's
+  # go.mod.
   (cd "$dir" && go mod init peer && go get $module@latest && go build -o etcd.new $module) \
     > "$dir/log" 2>&1 || { echo "build failed: $(tail -n 1 "$dir/log")" >&2; return 1; }
   mv "$dir/etcd.new" "$dir/etcd"

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Writes the page of a comparison, and its plots, from the figures that compare.sh has left.
+# Generates benchmarks.md and its plots from the results of compare.sh.
 #
 #   tests/bench/page.sh build/bench/results.jsonl docs
 set -euo pipefail
@@ -7,8 +7,8 @@ results=$1
 output=$2
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 
-# What the tables share. A figure is the median of its runs with the lowest and the highest; a ratio
-# is taken within each round, and above one Synod is the better side.
+# jq functions shared by the tables. A result is shown as the median of its runs, with the minimum
+# and maximum. Ratios are computed per round, and a ratio above 1 favors Synod.
 # shellcheck disable=SC2016 # These are jq's variables.
 functions='
   def median: sort | .[length / 2 | floor];
@@ -27,11 +27,11 @@ functions='
 table() { jq -s -r "$functions $1" "$results"; }
 run() { jq -s -r "map(select(.load == \"run\"))[0] | $1" "$results"; }
 
-plot() { # plot NAME JQ: from all results to the input of bench-plot
+plot() { # plot NAME FILTER: the jq FILTER converts the results to bench-plot input.
   jq -s "$functions $2" "$results" | "$root/build/release/bin/bench-plot" > "$output/benchmarks-$1.svg"
 }
 
-growth_plot() { # growth_plot WITH TITLE AXIS SCALE
+growth_plot() { # growth_plot PARAMETER TITLE AXIS SCALE
   # shellcheck disable=SC2016
   plot "$1" 'map(select(.load | startswith("growth-'"$1"'-"))) as $all
     | {title: "'"$2"'", x: {title: "'"$3"'", scale: "'"$4"'", ticks: ($all | map(.x) | unique)},

@@ -1,10 +1,10 @@
-// When the calls of a load are due.
+// Determines when the calls of a load are due.
 //
-// In a closed loop a call is due when there is a place for it. In an open loop it is due whether or
-// not the server keeps up, and its latency counts from then: a stall shows in full instead of
-// hiding the calls that it kept from starting.
+// In a closed loop, a call is due whenever a slot is free. In an open loop, calls are due at a
+// fixed rate regardless of whether the server keeps up, and latency is measured from the due time.
+// This avoids coordinated omission, where a stall hides the latency of the calls that it delays.
 //
-// Times are of the monotonic clock. Thread-safety: none.
+// All times are monotonic. Not thread-safe.
 #ifndef SYNOD_TESTS_BENCH_SCHEDULE_H_
 #define SYNOD_TESTS_BENCH_SCHEDULE_H_
 
@@ -18,14 +18,14 @@ namespace synod::bench {
 
 class Schedule {
  public:
-  // Calls are due from `begin` on and before `end`: one every `interval`, or, when that is zero, at
-  // any time.
+  // Schedules one call every `interval` in [begin, end). A zero `interval` selects a closed loop.
   Schedule(absl::Duration begin, absl::Duration end, absl::Duration interval)
       : end_(end), interval_(interval), next_(begin) {}
 
   bool open_loop() const { return interval_ > absl::ZeroDuration(); }
 
-  // Takes the next call if it is due by `now`: the time from which its latency counts.
+  // Consumes the next call if it is due at `now`. Returns the time from which its latency is
+  // measured.
   std::optional<absl::Duration> Take(absl::Duration now) {
     if (!open_loop()) return now < end_ ? std::optional(now) : std::nullopt;
     if (next_ > now || next_ >= end_ || now >= end_) return std::nullopt;
@@ -34,15 +34,15 @@ class Schedule {
     return due;
   }
 
-  // Open loop: when the next call is due; nullopt when none will be.
+  // Returns the due time of the next call, or nullopt if there is none or the loop is closed.
   std::optional<absl::Duration> next() const {
     return open_loop() && next_ < end_ ? std::optional(next_) : std::nullopt;
   }
 
-  // No call will be due any more.
+  // Returns true if no more calls will become due.
   bool finished(absl::Duration now) const { return now >= end_ || (open_loop() && next_ >= end_); }
 
-  // Open loop: calls that were due before the end and that nobody took.
+  // Returns the number of scheduled calls that have not been taken. Always 0 for a closed loop.
   uint64_t remaining() const {
     if (!next()) return 0;
     return static_cast<uint64_t>(absl::Ceil(end_ - next_, interval_) / interval_);

@@ -25,7 +25,7 @@ TEST(ScheduleTest, OpenLoopMeasuresFromScheduledTime) {
   EXPECT_EQ(schedule.Take(Milliseconds(100)), Milliseconds(100));
   EXPECT_EQ(schedule.Take(Milliseconds(100)), std::nullopt);
   EXPECT_EQ(schedule.next(), Milliseconds(110));
-  // Nothing could start for a while: the calls of that time are all due.
+  // After a stall, all calls that were scheduled during the stall are due at once.
   std::vector<absl::Duration> taken;
   while (const auto due = schedule.Take(Milliseconds(145))) taken.push_back(*due);
   EXPECT_EQ(taken, (std::vector<absl::Duration>{Milliseconds(110), Milliseconds(120),

@@ -12,7 +12,8 @@
 
 namespace synod::bench {
 
-// Starts the calls of an open loop on time: the event loop's own timers are whole milliseconds.
+// Starts open-loop calls on time. Uses a timerfd because the event loop's timers have only
+// millisecond resolution.
 class Worker::DueTimer final : public EventLoop::Handler {
  public:
   explicit DueTimer(Worker* worker)
@@ -39,10 +40,10 @@ class Worker::DueTimer final : public EventLoop::Handler {
 
   Worker* const worker_;
   const int fd_;
-  absl::Duration due_;  // zero: not set
+  absl::Duration due_;  // Zero if the timer is not armed.
 };
 
-// A place for a call in flight.
+// Holds one in-flight call at a time.
 class Worker::Slot final : public UnaryCall {
  public:
   using Headers = std::array<HeaderList, kOperations>;
@@ -59,7 +60,7 @@ class Worker::Slot final : public UnaryCall {
   }
 
   DueCall call;
-  absl::Duration started;  // later than due when all places were taken
+  absl::Duration started;  // Later than `call.due` if no slot was free.
   bool active = false;
 
  private:
@@ -91,7 +92,7 @@ Worker::Worker(WorkerOptions options, Schedule schedule, Source source)
           RequestHeaders(endpoint.name, PathOf(static_cast<Operation>(i)), options_.call_timeout);
     }
   }
-  // Slots of different connections take turns.
+  // Interleave the slots of different connections.
   for (int i = 0; i < options_.in_flight; ++i) {
     for (size_t c = 0; c < connections_.size(); ++c) {
       slots_.push_back(std::make_unique<Slot>(this, connections_[c].get(), headers_[c].get()));
@@ -169,7 +170,7 @@ void Worker::Finish(Slot& slot, size_t bytes, const std::string& error) {
   const RequestTemplate& request = *slot.call.draw.request;
   const bool short_response = error.empty() && bytes < request.min_response_bytes();
   const bool failed = short_response || !error.empty();
-  // What was due in the measured time counts, however late it ended.
+  // Count every call that was due in the measurement window, no matter when it ended.
   if (slot.call.due >= options_.measure_from) {
     if (failed) {
       ++failures_[short_response ? "response is missing keys" : error];
@@ -191,7 +192,7 @@ void Worker::Sweep() {
                              connections_[0]->last_error())];
     return loop_.Stop();
   }
-  // The server has been told the same timeout, and has a second to say why.
+  // The server received the same timeout. Allow it one more second to return a more specific error.
   for (const auto& slot : slots_) {
     if (slot->active && now - slot->started > options_.call_timeout + absl::Seconds(1)) {
       slot->Cancel("timed out waiting for a response");

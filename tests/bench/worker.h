@@ -1,4 +1,5 @@
-// One thread's share of a load: an event loop, its connections, and the calls in flight on them.
+// A Worker generates one thread's part of a load. It owns an event loop, its connections and the
+// calls in flight on them.
 #ifndef SYNOD_TESTS_BENCH_WORKER_H_
 #define SYNOD_TESTS_BENCH_WORKER_H_
 
@@ -26,30 +27,31 @@
 namespace synod::bench {
 
 struct WorkerOptions {
-  std::vector<Endpoint> connections;  // one each
-  TlsContext* tls = nullptr;          // for them; null: without TLS
-  int in_flight = 1;                  // per connection
+  std::vector<Endpoint> connections;  // One entry per connection.
+  TlsContext* tls = nullptr;          // Null disables TLS.
+  int in_flight = 1;                  // Per connection.
   absl::Duration call_timeout;
-  absl::Duration measure_from;  // of the monotonic clock; what is due earlier does not count
+  absl::Duration measure_from;  // Monotonic time. Calls due earlier are not measured.
 };
 
 class Worker final : public ClientConnection::Observer {
  public:
-  // What the next call asks for; nullopt when there is nothing left to ask.
+  // Returns the next call to make, or nullopt if there are no more calls.
   using Source = std::function<std::optional<CallSpec>()>;
 
   Worker(WorkerOptions options, Schedule schedule, Source source);
   ~Worker() override;
 
-  // Makes the calls of the schedule, and returns when the last has ended; or when there has been no
-  // answer at all within the timeout of a call, which is a failure.
+  // Runs the schedule and returns when the last call has ended. Records a failure and returns early
+  // if no call at all completes within `call_timeout`.
   void Run();
 
-  // Calls that ended, and those of them that failed, in the warm-up too. Any thread.
+  // Numbers of completed and failed calls, including the warm-up. Thread-safe.
   uint64_t ended() const { return ended_.load(std::memory_order_relaxed); }
   uint64_t failed() const { return failed_.load(std::memory_order_relaxed); }
 
-  // After Run. Of the calls that succeeded, by operation.
+  // Results, valid after Run() returns. latency() covers successful calls and is indexed by
+  // operation.
   const std::array<Histogram, kOperations>& latency() const { return latency_; }
   const std::map<std::string, uint64_t>& failures() const { return failures_; }
   uint64_t not_started() const { return schedule_.remaining(); }
@@ -64,13 +66,14 @@ class Worker final : public ClientConnection::Observer {
 
   void OnReady(ClientConnection* connection) override;
   void StartDue();
-  // The next call if it is due by `now`.
+  // Returns the next call if it is due at `now`.
   std::optional<DueCall> TakeDue(absl::Duration now);
   Slot* TakeIdle();
   void Finish(Slot& slot, size_t bytes, const std::string& error);
-  // For a call that the server has not acted on.
+  // Queues a call that the server did not process for a retry.
   void Requeue(Slot& slot);
-  // Once a second: cancels what has outlived its timeout, and ends the run when it is time.
+  // Runs once per second. Cancels calls that have timed out and stops the loop when the run is
+  // over.
   void Sweep();
 
   const WorkerOptions options_;
@@ -81,12 +84,12 @@ class Worker final : public ClientConnection::Observer {
   EventLoop loop_;
   std::unique_ptr<DueTimer> due_timer_;
   std::vector<std::unique_ptr<ClientConnection>> connections_;
-  // Of each connection, for each operation.
+  // Request headers, indexed by connection and then by operation.
   std::vector<std::unique_ptr<std::array<HeaderList, kOperations>>> headers_;
   std::vector<std::unique_ptr<Slot>> slots_;
-  std::deque<Slot*> idle_;            // on connections that were ready when they came here
-  std::vector<Slot*> parked_;         // on others
-  std::vector<DueCall> retry_queue_;  // that a connection did not take
+  std::deque<Slot*> idle_;            // Free slots whose connection was ready when added.
+  std::vector<Slot*> parked_;         // Free slots waiting for their connection.
+  std::vector<DueCall> retry_queue_;  // Calls that the server did not process.
   size_t active_ = 0;
   absl::Duration start_time_;
   std::array<Histogram, kOperations> latency_;

@@ -17,12 +17,13 @@ constexpr std::array<absl::string_view, kOperations> kNames = {"put", "get", "se
 constexpr absl::string_view kPrefix = "bench/";
 constexpr size_t kDigits = 10;
 
-// The number stands for its distance from the call's first key until Frame writes the real one.
+// In a template, `number` is relative to the call's first key. Frame() replaces it with the
+// absolute key number.
 std::string KeyOf(int64_t number) {
   return absl::StrCat(kPrefix, absl::Dec(number, absl::kZeroPad10));
 }
 
-// Letters that no compression shortens much, and that never look like a key.
+// Returns a value that compresses poorly and never contains kPrefix.
 std::string RandomValue(int64_t bytes) {
   Random random(1);
   std::string value(static_cast<size_t>(bytes), 'v');

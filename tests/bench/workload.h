@@ -1,5 +1,5 @@
-// What the calls of a load ask for. A request is encoded once; each call writes its keys into a
-// copy of it.
+// Generates the requests of a load. Each request is encoded once as a template, and each call
+// writes its keys into a copy of the template.
 #ifndef SYNOD_TESTS_BENCH_WORKLOAD_H_
 #define SYNOD_TESTS_BENCH_WORKLOAD_H_
 
@@ -17,48 +17,48 @@ namespace synod::bench {
 enum class Operation { kPut, kGet, kSerializableGet, kRange, kTxn };
 inline constexpr size_t kOperations = 5;
 
-// "put", "get", "serializable-get", "range" or "txn".
+// Returns "put", "get", "serializable-get", "range" or "txn".
 absl::string_view NameOf(Operation operation);
-// Of its method: "/etcdserverpb.KV/Range".
+// Returns the gRPC method path, such as "/etcdserverpb.KV/Range".
 absl::string_view PathOf(Operation operation);
 
 struct WeightedOperation {
   Operation operation;
-  double weight;  // beside the others'
+  double weight;  // Relative to the other weights.
 };
 
-// One operation, or several with their weights: "get=9,put=1". InvalidArgument with what is allowed
-// for anything else.
+// Parses a single operation or a weighted list such as "get=9,put=1". Returns InvalidArgument,
+// listing the valid operations, if `text` is malformed.
 absl::StatusOr<std::vector<WeightedOperation>> ParseMix(absl::string_view text);
 
-// The keys are bench/0000000000 and up.
+// Keys are numbered consecutively and have the form bench/0000000000.
 struct Dataset {
   int64_t first_key = 0;
   int64_t keys = 10'000;
   int64_t value_bytes = 128;
-  int64_t range_keys = 100;  // that a range reads
-  int64_t txn_puts = 100;    // of one transaction
+  int64_t range_keys = 100;  // Keys per range request.
+  int64_t txn_puts = 100;    // Puts per transaction.
 };
 
-// The request of one operation. Thread-safety: immutable.
+// The encoded request for one operation. Immutable and therefore thread-safe.
 class RequestTemplate {
  public:
-  // Precondition: no more keys per call than there are.
+  // Requires that a single call uses no more keys than the dataset has.
   RequestTemplate(Operation operation, const Dataset& dataset);
 
   Operation operation() const { return operation_; }
-  // Neighbours that one call reads or writes.
+  // Returns the number of consecutive keys that one call reads or writes.
   int64_t keys_per_call() const { return keys_per_call_; }
-  // An answer with fewer bytes lacks what was asked for.
+  // Returns the minimum size of a response that contains all requested keys.
   size_t min_response_bytes() const { return min_response_bytes_; }
 
-  // The message for the keys from number `first` on, with gRPC's prefix.
+  // Returns the request for the keys starting at number `first`, including the gRPC length prefix.
   std::string Frame(int64_t first) const;
 
  private:
   struct KeyField {
-    size_t offset;  // of a key's digits in frame_
-    int64_t delta;  // to the number of the call's first key
+    size_t offset;  // Offset of the key's digits in frame_.
+    int64_t delta;  // Key number relative to the call's first key.
   };
 
   Operation operation_;
@@ -68,16 +68,16 @@ class RequestTemplate {
   std::vector<KeyField> key_fields_;
 };
 
-// One call: whose request, and the number of its first key.
+// The request template and first key number of one call.
 struct CallSpec {
   const RequestTemplate* request = nullptr;
   int64_t first_key = 0;
 };
 
-// Draws operations by their weights, and keys evenly. Thread-safety: none.
+// Samples operations by weight and keys uniformly. Not thread-safe.
 class Workload {
  public:
-  // The templates, one for each share, outlive the workload.
+  // `requests` must have one template per entry of `mix` and must outlive the workload.
   Workload(const std::vector<RequestTemplate>* requests, const std::vector<WeightedOperation>& mix,
            const Dataset& dataset, uint64_t seed);
 
@@ -85,8 +85,7 @@ class Workload {
 
  private:
   const std::vector<RequestTemplate>* requests_;
-  std::vector<double>
-      cumulative_weights_;  // of each request: the sum of the weights through its own
+  std::vector<double> cumulative_weights_;  // Prefix sums of the weights.
   int64_t first_key_;
   int64_t keys_;
   Random random_;

@@ -1,4 +1,4 @@
-# Clients that others wrote: a test program for each toolchain.
+# Tests with third-party clients. There is one test binary per toolchain.
 set(interop ${CMAKE_CURRENT_BINARY_DIR}/tests/clients/interop)
 add_custom_command(
   OUTPUT ${interop}.pb.cc ${interop}.pb.h
@@ -31,13 +31,13 @@ target_link_libraries(etcdctl_clients_test PRIVATE nlohmann_json::nlohmann_json)
 target_link_libraries(gateway_clients_test PRIVATE nlohmann_json::nlohmann_json)
 foreach(toolchain go java node python rust)
   synod_clients_test(${toolchain})
-  # Downloads and builds what the test runs, once.
+  # Downloads and builds the clients once, before the test runs.
   synod_command_test(${toolchain}_clients
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/install.sh ${toolchain}
     LABELS clients TIMEOUT 1500 PROPERTIES PROCESSORS 2 FIXTURES_SETUP ${toolchain}_clients)
   set_property(TEST ${toolchain}_clients_test compatibility_clients_test APPEND PROPERTY
     FIXTURES_REQUIRED ${toolchain}_clients)
 endforeach()
-# The newest etcd is a program in Go.
+# The go_clients fixture builds the newest etcd.
 set_tests_properties(backup_clients_test etcdctl_clients_test gateway_clients_test PROPERTIES
   FIXTURES_REQUIRED go_clients)

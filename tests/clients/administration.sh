@@ -1,8 +1,8 @@
 #!/bin/bash
-# The commands of etcdctl that are about a cluster and not about its keys, with what they print and
-# return. The cluster has one member, at $ETCDCTL_ENDPOINTS.
+# Runs etcdctl's cluster administration commands and prints their output and whether they succeeded.
+# Expects a single-member cluster at $ETCDCTL_ENDPOINTS.
 #
-#   administration.sh PROGRAM FOLDER
+#   administration.sh PROGRAM DIRECTORY
 program=$1
 cd "$2" || exit
 

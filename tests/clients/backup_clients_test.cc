@@ -1,4 +1,4 @@
-// A store moves from etcd to Synod and back, as one file that both understand.
+// Tests snapshot files, including migration from etcd to Synod and back.
 #include <algorithm>
 #include <atomic>
 #include <map>
@@ -36,7 +36,7 @@ testing::ProcessResult RunClient(const Argv& argv) {
   return testing::RunToCompletion({.argv = argv, .environment = {{"ETCDCTL_API", "3"}}}, kTimeout);
 }
 
-// What it prints, if it succeeds.
+// Runs the command, expects it to succeed, and returns its standard output.
 std::string OutputOf(const Argv& argv) {
   const testing::ProcessResult finished = RunClient(argv);
   EXPECT_EQ(finished.exit_code, 0) << absl::StrJoin(argv, " ") << "\n"
@@ -48,7 +48,7 @@ Argv Synodctl(const Argv& arguments) {
   return Argv{e2e::Program("synodctl")} + arguments;
 }
 
-// Every key with its value, revisions, version and lease.
+// Returns every key under k/ with its value, revisions, version and lease.
 std::string KeysOf(const std::string& address) {
   pb::RangeResponse all;
   const grpc::Status status = Client(address).List("k/", e2e::Read::kLinearizable, kTimeout, &all);
@@ -58,7 +58,7 @@ std::string KeysOf(const std::string& address) {
   return absl::StrJoin(keys, "\n");
 }
 
-// Some thousand puts and deletes of a few hundred keys, some with a lease, and a compaction.
+// Performs 4,000 puts and deletes on about 500 keys, some with leases, and one compaction.
 void Fill(const std::string& address) {
   Client client(address);
   Random random(11);
@@ -86,11 +86,11 @@ void Fill(const std::string& address) {
   }
 }
 
-// The programs of one release of etcd.
+// The binaries of one etcd release.
 struct Release {
   std::string etcd;
   std::string etcdctl;
-  std::string etcdutl;  // which was part of etcdctl
+  std::string etcdutl;  // In etcd 3.4, these commands are part of etcdctl.
   bool newest = false;
 };
 
@@ -163,8 +163,8 @@ TEST_P(BackupClientsTest, MigratesFromEtcdAndBack) {
 INSTANTIATE_TEST_SUITE_P(Releases, BackupClientsTest, ::testing::Values("debian", "newest"),
                          [](const auto& tested) { return std::string(tested.param); });
 
-// A writer counts, and puts each number under one of ten keys in turn and, in the same transaction,
-// under "k/last". So a copy of one moment holds exactly the last ten numbers.
+// Writes consecutive numbers. Each transaction puts the number under one of ten keys, in rotation,
+// and under "k/last". A consistent snapshot therefore contains exactly the last ten numbers.
 class CounterWriter {
  public:
   explicit CounterWriter(const std::string& address) : thread_([this, address] { Run(address); }) {}

@@ -1,7 +1,7 @@
-// The same calls and commands, drawn at random, to a real etcd and to Synod, at its front door and
-// at each node: all answers must be equal. Writes build/clients/compatibility.md.
+// Sends the same random requests and commands to etcd and to Synod, through the balancer and to
+// each node, and expects identical responses. Writes build/clients/compatibility.md.
 //
-// SYNOD_SEED draws others than the usual ones.
+// SYNOD_SEED overrides the default random seed.
 #include <cstdlib>
 #include <deque>
 #include <future>
@@ -26,7 +26,7 @@ constexpr int kCalls = 10'000;
 constexpr int kCommands = 1'000;
 constexpr absl::Duration kTimeout = absl::Seconds(20);
 
-// The page is written by hand up to here.
+// Everything before this heading in docs/compatibility.md is written by hand.
 constexpr char kGeneratedSectionHeading[] = "## What the tests found\n";
 
 uint64_t Seed() {
@@ -34,7 +34,7 @@ uint64_t Seed() {
   return value == nullptr ? 1 : std::strtoull(value, nullptr, 10);
 }
 
-// A new etcd and a new Synod.
+// Runs a fresh etcd server and a fresh Synod cluster side by side.
 class DifferentialTester {
  public:
   explicit DifferentialTester(const e2e::EtcdRelease& release)
@@ -43,10 +43,11 @@ class DifferentialTester {
     for (const std::string& address : addresses()) clients_.emplace_back(address);
   }
 
-  // etcd's first.
+  // Returns the address of etcd, followed by the addresses of Synod.
   Argv addresses() const { return Argv{etcd_.address()} + synod_.endpoints(); }
 
-  // `ours` asks Synod what the release's etcdctl asks its etcd. Returns cells of the page.
+  // Runs the same random commands with `ours` against Synod and with the release's etcdctl against
+  // etcd. Returns the counts of successful and failed commands as Markdown table cells.
   std::string CompareCommands(const std::string& ours) {
     Random random(Seed());
     int rejected = 0;
@@ -58,7 +59,7 @@ class DifferentialTester {
           std::async(std::launch::async, e2e::RunToText, release_.etcdctl, etcd_.address(), step);
       const std::string output = e2e::RunToText(ours, synod_.endpoints()[i % 4], step);
       std::string theirs = etcd_output.get();
-      // What etcdctl says before an error that it has no name for.
+      // etcdctl prints this prefix for errors that it does not recognize.
       static const std::regex rpc_error_prefix("rpc error: code = \\w+ desc = ");
       if (ours != release_.etcdctl) theirs = std::regex_replace(theirs, rpc_error_prefix, "");
       if (output != theirs) ++differences;
@@ -70,7 +71,8 @@ class DifferentialTester {
   }
 
  private:
-  // etcdctl cannot choose their ids. Those that are still there are refused.
+  // Grants the leases through the API because etcdctl cannot choose lease IDs. The grant fails on
+  // both sides if the lease still exists.
   void GrantLeases() {
     for (int64_t id = 1; id <= kMaxCommandLeaseId; ++id) {
       EXPECT_EQ(clients_[0].LeaseGrant(id, 100'000, kTimeout).ok(),
@@ -78,7 +80,8 @@ class DifferentialTester {
     }
   }
 
-  // Afterwards serializable reads have one right answer. Returns the revision.
+  // Makes every member apply all writes, so that serializable reads are deterministic. Returns the
+  // current revision.
   int64_t CatchUp() {
     etcdserverpb::RangeResponse response;
     for (e2e::Client& client : clients_) {

@@ -1,7 +1,7 @@
 #!/bin/bash
-# What curl, and probes that ask likewise, are told on a port for gRPC.
+# Tests the HTTP endpoints that curl and health probes use on a gRPC port.
 #
-#   curl.sh PROGRAM ENDPOINT AUTHORITY     a file of certificates to trust, or '' for http://
+#   curl.sh PROGRAM ENDPOINT CA_FILE     CA_FILE is '' for an http:// endpoint
 set -euo pipefail
 program=$1
 endpoint=$2
@@ -9,7 +9,8 @@ options=(--silent --show-error --max-time 10 --noproxy '*' --write-out ' %{http_
 http2=--http2-prior-knowledge
 [ -z "$3" ] || { options+=(--cacert "$3"); http2=--http2; }
 
-# expect PATTERN PATH OPTION...: the body and the status, by either version of HTTP.
+# expect PATTERN PATH OPTION...
+# Checks that the body and status code match PATTERN over both HTTP/1.1 and HTTP/2.
 expect() {
   local pattern=$1 path=$2 version output
   shift 2

@@ -1,4 +1,4 @@
-// Clients that Debian packages.
+// Tests with the clients that Debian packages.
 #include "gtest/gtest.h"
 #include "tests/clients/support/clients.h"
 #include "tests/clients/support/etcd_clusters.h"

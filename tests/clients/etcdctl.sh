@@ -1,14 +1,15 @@
 #!/bin/bash
-# What an etcdctl does with a cluster, once more in short; etcdctl_clients_test compares it, command
-# by command, with what it says to etcd.
+# Smoke test of etcdctl against a cluster. See etcdctl_clients_test for a command-by-command
+# comparison with etcd.
 #
-#   etcdctl.sh PROGRAM ENDPOINT AUTHORITY     a file of certificates to trust, or '' for http://
+#   etcdctl.sh PROGRAM ENDPOINT CA_FILE     CA_FILE is '' for an http:// endpoint
 set -euo pipefail
 program=$1
 export ETCDCTL_ENDPOINTS=$2
 [ -z "$3" ] || export ETCDCTL_CACERT=$3
 
-# expect PATTERN ARGUMENT...: all that etcdctl prints must match.
+# expect PATTERN ARGUMENT...
+# Checks that the entire output of etcdctl matches PATTERN.
 expect() {
   local pattern=$1 output
   shift
@@ -37,12 +38,12 @@ expect "*exit status 3" lock "$key/l" -- sh -c 'exit 3'
 expect "*is healthy: successfully committed proposal*" endpoint health
 expect "*, 3.*" endpoint status
 expect "" alarm list
-if [[ $("$program" get --help 2>&1) == *--stream* ]]; then  # since 3.7
+if [[ $("$program" get --help 2>&1) == *--stream* ]]; then  # Added in etcdctl 3.7.
   expect OK put "$key/s" 4
   expect 4 get "$key/s" --prefix --stream --print-value-only
 fi
 
-# It leads until it is interrupted.
+# The candidate remains the leader until it is interrupted.
 coproc leader { exec "$program" elect "$key/e" me; }
 read -r -u "${leader[0]}" elected
 read -r -u "${leader[0]}" value

@@ -1,5 +1,5 @@
-// The same etcdctl commands, one after the other, against its own etcd and against the front door:
-// what etcdctl prints and returns must be the same; and what synodctl does, with the same words.
+// Runs the same sequence of etcdctl commands against the matching etcd release and against the
+// balancer, and expects the same output and exit codes. Also compares synodctl with etcdctl.
 #include <cstdint>
 #include <nlohmann/json.hpp>
 #include <optional>
@@ -26,7 +26,7 @@ using nlohmann::json;
 
 const char kInstallHint[] = " not found; install it with 'deploy/packages.sh test'";
 
-// Revisions are compared too, so the order matters: each step sees what those before it left.
+// The order matters. Each step depends on the state left by earlier steps, including revisions.
 std::vector<Step> Steps() {
   return {
       {{"get", "missing"}, ""},
@@ -92,7 +92,7 @@ std::vector<Step> Steps() {
   };
 }
 
-// With the leases 1234 and 5678 granted.
+// These steps require the leases 0x1234 and 0x5678.
 std::vector<Step> StepsWithLeases() {
   return {
       {{"put", "a", "1", "--lease=1234"}, ""},
@@ -119,7 +119,7 @@ std::vector<Step> StepsWithLeases() {
   };
 }
 
-// What each kind of alarm forbids, and how it ends.
+// These steps check which requests an active alarm blocks, and then disarm the alarm.
 std::vector<Step> StepsUnderAlarm() {
   return {
       {{"alarm", "list"}, ""},
@@ -149,14 +149,14 @@ std::string RunSynodctl(const std::string& endpoint, const std::vector<std::stri
   return RunToText(Program("synodctl"), endpoint, {arguments, ""});
 }
 
-// Of the first line "127.0.0.1:1, 1234" of `endpoint hashkv`.
+// Returns the hash in the first line ("127.0.0.1:1, 1234") of the output of `endpoint hashkv`.
 std::string FirstHash(const std::string& hashes) {
   static const std::regex line(R"re(, (\d+)\n)re");
   std::smatch match;
   return std::regex_search(hashes, match, line) ? match.str(1) : "no hash";
 }
 
-// What the endpoint's status says is wrong; without spaces, which differ between releases.
+// Returns the errors in the endpoint's status. Strips spaces, which differ between releases.
 std::string StatusErrors(const std::string& endpoint) {
   static const std::regex errors(R"re("errors":\[[^\]]*\])re");
   const std::string status = RunEtcdctl(endpoint, {{"endpoint", "status", "-w", "json"}, ""});
@@ -197,8 +197,9 @@ TEST_P(EtcdctlComparisonTest, KvCommandsMatchEtcd) {
 
 TEST_P(EtcdctlComparisonTest, SynodctlOutputMatchesEtcdctl) {
   for (const Step& step : Steps()) {
-    if (!step.arguments.empty() && step.arguments.back() == "fields") continue;  // etcdctl's alone
-    // synodctl names the responses as 3.7 does.
+    // Only etcdctl supports this output format.
+    if (!step.arguments.empty() && step.arguments.back() == "fields") continue;
+    // synodctl labels transaction responses as etcdctl 3.7 does.
     if (GetParam().before_36 && step.arguments.size() > 1 && step.arguments[0] == "txn") continue;
     const testing::ProcessResult theirs = RunStep(GetParam().etcdctl, etcd_->address(), step);
     const testing::ProcessResult ours =
@@ -220,7 +221,7 @@ TEST_P(EtcdctlComparisonTest, LeaseCommandsMatchEtcd) {
   };
   grant(etcd_->address());
   grant(cluster_->balancer_address());
-  // Seconds pass meanwhile.
+  // The remaining TTL decreases while the test runs.
   const auto mask_remaining_ttl = [](const std::string& output) {
     return std::regex_replace(output, std::regex(R"re(remaining\((99\d+|100000)s\))re"),
                               "remaining");
@@ -230,14 +231,14 @@ TEST_P(EtcdctlComparisonTest, LeaseCommandsMatchEtcd) {
     SCOPED_TRACE(absl::StrJoin(step.arguments, " "));
     EXPECT_EQ(mask_remaining_ttl(RunEtcdctl(cluster_->balancer_address(), step)), theirs);
     if (step.arguments.front() != "lease" || step.arguments.back() == "no number") continue;
-    if (step.arguments[1] == "revoke") continue;  // it is gone by now
+    if (step.arguments[1] == "revoke") continue;  // The lease has already been revoked.
     EXPECT_EQ(mask_remaining_ttl(RunSynodctl(cluster_->balancer_address(), step.arguments)),
               theirs);
   }
 }
 
 TEST_P(EtcdctlComparisonTest, EndpointHealthOutputMatchesEtcdctl) {
-  // How long it took differs, and with it the width of a column; 3.7 draws other lines.
+  // Durations vary and affect column widths. etcdctl 3.7 also uses different table borders.
   const auto mask_durations = [](const std::string& output) {
     const std::string no_times = std::regex_replace(output, std::regex("[0-9.]+(m|µ)?s"), "TIME");
     return std::regex_replace(no_times, std::regex("[-+| ─│┌┬┐├┼┤└┴┘]+"), " ");
@@ -268,7 +269,7 @@ TEST_P(EtcdctlComparisonTest, AlarmsMatchEtcd) {
   }
 }
 
-// With ids, addresses, sizes and times in them: each number counts as any other.
+// The output contains IDs, addresses, sizes and durations, so all numbers are masked.
 TEST_P(EtcdctlComparisonTest, AdminCommandsMatchEtcd) {
   cluster_.emplace(ClusterOptions{.nodes = 1});
   const testing::TempDir directory;
@@ -347,7 +348,7 @@ TEST(EtcdctlTest, MemberListAndEndpointStatusAreConsistent) {
   ASSERT_TRUE(cluster.AwaitEqualRevisions(absl::Seconds(20)));
   const std::string hashes = RunEtcdctl(all_endpoints, {{"endpoint", "hashkv"}, ""});
   const std::string health = RunEtcdctl(all_endpoints, {{"endpoint", "health"}, ""});
-  // Every member under an id of its own, and one of them the leader in the eyes of all.
+  // Every member has a distinct ID, and all members report the same member as the leader.
   const json endpoints = json::parse(status, nullptr, false);
   ASSERT_TRUE(endpoints.is_array()) << status;
   std::set<std::string> reported_endpoints;

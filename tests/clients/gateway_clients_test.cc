@@ -1,5 +1,5 @@
-// The same requests to the JSON gateway, by curl and one after the other: of real etcds, of a node
-// and of the front door. The answers must be the same.
+// Uses curl to send the same sequence of JSON gateway requests to etcd and to Synod, either to a
+// node or through the balancer, and expects the same responses.
 #include <nlohmann/json.hpp>
 #include <optional>
 #include <string>
@@ -19,17 +19,17 @@ namespace {
 
 using nlohmann::json;
 
-enum Release { kAllReleases, kNewest };  // Debian's etcd 3.4 answers some otherwise
+enum Release { kAllReleases, kNewest };  // Debian's etcd 3.4 responds differently to some requests.
 
 struct Step {
   const char* path;
   const char* body;
-  int lines = 0;  // of an answer that has no end
+  int lines = 0;  // Number of lines to read from an endless stream, or 0 to read everything.
   Release release = kAllReleases;
-  const char* user = nullptr;  // who asks; the password is the name
+  const char* user = nullptr;  // User to authenticate as. The password equals the user name.
 };
 
-// Revisions are compared too, so the order matters: each step sees what those before it left.
+// The order matters. Each step depends on the state left by earlier steps, including revisions.
 const Step kSteps[] = {
     {"kv/put", R"({"key":"Zm9v","value":"YmFy"})"},
     {"kv/put", R"({"key":"Zm9v","value":"/+/+","prev_kv":true})"},
@@ -137,8 +137,8 @@ const Step kSteps[] = {
     {"auth/disable", R"({})", 0, kNewest, "root"},
 };
 
-// Without what differs between clusters and releases: who answers, `error`, which repeats the
-// message in older etcds, and how the reader of JSON puts its complaints.
+// Removes the fields that differ between clusters and releases: the server's identity, `error` (a
+// copy of the message in older etcd releases) and the messages of JSON parse errors.
 void Normalize(json& value) {
   if (!value.is_structured()) return;
   if (value.is_object()) {
@@ -152,7 +152,7 @@ void Normalize(json& value) {
   for (json& part : value) Normalize(part);
 }
 
-// "none" for a stranger.
+// Returns a token for `user`, or "none" if authentication fails.
 std::string TokenOf(const std::string& address, const std::string& user) {
   const std::string credentials =
       absl::StrCat(R"({"name":")", user, R"(","password":")", user, "\"}");
@@ -167,7 +167,7 @@ std::string SendRequest(const std::string& address, const Step& step) {
   const std::string token =
       step.user == nullptr ? ""
                            : absl::StrCat("-H 'Authorization: ", TokenOf(address, step.user), "' ");
-  // What a stream goes on to say is not waited for.
+  // For an endless stream, read only the first `step.lines` lines.
   const std::string curl =
       absl::StrCat("exec 3< <(curl -sSN --noproxy '*' --max-time 20 -w '\\n%{http_code}\\n' ",
                    token, "-d '", step.body, "' http://", address, "/v3/", step.path, ")\n",
@@ -184,7 +184,7 @@ std::string SendRequest(const std::string& address, const Step& step) {
   return response;
 }
 
-// The cluster is asked at a node, or at the front door (0).
+// Compares the etcd binary `program` with a Synod node, or with the balancer if `node` is 0.
 void Compare(const std::string& program, Release release, int node) {
   const e2e::Etcd etcd({.program = program});
   const e2e::Cluster cluster({});

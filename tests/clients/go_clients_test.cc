@@ -1,4 +1,4 @@
-// Clients in Go.
+// Tests with Go clients.
 #include <string>
 
 #include "absl/strings/str_cat.h"
@@ -36,7 +36,7 @@ TEST_F(GoClientsTest, KubernetesSurvivesFaults) {
   ExpectToSurviveFaults({go_ + "/kubernetes"});
 }
 
-// By the client that grpc-go publishes.
+// Uses the interop client of grpc-go.
 TEST_F(GoClientsTest, PassesGrpcInteropCases) {
   const InteropServers servers;
   for (const InteropServers::Target& target : servers.targets()) {

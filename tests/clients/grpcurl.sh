@@ -1,14 +1,15 @@
 #!/bin/bash
-# What grpcurl learns of a server and does with it.
+# Tests server reflection and basic calls with grpcurl.
 #
-#   grpcurl.sh PROGRAM ENDPOINT AUTHORITY     a file of certificates to trust, or '' for http://
+#   grpcurl.sh PROGRAM ENDPOINT CA_FILE     CA_FILE is '' for an http:// endpoint
 set -euo pipefail
 program=$1
 address=${2#*://}
 transport=(-plaintext)
 [ -z "$3" ] || transport=(-cacert "$3")
 
-# expect TEXT ARGUMENT...: grpcurl succeeds and prints the text, among others.
+# expect TEXT ARGUMENT...
+# Checks that grpcurl succeeds and that its output contains TEXT.
 expect() {
   local text=$1 output
   shift

@@ -1,11 +1,11 @@
 #!/bin/bash
-# Brings the clients that need a toolchain into build/clients/TOOLCHAIN, at the versions that this
-# folder names, and builds the small programs on them. CTest runs it before their tests.
+# Installs the pinned client libraries for a toolchain into build/clients/TOOLCHAIN and builds the
+# test programs that use them. CTest runs this script before the client tests.
 #
 #   tests/clients/install.sh go|java|node|python|rust
 #
-# Where the toolchain is missing it says so and does nothing; the tests are skipped then. Registries
-# and proxies are those that the toolchains are set up for.
+# If the toolchain is missing, the script prints a message and the tests are skipped. It uses the
+# registries and proxies that the toolchain is configured with.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 cd "$root/tests/clients"
@@ -13,7 +13,7 @@ toolchain=${1:?usage: install.sh go, java, node, python or rust}
 target=$root/build/clients/$toolchain
 log=$target.log
 
-# Whether the toolchain is here and can read what is asked of it.
+# Each function checks that a usable version of the toolchain is installed.
 has_go() { (cd go && go list -m); }
 has_java() { javac -version && mvn -version; }
 has_node() { npm --version; }

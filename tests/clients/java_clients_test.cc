@@ -1,4 +1,4 @@
-// Clients in Java.
+// Tests with Java clients.
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
 #include "tests/clients/support/clients.h"
@@ -24,7 +24,8 @@ TEST_F(JavaClientsTest, JetcdSurvivesFaults) {
   ExpectToSurviveFaults(JavaProgram("EtcdClient"));
 }
 
-// By the client that grpc-java publishes. It can be told of no authority to trust.
+// Uses the interop client of grpc-java. TLS targets are skipped because the client does not accept
+// a custom CA.
 TEST_F(JavaClientsTest, PassesGrpcInteropCases) {
   const Argv compressed = {"client_compressed_unary_noprobe",
                            "client_compressed_streaming_noprobe"};

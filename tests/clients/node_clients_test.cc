@@ -1,4 +1,4 @@
-// Clients for Node.js.
+// Tests with Node.js clients.
 #include "gtest/gtest.h"
 #include "tests/clients/support/clients.h"
 #include "tests/clients/support/etcd_clusters.h"

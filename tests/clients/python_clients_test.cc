@@ -1,4 +1,4 @@
-// Clients in Python.
+// Tests with Python clients.
 #include "gtest/gtest.h"
 #include "tests/clients/support/clients.h"
 #include "tests/clients/support/etcd_clusters.h"
@@ -26,7 +26,7 @@ TEST_F(PythonClientsTest, Etcd3AndPatroniSurviveFaults) {
   ExpectToSurviveFaults(PythonProgram("patroni_client.py"));
 }
 
-// gRPC's C core publishes no client in Python, so the cases are ours.
+// grpcio does not ship an interop client, so python/interop_client.py implements the cases.
 TEST_F(PythonClientsTest, PassesGrpcInteropCases) {
   const InteropServers servers;
   for (const InteropServers::Target& target : servers.targets()) {

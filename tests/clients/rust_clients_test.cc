@@ -1,4 +1,4 @@
-// Clients in Rust.
+// Tests with Rust clients.
 #include "gtest/gtest.h"
 #include "tests/clients/support/clients.h"
 #include "tests/clients/support/etcd_clusters.h"

@@ -1,4 +1,4 @@
-# Real processes. They share the machine with nothing else: figures and deadlines are theirs.
+# End-to-end tests on real processes. They run serially because they check latencies and deadlines.
 add_library(faulty_resolver MODULE support/faulty_resolver.cc)
 target_link_libraries(faulty_resolver PRIVATE ${CMAKE_DL_LIBS})
 

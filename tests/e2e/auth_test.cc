@@ -1,5 +1,5 @@
-// Users, roles and what they may do: the same commands against a real etcd and against Synod, each
-// of them at another of its nodes or through the front door.
+// Tests users, roles and permissions by running the same commands against etcd and Synod. The
+// commands sent to Synod rotate among the nodes and the balancer.
 #include <filesystem>
 #include <future>
 #include <nlohmann/json.hpp>
@@ -23,7 +23,7 @@ namespace {
 const char kRoot[] = "--user=root:rootpw";
 const char kAlice[] = "--user=alice:alicepw";
 
-// Debian's etcd 3.4 lets more pass than later ones.
+// Marks steps that are skipped for Debian's etcd 3.4, which is more permissive than 3.6.
 constexpr bool kSince36 = true;
 
 struct AuthStep {
@@ -71,7 +71,6 @@ std::vector<AuthStep> StepsWithAuthDisabled() {
   };
 }
 
-// While users must sign in.
 std::vector<AuthStep> StepsWithAuthEnabled() {
   return {
       {{"put", "a", "1"}},
@@ -159,7 +158,8 @@ class AuthTest : public ::testing::TestWithParam<EtcdRelease> {
     ASSERT_TRUE(etcd_->AwaitServing());
   }
 
-  // `ours` runs a step with Synod. What it prints is the same but for `extra`.
+  // Runs every step against etcd and, through `run_synod`, against Synod, and expects the same
+  // output. Matches of `ignored_pattern` are removed from etcd's output first.
   template <class RunSynod>
   void Compare(RunSynod run_synod, const std::string& ignored_pattern = "$^") {
     for (const auto& steps : {StepsWithAuthDisabled(), StepsWithAuthEnabled()}) {
@@ -193,11 +193,11 @@ TEST_P(AuthTest, MatchesEtcdOnEveryNodeAndThroughBalancer) {
 INSTANTIATE_TEST_SUITE_P(With, AuthTest, ::testing::Values(DebianEtcd(), NewestEtcd()),
                          ::testing::PrintToStringParamName());
 
-// By the newest etcdctl's words.
+// Compares the output of synodctl with that of the newest etcdctl.
 class SynodctlAuthTest : public AuthTest {};
 
 TEST_P(SynodctlAuthTest, OutputMatchesEtcdctl) {
-  // Before errors that etcd's clients have no name for.
+  // etcdctl prints this prefix for errors that etcd's client library does not recognize.
   const std::string ignored_pattern = "rpc error: code = \\w+ desc = ";
   Compare(
       [&](const Step& step) {
@@ -209,7 +209,6 @@ TEST_P(SynodctlAuthTest, OutputMatchesEtcdctl) {
 INSTANTIATE_TEST_SUITE_P(With, SynodctlAuthTest, ::testing::Values(NewestEtcd()),
                          ::testing::PrintToStringParamName());
 
-// R33.
 TEST(TokenTest, SurvivesRestartAndStateLoss) {
   Cluster cluster({.node_flags = {"--bcrypt-cost=4"}});
   for (const Step& step : {Step{{"user", "add", "root:pw"}, ""}, Step{{"auth", "enable"}, ""}}) {

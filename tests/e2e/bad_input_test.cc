@@ -1,4 +1,5 @@
-// A bad setting ends a program with one line that names it, before it has touched anything.
+// Tests that an invalid setting makes a program exit without side effects and print a one-line
+// error that names the setting.
 #include <filesystem>
 #include <string>
 #include <vector>
@@ -27,7 +28,7 @@ constexpr absl::Duration kTimeout = absl::Seconds(15);
 struct BadInput {
   std::string program;
   std::vector<std::string> flags;
-  std::string expected_error;  // what the error must contain
+  std::string expected_error;  // Substring that the error must contain.
   std::map<std::string, std::string> environment = {};
 };
 
@@ -35,7 +36,8 @@ std::vector<std::string> Lines(const std::string& text) {
   return absl::StrSplit(text, '\n', absl::SkipEmpty());
 }
 
-// The line with which `program` says why it ends; the log before it is written by another thread.
+// Returns the fatal error line of `program`. Another thread writes the log, so the error is not
+// necessarily the last line.
 std::string FatalErrorLine(const std::string& program, const testing::ProcessResult& finished) {
   for (const std::string& line : Lines(finished.error)) {
     if (absl::StartsWith(line, program + ": ")) return line;
@@ -43,7 +45,7 @@ std::string FatalErrorLine(const std::string& program, const testing::ProcessRes
   return "";
 }
 
-// Runs the program, which must fail with one line, and returns that line.
+// Runs the command, expects it to fail with a one-line error, and returns that line.
 std::string ExpectOneLineFailure(const testing::Command& command) {
   const testing::ProcessResult finished = testing::RunToCompletion(command, kTimeout);
   const std::string command_line = absl::StrJoin(command.argv, " ");
@@ -122,7 +124,7 @@ TEST(BadInputTest, ReportsUnknownConfigFileKey) {
   EXPECT_FALSE(std::filesystem::exists(data));
 }
 
-// The nodes say their names; only then is a wrong one known.
+// The balancer learns node names from the nodes, so it detects an unknown name only after startup.
 TEST(BadInputTest, BalancerExitsOnWeightForUnknownNode) {
   Cluster cluster({});
   const testing::ProcessResult finished = testing::RunToCompletion(
@@ -135,12 +137,12 @@ TEST(BadInputTest, BalancerExitsOnWeightForUnknownNode) {
   EXPECT_THAT(FatalErrorLine("synod-balancer", finished), HasSubstr("bogus"));
 }
 
-// A running single node and its flags, to set others beside.
+// Runs a single-node cluster so that tests can start processes that conflict with it.
 class OneNodeTest : public ::testing::Test {
  protected:
   OneNodeTest() : cluster_({.nodes = 1}), ports_(testing::FreePorts(2)) {}
 
-  // A second node on free ports, but for what `changed` says.
+  // Returns the command for a second node on free ports, with `overrides` applied to its flags.
   testing::Command SecondNodeCommand(const std::map<std::string, std::string>& overrides) const {
     std::map<std::string, std::string> flags = {
         {"--name", "n1"},

@@ -1,10 +1,11 @@
-// What one client asks for costs the others a moment and the nodes a bounded part of their memory:
-// answers of gigabytes, many large reads at once, and deletes of as many keys as there are.
+// Tests that expensive requests delay other clients only briefly and use a bounded amount of node
+// memory. The cases include multi-gigabyte responses, many concurrent large reads, and deleting all
+// keys.
 //
-// The file is long because its cases share the measures of harm: steady puts beside the load, and
-// the peak of each node's memory.
+// This file is long because the cases share two measurements: the latency of concurrent puts and
+// the peak memory usage of each node.
 //
-//   SYNOD_E2E_KEYS=1000000    how many keys are deleted by one call; 50,000 without it
+//   SYNOD_E2E_KEYS=1000000    number of keys deleted by one request (default 50,000)
 #include <algorithm>
 #include <atomic>
 #include <cstdlib>
@@ -37,7 +38,7 @@ namespace pb = etcdserverpb;
 
 constexpr absl::Duration kTimeout = absl::Seconds(60);
 constexpr uint64_t kMiB = 1 << 20;
-// What a node may take; the measure is the peak of its resident memory.
+// Limit on the peak resident set size of a node.
 constexpr uint64_t kMaxNodeRssBytes = 1024 * kMiB;
 
 uint64_t KeyCount() {
@@ -50,7 +51,7 @@ std::string StatusText(const grpc::Status& status) {
   return absl::StrCat(status.error_code(), " ", status.error_message());
 }
 
-// "VmHWM", "VmRSS" or "RssAnon" of a process.
+// Returns a field of /proc/<pid>/status ("VmHWM", "VmRSS" or "RssAnon"), in bytes.
 uint64_t MemoryOf(pid_t pid, absl::string_view name) {
   std::ifstream status(absl::StrCat("/proc/", pid, "/status"));
   std::string line;
@@ -77,8 +78,8 @@ void ExpectNodesRunningWithPeakRssBelow(Cluster& cluster, uint64_t bytes) {
   }
 }
 
-// The long form runs on a quiet machine and holds puts to the limit that the documents state. The
-// short form leaves room for a slow or busy machine.
+// The long form of the test (SYNOD_E2E_KEYS is set) runs on an idle machine and enforces the
+// documented latency limit. The short form allows for a slow or busy machine.
 absl::Duration PutTimeout() {
   return absl::Seconds(getenv("SYNOD_E2E_KEYS") != nullptr ? 1 : 4);
 }
@@ -93,7 +94,7 @@ class SteadyPuts {
   }
   ~SteadyPuts() { Stop(); }
 
-  // Prints what they saw. The first failure, or "".
+  // Stops the clients and prints their statistics. Returns the first error, or an empty string.
   std::string Stop() {
     if (stop_.exchange(true)) return failure_;
     for (std::thread& thread : threads_) thread.join();
@@ -139,7 +140,7 @@ pb::RequestOp RangeOp(const std::string& prefix, const std::string& end) {
   return list;
 }
 
-// 18 MB under big/.
+// Writes 18 MB under big/.
 void PutBigValues(Client& client) {
   for (int i = 0; i < 13; ++i) {
     ASSERT_EQ(
@@ -148,7 +149,7 @@ void PutBigValues(Client& client) {
   }
 }
 
-// R1: a request of 2 KB whose answer would have 2.3 GB.
+// The 2 KB transaction would produce a 2.3 GB response.
 TEST(BoundedWorkTest, RejectsHugeResponsesAndThrottlesLargeOnes) {
   Cluster cluster({});
   Client client(cluster.balancer_address());
@@ -182,7 +183,7 @@ TEST(BoundedWorkTest, RejectsHugeResponsesAndThrottlesLargeOnes) {
   }
 }
 
-// A client that takes no more of its answers than the first window.
+// Connects a client that never sends WINDOW_UPDATE, so responses stall after the initial window.
 std::unique_ptr<test::RawPeer> ConnectStalledClient(const std::string& address) {
   return test::RawPeer::Connect(std::stoi(address.substr(address.rfind(':') + 1)),
                                 {.auto_window = false});
@@ -197,7 +198,8 @@ test::Headers KvCallHeaders(const std::string& method) {
 }
 
 TEST(BoundedWorkTest, UnreadResponsesBlockOnlyTheirClient) {
-  Cluster cluster({.balancer_flags = {"--threads=1"}});  // all clients share its connections
+  // All clients share the backend connections of the single worker.
+  Cluster cluster({.balancer_flags = {"--threads=1"}});
   Client client(cluster.balancer_address());
   PutBigValues(client);
   const auto stalled = ConnectStalledClient(cluster.balancer_address());
@@ -210,7 +212,7 @@ TEST(BoundedWorkTest, UnreadResponsesBlockOnlyTheirClient) {
     return std::ranges::any_of(
         calls, [&](int32_t id) { return stalled->stream(id).Header(":status") == "200"; });
   }));
-  // At each node in turn.
+  // Round robin sends one read to each node.
   for (int i = 0; i < cluster.size(); ++i) {
     pb::RangeResponse response;
     ASSERT_EQ(StatusText(client.List("big/", Read::kLinearizable, absl::Seconds(15), &response)),
@@ -251,7 +253,7 @@ TEST(BoundedWorkTest, IncompleteRequestsDoNotBlockOtherClients) {
   EXPECT_EQ(StatusText(client.Put("k", put.value(), kTimeout)), "0 ");
 }
 
-// A request of 1 KB that would read 2.3 GB of values while all writes wait.
+// The 1 KB transaction would read 2.3 GB of values and block all other writes in the meantime.
 TEST(BoundedWorkTest, RejectsExpensiveComparesEarly) {
   Cluster cluster({});
   Client client(cluster.balancer_address());
@@ -275,15 +277,16 @@ TEST(BoundedWorkTest, RejectsExpensiveComparesEarly) {
   EXPECT_EQ(puts.Stop(), "");
 }
 
-// As many clients at once; `call` gets the number of each.
+// Runs `call` on `clients` threads concurrently, passing the index of each thread.
 void RunConcurrently(int clients, const std::function<void(int)>& call) {
   std::vector<std::thread> threads;
   for (int i = 0; i < clients; ++i) threads.emplace_back(call, i);
   for (std::thread& thread : threads) thread.join();
 }
 
-// Writes a key under written/ and reads `read` with it, at once for all `clients`. A node may have
-// no memory for an answer, which does not undo the write, or no time for one of many large ones.
+// Sends `clients` concurrent transactions that each put a key under written/ and execute `read`. A
+// node that is short of memory may drop a response, which does not undo the write. Requests may
+// also time out or be rejected due to overload.
 void WriteAndRead(Client& client, int clients, const pb::RequestOp& read) {
   std::atomic<int> succeeded{0};
   std::atomic<int> lost{0};
@@ -310,7 +313,7 @@ void WriteAndRead(Client& client, int clients, const pb::RequestOp& read) {
   EXPECT_GE(written.count(), succeeded + lost);
 }
 
-// Each may have 16 MiB; all of them together would take more than a node has.
+// Each response is below the 16 MiB limit, but together they exceed the node's memory limit.
 TEST(BoundedWorkTest, BoundsTotalMemoryOfLargeWriteResponses) {
   Cluster cluster({});
   Client client(cluster.node_address(1));
@@ -320,14 +323,14 @@ TEST(BoundedWorkTest, BoundsTotalMemoryOfLargeWriteResponses) {
   WriteAndRead(client, 100, ten);
   ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes / 2);
 
-  // All that the node had not flushed is applied again, and nobody waits for an answer.
+  // Recovery replays all unflushed writes, with no clients waiting for the responses.
   cluster.KillNode(1);
   cluster.StartNode(1);
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes / 2);
 }
 
-// None is large, and there are many.
+// Each response is of moderate size, but there are many of them.
 TEST(BoundedWorkTest, BoundsTotalMemoryOfSingleValueResponses) {
   Cluster cluster({});
   Client client(cluster.node_address(1));
@@ -342,7 +345,8 @@ TEST(BoundedWorkTest, BoundsTotalMemoryOfSingleValueResponses) {
   ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes / 2);
 }
 
-// R2 in bytes: what twenty bytes do to a large value must not take the memory of many such values.
+// A 20-byte put with ignore_value rewrites a large value. Many such puts must not keep all of the
+// copies in memory at once.
 TEST(BoundedWorkTest, IgnoreValuePutsOnLargeValueUseLittleMemory) {
   Cluster cluster({});
   Client client(cluster.node_address(1));
@@ -361,7 +365,7 @@ TEST(BoundedWorkTest, IgnoreValuePutsOnLargeValueUseLittleMemory) {
   ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes / 4);
 }
 
-// Keys number/0000000 and so on, with 256 bytes each.
+// Writes the keys k/00000000, k/00000001, ... with 256-byte values.
 void Fill(const std::string& address, uint64_t keys,
           const std::function<int64_t(uint64_t key)>& lease_of = nullptr) {
   constexpr uint64_t kClients = 4;
@@ -387,7 +391,7 @@ void Fill(const std::string& address, uint64_t keys,
   for (std::thread& thread : threads) thread.join();
 }
 
-// R2: others go on, no node leaves, and a restart gets past it.
+// Also checks that no node crashes and that the cluster recovers from a restart after the delete.
 TEST(BoundedWorkTest, DeletingAllKeysDoesNotBlockWrites) {
   const uint64_t keys = KeyCount();
   Cluster cluster({});
@@ -417,7 +421,7 @@ TEST(BoundedWorkTest, DeletingAllKeysDoesNotBlockWrites) {
   std::cout << "deleting " << keys << " keys took " << absl::Now() - begin << std::endl;
   EXPECT_EQ(erased.responses(0).response_delete_range().deleted(), keys);
   ASSERT_EQ(StatusText(client.Compact(erased.header().revision(), kTimeout)), "0 ");
-  absl::SleepFor(absl::Seconds(2));  // the keys go while others write
+  absl::SleepFor(absl::Seconds(2));  // Compaction removes the keys while the puts continue.
   EXPECT_EQ(puts.Stop(), "");
   ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes);
 
@@ -438,7 +442,7 @@ uint64_t CountKeys(Client& client) {
   return counted.responses().empty() ? 0 : counted.responses(0).response_range().count();
 }
 
-// R37. All are due in the same second, and the leader is killed shortly before.
+// All leases expire in the same second, and the leader is killed shortly before they do.
 TEST(BoundedWorkTest, MassLeaseExpiryDoesNotBlockWrites) {
   const uint64_t leases = KeyCount() / 10;
   Cluster cluster({});
@@ -467,7 +471,6 @@ TEST(BoundedWorkTest, MassLeaseExpiryDoesNotBlockWrites) {
   EXPECT_EQ(puts.Stop(), "");
 }
 
-// R38.
 TEST(BoundedWorkTest, RevokesLargeLeaseAtomically) {
   const uint64_t keys = KeyCount() / 10;
   Cluster cluster({});

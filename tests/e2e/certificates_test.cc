@@ -1,4 +1,4 @@
-// Which certificates real processes accept, and how they report those that expire.
+// Tests certificate validation and the reporting of certificate expiry in real processes.
 #include <memory>
 #include <string>
 #include <vector>
@@ -18,7 +18,7 @@ using ::testing::HasSubstr;
 
 constexpr absl::Duration kTimeout = absl::Seconds(30);
 
-// Shell functions. `issue CA NAME EXTENSION [FLAGS]` makes NAME.crt and NAME.key.
+// Shell functions. `issue CA NAME EXTENSION [FLAGS]` creates NAME.crt and NAME.key.
 constexpr char kPki[] = R"sh(
   new_key() { openssl ecparam -name prime256v1 -genkey -noout -out $1.key; }
   ca() { openssl ca -batch -config ca.cnf -cert $1.crt -keyfile $1.key "${@:2}"; }
@@ -88,7 +88,7 @@ class CertificatesTest : public ::testing::Test {
                         " --admin-grpc-listen=", Address(kAdminGrpc), " ", flags);
   }
 
-  // Starts a process and waits until it serves.
+  // Starts a process and waits until it is serving.
   void Start(const std::string& log, const std::string& line) {
     processes_.push_back(
         std::make_unique<testing::Process>(Shell("exec " + line), directory_ / log));

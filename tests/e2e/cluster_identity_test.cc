@@ -1,5 +1,5 @@
-// A founder loses its data directory and starts again with its original flags, which found a second
-// cluster with the same cluster and member IDs.
+// A founding member loses its data directory and restarts with its original flags, which bootstrap
+// a second cluster with the same cluster and member IDs.
 #include <filesystem>
 #include <nlohmann/json.hpp>
 #include <string>
@@ -42,7 +42,7 @@ class WipedFounderTest : public ::testing::Test {
     std::filesystem::remove_all(cluster_.data_dir(1));
   }
 
-  // Every read through the balancer sees the original cluster, and every write goes there.
+  // Expects every read and write through the balancer to reach the original cluster.
   void ExpectOnlyTheOriginalCluster() {
     constexpr int kRounds = 30;
     ASSERT_TRUE(cluster_.AwaitServing(kTimeout));

@@ -1,5 +1,5 @@
-// A member whose data went wrong where no checksum sees it: the others find it, name it, and stop
-// writing; what docs/operations.md says mends it.
+// Tests corruption that checksums cannot detect. The cluster must identify the corrupt member and
+// reject writes, and the procedure in docs/operations.md must repair the member.
 #include <csignal>
 #include <filesystem>
 #include <string>
@@ -42,7 +42,7 @@ class CorruptionTest : public ::testing::Test {
     return status.ok() && response.kvs_size() == 1 ? response.kvs(0).value() : "";
   }
 
-  // The members that the alarm CORRUPT names.
+  // Returns the IDs of the members that have an active alarm.
   std::vector<uint64_t> AlarmedMembers() {
     etcdserverpb::AlarmResponse response;
     EXPECT_TRUE(
@@ -53,7 +53,7 @@ class CorruptionTest : public ::testing::Test {
     return members;
   }
 
-  // How often all members were compared and found equal.
+  // Returns the number of corruption checks that covered all members and passed.
   size_t PassedCheckCount() {
     size_t count = 0;
     for (int node = 1; node <= cluster.size(); ++node) {

@@ -1,5 +1,5 @@
-// A node and a balancer with few file descriptors, while every listener is flooded with idle
-// connections.
+// Tests a node and a balancer with a low file descriptor limit while every listener is flooded with
+// idle connections.
 #include <netinet/in.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -93,7 +93,7 @@ TEST_F(DescriptorsTest, IdleConnectionFloodDoesNotBlockClients) {
   }
   EXPECT_EQ(Status(kPeer, "/"), 404);
   EXPECT_EQ(Ctl({"lb", "status"}).exit_code, 0);
-  // Enough data to make the storage open new files.
+  // Write enough data to make the storage layer open new files.
   for (int i = 0; i < 18; ++i) {
     const testing::ProcessResult put =
         Ctl({"put", absl::StrCat("key", i)}, std::string(1 << 20, 'v'));

@@ -1,4 +1,5 @@
-// What real processes disclose to anonymous clients, to web pages and to other local users.
+// Tests that real processes do not expose data to anonymous clients, web pages or other local
+// users.
 #include <csignal>
 #include <filesystem>
 #include <string>

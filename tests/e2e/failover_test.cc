@@ -1,5 +1,5 @@
-// What clients of the front door see when processes are killed: a short pause, nothing lost,
-// nothing twice. SYNOD_E2E_SECONDS sets how long the load runs on each side of a fault (default 2).
+// Tests that clients of the balancer see only a short pause, and no lost or duplicated writes, when
+// processes are killed. SYNOD_E2E_SECONDS scales the load before and after each fault (default 2).
 #include <stdlib.h>
 
 #include <atomic>
@@ -28,7 +28,7 @@ using ::testing::IsEmpty;
 constexpr int kWriters = 8;
 constexpr absl::Duration kRecoveryTimeout = absl::Seconds(20);
 
-// Writes acknowledged before and after a fault, enough to have some in flight at any moment.
+// Returns the number of acknowledged writes to wait for before and after a fault.
 size_t WritesPerPhase() {
   const char* text = getenv("SYNOD_E2E_SECONDS");
   int seconds = 2;
@@ -56,7 +56,8 @@ TEST(FailoverTest, LeaderCrashUnderLoadLosesNoWrites) {
   EXPECT_TRUE(cluster.AwaitEqualRevisions(kRecoveryTimeout)) << "the killed node did not catch up";
 }
 
-// It transfers leadership first, so nobody waits for an election: two thirds of a second at least.
+// The leader transfers leadership before it exits. An election would take at least two thirds of a
+// second.
 TEST(FailoverTest, GracefulLeaderShutdownAvoidsElectionPause) {
   Cluster cluster({});
   WriteLoad load(cluster.balancer_address(), kWriters);
@@ -104,7 +105,7 @@ TEST(FailoverTest, ClientsRecoverAfterBalancerRestart) {
   EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
 }
 
-// Each client repeats a write until it is answered, whatever went wrong before; a write counts
+// Each client retries a write after any error until it succeeds. The write must be applied exactly
 // once.
 TEST(FailoverTest, RetriesWithRequestIdApplyOnceAcrossLeaderCrashes) {
   Cluster cluster({});
@@ -151,13 +152,13 @@ TEST(FailoverTest, RetriesWithRequestIdApplyOnceAcrossLeaderCrashes) {
   }
 }
 
-// What may be the reason that nothing can be agreed on.
+// Matches the errors that a request can fail with when there is no quorum.
 const auto kIsNoQuorumError = AnyOf(HasSubstr("no leader"), HasSubstr("request timed out"),
                                     HasSubstr("no backend available for"));
 
 class NoQuorumTest : public ::testing::TestWithParam<bool> {};
 
-// Through the front door, and at the surviving node itself.
+// Runs once through the balancer and once directly against the surviving node.
 TEST_P(NoQuorumTest, OnlySerializableReadsSucceed) {
   Cluster cluster({});
   const bool through_balancer = GetParam();
@@ -189,7 +190,8 @@ INSTANTIATE_TEST_SUITE_P(Endpoints, NoQuorumTest, ::testing::Bool(), [](const au
   return parameter.param ? "Balancer" : "Node";
 });
 
-// Of a member that nobody has heard since the others started, only its place is known.
+// The restarted members have never been in contact with the dead member, so they know only its
+// entry in the configuration.
 TEST(DoctorTest, ReportsDeadMemberAfterOthersRestart) {
   Cluster cluster({});
   const auto doctor = [&] {

@@ -1,6 +1,6 @@
-// A node whose disk fills up: writes stop before the node does, everything else goes on, and with
-// room and the alarm disarmed all is as before. The small disk is a tmpfs in a mount namespace of
-// the test's own, which takes root.
+// Tests a node whose disk fills up. Writes must be rejected before the node runs out of space,
+// while other requests still succeed. Writes must resume once space is freed and the alarm is
+// disarmed. The small disk is a tmpfs in a private mount namespace, which requires root.
 #include <fcntl.h>
 #include <sched.h>
 #include <sys/mount.h>
@@ -27,21 +27,21 @@ namespace fs = std::filesystem;
 namespace pb = etcdserverpb;
 
 constexpr uint64_t kMiB = 1 << 20;
-// A segment of the log, a flush of the engine and a compaction must fit into the reserve.
+// The reserve must hold a log segment, an engine flush and a compaction.
 constexpr uint64_t kReserveBytes = 256 * kMiB;
 constexpr uint64_t kDiskBytes = 768 * kMiB;
 constexpr uint64_t kWritableBytes = 64 * kMiB;
 constexpr absl::Duration kTimeout = absl::Seconds(20);
 constexpr char kSpaceExceeded[] = "etcdserver: mvcc: database space exceeded";
 
-// False when this user may not mount. Only this thread, and the processes it starts, see what it
-// mounts from now on.
+// Returns false if the user is not permitted to mount. Subsequent mounts are visible only to this
+// thread and the processes that it starts.
 bool EnterMountNamespace() {
   return unshare(CLONE_NEWNS) == 0 &&
          mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) == 0;
 }
 
-// A disk of kDiskBytes with what `path` held until now.
+// Mounts a tmpfs of kDiskBytes at `path`, preserving the directory's contents.
 class SmallDisk {
  public:
   explicit SmallDisk(const std::string& path) : path_(path) {
@@ -57,7 +57,7 @@ class SmallDisk {
 
   uint64_t free_bytes() const { return fs::space(path_).available; }
 
-  // Takes all but so much.
+  // Fills the disk until only `bytes` are free.
   void LeaveFree(uint64_t bytes) {
     const int file = open(ballast().c_str(), O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
     const auto size = static_cast<off_t>(free_bytes() - bytes);
@@ -72,7 +72,7 @@ class SmallDisk {
   const std::string path_;
 };
 
-// Writes values of 256 KiB and remembers those that were acknowledged.
+// Writes 256 KiB values and records the keys of the acknowledged writes.
 class RecordingWriter {
  public:
   explicit RecordingWriter(const std::string& address) : client_(address) {}
@@ -84,7 +84,7 @@ class RecordingWriter {
     return status;
   }
 
-  // Everything acknowledged, and nothing that was refused.
+  // Expects every acknowledged write to be readable.
   void ExpectAllReadable() {
     pb::RangeResponse all;
     for (const std::string& key : acknowledged_) {
@@ -137,7 +137,7 @@ TEST(FullDiskTest, RejectsWritesServesReadsAndLosesNoData) {
   ASSERT_EQ(StatusText(rejected), absl::StrCat("8 ", kSpaceExceeded)) << writes.count();
   EXPECT_GT(writes.count(), 10u);
 
-  // Reads everywhere, deletes, and the node itself, even anew.
+  // The node stays up and can restart. Reads and deletes still succeed.
   pb::StatusResponse status;
   ASSERT_TRUE(Client(small).MemberStatus(kTimeout, &status).ok()) << "the node is down";
   const uint64_t member = status.header().member_id();
@@ -164,7 +164,7 @@ TEST(FullDiskTest, RejectsWritesServesReadsAndLosesNoData) {
   EXPECT_TRUE(testing::Await(kTimeout, [&] { return Errors(small) == alarm; }));
   EXPECT_EQ(StatusText(writes.PutNext()), absl::StrCat("8 ", kSpaceExceeded));
 
-  // The operator's part.
+  // The operator frees space and disarms the alarm.
   disk.RemoveBallast();
   ASSERT_GT(disk.free_bytes(), kReserveBytes);
   pb::AlarmResponse disarmed;
@@ -179,7 +179,7 @@ TEST(FullDiskTest, RejectsWritesServesReadsAndLosesNoData) {
   EXPECT_TRUE(testing::Await(kTimeout, [&] { return Errors(small).empty(); }));
 }
 
-// The same without a disk that is full: etcd's way back from a database over its quota.
+// Follows etcd's procedure for recovering from an exceeded quota. The disk itself is not full.
 TEST(QuotaTest, DeleteCompactAndDefragmentReclaimSpace) {
   constexpr int64_t kQuotaBytes = 32 * kMiB;
   Cluster cluster({.node_flags = {absl::StrCat("--quota-backend-bytes=", kQuotaBytes)}});

@@ -1,5 +1,5 @@
-// What clients with leases see when the leader is killed: etcdctl keeps one alive at a node that is
-// left, and through the front door; one that nobody keeps alive ends with its key.
+// Tests leases across leader failures. etcdctl keeps a lease alive through a surviving node or
+// through the balancer. A lease that is no longer renewed must expire, and its key must be deleted.
 #include <fstream>
 #include <iterator>
 #include <memory>
@@ -34,7 +34,7 @@ class LeaseTest : public ::testing::TestWithParam<std::tuple<bool, Security>> {
     return testing::RunToCompletion(Etcdctl(std::move(arguments)), kTimeout).output;
   }
 
-  // How often a lease was kept alive, as etcdctl wrote to `path`.
+  // Returns the number of renewals in the etcdctl output at `path`.
   static int Renewals(const std::string& path) {
     std::ifstream file(path);
     int renewals = 0;
@@ -63,7 +63,7 @@ TEST_P(LeaseTest, SurvivesLeaderCrashAndExpiresWithoutKeepAlive) {
 
   cluster_.KillNode(leader);
   const int before = Renewals(path);
-  // Longer than its TTL.
+  // Five renewals take longer than the TTL.
   ASSERT_TRUE(testing::Await(kTimeout, [&] { return Renewals(path) >= before + 5; }));
   EXPECT_EQ(Run({"get", "session", "--print-value-only"}), "mine\n");
 

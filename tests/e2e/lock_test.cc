@@ -1,6 +1,6 @@
-// `lock` and `elect` of etcdctl and synodctl. The first follows the keys by itself, as etcd's
-// client library does; the second asks the Lock and Election services. They must respect each
-// other, also while the leader dies.
+// Tests the `lock` and `elect` commands. etcdctl implements them on the client side with etcd's
+// concurrency package, whereas synodctl calls the Lock and Election services. The two must exclude
+// each other, even across a leader failure.
 #include <csignal>
 #include <fstream>
 #include <iterator>
@@ -32,14 +32,14 @@ testing::Command CommandOf(const std::string& program, const std::string& endpoi
   return command;
 }
 
-// One that holds or waits, until it is interrupted.
+// A `lock` or `elect` process that runs until it is interrupted.
 class Candidate {
  public:
   Candidate(const std::string& program, const std::string& endpoint,
             const std::vector<std::string>& arguments)
       : process_(CommandOf(program, endpoint, arguments), path_) {}
 
-  // What it prints when it holds what it asked for.
+  // Returns the output so far, which is empty until the lock or the leadership is acquired.
   std::string output() const {
     std::ifstream file(path_);
     return {std::istreambuf_iterator<char>(file), {}};
@@ -47,7 +47,7 @@ class Candidate {
   bool AwaitHolding() const {
     return testing::Await(kTimeout, [this] { return !output().empty(); });
   }
-  // Its exit code.
+  // Sends SIGINT and returns the exit code.
   std::optional<int> Interrupt() {
     process_.Signal(SIGINT);
     return process_.WaitForExit(kTimeout);
@@ -59,7 +59,7 @@ class Candidate {
   testing::Process process_;
 };
 
-// Leases have random ids.
+// Masks lease IDs, which are random.
 std::string MaskLeaseIds(const std::string& text) {
   static const std::regex lease("/[0-9a-f]+");
   return std::regex_replace(text, lease, "/LEASE");
@@ -88,7 +88,7 @@ TEST(LockTest, SynodctlMatchesEtcdctl) {
     EXPECT_EQ(MaskLeaseIds(ours.output), MaskLeaseIds(theirs.output));
     EXPECT_EQ(ours.error, theirs.error);
   }
-  // Debian's etcdctl returns 1; newer ones return the program's own.
+  // Debian's etcdctl exits with 1. Newer versions propagate the exit code of the command.
   const testing::ProcessResult failed =
       testing::RunToCompletion(CommandOf(Program("synodctl"), cluster.balancer_address(),
                                          {"lock", "l", "--", "sh", "-c", "exit 3"}),
@@ -134,7 +134,6 @@ TEST(LockTest, EtcdctlAndSynodctlExcludeEachOtherAcrossFailover) {
   }
 }
 
-// Those who follow an election hear of each leader.
 TEST(LockTest, ObserversSeeEachLeader) {
   const Cluster cluster({});
   const Candidate theirs(testing::FindProgram("etcdctl"), cluster.balancer_address(),

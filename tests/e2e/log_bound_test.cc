@@ -1,6 +1,6 @@
-// The acceptor log under writes without end: the disk it takes, and a member that was away while
-// the others truncate what it lacks. SYNOD_E2E_LOG_ROUNDS sets how often the size allowed to a log
-// is written (default 3).
+// Tests the disk usage of the acceptor log under sustained writes, and the recovery of a member
+// that was down while the others truncated their logs. SYNOD_E2E_LOG_ROUNDS sets the amount of data
+// to write, as a multiple of the log size limit (default 3).
 #include <stdlib.h>
 #include <sys/stat.h>
 
@@ -34,17 +34,17 @@ using ::testing::HasSubstr;
 using ::testing::IsEmpty;
 
 constexpr uint64_t kMiB = 1 << 20;
-constexpr uint64_t kMaxLogBytes = 128 * kMiB;  // the least that a node takes
-// What docs/operations.md allows beyond --max-log-bytes.
+constexpr uint64_t kMaxLogBytes = 128 * kMiB;  // The minimum that a node accepts.
+// Amount by which docs/operations.md allows the log to exceed --max-log-bytes.
 constexpr uint64_t kSlackBytes = 288 * kMiB;
 constexpr size_t kValueBytes = 256 << 10;
 constexpr int kWriters = 4;
 constexpr size_t kWrites = 200;
 constexpr absl::Duration kTimeout = absl::Seconds(60);
-// Nobody needs to be elected anew, so nobody should have to wait for long.
+// Limit on write pauses when no election is needed.
 constexpr absl::Duration kMaxPause = absl::Seconds(1);
-// A member that catches up has no vote on what is new, so when one of the two others dies it takes
-// an election and its restart.
+// A member that is catching up does not vote on new entries. If one of the other two members
+// crashes, writes pause until that member has restarted and a leader is elected.
 constexpr absl::Duration kMaxFailoverPause = absl::Seconds(5);
 
 uint64_t Rounds() {
@@ -58,7 +58,8 @@ ClusterOptions SmallLogs(Security security) {
   return {.node_flags = {absl::StrCat("--max-log-bytes=", kMaxLogBytes)}, .security = security};
 }
 
-// Of the files in `dir`, each once whatever it is renamed to meanwhile.
+// Returns the total size of the files in `dir`. Counts by inode, so a file that is renamed during
+// the scan counts only once.
 uint64_t BytesIn(const std::string& dir) {
   std::map<ino_t, uint64_t> bytes;
   std::error_code error;
@@ -71,7 +72,7 @@ uint64_t BytesIn(const std::string& dir) {
   return sum;
 }
 
-// Looks at the nodes' logs all the time.
+// Samples the log size of every node on a background thread.
 class LogSizeMonitor {
  public:
   explicit LogSizeMonitor(const Cluster& cluster)
@@ -86,7 +87,7 @@ class LogSizeMonitor {
           }
         }) {}
 
-  // The most that each log took; the end of watching.
+  // Stops sampling and returns the peak log size of each node, in bytes.
   const std::vector<uint64_t>& StopAndGetPeaks() {
     stop_ = true;
     if (thread_.joinable()) thread_.join();
@@ -107,7 +108,7 @@ class LogSizeMonitor {
   std::thread thread_;
 };
 
-// Returns when so many bytes, in a few large keys, are acknowledged.
+// Writes `bytes` in total by overwriting a few keys with large values, and waits for completion.
 void WriteBytes(const Endpoint& endpoint, uint64_t bytes) {
   std::vector<std::thread> threads;
   for (int writer = 0; writer < kWriters; ++writer) {
@@ -147,19 +148,20 @@ TEST(LogBoundTest, LogSizeStaysBoundedUnderSustainedWrites) {
   EXPECT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
 }
 
-// --- a member that is away -----------------------------------------------------------------------
+// --- Snapshot catch-up ---------------------------------------------------------------------------
 
 constexpr char kFetching[] = "fetching a snapshot";
 constexpr char kInstalled[] = "snapshot installed";
 
-// Waits until so much of a snapshot has come in at `node`; false when it is all there before.
+// Waits until `node` has received `bytes` of a snapshot. Returns false on timeout or if the
+// snapshot has already been installed.
 bool AwaitIncoming(const Cluster& cluster, int node, uint64_t bytes) {
   return testing::Await(kTimeout,
                         [&] { return BytesIn(cluster.data_dir(node) + "/state-2") >= bytes; }) &&
          !absl::StrContains(cluster.LogOf(node), kInstalled);
 }
 
-// The node from which `node` said last that it fetches.
+// Returns the sender of the latest snapshot transfer in the log of `node`, or 0 if there is none.
 int SnapshotSenderOf(const Cluster& cluster, int node) {
   const std::string log = cluster.LogOf(node);
   const size_t begin = log.rfind(kFetching);
@@ -176,7 +178,7 @@ int SnapshotSenderOf(const Cluster& cluster, int node) {
   return 0;
 }
 
-// What `node` itself holds, with every revision.
+// Returns the serialized key-value pairs in the local store of `node`, including their revisions.
 std::string ContentsOf(const Cluster& cluster, int node) {
   Client client(cluster.endpoint(node));
   std::string contents;
@@ -208,7 +210,7 @@ TEST_P(SnapshotTest, LaggingMemberCatchesUpWithoutBlockingWrites) {
   for (const uint64_t bytes : monitor.StopAndGetPeaks())
     EXPECT_LE(bytes, kMaxLogBytes + kSlackBytes);
 
-  // It comes back, and dies again and again of what it fetches.
+  // Restart the member and kill it repeatedly during the snapshot transfer.
   constexpr int kCrashes = 3;
   for (int crash = 1; crash <= kCrashes; ++crash) {
     cluster.StartNode(lagging);
@@ -218,7 +220,7 @@ TEST_P(SnapshotTest, LaggingMemberCatchesUpWithoutBlockingWrites) {
   cluster.StartNode(lagging);
   ASSERT_TRUE(
       AwaitIncoming(cluster, lagging, (kCrashes + 1) * Rounds() * kMaxLogBytes / (kCrashes + 3)));
-  // Then the one that gives dies, and another one has to.
+  // Kill the snapshot sender, which forces the member to switch to another sender.
   const int sender = SnapshotSenderOf(cluster, lagging);
   ASSERT_NE(sender, 0) << cluster.LogOf(lagging);
   const absl::Time killed = absl::Now();

@@ -1,4 +1,4 @@
-// The links between real members when addresses, certificates and URL schemes change.
+// Tests the links between real members when addresses, certificates and URL schemes change.
 #include <csignal>
 #include <filesystem>
 #include <memory>
@@ -53,7 +53,7 @@ class PeerLinksTest : public ::testing::Test {
     for (int i = 0; i < kMembers && HasFailure(); ++i) std::cerr << "n" << i << ":\n" << LogOf(i);
   }
 
-  // Creates a CA and a certificate in a directory of that name.
+  // Creates a CA and a certificate in the directory `name`.
   void IssueCertificates(const std::string& name) {
     const auto issued = testing::RunToCompletion(
         {.argv = {SYNOD_SOURCE_DIR "/deploy/local/certificates.sh", dir_ / name, "peer"}},
@@ -148,7 +148,8 @@ TEST_F(PeerLinksTest, KeepAlivesAndMemberChangesReuseExistingConnections) {
   }
   for (int i = 0; i < kMembers; ++i) {
     ASSERT_TRUE(testing::Await(kTimeout, [&] {
-      testing::IsListening(testing::Loopback(members_[i].peer_port));  // makes it check the files
+      // A new connection triggers the certificate reload.
+      testing::IsListening(testing::Loopback(members_[i].peer_port));
       return absl::StrContains(LogOf(i), "reloaded certificates");
     }));
   }
@@ -160,7 +161,7 @@ TEST_F(PeerLinksTest, KeepAlivesAndMemberChangesReuseExistingConnections) {
   EXPECT_EQ(
       Etcdctl(follower, {"member", "update", IdOf(follower), "--peer-urls=https://a:1"}).error, "");
 
-  // The log names the reason why a new connection fails, not just the first failure.
+  // The log reports the current reason for connection failures, not just the first one.
   Stop(follower);
   Start(follower);
   EXPECT_TRUE(
@@ -179,7 +180,7 @@ TEST_F(PeerLinksTest, MemberWithNewAddressRejoinsByDialingOut) {
   EXPECT_TRUE(AwaitSuccess(1, {"put", "key", "needs the moved member for a quorum"}));
 }
 
-// The procedure of docs/operations.md.
+// Follows the procedure in docs/operations.md.
 TEST_F(PeerLinksTest, SupportsRollingMigrationToHttps) {
   ASSERT_NO_FATAL_FAILURE(StartCluster(/*tls=*/false));
   for (int moved = 0; moved < kMembers; ++moved) {

@@ -1,4 +1,4 @@
-// Which nodes serve the reads under each policy, counted by the nodes themselves.
+// Tests how each balancing policy distributes reads, as measured by the metrics of the nodes.
 #include <grpcpp/grpcpp.h>
 #include <signal.h>
 
@@ -67,7 +67,7 @@ std::vector<double> SharesOver30000Reads(const std::vector<std::string>& balance
   load.Join();
   EXPECT_EQ(load.failures(), 0);
   const std::vector<int64_t> after = ReadsServed(cluster);
-  // Nobody but the load reads: the counters count it and nothing else.
+  // There are no other readers, so the counters must add up to exactly the generated load.
   int64_t total = 0;
   for (size_t i = 0; i < after.size(); ++i) total += after[i] - before[i];
   EXPECT_EQ(total, kReads);

@@ -1,4 +1,4 @@
-// Clusters of real processes that grow, shrink, lose disks and find damage on them, under load.
+// Tests membership changes, disk loss and disk corruption in real clusters under load.
 #include <signal.h>
 
 #include <filesystem>
@@ -31,7 +31,7 @@ constexpr int kWriters = 4;
 constexpr size_t kWrites = 200;
 constexpr absl::Duration kTimeout = absl::Seconds(30);
 
-// What an election may cost: README.md promises two seconds.
+// Limit on the write pause caused by an election, as documented in README.md.
 constexpr absl::Duration kMaxElectionPause = absl::Seconds(2);
 
 class MembershipTest : public ::testing::TestWithParam<Security> {};
@@ -48,7 +48,7 @@ TEST_P(MembershipTest, GrowsFromOneToFiveAndBackToThreeUnderLoad) {
     ASSERT_EQ(cluster.Grow(kTimeout), size);
     ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout)) << "with " << size << " members";
   }
-  // The first member goes, then the leader of the rest.
+  // Remove the first member, and then the leader of the remaining members.
   ASSERT_TRUE(cluster.Remove(1, kTimeout));
   ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
   const int leader = cluster.Leader();
@@ -65,7 +65,7 @@ TEST_P(MembershipTest, GrowsFromOneToFiveAndBackToThreeUnderLoad) {
   EXPECT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
 }
 
-// A signal that changes nothing, then the removal while calls under way may still finish.
+// The node ignores SIGHUP. After SIGTERM, it is removed while it is still draining in-flight calls.
 TEST(ReconfigurationTest, NodeRemovedDuringShutdownExitsCleanly) {
   Cluster cluster({});
   Client client(cluster.endpoint());
@@ -73,7 +73,8 @@ TEST(ReconfigurationTest, NodeRemovedDuringShutdownExitsCleanly) {
   etcdserverpb::StatusResponse status;
   ASSERT_TRUE(Client(cluster.endpoint(node)).MemberStatus(kTimeout, &status).ok());
   const uint64_t id = status.header().member_id();
-  // Once this is allowed, all connections have held for long enough, and so is a removal.
+  // MemberAdd succeeds only after all members have been connected for long enough. MemberRemove has
+  // the same precondition.
   etcdserverpb::MemberAddResponse added;
   ASSERT_TRUE(testing::Await(
       kTimeout, [&] { return client.MemberAdd("http://127.0.0.1:1", kTimeout, &added).ok(); }));
@@ -114,7 +115,7 @@ TEST(ReconfigurationTest, JoiningNodeWithoutPeersExitsOnSigterm) {
   ASSERT_TRUE(testing::Await(
       kTimeout, [&] { return absl::StrContains(testing::ReadFile(log), "starting"); }));
   node.Signal(SIGTERM);
-  EXPECT_EQ(node.WaitForExit(absl::Seconds(5)), 0);  // it would ask for 20 s
+  EXPECT_EQ(node.WaitForExit(absl::Seconds(5)), 0);  // The join would retry for 20 s.
   EXPECT_FALSE(fs::exists(directory.path() + "/n2"));
 }
 
@@ -137,7 +138,7 @@ TEST_P(MembershipTest, WipedMemberExitsAndCanBeReplaced) {
   EXPECT_THAT(load.Verify(cluster.endpoint()), IsEmpty());
 }
 
-// --- damage done by hand while the node is down --------------------------------------------------
+// --- Disk corruption while the node is down ------------------------------------------------------
 
 std::vector<fs::path> Files(const std::string& dir, const std::string& extension) {
   std::vector<fs::path> files;
@@ -156,7 +157,7 @@ void FlipBit(const fs::path& file, std::streamoff offset) {
   stream.put(static_cast<char>(byte ^ 1));
 }
 
-// Where the file holds this text first.
+// Returns the offset of the first occurrence of `text` in `file`.
 std::streamoff OffsetOf(const std::string& text, const fs::path& file) {
   const size_t offset = testing::ReadFile(file).find(text);
   EXPECT_NE(offset, std::string::npos) << file;
@@ -166,8 +167,8 @@ std::streamoff OffsetOf(const std::string& text, const fs::path& file) {
 struct DamageCase {
   const char* name;
   void (*damage)(const std::string& data_dir);
-  const char* expected_log;  // the node about what it found
-  bool fatal = false;        // and stops; otherwise it repairs itself
+  const char* expected_log;  // Text that the node must log.
+  bool fatal = false;        // Whether the node exits instead of repairing the damage.
 };
 
 class DamageTest : public ::testing::TestWithParam<DamageCase> {};

@@ -1,4 +1,4 @@
-// The local cluster with TLS on every port: up.sh --tls.
+// Tests the local cluster with TLS on every port (up.sh --tls).
 #include <string>
 #include <vector>
 
@@ -23,7 +23,7 @@ class TlsTest : public ::testing::Test {
     return Run(absl::StrCat("build/release/bin/synodctl --endpoints=", cluster_.endpoint(), " ",
                             arguments));
   }
-  // Of the certificate that somebody who connects there is shown.
+  // Returns the serial number of the certificate that the server on `port` presents.
   std::string SerialAt(int port) const {
     return Run(absl::StrCat("openssl s_client -connect 127.0.0.1:", port,
                             " < /dev/null 2> /dev/null | openssl x509 -noout -serial"))
@@ -38,13 +38,13 @@ class TlsTest : public ::testing::Test {
 TEST_F(TlsTest, ServesTlsAndRotatesCertificatesWithoutErrors) {
   const std::string trust = "--cacert=build/local/tls/ca.crt ";
   EXPECT_EQ(Ctl(trust + "put a b").output, "OK\n");
-  // One that does not know the authority is told more than that it cannot connect.
+  // A client that does not trust the CA gets a hint, not just a connection error.
   const auto untrusting = Ctl("get a");
   EXPECT_EQ(untrusting.exit_code, 2);
   EXPECT_THAT(untrusting.error, HasSubstr("--cacert"));
   const auto plain = Run(absl::StrCat("curl -s http://127.0.0.1:", cluster_.port(), "/health"));
   EXPECT_EQ(plain.output, "This port requires TLS; use https://\n");
-  // By HTTP/2, which curl chooses, and by HTTP/1.1.
+  // Test both HTTP/2, which curl negotiates by default, and HTTP/1.1.
   for (const char* version : {"", "--http1.1 "}) {
     const auto response = Run(absl::StrCat("curl -s --cacert build/local/tls/ca.crt ", version,
                                            "https://localhost:", cluster_.port(1), "/version"));
@@ -54,8 +54,8 @@ TEST_F(TlsTest, ServesTlsAndRotatesCertificatesWithoutErrors) {
   std::string before[2];
   for (int node = 0; node < 2; ++node) before[node] = SerialAt(cluster_.port(node));
   EXPECT_THAT(before[0], HasSubstr("serial="));
-  // Each put connects anew, some of them between the new keys and their certificates. The load
-  // beside them keeps its connections.
+  // Each put opens a new connection, possibly after a key was replaced but before its certificate
+  // was. The background load keeps its connections open.
   const auto puts = Run(absl::StrCat(
       "{ build/release/bin/synod-bench --trusted-ca-file=build/local/tls/ca.crt",
       " --endpoints=127.0.0.1:", cluster_.port(),
@@ -109,7 +109,8 @@ TEST_F(TlsTest, PeerPortRequiresCertificateFromPeerCa) {
   EXPECT_NE(connect_to_peer_port(""), 0);
 }
 
-// up.sh has written a key through the front door, so the balancer shows the nodes its certificate.
+// up.sh writes a key through the balancer, which verifies that the balancer presents its client
+// certificate to the nodes.
 TEST_F(TlsTest, EveryPortSupportsClientCertAuth) {
   const auto restart = Run(absl::StrCat("export SYNOD_PORT=", cluster_.port(), R"(
       tls=$PWD/build/local/tls
@@ -120,7 +121,7 @@ TEST_F(TlsTest, EveryPortSupportsClientCertAuth) {
       export SYNOD_BALANCER_BACKEND_{CERT_FILE=$tls/balancer.crt,KEY_FILE=$tls/balancer.key}
       deploy/local/down.sh && deploy/local/up.sh --tls)"));
   ASSERT_EQ(restart.exit_code, 0) << restart.error;
-  // By TLS 1.2, whose handshake does not end before the server has judged the client.
+  // Uses TLS 1.2, whose handshake does not complete until the server has verified the client.
   const auto connects = [&](int port, const std::string& identity) {
     return Run(absl::StrCat("openssl s_client -tls1_2 -alpn h2 ", identity,
                             " -connect 127.0.0.1:", port, " < /dev/null"))
@@ -177,7 +178,7 @@ TEST_F(TlsTest, CheckConfigReportsBadFilesAndCipherSuites) {
   }
 }
 
-// Both addresses lead to this machine; the certificate names the first.
+// Both addresses reach this machine, but the certificate lists only the first.
 TEST_F(TlsTest, RejectsServerHostnameMismatch) {
   const auto call = [&](const std::string& host) {
     return Run(absl::StrCat(

@@ -1,5 +1,5 @@
-// `etcdctl watch` at a node and through the front door: prints what it does of a real etcd, and
-// misses nothing while nodes die.
+// Tests `etcdctl watch` against a node and through the balancer. The output must match that of
+// etcd, and no events may be lost when nodes fail.
 #include <csignal>
 #include <fstream>
 #include <iterator>
@@ -24,7 +24,7 @@ namespace {
 
 constexpr absl::Duration kTimeout = absl::Seconds(20);
 
-// A watch that runs until the object goes.
+// A watch process that runs until the object is destroyed.
 class Watch {
  public:
   Watch(const std::string& program, const std::string& endpoint,
@@ -39,7 +39,7 @@ class Watch {
     std::ifstream file(path_);
     return {std::istreambuf_iterator<char>(file), {}};
   }
-  // All that it printed, once that ends with `last`.
+  // Waits until the output ends with `last` or the timeout expires, and returns the whole output.
   std::string OutputUntil(const std::string& last) const {
     testing::Await(kTimeout, [&] { return absl::EndsWith(output(), last); });
     return output();
@@ -51,7 +51,7 @@ class Watch {
   std::unique_ptr<testing::Process> process_;
 };
 
-// Who the members are may differ between two clusters.
+// Masks the header fields that differ between clusters.
 std::string MaskClusterIds(const std::string& text) {
   static const std::regex identity(R"re("(cluster_id|member_id|raft_term)":\d+)re");
   return std::regex_replace(text, identity, "$1");
@@ -127,7 +127,7 @@ TEST(WatchTest, SendsProgressNotifications) {
   EXPECT_TRUE(absl::EndsWith(watch.output(), "progress notify: 2\n")) << watch.output();
 }
 
-// All that was put to `key`, as a watch prints it.
+// Returns all puts to `key`, formatted like the output of `etcdctl watch`.
 std::string PutsOf(const std::string& key, const std::string& endpoint) {
   Client client(endpoint);
   etcdserverpb::RangeResponse now;
@@ -148,8 +148,8 @@ std::string PutsOf(const std::string& key, const std::string& endpoint) {
   return puts;
 }
 
-// A client that goes on elsewhere asks for what comes next: no gap, nothing twice. One node hangs
-// instead of dying (R36).
+// The watch must resume on another node without gaps or duplicates. One of the nodes is paused
+// instead of killed.
 TEST(WatchTest, MissesNoEventsAcrossNodeFailures) {
   Cluster cluster({});
   const std::string endpoint = cluster.balancer_address();

@@ -57,7 +57,7 @@ void FillLeases(Client& client, int leases) {
   }
 }
 
-// Adds the user "u", who may read and write "k/".
+// Adds the user "u" with read and write permission on "k/".
 void AddUser(Client& root) {
   using Auth = pb::Auth::Stub;
   pb::AuthUserAddRequest user;
@@ -144,7 +144,7 @@ TEST(WriteFairnessTest, ExpensiveTransactionsDoNotStarveOtherClients) {
   std::vector<std::jthread> threads;
   for (int i = 0; i < 32; ++i) {
     threads.emplace_back([&] {
-      while (!measured) run_scan();  // May time out while it waits for its turn.
+      while (!measured) run_scan();  // May time out in the queue.
     });
   }
   const absl::Duration put = MeasureMedian([&] { Put(other, "other"); });

@@ -1,4 +1,4 @@
-# The parsers of foreign bytes, each with what must hold whatever it is given.
+# Fuzz targets for the parsers of untrusted input, with the invariants that each must maintain.
 synod_library(fuzz_targets
   SOURCES
     api_client.cc
@@ -39,7 +39,7 @@ set_target_properties(synod_fuzz_targets PROPERTIES UNITY_BUILD OFF)
 target_compile_definitions(fuzz_replay_test PRIVATE
   SYNOD_FUZZ_REGRESSIONS="${CMAKE_CURRENT_SOURCE_DIR}/regressions")
 
-# tests/fuzz.sh builds and runs it. libFuzzer, which is Clang's, brings the main function.
+# Built and run by tests/fuzz.sh. Clang's libFuzzer provides main().
 if(SYNOD_SANITIZER STREQUAL "fuzzer")
   synod_binary(synod-fuzz SOURCES libfuzzer.cc DEPS synod::fuzz_targets)
   target_link_options(synod-fuzz PRIVATE -fsanitize=fuzzer)

@@ -117,7 +117,7 @@ ApiClient::ApiClient() {
   connection_ = test::RawPeer::Connect(server_->ports().front());
 }
 
-// A reset leaves no socket in TIME_WAIT, so a long run does not use up the ports.
+// A reset leaves no socket in TIME_WAIT, so a long run does not exhaust the ephemeral ports.
 ApiClient::~ApiClient() {
   connection_->Close(/*abort=*/true);
 }

@@ -1,7 +1,7 @@
-// A node's API layer over the real state machine, and a client that calls it by gRPC or through the
-// JSON gateway.
+// A node's API layer on top of the real state machine, and a client that calls it over gRPC or
+// through the JSON gateway.
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_TESTS_FUZZ_API_CLIENT_H_
 #define SYNOD_TESTS_FUZZ_API_CLIENT_H_
 
@@ -25,20 +25,20 @@ struct ApiMethod {
   std::string grpc_path = {};
   std::string json_path = {};  // empty if the gateway does not serve the method
 
-  // Whether a call may get no response until another client acts.
+  // Returns true if a call may block until another client acts.
   bool waits_for_others() const;
 };
 
-// Every method of etcd's services, in a fixed order.
+// Returns all methods of the etcd services, in a fixed order.
 const std::vector<ApiMethod>& ApiMethods();
 
-// Precondition: a method has this name, such as "Put".
+// Returns the method named `name`, such as "Put". Precondition: the method exists.
 const ApiMethod& FindApiMethod(absl::string_view name);
 
 struct ApiCall {
   const ApiMethod* method = nullptr;
   std::vector<std::shared_ptr<const google::protobuf::Message>> requests = {};
-  std::string token = {};  // empty: none
+  std::string token = {};  // empty for no token
   test::Headers metadata = {};
   bool json = false;
 };
@@ -46,7 +46,7 @@ struct ApiCall {
 struct ApiResult {
   enum class Outcome {
     kOk,        // completed successfully, or still open
-    kRejected,  // failed with an error that says that it had no effect
+    kRejected,  // failed with an error that guarantees it had no effect
     kUnknown,   // timed out or was unavailable
   };
 
@@ -62,12 +62,12 @@ class ApiClient {
   ApiClient();
   ~ApiClient();
 
-  // Sends the call and returns the stream's ID. Waits for the end of the call, for the first
-  // response of a watch, or briefly for a call that waits for other clients. Such streams stay
+  // Sends the call and returns its stream ID. Waits until the call completes, except that it waits
+  // only for the first response of a watch and only briefly for a blocking call. Those streams stay
   // open. CHECK-fails if the node does not respond.
   int32_t Send(const ApiCall& call);
 
-  // Returns what has arrived for `call` on `stream`. CHECK-fails if a response is malformed.
+  // Returns the responses received so far for `call` on `stream`. CHECK-fails if one is malformed.
   ApiResult Result(const ApiCall& call, int32_t stream);
 
   std::shared_ptr<const kv::ReadView> state() const { return node_.View(); }

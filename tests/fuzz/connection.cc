@@ -14,10 +14,10 @@
 namespace synod::fuzz {
 namespace {
 
-// Longer than any timeout of the product when a turn takes a second.
+// Exceeds every production timeout when each step takes one second.
 constexpr int kLingerSteps = 60;
 
-// The longest inputs take a turn for each byte.
+// The longest inputs take one step per byte.
 constexpr int kMaxSteps = 1 << 20;
 
 }  // namespace
@@ -37,7 +37,7 @@ void SteppedLoop::RunUntil(std::function<bool()> done) {
   loop_.Run();
 }
 
-// Posted anew by each turn, so that no wait for events is a real one.
+// Reposts itself on every iteration so that the loop never blocks waiting for events.
 void SteppedLoop::RunOnce() {
   if (done_()) return loop_.Stop();
   SYNOD_CHECK(++steps_ < kMaxSteps) << "connection did not close within the step limit";

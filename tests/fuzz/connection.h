@@ -1,7 +1,7 @@
-// A connection whose both ends live in one thread: the product's on an event loop, and one that
-// says the bytes of an input.
+// A connection with both ends on one thread. The local end is production code on an event loop, and
+// the remote end sends the fuzzer input.
 //
-// Nothing waits in real time: the loop's clock goes on with each of its turns.
+// Time is simulated. The clock advances on every loop iteration, so nothing blocks.
 #ifndef SYNOD_TESTS_FUZZ_CONNECTION_H_
 #define SYNOD_TESTS_FUZZ_CONNECTION_H_
 
@@ -17,13 +17,13 @@
 
 namespace synod::fuzz {
 
-// How a remote end behaves: the first byte of an input.
+// Behavior of the remote end, decoded from the first byte of the input.
 struct RemoteBehavior {
   explicit RemoteBehavior(absl::string_view input);
 
   size_t bytes_per_step = 0;
   bool reads = true;
-  bool lingers = false;  // for a while, when it has said all
+  bool lingers = false;  // stays connected for a while after sending all data
   absl::Duration step;
 };
 
@@ -33,7 +33,8 @@ class SteppedLoop {
 
   EventLoop& loop() { return loop_; }
 
-  // Runs until `done`; once. It is a failure when that takes more turns than any input does.
+  // Runs the loop until `done` returns true. May be called only once. CHECK-fails if the iteration
+  // limit is exceeded.
   void RunUntil(std::function<bool()> done);
 
  private:
@@ -48,11 +49,11 @@ class SteppedLoop {
 
 class RemoteEnd final : public EventLoop::Handler {
  public:
-  // Takes over the socket. `said` outlives it.
+  // Takes ownership of `fd`. `data` must outlive this object.
   RemoteEnd(EventLoop* loop, int fd, const RemoteBehavior& behavior, absl::string_view data);
   ~RemoteEnd() override;
 
-  // Everything that came from the product.
+  // Returns all bytes received from the code under test.
   const std::string& received() const { return received_; }
 
   void OnEvents(uint32_t epoll_events) override;
@@ -64,11 +65,11 @@ class RemoteEnd final : public EventLoop::Handler {
   int fd_;  // -1 once closed
   const RemoteBehavior behavior_;
   absl::string_view unsent_;
-  int linger_steps_;  // turns that it stays
+  int linger_steps_;  // loop iterations left before shutdown
   std::string received_;
 };
 
-// The ends of a new connection.
+// The two ends of a new connection.
 struct SocketPair {
   SocketPair();
   int local;

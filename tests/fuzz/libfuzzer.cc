@@ -1,9 +1,9 @@
-// What libFuzzer's own main calls:
+// libFuzzer entry points.
 //
-//   synod-fuzz --target=NAME [--seeds=DIR] [libFuzzer's flags] [FILE | CORPUS ...]
+//   synod-fuzz --target=NAME [--seeds=DIR] [libFuzzer flags] [FILE | CORPUS ...]
 //
-// Without a file it looks for inputs that break the target, beginning with what the corpora hold;
-// with --seeds it first writes the target's seeds to that directory.
+// Without a FILE, fuzzes the target starting from the given corpora. With --seeds, first writes the
+// target's seeds to DIR.
 #include <cstddef>
 #include <cstdint>
 #include <cstdlib>

@@ -11,7 +11,6 @@ constexpr std::array<unsigned char, 8> kBoundaryBytes = {0x00, 0x01, 0x7f, 0x80,
                                                          0xff, '\n', '"',  '0'};
 constexpr size_t kMaxSliceBytes = 32;
 
-// Where a piece begins, and how long it is.
 struct Slice {
   size_t offset = 0;
   size_t size = 0;

@@ -1,4 +1,4 @@
-// Small changes of the kind that break parsers: for the runs that have no libFuzzer.
+// A simple input mutator for test runs without libFuzzer.
 #ifndef SYNOD_TESTS_FUZZ_MUTATION_H_
 #define SYNOD_TESTS_FUZZ_MUTATION_H_
 
@@ -9,8 +9,9 @@
 
 namespace synod::fuzz {
 
-// One to four changes: bits flipped, bytes replaced by those at the edges of numbers, pieces cut
-// out, doubled, or taken from one of `others`. Precondition: `others` is not empty.
+// Applies one to four random mutations to `input`. Each flips a bit, sets a byte to a boundary
+// value, deletes or duplicates a slice, or splices in a slice from one of `others`. Precondition:
+// `others` is not empty.
 std::string Mutate(std::string input, const std::vector<std::string>& others, Random& random);
 
 }  // namespace synod::fuzz

@@ -1,5 +1,4 @@
-// Every target with its seeds, with inputs that once broke it, and with small mutations of both,
-// the same in each run.
+// Runs every fuzz target on its seeds, its regression inputs and deterministic mutations of both.
 #include <gtest/gtest.h>
 
 #include <filesystem>
@@ -18,7 +17,7 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// regressions/NAME-what_was_wrong
+// Returns the contents of the files named regressions/TARGET-description.
 std::vector<std::string> Regressions(const std::string& target) {
   std::vector<std::string> inputs;
   for (const auto& entry : fs::directory_iterator(SYNOD_FUZZ_REGRESSIONS)) {

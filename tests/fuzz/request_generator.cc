@@ -10,7 +10,7 @@ namespace {
 
 using google::protobuf::FieldDescriptor;
 
-// Deeper than the nesting that a node accepts in a transaction.
+// Exceeds the maximum transaction nesting depth that a node accepts.
 constexpr int kMaxMessageDepth = 24;
 
 template <class T>

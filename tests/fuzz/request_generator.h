@@ -1,7 +1,8 @@
-// Turns fuzzer input into well-formed requests of any type in the etcd API. Values come from small
-// sets, so that the requests of one sequence refer to the same keys, leases, users and revisions.
+// Converts fuzzer input into well-formed requests of any type in the etcd API. Values come from
+// small sets, so that the requests in a sequence refer to the same keys, leases, users and
+// revisions.
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_TESTS_FUZZ_REQUEST_GENERATOR_H_
 #define SYNOD_TESTS_FUZZ_REQUEST_GENERATOR_H_
 

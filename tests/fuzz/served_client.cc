@@ -16,7 +16,7 @@ namespace {
 
 constexpr size_t kRequestMemory = 64 << 10;
 
-// Sends each message back, and ends when the client does.
+// Echoes each message and finishes when the client half-closes.
 class Echo final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
@@ -36,7 +36,7 @@ std::unique_ptr<GrpcCall> MakeEcho(const GrpcCallArgs& start) {
   return std::make_unique<Echo>(start);
 }
 
-// By gRPC, and as a node by JSON.
+// Serves gRPC and, like a node, the JSON gateway.
 class Service final : public HttpService {
  public:
   std::unique_ptr<Exchange> Begin(const HeaderList& headers,
@@ -63,7 +63,7 @@ struct CloseObserver final : public ServerConnection::Owner {
   bool closed = false;
 };
 
-// Both have threads, so all inputs share them.
+// The service and the endpoints own threads, so they are shared across inputs.
 Service& SharedService() {
   static auto& service = *new Service;
   return service;

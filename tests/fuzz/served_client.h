@@ -1,4 +1,4 @@
-// What a node's client port does with the bytes of one client.
+// Feeds the bytes of a single client connection to a node's client port.
 #ifndef SYNOD_TESTS_FUZZ_SERVED_CLIENT_H_
 #define SYNOD_TESTS_FUZZ_SERVED_CLIENT_H_
 
@@ -8,9 +8,9 @@
 
 namespace synod::fuzz {
 
-// Serves a client until its connection is gone, which it must be soon after the client has hung up,
-// and all memory for requests given back. `input` begins with the client's manners (connection.h).
-// Returns what the client heard.
+// Serves a client until its connection closes, and returns the bytes that the client received.
+// CHECK-fails unless the connection closes soon after the client disconnects and all request memory
+// is released. The first byte of `input` selects the RemoteBehavior (connection.h).
 std::string Serve(absl::string_view input);
 
 }  // namespace synod::fuzz

@@ -1,8 +1,8 @@
-// A parser of bytes that other processes, disks or people wrote, and what must hold whatever these
-// bytes are. Each stands in a file of its own in targets/.
+// A fuzz target runs a parser of untrusted input (from peers, disks or users) and checks invariants
+// that must hold for any input. Each target has its own file in targets/.
 //
-// libFuzzer looks for inputs that break one (tests/fuzz.sh). What it finds stays in regressions/,
-// which every run of the tests reads (replay_test.cc).
+// tests/fuzz.sh runs the targets under libFuzzer. Failing inputs are kept in regressions/ and
+// replayed in every test run (replay_test.cc).
 #ifndef SYNOD_TESTS_FUZZ_TARGET_H_
 #define SYNOD_TESTS_FUZZ_TARGET_H_
 
@@ -14,12 +14,12 @@
 namespace synod::fuzz {
 
 struct Target {
-  // Of its file, too.
+  // Name of the target and of its source file.
   const char* name;
-  // Gives `input` to the parser. A rule that is broken ends the process by a CHECK; everything else
-  // that must not happen is the sanitizers' to see. Leaves nothing behind.
+  // Passes `input` to the parser and CHECK-fails if an invariant is violated. Other errors are left
+  // to the sanitizers. Keeps no state between calls.
   void (*run)(absl::string_view input);
-  // Well-formed inputs to begin with.
+  // Returns well-formed inputs for the initial corpus.
   std::vector<std::string> (*seeds)();
   // The number of mutated inputs that fuzz_replay_test runs.
   int mutations = 1000;
@@ -45,10 +45,10 @@ extern const Target kTokens;
 extern const Target kTxnScripts;
 extern const Target kValues;
 
-// All of them.
+// Returns all targets.
 const std::vector<Target>& Targets();
 
-// Null when there is none of that name.
+// Returns the target named `name`, or null if there is none.
 const Target* FindTarget(absl::string_view name);
 
 }  // namespace synod::fuzz

@@ -1,4 +1,4 @@
-// The functions, tests and scenarios that docs/protocol.md names in its table of rules exist.
+// Checks that the functions, tests and scenarios in the rule table of docs/protocol.md exist.
 #include <cctype>
 #include <filesystem>
 #include <fstream>

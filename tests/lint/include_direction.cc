@@ -10,11 +10,12 @@ namespace {
 
 struct Rule {
   std::string directory;
-  // Besides itself: a folder with everything below it, or one header.
+  // Directory trees or individual headers allowed in addition to `directory` itself.
   std::vector<std::string> may_include;
 };
 
-// docs/ARCHITECTURE.md draws this picture. A folder takes the row of the longest prefix it has.
+// The layering described in docs/ARCHITECTURE.md. The rule with the longest matching prefix
+// applies.
 const std::vector<Rule>& Rules() {
   static const auto& rules = *new std::vector<Rule>{
       {"common", {}},
@@ -41,7 +42,7 @@ const std::vector<Rule>& Rules() {
 }
 
 struct Library {
-  // An include of exactly this header, or of anything below it when it ends in a slash.
+  // A header name, or a directory prefix if it ends in a slash.
   std::string header;
   std::vector<std::string> directories;
 };
@@ -60,7 +61,7 @@ const std::vector<Library>& RestrictedLibraries() {
   return libraries;
 }
 
-// Folders that are functions of their inputs: the simulator replays them from a seed.
+// Directories whose code must be deterministic, because the simulator replays it from a seed.
 const std::vector<std::string>& PureDirectories() {
   static const auto& directories =
       *new std::vector<std::string>{"services/paxos", "services/kv",   "services/watch",
@@ -98,7 +99,7 @@ const Rule* RuleFor(const std::string& path) {
   return best;
 }
 
-// The header an `#include` line names; empty for any other line.
+// Returns the header named by an #include line, or an empty string for any other line.
 std::string IncludedHeader(const std::string& line) {
   size_t at = line.find_first_not_of(" \t");
   if (at == std::string::npos || line[at] != '#') return "";
@@ -111,7 +112,7 @@ std::string IncludedHeader(const std::string& line) {
   return line.substr(open + 1, close - open - 1);
 }
 
-// Generated headers are named as protoc names them, not by the folder protos/.
+// Adds the protos/ prefix to generated headers, which are included without it.
 std::string LocationOf(const std::string& header) {
   return header.ends_with(".pb.h") ? "protos/" + header : header;
 }
@@ -120,7 +121,8 @@ bool IsProjectPath(const std::string& location) {
   return IsUnderAny(location, {"common", "protos", "services", "balancer", "tests"});
 }
 
-// Why `row`'s folder must not include `header`; empty when it may.
+// Returns the reason why `path` must not include `header`, or an empty string if the include is
+// allowed.
 std::string Violation(const Rule& rule, const std::string& path, const std::string& header) {
   const std::string location = LocationOf(header);
   if (IsProjectPath(location) && !IsUnder(location, rule.directory) &&

@@ -1,9 +1,9 @@
-// Arrows point down: which folder may include which, checked against the text of the sources.
+// Checks the #include lines of the sources against the layering rules.
 //
-// Most forbidden arrows already fail to link, because each folder is a target of its own. This
-// check sees the rest: header-only uses, and libraries that should stay behind one folder's walls
-// (gRPC types stay in api/ and peers/, RocksDB in storage/, the pure folders know no clock, thread
-// or file).
+// Most layering violations already fail to link, because each directory is a separate build target.
+// This check also catches header-only dependencies, third-party libraries used outside their
+// designated directories (such as RocksDB outside storage/), and clock, thread or file headers in
+// the pure directories.
 #ifndef SYNOD_TESTS_LINT_INCLUDE_DIRECTION_H_
 #define SYNOD_TESTS_LINT_INCLUDE_DIRECTION_H_
 
@@ -13,15 +13,15 @@
 
 namespace synod::lint {
 
-// Path below the root, with forward slashes, to the file's text.
+// Maps a path relative to the root, with forward slashes, to the contents of the file.
 using SourceTree = std::map<std::string, std::string>;
 
-// All .h and .cc files of common/, services/ and balancer/ under `root`.
+// Reads all .h and .cc files in common/, services/ and balancer/ under `root`.
 SourceTree ReadSourceTree(const std::string& root);
 
-// One line for each include that points where it must not, as
-// "services/paxos/replica.cc:12: services/paxos must not include services/kv/store.h (...)",
-// and one for each folder that holds sources and has no row in the table. Ordered by path.
+// Returns one message per forbidden include, sorted by path. Example:
+//   services/paxos/replica.cc:12: services/paxos must not include services/kv/store.h (...)
+// Also returns one message for each file whose directory has no rule.
 std::vector<std::string> ForbiddenIncludes(const SourceTree& tree);
 
 }  // namespace synod::lint

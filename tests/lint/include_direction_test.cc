@@ -1,4 +1,5 @@
-// The tree as it is has no forbidden include, and the check sees those put into a small one.
+// Checks that the source tree has no forbidden includes and that the checker detects violations in
+// synthetic trees.
 #include "tests/lint/include_direction.h"
 
 #include "gmock/gmock.h"

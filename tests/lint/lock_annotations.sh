@@ -1,8 +1,9 @@
 #!/bin/bash
-# Clang's analysis of locks: each field of the product is used under the mutex that its
-# ABSL_GUARDED_BY names. Reads the sources that lock, or include a header with annotations.
+# Runs Clang's thread safety analysis, which checks that fields marked ABSL_GUARDED_BY are accessed
+# only under their mutex. Covers the production sources that lock a mutex or include an annotated
+# header.
 #
-#   lock_annotations.sh build/release/protos      the generated headers of a build
+#   lock_annotations.sh build/release/protos      the argument is the generated header directory
 set -euo pipefail
 generated=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."

@@ -8,11 +8,11 @@ namespace synod::lint {
 namespace {
 
 struct Pattern {
-  const char* text;  // as it stands in a line
+  const char* text;  // Substring to search for.
   const char* description;
 };
 
-// Abseil of Debian 12 waits until a point of the wall clock (common/base/steady_wait.h).
+// In Debian 12's Abseil, timed waits use wall-clock deadlines (see common/base/steady_wait.h).
 constexpr std::array kPatterns = {
     Pattern{"absl::Now(", "reads the wall clock"},
     Pattern{"GetCurrentTimeNanos", "reads the wall clock"},
@@ -31,17 +31,17 @@ constexpr std::array kPatterns = {
     Pattern{"NotificationWithDeadline(", "waits on the wall clock"},
 };
 
-// Files or folders that may, and why.
+// Files and directories that may use the wall clock.
 constexpr std::array kAllowedPaths = {
-    "common/base/clock.h",                     // the seam itself
-    "services/api/",                           // gRPC's deadlines are points of that clock
-    "services/ctl/",                           // likewise
-    "balancer/control/subscription.h",         // likewise
-    "balancer/control/admin/admin_server.cc",  // likewise
-    "balancer/proxy/proxy.cc",                 // seeds a generator
+    "common/base/clock.h",                     // The clock abstraction itself.
+    "services/api/",                           // gRPC deadlines use the wall clock.
+    "services/ctl/",                           // gRPC deadlines.
+    "balancer/control/subscription.h",         // gRPC deadlines.
+    "balancer/control/admin/admin_server.cc",  // gRPC deadlines.
+    "balancer/proxy/proxy.cc",                 // Seeds a random number generator.
     // The age of a cluster must survive restarts.
     "services/node/cluster_identity.cc",
-    // Certificates expire at a point of that clock.
+    // Certificate expiration is in wall-clock time.
     "balancer/main.cc",
     "common/tls/certificates.cc",
     "services/node/main.cc",

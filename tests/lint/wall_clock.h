@@ -1,5 +1,5 @@
-// Nothing that has to be right reads a clock that may jump, checked against the text of the
-// sources.
+// Scans the sources for uses of the wall clock. The wall clock can jump, so correctness must not
+// depend on it.
 #ifndef SYNOD_TESTS_LINT_WALL_CLOCK_H_
 #define SYNOD_TESTS_LINT_WALL_CLOCK_H_
 
@@ -10,8 +10,9 @@
 
 namespace synod::lint {
 
-// One line for each place that reads the wall clock, or waits by it, and has no row in the table,
-// as "services/kv/store.cc:12: absl::Now( reads it". Ordered by path.
+// Returns one message for each read of or wait on the wall clock outside the allowed paths, sorted
+// by path. Example:
+//   services/kv/store.cc:12: absl::Now( reads the wall clock
 std::vector<std::string> WallClockUses(const SourceTree& tree);
 
 }  // namespace synod::lint

@@ -1,4 +1,4 @@
-# Readable scripts of small clusters with recorded output, and what runs them (docs/testing.md).
+# Scripted scenarios for small clusters, and the runner that checks their output (docs/testing.md).
 synod_library(scenario_format SOURCES format.cc DEPS synod::base synod::paxos absl::strings)
 
 synod_library(scenarios

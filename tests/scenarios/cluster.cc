@@ -12,7 +12,7 @@ namespace synod::scenarios {
 namespace {
 
 constexpr int kMaxCampaignTicks = 100;
-constexpr int kMaxMessages = 10'000;  // before a cluster counts as restless
+constexpr int kMaxMessages = 10'000;  // limit for one Stabilize() call
 
 std::string Line(const paxos::Message& message, absl::string_view arrow) {
   return absl::StrCat(NodeName(message.from), " ", arrow, " ", NodeName(message.to), "  ",
@@ -54,7 +54,7 @@ bool Cluster::Campaign(NodeId id) {
   for (int tick = 0; tick < kMaxCampaignTicks; ++tick) {
     const paxos::Role before = node.status().role;
     node.Tick();
-    // A cluster of one needs no probe and leads at once.
+    // A single-node cluster skips the pre-vote and becomes leader immediately.
     if (before == paxos::Role::kFollower && node.status().role != before) return true;
   }
   return false;

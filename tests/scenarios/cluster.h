@@ -1,6 +1,7 @@
-// The nodes of a scenario and the network between them. Time and messages move only when told.
+// The nodes of a scenario and the network between them. Clocks advance and messages are delivered
+// only on explicit calls.
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_TESTS_SCENARIOS_CLUSTER_H_
 #define SYNOD_TESTS_SCENARIOS_CLUSTER_H_
 
@@ -20,15 +21,16 @@ class Cluster {
  public:
   struct Options {
     int voters = 0;        // n1, n2, ...
-    bool may_vote = true;  // their logs have met before
+    bool may_vote = true;  // start as if the initial handshake had completed
     size_t window = 0;     // α
   };
 
-  // Starts the voters. Precondition: there are no nodes yet.
+  // Starts the voters. Precondition: the cluster has no nodes.
   void Bootstrap(const Options& options);
-  // A node that has not been started. Precondition: it is new.
+  // Adds a node without starting it. Precondition: the node ID is unused.
   Node& Add(Node::Options options);
-  // Starts a node with an empty log that knows nobody but `contact`. Precondition: it is new.
+  // Starts a node with an empty log whose only known peer is `contact`. Precondition: the node ID
+  // is unused.
   void Join(NodeId node, NodeId contact);
 
   bool Has(NodeId node) const { return nodes_.contains(node); }
@@ -36,17 +38,18 @@ class Cluster {
   const Node& at(NodeId node) const { return *nodes_.at(node); }
   std::vector<NodeId> nodes() const;  // ascending
 
-  // Ticks `node` alone until it probes; false when it does not.
+  // Ticks only `node` until it starts an election. Returns false if it never does.
   bool Campaign(NodeId node);
 
-  // Delivers the messages that are under way now and match; their answers stay under way.
+  // Delivers the matching in-flight messages. Their responses stay in flight.
   void Deliver(const MessageFilter& filter);
-  // Loses them instead.
+  // Drops the matching in-flight messages.
   void Drop(const MessageFilter& filter);
-  // Delivers until nothing is under way but to paused nodes; false when that does not end.
+  // Delivers messages until only those addressed to paused nodes remain. Returns false if the
+  // cluster does not quiesce.
   bool Stabilize();
 
-  // Both ways, between the node and all others.
+  // Cuts the links between `node` and all other nodes in both directions.
   void Isolate(NodeId node);
 
   Network& network() { return network_; }

@@ -9,7 +9,7 @@
 namespace synod::scenarios {
 namespace {
 
-// A record and the batch it stands in.
+// A record and the batch that contains it.
 struct RecordLocation {
   storage::SegmentIdentity segment;
   uint64_t batch_offset = 0;
@@ -17,7 +17,8 @@ struct RecordLocation {
   storage::RecordDescriptor record;
 };
 
-// The last batch with a record of the slot: batches are written one behind the other.
+// Returns the newest record for `slot` in the segment. Batches are written sequentially, so the
+// last match is the newest.
 std::optional<RecordLocation> FindIn(absl::string_view bytes,
                                      const storage::SegmentIdentity& segment, Slot slot) {
   std::optional<RecordLocation> found;

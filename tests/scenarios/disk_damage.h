@@ -1,4 +1,4 @@
-// Damage to one record of a crashed node's acceptor log, found by what the record is about.
+// Functions that corrupt a specific record in the acceptor log of a crashed node.
 #ifndef SYNOD_TESTS_SCENARIOS_DISK_DAMAGE_H_
 #define SYNOD_TESTS_SCENARIOS_DISK_DAMAGE_H_
 
@@ -10,7 +10,7 @@
 
 namespace synod::scenarios {
 
-// Whose log it is, and in which directory of the disk.
+// The location and owner of an acceptor log.
 struct LogLocation {
   storage::FaultEnv& disk;
   std::string dir;
@@ -18,12 +18,13 @@ struct LogLocation {
   NodeId node;
 };
 
-// Flips a bit in the value of the newest record of the slot: the record is named, and unreadable.
-// False when the log has none.
+// Flips a bit in the value of the newest record for `slot`. The record remains identifiable but
+// becomes unreadable. Returns false if the log has no such record.
 bool CorruptValue(const LogLocation& log, Slot slot);
 
-// Zeroes the batch that holds it and, unless they are kept, all identifiers of the batch: then
-// nothing tells any more which slots it was about. False when the log has none.
+// Zeroes the batch that contains the newest record for `slot`. Unless `keep_identifiers` is set,
+// also zeroes the batch's identifiers, so that recovery cannot determine which slots it covered.
+// Returns false if the log has no such record.
 bool EraseRecord(const LogLocation& log, Slot slot, bool keep_identifiers = false);
 
 // Flips a bit in each copy of the promises.

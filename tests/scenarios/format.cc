@@ -13,7 +13,7 @@ namespace {
 
 using paxos::MessageBody;
 
-// In the order of MessageBody.
+// Message type names, in the order of MessageBody.
 constexpr std::array<const char*, std::variant_size_v<MessageBody>> kKinds = {
     "PreVote",   "PreVoteReply", "Prepare",        "Promise",       "Reject",    "Accept",
     "Accepted",  "Heartbeat",    "HeartbeatReply", "ReadRequest",   "ReadReply", "Forward",
@@ -29,7 +29,7 @@ std::string SlotField(Slot slot) {
   return absl::StrCat("slot ", slot.value());
 }
 
-// What a message says behind its kind.
+// Formats the fields that follow the message type name.
 struct MessageFormatter {
   std::string operator()(const paxos::PreVote& probe) const {
     return absl::StrCat(BallotField(probe.ballot), ChosenThroughField(probe.chosen_through));

@@ -1,6 +1,6 @@
-// The core's messages, records, values and configurations in the product's words, a line each, for
-// scenarios and the simulator's trace. Random numbers (of lives, reads, logs that were not named by
-// a script) are left out, so that the words are the same in every run.
+// One-line formatting of Paxos messages, records, values and configurations for scenarios and
+// simulator traces. Random numbers (boot IDs, read IDs and incarnations not assigned by a script)
+// are omitted so that the output is deterministic.
 #ifndef SYNOD_TESTS_SCENARIOS_FORMAT_H_
 #define SYNOD_TESTS_SCENARIOS_FORMAT_H_
 
@@ -19,33 +19,34 @@ namespace synod::scenarios {
 
 std::string NodeName(NodeId node);  // "n2"
 
-// "2.1", round and node; "none" for Ballot().
+// Returns the round and node, such as "2.1", or "none" for Ballot().
 std::string FormatBallot(const paxos::Ballot& ballot);
 
-// "x, y" for commands, "no-op", or a configuration. Commands that are no text go by their ids.
+// Returns "x, y" for commands, "no-op", or a configuration. Commands with non-printable payloads
+// are shown by ID.
 std::string FormatValue(const paxos::Value& value);
 
-// "unknown vote in slot 3, at most at 1.1", or "unknown value in slot 3, chosen"
+// Example: "unknown vote in slot 3, up to ballot 1.1" or "unknown value in slot 3, chosen".
 std::string FormatUnknownVote(const paxos::UnknownVote& vote);
 std::string FormatWithheldVotes(const paxos::WithheldVotes& votes);
 
-// "voters n1 n2, non-voting n3"
+// Example: "voters n1 n2, non-voting n3".
 std::string FormatConfiguration(const paxos::Configuration& configuration);
 
-// "Accept", as in message.h.
+// Returns the name of the message type, such as "Accept" (see message.h).
 const char* KindOf(const paxos::MessageBody& body);
-// In the order of the variant.
+// Returns the names of all message types, in the order of MessageBody.
 std::vector<absl::string_view> MessageKinds();
-// The slot that a message is about; Slot() for kinds that are about none.
+// Returns the slot of a message, or Slot() if the message type has no slot.
 Slot SlotOf(const paxos::MessageBody& body);
 
-// "Accept ballot 1.1, slot 2: x, chosen through 1"
+// Example: "Accept ballot 1.1, slot 2: x, chosen through 1".
 std::string FormatMessage(const paxos::MessageBody& body);
 
-// "accepted slot 2 at ballot 1.1: x"
+// Example: "accepted slot 2 at ballot 1.1: x".
 std::string FormatRecord(const paxos::RecordBody& body);
 
-// "recovers: promised 1.1, chosen through 2; accepted slot 3 at 1.1: x"
+// Example: "recovers: promised 1.1, chosen through 2; accepted slot 3 at 1.1: x".
 std::string FormatRecoveredState(const paxos::RecoveredState& recovered);
 
 }  // namespace synod::scenarios

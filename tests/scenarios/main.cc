@@ -1,4 +1,4 @@
-// scenarios: runs scenario files, or writes down what happens in them. See docs/testing.md.
+// Runs scenario files or rewrites their expected output. See docs/testing.md.
 #include <iostream>
 #include <string>
 #include <vector>

@@ -1,7 +1,7 @@
-// The messages under way between a scenario's nodes. Nothing moves by itself: commands deliver,
-// drop or hold them.
+// The in-flight messages between the nodes of a scenario. Messages stay queued until a command
+// delivers or drops them.
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_TESTS_SCENARIOS_NETWORK_H_
 #define SYNOD_TESTS_SCENARIOS_NETWORK_H_
 
@@ -18,7 +18,7 @@
 
 namespace synod::scenarios {
 
-// Which messages a command means; what is not set matches all.
+// Selects the messages that a command applies to. Unset fields match every message.
 struct MessageFilter {
   NodeId from;
   NodeId to;
@@ -32,7 +32,7 @@ class Network {
  public:
   void Send(paxos::Message message) { in_flight_.push_back(std::move(message)); }
 
-  // Messages are lost from `from` to `to`, those under way included, until Heal.
+  // Drops all messages from `from` to `to`, including those in flight, until Heal() is called.
   void Cut(NodeId from, NodeId to) { cut_.insert({from, to}); }
   void Heal(const MessageFilter& links) {
     std::erase_if(cut_, [&](const auto& link) {
@@ -43,10 +43,10 @@ class Network {
 
   const std::deque<paxos::Message>& in_flight() const { return in_flight_; }
 
-  // A copy of each message that matches, behind all others.
+  // Appends a copy of each matching message to the queue.
   void Duplicate(const MessageFilter& filter);
 
-  // The oldest message of which `wanted` is true, taken out; nothing when there is none.
+  // Removes and returns the oldest message that satisfies `predicate`, or nullopt if there is none.
   std::optional<paxos::Message> TakeFirst(
       const std::function<bool(const paxos::Message&)>& predicate);
 

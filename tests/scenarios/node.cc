@@ -8,7 +8,7 @@
 namespace synod::scenarios {
 namespace {
 
-// A message brings so few, so that catching up takes several.
+// Maximum number of values per Learned message. Small, so that catch-up takes several messages.
 constexpr size_t kLearnedValues = 2;
 
 std::string FormatFailure(group::Failure failure) {
@@ -158,8 +158,8 @@ void Node::Send(std::vector<paxos::Message> messages) {
   }
 }
 
-// All that it takes at once: the source makes its state durable, the log forgets, the state
-// changes, the group is told.
+// Simulates a whole snapshot transfer at once. Flushes the source's state, truncates the local log,
+// replaces the local state and notifies the group.
 void Node::Fetch(const paxos::SnapshotFetch& fetch) {
   const auto source = deps_.nodes.find(fetch.from);
   group::Applier& applier = group_->applier();

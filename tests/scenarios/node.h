@@ -1,8 +1,8 @@
-// One member of a cluster in a test: a real group (services/group) and its log on a disk in memory.
-// Its workers take their turns on the test's thread until there is nothing left to do, unless its
-// log is held; its clock moves by ticks. The state machine remembers the values that it was given.
+// A cluster member for tests, consisting of a real group (services/group) and a log on an in-memory
+// disk. The workers run on the test thread until they are idle, except that the log worker can be
+// blocked. The clock advances in ticks. The state machine records the applied values.
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_TESTS_SCENARIOS_NODE_H_
 #define SYNOD_TESTS_SCENARIOS_NODE_H_
 
@@ -32,8 +32,8 @@ inline constexpr GroupId kGroup{1};
 inline constexpr ClusterId kCluster{1};
 inline constexpr char kLogDir[] = "log";
 
-// Of the first log of a node, or of the one that took its place when the disk was wiped: 102 and
-// 202 are those of n2.
+// Returns the log incarnation of `node` on its `disk`-th disk. For example, n2 has incarnation 102
+// initially and 202 after its disk is wiped.
 constexpr uint64_t IncarnationOf(NodeId node, uint64_t disk = 1) {
   return 100 * disk + node.value();
 }
@@ -43,25 +43,25 @@ class Node final : private group::Host {
  public:
   struct Options {
     NodeId id;
-    paxos::ConfigurationHistory initial_configuration{};  // empty for a node that joins
-    std::vector<NodeId> contacts{};                       // that it asks
-    bool may_vote = false;  // its log is one of a cluster that was born before
+    paxos::ConfigurationHistory initial_configuration{};  // empty for a joining node
+    std::vector<NodeId> contacts{};                       // peers to contact when joining
+    bool may_vote = false;  // start as if the initial handshake had completed
     size_t window = 0;
-    // An injected bug: recovery takes what the log cannot read for never written.
+    // Injects a bug: recovery treats unreadable records as never written.
     bool ignore_lost_votes = false;
-    // Of group::Driver::Options.
+    // See group::Driver::Options.
     size_t reject_commands_above = 32 << 20;
     size_t drop_messages_above = 128 << 20;
-    // In place of the one that remembers the values. It outlives the node.
+    // If set, replaces the recording state machine. Must outlive the node.
     group::AppliedState* state = nullptr;
   };
-  // All outlive it.
+  // All dependencies must outlive the node.
   struct Deps {
     Transcript& transcript;
     Network& network;
     const std::map<NodeId, std::unique_ptr<Node>>& nodes;
   };
-  // A state machine's; the durable one survives a crash.
+  // State machine contents. Only the durable copy survives a crash.
   struct State {
     Slot slot;
     paxos::ConfigurationHistory configurations;
@@ -71,38 +71,38 @@ class Node final : private group::Host {
   Node(Options options, Deps deps);
   ~Node() override;
 
-  // Recovers from what the disk holds. On an error it stays down.
+  // Recovers from the disk. On error, the node stays down.
   absl::Status Start();
-  // kill -9: what no sync has covered is gone.
+  // Simulates kill -9. Unsynced data is lost.
   void Crash();
-  // A crashed node gets an empty disk, or loses its durable state alone.
+  // Wipe() gives a crashed node an empty disk. LoseState() deletes only its durable state.
   void Wipe();
   void LoseState() { durable_ = {Slot(), options_.initial_configuration, {}}; }
-  // One that was never started gets this disk and state.
+  // Sets the disk and durable state of a node that has never been started.
   void Restore(std::unique_ptr<storage::FaultEnv> disk, State state);
-  // It was never started, crashed, or refused to start.
+  // Returns true if the node was never started, has crashed or failed to start.
   bool down() const { return group_ == nullptr; }
 
-  // Takes no ticks and no messages. Both wait.
+  // A paused node receives no ticks, and messages to it stay queued.
   void Pause(bool paused) { paused_ = paused; }
   bool paused() const { return paused_; }
 
-  // A held log makes nothing durable; what waits for it waits.
+  // Blocks or unblocks log writes. While the log is held, nothing becomes durable.
   void HoldLog(bool held);
 
-  // Below, precondition: not down.
+  // The methods below require !down().
 
   void Tick();
   void Step(paxos::Message message);
   void Propose(const std::string& payload, paxos::CommandKind kind = paxos::CommandKind::kRequest);
   void Read(uint64_t read_id);
   void TransferLeadership(NodeId to);
-  // Makes the state durable; the group hears of it at the next tick.
+  // Makes the state durable. The group notices on the next tick.
   void Flush() { durable_ = state_; }
-  // ... and forgets the log through it.
+  // Calls Flush() and truncates the log through the applied slot.
   void TruncateLog();
 
-  // As Host::OnResults.
+  // Sets a callback for Host::OnResults().
   void SetResultsCallback(std::function<void(absl::Span<const kv::Result>)> callback) {
     results_callback_ = std::move(callback);
   }
@@ -112,11 +112,11 @@ class Node final : private group::Host {
   std::vector<paxos::MemberProgress> progress() const { return core_->progress(); }
   const storage::AcceptorLog& log() const { return *log_; }
   const State& state() const { return state_; }
-  // What was applied, in words, no-ops left out.
+  // Returns the applied commands as text, omitting no-ops.
   std::string FormatState() const;
 
   storage::FaultEnv& disk() { return *disk_; }
-  // For tests that let only some of them take turns.
+  // Allows a test to run only some of the workers.
   testing::ManualWorkers& workers() { return workers_; }
   testing::ManualClock& clock() { return clock_; }
   NodeId id() const { return options_.id; }
@@ -128,7 +128,7 @@ class Node final : private group::Host {
   void MakeGroup(paxos::RecoveredState recovered);
   std::shared_ptr<group::State> NewState();
 
-  // What the group does and wants.
+  // Callbacks from the group.
   void Apply(Slot slot);
   void Send(std::vector<paxos::Message> messages) override;
   void Fetch(const paxos::SnapshotFetch& fetch) override;
@@ -139,7 +139,7 @@ class Node final : private group::Host {
   }
   void OnApplied() override {}
   void OnConfigured(const paxos::ConfigurationHistory&) override {}
-  void OnWiped() override {}  // a process would stop
+  void OnWiped() override {}  // a real node would exit
   void OnRemoved() override {}
   void OnStateFailure(const group::State&, absl::string_view, const absl::Status&) override;
 
@@ -159,14 +159,14 @@ class Node final : private group::Host {
   testing::ManualClock clock_;
   testing::ManualWorkers workers_{&clock_};
 
-  // Of one life.
+  // Volatile state, reset on restart.
   State state_;
-  std::map<Slot, paxos::Value> chosen_;   // and not applied yet
-  paxos::ReplicaStatus reported_status_;  // as far as the transcript tells
+  std::map<Slot, paxos::Value> chosen_;   // chosen but not yet applied
+  paxos::ReplicaStatus reported_status_;  // last status written to the transcript
   group::AppliedState applied_{nullptr};
   std::unique_ptr<storage::AcceptorLog> log_;
   std::unique_ptr<group::LogWriter> writer_;
-  paxos::Replica* core_ = nullptr;  // the group's
+  paxos::Replica* core_ = nullptr;  // owned by group_
   std::unique_ptr<group::Group> group_;
 };
 

@@ -1,4 +1,4 @@
-// The part of Node that makes its group, and tells what that does.
+// The part of Node that creates the group and reports its activity to the transcript.
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
 #include "tests/scenarios/format.h"
@@ -44,7 +44,7 @@ class Node::Core final : public testing::ForwardingReplica {
   }
   void TransferLeadership(NodeId to) override {
     core_->TransferLeadership(to);
-    if (core_->HasReady()) return;  // with the heartbeat that tells the others
+    if (core_->HasReady()) return;  // the heartbeat that announces the transfer
     node_.Report(Level::kResult, absl::StrCat("cannot transfer leadership to ", NodeName(to)));
   }
   void Persisted(paxos::PersistToken token) override {
@@ -71,7 +71,7 @@ class Node::Core final : public testing::ForwardingReplica {
   std::deque<std::pair<paxos::PersistToken, paxos::Record>> unlogged_;
 };
 
-// Its state is the node's.
+// State machine that stores its state in the Node.
 class Node::Machine final : public kv::StateMachine {
  public:
   explicit Machine(Node& node)
@@ -84,7 +84,7 @@ class Node::Machine final : public kv::StateMachine {
     std::vector<kv::Result> results;
     for (const kv::SlotCommands& slot : slots) {
       if (!slot.configurations.empty()) configurations_ = std::string(slot.configurations);
-      if (slot.slot <= applied()) continue;  // a snapshot was quicker
+      if (slot.slot <= applied()) continue;  // already covered by a snapshot
       node_.Apply(slot.slot);
       results.resize(results.size() + slot.commands.size());
     }
@@ -130,7 +130,7 @@ void Node::MakeGroup(paxos::RecoveredState recovered) {
                   .batch_slots = 1,
                   .durable_check_interval = kTicks.tick()},
       .first_sequence = sequence_ + 1};
-  // The state machine of a scenario takes any text as a command.
+  // The scenario state machine accepts any text as a command.
   if (options_.state == nullptr) options.is_decodable = [](absl::string_view) { return true; };
   const group::Group::Recovered known{recovered.vote_floor, recovered.configurations};
 

@@ -16,7 +16,7 @@
 namespace synod::scenarios {
 namespace {
 
-// A broken rule changes everything behind it; the first places tell which.
+// One protocol bug changes all later output, so only the first differences are useful.
 constexpr int kMaxReportedDifferences = 3;
 
 std::string CommandNames() {

@@ -1,4 +1,4 @@
-// Runs scenario files and compares what happens with what they have recorded.
+// Runs scenario files and compares the actual output with the recorded output.
 #ifndef SYNOD_TESTS_SCENARIOS_RUNNER_H_
 #define SYNOD_TESTS_SCENARIOS_RUNNER_H_
 
@@ -11,21 +11,22 @@
 
 namespace synod::scenarios {
 
-// The script with the outputs of this run. InvalidArgument, "LINE: what is wrong", when a command
-// is unknown, has wrong words, or cannot be done.
+// Runs `script` and returns a copy with the actual output. Returns InvalidArgument ("LINE: reason")
+// if a command is unknown, has invalid arguments or fails.
 absl::StatusOr<Script> Run(const Script& script);
 
-// What differs, for people: by command, with the line in `path`; "" when nothing does.
+// Returns a human-readable diff for each command whose output differs, with its line number in
+// `path`. Returns "" if there are no differences.
 std::string Differences(const std::string& path, const Script& recorded, const Script& got);
 
-// Runs the file. OK when it says what it has recorded; Aborted with the differences when not; else
-// what is wrong with the file.
+// Runs the file. Returns OK if the output matches the recorded output, Aborted with the diff if it
+// does not, or another error if the file is unreadable or invalid.
 absl::Status Check(const std::string& path);
 
-// Runs the file and writes down what happened. True when that changed it.
+// Runs the file and replaces the recorded output. Returns true if the file changed.
 absl::StatusOr<bool> Rewrite(const std::string& path);
 
-// The *.txt files below a directory, ascending.
+// Returns the sorted paths of all scenario files (*.txt) under `dir`.
 std::vector<std::string> ScenariosIn(const std::string& dir);
 
 }  // namespace synod::scenarios

@@ -1,4 +1,4 @@
-// One test per scenario file: it must say what it has recorded.
+// Runs each scenario file as a test and checks that its output matches the recorded output.
 #include <gtest/gtest.h>
 
 #include <filesystem>

@@ -58,7 +58,7 @@ std::string FormatScript(const Script& script) {
 
 std::vector<std::string> Diff(const std::vector<std::string>& expected,
                               const std::vector<std::string>& got) {
-  // longest[i][j]: lines that expected from i on and got from j on have in common, in order.
+  // longest[i][j] is the length of the longest common subsequence of expected[i:] and got[j:].
   std::vector<std::vector<size_t>> longest(expected.size() + 1,
                                            std::vector<size_t>(got.size() + 1, 0));
   for (size_t i = expected.size(); i-- > 0;) {

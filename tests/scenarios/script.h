@@ -1,10 +1,11 @@
-// A scenario file: prose, commands, and what each command is recorded to say.
+// Parsing and formatting of scenario files, which consist of comments, commands and the expected
+// output of each command.
 //
-//   # Prose: any line that begins with '#'.
-//   > command and its words
-//   recorded output, up to the next empty line, prose or command
+//   # A comment is any line that starts with '#'.
+//   > command and arguments
+//   expected output, up to the next blank line, comment or command
 //
-// Thread-safety: immutable after parsing, but for the outputs.
+// A Script is not modified after parsing, except for its outputs.
 #ifndef SYNOD_TESTS_SCENARIOS_SCRIPT_H_
 #define SYNOD_TESTS_SCENARIOS_SCRIPT_H_
 
@@ -17,8 +18,8 @@
 namespace synod::scenarios {
 
 struct Step {
-  std::vector<std::string> before;  // prose and empty lines above the command, verbatim
-  int line = 0;                     // of the command, from 1
+  std::vector<std::string> before;  // comments and blank lines above the command, verbatim
+  int line = 0;                     // 1-based line number of the command
   std::string command;
   std::vector<std::string> output;
 };
@@ -28,13 +29,13 @@ struct Script {
   std::vector<std::string> after;  // lines below the last output
 };
 
-// InvalidArgument, with the line, when there is output without a command.
+// Returns InvalidArgument, with the line number, if output does not follow a command.
 absl::StatusOr<Script> ParseScript(absl::string_view text);
 
-// What ParseScript reads back.
+// Serializes `script`. This is the inverse of ParseScript().
 std::string FormatScript(const Script& script);
 
-// Line by line: "  same", "- only in expected", "+ only in got".
+// Returns a line-by-line diff: "  common", "- only in expected", "+ only in got".
 std::vector<std::string> Diff(const std::vector<std::string>& expected,
                               const std::vector<std::string>& got);
 

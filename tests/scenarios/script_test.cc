@@ -1,4 +1,4 @@
-// The scenarios' own machinery: files, differences, and what is said of mistakes in them.
+// Tests for the scenario framework: parsing, diffs and error messages.
 #include "tests/scenarios/script.h"
 
 #include <gmock/gmock.h>
@@ -119,7 +119,7 @@ TEST(CommandsTest, NamesAreUnique) {
   }
 }
 
-// An empty directory would pass for one in which all is well.
+// With an empty directory, the scenario suite would pass vacuously.
 TEST(ScenariosTest, DirectoryIsNotEmpty) {
   EXPECT_FALSE(ScenariosIn(SYNOD_SCENARIOS_DIR).empty());
 }

@@ -1,6 +1,6 @@
-// What a scenario's command brought about, line by line; the part that is recorded in the script.
+// Collects the output lines of a scenario command, which are recorded in the script.
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_TESTS_SCENARIOS_TRANSCRIPT_H_
 #define SYNOD_TESTS_SCENARIOS_TRANSCRIPT_H_
 
@@ -11,15 +11,15 @@
 namespace synod::scenarios {
 
 enum class Level {
-  kResult,   // what a command was asked to show
-  kChange,   // who leads, what is applied, which reads are answered
-  kRecord,   // what a log makes durable
-  kMessage,  // what is delivered or lost
+  kResult,   // output explicitly requested by a command
+  kChange,   // leader changes, applied values and completed reads
+  kRecord,   // log records that become durable
+  kMessage,  // delivered and dropped messages
 };
 
 class Transcript {
  public:
-  // Lines above this level are left out. Returns the level before.
+  // Suppresses lines above `level`. Returns the previous level.
   Level SetLevel(Level level) { return std::exchange(level_, level); }
   bool IsEnabled(Level level) const { return level <= level_; }
 
@@ -29,7 +29,7 @@ class Transcript {
     lines_.push_back((consequence && indent_ ? "  " : "") + std::move(line));
   }
 
-  // What is added until Settled() follows from the message added last, and is indented under it.
+  // Lines added until EndIndent() are effects of the last message and are indented under it.
   void BeginIndent() { indent_ = level_ == Level::kMessage; }
   void EndIndent() { indent_ = false; }
 

@@ -1,4 +1,4 @@
-# The deterministic cluster simulator: whole clusters in one thread and virtual time.
+# The deterministic cluster simulator. It runs a whole cluster on one thread in virtual time.
 synod_library(sim
   SOURCES
     run.cc sweep.cc
@@ -22,7 +22,7 @@ target_compile_options(synod_sim PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uni
 
 synod_binary(synod-sim SOURCES main.cc DEPS synod::allocator synod::sim synod::config)
 
-# Every combination of damage to three nodes (docs/testing.md).
+# Enumerates combinations of storage corruption on three nodes (docs/testing.md).
 synod_library(corruption_matrix
   SOURCES
     corruption/corruption_case.cc corruption/corruption_disk.cc corruption/corruption_matrix.cc
@@ -46,36 +46,36 @@ synod_test(sim_linearizer_test SOURCES checks/linearizer_test.cc DEPS synod::sim
 synod_test(sim_schedule_test SOURCES faults/schedule_test.cc DEPS synod::sim LABELS sim)
 synod_test(sim_test SOURCES sim_test.cc DEPS synod::sim LABELS sim TIMEOUT 300)
 
-# The canary: a sweep that cannot fail proves nothing, so this one must.
+# This test is expected to fail. It verifies that a sweep can detect a bug at all.
 synod_sim_test(sim_canary synod-sim --seeds 1-20 --bug hide-votes PROPERTIES WILL_FAIL TRUE)
 
-# Other seeds each time; the output names them.
+# Uses different seeds on every run and prints the range.
 synod_sim_test(sim_random synod-sim --random 300)
 
-# The situations of coverage.h, each reached.
+# Verifies that every coverage point in coverage.h is reached.
 synod_sim_test(sim_sweep synod-sim --seeds 10001-10500 --coverage)
 
-# Seeds that found a defect once, each with what it was.
-#   1650: a slot that a snapshot covered was handed out after its installation
-#   3711: a truncation freed a segment that was lost without a trace, and the slots it had held with it
-#   3835: writes were asked of a node that became a voter later
-#   3393: the id of a former member was given to a new one
-#   1709: the wait for a leader began while a slow disk was still at its syncs
-#   4845: zeros in a sector that could not be read passed the scan and failed the read after it
-#   3539: a leader was asked for where too few founders could ever vote
-#   756356893171: ... and one of those who could had a damaged log
-#   132967858082: a majority was healed while a change that made it none waited for a leader
-#   590175265011: a wrong read happened to give the bytes that a wrong write had replaced
-#   765381153167, 765381155919: a view that a stall had held up made a dead node look alive
-#   765381176914: a new leader had to fetch some fifty votes, with room for one or two in a promise
-#   891589649594: a leader never expired leases, because it waited for a command of an earlier term
+# Regression seeds and the cases they cover:
+#   1650: a slot covered by a snapshot is delivered after the snapshot is installed
+#   3711: truncation frees a missing segment and drops the record of its lost slots
+#   3835: writes are expected from a node that only becomes a voter later
+#   3393: the ID of a former member is reused for a new member
+#   1709: the leader election deadline starts while a slow disk is still syncing
+#   4845: an unreadable zeroed sector passes the scan and fails the subsequent read
+#   3539: a leader is expected although too few initial members can ever vote
+#   756356893171: same as 3539, and one of the members that can vote has a corrupt log
+#   132967858082: a majority is healed while a pending membership change makes it a minority
+#   590175265011: a misdirected read returns the bytes that a misdirected write overwrote
+#   765381153167, 765381155919: a view delayed by a stall makes a dead node appear alive
+#   765381176914: a new leader must fetch about 50 votes, and a promise holds only one or two
+#   891589649594: a leader waits for a command from an earlier ballot and never expires leases
 foreach(seed 1650 1709 3393 3539 3711 3835 4845 132967858082 451308266856 590175265011 756356893171
              765381153167 765381155919 765381176914 891589649594)
   synod_sim_test(sim_seed_${seed} synod-sim --seed ${seed})
 endforeach()
 
-# Failing schedules that were shrunk to the few faults that matter. Each is clean as the core is, and
-# fails with the bug that it was found with.
+# Minimized fault schedules. Each schedule passes with the unmodified core and fails when the
+# corresponding bug is injected.
 foreach(shrunk "lowest-vote-wins:225" "reuse-ballot:12" "durable-early:12" "truncate-after-swap:3")
   string(REPLACE ":" ";" shrunk ${shrunk})
   list(GET shrunk 0 bug)
@@ -87,13 +87,13 @@ foreach(shrunk "lowest-vote-wins:225" "reuse-ballot:12" "durable-early:12" "trun
     PROPERTIES PASS_REGULAR_EXPRESSION "seed ${seed} FAILED: ")
 endforeach()
 
-# A dead node that a late view makes look alive.
+# A delayed view makes a dead node appear alive.
 synod_sim_test(sim_schedule_late-view synod-sim --seed 765381155919
   --schedule ${CMAKE_CURRENT_SOURCE_DIR}/schedules/late-view.txt)
 
-# Every injected bug must be caught. bug_seeds.txt records the first seed that catches each, so a test
-# normally runs a single seed. If a change has moved that seed, the test searches onward from it;
-# `synod-sim --bugs > tests/sim/bug_seeds.txt` then makes the tests fast again.
+# Every injected bug must be caught. bug_seeds.txt records the first seed that catches each bug, so
+# a test normally runs a single seed. If that seed no longer fails, the test tries the following
+# seeds. To make the tests fast again, run `synod-sim --bugs > tests/sim/bug_seeds.txt`.
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS bug_seeds.txt)
 file(STRINGS bug_seeds.txt rows)
 foreach(row IN LISTS rows)

@@ -1,4 +1,4 @@
-// What the programs of this folder say to their shell.
+// Exit codes of the simulator programs.
 #ifndef SYNOD_TESTS_SIM_EXIT_CODES_H_
 #define SYNOD_TESTS_SIM_EXIT_CODES_H_
 

@@ -64,7 +64,7 @@ int RunOne(const RunSpec& spec, bool trace) {
   return kExitViolation;
 }
 
-// Prints the shortest schedule found; save it and give it to --schedule.
+// Prints the shortest failing schedule found, in the format that --schedule accepts.
 int ShrinkOne(const RunSpec& spec) {
   const std::string rule = synod::sim::RunInSubprocess(spec);
   if (rule.empty()) return UsageError(Concat("seed ", spec.seed, " does not fail"));
@@ -126,7 +126,7 @@ int RunMany(const synod::sim::SweepOptions& options, bool coverage) {
   return kExitViolation;
 }
 
-// "1-1000".
+// Parses a seed range such as "1-1000".
 bool ParseRange(const std::string& range, synod::sim::SweepOptions& options) {
   const std::pair<std::string, std::string> bounds = absl::StrSplit(range, absl::MaxSplits('-', 1));
   return absl::SimpleAtoi(bounds.first, &options.first) &&
@@ -134,7 +134,7 @@ bool ParseRange(const std::string& range, synod::sim::SweepOptions& options) {
          options.first <= options.last;
 }
 
-// Seeds that nobody has run before: a range that everybody uses gets tuned to.
+// Picks a random range of seeds, because the code would become overfitted to a fixed range.
 void DrawRange(int64_t runs, synod::sim::SweepOptions& options) {
   std::random_device device;
   const uint64_t draw = uint64_t{device()} << 32 | device();
@@ -154,7 +154,8 @@ int ListBugs() {
 }  // namespace
 
 int main(int argc, char** argv) {
-  // Debian's Abseil looks for deadlocks at each lock; a run has one thread.
+  // Debian's Abseil build runs deadlock detection on every lock. A run is single-threaded and does
+  // not need it.
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   int64_t seed = 0;
   int64_t random = 0;

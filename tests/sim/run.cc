@@ -1,4 +1,4 @@
-// One file, though long: the phases of a run follow one another, and all of them use the whole
+// The phases of a run are kept in one file because they execute in sequence and all use the whole
 // cluster.
 #include "tests/sim/run.h"
 
@@ -25,22 +25,23 @@
 namespace synod::sim {
 namespace {
 
-// A run that needs more has a livelock that costs no virtual time.
+// A run that exceeds this limit is assumed to be in a livelock that consumes no virtual time.
 constexpr uint64_t kMaxEvents = 20'000'000;
 
-// Within so many election timeouts somebody must lead once a majority is connected.
+// A connected majority must elect a leader within this many election timeouts.
 constexpr double kLeaderTimeouts = 5;
 
-// Progress is promised while messages arrive within this share of an election timeout: a follower
-// then hears its leader, and the leader a quorum, before either gives up.
+// Progress is guaranteed only if messages arrive within this fraction of an election timeout.
+// Followers then receive heartbeats, and the leader receives a quorum of replies, before either
+// times out.
 constexpr double kMaxMessageDelayRatio = 0.25;
 
-// What random numbers are drawn from for balancers and watchers, apart from the others.
+// Salts for the separate random streams of balancers and lease holders.
 constexpr uint64_t kBalancerStream = 0xd0045;
 constexpr uint64_t kLeaseStream = 0x1ea5ed;
 constexpr int kLeaseHolders = 4;
 
-// A leader cannot know better than its clock, which must be right about a second.
+// Lease expiry relies on the leader's clock to measure elapsed time correctly.
 void RemoveClockJumps(RunOptions& options) {
   std::erase_if(options.schedule,
                 [](const PlannedFault& fault) { return fault.fault == Fault::kClockJump; });
@@ -92,7 +93,7 @@ class Cluster {
     }
   }
 
-  // What is still under way holds parts of the nodes, snapshots on their disks for example.
+  // Pending events hold node resources, such as snapshots on disk, and must be destroyed first.
   ~Cluster() { world_.loop.Clear(); }
 
   void Simulate() {
@@ -146,7 +147,8 @@ class Cluster {
           Node::Deps{network_, observer_, coverage_tracker_, nodes_,
                      lease_checker_.has_value() ? &*lease_checker_ : nullptr},
           std::move(node), random_.Fork()));
-      // A node that has lost its state and the log's beginning asks those that its flags name.
+      // A node that has lost its state and the start of its log contacts the peers listed in its
+      // flags.
       std::vector<NodeId> others = voters;
       std::erase(others, NodeId(static_cast<uint64_t>(i)));
       nodes_.back()->SetContacts(std::move(others));
@@ -161,7 +163,8 @@ class Cluster {
     }
   }
 
-  // Until `done` or `time` has passed or a rule is broken; true when done.
+  // Runs until `done` returns true, `time` elapses, or a rule is violated. Returns true in the
+  // first case.
   template <class Done>
   bool RunUntil(absl::Duration time, Done done) {
     const absl::Duration end = world_.loop.now() + time;
@@ -186,13 +189,14 @@ class Cluster {
            options_.node.replica.election_ticks * options_.node.tick;
   }
 
-  // For each further part of a full promise (docs/protocol.md, "How long a new leader takes").
+  // Returns the time allowed for each additional part of a truncated promise (docs/protocol.md,
+  // "How long a new leader takes").
   absl::Duration PromisePartTime() const {
     return 4 * MaxMessageDelay() + options_.node.sync_latency;
   }
 
-  // Time enough for old messages to arrive, for a slow sync to end, for a few elections, and for
-  // a node that flushed nothing to apply everything again.
+  // Returns enough time for delayed messages to arrive, a slow sync to finish, a few elections to
+  // complete, and a node that never flushed to reapply the whole log.
   absl::Duration ProgressTimeout() const {
     return 40 * ElectionTimeout() + 4 * options_.network.clog_time +
            5000 * options_.node.sync_latency +
@@ -200,7 +204,7 @@ class Cluster {
            absl::Seconds(10);
   }
 
-  // Stops members that have been removed and did not hear of it, as an operator would.
+  // Stops removed members that have not learned of their removal, as an operator would.
   void RetireRemovedMembers() {
     if (!observer_.Settled()) return;
     for (const auto& node : nodes_) {
@@ -221,13 +225,14 @@ class Cluster {
       }
     }
     ReseedBalancers(core);
-    // The barriers are work enough: clients could outrun a slow replica for as long as they like.
+    // Stop the clients, which could otherwise keep a slow replica from ever catching up. The
+    // barriers provide enough load.
     for (const auto& client : clients_) client->Stop();
     for (const auto& holder : holders_) holder->Stop();
   }
 
-  // A balancer that started when all nodes of its flags had left finds none by itself: its
-  // operator tells it which to ask.
+  // A balancer that starts after all of its seed nodes were removed cannot discover the cluster.
+  // Adds the current voters as seeds, as an operator would.
   void ReseedBalancers(NodeSet core) {
     const std::vector<NodeId>& voters = observer_.latest().voters;
     for (const auto& balancer : balancers_) {
@@ -239,7 +244,7 @@ class Cluster {
     }
   }
 
-  // Every one of `asked` that is still a sound voter.
+  // Returns true if every node in `expected` that is still a healthy voter has passed its barrier.
   bool AllNodeBarriersPassed(NodeSet expected) const {
     return std::none_of(nodes_.begin(), nodes_.end(), [&](const auto& node) {
       return In(expected, node->id()) && !barriers_.Passed(*node) && !node->retired() &&
@@ -251,8 +256,8 @@ class Cluster {
                        [this](const auto& balancer) { return barriers_.Passed(*balancer); });
   }
 
-  // When nothing that began among the faults keeps anybody waiting: what the network had held up
-  // has arrived, and slow disks are done.
+  // Returns the time at which all messages delayed during the fault phase have arrived and all slow
+  // syncs have finished.
   absl::Duration QuiescentAt(NodeSet core) const {
     absl::Duration clear = std::max(world_.loop.now(), network_.busy_until());
     for (const auto& node : nodes_) {
@@ -261,10 +266,11 @@ class Cluster {
     return clear;
   }
 
-  // False when none can be expected.
+  // Waits for a leader and checks L3. Returns false if bootstrap failed and no leader can be
+  // expected.
   bool ExpectLeader(NodeSet core) {
     const absl::Duration quiet = QuiescentAt(core);
-    absl::Duration clear = quiet;  // moves on by the time that is excused
+    absl::Duration clear = quiet;  // Advanced by the time that does not count toward L3.
     uint64_t parts = world_.coverage.Count(CoveragePoint::kPromiseRemainderRequested);
     absl::Duration part_start = quiet;
     const auto serves = [&] {
@@ -292,18 +298,18 @@ class Cluster {
     return true;
   }
 
-  // False when none can be expected.
+  // Checks L1, L3, and L4. Returns false if bootstrap failed and no progress can be expected.
   bool ExpectProgress(NodeSet core) {
     const absl::Duration start = world_.loop.now();
-    // A write may take longer over slow links than the clients had patience.
+    // On slow links, a write may take longer than the clients' request timeout.
     for (const auto& node : nodes_) node->SetRequestTimeout(ProgressTimeout());
-    NodeSet expected = 0;  // who becomes a voter later has no barrier
+    NodeSet expected = 0;  // Nodes that become voters later get no barrier.
     for (const uint64_t id : oracle_.HealthyVoters()) {
       if (!In(core, NodeId(id))) continue;
       expected |= NodeSet{1} << id;
       barriers_.Begin(*nodes_[id - 1], ElectionTimeout());
     }
-    // A balancer need not find a good node at once.
+    // A balancer may need extra time to find a healthy node.
     for (const auto& balancer : balancers_) {
       barriers_.Begin(*balancer, ElectionTimeout() + absl::Milliseconds(100));
     }
@@ -330,7 +336,8 @@ class Cluster {
     for (const auto& client : clients_) {
       if (!client->idle()) return false;
     }
-    // A late change of configuration may still come to be; then others must converge.
+    // A late configuration change can still be chosen, which changes the set of nodes that must
+    // converge.
     for (const auto& node : nodes_) {
       const bool behind = node->applied().value() != observer_.chosen_slots();
       if (behind && oracle_.MustConverge(*node)) return false;
@@ -386,8 +393,8 @@ class Cluster {
     if (std::string error = watcher_.Check(observer_.ChosenLog(), dedup); !error.empty()) {
       world_.verdict.Fail(std::move(error));
     }
-    if (lease_checker_.has_value()) return;  // the search cannot know when leases ended
-    if (small_dedup_) return;                // nor when the store advanced by an empty revision
+    if (lease_checker_.has_value()) return;  // The linearizer does not model lease expiry.
+    if (small_dedup_) return;                // The linearizer does not model empty revisions.
     result_.search = SearchLinearization(history_, SearchLimits());
     if (result_.search == SearchOutcome::kNotLinearizable) {
       world_.verdict.Fail("W5: the history is not linearizable");
@@ -401,8 +408,8 @@ class Cluster {
   Observer observer_;
   CoverageTracker coverage_tracker_;
   History history_;
-  std::optional<LeaseChecker> lease_checker_;   // when clients have leases
-  std::optional<kv::DedupLimits> small_dedup_;  // when request IDs are evicted
+  std::optional<LeaseChecker> lease_checker_;   // Set if clients use leases.
+  std::optional<kv::DedupLimits> small_dedup_;  // Set if request IDs are evicted.
   std::vector<std::unique_ptr<Node>> nodes_;
   std::vector<std::unique_ptr<Balancer>> balancers_;
   const LivenessOracle oracle_{observer_, nodes_, options_.faulty_disks};
@@ -412,7 +419,7 @@ class Cluster {
   std::vector<std::unique_ptr<Client>> clients_;
   std::vector<std::unique_ptr<LeaseHolder>> holders_;
   Watcher watcher_;
-  RunResult result_;  // what was found on the way
+  RunResult result_;  // Results collected during the run.
 };
 
 }  // namespace

@@ -1,10 +1,11 @@
-// One run: a cluster made from a seed lives through faults, is healed, and is judged.
+// A run builds a cluster from a seed, injects faults, heals the cluster, and checks the result.
 //
-//   1. Safety phase: clients work while the nemesis is at large.
-//   2. The clients stop. A connected majority is chosen and healed; the rest stays down or cut off.
-//      Every node of the majority, and every balancer, must get a write through in bounded time.
-//   3. Everything is healed. Every node must apply every chosen slot.
-//   4. States must be equal, and the clients' history linearizable (witness.h).
+//   1. Safety phase: clients send requests while the nemesis injects faults.
+//   2. The clients stop. A majority is selected and healed, and the other nodes stay down or
+//      partitioned. Every node in the majority and every balancer must complete a write within a
+//      bounded time.
+//   3. All nodes are healed. Every node must apply every chosen slot.
+//   4. All states must be equal, and the client history must be linearizable (witness.h).
 #ifndef SYNOD_TESTS_SIM_RUN_H_
 #define SYNOD_TESTS_SIM_RUN_H_
 
@@ -21,42 +22,43 @@
 
 namespace synod::sim {
 
-// Everything that a run depends on.
+// The complete input of a run.
 struct RunSpec {
   uint64_t seed = 1;
   Bug bug = Bug::kNone;
-  std::optional<Schedule> schedule{};  // of faults, in place of the one that the seed draws
+  std::optional<Schedule> schedule{};  // Overrides the fault schedule derived from the seed.
 };
 
 struct RunResult {
   uint64_t seed = 0;
-  std::string failure;  // empty: clean
+  std::string failure;  // Empty if the run passed.
   uint64_t trace_hash = 0;
   uint64_t events = 0;
   absl::Duration simulated;
-  Schedule schedule;  // of faults, as it was
+  Schedule schedule;  // The fault schedule that was used.
   Coverage coverage;
-  uint64_t faults = 0;     // injected by the nemesis
-  uint64_t disturbed = 0;  // messages lost, doubled or held up
+  uint64_t faults = 0;     // Number of faults injected by the nemesis.
+  uint64_t disturbed = 0;  // Number of messages lost, duplicated, or delayed.
   uint64_t elections = 0;
   uint64_t chosen_slots = 0;
   uint64_t operations = 0;
   uint64_t succeeded = 0;
   bool bootstrap_failed =
-      false;  // too few of its founders could ever vote: no progress was asked of it
-  bool election_time_discounted =
-      false;  // L3 holds only without the time for snapshots and full promises
-  SearchOutcome search = SearchOutcome::kTooLong;  // of the history; a finding is in `failure`
-  // From healing a majority until one of its nodes leads and serves, and until each has had a write
-  // through; in election timeouts.
+      false;  // True if too few initial members could ever vote, so liveness was not checked.
+  // True if L3 holds only after excluding the time spent on snapshots and truncated promises.
+  bool election_time_discounted = false;
+  // Result of the linearizer. A violation is also reported in `failure`.
+  SearchOutcome search = SearchOutcome::kTooLong;
+  // Time from healing a majority until it has a serving leader, and until each of its nodes has
+  // completed a write, respectively. Both are measured in election timeouts.
   double leader_timeouts = 0;
   double recovery_timeouts = 0;
 };
 
-// Depends on nothing but `spec`. `trace` may be null.
+// Executes a run. The result depends only on `spec`. `trace` may be null.
 RunResult Run(const RunSpec& spec, std::ostream* trace);
 
-// The schedule that a seed draws.
+// Returns the fault schedule derived from `seed`.
 Schedule ScheduleOf(uint64_t seed);
 
 }  // namespace synod::sim

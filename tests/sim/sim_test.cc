@@ -1,5 +1,5 @@
-// The simulator itself: something happens in its runs, and a seed replays exactly. The sweeps and
-// the injected bugs are CTest entries of their own (CMakeLists.txt).
+// Tests that the simulator exercises the cluster and that a seed replays exactly. The sweeps and
+// injected bugs are separate CTest tests (CMakeLists.txt).
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -22,7 +22,7 @@ TEST(SimTest, SweepPassesAndExercisesCluster) {
                   << " --trace";
   });
   EXPECT_EQ(totals.runs, 30);
-  // A sweep in which nothing happens would be clean too.
+  // Guard against a sweep that passes only because nothing happened.
   EXPECT_GT(totals.faults, 300);
   EXPECT_GT(totals.elections, 30);
   EXPECT_GT(totals.chosen_slots, 1500);

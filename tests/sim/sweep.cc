@@ -15,13 +15,14 @@
 namespace synod::sim {
 namespace {
 
-// What the signal handler prints: written before each run, by the thread that runs it.
+// The message that the signal handler prints. Each thread sets it before starting a run.
 thread_local char current_replay[128] = "";
 
 extern "C" void PrintReplay(int signal) {
   size_t length = 0;
   while (current_replay[length] != '\0') ++length;
-  // As a shell tells it, and without a core: the replay says more.
+  // Exit with the shell's status code for the signal. A core dump is unnecessary because the run
+  // can be replayed.
   if (write(STDERR_FILENO, current_replay, length) < 0) _exit(1);
   _exit(128 + signal);
 }
@@ -71,7 +72,7 @@ void Add(SweepTotals& totals, const RunResult& result) {
   }
 }
 
-// Hands out seeds and gathers results for the threads of one sweep.
+// Distributes seeds to the threads of a sweep and collects their results.
 class Progress {
  public:
   Progress(const SweepOptions& options, const std::function<void(const RunResult&)>& on_failure)
@@ -98,7 +99,7 @@ class Progress {
   }
 
  private:
-  // 0 when there is nothing left to do.
+  // Returns the next seed, or zero when the sweep is done.
   uint64_t Next() {
     absl::MutexLock lock(&mutex_);
     const bool stop = options_.stop_at_failure && totals_.failures > 0;

@@ -1,4 +1,4 @@
-// Many runs, on several threads, each run on one.
+// A sweep executes many runs in parallel. Each run uses a single thread.
 #ifndef SYNOD_TESTS_SIM_SWEEP_H_
 #define SYNOD_TESTS_SIM_SWEEP_H_
 
@@ -15,20 +15,20 @@ namespace synod::sim {
 
 struct SweepOptions {
   uint64_t first = 1;
-  uint64_t last = 1;  // inclusive
+  uint64_t last = 1;  // Inclusive.
   int jobs = 1;
   Bug bug = Bug::kNone;
   bool stop_at_failure = false;
-  uint64_t repeat_every = 20;  // of as many seeds one runs twice, and must leave the same trace
+  uint64_t repeat_every = 20;  // Every nth seed runs twice and must produce the same trace.
 };
 
 struct SweepTotals {
   uint64_t runs = 0;
   uint64_t failures = 0;
-  uint64_t first_failing_seed = 0;  // the lowest; 0 when there is none
+  uint64_t first_failing_seed = 0;  // Lowest failing seed, or zero if none failed.
   std::string first_failure;
   uint64_t repeated = 0;
-  uint64_t traces = 0;  // the runs' hashes together: equal when all behaved the same
+  uint64_t traces = 0;  // XOR of the trace hashes of all runs.
   uint64_t events = 0;
   uint64_t faults = 0;
   uint64_t disturbed = 0;
@@ -36,29 +36,30 @@ struct SweepTotals {
   uint64_t chosen_slots = 0;
   uint64_t operations = 0;
   uint64_t succeeded = 0;
-  uint64_t searched = 0;  // histories found linearizable by search
+  uint64_t searched = 0;  // Histories that the linearizer verified.
   uint64_t step_limit_reached = 0;
   uint64_t bootstrap_failures = 0;
   uint64_t elections_discounted = 0;
   absl::Duration simulated;
-  absl::Duration cpu;  // of the runs, over all threads, repetitions left out
+  absl::Duration cpu;  // Total CPU time of the runs, excluding repetitions.
   Coverage coverage;
-  double slowest_leader = 0;  // in election timeouts, as the next
+  double slowest_leader = 0;  // In election timeouts, like slowest_recovery.
   uint64_t slowest_leader_seed = 0;
   double slowest_recovery = 0;
   uint64_t slowest_recovery_seed = 0;
 };
 
-// `on_failure` is called on the thread of the run, one call at a time.
+// Runs the sweep. `on_failure` is called on the thread of the failed run, and calls are serialized.
 SweepTotals Sweep(const SweepOptions& options,
                   const std::function<void(const RunResult&)>& on_failure);
 
-// The command that repeats a run.
+// Returns the command line that reproduces a run.
 std::string ReplayCommand(uint64_t seed, Bug bug);
 
-// From now on a process that aborts (a failed CHECK) or crashes says on stderr which run it was in.
+// Installs signal handlers that print the current run's replay command to stderr if the process
+// aborts or crashes.
 void InstallCrashHandler();
-// What the calling thread runs.
+// Records the calling thread's current run for the crash handler.
 void SetCurrentRun(uint64_t seed, Bug bug);
 
 }  // namespace synod::sim

@@ -1,4 +1,4 @@
-// Waiting for a real condition instead of for a time.
+// Lets tests wait for a condition instead of sleeping for a fixed time.
 #ifndef SYNOD_TESTS_SUPPORT_AWAIT_H_
 #define SYNOD_TESTS_SUPPORT_AWAIT_H_
 
@@ -8,8 +8,8 @@
 
 namespace synod::testing {
 
-// Asks `condition` every few milliseconds until it holds or `limit` has passed; returns what it
-// said last. The condition is asked at least once and runs on the calling thread.
+// Polls `condition` every few milliseconds. Returns true as soon as it holds, or false once `limit`
+// has elapsed. The condition is evaluated at least once, on the calling thread.
 bool Await(absl::Duration limit, const std::function<bool()>& condition);
 
 }  // namespace synod::testing

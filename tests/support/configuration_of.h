@@ -1,4 +1,4 @@
-// A configuration of these voters alone, of whose logs nobody has said anything.
+// Builds a configuration that contains only the given voters, with unknown log incarnations.
 #ifndef SYNOD_TESTS_SUPPORT_CONFIGURATION_OF_H_
 #define SYNOD_TESTS_SUPPORT_CONFIGURATION_OF_H_
 

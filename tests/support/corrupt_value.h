@@ -1,5 +1,5 @@
-// Damage that no checksum sees: the state of a node that is down, changed the way a bit that flips
-// in memory changes it before it is written.
+// Corrupts the state of a stopped node in a way that checksums cannot detect. This simulates a bit
+// flip in memory before the data was written.
 #ifndef SYNOD_TESTS_SUPPORT_CORRUPT_VALUE_H_
 #define SYNOD_TESTS_SUPPORT_CORRUPT_VALUE_H_
 
@@ -12,8 +12,8 @@
 
 namespace synod::testing {
 
-// Gives `key` the value "wrong" under the versions that it has. Call it with
-// ASSERT_NO_FATAL_FAILURE. Its user links synod::kv and synod::rocksdb_engine.
+// Replaces the value of `key` with "wrong" without changing its revisions. Wrap the call in
+// ASSERT_NO_FATAL_FAILURE. The caller must link synod::kv and synod::rocksdb_engine.
 inline void CorruptStoredValue(const std::string& state_dir, const std::string& key) {
   const auto engine = storage::OpenRocksdbEngine({.dir = state_dir});
   ASSERT_TRUE(engine.ok()) << engine.status();

@@ -1,4 +1,4 @@
-// A number that threads raise and a test waits for.
+// A counter that other threads increment and a test can wait on.
 //
 // Thread-safe.
 #ifndef SYNOD_TESTS_SUPPORT_EVENT_COUNT_H_
@@ -24,7 +24,7 @@ class EventCount {
     return value_;
   }
 
-  // False when it has not come to `value` within `limit`.
+  // Waits until the count reaches `value`. Returns false if `limit` elapses first.
   bool Await(uint64_t value, absl::Duration limit = absl::Seconds(10)) const {
     const auto reached = [&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return value_ >= value; };
     absl::MutexLock lock(&mutex_);

@@ -1,4 +1,5 @@
-// A replica that hands everything on to another: for tests that look at a part of it.
+// A Replica that delegates every call to another replica. Tests override the methods that they need
+// to intercept.
 #ifndef SYNOD_TESTS_SUPPORT_FORWARDING_REPLICA_H_
 #define SYNOD_TESTS_SUPPORT_FORWARDING_REPLICA_H_
 

@@ -1,4 +1,4 @@
-// A clock that stands still until it is told to go on.
+// A fake clock that moves only when Advance() is called.
 //
 // Thread-safe.
 #ifndef SYNOD_TESTS_SUPPORT_MANUAL_CLOCK_H_

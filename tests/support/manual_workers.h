@@ -1,4 +1,4 @@
-// Workers that take their turns on the test's thread, when the test says so.
+// Workers that run on the test's thread, and only when the test calls Run().
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_SUPPORT_MANUAL_WORKERS_H_
@@ -17,7 +17,7 @@ namespace synod::testing {
 
 class ManualWorkers final : public group::Workers {
  public:
-  // Without a clock, which outlives it, time stands still.
+  // If not null, `clock` must outlive this object. Without a clock, time never advances.
   explicit ManualWorkers(const Clock* clock = nullptr) : clock_(clock) {}
 
   std::unique_ptr<group::Worker> New(group::Task task) override {
@@ -26,14 +26,14 @@ class ManualWorkers final : public group::Workers {
     return worker;
   }
 
-  // Takes turns until nobody has anything to do at this time.
+  // Runs the workers until none is due at the current time.
   void Run() {
     while (std::any_of(workers_.begin(), workers_.end(),
                        [this](Worker* worker) { return worker->RunIfDue(held_); })) {
     }
   }
 
-  // Workers of this kind take no turns until let go.
+  // Pauses the workers for `task` until Release() is called.
   void Hold(group::Task task) { held_.insert(task); }
   void Release(group::Task task) { held_.erase(task); }
 
@@ -50,7 +50,7 @@ class ManualWorkers final : public group::Workers {
     void Wake() override { due_ = absl::ZeroDuration(); }
     void Stop() override { run_once_ = nullptr; }
 
-    // False when there was none to take.
+    // Runs one iteration if the worker is due and not held. Returns true if it ran.
     bool RunIfDue(const std::set<group::Task>& held) {
       const absl::Duration now = owner_.Now();
       if (run_once_ == nullptr || due_ > now || held.contains(task_)) return false;

@@ -15,8 +15,11 @@ constexpr uint64_t kMagic = 0x32474d49444e5953;  // "SYNDIMG2"
 constexpr size_t kPartBytes = 8 << 10;
 constexpr size_t kChecksumBytes = sizeof(uint64_t);
 
-// A part: magic, its number and how many there are u32 each; entries: column (from 1) u8, key,
-// value; 0 u8; checksum of all that.
+// Encodes one part in the following format:
+//   magic (u64), part index (u32), part count (u32)
+//   for each entry: column (u8, starting at 1), key, value
+//   terminator (u8, 0)
+//   checksum of all preceding bytes (u64)
 std::string Seal(const std::string& entries, size_t number, size_t parts) {
   std::string out;
   AppendFixed(out, kMagic);
@@ -119,7 +122,7 @@ absl::StatusOr<std::vector<std::string>> MemoryDisk::ReadFiles(const std::string
   return files;
 }
 
-// Files that were taken before are older than what the engine has stored since.
+// Skips files that were already imported, because the engine may have stored a newer image since.
 absl::Status MemoryDisk::ImportFiles(const std::string& dir) {
   const auto files = ReadFiles(dir);
   if (!files.ok()) return files.status();

@@ -1,9 +1,11 @@
-// What outlives an in-memory engine: named durable images, as directories are to RocksDB.
+// Durable storage for the in-memory engine. A MemoryDisk outlives its engines and holds one image
+// per directory name, analogous to RocksDB's data directories.
 //
-// With an Env, checkpoints are files in its directories, so that they can be sent, received and
-// installed like RocksDB's; a directory whose files are new is loaded from them.
+// If an Env is provided, checkpoints are written as files in that Env, so they can be transferred
+// and installed like RocksDB checkpoints. When a directory contains new files, its image is loaded
+// from them.
 //
-// Thread-safety: safe for concurrent use.
+// Thread-safe.
 #ifndef SYNOD_TESTS_SUPPORT_MEMORY_DISK_H_
 #define SYNOD_TESTS_SUPPORT_MEMORY_DISK_H_
 
@@ -24,39 +26,42 @@
 
 namespace synod::storage {
 
-// All columns of one state; copying it is a snapshot.
+// The contents of all columns. Copying an image takes a snapshot.
 using MemoryImage = std::array<MemoryTree, kColumns>;
 
-// In parts of about 8 KiB, each with its number, how many there are, and a checksum.
+// Encodes `image` in parts of about 8 KiB. Each part contains its index, the total number of parts,
+// and a checksum.
 std::vector<std::string> EncodeImage(const MemoryImage& image);
-// Parts in any order. DataLoss when one is damaged or missing.
+// Decodes parts given in any order. Returns DataLoss if a part is corrupt or missing.
 absl::StatusOr<MemoryImage> DecodeImage(const std::vector<std::string>& parts);
 
 class MemoryDisk {
  public:
-  // Without an Env checkpoints are images of this disk, too.
+  // If `env` is null, checkpoints are stored as images on this disk.
   explicit MemoryDisk(Env* env = nullptr) : env_(env) {}
 
-  // For an engine that is opened: the newer of files and image; empty when there are neither.
-  // DataLoss when the files are damaged; what else was held of the directory is then forgotten.
+  // Returns the initial image for an engine opened in `dir`. This is the newer of the directory's
+  // files and its stored image, or an empty image if neither exists. If the files are corrupt,
+  // returns DataLoss and discards the stored image.
   absl::StatusOr<MemoryImage> Open(const std::string& dir);
 
-  // What was stored last.
+  // Returns the image most recently stored for `dir`.
   MemoryImage Load(const std::string& dir) const;
 
-  // Durable at once.
+  // Stores `image` for `dir`. The image is durable immediately.
   void Store(const std::string& dir, MemoryImage image);
 
-  // No image of the directory is held any more.
+  // Discards the stored image for `dir`.
   void Remove(const std::string& dir);
 
-  // AlreadyExists when `dir` is taken. The files of one are durable, their names are not.
+  // Writes a checkpoint of `image` to `dir`. Returns AlreadyExists if the checkpoint already
+  // exists. The checkpoint's files are synced, but their directory entries are not.
   absl::Status Checkpoint(const std::string& dir, MemoryImage image);
 
  private:
   struct StoredImage {
     MemoryImage image;
-    uint64_t files_checksum = 0;  // checksum of those that it was loaded from; 0 without any
+    uint64_t files_checksum = 0;  // Checksum of the files the image was loaded from, or 0.
   };
 
   absl::StatusOr<std::vector<std::string>> ReadFiles(const std::string& dir) const;

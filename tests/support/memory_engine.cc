@@ -92,7 +92,8 @@ class MemorySnapshot final : public EngineReader {
   const MemoryImage image_;
 };
 
-// Readers copy the roots under the mutex and walk them outside: nothing they see ever changes.
+// Readers copy the tree roots under the mutex and traverse the trees without it. This is safe
+// because shared nodes are immutable.
 class MemoryEngine final : public Engine {
  public:
   MemoryEngine(std::shared_ptr<MemoryDisk> disk, std::string dir, MemoryImage image)
@@ -162,7 +163,7 @@ class MemoryEngine final : public Engine {
     return ColumnOf(image_, column);
   }
 
-  // Swaps, so that the old version is freed outside the mutex.
+  // Uses swap() so that the old version is freed after the mutex is released.
   void Publish(MemoryImage image) {
     absl::MutexLock lock(&mutex_);
     image_.swap(image);

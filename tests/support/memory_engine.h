@@ -1,10 +1,10 @@
-// An Engine in memory, for the simulator and for tests: deterministic, snapshots in O(1), volatile
-// until Flush.
+// An in-memory Engine for the simulator and for tests. It is deterministic and takes snapshots in
+// O(1) time. Writes are not durable until Flush() is called.
 //
-// The durable state is a MemoryDisk that outlives the engine. To crash, destroy the engine without
-// Flush and open another one on the same disk.
+// Durable state is kept in a MemoryDisk that outlives the engine. To simulate a crash, destroy the
+// engine without calling Flush() and open a new engine on the same disk.
 //
-// Thread-safety: as Engine.
+// Thread safety: same as Engine.
 #ifndef SYNOD_TESTS_SUPPORT_MEMORY_ENGINE_H_
 #define SYNOD_TESTS_SUPPORT_MEMORY_ENGINE_H_
 
@@ -17,8 +17,8 @@
 
 namespace synod::storage {
 
-// Starts from what the last Flush of an engine with this disk and `dir` left, or from a checkpoint
-// put there. DataLoss when that is damaged.
+// Opens an engine from the state last flushed to `dir` on `disk`, or from a checkpoint placed in
+// `dir`. Returns DataLoss if that state is corrupt.
 absl::StatusOr<std::unique_ptr<Engine>> OpenMemoryEngine(std::shared_ptr<MemoryDisk> disk,
                                                          const std::string& dir = "engine");
 

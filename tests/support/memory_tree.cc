@@ -5,8 +5,8 @@
 namespace synod::storage {
 namespace {
 
-// FNV-1a, then a finalizer (murmur3's) that spreads the last bytes into the high bits, which decide
-// most comparisons.
+// Computes FNV-1a followed by the MurmurHash3 finalizer. The finalizer mixes the last input bytes
+// into the high bits, which decide most comparisons.
 uint64_t Priority(absl::string_view key) {
   uint64_t hash = 0xcbf29ce484222325;
   for (const char c : key) hash = (hash ^ static_cast<unsigned char>(c)) * 0x100000001b3;
@@ -22,17 +22,17 @@ struct TreeEntry {
   std::string value;
 };
 
-// Heap-ordered by priority; equal priorities may lie either way.
+// Nodes are heap-ordered by priority. Nodes with equal priorities may appear in either order.
 struct MemoryTree::Node {
   std::shared_ptr<const TreeEntry>
-      entry;  // shared between versions: copying a path copies no bytes
+      entry;  // Shared between versions, so copying a path copies no keys or values.
   uint64_t priority = 0;
-  uint64_t bytes = 0;  // of the whole subtree
+  uint64_t bytes = 0;  // Total size of the keys and values in this subtree.
   Link left;
   Link right;
 };
 
-// To change: the node itself when it is part of nothing but the version being made, or a copy.
+// Returns `node` for in-place modification if no other version shares it, and a copy otherwise.
 std::shared_ptr<MemoryTree::Node> MemoryTree::Open(Link node) {
   return node.use_count() == 1 ? std::const_pointer_cast<Node>(std::move(node))
                                : std::make_shared<Node>(*node);
@@ -44,7 +44,7 @@ MemoryTree::Link MemoryTree::Close(std::shared_ptr<Node> node) {
   return node;
 }
 
-// Precondition: every key of `left` is below every key of `right`.
+// Precondition: every key in `left` is less than every key in `right`.
 MemoryTree::Link MemoryTree::Join(Link left, Link right) {
   if (!left) return right;
   if (!right) return left;
@@ -58,7 +58,7 @@ MemoryTree::Link MemoryTree::Join(Link left, Link right) {
   return Close(std::move(node));
 }
 
-// `below` gets the keys < key, `rest` the others.
+// Splits `from` into `below`, which holds the keys less than `key`, and `rest`.
 void MemoryTree::Split(Link from, absl::string_view key, Link& below, Link& rest) {
   if (!from) {
     below = rest = nullptr;
@@ -74,7 +74,7 @@ void MemoryTree::Split(Link from, absl::string_view key, Link& below, Link& rest
   }
 }
 
-// `fresh` is a lone node with the new entry; its key may be present.
+// Inserts `fresh`, a node without children. Replaces any existing entry with the same key.
 MemoryTree::Link MemoryTree::Insert(Link into, std::shared_ptr<Node> fresh) {
   if (!into) return Close(std::move(fresh));
   const std::string& key = fresh->entry->key;
@@ -159,7 +159,7 @@ void MemoryTree::Cursor::SeekLast() {
 
 void MemoryTree::Cursor::SeekAtLeast(absl::string_view key) {
   path_.clear();
-  size_t best = 0;  // length of the path to the smallest key >= key so far
+  size_t best = 0;  // Length of the path to the smallest key >= `key` found so far.
   for (const Node* node = root_.get(); node != nullptr;) {
     path_.push_back(node);
     const bool candidate = node->entry->key >= key;
@@ -171,7 +171,7 @@ void MemoryTree::Cursor::SeekAtLeast(absl::string_view key) {
 
 void MemoryTree::Cursor::SeekBelow(absl::string_view key) {
   path_.clear();
-  size_t best = 0;  // length of the path to the largest key < key so far
+  size_t best = 0;  // Length of the path to the largest key < `key` found so far.
   for (const Node* node = root_.get(); node != nullptr;) {
     path_.push_back(node);
     const bool candidate = node->entry->key < key;

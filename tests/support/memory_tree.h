@@ -1,11 +1,10 @@
-// A persistent ordered map from strings to strings: a version that is shared never changes, and
-// making a new one copies only the path to the changed key. A copy of a tree is therefore a
-// snapshot, in O(1).
+// A persistent ordered map from strings to strings. Shared nodes are immutable, and an update
+// copies only the path to the changed key. Copying a tree therefore takes a snapshot in O(1) time.
 //
-// A treap whose priorities are hashes of the keys: the shape depends on the contents alone, not on
-// the order of insertion or on chance, so runs of the simulator repeat exactly.
+// The map is a treap whose priorities are hashes of the keys. Its shape depends only on its
+// contents and not on insertion order or randomness, which keeps simulator runs reproducible.
 //
-// Thread-safety: a tree object has one owner; distinct copies may be used from distinct threads.
+// Thread safety: a single tree is not thread-safe, but different copies may be used concurrently.
 #ifndef SYNOD_TESTS_SUPPORT_MEMORY_TREE_H_
 #define SYNOD_TESTS_SUPPORT_MEMORY_TREE_H_
 
@@ -20,16 +19,17 @@ namespace synod::storage {
 
 class MemoryTree {
  public:
-  // The value, or null; lives as long as any copy of this version.
+  // Returns the value of `key`, or null if the key is absent. The pointer remains valid as long as
+  // any copy of this version exists.
   const std::string* Find(absl::string_view key) const;
 
   void Put(absl::string_view key, absl::string_view value);
   void Erase(absl::string_view key);
 
-  // Erases the keys of [lower, upper); an empty upper bound means "to the end".
+  // Erases all keys in [lower, upper). An empty `upper` means no upper bound.
   void EraseRange(absl::string_view lower, absl::string_view upper);
 
-  // Keys and values, without the nodes around them.
+  // Returns the total size of all keys and values, excluding node overhead.
   uint64_t bytes() const;
 
  private:
@@ -37,15 +37,15 @@ class MemoryTree {
   using Link = std::shared_ptr<const Node>;
 
  public:
-  // A position in one version, which it keeps alive.
+  // An iterator over one version of the tree. The cursor keeps that version alive.
   class Cursor {
    public:
     explicit Cursor(const MemoryTree& tree) : root_(tree.root_) {}
 
     void SeekFirst();
     void SeekLast();
-    void SeekAtLeast(absl::string_view key);  // first key >= key
-    void SeekBelow(absl::string_view key);    // last key < key
+    void SeekAtLeast(absl::string_view key);  // Seeks to the first key >= `key`.
+    void SeekBelow(absl::string_view key);    // Seeks to the last key < `key`.
     bool valid() const { return !path_.empty(); }
     void Next();
     const std::string& key() const;
@@ -56,7 +56,7 @@ class MemoryTree {
     void DescendRight(const Node* node);
 
     Link root_;
-    std::vector<const Node*> path_;  // from the root to the current node; empty when invalid
+    std::vector<const Node*> path_;  // Path from the root to the current node. Empty if invalid.
   };
 
  private:

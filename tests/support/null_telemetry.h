@@ -1,4 +1,4 @@
-// What a group counts and logs, where no test reads it.
+// A logger and group metrics for tests that do not inspect them.
 #ifndef SYNOD_TESTS_SUPPORT_NULL_TELEMETRY_H_
 #define SYNOD_TESTS_SUPPORT_NULL_TELEMETRY_H_
 
@@ -9,7 +9,7 @@
 namespace synod::testing {
 
 struct NullTelemetry {
-  // One for all groups of this thread: it takes long to make.
+  // Returns an instance shared by all groups on this thread, because construction is expensive.
   static NullTelemetry& ForThisThread() {
     thread_local NullTelemetry instance;
     return instance;

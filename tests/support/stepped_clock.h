@@ -1,4 +1,5 @@
-// The system's clock, set ahead by hand: for code whose waits are real and whose limits are long.
+// A system clock that tests can move forward. Use it for code that waits in real time but has long
+// timeouts.
 //
 // Thread-safe.
 #ifndef SYNOD_TESTS_SUPPORT_STEPPED_CLOCK_H_

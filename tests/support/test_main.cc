@@ -1,5 +1,5 @@
-// The main function of every test program. Skipped tests show in the exit code, so that CTest
-// counts the program as skipped: a summary of "passed" must not hide what was not looked at.
+// The main function for all test binaries. If any test is skipped, the exit code makes CTest report
+// the binary as skipped, so that a passing summary cannot hide tests that did not run.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -7,7 +7,7 @@
 
 namespace {
 
-constexpr int kSkipped = 77;  // SKIP_RETURN_CODE in cmake/SynodBuild.cmake
+constexpr int kSkipped = 77;  // SKIP_RETURN_CODE in cmake/SynodTesting.cmake.
 
 }  // namespace
 

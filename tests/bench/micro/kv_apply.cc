@@ -1,10 +1,12 @@
-// What one put costs the state machine: 128-byte values, 100 commands an Apply, on RocksDB.
+// Measures the cost of a put in the state machine on RocksDB, with 128-byte values and 100 commands
+// per Apply() call.
 //
-//   kv-apply-bench DIR [KEYS]     DIR must not exist; it is removed at the end. Default 200000
-//   keys.
+//   kv-apply-bench DIR [KEYS]
 //
-// Prints one line per workload: mean microseconds of processor time per put, encoding of the
-// command not included; then what reads cost, and deleting everything.
+// DIR must not exist and is removed on exit. KEYS defaults to 200000.
+//
+// Prints the mean CPU time per put for each workload, in microseconds, excluding command encoding.
+// Then prints the cost of reads and of deleting all keys.
 #include <cstdint>
 #include <cstdio>
 #include <cstdlib>
@@ -28,8 +30,8 @@ namespace {
 constexpr size_t kBatch = 100;
 constexpr size_t kValueBytes = 128;
 
-// Of this thread's processor time: what other programs, and RocksDB's background threads, take does
-// not count.
+// Returns the CPU time that the calling thread spends in `work`, in microseconds. Other processes
+// and RocksDB's background threads are not counted.
 double CpuMicros(const std::function<void()>& work) {
   const auto now = [] {
     timespec time{};
@@ -60,7 +62,7 @@ class Bench {
     machine_ = *std::move(machine);
   }
 
-  // Puts `count` keys that `next` names.
+  // Applies `count` puts to the keys chosen by `next` and prints the mean cost.
   void Puts(const char* name, uint64_t count, const std::function<uint64_t()>& next) {
     double total = 0;
     for (uint64_t done = 0; done < count; done += kBatch) {

@@ -1,9 +1,9 @@
-// What one durable write of 4 KiB costs: appended to a growing file, and through the acceptor log.
+// Compares the latency of a durable 4 KiB write to a growing file and to the acceptor log.
 //
 //   log-sync-bench [DIRECTORY] [WRITES] [ROUNDS]     default: . 2000 5
 //
-// The two take turns within one run, so that whatever else the machine does hits both; each takes
-// the median round's figures. Leaves nothing behind in the directory.
+// The two methods alternate, so that background load affects both equally. The median round is
+// reported for each method. All temporary files are removed.
 #include <algorithm>
 #include <chrono>
 #include <cstdio>
@@ -21,7 +21,7 @@ namespace synod::storage {
 namespace {
 
 constexpr size_t kWriteBytes = 4096;
-constexpr size_t kRecordOverhead = 32 + 64 + 1 + 20;  // batch head, descriptor, value's framing
+constexpr size_t kRecordOverhead = 32 + 64 + 1 + 20;  // Batch header, descriptor, value framing.
 
 struct Latencies {
   double p50_us = 0;

@@ -1,10 +1,12 @@
-// What many watchers cost a server of etcd's API, how soon they hear of a put, and how fast one of
-// them reads the history.
+// Benchmarks the watch API of an etcd-compatible server. Measures the resource cost of many
+// watchers, the event delivery latency, and the speed of history replay.
 //
-//   watch-bench ADDRESS PID [EVENTS]     PID is the server's. By default 1,000,000 are replayed.
+//   watch-bench ADDRESS PID [EVENTS]
 //
-// 10,000 watchers on 1,000 streams have a key each. Prints a line for each figure: what it is, a
-// tab, the number. Less is better.
+// PID is the server's process ID. EVENTS is the number of events to replay (default: 1,000,000).
+//
+// Creates 10,000 watchers on 1,000 streams, each watching its own key. Prints one line per metric,
+// with the label and the value separated by a tab. Lower is better.
 #include <grpcpp/grpcpp.h>
 
 #include <algorithm>
@@ -45,7 +47,7 @@ void Print(const std::string& label, double value) {
   std::printf("%s\t%f\n", label.c_str(), value);
 }
 
-// Events and other responses of all streams.
+// Counts the events and other responses received on all streams.
 class ResponseCounter {
  public:
   void Add(int64_t count) {
@@ -66,7 +68,7 @@ class ResponseCounter {
   int64_t awaited_ ABSL_GUARDED_BY(mutex_) = 0;
 };
 
-// Creates its watchers one after the other, and counts what they hear.
+// A watch stream that creates its watchers sequentially and counts the responses.
 class Stream final : public grpc::ClientBidiReactor<pb::WatchRequest, pb::WatchResponse> {
  public:
   Stream(pb::Watch::Stub* stub, std::vector<pb::WatchRequest> requests, ResponseCounter* counter)
@@ -105,7 +107,7 @@ class Stream final : public grpc::ClientBidiReactor<pb::WatchRequest, pb::WatchR
   bool done_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
-// Resident, in MiB.
+// Returns the resident set size of a process, in MiB.
 double ResidentMib(int pid) {
   std::ifstream file(absl::StrCat("/proc/", pid, "/statm"));
   int64_t pages = 0;
@@ -133,8 +135,8 @@ class Bench {
     Print("memory for 10,000 watchers on 1,000 streams, MiB", ResidentMib(pid_) - before);
   }
 
-  // Writes so many watched keys at once, again and again, and waits until the last watcher has
-  // heard.
+  // Writes `keys` watched keys in one transaction and waits until all events have been delivered.
+  // Repeats this `times` times.
   void MeasureDelivery(const std::string& label, int keys, int times) {
     Histogram delays;
     const absl::Duration cpu = *ProcessCpuTime(pid_);
@@ -166,7 +168,7 @@ class Bench {
   }
 
  private:
-  // Returns the revision.
+  // Puts `keys` consecutive keys in one transaction and returns its revision.
   int64_t Put(uint64_t first, int keys) {
     pb::TxnRequest txn;
     for (int i = 0; i < keys; ++i) {
@@ -206,7 +208,8 @@ int main(int argc, char** argv) {
     std::fprintf(stderr, "usage: watch-bench ADDRESS PID [EVENTS]\n");
     return 1;
   }
-  absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);  // Debian's is on, and slow
+  // Debian's Abseil enables deadlock detection, which is slow.
+  absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   synod::bench::Bench bench(argv[1], std::atoi(argv[2]));
   bench.Open();
   bench.MeasureDelivery("put matching 1 watcher", 1, 2000);

@@ -1,8 +1,8 @@
-// Latencies as a log-linear histogram: 128 buckets per power of two, so that every percentile is
-// within 0.8 % of the truth, from 1 ns to an hour, in 40 KiB. (The layout of HdrHistogram, which
-// Debian has for Go and Java but not for C++.)
+// A log-linear latency histogram with 128 buckets per power of two. It covers 1 ns to one hour in
+// 40 KiB, and percentiles are accurate to within 0.8%. The layout follows HdrHistogram, which
+// Debian packages for Go and Java but not for C++.
 //
-// Thread-safety: none; one per thread, merged at the end.
+// Not thread-safe. Use one histogram per thread and merge them at the end.
 #ifndef SYNOD_TESTS_BENCH_REPORT_HISTOGRAM_H_
 #define SYNOD_TESTS_BENCH_REPORT_HISTOGRAM_H_
 
@@ -21,8 +21,8 @@ class Histogram {
   void Merge(const Histogram& other);
 
   uint64_t count() const { return count_; }
-  // The smallest latency that at least `share` (0 to 1) of the samples do not exceed, rounded up to
-  // its bucket's end; zero when empty.
+  // Returns the latency at `quantile` (0 to 1), rounded up to the upper bound of its bucket.
+  // Returns zero if the histogram is empty.
   absl::Duration Percentile(double quantile) const;
   absl::Duration Max() const { return max_; }
   absl::Duration Mean() const;

@@ -16,11 +16,11 @@ constexpr double kWidth = 760;
 constexpr double kHeight = 420;
 constexpr double kLeft = 72;
 constexpr double kRight = kWidth - 24;
-constexpr double kTop = 78;  // below the title and the names of the series
+constexpr double kTop = 78;  // Leaves room for the title and the legend.
 constexpr double kBottom = kHeight - 56;
 constexpr size_t kColors = 6;
 
-// Series differ by their dashes too, for those who see no difference in colour.
+// Each series also has its own dash pattern, for color-blind readers.
 constexpr const char* kStyle = R"(<style>
   text { font: 13px system-ui, sans-serif; fill: #24292f }
   .title { font-weight: 600; font-size: 15px }
@@ -44,7 +44,7 @@ std::string Escape(const std::string& text) {
   return absl::StrReplaceAll(text, {{"&", "&amp;"}, {"<", "&lt;"}, {">", "&gt;"}});
 }
 
-// A value where equal distances look equal.
+// Maps `value` to a coordinate that is linear in screen distance.
 double Linearize(Scale scale, double value) {
   if (scale == Scale::kLogarithmic) return std::log10(value);
   if (scale == Scale::kPercentile) return -std::log10(1 - value);
@@ -63,7 +63,7 @@ std::string Label(Scale scale, double value) {
   return absl::StrFormat("%.8g", value);
 }
 
-// What an axis shows, and where on the paper.
+// Tracks the value range of an axis and maps values to SVG coordinates.
 class AxisMapper {
  public:
   AxisMapper(const Axis& axis, double from, double to)
@@ -73,7 +73,7 @@ class AxisMapper {
     low_ = std::min(low_, value);
     high_ = std::max(high_, value);
   }
-  // After all values: where the lines of the grid go.
+  // Fixes the range and returns the grid line positions. Call after the last Include().
   std::vector<double> Finalize() {
     if (low_ > high_) low_ = high_ = scale_ == Scale::kPercentile ? 0 : 1;
     if (scale_ == Scale::kLinear) low_ = std::min(low_, 0.0);

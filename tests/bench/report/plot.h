@@ -1,4 +1,4 @@
-// A line plot as an SVG file that needs nothing else, readable on light and dark screens.
+// Renders a line plot as a self-contained SVG file that supports light and dark color schemes.
 #ifndef SYNOD_TESTS_BENCH_REPORT_PLOT_H_
 #define SYNOD_TESTS_BENCH_REPORT_PLOT_H_
 
@@ -9,32 +9,33 @@
 namespace synod::bench {
 
 enum class Scale {
-  kLinear,       // from zero
-  kLogarithmic,  // of values above zero; others are left out
-  kPercentile,   // of shares below one: each further nine takes as much room as the last
+  kLinear,       // Starts at zero.
+  kLogarithmic,  // Omits values that are not positive.
+  kPercentile,   // Quantiles below 1. The values 0.9, 0.99, 0.999, ... are evenly spaced.
 };
 
 struct Axis {
   std::string title;
   Scale scale = Scale::kLinear;
-  std::vector<double> ticks = {};  // where the lines of the grid go; empty: at round values
+  std::vector<double> ticks = {};  // Grid line positions. If empty, round values are used.
 };
 
 struct Series {
   std::string name;
-  std::vector<std::pair<double, double>> points;  // by x
+  std::vector<std::pair<double, double>> points;  // Sorted by x.
 };
 
 struct Plot {
   std::string title;
   Axis x;
   Axis y;
-  std::vector<Series> series;  // more than six share their colours
+  std::vector<Series> series;  // Colors repeat after six series.
 };
 
 std::string ToSvg(const Plot& plot);
 
-// Where lines of a grid go: round values from `low` to `high`, at most about eight. For tests.
+// Returns up to about eight round values between `low` and `high` for use as grid lines. Exposed
+// for testing.
 std::vector<double> Ticks(Scale scale, double low, double high);
 
 }  // namespace synod::bench

@@ -1,10 +1,10 @@
-// bench-plot: a plot (plot.h) from JSON on standard input to SVG on standard output, for
-// compare.sh.
+// bench-plot reads a plot (see plot.h) as JSON from stdin and writes it as SVG to stdout. It is
+// used by page.sh. Input format:
 //
 //   {"title": "...", "x": {"title": "...", "scale": "logarithmic"}, "y": {...},
 //    "series": [{"name": "...", "points": [[1, 2], ...]}, ...]}
 //
-// A scale is linear, logarithmic or percentile. An axis may have "ticks": [1, 3, 5].
+// The scale is linear, logarithmic or percentile. An axis may also specify "ticks": [1, 3, 5].
 #include <iostream>
 #include <nlohmann/json.hpp>
 #include <string>

@@ -11,8 +11,8 @@ namespace {
 
 struct Percentile {
   double quantile;
-  const char* text;  // for people
-  const char* key;   // in JSON
+  const char* text;  // Label in text output.
+  const char* key;   // Key in JSON output.
 };
 constexpr Percentile kPercentiles[] = {{0.5, "p50", "p50_ms"},
                                        {0.9, "p90", "p90_ms"},
@@ -43,7 +43,7 @@ nlohmann::json LatencyJson(const Histogram& latency) {
   return json;
 }
 
-// By name, those that were called.
+// Returns the name and histogram of each operation that has samples.
 std::vector<std::pair<std::string, const Histogram*>> LatencyByOperation(const LoadResult& result) {
   std::vector<std::pair<std::string, const Histogram*>> operations;
   for (size_t i = 0; i < kOperations; ++i) {
@@ -107,7 +107,7 @@ Plot LatencyPlot(const LoadResult& result) {
 std::vector<std::pair<double, double>> LatencyCurve(const Histogram& latency) {
   std::vector<std::pair<double, double>> curve;
   for (int i = 0;; ++i) {
-    const double tail = std::pow(10, -i / 8.0);  // share of the samples above the point
+    const double tail = std::pow(10, -i / 8.0);  // Fraction of samples above this point.
     if (tail * static_cast<double>(latency.count()) < 1) return curve;
     curve.emplace_back(1 - tail, Milliseconds(latency.Percentile(1 - tail)));
   }

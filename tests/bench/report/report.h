@@ -1,4 +1,4 @@
-// What a run came to, for people, programs and eyes.
+// Formats the result of a run as text, JSON or a plot.
 #ifndef SYNOD_TESTS_BENCH_REPORT_REPORT_H_
 #define SYNOD_TESTS_BENCH_REPORT_REPORT_H_
 
@@ -14,14 +14,14 @@ namespace synod::bench {
 
 std::string ToText(const LoadResult& result);
 
-// One object on one line; times in milliseconds but for those whose names say otherwise.
+// Returns a single-line JSON object. Times are in milliseconds unless the key names another unit.
 std::string ToJson(const LoadResult& result);
 
-// Latency in milliseconds by percentile, a line for each operation.
+// Returns a plot of latency in milliseconds by percentile, with one series per operation.
 Plot LatencyPlot(const LoadResult& result);
 
-// Points of a latency curve, (share, milliseconds): eight for each nine, up to the last that one
-// sample decides.
+// Returns (quantile, milliseconds) points, eight per decade of the tail. The curve ends at the
+// highest quantile that the sample count can resolve.
 std::vector<std::pair<double, double>> LatencyCurve(const Histogram& latency);
 
 }  // namespace synod::bench

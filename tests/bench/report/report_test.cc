@@ -1,4 +1,4 @@
-// What is made of a run: plots, curves, and the processor time of processes.
+// Tests for plots, latency curves, JSON reports and CPU time parsing.
 #include "tests/bench/report/report.h"
 
 #include <gmock/gmock.h>

@@ -1,7 +1,6 @@
-// What etcd's own Go client does with a cluster. Its arguments are described in ../clients.h.
+// This program tests a cluster with etcd's Go client. See ../support/clients.h for the arguments.
 //
-// The program is built with the newest client (go.mod) and with the oldest of etcd 3.5
-// (client-3.5.0.mod).
+// It is built with both the newest client (go.mod) and client 3.5.0 (client-3.5.0.mod).
 package main
 
 import (

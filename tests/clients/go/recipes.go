@@ -15,10 +15,10 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 )
 
-// Several programs run at once.
+// keyPrefix includes the process ID because several instances run concurrently.
 var keyPrefix = fmt.Sprintf("go/%d/", os.Getpid())
 
-// together runs work for so many sessions at once.
+// withSessions runs work concurrently in the given number of sessions.
 func withSessions(ctx context.Context, client *clientv3.Client, sessions int,
 	work func(*concurrency.Session)) {
 	var all sync.WaitGroup
@@ -44,7 +44,7 @@ func revoke(ctx context.Context, client *clientv3.Client, lease clientv3.LeaseID
 		if _, err := client.Revoke(ctx, lease); err != rpctypes.ErrLeaseNotFound {
 			return err
 		}
-		return nil // an earlier try has done it
+		return nil // An earlier attempt revoked the lease.
 	})
 }
 
@@ -68,7 +68,8 @@ func getInt(ctx context.Context, client *clientv3.Client, key string) (value int
 	return
 }
 
-// mutex: what is read and written under a lock is lost when two hold it.
+// mutex increments a counter under a lock. An increment is lost if two sessions hold the lock at
+// the same time.
 func mutex(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
 	before := getInt(ctx, client, keyPrefix+"count")
 	withSessions(ctx, client, sessions, func(session *concurrency.Session) {
@@ -90,7 +91,7 @@ func mutex(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
 	Expect(getInt(ctx, client, keyPrefix+"count"), before+sessions*rounds)
 }
 
-// election: everybody leads once, alone, and says so.
+// election checks that every candidate becomes the only leader and that Leader returns its value.
 func election(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
 	var leading sync.Mutex
 	withSessions(ctx, client, sessions, func(session *concurrency.Session) {
@@ -108,7 +109,7 @@ func election(ctx context.Context, client *clientv3.Client, sessions, rounds int
 			})
 			leading.Unlock()
 			key := candidate.Key()
-			Retry(ctx, func() error { // Resign forgets what it has not managed
+			Retry(ctx, func() error { // Resign clears its key on failure and cannot be retried.
 				_, err := client.Delete(ctx, key)
 				return err
 			})
@@ -116,7 +117,7 @@ func election(ctx context.Context, client *clientv3.Client, sessions, rounds int
 	})
 }
 
-// transfers: what two accounts have together stays the same.
+// transfers checks that STM transactions preserve the total balance of two accounts.
 func transfers(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
 	const total = 1000
 	Retry(ctx, func() error {
@@ -142,7 +143,7 @@ func transfers(ctx context.Context, client *clientv3.Client, sessions, rounds in
 	Expect(getInt(ctx, client, keyPrefix+"account/0")+getInt(ctx, client, keyPrefix+"account/1"), total)
 }
 
-// configuration: a watcher hears of each version once and in order.
+// configuration checks that a watcher receives each version exactly once and in order.
 func configuration(ctx context.Context, client *clientv3.Client) {
 	const last = 5
 	ctx, cancel := context.WithCancel(ctx)
@@ -165,7 +166,7 @@ func configuration(ctx context.Context, client *clientv3.Client) {
 	log.Panic("watch channel closed unexpectedly")
 }
 
-// registration: a service is listed as long as its session lasts.
+// registration checks that a service key exists only for the lifetime of its session.
 func registration(ctx context.Context, client *clientv3.Client) {
 	withSessions(ctx, client, 1, func(session *concurrency.Session) {
 		put(ctx, client, keyPrefix+"service", 8080, clientv3.WithLease(session.Lease()))

@@ -27,7 +27,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 
-/** What jetcd does with a cluster. Its arguments are described in ../clients.h. */
+/** Tests a cluster with jetcd. See ../support/clients.h for the arguments. */
 public final class EtcdClient {
   private static final ByteSequence A = bytes("java/a");
 
@@ -107,7 +107,8 @@ public final class EtcdClient {
     expect(true, members.stream().anyMatch(member -> member.getId() == leader));
   }
 
-  // By the Lock and Election services; etcd's Go client follows the keys by itself.
+  // jetcd uses the Lock and Election services, which etcd's Go client implements on the client
+  // side.
   private static void locksAndElections(Client client) throws Exception {
     long lease = await(client.getLeaseClient().grant(60)).getID();
     long other = await(client.getLeaseClient().grant(60)).getID();

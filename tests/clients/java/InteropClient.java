@@ -1,6 +1,6 @@
 import io.grpc.testing.integration.TestServiceClient;
 
-/** Runs grpc-java's own client for each case: InteropClient PORT CASE... */
+/** Runs grpc-java's interop client for each test case. Usage: InteropClient PORT CASE... */
 public final class InteropClient {
   public static void main(String[] args) throws Exception {
     for (int i = 1; i < args.length; i++) {

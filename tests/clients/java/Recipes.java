@@ -19,7 +19,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.LongConsumer;
 
-/** One round of what programs do with etcd, on the keys below {@code prefix}. Nodes may die. */
+/** One round of common etcd recipes on the keys under {@code prefix}. Tolerates node failures. */
 record Recipes(Client client, String prefix) {
   void run() throws InterruptedException {
     configuration();
@@ -32,11 +32,11 @@ record Recipes(Client client, String prefix) {
     transfers();
   }
 
-  /** A watcher hears of each version once and in order. */
+  /** Checks that a watcher receives each version exactly once and in order. */
   private void configuration() throws InterruptedException {
     long next = get("configuration").getHeader().getRevision() + 1;
     for (long version = 1; version <= 3; version++) step("configuration");
-    // A watcher that hears nothing has lost its node: a new one goes on where it was.
+    // If no event arrives, assume that the node has failed and resume with a new watcher.
     for (long version = 1; version <= 3; ) {
       var received = new LinkedBlockingQueue<WatchEvent>();
       var from = WatchOption.builder().withRevision(next).build();
@@ -52,7 +52,7 @@ record Recipes(Client client, String prefix) {
     }
   }
 
-  /** A service is listed as long as its lease lasts. */
+  /** Checks that a service key exists only for the lifetime of its lease. */
   private void registration() {
     withLease(
         lease -> {
@@ -65,13 +65,13 @@ record Recipes(Client client, String prefix) {
     EtcdClient.expect(0L, get("service").getCount());
   }
 
-  /** One of two steps is lost when both are taken at once. */
+  /** Increments a version from two workers. An increment is lost if both hold the lock at once. */
   private void checkMutualExclusion(String name, LongConsumer acquire) {
     runTwoWorkers(worker -> withLease(acquire.andThen(lease -> step(name))));
     EtcdClient.expect(2L, version(name));
   }
 
-  /** Each transfer leaves a receipt, and none is lost or made twice. */
+  /** Checks that each transfer is applied exactly once. A receipt key makes retries idempotent. */
   private void transfers() {
     runTwoWorkers(
         worker -> {
@@ -135,7 +135,7 @@ record Recipes(Client client, String prefix) {
     return Op.put(key(name), ByteSequence.from(Long.toString(value), UTF_8), PutOption.DEFAULT);
   }
 
-  /** Writes if the key has that version: once, however often it is tried. */
+  /** Applies the puts if the key is at {@code version}. The comparison makes retries idempotent. */
   private void writeAt(String name, long version, Op... puts) {
     var unchanged = new Cmp(key(name), Cmp.Op.EQUAL, CmpTarget.version(version));
     retry(() -> client.getKVClient().txn().If(unchanged).Then(puts).commit());

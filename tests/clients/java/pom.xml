@@ -1,4 +1,4 @@
-<!-- The clients in Java that tests/clients runs, for dependency:copy-dependencies. -->
+<!-- Java clients used by tests/clients. Only used for dependency:copy-dependencies. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>synod</groupId>

@@ -1,13 +1,13 @@
-// What etcd3, the best-known client for Node.js, does with a cluster. Its arguments are described in
-// ../clients.h.
+// Tests a cluster with etcd3, the most popular Node.js client. See ../support/clients.h for the
+// arguments.
 const assert = require('node:assert/strict');
 const { existsSync, readFileSync } = require('node:fs');
 const { setTimeout: pause } = require('node:timers/promises');
 const { Etcd3, EtcdLeaseInvalidError } = require('etcd3');
 
 const [endpoint, caFile, stopFile] = process.argv.slice(2);
-// In place of the client's circuit breaker, which is made for choosing among several hosts. With
-// one, it refuses calls for seconds after the node is back and hides what the error was.
+// Replaces the client's circuit breaker, which is designed for multiple hosts. With a single host,
+// the breaker rejects calls for seconds after the node has recovered and hides the original error.
 const tryOnce = { execute: async call => call() };
 const client = new Etcd3({
   hosts: endpoint,
@@ -16,7 +16,7 @@ const client = new Etcd3({
 });
 const TTL = 20;
 
-// Repeats what fails, since a node may have died.
+// Retries `work` for up to a minute, to tolerate node failures.
 async function retry(work) {
   for (const end = Date.now() + 60_000; ; await pause(50)) {
     try {
@@ -34,13 +34,13 @@ async function versionOf(store, key) {
   return Number(kvs[0]?.version ?? 0);
 }
 
-// Writes the version after this one, once however often it is tried.
+// Writes the key if it is at `version`. The comparison makes retries idempotent.
 function advance(store, key, version) {
   return retry(() => store.if(key, 'Version', '==', version).then(store.put(key)).commit());
 }
 
-// A watcher hears of each version once and in order. The client would skip what it has not received
-// yet when it connects twice in a row, so a watcher lasts for one connection.
+// Checks that a watcher receives each version exactly once and in order. The client can skip events
+// when it reconnects twice in a row, so each connection uses a new watcher.
 async function configuration(store) {
   let next = Number((await retry(() => store.get('configuration').exec())).header.revision) + 1;
   const received = [];
@@ -58,7 +58,7 @@ async function configuration(store) {
   assert.deepEqual(received, [1, 2, 3]);
 }
 
-// A service is listed as long as its lease lasts.
+// Checks that a service key exists only for the lifetime of its lease.
 async function registration(store) {
   const { ID } = await retry(() => client.leaseClient.leaseGrant({ TTL }));
   await retry(() => store.put('service').lease(ID).exec());
@@ -69,8 +69,9 @@ async function registration(store) {
   assert.equal(await versionOf(store, 'service'), 0);
 }
 
-// One of two steps is lost when both take theirs at once. `acquire` gives the way out; when that
-// fails, the end of the lease does it.
+// Two workers increment a key's version under a lock. An increment is lost if both hold the lock at
+// the same time. `acquire` returns a release function. If the release fails, the lock is freed when
+// the lease expires.
 async function checkMutualExclusion(store, key, acquire) {
   await runTwoWorkers(async name => {
     const release = await retry(() => acquire(name));
@@ -98,7 +99,7 @@ function election(store) {
   });
 }
 
-// Each transfer leaves a receipt, and none is lost or made twice.
+// Checks that each transfer is applied exactly once. A receipt key makes retries idempotent.
 async function transfers(store) {
   const account = name => `${store.prefix}${name}`;
   await runTwoWorkers(name => retry(() => client.stm().transact(async tx => {

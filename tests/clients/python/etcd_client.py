@@ -1,6 +1,6 @@
-"""What etcd3, the best-known client in Python, does with a cluster.
+"""Tests a cluster with etcd3, the most popular Python client.
 
-Its arguments are described in ../clients.h.
+See ../support/clients.h for the arguments.
 """
 import sys
 from urllib.parse import urlparse

@@ -1,7 +1,9 @@
-"""gRPC's interoperability cases on grpcio: interop_client.py ADDRESS AUTHORITY CASE...
+"""Runs gRPC's interoperability test cases with grpcio.
 
-Each function is the case of that name in grpc/grpc, doc/interop-test-descriptions.md. AUTHORITY is
-a file of certificates to trust, or empty for a server without TLS.
+Usage: interop_client.py ADDRESS CA_FILE CASE...
+
+Each case is implemented by the function of the same name and follows
+doc/interop-test-descriptions.md in grpc/grpc. CA_FILE is empty for a server without TLS.
 """
 import queue
 import sys
@@ -14,7 +16,7 @@ RESPONSE_BYTES = [31415, 9, 2653, 58979]
 
 
 class Stub:
-    """The methods of grpc.testing.TestService, and two that no server has."""
+    """A stub for grpc.testing.TestService, plus two methods that are not implemented."""
 
     def __init__(self, channel):
         def method(kind, path, response):
@@ -46,7 +48,7 @@ def output_request(response_bytes, request_bytes=0):
 
 
 def error_of(call, *arguments, **options):
-    """The code and the text with which a call fails, be it unary or a stream."""
+    """Returns the status code and message of a unary or streaming call that must fail."""
     try:
         result = call(*arguments, **options)
         result = result if isinstance(result, (pb.Empty, pb.SimpleResponse)) else list(result)

@@ -1,6 +1,6 @@
-"""What two Patronis do with the cluster by their own code: one leads, the other one takes over.
+"""Tests leader election and failover between two instances of Patroni's etcd3 backend.
 
-Its arguments are described in ../clients.h.
+See ../support/clients.h for the arguments.
 """
 import os
 import sys
@@ -12,7 +12,7 @@ from rounds import retry, rounds
 
 
 def patroni(name, scope, endpoint, ca_file):
-    # pg2 asks for the addresses of the members and uses them, a dead one's too (R42).
+    # pg2 discovers the member addresses and connects to them directly, even if a member is down.
     endpoint_key = "proxy" if name == "pg1" else "url"
     return get_dcs({"etcd3": {endpoint_key: endpoint, "cacert": ca_file}, "name": name, "scope": scope,
                     "ttl": 30, "loop_wait": 10, "retry_timeout": 10})
@@ -24,20 +24,20 @@ def leader_of(dcs):
 
 
 def await_change(dcs, leader):
-    """Until the watch has told it; the HA loop sleeps in the same way."""
+    """Waits on the watch, as Patroni's HA loop does, until `leader` holds the leader key."""
     while leader_of(dcs) != leader:
         assert dcs.watch(None, 10), f"timed out waiting for the leader to become {leader}"
 
 
 def retry_until_true(step):
-    """As the HA loop does, cycle after cycle, while the cluster fails."""
+    """Retries `step` until it returns true, as Patroni's HA loop does during an outage."""
     def attempt():
         assert step()
     retry(attempt, AssertionError, DCSError)
 
 
 def switch_over(leader, other):
-    """One leads, the other one sees that and cannot, and then sees it leave."""
+    """Checks that `other` cannot acquire the leader key from `leader` and sees its release."""
     retry_until_true(lambda: leader.attempt_to_acquire_leader() or leader_of(leader) == leader._name)
     retry_until_true(lambda: leader_of(other) == leader_of(leader) == leader._name)
     assert not retry(other.attempt_to_acquire_leader, DCSError)
@@ -63,12 +63,12 @@ def cluster_lifecycle(first, second):
     while second.get_cluster().status.last_lsn != 42:
         second.watch(None, 0.1)
 
-    # It leaves in order, and comes back.
+    # The leader steps down gracefully, and the other instance takes over.
     assert first.delete_leader(first.get_cluster().leader)
     await_change(second, None)
     assert second.attempt_to_acquire_leader()
     await_change(first, "pg2")
-    # Its session ends, and with it what it holds.
+    # Revoking the new leader's lease deletes its leader key.
     second._client.call_rpc("/lease/revoke", {"ID": second._lease})
     await_change(first, None)
     assert first.attempt_to_acquire_leader()

@@ -1,4 +1,4 @@
-"""What programs do with etcd3. Nodes may die meanwhile."""
+"""Common etcd recipes, implemented with etcd3. They tolerate node failures."""
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
@@ -18,7 +18,7 @@ def run_two_workers(work):
 
 
 class Recipes:
-    """One round, on the keys below `prefix`."""
+    """One round of recipes on the keys under `prefix`."""
 
     def __init__(self, client, prefix):
         self.client, self.prefix = client, prefix
@@ -30,7 +30,7 @@ class Recipes:
         self.transfers()
 
     def configuration(self):
-        """A watcher hears of each version once and in order."""
+        """Checks that a watcher receives each version exactly once and in order."""
         key = self.prefix + "configuration"
         revision = retry(lambda: self.client.get_response(key)).header.revision
         for version in range(3):
@@ -40,7 +40,7 @@ class Recipes:
             revision = event.mod_revision
 
     def registration(self):
-        """A service is listed as long as its lease lasts."""
+        """Checks that a service key exists only for the lifetime of its lease."""
         with self.lease() as lease:
             self.write_at(0, lease, service=8080)
             assert retry(lease.refresh)[0].TTL == 60
@@ -48,7 +48,7 @@ class Recipes:
         assert self.read("service") == (0, 0)
 
     def leadership(self):
-        """A key with a lease is lock and election. One of two steps is lost when both hold it."""
+        """Uses a leased key as a lock. An increment is lost if both workers hold it at once."""
         def lead(_):
             with self.lease() as lease:
                 while self.read("leader")[0] != lease.id:
@@ -59,7 +59,7 @@ class Recipes:
         assert self.read("steps") == (2, 2)
 
     def transfers(self):
-        """Each transfer leaves a receipt, and none is lost or made twice."""
+        """Checks that each transfer is applied exactly once, using a receipt key per transfer."""
         def transfer(receipt):
             while self.read(receipt) == (0, 0):
                 (payer, version), (payee, _) = self.read("payer"), self.read("payee")
@@ -74,12 +74,12 @@ class Recipes:
         retry(lambda: lease.remaining_ttl < 0 or lease.revoke())
 
     def read(self, name):
-        """The number that a key holds, and its version."""
+        """Returns the integer value and the version of a key, or (0, 0) if it does not exist."""
         value, metadata = retry(lambda: self.client.get(self.prefix + name))
         return (int(value), metadata.version) if metadata else (0, 0)
 
     def write_at(self, version, lease=None, **numbers):
-        """Writes if the first key has that version: once, however often it is tried."""
+        """Writes the keys if the first is at `version`, which makes retries idempotent."""
         tx = self.client.transactions
         puts = [tx.put(self.prefix + name, str(number), lease) for name, number in numbers.items()]
         retry(lambda: self.client.transaction([tx.version(puts[0].key) == version], puts, []))

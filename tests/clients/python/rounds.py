@@ -1,11 +1,11 @@
-"""What the programs of this folder need to go on while nodes die."""
+"""Helpers that let the Python test clients tolerate node failures."""
 import itertools
 import os
 import time
 
 
 def retry(work, *failures):
-    """Repeats what fails in one of these ways."""
+    """Calls `work`, retrying for up to a minute while it raises one of `failures`."""
     end = time.monotonic() + 60
     while True:
         try:
@@ -17,7 +17,7 @@ def retry(work, *failures):
 
 
 def rounds(stop_file):
-    """Gives a name for one round, or for as many as the test asks for (../clients.h)."""
+    """Yields a unique name per round until `stop_file` exists, or only once if it is None."""
     for number in itertools.count():
         yield f"{os.getpid()}-{number}"
         print("round done", flush=True)

@@ -1,8 +1,9 @@
-// Starts clients that others wrote, and the small programs of this folder that stand on them.
+// Runs third-party clients and the test programs in tests/clients that are built on them.
 //
-// Those for etcd's API take the arguments ENDPOINT AUTHORITY [ENOUGH]: a URL, and a file of
-// certificates to trust, which is empty for http://. With ENOUGH nodes may fail meanwhile: the
-// program repeats its recipes, and prints "round done" after each round, until that file exists.
+// The programs for the etcd API take the arguments ENDPOINT CA_FILE [STOP_FILE]. ENDPOINT is a URL.
+// CA_FILE contains the trusted certificates and is an empty string for http://. If STOP_FILE is
+// given, nodes may fail during the run. The program then repeats its recipes until that file
+// exists, and prints "round done" after each round.
 #ifndef SYNOD_TESTS_CLIENTS_SUPPORT_CLIENTS_H_
 #define SYNOD_TESTS_CLIENTS_SUPPORT_CLIENTS_H_
 
@@ -16,18 +17,18 @@ using Argv = std::vector<std::string>;
 
 Argv operator+(Argv argv, const Argv& more);
 
-// What install.sh has brought for a toolchain ("go", "java", ...); empty when that is missing
-// on this machine.
+// Returns the directory that install.sh created for a toolchain ("go", "java", ...), or an empty
+// string if the toolchain is not installed.
 std::string InstallDir(const std::string& toolchain);
 
-// How programs of this folder are started.
+// These functions return the path or command line of a program in tests/clients.
 std::string Script(const std::string& name);
 Argv JavaProgram(const std::string& name);
 Argv NodeProgram(const std::string& name);
 Argv PythonProgram(const std::string& name);
 
-// Runs a client to its end. The test fails, and shows what the client printed, unless it succeeds.
-// Returns its standard output.
+// Runs a client to completion and returns its standard output. If the client fails, fails the test
+// and prints the client's output.
 std::string ExpectSuccess(const Argv& argv);
 
 }  // namespace synod::clients

@@ -20,7 +20,7 @@ class RunningClient {
       : process_({.argv = client + Argv{"http://" + address, "", directory_ / "stop"}},
                  directory_ / "log") {}
 
-  // Rounds that are done by now do not count for AwaitRound.
+  // Makes AwaitRound() ignore the rounds that have completed so far.
   void Mark() { mark_ = Log().size(); }
   void AwaitRound() {
     const auto done = [this] { return Log().find("round done", mark_) != std::string::npos; };
@@ -45,7 +45,8 @@ class RunningClient {
 
 enum class Fault { kKillLeader, kPauseLeader, kPauseFollower };
 
-// It lasts until the balancer has given the node up and the others serve.
+// Injects the fault, and reverts it once the balancer has marked the node as not ready and the
+// other nodes are serving.
 void InjectFault(Fault fault, e2e::Cluster& cluster) {
   int node = 0;
   ASSERT_TRUE(testing::Await(kRunTimeout, [&] { return (node = cluster.Leader()) != 0; }));

@@ -1,4 +1,4 @@
-// Clusters for clients of etcd: one with TLS, one without, and one with faults.
+// Clusters for testing etcd clients: one with TLS, one without, and one with injected faults.
 #ifndef SYNOD_TESTS_CLIENTS_SUPPORT_ETCD_CLUSTERS_H_
 #define SYNOD_TESTS_CLIENTS_SUPPORT_ETCD_CLUSTERS_H_
 
@@ -9,7 +9,7 @@ namespace synod::clients {
 
 class EtcdClusters {
  public:
-  // Runs the client at each node and through the front door of both clusters.
+  // Runs the client against each node and the balancer of both clusters.
   void ExpectClientPasses(const Argv& client) const;
 
  private:
@@ -17,9 +17,9 @@ class EtcdClusters {
   const e2e::LocalCluster secure_{/*tls=*/true};
 };
 
-// Runs the client at each node and through the front door of a cluster of its own, all at once,
-// while the leader is killed, the next one paused, and then a follower. Each must go on after each
-// fault, and succeed in the end.
+// Starts a new cluster and runs one instance of the client against each node and the balancer
+// concurrently. Meanwhile, kills the leader, pauses the next leader and then pauses a follower.
+// Every instance must make progress after each fault and exit successfully.
 void ExpectToSurviveFaults(const Argv& client);
 
 }  // namespace synod::clients

@@ -41,7 +41,8 @@ const Argv& InteropCases() {
 
 InteropServers::InteropServers()
     : log_({}, &clock_, [](absl::string_view) {}), methods_(InteropMethods()) {
-  std::signal(SIGPIPE, SIG_IGN);  // as the programs do: OpenSSL writes to clients that have gone
+  // OpenSSL may write to closed connections. The production binaries ignore SIGPIPE too.
+  std::signal(SIGPIPE, SIG_IGN);
   ExpectSuccess({SYNOD_SOURCE_DIR "/deploy/local/certificates.sh", directory_.path(), "server"});
   StartServer();
   for (const Target& server : std::vector<Target>(targets_)) StartBalancer(server);

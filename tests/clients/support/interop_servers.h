@@ -1,5 +1,5 @@
-// Where gRPC's interoperability cases run: Synod's gRPC server with grpc.testing.TestService, and
-// the balancer in front of it, each with and without TLS.
+// Servers for gRPC's interoperability tests: Synod's gRPC server with grpc.testing.TestService, and
+// a balancer in front of it, each with and without TLS.
 #ifndef SYNOD_TESTS_CLIENTS_SUPPORT_INTEROP_SERVERS_H_
 #define SYNOD_TESTS_CLIENTS_SUPPORT_INTEROP_SERVERS_H_
 
@@ -17,21 +17,21 @@
 
 namespace synod::clients {
 
-// The names that every implementation of gRPC knows its cases by.
+// Returns the standard names of the interoperability test cases.
 const Argv& InteropCases();
 
 class InteropServers {
  public:
   struct Target {
-    int port;  // on loopback
+    int port;  // Port on the loopback interface.
     bool tls;
   };
 
-  // The test fails unless all of them start.
+  // Starts the servers. Fails the test if any of them does not start.
   InteropServers();
 
   const std::vector<Target>& targets() const { return targets_; }
-  // The file of the authority that has signed for them.
+  // Returns the path of the CA certificate that signed the server certificate.
   std::string ca_file() const { return directory_ / "ca.crt"; }
 
  private:

@@ -25,7 +25,7 @@ using ::grpc::testing::StreamingOutputCallResponse;
 constexpr char kEchoInitialKey[] = "x-grpc-test-echo-initial";
 constexpr char kEchoTrailingKey[] = "x-grpc-test-echo-trailing-bin";
 
-// What all methods do with the client's metadata.
+// Base class of all calls. Parses requests and echoes the client's metadata.
 template <class Request>
 class TestCall : public GrpcCall {
  public:
@@ -113,7 +113,7 @@ class InputCall final : public TestCall<StreamingInputCallRequest> {
   size_t size_ = 0;
 };
 
-// Both StreamingOutputCall and FullDuplexCall.
+// Implements both StreamingOutputCall and FullDuplexCall.
 class OutputCall final : public TestCall<StreamingOutputCallRequest> {
  public:
   explicit OutputCall(const GrpcCallArgs& start)

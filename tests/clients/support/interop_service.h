@@ -1,5 +1,5 @@
-// The server of gRPC's interoperability tests (grpc/grpc, doc/interop-test-descriptions.md) on
-// Synod's own gRPC layer.
+// The service for gRPC's interoperability tests (doc/interop-test-descriptions.md in grpc/grpc),
+// implemented on Synod's gRPC layer.
 #ifndef SYNOD_TESTS_CLIENTS_SUPPORT_INTEROP_SERVICE_H_
 #define SYNOD_TESTS_CLIENTS_SUPPORT_INTEROP_SERVICE_H_
 
@@ -7,7 +7,7 @@
 
 namespace synod::clients {
 
-// The methods of grpc.testing.TestService.
+// Returns the methods of grpc.testing.TestService.
 GrpcMethods InteropMethods();
 
 }  // namespace synod::clients

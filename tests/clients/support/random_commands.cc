@@ -85,7 +85,8 @@ class CommandGenerator {
   std::string AuthCommand() {
     const std::string user = OneOf({" ann", " bob"});
     const std::string role = OneOf({" cook", " guard"});
-    const std::string keys = OneOf({"a", "b --prefix", "c d"});  // one range for each key
+    // Each start key has only one range.
+    const std::string keys = OneOf({"a", "b --prefix", "c d"});
     return OneOf(
         {"user add --no-password" + user, "user delete" + user, "user get" + user, "user list",
          "user grant-role" + user + role, "user revoke-role" + user + role, "role add" + role,

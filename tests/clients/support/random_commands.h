@@ -1,4 +1,5 @@
-// Command lines of etcdctl at random, right ones and wrong ones, on so few keys that they meet.
+// Generates random etcdctl commands, both valid and invalid. The key space is small so that
+// commands overlap.
 #ifndef SYNOD_TESTS_CLIENTS_SUPPORT_RANDOM_COMMANDS_H_
 #define SYNOD_TESTS_CLIENTS_SUPPORT_RANDOM_COMMANDS_H_
 
@@ -9,10 +10,11 @@
 
 namespace synod::clients {
 
-// Commands name the leases with the ids from 1 to this.
+// Commands use the lease IDs from 1 to this value.
 inline constexpr int64_t kMaxCommandLeaseId = 3;
 
-// `revision`: the store's. `newest`: with flags that etcdctl 3.4 does not have.
+// Returns a random command. `revision` is the current store revision. If `newest` is true, the
+// command may use flags that etcdctl 3.4 does not support.
 e2e::Step RandomCommand(Random& random, int64_t revision, bool newest);
 
 }  // namespace synod::clients

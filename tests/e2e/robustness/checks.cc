@@ -25,8 +25,8 @@ std::string Describe(const KeyOperation& operation) {
                       operation.key, " at revision ", operation.revision);
 }
 
-// Expresses the operation in a store that has only its key. That store starts at revision 1 and
-// every put adds one, so revisions follow from versions.
+// Converts the operation to its equivalent on a store that contains only its key. That store starts
+// at revision 1 and every put increments the revision, so revisions follow from versions.
 sim::Operation ToSingleKeyStore(const KeyOperation& operation) {
   const KeyState& before = operation.before;
   std::optional<kv::KeyValue> pair;
@@ -61,8 +61,8 @@ void CheckLinearizable(const History& history, Violations& violations) {
   for (const WatchEvent& event : history.log) applied.insert(event.after.value);
   std::map<std::string, sim::History> by_key;
   for (const KeyOperation& operation : history.operations) {
-    // Leaving out failed writes that are not in the log keeps the search short. It cannot hide a
-    // violation, because a failed write never has to be placed.
+    // Omitting failed writes that are not in the log keeps the search short. This cannot hide a
+    // violation, because a failed write never has to be linearized.
     if (!HasResponse(operation) && !applied.contains(operation.value)) continue;
     by_key[operation.key].push_back(ToSingleKeyStore(operation));
   }

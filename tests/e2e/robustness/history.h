@@ -1,4 +1,5 @@
-// What the clients of a robustness test observed. Times are of one monotonic clock.
+// The history recorded by the clients of a robustness test. All times come from the same monotonic
+// clock.
 #ifndef SYNOD_TESTS_E2E_ROBUSTNESS_HISTORY_H_
 #define SYNOD_TESTS_E2E_ROBUSTNESS_HISTORY_H_
 
@@ -10,7 +11,7 @@
 
 namespace synod::e2e {
 
-// A key at one moment. Version 0 means that it does not exist.
+// The state of a key at one point in time. Version 0 means that the key does not exist.
 struct KeyState {
   std::string value = {};
   int64_t version = 0;
@@ -48,9 +49,9 @@ struct WatchEvent {
 // A lease with one key.
 struct LeaseRecord {
   std::string key = {};
-  // The TTL after the last acknowledged grant or renewal was sent.
+  // Send time of the last acknowledged grant or renewal, plus the TTL.
   absl::Duration valid_until = {};
-  // When a renewal first reported that the lease does not exist.
+  // Time at which a renewal first reported that the lease does not exist.
   absl::Duration reported_expired = absl::InfiniteDuration();
 };
 
@@ -60,7 +61,7 @@ struct History {
   std::vector<KeyOperation> operations = {};
   // All events after start_revision, read by a single watch after the clients had stopped.
   std::vector<WatchEvent> log = {};
-  // The events that each watcher received while it moved from endpoint to endpoint.
+  // The events that each watcher received, across reconnections to different endpoints.
   std::vector<std::vector<WatchEvent>> watchers = {};
   std::vector<LeaseRecord> leases = {};
   // Violations that a client saw directly, such as an anonymous call that succeeded.

@@ -1,12 +1,12 @@
-// A randomized test on real processes. A seed decides the configuration of a cluster and the order
-// and targets of operator actions, which run while clients record what they see. After each action
-// every endpoint must serve writes, reads and lease renewals. At the end the history is checked.
+// A randomized test on real processes. A seed determines the cluster configuration and the order
+// and targets of operator actions, which run while clients record a history. After each action,
+// every endpoint must serve writes, reads and lease renewals. The history is checked at the end.
 //
-//   robustness_test                            the short form: one fixed seed
-//   SYNOD_E2E_SEED=7 robustness_test           one seed
-//   SYNOD_E2E_SECONDS=1800 robustness_test     seeds from a random start, for this long
+//   robustness_test                            runs one fixed seed (the short form)
+//   SYNOD_E2E_SEED=7 robustness_test           runs the given seed
+//   SYNOD_E2E_SECONDS=1800 robustness_test     runs seeds from a random start for this long
 //
-// A seed does not decide the timing, so a failure may take several runs to reproduce.
+// The seed does not determine the timing, so a failure may take several runs to reproduce.
 #include <csignal>
 #include <cstdlib>
 #include <filesystem>
@@ -36,7 +36,8 @@ namespace {
 
 using ::testing::IsEmpty;
 
-// Has TLS, authentication and request IDs, and wipes the only founder of a larger cluster.
+// This seed enables TLS, authentication and request IDs, and wipes the only founding member of a
+// cluster that has since grown.
 constexpr uint64_t kShortFormSeed = 23;
 constexpr size_t kMaxMembers = 5;
 constexpr int64_t kProbeLease = 1;
@@ -48,7 +49,7 @@ struct Configuration {
   Security security;
   bool request_ids = false;
   int members = 0;
-  // The members that found the cluster. The others are added to it.
+  // Number of members that bootstrap the cluster. The others are added later.
   int founders = 0;
 };
 
@@ -124,7 +125,7 @@ class Scenario {
     process.Signal(SIGCONT);
   }
 
-  // The member keeps its log, and rebuilds its state from that or from a snapshot.
+  // The member keeps its log and rebuilds its state from the log or from a snapshot.
   void LoseState() {
     if (cluster_.members().size() == 1) return;  // After a restore, the state is the only copy.
     const int node = PickMember();
@@ -135,9 +136,10 @@ class Scenario {
     Start(node);
   }
 
-  // The oldest member restarts with its original flags and an empty directory. If it founded the
-  // cluster alone, those flags found a second cluster. It must stop, and the balancer must not use
-  // it in the meantime. Nothing can protect clients that call it directly.
+  // Restarts the oldest member with its original flags and an empty data directory. If it
+  // bootstrapped the cluster alone, those flags bootstrap a second cluster. The node must exit, and
+  // the balancer must not use it in the meantime. Clients that connect to it directly cannot be
+  // protected.
   void Wipe() {
     if (!SurvivesOneFailure()) return;
     const int node = cluster_.members().front();
@@ -146,8 +148,9 @@ class Scenario {
     std::filesystem::remove_all(cluster_.data_dir(node));
     cluster_.StartNode(node);
     if (node <= last_restored_node_) {
-      // A restored cluster has other IDs than its flags imply, so the node cannot recognize it. The
-      // members reject each other, and the balancer must not use the node.
+      // The IDs of a restored cluster differ from those that the flags imply, so the node cannot
+      // recognize the cluster. The members reject each other, and the balancer must not use the
+      // node.
       for (int i = 0; i < 5; ++i) AwaitLoad();
       cluster_.KillNode(node);
     } else {
@@ -233,7 +236,7 @@ class Scenario {
 
   bool SurvivesOneFailure() const { return cluster_.members().size() >= 3; }
 
-  // Prefers the leader.
+  // Returns a random member, with a bias toward the leader.
   int PickMember() {
     const std::vector<int> members = cluster_.members();
     const int any = members[random_.Below(members.size())];
@@ -246,8 +249,8 @@ class Scenario {
     ExpectNoAnonymousAccess(node);
   }
 
-  // Calls a starting node as soon as it listens, when it may not yet know that authentication is
-  // on.
+  // Sends requests to a starting node as soon as it listens, when it may not yet know that
+  // authentication is enabled.
   void ExpectNoAnonymousAccess(int node) {
     if (!configuration_.security.auth) return;
     ASSERT_TRUE(testing::Await(kTimeout,

@@ -249,7 +249,7 @@ void Workload::HoldLeases(Random random) {
     put.set_lease(id);
     Pick(random)->root->Call(&etcdserverpb::KV::Stub::Put, put, {kCallTimeout});
     for (uint64_t renewals = random.Below(12); renewals > 0 && !stop_; --renewals) {
-      // Some renewals come at the last moment.
+      // Some renewals are sent close to the expiry time.
       PauseUpTo(random.Chance(0.1) ? 2200 : 400, random);
       const absl::Duration sent = Now();
       int64_t ttl = 0;

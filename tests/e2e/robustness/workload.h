@@ -1,7 +1,8 @@
-// The clients of a robustness test: readers and writers, watchers, lease holders and, when
-// authentication is on, an anonymous client. Each picks a random endpoint for every call.
+// The clients of a robustness test: readers, writers, watchers, lease holders and, if
+// authentication is enabled, an anonymous client. Each client picks a random endpoint per call.
 //
-// The clients run on their own threads. The methods are for the thread that owns the Workload.
+// The clients run on their own threads. Only the thread that owns the Workload may call its
+// methods.
 #ifndef SYNOD_TESTS_E2E_ROBUSTNESS_WORKLOAD_H_
 #define SYNOD_TESTS_E2E_ROBUSTNESS_WORKLOAD_H_
 
@@ -20,7 +21,7 @@
 
 namespace synod::e2e {
 
-// Every key that a robustness test writes starts with this, so that watchers see every revision.
+// Prefix of every key that a robustness test writes, so that watchers see every revision.
 inline constexpr char kKeyPrefix[] = "robustness/";
 
 struct WorkloadOptions {
@@ -28,7 +29,7 @@ struct WorkloadOptions {
   std::vector<Endpoint> endpoints;
   // The current revision of the store.
   int64_t start_revision = 0;
-  // Writers send request IDs and retry failed writes with them.
+  // Whether writers send request IDs and retry failed writes with the same ID.
   bool request_ids = false;
   uint64_t seed = 0;
 };
@@ -65,7 +66,7 @@ class Workload {
     std::shared_ptr<Client> root;
     std::shared_ptr<Client> anonymous;
   };
-  // Keeps the list that the connection belongs to in use until the pointer is destroyed.
+  // Returns a random connection. The returned pointer keeps the connection list alive.
   std::shared_ptr<const Connection> Pick(Random& random) const;
 
   void ReadAndWrite(Random random);

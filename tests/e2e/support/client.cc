@@ -8,7 +8,7 @@ namespace {
 
 std::shared_ptr<grpc::Channel> Connect(const Endpoint& endpoint) {
   grpc::ChannelArguments arguments;
-  // A connection of its own, back soon after the other side comes back.
+  // Use a dedicated connection, and reconnect quickly after the server restarts.
   arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
   arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 50);
   arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 200);
@@ -23,8 +23,8 @@ std::shared_ptr<grpc::Channel> Connect(const Endpoint& endpoint) {
   return grpc::CreateCustomChannel(endpoint.address, credentials, arguments);
 }
 
-// Waiting for the connection inside the call matters: gRPC's synchronous client makes progress on
-// a broken connection only while some call waits, and else looks at it every five seconds.
+// wait_for_ready is required because gRPC's synchronous client makes progress on a broken
+// connection only while a call is waiting. Otherwise, it polls the connection every five seconds.
 void Prepare(grpc::ClientContext& context, absl::Time deadline) {
   context.set_wait_for_ready(true);
   context.set_deadline(absl::ToChronoTime(deadline));

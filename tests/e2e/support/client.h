@@ -29,7 +29,7 @@ namespace synod::e2e {
 enum class Read { kLinearizable, kSerializable };
 
 struct Credentials {
-  // All three are set for mutual TLS, or none for plain text.
+  // All three are set for mutual TLS, or none for plaintext.
   std::string ca_file = {};
   std::string cert_file = {};
   std::string key_file = {};
@@ -51,7 +51,7 @@ struct CallOptions {
   absl::Duration timeout;
   // Sent as synod-request-id unless it is empty.
   std::string request_id = {};
-  // If not null, receives the trailer synod-outcome if the response has one.
+  // If not null, receives the synod-outcome trailer if the response has one.
   std::string* outcome = nullptr;
 };
 
@@ -73,16 +73,16 @@ class Client {
   // `request_id` is sent as synod-request-id unless it is empty.
   grpc::Status Put(const std::string& key, const std::string& value, absl::Duration timeout,
                    const std::string& request_id = "");
-  // The key's value and versions in `response`.
+  // Reads a single key.
   grpc::Status Get(const std::string& key, Read read, absl::Duration timeout,
                    etcdserverpb::RangeResponse* response);
-  // Every key that starts with `prefix`.
+  // Reads all keys that start with `prefix`.
   grpc::Status List(const std::string& prefix, Read read, absl::Duration timeout,
                     etcdserverpb::RangeResponse* response);
   grpc::Status Txn(const etcdserverpb::TxnRequest& request, absl::Duration timeout,
                    etcdserverpb::TxnResponse* response);
-  // Watches `prefix` from `revision` and passes each response to `on_response`, until that returns
-  // false (CANCELLED), the stream fails or `limit` has passed.
+  // Watches `prefix` from `revision` and passes each response to `on_response`. Returns when the
+  // callback returns false (CANCELLED), the stream fails or `timeout` expires.
   grpc::Status Watch(const std::string& prefix, int64_t revision, absl::Duration timeout,
                      absl::FunctionRef<bool(const etcdserverpb::WatchResponse&)> on_response);
   grpc::Status LeaseGrant(int64_t id, int64_t ttl, absl::Duration timeout);
@@ -96,7 +96,7 @@ class Client {
   grpc::Status MemberStatus(absl::Duration timeout, etcdserverpb::StatusResponse* response);
   grpc::Status Compact(int64_t revision, absl::Duration timeout);
   grpc::Status Defragment(absl::Duration timeout);
-  // Raising and disarming are in the name of `member`, which the server does not check.
+  // Lists, activates or deactivates alarms. The server does not check that `member` exists.
   grpc::Status Alarm(etcdserverpb::AlarmRequest::AlarmAction action, uint64_t member,
                      etcdserverpb::AlarmType type, absl::Duration timeout,
                      etcdserverpb::AlarmResponse* response);

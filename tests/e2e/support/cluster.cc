@@ -32,7 +32,7 @@ void Append(std::vector<std::string>& to, const std::vector<std::string>& flags)
   to.insert(to.end(), flags.begin(), flags.end());
 }
 
-// A test that failed leaves its programs' logs where they can be read.
+// If the current test has failed, copies the log files in `from` to SYNOD_LOG_DIR.
 void KeepLogs(const std::string& from) {
   namespace fs = std::filesystem;
   const auto* test = ::testing::UnitTest::GetInstance()->current_test_info();
@@ -278,7 +278,8 @@ int Cluster::Add(absl::Duration timeout) {
   nodes_.push_back({ports[0], ports[1], ports[2], ports[0], /*join_existing=*/true});
   nodes_.back().initial_cluster = InitialCluster();
   Client client(endpoint());
-  // The cluster rejects changes for a while after an election, and a call that fails may succeed.
+  // The cluster rejects changes for a while after an election. A call that returns an error may
+  // still have taken effect.
   const bool added = testing::Await(timeout, [&] {
     return client.MemberAdd(peer_url(size()), kProbeTimeout, nullptr).ok() || FindMember(size());
   });
@@ -381,7 +382,7 @@ int Cluster::Leader() const {
 bool Cluster::AwaitServing(absl::Duration timeout) const {
   Client client(endpoint());
   // The balancer routes a transaction like a write, so it needs a node that has reported itself
-  // healthy. A get would pass a few milliseconds earlier.
+  // healthy. A get would succeed a few milliseconds earlier.
   etcdserverpb::TxnRequest read;
   read.add_success()->mutable_request_range()->set_key("a key");
   return testing::Await(timeout, [&] { return client.Txn(read, kProbeTimeout, nullptr).ok(); });

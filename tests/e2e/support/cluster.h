@@ -1,8 +1,9 @@
-// A real cluster for a test: synod-node processes, and synod-balancer in front, on free ports of
-// loopback with their data in a temporary directory.
+// A test cluster of synod-node processes behind a synod-balancer. The processes listen on free
+// loopback ports and store their data in a temporary directory.
 //
-// Not thread-safe, but for the addresses. Everything ends with the object, the nodes in order. Logs
-// of a failed test are kept under build/<preset>/e2e-logs/<name of the test>.
+// Not thread-safe, except for the address accessors. The destructor kills the balancer and shuts
+// the nodes down gracefully. The logs of a failed test are saved in build/<preset>/e2e-logs/<test
+// name>.
 #ifndef SYNOD_TESTS_E2E_SUPPORT_CLUSTER_H_
 #define SYNOD_TESTS_E2E_SUPPORT_CLUSTER_H_
 
@@ -22,22 +23,22 @@ namespace synod::e2e {
 
 struct ClusterOptions {
   int nodes = 3;
-  // On top of the addresses.
+  // Additional command-line flags.
   std::vector<std::string> node_flags = {};
   std::vector<std::string> balancer_flags = {};
-  // A backup that every node's directory is made of; empty: they begin with nothing.
+  // Path of a backup to restore every node from. If empty, the nodes start with no data.
   std::string backup = {};
-  // The node (1, 2, ...) whose client address is a relay that can be slowed; 0 for none.
+  // The node (1, 2, ...) that advertises a DelayProxy as its client address, or 0 for none.
   int relayed_node = 0;
   Security security = {};
-  // Peer URLs have a host name instead of an address, and SetDnsFailing() works.
+  // If true, peer URLs use a host name instead of an IP address. Required for SetDnsFailing().
   bool peers_by_name = false;
 };
 
 class Cluster {
  public:
-  // Starts every process and returns when a linearizable read passes the front door, or when that
-  // has not come true for 30 seconds: the test fails then.
+  // Starts all processes and waits until a linearizable read through the balancer succeeds. Fails
+  // the test if that takes more than 30 seconds.
   explicit Cluster(ClusterOptions options);
   ~Cluster();
 
@@ -47,13 +48,13 @@ class Cluster {
   std::string admin() const;
   std::string admin_grpc() const;
   std::string node_address(int node) const;
-  // The front door and each node.
+  // Returns the address of the balancer, followed by the client address of each node.
   std::vector<std::string> endpoints() const;
-  // How root reaches a node, or the balancer for 0.
+  // Returns the endpoint of a node, or of the balancer if `node` is 0, with root's credentials.
   Endpoint endpoint(int node = 0) const;
-  // The nodes that have not been removed.
+  // Returns the nodes that have not been removed.
   std::vector<int> members() const;
-  // Runs etcdctl or synodctl as root against endpoint(node).
+  // Returns a command that runs etcdctl or synodctl as root against endpoint(node).
   testing::Command Ctl(const std::string& program, int node,
                        std::vector<std::string> arguments) const;
   std::string peer_address(int node) const;
@@ -62,13 +63,14 @@ class Cluster {
   std::string balancer_config_path() const;
   std::string data_dir(int node) const;
 
-  // Adds a member, starts it, and returns its number when it has its vote; 0 when it gets none
-  // within `limit`.
+  // Adds a member, starts it and waits until it is a voter. Returns its node number, or 0 on
+  // timeout.
   int Grow(absl::Duration timeout);
-  // The two halves of Grow(). Add() returns the new node's number, or 0, and does not start it.
+  // The two steps of Grow(). Add() returns the new node's number, or 0 on timeout. It does not
+  // start the node.
   int Add(absl::Duration timeout);
   bool AwaitVoter(int node, absl::Duration timeout) const;
-  // Removes a member. If its process runs, it must then exit with success by itself.
+  // Removes a member. If its process is running, also waits for it to exit with status 0.
   bool Remove(int node, absl::Duration timeout);
   // Transfers leadership to `node`.
   bool MoveLeader(int node, absl::Duration timeout) const;
@@ -81,30 +83,31 @@ class Cluster {
   void RotateCertificates() const { certificates_.IssueForServers(); }
   // Makes every name lookup in the nodes fail, or succeed again.
   void SetDnsFailing(bool failing) const;
-  // What the node's process wrote.
+  // Returns the log output of the node.
   std::string LogOf(int node) const;
   testing::Process& process(int node) { return *nodes_.at(node - 1).process; }
 
-  // Makes the node start with the current members in --initial-cluster if that flag lists none of
-  // the others any longer. A node needs one of them to find its cluster after losing its state.
+  // Updates the node's --initial-cluster flag if it no longer lists any other current member. A
+  // node that has lost its state needs at least one current member to find its cluster.
   void UpdateStaleFlags(int node);
   void StartNode(int node);
   void KillNode(int node);
-  // Tells all that run to stop (SIGTERM); the test fails unless each ends with success.
+  // Sends SIGTERM to all running nodes. Fails the test unless each exits with status 0.
   void StopNodes();
   void StartBalancer();
   void KillBalancer();
   testing::Process& balancer() { return *balancer_; }
   testing::DelayProxy& relay() { return *relay_; }
 
-  // The node that says of itself that it leads, 0 when none does.
+  // Returns the node that reports itself as the leader, or 0 if there is none.
   int Leader() const;
-  // False after `limit` without success.
+  // Waits until a linearizable read through the balancer succeeds. Returns false on timeout.
   bool AwaitServing(absl::Duration timeout) const;
-  // ... and the balancer sends calls to every node. One that started after the balancer had looked
-  // for it is found again a second later.
+  // Waits until the balancer reports every member as ready. If a node starts after the balancer's
+  // first connection attempt, the balancer retries a second later.
   bool AwaitAllReady(absl::Duration timeout) const;
-  // Until every node shows the same revision, which is no less than what the front door shows.
+  // Waits until all members have the same revision, and that revision is at least the one returned
+  // by a linearizable read through the balancer.
   bool AwaitEqualRevisions(absl::Duration timeout) const;
 
  private:
@@ -112,9 +115,9 @@ class Cluster {
     int client_port = 0;
     int peer_port = 0;
     int metrics_port = 0;
-    // What others are told: the relay's port for the relayed node.
+    // Advertised client port. For the relayed node, this is the port of the relay.
     int advertised_port = 0;
-    bool join_existing = false;  // a running cluster
+    bool join_existing = false;  // Whether to pass --initial-cluster-state=existing.
     bool removed = false;
     std::string initial_cluster = {};
     std::unique_ptr<testing::Process> process = nullptr;
@@ -122,12 +125,12 @@ class Cluster {
 
   std::string PathOf(const std::string& name) const;
   std::string Url(int port) const;
-  // The value of --initial-cluster that lists the current members.
+  // Returns the value of --initial-cluster that lists the current members.
   std::string InitialCluster() const;
-  // Returns nothing if the member list cannot be read or does not have the node.
+  // Returns nullopt if the member list cannot be read or does not contain the node.
   std::optional<etcdserverpb::Member> FindMember(int node) const;
   void EnableAuth();
-  // Who a node is and where its data lie.
+  // Returns the flags that set the node's identity and data directory.
   std::vector<std::string> IdentityFlags(int number) const;
   void Restore(int number, const std::string& backup) const;
   std::string Backends() const;
@@ -145,8 +148,8 @@ class Cluster {
   std::unique_ptr<testing::Process> balancer_;
 };
 
-// Returns the full path of one of our programs. The environment variable SYNOD_E2E_BIN_DIR selects
-// the programs of another build, for example to see a regression test fail without its fix.
+// Returns the full path of a Synod binary. The environment variable SYNOD_E2E_BIN_DIR selects the
+// binaries of another build, for example to see a regression test fail without its fix.
 std::string Program(const std::string& name);
 
 }  // namespace synod::e2e

@@ -1,6 +1,6 @@
-// A single real etcd to compare with.
+// A single-member etcd server that tests use as a reference.
 //
-// Not thread-safe. Ends with the object.
+// Not thread-safe. The destructor kills the process.
 #ifndef SYNOD_TESTS_E2E_SUPPORT_ETCD_H_
 #define SYNOD_TESTS_E2E_SUPPORT_ETCD_H_
 
@@ -14,7 +14,7 @@
 
 namespace synod::e2e {
 
-// The programs of one release; empty where they are missing.
+// The binaries of one etcd release. A path is empty if the binary is not installed.
 struct EtcdRelease {
   std::string name;
   std::string etcd;
@@ -22,25 +22,25 @@ struct EtcdRelease {
   bool before_36 = false;
 };
 EtcdRelease DebianEtcd();
-EtcdRelease NewestEtcd();  // which tests/clients/install.sh builds where Go is
+EtcdRelease NewestEtcd();  // Built by tests/clients/install.sh if Go is installed.
 
 inline void PrintTo(const EtcdRelease& release, std::ostream* out) {
   *out << release.name;
 }
 
 struct EtcdOptions {
-  std::string program = {};  // empty: Debian's
-  // Makes the data directory first, given the flags that say which and whose: such as etcdutl
-  // snapshot restore FILE.
+  std::string program = {};  // Path of the etcd binary. Defaults to Debian's.
+  // Optional command that creates the data directory, such as `etcdutl snapshot restore FILE`. The
+  // flags for the data directory and the member identity are appended to it.
   std::vector<std::string> restore = {};
-  std::vector<std::string> flags = {};  // on top of its addresses
+  std::vector<std::string> flags = {};  // Additional command-line flags.
 };
 
 class Etcd {
  public:
   explicit Etcd(const EtcdOptions& options = {});
 
-  // False after half a minute without an answer.
+  // Waits until a linearizable read succeeds. Returns false after 30 seconds.
   bool AwaitServing() const;
 
   const std::string& address() const { return address_; }

@@ -1,5 +1,4 @@
-// Runs etcdctl, or synodctl with the same words, and gives what it printed in a form that can be
-// compared between two clusters.
+// Runs etcdctl or synodctl and normalizes the output so that it can be compared across clusters.
 #ifndef SYNOD_TESTS_E2E_SUPPORT_ETCDCTL_H_
 #define SYNOD_TESTS_E2E_SUPPORT_ETCDCTL_H_
 
@@ -15,11 +14,11 @@ struct Step {
   std::string input;
 };
 
-// Without what may differ: who the clusters are, and in etcdctl's error log the connection.
+// Runs `step` and strips cluster IDs, member IDs, terms and etcdctl's log lines from the output.
 testing::ProcessResult RunStep(const std::string& program, const std::string& endpoint,
                                const Step& step);
 
-// The same in one text: "exit CODE", output, errors.
+// Like RunStep(), but returns a single string with "exit CODE", stdout and stderr.
 std::string RunToText(const std::string& program, const std::string& endpoint, const Step& step);
 
 }  // namespace synod::e2e

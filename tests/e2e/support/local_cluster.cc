@@ -25,7 +25,7 @@ bool ClaimPorts(int base_port) {
   return true;
 }
 
-// The third node's ports stay below 32768, where those of outgoing connections begin.
+// The ports of the third node must stay below 32768, where the ephemeral port range begins.
 int FindFreeBasePort() {
   int port = 2400;
   for (; !ClaimPorts(port); port += kPortsPerProcess) SYNOD_CHECK(port < 2760) << "no free ports";

@@ -1,7 +1,7 @@
-// The cluster that deploy/local/up.sh starts, as it does for everybody but for its steps of
-// installing and building: in a directory of its own, at ports that are free.
+// A cluster started by deploy/local/up.sh, in a temporary directory and on free ports. The script
+// runs unmodified, but its install and build steps are stubbed out.
 //
-// Not thread-safe. The cluster ends with the object.
+// Not thread-safe. The destructor stops the cluster.
 #ifndef SYNOD_TESTS_E2E_SUPPORT_LOCAL_CLUSTER_H_
 #define SYNOD_TESTS_E2E_SUPPORT_LOCAL_CLUSTER_H_
 
@@ -15,17 +15,17 @@ namespace synod::e2e {
 
 class LocalCluster {
  public:
-  // With TLS on every port or on none. The test fails if the cluster does not start.
+  // Starts the cluster, with TLS on all ports or on none. Fails the test if it does not start.
   explicit LocalCluster(bool tls);
   ~LocalCluster();
 
-  // The front door's (node 0), or that of a node's client port.
+  // Returns the client port of a node, or of the balancer if `node` is 0.
   int port(int node = 0) const { return node * 10'000 + port_; }
   std::string endpoint(int node = 0) const;
-  // The file of the throw-away authority; empty without TLS.
+  // Returns the path of the temporary CA certificate, or an empty string without TLS.
   std::string ca_file() const;
 
-  // A command line of bash, in the cluster's directory: deploy/local and build/local are there.
+  // Runs a bash command in the cluster's directory, which contains deploy/local and build/local.
   testing::ProcessResult Run(const std::string& line) const;
 
  private:

@@ -17,7 +17,8 @@ namespace {
 constexpr absl::Duration kReadTimeout = absl::Seconds(5);
 constexpr absl::Duration kWindowTimeout = absl::Seconds(20);
 
-// The calls of Range that succeeded, as the page's line for them says; without one there were none.
+// Returns the number of successful Range calls in the /metrics output, or 0 if the series is
+// absent.
 int64_t RangesServed(const std::string& metrics) {
   for (const absl::string_view line : absl::StrSplit(metrics, '\n')) {
     double value = 0;

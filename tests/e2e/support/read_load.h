@@ -1,4 +1,4 @@
-// Readers in closed loops, and who served them: the nodes' own counters, read from their metrics.
+// A closed-loop read load, and functions that measure its distribution from the nodes' metrics.
 #ifndef SYNOD_TESTS_E2E_SUPPORT_READ_LOAD_H_
 #define SYNOD_TESTS_E2E_SUPPORT_READ_LOAD_H_
 
@@ -12,7 +12,8 @@
 
 namespace synod::e2e {
 
-// Serializable reads of one key through `address`, until Stop or until `limit` of them were done.
+// Sends serializable reads of one key to `address` until Stop() is called or `limit` reads have
+// completed.
 class ReadLoad {
  public:
   static constexpr int64_t kUnlimited = INT64_MAX;
@@ -20,7 +21,7 @@ class ReadLoad {
   ReadLoad(std::string address, int readers, int64_t limit = kUnlimited);
   ~ReadLoad();
 
-  // Waits for the limit; not for an unlimited load.
+  // Waits until `limit` reads have completed. Must not be called on an unlimited load.
   void Join();
   void Stop();
   int64_t failures() const { return failures_; }
@@ -34,15 +35,14 @@ class ReadLoad {
   std::vector<std::thread> threads_;
 };
 
-// Reads that each node has served since it started, node 1 first.
+// Returns the number of reads that each node has served since it started, node 1 first.
 std::vector<int64_t> ReadsServed(const Cluster& cluster);
 
-// What part each node has in the next `count` reads, or more: waits until they were served. The
-// load that makes them must be running; the test fails, and the shares are not numbers, when it
-// makes none.
+// Waits until at least `count` more reads have been served and returns each node's share of them. A
+// read load must be running. If no reads are served, the test fails and the shares are NaN.
 std::vector<double> SharesOfNextReads(const Cluster& cluster, int64_t count);
 
-// `after` less `before` as parts of their sum.
+// Returns each element of `after` minus `before` as a fraction of the total difference.
 std::vector<double> Shares(const std::vector<int64_t>& before, const std::vector<int64_t>& after);
 
 }  // namespace synod::e2e

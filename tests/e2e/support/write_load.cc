@@ -12,7 +12,7 @@
 namespace synod::e2e {
 namespace {
 
-// A write that takes longer is given up; it may happen all the same.
+// A write that times out may still take effect.
 constexpr absl::Duration kWriteTimeout = absl::Milliseconds(500);
 constexpr absl::Duration kReadBackTimeout = absl::Seconds(20);
 constexpr size_t kMaxReportedViolations = 10;
@@ -51,7 +51,7 @@ void WriteLoad::Write(int writer) {
 
 void WriteLoad::PutNewKey(Client& client, int writer, const std::string& key) {
   const grpc::Status put = client.Put(key, "value of " + key, kWriteTimeout);
-  // Do not turn while the other side is down.
+  // Avoid spinning while the server is down.
   if (!put.ok()) absl::SleepFor(absl::Milliseconds(10));
   absl::MutexLock lock(&mutex_);
   if (put.ok()) {
@@ -66,8 +66,8 @@ std::set<std::string> WriteLoad::Errors() const {
   return errors_;
 }
 
-// value == sent - 1 in the compare makes a second application of the same step fail, so a step that
-// counts twice can only come from a store that executed one transaction twice.
+// The transaction compares the key's version with `counter.sent`, so sending the same increment
+// again fails. An increment can count twice only if the store applied one transaction twice.
 void WriteLoad::IncrementCounter(Client& client, const std::string& key, Counter& counter) {
   etcdserverpb::TxnRequest request;
   etcdserverpb::Compare* compare = request.add_compare();
@@ -84,7 +84,7 @@ void WriteLoad::IncrementCounter(Client& client, const std::string& key, Counter
     counter.acknowledged = ++counter.sent;
     return;
   }
-  // An earlier step whose outcome was unknown did happen: its version is the truth.
+  // An earlier increment with an unknown outcome was applied. Continue from the stored version.
   const auto& range = response.responses(0).response_range();
   counter.sent = range.kvs_size() == 0 ? 0 : range.kvs(0).version();
 }

@@ -1,10 +1,9 @@
-// Writers that never stop and forget nothing: what was acknowledged, when, and what may have
-// happened.
+// A continuous write load that records acknowledged writes so that they can be verified later.
 //
-// Each writer has a connection of its own, writes keys nobody else writes, each once, and never
-// retries: a key that is found with a version above 1 was applied twice by somebody else. Beside
-// that each writer moves a counter of its own by compare-and-swap; an acknowledged step that is
-// missing, or one that was applied twice, breaks the chain of its values.
+// Each writer has its own connection and its own keys. It writes each key once and never retries,
+// so a version above 1 means that the write was applied twice. Each writer also increments its own
+// counter with compare-and-swap. A lost or duplicated increment leaves the counter inconsistent
+// with its version or with the acknowledged value.
 #ifndef SYNOD_TESTS_E2E_SUPPORT_WRITE_LOAD_H_
 #define SYNOD_TESTS_E2E_SUPPORT_WRITE_LOAD_H_
 
@@ -23,32 +22,33 @@ namespace synod::e2e {
 
 class WriteLoad {
  public:
-  // Starts `writers` threads that write through `endpoint` until Stop.
+  // Starts `writers` threads that write through `endpoint` until Stop() is called.
   WriteLoad(Endpoint endpoint, int writers);
   ~WriteLoad();
 
   void Stop();
 
   size_t Acknowledged() const;
-  // The errors that puts have ended with, each once.
+  // Returns the distinct errors that puts have failed with.
   std::set<std::string> Errors() const;
-  // Until `count` more writes were acknowledged; false after `limit`.
+  // Waits until `count` more writes have been acknowledged. Returns false on timeout.
   bool AwaitMore(size_t count, absl::Duration timeout) const;
-  // The longest that one of the writers went without an acknowledgement, from `since` to `until` or
-  // to the last acknowledgement of all: no other writer makes up for one that stands.
+  // Returns the longest time that any single writer went without an acknowledgment between `since`
+  // and `until`. `until` is capped at the time of the last acknowledgment. Pauses are measured per
+  // writer, so progress by other writers does not hide a stalled one.
   absl::Duration LongestPause(absl::Time since, absl::Time until = absl::InfiniteFuture()) const;
 
-  // Reads everything back through `endpoint` and returns one line for each acknowledged write that
-  // is missing or wrong and each that was applied twice; at most ten. Call after Stop.
+  // Reads all keys back through `endpoint` and returns one line for each write that was lost, has
+  // the wrong value or was applied twice, up to ten lines. Call after Stop().
   std::vector<std::string> Verify(const Endpoint& endpoint) const;
 
  private:
-  struct AckedWrite {  // in the order of `at`
+  struct AckedWrite {  // acknowledged_ is sorted by `at`.
     absl::Time at;
     int writer = 0;
     std::string key;
   };
-  // What is known of a counter: the last acknowledged value, and the highest that was ever sent.
+  // The last acknowledged value of a counter, and the highest value known to have been written.
   struct Counter {
     int64_t acknowledged = 0;
     int64_t sent = 0;
@@ -60,7 +60,7 @@ class WriteLoad {
 
   const Endpoint endpoint_;
   std::atomic<bool> stop_{false};
-  std::vector<Counter> counters_;  // one per writer, read after Stop
+  std::vector<Counter> counters_;  // One per writer. Read only after Stop().
   mutable absl::Mutex mutex_;
   std::vector<AckedWrite> acknowledged_ ABSL_GUARDED_BY(mutex_);
   std::set<std::string> errors_ ABSL_GUARDED_BY(mutex_);

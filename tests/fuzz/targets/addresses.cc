@@ -1,5 +1,5 @@
-// Addresses as operators write them and nodes tell them to each other. What is accepted is written
-// in a way that is accepted again and means the same.
+// Fuzzes the parsers for addresses from operators and peers. Every accepted address must round-trip
+// through its string form.
 #include "absl/strings/str_cat.h"
 #include "balancer/control/settings.h"
 #include "common/base/check.h"

@@ -1,5 +1,5 @@
-// A sequence of well-formed calls to all of etcd's services, by gRPC and JSON, with tokens, request
-// IDs and other metadata. The calls run through the real API layer and state machine.
+// Fuzzes sequences of well-formed calls to all etcd services, over gRPC and JSON, with tokens,
+// request IDs and other metadata. The calls run through the real API layer and state machine.
 //
 // Invariants:
 // - Every call gets a well-formed response.
@@ -9,8 +9,8 @@
 // - An acknowledged put is executed, unless it repeats the same user's request with the same ID.
 //   A repeated write changes nothing.
 //
-// The first byte of the input says whether authentication starts enabled. Each call then takes four
-// bytes (method, caller, metadata, length) and `length` bytes for the fields of its requests.
+// The first byte of the input selects whether authentication starts enabled. Each call then takes
+// four bytes (method, caller, metadata, length) and `length` bytes for the fields of its requests.
 #include <google/protobuf/text_format.h>
 
 #include <array>
@@ -82,7 +82,7 @@ bool IsOneOf(const ApiCall& call, const std::set<std::string>& names) {
   return names.contains(call.method->descriptor->name());
 }
 
-// Whether the node has done what the call asked for. Watch denies a request in a response.
+// Returns true if the node executed the request. Watch reports a denial in a response message.
 bool WasServed(const ApiCall& call, const ApiResult& result) {
   if (!IsOneOf(call, {"Watch"})) return !result.responses.empty();
   for (const std::string& bytes : result.responses) {
@@ -167,7 +167,7 @@ class ApiSequence {
     ApiCall call{&method};
     do {
       auto request = GenerateRequest(*method.descriptor->input_type(), input);
-      // Only a creation is sure to get a response.
+      // Only a create request is guaranteed to get a response.
       auto* watch = dynamic_cast<etcdserverpb::WatchRequest*>(request.get());
       if (watch != nullptr && call.requests.empty()) watch->mutable_create_request();
       call.requests.push_back(std::move(request));
@@ -175,7 +175,7 @@ class ApiSequence {
     return call;
   }
 
-  // A token is kept until a call asks for a new one, so it may have become invalid.
+  // Tokens are cached until `renew` is set, so the returned token may be stale.
   std::string TokenOf(const std::string& caller, bool renew) {
     if (caller.empty() || caller == "invalid") return caller;
     std::string& token = tokens_[caller];
@@ -239,12 +239,12 @@ class ApiSequence {
     if (first || sent.request_id.empty()) {
       SYNOD_CHECK(!IsOneOf(sent.call, {"Put"}) || after.revision == before.revision + 1)
           << "an acknowledged put was not executed: " << sent.Describe();
-    } else if (earlier->second == before.auth) {  // A user may have been replaced otherwise.
+    } else if (earlier->second == before.auth) {  // Otherwise the user may have been replaced.
       SYNOD_CHECK(before == after) << "a repeated write ran again: " << sent.Describe();
     }
   }
 
-  // Includes the watches that earlier calls have left open.
+  // Also checks the watches left open by earlier calls.
   void CheckSecrecy() {
     for (const Sent& sent : sent_) {
       if (&sent != &sent_.back() && !IsOneOf(sent.call, {"Watch", "Observe"})) continue;
@@ -259,8 +259,7 @@ class ApiSequence {
   ApiClient client_;
   std::vector<Sent> sent_;
   std::map<std::string, std::string> tokens_;  // by user
-  // Successful writes by user, request ID, method and request, with the users and roles at the
-  // time.
+  // Maps each successful write (user, request ID, method, request) to the auth state at that time.
   std::map<std::tuple<std::string, std::string, const ApiMethod*, std::string>, std::string>
       executed_;
   bool initial_permissions_ = false;  // authentication is on, with the initial users and roles

@@ -1,5 +1,5 @@
-// What a hostile node sends to the balancer: the client's side of HTTP/2, and the calls that wait
-// for its answers. Whatever it says, each call ends, and nothing that it took stays taken.
+// Fuzzes the balancer's HTTP/2 client and its pending calls with responses from a malicious
+// backend. For any input, every call must finish and release its resources.
 #include <fcntl.h>
 #include <netinet/in.h>
 #include <nghttp2/nghttp2.h>
@@ -36,11 +36,11 @@ using balancer::ProxyOptions;
 using balancer::View;
 using balancer::Worker;
 
-// The node: says the input on each connection that is made to it.
+// A backend that sends the fuzzer input on every accepted connection.
 class HostileNode final : public EventLoop::Handler {
  public:
   HostileNode(EventLoop* loop, absl::string_view input) : loop_(loop), input_(input) {
-    Accept();  // what an earlier input left
+    Accept();  // drain connections left over from an earlier input
     connections_.clear();
     loop_->Add(Listener(), EPOLLIN, this);
   }
@@ -51,7 +51,7 @@ class HostileNode final : public EventLoop::Handler {
   void OnEvents(uint32_t) override { Accept(); }
 
  private:
-  // One for all inputs.
+  // Returns the listening socket, which is shared across inputs.
   static int Listener() {
     static const int fd = ListenAll("127.0.0.1:0", 1).value().front();
     return fd;
@@ -60,7 +60,7 @@ class HostileNode final : public EventLoop::Handler {
   void Accept() {
     int fd;
     while ((fd = accept4(Listener(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC)) >= 0) {
-      // Reset at the end, so that no port is kept for a minute.
+      // Reset on close so that the port does not stay in TIME_WAIT.
       const linger reset_on_close{1, 0};
       setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset_on_close, sizeof reset_on_close);
       connections_.push_back(std::make_unique<RemoteEnd>(loop_, fd, RemoteBehavior(input_),
@@ -91,7 +91,8 @@ std::shared_ptr<const View> ViewOf(const std::shared_ptr<BackendStats>& stats) {
   return view;
 }
 
-// A read, a write, and a stream that stays open. The client is patient.
+// Returns the client input: a read, a write and a stream that stays open. The client lingers after
+// sending them.
 std::string Calls() {
   const std::string lingering(1, '\x18');
   return absl::StrCat(lingering, ClientPreface(), GrpcRequest(1, "/etcdserverpb.KV/Range"),
@@ -101,7 +102,7 @@ std::string Calls() {
 }
 
 void Run(absl::string_view input) {
-  static WorkPool& resolver = *new WorkPool(1, 1);  // not used: the address is a number
+  static WorkPool& resolver = *new WorkPool(1, 1);  // unused, because the address is numeric
   static const std::string& calls = *new std::string(Calls());
   const auto stats = std::make_shared<BackendStats>();
   const ProxyOptions options;

@@ -1,5 +1,5 @@
-// A backup that somebody brings: its pages, behind a head that fits. It is refused, or becomes a
-// store that can be read from end to end.
+// Fuzzes backup import, both with the raw input and with the input as pages after a valid header. A
+// backup must either be rejected or produce a fully readable store.
 #include <memory>
 
 #include "common/base/check.h"
@@ -28,7 +28,7 @@ void TryImport(const std::string& file) {
   if (!imported.ok()) return;
   const auto machine = kv::StateMachine::Open(engine.get());
   SYNOD_CHECK(machine.ok()) << machine.status();
-  // What is in buckets that are not taken over may be broken.
+  // GetBackupStatus() may fail on corruption in buckets that are not imported.
   SYNOD_CHECK(!found.ok() || (*machine)->View()->revision() == found->revision + 1);
   SYNOD_CHECK((*machine)->Hash().ok());
 }
@@ -45,7 +45,7 @@ std::vector<std::string> Seeds() {
   std::string pages;
   BoltWriter writer(&pages);
   writer.BeginBucket(backup::kKeyBucket);
-  // Versions 1 of a and b, as protobuf has them; then a is deleted.
+  // Version 1 of the keys "a" and "b" in protobuf encoding, followed by a tombstone for "a".
   writer.Add(backup::EncodeRevisionKey({2, 0}), "\x0a\x01\x61\x10\x02\x18\x02\x20\x01\x2a\x01v");
   writer.Add(backup::EncodeRevisionKey({3, 0}),
              "\x0a\x01\x62\x10\x03\x18\x03\x20\x01\x2a\x01v\x30\x07");
@@ -55,7 +55,7 @@ std::vector<std::string> Seeds() {
   writer.BeginBucket(backup::kMetaBucket);
   writer.Add(backup::kFinishedCompaction, backup::EncodeRevisionKey({3, 0}));
   writer.Finish();
-  // Run begins a page more than it is given whole ones.
+  // Drop the last byte, because Run() would add an extra page to a page-aligned input.
   return {pages.substr(0, pages.size() - 1), BoltWriter::FileHeader(writer.pages()) + pages};
 }
 

@@ -1,5 +1,5 @@
-// The view of the cluster that one hostile node sends to the balancer, beside two honest ones: the
-// balancer still has a view that its policies can route by and that others can read.
+// Fuzzes the cluster view that one malicious node sends to the balancer, alongside two correct
+// nodes. The merged view must remain usable for routing and serializable.
 #include <grpcpp/support/status.h>
 
 #include <array>
@@ -25,7 +25,7 @@ constexpr std::array kAddresses = {"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"};
 constexpr uint32_t kMinExpectedWeight = 10;
 constexpr uint32_t kMaxExpectedWeight = 10'000;
 
-// The view of node 1, 2 or 3.
+// Returns a valid view as reported by `node` (1, 2 or 3).
 cluster::v1::View ValidView(uint64_t node) {
   cluster::v1::View view;
   view.set_cluster_id(7);
@@ -61,7 +61,7 @@ void Check(const std::shared_ptr<const View>& view, absl::Duration now) {
   }
 }
 
-// The admin interface, /state and /metrics.
+// Renders the view for the admin API, /state and /metrics.
 void Render(const View& view, absl::Duration now) {
   balancer::v1::State state;
   balancer::FillState(view, now, &state);

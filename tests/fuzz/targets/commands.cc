@@ -1,5 +1,5 @@
-// The bytes of a command, as they stand in the log and come from peers. Every node must read them
-// alike: what is accepted is written again as bytes that mean the same.
+// Fuzzes the decoder for commands from the log and from peers. All nodes must decode a command
+// identically, so every accepted command must round-trip through the encoder.
 #include "common/base/check.h"
 #include "services/kv/command/command.h"
 #include "tests/fuzz/target.h"
@@ -11,7 +11,7 @@ void Run(absl::string_view input) {
   const auto command = kv::DecodeCommand(input);
   SYNOD_CHECK(kv::IsDecodable(input) == command.ok());
   if (!command.ok()) return;
-  // Not always the input: fields of the header that are not known here are skipped.
+  // The encoding may differ from the input, because unknown header fields are skipped.
   const std::string bytes = kv::EncodeCommand(command->request, command->header);
   SYNOD_CHECK(bytes.size() <= input.size());
   const auto again = kv::DecodeCommand(bytes);

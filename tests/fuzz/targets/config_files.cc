@@ -1,5 +1,5 @@
-// The JSON of --config-file, and values of each type. What a flag accepts it accepts again in the
-// words in which --help shows it.
+// Fuzzes the --config-file JSON parser and the parser for each flag type. Every accepted value must
+// round-trip through the format that --help prints.
 #include <sys/mman.h>
 #include <unistd.h>
 

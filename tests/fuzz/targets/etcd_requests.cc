@@ -1,5 +1,5 @@
-// etcd's requests as they come from a client, up to the state machine of each node: what passes the
-// checks there must be a command that every node can read, and can apply.
+// Fuzzes the path of etcd requests from the client to the state machine. Every request that passes
+// validation must produce a command that all nodes can decode and apply.
 #include <variant>
 
 #include "common/base/check.h"
@@ -18,7 +18,7 @@ namespace pb = etcdserverpb;
 
 constexpr int kMaxTxnOps = 128;
 
-// With keys that others requests may meet.
+// Returns a store with a few keys that fuzzed requests are likely to hit.
 kv::Store NewStore() {
   kv::Store store;
   for (const char* key : {"a", "b", "c", "b"}) store.Put(key, "1");
@@ -67,13 +67,14 @@ void WriteValid(const Message& message) {
   if (kv::Validate(write) == kv::Error::kNone) Write(write);
 }
 
-// The first byte says which request follows.
+// Parses `bytes` as a Message and, on success, passes it to `serve`.
 template <class Message, class Serve>
 void Parse(absl::string_view bytes, Serve serve) {
   Message message;
   if (message.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) serve(message);
 }
 
+// The first byte selects the request type.
 void Run(absl::string_view input) {
   if (input.empty()) return;
   const absl::string_view bytes = input.substr(1);

@@ -1,4 +1,4 @@
-// gRPC's own headers: timeouts, statuses, and messages on their way out.
+// Fuzzes the handling of gRPC headers: timeouts, status codes and percent-encoded status messages.
 #include "common/grpc/grpc_headers.h"
 
 #include <algorithm>
@@ -26,7 +26,8 @@ std::string PercentDecode(absl::string_view text) {
 
 void Run(absl::string_view input) {
   if (const auto timeout = ParseGrpcTimeout(input)) {
-    // A deadline is passed on as it is or a little shorter: never longer, or the callee works on.
+    // A forwarded timeout may be rounded down but never up, or the callee would run past the
+    // deadline.
     const auto forwarded = ParseGrpcTimeout(FormatGrpcTimeout(*timeout));
     SYNOD_CHECK(forwarded && *forwarded <= std::max(*timeout, absl::Nanoseconds(1)));
     SYNOD_CHECK(*forwarded >= *timeout * 0.99) << input;

@@ -1,4 +1,4 @@
-// The body of a gRPC stream: what comes out is the same however the bytes were cut on their way.
+// Fuzzes gRPC message framing. The result must not depend on how the stream is split into chunks.
 #include <zlib.h>
 
 #include <array>
@@ -36,7 +36,7 @@ Outcome Read(absl::string_view encoding, absl::string_view bytes, size_t chunk_s
   return outcome;
 }
 
-// The first byte: the encoding, and the size of pieces.
+// The first byte selects the encoding and the chunk size.
 void Run(absl::string_view input) {
   if (input.empty()) return;
   const auto choice = static_cast<unsigned char>(input.front());

@@ -1,5 +1,5 @@
-// A client that speaks HTTP/2 to the server of nodes and balancer: frames, headers by the rules for
-// requests, calls.
+// Fuzzes the HTTP/2 server used by nodes and the balancer, including framing, request header
+// validation and gRPC calls.
 #include <nghttp2/nghttp2.h>
 
 #include "absl/strings/str_cat.h"
@@ -30,8 +30,8 @@ std::vector<std::string> Seeds() {
   const std::string reset = Frame(NGHTTP2_RST_STREAM, 0, 1, absl::string_view("\0\0\0\x08", 4));
   const std::string trailers =
       Frame(NGHTTP2_HEADERS, kEndHeaders | kEndStream, 1, HeaderBlock({{"checksum", "7"}}));
-  const std::string slow(1, '\x19');         // a byte each second, and stays
-  const std::string non_reading(1, '\x1c');  // reads nothing, and stays
+  const std::string slow(1, '\x19');         // sends one byte per second, then lingers
+  const std::string non_reading(1, '\x1c');  // never reads, and lingers
   const std::string fast(1, '\0');
   return {
       absl::StrCat(fast, ClientPreface(), call, health_request),

@@ -1,5 +1,5 @@
-// The small files of a node's data directory: whose log it is, the manifest with its promises, and
-// which state is the right one. What can be read is written again, and then says the same.
+// Fuzzes the metadata files in a node's data directory: the log identity, the manifest with the
+// promises, and the state control file. Any file that parses must round-trip.
 #include "services/storage/log/log_files.h"
 
 #include <xxhash.h>
@@ -37,7 +37,7 @@ void ReadIdentity(absl::string_view bytes) {
   SYNOD_CHECK(storage::CheckIdentity(&env, kDir, *identity).ok());
 }
 
-// The body of the first copy, under a checksum that fits: docs/storage.md.
+// Uses `body` as the first manifest copy, with a valid checksum (see docs/storage.md).
 void ReadManifest(absl::string_view body) {
   const std::array<uint64_t, 3> location = {kIdentity.cluster.value(), kIdentity.node.value(), 0};
   FaultEnv env;
@@ -65,7 +65,7 @@ void Run(absl::string_view input) {
   ReadStateControl(input);
 }
 
-// What Seal put around it.
+// Returns the body of `file` without the envelope added by Seal().
 std::string Unsealed(const std::string& file, absl::string_view magic, uint64_t seed) {
   return std::string(storage::Unseal("seed", magic, file, seed).value());
 }

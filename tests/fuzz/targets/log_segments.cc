@@ -1,5 +1,5 @@
-// The two files of a log segment, whatever a disk has made of them: what the scan reports lies in
-// the segment, in order, and a segment without damage is read again as it would be written.
+// Fuzzes the scan of a log segment's two files. The reported records must be in order and within
+// the segment, and an undamaged segment must scan identically with its rebuilt identifiers.
 #include <algorithm>
 #include <optional>
 
@@ -32,8 +32,8 @@ void Check(const SegmentScan& scan, absl::string_view records) {
   SYNOD_CHECK(next == scan.next_sequence);
 }
 
-// A byte: whether the segment's end is known; the size of the identifiers in 16 bits, they, and the
-// batches.
+// Input format: one byte that selects whether the segment is closed, the 16-bit size of the
+// identifiers, the identifiers, and the batches.
 void Run(absl::string_view input) {
   ByteReader reader(input);
   const bool closed = reader.Fixed<uint8_t>() % 2 == 1;

@@ -1,5 +1,5 @@
-// A Paxos message from another node. What the decoder accepts is written again as a message that it
-// accepts, and that says the same.
+// Fuzzes the decoder for Paxos messages from peers. Every accepted message must round-trip through
+// the encoder.
 #include "common/base/check.h"
 #include "services/peers/codec/member_codec.h"
 #include "services/peers/codec/peer_codec.h"

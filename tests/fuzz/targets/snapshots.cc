@@ -1,5 +1,5 @@
-// A snapshot that another node sends: its descriptor, and pieces of its files. Nothing is written
-// outside of the directory that is for it, and it is complete only when every checksum is right.
+// Fuzzes snapshot reception with a descriptor and file chunks from a peer. Nothing may be written
+// outside the incoming directory, and a download completes only if every checksum matches.
 #include <xxhash.h>
 
 #include "absl/strings/match.h"
@@ -35,15 +35,15 @@ void Download(const SnapshotDescriptor& snapshot, ByteReader& chunks) {
   if ((*download)->next()) return;
   SYNOD_CHECK((*download)->Finish().ok());
   for (const storage::SnapshotFile& file : snapshot.files) {
-    if (file.bytes == 0) continue;  // there is only one such content, whatever its checksum
+    if (file.bytes == 0) continue;  // the checksum of an empty file is irrelevant
     const std::string& bytes = env.Contents(directories->incoming_dir() + "/" + file.name);
     SYNOD_CHECK(XXH3_64bits(bytes.data(), bytes.size()) == file.checksum) << file.name;
   }
   SYNOD_CHECK(directories->Install().ok());
 }
 
-// The descriptor's contents, under a checksum that fits; then pieces, each with a byte for the
-// file, one for its place there, and its bytes.
+// Input format: the descriptor body, which is given a valid checksum, followed by chunks. Each
+// chunk has a one-byte file index, a one-byte offset and its data.
 void Run(absl::string_view input) {
   SnapshotDescriptor::Parse(input).IgnoreError();
   ByteReader reader(input);

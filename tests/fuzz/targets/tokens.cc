@@ -1,8 +1,8 @@
-// Tokens of the default kind and JWTs of each family of algorithms: only a token that was issued
-// verifies, byte for byte, and only with the key that signed it.
+// Fuzzes simple tokens and JWTs of each algorithm family. Only a byte-for-byte copy of an issued
+// token may verify, and only with the key that signed it.
 //
-// The first byte of the input selects the algorithm. The rest is a token. If it has the form
-// "HEADER\nCLAIMS", the two parts are also encoded and tried with forged signatures.
+// The first byte of the input selects the algorithm. The rest is a token. If it consists of a
+// header line and a claims line, the two parts are also encoded and tried with forged signatures.
 #include "services/api/auth/tokens.h"
 
 #include <openssl/evp.h>
@@ -53,7 +53,7 @@ void WriteSigningKey(const std::string& algorithm, const std::string& path) {
 struct TokenIssuers {
   struct Issuer {
     std::shared_ptr<const api::TokenProvider> tokens;
-    std::map<std::string, std::string> issued = {};  // the user of each token
+    std::map<std::string, std::string> issued = {};  // token to user name
   };
 
   TokenIssuers() {

@@ -1,5 +1,5 @@
-// A transaction as a user writes it for synodctl. What is understood is a transaction of that many
-// lines; words come back from their quotes.
+// Fuzzes the synodctl transaction parser. A parsed transaction must not have more entries than the
+// input has lines, and quoted words must round-trip.
 #include <algorithm>
 #include <sstream>
 

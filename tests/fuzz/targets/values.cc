@@ -1,4 +1,4 @@
-// What a slot of the log chooses, and the configurations of members in it and in the state.
+// Fuzzes the parsers for Paxos values and membership configurations.
 #include "common/base/check.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/value.h"
@@ -12,7 +12,8 @@ using paxos::ConfigurationChange;
 using paxos::ConfigurationHistory;
 using paxos::Value;
 
-// Members may come in any order and are written in theirs: what counts is that this is stable.
+// Members are parsed in any order but encoded in sorted order, so only the re-encoded form must be
+// stable.
 template <class T>
 void CheckStable(absl::string_view bytes) {
   const auto parsed = T::Parse(bytes);

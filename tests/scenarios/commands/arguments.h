@@ -1,7 +1,7 @@
-// The words behind a command's name, taken one by one. The first thing that is wrong is remembered,
-// and everything after it is taken for empty: a command reads all its words, then asks done().
+// Parser for the arguments of a scenario command. The first error is recorded, and later calls
+// return empty values. A command therefore reads all its arguments and then checks done().
 //
-// Thread-safety: none.
+// Not thread-safe.
 #ifndef SYNOD_TESTS_SCENARIOS_COMMANDS_ARGUMENTS_H_
 #define SYNOD_TESTS_SCENARIOS_COMMANDS_ARGUMENTS_H_
 
@@ -19,32 +19,34 @@ namespace synod::scenarios {
 
 class Arguments {
  public:
-  // `cluster` outlives it.
+  // `cluster` must outlive this object.
   Arguments(std::vector<std::string> words, const Cluster& cluster)
       : words_(std::move(words)), cluster_(cluster) {}
 
-  // Each fails when the next word is not what it is named for. Nodes are written n1, n2, ...
+  // Each method consumes the next word and records an error if the word is not of the expected
+  // kind. Nodes are written n1, n2, ...
   NodeId RunningNode();   // a node that is up
-  NodeId DownNode();      // one that is not
-  NodeId ExistingNode();  // either
-  NodeId AnyNode();       // even one that does not exist yet
+  NodeId DownNode();      // a node that is down
+  NodeId ExistingNode();  // a node that is up or down
+  NodeId AnyNode();       // a node that need not exist yet
   uint64_t Number();      // at least 1
-  std::string Text();     // one word, whatever it is
+  std::string Text();     // any single word
   void Literal(absl::string_view word);
 
-  // True, and taken, when the next word is this one.
+  // Consumes the next word and returns true if it equals `word`.
   bool Skip(absl::string_view word);
   bool empty() const { return next_ == words_.size(); }
 
-  // "n1->n2", either side of which may be missing. All the rest: "n1->n2 Accept slot 3", in parts.
+  // Link() parses "n1->n2", where either side may be omitted. Filter() parses all remaining words,
+  // such as "n1->n2 Accept slot 3", where every part is optional.
   MessageFilter Link();
   MessageFilter Filter();
   bool AtLink() const;
 
-  // No word is left, and none was wrong.
+  // Returns true if all words were consumed without error.
   bool done();
   void Fail(std::string message);
-  const std::string& error() const { return error_; }  // empty when nothing is wrong
+  const std::string& error() const { return error_; }  // empty if there is no error
 
  private:
   std::string Take(absl::string_view expected);

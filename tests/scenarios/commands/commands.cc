@@ -8,7 +8,7 @@
 namespace synod::scenarios {
 namespace {
 
-// Small, so that a configuration is soon in force.
+// The default window is small so that a new configuration takes effect quickly.
 constexpr size_t kWindow = 4;
 
 void Bootstrap(Cluster& cluster, Arguments& arguments) {

@@ -1,4 +1,4 @@
-// The commands of scenario files. docs/testing.md shows how they are used.
+// The commands available in scenario files. See docs/testing.md for usage.
 #ifndef SYNOD_TESTS_SCENARIOS_COMMANDS_COMMANDS_H_
 #define SYNOD_TESTS_SCENARIOS_COMMANDS_COMMANDS_H_
 
@@ -11,27 +11,27 @@
 namespace synod::scenarios {
 
 struct Command {
-  absl::string_view usage;  // its name is the first word
+  absl::string_view usage;  // starts with the command name
   absl::string_view description;
-  // Does what its words say, or nothing when arguments.done() is false.
+  // Executes the command. Does nothing if arguments.done() is false.
   void (*run)(Cluster& cluster, Arguments& arguments);
 
   absl::string_view name() const { return usage.substr(0, usage.find(' ')); }
 };
 
-// Time, messages and clients.
+// Returns the commands for ticks, message delivery and client requests.
 std::vector<Command> BasicCommands();
-// Members.
+// Returns the commands that change membership or leadership.
 std::vector<Command> MembershipCommands();
-// What goes wrong.
+// Returns the fault injection commands.
 std::vector<Command> FaultCommands();
-// What is shown.
+// Returns the commands that print state or control the output.
 std::vector<Command> InspectionCommands();
 
-// All of them.
+// Returns all commands.
 const std::vector<Command>& Commands();
 
-// Null when there is none of that name.
+// Returns the command named `name`, or null if there is none.
 const Command* FindCommand(absl::string_view name);
 
 }  // namespace synod::scenarios

@@ -1,4 +1,4 @@
-// Commands by which something goes wrong, or well again.
+// Commands that inject faults and recover from them.
 #include "absl/strings/str_cat.h"
 #include "tests/scenarios/commands/commands.h"
 #include "tests/scenarios/disk_damage.h"

@@ -1,4 +1,4 @@
-// Commands that show something, or say how much is shown.
+// Commands that print state or set the output level.
 #include <map>
 #include <string>
 

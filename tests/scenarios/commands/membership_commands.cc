@@ -1,5 +1,5 @@
-// Commands that change who takes part. A change is computed from the newest configuration that the
-// node knows, as a client's request would be.
+// Membership commands. As with a client request, each change is computed from the latest
+// configuration known to the node.
 #include <functional>
 #include <set>
 #include <utility>
@@ -23,7 +23,8 @@ void ProposeChange(Node& node, const std::function<void(Members&)>& edit) {
   node.Propose(change.Encode(), paxos::CommandKind::kConfiguration);
 }
 
-// Of the member's log, as the node knows it; 0 when it has not heard the member, or does not lead.
+// Returns the log incarnation of member `id` as known to `node`. Returns 0 if `node` is not the
+// leader or has had no contact with the member.
 uint64_t KnownIncarnation(const Node& node, NodeId id) {
   for (const paxos::MemberProgress& member : node.progress()) {
     if (member.id == id) return member.incarnation;
@@ -31,7 +32,8 @@ uint64_t KnownIncarnation(const Node& node, NodeId id) {
   return 0;
 }
 
-// True when the node knows a configuration, and it contains `member` or not, as wanted.
+// Returns true if `node` has a configuration and the presence of `member` in it matches
+// `contained`.
 bool CheckMembership(Cluster& cluster, Arguments& arguments, NodeId node, NodeId member,
                      bool contained) {
   if (!node || !member) return arguments.done();

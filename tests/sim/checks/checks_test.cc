@@ -1,4 +1,5 @@
-// The checks themselves, on small histories and records made by hand: each rule broken once.
+// Tests the simulator's checkers with small handwritten histories and records that violate their
+// rules.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -25,7 +26,7 @@ kv::PutRequest MakePut(std::string value) {
   return put;
 }
 
-// Two puts one after the other, and a read behind both.
+// Sets up a history of two sequential puts followed by a read.
 class WitnessTest : public ::testing::Test {
  protected:
   WitnessTest() {
@@ -136,7 +137,7 @@ TEST_F(WitnessTest, DetectsRealTimeOrderViolation) {
   EXPECT_THAT(Check(), StartsWith("W3"));
 }
 
-// Between the second put and the read, the second put's revision becomes the oldest readable.
+// Adds a compaction at the second put's revision, between the second put and the read.
 class CompactionTest : public WitnessTest {
  protected:
   CompactionTest() {
@@ -153,7 +154,7 @@ class CompactionTest : public WitnessTest {
     operation.body = write;
   }
 
-  // Makes the read one of the first put's revision.
+  // Changes the read to request the first put's revision, then checks the history.
   std::string CheckRead(double sent, kv::Error error) {
     const kv::Revision old = model_.revision() - 1;
     ReadOperation read = ReadAt(old);
@@ -187,7 +188,7 @@ paxos::Ballot Round(uint64_t round) {
   return {round, NodeId(1)};
 }
 
-// Of a log that may vote.
+// Returns a shadow acceptor whose log is allowed to vote.
 ShadowAcceptor NewVotingAcceptor() {
   ShadowAcceptor acceptor;
   acceptor.OnDurable({GroupId(1), paxos::MayVoteRecord{}});
@@ -202,8 +203,8 @@ TEST(ShadowAcceptorTest, DetectsPromiseRegression) {
   EXPECT_THAT(acceptor.OnLogged({GroupId(1), below}), StartsWith("A1"));
 }
 
-// The vote was in the log when the process was killed, and a later promise too; then damage hides
-// from the next start that its slot is chosen.
+// The log contains a vote when the process is killed, and later also a higher promise. Corruption
+// then hides from the next restart that the vote's slot is chosen.
 TEST(ShadowAcceptorTest, AcceptsOnlyRecoveredVotesThatWereLogged) {
   ShadowAcceptor acceptor = NewVotingAcceptor();
   acceptor.OnLogged({GroupId(1), paxos::AcceptedRecord{Slot(1), Round(1), {}, Slot()}});
@@ -249,7 +250,8 @@ TEST(ShadowAcceptorTest, DetectsOmittedAndLostVotes) {
   EXPECT_THAT(acceptor.OnRecovered(recovered, false), StartsWith("A4"));
 }
 
-// One vote, in slot 1 at ballot 1, then a promise of ballot 2, and the log is damaged.
+// Sets up a vote in slot 1 at ballot 1 and a promise for ballot 2. The tests then recover from a
+// corrupt log.
 class LostVoteTest : public ::testing::Test {
  protected:
   LostVoteTest() {
@@ -303,7 +305,7 @@ TEST(ObserverTest, QueuedChangeIsPending) {
   EXPECT_FALSE(observer.Settled());
 }
 
-// Which of two configurations decides next, nobody knows before the gap is closed.
+// The next configuration is unknown until the gap is filled.
 TEST(ObserverTest, ChangeChosenAboveGapIsPending) {
   World world(nullptr);
   Observer observer(world, 2, 2, /*window=*/4);
@@ -322,8 +324,9 @@ TEST(ObserverTest, ChangeChosenAboveGapIsPending) {
   EXPECT_THAT(world.verdict.failure(), IsEmpty());
 }
 
-// What it logs, it learns from. Its acceptance at an old ballot and one other must not count as a
-// majority beside the value that the others have chosen since.
+// A wiped node logs accepted values only in order to learn them. Its acceptance at an old ballot
+// plus one real vote must not count as a majority, which would conflict with the value that the
+// other nodes choose later.
 TEST(ObserverTest, IgnoresVotesFromWipedLog) {
   World world(nullptr);
   Observer observer(world, 3, 3, /*window=*/4);

@@ -6,7 +6,7 @@
 namespace synod::sim {
 namespace {
 
-// In the order of Situation.
+// Indexed by CoveragePoint.
 constexpr std::array<const char*, kNumCoveragePoints> kNames = {
     "two leaders alive",
     "minority leader stepped down",

@@ -1,5 +1,6 @@
-// Situations that a sweep must reach: a sweep in which nobody was ever cut off while it led says
-// nothing about that. Runs count them, sweeps add them up and can fail for those that never came.
+// Coverage points are situations that a sweep must reach. For example, a sweep that never
+// partitions a leader proves nothing about that case. Each run counts its hits. A sweep sums the
+// counts and can fail if a point was never reached.
 #ifndef SYNOD_TESTS_SIM_CHECKS_COVERAGE_H_
 #define SYNOD_TESTS_SIM_CHECKS_COVERAGE_H_
 
@@ -14,88 +15,88 @@ namespace synod::sim {
 
 enum class CoveragePoint {
   // Elections.
-  kTwoLeadersAlive,        // two processes that both think they lead
-  kMinorityLeaderStopped,  // a leader without a quorum steps down
-  kStalledLeaderStopped,   // a leader whose log hangs steps down
-  kLeaderPaused,           // a leader's process is frozen
-  kDuelingProposers,       // two nodes prepare at the same time
-  kPrepareRejected,        // a candidate learns of a higher ballot
+  kTwoLeadersAlive,        // Two processes both act as leader.
+  kMinorityLeaderStopped,  // A leader without a quorum steps down.
+  kStalledLeaderStopped,   // A leader with a stalled log steps down.
+  kLeaderPaused,           // A leader's process is paused.
+  kDuelingProposers,       // Two nodes run phase 1 at the same time.
+  kPrepareRejected,        // A candidate learns of a higher ballot.
   kLeaderCrashed,
-  kPromiseRemainderRequested,  // a leader has got further, and asks for votes that had found no
-                               // room
+  // A candidate has made progress and requests the votes that did not fit in a promise.
+  kPromiseRemainderRequested,
   // Phase 2 and learning.
-  kValueReproposed,      // a new leader proposes what a promise reported
-  kGapFilled,            // a no-op between slots that promises reported
-  kVoteReplaced,         // an acceptor accepts at a higher ballot in a slot it voted in before
-  kLearnedFromPeer,      // chosen values are fetched from a peer
-  kAcceptRetransmitted,  // an Accept is sent again
-  kForwardedTwice,       // a Forward arrives twice
+  kValueReproposed,  // A new leader proposes a value reported in a promise.
+  kGapFilled,        // A no-op fills a gap between slots reported in promises.
+  kVoteReplaced,     // An acceptor votes again in a slot, at a higher ballot.
+  kLearnedFromPeer,  // Chosen values are fetched from a peer.
+  kAcceptRetransmitted,
+  kForwardedTwice,
   // Crashes and disks.
-  kWriteTorn,   // a crash leaves half a sector's write
-  kSectorLost,  // a crash loses a write that no sync covered
+  kWriteTorn,   // A crash leaves a sector partially written.
+  kSectorLost,  // A crash loses an unsynced write.
   kDirectoryEntryLost,
-  kWriteFailed,  // and the process stops
+  kWriteFailed,  // A write fails and the process stops.
   kSyncFailed,
   kDiskFull,
-  kCrashInRecovery,  // a process dies before it has joined
-  kAllDown,          // no process runs
-  kLogTruncated,     // segments of the log are freed
-  // Members, snapshots, repair.
+  kCrashInRecovery,  // A process dies before it finishes recovery.
+  kAllDown,          // No process is running.
+  kLogTruncated,     // Log segments are freed.
+  // Membership, snapshots, and repair.
   kNonVotingAdded,
   kPromoted,
   kMemberRemoved,
-  kLeaderRemovalRequested,  // a leader that the newest configuration leaves out
-  kChangeSuperseded,        // a change of configuration that came too late
-  kTransferred,             // a leader asked another to lead
+  kLeaderRemovalRequested,  // A proposed configuration excludes the leader.
+  kChangeSuperseded,        // A configuration change is chosen too late to take effect.
+  kTransferred,             // A leader starts a leadership transfer.
   kSnapshotInstalled,
-  kSnapshotWithNewConfiguration,  // one that brings a configuration its receiver had not seen
+  kSnapshotWithNewConfiguration,  // The snapshot's configuration is new to the receiver.
   kSnapshotStreamBroken,
-  kDownloadResumed,          // by the next stream, with the whole files of the one before
-  kDownloadResumedLater,     // ... by a later fetch, perhaps of a later life
-  kSnapshotExpired,          // its giver has forgotten it
-  kCorruptFileRejected,      // a file of a download does not match its checksum
-  kCorruptSnapshotRejected,  // a complete download cannot be opened any more
-  kSnapshotObsolete,         // the state caught up while its successor was fetched
-  kCrashBeforeTruncation,    // ... of the log, with a complete download: the next start goes on
-  kCrashBeforeSwap,          // ... of the states, with the log truncated: likewise
+  kDownloadResumed,          // A new stream keeps the files completed by the previous stream.
+  kDownloadResumedLater,     // A later fetch resumes a download, possibly after a restart.
+  kSnapshotExpired,          // The sender no longer has the snapshot.
+  kCorruptFileRejected,      // A downloaded file does not match its checksum.
+  kCorruptSnapshotRejected,  // A complete download fails to open.
+  kSnapshotObsolete,         // The state caught up while the snapshot was being fetched.
+  kCrashBeforeTruncation,    // Restart with a complete download and an untruncated log.
+  kCrashBeforeSwap,          // Restart with a truncated log and the old state.
   kFetchFailed,
-  kStateDamaged,         // an engine's files are damaged; it begins anew
-  kStateControlDamaged,  // nobody knows which state counts; the operator removes both
-  kLostVoteReported,     // a log opens and names votes it has lost
-  kLostSlotsReported,    // ... and does not even know in which slots
-  kRepaired,             // and may forget that
-  kRepairInElection,     // a promise names lost votes
+  kStateDamaged,         // The state is corrupt and is replaced with an empty state.
+  kStateControlDamaged,  // The current state is unknown, so the operator removes both states.
+  kLostVoteReported,     // Recovery reports the slots of lost votes.
+  kLostSlotsReported,    // Recovery reports lost votes in unknown slots.
+  kRepaired,             // A log is repaired and stops reporting lost votes.
+  kRepairInElection,     // A promise reports lost votes.
   kWipedNodeStopped,
   kEngineLost,
   kApplyStalled,
   // Clients.
   kClientTimedOut,
-  kLateResponse,           // for a client that has given up
-  kAmbiguousWriteApplied,  // a write without an answer is in the log
-  kReadByFollower,         // a linearizable read answered by a node that does not lead
-  kStaleReadServed,        // a serializable read shows an old revision
+  kLateResponse,           // A response arrives after the client timed out.
+  kAmbiguousWriteApplied,  // An unacknowledged write is in the log.
+  kReadByFollower,         // A follower serves a linearizable read.
+  kStaleReadServed,        // A serializable read returns an old revision.
   kCompactedReadRejected,
-  kOverloaded,     // a bounded queue refuses
-  kStoreCompared,  // for a leader that compares its members
+  kOverloaded,     // A full queue rejects a request.
+  kStoreCompared,  // A store is hashed for the leader's corruption check.
   // Request IDs.
   kRetryDeduplicated,
   kEvictedRequestIdRejected,
-  kWatchedEmptyRevision,  // a watcher passes a revision that only made room for request IDs
+  kWatchedEmptyRevision,  // A watcher skips an empty revision created for request ID eviction.
   // Balancers.
-  kBalancersDisagree,       // two know different leaders
-  kStaleLeaderRouted,       // a write goes to a leader that is none any more
-  kStaleLeaderForwarded,    // and is done by way of the new one
-  kUnprocessedCallRetried,  // nobody took the call, so that another node may
-  kLostReadRetried,         // a read is repeated when its connection broke
-  kLostWriteNotRetried,     // and a write is not
+  kBalancersDisagree,       // Two balancers report different leaders.
+  kStaleLeaderRouted,       // A write is routed to a former leader.
+  kStaleLeaderForwarded,    // A former leader forwards a write, which succeeds.
+  kUnprocessedCallRetried,  // A call that no node processed is retried.
+  kLostReadRetried,         // A read is retried after its connection breaks.
+  kLostWriteNotRetried,     // A write is not retried after its connection breaks.
   kBackendEjected,
-  kNoBackendAvailable,  // no node to send a call to
+  kNoBackendAvailable,
   kBalancerCrashedWithCalls,
-  kReadWaited,  // a serializable read whose node is behind what its client has seen
+  kReadWaited,  // A serializable read waits for the node to reach its minimum revision.
   // Watchers.
-  kWatcherMoved,      // goes on at another node
-  kWatcherBlocked,    // does not read for a while
-  kWatcherCompacted,  // and misses what was compacted
+  kWatcherMoved,      // A watcher reconnects and resumes.
+  kWatcherBlocked,    // A watcher temporarily stops reading.
+  kWatcherCompacted,  // A watcher misses compacted revisions.
 };
 inline constexpr size_t kNumCoveragePoints =
     static_cast<size_t>(CoveragePoint::kWatcherCompacted) + 1;
@@ -108,9 +109,9 @@ class Coverage {
   void Add(const Coverage& other);
 
   uint64_t Count(CoveragePoint point) const { return counts_[static_cast<size_t>(point)]; }
-  // A line per situation: how often, and its name.
+  // Returns one line per coverage point, with its count and name.
   std::string Table() const;
-  // Names of those that never came, separated by commas.
+  // Returns the comma-separated names of the points that were never reached.
   std::string Missing() const;
 
  private:

@@ -16,7 +16,7 @@ void CoverageTracker::OnStatus(NodeId node, const paxos::ReplicaStatus& status,
   NodeState& state = nodes_[node];
   const paxos::Role before = std::exchange(state.role, status.role);
   if (before == paxos::Role::kLeader && status.role != paxos::Role::kLeader) {
-    // A leader that stops by itself follows nobody at first.
+    // A leader that steps down voluntarily has no known leader at first.
     if (!status.leader_ballot && status.promised == state.leader_ballot) {
       Hit(state.ticks_without_quorum >= election_ticks ? CoveragePoint::kMinorityLeaderStopped
                                                        : CoveragePoint::kStalledLeaderStopped);
@@ -55,7 +55,8 @@ void CoverageTracker::OnPaused(NodeId node) {
   if (nodes_[node].role == paxos::Role::kLeader) Hit(CoveragePoint::kLeaderPaused);
 }
 
-// Once for each watermark, whoever asks and however often: the cluster has made progress each time.
+// Counts each watermark only once, regardless of the sender and of retransmissions, so that every
+// hit implies progress.
 void CoverageTracker::OnPrepare(NodeId to, const paxos::Prepare& prepare) {
   if (!truncated_promises_.contains({prepare.ballot, to})) return;
   if (prepare.chosen_through <= remainder_requested_above_) return;

@@ -1,4 +1,4 @@
-// Watches a run for the situations of coverage.h. Judges nothing.
+// Detects the coverage points of coverage.h during a run. Does not check correctness.
 #ifndef SYNOD_TESTS_SIM_CHECKS_COVERAGE_TRACKER_H_
 #define SYNOD_TESTS_SIM_CHECKS_COVERAGE_TRACKER_H_
 
@@ -20,7 +20,7 @@ class CoverageTracker {
   CoverageTracker(World& world, size_t max_promise_bytes)
       : world_(world), max_promise_bytes_(max_promise_bytes) {}
 
-  // After each Ready of a node.
+  // Called after each Ready of a node.
   void OnStatus(NodeId node, const paxos::ReplicaStatus& status, int election_ticks);
   void OnStarted(NodeId node);
   void OnJoined(NodeId node);
@@ -37,7 +37,7 @@ class CoverageTracker {
     paxos::Role role = paxos::Role::kFollower;
     paxos::Ballot leader_ballot;
     int ticks_without_quorum = 0;
-    std::map<Slot, paxos::Ballot> votes;  // of this node, since it started
+    std::map<Slot, paxos::Ballot> votes;  // Votes cast since the node started.
   };
 
   void Hit(CoveragePoint point) { world_.coverage.Hit(point); }
@@ -48,7 +48,7 @@ class CoverageTracker {
   World& world_;
   const size_t max_promise_bytes_;
   std::map<NodeId, NodeState> nodes_;
-  std::set<std::pair<paxos::Ballot, Slot>> reported_;  // by promises, for the ballot
+  std::set<std::pair<paxos::Ballot, Slot>> reported_;  // Slots reported in promises, per ballot.
   std::map<paxos::Ballot, Slot> highest_reported_;
   std::set<std::pair<paxos::Ballot, NodeId>> truncated_promises_;
   Slot remainder_requested_above_;

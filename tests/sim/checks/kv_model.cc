@@ -10,8 +10,8 @@
 namespace synod::sim {
 namespace {
 
-// Whether a candidate from `key` on belongs to the range, by etcd's rules: "" is one key, a single
-// zero byte is "to the end".
+// Returns true if `candidate`, which must not be less than `key`, is in the range. As in etcd, an
+// empty `range_end` selects a single key and "\0" selects all keys from `key` on.
 bool InRange(const std::string& candidate, const std::string& key, const std::string& range_end) {
   if (range_end.empty()) return candidate == key;
   return range_end == std::string(1, '\0') || candidate < range_end;
@@ -145,7 +145,7 @@ kv::RangeResponse KvModel::Range(const kv::RangeRequest& request, kv::Revision a
 
 bool KvModel::Evaluate(const kv::Compare& compare) const {
   const kv::KeyValue* found = Find(compare.key, revision_);
-  // A key that does not exist has zeros for its numbers and fails every comparison of values.
+  // For a missing key, numeric fields compare as zero and every value comparison fails.
   if (found == nullptr && compare.target == kv::CompareTarget::kValue) return false;
   const kv::KeyValue kv = found != nullptr ? *found : kv::KeyValue();
   switch (compare.target) {

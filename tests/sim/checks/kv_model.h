@@ -1,10 +1,10 @@
-// etcd's key-value semantics written down a second time, as plainly as possible: the state
-// machine's dumb twin. Keeps every version for ever, also those that a compaction has made
-// unreadable; no engine, no encoding.
+// A simple, independent reference model of etcd's key-value semantics, used to check the state
+// machine. It keeps every version, including compacted versions, and uses no storage engine or
+// encoding.
 //
-// Covers what the simulator's clients send: put, delete range, transactions of these with compares
-// on one key, compactions, leases, ranges without filters or sorting; and what leaders decide about
-// leases.
+// The model supports the requests that the simulator's clients send: puts, range deletions,
+// transactions with single-key comparisons, compactions, leases, and ranges without filters or
+// sorting. It also supports the lease commands that leaders propose.
 #ifndef SYNOD_TESTS_SIM_CHECKS_KV_MODEL_H_
 #define SYNOD_TESTS_SIM_CHECKS_KV_MODEL_H_
 
@@ -29,60 +29,62 @@ class KvModel {
 
   kv::Result Apply(const kv::Request& request, const kv::CommandHeader& header = {});
 
-  // Why a range at this revision is refused now; 0 is the newest.
+  // Returns the error, if any, that a read at revision `at` would get. Zero means the latest
+  // revision.
   kv::Error CheckRevision(kv::Revision at) const;
 
-  // As of `at`, which is a revision that has been; compacted or not.
+  // Returns the range as of `at`, which may be compacted but must not be a future revision.
   kv::RangeResponse Range(const kv::RangeRequest& request, kv::Revision at) const;
 
   kv::Revision revision() const { return revision_; }
   kv::Revision compact_revision() const { return compact_revision_; }
 
-  // Equal states have equal ones; different states, but for luck, have not.
+  // Returns a hash of the state. Different states have different digests with high probability.
   uint64_t digest() const { return digest_; }
 
  private:
-  // Models that were copied share what was written before: the linearizer copies them for each step
-  // that it tries.
+  // Copies of a model share existing versions, because the linearizer copies the model at every
+  // search step.
   struct Version {
-    kv::KeyValue kv;  // of version 0 when it says that the key was deleted
+    kv::KeyValue kv;  // Version 0 marks a tombstone.
     std::shared_ptr<const Version> older;
   };
   using LatestVersions = std::vector<std::shared_ptr<const Version>>;
 
-  // Where the key is, or would be.
+  // Returns the position of `key`, or its insertion point.
   LatestVersions::const_iterator Seek(const std::string& key) const;
 
-  // The newest version at or below `at`; null when the key does not exist then.
+  // Returns the newest version at or below `at`, or null if the key does not exist at that
+  // revision.
   const kv::KeyValue* Find(const std::string& key, kv::Revision at) const;
   static const kv::KeyValue* Find(const Version* newest, kv::Revision at);
   std::vector<const kv::KeyValue*> FindAll(const std::string& key, const std::string& range_end,
                                            kv::Revision at) const;
   bool Evaluate(const kv::Compare& compare) const;
 
-  // Write at revision_ + 1; `revision_` moves when the whole request is done.
+  // These methods write at revision_ + 1. Apply() advances `revision_` after the whole request.
   kv::PutResponse Put(const kv::PutRequest& request);
   kv::DeleteRangeResponse Delete(const kv::DeleteRangeRequest& request);
   kv::TxnResponse Txn(const kv::TxnRequest& request);
   kv::Error Compact(kv::Revision revision);
   void ApplyLeaseRequest(const kv::Request& request, const kv::CommandHeader& header,
                          kv::Result& result);
-  int64_t RevokeLease(int64_t id);  // the number of its keys
+  int64_t RevokeLease(int64_t id);  // Returns the number of deleted keys.
 
   void Add(kv::KeyValue kv);
 
-  LatestVersions keys_;  // the newest version of every key that ever was, by key
+  LatestVersions keys_;  // Newest version of every key ever written, sorted by key.
   uint64_t digest_ = 0;
   kv::Revision revision_ = 1;
-  kv::Revision compact_revision_ = -1;  // of compaction
+  kv::Revision compact_revision_ = -1;
   bool wrote_ = false;
-  std::map<int64_t, int64_t> leases_;  // grant numbers by lease ID
+  std::map<int64_t, int64_t> leases_;  // Grant numbers by lease ID.
   int64_t grants_ = 0;
   RequestIdModel request_ids_;
-  std::pair<uint64_t, NodeId> lease_ballot_;  // of the leader that has them
+  std::pair<uint64_t, NodeId> lease_ballot_;  // Ballot of the leader that owns the leases.
 };
 
-// Everything a client sees of an answer, as bytes: equal answers, equal bytes.
+// Serializes the client-visible fields of a result, so that equal results yield equal bytes.
 std::string SerializeForComparison(const kv::Result& result);
 std::string SerializeForComparison(const kv::RangeResponse& response);
 

@@ -1,16 +1,16 @@
-// What clients were promised about their leases, on the true clock, and whether it is kept:
+// Checks the lease and lock guarantees against the simulator's global clock:
 //
-//   T1. No lease ends before its TTL has passed since the last renewal that a leader acknowledged,
-//       unless its client revoked it.
-//   T2. A lease that was granted is known to every leader until it ends.
-//   T3. Every lease ends, at last.
-//   K1. A lock is not granted to a session that had ended when it asked.
-//   K2. A lock is granted only when every session that entered before has ended: one holder at a
-//       time, first come, first served.
+//   T1. A lease does not end until its TTL has elapsed since the last renewal acknowledged by a
+//       leader, unless its client revokes it.
+//   T2. Every leader knows a granted lease until the lease ends.
+//   T3. Every lease eventually ends.
+//   K1. A lock is not granted to a session that ended before the request was sent.
+//   K2. A lock is granted only after all sessions queued earlier have ended. This implies mutual
+//       exclusion and FIFO order.
 //
-// Clients reuse lease IDs, so the book identifies a lease by its grant number.
+// Clients reuse lease IDs, so the checker identifies a lease by its grant number.
 //
-// Thread-safety: none; one run owns it.
+// Not thread-safe. Owned by a single run.
 #ifndef SYNOD_TESTS_SIM_CHECKS_LEASE_CHECKER_H_
 #define SYNOD_TESTS_SIM_CHECKS_LEASE_CHECKER_H_
 
@@ -29,7 +29,7 @@ class LeaseChecker {
  public:
   explicit LeaseChecker(World& world) : world_(world) {}
 
-  // A replica has applied a command with this result; the first one counts.
+  // Called when a replica applies a command. Only the first report of each result has an effect.
   void OnApplied(const kv::Result& result) {
     if (result.error != kv::Error::kNone) return;
     if (const auto* granted = std::get_if<kv::LeaseGrantResponse>(&result.response)) {
@@ -41,11 +41,11 @@ class LeaseChecker {
     }
   }
 
-  // A client sends a revocation of `id`. Until its result is known, which may be never, it can
-  // explain the early end of any lease with that ID.
+  // Called when a client sends a revocation of `id`. Until the result is known, which may never
+  // happen, any lease with that ID is allowed to end early.
   void BeginRevocation(int64_t id) { ++open_revocations_[id]; }
 
-  // The revocation ended the lease `revoked_grant`, or none if that is zero.
+  // Records that the revocation ended the lease `revoked_grant`, or no lease if it is zero.
   void FinishRevocation(int64_t id, int64_t revoked_grant) {
     --open_revocations_[id];
     if (revoked_grant != 0) leases_[revoked_grant].ended_early_by = absl::ZeroDuration();
@@ -54,20 +54,21 @@ class LeaseChecker {
     }
   }
 
-  // A leader says that the lease has so many seconds from now on.
+  // Called when a leader reports a remaining TTL of `seconds`.
   void OnRenewed(int64_t grant, int64_t seconds) {
     absl::Duration& expiry = leases_[grant].expiry;
     expiry = std::max(expiry, world_.loop.now() + absl::Seconds(seconds));
   }
 
-  // A leader says that there is no such lease, which was granted before it was asked.
+  // Called when a leader reports a lease as not found. The lease must have been granted before the
+  // query was sent.
   void OnNotFound(int64_t grant) {
     if (leases_[grant].ended) return;
     world_.verdict.Fail(
         Concat("T2: lease ", grant, " was reported as not found while still active"));
   }
 
-  // The session has entered the line for the lock at that revision.
+  // Called when the session has joined the lock queue at `revision`.
   void OnLockQueued(int64_t grant, kv::Revision revision) {
     leases_[grant].queued_revision = revision;
   }
@@ -97,7 +98,7 @@ class LeaseChecker {
     absl::Duration expiry{};
     bool ended = false;
     absl::Duration ended_early_by{};
-    kv::Revision queued_revision = 0;  // zero: not that its client knows
+    kv::Revision queued_revision = 0;  // Zero if the session is not known to be queued.
   };
 
   void End(int64_t grant) {
@@ -116,8 +117,8 @@ class LeaseChecker {
   }
 
   World& world_;
-  std::map<int64_t, Lease> leases_;          // by grant number
-  std::map<int64_t, int> open_revocations_;  // by lease ID
+  std::map<int64_t, Lease> leases_;          // Keyed by grant number.
+  std::map<int64_t, int> open_revocations_;  // Keyed by lease ID.
 };
 
 }  // namespace synod::sim

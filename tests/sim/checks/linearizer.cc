@@ -15,7 +15,7 @@ namespace synod::sim {
 namespace {
 
 constexpr size_t kMaxOperations = 512;
-using OperationSet = std::array<uint64_t, kMaxOperations / 64>;  // a bit per operation
+using OperationSet = std::array<uint64_t, kMaxOperations / 64>;  // One bit per operation.
 using State = std::shared_ptr<const KvModel>;
 
 void Flip(OperationSet& done, size_t operation) {
@@ -29,20 +29,21 @@ bool IsSearched(const Operation& operation) {
   return std::get<WriteOperation>(operation.body).reply.outcome != Outcome::kRejected;
 }
 
-// True when the answer must be explained: a write without one may as well not have happened.
+// Returns true if the operation must be linearized. A write without a response may be omitted.
 bool HasKnownOutcome(const Operation& operation) {
   const auto* write = std::get_if<WriteOperation>(&operation.body);
   return write == nullptr || write->reply.outcome == Outcome::kOk;
 }
 
-// The revision that an answer names.
+// Returns the revision in the operation's response.
 kv::Revision RevisionOf(const Operation& operation) {
   if (const auto* read = std::get_if<ReadOperation>(&operation.body)) return read->reply.revision;
   return std::get<WriteOperation>(operation.body).reply.result.revision;
 }
 
-// The state after the operation; null when the model would not have answered like that, or when an
-// operation without an answer changes nothing, which is as good as leaving it out.
+// Returns the state after the operation, or null if the model's result differs from the response.
+// Also returns null if a write without a response changes nothing, since that is equivalent to
+// omitting the write.
 State TryApply(const State& state, const Operation& operation) {
   if (const auto* read = std::get_if<ReadOperation>(&operation.body)) {
     if (state->revision() != read->reply.revision) return nullptr;
@@ -56,7 +57,7 @@ State TryApply(const State& state, const Operation& operation) {
   }
   const auto& write = std::get<WriteOperation>(operation.body);
   if (HasKnownOutcome(operation)) {
-    // A write moves the revision by one or not at all.
+    // A write advances the revision by at most one.
     const kv::Revision ahead = write.reply.result.revision - state->revision();
     if (ahead < 0 || ahead > 1) return nullptr;
   }
@@ -79,7 +80,7 @@ class Search {
       events_.push_back({operation.completed, i, false});
       pending_revisions_.insert(RevisionOf(operation));
     }
-    // What is sent at the instant of another's answer was not sent behind it.
+    // A call and a response with the same timestamp are concurrent, so calls sort first.
     events_.sort([](const Event& a, const Event& b) {
       return a.at != b.at ? a.at < b.at : a.is_call > b.is_call;
     });
@@ -89,11 +90,11 @@ class Search {
     }
   }
 
-  // Of what may come next, answered operations are tried first: writes without an answer fit in too
-  // many places, and are better left until something cannot be explained without them.
+  // Tries operations with a known outcome first. A write without a response fits in many positions,
+  // so it is tried only when the search cannot proceed otherwise.
   SearchOutcome Run() {
     auto event = events_.begin();
-    bool known_outcome = true;  // which of the two kinds is being tried
+    bool known_outcome = true;  // Selects the kind of operation being tried.
     while (!pending_revisions_.empty()) {
       if (event != events_.end() && event->is_call) {
         if (HasKnownOutcome(*operations_[event->operation]) != known_outcome) {
@@ -106,7 +107,7 @@ class Search {
         known_outcome = known_outcome || taken;
         continue;
       }
-      // The end, or an answer to something that nothing explains yet.
+      // Reached the end of the list, or the response of an operation that is not linearized yet.
       if (std::exchange(known_outcome, false)) {
         event = events_.begin();
         continue;
@@ -127,15 +128,16 @@ class Search {
   };
   using EventIterator = std::list<Event>::iterator;
 
-  // One step of the order under trial, and how to take it back.
+  // One step of the candidate order, with the data needed to undo it.
   struct Step {
     EventIterator call;
-    EventIterator before_call;  // where to put the events back: in front of these
+    EventIterator before_call;  // Backtrack() reinserts the events before these positions.
     EventIterator before_return;
-    State state;  // before the step
+    State state;  // State before the step.
   };
 
-  // Revisions never fall: with the store at `revision`, is an answer left that names a lower one?
+  // Returns true if a pending response has a revision below `revision`. Revisions never decrease,
+  // so that response could no longer be linearized.
   bool SkipsPendingRevision(kv::Revision revision, const Operation& taken) const {
     auto lowest = pending_revisions_.begin();
     if (lowest != pending_revisions_.end() && HasKnownOutcome(taken) &&
@@ -165,7 +167,7 @@ class Search {
     return true;
   }
 
-  // Takes back the last step; its call.
+  // Undoes the last step and returns its call event.
   EventIterator Backtrack() {
     Step step = std::move(path_.back());
     path_.pop_back();
@@ -182,14 +184,14 @@ class Search {
 
   const std::vector<const Operation*> operations_;
   uint64_t steps_left_;
-  std::list<Event> events_;  // of operations that have no place yet, in the order of time
+  std::list<Event> events_;  // Events that are not linearized yet, in time order.
   std::list<Event> linearized_;
   std::vector<EventIterator> returns_;
-  std::multiset<kv::Revision> pending_revisions_;  // what the answers without a place name
+  std::multiset<kv::Revision> pending_revisions_;  // Revisions of the responses in events_.
   State state_ = std::make_shared<KvModel>();
   OperationSet done_{};
   std::set<std::pair<OperationSet, uint64_t>>
-      visited_;  // operations done and the state they led to
+      visited_;  // Pairs of linearized operations and the resulting state digest.
   std::vector<Step> path_;
 };
 

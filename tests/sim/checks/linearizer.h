@@ -1,13 +1,13 @@
-// Linearizability by search: looks for any order of a history's operations that the key-value model
-// agrees with and that respects real time, whatever the log says. Exponential in how much runs at
-// once, so for short histories; the audit of witness.h, which needs no search.
+// Checks linearizability by searching for an order of the operations that is consistent with the
+// key-value model and with real time. The search does not use the log. Its cost is exponential in
+// the number of concurrent operations, so it is only suitable for short histories. It cross-checks
+// witness.h, which needs no search.
 //
-// The algorithm is Wing and Gong's ("Testing and Verifying Concurrent Objects", 1993) with Lowe's
-// memory of (operations done, state) pairs ("Testing for Linearizability", 2017).
+// The algorithm is from Wing and Gong ("Testing and Verifying Concurrent Objects", 1993), with
+// Lowe's memoization of (linearized operations, state) pairs ("Testing for Linearizability", 2017).
 //
-// Serializable reads are left out, as they promise less, and so are operations that were refused
-// and reads without an answer. A write without an answer may stand anywhere after it was sent, or
-// nowhere.
+// The search ignores serializable reads, rejected operations, and reads without a response. A write
+// without a response may take effect at any time after it was sent, or never.
 #ifndef SYNOD_TESTS_SIM_CHECKS_LINEARIZER_H_
 #define SYNOD_TESTS_SIM_CHECKS_LINEARIZER_H_
 
@@ -21,13 +21,13 @@ namespace synod::sim {
 enum class SearchOutcome {
   kLinearizable,
   kNotLinearizable,
-  kStepLimitReached,  // the limit of steps came first: nothing is known
-  kTooLong,           // not tried
+  kStepLimitReached,  // The search was inconclusive.
+  kTooLong,           // The history was not searched.
 };
 
 struct SearchLimits {
   size_t max_operations = 300;
-  uint64_t max_steps = 10'000;  // operations tried; each costs some microseconds
+  uint64_t max_steps = 10'000;  // Limit on operations tried. Each takes a few microseconds.
 };
 
 SearchOutcome SearchLinearization(const History& history, const SearchLimits& limits);

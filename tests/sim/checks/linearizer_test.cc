@@ -1,4 +1,4 @@
-// The search for a linearization, on histories known to have one and known to have none.
+// Tests the linearizer with known linearizable and non-linearizable histories.
 #include "tests/sim/checks/linearizer.h"
 
 #include <gtest/gtest.h>
@@ -13,8 +13,8 @@ namespace {
 
 constexpr SearchLimits kLimits{300, 100'000};
 
-// Builds a history whose answers come from a model that takes the operations in the order of the
-// calls, whatever times they are given.
+// Builds a history. Responses come from a model that applies the operations in the order they are
+// added, regardless of their timestamps.
 class HistoryBuilder {
  public:
   HistoryBuilder& Put(double sent, double completed, const std::string& value) {
@@ -28,13 +28,13 @@ class HistoryBuilder {
     Add(sent, completed, std::move(write));
     return *this;
   }
-  // Was carried out, but nobody heard.
+  // Adds a put that is applied but gets no response.
   HistoryBuilder& UnacknowledgedPut(double sent, const std::string& value) {
     Put(sent, 0, value);
     return DropResponse();
   }
   HistoryBuilder& Read(double sent, double completed) { return ReadAt(sent, completed, 0); }
-  // Shows the state of `revision`, or today's.
+  // Adds a read that returns the state at `revision`, or the latest state if `revision` is zero.
   HistoryBuilder& ReadAt(double sent, double completed, kv::Revision revision) {
     if (revision == 0) revision = model_.revision();
     ReadOperation read;
@@ -48,7 +48,7 @@ class HistoryBuilder {
     std::get<WriteOperation>(history_.back().body).reply = {};
     return *this;
   }
-  // The last operation is forgotten by the model's clients, as if it had never been sent.
+  // Removes the last operation from the history. Its effect remains in the model.
   HistoryBuilder& Drop() {
     history_.pop_back();
     return *this;
@@ -79,7 +79,7 @@ TEST(LinearizerTest, AcceptsSequentialHistory) {
 }
 
 TEST(LinearizerTest, AllowsAnyOrderOfConcurrentOperations) {
-  // The model took "b" last, though it was sent first and both were under way together.
+  // The puts overlap, so "b" may be applied last although it was sent first.
   EXPECT_EQ(HistoryBuilder().Put(2, 10, "a").Put(1, 9, "b").Read(11, 12).Search(),
             SearchOutcome::kLinearizable);
 }
@@ -143,7 +143,7 @@ TEST(LinearizerTest, IgnoresSerializableAndRejectedOperations) {
   EXPECT_EQ(rejected.Search(), SearchOutcome::kLinearizable);
 }
 
-// Twelve writers at once: without the memory of states this would be 12! orders.
+// Without memoization, 12 concurrent writes could require searching 12! orders.
 TEST(LinearizerTest, LinearizesManyConcurrentWrites) {
   HistoryBuilder builder;
   for (int i = 0; i < 12; ++i) builder.Put(1, 100, "v" + std::to_string(i));

@@ -43,11 +43,11 @@ bool LivenessOracle::HasServingLeader(NodeSet core) const {
 }
 
 bool LivenessOracle::BootstrapFailed() const {
-  size_t may_vote = 0;  // and remember all their votes
+  size_t may_vote = 0;  // Nodes that may vote and have not lost any votes.
   bool any_voter_lost = false;
   for (const NodeId voter : observer_.latest().voters) {
     const Node& node = *nodes_[voter.value() - 1];
-    // A node that knows the incarnations teaches them.
+    // A node that knows the incarnations propagates them to the others.
     if (const auto status = node.Status(); status && status->configuration_slot) return false;
     any_voter_lost = any_voter_lost || (node.wiped() && node.retired());
     if (node.may_vote() && !node.wiped() && !node.log_corrupted()) ++may_vote;

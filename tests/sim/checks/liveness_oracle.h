@@ -1,7 +1,7 @@
-// Who among a run's nodes can take part, and what may be expected of them, once a part of the
-// cluster or all of it has been healed.
+// Determines which nodes can participate, and what progress to expect from them, after part or all
+// of the cluster has been healed.
 //
-// Thread-safety: none; one run owns it.
+// Not thread-safe. Owned by a single run.
 #ifndef SYNOD_TESTS_SIM_CHECKS_LIVENESS_ORACLE_H_
 #define SYNOD_TESTS_SIM_CHECKS_LIVENESS_ORACLE_H_
 
@@ -15,7 +15,7 @@
 
 namespace synod::sim {
 
-// Nodes, one bit each.
+// A bit set indexed by node ID.
 using NodeSet = uint64_t;
 inline constexpr NodeSet kAllNodes = ~NodeSet{0};
 constexpr bool In(NodeSet nodes, NodeId node) {
@@ -24,35 +24,38 @@ constexpr bool In(NodeSet nodes, NodeId node) {
 
 class LivenessOracle {
  public:
-  // `frail`: whose disks fail. All outlive the census.
+  // `faulty_disks` is the set of nodes whose disks may lose data. All arguments must outlive the
+  // oracle.
   LivenessOracle(const Observer& observer, const std::vector<std::unique_ptr<Node>>& nodes,
                  const NodeSet& faulty_disks)
       : observer_(observer), nodes_(nodes), faulty_disks_(faulty_disks) {}
 
-  // Voters of the newest configuration whose disks are sound.
+  // A healthy voter is a voter in the latest configuration whose disk is not faulty.
   bool IsHealthyVoter(NodeId node) const;
   std::vector<uint64_t> HealthyVoters() const;
 
-  // Nodes that could make progress without the others: a majority, or all when more may be needed
-  // (a change of configuration is under way, or a log has never voted: incarnations.h).
+  // Returns a random majority that can make progress without the other nodes. Returns all nodes if
+  // a majority may not suffice, for example because a configuration change is in progress or a log
+  // is not yet allowed to vote (incarnations.h).
   NodeSet DrawCore(Random& random) const;
 
   bool IsMember(const Node& node) const;
-  // Must have everything in the end.
+  // Returns true if the node must eventually apply every chosen slot.
   bool MustConverge(const Node& node) const {
     return IsMember(node) && node.started() && !node.wiped() && !node.retired();
   }
 
   bool HasServingLeader(NodeSet core) const;
 
-  // A minority of the founders lost their disks before the others had met all of them or learned
-  // that a leader had named them. Those who are left cannot tell that they never voted, and never
-  // will (incarnations.h); with a damaged log among the others they may be too few for a quorum,
-  // and such a cluster has to be made anew. No leader may be expected of it.
+  // Returns true if the cluster can never elect a leader and must be recreated. This can happen if
+  // a minority of the initial members lose their disks before the others have recorded all
+  // incarnations or learned them from a leader. The remaining members then cannot prove that they
+  // never voted, so they are never allowed to vote (incarnations.h). Together with a corrupt log on
+  // another node, this can leave too few voters for a quorum.
   bool BootstrapFailed() const;
 
-  // Too few voters of the core are left without those who fetch a snapshot: nobody votes in slots
-  // far above what it knows (configuration.h).
+  // Returns true if `core` lacks a quorum without the voters that are fetching a snapshot. A node
+  // does not vote in slots far beyond its chosen prefix (configuration.h).
   bool WaitsForSnapshots(NodeSet core) const;
 
  private:

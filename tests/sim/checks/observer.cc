@@ -61,8 +61,8 @@ void Observer::OnDurable(NodeId node, const std::vector<paxos::Record>& records)
 
 void Observer::Vote(NodeId node, Slot slot, const paxos::Ballot& ballot,
                     const paxos::Value& value) {
-  if (!ballot) return;                 // learned, not voted for
-  if (Acceptor(node).wiped()) return;  // kept for what it will learn (incarnations.h)
+  if (!ballot) return;                 // The value was learned, not voted for.
+  if (Acceptor(node).wiped()) return;  // A wiped node only learns (incarnations.h).
   VoteTally& tally = votes_[{slot, ballot}];
   const uint64_t hash = HashOf(value);
   if (tally.voters == 0) tally.value = hash;
@@ -107,14 +107,14 @@ void Observer::CountChange(const Epoch& before, const paxos::Configuration& next
   }
 }
 
-// Follows the chosen slots as far as there is no gap.
+// Advances the gap-free prefix of chosen slots and applies its configuration changes.
 void Observer::Advance() {
   for (auto at = chosen_.find(chosen_prefix_.next()); at != chosen_.end();
        at = chosen_.find(chosen_prefix_.next())) {
     const auto& [slot, value] = *at;
     chosen_prefix_ = slot;
     if (value.kind() != paxos::Value::Kind::kConfiguration) continue;
-    // Not when it is chosen: above a gap it says nothing yet, and will.
+    // A change that is chosen above a gap stays pending until the prefix reaches it.
     pending_changes_.erase(value.configuration().id);
     const auto change = paxos::ConfigurationChange::Parse(value.configuration().payload);
     const Epoch& newest = epochs_.back();
@@ -170,8 +170,9 @@ void Observer::Choose(NodeId node, Slot slot, const paxos::Value& value) {
   }
 }
 
-// The one command that replicas make themselves: the first configuration with everybody's log
-// (incarnations.h). Nobody comes, goes or gets a vote by it.
+// Returns true for the only command that replicas generate themselves, which adds every member's
+// incarnation to the initial configuration (incarnations.h). It does not add, remove, or promote
+// members.
 bool Observer::IsInitialIncarnationChange(const paxos::Value& value) const {
   if (value.kind() != paxos::Value::Kind::kConfiguration) return false;
   const auto change = paxos::ConfigurationChange::Parse(value.configuration().payload);
@@ -234,7 +235,7 @@ void Observer::OnSend(const paxos::Message& message, uint64_t boot_id) {
 }
 
 void Observer::OnDelivered(NodeId node, const paxos::ChosenValue& chosen) {
-  // A replica that was told of a snapshot goes on behind it.
+  // After a snapshot is installed, delivery resumes at the slot following the snapshot.
   const Slot to = skipped_to_[node];
   const bool skips = delivered_[node] < to && chosen.slot == to.next();
   if (chosen.slot != delivered_[node].next() && !skips) {

@@ -1,22 +1,22 @@
-// Sees everything at once, as no replica can, and stops the run at the first broken rule.
+// Checks protocol invariants with a global view of the cluster, and stops the run at the first
+// violation.
 //
-// A value is chosen here when a majority of acceptors holds it durably at one ballot (Paxos Made
-// Simple, section 2.2), whether or not any replica knows. Rules, beside those of ShadowAcceptor:
+// The observer considers a value chosen once a majority of acceptors has durably accepted it at the
+// same ballot (Paxos Made Simple, section 2.2), even if no replica knows this yet. It checks the
+// rules of ShadowAcceptor and the following:
 //   O1. Agreement: no slot has two chosen values.
-//   O2. Validity: a chosen value consists of commands that clients gave, each with its own bytes,
-//   or
-//       is a no-op.
+//   O2. Validity: a chosen value is a no-op or consists of unmodified proposed commands.
 //   O3. Exactly once: a command is chosen in at most one slot.
-//   O4. Nothing is handed out, taught, announced by a watermark or acknowledged to a client before
-//       it is chosen.
-//   O5. A replica hands out and applies every slot once a life, in order, from where it restarted.
-//   O6. One proposer a ballot: one node, one life, one value per slot.
-//   O7. Every replica gets the same results from the same slot.
+//   O4. A value is not delivered, sent for catch-up, covered by a watermark, or acknowledged to a
+//       client before it is chosen.
+//   O5. After each restart, a replica delivers and applies every slot exactly once and in order,
+//       starting from its recovered state.
+//   O6. A ballot is used by a single boot of a single node, with one value per slot.
+//   O7. Every replica computes the same results for the same slot.
+//   O8. No node votes in a slot whose configuration is not determined yet.
 //
-//   O8. Nobody votes so far ahead that who decides there is not settled yet.
-//
-// A majority is one of the configuration that governs the slot, which follows from the chosen slots
-// below (paxos/configuration.h), computed here a second time.
+// Majorities are counted in the configuration that governs the slot. The observer independently
+// derives that configuration from the preceding chosen slots (paxos/configuration.h).
 #ifndef SYNOD_TESTS_SIM_CHECKS_OBSERVER_H_
 #define SYNOD_TESTS_SIM_CHECKS_OBSERVER_H_
 
@@ -42,46 +42,49 @@ class Observer {
     Slot chosen_at;
     Slot effective_from;
     std::vector<NodeId> voters;
-    std::vector<NodeId> members;  // non-voting ones included
+    std::vector<NodeId> members;  // Includes non-voting members.
   };
 
-  // Nodes 1..nodes exist, 1..voters of them are the first configuration; `window` is α.
+  // Node IDs range from 1 to `nodes`. The first `voters` nodes form the initial configuration.
+  // `window` is α.
   Observer(World& world, int nodes, int voters, uint64_t window);
 
-  // A node has a change of configuration, which may wait for a leader before it is proposed.
+  // Called when a node queues a configuration change, which may have to wait for a leader before it
+  // is proposed.
   void OnChangeRequested(const paxos::CommandId& command) { pending_changes_.insert(command); }
   void OnProposed(const paxos::Command& command);
-  // `log_damaged` as for ShadowAcceptor.
+  // See ShadowAcceptor::OnRecovered() for `log_damaged`.
   void OnRecovered(NodeId node, const paxos::RecoveredState& state, bool log_damaged);
-  // What the log is given, and what it then has durably.
+  // Called when records are submitted to the log and when they become durable, respectively.
   void OnLogged(NodeId node, const std::vector<paxos::Record>& records);
   void OnDurable(NodeId node, const std::vector<paxos::Record>& records);
-  // `life` of the sender.
+  // `boot_id` is the sender's boot ID.
   void OnSend(const paxos::Message& message, uint64_t boot_id);
-  // The state that is visible has been replaced; and then, the replica has been told.
+  // Called when a snapshot replaces the visible state and when the replica is notified of the
+  // snapshot, respectively.
   void OnInstalled(NodeId node, Slot slot);
   void OnSkipToSnapshot(NodeId node, Slot slot) { skipped_to_[node] = slot; }
   void OnWiped(NodeId node);
-  // Its state engine would survive a crash as of this slot.
+  // Called when the node's state is durable through `slot`.
   void OnDurableState(NodeId node, Slot slot) { durable_[node] = slot; }
   void OnDelivered(NodeId node, const paxos::ChosenValue& chosen);
   void OnApplied(NodeId node, Slot slot, uint64_t results_hash);
   void OnAcknowledged(NodeId node, const paxos::CommandId& command);
   void OnLeader(NodeId node, uint64_t boot_id, const paxos::Ballot& ballot);
 
-  // The values of slots 1.. as far as they are chosen without a gap.
+  // Returns the values of the gap-free prefix of chosen slots, starting at slot 1.
   std::vector<paxos::Value> ChosenLog() const;
 
   bool IsChosen(const paxos::CommandId& command) const { return chosen_in_.contains(command); }
-  // Through which slot a state must reach to know that this node is a member; nothing when it has
-  // never been one.
+  // Returns the slot whose configuration first includes the node, or nullopt if the node has never
+  // been a member.
   std::optional<Slot> MemberSince(NodeId node) const;
   const Epoch& latest() const { return epochs_.back(); }
-  // In any configuration, non-voting ones included.
+  // Returns true if any configuration includes the node as a voting or non-voting member.
   bool WasMember(NodeId node) const;
-  // Every change of configuration that was proposed is decided, the newest one is in force, and its
-  // voters need nobody else any more: a majority of them holds everything durably that an earlier
-  // configuration decided. Until then those that were removed must stay.
+  // Returns true if every proposed configuration change is decided, the latest configuration is in
+  // effect, and a majority of its voters durably stores everything that earlier configurations
+  // decided. Removed members must keep running until then.
   bool Settled() const;
 
   uint64_t elections() const { return elections_; }
@@ -89,8 +92,8 @@ class Observer {
 
  private:
   struct VoteTally {
-    uint64_t value = 0;   // hash
-    uint64_t voters = 0;  // bit set
+    uint64_t value = 0;   // Hash of the value.
+    uint64_t voters = 0;  // Bit set indexed by node ID.
   };
   struct Owner {
     NodeId node;
@@ -114,18 +117,19 @@ class Observer {
   std::vector<ShadowAcceptor> acceptors_;
   std::vector<Epoch> epochs_;
   const uint64_t window_;
-  Slot voters_since_;  // the newest voters decide from here on
+  Slot voters_since_;  // First slot governed by the latest set of voters.
   std::map<NodeId, Slot> durable_;
   std::set<paxos::CommandId> pending_changes_;
-  std::map<paxos::CommandId, uint64_t> proposed_;  // hash of the payload
+  std::map<paxos::CommandId, uint64_t> proposed_;  // Payload hashes.
   std::map<paxos::CommandId, Slot> chosen_in_;
   std::map<std::pair<Slot, paxos::Ballot>, VoteTally> votes_;
-  std::map<std::pair<Slot, paxos::Ballot>, uint64_t> proposed_values_;  // phase 2a values
+  std::map<std::pair<Slot, paxos::Ballot>, uint64_t> proposed_values_;  // Phase 2a values.
   std::map<Slot, paxos::Value> chosen_;
   Slot chosen_prefix_;
   std::map<NodeId, Slot> delivered_;
   std::map<NodeId, Slot> applied_;
-  std::map<NodeId, Slot> skipped_to_;  // by this life, at the word of its driver
+  // Snapshot slot reported by the driver since the last restart.
+  std::map<NodeId, Slot> skipped_to_;
   std::map<Slot, uint64_t> results_;
   std::map<paxos::Ballot, Owner> owners_;
   uint64_t elections_ = 0;

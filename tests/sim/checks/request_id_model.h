@@ -1,7 +1,8 @@
-// A reference model of the deduplication table (services/kv/dedup/table.h), for the simulator's
-// clients: one anonymous principal, no sessions, and no response that is too large to store.
+// A reference model of the deduplication table (services/kv/dedup/table.h). It covers only what the
+// simulator's clients use: one anonymous principal, no sessions, and no responses that are too
+// large to store.
 //
-// Thread-safety: a value.
+// This class is a thread-compatible value type.
 #ifndef SYNOD_TESTS_SIM_CHECKS_REQUEST_ID_MODEL_H_
 #define SYNOD_TESTS_SIM_CHECKS_REQUEST_ID_MODEL_H_
 
@@ -18,15 +19,16 @@ class RequestIdModel {
  public:
   explicit RequestIdModel(const kv::DedupLimits& limits) : limits_(limits) {}
 
-  // Returns the result of a write that must not execute at `revision`, or nullopt if it may.
+  // Returns the stored result or a rejection if the write must not execute at `revision`, and
+  // nullopt otherwise.
   std::optional<kv::Result> Find(const std::string& request_id, kv::Revision revision) const;
 
-  // Records a successful write, and evicts. Returns the revision of the write, which is one above
-  // that of `result` if the store must advance by an empty revision.
+  // Records a successful write and evicts old entries. Returns the revision of the write, which is
+  // `result.revision` + 1 if the store must advance by an empty revision.
   kv::Revision Record(const std::string& request_id, kv::Result result);
 
  private:
-  using Key = std::pair<kv::Revision, std::string>;  // the revision in an ID, and the whole ID
+  using Key = std::pair<kv::Revision, std::string>;  // The ID's revision prefix and the full ID.
   static Key KeyOf(const std::string& request_id);
 
   kv::DedupLimits limits_;

@@ -8,7 +8,7 @@
 namespace synod::sim {
 namespace {
 
-// Everything through here is known to be chosen after the restart.
+// Returns the last slot of the prefix that the recovered state knows to be chosen.
 Slot ChosenPrefix(const paxos::RecoveredState& state) {
   Slot prefix = std::max(state.applied, state.vote_floor);
   for (const paxos::ChosenValue& chosen : state.chosen) {
@@ -64,7 +64,7 @@ std::string ShadowAcceptor::OnDurable(const paxos::Record& record) {
     if (wiped_) return "A5: a wiped log is marked as allowed to vote";
     may_vote_ = true;
   } else if (std::holds_alternative<paxos::RepairedRecord>(record.body)) {
-    // Repaired: lost votes no longer matter.
+    // After a repair, lost votes no longer matter.
     for (const Slot slot : lost_) votes_.erase(slot);
     lost_.clear();
   }
@@ -120,8 +120,8 @@ std::string ShadowAcceptor::CheckRecoveredVote(Slot slot,
                 ballot, " and chosen through ", ChosenPrefix(state));
 }
 
-// It may have been given by an earlier life than the last, and lower than what was promised since:
-// a record that no sync covered, or one that damage hid from the starts in between.
+// The vote may predate the previous boot and may be below a later promise. This happens if its
+// record was never synced, or if corruption hid it from the restarts in between.
 std::string ShadowAcceptor::AdoptRecoveredVote(const paxos::AcceptedValue& accepted) {
   const auto logged = logged_votes_.find({accepted.slot, accepted.ballot});
   if (logged == logged_votes_.end() || logged->second != HashOf(accepted.value)) {
@@ -144,8 +144,8 @@ std::string ShadowAcceptor::OnRecovered(const paxos::RecoveredState& state, bool
   if (wiped_ && state.may_vote) return "A5: a wiped log is marked as allowed to vote";
   may_vote_ = state.may_vote;
   votes_.erase(votes_.begin(), votes_.upper_bound(ChosenPrefix(state)));
-  // Learning is no vote. Where nothing was ever promised no vote can be missing, and a damaged log
-  // has none to speak of; its values are learned again.
+  // A log that never promised cannot have voted, so it reports no lost votes even if it is corrupt.
+  // It only held learned values, which can be learned again.
   if (log_damaged && !state.promised) votes_.clear();
   for (const auto& [slot, vote] : votes_) {
     if (IsReportedLost(state, slot, vote.ballot)) {

@@ -1,16 +1,17 @@
-// What one acceptor must not forget, kept by the simulator beside the real one and across its
-// crashes: it sees only what became durable, and objects to any message or recovered state that
-// goes beyond or falls behind it.
+// Tracks the state that an acceptor must preserve across crashes. The simulator keeps a shadow
+// acceptor alongside each real acceptor, and reports any message or recovered state that is
+// inconsistent with the durable records.
 //
-// Rules (numbers are used in messages):
-//   A1. The promise never falls, and nothing is accepted below it.
-//   A2. Prepare, Promise and Accepted leave only after their record is durable.
-//   A3. A Promise names every vote below its ballot and above both watermarks: by its value, or as
-//       one that it leaves out.
-//   A4. A restart brings back at least what was durable, or says what is lost; and no vote that was
-//       never given. (Of what no sync covered, a crash may keep any part, and damage may hide a
-//       vote from one start and not from the next.)
-//   A5. A log that may not vote neither promises nor votes nor prepares; a wiped one never again.
+// Rules (failure messages cite these labels):
+//   A1. The promised ballot never decreases, and no value is accepted below it.
+//   A2. Prepare, Promise, and Accepted are sent only after their record is durable.
+//   A3. A Promise reports every vote below its ballot and above both watermarks, either with its
+//       value or as withheld.
+//   A4. Recovery restores all durable state or reports it as lost, and never yields a vote that
+//       was not cast. A crash may preserve any subset of the unsynced records, and corruption may
+//       hide a vote from one restart but not from the next.
+//   A5. A log that is not allowed to vote never sends Prepare, Promise, or Accepted. A wiped log
+//       is never allowed to vote again.
 #ifndef SYNOD_TESTS_SIM_CHECKS_SHADOW_ACCEPTOR_H_
 #define SYNOD_TESTS_SIM_CHECKS_SHADOW_ACCEPTOR_H_
 
@@ -27,26 +28,27 @@ namespace synod::sim {
 
 class ShadowAcceptor {
  public:
-  // Each returns what is wrong, or "".
-  // The log is given a record; and has it durably.
+  // The following methods return a description of the violation, or an empty string.
+  //
+  // Called when a record is submitted to the log and when it becomes durable, respectively.
   std::string OnLogged(const paxos::Record& record);
   std::string OnDurable(const paxos::Record& record);
   std::string OnSend(const paxos::MessageBody& body) const;
 
-  // Also takes over what the restart found beyond the durable state (bytes that no sync covered may
-  // survive): from now on it counts. `log_damaged`: the log reports damage.
+  // Checks the recovered state and adopts any unsynced records that survived the crash.
+  // `log_damaged` is true if the log reports corruption.
   std::string OnRecovered(const paxos::RecoveredState& state, bool log_damaged);
 
-  // Everything through the slot came with a snapshot.
+  // Called when a snapshot covering all slots through `slot` is installed.
   void OnInstalled(Slot slot);
-  // The disk was emptied; what comes now is another log, without a vote.
+  // Called when the disk is wiped. Subsequent records belong to a new log that must not vote.
   void OnWiped();
   bool wiped() const { return wiped_; }
 
  private:
   struct Vote {
     paxos::Ballot ballot;
-    uint64_t value = 0;  // hash
+    uint64_t value = 0;  // Hash of the value.
     bool learned = false;
   };
 
@@ -57,13 +59,13 @@ class ShadowAcceptor {
   bool may_vote_ = false;
   bool wiped_ = false;
   paxos::Ballot promised_;
-  std::map<Slot, Vote> votes_;  // newest per slot, of those that may still matter
-  std::set<Slot> lost_;         // in votes_, and no longer in the log
+  std::map<Slot, Vote> votes_;  // Latest vote in each slot that is still relevant.
+  std::set<Slot> lost_;         // Slots in votes_ whose records the log has lost.
   std::set<std::pair<Slot, paxos::Ballot>> ever_accepted_;
 
-  // What the log was given: ahead of what is durable.
+  // State submitted to the log, which may not be durable yet.
   paxos::Ballot logged_promise_;
-  std::map<std::pair<Slot, paxos::Ballot>, uint64_t> logged_votes_;  // votes; hash of the value
+  std::map<std::pair<Slot, paxos::Ballot>, uint64_t> logged_votes_;  // Value hashes.
 };
 
 }  // namespace synod::sim

@@ -14,20 +14,21 @@
 namespace synod::sim {
 namespace {
 
-// Places in the order: the n-th command of the log stands at 2n, reads between it and the next at
-// 2n + 1. Reads before the first command stand at 1.
+// A position in the linearization order. The nth command in the log has position 2n, and reads
+// between it and the next command have position 2n + 1. Reads before the first command have
+// position 1.
 using Position = uint64_t;
 
 constexpr Position kNoPosition = 0;
 
 struct Compaction {
   Position position = kNoPosition;
-  kv::Revision floor = 0;  // what lies below is unreadable from there on
+  kv::Revision floor = 0;  // Revisions below this are unreadable from `position` on.
 };
 
 struct Placed {
   const Operation* operation = nullptr;
-  Position low = kNoPosition;  // the places where the answer is right
+  Position low = kNoPosition;  // Range of positions at which the response is valid.
   Position high = kNoPosition;
 };
 
@@ -73,7 +74,8 @@ class Witness {
     }
   }
 
-  // Commands that no client of the history sent do not occur: the observer checks validity.
+  // Every command must be a write from the history or a lease command. The observer checks
+  // validity.
   void Replay(const std::vector<paxos::Value>& log) {
     first_position_[model_.revision()] = 1;
     Position position = 0;
@@ -93,7 +95,7 @@ class Witness {
     last_position_ = position + 1;
   }
 
-  // What a leader decided about leases. False when it is something else.
+  // Replays a lease command proposed by a leader. Returns false for any other command.
   bool ReplayLeaseCommand(absl::string_view payload, Position position) {
     const auto command = kv::DecodeCommand(payload);
     const bool is_lease_command =
@@ -167,7 +169,8 @@ class Witness {
     if (!read.request.serializable) placed_.push_back(placed);
   }
 
-  // Leaves of `placed` what lies on the right side of the compaction that made `at` unreadable.
+  // Narrows `placed` to the positions consistent with the compaction that made `at` unreadable.
+  // Returns false if none remain.
   bool FitsCompactions(const ReadReply& reply, kv::Revision at, Placed& placed) const {
     if (reply.error == kv::Error::kFutureRevision) return at > reply.revision;
     if (at > reply.revision) return false;
@@ -184,7 +187,7 @@ class Witness {
     return placed.low <= placed.high;
   }
 
-  // A client has one operation under way at a time, so the history has each one's in order.
+  // A client has at most one outstanding operation, so its operations appear in order.
   void CheckMinRevisions() {
     std::map<int, kv::Revision> seen;
     for (const Operation& operation : history_) {
@@ -205,13 +208,14 @@ class Witness {
     }
   }
 
-  // Earliest fit: in the order of sending, each operation takes the first of its places that is not
-  // before the place of anything answered before it was sent. If that fails, every order fails.
+  // Assigns positions greedily in send order. Each operation takes its earliest valid position that
+  // does not precede any operation completed before it was sent. If the greedy assignment fails, no
+  // valid assignment exists.
   void CheckRealTime() {
     std::stable_sort(placed_.begin(), placed_.end(), [](const Placed& a, const Placed& b) {
       return a.operation->sent < b.operation->sent;
     });
-    std::multimap<absl::Duration, Position> responses;  // not yet before the sending in hand
+    std::multimap<absl::Duration, Position> responses;  // Responses not yet included in `floor`.
     Position floor = 0;
     for (const Placed& placed : placed_) {
       while (!responses.empty() && responses.begin()->first < placed.operation->sent) {
@@ -219,7 +223,7 @@ class Witness {
         responses.erase(responses.begin());
       }
       const Position position = std::max(placed.low, floor);
-      // A write needs a place of its own, behind the floor.
+      // A write needs its own position, strictly after the floor.
       const bool is_write = placed.low % 2 == 0;
       if (position > placed.high || (is_write && floor >= placed.low)) {
         ReportViolation(
@@ -237,9 +241,10 @@ class Witness {
   std::string violation_;
   std::map<paxos::CommandId, const Operation*> writes_;
   std::map<paxos::CommandId, Position> seen_;
-  std::set<const Operation*> too_old_;               // the model rejected one of their attempts
-  std::map<kv::Revision, Position> first_position_;  // first place where a read shows the revision
-  std::vector<Compaction> compactions_;              // ascending in both
+  std::set<const Operation*> too_old_;  // Writes with an attempt that the model rejected.
+  // First position at which each revision is visible.
+  std::map<kv::Revision, Position> first_position_;
+  std::vector<Compaction> compactions_;  // Sorted by both position and floor.
   Position last_position_ = 1;
   std::vector<Placed> placed_;
 };

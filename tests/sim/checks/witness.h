@@ -1,15 +1,15 @@
-// Linearizability by a witness: the chosen log is the order. It is replayed through the model;
-// every answer must be what the model gives at its place, and the places must respect real time. A
-// history that passes is linearizable, with this order as the proof; the check is near-linear,
-// unlike a search for some order.
+// Checks linearizability using the chosen log as the witness order. The log is replayed through the
+// model. Every response must match the model's result at its position, and the positions must
+// respect real-time order. Unlike a search over all orders, the check takes near-linear time.
 //
-//   W1. An acknowledged write is in the log once; a refused one is not in it. One with a request id
-//       may be there again, and takes effect once. It is rejected as too old exactly when the model
-//       has evicted its revision; an earlier attempt may then have taken effect.
-//   W2. Every answer equals the model's, revision included.
-//   W3. What was answered before something else was sent stands before it.
-//   W4. A serializable read shows the state at the revision it names (W3 is not asked of it).
-//   W6. A read with a minimum revision shows nothing older than its client has seen.
+//   W1. An acknowledged write appears in the log exactly once, and a rejected write does not
+//       appear. A write with a request ID may appear more than once but takes effect only once. It
+//       is rejected as too old if and only if the model has evicted its revision, in which case an
+//       earlier attempt may have taken effect.
+//   W2. Every response matches the model's result, including the revision.
+//   W3. An operation that completed before another was sent is ordered before it.
+//   W4. A serializable read returns the state at the revision it reports. W3 does not apply.
+//   W6. A read with a minimum revision is not older than any revision its client has observed.
 #ifndef SYNOD_TESTS_SIM_CHECKS_WITNESS_H_
 #define SYNOD_TESTS_SIM_CHECKS_WITNESS_H_
 
@@ -21,7 +21,8 @@
 
 namespace synod::sim {
 
-// What is wrong, or "". `dedup` must be the limits of the nodes.
+// Returns a description of the first violation, or an empty string. `dedup` must match the limits
+// that the nodes use.
 std::string CheckHistory(const std::vector<paxos::Value>& chosen_log, const History& history,
                          const kv::DedupLimits& dedup = {});
 

@@ -31,7 +31,7 @@ balancer::DesiredState DesiredStateOf(const BalancerOptions& options) {
   return desired;
 }
 
-// As view_service.cc and status_cache.cc make it.
+// Builds the node's view in the same way as view_service.cc and status_cache.cc.
 balancer::NodeView ViewOf(const Node& node) {
   const paxos::ReplicaStatus status = *node.Status();
   balancer::NodeView view;
@@ -156,7 +156,7 @@ void Balancer::RunOnce() {
   TrackLeaderDisagreement();
 }
 
-// What an injected bug makes the control plane believe.
+// Returns the backend observations as modified by the injected bug.
 balancer::ObservedBackends Balancer::ObservationsWithBug() const {
   balancer::ObservedBackends observed = boot_->observed;
   for (auto& [address, backend] : observed) {
@@ -253,7 +253,7 @@ void Balancer::Open(const std::string& address, BackendMonitor& monitor) {
                     });
 }
 
-// At the node, for as long as somebody listens.
+// Runs on the node. Sends a view periodically while the stream is open.
 void Balancer::Publish(const std::string& address, uint64_t stream) {
   if (!running()) return;
   const auto monitor = boot_->monitors.find(address);

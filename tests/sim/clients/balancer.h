@@ -1,11 +1,11 @@
-// A simulated balancer: the real turn of the control plane, the real router and the real rules of
-// replay, and in place of streams and sockets messages in virtual time.
+// A simulated balancer. It runs the production control plane update, router, and retry policy, and
+// replaces streams and sockets with messages in virtual time.
 //
-// What travels between it and a node stays in order, as over TCP, and what a stall holds up arrives
-// when the stall is over. It remembers nothing beyond its process: after a crash another one begins
-// with its seeds alone. Rules:
-//   B1. It routes by the leader of the highest ballot it has been told of.
-//   B2. A node that has given no sign of life for long gets no calls.
+// Messages between the balancer and a node stay in order, as over TCP. Messages delayed by a stall
+// arrive when the stall ends. The balancer has no persistent state and restarts with only its seed
+// addresses. Rules:
+//   B1. The balancer routes to the leader with the highest ballot in the views it has received.
+//   B2. The balancer sends no calls to a node that has been down for longer than the idle timeout.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_BALANCER_H_
 #define SYNOD_TESTS_SIM_CLIENTS_BALANCER_H_
 
@@ -30,17 +30,17 @@ namespace synod::sim {
 
 struct BalancerOptions {
   balancer::Settings settings;
-  int seeds = 3;                                     // nodes 1..seeds are its --backends
-  absl::Duration latency = absl::Microseconds(200);  // to a node, one way
+  int seeds = 3;                                     // --backends lists nodes 1..seeds.
+  absl::Duration latency = absl::Microseconds(200);  // One-way latency to a node.
   Bug bug = Bug::kNone;
 };
 
 class Balancer {
  public:
-  // All outlive it.
+  // All references must outlive the balancer.
   struct Deps {
-    const std::vector<std::unique_ptr<Node>>& nodes;          // 1, 2, ...
-    const std::vector<std::unique_ptr<Balancer>>& balancers;  // this one too
+    const std::vector<std::unique_ptr<Node>>& nodes;          // Indexed by node ID - 1.
+    const std::vector<std::unique_ptr<Balancer>>& balancers;  // Includes this balancer.
     History& history;
   };
 
@@ -48,25 +48,27 @@ class Balancer {
   ~Balancer();
 
   void Start();
-  // Clients that wait for an answer learn that there is none.
+  // Kills the process. Pending calls complete with an ambiguous outcome.
   void Crash();
   void Restart() {
     if (!running()) Start();
   }
   bool running() const { return process_.alive(); }
 
-  // For as long, what goes to the node and comes from it waits; or only what it tells of itself.
+  // Stall() delays all traffic to and from the node for `time`. DelayViews() delays only the node's
+  // views.
   void Stall(NodeId node, absl::Duration time);
   void DelayViews(NodeId node, absl::Duration time);
   void Heal();
 
-  // Precondition: running. Whether it looks for this node; what else its --backends name from now.
+  // IsMonitoring() returns true if the node has a backend monitor, and requires running().
+  // AddSeeds() adds nodes to the --backends list.
   bool IsMonitoring(NodeId node) const;
   void AddSeeds(const std::vector<NodeId>& nodes);
 
-  // Precondition: running. `done` runs once unless the call is cancelled.
+  // Starts a call. `done` runs once unless the call is canceled. Requires running().
   void Call(size_t operation, ReplyDone done);
-  // The client has given up.
+  // Cancels a call whose client has timed out.
   void Cancel(size_t operation);
 
  private:
@@ -76,50 +78,51 @@ class Balancer {
   struct Link {
     absl::Duration stalled_until;
     absl::Duration views_delayed_until;
-    absl::Duration last_request;  // the latest arrival so far, each way, and of views
+    absl::Duration last_request;  // Latest scheduled arrival of each kind of message.
     absl::Duration last_response;
     absl::Duration last_view;
   };
-  // What control/follower.h does for one address.
+  // Simulates control/backend_monitor.h for one address.
   struct BackendMonitor {
-    uint64_t stream = 0;  // 0: none open
+    uint64_t stream = 0;  // Zero if no stream is open.
     uint64_t node_boot_id = 0;
     absl::Duration last_seen;
     absl::Duration retry_at;
-    balancer::LeaderBallot ballot;  // as it was told, with its leader
+    balancer::LeaderBallot ballot;  // Ballot and leader from the last view received.
     uint64_t leader = 0;
   };
   struct PendingCall {
     ReplyDone done;
     balancer::RetryState retry;
-    // The attempt under way.
+    // State of the current attempt.
     uint64_t attempt = 0;
     absl::Duration start_time;
     balancer::Route route;
     balancer::ActiveCall active;
-    size_t node = 0;            // index
-    uint64_t node_boot_id = 0;  // 0: nobody was there to connect to
+    size_t node = 0;            // Index into nodes_.
+    uint64_t node_boot_id = 0;  // Zero if the node was not accepting connections.
     bool to_stale_leader = false;
   };
-  // Dies with the process.
+  // State that is lost when the process dies.
   struct BootState {
     explicit BootState(uint64_t seed, const balancer::DesiredState& desired);
 
     balancer::ViewUpdater view_builder{/*generic=*/false};
     balancer::ObservedBackends observed;
-    std::map<std::string, BackendMonitor> monitors;  // by address
+    std::map<std::string, BackendMonitor> monitors;  // Keyed by address.
     std::shared_ptr<const balancer::View> view;
     balancer::Router router;
     balancer::RetryBudget budget;
-    std::map<size_t, PendingCall> calls;     // by operation
-    std::vector<absl::Duration> last_alive;  // by node: it ran, or a view of it arrived
+    std::map<size_t, PendingCall> calls;  // Keyed by operation index.
+    // Last time each node was running or a view arrived from it.
+    std::vector<absl::Duration> last_alive;
     balancer::LeaderBallot highest;
     uint64_t leader = 0;
   };
 
   bool Injected(Bug bug) const { return options_.bug == bug; }
 
-  // The control plane: balancer.cc.
+  // Control plane (balancer.cc).
   void RunOnce();
   void UpdateMonitors();
   void Open(const std::string& address, BackendMonitor& monitor);
@@ -132,7 +135,7 @@ class Balancer {
   absl::Duration NextDelay(absl::Duration stalled_until, absl::Duration& last);
   size_t NodeAt(const std::string& address) const;
 
-  // The data plane: balancer_calls.cc.
+  // Data plane (balancer_calls.cc).
   void StartAttempt(size_t operation);
   void Arrive(size_t operation, uint64_t attempt, size_t node, uint64_t node_boot_id);
   void OnReply(size_t operation, uint64_t attempt, Reply&& reply);
@@ -151,7 +154,7 @@ class Balancer {
   balancer::DesiredState desired_;
   Random random_;
   Process process_;
-  std::vector<Link> links_;  // by node
+  std::vector<Link> links_;  // One link per node.
   uint64_t next_stream_ = 1;
   uint64_t next_attempt_ = 1;
   std::unique_ptr<BootState> boot_;

@@ -1,4 +1,4 @@
-// The part of Balancer that carries calls: what proxy/call.cc does with streams.
+// The data plane of the simulated balancer. Corresponds to balancer/proxy/call.cc.
 #include <algorithm>
 #include <utility>
 
@@ -88,7 +88,7 @@ void Balancer::StartAttempt(size_t operation) {
                      boot_id = call.node_boot_id] { Arrive(operation, id, at, boot_id); });
 }
 
-// A view that was held up may arrive after its node has died, and looks like any other
+// A delayed view can arrive after its node has died and is indistinguishable from a fresh view
 // (docs/protocol.md, "How long a dead node gets calls").
 void Balancer::CheckAlive(const PendingCall& call) {
   const absl::Duration downtime = world_.loop.now() - boot_->last_alive[call.node];
@@ -98,8 +98,8 @@ void Balancer::CheckAlive(const PendingCall& call) {
   }
 }
 
-// At the node. What was sent over a connection of an earlier life goes nowhere, which the balancer
-// learns by DropLostCalls.
+// Runs on the node. A request sent to an earlier boot of the node is dropped, which the balancer
+// detects in DropLostCalls().
 void Balancer::Arrive(size_t operation, uint64_t attempt, size_t at, uint64_t node_boot_id) {
   Node& node = *nodes_[at];
   const auto respond = [this, at](EventLoop::Action action) {
@@ -107,7 +107,7 @@ void Balancer::Arrive(size_t operation, uint64_t attempt, size_t at, uint64_t no
     process_.After(NextDelay(links_[at].stalled_until, links_[at].last_response),
                    std::move(action));
   };
-  if (node_boot_id == 0) {  // connection refused
+  if (node_boot_id == 0) {  // ECONNREFUSED
     respond(
         [this, operation, attempt] { AttemptFailed(operation, attempt, /*unprocessed=*/true); });
     return;
@@ -131,7 +131,7 @@ void Balancer::OnReply(size_t operation, uint64_t attempt, Reply&& reply) {
   call->active.Finish(succeeded ? balancer::CallResult::kCompleted : balancer::CallResult::kFailed,
                       world_.loop.now());
   if (succeeded) return End(operation, std::move(reply));
-  // Treats every failure as the node's own fault, which retries more often than the proxy does.
+  // Attributes every failure to the node, so the simulation retries more often than the real proxy.
   const balancer::FailedAttempt failed{.kind = OutcomeOf(reply) == Outcome::kRejected
                                                    ? FailureKind::kNotExecuted
                                                    : FailureKind::kUnknown};
@@ -163,7 +163,7 @@ void Balancer::AttemptFailed(size_t operation, uint64_t attempt, bool unprocesse
   StartAttempt(operation);
 }
 
-// Their connection broke when the process at its other end died.
+// Fails the attempts whose connection broke because the node died.
 void Balancer::DropLostCalls() {
   std::vector<std::pair<size_t, uint64_t>> lost;
   for (const auto& [operation, call] : boot_->calls) {

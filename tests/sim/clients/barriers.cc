@@ -7,7 +7,7 @@
 namespace synod::sim {
 namespace {
 
-// A slow cluster would choose nothing but repetitions of what nobody waits for any more.
+// Without backoff, a slow cluster would only ever commit attempts that have already timed out.
 constexpr double kTimeoutBackoff = 1.5;
 
 }  // namespace

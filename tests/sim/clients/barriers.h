@@ -1,5 +1,5 @@
-// Writes that a healed cluster must get through: at a node or by a balancer, again and again until
-// one of them is answered.
+// Barriers are writes that a healed cluster must complete. Each barrier is sent to a node or a
+// balancer and is retried until an attempt succeeds.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_BARRIERS_H_
 #define SYNOD_TESTS_SIM_CLIENTS_BARRIERS_H_
 
@@ -18,7 +18,8 @@ class Barriers {
  public:
   Barriers(World& world, History& history) : world_(world), history_(history) {}
 
-  // `again` is how long one write is waited for. A node that retires is given up.
+  // Starts a barrier. `timeout` applies to the first attempt and grows with each retry. Retries
+  // stop if the node retires.
   void Begin(Node& node, absl::Duration timeout);
   void Begin(Balancer& balancer, absl::Duration timeout);
 
@@ -31,7 +32,7 @@ class Barriers {
 
   World& world_;
   History& history_;
-  std::set<NodeId> nodes_;  // that have answered
+  std::set<NodeId> nodes_;  // Nodes that have acknowledged a barrier.
   std::set<const Balancer*> balancers_;
 };
 

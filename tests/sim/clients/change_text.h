@@ -1,4 +1,4 @@
-// Changes of keys as text, to compare what watchers hear with what the model says.
+// Formats key changes as text, for comparing watch events with the model.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_CHANGE_TEXT_H_
 #define SYNOD_TESTS_SIM_CLIENTS_CHANGE_TEXT_H_
 

@@ -56,7 +56,7 @@ void Client::Begin() {
     operation.body = ReadOperation{DrawRead(), {}, options_.monotonic ? newest_revision_ : 0};
   } else {
     WriteOperation write{DrawWrite(), {}, {}, {}};
-    // A compaction may be refused, and refusals are not kept.
+    // Compactions get no request ID because they can fail, and failures are not deduplicated.
     if (options_.retry_writes && !std::holds_alternative<kv::CompactRequest>(write.request)) {
       write.request_id =
           absl::StrCat(std::max<kv::Revision>(newest_revision_, 1), "/", number_, "-", started_);
@@ -78,7 +78,7 @@ void Client::Send(size_t index) {
   };
   if (!balancers_.empty()) return SendToBalancer(index, std::move(done));
   Node& node = *nodes_[history_[index].node.value() - 1];
-  // A paused process still takes connections; it just does not answer.
+  // A paused process accepts connections but does not respond.
   if (!node.paused()) Deliver(node, history_, index, std::move(done));
 }
 
@@ -109,7 +109,7 @@ void Client::Finish(size_t index, Reply reply) {
   if (!End(index, OutcomeOf(reply))) return;
   const bool ok = OutcomeOf(reply) == Outcome::kOk;
   if (auto* const write = std::get_if<WriteReply>(&reply)) {
-    // An earlier try may have run.
+    // An earlier attempt may have executed.
     if (retries_ > 0 && write->outcome == Outcome::kRejected) write->outcome = Outcome::kAmbiguous;
     if (ok) seen_revision_ = std::max(seen_revision_, write->result.revision);
     if (ok) newest_revision_ = std::max(newest_revision_, write->result.revision);
@@ -150,7 +150,7 @@ bool Client::End(size_t index, Outcome outcome) {
     ++succeeded_;
     history_[index].completed = world_.loop.now();
   } else {
-    // Another one may do better.
+    // Switch endpoints after a failure.
     node_ = random_.Below(nodes_.size());
     if (!balancers_.empty()) balancer_ = random_.Below(balancers_.size());
   }
@@ -184,7 +184,7 @@ kv::Request Client::DrawWrite() {
   if (kind < 8) return DrawTxn();
   kv::DeleteRangeRequest erase;
   erase.key = DrawKey();
-  if (kind == 9) erase.range_end.push_back('l');  // to the end of the keys
+  if (kind == 9) erase.range_end.push_back('l');  // All client keys sort before "l".
   erase.prev_kv = random_.Chance(0.5);
   return erase;
 }
@@ -211,7 +211,7 @@ kv::TxnRequest Client::DrawTxn() {
   erase.key = DrawKey();
   txn.failure.emplace_back(DrawRead());
   if (random_.Chance(0.5)) txn.failure.emplace_back(erase);
-  // Reads inside a transaction are of its own instant.
+  // Reads inside a transaction use the transaction's revision.
   for (auto* branch : {&txn.success, &txn.failure}) {
     for (kv::Operation& operation : *branch) {
       if (auto* range = std::get_if<kv::RangeRequest>(&operation)) {

@@ -1,5 +1,5 @@
-// A client: one operation at a time, against a node or a balancer of its choice, with a deadline;
-// everything it saw goes into the history.
+// A simulated client. It sends one operation at a time, with a deadline, to a random node or
+// balancer, and records every operation in the history.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_CLIENT_H_
 #define SYNOD_TESTS_SIM_CLIENTS_CLIENT_H_
 
@@ -19,22 +19,22 @@ namespace synod::sim {
 
 struct ClientOptions {
   absl::Duration think_time = absl::Milliseconds(20);
-  absl::Duration latency = absl::Microseconds(200);  // to a node, one way
+  absl::Duration latency = absl::Microseconds(200);  // One-way latency to a node.
   absl::Duration deadline = absl::Seconds(5);
   int keys = 8;
-  double reads = 0.5;               // share of operations
-  double serializable = 0.1;        // share of reads
-  double switch_probability = 0.1;  // chance of changing the node before an operation
-  double compactions = 0;           // of writes
+  double reads = 0.5;               // Fraction of operations that are reads.
+  double serializable = 0.1;        // Fraction of reads that are serializable.
+  double switch_probability = 0.1;  // Probability of switching endpoints before an operation.
+  double compactions = 0;           // Fraction of writes that are compactions.
   size_t max_value_bytes = 64;
-  uint64_t max_operations = 0;  // then the client stops; 0: no end
-  bool monotonic = false;       // asks reads for what it has seen, or newer
-  bool retry_writes = false;    // gives its writes ids and sends them until one is answered
+  uint64_t max_operations = 0;  // Zero means unlimited.
+  bool monotonic = false;       // Sets each read's minimum revision to the latest one observed.
+  bool retry_writes = false;    // Attaches request IDs to writes and retries them.
 };
 
 class Client {
  public:
-  // All outlive it. Calls go to a balancer when there is one.
+  // All references must outlive the client. Calls go through a balancer if there is one.
   struct Deps {
     const std::vector<std::unique_ptr<Node>>& nodes;
     const std::vector<std::unique_ptr<Balancer>>& balancers;
@@ -44,7 +44,7 @@ class Client {
   Client(World& world, const Deps& deps, int number, ClientOptions options, Random random);
 
   void Start();
-  // No more operations after the one under way.
+  // Stops the client after the current operation.
   void Stop() { active_ = false; }
 
   bool idle() const { return !waiting_; }
@@ -56,11 +56,12 @@ class Client {
   void Send(size_t index);
   void SendToBalancer(size_t index, ReplyDone done);
   void Finish(size_t index, Reply reply);
-  // Gives the operation in hand up at its deadline.
+  // Times out the current operation once its deadline has passed.
   void CheckDeadline();
-  // Sends the operation in hand again, if it has an id; else false.
+  // Resends the current operation. Returns false if it cannot be retried, for example because it
+  // has no request ID.
   bool Retry();
-  // True when the operation in hand is `index` and this is its first end.
+  // Completes operation `index`. Returns false if it has already completed or is being retried.
   bool End(size_t index, Outcome outcome);
   void PickTarget();
   kv::Request DrawWrite();
@@ -78,17 +79,17 @@ class Client {
   Random random_;
   bool active_ = false;
   bool waiting_ = false;
-  size_t current_ = 0;           // in the history
-  int retries_ = 0;              // ... of the operation in hand
-  absl::Duration deadline_;      // ... the operation in hand
-  bool deadline_armed_ = false;  // by one event, however many operations it sees
-  size_t node_ = 0;              // in use when there is no balancer
-  size_t balancer_ = 0;          // the one in use
+  size_t current_ = 0;           // History index of the current operation.
+  int retries_ = 0;              // Retries of the current operation.
+  absl::Duration deadline_;      // Deadline of the current operation.
+  bool deadline_armed_ = false;  // True if a timer is pending. Operations share one timer.
+  size_t node_ = 0;              // Target node if there is no balancer.
+  size_t balancer_ = 0;          // Target balancer.
   uint64_t values_ = 0;
   uint64_t started_ = 0;
   uint64_t succeeded_ = 0;
-  kv::Revision seen_revision_ = 0;    // by writes
-  kv::Revision newest_revision_ = 0;  // by anything
+  kv::Revision seen_revision_ = 0;    // Highest revision returned by a write.
+  kv::Revision newest_revision_ = 0;  // Highest revision returned by any operation.
 };
 
 }  // namespace synod::sim

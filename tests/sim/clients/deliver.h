@@ -1,4 +1,4 @@
-// Hands an operation of the history to a node, as its gRPC threads would.
+// Delivers an operation from the history to a node, in place of the node's gRPC threads.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_DELIVER_H_
 #define SYNOD_TESTS_SIM_CLIENTS_DELIVER_H_
 
@@ -18,10 +18,11 @@ inline Outcome OutcomeOf(const Reply& reply) {
   return std::visit([](const auto& alternative) { return alternative.outcome; }, reply);
 }
 
-// The reply that fits the operation, with this outcome.
+// Returns an empty reply of the operation's type with the given outcome.
 Reply EmptyReply(const Operation& operation, Outcome outcome);
 
-// `done` as Node::Write and Node::Read tell. Notes the command that a write became.
+// Sends the operation to the node and records the command ID of a write in the history. See
+// Node::Write() and Node::Read() for `done`.
 void Deliver(Node& node, History& history, size_t operation, ReplyDone done);
 
 }  // namespace synod::sim

@@ -1,4 +1,5 @@
-// What the clients saw: every operation with the times it was sent and answered.
+// The client-visible history of a run. It records every operation with its send and completion
+// times.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_HISTORY_H_
 #define SYNOD_TESTS_SIM_CLIENTS_HISTORY_H_
 
@@ -17,36 +18,34 @@ namespace synod::sim {
 
 enum class Outcome {
   kOk,
-  kRejected,   // certainly not done
-  kAmbiguous,  // no answer: may be done, may be done later
+  kRejected,   // The operation was definitely not executed.
+  kAmbiguous,  // The operation may have executed or may execute later.
 };
 
-// The answer to a write.
 struct WriteReply {
   Outcome outcome = Outcome::kAmbiguous;
-  kv::Result result;  // kOk only
+  kv::Result result;  // Set only for kOk.
 };
 
-// The answer to a read.
 struct ReadReply {
   Outcome outcome = Outcome::kAmbiguous;
-  kv::RangeResponse response;          // kOk only, and without an error
-  kv::Revision revision = 0;           // of the store that answered
-  kv::Error error = kv::Error::kNone;  // why no such revision can be read
+  kv::RangeResponse response;          // Set only for kOk without an error.
+  kv::Revision revision = 0;           // Revision of the store that served the read.
+  kv::Error error = kv::Error::kNone;  // Set if the requested revision is unreadable.
 };
 
 struct WriteOperation {
   kv::Request request;
-  paxos::CommandId command;                 // none when it was refused before it had one
-  std::vector<paxos::CommandId> retries{};  // what it became when it was handed over again
+  paxos::CommandId command;                 // Unset if rejected before an ID was assigned.
+  std::vector<paxos::CommandId> retries{};  // Command IDs of later attempts.
   WriteReply reply;
-  std::string request_id{};  // of one that its client may send again and again
+  std::string request_id{};  // Set if the client may retry the write.
 };
 
 struct ReadOperation {
   kv::RangeRequest request;
   ReadReply reply;
-  kv::Revision min_revision = 0;  // the answer shows this or a later one; 0: any
+  kv::Revision min_revision = 0;  // Minimum revision of the response, or zero for any.
 };
 
 struct Operation {

@@ -21,7 +21,7 @@ void LeaseHolder::After(absl::Duration delay, std::function<void()> action) {
 }
 
 void LeaseHolder::Write(Node& node, kv::Request request, OnReply on_reply) {
-  // The answer is late, or the node is gone: another lease.
+  // Start over with a new lease if the response is late or the node is down.
   After(kLeaseRequestTimeout, [this] { Grant(); });
   Send(node, std::move(request), [this, step = step_, on_reply](const WriteReply& reply) {
     if (active_ && step == step_) on_reply(reply);
@@ -36,7 +36,7 @@ void LeaseHolder::Send(Node& node, kv::Request request, OnReply on_reply) {
   operation.sent = world_.loop.now();
   operation.body = WriteOperation{std::move(request), {}, {}, {}};
   Deliver(node, deps_.history, index, [this, index, on_reply](Reply&& reply) {
-    // Not at once: the operation does not know its command yet.
+    // Defer the reply, because Deliver() has not recorded the command ID yet.
     world_.loop.After(kLeaseRetryDelay / 10, [this, index, on_reply, reply = std::move(reply)] {
       const auto& written = std::get<WriteReply>(reply);
       Operation& entry = deps_.history[index];
@@ -108,7 +108,7 @@ void LeaseHolder::RenewLater() {
         renewed_ + DrawBetween(random_, ttl - kLeaseRetryDelay, ttl + 3 * kLeaseRetryDelay);
     return After(std::max(expiry - world_.loop.now(), kLeaseRetryDelay), [this] { ReuseId(); });
   }
-  // Clients do so after a third of the time. This one likes to be late.
+  // Real clients renew after a third of the TTL. This client often renews much later.
   const absl::Duration at =
       renewed_ + DrawBetween(random_, 0.2 * absl::Seconds(ttl_), 1.1 * absl::Seconds(ttl_));
   After(std::max(at - world_.loop.now(), kLeaseRetryDelay), [this] { Renew(); });
@@ -116,7 +116,7 @@ void LeaseHolder::RenewLater() {
 
 void LeaseHolder::Renew() {
   if (lock_revision_ != 0) RequestLock();
-  // Nobody answers: again, elsewhere.
+  // Retry on a random node if there is no response.
   After(kLeaseRequestTimeout / 4, [this] { Renew(); });
   RandomNode().QueryLease({.id = lease_, .renew = true, .grant = grant_},
                           [this, step = step_](group::LeaseResult response) {

@@ -1,6 +1,7 @@
-// A client with leases: it is granted one, puts a key with it or waits for a lock, renews it for a
-// while, often in the last moment, and forgets it. Its writes go into the history, what it hears of
-// renewals into the book. It often revokes an expiring lease and grants the same ID again.
+// A simulated client that uses leases. It obtains a lease, attaches a key to it or queues for a
+// lock, renews it several times (often just before it expires), and then abandons it. It often
+// revokes an expiring lease and grants the same ID again. Writes are recorded in the history, and
+// lease events are reported to the LeaseChecker.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_LEASE_HOLDER_H_
 #define SYNOD_TESTS_SIM_CLIENTS_LEASE_HOLDER_H_
 
@@ -19,7 +20,7 @@ namespace synod::sim {
 
 class LeaseHolder {
  public:
-  // All outlive it.
+  // All references must outlive the lease holder.
   struct Deps {
     const std::vector<std::unique_ptr<Node>>& nodes;
     History& history;
@@ -30,7 +31,7 @@ class LeaseHolder {
       : world_(world), deps_(deps), number_(number), random_(random) {}
 
   void Start() { Grant(); }
-  // Asks for nothing more; its leases end.
+  // Stops sending requests and lets the leases expire.
   void Stop() { active_ = false; }
 
  private:
@@ -43,12 +44,12 @@ class LeaseHolder {
   void Renew();
 
   using OnReply = std::function<void(const WriteReply&)>;
-  // Adds the write to the history and sends it. `then` runs if there is a reply.
+  // Adds the write to the history and sends it. `on_reply` runs if there is a reply.
   void Send(Node& node, kv::Request request, OnReply on_reply);
   // Like Send(), but starts over with a new lease if the reply is late.
   void Write(Node& node, kv::Request request, OnReply on_reply);
   Node& RandomNode() { return *deps_.nodes[random_.Below(deps_.nodes.size())]; }
-  // Runs if nothing else has been begun meanwhile.
+  // Runs `action` after `delay`, unless another step has started by then.
   void After(absl::Duration delay, std::function<void()> action);
 
   World& world_;
@@ -56,12 +57,12 @@ class LeaseHolder {
   const int number_;
   Random random_;
   bool active_ = true;
-  uint64_t step_ = 0;  // rises with each thing that it begins
+  uint64_t step_ = 0;  // Incremented at the start of each step.
   int64_t lease_ = 0;
   int64_t grant_ = 0;
   int64_t ttl_ = 0;
   const api::Candidates lock_{"lock"};
-  kv::Revision lock_revision_ = 0;  // the line for that lock; zero: it does not wait
+  kv::Revision lock_revision_ = 0;  // Revision at which the client queued, or zero if not queued.
   absl::Duration renewed_;
   int renewals_left_ = 0;
 };

@@ -12,7 +12,7 @@
 namespace synod::sim {
 namespace {
 
-constexpr absl::Duration kMeanActionInterval = absl::Milliseconds(100);  // mean, between two whims
+constexpr absl::Duration kMeanActionInterval = absl::Milliseconds(100);
 
 const kv::RangeRequest& AllKeys() {
   static const auto& everything =
@@ -20,7 +20,7 @@ const kv::RangeRequest& AllKeys() {
   return everything;
 }
 
-// What the last revision changed; sorted.
+// Returns the sorted changes of the model's latest revision.
 std::vector<std::string> NewestChanges(const KvModel& model) {
   std::map<std::string, std::string> changes;
   for (const kv::KeyValue& kv : model.Range(AllKeys(), model.revision() - 1).kvs) {

@@ -1,10 +1,9 @@
-// A client that watches all keys: it goes from node to node, is slow to read at times, and must
-// hear what the chosen log says.
+// A simulated client that watches all keys. It switches between nodes, sometimes stops reading, and
+// checks the events it receives against the chosen log.
 //
-//   W7. Each change once, in the order of their revisions, all of one revision together, from where
-//   it
-//       began, but for what it was told to be compacted. A notice of progress comes behind
-//       everything up to its revision.
+//   W7. Every change since the start of the watch is delivered exactly once and in revision order,
+//       except for revisions reported as compacted. The changes of one revision are delivered
+//       together. A progress notification follows all events up to its revision.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_WATCHER_H_
 #define SYNOD_TESTS_SIM_CLIENTS_WATCHER_H_
 
@@ -25,13 +24,13 @@ namespace synod::sim {
 
 class Watcher final {
  public:
-  // Both outlive it.
+  // `world` and `nodes` must outlive the watcher.
   Watcher(World& world, const std::vector<std::unique_ptr<Node>>& nodes, Random random);
   ~Watcher();
 
   void Start();
 
-  // What is wrong, or "".
+  // Returns a description of the first violation, or an empty string.
   std::string Check(const std::vector<paxos::Value>& chosen_log,
                     const kv::DedupLimits& dedup) const;
 
@@ -50,13 +49,13 @@ class Watcher final {
   const std::vector<std::unique_ptr<Node>>& nodes_;
   Random random_;
   size_t node_ = 0;
-  uint64_t node_boot_id_ = 0;  // the node's, when it was asked
+  uint64_t node_boot_id_ = 0;  // The node's boot ID when the watch was created.
   std::unique_ptr<Connection> connection_;
 
-  kv::Revision first_ = 0;                                     // of interest; 0 until it is known
-  kv::Revision next_ = 0;                                      // it has heard everything below
-  std::map<kv::Revision, std::vector<std::string>> received_;  // sorted
-  std::map<kv::Revision, kv::Revision> compacted_;  // from one up to another, which is left
+  kv::Revision first_ = 0;  // First watched revision, or zero until it is known.
+  kv::Revision next_ = 0;   // All earlier revisions have been received.
+  std::map<kv::Revision, std::vector<std::string>> received_;  // Sorted changes by revision.
+  std::map<kv::Revision, kv::Revision> compacted_;  // Half-open ranges of compacted revisions.
 };
 
 }  // namespace synod::sim

@@ -38,16 +38,17 @@ Leadership LeadershipOf(const MatrixCase& c, uint64_t round, bool (*predicate)(C
   return leadership;
 }
 
-// It has lost records of which nothing is known, so that it may have voted anywhere, if only at a
-// ballot that it has promised.
+// Returns true if the node may have voted in any slot at the given ballot, because it promised that
+// ballot and lost records that cannot be identified.
 bool MayHaveVoted(const MatrixCase& c, int node, const Leadership& leadership) {
   const auto& copies = c.copies[static_cast<size_t>(node - 1)];
   return c.loss == Loss::kNoTrace && std::any_of(copies.begin(), copies.end(), IsLost) &&
          Contains(leadership.promised, node);
 }
 
-// Every execution that fits what can be read is possible: a node that is down may have voted for
-// anything, and one that has voted at the new ballot may have voted at the old one before.
+// Considers every execution that is consistent with the readable records. A node that is down may
+// have voted for any value. A node that voted at the new ballot may have voted at the old ballot
+// earlier.
 bool IsDecidable(const MatrixCase& c, int slot) {
   int may_be_old = 0;
   int may_be_new = 0;
@@ -61,7 +62,8 @@ bool IsDecidable(const MatrixCase& c, int slot) {
       continue;
     }
     const Copy copy = slot > c.slots() ? Copy::kNone : c.At(node, slot);
-    // A higher vote carries what a lower ballot may have chosen (Paxos Made Simple, P2b).
+    // A vote at a higher ballot carries any value chosen at a lower ballot (Paxos Made Simple,
+    // P2b).
     if (copy == Copy::kVote || copy == Copy::kLearned) return true;
     const bool may_new = MayHaveVoted(c, node, new_leadership);
     may_be_new += copy == Copy::kLostVote || may_new;
@@ -121,7 +123,7 @@ std::optional<paxos::Value> ChosenIn(const MatrixCase& c, int slot) {
   return std::nullopt;
 }
 
-// Only what is chosen can be learned, and only next to a prefix of chosen slots.
+// A value can be learned only if it is chosen and extends the node's prefix of chosen slots.
 bool IsPossible(const MatrixCase& c) {
   for (int node = 1; node <= kMatrixNodes; ++node) {
     bool prefix = true;
@@ -142,7 +144,7 @@ bool IsRecoverable(const MatrixCase& c) {
     state = state || c.HasState(node);
   }
   if (started < kMajority || !state) return false;
-  // One more than there are: the next write needs it.
+  // Include one extra slot, which the next write needs.
   for (int slot = 1; slot <= c.slots() + 1; ++slot) {
     if (!IsDecidable(c, slot)) return false;
   }

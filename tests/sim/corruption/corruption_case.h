@@ -1,6 +1,7 @@
-// A case of the corruption matrix: what each of three nodes has of each slot, of its promises and
-// of its state, and which nodes are up; and the oracle, which knows nothing of logs or of the core:
-// it counts who may have voted for what.
+// Defines a case of the corruption matrix and the oracle for its expected outcome. A case specifies
+// the log entries, promises, and state of each of three nodes, and which nodes are up. The oracle
+// is independent of the log and the Paxos core. It only counts which nodes may have voted for which
+// values.
 #ifndef SYNOD_TESTS_SIM_CORRUPTION_CORRUPTION_CASE_H_
 #define SYNOD_TESTS_SIM_CORRUPTION_CORRUPTION_CASE_H_
 
@@ -17,12 +18,12 @@ namespace synod::sim {
 
 inline constexpr int kMatrixNodes = 3;
 
-// What a node's log has of one slot. Old votes are at a lower ballot than the others.
+// The contents of one slot in a node's log. Old votes have a lower ballot than the other votes.
 enum class Copy : uint8_t {
-  kNone,  // the node was never reached
+  kNone,  // The node never received the slot.
   kVote,
-  kLostVote,  // it was written and cannot be read any more
-  kLearned,   // taught by another node; no vote
+  kLostVote,  // The vote was written but is unreadable.
+  kLearned,   // The value was learned from a peer, without a vote.
   kLostLearned,
   kOldVote,
   kLostOldVote,
@@ -32,21 +33,21 @@ enum class Promises : uint8_t { kIntact, kOneCopy, kLost };
 
 // How records are lost.
 enum class Loss : uint8_t {
-  kValue,    // a bit of the value flips: the batch's head still names the record
-  kSector,   // the record's sector is zeroed: only the identifier names it
-  kNoTrace,  // and the identifier too
+  kValue,    // A bit in the value is flipped. The batch header still identifies the record.
+  kSector,   // The record's sector is zeroed. Only the identifier remains.
+  kNoTrace,  // Both the record and its identifier are erased.
 };
 
 struct MatrixCase {
-  std::array<std::vector<Copy>, kMatrixNodes> copies;  // of the slots behind the state
+  std::array<std::vector<Copy>, kMatrixNodes> copies;  // Slots after `state_slots`, per node.
   std::array<Promises, kMatrixNodes> promises{};
   std::array<bool, kMatrixNodes> state_lost{};
-  int state_slots = 0;  // applied by all nodes and truncated from their logs
-  bool hints = false;   // records say how far the slots are known to be chosen
+  int state_slots = 0;  // Slots applied by all nodes and truncated from their logs.
+  bool hints = false;   // Whether records carry the chosen watermark.
   Loss loss = Loss::kValue;
-  unsigned up = 7;  // bit n - 1: node n
+  unsigned up = 7;  // Bit n - 1 is set if node n is up.
 
-  // Nodes are counted from 1, and so are the slots behind the state.
+  // Node and slot numbers start at 1. Slot numbers are relative to `state_slots`.
   int slots() const { return static_cast<int>(copies[0].size()); }
   Copy At(int node, int slot) const {
     return copies[static_cast<size_t>(node - 1)][static_cast<size_t>(slot - 1)];
@@ -71,31 +72,31 @@ constexpr bool IsLost(Copy copy) {
   return copy == Copy::kLostVote || copy == Copy::kLostOldVote || copy == Copy::kLostLearned;
 }
 
-// One line that tells the case.
+// Returns a one-line description of the case.
 std::string Describe(const MatrixCase& c);
 
-// The leader at the old ballot or the new one, and its promises: from the voters, and as many
-// others as it takes for a quorum. Nobody when nobody has voted at it.
+// The old or new ballot and the nodes that promised it. These are the nodes that voted at the
+// ballot, plus enough others to form a quorum. Empty if no node voted at the ballot.
 struct Leadership {
   paxos::Ballot ballot;
-  std::vector<int> promised;  // the leader first
+  std::vector<int> promised;  // The leader is first.
 };
 Leadership OldLeadership(const MatrixCase& c);
 Leadership NewLeadership(const MatrixCase& c);
 
-// What was proposed in the slot at the old ballot, and at the new one: the same if the leader heard
-// of it from the first two who promised.
+// Return the value proposed in the slot at the old and the new ballot, respectively. The values are
+// equal if one of the first two promises reported the old vote to the new leader.
 paxos::Value OldValue(int slot);
 paxos::Value NewValue(const MatrixCase& c, int slot);
 
-// What a majority has voted for, readable or not.
+// Returns the value that a majority voted for, if any. Unreadable votes count.
 std::optional<paxos::Value> ChosenIn(const MatrixCase& c, int slot);
 
-// False when no execution of the protocol could have led there.
+// Returns false if no execution of the protocol can produce the case.
 bool IsPossible(const MatrixCase& c);
 
-// Whether the nodes that are up can know of every slot what it has chosen, or that it has chosen
-// nothing.
+// Returns true if the running nodes can determine, for every slot, either the chosen value or that
+// no value was chosen.
 bool IsRecoverable(const MatrixCase& c);
 
 }  // namespace synod::sim

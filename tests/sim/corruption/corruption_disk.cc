@@ -1,4 +1,4 @@
-// The part of CorruptionMatrix that makes disks.
+// Builds the disk images for CorruptionMatrix.
 #include <algorithm>
 #include <vector>
 
@@ -15,11 +15,12 @@ using storage::FaultEnv;
 
 constexpr size_t kMaxImages = 512;
 
-// Holds a record behind all others where the end of the log must be certain.
+// Group used for a trailing record, in cases where the end of the log must be unambiguous.
 constexpr GroupId kTrailingGroup{2};
 
-// How far the node knows that slots are chosen when it writes the newest record of this one: the
-// slots before it that it holds by then. Old votes were written before all others.
+// Returns the chosen watermark in the node's latest record for `slot`. The watermark covers the
+// preceding chosen slots that the node holds at that time. Old votes are written before all other
+// records.
 Slot HintFor(const MatrixCase& c, int node, int slot) {
   int through = 0;
   while (c.hints && through + 1 < slot) {
@@ -31,7 +32,7 @@ Slot HintFor(const MatrixCase& c, int node, int slot) {
   return Slot(static_cast<uint64_t>(c.state_slots + through));
 }
 
-// In the order in which they are written.
+// Returns the node's records in write order.
 std::vector<paxos::Record> RecordsOf(const MatrixCase& c, int node) {
   std::vector<paxos::Record> records;
   for (const bool old : {true, false}) {
@@ -101,7 +102,7 @@ std::unique_ptr<FaultEnv> MakeImage(const MatrixCase& c, int number) {
     SYNOD_CHECK(
         CorruptRecord({*disk, scenarios::kLogDir, scenarios::kCluster, node}, slot, c.loss));
   }
-  // Either copy must do; which one is lost depends on the node.
+  // Either manifest copy must suffice, so vary the corrupt copy by node.
   const Promises promises = c.promises[static_cast<size_t>(number - 1)];
   for (const char copy : {'a', 'b'}) {
     const bool lost = promises == Promises::kLost ||
@@ -114,7 +115,8 @@ std::unique_ptr<FaultEnv> MakeImage(const MatrixCase& c, int number) {
 }  // namespace
 
 std::unique_ptr<FaultEnv> CorruptionMatrix::DiskOf(const MatrixCase& c, int node) {
-  // What the image depends on, the other nodes as far as they decide values and hints.
+  // The cache key covers all inputs of the image, including the values and hints that depend on
+  // other nodes.
   const auto self = static_cast<size_t>(node - 1);
   std::string key =
       absl::StrCat(node, "/", c.state_slots, "/", static_cast<int>(c.loss), "/",

@@ -1,4 +1,5 @@
-// synod-corruption-matrix: every case of the corruption matrix, and a table of what came of them.
+// synod-corruption-matrix runs every case of the corruption matrix and prints a table of the
+// outcomes.
 #include <array>
 #include <functional>
 #include <iostream>
@@ -25,17 +26,17 @@ using synod::sim::Promises;
 
 constexpr unsigned kAllUp = 7;
 
-// All combinations of these.
+// A family of cases, consisting of all combinations of these parameters.
 struct Family {
   std::string name;
   int slots = 0;
-  int long_slots = 0;  // with --long
+  int long_slots = 0;  // Number of slots with --long.
   std::vector<Copy> copies;
   std::vector<Loss> losses = {Loss::kValue};
   std::vector<Promises> promises = {Promises::kIntact};
-  bool states = false;  // two slots lie in the state; each node may have lost it
-  bool hints = true;    // with and without
-  bool all_up = false;  // only with all nodes up
+  bool states = false;  // If true, the state holds two slots and any node may have lost it.
+  bool hints = true;    // If true, runs each case with and without hints.
+  bool all_up = false;  // If true, runs only the cases with all nodes up.
 };
 
 std::vector<Family> Families() {
@@ -85,7 +86,7 @@ std::vector<Family> Families() {
   return families;
 }
 
-// Counts through all numbers of `digits` digits below `base`; true until it starts again.
+// Increments `digits` as a number in `base`. Returns false when it wraps around.
 bool Advance(std::vector<size_t>& digits, size_t base) {
   for (size_t& digit : digits) {
     if (++digit < base) return true;
@@ -94,7 +95,7 @@ bool Advance(std::vector<size_t>& digits, size_t base) {
   return false;
 }
 
-// Calls `run` for each case of the family that is possible, until it says no.
+// Calls `run` for each possible case of the family until `run` returns false.
 void ForEachCase(const Family& family, bool long_form,
                  const std::function<bool(const MatrixCase&)>& run) {
   const int slots = long_form ? family.long_slots : family.slots;

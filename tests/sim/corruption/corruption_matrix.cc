@@ -12,7 +12,7 @@
 namespace synod::sim {
 namespace {
 
-// A dozen elections: each node that can be elected has been by then, and more than once.
+// Allows about a dozen elections, enough for every eligible node to be elected more than once.
 constexpr int kMaxRecoveryTicks = 150;
 
 constexpr size_t kWindow = 16;
@@ -55,11 +55,12 @@ bool IsValidValue(const MatrixCase& c, Slot slot, const paxos::Value& value) {
     if (IsNewVote(c.At(node, index)) && value == NewValue(c, index)) return true;
     if (IsOldVote(c.At(node, index)) && value == OldValue(index)) return true;
   }
-  // Nobody may have seen a vote that was not chosen: then anything new may be here.
+  // The new leader may not have seen any of the unchosen votes, so any new value is also valid.
   return value.kind() != paxos::Value::Kind::kCommands || IsFresh(value);
 }
 
-// Starts the nodes that are up, or those that are not. False when one started that must not vote.
+// Starts the nodes whose IsUp() equals `up`. Returns false if a node starts or fails to start
+// unexpectedly.
 bool Start(const MatrixCase& c, bool up, scenarios::Cluster& cluster) {
   bool as_expected = true;
   for (int node = 1; node <= kMatrixNodes; ++node) {
@@ -86,7 +87,7 @@ bool HasApplied(const scenarios::Node& node, const std::string& payload) {
   });
 }
 
-// True when, after a while, everybody who runs has applied a new command.
+// Returns true if every running node applies a new command within kMaxRecoveryTicks.
 bool MakesProgress(scenarios::Cluster& cluster, const std::string& payload) {
   const std::vector<scenarios::Node*> running = Running(cluster);
   if (running.empty()) return false;

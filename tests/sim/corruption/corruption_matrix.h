@@ -1,8 +1,8 @@
-// Runs the cases of the corruption matrix of Alagappan et al., "Protocol-Aware Recovery for
-// Consensus-Based Storage" (FAST 2018, section 5): each is made as real log files, opened by the
-// real recovery and handed to the real core, and what comes of it is compared with the oracle.
+// Runs the corruption matrix from Alagappan et al., "Protocol-Aware Recovery for Consensus-Based
+// Storage" (FAST 2018, section 5). Each case is written as real log files, recovered by the
+// production code, and passed to the Paxos core. The outcome is compared with the oracle.
 //
-// Thread-safety: none; separate matrices are independent.
+// Not thread-safe. Separate instances are independent.
 #ifndef SYNOD_TESTS_SIM_CORRUPTION_CORRUPTION_MATRIX_H_
 #define SYNOD_TESTS_SIM_CORRUPTION_CORRUPTION_MATRIX_H_
 
@@ -17,30 +17,31 @@
 namespace synod::sim {
 
 enum class Outcome {
-  kRecovered,              // as it should: chosen values are there, and a new one is chosen
-  kUnavailable,            // as it should: nobody can know, and nothing is made up
-  kUnexpectedlyRecovered,  // recovered, and the oracle says that nobody could know how
-  kNotRecovered,           // it could have been
-  kUnsafe,                 // a chosen value was lost or one made up, or replicas differ
+  kRecovered,              // Expected. Chosen values are preserved and a new value is chosen.
+  kUnavailable,            // Expected. Recovery is impossible and no value is fabricated.
+  kUnexpectedlyRecovered,  // Recovered, although the oracle considers recovery impossible.
+  kNotRecovered,           // Did not recover, although recovery is possible.
+  kUnsafe,                 // A chosen value was lost or fabricated, or replicas diverged.
 };
 inline constexpr int kOutcomes = 5;
 
 class CorruptionMatrix {
  public:
-  // `forgets` as scenarios::Node's.
+  // See scenarios::Node for `ignore_lost_votes`.
   explicit CorruptionMatrix(bool ignore_lost_votes = false)
       : ignore_lost_votes_(ignore_lost_votes) {}
 
-  // Starts the nodes that are up; when nothing more comes of that, the others. The worse of the two
-  // outcomes, but an unavailability that the others end is one all the same.
+  // Runs the cluster with the nodes that are up, and then again with all nodes. Returns the outcome
+  // of the first phase, unless the second phase fails with a worse outcome.
   Outcome Run(const MatrixCase& c);
 
  private:
-  // The disk of a node as the case describes it.
+  // Returns the disk image of a node for the given case.
   std::unique_ptr<storage::FaultEnv> DiskOf(const MatrixCase& c, int node);
 
   const bool ignore_lost_votes_;
-  std::map<std::string, std::unique_ptr<storage::FaultEnv>> images_;  // by what is in them
+  // Cache of disk images, keyed by a description of their contents.
+  std::map<std::string, std::unique_ptr<storage::FaultEnv>> images_;
 };
 
 }  // namespace synod::sim

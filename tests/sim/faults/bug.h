@@ -1,6 +1,6 @@
-// Bugs injected on purpose, to prove that the checks can fail. Each bends one rule that a driver of
-// the core must keep (ready.h, acceptor_log.h), or makes its core look broken to the others by what
-// goes in and out of it; the production code is untouched.
+// Bugs that can be injected to verify that the checkers detect them. Each bug either violates a
+// rule that the driver of the core must follow (ready.h, acceptor_log.h), or emulates a broken core
+// by modifying its inputs and outputs. The production code is not modified.
 #ifndef SYNOD_TESTS_SIM_FAULTS_BUG_H_
 #define SYNOD_TESTS_SIM_FAULTS_BUG_H_
 
@@ -58,7 +58,7 @@ enum class Bug {
   kLatestViewWins,
   kKeepDeadBackends,
   kIgnoreMinRevision,
-  // What a core would do that is broken inside.
+  // Emulated bugs inside the core.
   kReuseBallot,
   kDropAcceptedRecords,
   kIgnoreReportedVotes,
@@ -66,7 +66,7 @@ enum class Bug {
   kNonVoterCounts,
   kAcceptedIsChosen,
   kReadAfterPause,
-  // What the driver and its workers would do (services/group).
+  // Bugs in the driver and its workers (services/group).
   kLoseWakeUps,
   kReleaseBeforeSync,
   kReadOldView,
@@ -88,28 +88,28 @@ enum class Bug {
   kWatchTooLate,
   kWatchTwice,
   kProgressTooFar,
-  // Writes that their clients repeat.
+  // Retried writes.
   kForgetRequestIds,
   kForgetDedupHorizon,
 };
 
 struct BugInfo {
   Bug bug;
-  absl::string_view name;  // for --bug
+  absl::string_view name;  // Value of --bug.
   absl::string_view description;
 };
 
-// All but kNone.
+// Returns all bugs except kNone.
 const std::vector<BugInfo>& Bugs();
 
 std::optional<Bug> FindBug(absl::string_view name);
 
-// Whether only a run with leases can show it.
+// Returns true if the bug can only be detected in a run with leases.
 inline bool RequiresLeases(Bug bug) {
   return bug >= Bug::kRevokeWithoutBallot && bug <= Bug::kLockOutOfOrder;
 }
 
-// Whether only a run with named writes can show it.
+// Returns true if the bug can only be detected in a run with request IDs.
 inline bool RequiresRequestIds(Bug bug) {
   return bug == Bug::kForgetRequestIds || bug == Bug::kForgetDedupHorizon;
 }

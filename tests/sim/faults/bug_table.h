@@ -8,8 +8,8 @@
 
 namespace synod::sim {
 
-// For each injected bug, runs seeds 1 to `last` until one fails, and prints a line with the name of
-// the bug and that seed. Returns false if no seed catches some bug.
+// For each injected bug, runs seeds 1 to `last` until one fails, and prints the bug's name and that
+// seed. Returns false if any bug is not caught.
 bool PrintBugTable(uint64_t last, std::ostream& out);
 
 }  // namespace synod::sim

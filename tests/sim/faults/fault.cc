@@ -12,7 +12,7 @@
 namespace synod::sim {
 namespace {
 
-// In the order of Fault.
+// Indexed by Fault.
 constexpr std::array<const char*, kFaults> kFaultNames = {
     "kill",           "power-loss",  "blackout",     "pause",         "clock-jump",
     "slow-disk",      "disk-errors", "disk-full",    "damage",        "wipe",
@@ -27,7 +27,7 @@ bool NeedsFaultyDisk(Fault fault) {
          fault == Fault::kDamageSnapshot;
 }
 
-// A frail node, if there is one.
+// Returns a random node with a faulty disk, or NodeId() if there is none.
 NodeId PickFaultyDiskNode(uint64_t faulty_disks, uint64_t nodes, Random& random) {
   const uint64_t first = random.Below(nodes);
   for (uint64_t i = 0; i < nodes; ++i) {

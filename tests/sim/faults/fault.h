@@ -1,8 +1,7 @@
-// What can go wrong in a run, and a run's whole list of it as data: drawn from a seed, written to a
-// file, read back, shortened.
+// Fault types and fault schedules. A schedule is plain data that can be generated from a seed,
+// written to a file, parsed, and shrunk.
 //
-// Each planned fault carries everything it needs, so that leaving one out changes nothing about the
-// others.
+// Each planned fault is self-contained, so removing one fault does not change the others.
 #ifndef SYNOD_TESTS_SIM_FAULTS_FAULT_H_
 #define SYNOD_TESTS_SIM_FAULTS_FAULT_H_
 
@@ -21,75 +20,76 @@ namespace synod::sim {
 enum class Fault {
   // Processes and clocks.
   kKill,       // kill -9
-  kPowerLoss,  // un-synced bytes are lost
-  kBlackout,   // power loss on all nodes at once
-  kPause,      // SIGSTOP, a frozen virtual machine
-  kClockJump,  // the node's clock leaps ahead
+  kPowerLoss,  // Unsynced data is lost.
+  kBlackout,   // All nodes lose power at once.
+  kPause,      // SIGSTOP or a frozen virtual machine.
+  kClockJump,  // The node's clock jumps forward.
   // Disks.
-  kSlowDisk,    // syncs take 10 to 640 times as long
-  kDiskErrors,  // writes or syncs fail
-  kDiskFull,    // no file can be made or grow
-  kDamage,      // some place of the log, in one of Damage's ways; the process may be killed too
-  kWipe,        // the whole disk
-  kLoseEngine,  // the state, not the log
-  // What the operator does.
+  kSlowDisk,    // Syncs take 10 to 640 times as long.
+  kDiskErrors,  // Writes or syncs fail.
+  kDiskFull,    // Files cannot be created or extended.
+  kDamage,      // The log is corrupted (see Damage). The process may also be killed.
+  kWipe,        // The whole disk is erased.
+  kLoseEngine,  // The state is erased, but the log is kept.
+  // Administrative operations.
   kAddMember,
   kPromote,
   kRemoveMember,
   kTransfer,
-  // Links. `node` is one end, `other` the other.
-  kPartition,   // two halves that do not hear each other
-  kOneWayCut,   // one direction of one link
-  kPartialCut,  // one link, both directions
-  kIsolate,     // one node, all links
-  kBridge,      // two halves that share one node
-  kChain,       // each node hears its neighbours only
-  kClog,        // one direction of one link holds everything back
-  kSwizzle,     // nodes clog one by one and are let go in another order
-  kStorm,       // one link loses, doubles and delays much
-  // Balancers; `draw` says which.
-  kBalancerCrash,  // another one takes its place, knowing nothing
-  kBalancerStall,  // nothing passes between it and one node
-  kStaleViews,     // what one node tells it of the cluster is held up
-  // Disks again.
-  kDamageState,     // some place of the state's files or of a snapshot's
-  kCrashInstall,    // the node's next installation of a snapshot is crashed, in one of its steps
-  kDamageSnapshot,  // the next one that it gives, has fetched or installed is damaged
+  // Links. `node` and `other` are the endpoints.
+  kPartition,   // Splits the cluster into two disconnected groups.
+  kOneWayCut,   // Cuts one direction of one link.
+  kPartialCut,  // Cuts both directions of one link.
+  kIsolate,     // Cuts all links of one node.
+  kBridge,      // Splits the cluster into two groups that share one node.
+  kChain,       // Connects each node only to its neighbors.
+  kClog,        // Delays all messages in one direction of one link.
+  kSwizzle,     // Clogs nodes one by one and unclogs them in a different order.
+  kStorm,       // Causes heavy loss, duplication, and delay on one link.
+  // Balancers. The fault's `seed` selects the balancer.
+  kBalancerCrash,  // The balancer restarts with no state.
+  kBalancerStall,  // All traffic between the balancer and one node is delayed.
+  kStaleViews,     // The views from one node are delayed.
+  // State and snapshot files.
+  kDamageState,     // A state or snapshot file is corrupted.
+  kCrashInstall,    // The node crashes during a step of its next snapshot installation.
+  kDamageSnapshot,  // The next snapshot that the node sends, downloads, or installs is corrupted.
   // Threads.
-  kStallApply,  // the applier takes no turn while the node goes on voting
+  kStallApply,  // The applier stalls while the node keeps voting.
 };
 inline constexpr int kFaults = static_cast<int>(Fault::kStallApply) + 1;
-inline constexpr int kClusterFaults = static_cast<int>(Fault::kBalancerCrash);  // those before it
-inline constexpr int kStateFaults = static_cast<int>(Fault::kDamageState);      // where they begin
-inline constexpr int kThreadFaults = static_cast<int>(Fault::kStallApply);      // likewise
+// Number of faults before the balancer faults.
+inline constexpr int kClusterFaults = static_cast<int>(Fault::kBalancerCrash);
+inline constexpr int kStateFaults = static_cast<int>(Fault::kDamageState);  // First state fault.
+inline constexpr int kThreadFaults = static_cast<int>(Fault::kStallApply);  // First thread fault.
 
 absl::string_view NameOf(Fault fault);
 
 struct PlannedFault {
-  absl::Duration at;  // since the start of the run
+  absl::Duration at;  // Time since the start of the run.
   Fault fault = Fault::kKill;
   absl::Duration duration;
   NodeId node;
-  NodeId other;       // another node
-  uint64_t seed = 0;  // seeds whatever else the fault has to choose
+  NodeId other;       // A node other than `node`.
+  uint64_t seed = 0;  // Seeds the fault's remaining random choices.
 };
 
-using Schedule = std::vector<PlannedFault>;  // ascending in time
+using Schedule = std::vector<PlannedFault>;  // Sorted by time.
 
 struct ScheduleOptions {
-  uint64_t allowed = 0;  // bit per Fault
+  uint64_t allowed = 0;  // Bit set indexed by Fault.
   int nodes = 3;
-  uint64_t faulty_disks = 0;                   // bit per node: whose disks may lose what they hold
-  absl::Duration interval = absl::Seconds(1);  // mean between faults
-  absl::Duration duration = absl::Seconds(2);  // mean of each
-  absl::Duration length = absl::Seconds(20);   // of the schedule
+  uint64_t faulty_disks = 0;                   // Bit set of nodes whose disks may lose data.
+  absl::Duration interval = absl::Seconds(1);  // Mean time between faults.
+  absl::Duration duration = absl::Seconds(2);  // Mean duration of a fault.
+  absl::Duration length = absl::Seconds(20);   // Total length of the schedule.
 
   bool Allows(Fault fault) const { return (allowed >> static_cast<int>(fault) & 1) != 0; }
 };
 
 Schedule DrawSchedule(const ScheduleOptions& options, Random random);
 
-// One line per fault; what follows a '#' is a comment.
+// The text format has one fault per line. A '#' starts a comment.
 std::string FormatSchedule(const Schedule& schedule);
 absl::StatusOr<Schedule> ParseSchedule(absl::string_view text);
 

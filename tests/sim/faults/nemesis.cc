@@ -145,7 +145,7 @@ void Nemesis::ArmSnapshotFault(Node& node, const PlannedFault& fault) {
   node.SetSnapshotHook(stage, [this, &node, &fault, stage, damage, random]() mutable {
     if (!active_) return true;
     if (node.CorruptSnapshot(stage, damage, random.Fork()).empty()) return false;
-    // What has been installed is read again by the next life.
+    // Crash the node so that it rereads the installed files on restart.
     if (stage == Stage::kSwapped) Crash(node, fault.duration, random.Chance(0.3));
     return true;
   });
@@ -170,7 +170,7 @@ void Nemesis::InjectIntoDisk(Node& node, const PlannedFault& fault) {
       InjectDiskErrors(node, Disk::ErrorMode::kFull, fault.duration);
       break;
     case Fault::kDamage: {
-      // Most damage shows when the log is opened.
+      // Most corruption is detected only when the log is opened.
       if (random.Chance(0.7)) Crash(node, fault.duration, random.Chance(0.3));
       const int count = 1 << random.Below(4);
       for (int i = 0; i < count; ++i) {
@@ -184,12 +184,12 @@ void Nemesis::InjectIntoDisk(Node& node, const PlannedFault& fault) {
       for (int i = 0; i < count; ++i) {
         node.CorruptState(static_cast<Damage>(random.Below(kNumDamageKinds)), random.Fork());
       }
-      // It shows when a state is opened, or read for another member.
+      // Corruption is detected when the state is opened or sent to another member.
       if (random.Chance(0.5)) Crash(node, fault.duration, random.Chance(0.3));
       break;
     }
     case Fault::kWipe:
-      // A log that never voted may as well never have been.
+      // Wiping a log that has never voted is equivalent to starting with a new log.
       if (!node.may_vote() || node.wiped()) break;
       node.Wipe();
       restart();

@@ -1,4 +1,5 @@
-// Carries out a schedule of faults: makes each happen at its time and takes it back after a while.
+// Executes a fault schedule. Injects each fault at its scheduled time and reverts it after its
+// duration.
 #ifndef SYNOD_TESTS_SIM_FAULTS_NEMESIS_H_
 #define SYNOD_TESTS_SIM_FAULTS_NEMESIS_H_
 
@@ -23,13 +24,14 @@ class Nemesis {
           const std::vector<std::unique_ptr<Balancer>>& balancers)
       : world_(world), network_(network), operator_(op), nodes_(nodes), balancers_(balancers) {}
 
-  // Once. `schedule` outlives the run; faults that name no node of it are skipped.
+  // Must be called only once. `schedule` must outlive the run. Faults that refer to a nonexistent
+  // node are skipped.
   void Start(const Schedule& schedule);
-  // No more faults, and those under way are not taken back by themselves.
+  // Stops injecting faults. Active faults are no longer reverted automatically.
   void Stop() { active_ = false; }
 
-  // Takes back whatever lasts; of nodes that are down but have been up, starts those in `core` only
-  // (bit per node).
+  // Reverts all active faults. Restarts only the stopped nodes in `core`, a bit set indexed by node
+  // ID.
   void Heal(uint64_t core);
 
   uint64_t injected() const { return injected_; }

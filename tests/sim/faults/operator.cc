@@ -18,7 +18,7 @@ Node* Operator::Leader() const {
   return nullptr;
 }
 
-// The sound voters alone must be a majority: they are who repairs the others.
+// The healthy voters must form a majority by themselves, because they repair the other nodes.
 bool Operator::IsSafe(const std::vector<paxos::ConfigMember>& next) const {
   size_t voters = 0;
   size_t healthy = 0;
@@ -33,8 +33,8 @@ void Operator::Add() {
   Node* const leader = Leader();
   if (leader == nullptr) return;
   const paxos::ReplicaStatus status = *leader->Status();
-  // Whether a change came to be shows only later; until it has, it is proposed again. The id of a
-  // former member is never used again.
+  // The result of a change is only known later, so the same spare is proposed until it becomes a
+  // member. The ID of a former member is never reused.
   while (next_spare_ < nodes_.size() && observer_.WasMember(nodes_[next_spare_]->id())) {
     ++next_spare_;
   }
@@ -73,7 +73,7 @@ void Operator::Remove(Random random) {
   Node* const leader = Leader();
   if (leader == nullptr) return;
   std::vector<paxos::ConfigMember> next = leader->Status()->configuration->members();
-  // A node that is out for good goes first, as it would in life.
+  // Prefer removing a wiped node, as a real operator would.
   auto removed = std::find_if(next.begin(), next.end(), [this](const paxos::ConfigMember& member) {
     return nodes_[member.id.value() - 1]->wiped();
   });

@@ -1,6 +1,6 @@
-// Administers the cluster of a run: adds, promotes and removes members and transfers
-// leadership, one step at a time and blindly as to what becomes of it, but never so that the nodes
-// whose disks may fail could form a majority.
+// A simulated cluster administrator. It adds, promotes, and removes members and transfers
+// leadership, one step at a time and without waiting for the result. It never proposes a
+// configuration in which the nodes with faulty disks could form a majority.
 #ifndef SYNOD_TESTS_SIM_FAULTS_OPERATOR_H_
 #define SYNOD_TESTS_SIM_FAULTS_OPERATOR_H_
 
@@ -18,8 +18,8 @@ namespace synod::sim {
 
 class Operator {
  public:
-  // `nodes` beyond the first `initial` are spares that may join. Nodes of `frail` (bit per node)
-  // may lose what they know.
+  // The nodes after the first `initial` are spares that may join. `faulty_disks` is a bit set of
+  // the nodes that may lose data.
   Operator(World& world, const Observer& observer, const std::vector<std::unique_ptr<Node>>& nodes,
            int initial, uint64_t faulty_disks)
       : world_(world),
@@ -28,7 +28,7 @@ class Operator {
         next_spare_(static_cast<size_t>(initial)),
         faulty_disks_(faulty_disks) {}
 
-  // Each does nothing when there is no leader to ask or nothing sensible to do.
+  // Each operation is a no-op if there is no leader or no suitable change.
   void Add();
   void Promote();
   void Remove(Random random);

@@ -1,4 +1,4 @@
-// Schedules of faults: as text, in a run, and shortened.
+// Tests parsing, replaying, and shrinking of fault schedules.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -75,7 +75,7 @@ TEST(ShrinkTest, ExtractsRuleCode) {
   EXPECT_EQ(RuleOf("something else"), "");
 }
 
-// The whole way: a run that fails is run apart, and its schedule shortened to what it takes.
+// Finds a failing seed in a subprocess and shrinks its schedule end to end.
 TEST(ShrinkTest, ShrinksScheduleOfInjectedBug) {
   const RunSpec spec{1, Bug::kForgetPromise, std::nullopt};
   uint64_t seed = 1;

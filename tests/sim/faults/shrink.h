@@ -1,6 +1,6 @@
-// The few faults of a failing run that make it fail: leaves out part after part of its schedule for
-// as long as it still breaks the same rule (Zeller and Hildebrandt, "Simplifying and Isolating
-// Failure-Inducing Input", TSE 2002: ddmin).
+// Minimizes the fault schedule of a failing run by removing chunks of it as long as the run still
+// violates the same rule. This is the ddmin algorithm from Zeller and Hildebrandt, "Simplifying and
+// Isolating Failure-Inducing Input" (TSE 2002).
 #ifndef SYNOD_TESTS_SIM_FAULTS_SHRINK_H_
 #define SYNOD_TESTS_SIM_FAULTS_SHRINK_H_
 
@@ -13,16 +13,17 @@
 
 namespace synod::sim {
 
-// The code of the rule that a finding speaks of, as "O1"; "" when it has none.
+// Returns the rule label in a failure message, such as "O1", or an empty string if there is none.
 std::string RuleOf(absl::string_view failure);
 
-// Runs in a process of its own and gives the code of the rule that broke, kCrash when the process
-// died of a failed CHECK or the like, "" when all was well. For callers with one thread.
+// RunInSubprocess() executes the run in a child process. It returns the label of the violated rule,
+// kCrash if a signal killed the child (for example after a failed CHECK), or an empty string on
+// success. The caller must be single-threaded.
 inline constexpr absl::string_view kCrash = "crash";
 std::string RunInSubprocess(const RunSpec& spec);
 
-// A part of `schedule` that still `fails` and from which no single fault can be left out, unless
-// that took more than `max_runs` calls. Precondition: fails(schedule).
+// Returns a subset of `schedule` for which `fails` is still true. No single fault can be removed
+// from the result, unless the limit of `max_runs` calls was reached. Requires fails(schedule).
 Schedule Shrink(Schedule schedule, int max_runs, const std::function<bool(const Schedule&)>& fails);
 
 }  // namespace synod::sim

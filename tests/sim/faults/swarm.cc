@@ -9,7 +9,8 @@
 namespace synod::sim {
 namespace {
 
-// Tests name seeds up to this one, and a few greater ones, which draw nothing of the later streams.
+// Tests depend on seeds up to this value, so these seeds do not use applier stalls, leases, or
+// request IDs. A few higher seeds are also used in tests.
 constexpr uint64_t kMaxPinnedSeed = 10'000;
 
 template <class T, size_t N>
@@ -77,14 +78,15 @@ uint64_t DrawMinority(Random& random, int nodes) {
   return minority;
 }
 
-// Few enough operations for the search check, spread over the faults.
+// Limits the number of operations so that the linearizer can search the history, and spreads them
+// over the fault phase.
 void MakeShort(RunOptions& options) {
   constexpr int kOperations = 240;
   options.client.max_operations = static_cast<uint64_t>(kOperations / options.clients);
   options.client.think_time = 0.8 * options.clients * options.fault_phase_duration / kOperations;
 }
 
-// Streams last some seconds at most.
+// The parameters keep a snapshot transfer within a few seconds.
 SnapshotOptions DrawSnapshot(Random& random, SnapshotOptions snapshot) {
   snapshot.chunk_bytes = OneOf<size_t>(random, std::array<size_t, 3>{700, 4096, 1 << 20});
   snapshot.pace = DrawBetween(random, absl::Microseconds(10),
@@ -94,7 +96,7 @@ SnapshotOptions DrawSnapshot(Random& random, SnapshotOptions snapshot) {
   return snapshot;
 }
 
-// Everybody who was away needs a snapshot.
+// Truncates the log so aggressively that any node that falls behind needs a snapshot.
 void TruncateOften(NodeOptions& node) {
   node.segment_bytes = 16 << 10;
   node.max_log_bytes = 2 * node.segment_bytes;
@@ -107,7 +109,8 @@ void Merge(const Schedule& more, Schedule& schedule) {
                    [](const PlannedFault& a, const PlannedFault& b) { return a.at < b.at; });
 }
 
-// Later faults have a draw of their own, so that seeds keep the meaning they had before these were.
+// Adds state and snapshot faults. They use a separate random stream, so that they do not change the
+// other faults of a seed.
 void AddLaterFaults(ScheduleOptions faults, Random& random, Schedule& schedule) {
   faults.allowed = random.Below(uint64_t{1} << (kThreadFaults - kStateFaults)) << kStateFaults;
   faults.interval = DrawBetween(random, absl::Milliseconds(300), absl::Seconds(2));
@@ -147,7 +150,7 @@ RunOptions DrawRunOptions(Random random) {
 }
 
 void DrawBalancers(uint64_t seed, RunOptions& options) {
-  // Of this stream the seeds that are kept as tests (CMakeLists.txt) draw no balancers.
+  // Chosen so that the regression seeds in CMakeLists.txt get no balancers.
   constexpr uint64_t kStream = 0x4700000;
   Random random(seed ^ kStream);
   if (!random.Chance(0.4)) return;

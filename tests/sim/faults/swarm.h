@@ -1,6 +1,6 @@
-// What one run is made of, drawn from its seed alone: sizes, speeds, workload, and which faults
-// happen at all. Leaving whole faults out lets others show what they alone can break (swarm
-// testing: Groce et al. 2012).
+// Derives the parameters of a run from its seed: sizes, latencies, the workload, and the enabled
+// fault types. Disabling some fault types in each run exposes bugs that those faults would mask
+// (Groce et al., "Swarm Testing", 2012).
 #ifndef SYNOD_TESTS_SIM_FAULTS_SWARM_H_
 #define SYNOD_TESTS_SIM_FAULTS_SWARM_H_
 
@@ -19,39 +19,41 @@ namespace synod::sim {
 
 struct RunOptions {
   int nodes = 3;
-  int spares = 0;             // nodes that may join
-  uint64_t faulty_disks = 0;  // bit per node: whose disks may lose what they hold; a minority
+  int spares = 0;             // Number of nodes that may join later.
+  uint64_t faulty_disks = 0;  // Bit set of the minority of nodes whose disks may lose data.
   int clients = 4;
-  int balancers = 0;  // 0: clients talk to the nodes
-  NodeOptions node;   // without identity, voters and drift
+  int balancers = 0;  // If zero, clients connect directly to the nodes.
+  NodeOptions node;   // Template without the ID, voters, and clock drift.
   BalancerOptions balancer;
-  double clock_drift = 0;  // each node's tick is this much longer or shorter at most
+  double clock_drift = 0;  // Maximum relative deviation of each node's tick interval.
   NetworkOptions network;
   ClientOptions client;
-  absl::Duration fault_phase_duration = absl::Seconds(20);  // the safety phase
-  Schedule schedule;                                        // of its faults
+  absl::Duration fault_phase_duration = absl::Seconds(20);  // Length of the safety phase.
+  Schedule schedule;                                        // Faults of the safety phase.
 };
 
 RunOptions DrawRunOptions(Random random);
 
-// Puts balancers in front of the clusters of some seeds. By numbers of its own: what there was of a
-// run without them stays as it is.
+// Adds balancers for some seeds. Uses a separate random stream, so that the other random choices of
+// the run are unaffected.
 void DrawBalancers(uint64_t seed, RunOptions& options);
 
-// Adds stalls of the applier to some seeds; they end with the safety phase. By numbers of its own,
-// and not for the seeds that tests name.
+// Adds applier stalls for some seeds. The stalls end with the safety phase. Uses a separate random
+// stream and skips the low seeds that tests depend on.
 void DrawStalls(uint64_t seed, RunOptions& options);
 
-// Whether clients have leases. Likewise.
+// Returns true if clients use leases. Uses a separate random stream, like DrawStalls().
 bool DrawLeases(uint64_t seed);
 
-// Whether clients name their writes and repeat them. Likewise.
+// Returns true if clients attach request IDs to writes and retry them. Uses a separate random
+// stream, like DrawStalls().
 bool DrawRequestIds(uint64_t seed);
 
-// Returns, for two of three seeds, limits so small that the deduplication table evicts constantly.
+// For two out of three seeds, returns limits so small that the deduplication table evicts
+// constantly.
 std::optional<kv::DedupLimits> DrawSmallDedupLimits(uint64_t seed);
 
-// One line for people.
+// Returns a one-line, human-readable summary.
 std::string DescribeRun(const RunOptions& options);
 
 }  // namespace synod::sim

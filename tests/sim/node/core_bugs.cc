@@ -1,4 +1,4 @@
-// The injected bugs of bug.h that bend what goes into and comes out of a node's core.
+// Implements the injected bugs (bug.h) that modify the inputs and outputs of a node's Paxos core.
 #include <algorithm>
 #include <utility>
 #include <variant>
@@ -96,7 +96,7 @@ void ObservedCore::InjectReceiveBugs(paxos::Message& message) {
   }
 }
 
-// Where the core of this node would not look closely enough.
+// Emulates a core that does not validate incoming messages properly.
 void ObservedCore::InjectResponseBugs(paxos::Message& message) {
   const paxos::ReplicaStatus status = core_->status();
   if (auto* promise = std::get_if<paxos::Promise>(&message.body)) {
@@ -108,7 +108,7 @@ void ObservedCore::InjectResponseBugs(paxos::Message& message) {
     }
   } else if (std::holds_alternative<paxos::Accepted>(message.body)) {
     if (Injected(Bug::kNonVoterCounts) && status.role == paxos::Role::kLeader) {
-      // As if it were the vote of the first voter beside this node.
+      // Attribute the vote to the first voter other than this node.
       const std::vector<NodeId>& voters = status.configuration->voters();
       if (!status.configuration->IsVoter(message.from)) {
         message.from = voters[voters.front() == identity_.node && voters.size() > 1 ? 1 : 0];
@@ -119,7 +119,7 @@ void ObservedCore::InjectResponseBugs(paxos::Message& message) {
   }
 }
 
-// From the log as it is now, ahead of the records of this Ready.
+// Reads the values from the log before the records of this Ready have been written.
 void ObservedCore::SendCatchUp(const paxos::LearnReply& reply, paxos::Ready& ready) const {
   auto values = deps_.log.ReadValues(kGroup, reply.first_slot, reply.last_slot, kLearnedBytes);
   if (!values.ok() || values->empty()) return;

@@ -66,7 +66,8 @@ void Node::Start() {
 }
 
 void Node::Recover() {
-  // What is struck from now on shows at the next start; this one may die before it has joined.
+  // Corruption injected from now on is detected at the next start. Earlier corruption stays
+  // recorded, because this process may die before it joins.
   state_was_corrupted_ = std::exchange(state_corrupted_, false) || state_was_corrupted_;
   auto opened = storage_.Open();
   if (!opened.ok()) {
@@ -80,7 +81,7 @@ void Node::Recover() {
 }
 
 void Node::Join() {
-  // Opening the log wrote and synced too; until now a crash could have taken that back.
+  // Opening the log also issued writes and syncs, which a crash could have undone until now.
   storage_.disk().Settle();
   BootState& boot = *boot_;
   paxos::RecoveredState recovered = std::move(boot.storage.recovered);
@@ -200,14 +201,14 @@ std::string Node::CorruptLog(Damage damage, Random random) {
   return location;
 }
 
-// A process that is killed tidies nothing up.
+// Disables the disk first, because a killed process cannot write during cleanup.
 void Node::CleanUpProcess() {
   storage_.disk().KillProcess();
   boot_.reset();
 }
 
-// A replica that cannot write must stop, not try again (acceptor_log.h). A sound disk has no
-// errors.
+// A replica that cannot write must stop instead of retrying (acceptor_log.h). An error that was not
+// injected fails the run.
 void Node::OnStorageError(const absl::Status& status) {
   if (!storage_.disk().injects_errors()) {
     world_.verdict.Fail(Concat("node ", id(), " stopped: ", status.ToString()));
@@ -218,7 +219,7 @@ void Node::OnStorageError(const absl::Status& status) {
   ScheduleCleanup();
 }
 
-// The code that found the reason to stop is still running.
+// Defers the cleanup, because the code that detected the failure is still on the stack.
 void Node::ScheduleCleanup() {
   world_.loop.After(absl::ZeroDuration(), [this, boot_id = process_.boot_id()] {
     if (!process_.alive() && process_.boot_id() == boot_id) CleanUpProcess();
@@ -251,7 +252,7 @@ void Node::RemoveIdleSnapshots() {
 }
 
 absl::Duration Node::DelayOf(group::Task task) {
-  // The driver is left out: its next tick would make up for it.
+  // Exempt the driver, because its next tick would mask the lost wake-up.
   if (Injected(Bug::kLoseWakeUps) && task != group::Task::kDrive && random_.Chance(0.1)) {
     return absl::InfiniteDuration();
   }
@@ -267,7 +268,8 @@ absl::Duration Node::DelayOf(group::Task task) {
   }
 }
 
-// The log's worker waits for its device, the applier for the end of a stall.
+// Returns how long the worker stays blocked. The log worker waits for the disk, and the applier
+// waits for a stall to end.
 absl::Duration Node::BusyTime(group::Task task) {
   if (task == group::Task::kApply && apply_stalled_until_ > world_.loop.now()) {
     world_.coverage.Hit(CoveragePoint::kApplyStalled);
@@ -303,7 +305,7 @@ void Node::SettleLog() {
 }
 
 void Node::Receive(paxos::Message message) {
-  if (!Joined()) return;  // still recovering
+  if (!Joined()) return;  // Still recovering.
   std::vector<paxos::Message> messages;
   messages.push_back(std::move(message));
   boot_->group->Receive(std::move(messages));
@@ -320,7 +322,8 @@ void Node::Send(std::vector<paxos::Message> messages) {
 
 void Node::OnStatus(const paxos::ReplicaStatus&, absl::Duration) {}
 
-// A node that was removed, or whose log is not the one that the others know, must not go on.
+// A node must stop if it was removed or if its log does not match the incarnation known to its
+// peers.
 void Node::OnWiped() {
   world_.coverage.Hit(CoveragePoint::kWipedNodeStopped);
   Retire();

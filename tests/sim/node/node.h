@@ -1,5 +1,5 @@
-// One simulated node: a real group (services/group) with its log and state, whose threads, clock,
-// disk and links are simulated.
+// A simulated node. It runs the production group (services/group), log, and state machine on
+// simulated threads, clock, disk, and network links.
 #ifndef SYNOD_TESTS_SIM_NODE_NODE_H_
 #define SYNOD_TESTS_SIM_NODE_NODE_H_
 
@@ -38,25 +38,26 @@
 namespace synod::sim {
 
 struct SnapshotOptions {
-  size_t chunk_bytes = 4096;                                // of a stream
-  absl::Duration pace = absl::Microseconds(100);            // mean time between chunks
-  absl::Duration idle_timeout = absl::Seconds(30);          // a copy nobody asks for
-  absl::Duration stream_timeout = absl::Milliseconds(500);  // with a stream that brings nothing
-  absl::Duration read_drain_time = absl::Milliseconds(1);   // mean, on a state that was replaced
+  size_t chunk_bytes = 4096;                                // Size of a stream chunk.
+  absl::Duration pace = absl::Microseconds(100);            // Mean time between chunks.
+  absl::Duration idle_timeout = absl::Seconds(30);          // Lifetime of an unused snapshot.
+  absl::Duration stream_timeout = absl::Milliseconds(500);  // Timeout for an idle stream.
+  absl::Duration read_drain_time = absl::Milliseconds(1);   // Mean time to drain the old state.
 };
 
 struct NodeOptions {
-  std::vector<NodeId> voters;  // of the first configuration; empty for a node that joins later
+  std::vector<NodeId> voters;  // Initial voters. Empty for a node that joins later.
   paxos::ReplicaOptions replica;
   group::Applier::Options applier;
-  absl::Duration apply_latency = absl::Microseconds(100);  // mean time for one batch
-  absl::Duration tick = absl::Milliseconds(50);            // by this node's clock, drift included
+  absl::Duration apply_latency = absl::Microseconds(100);  // Mean time to apply one batch.
+  absl::Duration tick = absl::Milliseconds(50);            // Includes this node's clock drift.
   absl::Duration sync_latency = absl::Milliseconds(1);
-  absl::Duration ready_delay;  // mean time inputs gather before the driver's turn; zero: none
+  // Mean time that inputs accumulate before the driver runs. May be zero.
+  absl::Duration ready_delay;
   absl::Duration request_timeout = absl::Seconds(5);
-  absl::Duration corruption_check_interval = absl::Seconds(5);  // of the members' stores
+  absl::Duration corruption_check_interval = absl::Seconds(5);
   absl::Duration hash_latency = absl::Milliseconds(50);
-  // Of group::Driver::Options.
+  // See group::Driver::Options.
   uint64_t max_log_bytes = 1 << 30;
   size_t reject_commands_above = 32 << 20;
   size_t drop_messages_above = 128 << 20;
@@ -66,10 +67,10 @@ struct NodeOptions {
   Bug bug = Bug::kNone;
 };
 
-// This node's own, as the product's code is given it.
+// The node's local clock, which is injected into the production code.
 class NodeClock final : public Clock {
  public:
-  // Both outlive it.
+  // Both arguments must outlive the clock.
   NodeClock(const EventLoop& loop, const absl::Duration& offset) : loop_(loop), offset_(offset) {}
   absl::Duration Monotonic() const override { return loop_.now() + offset_; }
   absl::Time Wall() const override { return absl::UnixEpoch() + Monotonic(); }
@@ -84,13 +85,13 @@ class Node final : private group::Host {
   using WriteDone = std::function<void(WriteReply)>;
   using ReadDone = std::function<void(ReadReply)>;
 
-  // All outlive it.
+  // All dependencies must outlive the node.
   struct Deps {
     Network& network;
     Observer& observer;
     CoverageTracker& coverage_tracker;
-    const std::vector<std::unique_ptr<Node>>& nodes;  // 1, 2, ...; this one too
-    LeaseChecker* leases;                             // null: there are none
+    const std::vector<std::unique_ptr<Node>>& nodes;  // All nodes, indexed by ID - 1.
+    LeaseChecker* leases;                             // Null if the run has no leases.
   };
 
   Node(World& world, const Deps& deps, NodeOptions options, Random random);
@@ -98,105 +99,107 @@ class Node final : private group::Host {
 
   NodeId id() const { return options_.replica.self; }
 
-  // The process starts, recovers and takes part after a while.
+  // Starts the process. It joins the group after a simulated recovery delay.
   void Start();
-  // The same if it was up before, is down, and has not retired.
+  // Starts the process if it has run before, is currently down, and has not retired.
   void Restart() {
     if (started() && !running() && !retired_) Start();
   }
-  void Kill();       // kill -9: the kernel keeps what it was given
-  void LosePower();  // what was not synced may be lost
-  // For good: it has been removed, or must not take part.
+  void Kill();       // Like kill -9. The page cache survives.
+  void LosePower();  // Unsynced data may be lost.
+  // Stops the node permanently, because it was removed or must not participate.
   void Retire();
-  // Kill it, and give it an empty disk, or an empty state engine. It may start again.
+  // Kill the node and erase its disk or its state engine, respectively. The node may be restarted.
   void Wipe();
   void LoseEngine();
-  // Damages the log's files, or the state's and snapshots'; says where, or "".
+  // Corrupt the log files or the state and snapshot files, respectively. Return the location of the
+  // corruption, or an empty string.
   std::string CorruptLog(Damage damage, Random random);
   std::string CorruptState(Damage damage, Random random);
-  // What comes to pass with a snapshot: a piece of it is given away; the device does what each of
-  // the steps of installing it needs.
+  // Points in a snapshot transfer at which faults can be injected. kSent is reached when a chunk is
+  // sent. The others are reached while the disk syncs the corresponding installation step.
   enum class SnapshotStage { kSent, kDownloaded, kTruncated, kSwapped };
   static constexpr int kNumSnapshotStages = static_cast<int>(SnapshotStage::kSwapped) + 1;
-  // Damages the files that the moment is about; says where, or "".
+  // Corrupts the files used in `stage`. Returns the location of the corruption, or an empty string.
   std::string CorruptSnapshot(SnapshotStage stage, Damage damage, Random random);
-  // Waits for the next such moment; `spring` returns false to wait for one more.
+  // Runs `hook` the next time `stage` is reached. The hook stays armed if it returns false.
   void SetSnapshotHook(SnapshotStage stage, std::function<bool()> hook) {
     snapshot_hooks_[static_cast<size_t>(stage)] = std::move(hook);
   }
   void Pause();
   void Resume();
-  // The node's clock is ahead by that much more.
+  // Advances the node's clock by `offset`.
   void JumpClock(absl::Duration offset) { clock_offset_ += offset; }
-  // The applier's next turn, if it begins within `time`, lasts until that is over.
+  // Stalls the applier until `time` from now, starting with its next iteration.
   void StallApply(absl::Duration time) {
     apply_stalled_until_ = std::max(apply_stalled_until_, world_.loop.now() + time);
   }
-  // Every sync from now on takes this many times as long.
+  // Multiplies the latency of subsequent syncs by `factor`.
   void SlowDisk(double factor) { disk_slowdown_ = factor; }
-  // When the disk has done what it was asked for at its slow pace.
+  // Returns the time at which all outstanding syncs complete.
   absl::Duration disk_busy_until() const { return disk_busy_until_; }
 
-  // Until taken back: writes fail, or there is no space; the process stops when it meets that.
+  // Makes disk operations fail until the mode is reset. The process stops at the first error.
   void SetDiskErrorMode(Disk::ErrorMode mode) { storage_.disk().SetErrorMode(mode); }
 
-  // How long a client of this node waits; from the options at first.
+  // Overrides NodeOptions::request_timeout.
   void SetRequestTimeout(absl::Duration timeout) { request_timeout_ = timeout; }
 
-  // The nodes that a joining node asks for a snapshot.
+  // Sets the nodes from which a joining node requests a snapshot.
   void SetContacts(std::vector<NodeId> contacts) { storage_.SetContacts(std::move(contacts)); }
-  // Asks the group for this configuration in place of the newest one this node knows.
+  // Proposes `next` as the successor of the latest configuration known to this node.
   void ProposeConfiguration(paxos::Configuration next);
   bool TransferLeadership(NodeId to);
   std::vector<paxos::MemberProgress> Progress() const;
 
-  bool started() const { return process_.boot_id() > 0; }  // ever
+  bool started() const { return process_.boot_id() > 0; }  // True if ever started.
   bool retired() const { return retired_; }
   bool wiped() const { return wiped_; }
-  // Its log has been damaged, ever, and may have lost votes.
+  // Returns true if the log has ever been corrupted and may have lost votes.
   bool log_corrupted() const { return log_corrupted_; }
   bool running() const { return process_.alive(); }
-  // Runs and has recovered.
+  // Returns true if the process is running and has finished recovery.
   bool Joined() const { return process_.alive() && boot_ && boot_->group; }
-  // Its log may vote, as far as has become durable.
+  // Returns true if the log has durably recorded that it may vote.
   bool may_vote() const { return may_vote_; }
-  // Fetches or installs a snapshot.
+  // Returns true while the node fetches or installs a snapshot.
   bool fetching() const { return boot_ && boot_->fetching; }
   bool paused() const { return process_.paused(); }
 
-  // `done` runs once unless the process dies. The command's id, none when the write was refused at
-  // once.
+  // Proposes a write. `done` runs once unless the process dies. Returns the command ID, or an empty
+  // ID if the write is rejected immediately.
   paxos::CommandId Write(kv::Command command, WriteDone done);
-  // The answer shows `min_revision` or a later one (api/call.h).
+  // Serves a read at `min_revision` or later (api/core/call.h).
   void Read(const kv::RangeRequest& request, kv::Revision min_revision, ReadDone done);
-  // Here, or at the node that this one takes for the leader. `done` runs once, or never.
+  // QueryLease() runs the query on this node if it is the leader, and otherwise forwards the query
+  // to the known leader. `done` runs at most once.
   using LeaseCallback = std::function<void(group::LeaseResult)>;
   void QueryLease(const group::LeaseQuery& query, LeaseCallback done);
   // Runs `granted` if a linearizable read finds that the candidate holds the lock.
   void RequestLock(const api::Candidates& candidates, const kv::KeyValue& own_key,
                    std::function<void()> granted);
 
-  // The stream hears of all changes from `start` on, 0 being the next one, until this life of the
-  // process ends or Unwatch. Returns the revision now. Precondition of all four but Unwatch:
-  // Joined.
+  // Watch() delivers all changes from revision `start` on to `stream`, until Unwatch() is called or
+  // the process dies. A `start` of zero means the next revision. Returns the current revision. All
+  // of these methods except Unwatch() require Joined().
   kv::Revision Watch(watch::Stream* stream, kv::Revision start);
   void Unwatch(watch::Stream* stream);
   void ResumeWatch(watch::Stream* stream);
   void RequestWatchProgress(watch::Stream* stream);
 
-  // Runs `action` within this life of the process only.
+  // Runs `action` after `delay`, unless the process dies first.
   void After(absl::Duration delay, EventLoop::Action action) {
     process_.After(delay, std::move(action));
   }
   uint64_t boot_id() const { return process_.boot_id(); }
 
-  // Of a node that runs and has recovered.
+  // Returns nullopt unless Joined().
   std::optional<paxos::ReplicaStatus> Status() const;
-  // Of such a node, by its own clock.
+  // Returns the time since the last quorum contact, by the node's own clock. Requires Joined().
   absl::Duration quorum_contact_age() const;
   Slot applied() const { return Joined() ? boot_->group->applier().applied() : Slot(); }
   absl::StatusOr<uint32_t> StateHash() const;
-  // What another member is told when it compares.
+  // Returns the hash that this node reports for the leader's corruption check.
   absl::StatusOr<kv::HashResponse> HashStore(kv::Revision revision) const;
 
  private:
@@ -204,9 +207,10 @@ class Node final : private group::Host {
     kv::RangeRequest request;
     kv::Revision min_revision;
     ReadDone done;
-    std::shared_ptr<const kv::ReadView> view;  // an injected bug's; null: the newest
+    // Set by an injected bug. Null means the latest view.
+    std::shared_ptr<const kv::ReadView> view;
   };
-  // Dies with the process. In the order in which its parts need one another.
+  // State that is lost when the process dies. The fields are in dependency order.
   struct BootState {
     OpenStorage storage;
     std::unique_ptr<Workers> workers;
@@ -214,15 +218,15 @@ class Node final : private group::Host {
     std::unique_ptr<group::Group> group;
     std::unique_ptr<group::CorruptionChecker> corruption_checker;
     std::unique_ptr<group::Lessor> lessor;
-    paxos::Replica* core = nullptr;  // the group's
+    paxos::Replica* core = nullptr;  // Owned by `group`.
     std::unique_ptr<SnapshotSender> snapshot_sender;
     std::unique_ptr<SnapshotReceiver> snapshot_receiver;
-    bool fetching = false;  // or installing
+    bool fetching = false;  // True while fetching or installing a snapshot.
     watch::Hub hub = MakeHub();
     bool hub_scheduled = false;
   };
 
-  // Where an injected bug bends a rule: node_bugs.cc.
+  // Bug injection (node_bugs.cc).
   bool Injected(Bug bug) const { return options_.bug == bug; }
   void InjectRecoveryBugs(paxos::RecoveredState& recovered) const;
   paxos::Message InjectMessageBugs(paxos::Message message);
@@ -232,7 +236,7 @@ class Node final : private group::Host {
   absl::StatusOr<Slot> CheckpointWithBug(const std::string& dir);
   void ForgeResponse(const paxos::Message& sent, paxos::MessageBody response);
 
-  // Life cycle: node.cc.
+  // Life cycle (node.cc).
   void Recover();
   void Join();
   void MakeGroup(paxos::RecoveredState recovered);
@@ -243,16 +247,16 @@ class Node final : private group::Host {
   void RemoveIdleSnapshots();
   absl::Duration SyncLatency();
 
-  // The threads of the process.
+  // Hooks for the simulated worker threads.
   absl::Duration DelayOf(group::Task task);
   absl::Duration BusyTime(group::Task task);
   void BeforeRun(group::Task task);
-  // The log's device has done what was asked of it.
+  // Completes all outstanding disk operations of the log.
   void SettleLog();
 
   void Receive(paxos::Message message);
 
-  // What the group tells and asks.
+  // group::Host implementation.
   void Send(std::vector<paxos::Message> messages) override;
   void Fetch(const paxos::SnapshotFetch& fetch) override;
   void OnStatus(const paxos::ReplicaStatus& status, absl::Duration contact) override;
@@ -267,7 +271,7 @@ class Node final : private group::Host {
   void OnStateFailure(const group::State& state, absl::string_view operation,
                       const absl::Status& error) override;
 
-  // Snapshots: node_snapshot.cc.
+  // Snapshots (node_snapshot.cc).
   void StartSnapshots();
   absl::StatusOr<Slot> Checkpoint(const std::string& dir);
   bool SendPiece(SnapshotPiece piece);
@@ -278,11 +282,11 @@ class Node final : private group::Host {
   void SwapDirectories(Slot slot, paxos::ConfigurationHistory configurations);
   void AbortInstall();
   void EndFetch(group::FetchResult end);
-  // Runs `then` when the device has done all that was asked of it for that step.
+  // Runs `callback` after the disk has completed all operations issued for `stage`.
   void AfterSync(SnapshotStage stage, EventLoop::Action callback);
   void RunSnapshotHook(SnapshotStage stage);
 
-  // Clients: node_requests.cc, node_watch.cc.
+  // Client requests (node_requests.cc, node_watch.cc).
   void ServeRead(const PendingRead& read);
   void QueryLessor(const group::LeaseQuery& query, LeaseCallback done);
   static watch::Hub MakeHub();
@@ -309,13 +313,14 @@ class Node final : private group::Host {
   bool retired_ = false;
   bool wiped_ = false;
   bool log_corrupted_ = false;
-  absl::Duration clock_offset_;  // of the true time
+  absl::Duration clock_offset_;  // Offset from the simulator's clock.
   absl::Duration resumed_at_ = -absl::InfiniteDuration();
   NodeClock clock_{world_.loop, clock_offset_};
   std::array<std::function<bool()>, kNumSnapshotStages> snapshot_hooks_;
-  bool state_corrupted_ = false;      // since it was last opened
-  bool state_was_corrupted_ = false;  // ... and before, since a life last joined
-  Slot truncated_for_;  // truncated through here, durably, for a state that was installed
+  bool state_corrupted_ = false;      // Corrupted since the state was last opened.
+  bool state_was_corrupted_ = false;  // Corrupted before that, but after the last join.
+  // Slot of the last installed snapshot. The log must be durably truncated through this slot.
+  Slot truncated_for_;
   std::unique_ptr<BootState> boot_;
 };
 

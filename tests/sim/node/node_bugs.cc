@@ -1,4 +1,4 @@
-// The injected bugs of bug.h that bend what a node does for its core.
+// Implements the injected bugs (bug.h) in the node code that surrounds the Paxos core.
 #include <algorithm>
 #include <utility>
 #include <variant>
@@ -72,7 +72,7 @@ bool Node::SkipsReadQuorum() const {
          world_.loop.now() - resumed_at_ < options_.replica.election_ticks * options_.tick;
 }
 
-// As if the receiver had answered at once.
+// Injects an immediate response that appears to come from the recipient of `sent`.
 void Node::ForgeResponse(const paxos::Message& sent, paxos::MessageBody response) {
   process_.After(
       absl::ZeroDuration(),

@@ -1,4 +1,4 @@
-// The part of Node that clients talk to.
+// Client request handling for the simulated node.
 #include <utility>
 
 #include "services/kv/command/command.h"
@@ -87,7 +87,7 @@ void Node::QueryLease(const group::LeaseQuery& query, LeaseCallback done) {
     network_.SendBulk(leader.id(), id(), [response, done] { done(response); });
   };
   network_.SendBulk(id(), leader.id(), [&leader, query, respond] {
-    // A paused process is asked when it goes on.
+    // A paused leader handles the query when it resumes.
     leader.After(absl::ZeroDuration(),
                  [&leader, query, respond] { leader.QueryLessor(query, respond); });
   });

@@ -1,5 +1,5 @@
-// The part of Node that helps others to catch up, and fetches and installs snapshots: what
-// node::Node and node::SnapshotFetch do on their threads.
+// Sends, fetches, and installs snapshots for the simulated node. In production, node::Node and
+// node::SnapshotReceiver do this on their own threads.
 #include <algorithm>
 #include <optional>
 #include <utility>
@@ -96,8 +96,9 @@ void Node::Fetch(const paxos::SnapshotFetch& fetch) {
 }
 
 void Node::StartFetch(const paxos::SnapshotFetch& fetch) {
-  // A snapshot from before this node was a member would tell it that it is none: a process that
-  // joins asks first (services/node/bootstrap.h).
+  // A snapshot taken before this node was added would make the node conclude that it is not a
+  // member. In production, a joining process queries its membership first
+  // (services/node/bootstrap.h).
   const std::optional<Slot> since = observer_.MemberSince(id());
   if (!since) return EndFetch({});
   Slot at_least = std::max(fetch.at_least, *since);
@@ -111,7 +112,7 @@ void Node::StartFetch(const paxos::SnapshotFetch& fetch) {
   });
 }
 
-// As node::SnapshotFetch does it.
+// Mirrors the installation steps of node::SnapshotReceiver.
 void Node::Install() {
   const Slot slot = boot_->storage.directories->incoming()->descriptor.slot;
   world_.Record(id(), "fetched", {{"slot", slot.value()}});
@@ -122,7 +123,7 @@ void Node::Install() {
   }
   group::Applier& applier = boot_->group->applier();
   if (applier.Pause() >= slot && !Injected(Bug::kInstallOlder)) {
-    // Learned in the meantime: a state never goes back.
+    // The state caught up during the download and must not be rolled back.
     applier.Resume();
     world_.coverage.Hit(CoveragePoint::kSnapshotObsolete);
     return AbortInstall();
@@ -178,7 +179,7 @@ void Node::EndFetch(group::FetchResult end) {
   boot_->group->OnFetchDone(std::move(end));
 }
 
-// Beside a state that came with a snapshot there must be a log that is truncated through its slot.
+// Checks that the log is truncated through the slot of the installed snapshot.
 void Node::CheckTruncation() {
   const Slot truncated = boot_->storage.log->State(kGroup).truncated_through;
   if (boot_->storage.state->Get()->machine->applied() >= truncated_for_ &&

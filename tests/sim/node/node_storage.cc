@@ -39,7 +39,7 @@ absl::Status NodeStorage::OpenLog(OpenStorage& opened) {
   options.cluster = kCluster;
   options.node = options_.node;
   options.segment_bytes = options_.segment_bytes;
-  options.spare_segments = 0;  // no thread: a run has one
+  options.spare_segments = 0;  // Avoids a background thread, because a run is single-threaded.
   options.new_incarnation = incarnations_.Next();
   auto log = storage::AcceptorLog::Open(&disk_, options);
   if (log.ok())
@@ -68,7 +68,7 @@ absl::Status NodeStorage::LoadState(OpenStorage& opened) {
 absl::Status NodeStorage::OpenDirectories(OpenStorage& opened) {
   auto directories = storage::StateDirectories::Open(&disk_, kDataDir);
   if (absl::IsDataLoss(directories.status())) {
-    // The operator does what the message says.
+    // Simulate an operator who follows the instructions in the error message.
     coverage_.Hit(CoveragePoint::kStateControlDamaged);
     state_lost_ = true;
     LoseState();
@@ -82,7 +82,8 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenStateIn(
     const std::string& dir) const {
   auto engine = storage::OpenMemoryEngine(engine_disk_, dir);
   if (!engine.ok()) return engine.status();
-  // Small enough that a run of few keys and short values has several buckets, and values apart.
+  // Use small limits, so that even a few keys and short values produce multiple buckets and
+  // separately stored values.
   auto machine = kv::StateMachine::Open(
       engine->get(),
       {.cache_bytes = 4096, .bucket_keys = 4, .large_value = 8, .dedup = options_.dedup});
@@ -94,7 +95,8 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenStateIn(
   return state;
 }
 
-// The log and the other members have everything that a lost state had.
+// Replaces a corrupt state with an empty state, which is then rebuilt from the log and from other
+// members.
 absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenOrReplaceState(OpenStorage& opened) {
   const std::string dir = opened.directories->current();
   auto state = OpenStateIn(dir);
@@ -125,7 +127,7 @@ absl::StatusOr<paxos::ConfigurationHistory> NodeStorage::Configurations(
     const OpenStorage& opened) const {
   const std::string& stored = opened.state->Get()->machine->configurations();
   if (!stored.empty()) return paxos::ConfigurationHistory::Parse(stored);
-  // Whatever changed since the first slot is in the log, unless its beginning was cut off.
+  // Unless the log was truncated, it contains every change to the initial configuration.
   const bool log_is_complete = !opened.log->State(kGroup).truncated_through;
   if (!log_is_complete || options_.voters.empty()) return paxos::ConfigurationHistory();
   return paxos::ConfigurationHistory(testing::ConfigurationOf(options_.voters));

@@ -1,6 +1,6 @@
-// What a simulated node keeps when its process dies: its disk, with the acceptor log, the state
-// directories and snapshots, and the durable state of its engine. Opened and recovered as
-// node::DataDir does it.
+// The storage that survives a crash of a simulated node. It consists of the disk, which holds the
+// acceptor log, state directories, and snapshots, and the engine's durable state. Opening and
+// recovery mirror node::DataDir.
 #ifndef SYNOD_TESTS_SIM_NODE_NODE_STORAGE_H_
 #define SYNOD_TESTS_SIM_NODE_NODE_STORAGE_H_
 
@@ -29,9 +29,9 @@ inline constexpr ClusterId kCluster{1};
 inline constexpr GroupId kGroup{1};
 inline constexpr char kLogDir[] = "log";
 
-inline constexpr char kDataDir[] = "data";  // the state's directories, snapshots
+inline constexpr char kDataDir[] = "data";  // Holds the state directories and snapshots.
 
-// What one life of a node works with. Destroyed in reverse order of dependence.
+// The storage objects used during one boot. They are destroyed in reverse dependency order.
 struct OpenStorage {
   std::unique_ptr<group::AppliedState> state;
   std::unique_ptr<ObservedLog> log;
@@ -43,31 +43,31 @@ class NodeStorage {
  public:
   struct Options {
     NodeId node;
-    std::vector<NodeId> voters;  // of the first configuration; empty for a node that joins later
+    std::vector<NodeId> voters;  // Initial voters. Empty for a node that joins later.
     uint64_t segment_bytes = 64 << 10;
     kv::DedupLimits dedup{};
   };
 
-  // `coverage` outlives it. `hooks` and `truncate_to`: of every state machine and log that is
-  // opened.
+  // `coverage` must outlive this object. `hooks` and `truncate_to` are passed to every state
+  // machine and log that is opened.
   NodeStorage(Options options, Random random, Coverage& coverage, ObservedMachine::Hooks hooks,
               std::function<Slot(Slot)> truncate_to);
 
-  // The nodes that a joining node asks first.
+  // Sets the nodes that a joining node contacts first.
   void SetContacts(std::vector<NodeId> contacts) { contacts_ = std::move(contacts); }
 
-  // Recovers from whatever the last life left, and finishes an installation that it began.
+  // Recovers the storage and completes any interrupted snapshot installation.
   absl::StatusOr<OpenStorage> Open();
 
-  // The state that a complete download holds. DataLoss when it has been damaged since.
+  // Opens the state in a completed download. Returns DataLoss if the download is corrupt.
   absl::StatusOr<std::shared_ptr<group::State>> OpenIncoming(const OpenStorage& opened) const;
   absl::Status SwapDirectories(OpenStorage& opened) const;
 
-  // Precondition of both: no process uses it.
+  // Wipe() erases the whole disk, and LoseState() erases the state. The storage must not be in use.
   void Wipe();
-  void LoseState();  // and every snapshot
+  void LoseState();  // Also erases all snapshots.
 
-  // Whether Open has found the state damaged, and begun a new one, since this was last asked.
+  // Returns true if Open() has replaced a corrupt state since the last call.
   bool TakeStateLost() { return std::exchange(state_lost_, false); }
 
   Disk& disk() { return disk_; }
@@ -81,7 +81,7 @@ class NodeStorage {
   absl::StatusOr<std::shared_ptr<group::State>> OpenOrReplaceState(OpenStorage& opened);
   absl::Status LoadState(OpenStorage& opened);
   absl::Status FinishInstalling(OpenStorage& opened);
-  // As of the slot that the machine has applied.
+  // Returns the configuration history as of the applied slot.
   absl::StatusOr<paxos::ConfigurationHistory> Configurations(const OpenStorage& opened) const;
 
   const Options options_;

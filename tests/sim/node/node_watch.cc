@@ -1,4 +1,4 @@
-// The part of Node that watchers talk to: the hub on a worker of its own.
+// Watch handling for the simulated node. The hub runs on its own simulated worker.
 #include <string>
 #include <utility>
 

@@ -1,7 +1,7 @@
-// The real consensus core of a simulated node: observer and spotter see what goes in and comes out,
-// and injected bugs bend it there (bug.h).
+// Wraps the production Paxos core of a simulated node. Reports the core's inputs and outputs to the
+// observer and the coverage tracker, and modifies them to inject bugs (bug.h).
 //
-// Thread-safety: none; one run owns it.
+// Not thread-safe. Owned by a single run.
 #ifndef SYNOD_TESTS_SIM_NODE_OBSERVED_CORE_H_
 #define SYNOD_TESTS_SIM_NODE_OBSERVED_CORE_H_
 
@@ -24,11 +24,11 @@ class ObservedCore final : public testing::ForwardingReplica {
  public:
   struct Identity {
     NodeId node;
-    uint64_t boot_id = 0;  // of its process
+    uint64_t boot_id = 0;
     int election_ticks = 0;
     Bug bug = Bug::kNone;
   };
-  // Outlive it.
+  // All references must outlive this object.
   struct Deps {
     World& world;
     Observer& observer;
@@ -49,7 +49,7 @@ class ObservedCore final : public testing::ForwardingReplica {
   bool Injected(Bug bug) const { return identity_.bug == bug; }
   void ReportStatus(const paxos::ReplicaStatus& status);
 
-  // Where an injected bug bends a rule: core_bugs.cc.
+  // Bug injection (core_bugs.cc).
   static void ForgetBallot(paxos::Command& command);
   static void ForgetGrant(paxos::Command& command);
   void InjectReadyBugs(paxos::Ready& ready);
@@ -61,8 +61,8 @@ class ObservedCore final : public testing::ForwardingReplica {
   const Identity identity_;
   const Deps deps_;
   Random random_;
-  paxos::Ballot last_leader_ballot_;  // the last ballot this life led
-  paxos::Ready forged_;               // by an injected bug: goes with the next Ready
+  paxos::Ballot last_leader_ballot_;  // Last ballot at which this core was leader.
+  paxos::Ready forged_;               // Output of an injected bug, merged into the next Ready.
 };
 
 }  // namespace synod::sim

@@ -1,7 +1,7 @@
-// The real acceptor log of a simulated node, which knows what its device has still to do: a sync
-// returns at once, and its records are durable only when the device has settled.
+// Wraps the production acceptor log of a simulated node and tracks outstanding syncs. Sync()
+// returns immediately, but the records become durable only when the disk settles.
 //
-// Thread-safety: none; one run owns it.
+// Not thread-safe. Owned by a single run.
 #ifndef SYNOD_TESTS_SIM_NODE_OBSERVED_LOG_H_
 #define SYNOD_TESTS_SIM_NODE_OBSERVED_LOG_H_
 
@@ -18,15 +18,15 @@ namespace synod::sim {
 
 class ObservedLog final : public storage::AcceptorLog {
  public:
-  // `coverage` outlives it. `truncate_to` says how far a truncation really goes: an injected bug's
-  // goes further.
+  // `coverage` must outlive this object. `truncate_to` maps the requested truncation slot to the
+  // actual slot, which lets an injected bug truncate too far.
   ObservedLog(std::unique_ptr<storage::AcceptorLog> log, Coverage& coverage,
               std::function<Slot(Slot)> truncate_to)
       : log_(std::move(log)), coverage_(coverage), truncate_to_(std::move(truncate_to)) {}
 
-  // Whether the device has been asked for something since it settled.
+  // Returns true if a sync has been issued since the last Settle().
   bool device_busy() const { return device_busy_; }
-  // The device has settled. What has become durable.
+  // Called when the disk has settled. Returns the records that became durable.
   std::vector<paxos::Record> Settle() {
     device_busy_ = false;
     return std::exchange(synced_, {});

@@ -1,6 +1,6 @@
-// The real state machine of a simulated node; the observer sees what it does.
+// Wraps the production state machine of a simulated node and reports its results to the observer.
 //
-// Thread-safety: none; one run owns it.
+// Not thread-safe. Owned by a single run.
 #ifndef SYNOD_TESTS_SIM_NODE_OBSERVED_MACHINE_H_
 #define SYNOD_TESTS_SIM_NODE_OBSERVED_MACHINE_H_
 
@@ -17,9 +17,9 @@ namespace synod::sim {
 class ObservedMachine final : public kv::StateMachine {
  public:
   struct Hooks {
-    // In slot order; one result per command of the slot.
+    // Called in slot order, with one result per command in the slot.
     std::function<void(Slot, absl::Span<const kv::Result>)> applied;
-    // What the machine says would survive a crash, and what its owner is told.
+    // Maps the machine's durable slot to the slot that DurableApplied() returns.
     std::function<Slot(Slot)> durable;
   };
 
@@ -35,7 +35,7 @@ class ObservedMachine final : public kv::StateMachine {
   absl::StatusOr<uint32_t> Hash() const override { return machine_->Hash(); }
   absl::StatusOr<bool> Sweep() override { return machine_->Sweep(); }
 
-  // With all responses, of use or not: the observer compares those of all replicas.
+  // Keeps all responses, even unneeded ones, because the observer compares them across replicas.
   absl::StatusOr<std::vector<kv::Result>> Apply(absl::Span<const kv::SlotCommands> slots,
                                                 KeepResponse) override {
     const Slot before = machine_->applied();

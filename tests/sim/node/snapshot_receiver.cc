@@ -5,7 +5,7 @@
 namespace synod::sim {
 namespace {
 
-constexpr int kMaxFetchAttempts = 5;  // as node::SnapshotFetch
+constexpr int kMaxFetchAttempts = 5;  // Same as in node::SnapshotReceiver.
 
 }  // namespace
 
@@ -26,7 +26,7 @@ void SnapshotReceiver::Fetch(NodeId from, Slot at_least, Done done) {
   attempts_ = 0;
   download_.reset();
   const auto& incoming = directories_->incoming();
-  // What an earlier try left may not be far enough any more.
+  // The snapshot left by an earlier fetch may be too old.
   if (incoming && incoming->descriptor.slot < at_least) {
     if (absl::Status status = directories_->Discard(); !status.ok()) return End(status);
   }
@@ -40,7 +40,7 @@ void SnapshotReceiver::StartAttempt() {
   SnapshotRequest request{{options_.self, process_.boot_id(), ++stream_}, at_least_, {}};
   if (incoming) {
     const storage::SnapshotDescriptor descriptor = incoming->descriptor;
-    // Kept from try to try: it knows what it has without reading it again.
+    // The download is kept across attempts to avoid rereading the data already received.
     if (download_ == nullptr) {
       if (absl::Status status = Start(descriptor); !status.ok()) return End(status);
     }

@@ -1,6 +1,5 @@
-// The taking side of snapshots in a simulated node, up to the complete download: what
-// node::SnapshotFetch does on a thread, in virtual time and with the real storage::SnapshotDownload
-// on the node's disk. One life long.
+// Downloads snapshots for a simulated node. Mirrors node::SnapshotReceiver in virtual time, using
+// the production storage::SnapshotDownload on the node's disk. An instance lasts for one boot.
 #ifndef SYNOD_TESTS_SIM_NODE_SNAPSHOT_RECEIVER_H_
 #define SYNOD_TESTS_SIM_NODE_SNAPSHOT_RECEIVER_H_
 
@@ -23,19 +22,19 @@ class SnapshotReceiver {
   struct Options {
     NodeId self;
     ClusterId cluster;
-    absl::Duration stream_timeout = absl::Milliseconds(500);  // with a stream that brings nothing
+    absl::Duration stream_timeout = absl::Milliseconds(500);  // Timeout for an idle stream.
   };
-  // Sends a request; it may get lost.
+  // Sends a request, which may be lost.
   using SendRequest = std::function<void(NodeId from, SnapshotRequest request)>;
   using Done = std::function<void(absl::Status)>;
 
-  // The references and pointers outlive it.
+  // All references and pointers must outlive the receiver.
   SnapshotReceiver(World& world, Process& process, storage::Env* env,
                    storage::StateDirectories* directories, Options options,
                    SendRequest send_request);
 
-  // Until the incoming snapshot, of slot `at_least` or later, is complete, or no more tries are
-  // left. One at a time. `done` runs once.
+  // Downloads a snapshot of slot `at_least` or later. `done` runs once, when the download completes
+  // or the retries are exhausted. Only one fetch may be in progress at a time.
   void Fetch(NodeId from, Slot at_least, Done done);
 
   void Receive(const SnapshotPiece& piece);
@@ -43,7 +42,7 @@ class SnapshotReceiver {
  private:
   void StartAttempt();
   void ArmTimeout();
-  // As node::SnapshotFetch::Download goes on after `status`.
+  // Handles a failed attempt in the same way as node::SnapshotReceiver::Download().
   void Retry(const absl::Status& status);
   void End(const absl::Status& status);
   absl::Status Start(const storage::SnapshotDescriptor& descriptor);
@@ -58,15 +57,15 @@ class SnapshotReceiver {
   const Options options_;
   const SendRequest send_request_;
 
-  Done done_;  // set while a fetch is under way
+  Done done_;  // Set while a fetch is in progress.
   NodeId from_;
   Slot at_least_;
   int attempts_ = 0;
   absl::Status last_error_;
   std::unique_ptr<storage::SnapshotDownload> download_;
-  uint64_t snapshot_ = 0;  // the id of what comes in; 0: not known yet
-  uint64_t stream_ = 0;    // the one under way
-  uint64_t pieces_ = 0;    // ever taken
+  uint64_t snapshot_ = 0;  // ID of the incoming snapshot, or zero if not known yet.
+  uint64_t stream_ = 0;    // Number of the current stream.
+  uint64_t pieces_ = 0;    // Total number of pieces received.
 };
 
 }  // namespace synod::sim

@@ -1,5 +1,5 @@
-// The giving side of snapshots in a simulated node: the real group::SnapshotStore on the node's
-// disk, and its streams in virtual time. One life long.
+// Serves snapshots for a simulated node. Runs the production group::SnapshotStore on the node's
+// disk and streams in virtual time. An instance lasts for one boot.
 #ifndef SYNOD_TESTS_SIM_NODE_SNAPSHOT_SENDER_H_
 #define SYNOD_TESTS_SIM_NODE_SNAPSHOT_SENDER_H_
 
@@ -19,19 +19,19 @@ class SnapshotSender {
  public:
   struct Options {
     group::SnapshotStore::Options store;
-    absl::Duration pace = absl::Microseconds(100);  // mean time between pieces
+    absl::Duration pace = absl::Microseconds(100);  // Mean time between pieces.
   };
-  // False when the connection broke over it.
+  // Sends a piece. Returns false if the connection broke.
   using Send = std::function<bool(SnapshotPiece)>;
 
-  // The references and pointers outlive it.
+  // All references and pointers must outlive the sender.
   SnapshotSender(Process& process, const Clock* clock, storage::Env* env,
                  group::SnapshotStore::Checkpoint checkpoint, Options options, Random random,
                  Send send);
 
   void Serve(const SnapshotRequest& request);
 
-  // Now and then.
+  // Removes idle snapshots. Must be called periodically.
   void RemoveIdle() { store_.RemoveIdle(); }
 
  private:

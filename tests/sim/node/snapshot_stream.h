@@ -1,6 +1,7 @@
-// What goes over the stream of a snapshot, as between peers::SnapshotCall and peers::PeerService: a
-// request, the descriptor, chunks in order, an end. Each stream is a connection of its own, which
-// breaks when the network loses a piece of it; the other end finds out by waiting in vain.
+// The messages of a simulated snapshot stream, modeled on the snapshot RPC of peers::PeerService. A
+// request is followed by the descriptor, the chunks in order, and an end marker. Each stream has
+// its own connection, which breaks if the network loses a piece. The receiver detects this by
+// timeout.
 #ifndef SYNOD_TESTS_SIM_NODE_SNAPSHOT_STREAM_H_
 #define SYNOD_TESTS_SIM_NODE_SNAPSHOT_STREAM_H_
 
@@ -14,10 +15,10 @@
 
 namespace synod::sim {
 
-// Which stream: its taker and the taker's number for it.
+// Identifies a stream by its receiver and a number that the receiver assigns.
 struct StreamId {
   NodeId receiver;
-  uint64_t boot_id = 0;  // of the taker
+  uint64_t boot_id = 0;  // The receiver's boot ID.
   uint64_t number = 0;
 
   friend bool operator==(const StreamId&, const StreamId&) = default;

@@ -9,7 +9,7 @@
 namespace synod::sim {
 namespace {
 
-// Writes of a sector at a time, aligned as the device sees them.
+// Returns the number of bytes from `offset` to the next sector boundary.
 size_t BytesToSectorEnd(uint64_t offset) {
   return kDiskSector - offset % kDiskSector;
 }
@@ -61,8 +61,8 @@ std::string Disk::DirectoryOf(const std::string& path) {
   return slash == std::string::npos ? std::string() : path.substr(0, slash);
 }
 
-// A kernel marks pages clean whose write-back failed; they are written again only when something
-// touches them again (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020).
+// The kernel marks pages as clean after a failed write-back, so they are written again only if they
+// are modified again (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020).
 void Disk::MarkSyncFailed(FileNumber file, std::vector<Operation>& operations) {
   std::vector<Operation> sectors;
   for (Operation& operation : operations) {
@@ -127,7 +127,7 @@ absl::StatusOr<std::string> Disk::Read(FileNumber file, uint64_t offset, size_t 
       const uint64_t at = sector * kDiskSector + i;
       if (at >= offset && at - offset < bytes.size()) bytes[at - offset] = other[i];
     }
-    // The next one gives what is there.
+    // The fault is transient, so the next read returns the actual contents.
     visible_.faults.erase(faulty);
     durable_.faults.erase({file, sector});
   }
@@ -212,7 +212,7 @@ void Disk::StopAtRandomPoint() {
   Operation last = std::move(journal_.back());
   journal_.pop_back();
   Settle();
-  // The last write may have been under way; one that damage left no second copy of, as a whole.
+  // The last write may be torn. A write to the only intact manifest copy is treated as atomic.
   if (last.kind == Operation::Kind::kWrite && !IsLastCopy(last.file)) {
     last.data.resize(random_.Between(0, last.data.size()));
     last.torn = true;
@@ -221,7 +221,8 @@ void Disk::StopAtRandomPoint() {
 }
 
 void Disk::ResolveUnsyncedWrites() {
-  // A journalling filesystem loses directory changes from the end, file contents anywhere.
+  // A journaling file system loses only a suffix of the directory changes, but can lose any file
+  // data.
   bool directories_reached = true;
   for (const Operation& operation : unsynced_) {
     if (operation.kind != Operation::Kind::kWrite) {
@@ -257,7 +258,7 @@ void Disk::ResolveUnsyncedWrites() {
 }
 
 void Disk::Restart() {
-  // Files without a name are gone.
+  // Drop files that have no directory entry.
   std::map<FileNumber, Content> reachable;
   for (const auto& [path, number] : durable_.names) reachable[number] = durable_.contents[number];
   durable_.contents = std::move(reachable);
@@ -267,7 +268,7 @@ void Disk::Restart() {
 void Disk::KillProcess() {
   in_use_ = false;
   StopAtRandomPoint();
-  // The kernel lives on and holds everything that reached it; it is still not durable.
+  // The page cache keeps every write that reached the kernel, although the data is not durable yet.
   visible_ = durable_;
   for (const Operation& operation : unsynced_) Execute(visible_, operation);
 }

@@ -1,15 +1,16 @@
-// One node's disk: what its processes see, and what would be left if power failed now.
+// A simulated disk. It tracks both the contents visible to processes and the contents that would
+// survive a power loss.
 //
-// A process runs its writes in no virtual time, but they take effect over time: every write, sync
-// and directory change goes to a journal, and Settle() says that the device has caught up. A crash
-// before that picks a point in the journal: what lies behind it never happened, and of the writes
-// and directory entries before it that no sync covers, each 512-byte sector is kept, lost or torn
-// on its own.
+// Operations return immediately in virtual time but take effect later. Every write, sync, and
+// directory change is appended to a journal, and Settle() marks the journal as completed by the
+// device. A crash before Settle() picks a random point in the journal and discards all later
+// operations. On power loss, unsynced directory changes may be lost, and each 512-byte sector of an
+// unsynced write is independently kept, lost, or torn.
 //
-// Beside crashes it can refuse writes, be full, and be damaged: bits flip, sectors are lost, lie
-// elsewhere or cannot be read, files are cut short or missing (disk_damage.cc).
+// The disk can also fail writes, run out of space, and corrupt data. Corruption includes bit flips,
+// lost, misdirected, or unreadable sectors, and truncated or missing files (disk_damage.cc).
 //
-// Thread-safety: none; one run owns it.
+// Not thread-safe. Owned by a single run.
 #ifndef SYNOD_TESTS_SIM_WORLD_DISK_H_
 #define SYNOD_TESTS_SIM_WORLD_DISK_H_
 
@@ -31,56 +32,59 @@ namespace synod::sim {
 inline constexpr size_t kDiskSector = 512;
 
 enum class Damage {
-  kBitRot,       // a bit flips
-  kLostWrite,    // a sector never got its bytes, whatever the sync said
-  kMisdirected,  // a sector got those of another
-  kMisread,      // the next read of a sector gives those of another
-  kUnreadable,   // reads of a sector fail until it is written again
-  kTruncated,    // a file lost its end
-  kMissing,      // a file is gone
+  kBitRot,       // A bit is flipped.
+  kLostWrite,    // A sector was never written, although the sync succeeded.
+  kMisdirected,  // A sector is overwritten with the contents of another sector.
+  kMisread,      // The next read of a sector returns the contents of another sector.
+  kUnreadable,   // Reads of a sector fail until it is rewritten.
+  kTruncated,    // A file is truncated.
+  kMissing,      // A file is deleted.
 };
 inline constexpr int kNumDamageKinds = static_cast<int>(Damage::kMissing) + 1;
 
 class Disk final : public storage::Env {
  public:
-  // `coverage` outlives the disk.
+  // `coverage` must outlive the disk.
   Disk(Random random, Coverage& coverage) : random_(random), coverage_(coverage) {}
 
-  // For injected bugs: a disk that says OK to syncs, of files or of directories, and does nothing.
+  // Make file or directory syncs succeed without any effect. Used for injected bugs.
   void IgnoreFileSyncs() { ignores_file_syncs_ = true; }
   void IgnoreDirectorySyncs() { ignores_directory_syncs_ = true; }
 
   enum class ErrorMode {
     kNone,
     kWritesFail,
-    kSyncsFail,  // and what one should have covered no later one covers
-    kFull,       // no file can be made or grow
+    kSyncsFail,  // Later syncs do not cover the writes of a failed sync.
+    kFull,       // Files cannot be created or extended.
   };
   void SetErrorMode(ErrorMode mode) { error_mode_ = mode; }
   bool injects_errors() const { return error_mode_ != ErrorMode::kNone; }
 
-  // Damages some file at or below `path`, of any kind, and says where; "" when nothing there fits.
+  // Corrupts a random file at or below `path`. Returns the location of the corruption, or an empty
+  // string if no suitable target was found.
   std::string CorruptUnder(Damage damage, const std::string& path, Random random);
 
-  // Damages some place of `dir`, which holds a log, and says which; "" when nothing there fits. Of
-  // the newest segment's newest writes it keeps off, and of all but one copy of the manifest: no
-  // log can tell the former from a torn tail after a power loss, or do without the latter.
+  // Corrupts the log in `dir`. Returns the location of the corruption, or an empty string if no
+  // suitable target was found. Spares the latest writes to the newest segment, because corruption
+  // there is indistinguishable from a torn tail. Also spares one copy of the manifest, which the
+  // log cannot recover without.
   std::string CorruptLog(Damage damage, const std::string& dir, Random random);
 
-  // The device has done everything that was asked of it so far.
+  // Completes all operations issued so far.
   void Settle();
 
-  // The process is killed: the kernel keeps what was written, synced or not, up to some point of
-  // what had not settled. What is still asked of it has no effect until a process starts.
+  // Simulates killing the process. The kernel keeps all settled operations, synced or not, and a
+  // random prefix of the unsettled operations. Further operations have no effect until
+  // StartProcess() is called.
   void KillProcess();
   void StartProcess() { in_use_ = true; }
 
-  // Everything is gone, and a new disk in its place. Precondition: no process uses it.
+  // Erases the whole disk. The disk must not be in use.
   void Wipe();
-  // ... at or below `path` only.
+  // Like Wipe(), but erases only the files at or below `path`.
   void WipeUnder(const std::string& path);
 
-  // Power fails.
+  // Simulates a power loss.
   void LosePower();
 
   absl::StatusOr<std::unique_ptr<storage::File>> Open(const std::string& path) override;
@@ -99,14 +103,14 @@ class Disk final : public storage::Env {
   struct Operation {
     enum class Kind { kWrite, kSync, kLink, kUnlink, kRename, kSyncDir };
     Kind kind;
-    FileNumber file = 0;       // kWrite, kSync, kLink, kRename
-    uint64_t offset = 0;       // kWrite
-    std::string data;          // kWrite: the bytes; kSyncDir: the directory; else: the path
-    std::string from;          // kRename: the old path
-    bool sync_failed = false;  // kWrite: a sync of it failed, and no later one covers it
-    bool torn = false;         // kWrite: a crash kept only a part of it
+    FileNumber file = 0;  // kWrite, kSync, kLink, kRename
+    uint64_t offset = 0;  // kWrite
+    std::string data;     // The bytes for kWrite, the directory for kSyncDir, otherwise the path.
+    std::string from;     // kRename: the old path.
+    bool sync_failed = false;  // kWrite: its sync failed, and later syncs do not cover it.
+    bool torn = false;         // kWrite: a crash preserved only part of it.
   };
-  using Sector = std::pair<FileNumber, uint64_t>;  // and its number in the file
+  using Sector = std::pair<FileNumber, uint64_t>;  // File number and sector index.
   struct Extent {
     uint64_t begin = 0;
     uint64_t end = 0;
@@ -115,10 +119,10 @@ class Disk final : public storage::Env {
   enum class SectorFault { kWrongBytes, kUnreadable, kMisread };
   struct FaultySector {
     SectorFault fault = SectorFault::kWrongBytes;
-    uint64_t misread_sector = 0;  // kMisread: the sector that the next read gives
+    uint64_t misread_sector = 0;  // kMisread: the sector that the next read returns.
   };
 
-  // The bytes of a file; layers share them until one of them changes.
+  // The contents of a file, shared between layers with copy-on-write.
   class Content {
    public:
     const std::string& operator*() const { return *bytes_; }
@@ -132,13 +136,13 @@ class Disk final : public storage::Env {
     std::shared_ptr<std::string> bytes_ = std::make_shared<std::string>();
   };
 
-  // What a device or a kernel holds. Damage is part of it: a write that a crash takes back leaves
-  // the sector as damaged as it was.
+  // The disk state as seen by the device or by the kernel. A layer includes its sector faults, so a
+  // write that a crash undoes does not repair the sector.
   struct Layer {
     std::map<std::string, FileNumber> names;
     std::map<FileNumber, Content> contents;
-    std::map<Sector, FaultySector> faults;  // since the sector was last written
-    std::set<FileNumber> torn;              // whose last write is there in part
+    std::map<Sector, FaultySector> faults;  // Cleared when the sector is rewritten.
+    std::set<FileNumber> torn;              // Files whose last write was torn.
 
     void Write(const Operation& write);
     bool HasFaults(FileNumber file) const;
@@ -148,11 +152,12 @@ class Disk final : public storage::Env {
 
   absl::Status Issue(Operation operation);
   static void Execute(Layer& layer, const Operation& operation);
-  // Moves `operation` into `uncovered_`, or, for a sync, what it covers into the durable layer.
+  // Moves `operation` into `unsynced_`. For a sync, moves the operations that it covers into the
+  // durable layer instead.
   void Absorb(Operation operation);
-  // Crash point: absorbs a random prefix of the journal and forgets the rest.
+  // Absorbs a random prefix of the journal and discards the rest.
   void StopAtRandomPoint();
-  // Applies or loses each uncovered operation; power is gone.
+  // Randomly applies or drops each unsynced operation after a power loss.
   void ResolveUnsyncedWrites();
   void Restart();
 
@@ -161,12 +166,12 @@ class Disk final : public storage::Env {
   absl::Status InjectError(const Operation& operation);
   absl::StatusOr<std::string> Read(FileNumber file, uint64_t offset, size_t size);
 
-  // disk_damage.cc
+  // Corruption (disk_damage.cc).
   std::string PickFile(Damage damage, const std::string& dir, Random& random) const;
   bool MayCorrupt(const std::string& path, uint64_t sector) const;
-  // The device has a copy of the manifest there, written once and not damaged since.
+  // Returns true if `path` holds a durable, uncorrupted copy of the manifest.
   bool HoldsManifest(const std::string& path) const;
-  // Of the two copies only this one is left.
+  // Returns true if `file` is the only intact copy of the manifest.
   bool IsLastCopy(FileNumber file) const;
   bool IsPending(FileNumber file) const;
   static bool IsUnder(const std::string& name, const std::string& path);
@@ -180,15 +185,15 @@ class Disk final : public storage::Env {
   bool ignores_directory_syncs_ = false;
   ErrorMode error_mode_ = ErrorMode::kNone;
   bool in_use_ = true;
-  bool any_sync_failed_ = false;  // ever
+  bool any_sync_failed_ = false;  // Never reset.
   FileNumber next_file_ = 1;
   Layer visible_;
   Layer durable_;
-  // Made durable at once: a node creates its few on first start.
+  // Directories are durable immediately. A node creates only a few, on its first start.
   std::set<std::string> directories_;
-  std::vector<Operation> journal_;                      // issued, not settled
-  std::vector<Operation> unsynced_;                     // settled, covered by no sync
-  std::map<FileNumber, std::array<Extent, 2>> recent_;  // the newest writes, the newest first
+  std::vector<Operation> journal_;                      // Issued but not settled.
+  std::vector<Operation> unsynced_;                     // Settled but not synced.
+  std::map<FileNumber, std::array<Extent, 2>> recent_;  // Last two writes per file, newest first.
 };
 
 }  // namespace synod::sim

@@ -1,4 +1,4 @@
-// The part of Disk that damages what it holds.
+// Corruption injection for the simulated disk.
 #include <algorithm>
 
 #include "absl/strings/match.h"
@@ -25,7 +25,7 @@ std::string OtherManifest(std::string path) {
 
 }  // namespace
 
-// Segments mostly; a copy of the manifest now and then.
+// Picks a random file to corrupt, usually a segment and occasionally a manifest copy.
 std::string Disk::PickFile(Damage damage, const std::string& dir, Random& random) const {
   std::vector<std::string> segments;
   std::vector<std::string> manifests;
@@ -37,7 +37,8 @@ std::string Disk::PickFile(Damage damage, const std::string& dir, Random& random
   if (!manifests.empty() && (segments.empty() || random.Chance(0.2))) {
     return manifests[random.Below(manifests.size())];
   }
-  // The newest segment's files are needed whole: an empty one looks like one never written.
+  // Never truncate or delete the newest segment's files, because an empty segment is
+  // indistinguishable from one that was never written.
   if (damage >= Damage::kTruncated && !segments.empty()) {
     const std::string newest = segments.back().substr(0, segments.back().rfind('.'));
     std::erase_if(segments,
@@ -49,7 +50,7 @@ std::string Disk::PickFile(Damage damage, const std::string& dir, Random& random
 bool Disk::HoldsManifest(const std::string& path) const {
   const auto found = durable_.names.find(path);
   if (found == durable_.names.end() || durable_.HasFaults(found->second)) return false;
-  // One that has been made and not written yet begins with zeros.
+  // A manifest that was created but not yet written starts with zeros.
   const auto content = durable_.contents.find(found->second);
   return content != durable_.contents.end() && !content->second->empty() &&
          content->second->front() != '\0';
@@ -64,7 +65,7 @@ bool Disk::IsLastCopy(FileNumber file) const {
   return false;
 }
 
-// Something of it has not reached the device, or not for certain.
+// Returns true if the file has unsettled or unsynced writes.
 bool Disk::IsPending(FileNumber file) const {
   const auto writes = [file](const Operation& operation) {
     return operation.kind == Operation::Kind::kWrite && operation.file == file;
@@ -90,7 +91,7 @@ bool Disk::MayCorrupt(const std::string& path, uint64_t sector) const {
 bool Disk::CorruptSector(Damage damage, const Sector& sector, Random& random) {
   const auto [file, number] = sector;
   const uint64_t offset = number * kDiskSector;
-  // What has not reached the device cannot be damaged there.
+  // Data that has not reached the device cannot be corrupted there.
   for (const auto* operations : {&unsynced_, &journal_}) {
     for (const Operation& operation : *operations) {
       if (operation.kind == Operation::Kind::kWrite && operation.file == file &&
@@ -117,8 +118,9 @@ bool Disk::CorruptSector(Damage damage, const Sector& sector, Random& random) {
       bytes.replace(0, bytes.size(), content.substr(other_sector * kDiskSector, bytes.size()));
       break;
     case Damage::kMisread:
-      // It could give the right bytes by chance and hide the earlier damage from the scan. The node
-      // would then stop at its second read, as it must when bytes change in the middle of a start.
+      // A misread could return the original bytes by chance and hide earlier corruption from the
+      // scan. The node would then stop at its second read, which is the correct response to data
+      // that changes during startup.
       if (visible_.faults.contains(sector)) return false;
       faulty = {SectorFault::kMisread, other_sector};
       break;

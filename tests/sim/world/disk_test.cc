@@ -1,4 +1,4 @@
-// The simulated disk: what crashes, errors and damage leave of what was written.
+// Tests the effects of crashes, I/O errors, and corruption on the simulated disk.
 #include "tests/sim/world/disk.h"
 
 #include <gmock/gmock.h>
@@ -12,7 +12,7 @@ namespace {
 using testing::IsEmpty;
 using testing::Not;
 
-// A write that was synced survives every crash; one that was not, some.
+// A synced write survives every crash. An unsynced write survives only some crashes.
 TEST(DiskTest, PowerLossDropsOnlyUnsyncedWrites) {
   int kept = 0;
   for (uint64_t seed = 1; seed <= 100; ++seed) {
@@ -59,7 +59,7 @@ TEST(DiskTest, UnsettledSyncIsNotDurable) {
   EXPECT_GT(lost, 0);
 }
 
-// A directory as the acceptor log's: an old segment, a new one, two copies of the manifest.
+// Sets up a directory like the acceptor log's, with two segments and two manifest copies.
 class DamageTest : public testing::Test {
  protected:
   DamageTest() { Fill(disk_); }
@@ -81,7 +81,7 @@ class DamageTest : public testing::Test {
   static std::string Written(int sector) {
     return std::string(kDiskSector, static_cast<char>('a' + sector));
   }
-  // Sectors of the file that are not as written; -1 when it is gone.
+  // Returns the number of corrupt sectors in the file, or -1 if the file is missing.
   int CountCorruptSectors(const std::string& path) { return CountCorruptSectors(disk_, path); }
   static int CountCorruptSectors(Disk& disk, const std::string& path) {
     auto file = disk.Open(path);
@@ -108,7 +108,7 @@ TEST_F(DamageTest, EveryKindSurvivesPowerLoss) {
     disk.LosePower();
     const std::string path = where.substr(0, where.find('@'));
     EXPECT_NE(CountCorruptSectors(disk, path), 0) << kind << " at " << where;
-    // The first read of a misread sector was wrong; the next is right.
+    // A misread affects only the first read.
     if (damage == Damage::kMisread) {
       EXPECT_EQ(CountCorruptSectors(disk, path), 0);
     }
@@ -127,8 +127,8 @@ TEST_F(DamageTest, SparesNewestWritesAndOneManifest) {
   EXPECT_NE(CountCorruptSectors("log/segment-1.log"), 0);
 }
 
-// A node mends a copy of its manifest and dies before that has reached the device: then the copy is
-// as damaged as before, and the other one is the only one left.
+// A node repairs a manifest copy and crashes before the write is durable. That copy is then still
+// corrupt, so the other copy must be spared.
 TEST_F(DamageTest, SparesLastManifestWhenCrashUndoesRepair) {
   int rolled_back = 0;
   for (uint64_t seed = 1; seed <= 100; ++seed) {

@@ -8,7 +8,7 @@
 namespace synod::sim {
 namespace {
 
-// To nanoseconds: who waits for a time must not come before it, and wait again for nothing.
+// Rounds up to whole nanoseconds, so that a timer never fires early and has to be rearmed.
 int64_t RoundUp(absl::Duration delay) {
   const int64_t whole = absl::ToInt64Nanoseconds(delay);
   return absl::Nanoseconds(whole) < delay ? whole + 1 : whole;
@@ -36,7 +36,7 @@ void EventLoop::Schedule(absl::Duration delay, Owner* owner, uint64_t boot_id, A
   std::push_heap(heap_.begin(), heap_.end(), Later());
 }
 
-// Precondition: there is one.
+// Requires at least one scheduled action.
 EventLoop::TimerEntry EventLoop::TakeNext() {
   TimerEntry due;
   if (!immediate_.empty() && (heap_.empty() || Later()(heap_.front(), immediate_.front()))) {
@@ -53,7 +53,8 @@ EventLoop::TimerEntry EventLoop::TakeNext() {
 bool EventLoop::RunOne() {
   if (heap_.empty() && immediate_.empty()) return false;
   const TimerEntry due = TakeNext();
-  Task task = std::move(tasks_[due.task]);  // which schedules others while it runs
+  // Move the task out, because running it may modify tasks_.
+  Task task = std::move(tasks_[due.task]);
   free_.push_back(due.task);
   now_ = due.time;
   ++executed_;

@@ -1,5 +1,5 @@
-// Virtual time: a heap of actions ordered by (time, order of scheduling). Single-threaded; an hour
-// passes as fast as its actions run.
+// A single-threaded event loop in virtual time. Actions run in order of due time, with ties broken
+// by scheduling order. The clock jumps directly to the next action.
 #ifndef SYNOD_TESTS_SIM_WORLD_EVENT_LOOP_H_
 #define SYNOD_TESTS_SIM_WORLD_EVENT_LOOP_H_
 
@@ -17,31 +17,31 @@ class EventLoop {
  public:
   using Action = absl::AnyInvocable<void()>;
 
-  // Decides about what it has scheduled when the time comes.
+  // An owner decides whether to run, defer, or drop its actions when they become due.
   class Owner {
    public:
-    // May move the action away.
+    // May move from `action`.
     virtual void Run(uint64_t boot_id, Action& action) = 0;
 
    protected:
     ~Owner() = default;
   };
 
-  // Since the start of the run.
+  // Returns the time since the start of the run.
   absl::Duration now() const { return absl::Nanoseconds(now_); }
 
-  // Runs `action` once, `delay` (not negative) from now, behind everything scheduled for that
-  // instant before.
+  // Runs `action` once after `delay`, which must not be negative. Actions scheduled earlier for the
+  // same time run first.
   void After(absl::Duration delay, Action action) { Schedule(delay, nullptr, 0, action); }
-  // ... by way of its owner, which outlives the run; `life` is the owner's word.
+  // Like the above, but passes `action` and `boot_id` to `owner`, which must outlive the run.
   void After(absl::Duration delay, Owner& owner, uint64_t boot_id, Action action) {
     Schedule(delay, &owner, boot_id, action);
   }
 
-  // Runs the next action; false when there is none.
+  // Runs the next action. Returns false if there is none.
   bool RunOne();
 
-  // Forgets what is scheduled, with all that it holds.
+  // Destroys all scheduled actions and their captured state.
   void Clear();
 
   uint64_t executed() const { return executed_; }
@@ -49,16 +49,16 @@ class EventLoop {
  private:
   struct Task {
     Action action;
-    Owner* owner = nullptr;  // may be null
+    Owner* owner = nullptr;  // May be null.
     uint64_t boot_id = 0;
   };
-  // Small and quick to compare: a heap does little else.
+  // Kept small so that heap operations are cheap.
   struct TimerEntry {
-    int64_t time;  // in nanoseconds
+    int64_t time;  // In nanoseconds.
     uint64_t sequence;
     size_t task;
   };
-  // A max-heap of "later" is a min-heap of time.
+  // Reverses the order, so that the heap yields the earliest entry first.
   struct Later {
     bool operator()(const TimerEntry& a, const TimerEntry& b) const {
       return a.time != b.time ? a.time > b.time : a.sequence > b.sequence;
@@ -69,10 +69,10 @@ class EventLoop {
   TimerEntry TakeNext();
 
   std::vector<TimerEntry> heap_;
-  std::deque<TimerEntry> immediate_;  // what is due now and was scheduled now: needs no sorting
-  std::vector<Task> tasks_;           // by Due::task
-  std::vector<size_t> free_;          // places in tasks_
-  int64_t now_ = 0;                   // in nanoseconds
+  std::deque<TimerEntry> immediate_;  // Zero-delay entries, which need no sorting.
+  std::vector<Task> tasks_;           // Indexed by TimerEntry::task.
+  std::vector<size_t> free_;          // Unused indexes in tasks_.
+  int64_t now_ = 0;                   // In nanoseconds.
   uint64_t sequence_ = 0;
   uint64_t executed_ = 0;
 };

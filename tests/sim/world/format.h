@@ -1,4 +1,4 @@
-// Small words of the checks: a finding as text, a value as a number.
+// Formatting and hashing functions shared by the checkers.
 #ifndef SYNOD_TESTS_SIM_WORLD_FORMAT_H_
 #define SYNOD_TESTS_SIM_WORLD_FORMAT_H_
 
@@ -12,7 +12,7 @@
 
 namespace synod::sim {
 
-// Everything that prints to a stream, one after the other.
+// Concatenates the arguments using operator<<.
 template <class... Parts>
 std::string Concat(const Parts&... parts) {
   std::ostringstream out;
@@ -24,7 +24,7 @@ inline uint64_t HashOf(const paxos::Value& value) {
   return HashBytes(value.bytes());
 }
 
-// The commands of a value, whatever they are for.
+// Returns the commands in a value, including a configuration command.
 inline std::vector<paxos::CommandView> CommandsOf(const paxos::Value& value) {
   if (value.kind() == paxos::Value::Kind::kConfiguration) return {value.configuration()};
   return value.Commands();

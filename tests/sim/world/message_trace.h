@@ -1,4 +1,4 @@
-// A message as a line of the trace.
+// Formats Paxos messages for the trace.
 #ifndef SYNOD_TESTS_SIM_WORLD_MESSAGE_TRACE_H_
 #define SYNOD_TESTS_SIM_WORLD_MESSAGE_TRACE_H_
 
@@ -8,7 +8,8 @@
 
 namespace synod::sim {
 
-// `what` happened to it at `node`: its kind, ends, and the ballot and slot it is about, if any.
+// Records that `event` happened to the message at `node`. The entry includes the message's kind,
+// sender, recipient, and its ballot and slot, if any.
 void TraceMessage(World& world, NodeId node, absl::string_view event,
                   const paxos::Message& message);
 

@@ -19,7 +19,8 @@ constexpr double kStormLoss = 0.5;
 constexpr double kStormDuplication = 0.3;
 constexpr int kStormSlowdown = 10;
 
-// Its parts are on the stack, as far as they fit: runs send millions.
+// A protobuf message whose arena starts on the stack. This avoids heap allocations for the millions
+// of messages that the simulator sends.
 class WireMessage {
  public:
   paxos::v1::Message& operator*() { return *message_; }

@@ -1,8 +1,8 @@
-// The links between nodes: each message goes through the peer codec, is delayed, and may be lost,
-// doubled, overtaken or held up; each direction of each link has its own speed, can be cut, clogged
-// (everything waits) and swept by storms.
+// The simulated network between nodes. Each message passes through the peer codec, is delayed, and
+// may be lost, duplicated, or reordered. Each direction of a link has its own latency and can be
+// cut, clogged (all messages are held), or hit by a storm (heavy loss, duplication, and delay).
 //
-// A cut swallows what is sent while it lasts; what was already under way still arrives.
+// A cut drops the messages sent while it is active. Messages already in flight still arrive.
 #ifndef SYNOD_TESTS_SIM_WORLD_NETWORK_H_
 #define SYNOD_TESTS_SIM_WORLD_NETWORK_H_
 
@@ -19,47 +19,47 @@
 namespace synod::sim {
 
 struct NetworkOptions {
-  absl::Duration latency = absl::Milliseconds(1);  // mean of the random part
-  bool uneven = false;  // each link's own mean is a quarter to four times that
+  absl::Duration latency = absl::Milliseconds(1);  // Mean message delay.
+  bool uneven = false;  // Scales each link's mean latency by a factor between 1/4 and 4.
   double loss = 0;
   double duplication = 0;
-  double clog = 0;  // chance that a message is held up for about clog_time
+  double clog = 0;  // Probability that a message is delayed by about clog_time.
   absl::Duration clog_time = absl::Seconds(1);
-  bool ordered = false;  // as over one TCP connection: no message overtakes another on its link
+  bool ordered = false;  // Delivers messages in order on each link, as over a TCP connection.
 };
 
 class Network {
  public:
   using Receiver = std::function<void(paxos::Message)>;
 
-  // For nodes 1..nodes.
+  // Node IDs range from 1 to `nodes`.
   Network(World& world, NetworkOptions options, Random random, int nodes);
 
-  // The receiver decides whether it is alive.
+  // Registers the node's message handler, which is called even if the node is down.
   void Attach(NodeId node, Receiver receiver);
 
   void Send(const paxos::Message& message);
 
-  // One piece of a bulk stream, which is a connection of its own: its pieces arrive in the order in
-  // which they are sent. False when the connection breaks over it, and it does not arrive.
+  // Sends one piece of a bulk stream. A bulk stream has its own connection, and its pieces arrive
+  // in order. Returns false if the connection breaks and the piece is lost.
   bool SendBulk(NodeId from, NodeId to, EventLoop::Action arrive);
 
-  // Cuts add up: a link works again when each is mended.
+  // Cuts are counted. A link works again once every Cut() is matched by a Restore().
   void Cut(NodeId from, NodeId to);
   void Restore(NodeId from, NodeId to);
-  // What is sent from now on arrives when that time is over.
+  // Holds all messages sent on the link until `time` has elapsed.
   void Clog(NodeId from, NodeId to, absl::Duration time);
   void Storm(NodeId from, NodeId to, absl::Duration time);
-  // Takes back all of the above.
+  // Reverts all cuts, clogs, and storms.
   void HealLinks();
 
-  // No more loss, doubling or clogging, and no message takes longer than `slowest`; cuts stay.
+  // Stops random loss, duplication, and clogging, and caps latency at `max_delay`. Cuts remain.
   void StopFaults(absl::Duration max_delay);
-  // When the last message sent so far arrives.
+  // Returns the arrival time of the last message in flight.
   absl::Duration busy_until() const { return busy_until_; }
 
   uint64_t sent() const { return sent_; }
-  uint64_t disturbed() const { return disturbed_; }  // lost, doubled, held up or cut off
+  uint64_t disturbed() const { return disturbed_; }  // Lost, duplicated, or delayed messages.
 
  private:
   struct Link {
@@ -68,7 +68,7 @@ class Network {
     absl::Duration clogged_until;
     absl::Duration stormy_until;
     absl::Duration last_arrival;
-    absl::Duration last_piece;  // of a bulk stream
+    absl::Duration last_piece;  // Arrival time of the last bulk stream piece.
   };
 
   Link& LinkOf(NodeId from, NodeId to);

@@ -1,5 +1,5 @@
-// One simulated operating-system process: what it has scheduled dies with it, and waits while it is
-// paused (SIGSTOP, a frozen virtual machine).
+// A simulated operating system process. Its scheduled actions are dropped when it is killed and
+// deferred while it is paused (as by SIGSTOP or a frozen virtual machine).
 #ifndef SYNOD_TESTS_SIM_WORLD_PROCESS_H_
 #define SYNOD_TESTS_SIM_WORLD_PROCESS_H_
 
@@ -15,23 +15,23 @@ class Process final : private EventLoop::Owner {
  public:
   explicit Process(EventLoop& loop) : loop_(loop) {}
 
-  // The next life begins; ids grow.
+  // Starts the process with the next boot ID.
   void Start();
-  // Nothing scheduled so far will run.
+  // Stops the process and cancels all of its scheduled actions.
   void Kill();
 
   void Pause() { paused_ = true; }
-  // What came due in the meantime runs now, in its order.
+  // Resumes the process. Actions that became due during the pause run now, in order.
   void Resume();
 
   bool alive() const { return alive_; }
   bool paused() const { return paused_; }
   uint64_t boot_id() const { return boot_id_; }
 
-  // Does what it is asked at once: runs, and is not paused.
+  // Returns true if the process is running and not paused.
   bool responsive() const { return alive_ && !paused_; }
 
-  // Runs `action` within this life only.
+  // Runs `action` after `delay`, unless the process is killed first.
   void After(absl::Duration delay, EventLoop::Action action) {
     loop_.After(delay, *this, boot_id_, std::move(action));
   }

@@ -1,6 +1,6 @@
 #include "tests/sim/world/trace.h"
 
-#define XXH_INLINE_ALL  // most of what is hashed is a few bytes
+#define XXH_INLINE_ALL  // Most inputs are only a few bytes long.
 #include <xxhash.h>
 
 #include <bit>

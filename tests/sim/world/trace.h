@@ -1,7 +1,7 @@
-// What happened in a run, as a hash and, on demand, as text.
+// Records the events of a run as a hash and, optionally, as text.
 //
-// Two runs of one seed have the same hash; a different hash means that something outside the seed
-// (an address, an unordered container, a clock) decided an outcome, which is a bug of its own.
+// Two runs with the same seed must produce the same hash. A mismatch is a determinism bug, caused
+// for example by a dependency on a pointer value, hash table iteration order, or the real clock.
 #ifndef SYNOD_TESTS_SIM_WORLD_TRACE_H_
 #define SYNOD_TESTS_SIM_WORLD_TRACE_H_
 
@@ -15,7 +15,7 @@
 
 namespace synod::sim {
 
-// Stable over processes and machines, unlike absl::Hash.
+// Returns a hash that, unlike absl::Hash, is stable across processes and machines.
 uint64_t HashBytes(absl::string_view bytes);
 
 class Trace {
@@ -23,17 +23,17 @@ class Trace {
   struct Field {
     const char* name;
     uint64_t value;
-    const char* text = nullptr;  // printed in place of the value
+    const char* text = nullptr;  // If set, printed instead of the value.
   };
 
-  // `out` receives one line per event; null for the hash alone.
+  // Writes one line per event to `out`. If `out` is null, only the hash is computed.
   explicit Trace(std::ostream* out) : out_(out) {}
 
-  // `words` are printed in place of the fields.
+  // Records an event. If `text` is not empty, it is printed instead of the fields.
   void Record(absl::Duration now, NodeId node, absl::string_view event,
               std::initializer_list<Field> fields, absl::string_view text = "");
 
-  // Whether anybody reads the words.
+  // Returns true if events are printed. Callers can skip formatting otherwise.
   bool printed() const { return out_ != nullptr; }
 
   uint64_t hash() const { return hash_; }

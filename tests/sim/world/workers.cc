@@ -21,8 +21,9 @@ class Workers::Worker final : public group::Worker {
   void Stop() override { callback_ = nullptr; }
 
  private:
-  // The earliest turn counts; what was scheduled for later finds that it has been overtaken. It is
-  // still there when the next turn wants the same time, as one that waits for a tick does.
+  // Schedules an iteration unless an earlier one is pending. A superseded event stays in the loop
+  // as a no-op. It is reused if a later iteration is scheduled for the same time, which is common
+  // when waiting for a tick.
   void Schedule(absl::Duration delay) {
     const absl::Duration now = workers_.loop_.now();
     const absl::Duration at = std::max(now + delay, free_at_);
@@ -38,7 +39,8 @@ class Workers::Worker final : public group::Worker {
       latest_ = at;
       latest_event_ = event;
     }
-    workers_.process_.After(at - now, [this, event] {  // small enough to need no memory
+    // The closure is small enough to avoid a heap allocation.
+    workers_.process_.After(at - now, [this, event] {
       if (event == latest_event_) latest_ = -absl::InfiniteDuration();
       if (event == next_event_) RunCallback();
     });
@@ -52,7 +54,7 @@ class Workers::Worker final : public group::Worker {
 
     const absl::Duration wait = callback_();
     free_at_ = workers_.loop_.now() + workers_.hooks_.busy(task_);
-    // The turn may have woken its own worker, which is busy for longer.
+    // The iteration may have woken its own worker for a time at which the worker is still busy.
     const bool woken_too_early = next_ < free_at_;
     if (woken_too_early) {
       next_ = absl::InfiniteDuration();
@@ -65,10 +67,11 @@ class Workers::Worker final : public group::Worker {
   Workers& workers_;
   const group::Task task_;
   group::RunOnceFn callback_;
-  absl::Duration next_ = absl::InfiniteDuration();     // when the next turn begins
-  absl::Duration latest_ = -absl::InfiniteDuration();  // of the turns scheduled, in vain or not
-  uint32_t events_ = 0;                                // so many were scheduled
-  uint32_t next_event_ = 0;                            // what brings the next turn
+  absl::Duration next_ = absl::InfiniteDuration();  // Start time of the next iteration.
+  // Time of the latest scheduled event, even if superseded.
+  absl::Duration latest_ = -absl::InfiniteDuration();
+  uint32_t events_ = 0;      // Number of events scheduled so far.
+  uint32_t next_event_ = 0;  // Event that starts the next iteration.
   uint32_t latest_event_ = 0;
   absl::Duration free_at_ = -absl::InfiniteDuration();
 };

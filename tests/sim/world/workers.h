@@ -1,6 +1,7 @@
-// The threads of a simulated process: a turn is an event, and takes its time afterwards.
+// The worker threads of a simulated process. Each iteration of a worker runs as a single event,
+// after which the worker stays busy for the iteration's simulated duration.
 //
-// Thread-safety: none; one run owns them.
+// Not thread-safe. Owned by a single run.
 #ifndef SYNOD_TESTS_SIM_WORLD_WORKERS_H_
 #define SYNOD_TESTS_SIM_WORLD_WORKERS_H_
 
@@ -17,15 +18,17 @@ namespace synod::sim {
 class Workers final : public group::Workers {
  public:
   struct Hooks {
-    // How long after it was woken a worker gets to run; infinite: the wake-up is lost.
+    // Returns the delay between waking a worker and running it. An infinite delay drops the
+    // wake-up.
     std::function<absl::Duration(group::Task)> delay;
-    // What the turn that is over keeps the worker busy with: it takes no other before.
+    // Returns how long the worker stays busy after an iteration. The next iteration cannot start
+    // earlier.
     std::function<absl::Duration(group::Task)> busy;
-    // Called before each turn.
+    // Called before each iteration.
     std::function<void(group::Task)> begin;
   };
 
-  // Both outlive the workers.
+  // `loop` and `process` must outlive the workers.
   Workers(EventLoop& loop, Process& process, Hooks hooks)
       : loop_(loop), process_(process), hooks_(std::move(hooks)) {}
 

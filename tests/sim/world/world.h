@@ -1,4 +1,4 @@
-// What every part of one run shares: virtual time, the trace, the verdict, and what was covered.
+// The state shared by all components of a run: the event loop, trace, verdict, and coverage.
 #ifndef SYNOD_TESTS_SIM_WORLD_WORLD_H_
 #define SYNOD_TESTS_SIM_WORLD_WORLD_H_
 
@@ -16,7 +16,8 @@
 
 namespace synod::sim {
 
-// The first broken rule of a run. The run stops there: what follows is only consequence.
+// Records the first violation in a run. The run stops there, because later failures would only be
+// consequences of the first.
 class Verdict {
  public:
   void Fail(std::string message) {
@@ -43,11 +44,12 @@ struct World {
   Coverage coverage;
 };
 
-// Skewed like an exponential distribution with this mean, at most about four times it; at least a
-// nanosecond, so that cause precedes effect.
+// Returns a random duration with approximately the given mean, skewed like an exponential
+// distribution and capped at about four times the mean. The result is at least one nanosecond, so
+// that causes precede their effects.
 absl::Duration DrawDuration(Random& random, absl::Duration mean);
 
-// Uniform in [low, high].
+// Returns a uniformly distributed duration in [low, high].
 absl::Duration DrawBetween(Random& random, absl::Duration low, absl::Duration high);
 
 }  // namespace synod::sim

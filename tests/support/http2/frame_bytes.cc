@@ -25,7 +25,7 @@ std::string Frame(uint8_t type, uint8_t flags, uint32_t stream, absl::string_vie
 std::string HeaderBlock(const std::vector<std::pair<std::string, std::string>>& headers) {
   std::string block;
   for (const auto& [name, value] : headers) {
-    block += '\0';  // a literal field that is not indexed, with a new name: RFC 7541, section 6.2.2
+    block += '\0';  // Literal field without indexing, new name (RFC 7541, section 6.2.2).
     block += static_cast<char>(name.size());
     block += name;
     block += static_cast<char>(value.size());

@@ -1,4 +1,4 @@
-// HTTP/2 frames as bytes, for what no library sends.
+// Encodes raw HTTP/2 frames, so that tests can send sequences that no library would produce.
 #ifndef SYNOD_TESTS_SUPPORT_HTTP2_FRAME_BYTES_H_
 #define SYNOD_TESTS_SUPPORT_HTTP2_FRAME_BYTES_H_
 
@@ -16,16 +16,16 @@ inline constexpr uint8_t kEndHeaders = 4;
 
 std::string Frame(uint8_t type, uint8_t flags, uint32_t stream, absl::string_view payload);
 
-// A header block without compression. Names and values are shorter than 127 bytes.
+// Returns an uncompressed header block. Names and values must be shorter than 127 bytes.
 std::string HeaderBlock(const std::vector<std::pair<std::string, std::string>>& headers);
 
-// How a client begins: the preface and empty SETTINGS.
+// Returns the client connection preface, including an empty SETTINGS frame.
 std::string ClientPreface();
 
-// The HEADERS of a gRPC request.
+// Returns the HEADERS frame of a gRPC request.
 std::string GrpcRequest(uint32_t stream, const std::string& path);
 
-// DATA with one gRPC message.
+// Returns a DATA frame that contains one gRPC message.
 std::string GrpcData(uint32_t stream, uint8_t flags, const std::string& message);
 
 }  // namespace synod::test

@@ -43,7 +43,7 @@ void EchoMetadata(grpc::GenericCallbackServerContext* context) {
   }
 }
 
-// Runs one call of any of the methods: reads while it should, writes what it owes, one at a time.
+// Handles one call of any echo method. Responses are queued and written one at a time.
 class EchoReactor final : public grpc::ServerGenericBidiReactor {
  public:
   EchoReactor(grpc::GenericCallbackServerContext* context, testing::EventCount* cancelled)
@@ -165,7 +165,8 @@ void EchoServer::ShutdownGracefully() {
 EchoClient::EchoClient(uint16_t port)
     : channel_([port] {
         grpc::ChannelArguments arguments;
-        // Its own connection; retries of the client's library would hide what the proxy does.
+        // Use a dedicated connection. Disable client retries, which would mask the proxy's
+        // behavior.
         arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
         arguments.SetInt(GRPC_ARG_ENABLE_RETRIES, 0);
         arguments.SetMaxReceiveMessageSize(64 << 20);

@@ -1,13 +1,16 @@
-// A real gRPC server, and calls to it by real gRPC clients, for services without a .proto: messages
-// are plain strings.
+// An echo server and client built on the gRPC library. Messages are plain strings, so no .proto
+// file is needed.
 //
-// Methods, by the last part of the path; all count their calls:
-//   Unary   answers the first message, initial and trailing metadata of the client under `echo-`
-//   Count   reads a number n, answers n messages "0".."n-1"
-//   Sum     reads all messages, answers the sum of their sizes
-//   Chat    answers each message at once
-//   Fail    answers FAILED_PRECONDITION "the message" without headers (trailers-only)
-//   Hang    reads, and answers nothing until the client cancels
+// The server counts all calls. The last path component selects the method:
+//   Unary   Echoes the first message.
+//   Count   Reads a number n and responds with n messages, "0" to "n-1".
+//   Sum     Reads all messages and responds with the sum of their sizes.
+//   Chat    Echoes each message immediately.
+//   Fail    Returns a trailers-only FAILED_PRECONDITION error with the text "the message".
+//   Hang    Reads one message and does not respond until the client cancels.
+//
+// All methods except Fail echo client metadata that starts with "x-" as both initial and trailing
+// metadata, with "echo-" prepended to the name.
 #ifndef SYNOD_TESTS_SUPPORT_HTTP2_GRPC_ECHO_H_
 #define SYNOD_TESTS_SUPPORT_HTTP2_GRPC_ECHO_H_
 
@@ -28,7 +31,7 @@ std::string FromBuffer(const grpc::ByteBuffer& buffer);
 
 class EchoServer {
  public:
-  // On 127.0.0.1; port 0 picks a free one.
+  // Listens on 127.0.0.1:`port`, or on a free port if `port` is 0.
   explicit EchoServer(uint16_t port = 0);
   ~EchoServer();
 
@@ -37,7 +40,7 @@ class EchoServer {
   const testing::EventCount& calls() const { return calls_; }
   const testing::EventCount& cancelled() const { return cancelled_; }
 
-  // Sends GOAWAY and finishes what runs; the destructor cancels it instead.
+  // Sends GOAWAY and waits for in-flight calls to finish. The destructor cancels them instead.
   void ShutdownGracefully();
 
  private:
@@ -55,13 +58,13 @@ class EchoClient {
  public:
   explicit EchoClient(uint16_t port);
 
-  // One message there, one back.
+  // Makes a blocking unary call.
   grpc::Status Unary(const std::string& method, absl::string_view request, std::string* response,
                      grpc::ClientContext* context = nullptr);
 
   using Stream = grpc::ClientAsyncReaderWriter<grpc::ByteBuffer, grpc::ByteBuffer>;
 
-  // A stream driven step by step; each step blocks.
+  // A bidirectional stream with blocking operations.
   class Chat {
    public:
     Chat(EchoClient* client, const std::string& method);

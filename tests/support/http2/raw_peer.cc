@@ -163,7 +163,7 @@ RawPeer::RawPeer(int fd, RawOptions options) : fd_(fd), options_(std::move(optio
   nghttp2_option_new(&option);
   nghttp2_option_set_no_auto_window_update(option, 1);
   nghttp2_option_set_no_auto_ping_ack(option, 1);
-  nghttp2_option_set_no_http_messaging(option, 1);  // a test may break the rules
+  nghttp2_option_set_no_http_messaging(option, 1);  // Let tests violate HTTP semantics.
   nghttp2_option_set_stream_reset_rate_limit(option, 1'000'000, 1'000'000);
   nghttp2_session_callbacks* callbacks;
   nghttp2_session_callbacks_new(&callbacks);
@@ -299,7 +299,7 @@ bool RunUntil(const std::vector<RawPeer*>& peers, const std::function<bool()>& d
     if (absl::Now() >= deadline) return false;
     for (RawPeer* peer : peers) peer->Step(1);
   }
-  for (RawPeer* peer : peers) peer->Step(0);  // what was submitted last is written, too
+  for (RawPeer* peer : peers) peer->Step(0);  // Flush any frames that are still queued.
   return true;
 }
 

@@ -1,8 +1,11 @@
-// A scripted HTTP/2 peer, client or server, for what real gRPC libraries never do: odd resets,
-// GOAWAY at a chosen id, windows that stay shut, floods, silence.
+// A scripted HTTP/2 client or server. It can do things that real gRPC libraries never do, such as
+// sending unusual resets, sending GOAWAY with a chosen stream ID, withholding window updates,
+// flooding, or not responding.
 //
-// Nothing happens between calls: it reads and writes only inside Step and RunUntil, so a test
-// decides what the proxy sees and when. One thread.
+// The peer has no background thread. Queued frames are sent and incoming frames are read only in
+// Step() and RunUntil(), so the test controls what the other side sees and when.
+//
+// Not thread-safe.
 #ifndef SYNOD_TESTS_SUPPORT_HTTP2_RAW_PEER_H_
 #define SYNOD_TESTS_SUPPORT_HTTP2_RAW_PEER_H_
 
@@ -25,78 +28,79 @@ namespace synod::test {
 
 using Headers = std::vector<std::pair<std::string, std::string>>;
 
-// What came in on one stream.
+// Everything received on one stream.
 struct RawStream {
   Headers headers;
   Headers trailers;
   std::string data;
   bool have_headers = false;
-  bool ended = false;                  // END_STREAM came
-  std::optional<uint32_t> reset_code;  // RST_STREAM came
+  bool ended = false;                  // True if END_STREAM was received.
+  std::optional<uint32_t> reset_code;  // Set if RST_STREAM was received.
   bool closed = false;
 
-  std::string Header(absl::string_view name) const;   // empty when missing
-  std::string Trailer(absl::string_view name) const;  // ditto
+  std::string Header(absl::string_view name) const;   // Empty if the header is missing.
+  std::string Trailer(absl::string_view name) const;  // Empty if the trailer is missing.
 };
 
 struct RawOptions {
   bool server = false;
-  // Give windows back as data arrives; without, only Consume does.
+  // If true, sends window updates as data arrives. If false, only Consume() sends them.
   bool auto_window = true;
   std::vector<nghttp2_settings_entry> settings = {};
-  uint8_t host = 1;  // a client connects from 127.0.0.host
+  uint8_t host = 1;  // A client connects from 127.0.0.<host>.
 };
 
 class RawPeer {
  public:
   // Connects to 127.0.0.1:port.
   static std::unique_ptr<RawPeer> Connect(uint16_t port, RawOptions options = {});
-  // Takes over a connected socket.
+  // Takes ownership of a connected socket.
   RawPeer(int fd, RawOptions options);
   ~RawPeer();
 
-  // Writes what waits and reads what comes within `timeout_ms`, once.
+  // Writes pending output, then waits up to `timeout_ms` for input and reads once.
   void Step(int timeout_ms);
 
-  // Returns the stream's id. `body` nullopt: no body; else it is sent and stays open unless `end`.
+  // Starts a request and returns its stream ID. If `body` is nullopt, the headers end the stream.
+  // Otherwise, the body is sent and the stream stays open unless `end` is true.
   int32_t Request(const Headers& headers, std::optional<std::string> body = std::nullopt,
                   bool end = true);
-  // Response headers; `end` makes it the whole response.
+  // Sends response headers. If `end` is true, the headers end the stream.
   void Respond(int32_t id, const Headers& headers, bool end);
-  // More body, on a stream that was opened with one.
+  // Sends more body data. The stream must have been opened with a body.
   void Send(int32_t id, absl::string_view bytes, bool end);
-  // Ends the body by trailers.
+  // Sends trailers after the pending body data, ending the stream.
   void SendTrailers(int32_t id, Headers trailers);
-  void Interim(int32_t id, const Headers& headers);  // a 1xx header section
+  void Interim(int32_t id, const Headers& headers);  // Sends a 1xx header section.
   void Reset(int32_t id, uint32_t code);
   void Goaway(int32_t last_stream_id, uint32_t code);
   void Settings(std::vector<nghttp2_settings_entry> settings);
   void Ping();
   void Consume(int32_t id, size_t n);
-  // Opens the connection's window by `n`, whatever was consumed.
+  // Increases the connection-level window by `n`, regardless of how much data was consumed.
   void GrantConnection(size_t n);
-  // Straight to the socket, past nghttp2.
+  // Writes directly to the socket, bypassing nghttp2.
   void WriteRaw(absl::string_view bytes);
-  // Closes the socket; by RST when `abort`.
+  // Closes the socket. Sends a TCP RST if `abort` is true.
   void Close(bool abort = false);
 
   RawStream& stream(int32_t id) { return streams_[id]; }
   const std::map<int32_t, RawStream>& streams() const { return streams_; }
   size_t bytes_unsent(int32_t id) { return outgoing_[id].bytes.size(); }
 
-  bool closed() const { return closed_; }  // by the other side, or by Close
+  bool closed() const { return closed_; }  // True if either side closed the connection.
   int goaways() const { return goaways_; }
   uint32_t goaway_code() const { return goaway_code_; }
   int32_t goaway_last_id() const { return goaway_last_id_; }
-  const std::string& goaway_text() const { return goaway_text_; }  // of the first that had one
+  const std::string& goaway_text() const { return goaway_text_; }  // First nonempty debug data.
   int pings() const { return pings_; }
   int ping_acks() const { return ping_acks_; }
   bool settings_seen() const { return settings_seen_; }
   bool ack_pings = true;
-  std::set<int32_t> responded;  // for the test's own bookkeeping
-  // What arrived on a connection that is not HTTP/2.
+  std::set<int32_t> responded;  // Streams that the test has responded to.
+  // Returns the bytes received while `parse` was false.
   const std::string& raw_text() const { return raw_text_; }
-  bool parse = true;  // false: keep what arrives in raw_text
+  bool parse = true;  // If false, input is appended to raw_text() instead of being parsed.
 
  private:
   struct Outgoing {
@@ -124,12 +128,13 @@ class RawPeer {
   int ping_acks_ = 0;
 };
 
-// Steps all peers until `done()` or `limit`; true when done.
+// Steps all peers until `done()` returns true. Returns false if `limit` elapses first.
 bool RunUntil(const std::vector<RawPeer*>& peers, const std::function<bool()>& done,
               absl::Duration limit = absl::Seconds(10));
 
-// Has the server's thread turn twice: what it could have done before this call is done after it, as
-// a turn handles all that is ready and answers at its end. For servers of one thread.
+// Waits for two PING round trips, which guarantees that the server has processed all events that
+// were pending before the call. This works because each event loop iteration handles all ready
+// events and writes its output at the end. Requires a single-threaded server.
 bool SyncWithServer(RawPeer& client);
 
 // A listening socket on a free loopback port.
@@ -140,7 +145,7 @@ class RawListener {
 
   uint16_t port() const { return port_; }
   std::string address() const;
-  // Waits for a connection; null after `limit`.
+  // Waits for a connection. Returns null if `limit` elapses first.
   std::unique_ptr<RawPeer> Accept(RawOptions options = {},
                                   absl::Duration limit = absl::Seconds(10));
 

@@ -21,7 +21,8 @@ namespace synod::testing {
 namespace {
 
 constexpr size_t kReadBytes = 64 * 1024;
-// A direction that holds this much reads no more: the sender waits, as behind a full socket.
+// Maximum bytes buffered per direction. At the limit, the relay stops reading, which applies
+// backpressure to the sender.
 constexpr size_t kMaxHeldBytes = 8 * 1024 * 1024;
 
 struct Chunk {
@@ -29,7 +30,7 @@ struct Chunk {
   std::string bytes;
 };
 
-// What waits to go out of one socket.
+// Data waiting to be written to one socket.
 struct Direction {
   std::deque<Chunk> held;
   size_t held_bytes = 0;
@@ -46,7 +47,7 @@ struct Relay {
   bool frozen = false;
 };
 
-// False when the connection is over.
+// Reads available data into `direction`. Returns false if the connection is closed or broken.
 bool Receive(int from, absl::Time due, Direction& direction) {
   std::string bytes(kReadBytes, '\0');
   const ssize_t count = recv(from, bytes.data(), bytes.size(), MSG_DONTWAIT);
@@ -58,7 +59,7 @@ bool Receive(int from, absl::Time due, Direction& direction) {
   return true;
 }
 
-// False when the connection is over.
+// Writes the chunks that are due. Returns false if the connection is broken.
 bool SendDue(int to, absl::Time now, Direction& direction) {
   while (direction.IsDue(now)) {
     std::string& bytes = direction.held.front().bytes;
@@ -106,13 +107,13 @@ void Close(const Relay& relay) {
   close(relay.server);
 }
 
-// Milliseconds until the next held chunk is due, rounded up; -1 when nothing is held.
+// Returns the milliseconds until the next chunk is due, rounded up, or -1 if no chunk is waiting.
 int PollTimeout(const std::list<Relay>& relays, absl::Time now) {
   absl::Duration wait = absl::InfiniteDuration();
   for (const Relay& relay : relays) {
     if (relay.frozen) continue;
     for (const Direction* direction : {&relay.to_server, &relay.to_client}) {
-      // What is due already waits for POLLOUT, not for the clock.
+      // A chunk that is already due is waiting for POLLOUT and needs no timeout.
       if (!direction->held.empty() && !direction->IsDue(now)) {
         wait = std::min(wait, direction->held.front().due - now);
       }

@@ -1,7 +1,7 @@
-// A TCP relay that delays what passes through it: a slow network, or a slow machine, from outside.
+// A TCP relay that adds latency to simulate a slow network or a slow machine.
 //
-// One thread relays every connection. Bytes keep their order and leave `delay` after they came, in
-// the direction to the server; answers pass at once. Throughput is not limited.
+// A single thread relays all connections. Data sent to the server is forwarded in order after the
+// configured delay. Data sent to the client is forwarded immediately. Throughput is not limited.
 #ifndef SYNOD_TESTS_SUPPORT_PROCESS_DELAY_PROXY_H_
 #define SYNOD_TESTS_SUPPORT_PROCESS_DELAY_PROXY_H_
 
@@ -21,11 +21,12 @@ class DelayProxy {
   DelayProxy(const DelayProxy&) = delete;
   DelayProxy& operator=(const DelayProxy&) = delete;
 
-  // Of what arrives from now on. Callable from any thread.
+  // Sets the delay for data that arrives after this call. Thread-safe.
   void SetDelay(absl::Duration delay);
 
-  // The connections of now stay open and carry nothing any more, as after packets were dropped for
-  // long; new ones work. Callable from any thread; takes effect with the next bytes.
+  // Stops forwarding on all existing connections without closing them, as if their packets were
+  // being dropped. New connections are not affected. Takes effect when data next arrives.
+  // Thread-safe.
   void Freeze() { freeze_ = true; }
 
  private:

@@ -9,7 +9,7 @@
 namespace synod::testing {
 
 HttpGetResult HttpGet(const std::string& address, const std::string& path) {
-  // The status comes behind the body, in three digits.
+  // curl prints the three-digit status code after the body.
   const std::string command =
       absl::StrCat("curl -s -m 2 -w '%{http_code}' 'http://", address, path, "'");
   std::FILE* const curl = popen(command.c_str(), "r");

@@ -1,4 +1,4 @@
-// One HTTP GET, for metrics, health and state pages.
+// A minimal HTTP GET client for the metrics, health, and state endpoints.
 #ifndef SYNOD_TESTS_SUPPORT_PROCESS_HTTP_GET_H_
 #define SYNOD_TESTS_SUPPORT_PROCESS_HTTP_GET_H_
 
@@ -7,12 +7,12 @@
 namespace synod::testing {
 
 struct HttpGetResult {
-  // 0 when nobody answered within two seconds.
+  // HTTP status code, or 0 if there was no response within two seconds.
   int status = 0;
   std::string body;
 };
 
-// HttpGet("127.0.0.1:2381", "/readyz")
+// Fetches `path` from `address`. Example: HttpGet("127.0.0.1:2381", "/readyz").
 HttpGetResult HttpGet(const std::string& address, const std::string& path);
 
 }  // namespace synod::testing

@@ -22,7 +22,7 @@ struct Files {
   std::string error;
 };
 
-// Everything that allocates happens before the fork: only async-signal-safe calls follow it.
+// All allocation happens before fork(), because the child may make only async-signal-safe calls.
 pid_t Start(const Command& command, const Files& files) {
   SYNOD_CHECK(!command.argv.empty());
   std::vector<char*> argv;

@@ -1,7 +1,7 @@
-// Other programs, started and stopped by tests.
+// Starts and stops child processes for tests. A child is killed when the test that started it
+// exits, even if the test itself is killed, so no servers are left running.
 //
-// Not thread-safe: one thread owns a Process. A child dies with the test that started it, also when
-// the test is killed, so no run leaves servers behind.
+// Not thread-safe.
 #ifndef SYNOD_TESTS_SUPPORT_PROCESS_PROCESS_H_
 #define SYNOD_TESTS_SUPPORT_PROCESS_PROCESS_H_
 
@@ -17,20 +17,20 @@
 namespace synod::testing {
 
 struct Command {
-  // Program (a path, or a name found on PATH) and its arguments.
+  // The program, as a path or a name to look up in PATH, followed by its arguments.
   std::vector<std::string> argv;
-  // On top of the test's own environment.
+  // Variables that extend or override the test's own environment.
   std::map<std::string, std::string> environment = {};
-  // What the program reads from standard input, for RunToEnd alone.
+  // Contents of standard input. Used only by RunToCompletion().
   std::string input = {};
 };
 
 class Process {
  public:
-  // Starts the program with standard output and error appended to `log_path` and nothing on
-  // standard input. A program that cannot be executed exits with 127.
+  // Starts the program. Standard output and standard error are appended to `log_path`, and standard
+  // input is empty. If the program cannot be executed, the exit code is 127.
   Process(const Command& command, const std::string& log_path);
-  // Kills the process if it still runs.
+  // Kills the process if it is still running.
   ~Process();
   Process(const Process&) = delete;
   Process& operator=(const Process&) = delete;
@@ -38,9 +38,10 @@ class Process {
   pid_t pid() const { return pid_; }
   bool Running();
   void Signal(int signal);
-  // SIGKILL, and waits for the end.
+  // Sends SIGKILL and waits for the process to exit.
   void Kill();
-  // The exit code (128 + signal when a signal ended it), or nothing if it still runs after `limit`.
+  // Returns the exit code, or nullopt if the process is still running after `limit`. The exit code
+  // of a process terminated by a signal is 128 plus the signal number.
   std::optional<int> WaitForExit(absl::Duration limit);
 
  private:
@@ -52,17 +53,17 @@ class Process {
 
 struct ProcessResult {
   int exit_code = 0;
-  // Killed because it outlived the limit; the exit code is then 137.
+  // True if the process was killed for exceeding the time limit. The exit code is then 137.
   bool timed_out = false;
   std::string output;
   std::string error;
 };
 
-// Runs a program to its end, for at most `limit`.
+// Runs a program and waits for it to exit. Kills the program after `limit`.
 ProcessResult RunToCompletion(const Command& command, absl::Duration limit);
 
-// The program's full path, from PATH or from where deploy/packages.sh unpacks Debian's packages;
-// empty when it is in neither.
+// Returns the full path of the program, or an empty string if it is not found. Searches PATH and
+// then the directory into which deploy/packages.sh unpacks Debian packages.
 std::string FindProgram(const std::string& name);
 
 }  // namespace synod::testing

@@ -30,7 +30,7 @@ bool CanBind(int port) {
 
 }  // namespace
 
-// The lock file stays open, and with it the lock, until this process ends.
+// The lock file is deliberately left open, so the lock is held until this process exits.
 bool ClaimPort(int port) {
   const std::string path = absl::StrCat("/tmp/synod-test-port-", port);
   const int fd = open(path.c_str(), O_CREAT | O_RDWR | O_CLOEXEC, 0666);

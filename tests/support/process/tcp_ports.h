@@ -1,4 +1,4 @@
-// Free TCP ports on loopback.
+// Allocates free TCP ports on the loopback interface.
 #ifndef SYNOD_TESTS_SUPPORT_PROCESS_TCP_PORTS_H_
 #define SYNOD_TESTS_SUPPORT_PROCESS_TCP_PORTS_H_
 
@@ -9,19 +9,20 @@
 
 namespace synod::testing {
 
-// `count` different ports that nobody listens on now. They come from below the kernel's range for
-// outgoing connections, so that a client's own port cannot take one before the server starts, and
-// each is locked for this process's lifetime against other tests that ask here.
+// Returns `count` distinct unused ports. The ports are below the kernel's ephemeral range, so an
+// outgoing connection cannot take one before the server starts. Each port is locked until this
+// process exits, so that concurrent tests do not receive the same port.
 std::vector<int> FreePorts(int count);
 
-// Locks this port in the same way; false when it is in use or another test has it.
+// Locks `port` as FreePorts() does. Returns false if the port is in use or locked by another test.
 bool ClaimPort(int port);
 
-// "127.0.0.1:PORT"
+// Returns "127.0.0.1:<port>".
 std::string Loopback(int port);
 sockaddr_in LoopbackAddress(int port);
 
-// Whether somebody accepts connections at "host:port" (host as an IPv4 address).
+// Returns true if a server accepts connections on the port in `address` ("host:port"). The host is
+// ignored, and the connection is always made to 127.0.0.1.
 bool IsListening(const std::string& address);
 
 }  // namespace synod::testing

@@ -1,4 +1,4 @@
-// A directory that lives as long as the object.
+// A temporary directory that is deleted when the object is destroyed.
 #ifndef SYNOD_TESTS_SUPPORT_PROCESS_TEMP_DIR_H_
 #define SYNOD_TESTS_SUPPORT_PROCESS_TEMP_DIR_H_
 
@@ -8,7 +8,7 @@ namespace synod::testing {
 
 class TempDir {
  public:
-  // Creates an empty directory with mode 0700 under $TMPDIR or /tmp; aborts if it cannot.
+  // Creates an empty directory with mode 0700 under $TMPDIR or /tmp. Aborts on failure.
   TempDir();
   ~TempDir();
   TempDir(const TempDir&) = delete;
@@ -21,7 +21,7 @@ class TempDir {
   std::string path_;
 };
 
-// The file's whole text; empty when there is none.
+// Returns the contents of the file, or an empty string if it does not exist.
 std::string ReadFile(const std::string& path);
 
 void WriteFile(const std::string& path, const std::string& text);

@@ -1,5 +1,5 @@
-// Reads that nobody waits for any more, and reads that wait for others: a few long ranges must not
-// cost a node its time, nor keep single keys waiting.
+// Tests for canceled, expired and queued reads. A few long range scans must not waste CPU time or
+// delay point reads.
 #include <gtest/gtest.h>
 
 #include <atomic>
@@ -28,7 +28,7 @@ class CountingObserver final : public CallObserver {
 
 class AbandonedReadsTest : public ::testing::Test {
  protected:
-  // A range under way, or a transaction of one.
+  // An in-flight Range call, or a Txn call that contains a single range.
   struct Call {
     explicit Call(absl::Duration timeout) : context(timeout) {}
 
@@ -94,14 +94,14 @@ TEST_F(AbandonedReadsTest, CancellationStopsScan) {
     Call& first = txn ? StartTxn() : StartRange(/*serializable=*/false);
     ASSERT_TRUE(served.node.AwaitHeldRanges(1));
     const size_t begun = served.node.ranges_started();
-    Call& second = StartRange(/*serializable=*/false);  // has the only thread when the first ends
+    Call& second = StartRange(/*serializable=*/false);  // Queued behind the first call.
     first.context.TryCancel();
     EXPECT_EQ(first.done.get_future().get().error_code(), StatusCode::CANCELLED);
     EXPECT_TRUE(testing::Await(absl::Seconds(20),
                                [&] { return served.node.ranges_started() == begun + 1; }));
     second.context.TryCancel();
     second.done.get_future().wait();
-    // The client hears of its own cancel before the server does.
+    // The client observes the cancellation before the server does.
     EXPECT_TRUE(
         testing::Await(absl::Seconds(20), [&] { return served.node.ranges_waiting() == 0; }));
   }
@@ -113,7 +113,7 @@ TEST_F(AbandonedReadsTest, ScanStopsAtDeadline) {
             "14 etcdserver: request timed out");
 }
 
-// The node's part is done by then; only the client can say that it waits no more.
+// The server's request timeout does not cover the scan. Only the client can end it early.
 TEST_F(AbandonedReadsTest, ScanOutlivesServerRequestTimeout) {
   served.node.HoldRanges(true);
   Call& held = StartRange(/*serializable=*/true, absl::Hours(1));
@@ -138,13 +138,13 @@ TEST_F(AbandonedReadsTest, QueuedReadExpiresAfterOneMinute) {
   held.done.get_future().wait();
 }
 
-// R9: a hash of the whole store has a thread of its own, and a large store takes long.
+// Hashing runs on a dedicated thread and can take a long time on a large store.
 TEST_F(AbandonedReadsTest, HashRunsUntilClientDeadline) {
   auto maintenance = pb::Maintenance::NewStub(served.channel);
   const pb::HashKVRequest request;
   pb::HashKVResponse responses[2];
   served.node.HoldRanges(true);
-  for (int i = 0; i < 2; ++i) {  // the second waits for the first
+  for (int i = 0; i < 2; ++i) {  // The second call queues behind the first.
     Call& call = calls.emplace_back(absl::Hours(1));
     maintenance->async()->HashKV(&call.context, &request, &responses[i], [&](grpc::Status status) {
       call.done.set_value(std::move(status));

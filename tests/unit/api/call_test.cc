@@ -1,4 +1,5 @@
-// What all unary calls have in common: failures, deadlines, metadata, cancelling, counting.
+// Tests for behavior common to all unary calls: errors, deadlines, metadata, cancellation and
+// metrics.
 #include "services/api/core/call.h"
 
 #include <gtest/gtest.h>
@@ -79,7 +80,7 @@ TEST_F(CallTest, HasLeaderMetadataFailsFastWithoutLeader) {
   EXPECT_EQ(put(true), "OK");
   served.node.SetLeader(NodeId());
   EXPECT_EQ(put(true), "14 etcdserver: no leader");
-  EXPECT_EQ(put(false), "OK");  // the node knows better by the time it proposes
+  EXPECT_EQ(put(false), "OK");  // Without the metadata, the call is proposed anyway.
 }
 
 TEST_F(CallTest, WaitsForMinRevisionOrRejects) {
@@ -91,14 +92,15 @@ TEST_F(CallTest, WaitsForMinRevisionOrRejects) {
   };
   ASSERT_TRUE(Put("a", "1").ok());
   EXPECT_EQ(Text(range("2", true)), "OK");
-  // Not reached: waits for a linearizable view, during which the write arrives.
+  // Revision 3 is not applied yet, so the call waits for a linearizable read. The write is applied
+  // in the meantime.
   served.node.Stall(true);
   auto waiting = std::async(std::launch::async, [&] { return Text(range("3", true)); });
   ASSERT_TRUE(served.node.AwaitStalled(1));
   served.node.Apply(kv::PutRequest{.key = "a"});
   served.node.Stall(false);
   EXPECT_EQ(waiting.get(), "OK");
-  // Not in the future of the whole cluster either.
+  // Revision 4 does not exist even after a linearizable read.
   const grpc::Status rejected = range("4", true);
   EXPECT_EQ(rejected.error_code(), StatusCode::UNAVAILABLE);
   EXPECT_NE(rejected.error_message().find("this member's revision 3"), std::string::npos)
@@ -147,7 +149,7 @@ TEST_F(CallTest, KeepsServingAfterCancelledCalls) {
         kv->async()->Range(&contexts[i], &range, &range_responses[i], finish);
       }
     }
-    // Every put; the reads of one turn of the event loop ask the node together.
+    // Each put is a separate request. Reads from the same event loop iteration are batched.
     ASSERT_TRUE(served.node.AwaitStalled(kCalls / 2 + 1));
     for (grpc::ClientContext& context : contexts) context.TryCancel();
     for (auto& one : done) {
@@ -156,7 +158,7 @@ TEST_F(CallTest, KeepsServingAfterCancelledCalls) {
   }
   served.node.Stall(false);
   EXPECT_EQ(Text(Put("b", "1")), "OK");
-  served.server.reset();  // waits for every call
+  served.server.reset();  // Waits for all calls to finish.
 }
 
 class Counter final : public CallObserver {

@@ -1,4 +1,4 @@
-// Waits for one change, beside the hub's other streams.
+// Tests for ChangeWaits, which implements one-shot waits on top of the watch hub.
 #include "services/api/watch/change_waits.h"
 
 #include <gtest/gtest.h>
@@ -15,7 +15,7 @@ namespace {
 
 class ChangeWaitsTest : public ::testing::Test {
  protected:
-  // Notes "ID STATUS", and "+" when there are events.
+  // Starts a wait. Its notification is recorded as "ID STATUS", followed by "+" if it has events.
   void Begin(uint64_t id, watch::WatchRequest request) {
     waits.Begin(id, {.any_of = {std::move(request)}}, node.View()->revision(),
                 [this, id](const absl::Status& status, const std::string& events) {

@@ -1,4 +1,4 @@
-// Everything on the client port but the key-value and the maintenance service.
+// Tests for the client port: member list, health, views, reflection and listener setup.
 #include "services/api/client_server.h"
 
 #include <gtest/gtest.h>
@@ -54,7 +54,7 @@ TEST(ClusterServiceTest, MemberListIsLinearizableOnRequest) {
 
 class HealthTest : public testing::Test {
  protected:
-  // Reads until the wanted status comes; false when the stream ends first.
+  // Reads until `expected` arrives. Returns false if the stream ends first.
   static bool ReadUntil(grpc::ClientReader<HealthCheckResponse>& stream,
                         HealthCheckResponse::ServingStatus expected) {
     HealthCheckResponse response;
@@ -76,12 +76,12 @@ TEST_F(HealthTest, ReflectsLeaderQuorumAndDiskState) {
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::NOT_SERVING));
   served.node.SetLeader(NodeId(0xa2));
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::SERVING));
-  // Nothing tells the node that it hears nobody any more: noticed by asking.
+  // Losing quorum contact triggers no callback, so the server must detect it by polling.
   served.node.SetQuorumContactAge(absl::Seconds(4));
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::NOT_SERVING));
   served.node.SetQuorumContactAge(absl::ZeroDuration());
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::SERVING));
-  // Its disk hangs, or is full: it hears its leader, and answers nothing.
+  // With a hung or full disk, the node stays in contact with the leader but cannot serve requests.
   served.node.SetStalledFor(absl::Seconds(4));
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::NOT_SERVING));
   served.node.SetStalledFor(absl::ZeroDuration());
@@ -197,13 +197,13 @@ TEST_F(ViewTest, SendsViewInitiallyOnChangeAndPeriodically) {
   EXPECT_EQ(view.leader_id(), 0xa2u);
   EXPECT_FALSE(view.leading());
 
-  // Without any change, because the interval (raised to 20 ms) passes.
+  // Views are also sent periodically without a change. The interval is clamped to 20 ms.
   Context frequent_context;
   auto frequent = Watch(frequent_context, 1);
   for (int i = 0; i < 3; ++i) ASSERT_TRUE(frequent->Read(&view));
 }
 
-// Not of the wall clock, which may be set back.
+// Intervals must not use the wall clock, which can jump backward.
 TEST_F(ViewTest, IntervalsUseNodeClock) {
   Context context(absl::Hours(2));
   auto views = Watch(context, 3'600'000);
@@ -214,7 +214,7 @@ TEST_F(ViewTest, IntervalsUseNodeClock) {
 }
 
 TEST_F(ViewTest, SlowReaderGetsOnlyLatestView) {
-  // Views of about 1 MB, so that the connection's buffers hold few.
+  // Use views of about 1 MB so that only a few fit in the connection's buffers.
   const std::string name(1 << 20, 'n');
   Context context(absl::Hours(2));
   auto views = Watch(context, 3'600'000);
@@ -250,7 +250,7 @@ TEST_F(ViewTest, LimitsStreamsAndEndsThemOnShutdown) {
   EXPECT_FALSE(rejected->Read(&view));
   EXPECT_EQ(rejected->Finish().error_code(), StatusCode::RESOURCE_EXHAUSTED);
 
-  // A balancer that starts now.
+  // A newly started balancer, which has its own connection, is still served.
   grpc::ChannelArguments own_connection;
   own_connection.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
   const auto other = cluster::v1::Cluster::NewStub(
@@ -312,7 +312,7 @@ TYPED_TEST(ReflectionTest, ListsAndDescribes) {
                                           "grpc.reflection.v1alpha.ServerReflection"};
   EXPECT_EQ(services, expected);
 
-  // Every listed service can be described, with all it needs or has sent before.
+  // Every listed service can be described, and every import is sent at least once.
   std::set<std::string> files;
   std::set<std::string> imports;
   for (const std::string& service : services) {
@@ -328,7 +328,7 @@ TYPED_TEST(ReflectionTest, ListsAndDescribes) {
   EXPECT_TRUE(files.count("etcd/kv.proto"));
   for (const std::string& import : imports) EXPECT_TRUE(files.count(import)) << import;
 
-  // A repeated question gets its file again; a method is a symbol too.
+  // A repeated request returns the file again. Method names are valid symbols.
   const auto again =
       round_trip([](Request& r) { r.set_file_containing_symbol("etcdserverpb.KV.Put"); });
   EXPECT_EQ(again.file_descriptor_response().file_descriptor_proto_size(), 1);

@@ -7,7 +7,7 @@
 namespace synod::api {
 namespace {
 
-// Written down from etcd's api/v3rpc/rpctypes/error.go.
+// The expected values are copied from etcd's api/v3rpc/rpctypes/error.go.
 TEST(ErrorTableTest, MatchesEtcdCodesAndMessages) {
   using enum kv::Error;
   using group::Failure;
@@ -33,7 +33,7 @@ TEST(ErrorTableTest, MatchesEtcdCodesAndMessages) {
       {ToStatus(kLeaderChanged), 14, "etcdserver: leader changed"},
       {ToStatus(MemberRejection::kNotFound), 5, "etcdserver: member not found"},
       {ToStatus(MemberRejection::kPeerUrlExists), 9, "etcdserver: Peer URLs already exists"},
-      // Its code is lost on the way to etcd's clients.
+      // etcd loses the status code of this error, so clients see UNKNOWN.
       {ToStatus(MemberRejection::kNotEnoughStarted), 2,
        "etcdserver: re-configuration failed due to not enough started members"},
       {ToStatus(MemberRejection::kIsVoter), 9, "etcdserver: can only promote a learner member"},

@@ -1,4 +1,4 @@
-// What is encoded by hand reads back as if protobuf had written it.
+// Checks that the hand-written encoder produces the same bytes as protobuf.
 #include "services/api/etcd/etcd_codec.h"
 
 #include <gtest/gtest.h>

@@ -1,4 +1,4 @@
-// One principal uses up its share of a limit, and another one is still served.
+// Checks that other principals are still served when one principal exhausts its share of a limit.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -40,7 +40,8 @@ class FairLimitsTest : public AuthFixture {
     return client.Start(Method::kAuthenticate, GrpcFrame(request));
   }
 
-  // Returns "started" once the first bytes have arrived. A client without auto_window stalls then.
+  // Starts a backup and returns "started" once the first bytes arrive. The backup then stalls
+  // unless the client uses auto_window.
   static std::string StartBackup(RawClient& client) {
     const int32_t id = client.Start(Method::kSnapshot, Framed(""));
     client.peer().GrantConnection(1 << 20);
@@ -145,7 +146,8 @@ TEST_F(FairLimitsTest, ForgedClientNamesDoNotIncreaseShare) {
 
 TEST_F(FairLimitsTest, RequestMemoryIsSharedByUser) {
   ServeWithAuth();
-  // Each request reserves 7 MiB for decoding, and the later ones fill the rest.
+  // Each request of the first size reserves 7 MiB for decoding. The smaller ones use up the
+  // remainder.
   for (const int compares : {40'000, 5'000, 600}) {
     etcdserverpb::TxnRequest txn;
     for (int i = 0; i < compares; ++i) txn.add_compare();

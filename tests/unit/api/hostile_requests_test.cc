@@ -1,4 +1,4 @@
-// Requests that cost far more to decode or to keep than to send.
+// Tests for requests that are cheap to send but expensive to decode or buffer.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <zlib.h>
@@ -113,7 +113,7 @@ TEST_F(HostileRequestsTest, DoesNotProposeUnauthorizedWrite) {
 TEST_F(HostileRequestsTest, EndsStreamOfHighlyCompressedMessages) {
   Serve();
   RawClient client = Connect();
-  etcdserverpb::RangeRequest padding;  // Its range_end is an unknown field of a keep-alive.
+  etcdserverpb::RangeRequest padding;  // range_end parses as an unknown keep-alive field.
   padding.set_range_end(std::string(1'000'000, 'x'));
   const std::string frames = Repeat(CompressedFrame(padding.SerializeAsString()), 100);
   EXPECT_THAT(client.AwaitStatus(StartCompressed(client, Method::kLeaseKeepAlive, frames)),

@@ -1,5 +1,5 @@
-// Answers of many megabytes: given one after the other, and refused above a bound, so that no read
-// takes the node's memory, however many clients send it.
+// Tests for very large responses. The server builds them one at a time and rejects any above a size
+// limit, so reads cannot exhaust memory regardless of the number of clients.
 #include <gtest/gtest.h>
 
 #include <deque>
@@ -42,7 +42,7 @@ class LargeResponsesTest : public ::testing::Test {
   std::unique_ptr<pb::KV::Stub> kv;
 };
 
-// R1: 2 KB of request, 2.3 GB of answer.
+// This 2 KB request would produce a 2.3 GB response.
 TEST_F(LargeResponsesTest, RejectsTxnWithOversizedResponse) {
   pb::TxnRequest txn;
   for (int i = 0; i < 128; ++i) *txn.add_success()->mutable_request_range() = Big();
@@ -51,7 +51,7 @@ TEST_F(LargeResponsesTest, RejectsTxnWithOversizedResponse) {
     pb::TxnResponse response;
     EXPECT_EQ(Text(kv->Txn(&context, txn, &response)), kTooLargeError);
   }
-  txn.add_failure()->mutable_request_put()->set_key("a");  // through the log
+  txn.add_failure()->mutable_request_put()->set_key("a");  // Forces the txn through the log.
   Context context;
   pb::TxnResponse response;
   EXPECT_EQ(Text(kv->Txn(&context, txn, &response)),

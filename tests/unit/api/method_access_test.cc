@@ -1,4 +1,4 @@
-// Who may call each method of the client port, and when. A new method must be added to kCases.
+// Access control tests for every method on the client port. New methods must be added to kCases.
 #include <gmock/gmock.h>
 #include <google/protobuf/descriptor.h>
 #include <google/protobuf/message.h>
@@ -118,7 +118,7 @@ class MethodAccessTest : public AuthFixture {
  protected:
   MethodAccessTest() { node_.Apply(kv::LeaseGrantRequest{7, 60}); }
 
-  // Makes the call and returns "served", or the text of the error or of the denied watcher.
+  // Makes the call. Returns "served", the error text, or the cancel reason of a denied watcher.
   static std::string Result(RawClient& client, const AccessCase& test_case, bool json) {
     const int32_t id = json ? client.StartJson(test_case.method, test_case.request)
                             : client.Start(test_case.method, EncodeRequest(test_case));

@@ -1,5 +1,6 @@
-// Clients that misbehave cost their own connection only, and hear or leave in the log why: another
-// client is answered within two turns of the server's only thread, whatever they do.
+// Checks that a misbehaving client affects only its own connection, and that the reason for closing
+// it is sent to the client or logged. A well-behaved client must still be served within two
+// iterations of the server's only event loop.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <malloc.h>
@@ -33,7 +34,7 @@ using test::SyncWithServer;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-// A serializable get of one key, which the server's thread answers by itself.
+// Returns a serializable point read, which the server handles directly on its event loop.
 std::string Get(const std::string& key) {
   etcdserverpb::RangeRequest range;
   range.set_key(key);
@@ -50,13 +51,14 @@ class MisbehavingClientsTest : public ::testing::Test {
     served_->node.Apply(kv::PutRequest{.key = "a", .value = "small"});
     served_->node.Apply(kv::PutRequest{.key = "large", .value = std::string(1'000'000, 'v')});
     healthy_client_ = Connect();
-    EXPECT_TRUE(SyncWithServer(*healthy_client_));  // the server has heard of it before time passes
+    // Completes the handshake before the clock advances.
+    EXPECT_TRUE(SyncWithServer(*healthy_client_));
   }
 
   std::unique_ptr<RawPeer> Connect(test::RawOptions options = {}) {
     return RawPeer::Connect(served_->server->ports().at(0), std::move(options));
   }
-  // One whose bytes the test writes.
+  // Opens a connection on which the test writes raw bytes.
   std::unique_ptr<RawPeer> ConnectRaw() {
     auto client = Connect();
     client->parse = false;
@@ -70,8 +72,8 @@ class MisbehavingClientsTest : public ::testing::Test {
             {"content-type", "application/grpc"}};
   }
 
-  // Lets so much time pass for the server. It has noticed that when this returns, and has answered
-  // the other client within two turns.
+  // Advances the server's clock by `time`, then checks that the healthy client is served within two
+  // event loop iterations. On return, the server has observed the new time.
   void AdvanceAndCheckServing(absl::Duration time) {
     served_->node.Advance(time);
     const int32_t id = healthy_client_->Request(Request(), Get("a"));
@@ -80,8 +82,8 @@ class MisbehavingClientsTest : public ::testing::Test {
     EXPECT_EQ(healthy_client_->stream(id).Trailer("grpc-status"), "0");
   }
 
-  // Says `beginning`, and more and more until the server ends the connection; returns all that it
-  // said on it.
+  // Sends `prefix`, then the output of `more` repeatedly until the server closes the connection.
+  // Returns all bytes received from the server.
   std::string FloodUntilClosed(const std::string& prefix,
                                const std::function<std::string()>& more) {
     const auto client = ConnectRaw();
@@ -95,7 +97,7 @@ class MisbehavingClientsTest : public ::testing::Test {
     return client->raw_text();
   }
 
-  // What the server has said of its clients. It is gone afterwards.
+  // Shuts down the server and returns its log output.
   std::string Log() {
     served_.reset();
     log_.reset();
@@ -103,7 +105,7 @@ class MisbehavingClientsTest : public ::testing::Test {
   }
 
   const SystemClock clock_;
-  std::string log_output_;  // the log's until it has ended
+  std::string log_output_;  // Owned by the logger until log_ is destroyed.
   std::unique_ptr<synod::Logger> log_ = std::make_unique<synod::Logger>(
       LogOptions(), &clock_,
       [this](absl::string_view line) { log_output_.append(line.data(), line.size()); });
@@ -115,7 +117,7 @@ TEST_F(MisbehavingClientsTest, ClosesConnectionWithoutPreface) {
   const auto silent = ConnectRaw();
   const auto partial = ConnectRaw();
   partial->WriteRaw("PRI * HTTP/2.0\r\n");
-  AdvanceAndCheckServing(absl::ZeroDuration());  // they are accepted
+  AdvanceAndCheckServing(absl::ZeroDuration());  // Lets the server accept both connections.
   AdvanceAndCheckServing(absl::Seconds(9));
   silent->Step(0);
   EXPECT_FALSE(silent->closed());
@@ -203,12 +205,12 @@ TEST_F(MisbehavingClientsTest, ClosesConnectionOnContinuationFlood) {
   EXPECT_THAT(Log(), HasSubstr("CONTINUATION"));
 }
 
-// It has opened all windows, and then its process is stopped.
+// The client opens all flow control windows and then freezes, as if its process were suspended.
 TEST_F(MisbehavingClientsTest, ClosesConnectionThatNeverReads) {
   const auto client =
       Connect({.settings = {{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, (1u << 31) - 1}}});
   client->GrantConnection(1 << 30);
-  // More than the system's buffers take.
+  // Request more data than the socket buffers can hold.
   for (int i = 0; i < 50; ++i) client->Request(Request(), Get("large"));
   client->Step(0);
   for (int i = 0; i < 5; ++i) AdvanceAndCheckServing(absl::Seconds(11));
@@ -240,7 +242,7 @@ TEST_F(MisbehavingClientsTest, CleansUpAfterAbruptDisconnect) {
   }
 }
 
-// Sockets that say `words` and nothing more.
+// A group of sockets that each send `payload` and then stay idle.
 class ConnectionGroup {
  public:
   ConnectionGroup(uint16_t port, size_t size, absl::string_view payload) {
@@ -259,12 +261,12 @@ class ConnectionGroup {
     for (const int fd : sockets_) close(fd);
   }
 
-  // Waits until the server has said something to every one of them.
+  // Waits until every socket has received data from the server.
   void AwaitResponses() const {
     char byte;
     for (const int fd : sockets_) EXPECT_EQ(recv(fd, &byte, 1, 0), 1);
   }
-  // ... has ended every one of them, to which it never said anything.
+  // Waits until the server has closed every socket without sending any data.
   void AwaitClosed() const {
     char byte;
     for (const int fd : sockets_) EXPECT_EQ(recv(fd, &byte, 1, 0), 0);
@@ -274,7 +276,7 @@ class ConnectionGroup {
   std::vector<int> sockets_;
 };
 
-// Thousands, or as many as the system lets one process have with both their ends.
+// Returns 5,000, or fewer if the file descriptor limit cannot cover both ends of each connection.
 size_t MaxTestConnections() {
   rlimit files{};
   getrlimit(RLIMIT_NOFILE, &files);

@@ -1,4 +1,4 @@
-// Every failure of a node reports its outcome, over gRPC and through the JSON gateway.
+// Checks that every failed call reports its outcome, both over gRPC and through the JSON gateway.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -69,7 +69,7 @@ TEST_F(OutcomesTest, ShortDeadlineIsClientFault) {
 
 TEST_F(OutcomesTest, MalformedRequestIsClientFaultForEveryMethod) {
   for (const etcd::MethodInfo& info : etcd::AllMethods()) {
-    if (info.method == etcd::Method::kSnapshot) continue;  // It ignores its request.
+    if (info.method == etcd::Method::kSnapshot) continue;  // Snapshot ignores its request.
     const test::RawStream response = Send(std::string(info.path), std::string("\0\0\0\0\1\xff", 6),
                                           {{"content-type", "application/grpc"}});
     const auto& last = response.trailers.empty() ? response.headers : response.trailers;

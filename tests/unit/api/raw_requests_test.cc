@@ -1,4 +1,4 @@
-// Requests that no gRPC library sends, as bytes of HTTP/2.
+// Tests for requests that no gRPC library would send, written as raw HTTP/2.
 #include <gtest/gtest.h>
 
 #include <string>
@@ -13,7 +13,7 @@ namespace {
 
 class RawRequestsTest : public ::testing::Test {
  protected:
-  // "CODE text" of the answer; the text percent-encoded, as it travels.
+  // Sends a Range request and returns its status as "CODE text". The text is left percent-encoded.
   std::string Range(const std::string& body, const test::Headers& more = {}) {
     const auto client = test::RawPeer::Connect(served.server->ports().at(0));
     test::Headers headers = {{":method", "POST"},
@@ -26,7 +26,7 @@ class RawRequestsTest : public ::testing::Test {
     const int32_t id = client->Request(headers, body);
     const test::RawStream& response = client->stream(id);
     EXPECT_TRUE(test::RunUntil({client.get()}, [&] { return response.ended || response.closed; }));
-    const bool trailers_only = !response.Header("grpc-status").empty();  // headers are the trailers
+    const bool trailers_only = !response.Header("grpc-status").empty();
     const auto trailer = [&](const char* name) {
       return trailers_only ? response.Header(name) : response.Trailer(name);
     };
@@ -40,7 +40,7 @@ class RawRequestsTest : public ::testing::Test {
   ServedNode served;
 };
 
-// A range of the key "a".
+// Returns an encoded RangeRequest for the key "a".
 const std::string& KeyA() {
   static const auto& request = *new std::string(
       "\x0a\x01"

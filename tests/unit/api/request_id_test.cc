@@ -1,4 +1,4 @@
-// Request IDs through the API: what counts as the same request, and what may enter the log.
+// Tests for request IDs at the API level: which requests count as retries, and which reach the log.
 #include <gtest/gtest.h>
 
 #include <memory>
@@ -27,7 +27,7 @@ class ApiRequestIdTest : public ::testing::Test {
     return options;
   }
 
-  // Calls `method` with the request ID and with token_, if there is one.
+  // Calls `method` with request ID `id`. Also sends token_ if it is set.
   template <class Stub, class Request, class Response>
   std::string Send(Stub& stub,
                    grpc::Status (Stub::*method)(grpc::ClientContext*, const Request&, Response*),

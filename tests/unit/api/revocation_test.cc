@@ -1,4 +1,4 @@
-// Long-lived calls while users and roles change.
+// Tests for long-lived calls when users and roles change.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -87,7 +87,7 @@ TEST_P(RevocationTest, EndsBackup) {
   const int32_t idle = client.Start(Method::kWatch, "", /*end=*/false);
   ASSERT_TRUE(client.Await([&] { return !client.stream(id).data.empty(); }));
   Change(GetParam());
-  ASSERT_EQ(client.AwaitStatus(idle), kInvalidTokenError);  // The change has been noticed.
+  ASSERT_EQ(client.AwaitStatus(idle), kInvalidTokenError);  // The server has seen the change.
   size_t consumed = 0;
   client.Await([&] {
     const size_t received = client.stream(id).data.size();

@@ -1,4 +1,4 @@
-// Tokens and passwords: what holds, until when, and what is none.
+// Tests for token validation, token expiry and password hashing.
 #include "services/api/auth/tokens.h"
 
 #include <gmock/gmock.h>
@@ -32,11 +32,11 @@ kv::AuthStore MakeAuthStore(const std::string& secret) {
 
 class TokensTest : public ::testing::Test {
  protected:
-  // With both files, if there are any.
+  // Returns a JWT token option for `method`, with `rest` appended.
   std::string JwtOption(const std::string& method, const std::string& rest) const {
     return absl::StrCat("jwt,sign-method=", method, rest);
   }
-  // Writes a new pair of keys and gives the options that name them.
+  // Writes `key` to PEM files and frees it. Returns the priv-key and pub-key options for the files.
   std::pair<std::string, std::string> NewKeys(EVP_PKEY* key) {
     const std::string name = absl::StrCat(directory_ / "key", ++keys_);
     std::FILE* file = std::fopen((name + ".priv").c_str(), "w");
@@ -95,7 +95,7 @@ TEST_F(TokensTest, RejectsTamperedAndMalformedTokens) {
   for (size_t i = 0; i < token.size(); ++i) {
     std::string other = token;
     other[i] = other[i] == 'A' ? 'B' : 'A';
-    // The last letter of a part may have bits that do not count.
+    // The last character of a base64 segment may contain unused bits.
     if (other[i] != token[i] && i + 1 != token.size()) {
       EXPECT_FALSE(tokens->Authenticate(other, auth_store_)) << i;
     }

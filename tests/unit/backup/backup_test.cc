@@ -1,4 +1,4 @@
-// A store becomes a backup, and the backup a store that is the same but for its history.
+// Tests that restoring a backup yields the original store, except for its history.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -24,7 +24,7 @@ using ::testing::HasSubstr;
 
 class BackupTest : public ::testing::Test {
  protected:
-  // Without the hash.
+  // Returns a backup of `store` without the trailing SHA-256 hash.
   std::string Save(kv::Store& store, size_t memory_bytes = 16 << 20) {
     auto stream = BackupStream::Create(*store.machine().View(),
                                        {.dir = dir_.path(), .memory_bytes = memory_bytes},
@@ -46,7 +46,7 @@ class BackupTest : public ::testing::Test {
   const testing::TempDir dir_;
 };
 
-// The store that a backup becomes.
+// A store restored from a backup.
 class RestoredStore {
  public:
   explicit RestoredStore(const std::string& file, kv::Revision revision_bump = 1)
@@ -58,7 +58,7 @@ class RestoredStore {
       status_ = Import(*backup, {revision_bump, Slot(1), "members"}, engine.get());
       if (!status_.ok()) return;
     }
-    // What was not durable is gone.
+    // Reopen the engine to discard any writes that were not durable.
     engine_ = storage::OpenMemoryEngine(disk_).value();
     machine_ = kv::StateMachine::Open(engine_.get()).value();
   }
@@ -90,7 +90,7 @@ TEST_F(BackupTest, PreservesKeysRevisionsAndLeases) {
     kv::RandomRequests requests{Random(seed)};
     for (int i = 0; i < 2000; ++i) {
       const kv::Request request = requests.Command(store.revision());
-      // An alarm would stop all others.
+      // Skip alarms, which would cause other requests to be rejected.
       if (!std::holds_alternative<kv::AlarmRequest>(request)) store.Apply(request);
     }
     RestoredStore restored(Save(store, 1000));
@@ -119,7 +119,7 @@ TEST_F(BackupTest, PreservesUsersAndRoles) {
   const kv::AuthStore& auth = view->auth();
   EXPECT_TRUE(auth.enabled());
   EXPECT_EQ(auth.FindUser("root")->password_hash, "hash");
-  // Tokens of the old cluster do not count here.
+  // Tokens issued by the old cluster must be invalid.
   EXPECT_GT(auth.FindUser("root")->credential_revision, store.machine().View()->auth().revision());
   EXPECT_TRUE(auth.FindUser("ann")->no_password);
   EXPECT_EQ(auth.FindUser("ann")->roles, std::vector<std::string>{"reader"});
@@ -129,7 +129,7 @@ TEST_F(BackupTest, PreservesUsersAndRoles) {
 
 TEST_F(BackupTest, CapturesStateOfView) {
   kv::Store store;
-  store.Put("a", std::string(10'000, 'x'));  // lies apart
+  store.Put("a", std::string(10'000, 'x'));  // Stored out of line.
   const std::string file = Save(store);
   store.Put("a", "later");
   RestoredStore restored(file);
@@ -146,7 +146,7 @@ TEST_F(BackupTest, BumpsRevisionAndMarksHistoryCompacted) {
   EXPECT_EQ(view->Range({.key = "a"}).response.kvs[0].mod_revision, 2);
 }
 
-// The counts of keys, the index of leases and large values are as after ordinary writes.
+// The key counts, the lease index and large values must be the same as after ordinary writes.
 TEST_F(BackupTest, RestoredStoreAcceptsWrites) {
   kv::Store store;
   store.Apply(kv::LeaseGrantRequest{7, 60});
@@ -206,7 +206,7 @@ TEST_F(BackupTest, ReportsStatus) {
   EXPECT_EQ(found->version, "3.6.0");
 }
 
-// etcdutl raises the last version's revision, so that must be the store's.
+// etcdutl bumps the revision of the last record, so that record must have the store's revision.
 TEST_F(BackupTest, LastRecordHasStoreRevision) {
   kv::Store store;
   store.Put("a", "1");

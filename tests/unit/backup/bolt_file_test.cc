@@ -1,5 +1,5 @@
-// Files that BoltWriter makes are read back whole; files that are damaged, or made to harm, are
-// refused. (backup_clients_test has bbolt itself read and write them.)
+// Tests that BoltWriter output round-trips and that corrupt or malicious files are rejected.
+// backup_clients_test checks compatibility with bbolt itself.
 #include "services/backup/bolt_file.h"
 
 #include <gmock/gmock.h>
@@ -83,10 +83,10 @@ TEST(BoltFileTest, RoundTripsWriterOutput) {
   const Buckets table[] = {
       {{"key", {}}},
       {{"key", {{"a", ""}}}, {"lease", {}}, {"meta", {{"b", "c"}}}},
-      {{"key", ManyRecords(100'000, 3)}},          // branches of branches
+      {{"key", ManyRecords(100'000, 3)}},          // multiple branch levels
       {{"key", ManyRecords(100, 2000)}},           // two records fill a page
       {{"key", ManyRecords(9, 3 * kPage)}},        // pages with overflow
-      {{"key", {{std::string(9000, 'k'), "v"}}}},  // in a leaf alone
+      {{"key", {{std::string(9000, 'k'), "v"}}}},  // a key that needs its own leaf
   };
   for (const Buckets& buckets : table) {
     const std::string bytes = Write(buckets);
@@ -118,12 +118,12 @@ TEST(BoltFileTest, ReportsDescriptiveErrors) {
   EXPECT_THAT(error_of("{\"json\": 1}"), HasSubstr("not an etcd snapshot"));
   EXPECT_THAT(error_of(intact.substr(0, intact.size() - kPage)), HasSubstr("truncated"));
   std::string other = intact;
-  other[kHeaderBytes] ^= 1;  // the number of the first leaf
+  other[kHeaderBytes] ^= 1;  // the page ID of the first leaf
   EXPECT_THAT(error_of(other), HasSubstr("page 3 has a mismatched page ID"));
 }
 
-// Whatever is flipped, the reader says so or gives records in order; it never reads outside of a
-// page. (The sanitizers' runs of this test see that.)
+// For any flipped byte, the reader must either return an error or return records in order.
+// Sanitizer builds also verify that it never reads outside a page.
 TEST(BoltFileTest, SurvivesEveryFlippedByte) {
   const std::string intact = Write({{"key", ManyRecords(300, 10)}, {"lease", ManyRecords(3, 1)}});
   int rejected = 0;
@@ -135,7 +135,7 @@ TEST(BoltFileTest, SurvivesEveryFlippedByte) {
   EXPECT_GT(rejected, 100);
 }
 
-// A page with one element, of which the number at `offset` is `value`.
+// Returns `file` with the `bytes`-byte integer at `offset` set to `value`.
 std::string WithNumber(std::string file, size_t offset, uint64_t value, size_t bytes) {
   std::string number;
   AppendFixed(number, value);
@@ -143,11 +143,11 @@ std::string WithNumber(std::string file, size_t offset, uint64_t value, size_t b
 }
 
 TEST(BoltFileTest, RejectsInvalidPageReferences) {
-  // The leaves 3 to 5, the branch 6 above them, and the bucket of buckets, 7.
+  // Pages 3 to 5 are leaves, page 6 is their parent branch, and page 7 is the root bucket.
   const std::string file = Write({{"key", ManyRecords(250, 10)}});
   ASSERT_EQ(file.size(), 8 * kPage);
   const size_t branch = file.size() - 2 * kPage;
-  const size_t child = branch + 16 + 8;  // of the first element
+  const size_t child = branch + 16 + 8;  // Offset of the first element's child page ID.
   const uint64_t self = branch / kPage;
   EXPECT_THAT(Read(WithNumber(file, child, self, 8)).status().message(), HasSubstr("cycle"));
   EXPECT_THAT(Read(WithNumber(file, child, 1 << 20, 8)).status().message(),
@@ -161,13 +161,13 @@ TEST(BoltFileTest, RejectsInvalidPageReferences) {
               HasSubstr("page 3"));
 }
 
-// bbolt puts a small bucket's only page into the bucket of buckets.
+// bbolt stores the only page of a small bucket inline in the root bucket.
 TEST(BoltFileTest, ReadsInlineBuckets) {
   std::string inline_page(16, '\0');  // root 0, sequence
   AppendPageHeader({.kind = kLeafPage, .elements = 1}, inline_page);
   for (const uint32_t number : {0, 16, 3, 5}) AppendFixed(inline_page, number);
   inline_page += "keyvalue";
-  // As the only record of what becomes the bucket of buckets.
+  // Write the inline bucket as the only record of a leaf, then make that leaf the root bucket.
   std::string file = Write({{"lease", {{"small", inline_page}}}});
   const size_t leaf = kHeaderBytes;
   file = WithNumber(file, leaf + 16, kBucketElement, 4);

@@ -1,4 +1,4 @@
-// A file that is a string.
+// Opens a string as a BoltFile.
 #ifndef SYNOD_TESTS_UNIT_BACKUP_IN_MEMORY_FILE_H_
 #define SYNOD_TESTS_UNIT_BACKUP_IN_MEMORY_FILE_H_
 
@@ -9,7 +9,7 @@
 
 namespace synod::backup {
 
-// `file` outlives the result.
+// `file` must outlive the result.
 inline absl::StatusOr<BoltFile> OpenInMemory(const std::string& file) {
   const auto read = [&file](uint64_t offset, size_t bytes) -> absl::StatusOr<std::string> {
     return offset < file.size() ? file.substr(offset, bytes) : std::string();

@@ -25,7 +25,7 @@ Records RandomRecords(int count) {
   return records;
 }
 
-// They come in the order of their values' lengths, which is no order of keys.
+// Adds the records ordered by value length, which is unrelated to key order.
 void AddAll(const Records& records, SortedRecords& sorted) {
   for (size_t length = 0; length < 300; ++length) {
     for (const auto& [key, value] : records) {

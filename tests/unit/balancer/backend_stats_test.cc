@@ -12,7 +12,7 @@ namespace {
 
 using enum MethodClass;
 
-constexpr absl::Duration kStart = absl::Hours(24 * 100);  // a machine up for long
+constexpr absl::Duration kStart = absl::Hours(24 * 100);  // Simulates a long uptime.
 
 class ActiveCallTest : public ::testing::Test {
  protected:
@@ -33,7 +33,7 @@ TEST_F(ActiveCallTest, TracksInFlightCallsByClass) {
   EXPECT_EQ(stats_->in_flight(), 2);
   EXPECT_EQ(stats_->of(kRead).in_flight.Sum(), 1);
   read.Finish(CallResult::kCompleted, kStart + absl::Milliseconds(2));
-  read.Finish(CallResult::kFailed, kStart + absl::Milliseconds(3));  // Too late to count.
+  read.Finish(CallResult::kFailed, kStart + absl::Milliseconds(3));  // Ignored: already finished.
   EXPECT_EQ(stats_->in_flight(), 1);
   EXPECT_EQ(stats_->calls_total.Sum(), 2);
   EXPECT_EQ(stats_->failures_total, 0);
@@ -66,9 +66,8 @@ TEST_F(ActiveCallTest, CancelledSlowCallRaisesEstimate) {
   EXPECT_NEAR(EstimateMs(kRead, kStart + absl::Seconds(1)), 1000, 1);
 }
 
-// A backend that takes connections and calls and never answers kept its share.
 TEST_F(ActiveCallTest, SumsCallsAcrossThreads) {
-  std::vector<ActiveCall> calls(40);  // more than there are shards
+  std::vector<ActiveCall> calls(40);  // More threads than counter shards.
   for (ActiveCall& call : calls) {
     std::thread([&] { call = ActiveCall(stats_, kRead, absl::Seconds(1)); }).join();
   }
@@ -105,7 +104,7 @@ TEST_F(ActiveCallTest, CountsTimeoutsOnlyWhileBackendIsUnresponsive) {
   for (int ms = 4000; ms < 5000; ms += 100) {
     time_out(kStream, ms);
     time_out(kRead, ms,
-             CallResult::kClientCancelled);  // a subscription, perhaps, that is not needed
+             CallResult::kClientCancelled);  // For example, a watch that is no longer needed.
   }
   EXPECT_EQ(stats_->consecutive_failures, 0);
 }

@@ -1,4 +1,4 @@
-// Backends and views for tests of policies and routing.
+// Test backends for the policy and routing tests.
 #ifndef SYNOD_TESTS_UNIT_BALANCER_BACKENDS_H_
 #define SYNOD_TESTS_UNIT_BALANCER_BACKENDS_H_
 
@@ -11,7 +11,7 @@
 
 namespace synod::balancer {
 
-// Ready backends a, b, c, ... with addresses 10.0.0.1:2379, 10.0.0.2:2379, ...
+// Returns ready backends named a, b, c, ... with addresses 10.0.0.1:2379, 10.0.0.2:2379, ...
 inline std::vector<Backend> ReadyBackends(size_t count) {
   std::vector<Backend> backends(count);
   for (size_t i = 0; i < count; ++i) {

@@ -1,5 +1,5 @@
-// Policies at work over virtual time: calls arrive, are picked for, take their time and end. What a
-// policy learns, how fast, and what many of them do to one another.
+// Simulates calls in virtual time to check how quickly a policy adapts to its backends and how
+// independent balancers interact.
 #include <functional>
 #include <queue>
 #include <vector>
@@ -16,15 +16,15 @@ struct Response {
   CallResult result = CallResult::kCompleted;
 };
 
-// One server per backend: how it answers a call that starts now.
+// Models one backend. Returns the response to a call that starts at `now`.
 using Server = std::function<Response(absl::Duration now, Random& random)>;
 
 class Simulation {
  public:
   struct Options {
     std::vector<Server> servers;
-    int balancers = 1;  // each with statistics of its own
-    int workers = 2;    // of each balancer, sharing its statistics
+    int balancers = 1;  // Each balancer has its own statistics.
+    int workers = 2;    // Workers per balancer. They share the balancer's statistics.
     double calls_per_second = 2000;
   };
 
@@ -36,7 +36,7 @@ class Simulation {
     }
   }
 
-  // Picks by backend between now and `until`.
+  // Runs the simulation up to `until` and returns each backend's share of the picks.
   std::vector<double> SharesUntil(absl::Duration until) {
     std::vector<double> counts(options_.servers.size());
     double total = 0;
@@ -128,8 +128,8 @@ TEST(ConvergenceTest, AvoidsHangingBackendWhoseCallsAreCancelled) {
   EXPECT_LT(simulation.SharesUntil(kStart + absl::Seconds(20))[2], 0.005);
 }
 
-// Eight balancers that do not know of one another in front of three single-file servers at 70 %
-// load.
+// Eight independent balancers send calls to three servers at 70% load. Each server processes one
+// call at a time.
 TEST(ConvergenceTest, IndependentBalancersDoNotHerd) {
   struct Queue {
     absl::Duration free_at = absl::ZeroDuration();

@@ -35,7 +35,7 @@ TEST(PeakEwmaTest, WeightsLowerSamplesByElapsedTime) {
               100 * retained + 10 * (1 - retained), 1e-3);
 }
 
-// With tau = 10 s, a peak of 1 s is back at 30 ms after 35 idle seconds: 1000 e^(-3.5) = 30.2.
+// With tau = 10 s, a peak of 1 s decays to 1000 ms * e^(-3.5) = 30.2 ms after 35 idle seconds.
 TEST(PeakEwmaTest, DecaysExponentiallyWhileIdle) {
   PeakEwma latency(absl::Seconds(10));
   latency.Observe(absl::Seconds(1), kFirstSampleTime);

@@ -21,7 +21,7 @@ using ::testing::HasSubstr;
 constexpr absl::Duration kNow = absl::Seconds(1000);
 constexpr int kPicks = 100'000;
 
-// One worker with one policy over backends that the test changes between picks.
+// Simulates one proxy worker with its own policy. Tests may modify the backends between picks.
 class Worker {
  public:
   Worker(absl::string_view policy, size_t count, uint64_t seed = 1)
@@ -39,7 +39,7 @@ class Worker {
     for (int i = 0; i < count; ++i) names.push_back(Pick());
     return absl::StrJoin(names, " ");
   }
-  // Of 100,000 picks, by backend.
+  // Returns each backend's share of kPicks picks.
   std::vector<double> Shares() {
     std::vector<double> shares(backends.size());
     for (int i = 0; i < kPicks; ++i) shares[Pick()[0] - 'a'] += 1.0 / kPicks;
@@ -138,7 +138,7 @@ TEST(RandomPolicyTest, IsUniformAndMemoryless) {
   EXPECT_NEAR(repeats / double{kPicks}, 1 / 3., 0.01);
 }
 
-// nginx: weights 5, 1, 1 give exactly this order.
+// nginx produces exactly this order for weights 5, 1, 1.
 TEST(WeightedTest, MatchesNginxSmoothOrder) {
   Worker worker("weighted", 3);
   worker.backends[0].weight = 5;
@@ -170,7 +170,7 @@ TEST(WeightedTest, SharesMatchWeights) {
   };
   const Case cases[] = {
       {{1, 2, 3}, {.1667, .3333, .5}},
-      {{10, 20, std::nullopt}, {.2222, .4444, .3333}},  // Unknown counts as the mean.
+      {{10, 20, std::nullopt}, {.2222, .4444, .3333}},  // A missing weight defaults to the mean.
       {{std::nullopt, std::nullopt, std::nullopt}, {.3333, .3333, .3333}},
       {{4, 0, 4}, {.5, 0, .5}},
       {{0, 0, 0}, {.3333, .3333, .3333}},
@@ -192,7 +192,8 @@ TEST(WeightedTest, ClampsCreditAfterWeightChange) {
   EXPECT_EQ(worker.Picks(8), "b b a b a b a b");
 }
 
-// Weights from load move all the time; a worker with few calls picks once per change.
+// Load-based weights change constantly, so a lightly loaded worker may see new weights on every
+// pick.
 TEST(WeightedTest, FrequentWeightChangesDoNotStarveBackends) {
   Worker worker("weighted", 3);
   std::map<std::string, int> counts;
@@ -212,7 +213,7 @@ TEST(LeastRequestTest, PicksLeastLoadedAndBreaksTiesRandomly) {
   EXPECT_THAT(worker.Shares(), ElementsAre(Share(.5), Share(.5), 0));
 }
 
-// Envoy's weighted least request: weight / (in flight + 1).
+// Uses Envoy's weighted least request formula, weight / (calls in flight + 1).
 TEST(LeastRequestTest, PicksProportionallyToUnequalWeights) {
   Worker worker("least_request", 2);
   worker.backends[0].weight = 2;
@@ -222,7 +223,8 @@ TEST(LeastRequestTest, PicksProportionallyToUnequalWeights) {
   EXPECT_THAT(worker.Shares(), ElementsAre(Share(.5), Share(.5)));
 }
 
-// Were the two draws with replacement, the busiest of six would still get 1/36.
+// If the two choices were drawn with replacement, the busiest of six backends would still receive
+// 1/36 of the calls.
 TEST(LeastRequestTest, TwoChoicesAreDistinct) {
   Worker worker("least_request", 6);
   worker.SetInFlight(3, 100);
@@ -236,9 +238,9 @@ TEST(PerformanceTest, WeighsLatencyByCallsInFlight) {
   worker.backends[0].stats->of(MethodClass::kRead).latency.Observe(absl::Milliseconds(1), kNow);
   worker.backends[1].stats->of(MethodClass::kRead).latency.Observe(absl::Milliseconds(5), kNow);
   EXPECT_EQ(worker.Pick(), "a");
-  worker.SetInFlight(0, 3);  // 4 ms against 5 ms.
+  worker.SetInFlight(0, 3);  // 4 ms vs. 5 ms.
   EXPECT_EQ(worker.Pick(), "a");
-  worker.SetInFlight(0, 5);  // 6 ms against 5 ms.
+  worker.SetInFlight(0, 5);  // 6 ms vs. 5 ms.
   EXPECT_EQ(worker.Pick(), "b");
 }
 
@@ -281,7 +283,7 @@ TEST(PerformanceTest, DetectsHangBeforeAnyCallCompletes) {
   for (const Backend& backend : worker.backends) {
     backend.stats->of(MethodClass::kRead).latency.Observe(absl::Milliseconds(1), kNow);
   }
-  // Two calls each; those at a have waited 400 ms.
+  // The two calls on backend a have been waiting for 400 ms. The calls on backend b just started.
   std::vector<ActiveCall> calls;
   for (int i = 0; i < 2; ++i) {
     calls.emplace_back(worker.backends[0].stats, MethodClass::kRead,

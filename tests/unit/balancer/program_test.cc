@@ -1,5 +1,5 @@
-// The real synod-balancer in front of gRPC servers in this process: what each policy does with
-// calls, what a change at run time does to them, and what bad input gets.
+// Runs the synod-balancer binary in front of in-process gRPC servers. Covers call distribution
+// under each policy, configuration reloads, shutdown, and invalid flags.
 #include <grpcpp/create_channel.h>
 #include <grpcpp/security/credentials.h>
 #include <signal.h>
@@ -71,7 +71,7 @@ class ProgramTest : public ::testing::Test {
   nlohmann::json State() const {
     return nlohmann::json::parse(HttpGet(Loopback(ports_[1]), "/state").body, nullptr, false);
   }
-  // Calls that backend `i` got so far.
+  // Returns the number of calls that backend `i` has received.
   double Calls(size_t i) const {
     const auto state = State();
     for (const auto& backend : state["backends"]) {
@@ -108,7 +108,7 @@ TEST_F(ProgramTest, RoundRobinDistributesEvenly) {
 
 TEST_F(ProgramTest, RandomDistributesEvenlyWithinTolerance) {
   Start({"--policy=random"});
-  // Four standard deviations at 3,000 calls.
+  // The tolerance is four standard deviations for 3,000 calls.
   for (const double share : SharesOf(3000)) EXPECT_NEAR(share, 1 / 3., 0.035);
 }
 
@@ -122,8 +122,8 @@ TEST_F(ProgramTest, WeightedFollowsStaticWeights) {
   EXPECT_NEAR(shares[2], 1 / 9., 0.01);
 }
 
-// Among equals `performance` prefers the backend that was faster by microseconds, so shares say
-// little; but each backend is measured.
+// With identical backends, `performance` favors whichever is a few microseconds faster, so the
+// shares are unpredictable. Check only that every backend receives calls.
 TEST_F(ProgramTest, PerformanceMeasuresEveryBackend) {
   Start({"--policy=performance"});
   for (const double share : SharesOf(1000)) EXPECT_GT(share, 0);
@@ -216,7 +216,7 @@ TEST_F(ProgramTest, SigtermInterruptsStartup) {
 
 TEST_F(ProgramTest, SecondSigtermExitsImmediately) {
   Start({"--drain-timeout=60s"});
-  // A stream that never ends keeps the drain waiting.
+  // An open stream keeps the drain from completing.
   grpc::ClientContext context;
   const auto stream = stub_->Watch(&context, {});
   grpc::health::v1::HealthCheckResponse response;

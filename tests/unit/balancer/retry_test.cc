@@ -8,7 +8,7 @@
 namespace synod::balancer {
 namespace {
 
-// balancing.md, retry throttle: of ten tokens five failures stop retries.
+// Retry throttling as in gRFC A6. With ten tokens, the fifth failure disables retries.
 TEST(RetryBudgetTest, ThrottlesAfterFiveFailuresAndRecovers) {
   RetryBudget budget;
   for (int i = 0; i < 4; ++i) EXPECT_TRUE(budget.OnFailure()) << i;
@@ -29,7 +29,7 @@ class RetryStateTest : public ::testing::Test {
     return view;
   }
 
-  // Makes one more attempt of `call`, which fails in the given way.
+  // Makes another attempt of `call`, fails it with `failed`, and returns the verdict.
   Verdict Attempt(RetryState& call, const FailedAttempt& failed) {
     const Route route = call.Pick(router_, "/etcdserverpb.KV/Put", absl::ZeroDuration());
     return call.OnFailure(failed, route, budget_);

@@ -36,7 +36,8 @@ class RouterTest : public ::testing::Test {
     if (router_ == nullptr) router_ = std::make_unique<Router>(std::make_shared<View>(view_), 1);
     return router_->Pick(attempt, absl::Seconds(1));
   }
-  // Names picked over thirty calls; empty when they are refused.
+  // Routes 30 calls and returns the names of the picked backends. The set is empty if all calls are
+  // rejected.
   std::set<std::string> Picked(Attempt attempt) {
     router_ = nullptr;
     std::set<std::string> names;
@@ -67,7 +68,7 @@ TEST(MethodTableTest, ClassifiesMethods) {
   const Case cases[] = {
       {kRange, kRead, true},
       {kPut, kWrite, false},
-      {kTxn, kWrite, false},  // It may write; only its body tells.
+      {kTxn, kWrite, false},  // Only the body shows whether it writes.
       {"/etcdserverpb.KV/DeleteRange", kWrite, false},
       {"/etcdserverpb.KV/Compact", kWrite, false},
       {"/etcdserverpb.Lease/LeaseGrant", kWrite, false},
@@ -163,7 +164,7 @@ TEST_F(RouterTest, SkipsTriedBackends) {
 TEST_F(RouterTest, UsesEjectedBackendsBelowQuorum) {
   SetStates(kReady, kReady, kEjected);
   EXPECT_THAT(Picked({kRange}), UnorderedElementsAre("a", "b"));
-  SetStates(kReady, kConnecting, kEjected);  // One of three is ready: below two.
+  SetStates(kReady, kConnecting, kEjected);  // One ready backend is below the quorum of two.
   EXPECT_THAT(Picked({kRange}), UnorderedElementsAre("a", "c"));
   SetStates(kEjected, kEjected, kEjected);
   EXPECT_THAT(Picked({kRange}), UnorderedElementsAre("a", "b", "c"));
@@ -185,7 +186,7 @@ TEST_F(RouterTest, RejectsOnlyWritesWithoutQuorum) {
   EXPECT_THAT(Pick({kPut}).error, HasSubstr("start the nodes that are down, or wait"));
 }
 
-// Health checks that took over a second shut the door to services that answered all calls at once.
+// A backend with slow health checks may still serve calls promptly.
 TEST_F(RouterTest, FallsBackToBackendWithTimedOutHealthChecks) {
   view_.generic = true;
   SetStates(kConnecting, kConnecting, kDraining);
@@ -193,7 +194,7 @@ TEST_F(RouterTest, FallsBackToBackendWithTimedOutHealthChecks) {
   EXPECT_THAT(Picked({kPut}), UnorderedElementsAre("a"));
 }
 
-// All run, but one deletes two million keys and answers nobody meanwhile.
+// All nodes are running, but one is unresponsive, for example while deleting millions of keys.
 TEST_F(RouterTest, ErrorDoesNotReportBusyNodeAsMissing) {
   SetStates(kUnhealthy, kConnecting, kUnhealthy);
   view_.backends[0].last_resort = view_.backends[2].last_resort = true;
@@ -235,7 +236,7 @@ TEST_F(RouterTest, KeepsPolicyStateAcrossViewsAndAppliesNewPolicy) {
   const Route second = Pick({kRange});
   EXPECT_NE(second.backend->name, first.backend->name);
   EXPECT_EQ(second.view->version, 2);
-  EXPECT_EQ(first.view->version, 0);  // Still alive for the call under way.
+  EXPECT_EQ(first.view->version, 0);  // The in-flight call keeps the old view alive.
 
   auto weighted = std::make_shared<View>(view_);
   weighted->policy = "weighted";

@@ -1,4 +1,4 @@
-// Pages by HTTP/1.1: asked for by curl, and by clients that misbehave.
+// Tests the HTTP endpoints with curl and with misbehaving clients.
 #include "common/http/server/endpoints.h"
 
 #include <gmock/gmock.h>
@@ -51,7 +51,7 @@ class EndpointsTest : public ::testing::Test {
     return HttpGet(absl::StrCat("127.0.0.1:", server_->ports().front()), path);
   }
 
-  // Everything that comes back until the server closes.
+  // Sends `bytes` and returns everything received until the server closes the connection.
   std::string RoundTrip(const std::string& bytes) {
     const auto client = ConnectRaw();
     client->WriteRaw(bytes);
@@ -74,7 +74,7 @@ TEST_F(EndpointsTest, RoutesByPath) {
   const auto health = Get("/health?a=b&exclude=NO%53PACE+1");
   EXPECT_EQ(health.status, 503);
   EXPECT_EQ(health.body, "NOSPACE 1");
-  EXPECT_TRUE(Get("/large").body == Large());  // too long to be printed
+  EXPECT_TRUE(Get("/large").body == Large());  // EXPECT_EQ would print 20 MiB on failure.
   const auto missing = Get("/nothing");
   EXPECT_EQ(missing.status, 404);
   EXPECT_EQ(missing.body, "not found: /nothing\nTest server.\nendpoints: /health /large\n");
@@ -105,7 +105,7 @@ TEST_F(EndpointsTest, ServesPipelinedRequests) {
                                        "HTTP/1.1 405[^}]*HTTP/1.1 503[^{]*\\{\\}HTTP/1.1 400"));
 }
 
-// curl loses an answer that a reset follows.
+// curl discards a response that is followed by RST_STREAM.
 TEST_F(EndpointsTest, RespondsOverHttp2BeforeRequestEnds) {
   const auto client = RawPeer::Connect(server_->ports().front());
   const test::Headers headers = {
@@ -152,7 +152,7 @@ TEST_F(EndpointsTest, IdleConnectionsDoNotBlockRequests) {
     EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
 }
 
-// With the times that would end it otherwise out of reach: else the test hangs.
+// The timeouts are set to an hour, so the test hangs if Drain() waits for the idle connection.
 TEST(HttpServerTest, IdleConnectionDoesNotDelayDrain) {
   const SystemClock clock;
   const auto server =

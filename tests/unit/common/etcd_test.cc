@@ -1,4 +1,4 @@
-// The method table and the outcomes of failed calls.
+// Tests the method table and the outcome metadata of failed calls.
 #include <gtest/gtest.h>
 
 #include "absl/strings/str_cat.h"

@@ -70,7 +70,7 @@ class FairPoolTest : public ::testing::Test {
     return pool_->Post(client, [this, name] { order_ += name; });
   }
 
-  // Returns the names of all posted work in the order in which it ran.
+  // Runs all posted tasks and returns their names in execution order.
   std::string RunAll() {
     released_.Notify();
     pool_.reset();

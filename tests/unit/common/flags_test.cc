@@ -12,7 +12,7 @@ namespace {
 using ::testing::HasSubstr;
 using Environment = std::map<std::string, std::string>;
 
-// One flag of each type, with defaults.
+// Defines one flag of each type, with a default value.
 class FlagsTest : public ::testing::Test {
  protected:
   FlagsTest() {

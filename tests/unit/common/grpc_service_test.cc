@@ -1,5 +1,5 @@
-// The gRPC server of common/grpc against gRPC's own client and against raw HTTP/2. One file, though
-// long: all cases share the server and its small methods.
+// Tests the gRPC server in common/grpc with the gRPC library's client and with raw HTTP/2. The
+// tests are in one file because they share the server and its handlers.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <zlib.h>
@@ -31,7 +31,7 @@ std::string Frame(absl::string_view message, char compressed_flag = 0) {
   return absl::StrCat(framed, message);
 }
 
-// Answers the first message with itself.
+// Echoes the last request message when the client half-closes.
 class Unary final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
@@ -44,7 +44,7 @@ class Unary final : public GrpcCall {
   std::string message_;
 };
 
-// Answers each message at once.
+// Echoes each message immediately.
 class Chat final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
@@ -55,7 +55,7 @@ class Chat final : public GrpcCall {
   void OnCancel() override { Finish(absl::CancelledError()); }
 };
 
-// Greets before the client has said anything, and then fails.
+// Sends initial metadata before receiving any message, then fails when the client half-closes.
 class Greet final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
@@ -71,7 +71,7 @@ class Greet final : public GrpcCall {
   void OnCancel() override { Finish(absl::CancelledError()); }
 };
 
-// Fails with details, once the whole request is there.
+// Fails with status details after receiving the whole request.
 class FailWithDetails final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
@@ -87,7 +87,7 @@ class FailWithDetails final : public GrpcCall {
   void OnCancel() override { Finish(absl::CancelledError()); }
 };
 
-// Never answers; what ends it is a thread that hears of the cancelled call.
+// Never responds. On cancellation, finishes the call from another thread.
 class Hang final : public GrpcCall {
  public:
   Hang(const GrpcCallArgs& args, testing::EventCount* cancelled)
@@ -106,7 +106,7 @@ class Hang final : public GrpcCall {
   std::thread finisher_;
 };
 
-// Answers with 64 MiB.
+// Responds with a 64 MiB message.
 class Large final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
@@ -156,7 +156,7 @@ class GrpcServiceTest : public ::testing::Test {
     return headers;
   }
 
-  // "CODE text" of the answer to one body.
+  // Makes a call with `body` and returns its status as "CODE message".
   std::string CallStatus(const std::string& path, const std::string& body,
                          test::Headers extra_headers = {}) {
     const auto client = RawPeer::Connect(port());
@@ -167,7 +167,7 @@ class GrpcServiceTest : public ::testing::Test {
   }
 
   static std::string StatusOf(const test::RawStream& response) {
-    const bool trailers_only = !response.Header("grpc-status").empty();  // headers are the trailers
+    const bool trailers_only = !response.Header("grpc-status").empty();
     const auto trailer = [&](const char* name) {
       return trailers_only ? response.Header(name) : response.Trailer(name);
     };
@@ -221,7 +221,7 @@ TEST_F(GrpcServiceTest, DecompressesRequests) {
               HasSubstr("3 synod: invalid compressed flag"));
   EXPECT_THAT(CallStatus("/test/Unary", Frame("x", 1), {{"grpc-encoding", "snappy"}}),
               HasSubstr("12 unsupported grpc-encoding 'snappy'"));
-  // 8 MiB of zeros in a few kilobytes.
+  // 8 MiB of zeros compress to a few kilobytes.
   std::string compressed(64 << 10, '\0');
   const std::string zeros(8 << 20, '\0');
   uLongf size = compressed.size();
@@ -281,11 +281,11 @@ TEST_F(GrpcServiceTest, SendsStatusDetails) {
   std::string response;
   const grpc::Status status = EchoClient(port()).Unary("/test/Fail", "x", &response);
   EXPECT_EQ(status.error_code(), grpc::StatusCode::NOT_FOUND);
-  // google.rpc.Status: one detail, the code, the text.
+  // A serialized google.rpc.Status with one detail, the code, and the message.
   EXPECT_EQ(status.error_details(), "\x1a\x0a\x0a\x05t/Why\x12\x01\xff\x08\x05\x12\x02no");
 }
 
-// These clients have no timer of their own.
+// The raw client has no deadline timer, so the server must enforce the deadline.
 TEST_F(GrpcServiceTest, EndsCallAtDeadline) {
   const auto client = RawPeer::Connect(port());
   for (const auto& [path, noticed_after] : {std::pair("/test/Chat", 2), {"/test/Fail", 11}}) {
@@ -298,7 +298,7 @@ TEST_F(GrpcServiceTest, EndsCallAtDeadline) {
   }
 }
 
-// Behind a balancer it holds a stream that all clients share.
+// Behind a balancer, such a call would tie up a stream on a connection shared by all clients.
 TEST_F(GrpcServiceTest, TimesOutUnaryCallWithoutRequest) {
   const auto client = RawPeer::Connect(port());
   const test::RawStream& unary = client->stream(client->Request(Request("/test/Fail"), "", false));
@@ -310,7 +310,7 @@ TEST_F(GrpcServiceTest, TimesOutUnaryCallWithoutRequest) {
   EXPECT_FALSE(stream.ended);
 }
 
-// etcd's Go client 3.5.0 sends such a one.
+// Version 3.5.0 of etcd's Go client sends the first of these values.
 TEST_F(GrpcServiceTest, AcceptsAnyAuthority) {
   for (const char* authority : {"#initially=[127.0.0.1:2379]", "a b", "x/y", ""}) {
     const auto client = RawPeer::Connect(port());

@@ -1,4 +1,4 @@
-// The gateway in front of methods of the test's own, by HTTP/1.1 and HTTP/2.
+// Tests the JSON gateway over HTTP/1.1 and HTTP/2, using fake gRPC handlers.
 #include "common/grpc/gateway/json_gateway.h"
 
 #include <gmock/gmock.h>
@@ -28,8 +28,8 @@ using ::testing::EndsWith;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-// Answers with the key and the caller's token, or with as many bytes as the limit says. Refuses a
-// client that has a name.
+// Responds with the requested key. The value is the caller's token, or `limit` bytes if a limit is
+// set. Fails if the call has synod-client metadata.
 class Range final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
@@ -52,7 +52,7 @@ class Range final : public GrpcCall {
   etcdserverpb::RangeRequest request_;
 };
 
-// Answers each request at once, and ends when asked to cancel.
+// Responds to each create request immediately. A cancel request ends the call with UNAVAILABLE.
 class Watch final : public GrpcCall {
  public:
   Watch(const GrpcCallArgs& args, testing::EventCount* cancelled)
@@ -116,7 +116,7 @@ class JsonGatewayTest : public ::testing::Test {
                         "\r\n", headers, "\r\n", body);
   }
 
-  // All that comes back; the connection ends behind it.
+  // Sends a POST request and returns everything received until the server closes the connection.
   std::string RoundTrip(const std::string& path, const std::string& body,
                         std::string headers = "") {
     const auto client = Connect();
@@ -159,7 +159,7 @@ TEST_F(JsonGatewayTest, ServesSequentialAndPipelinedRequests) {
   }
   EXPECT_THAT(once, StartsWith("HTTP/1.1 200 OK\r\n"));
   EXPECT_THAT(once, EndsWith("\r\n\r\n{\"kvs\":[{\"key\":\"Zm9v\"}]}"));
-  // Some ask again before they have read the answer.
+  // Some clients pipeline requests without waiting for the responses.
   client->WriteRaw(request + request + request.substr(0, 20));
   ASSERT_TRUE(WaitForText(*client, once + once + once + once + once));
   client->WriteRaw(request.substr(20));
@@ -174,10 +174,11 @@ TEST_F(JsonGatewayTest, ServesHttp2) {
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(id).closed; }));
   EXPECT_EQ(client->stream(id).Header(":status"), "200");
   EXPECT_EQ(client->stream(id).data, R"({"kvs":[{"key":"Zm9v"}]})");
-  EXPECT_EQ(client->stream(id).Trailer("grpc-status"), "0");  // a proxy judges by it
+  // A proxy uses it to classify the call.
+  EXPECT_EQ(client->stream(id).Trailer("grpc-status"), "0");
 }
 
-// It may ask another server then.
+// This allows a proxy to retry the call on another server.
 TEST_F(JsonGatewayTest, ReportsFailureInResponseHeaders) {
   const auto client = RawPeer::Connect(server_->ports().front());
   const test::Headers headers = {
@@ -207,7 +208,7 @@ TEST_F(JsonGatewayTest, ReadsTokenFromHeader) {
               EndsWith(expected));
 }
 
-// The balancer sets the plain header, and would not see the one in disguise.
+// The balancer overwrites the plain header but not the prefixed one, which a client could forge.
 TEST_F(JsonGatewayTest, IgnoresClientIdInPrefixedMetadata) {
   const std::string key = R"({"key":"Zm9v"})";
   EXPECT_THAT(RoundTrip("/v3/kv/range", key, "Synod-Client: 7\r\n"), HasSubstr("named"));
@@ -259,7 +260,7 @@ TEST_F(JsonGatewayTest, ChargesAndReleasesMemoryForLargeMessages) {
   const std::string key(300'000, 'k');
   const std::string request =
       absl::StrCat(R"({"limit":1000000,"key":")", absl::Base64Escape(key), "\"}");
-  for (int i = 0; i < 8; ++i) {  // more than the budgets have at once
+  for (int i = 0; i < 8; ++i) {  // The total exceeds the budgets unless memory is released.
     const std::string response = RoundTrip("/v3/kv/range", request);
     EXPECT_THAT(response.substr(0, 17), "HTTP/1.1 200 OK\r\n");
     EXPECT_GT(response.size(), 1'600'000u);

@@ -1,4 +1,4 @@
-// What etcd's gateway makes of such texts was tried with etcd 3.7.4.
+// The expected results were checked against the gateway of etcd 3.7.4.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

@@ -22,7 +22,7 @@ class FakeClock final : public Clock {
   absl::Duration now;
 };
 
-// Lines that reach the sink; complete once the log is destroyed.
+// Collects the lines written to the sink. `lines` is complete once the logger is destroyed.
 struct Collected {
   Logger::Sink sink() {
     return [this](absl::string_view line) { lines.emplace_back(line); };

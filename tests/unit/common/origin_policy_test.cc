@@ -8,7 +8,7 @@
 namespace synod {
 namespace {
 
-// A plain POST to localhost:2379, with `fields` added or replaced.
+// Returns a plaintext POST request to localhost:2379, with `fields` added or overridden.
 HeaderList BrowserRequest(std::map<std::string, std::string> fields) {
   fields.insert({{":method", "POST"}, {":scheme", "http"}, {":authority", "localhost:2379"}});
   HeaderList request;

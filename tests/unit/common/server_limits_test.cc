@@ -1,4 +1,4 @@
-// How an HTTP server shares its connections and its memory among clients.
+// Tests how the HTTP server shares connections and memory among clients.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -30,7 +30,7 @@ class ServerLimitsTest : public ::testing::Test {
     return test::RawPeer::Connect(server_->ports().front(), std::move(options));
   }
 
-  // Returns the status of the response, or an empty string if the request was refused.
+  // Returns the status of the response, or an empty string if the request was rejected.
   static std::string Get(test::RawPeer& client, const test::Headers& extra_headers = {}) {
     test::Headers headers = {
         {":method", "GET"}, {":scheme", "http"}, {":path", "/"}, {":authority", "a"}};
@@ -41,7 +41,8 @@ class ServerLimitsTest : public ::testing::Test {
     return stream.Header(":status");
   }
 
-  // A client that never lets a response body through.
+  // Returns options for a client with a zero flow control window, which never receives a response
+  // body.
   static test::RawOptions NotReading(uint8_t host = 1) {
     return {.settings = {{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 0}}, .host = host};
   }

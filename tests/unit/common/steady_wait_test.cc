@@ -1,4 +1,5 @@
-// The clock cannot be set in a test; what can be shown is that waits end, and when.
+// A test cannot change the system clock, so these tests check only that waits end at the right
+// time.
 #include "common/base/steady_wait.h"
 
 #include <thread>

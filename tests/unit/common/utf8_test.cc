@@ -28,17 +28,17 @@ TEST(Utf8Test, AcceptsValidSequences) {
 
 TEST(Utf8Test, RejectsInvalidSequences) {
   const std::string invalid[] = {
-      "\x80",  // no lead
+      "\x80",  // missing lead byte
       "\xff",
       "\xf5\x80\x80\x80",
       "\xc1\xbf",  // overlong
       "\xe0\x9f\xbf",
       "\xf0\x8f\xbf\xbf",
-      "\xed\xa0\x80",      // a surrogate
+      "\xed\xa0\x80",      // surrogate
       "\xf4\x90\x80\x80",  // above U+10FFFF
       "\xc3",
       "\xe2\x82",
-      "\xf0\x9f\x98",  // cut short
+      "\xf0\x9f\x98",  // truncated
       "\xc3z",
       "\xe2\x82z",
       "\xf0\x9f\x98z",

@@ -1,11 +1,11 @@
 #!/bin/bash
-# Types into each shell, with the script that synodctl prints for it, and presses Tab.
+# Tests tab completion in bash, zsh and fish with the scripts that synodctl generates.
 #
 #   completion.sh PATH_OF_SYNODCTL
 set -euo pipefail
 PATH=${1%/*}:$PATH
 
-# in_terminal SHELL SETUP LINE: what the line has become after a Tab.
+# in_terminal SHELL SETUP LINE: types LINE and a Tab, then prints the completed line.
 in_terminal() {
   # shellcheck disable=SC2016 # zsh expands it.
   TERM=xterm timeout 20 zsh -f -c '

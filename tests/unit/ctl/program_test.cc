@@ -1,4 +1,4 @@
-// synodctl's commands against a node that remembers what it was asked.
+// Tests synodctl commands against a fake node that records the requests it receives.
 #include "services/ctl/program.h"
 
 #include <gmock/gmock.h>
@@ -109,7 +109,7 @@ class FakeBalancer final : public balancer::v1::Admin::Service {
 
   std::string address() const { return absl::StrCat("127.0.0.1:", port_); }
 
-  balancer::v1::State state;  // set before it is asked
+  balancer::v1::State state;  // Must be set before the first request.
 
  private:
   grpc::Status GetState(grpc::ServerContext*, const balancer::v1::GetStateRequest*,
@@ -174,7 +174,7 @@ TEST_F(ProgramTest, RejectsUnsupportedOutputFormatBeforeWriting) {
   EXPECT_EQ(node.deletes(), 0);
 }
 
-// As etcdctl, which ends with 1 for whatever the server refuses.
+// Like etcdctl, synodctl exits with 1 for any request that the server rejects.
 TEST_F(ProgramTest, ExitCodesMatchEtcdctl) {
   const std::pair<grpc::StatusCode, ExitCode> cases[] = {
       {grpc::StatusCode::OK, kOk},
@@ -297,7 +297,7 @@ TEST_F(ProgramTest, RejectsDuplicateWeight) {
 
 class DoctorTest : public ProgramTest {
  protected:
-  // Two healthy members, each of which knows both.
+  // Sets up two healthy members whose views list both members.
   DoctorTest() {
     for (FakeNode* fake : {&node, &other}) fake->SetView(ViewOf(fake));
   }

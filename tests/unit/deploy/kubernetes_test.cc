@@ -1,5 +1,5 @@
-// Renders deploy/kubernetes with `kubectl kustomize` and checks what the manifests must keep true.
-// `kubectl label --local` turns the rendered YAML into JSON; it asks no server.
+// Renders deploy/kubernetes with `kubectl kustomize` and checks invariants of the manifests.
+// `kubectl label --local` converts the rendered YAML to JSON without contacting a server.
 #include <map>
 #include <string>
 #include <vector>
@@ -27,7 +27,7 @@ testing::ProcessResult RunKubectl(std::vector<std::string> argv, std::string inp
       absl::Seconds(30));
 }
 
-// The JSON objects that follow one another in `text`.
+// Parses a sequence of concatenated JSON objects.
 std::vector<json> ParseObjects(const std::string& text) {
   std::vector<json> objects;
   size_t start = 0;
@@ -115,7 +115,8 @@ TEST_F(KubernetesTest, PodsAreRestrictedWithReadOnlyRoot) {
   }
 }
 
-// SYNOD_NODE_SERVICE_HOST and its like would be settings that the programs do not know.
+// Service links inject variables such as SYNOD_NODE_SERVICE_HOST, which the programs would treat as
+// unknown settings.
 TEST_F(KubernetesTest, ServiceLinksAreOff) {
   for (const char* workload : kWorkloads) {
     EXPECT_EQ(PodOf(workload)["enableServiceLinks"], false) << workload;
@@ -136,7 +137,8 @@ TEST_F(KubernetesTest, ContainersHaveThreeHttpProbes) {
   }
 }
 
-// The service's rules follow the end of a pod with a delay, in which it must still accept.
+// Removing a terminating pod from its service takes time, so the pod must keep accepting
+// connections in the meantime.
 TEST_F(KubernetesTest, BalancersOutliveTheirEndpoints) {
   const json& pod = PodOf("Deployment/synod-balancer");
   const json& command = pod["containers"][0]["lifecycle"]["preStop"]["exec"]["command"];
@@ -192,7 +194,7 @@ TEST_F(KubernetesTest, DisruptionBudgetsPreserveQuorumAndOneBalancer) {
   EXPECT_EQ(balancers["selector"], deployment["selector"]);
 }
 
-// Selectors that match no pod are silent: the set, the service or the policy just does nothing.
+// A selector that matches no pod causes no error. The service or policy silently has no effect.
 TEST_F(KubernetesTest, SelectorsMatchIntendedPods) {
   const std::map<std::string, std::string> selected_by = {
       {"Service/synod-node", "StatefulSet/synod-node"},

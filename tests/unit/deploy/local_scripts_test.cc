@@ -1,5 +1,6 @@
-// What deploy/local's scripts refuse before they do anything. They run in a copy of deploy/ whose
-// steps of installing and building do nothing, so that nothing here can start a cluster.
+// Tests the argument and precondition checks of the scripts in deploy/local. The scripts run in a
+// copy of deploy/ with the install and build steps stubbed out, so the tests cannot start a
+// cluster.
 #include <arpa/inet.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -58,7 +59,7 @@ TEST_F(LocalScriptsTest, RejectsUnknownArguments) {
   EXPECT_FALSE(std::filesystem::exists(directory_.path() + "/build"));
 }
 
-// The balancer would be the last to start.
+// Occupies a port of the balancer, because the balancer is the last process to start.
 TEST_F(LocalScriptsTest, DetectsPortInUseBeforeStarting) {
   const int fd = socket(AF_INET, SOCK_STREAM, 0);
   const int on = 1;
@@ -67,7 +68,7 @@ TEST_F(LocalScriptsTest, DetectsPortInUseBeforeStarting) {
   address.sin_family = AF_INET;
   address.sin_port = htons(2382);
   address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-  // Either this takes it, or somebody has it already.
+  // If bind() fails, the port is already in use, which works for this test too.
   bind(fd, reinterpret_cast<sockaddr*>(&address), sizeof(address));
   listen(fd, 1);
   const auto finished = Run("up.sh");

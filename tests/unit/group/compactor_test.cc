@@ -1,4 +1,4 @@
-// What a member compacts by itself, and when.
+// Tests automatic compaction.
 #include "services/group/leader/compactor.h"
 
 #include <gtest/gtest.h>
@@ -13,7 +13,7 @@
 namespace synod::group {
 namespace {
 
-// One member, which leads, and writes one revision after another.
+// Runs a single-member group, so the member is always the leader.
 class CompactorTest : public ::testing::Test {
  protected:
   void StartCompactor(const Compactor::Retention& retention) {
@@ -26,7 +26,7 @@ class CompactorTest : public ::testing::Test {
     group_.Run();
   }
   void Put() { Write(kv::PutRequest{.key = "k"}); }
-  // Each minute a revision.
+  // Advances time by `minutes`, writing one revision per minute.
   void AdvanceMinutes(int minutes) {
     for (int i = 0; i < minutes; ++i) {
       Put();

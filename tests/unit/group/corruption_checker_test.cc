@@ -59,7 +59,8 @@ TEST(FindDivergentMembersTest, ChecksNonVotersWithoutCountingThem) {
               ElementsAre(NodeId(1), NodeId(2), NodeId(4)));
 }
 
-// One member had applied a compaction by then: its hash is of something else.
+// Members at different compaction revisions hash different data, so their hashes are not
+// comparable.
 TEST(FindDivergentMembersTest, ComparesOnlyHashesWithSameCompactRevision) {
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7, 3), Hash(2, 8, 4), Hash(3, 8, 4)}, 3), IsEmpty());
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7, 3), Hash(2, 8, 4), Hash(3, 9, 4)}, 3),
@@ -68,7 +69,7 @@ TEST(FindDivergentMembersTest, ComparesOnlyHashesWithSameCompactRevision) {
 
 constexpr absl::Duration kCheckInterval = absl::Minutes(1);
 
-// The group's only voter compares itself with two non-voting members.
+// The group's only voter compares its hash with the hashes of two non-voting members.
 class CorruptionCheckerTest : public ::testing::Test {
  protected:
   CorruptionCheckerTest() {
@@ -151,7 +152,7 @@ TEST_F(CorruptionCheckerTest, AbortsOnLeaderChange) {
 TEST_F(CorruptionCheckerTest, RetriesRejectedAlarm) {
   responders_[NodeId(3)] = [this] {
     group_.Hold(Task::kLog);
-    Put(std::string(5'000, 'v'));  // from now on commands are refused
+    Put(std::string(5'000, 'v'));  // The backlog causes further commands to be rejected.
     return MismatchedHash();
   };
   group_.AdvanceTime(kCheckInterval);

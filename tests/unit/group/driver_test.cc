@@ -1,5 +1,5 @@
-// The driver around the real core: what it refuses and drops under overload, which calls
-// fail when the leader changes, and what waits for the log.
+// Tests the driver with the real Paxos core. Covers load shedding, failing calls on a leader
+// change, and delaying replies until the log is synced.
 #include "services/group/driver.h"
 
 #include <gtest/gtest.h>
@@ -28,14 +28,14 @@ paxos::Command CommandOf(size_t bytes) {
 
 class DriverTest : public ::testing::Test {
  protected:
-  // Follows node 2 at this ballot.
+  // Makes the replica follow the owner of `ballot`.
   void Follow(paxos::Ballot ballot) {
     group_.Receive(ballot.node, {paxos::Heartbeat{ballot, Slot(), 1, Slot()}});
     group_.Run();
     group_.TakeSent<paxos::HeartbeatReply>();
   }
 
-  // The log stands still with so much to write.
+  // Stalls the log writer with `bytes` of pending data.
   void BuildLogBacklog(size_t bytes) {
     Follow(ballot_);
     group_.Hold(Task::kLog);
@@ -44,7 +44,7 @@ class DriverTest : public ::testing::Test {
     group_.Run();
   }
 
-  // One of each kind that matters, taken together.
+  // Delivers one message of each relevant type in a single batch.
   void ReceiveOneOfEach() {
     group_.Receive(
         kLeader,
@@ -54,7 +54,7 @@ class DriverTest : public ::testing::Test {
     group_.Run();
   }
 
-  // What becomes of the command stands in the result.
+  // Proposes a command. The returned optional is set when the proposal completes.
   std::shared_ptr<std::optional<Failure>> Propose() {
     auto failure = std::make_shared<std::optional<Failure>>();
     group_->Propose(paxos::CommandKind::kRequest, "command", absl::InfiniteDuration(),
@@ -104,7 +104,7 @@ TEST_F(DriverTest, RejectsCommandsUnderBacklog) {
   EXPECT_EQ(group_.TakeSent<paxos::Forward>().size(), 1u);
 }
 
-// Without heartbeats and votes overload would become an outage.
+// Heartbeats and votes must still get through, or overload would turn into an outage.
 TEST_F(DriverTest, DropsPeerValuesUnderLargeBacklog) {
   BuildLogBacklog(kDropAbove);
   ReceiveOneOfEach();
@@ -117,7 +117,7 @@ TEST_F(DriverTest, DropsPeerValuesUnderLargeBacklog) {
       << "only the Accept sent before the backlog is acknowledged";
 }
 
-// Its client would wait for its deadline otherwise.
+// Otherwise, the client would have to wait until its deadline.
 TEST_F(DriverTest, FailsCommandRejectedByLeaderImmediately) {
   Follow(ballot_);
   const auto rejected = Propose();
@@ -131,7 +131,7 @@ TEST_F(DriverTest, FailsCommandRejectedByLeaderImmediately) {
   EXPECT_EQ(*admitted, std::nullopt);
 }
 
-// A command that went to the new leader is not lost because the old one is.
+// Losing the old leader must not fail a command that was forwarded to the new leader.
 TEST_F(DriverTest, LeaderChangeFailsOnlyCommandsSentToOldLeader) {
   const NodeId new_leader(3);
   const paxos::Ballot newer = BallotOf(6, new_leader);
@@ -140,7 +140,7 @@ TEST_F(DriverTest, LeaderChangeFailsOnlyCommandsSentToOldLeader) {
   group_.Run();
   EXPECT_EQ(group_.TakeSent<paxos::Forward>().size(), 1u);
 
-  // The new leader's first heartbeat and a command for it are taken together.
+  // The new leader's first heartbeat and the next command are processed in the same batch.
   group_.Receive(new_leader, {paxos::Heartbeat{newer, Slot(), 1, Slot()}});
   const auto kept = Propose();
   group_.Run();

@@ -1,4 +1,4 @@
-// An empty store in memory, for tests of what a leader does with it.
+// An empty in-memory store for tests of leader tasks.
 #ifndef SYNOD_TESTS_UNIT_GROUP_EMPTY_STATE_H_
 #define SYNOD_TESTS_UNIT_GROUP_EMPTY_STATE_H_
 

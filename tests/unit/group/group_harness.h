@@ -1,5 +1,6 @@
-// A group by itself: member 1, of the voters 1, 2 and 3 unless told otherwise, whose log may vote.
-// Its workers take turns and its clock moves when the test says so. The test plays the others.
+// Runs a single replica of a group for tests. The replica is member 1 and is allowed to vote. By
+// default, the voters are members 1, 2, and 3. The test runs the workers, advances the clock, and
+// simulates the other members.
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_UNIT_GROUP_GROUP_HARNESS_H_
@@ -22,7 +23,8 @@ class GroupHarness final {
  public:
   static constexpr NodeId kSelf{1};
 
-  // `state`, when given, outlives the group. The bounds are Driver::Options'.
+  // If not null, `state` must outlive the harness. `reject_above` and `drop_above` set the backlog
+  // limits in Driver::Options.
   explicit GroupHarness(
       AppliedState* state = nullptr, size_t reject_above = 32 << 20, size_t drop_above = 128 << 20,
       const paxos::Configuration& members = testing::ConfigurationOf({kSelf, NodeId(2), NodeId(3)}))
@@ -45,7 +47,7 @@ class GroupHarness final {
     Run();
   }
 
-  // All from one node, taken together in the next turn.
+  // Queues messages from `from`. The driver processes them as one batch on its next iteration.
   void Receive(NodeId from, std::vector<paxos::MessageBody> bodies) {
     std::vector<paxos::Message> messages;
     for (paxos::MessageBody& body : bodies) {
@@ -54,7 +56,7 @@ class GroupHarness final {
     node_.group().Receive(std::move(messages));
   }
 
-  // What was sent of this kind since it was last asked, in order.
+  // Removes and returns the sent messages of type `Body`, in the order they were sent.
   template <class Body>
   std::vector<Body> TakeSent() {
     std::vector<Body> found;

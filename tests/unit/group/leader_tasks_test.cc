@@ -41,7 +41,7 @@ class LeaderTasksTest : public ::testing::Test {
 
   void AdvanceTime(absl::Duration time) {
     clock_.Advance(time);
-    tasks_.RunAfter(absl::ZeroDuration(), [] {});  // wakes the worker
+    tasks_.RunAfter(absl::ZeroDuration(), [] {});  // Wake the worker.
     workers_.Run();
   }
 

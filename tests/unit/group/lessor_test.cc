@@ -21,11 +21,11 @@ namespace {
 using Kind = LeaseResult::Kind;
 
 constexpr absl::Duration kElectionTimeout = absl::Seconds(1);
-// Within it the end of a lease is noticed.
+// Maximum delay before an expired lease is detected.
 constexpr absl::Duration kExpirySlack = absl::Milliseconds(400);
 
-// The group's only voter. It is deposed by a message of a leader that there never was, and then
-// elects itself again.
+// The replica is the group's only voter. Tests depose it with a heartbeat from a fake leader, after
+// which it reelects itself.
 class LessorTest : public ::testing::Test {
  protected:
   LessorTest() {
@@ -41,7 +41,7 @@ class LessorTest : public ::testing::Test {
     AwaitLeadership();
   }
 
-  // Until it leads and has taken over the leases.
+  // Advances time until the replica is the leader and has taken over the leases.
   void AwaitLeadership() {
     while (Query(kUnknownLease).kind == Kind::kRetry) group_.AdvanceTime(absl::Milliseconds(100));
   }
@@ -72,7 +72,7 @@ class LessorTest : public ::testing::Test {
     EXPECT_EQ(outcome->failure, Failure::kNone);
     return outcome->result;
   }
-  // With a key of the same name.
+  // Grants a lease and attaches a key named after the lease ID.
   void Grant(int64_t id, int64_t ttl) {
     EXPECT_EQ(Apply(kv::LeaseGrantRequest{id, ttl}).error, kv::Error::kNone);
     Apply(kv::PutRequest{.key = std::to_string(id), .lease = id});
@@ -98,7 +98,7 @@ class LessorTest : public ::testing::Test {
   static constexpr int64_t kUnknownLease = 9999;
 
   uint64_t round_ = 0;
-  size_t max_revocations_per_batch_ = 0;  // leases that have ended
+  size_t max_revocations_per_batch_ = 0;  // Counts only completed revocations.
   AppliedState state_{EmptyState()};
   GroupHarness group_{
       &state_, 32 << 20, 128 << 20,
@@ -238,7 +238,8 @@ TEST_F(LessorTest, RenewOfStaleGrantDoesNotRenewNewGrant) {
   EXPECT_EQ(Query(1, /*renew=*/true, Stored(1).grant).kind, Kind::kSeconds);
 }
 
-// Else the next leader would end the lease before the time that its client was told.
+// Otherwise, the next leader would expire the lease before the TTL returned to the client has
+// elapsed.
 TEST_F(LessorTest, RenewClearsCheckpointFirst) {
   Grant(1, 3600);
   group_.AdvanceTime(absl::Minutes(50));
@@ -257,7 +258,7 @@ TEST_F(LessorTest, LimitsConcurrentRevocations) {
   EXPECT_LE(max_revocations_per_batch_, 64u);
 }
 
-// Others wait for each of them.
+// Revoking a large lease is expensive and delays other commands.
 TEST_F(LessorTest, RevokesLargeLeasesOneAtATime) {
   for (int64_t id = 1; id <= 4; ++id) {
     Apply(kv::LeaseGrantRequest{id, 10});

@@ -19,7 +19,7 @@ TEST(LogBudgetTest, TruncatesToHalfOfLimit) {
       << "a partial slot is rounded down";
 }
 
-// A node that starts after a hundred thousand million slots, with the largest limit.
+// Simulates a node that starts with 100 billion slots and the largest allowed limit.
 TEST(LogBudgetTest, DoesNotOverflowWithLargeValues) {
   const uint64_t slots = 100'000'000'000;
   const uint64_t max = uint64_t{1} << 40;

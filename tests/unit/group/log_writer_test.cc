@@ -1,5 +1,5 @@
-// The log writer and a full disk: nothing is promised of what is not durable, nothing is lost, and
-// it goes on when there is space.
+// Tests the log writer on a full disk. The writer must acknowledge only durable records, lose no
+// records, and resume when space becomes available.
 #include "services/group/log_writer.h"
 
 #include <gtest/gtest.h>
@@ -34,7 +34,7 @@ class LogWriterTest : public ::testing::Test, private LogWriter::Client {
     return storage::AcceptorLog::Open(&env_, options).value();
   }
 
-  // Three to a segment.
+  // Posts a vote for each slot in [first, last]. Three votes fit in a segment.
   void Vote(uint64_t first, uint64_t last) {
     for (uint64_t slot = first; slot <= last; ++slot) {
       const paxos::Value value =
@@ -49,12 +49,12 @@ class LogWriterTest : public ::testing::Test, private LogWriter::Client {
 
   void Retry() {
     clock_.Advance(kRetry);
-    Vote(next_, next_);  // wakes it
+    Vote(next_, next_);  // Wake the writer.
     ++next_;
     workers_.Run();
   }
 
-  // Ends the writer and reads what is on the disk.
+  // Destroys the writer and reopens the log from disk.
   std::unique_ptr<storage::AcceptorLog> Reopen() {
     writer_.reset();
     log_.reset();
@@ -123,7 +123,8 @@ TEST_F(LogWriterTest, AcknowledgesNothingWhileDiskIsFull) {
   EXPECT_EQ(sent_, 0u);
 }
 
-// The state that is installed then may be what makes space.
+// Installing a snapshot requires this truncation, and the installation may be what frees disk
+// space.
 TEST_F(LogWriterTest, TruncatesDurablyWhileDiskIsFull) {
   env_.SetFull(true);
   Vote(1, 20);
@@ -136,7 +137,7 @@ TEST_F(LogWriterTest, TruncatesDurablyWhileDiskIsFull) {
   EXPECT_EQ(Reopen()->State(kGroup).truncated_through, Slot(30));
 }
 
-// The driver must see what the last truncation has made of the log before it truncates again.
+// The driver must see the log size that results from one truncation before it starts another.
 TEST_F(LogWriterTest, ReportsNoSettledSizeDuringTruncation) {
   Vote(1, 30);
   workers_.Run();

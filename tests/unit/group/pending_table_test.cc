@@ -11,7 +11,8 @@ namespace {
 
 class PendingTableTest : public ::testing::Test {
  protected:
-  // Adds a proposal whose outcome shows in `outcomes_`; 0 when the table is full.
+  // Adds a proposal that records its outcome in `outcomes_`. Returns its sequence number, or 0 if
+  // the table is full.
   uint64_t Add(absl::Duration deadline) {
     const uint64_t expected = next_++;
     ProposeDone done = [this, expected](ProposeOutcome outcome) {

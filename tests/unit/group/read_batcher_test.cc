@@ -23,7 +23,7 @@ class ReadBatcherTest : public ::testing::Test {
 
   void SetUp() override { completions_.Start(); }
 
-  // Since it was last asked.
+  // Returns the reads that have completed since the last call.
   std::map<int, Failure> TakeCompleted() {
     workers_.Run();
     return std::exchange(completed_, {});
@@ -48,7 +48,7 @@ TEST_F(ReadBatcherTest, BatchesReadsIntoOneRound) {
   EXPECT_EQ(reads_.size(), 0u);
 }
 
-// Ongaro 2014, section 6.4: the confirming round starts after the read arrives.
+// The confirmation round must start after the read arrives (Ongaro 2014, section 6.4).
 TEST_F(ReadBatcherTest, DefersReadArrivingMidRoundToNextRound) {
   Add(1);
   const auto first = reads_.StartRound();

@@ -93,7 +93,8 @@ TEST(RecoveryTest, VoteImpliesPromise) {
   EXPECT_EQ(state.promised, kNew);
 }
 
-// The engine was lost: what the log still holds is chosen, the rest must come as a snapshot.
+// The engine state was lost. Chosen values are recovered from the log, but the truncated slots must
+// come from a snapshot.
 TEST(RecoveryTest, WaitsForSnapshotIfLogIsTruncatedAboveEngine) {
   const auto state =
       Recovered(LogOf(kNew, Slot(6), /*truncated=*/Slot(5)), Slot(4), {At(6, kNew), At(7, kNew)});

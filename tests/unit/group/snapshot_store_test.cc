@@ -14,14 +14,14 @@ namespace {
 
 constexpr Slot kSlot(5);
 
-// A store of a state of one file.
+// Sets up a snapshot store whose snapshots consist of a single file.
 class SnapshotStoreTest : public ::testing::Test {
  protected:
   bool IsEmptyOnDisk() const {
     return std::filesystem::is_empty(std::filesystem::path(directory_.path()) / "snapshots");
   }
 
-  // As the node does every few seconds.
+  // Advances time and removes idle snapshots, as the node does every few seconds.
   void AdvanceTime(absl::Duration time) {
     clock_.Advance(time);
     store_.RemoveIdle();
@@ -58,7 +58,8 @@ TEST_F(SnapshotStoreTest, OpenIsCancelledAfterStop) {
   EXPECT_TRUE(IsEmptyOnDisk());
 }
 
-// The member that asked may have given up while it was made, and asks the others first.
+// The requesting member may have timed out while the snapshot was being created. It tries the other
+// members before retrying this one.
 TEST_F(SnapshotStoreTest, RetainsUnreadSnapshotLonger) {
   ASSERT_TRUE(store_.Open(kSlot, 0).ok());
   AdvanceTime(absl::Minutes(9));

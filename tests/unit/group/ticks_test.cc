@@ -8,7 +8,8 @@ namespace {
 TEST(TicksTest, ElectionTimeoutIsUpperBound) {
   const Ticks ticks(absl::Milliseconds(100), absl::Seconds(1));
   EXPECT_EQ(ticks.tick(), absl::Milliseconds(25));
-  // Patience is at most one and a half times election_ticks, rounded up (replica.h).
+  // The randomized election timeout is at most 1.5 times election_ticks, rounded up (see
+  // replica.h).
   const int longest = ticks.election_ticks() + (ticks.election_ticks() + 1) / 2;
   EXPECT_LE(longest * ticks.tick(), absl::Seconds(1));
   EXPECT_GE(ticks.election_ticks() * ticks.tick(), absl::Milliseconds(600));

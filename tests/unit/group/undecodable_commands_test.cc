@@ -12,7 +12,7 @@
 namespace synod::group {
 namespace {
 
-// A single voter, which leads, with a real state machine.
+// Runs a single-voter group with a real state machine.
 class UndecodableCommandsTest : public ::testing::Test {
  protected:
   UndecodableCommandsTest() {

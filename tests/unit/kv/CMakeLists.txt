@@ -9,6 +9,6 @@ synod_test(kv_test
   DEPS synod::kv synod::memory_engine Threads::Threads
   SLOW KeyBudgetTest.*:LargeRangesTest.*:Seeds/ReferenceModelTest.*)
 
-# The only one with threads: tests/tsan.sh runs it.
+# The only multithreaded kv test. tests/tsan.sh runs it under ThreadSanitizer.
 synod_test(kv_concurrent_test
   SOURCES concurrent_reads_test.cc DEPS synod::kv synod::memory_engine Threads::Threads)

@@ -1,5 +1,5 @@
-// Who may do what: single rules, and random requests of random users against a judge that looks at
-// one key after the other.
+// Tests authorization. Covers individual rules, and compares random requests from random users
+// against a reference authorizer that checks one key at a time.
 #include "services/kv/auth/access.h"
 
 #include <gmock/gmock.h>
@@ -20,9 +20,10 @@
 namespace synod::kv {
 namespace {
 
-constexpr uint64_t kFutureAuthRevision = 1'000'000;  // no rights come so far
+// Higher than any auth revision in these tests.
+constexpr uint64_t kFutureAuthRevision = 1'000'000;
 
-// A store with authentication on, where root grants what a test says.
+// A store with authentication enabled. Auth changes are applied as root.
 class AuthEnabledStore {
  public:
   AuthEnabledStore() {
@@ -35,12 +36,12 @@ class AuthEnabledStore {
   Error ApplyAs(const std::string& user, const Request& request) {
     return store.Apply(request, {.principal = {user, kFutureAuthRevision}}).error;
   }
-  // Reads and the like.
+  // Authorizes a request that bypasses the log, such as a read.
   Error AuthorizeAs(const std::string& user, const RequiredAccess& access) {
     return store.machine().View()->Authorize({user, kFutureAuthRevision}, access,
                                              [] { return false; });
   }
-  // A user with a role of the same name.
+  // Adds a user and grants it `permissions` through a role of the same name.
   void AddUserWith(const std::string& name, const std::vector<Permission>& permissions) {
     Change(AddUser{name, "hash"});
     Change(AddRole{name});
@@ -62,7 +63,7 @@ TEST(AccessTest, RequiresAuthenticationAfterPasswordChange) {
             Error::kAuthOldRevision);
   EXPECT_EQ(fixture.store.Apply(put, {.principal = {"u", credential_revision}}).error,
             Error::kNone);
-  // Other users' affairs are no reason to sign in again.
+  // Changes to other users do not require reauthentication.
   fixture.AddUserWith("v", {});
   EXPECT_EQ(fixture.store.Apply(put, {.principal = {"u", credential_revision}}).error,
             Error::kNone);
@@ -83,7 +84,8 @@ TEST(AccessTest, InternalCommandsBypassAuthorization) {
   EXPECT_EQ(fixture.store.Apply(LeaseCheckpointRequest(), leader).error, Error::kNone);
 }
 
-// What a lease has goes with it: who may not delete that must neither end nor use the lease.
+// Revoking a lease deletes its keys, so using or revoking the lease requires write permission on
+// all of them.
 TEST(AccessTest, LeaseAccessRequiresAccessToAttachedKeys) {
   AuthEnabledStore fixture;
   fixture.AddUserWith("u", {{PermissionType::kReadWrite, "a", "b"}, {PermissionType::kRead, "b"}});
@@ -102,7 +104,7 @@ TEST(AccessTest, LeaseAccessRequiresAccessToAttachedKeys) {
   EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(ShowLease{2, /*keys=*/false})),
             Error::kNone);
   EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(ShowLeases())), Error::kPermissionDenied);
-  // A key that is gone does not count, though a large delete leaves it in the index.
+  // Deleted keys are ignored, even though a bulk delete leaves them in the lease index.
   fixture.ApplyAs("root", DeleteRangeRequest{.key = "b", .range_end = FromKey()});
   EXPECT_EQ(fixture.ApplyAs("u", LeaseRevokeRequest{1}), Error::kNone);
 }
@@ -142,9 +144,9 @@ TEST(AccessTest, UsersCanViewOwnUserAndRoles) {
   }
 }
 
-// --- random ------------------------------------------------------------------------------------
+// Randomized tests.
 
-// What a request touches, key range by key range; and whether it is root's alone.
+// The key ranges that a request accesses, and whether the request requires the root role.
 struct AccessedKeys {
   bool root_only = false;
   std::vector<Permission> ranges;  // never kReadWrite
@@ -224,8 +226,8 @@ class ReferenceAuthorizer {
     return key >= range.key && (range.range_end == FromKey() || key < range.range_end);
   }
 
-  // Between two neighbours among the bounds of all permissions nothing changes, so one key for each
-  // stretch will do: the first.
+  // Returns representative keys of `range`. Access rights are constant between two adjacent
+  // permission bounds, so the first key of each interval is sufficient.
   std::vector<std::string> KeysIn(const Permission& range) const {
     std::vector<std::string> keys = {range.key};
     for (const auto& [name, role] : view_.auth().roles()) {
@@ -330,7 +332,7 @@ TEST(AccessTest, RandomRequestsMatchReferenceAuthorizer) {
                 reference.Authorize(user, accessed));
     }
   }
-  // Else the rights drawn are no test.
+  // The test is only meaningful if both outcomes are common.
   EXPECT_GT(allowed, 1000);
   EXPECT_GT(denied, 1000);
 }

@@ -1,4 +1,4 @@
-// What raised alarms forbid, and that every replica agrees on them whatever it went through.
+// Tests which requests are rejected while an alarm is active, and that alarms are persisted.
 #include "services/kv/alarms.h"
 
 #include <gmock/gmock.h>
@@ -39,7 +39,7 @@ std::vector<Alarm> ListAlarms(Store& store, AlarmType type = AlarmType::kNone) {
 
 const PutRequest kPut{.key = "a", .value = "1"};
 
-// A transaction whose then-branch is `operation`, `depth` levels down.
+// Returns a transaction with `operation` in its success branch, nested `depth` levels deep.
 TxnRequest Nested(Operation operation, int depth = 1) {
   TxnRequest txn;
   txn.success.push_back(depth == 1 ? std::move(operation)
@@ -92,7 +92,7 @@ TEST(AlarmsTest, NoSpaceAlarmRejectsOnlyPuts) {
   EXPECT_EQ(store.Compact(4), Error::kNone);
   EXPECT_EQ(store.machine().Precheck(DeleteRangeRequest{.key = "a"}, {}), Error::kNone);
 
-  // Every member has to be well again.
+  // Puts are rejected until the alarms of all members are cleared.
   store.Apply(Deactivate(kNoSpace1));
   EXPECT_EQ(store.Apply(kPut).error, Error::kNoSpace);
   store.Apply(Deactivate(kNoSpace2));
@@ -135,7 +135,7 @@ TEST(AlarmsTest, RecoversToLastFlushedSlot) {
   ASSERT_TRUE(store.engine().Flush().ok());
   store.Apply(Deactivate(kNoSpace2));
   store.Apply(Activate(kCorrupt1));
-  store.Reopen();  // at the flush
+  store.Reopen();  // Reverts to the last flush.
   EXPECT_THAT(ListAlarms(store), ElementsAre(kNoSpace2));
   EXPECT_EQ(store.machine().Precheck(kPut, {}), Error::kNoSpace);
   EXPECT_EQ(store.Apply(kPut).error, Error::kNoSpace);

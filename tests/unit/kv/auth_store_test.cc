@@ -1,4 +1,4 @@
-// Users, roles and permissions: what each change does, and what etcd refuses.
+// Tests changes to users, roles and permissions, including the cases that etcd rejects.
 #include "services/kv/auth/auth_store.h"
 
 #include <gmock/gmock.h>
@@ -17,7 +17,7 @@ using ::testing::ElementsAre;
 
 class AuthStoreTest : public ::testing::Test {
  protected:
-  // As root, once there is one.
+  // Applies `change` as the root user.
   Error Change(AuthChange change) {
     const uint64_t now = auth().revision();
     return store.Apply(AuthRequest{std::move(change)}, {.principal = {"root", now}}).error;
@@ -127,7 +127,7 @@ TEST_F(AuthStoreTest, PermissionsAreSortedByKeyAndReplaced) {
   EXPECT_THAT(auth().roles().at("r"), ElementsAre(from_a, to_z));
 }
 
-// The commands of one Apply see what those before them have changed; earlier views do not.
+// A command sees the changes of earlier commands in the same Apply() call. Older views do not.
 TEST_F(AuthStoreTest, ChangesTakeEffectFromNextCommand) {
   Enable();
   const auto before = store.machine().View();
@@ -195,7 +195,7 @@ TEST_F(AuthStoreTest, DetectsCorruptRecord) {
   EXPECT_EQ(load(bytes)->Encode(), bytes);
   for (size_t size = 0; size < bytes.size(); size += 3) {
     const auto loaded = load(bytes.substr(0, size));
-    // Without its users it is whole.
+    // A record that is truncated just before the users is still well-formed.
     EXPECT_TRUE(!loaded.ok() || loaded->users().empty()) << size;
   }
   EXPECT_EQ(load(bytes + "x").status().code(), absl::StatusCode::kDataLoss);

@@ -1,4 +1,5 @@
-// What a watch reads of the history. (reference_model_test.cc compares it with the twin's.)
+// Tests reading the change history for watches. reference_model_test.cc also compares the history
+// against the reference model.
 #include "services/kv/read/changes.h"
 
 #include <gmock/gmock.h>
@@ -70,7 +71,8 @@ TEST_F(ChangesTest, BulkDeleteIsExpandedOrSkipped) {
   EXPECT_LT(From(3, without_bulk_deletes).size(), 10u) << "only keys outside fully covered buckets";
 }
 
-// etcd#18089 (R31): the delete at the floor comes before the put behind it.
+// Regression test for etcd#18089. A delete at the compact revision must be delivered before the put
+// that follows it.
 TEST_F(ChangesTest, KeepsChangesAtCompactRevision) {
   store_.Put("k", "1");
   store_.Put("k", "2");
@@ -82,7 +84,7 @@ TEST_F(ChangesTest, KeepsChangesAtCompactRevision) {
   EXPECT_THAT(From(5), ElementsAre("delete k=@5/c0/v0/l0", "put k=4@6/c6/v1/l0"));
   From(4);
   EXPECT_EQ(error_, Error::kCompacted);
-  // Also after a start, which does not know what went before it.
+  // Older revisions are also reported as compacted after a restart.
   ASSERT_TRUE(store_.engine().Flush().ok());
   store_.Reopen();
   From(4);

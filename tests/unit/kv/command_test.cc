@@ -1,4 +1,5 @@
-// The bytes of commands: one encoding per request, and nothing else is accepted.
+// Tests the command encoding. Each request has exactly one encoding, and all other input is
+// rejected.
 #include "services/kv/command/command.h"
 
 #include <gtest/gtest.h>
@@ -34,7 +35,7 @@ std::vector<std::string> RandomCommands(uint64_t seed, int count) {
 }
 
 TEST(CommandTest, PutEncodingIsStable) {
-  // A change of these bytes is a change of the log's format: it needs a new first byte.
+  // Changing these bytes changes the log format and requires a new format version (the first byte).
   const PutRequest put{.key = "k", .value = "vw", .lease = 300, .ignore_lease = true};
   EXPECT_EQ(EncodeCommand(put), std::string("\x04\x01"      // format, kind
                                             "\x01\0\0\0k"   // key
@@ -103,7 +104,7 @@ TEST(CommandTest, HeaderPrecedesRequest) {
                            .client_hash = 200};
   EXPECT_EQ(DecodeCommand(EncodeCommand(put, full))->header, full);
 
-  // A field of a later release, which may change nothing.
+  // An unknown header field from a later release is ignored.
   const std::string unknown_field("\xff\x01\0\0\0x", 6);
   const auto decoded = DecodeCommand(with_id.substr(0, 8) + unknown_field + plain.substr(1));
   ASSERT_TRUE(decoded.ok());

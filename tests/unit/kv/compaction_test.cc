@@ -1,4 +1,4 @@
-// Compaction: what stays readable, what the engine gets back, and when.
+// Tests which revisions stay readable after a compaction, and when space is reclaimed.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -24,7 +24,7 @@ TEST(CompactionTest, ValidatesRevisionLikeEtcd) {
   store.Put("a", "2");
   EXPECT_EQ(store.Compact(-1), Error::kCompacted);
   EXPECT_EQ(store.Compact(4), Error::kFutureRevision);
-  EXPECT_EQ(store.Compact(0), Error::kNone);  // once, in a store never compacted
+  EXPECT_EQ(store.Compact(0), Error::kNone);  // Succeeds only before the first compaction.
   EXPECT_EQ(store.Compact(0), Error::kCompacted);
   EXPECT_EQ(store.Compact(2), Error::kNone);
   EXPECT_EQ(store.Compact(2), Error::kCompacted);
@@ -44,7 +44,7 @@ TEST(CompactionTest, CompactRevisionAndLaterStayReadable) {
   Store store;
   for (int i = 2; i <= 9; ++i) store.Put("a", absl::StrCat(i));
   store.Put("gone", "x");
-  store.Delete("gone");  // 11
+  store.Delete("gone");  // revision 11
   store.Put("b", "y");
   ASSERT_EQ(store.Compact(5), Error::kNone);
   EXPECT_EQ(store.TryRange({.key = "a", .revision = 4}).error, Error::kCompacted);
@@ -61,7 +61,7 @@ TEST(CompactionTest, DropsHistoryOnlyAfterCompactionIsDurable) {
   ASSERT_EQ(store.Compact(5), Error::kNone);
   ASSERT_TRUE(store.machine().DurableApplied().ok());
   EXPECT_EQ(history(), 8u);
-  store.Reopen();  // before the compaction again
+  store.Reopen();  // Reverts the compaction.
   EXPECT_EQ(store.Get("a", 2)[0].value, "2");
 
   ASSERT_EQ(store.Compact(5), Error::kNone);
@@ -136,7 +136,8 @@ TEST(CompactionTest, SweepsKeyPutDeletedAndCompactedInOneApply) {
 TEST(CompactionTest, OldViewReturnsCompactedAfterHistoryIsDropped) {
   Store store;
   for (int i = 2; i <= 9; ++i) store.Put("a", absl::StrCat(i));
-  // What dropping files does to RocksDB's snapshots, the in-memory engine does not do.
+  // Simulate RocksDB, where dropping files also removes records from existing snapshots. The
+  // in-memory engine does not behave this way.
   auto batch = store.engine().NewBatch();
   batch->Delete(storage::Column::kHistory, HistoryKey({7, 0}, "a"));
   ASSERT_TRUE(store.engine().Write(*batch).ok());

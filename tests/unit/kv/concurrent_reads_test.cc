@@ -1,4 +1,4 @@
-// Views taken while the store changes: always whole, never older than one seen before.
+// Tests that views taken concurrently with writes are atomic and monotonic.
 #include <gtest/gtest.h>
 
 #include <atomic>
@@ -12,8 +12,8 @@
 namespace synod::kv {
 namespace {
 
-// One slot in each Apply puts the same value to two keys by two commands, so that any view between
-// them would show.
+// Each slot writes the same value to two keys with two commands, so a view taken between the
+// commands would see different values.
 TEST(ConcurrentReadsTest, ViewsAreAtomicAndMonotonic) {
   constexpr int kApplies = 2000;
   Store store;
@@ -34,7 +34,7 @@ TEST(ConcurrentReadsTest, ViewsAreAtomicAndMonotonic) {
       ASSERT_EQ(both.response.count, 2);
       ASSERT_EQ(both.response.kvs[0].value, both.response.kvs[1].value);
       ASSERT_EQ(both.response.kvs[0].value, std::to_string(last.value()));
-      // One key comes from the cache, which may be ahead of the view.
+      // A point read uses the version cache, which may be ahead of the view.
       ASSERT_EQ(view->Range({.key = "a"}).response.kvs.at(0).value, both.response.kvs[0].value);
     } while (!done);
   };

@@ -1,4 +1,4 @@
-// What the hash of a store sees, and what it must not.
+// Tests which differences between stores affect the hash.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -29,7 +29,7 @@ uint32_t HashOf(Store& store, Revision revision = 0) {
   return result.response.hash;
 }
 
-// Revisions 2 to 6.
+// Writes revisions 2 to 6.
 void WriteHistory(Store& store) {
   store.Put("a", "1");
   store.Put("b", "1");
@@ -51,7 +51,7 @@ TEST(HashTest, ReportsRevisionAndCompactRevision) {
   EXPECT_EQ(TryHash(store, 7).error, Error::kFutureRevision);
 }
 
-// Members are never asked at the same moment: what has come since must not show.
+// Members compute their hashes at different times, so later revisions must not affect the result.
 TEST(HashTest, IsUnaffectedByLaterRevisions) {
   Store early;
   WriteHistory(early);
@@ -65,7 +65,7 @@ TEST(HashTest, IsUnaffectedByLaterRevisions) {
   EXPECT_NE(HashOf(late), HashOf(early));
 }
 
-// Applies one log at its own pace: in batches, flushes and erasures that no other replica shares.
+// A replica that applies the log with its own random batching, flushes and history cleanup.
 class PacedReplica {
  public:
   PacedReplica(const std::vector<std::string>& log, uint64_t seed) : log_(log), random_(seed) {}
@@ -93,7 +93,7 @@ class PacedReplica {
   size_t next_ = 0;
 };
 
-// Else the comparison of members would find differences where there are none.
+// A mismatch would make the corruption check report false positives.
 TEST(HashTest, MatchesAcrossReplicasOfSameLog) {
   constexpr int kLogs = 20;
   constexpr int kCommands = 500;
@@ -169,13 +169,13 @@ TEST(HashTest, DetectsEveryObservableDifference) {
   }
 }
 
-// One bit of one version that nobody has read since.
+// Flips one bit in a historical version.
 TEST(HashTest, DetectsCorruptedVersion) {
   Store store;
   WriteHistory(store);
   const uint32_t intact = HashOf(store);
   std::string bytes;
-  const std::string key = HistoryKey({4, 0}, "a");  // has the version that was replaced
+  const std::string key = HistoryKey({4, 0}, "a");  // Holds the replaced version.
   ASSERT_TRUE(*store.engine().Get(storage::Column::kHistory, key, &bytes));
   const size_t value = bytes.rfind('1');
   ASSERT_NE(value, std::string::npos);
@@ -183,7 +183,7 @@ TEST(HashTest, DetectsCorruptedVersion) {
   const auto batch = store.engine().NewBatch();
   batch->Put(storage::Column::kHistory, key, bytes);
   ASSERT_TRUE(store.engine().Write(*batch).ok());
-  store.ApplyBytes({});  // a new view
+  store.ApplyBytes({});  // Publishes a new view.
   EXPECT_NE(HashOf(store), intact);
 }
 

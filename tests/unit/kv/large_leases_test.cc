@@ -26,7 +26,7 @@ std::string NumberedKey(int number) {
   return absl::StrFormat("k/%06d", number);
 }
 
-// Leases 1 and 2 have the even and the odd keys.
+// Even keys are attached to lease 1 and odd keys to lease 2.
 class LargeLeasesTest : public ::testing::Test {
  protected:
   LargeLeasesTest() {
@@ -51,7 +51,7 @@ class LargeLeasesTest : public ::testing::Test {
     return store_.machine().View()->KeysOfLease(lease, {[] { return false; }}).response;
   }
 
-  // Adds the user "u", who may write `ranges`.
+  // Adds the user "u" with write permission on `ranges`.
   void AddWriter(const std::vector<Span>& ranges) {
     store_.Apply(AuthRequest{AddUser{"u", "hash"}});
     store_.Apply(AuthRequest{AddRole{"r"}});
@@ -178,7 +178,7 @@ TEST_F(LargeLeasesTest, LeaseAboveLimitsIsRevokedInBatches) {
   EXPECT_TRUE(revoke({.keys = 1111}).more);
   EXPECT_EQ(count(), 2 * kKeysPerLease - 1111);
   EXPECT_EQ(revoke({.key_bytes = 10 * NumberedKey(0).size()}).keys, 10);
-  // A key that is attached between two pieces may sort before the remaining ones.
+  // A key that is attached between two batches may sort before the remaining keys.
   Mutation put(writes, {.revision = revision++});
   ASSERT_TRUE(put.Put({.key = NumberedKey(0), .lease = 1}, budget).ok());
   EXPECT_FALSE(revoke({}).more);

@@ -1,5 +1,5 @@
-// Counting and deleting many keys at once: the work follows the buckets, not the keys, and the
-// answers are those of key by key.
+// Tests counting and deleting large ranges. The cost must be proportional to the number of buckets
+// rather than keys, and the results must match those of per-key processing.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -19,7 +19,7 @@ using ::testing::IsEmpty;
 
 constexpr int kKeys = 20'000;
 constexpr uint32_t kBucketKeys = 64;
-// Of some hundred keys each: what is looked at one by one.
+// Upper bound on the keys in the two edge buckets of a range, which are processed individually.
 constexpr int kEdgeKeys = 2 * kBucketKeys;
 
 std::string KeyOf(int i) {
@@ -28,7 +28,7 @@ std::string KeyOf(int i) {
 
 class LargeRangesTest : public ::testing::Test {
  protected:
-  // Revision 2: kKeys keys, and one on each side of them.
+  // Writes kKeys keys, plus one key on each side of them, at revision 2.
   LargeRangesTest() { Fill("old"); }
 
   void Fill(const std::string& value) {
@@ -46,7 +46,7 @@ class LargeRangesTest : public ::testing::Test {
   Store store_{{.bucket_keys = kBucketKeys}};
 };
 
-// A read asks whether to give up every 256 records that it looks at.
+// A read checks for cancellation every 256 records, so the number of checks measures the scan.
 TEST_F(LargeRangesTest, PageAndCountScanFewKeys) {
   const auto view = store_.machine().View();
   int checks = 0;
@@ -62,7 +62,7 @@ TEST_F(LargeRangesTest, PageAndCountScanFewKeys) {
   EXPECT_EQ(view->Range(count, {count_checks}).response.count, kKeys - 2);
 }
 
-// The pages of a long list are read at the revision of the first one while others write.
+// A paginated list reads all pages at the revision of the first page while other clients write.
 TEST_F(LargeRangesTest, PageAtRecentRevisionScansFewKeys) {
   store_.Delete(KeyOf(1));
   store_.Put(KeyOf(2), "new");
@@ -98,13 +98,13 @@ TEST_F(LargeRangesTest, RecreatingKeyLeavesOthersDeleted) {
             Error::kKeyNotFound);
 }
 
-// R2, and what follows it: deleted, filled and deleted again without a compaction.
+// Deletes and refills a range repeatedly without a compaction.
 TEST_F(LargeRangesTest, RepeatedDeletesPreserveEveryRevision) {
   for (int round = 0; round < 4; ++round) {
     EXPECT_EQ(store_.Delete("k/", "k0").deleted, round == 0 ? kKeys : round);
     for (int i = 0; i <= round; ++i) store_.Put(KeyOf(100 * i), absl::StrCat(round));
   }
-  // 2 filled; 3 deleted, 4 put; 5 deleted, 6 and 7 put; 8 deleted, ...
+  // Revision 2 fills the range. Revisions 3, 5, 8 and 12 delete it, and all others are puts.
   const int counts[] = {0, kKeys, 0, 1, 0, 1, 2, 0, 1, 2, 3, 0, 1, 2, 3, 4};
   for (Revision at = 1; at <= store_.revision(); ++at) {
     EXPECT_EQ(All(at).count, counts[at - 1]) << "at revision " << at;
@@ -120,7 +120,7 @@ TEST_F(LargeRangesTest, TxnSeesOwnBulkDelete) {
   const Result result = store_.Apply(txn);
   EXPECT_EQ(result.revision, 3);
   const auto& responses = std::get<TxnResponse>(result.response).responses;
-  EXPECT_EQ(std::get<DeleteRangeResponse>(responses[0]).deleted, kKeys + 1);  // and z
+  EXPECT_EQ(std::get<DeleteRangeResponse>(responses[0]).deleted, kKeys + 1);  // Includes "z".
   EXPECT_EQ(std::get<RangeResponse>(responses[2]).count, 2);
   EXPECT_EQ(std::get<RangeResponse>(responses[3]).count, kKeys);
 }
@@ -143,7 +143,8 @@ TEST_F(LargeRangesTest, FailedComparesAreChargedForValuesRead) {
   EXPECT_EQ(store_.Apply(txn).error, Error::kTooManyKeys);
 }
 
-// 130 bytes that would hold up all writes for minutes, on every replica and at each restart.
+// Without a limit, a 130-byte command could block all writes for minutes, on every replica and on
+// every replay.
 TEST_F(LargeRangesTest, LimitsKeysScannedPerCommand) {
   const RangeRequest none{.key = "k/", .range_end = "k0", .min_mod_revision = 1'000'000};
   const Compare always{.result = CompareResult::kGreater, .key = "k/", .range_end = "k0"};
@@ -156,7 +157,7 @@ TEST_F(LargeRangesTest, LimitsKeysScannedPerCommand) {
   EXPECT_EQ(store_.Apply(compares).error, Error::kNone);
   compares.compare.insert(compares.compare.end(), 100, always);
   EXPECT_EQ(store_.Apply(compares).error, Error::kTooManyKeys);
-  // All that was there then is gone, and what is there was not: still each key is looked up.
+  // The range is empty at the requested revision, but each current key must still be looked up.
   store_.Delete("k/", "k0");
   Fill("new");
   const RangeRequest old{.key = "k/", .range_end = "k0", .revision = store_.revision() - 1};
@@ -191,7 +192,7 @@ TEST_F(LargeRangesTest, CompactionFreesKeysAndBuckets) {
 TEST_F(LargeRangesTest, BulkDeleteSurvivesRestart) {
   ASSERT_TRUE(store_.engine().Flush().ok());
   store_.Delete("k/", "k0");
-  store_.Reopen();  // before the delete
+  store_.Reopen();  // Reverts the delete.
   EXPECT_EQ(All().count, kKeys);
   store_.Delete("k/", "k0");
   ASSERT_TRUE(store_.engine().Flush().ok());
@@ -200,7 +201,7 @@ TEST_F(LargeRangesTest, BulkDeleteSurvivesRestart) {
   EXPECT_EQ(All(2).count, kKeys);
 }
 
-// 120 deletes that are each smaller than a bucket took half a gigabyte.
+// Many deletes that are each smaller than a bucket must not copy all values into the history.
 TEST(ManyDeletesTest, CopiesFewValuesAndRollsBack) {
   constexpr int kRanges = 120;
   constexpr int kKeysPerRange = 50;
@@ -231,8 +232,8 @@ TEST(ManyDeletesTest, CopiesFewValuesAndRollsBack) {
   EXPECT_EQ(std::ssize(store.Range(all).kvs), kRanges);
 }
 
-// What a command may look at must not depend on how a replica has stored its keys, or states
-// diverge.
+// The key budget of a command must not depend on the storage layout of a replica. Otherwise the
+// replicas would diverge.
 TEST(KeyBudgetTest, ReplicasRejectAtSameThreshold) {
   constexpr int kKeysPerFill = 3000;
   Store replicas[] = {Store({.bucket_keys = 64}),

@@ -1,4 +1,5 @@
-// Large values lie apart: written once, never copied, gone when no reader needs them.
+// Large values are stored out of line. Tests that they are written once, never copied, and removed
+// when they become unreachable.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -26,7 +27,7 @@ size_t Values(Store& store) {
   return store.RecordsIn(Column::kValues);
 }
 
-// Of everything but the values themselves.
+// Returns the total size of all columns other than the values column.
 size_t OtherBytes(Store& store) {
   size_t bytes = 0;
   for (const Column column : {Column::kMeta, Column::kCurrent, Column::kHistory}) {
@@ -36,7 +37,7 @@ size_t OtherBytes(Store& store) {
   return bytes;
 }
 
-// A command of twenty bytes would else move a megabyte, on every replica and at each restart.
+// Otherwise a 20-byte command could copy a megabyte, on every replica and on every replay.
 TEST(LargeValuesTest, OverwriteDeleteAndIgnoreValueDoNotCopy) {
   Store store;
   for (int i = 0; i < 10; ++i) store.Put(absl::StrCat("big/", i), Large('x'));  // revision 11
@@ -108,7 +109,7 @@ TEST(LargeValuesTest, RejectedCommandLeavesNoValue) {
   EXPECT_EQ(store.Get("a")[0].value, Large('1'));
 }
 
-// After any history, crashes included, exactly those are left that a reader can ask for.
+// After any history, including crashes, exactly the reachable values must remain.
 TEST(LargeValuesTest, RandomHistoriesNeitherLoseNorLeakValues) {
   for (uint64_t seed = 1; seed <= 100; ++seed) {
     Store store({.cache_bytes = 500, .bucket_keys = 3, .large_value = 0});

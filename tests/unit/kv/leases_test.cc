@@ -1,4 +1,4 @@
-// Leases in the store: what a grant, a revocation and a checkpoint do, and what survives.
+// Tests lease grants, revocations and checkpoints in the state machine, including crash recovery.
 #include "services/kv/leases.h"
 
 #include <gmock/gmock.h>
@@ -29,7 +29,7 @@ class LeasesTest : public ::testing::Test {
   }
   Result Revoke(int64_t id) { return store_.Apply(LeaseRevokeRequest{.id = id, .large = true}); }
 
-  // What a leader decides.
+  // Applies `request` as an internal command proposed by `leader`.
   Result ApplyAsLeader(const CommandHeader& leader, const Request& request) {
     const std::string command = EncodeCommand(request, leader);
     return store_.ApplyBytes({command})[0];
@@ -82,7 +82,7 @@ TEST_F(LeasesTest, RevokeDeletesAllKeysInOneRevision) {
       << "revoking an empty lease does not advance the revision";
 }
 
-// etcd issue 9294.
+// See etcd#9294.
 TEST_F(LeasesTest, RevokeDeletesHundredThousandKeysInOneRevision) {
   constexpr int kLeasedKeys = 100'000;
   Grant(7);
@@ -135,8 +135,8 @@ TEST_F(LeasesTest, RolledBackTxnAttachesNoKeys) {
   EXPECT_EQ(IndexRecords(7), 0u);
 }
 
-// A large delete looks at no key: what the index still names is not live, and a lease of the same
-// id must not get it.
+// A bulk delete does not visit individual keys and leaves stale entries in the lease index. A new
+// lease with the same ID must not inherit these entries.
 TEST_F(LeasesTest, BulkDeletedKeysAreDetached) {
   Grant(7);
   for (int i = 0; i < 3000; ++i) Put(absl::StrCat("k", i), 7);
@@ -168,7 +168,7 @@ TEST_F(LeasesTest, RecoversToLastFlushedSlot) {
   ASSERT_TRUE(store_.engine().Flush().ok());
   Put("b", 7);
   Revoke(7);
-  store_.Reopen();  // at the flush
+  store_.Reopen();  // Reverts to the last flush.
   EXPECT_THAT(Leases(), ElementsAre(Lease{7, 60, 0, 1}));
   EXPECT_THAT(KeysOf(7), ElementsAre("a"));
   EXPECT_EQ(Revoke(7).error, Error::kNone);
@@ -183,7 +183,8 @@ TEST_F(LeasesTest, NewLeaderFencesOffPreviousLeader) {
   EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseCheckpointRequest()).error, Error::kNone);
   EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseRevokeRequest{7}).error, Error::kNone);
 
-  // What the first one decided comes late: a client may have renewed the lease at the next one.
+  // Delayed commands from the previous leader must be rejected, because a client may have renewed
+  // the lease with the new leader.
   EXPECT_EQ(ApplyAsLeader(kNextLeader, LeaseCheckpointRequest()).error, Error::kNone);
   EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseRevokeRequest{8}).error, Error::kLeaderChanged);
   EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseCheckpointRequest{{{8, 2, 5000}}}).error,

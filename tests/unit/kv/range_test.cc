@@ -1,4 +1,4 @@
-// Every option of Range, alone and together, with etcd's answers.
+// Tests all Range options, individually and in combination. The expected results match etcd.
 #include "services/kv/read/range.h"
 
 #include <gmock/gmock.h>
@@ -118,7 +118,7 @@ TEST_F(RangeTest, SortsByEveryTarget) {
   EXPECT_THAT(keys(T::kMod, SortOrder::kAscend), ElementsAre("b", "a", "c"));
   EXPECT_THAT(keys(T::kMod, SortOrder::kDescend), ElementsAre("c", "a", "b"));
   EXPECT_THAT(keys(T::kValue, SortOrder::kDescend), ElementsAre("a", "b", "c"));
-  // No order with a target other than the key means ascending.
+  // SortOrder::kNone means ascending when the sort target is not the key.
   EXPECT_THAT(keys(T::kMod, SortOrder::kNone), ElementsAre("b", "a", "c"));
 }
 
@@ -134,7 +134,7 @@ TEST_F(RangeTest, SortsBeforeApplyingLimit) {
 }
 
 TEST_F(RangeTest, SortTargetWithoutOrderSortsAfterLimit) {
-  // etcd's oddity: limit + 1 pairs are fetched in key order, sorted, and cut to the limit.
+  // As in etcd, limit + 1 pairs are fetched in key order, sorted, and then truncated to the limit.
   RangeRequest range = All();
   range.limit = 1;
   range.sort_target = SortTarget::kValue;
@@ -187,7 +187,7 @@ TEST_F(RangeTest, RejectsCompactedAndFutureRevisions) {
   RangeRequest range = All();
   range.revision = 10;
   EXPECT_EQ(store_.TryRange(range).error, Error::kFutureRevision);
-  range.revision = -5;  // etcd takes it for "the newest"
+  range.revision = -5;  // etcd treats this as the latest revision.
   EXPECT_EQ(store_.TryRange(range).response.count, 3);
   ASSERT_EQ(store_.Compact(5), Error::kNone);
   range.revision = 4;
@@ -198,7 +198,7 @@ TEST_F(RangeTest, RejectsCompactedAndFutureRevisions) {
   EXPECT_EQ(store_.TryRange(range).response.count, 3);
 }
 
-// Counts what a read asks of the layer below.
+// Counts the history reads on the underlying Versions.
 class CountingVersions final : public Versions {
  public:
   explicit CountingVersions(const Versions& base) : base_(base) {}
@@ -264,7 +264,7 @@ TEST(RangeCostTest, HistoryReadsOfHotKeyAreLogarithmic) {
   EXPECT_EQ(counting.TakeHistoryReads(), 0);
 }
 
-// Reads that nobody waits for: asked now and then, over all that one read walks.
+// Tests that a read checks for cancellation periodically, counting all keys that it scans.
 class CancelledReadTest : public ::testing::Test {
  protected:
   static constexpr int kKeys = 5000;
@@ -278,7 +278,7 @@ class CancelledReadTest : public ::testing::Test {
     store_.ApplyBytes({puts.begin(), puts.end()});
   }
 
-  // Says so when asked for the given time, counted from 1.
+  // Returns a callback that reports cancellation on its n-th call, counting from 1.
   auto CancelOnCheck(int n) {
     return [this, n] { return ++checks_ == n; };
   }
@@ -295,7 +295,7 @@ TEST_F(CancelledReadTest, ChecksPeriodicallyAndStopsImmediately) {
 
   checks_ = 0;
   first.limit = 1;
-  first.revision = 1 + kKeys;  // every key by its history
+  first.revision = 1 + kKeys;  // Forces a history lookup for every key.
   EXPECT_EQ(view->Range(first, {CancelOnCheck(3)}).error, Error::kCancelled);
   EXPECT_EQ(checks_, 3);
 

@@ -1,5 +1,5 @@
-// Random histories on the real store and on its twin: every result and every read must be equal,
-// whatever the cache, the buckets, the grouping of slots, the flushes, crashes and replays.
+// Runs random histories against the store and the reference model. All results and reads must
+// match, regardless of cache size, bucket size, slot batching, flushes, crashes and replays.
 #include "tests/unit/kv/support/reference_model.h"
 
 #include <gtest/gtest.h>
@@ -20,18 +20,19 @@
 namespace synod::kv {
 namespace {
 
-// Everything decided so far, and what each command must answer.
+// The commands chosen so far and their expected results.
 struct Log {
   std::vector<std::vector<std::string>> slots;  // slots[i]: the commands of slot i + 1
   std::vector<std::vector<std::string>> results;
 };
 
-// One replica: applies the log at its own pace.
+// A replica that applies the log at its own pace.
 class Replica {
  public:
   Replica(const StateMachine::Options& options, Random random) : store_(options), random_(random) {}
 
-  // In groups of random size, starting at random below what is applied already.
+  // Applies the remaining slots in batches of random size. A batch may start with slots that are
+  // already applied.
   void CatchUp(const Log& log) {
     while (applied() < log.slots.size()) {
       const size_t first = applied() - random_.Below(std::min<size_t>(applied(), 3) + 1);
@@ -103,7 +104,7 @@ class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
     ASSERT_EQ(Text(view.Txn(txn)), Text(model_.ReadOnlyTxn(txn)));
   }
 
-  // Every revision that can be read, whole.
+  // Compares the entire key space at every readable revision.
   void CompareAll(const ReadView& view) {
     for (Revision at = std::max<Revision>(1, model_.floor()); at <= model_.revision(); ++at) {
       const RangeRequest all{.key = FromKey(), .range_end = FromKey(), .revision = at};
@@ -111,7 +112,7 @@ class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
     }
   }
 
-  // Every change that a watch may ask for, read in pieces of random size.
+  // Compares all changes that a watch can request, reading them in pages of random size.
   void CompareChanges(const ReadView& view) {
     std::vector<std::string> expected;
     const Revision first = std::max<Revision>(1, model_.floor() + 1);
@@ -129,7 +130,8 @@ class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
     ASSERT_EQ(list.changes, expected);
   }
 
-  // A view may outlive a compaction: it then answers as before, or that it no longer can.
+  // A view may outlive a compaction. It must then return either the same result as before or
+  // kCompacted.
   void CompareOldView(const ReadView& view, const ReferenceModel& model) {
     for (Revision at = std::max<Revision>(1, model.floor()); at <= model.revision(); ++at) {
       const RangeRequest all{.key = FromKey(), .range_end = FromKey(), .revision = at};

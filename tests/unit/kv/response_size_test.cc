@@ -1,4 +1,5 @@
-// Answers that would be too large: refused early, by every replica alike, and without a trace.
+// Tests that requests with oversized responses are rejected early, deterministically and without
+// side effects.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -28,7 +29,8 @@ void Fill(Store& store) {
 }
 
 ReadLimits Bytes(size_t bytes) {
-  static constexpr auto kNever = [] { return false; };  // ReadLimits only refers to it.
+  // Static because ReadLimits does not own it.
+  static constexpr auto kNever = [] { return false; };
   return {kNever, bytes};
 }
 
@@ -54,7 +56,7 @@ TEST(ResponseSizeTest, KeysOnlyAndCountOnlyFitSmallLimit) {
   EXPECT_EQ(view->Range(count, Bytes(0)).response.count, kValues);
 }
 
-// All are looked at, few are kept.
+// The read scans all keys but returns only two.
 TEST(ResponseSizeTest, SortedRangeIsChargedOnlyForReturnedKeys) {
   Store store;
   Fill(store);
@@ -72,7 +74,7 @@ TEST(ResponseSizeTest, SortedRangeIsChargedOnlyForReturnedKeys) {
   EXPECT_EQ(result.response.kvs[1].key, "big/28");
 }
 
-// R1, inside the log: a transaction that also writes.
+// A transaction that also writes is subject to the limit when it is applied from the log.
 TEST(ResponseSizeTest, WriteWithOversizedResponseHasNoEffect) {
   Store store;
   Fill(store);

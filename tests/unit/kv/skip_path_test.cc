@@ -9,7 +9,8 @@ namespace {
 
 constexpr Revision kNoFloor = -1;
 
-// jumps[i]: what the record at revision i points to. Revisions from 1 on.
+// Returns a vector whose element i is the jump target of the record at revision i. Revisions start
+// at 1.
 std::vector<Revision> JumpsOf(Revision records, Revision floor = kNoFloor) {
   std::vector<Revision> jumps = {0};
   SkipPath path;
@@ -20,7 +21,7 @@ std::vector<Revision> JumpsOf(Revision records, Revision floor = kNoFloor) {
   return jumps;
 }
 
-// How many records a read steps on to reach the oldest one above `target`.
+// Returns the number of records that a read visits to reach the oldest record above `target`.
 int Steps(const std::vector<Revision>& jumps, Revision target) {
   int steps = 1;
   Revision at = static_cast<Revision>(jumps.size()) - 1;
@@ -33,7 +34,7 @@ int Steps(const std::vector<Revision>& jumps, Revision target) {
 }
 
 TEST(SkipPathTest, FirstJumps) {
-  // Trees after 11 records: 7 of them under the 7th, 3 under the 10th, the 11th.
+  // Eleven records form trees of sizes 7, 3 and 1, rooted at records 7, 10 and 11.
   EXPECT_EQ(JumpsOf(11), (std::vector<Revision>{0, 0, 1, 0, 3, 4, 3, 0, 7, 8, 7, 10}));
 }
 

@@ -1,4 +1,4 @@
-// What single commands do to the store: revisions, versions, and what is refused.
+// Tests the effect of individual commands on revisions and versions, and their error cases.
 #include "services/kv/state_machine.h"
 
 #include <gmock/gmock.h>
@@ -96,7 +96,7 @@ TEST(StateMachineTest, IgnoreValueKeepsValueAndRequiresKey) {
 
 TEST(StateMachineTest, ReportsUnknownLeaseBeforeMissingKey) {
   Store store;
-  // As in etcd.
+  // The order of the checks matches etcd.
   const PutRequest put{.key = "a", .lease = 7, .ignore_value = true};
   EXPECT_EQ(store.Apply(put).error, Error::kLeaseNotFound);
   EXPECT_EQ(store.revision(), 1);
@@ -187,7 +187,7 @@ TEST(StateMachineTest, PersistsConfigurationsAtomicallyWithSlot) {
   ASSERT_TRUE(store.machine().Apply(first).ok());
   EXPECT_EQ(store.machine().configurations(), "one");
   ASSERT_TRUE(store.engine().Flush().ok());
-  // The newest of one Apply wins, and a slot that is skipped says nothing.
+  // The last configuration in an Apply() call wins. Replayed slots are ignored.
   const std::vector<SlotCommands> more = {
       {Slot(2), {}, "old"}, {Slot(3), {}, "two"}, {Slot(4), {}, "three"}, {Slot(5), {}}};
   ASSERT_TRUE(store.machine().Apply(more).ok());

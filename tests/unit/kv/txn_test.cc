@@ -1,4 +1,4 @@
-// Transactions: what compares hold, what runs, what is refused and then leaves no trace.
+// Tests transaction compares, branch execution and rollback on errors.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -81,7 +81,7 @@ TEST_F(TxnTest, ComparesAllTargetsAndOperators) {
       {Value("a", kNotEqual, "y"), false},
       {Value("a", kGreater, "x"), true},
       {Value("a", kLess, "yy"), true},
-      // A missing key has zeros, but no value.
+      // For a missing key, numeric targets are zero and value compares always fail.
       {Number(T::kVersion, "q", kEqual, 0), true},
       {Number(T::kVersion, "q", kGreater, 0), false},
       {Number(T::kCreate, "q", kEqual, 0), true},
@@ -90,7 +90,7 @@ TEST_F(TxnTest, ComparesAllTargetsAndOperators) {
       {Value("q", kEqual, ""), false},
       {Value("q", kNotEqual, "z"), false},
       {Value("q", kLess, "z"), false},
-      // A range holds when each of its keys does; an empty one is a missing key.
+      // A range compare must hold for every key. An empty range is treated as a missing key.
       {Over(Number(T::kVersion, "a", kGreater, 0), "c"), true},
       {Over(Number(T::kVersion, "a", kGreater, 1), "c"), false},
       {Over(Number(T::kMod, "a", kGreater, 2), FromKey()), true},
@@ -190,7 +190,7 @@ TEST_F(TxnTest, RejectedOperationAbortsWholeTxn) {
   RangeRequest negative = Get("a");
   negative.revision = -1;
   RangeRequest future = Get("a");
-  future.revision = 5;  // the transaction's own revision is future, too
+  future.revision = 5;  // The transaction's own revision is also in the future.
   struct Case {
     Operation operation;
     Error error;
@@ -211,7 +211,7 @@ TEST_F(TxnTest, RejectedOperationAbortsWholeTxn) {
               test_case.error);
     EXPECT_EQ(store_.revision(), 4);
     EXPECT_EQ(*store_.machine().Hash(), before);
-    // Not chosen, not checked.
+    // Operations in the branch that is not taken are not checked.
     EXPECT_EQ(store_.Apply(TxnRequest{.failure = {test_case.operation}}).error, Error::kNone);
   }
 }

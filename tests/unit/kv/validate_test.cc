@@ -1,4 +1,4 @@
-// What is refused before it costs anything: the checks of etcd's v3rpc/key.go.
+// Tests request validation, which follows the checks in etcd's v3rpc/key.go.
 #include "services/kv/command/validate.h"
 
 #include <gtest/gtest.h>
@@ -134,7 +134,7 @@ TEST(ValidateTest, Overlaps) {
        TxnOf({DeleteOf("a", "c"), DeleteOf("x", "z"), DeleteOf("b", "e"), Put("d")}), true},
       {"between deleted ranges", TxnOf({DeleteOf("a", "c"), DeleteOf("x", "z"), Put("d")}), false},
       {"inverted range deletes nothing", TxnOf({Put("b"), DeleteOf("b", "a")}), false},
-      // etcd compares the bytes of "\0" as an end like any other: such a range is inverted.
+      // etcd compares a range end of "\0" literally here, so the range counts as inverted.
       {"deleted from a key on", TxnOf({Put("b"), DeleteOf("a", kAllFrom)}), false},
       {"put here and nested", TxnOf({Put("a"), TxnOf({Put("a")})}), true},
       {"put nested and here", TxnOf({ThenElse({}, {Put("a")}), Put("a")}), true},
@@ -143,7 +143,7 @@ TEST(ValidateTest, Overlaps) {
       {"put nested, deleted here", TxnOf({TxnOf({Put("a")}), DeleteOf("a")}), true},
       {"deleted nested, put here", TxnOf({Put("a"), TxnOf({DeleteOf("a")})}), true},
       {"deleted nested, then put nested", TxnOf({TxnOf({DeleteOf("a")}), TxnOf({Put("a")})}), true},
-      // Nested transactions are looked at one by one, earlier ones not again.
+      // Nested transactions are checked in order, and earlier puts are not rechecked.
       {"put nested, then deleted nested", TxnOf({TxnOf({Put("a")}), TxnOf({DeleteOf("a")})}),
        false},
       {"put or deleted nested", TxnOf({ThenElse({Put("a")}, {DeleteOf("a")})}), false},

@@ -14,7 +14,8 @@ class ClusterIdentityTest : public ::testing::Test {
  protected:
   using Verdict = ClusterIdentity::Verdict;
 
-  // The node under test is member 1. Member N has log N in its cluster and 100 + N in the other.
+  // The node under test is member 1. Member N has incarnation N in this cluster and 100 + N in the
+  // foreign cluster.
   ClusterIdentity::Options Founder(uint64_t founders) const {
     ClusterIdentity::Options options{.incarnation = 1};
     for (uint64_t id = 1; id <= founders; ++id) options.founders.insert(NodeId(id));

@@ -1,4 +1,4 @@
-// Whole clusters in one process: real core, log, engine, transport and clock; ports picked free.
+// Tests for in-process clusters with the real Paxos core, log, engine, transport and clock.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -48,9 +48,9 @@ TEST_F(ClusterTest, ReplicatesRequestIdToEveryLog) {
     done.WaitForNotification();
   } while (failure != group::Failure::kNone);
   for (size_t i = 0; i < 3; ++i) {
-    AwaitServing(i);  // what is applied is in the own log
+    AwaitServing(i);  // An applied command is also in the local log.
     std::ifstream segment(options_[i].data_dir + "/log/segment-0000000000000001.log");
-    std::string log(1 << 20, '\0');  // the rest is zeros
+    std::string log(1 << 20, '\0');  // The rest of the segment is zeros.
     segment.read(log.data(), std::ssize(log));
     EXPECT_NE(log.find("order-17"), std::string::npos) << i;
   }
@@ -62,7 +62,7 @@ TEST_F(ClusterTest, MembersLearnPeerClientUrls) {
     options_[i].advertise_client_urls = *ParseUrlList(absl::StrCat("http://clients-of-n", i, ":1"));
   }
   StartAll();
-  // An introduction comes before the first message of a peer: who has heard a leader knows it.
+  // A peer's introduction precedes its first message, so the leader's URLs must be known by now.
   MustPut(0, "key", "value");
   const api::NodeStatus status = nodes_[0]->Status();
   for (const group::Member& member : status.members) {
@@ -130,7 +130,7 @@ TEST_F(ClusterTest, OnlyLocalReadsSucceedWithoutQuorum) {
   ASSERT_EQ(Get(2, "key"), "value");
   nodes_[0].reset();
   nodes_[1].reset();
-  // The first may find a leader that has not noticed yet; its outcome is unknown then.
+  // The first write may still be forwarded to the old leader, in which case its outcome is unknown.
   const group::Failure first = Put(2, "key", "lost").failure;
   EXPECT_TRUE(first == group::Failure::kNoLeader || first == group::Failure::kTimeoutLeaderFailed)
       << static_cast<int>(first);
@@ -144,7 +144,8 @@ TEST_F(ClusterTest, ResignTransfersLeadership) {
   Define(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   const size_t leader = Leader();
-  // It passes on to nobody it has not heard, and on a busy machine an attempt may run out of time.
+  // Retry, because the leader transfers only to a responsive member and an attempt may time out on
+  // a busy machine.
   const absl::Duration until = clock_.Monotonic() + kLongTimeout;
   while (nodes_[leader]->Status().leading && clock_.Monotonic() < until) nodes_[leader]->Resign();
   EXPECT_TRUE(AwaitStatus(leader, [](const api::NodeStatus& status) {
@@ -155,7 +156,7 @@ TEST_F(ClusterTest, ResignTransfersLeadership) {
 
 TEST_F(ClusterTest, ShutdownFailsPendingRequests) {
   Define(3);
-  ASSERT_NO_FATAL_FAILURE(Start(0));  // alone: nothing is ever chosen
+  ASSERT_NO_FATAL_FAILURE(Start(0));  // Without a quorum, nothing is ever chosen.
   group::Failure failure = group::Failure::kNone;
   absl::Notification done;
   nodes_[0]->Propose({kv::PutRequest{}}, nodes_[0]->Now() + kLongTimeout,
@@ -212,11 +213,12 @@ TEST_F(ClusterTest, DefragmentAfterCompactionReclaimsSpace) {
   EXPECT_LT(nodes_[0]->Size().bytes, 2 * kValueBytes);
 }
 
-// RocksDB opens with damaged blocks: they are met when the log is applied, at every start.
+// RocksDB opens successfully despite corrupt blocks. The corruption surfaces when the log is
+// applied, and would recur on every start.
 TEST_F(ClusterTest, RestartRepairsCorruptionFoundDuringApply) {
   Define(3);
   StartAll();
-  const std::string long_name(1000, 'k');  // of names, too, there are whole blocks
+  const std::string long_name(1000, 'k');  // Long enough for the keys alone to fill entire blocks.
   const auto put_all = [&](const std::string& value) {
     for (int i = 0; i < 10; ++i) MustPut(0, absl::StrCat(i, long_name), value);
   };

@@ -1,4 +1,4 @@
-// What a disk does to the files of a state, over the years.
+// Simulates bit rot in the SST files of a state directory.
 #ifndef SYNOD_TESTS_UNIT_NODE_CORRUPT_TABLES_H_
 #define SYNOD_TESTS_UNIT_NODE_CORRUPT_TABLES_H_
 
@@ -10,8 +10,8 @@
 
 namespace synod::node {
 
-// Flips a bit of the first data block of each table in `dir`, but of those too small to hold a
-// value of some kilobytes: the directory can still be opened.
+// Flips a bit in the first data block of each SST file in `dir`. Files smaller than 4 KiB are
+// skipped so that the database can still be opened.
 inline void CorruptTables(const std::string& dir) {
   constexpr uint64_t kMinTableBytes = 4096;
   constexpr std::streamoff kFirstBlockOffset = 40;

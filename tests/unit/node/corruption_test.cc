@@ -1,4 +1,5 @@
-// A member whose data went bad where no checksum sees it, in a whole cluster: found, named, mended.
+// Checks that a cluster identifies a member with corruption that checksums cannot detect, and that
+// the member can be repaired.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -42,7 +43,7 @@ TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
   EXPECT_EQ(Put(0, "x", "y").result.error, kv::Error::kCorrupt);
   EXPECT_EQ(Get(0, "k"), "right") << "reads are still served, as in etcd";
 
-  // What the operator does (docs/operations.md).
+  // Follow the repair procedure in docs/operations.md.
   nodes_[2].reset();
   std::filesystem::remove_all(StateDir(2));
   ASSERT_NO_FATAL_FAILURE(Start(2));

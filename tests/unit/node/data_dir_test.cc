@@ -1,4 +1,4 @@
-// Directories that something has happened to, opened by a node.
+// Tests for opening corrupt or incomplete data directories.
 #include "services/node/data_dir.h"
 
 #include <gmock/gmock.h>
@@ -30,7 +30,7 @@ using ::testing::IsEmpty;
 constexpr ClusterId kOwnCluster(0xc1);
 constexpr NodeId kOwner(1);
 
-// A key in each of ten slots, durably.
+// Writes one key in each of ten slots and flushes the engine.
 void Fill(group::State& state) {
   for (Slot slot(1); slot <= Slot(10); ++slot) {
     kv::PutRequest put;
@@ -47,7 +47,7 @@ class DataDirTest : public ::testing::Test {
   absl::StatusOr<std::unique_ptr<DataDir>> Open() {
     return DataDir::Open({dir_.path(), kOwnCluster, kOwner, std::nullopt, 7});
   }
-  // A snapshot of slot 10 that has come in and waits to be installed; says where.
+  // Stages a fully received snapshot of slot 10 for installation. Returns its directory.
   std::string ReceiveSnapshot() {
     {
       const auto state = *OpenState(dir_ / "sender");
@@ -90,7 +90,8 @@ TEST_F(DataDirTest, QuarantinesCorruptStateOnce) {
   EXPECT_EQ(AppliedOf(**opened), Slot(10));
 }
 
-// A disk that fails again and again must not fill itself; and what may be the only copy stays.
+// Repeated corruption must not fill the disk, but a quarantined state is kept while it may be the
+// only copy of the data.
 TEST_F(DataDirTest, KeepsTwoNewestQuarantinedStatesAfterRecovery) {
   const auto damaged = [&] {
     std::vector<std::string> names;
@@ -114,7 +115,7 @@ TEST_F(DataDirTest, KeepsTwoNewestQuarantinedStatesAfterRecovery) {
   EXPECT_THAT(damaged(), ElementsAre("state.damaged-1", "state.damaged-2"));
   ASSERT_NO_FATAL_FAILURE(damage(/*log_is_truncated=*/true));
   EXPECT_THAT(damaged(), ElementsAre("state.damaged-2", "state.damaged-3"));
-  // From here on the log has not everything, and the state nothing.
+  // From here on, the log is truncated and the state is empty.
   ASSERT_NO_FATAL_FAILURE(damage(/*log_is_truncated=*/true));
   ASSERT_TRUE(Open().ok());
   EXPECT_THAT(damaged(), ElementsAre("state.damaged-2", "state.damaged-3", "state.damaged-4",
@@ -128,7 +129,7 @@ TEST_F(DataDirTest, KeepsTwoNewestQuarantinedStatesAfterRecovery) {
               Contains(HasSubstr("state.damaged-2; the current state is intact")));
 }
 
-// Empty is not new: the member has voted.
+// A member with a missing log may have voted, so it must not start as a new member.
 TEST_F(DataDirTest, RejectsStateWithoutLog) {
   ASSERT_TRUE(Open().ok());
   fs::rename(dir_ / "log", dir_ / "log-moved");
@@ -142,7 +143,8 @@ TEST_F(DataDirTest, RejectsStateWithoutLog) {
   EXPECT_TRUE(Open().ok());
 }
 
-// Nobody but its owner's group reads values; made the way the log is, each entry synced.
+// Stored values must be readable only by the owner and group. The state directory is created the
+// same way as the log directory.
 TEST_F(DataDirTest, StateIsNotWorldAccessible) {
   ASSERT_TRUE(Open().ok());
   EXPECT_EQ(fs::status(dir_ / "state").permissions() & fs::perms::others_all, fs::perms::none);
@@ -155,8 +157,8 @@ TEST_F(DataDirTest, RebuildsMissingState) {
   EXPECT_TRUE(Open().ok());
 }
 
-// Whole and complete when it was declared so; what became of it then is seen before the log is
-// truncated.
+// The snapshot was intact when it was marked complete. Later corruption must be detected before the
+// log is truncated.
 TEST_F(DataDirTest, DiscardsSnapshotCorruptedBeforeInstall) {
   ASSERT_TRUE(Open().ok());
   CorruptTables(ReceiveSnapshot());
@@ -169,7 +171,7 @@ TEST_F(DataDirTest, DiscardsSnapshotCorruptedBeforeInstall) {
   EXPECT_FALSE((*opened)->state_directories()->incoming());
 }
 
-// To read all of it may take minutes.
+// Verifying a snapshot can take minutes, so it must be cancelable.
 TEST_F(DataDirTest, CancelledOpenDefersSnapshotInstall) {
   ASSERT_TRUE(Open().ok());
   ReceiveSnapshot();

@@ -18,7 +18,7 @@ using ::testing::SizeIs;
 
 class DiskSpaceMonitorTest : public ::testing::Test {
  protected:
-  // The node's database has 4096 bytes.
+  // TestNode reports a database size of 4096 bytes.
   DiskSpaceMonitor MakeMonitor(DiskSpaceMonitor::Limits limits) {
     return {limits, {[this] { return free_; }, [this] { return log_space_low_; }}, &node_, &log_};
   }
@@ -91,7 +91,7 @@ TEST_F(DiskSpaceMonitorTest, LaggingMemberDoesNotRaiseDuplicateAlarm) {
 }
 
 TEST_F(DiskSpaceMonitorTest, RechecksFreeSpaceBeforeRaisingAlarm) {
-  // The first probe is older than the disarming, the second is not.
+  // The first reading predates the alarm being disarmed. The second reading is current.
   int probes = 0;
   const auto free = [&] { return ++probes == 1 ? 100 : 5000; };
   DiskSpaceMonitor monitor({.reserve_bytes = 1000}, {free, [] { return false; }}, &node_, &log_);

@@ -9,7 +9,7 @@ std::vector<ClusterMember> Members(const char* text) {
   return *ParseCluster(text);
 }
 
-// The ids that every etcd started without flags has shown since 2015.
+// The expected values are the well-known IDs of an etcd server started with default flags.
 TEST(IdentityTest, DerivesSameIdsAsEtcd) {
   const Identity identity =
       DeriveIdentity("default", Members("default=http://localhost:2380"), "etcd-cluster");

@@ -1,9 +1,9 @@
-// A snapshot takes the place of a state, and the process dies at every point of it: from the last
-// byte that has come in to the last file of the old state that is removed. So does the start that
-// finishes it. What is left is opened the way a node does.
+// Simulates a crash at every step of a snapshot installation, from the last byte received to the
+// removal of the last file of the old state. Also simulates crashes during the restart that
+// completes the installation. Each crash image is then opened as it would be by a node.
 //
-// The engines are real ones, so a death is a copy of the directory: what kill -9 leaves. What a
-// loss of power leaves of each file is tried where no engine is needed (storage/snapshot_test.cc).
+// The test uses real engines, so a crash image is a copy of the directory, equivalent to what kill
+// -9 leaves behind. Power loss is covered by storage/snapshot_test.cc, which needs no engine.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -40,8 +40,9 @@ const paxos::Ballot kOldBallot{1, NodeId(2)};
 const paxos::Ballot kBallot{2, NodeId(3)};
 const paxos::Configuration kMembers = testing::ConfigurationOf({NodeId(1), NodeId(2), NodeId(3)});
 
-// The node's state and its log before: what is flushed, what is applied, and votes behind it, one
-// of them for a value that was not chosen in the end. Two are behind the snapshot too.
+// State and log before the installation: the last flushed slot, the last applied slot, and later
+// votes. The vote in kStaleVote is for a value that was not chosen. Two more votes are for slots
+// after the snapshot.
 constexpr Slot kDurable(3);
 constexpr Slot kApplied(5);
 constexpr Slot kLastVote(8);
@@ -49,8 +50,8 @@ constexpr Slot kStaleVote(7);
 constexpr Slot kSnapshot(10);
 const std::vector<uint64_t> kVotesAfterSnapshot = {11, 12};
 
-// The operating system's files, never synced: no power is lost here. Calls `before_change` before
-// everything that changes one, or would sync it.
+// A POSIX Env that skips syncs, since this test does not simulate power loss. Calls `before_change`
+// before every operation that modifies or syncs a file.
 class HookedEnv final : public storage::Env {
  public:
   std::function<void()> before_change = [] {};
@@ -113,7 +114,7 @@ class HookedEnv final : public storage::Env {
   storage::Env* const posix_ = storage::Env::Posix();
 };
 
-// The engine may be removing files that it needs no more.
+// Copies a directory tree. Ignores file errors because the engine may be deleting obsolete files.
 void CopyTree(const fs::path& from, const fs::path& to) {
   fs::create_directory(to);
   for (const auto& entry : fs::directory_iterator(from)) {
@@ -142,7 +143,7 @@ void Apply(group::State& state, Slot through) {
   }
 }
 
-// The slots through `applied`, and nothing else.
+// Checks that `state` contains exactly the keys written in the slots up to `applied`.
 void ExpectStateAt(const group::State& state, Slot applied) {
   const auto view = state.machine->View();
   kv::RangeRequest all;
@@ -158,7 +159,7 @@ DataDir::Options OptionsFor(const std::string& path, storage::Env* env) {
   DataDir::Options options{path, kCluster, kSelf, kMembers, 7};
   options.env = env;
   options.log.segment_bytes = 16 << 10;
-  options.log.spare_segments = 0;  // no thread beside the one that dies
+  options.log.spare_segments = 0;  // No background thread may modify the directory.
   return options;
 }
 
@@ -170,7 +171,7 @@ std::vector<uint64_t> SlotsOf(const std::vector<paxos::AcceptedValue>& values) {
 
 class InstallCrashTest : public ::testing::Test {
  protected:
-  // Copies `dir` as it is before every change from now on.
+  // From now on, captures a crash image of `dir` before every change.
   void CaptureBeforeEveryChange(const std::string& dir) {
     env_.before_change = [this, dir] { CaptureCrashImage(dir); };
   }
@@ -204,7 +205,7 @@ class InstallCrashTest : public ::testing::Test {
     ASSERT_TRUE(node.log()->Sync().ok());
   }
 
-  // Another member's state, whole, where the node's snapshots come in.
+  // Places a complete snapshot of another member's state in the node's incoming directory.
   void ReceiveSnapshot(storage::StateDirectories& directories) {
     {
       const auto sender = *OpenState(dir_ / "sender");
@@ -218,7 +219,7 @@ class InstallCrashTest : public ::testing::Test {
     fs::rename(dir_ / "snapshot", directories.incoming_dir());
   }
 
-  // What Node does with it.
+  // Finishes the download and installs the snapshot, as Node does.
   void FinishAndInstall(DataDir& node) {
     const auto fatal = [](absl::string_view what, const absl::Status& status) {
       ADD_FAILURE() << what << ": " << status;
@@ -248,7 +249,7 @@ class InstallCrashTest : public ::testing::Test {
     ASSERT_TRUE(installed.ok()) << installed.status();
   }
 
-  // The node's start out of what a death left, and one more. The slot of its state.
+  // Starts from the crash image twice. Returns the applied slot of the recovered state.
   Slot RecoverTwice(const std::string& image, bool* finished_installing) {
     Slot applied = Start(image, finished_installing);
     bool again = false;
@@ -317,7 +318,8 @@ TEST_F(InstallCrashTest, RecoversOldOrNewStateWithAllVotes) {
   ASSERT_FALSE(HasFatalFailure());
 
   Slot reached = kDurable;
-  std::vector<std::string> finished;  // copies of the deaths after which a start had to finish
+  // Copies of images whose recovery had to finish the installation.
+  std::vector<std::string> finished;
   int kept = 0;
   for (const std::string& image : crash_images) {
     SCOPED_TRACE(image);
@@ -335,7 +337,8 @@ TEST_F(InstallCrashTest, RecoversOldOrNewStateWithAllVotes) {
   EXPECT_GE(kept, 3) << "too few crashes before the snapshot was complete";
   ASSERT_GE(finished.size(), 5) << "too few crashes between completion and the directory swap";
 
-  // Complete but the log not truncated; truncated but the directories not exchanged.
+  // In the first image, the snapshot is complete but the log is not yet truncated. In the last, the
+  // log is truncated but the directories are not yet swapped.
   for (const std::string& interrupted : {finished.front(), finished.back()}) {
     CaptureBeforeEveryChange(interrupted);
     { const auto node = *DataDir::Open(OptionsFor(interrupted, &env_)); }

@@ -39,11 +39,11 @@ JoinResponseOr MakeJoinResponse(uint64_t member, uint64_t version) {
   return response;
 }
 
-// Node c of a, b and c; a and b answer what the test says.
+// The node under test is c, in a cluster of a, b and c. The responses of a and b are scripted.
 class JoiningTest : public ::testing::Test {
  protected:
   JoiningTest() {
-    options_.name = std::string("c");  // a plain literal makes GCC 12 warn wrongly at -O2
+    options_.name = std::string("c");  // A plain literal triggers a false GCC 12 warning at -O2.
     options_.data_dir = dir_ / "data";
     options_.initial_cluster = *ParseCluster("a=http://a:1,b=http://b:1,c=http://c:1,c=http://c:2");
     options_.join_existing = true;
@@ -84,7 +84,7 @@ class JoiningTest : public ::testing::Test {
   int retries_left_ = 3;
   bool stopped_ = false;
   std::function<void()> on_retry_ = [] {};
-  absl::Mutex mutex_;  // for the two below, while members are being asked
+  absl::Mutex mutex_;  // Guards the two fields below during concurrent join requests.
   std::vector<std::string> contacted_;
   std::vector<std::string> own_urls_;
 };
@@ -234,7 +234,8 @@ TEST_F(JoiningTest, FounderIgnoresClusterStateFlagOnRestart) {
   EXPECT_TRUE(self->initial_configuration);
 }
 
-// The flags found another cluster than the directory is of: opening it says so.
+// The flags define a different cluster than the one in the data directory. The mismatch is reported
+// later, when the directory is opened.
 TEST_F(JoiningTest, NewClusterDoesNotAdoptForeignDataDirIdentity) {
   WriteDataDirIdentity(ClusterId(0xc1), NodeId(7));
   options_.join_existing = false;

@@ -1,4 +1,4 @@
-// Leases in whole clusters, asked for at any member.
+// Tests for leases in in-process clusters, with requests sent to any member.
 #include <gtest/gtest.h>
 
 #include "tests/unit/node/test_cluster.h"
@@ -15,7 +15,8 @@ class LeasesTest : public ClusterTest {
       nodes_[i]->QueryLease({id, renew}, nodes_[i]->Now() + kLongTimeout, done);
     });
   }
-  // A grant whose answer an election has swallowed may have taken the id.
+  // Retries until a grant is applied. Tolerates "lease exists", because an attempt whose response
+  // was lost in an election may have succeeded.
   void MustGrant(size_t i, int64_t id, int64_t ttl) {
     ASSERT_TRUE(testing::Await(kLongTimeout, [&] {
       const group::ProposeOutcome outcome = Propose(i, kv::LeaseGrantRequest{id, ttl});
@@ -24,7 +25,7 @@ class LeasesTest : public ClusterTest {
   }
 };
 
-// etcd issue 13675: a follower that has not heard of a lease said that it had expired.
+// etcd issue 13675: a follower that had not yet applied a grant reported the lease as expired.
 TEST_F(LeasesTest, GrantedLeaseIsImmediatelyVisibleOnAllMembers) {
   Define(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
@@ -52,7 +53,7 @@ TEST_F(LeasesTest, RenewalsContinueAfterLeaderFailure) {
   ASSERT_NO_FATAL_FAILURE(MustGrant(other, 1, 60));
   EXPECT_EQ(QueryLease(other, 1, /*renew=*/true).result, (group::LeaseResult{Kind::kSeconds, 60}));
   nodes_[leader].reset();
-  // It waits for the next one.
+  // The renewal waits for a new leader.
   EXPECT_EQ(QueryLease(other, 1, /*renew=*/true).result, (group::LeaseResult{Kind::kSeconds, 60}));
 }
 

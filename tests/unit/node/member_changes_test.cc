@@ -1,5 +1,5 @@
-// Where a change of the members is carried out, and in which order. What a change makes of the
-// members is membership_test's.
+// Tests for the forwarding and ordering of membership changes. See membership_test.cc for the
+// resulting configurations.
 #include "services/node/member_changes.h"
 
 #include <gmock/gmock.h>
@@ -45,7 +45,7 @@ class MemberChangesTest : public ::testing::Test {
     for (const uint64_t id : {2, 3}) status_cache_.SetLink(NodeId(id), true, absl::ZeroDuration());
   }
 
-  // From now on this one leads and serves; nobody does for NodeId().
+  // Makes `leader` the serving leader. NodeId() means that there is no leader.
   void SetLeader(NodeId leader) {
     paxos::ReplicaStatus status;
     status.leader = leader;
@@ -56,7 +56,7 @@ class MemberChangesTest : public ::testing::Test {
     tasks_.OnStatus(status);
   }
 
-  // The change that was proposed last is chosen and applied, and in force.
+  // Chooses and applies the last proposed change, and advances to the slot where it takes effect.
   void Apply() {
     ConfigurationHistory history = members_.Get();
     chosen_ = chosen_.next();
@@ -72,11 +72,11 @@ class MemberChangesTest : public ::testing::Test {
 
   void AdvanceTime(absl::Duration time) {
     clock_.Advance(time);
-    tasks_.RunAfter(absl::ZeroDuration(), [] {});  // wakes them
+    tasks_.RunAfter(absl::ZeroDuration(), [] {});  // Wakes the task worker.
     workers_.Run();
   }
 
-  // Lets time pass until `begin` has had its callback run, and returns what with.
+  // Calls `begin` and advances the clock until its callback runs. Returns the callback's argument.
   template <class Result, class Begin>
   Result Await(Begin begin) {
     std::optional<Result> result;
@@ -154,27 +154,28 @@ TEST_F(MemberChangesTest, RejectsInvalidChangeWithoutProposing) {
   EXPECT_THAT(proposed_, IsEmpty());
 }
 
-// As etcd, which wants to see a connection for five seconds.
+// Matches etcd, which requires a connection to have been up for five seconds.
 TEST_F(MemberChangesTest, RecentlyReconnectedVoterCountsAsUnhealthy) {
   status_cache_.SetLink(NodeId(2), false, clock_.Monotonic());
   EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).rejection, MemberRejection::kUnhealthy);
   status_cache_.SetLink(NodeId(2), true, clock_.Monotonic());
-  status_cache_.SetLink(NodeId(2), true, clock_.Monotonic() + absl::Seconds(4));  // still the same
+  // Repeated reports do not reset the connection's age.
+  status_cache_.SetLink(NodeId(2), true, clock_.Monotonic() + absl::Seconds(4));
   clock_.Advance(5 * kTestElectionTimeout - absl::Nanoseconds(1));
   EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).rejection, MemberRejection::kUnhealthy);
   clock_.Advance(absl::Nanoseconds(1));
   EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).rejection, MemberRejection::kNone);
 }
 
-// Of one that it has not heard yet a new leader's progress says that it is silent since the
-// election. etcd, too, removes a member without a connection.
+// A new leader measures a member's silence only from the election, so a dead member still appears
+// responsive. Like etcd, allow removing a member that is not connected.
 TEST_F(MemberChangesTest, AllowsRemovingDeadVoterRightAfterElection) {
   status_cache_.PublishProgress({{NodeId(2), 0, Slot(), 3}, {NodeId(3), 73, Slot(95), 0}});
   status_cache_.SetLink(NodeId(2), false, clock_.Monotonic());
   EXPECT_EQ(Change(RemoveMember{NodeId(2)}).rejection, MemberRejection::kNone);
 }
 
-// Refusals, too, must not come from a state that others know to be old.
+// Even a rejection must not be based on stale state.
 TEST_F(MemberChangesTest, RequiresLinearizableReadBeforeDeciding) {
   on_read_ = [](const group::ReadableDone& done) { done(Failure::kTimeout); };
   EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).failure, Failure::kTimeout);
@@ -187,7 +188,7 @@ TEST_F(MemberChangesTest, FollowerForwardsChangeAtMostOneHop) {
   on_forward_ = [] { return MemberOutcome{{}, MemberRejection::kUnhealthy, {}, {}}; };
   EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).rejection, MemberRejection::kUnhealthy);
   EXPECT_THAT(forwarded_to_, ElementsAre(NodeId(3)));
-  // The node that took this one for the leader finds the right one by itself: no chains.
+  // A forwarded change is not forwarded again. The originating node locates the leader itself.
   EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}, /*forwarded=*/true).failure, Failure::kNoLeader);
   EXPECT_EQ(forwarded_to_.size(), 1u);
   EXPECT_THAT(proposed_, IsEmpty());
@@ -243,7 +244,7 @@ TEST_F(MemberChangesTest, RecomputesSupersededChange) {
 }
 
 TEST_F(MemberChangesTest, WaitsForPreviousChangeToTakeEffect) {
-  // The change before is chosen at 101 and in force from 105 on.
+  // The previous change is chosen in slot 101 and takes effect in slot 105.
   proposed_ = {{Slot(), Configuration({Voter(1), Voter(3)})}};
   Apply();
   proposed_.clear();
@@ -330,7 +331,7 @@ TEST_F(MemberChangesTest, ShutdownFailsPendingAndLaterChanges) {
   EXPECT_THAT(failures, ElementsAre(Failure::kStopped, Failure::kStopped));
 }
 
-// Each of them looks again and again, on the one worker that the leader's duties have.
+// The limit is needed because every pending change polls on the single LeaderTasks worker.
 TEST_F(MemberChangesTest, RejectsTooManyPendingChanges) {
   SetLeader(NodeId());
   std::vector<Failure> results;

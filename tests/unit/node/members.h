@@ -1,4 +1,4 @@
-// Members as tests make them: node 3 is at http://host3:2380.
+// Builders for test members. Member N has the peer URL http://hostN:2380.
 #ifndef SYNOD_TESTS_UNIT_NODE_MEMBERS_H_
 #define SYNOD_TESTS_UNIT_NODE_MEMBERS_H_
 

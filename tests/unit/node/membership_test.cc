@@ -28,7 +28,7 @@ Configuration Voters(const std::vector<uint64_t>& ids) {
   return Configuration(std::move(members));
 }
 
-// Node 1 leads, everybody is connected and has been heard of.
+// Returns an observation in which node 1 is the leader and all members are started and connected.
 ObservedMembers AllHealthy(const Configuration& configuration) {
   ObservedMembers observed;
   observed.self = NodeId(1);
@@ -123,7 +123,7 @@ TEST(MembershipTest, UpdateChangesOnlyPeerUrls) {
   EXPECT_THAT(AttributesOf(*next.configuration, 3).peer_urls, ElementsAre("http://new:1"));
   EXPECT_TRUE(AttributesOf(*next.configuration, 3).auto_promote);
   EXPECT_EQ(*next.configuration->Find(NodeId(1)), *current.Find(NodeId(1)));
-  // Its own old address is no obstacle.
+  // A member's own URL does not count as a conflict.
   EXPECT_TRUE(ApplyChange(current, UpdateMember{NodeId(3), {UrlOf(3)}}, AllHealthy(current), 0)
                   .configuration);
 }

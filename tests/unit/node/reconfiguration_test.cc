@@ -1,4 +1,4 @@
-// Clusters that grow, shrink and mend, in one process.
+// Tests for adding, removing and recovering members of in-process clusters.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -151,11 +151,12 @@ TEST_F(ReconfigurationTest, LaggingMemberReceivesSnapshotAfterLogTruncation) {
   Define(3);
   for (NodeOptions& options : options_) {
     options.snapshot_count = 5;
-    options.max_log_bytes = 1;  // everything durable is truncated
+    options.max_log_bytes = 1;  // Truncate every entry that is durable in the state.
   }
   ASSERT_NO_FATAL_FAILURE(StartAll());
   const size_t offline = (Leader() + 1) % 3;
-  // Written when a snapshot comes in; the others look about once a second what they may truncate.
+  // This file is written when a snapshot is received. Members check for truncatable entries about
+  // once per second.
   const std::string control = options_[offline].data_dir + "/state-control";
   int round = 0;
   do {
@@ -171,7 +172,7 @@ TEST_F(ReconfigurationTest, LaggingMemberReceivesSnapshotAfterLogTruncation) {
   MustPut(offline, "k0", "after");
   EXPECT_EQ(LocalGet(offline, "k0"), "after");
 
-  // What it installed is what it starts from.
+  // The installed snapshot survives a restart.
   nodes_[offline].reset();
   ASSERT_NO_FATAL_FAILURE(Start(offline));
   EXPECT_EQ(Get(offline, "k0"), "after");

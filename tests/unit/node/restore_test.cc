@@ -1,5 +1,5 @@
-// A cluster that begins with a backup, in one process: it serves, its members recover each other's
-// losses, and a member without the backup has no part in it.
+// Tests for in-process clusters restored from a backup. A restored cluster must serve requests,
+// recover lost members, and exclude members that were not restored from the same backup.
 #include "services/node/restore.h"
 
 #include <gmock/gmock.h>
@@ -58,7 +58,8 @@ TEST_F(RestoreTest, RestoredClusterServesAndRecoversMembers) {
   for (size_t i = 0; i < 3; ++i) EXPECT_EQ(Get(i, "k"), "saved");
   EXPECT_EQ(MustPut(0, "new", "1"), 1003);
 
-  // No log has what the backup stands for: a lost state, and a new member, need the others'.
+  // The restored data is not in any log, so both a member that lost its state and a new member need
+  // a snapshot.
   nodes_[1].reset();
   std::filesystem::remove_all(options_[1].data_dir + "/state");
   ASSERT_NO_FATAL_FAILURE(Start(1));
@@ -112,8 +113,8 @@ TEST_F(RestoreTest, RequiresEmptyDataDir) {
 
 TEST_F(RestoreTest, CorruptBackupLeavesDataDirEmpty) {
   Define(1);
-  const size_t leaf = size_t{6} * 4096;  // behind the pages of users and roles
-  backup_[leaf + 16 + 4] ^= 1;           // where the first key lies
+  const size_t leaf = size_t{6} * 4096;  // First page after the user and role pages.
+  backup_[leaf + 16 + 4] ^= 1;           // Corrupts the offset of the first key.
   EXPECT_THAT(Restore(0).message(), HasSubstr("backup: corrupt snapshot"));
   EXPECT_TRUE(std::filesystem::is_empty(options_[0].data_dir));
 }

@@ -1,5 +1,4 @@
-// Snapshots of real engines over real connections, installed by a real applier; the log is the
-// test's.
+// Tests for snapshot transfer with real engines, connections and applier. Only the log is faked.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -38,12 +37,12 @@ using ::testing::IsEmpty;
 constexpr ClusterId kCluster(0xc1);
 constexpr NodeId kSenderId(1);
 constexpr NodeId kReceiverId(2);
-constexpr Slot kSnapshotSlot(10);  // the slot of the giver's snapshot
+constexpr Slot kSnapshotSlot(10);  // Slot of the sender's snapshot.
 
 const paxos::ConfigurationHistory kMembers(testing::ConfigurationOf({NodeId(1), NodeId(2),
                                                                      NodeId(3)}));
 
-// Puts one key in each slot through kTaken.
+// Writes one key in each slot up to kSnapshotSlot.
 void Fill(group::State& state, size_t value_bytes) {
   const std::string members = kMembers.Encode();
   for (Slot slot = state.machine->applied().next(); slot <= kSnapshotSlot; ++slot) {
@@ -55,7 +54,7 @@ void Fill(group::State& state, size_t value_bytes) {
   }
 }
 
-// Calls on_read before each read; an error of its is the read's.
+// Calls `on_read` before each read. If the hook returns an error, the read fails with it.
 class HookedSource final : public group::SnapshotSource {
  public:
   using OnRead = std::function<absl::Status(uint32_t file, uint64_t offset)>;
@@ -74,7 +73,7 @@ class HookedSource final : public group::SnapshotSource {
   const OnRead on_read_;
 };
 
-// What a giver gives; as it should be unless a test wants it otherwise.
+// Behavior of the test sender. The defaults produce a valid snapshot.
 struct TestSenderOptions {
   ClusterId cluster = kCluster;
   Slot reported_slot = kSnapshotSlot;
@@ -127,7 +126,7 @@ class TestSender {
   std::unique_ptr<peers::PeerTransport> transport_;
 };
 
-// Waiting with it lets time pass.
+// A clock driven by a callback, so that a test can advance time while the receiver polls.
 class CallbackClock final : public Clock {
  public:
   absl::Duration Monotonic() const override { return callback_(); }
@@ -218,7 +217,8 @@ TEST_F(SnapshotFetchTest, RejectsSnapshotFromAnotherCluster) {
   EXPECT_FALSE(incoming());
 }
 
-// The log may have lost what was chosen below the slot; without the truncation it would teach it.
+// The log may lack values chosen before the snapshot slot. Without truncation, it could serve stale
+// values to members that are catching up.
 TEST_F(SnapshotFetchTest, KeepsStateWhenTruncationFails) {
   StartSender();
   truncate_status_ = absl::CancelledError("shutting down");
@@ -226,7 +226,7 @@ TEST_F(SnapshotFetchTest, KeepsStateWhenTruncationFails) {
   EXPECT_THAT(steps_, ElementsAre("truncate 10"));
   EXPECT_EQ(applied(), Slot());
   EXPECT_EQ(directories_->current(), first_dir_);
-  // What has come in is kept: the next try needs nobody.
+  // The download is kept, so the next attempt does not need the sender.
   ASSERT_TRUE(directories_->incoming()->complete);
   sender_.reset();
   truncate_status_ = absl::OkStatus();
@@ -244,7 +244,8 @@ TEST_F(SnapshotFetchTest, DiscardsOutdatedDownload) {
   EXPECT_FALSE(incoming());
 }
 
-// What the state has applied beyond the snapshot is in memory tables; only the log has it for good.
+// Slots applied after the snapshot may exist only in memtables. The log holds their only durable
+// copy.
 TEST_F(SnapshotFetchTest, SkipsInstallWhenStateHasCaughtUp) {
   StartSender();
   truncate_status_ = absl::CancelledError("shutting down");
@@ -271,7 +272,7 @@ TEST_F(SnapshotFetchTest, UnreadableSnapshotLeavesStateAndLogIntact) {
   EXPECT_EQ(directories_->current(), first_dir_);
 }
 
-// Its files are what they are said to be, but the giver's disk had spoilt one before.
+// The transfer checksums match because the file was already corrupt on the sender's disk.
 TEST_F(SnapshotFetchTest, RejectsSnapshotCorruptedOnSender) {
   StartSender({.on_created = CorruptTables});
   EXPECT_TRUE(absl::IsDataLoss(Fetch().status()));
@@ -279,7 +280,7 @@ TEST_F(SnapshotFetchTest, RejectsSnapshotCorruptedOnSender) {
   EXPECT_FALSE(incoming());
 }
 
-// The log would be truncated, and slots asked for, by the one slot while the state is of the other.
+// Otherwise, log truncation and catch-up would use a different slot than the installed state.
 TEST_F(SnapshotFetchTest, RejectsSnapshotWithMismatchedSlot) {
   StartSender({.reported_slot = kSnapshotSlot.next()});
   EXPECT_TRUE(absl::IsDataLoss(Fetch().status()));
@@ -292,7 +293,7 @@ TEST_F(SnapshotFetchTest, RemovesOldStateAfterReadersFinish) {
   std::shared_ptr<const kv::ReadView> reader = state_.View();
   int polls = 0;
   clock_.SetCallback([&] {
-    if (applied() == kSnapshotSlot && ++polls == 4) {  // the new state serves meanwhile
+    if (applied() == kSnapshotSlot && ++polls == 4) {  // The new state is already serving.
       EXPECT_EQ(directories_->current(), first_dir_);
       reader.reset();
     }
@@ -312,12 +313,12 @@ TEST_F(SnapshotFetchTest, StuckReaderDoesNotBlockInstall) {
   EXPECT_NE(directories_->current(), first_dir_);
 }
 
-// A byte that has come is not fetched again, and no whole file is read again to see that it is.
+// The transfer resumes at the exact offset where it failed, without rereading completed files.
 TEST_F(SnapshotFetchTest, ResumesAfterConnectionFailure) {
   using Position = std::pair<uint32_t, uint64_t>;
   std::optional<Position> broken_at;
   std::optional<Position> resumed_at;
-  StartSender({.value_bytes = 300'000,  // some chunks in a file
+  StartSender({.value_bytes = 300'000,  // Large enough for several chunks per file.
                .on_read = [&](uint32_t file, uint64_t offset) {
                  if (broken_at && !resumed_at) resumed_at = {file, offset};
                  if (broken_at || offset == 0) return absl::OkStatus();
@@ -330,7 +331,7 @@ TEST_F(SnapshotFetchTest, ResumesAfterConnectionFailure) {
   EXPECT_EQ(resumed_at, broken_at);
 }
 
-// Another member may have a disk that answers.
+// The fetch must time out so that it can be retried on a member with a working disk.
 TEST_F(SnapshotFetchTest, TimesOutOnStalledSender) {
   absl::Notification read_started;
   absl::Notification unblock_read;
@@ -375,7 +376,7 @@ TEST_F(SnapshotFetchTest, CancelFailsSubsequentFetches) {
   EXPECT_THAT(steps_, IsEmpty());
 }
 
-// A whole database would be read first.
+// Installation first verifies the entire database, which would delay shutdown.
 TEST_F(SnapshotFetchTest, CancelPreventsInstall) {
   StartSender();
   truncate_status_ = absl::CancelledError("shutting down");

@@ -1,4 +1,5 @@
-// Whole clusters in one process: real core, log, engine, transport and clock; ports picked free.
+// Fixture for in-process clusters with the real Paxos core, log, engine, transport and clock. Nodes
+// listen on free loopback ports.
 #ifndef SYNOD_TESTS_UNIT_NODE_TEST_CLUSTER_H_
 #define SYNOD_TESTS_UNIT_NODE_TEST_CLUSTER_H_
 
@@ -24,12 +25,12 @@ namespace synod::node {
 
 inline constexpr absl::Duration kLongTimeout = absl::Seconds(20);
 
-// Nobody else takes it while this process runs.
+// Returns a port that stays reserved for the lifetime of this process.
 inline int FreePort() {
   return testing::FreePorts(1)[0];
 }
 
-// Nodes are numbered from 0. A node that ends by itself fails the test unless that is expected.
+// Nodes are numbered from 0. A node that exits fails the test unless TakeExitStatus() is called.
 class ClusterTest : public ::testing::Test {
  protected:
   ClusterTest() : log_(QuietLog(), &clock_) {
@@ -55,7 +56,7 @@ class ClusterTest : public ::testing::Test {
     nodes_.resize(size);
   }
 
-  // A node that joins those defined before.
+  // Defines a node that joins the previously defined nodes. Returns its index.
   size_t DefineJoining() {
     std::vector<ClusterMember> members = options_.back().initial_cluster;
     members.push_back(
@@ -86,7 +87,7 @@ class ClusterTest : public ::testing::Test {
     });
   }
 
-  // As clients do: again while the leader cannot be sure of the members, as after an election.
+  // Retries the change while the leader considers the cluster unhealthy, such as after an election.
   group::MemberOutcome ChangeWhenHealthy(size_t i, const group::MemberChange& change) {
     group::MemberOutcome outcome;
     testing::Await(kLongTimeout, [&] {
@@ -96,7 +97,7 @@ class ClusterTest : public ::testing::Test {
     return outcome;
   }
 
-  // Adds, starts and waits for the vote of one more.
+  // Adds and starts a new member, then waits until it is a voter.
   void Grow() {
     const size_t via = FirstRunning();
     const size_t joining = DefineJoining();
@@ -116,7 +117,8 @@ class ClusterTest : public ::testing::Test {
         [&](const group::Member& member) { return member.id == id && !member.non_voting; });
   }
 
-  // Looked at again whenever the node says that members, leader or role may have changed.
+  // Waits until the status of node `i` satisfies `condition`, rechecking on every OnChange
+  // callback.
   template <class Condition>
   bool AwaitStatus(size_t i, Condition condition) {
     struct Changes {
@@ -157,7 +159,7 @@ class ClusterTest : public ::testing::Test {
     absl::MutexLock lock(&exit_mutex_);
     return exit_mutex_.AwaitWithTimeout(absl::Condition(&has_exited), kLongTimeout);
   }
-  // Why it ended, and that is expected.
+  // Returns the exit status of node `i` and marks the exit as expected.
   absl::Status TakeExitStatus(size_t i) {
     absl::MutexLock lock(&exit_mutex_);
     const absl::Status status = exit_statuses_[i];
@@ -174,13 +176,14 @@ class ClusterTest : public ::testing::Test {
     nodes_[i] = *std::move(node);
   }
 
-  // Returns when every node can be read through.
+  // Starts all nodes and waits until each one serves linearizable reads.
   void StartAll() {
     for (size_t i = 0; i < nodes_.size(); ++i) ASSERT_NO_FATAL_FAILURE(Start(i));
     for (size_t i = 0; i < nodes_.size(); ++i) AwaitServing(i);
   }
 
-  // On a busy machine the last node may start after the first has lost patience.
+  // Retries until a linearizable read succeeds. On a busy machine, the first read may time out
+  // before the last node has started.
   void AwaitServing(size_t i) {
     const absl::Duration deadline = clock_.Monotonic() + kLongTimeout;
     group::Failure failure = group::Failure::kNoLeader;
@@ -200,8 +203,8 @@ class ClusterTest : public ::testing::Test {
     return Propose(i, kv::PutRequest{.key = key, .value = value}, timeout);
   }
 
-  // As clients do: until it is known to have happened. An election on a busy machine may get in the
-  // way of any one try.
+  // Retries the put until it succeeds. On a busy machine, any attempt may fail because of an
+  // election.
   kv::Revision MustPut(size_t i, const std::string& key, const std::string& value) {
     const absl::Duration deadline = clock_.Monotonic() + kLongTimeout;
     group::ProposeOutcome write;
@@ -217,7 +220,7 @@ class ClusterTest : public ::testing::Test {
         [&](auto done) { nodes_[i]->AwaitReadable(nodes_[i]->Now() + timeout, done); });
   }
 
-  // The value at a node; "<absent>" when it has none.
+  // Returns the local value of `key` on node `i`, or "<absent>".
   std::string LocalGet(size_t i, const std::string& key) {
     kv::RangeRequest range;
     range.key = key;
@@ -231,7 +234,7 @@ class ClusterTest : public ::testing::Test {
     return LocalGet(i, key);
   }
 
-  // Waits for a leader that serves, as the node itself sees it.
+  // Waits until a node reports itself as the serving leader, and returns its index.
   size_t Leader() {
     for (;;) {
       MustPut(FirstRunning(), "leader-probe", "x");

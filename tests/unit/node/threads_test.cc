@@ -17,7 +17,7 @@ namespace {
 
 constexpr absl::Duration kWorkerTestTimeout = absl::Seconds(20);
 
-// Workers with a thread of their own, and those on an event loop.
+// The parameter selects workers on an event loop (true) or on a dedicated thread (false).
 class ThreadsTest : public ::testing::TestWithParam<bool> {
  protected:
   ThreadsTest() : runner_([this] { loop_.Run(); }) {}
@@ -40,7 +40,7 @@ std::string WorkerKindName(const ::testing::TestParamInfo<bool>& param_info) {
 }
 INSTANTIATE_TEST_SUITE_P(, ThreadsTest, ::testing::Bool(), WorkerKindName);
 
-// A wake-up that gets lost leaves the last items in the box.
+// A lost wakeup would leave the last items in the mailbox.
 TEST_P(ThreadsTest, DeliversAllPostedItems) {
   constexpr int kPosters = 3;
   constexpr int kItems = 20'000;
@@ -50,7 +50,7 @@ TEST_P(ThreadsTest, DeliversAllPostedItems) {
   absl::Notification all;
   worker->Start([&] {
     taken += static_cast<int>(box.Take().size());
-    // Not again by a turn that found nothing.
+    // The worker may run again with an empty mailbox, so avoid notifying twice.
     if (taken == kPosters * kItems && !all.HasBeenNotified()) all.Notify();
     return absl::InfiniteDuration();
   });
@@ -65,7 +65,7 @@ TEST_P(ThreadsTest, DeliversAllPostedItems) {
   worker->Stop();
 }
 
-// Says what the backlog was when it went into the box.
+// Records the mailbox's backlog at the moment the probe is moved into the mailbox.
 struct BacklogProbe {
   BacklogProbe(const group::Mailbox<BacklogProbe>* to, size_t* seen) : box(to), backlog(seen) {}
   BacklogProbe(BacklogProbe&& other) : BacklogProbe(other.box, other.backlog) {
@@ -75,7 +75,7 @@ struct BacklogProbe {
   size_t* backlog;
 };
 
-// The worker may be done with it at once, and the backlog must not wrap around.
+// Otherwise, the worker could process the item immediately and underflow the backlog.
 TEST_P(ThreadsTest, BacklogCountsItemBeforeItIsVisible) {
   const auto worker = NewWorker();
   group::Mailbox<BacklogProbe> box(worker.get());

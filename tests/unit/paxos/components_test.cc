@@ -1,4 +1,4 @@
-// The smaller parts of the core: catch-up, command queue, outbox, read rounds, tally.
+// Tests for the smaller Paxos components: catch-up, command queue, outbox, read rounds and tally.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -35,9 +35,9 @@ TEST(TallyTest, RequiresMajorityOfDistinctVoters) {
   }
 }
 
-// After a restart the log's value of a slot at or below the recorded watermark counts as chosen.
-// Only the acceptor's own watermark says so; the leader's may cover a slot where this node accepted
-// a value that lost.
+// After a restart, logged values at or below the recorded watermark are treated as chosen. This is
+// only safe with the acceptor's own watermark. The leader's watermark may cover a slot in which
+// this node accepted a value that was not chosen.
 TEST(AcceptorTest, RecordsLocalWatermark) {
   Acceptor acceptor(Ballot(), {}, 100);
   const auto result =
@@ -84,7 +84,7 @@ TEST(CatchUpTest, RotatesThroughPeersOnTimeout) {
   EXPECT_EQ(catch_up.PeerToQuery(Slot(), 0), NodeId(2));
   std::set<NodeId> queried;
   for (uint64_t now = 2; now <= 6; now += 2) {
-    catch_up.ObservePeer(NodeId(2), Slot(9));  // it speaks, but does not teach
+    catch_up.ObservePeer(NodeId(2), Slot(9));  // reachable, but sends no catch-up response
     queried.insert(*catch_up.PeerToQuery(Slot(), now));
   }
   EXPECT_EQ(queried, (std::set<NodeId>{NodeId(1), NodeId(2), NodeId(3)}));
@@ -96,7 +96,7 @@ TEST(CommandQueueTest, TakesWholeCommandsUpToBatchSize) {
   CommandQueue queue(10'000);
   for (uint64_t i = 0; i < 3; ++i) ASSERT_TRUE(queue.Push({{NodeId(1), i}, std::string(100, 'x')}));
   EXPECT_THAT(queue.Take(400), SizeIs(2));
-  EXPECT_THAT(queue.Take(1), SizeIs(1));  // one that is larger than a batch has a slot of its own
+  EXPECT_THAT(queue.Take(1), SizeIs(1));  // an oversized command gets its own slot
   EXPECT_TRUE(queue.empty());
   EXPECT_EQ(queue.bytes(), 0u);
 }
@@ -182,7 +182,7 @@ TEST(ReadRoundsTest, DefersNewReadsToNextRound) {
   ASSERT_TRUE(rounds.ShouldStart());
   rounds.Start(Slot(6), configuration);
   EXPECT_FALSE(rounds.OnAck(NodeId(1), first));
-  EXPECT_FALSE(rounds.OnAck(NodeId(2), first));  // late, and about the first round
+  EXPECT_FALSE(rounds.OnAck(NodeId(2), first));  // late ack for the first round
 }
 
 TEST(ReadRequestsTest, ClosesEachRequestOnce) {

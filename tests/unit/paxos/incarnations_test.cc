@@ -1,4 +1,4 @@
-// Whether a log may vote, and where a state came from.
+// Tests for log incarnations, voting eligibility and snapshot installation.
 #include "services/paxos/incarnations.h"
 
 #include <gtest/gtest.h>
@@ -10,8 +10,8 @@
 namespace synod::paxos {
 namespace {
 
-// While a snapshot came the node learned the same slots, and more; its log was too slow to hand
-// them out before.
+// During a snapshot transfer, the node learns the same slots and one more. They are not delivered
+// before the snapshot is installed, because the log has not synced them.
 TEST(SnapshotTest, SkipsChosenValuesCoveredBySnapshot) {
   ReplicaHarness replica(1);
   for (uint64_t slot = 1; slot <= 4; ++slot) {

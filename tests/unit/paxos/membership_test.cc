@@ -1,4 +1,4 @@
-// Configurations that change by the α-window.
+// Tests for reconfiguration with the α window.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -54,14 +54,14 @@ TEST(ConfigurationHistoryTest, ChangeTakesEffectAfterOneWindow) {
   EXPECT_TRUE(history.Choose(Slot(5), ChangeOf(Slot(), {NodeId(1), NodeId(2)}), 8));
   EXPECT_EQ(history.At(Slot(12)).voters().size(), 1u);
   EXPECT_EQ(history.At(Slot(13)).voters().size(), 2u);
-  // Until the first slot it governs is next, both may still have to decide.
+  // Both configurations need a quorum until all slots of the old configuration are chosen.
   Tally one;
   one.Add(NodeId(1));
   EXPECT_FALSE(history.IsQuorumOfAll(one, Slot(5)));
   EXPECT_THAT(history.MembersAbove(Slot(11)), ElementsAre(NodeId(1), NodeId(2)));
   history.Choose(Slot(12), Value(), 8);
   EXPECT_THAT(history.MembersAbove(Slot(12)), ElementsAre(NodeId(1), NodeId(2)));
-  // The one before is remembered until the next comes.
+  // The previous configuration is retained until the next change.
   EXPECT_EQ(history.size(), 2u);
 }
 
@@ -108,14 +108,14 @@ TEST(ConfigurationTest, QuorumCountsOnlyVoters) {
   EXPECT_TRUE(tally.IsQuorum(configuration));
 }
 
-// A leader of the old configuration alone does not know what was chosen in the new one.
+// A leader with only a quorum of the old configuration cannot know what the new one has chosen.
 TEST(ProposerTest, RecoveryRequiresQuorumInEveryConfiguration) {
   ConfigurationHistory history(testing::ConfigurationOf({NodeId(1), NodeId(2), NodeId(3)}));
   const Ballot ballot{9, NodeId(1)};
   Proposer proposer(&history, ballot, 8, 1000);
   proposer.OnPromise(NodeId(1), {ballot, Slot(4), {}}, Slot(4));
   ASSERT_TRUE(proposer.OnPromise(NodeId(2), {ballot, Slot(4), {}}, Slot(4)));
-  proposer.Repropose(Slot(4), 0);  // its barrier
+  proposer.Repropose(Slot(4), 0);  // the barrier
   proposer.DiscardThrough(Slot(5));
   ASSERT_TRUE(proposer.RecoveryComplete(Slot(5)));
   proposer.Propose(Value(), Slot(5), 0);
@@ -129,8 +129,8 @@ TEST(ProposerTest, RecoveryRequiresQuorumInEveryConfiguration) {
   EXPECT_TRUE(proposer.RecoveryComplete(Slot(6)));
 }
 
-// Simulator, seed 4216: a new member restarted with a state from before it was added, heard that
-// the configuration with itself in it needs no former member, and left for good.
+// A new member may restart with a state that predates its addition. If it then learns that a later
+// configuration is sealed, it must not conclude that it was removed.
 TEST(MembershipTest, LaggingMemberDoesNotReportRemoved) {
   ReplicaHarness replica(4);
   EXPECT_FALSE(replica->status().removed) << "no heartbeat received yet";

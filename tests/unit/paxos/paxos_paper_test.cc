@@ -1,5 +1,5 @@
-// One test per claim of Paxos Made Simple (PMS: Lamport 2001) about one acceptor, proposer or
-// learner. tests/scenarios has those about several nodes.
+// One test for each claim in Paxos Made Simple (PMS, Lamport 2001) about a single acceptor,
+// proposer or learner. Claims about multiple nodes are covered in tests/scenarios.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -40,7 +40,7 @@ TEST(PaxosPaperTest, P1AcceptsFirstProposal) {
   EXPECT_TRUE(std::holds_alternative<Accepted>(result->reply));
 }
 
-// PMS 2.2, P1a: a proposal is accepted iff no prepare with a higher number was answered.
+// PMS 2.2, P1a: an acceptor accepts a proposal iff it has not responded to a higher prepare.
 TEST(PaxosPaperTest, P1aRejectsAcceptBelowPromise) {
   Acceptor acceptor = NewAcceptor();
   acceptor.OnPrepare({At(5), Slot()}, Slot(), {}, kMaxPromiseBytes);
@@ -68,7 +68,7 @@ TEST(PaxosPaperTest, Phase1bReportsHighestAcceptedProposalPerSlot) {
   EXPECT_EQ(promise.accepted[1].slot, Slot(4));
 }
 
-// PMS 2.2, phase 1b: a prepare below the promise is not answered with a promise.
+// PMS 2.2, phase 1b: a prepare below the promised ballot does not get a promise.
 TEST(PaxosPaperTest, Phase1bRejectsPrepareBelowPromise) {
   Acceptor acceptor = NewAcceptor();
   acceptor.OnPrepare({At(5), Slot()}, Slot(), {}, kMaxPromiseBytes);
@@ -77,7 +77,7 @@ TEST(PaxosPaperTest, Phase1bRejectsPrepareBelowPromise) {
   EXPECT_EQ(acceptor.promised(), At(5));
 }
 
-// PMS 2.2, P2c: the value of the highest-numbered proposal among the answers of a majority.
+// PMS 2.2, P2c: propose the value of the highest-numbered proposal reported by a majority.
 TEST(PaxosPaperTest, P2cProposesHighestNumberedValue) {
   const ConfigurationHistory configurations(kThreeVoters);
   Proposer proposer(&configurations, At(9), 10, kWindowBytes);
@@ -88,7 +88,7 @@ TEST(PaxosPaperTest, P2cProposesHighestNumberedValue) {
   EXPECT_EQ(proposer.Repropose(Slot(), 0).value, ValueOf("b"));
 }
 
-// PMS 2.2: "a majority": no proposal before that, and no acceptor counts twice.
+// PMS 2.2: phase 2 requires promises from "a majority", and no acceptor is counted twice.
 TEST(PaxosPaperTest, Phase2RequiresMajorityOfPromises) {
   const ConfigurationHistory configurations(
       testing::ConfigurationOf({NodeId(1), NodeId(2), NodeId(3), NodeId(4), NodeId(5)}));
@@ -113,8 +113,8 @@ TEST(PaxosPaperTest, ChoosingRequiresMajority) {
   EXPECT_TRUE(proposer.OnAccepted(NodeId(3), Slot(1)));
 }
 
-// PMS 2.3 and P2b: the watermark of a ballot makes a value chosen only where it was accepted at
-// that very ballot.
+// PMS 2.3 and P2b: a leader's watermark marks a value as chosen only if the value was accepted at
+// that leader's ballot.
 TEST(PaxosPaperTest, WatermarkDoesNotChooseValueFromOtherBallot) {
   Acceptor acceptor = NewAcceptor();
   acceptor.OnAccept(AcceptOf(At(1), 1, "stale"), Slot());
@@ -134,7 +134,7 @@ TEST(PaxosPaperTest, BallotsAreUniquePerNode) {
   EXPECT_LT(At(3, 9), At(4, 1));
 }
 
-// PMS 3: a new leader fills the gaps below what it found "with no-op commands".
+// PMS 3: a new leader fills the gaps below the highest reported slot "with no-op commands".
 TEST(PaxosPaperTest, FillsGapsWithNoOps) {
   const ConfigurationHistory configurations(kThreeVoters);
   Proposer proposer(&configurations, At(9), 10, kWindowBytes);
@@ -151,7 +151,8 @@ TEST(PaxosPaperTest, FillsGapsWithNoOps) {
   EXPECT_EQ(accepts[3].slot, proposer.barrier());
 }
 
-// What one acceptor knows to be chosen is not proposed anew because another had it only accepted.
+// A slot that one acceptor reports as chosen is not re-proposed, even if another reports a vote in
+// it.
 TEST(PaxosPaperTest, DoesNotReproposeChosenSlots) {
   const ConfigurationHistory configurations(kThreeVoters);
   Proposer proposer(&configurations, At(9), 10, kWindowBytes);
@@ -160,7 +161,8 @@ TEST(PaxosPaperTest, DoesNotReproposeChosenSlots) {
   EXPECT_EQ(proposer.Repropose(Slot(1), 0).slot, Slot(2));
 }
 
-// PMS 3: "a leader can get α commands ahead": slot s only when all through s-α are chosen.
+// PMS 3: "a leader can get α commands ahead". It proposes in slot s only when all slots through s-α
+// are chosen.
 TEST(PaxosPaperTest, LeaderProposesAtMostAlphaSlotsAhead) {
   const ConfigurationHistory configurations(testing::ConfigurationOf({NodeId(1)}));
   Proposer proposer(&configurations, At(1), 3, kWindowBytes);
@@ -172,7 +174,7 @@ TEST(PaxosPaperTest, LeaderProposesAtMostAlphaSlotsAhead) {
   EXPECT_TRUE(proposer.CanPropose(Slot(1)));
 }
 
-// PMS 3: phase 2 of different slots may complete in any order; application is in slot order.
+// PMS 3: slots may complete phase 2 in any order, but are applied in slot order.
 TEST(PaxosPaperTest, DeliversChosenValuesInSlotOrder) {
   Learner learner{Slot()};
   learner.Choose(Slot(2), ValueOf("b"));

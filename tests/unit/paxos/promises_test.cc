@@ -1,4 +1,4 @@
-// What phase 1 gathers, and what promises leave out.
+// Tests for collecting phase 1 promises, including promises that withhold votes.
 #include "services/paxos/promises.h"
 
 #include <gtest/gtest.h>
@@ -93,7 +93,7 @@ TEST(PromisesTest, WithholdsChosenSlotWithoutLocalVote) {
   EXPECT_EQ(promise.withheld[0].bound, Ballot::Max());
 }
 
-// However a log is riddled, and however much of it is known: a promise stays small.
+// A promise stays small no matter how many unknown votes and chosen slots alternate in the log.
 TEST(PromisesTest, LimitsNumberOfWithheldRanges) {
   Acceptor acceptor(At(3), {}, 100);
   std::vector<UnknownVote> unknown;
@@ -110,7 +110,8 @@ TEST(PromisesTest, LimitsNumberOfWithheldRanges) {
   EXPECT_EQ(promise.withheld.back().bound, Ballot::Max());
 }
 
-// A later promise tells of a vote that the first quorum hid: it is proposed again, not overwritten.
+// A late promise reports a vote that the first quorum did not. The value must be re-proposed, not
+// overwritten.
 TEST(PromisesTest, VoteInLatePromiseAdvancesBarrier) {
   const ConfigurationHistory three(kThreeVoters);
   Proposer proposer(&three, At(9), 128, 1 << 20);
@@ -124,7 +125,7 @@ TEST(PromisesTest, VoteInLatePromiseAdvancesBarrier) {
   EXPECT_EQ(proposed, (std::vector<Value>{Value(), ValueOf("a"), Value()}));
 }
 
-// Of what lies between, nobody would have said anything.
+// No promise would cover the slots between the proposer's watermark and the first reported slot.
 TEST(PromisesTest, IgnoresPromiseThatSkipsUnknownSlots) {
   const ConfigurationHistory three(kThreeVoters);
   Proposer proposer(&three, At(9), 128, 1 << 20);
@@ -138,7 +139,8 @@ TEST(PromisesTest, IgnoresPromiseThatSkipsUnknownSlots) {
   EXPECT_EQ(proposer.next_slot(), Slot(6));
 }
 
-// Something was learned between Prepare and the last promise of the quorum, which had forgotten.
+// The proposer learns more slots between the Prepare and the last promise of the quorum, which
+// comes from an acceptor with lost votes.
 TEST(PromisesTest, PlacesBarrierAboveSlotsLearnedSincePrepare) {
   const ConfigurationHistory history(kThreeVoters);
   const Ballot ballot{9, NodeId(1)};
@@ -152,8 +154,8 @@ TEST(PromisesTest, PlacesBarrierAboveSlotsLearnedSincePrepare) {
   EXPECT_FALSE(proposer.RecoveryComplete(Slot(3)));
 }
 
-// Nobody in reach knew in which slots something was chosen; then one comes who teaches a part of
-// it.
+// No reachable node knows which slots are chosen. Then the proposer learns some of them, including
+// its barrier slot, through catch-up.
 TEST(PromisesTest, AdvancesBarrierChosenByAnotherBallot) {
   const ConfigurationHistory three(kThreeVoters);
   Proposer proposer(&three, At(9), 8, 1000);
@@ -164,8 +166,8 @@ TEST(PromisesTest, AdvancesBarrierChosenByAnotherBallot) {
   EXPECT_EQ(proposer.barrier(), Slot(3));
 }
 
-// The votes of the one who answers do not fit in a promise: the leader asks for more as it goes,
-// without waiting for a tick.
+// The acceptor's votes do not fit in one promise. The leader requests the rest as it makes
+// progress, without waiting for a tick.
 TEST(PromisesTest, LeaderRequestsWithheldVotes) {
   constexpr int kVotes = 50;
   RecoveredState voted = VoterState(At(1, 3));
@@ -178,7 +180,8 @@ TEST(PromisesTest, LeaderRequestsWithheldVotes) {
   ReplicaHarness leader(1, VoterState(At(1, 3)));
   while (leader->status().role != Role::kPreVoting) leader->Tick();
 
-  // One round trip for the probe, two for each part; the barrier goes with the last.
+  // The pre-vote takes one round trip and each vote takes two. The barrier is sent with the last
+  // vote.
   for (int trip = 0; trip < 1 + 2 * kVotes; ++trip) {
     ASSERT_FALSE(leader->status().leader_serving) << trip;
     for (Message& message : leader.ProcessReady()) voter->Step(std::move(message));

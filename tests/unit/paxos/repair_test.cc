@@ -1,6 +1,6 @@
-// What one replica with a damaged log may and may not say. The rules are those of Alagappan et al.,
-// "Protocol-Aware Recovery for Consensus-Based Storage" (FAST 2018), section 3, put in terms of
-// ballots; tests/scenarios and the corruption matrix have them for whole clusters.
+// Tests for a single replica with a corrupt log. The rules are those of Alagappan et al.,
+// "Protocol-Aware Recovery for Consensus-Based Storage" (FAST 2018), section 3, adapted to ballots.
+// tests/scenarios and the corruption matrix cover whole clusters.
 #include <gtest/gtest.h>
 
 #include <utility>
@@ -12,8 +12,7 @@
 namespace synod::paxos {
 namespace {
 
-// What is chosen above a gap stays what the log holds there: a late Accept of a replaced leader
-// must not take its place.
+// A late Accept from a deposed leader must not overwrite a chosen value above a gap in the log.
 TEST(RepairTest, IgnoresConflictingAcceptForChosenSlotAboveGap) {
   for (const bool same : {true, false}) {
     RecoveredState recovered = VoterState(At(3));
@@ -25,8 +24,8 @@ TEST(RepairTest, IgnoresConflictingAcceptForChosenSlotAboveGap) {
   }
 }
 
-// The watermark proves the value, but the log still takes the slot for lost: it would be unknown
-// again after the next restart, and could not be taught.
+// The watermark proves that the value is chosen, but the log still marks the slot as lost. Without
+// a new record, the slot would be unknown after the next restart and unavailable for catch-up.
 TEST(RepairTest, RelearnsSuspectSlotDespiteWatermark) {
   for (const bool suspect : {false, true}) {
     RecoveredState recovered = VoterState(At(3));
@@ -53,8 +52,8 @@ TEST(RepairTest, NewVoteReplacesLostVote) {
   EXPECT_EQ(promise.withheld[0].first, Slot(2));
 }
 
-// Lost votes may have helped to choose what only the leader knows by now; were it to vanish,
-// silence would erase that.
+// A lost vote may have helped choose a value that only the leader still knows. If the replica
+// stopped reporting the loss and the leader failed, that value could be overwritten.
 TEST(RepairTest, ClearsLostVotesOnlyAfterCatchingUp) {
   RecoveredState recovered = VoterState(At(3));
   recovered.lost_through = At(3);
@@ -66,13 +65,13 @@ TEST(RepairTest, ClearsLostVotesOnlyAfterCatchingUp) {
   };
   replica.Receive(2, Heartbeat{{5, NodeId(2)}, Slot(2), 1, Slot(), /*serves=*/true});
   EXPECT_EQ(lost_through(), At(3));
-  // What is chosen later does not matter: under load it would never be caught up with.
+  // Slots chosen later are not required. Otherwise the replica might never catch up under load.
   replica.Receive(3, Heartbeat{{round, NodeId(3)}, Slot(9), 1, Slot(), /*serves=*/true});
   replica.Receive(2, Learned{{{Slot(1), ValueOf("a")}, {Slot(2), ValueOf("b")}}, Slot(2)});
   EXPECT_EQ(lost_through(), Ballot());
 }
 
-// The leader of the very ballot has not asked again since the votes were lost.
+// A leader at the same ballot has not run phase 1 since the votes were lost.
 TEST(RepairTest, LeaderAtSameBallotDoesNotClearLostVotes) {
   RecoveredState recovered = VoterState(At(3));
   recovered.lost_through = At(3);
@@ -81,7 +80,7 @@ TEST(RepairTest, LeaderAtSameBallotDoesNotClearLostVotes) {
   EXPECT_EQ(std::get<HeartbeatReply>(replica.ProcessReady().back().body).lost_through, At(3));
 }
 
-// Else the log would still hold the older vote, and teach it after the next restart.
+// Otherwise the log would still hold the older vote and serve it to peers after the next restart.
 TEST(RepairTest, LogsValueLearnedInSuspectSlot) {
   RecoveredState recovered = VoterState(At(3));
   recovered.accepted = {{Slot(1), At(1), ValueOf("a")}};
@@ -93,8 +92,8 @@ TEST(RepairTest, LogsValueLearnedInSuspectSlot) {
   EXPECT_TRUE(std::holds_alternative<LearnedRecord>(ready.records[0].body));
 }
 
-// The state engine is gone, the log is whole but truncated: the node votes, says how far the slots
-// it has forgotten are chosen, and waits for a snapshot.
+// The state engine is lost, and the log is intact but truncated. The node still votes, reports the
+// truncated slots as chosen and waits for a snapshot.
 TEST(RepairTest, PromiseReportsVoteFloorAfterStateLoss) {
   RecoveredState recovered = VoterState();
   recovered.vote_floor = Slot(10);

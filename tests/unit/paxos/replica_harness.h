@@ -1,4 +1,4 @@
-// One replica by itself: the test plays the other voters, and makes durable what it wants logged.
+// Harness for a single replica. The test acts as the other voters and as the log.
 #ifndef SYNOD_TESTS_UNIT_PAXOS_REPLICA_HARNESS_H_
 #define SYNOD_TESTS_UNIT_PAXOS_REPLICA_HARNESS_H_
 
@@ -12,7 +12,7 @@
 
 namespace synod::paxos {
 
-// Of one of the voters 1, 2 and 3, whose log may vote.
+// Returns the recovered state of a voter in the cluster {1, 2, 3}, with voting enabled.
 inline RecoveredState VoterState(Ballot promised = Ballot()) {
   RecoveredState recovered;
   recovered.may_vote = true;
@@ -33,7 +33,7 @@ class ReplicaHarness {
     replica_->Step({GroupId(1), NodeId(from), self_, std::move(body)});
   }
 
-  // Carries out all that is ready, and returns the messages.
+  // Processes all pending Ready batches and returns the messages sent.
   std::vector<Message> ProcessReady() {
     std::vector<Message> sent;
     while (replica_->HasReady()) {
@@ -46,7 +46,8 @@ class ReplicaHarness {
     return sent;
   }
 
-  // It runs for leader, and `voter` welcomes and promises as told; returns its ballot.
+  // Runs an election in which `voter` grants the pre-vote and responds with `promise`. Returns the
+  // new leader's ballot.
   Ballot BecomeLeader(uint64_t voter, Promise promise) {
     while (replica_->status().role != Role::kPreVoting) replica_->Tick();
     Receive(voter, PreVoteReply{{replica_->status().promised.round + 1, self_}, true, {}, {}});

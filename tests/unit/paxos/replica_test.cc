@@ -1,4 +1,4 @@
-// What one replica refuses, and when it gives up.
+// Tests for the conditions under which a single replica rejects requests or steps down.
 #include "services/paxos/replica.h"
 
 #include <gtest/gtest.h>
@@ -52,7 +52,7 @@ TEST(ReplicaTest, IgnoresBallotThatDoesNotMatchSender) {
   EXPECT_EQ(replica->status().leader_ballot, Ballot());
 }
 
-// Simulator seed 740554597762: the state was lost when all members that the flags name had gone.
+// The state may be lost after all members listed in the flags have left the cluster.
 TEST(ReplicaTest, AddsSenderToContactsWhenStateIsMissing) {
   RecoveredState lost;
   lost.contacts = {NodeId(2)};
@@ -110,8 +110,8 @@ TEST(ReplicaTest, FollowerReadRequestConfirmsLeadership) {
   EXPECT_EQ(count_replies(4, {ballot, 4, true}), 0u) << "the sender is not a voter";
 }
 
-// Simulator seed 2432: a promise says that slots are chosen, and who knew them vanishes. A quorum
-// answers all the while, and nothing was ever served again.
+// A promise reports slots as chosen, and then the only node that has their values fails. A quorum
+// keeps acknowledging heartbeats, but the leader can never serve and must step down.
 TEST(ReplicaTest, LeaderStepsDownWhenCatchUpStalls) {
   ReplicaHarness replica(1);
   const Ballot ballot =

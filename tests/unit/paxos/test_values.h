@@ -1,4 +1,4 @@
-// Short names for what tests of the parts are made of.
+// Constants and shorthand constructors for the Paxos unit tests.
 #ifndef SYNOD_TESTS_UNIT_PAXOS_TEST_VALUES_H_
 #define SYNOD_TESTS_UNIT_PAXOS_TEST_VALUES_H_
 

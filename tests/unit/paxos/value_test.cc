@@ -37,7 +37,7 @@ TEST(ValueTest, RejectsTruncatedInput) {
   const std::string bytes(value.bytes().data(), value.bytes().size());
   for (size_t size = 1; size < bytes.size(); ++size) {
     const auto parsed = Value::Parse(bytes.substr(0, size));
-    // A cut between two commands is a whole, shorter value.
+    // Truncating at a command boundary yields a valid, shorter value.
     if (size == 1 + 20 + 3) continue;
     EXPECT_FALSE(parsed.ok()) << size;
   }

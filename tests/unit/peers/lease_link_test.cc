@@ -56,7 +56,7 @@ TEST(LeaseLinkTest, ReturnsRetryOnFailedCall) {
   const PeerNode::LeaseCall call = leader->TakeLeaseCall();
   leader.reset();
   EXPECT_EQ(result.get(), LeaseResult()) << "the connection ended";
-  call.done({{Kind::kSeconds, 60}});  // harmless after the transport is gone
+  call.done({{Kind::kSeconds, 60}});  // Must be safe after the transport is destroyed.
 }
 
 TEST(LeaseLinkTest, ReturnsRetryOnTimeout) {

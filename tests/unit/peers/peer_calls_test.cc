@@ -1,4 +1,4 @@
-// Calls between members: joining, snapshots, hashes and membership changes.
+// Tests for calls between members: joining, snapshots, hashes and membership changes.
 #include "services/peers/calls/peer_calls.h"
 
 #include <gtest/gtest.h>
@@ -166,7 +166,7 @@ TEST_P(PeerCallsTest, UnsentChangeFailsWithFailedPrecondition) {
       ForwardMemberChange(unknown, kAddMember, kPeerTestTimeout, kNeverCancelled).status()));
 }
 
-// A node that stops does not wait for a leader that hangs.
+// Shutdown must not wait for an unresponsive leader.
 TEST_P(PeerCallsTest, CancelsMembershipChange) {
   callee_.BecomeLeader();
   callee_.HoldChanges();

@@ -25,7 +25,7 @@ Value Batch() {
       {{{NodeId(5), 6}, std::string("put\0a", 5)}, {{NodeId(5), 7}, std::string(3000, 'x')}});
 }
 
-// One of each kind, every field set.
+// Returns at least one message of each type, covering every field.
 std::vector<MessageBody> AllKinds() {
   return {
       paxos::PreVote{kBallot, Slot(3)},
@@ -111,8 +111,8 @@ TEST(PeerCodecTest, PreservesAcceptFields) {
 
 struct BadCase {
   const char* name;
-  MessageBody body;                                  // valid
-  std::function<void(paxos::v1::Message&)> corrupt;  // what makes it bad
+  MessageBody body;                                  // A valid message body.
+  std::function<void(paxos::v1::Message&)> corrupt;  // Makes the encoded message invalid.
 };
 
 TEST(PeerCodecTest, RejectsInvalidMessages) {
@@ -184,13 +184,13 @@ TEST(PeerCodecTest, RejectsInvalidMessages) {
 }
 
 TEST(PeerCodecTest, RejectsTruncatedAndUnknownMessages) {
-  // A cut is refused wherever it falls inside the body.
+  // Truncation at any point must be rejected.
   const std::string encoded = Serialize(With(paxos::Accept{kBallot, Slot(8), Batch(), Slot(7)}));
   for (size_t size = 0; size < encoded.size(); size += 7) {
     EXPECT_EQ(Parse(encoded.substr(0, size)).status().code(), absl::StatusCode::kInvalidArgument)
         << size;
   }
-  // A body of a later release: field 99, length 1.
+  // A message type from a future release: field 99, length 1.
   const std::string unknown("\x08\x01\x9a\x06\x01x", 6);
   const absl::Status status = Parse(unknown).status();
   EXPECT_EQ(status.code(), absl::StatusCode::kInvalidArgument);

@@ -1,4 +1,4 @@
-// Which nodes may connect, and how long a connection lives.
+// Tests for peer admission and the connection lifecycle.
 
 #include <gtest/gtest.h>
 
@@ -27,15 +27,15 @@ TEST(PeerLinkTest, ReconnectsToRestartedPeerPromptly) {
   ASSERT_TRUE(a.AwaitLink(NodeId(2), absl::StatusCode::kOk));
 
   b.reset();
-  // Noticed although nothing is being sent.
+  // The disconnect is detected even though the link is idle.
   ASSERT_TRUE(a.AwaitLink(NodeId(2), absl::StatusCode::kUnavailable));
-  a.transport().Send({Heartbeat(a.id(), NodeId(2), 1)});  // dropped
+  a.transport().Send({Heartbeat(a.id(), NodeId(2), 1)});  // Dropped.
 
   b = std::make_unique<PeerNode>(2, [&](auto& options) { options.listen = address; });
   const absl::Time restarted = absl::Now();
   b->transport().SetPeers({{a.id(), {kDeadUrl}}}, 1);
   ASSERT_TRUE(a.AwaitLink(NodeId(2), absl::StatusCode::kOk));
-  EXPECT_LT(absl::Now() - restarted, absl::Seconds(3));  // 1 s, and slack for a loaded machine
+  EXPECT_LT(absl::Now() - restarted, absl::Seconds(3));  // 1 s plus slack for a loaded machine.
   a.transport().Send({Heartbeat(a.id(), NodeId(2), 2)});
   ASSERT_TRUE(b->AwaitReceived(1));
   EXPECT_EQ(RoundOf(b->received()[0]), 2u);
@@ -54,7 +54,7 @@ TEST(PeerLinkTest, RejectsClusterIdMismatch) {
 
 TEST(PeerLinkTest, RejectsUnknownPeersAndMisdirectedStreams) {
   PeerNode a(1), b(2), c(3);
-  // c is no member for b; a takes b's address for node 9's.
+  // Node b does not list c as a member, and node a has b's address configured for node 9.
   a.transport().SetPeers({{NodeId(9), {b.url()}}}, 1);
   b.transport().SetPeers({{a.id(), {kDeadUrl}}}, 1);
   c.transport().SetPeers({{b.id(), {b.url()}}}, 1);
@@ -73,7 +73,7 @@ TEST(PeerLinkTest, ClosesStreamsOfRemovedMembers) {
   EXPECT_TRUE(absl::StrContains(a.link(b.id()).message(), "node 1 has been removed"));
 }
 
-// A node that is behind cannot know whether a stranger has been removed or is yet to come.
+// A lagging node cannot determine whether an unknown peer was removed or has just been added.
 TEST(PeerLinkTest, AcceptsUnknownPeerOnceAdded) {
   PeerNode a(1), b(2);
   b.transport().SetPeers({}, 1);
@@ -98,7 +98,7 @@ TEST(PeerLinkTest, StopsWhileDialing) {
   }
 }
 
-// Sends heartbeats until each of the two has received one from the other.
+// Sends heartbeats until each node has received one from the other.
 bool ExchangeHeartbeats(PeerNode& a, PeerNode& b) {
   return testing::Await(kPeerTestTimeout, [&] {
     a.transport().Send({Heartbeat(a.id(), b.id(), 1)});
@@ -126,7 +126,7 @@ TEST(PeerLinkTest, ConnectsOnSimultaneousDial) {
   }
 }
 
-// The old process stands for one that vanished without closing its socket.
+// `stale` simulates an old process that disappeared without closing its socket.
 TEST(PeerLinkTest, MovedMemberReplacesStaleConnection) {
   for (const uint64_t moved_id : {1, 3}) {
     PeerNode stationary(2), stale(moved_id), moved(moved_id);
@@ -148,7 +148,7 @@ TEST(PeerLinkTest, BothSidesDetectSilentConnection) {
   dialer.transport().SetPeers({{acceptor.id(), {*ParseUrl("http://" + testing::Loopback(port))}}},
                               1);
   ASSERT_TRUE(acceptor.AwaitLink(dialer.id(), absl::StatusCode::kOk));
-  // The open connection stays, but no new one can replace it.
+  // Keep the existing connection but prevent reconnects.
   dialer.transport().SetPeers({{acceptor.id(), {kDeadUrl}}}, 2);
   proxy.Freeze();
   EXPECT_TRUE(AwaitReason(dialer, acceptor.id(), "PING"));

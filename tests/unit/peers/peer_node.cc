@@ -13,7 +13,7 @@ using paxos::Message;
 
 namespace {
 
-// Reads give half a file at most.
+// Serves kSnapshotFiles in chunks of at most three bytes.
 class Snapshot final : public group::SnapshotSource {
  public:
   std::string descriptor() const override { return "three files"; }

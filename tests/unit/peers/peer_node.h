@@ -1,4 +1,4 @@
-// A peer transport in this process, and all that happened to it.
+// An in-process peer transport that records its messages and events.
 #ifndef SYNOD_TESTS_UNIT_PEERS_PEER_NODE_H_
 #define SYNOD_TESTS_UNIT_PEERS_PEER_NODE_H_
 
@@ -23,17 +23,17 @@ namespace synod::peers {
 constexpr absl::Duration kPeerTestTimeout = absl::Seconds(20);
 constexpr ClusterId kCluster(0xc1);
 
-// Connections to this URL are refused.
+// A URL on which nothing is listening.
 inline const Url kDeadUrl{"http", {"127.0.0.1", 1}};
 
 paxos::Message Heartbeat(NodeId from, NodeId to, uint64_t round);
 uint64_t RoundOf(const paxos::Message& heartbeat);
 paxos::Message Accept(NodeId from, NodeId to, size_t bytes);
 
-// The files of the one snapshot that there is.
+// Contents of the files in the default snapshot.
 inline const std::vector<std::string> kSnapshotFiles = {"abcdef", "", "ghij"};
 
-// One file of 1 TiB, which counts its reads.
+// A snapshot with a single 1 TiB file. Counts calls to Read().
 class HugeSnapshot final : public group::SnapshotSource {
  public:
   std::string descriptor() const override { return "huge"; }
@@ -47,12 +47,12 @@ class HugeSnapshot final : public group::SnapshotSource {
   mutable std::atomic<int> reads{0};
 };
 
-// What a store of this one revision is hashed to; an older one has been compacted, and a newer one
-// takes until nobody waits for it.
+// Result of hashing a PeerNode's store at revision 10. Older revisions are reported as compacted.
+// Hashing a newer revision blocks until the call is canceled.
 inline constexpr kv::HashResponse kHashed{.hash = 123, .compact_revision = 4, .revision = 10};
 
-// Knows a joining node by the URL http://known:1, sends the snapshot, hashes its store, and adds
-// members while it leads.
+// A peer with fake call handlers. It accepts joins from http://known:1, serves the default
+// snapshot, hashes its store, and adds members while it is the leader.
 class PeerNode {
  public:
   // `configure` may change the options of the transport before it starts.
@@ -66,7 +66,7 @@ class PeerNode {
   Url url() const { return {"http", {"127.0.0.1", transport_->port()}}; }
   Callee callee(const PeerNode& peer) { return {transport_.get(), peer.id()}; }
 
-  // While blocked the receiver does not return, which no production receiver may do.
+  // Blocks or unblocks the receive callback. Production callbacks must never block.
   void Block(bool blocked) {
     absl::MutexLock lock(&mutex_);
     blocked_ = blocked;
@@ -87,7 +87,7 @@ class PeerNode {
     return mutex_.AwaitWithTimeout(absl::Condition(&reached), kPeerTestTimeout);
   }
 
-  // Hashes that take for ever: one is being made; one has been given up.
+  // Wait until a blocking hash has started or has been canceled, respectively.
   bool AwaitHashing() const { return hashing_.WaitWithTimeout(kPeerTestTimeout); }
   bool AwaitHashCancelled() const { return hash_cancelled_.WaitWithTimeout(kPeerTestTimeout); }
 
@@ -95,12 +95,12 @@ class PeerNode {
     absl::MutexLock lock(&mutex_);
     is_leader_ = true;
   }
-  // From now on changes are taken, and not answered as long as this lives.
+  // Holds subsequent membership changes until TakeHeldChange() is called or the node is destroyed.
   void HoldChanges() {
     absl::MutexLock lock(&mutex_);
     holds_changes_ = true;
   }
-  // What it was asked about leases in one call. The test must answer each.
+  // The lease queries received in one call. The test must call `done` with a result for each.
   struct LeaseCall {
     std::vector<group::LeaseQuery> queries;
     group::LeaseResultsDone done;
@@ -152,14 +152,15 @@ class PeerNode {
   std::vector<group::MembersDone> held_changes_;
   std::deque<LeaseCall> lease_calls_;
   absl::Duration change_timeout_;
-  std::unique_ptr<PeerTransport> transport_;  // last: its callbacks use the others
+  // Must be last because its callbacks use the other fields.
+  std::unique_ptr<PeerTransport> transport_;
 };
 
-// Has the two connect to one another.
+// Makes `a` and `b` dial each other.
 void ConnectBothWays(PeerNode& a, PeerNode& b);
 
-// Connects the two over a connection that `dialer` dials; `acceptor` has a stale URL for it.
-// Returns whether both report the link as up.
+// Makes `dialer` connect to `acceptor`. The acceptor gets an unreachable URL for the dialer.
+// Returns whether both nodes report the link as up.
 bool ConnectOneWay(PeerNode& dialer, PeerNode& acceptor);
 
 }  // namespace synod::peers

@@ -1,4 +1,4 @@
-// The peer port, as seen by a caller that does not follow the protocol.
+// Tests for the peer port, using a raw client that violates the protocol.
 #include <gtest/gtest.h>
 
 #include <functional>
@@ -73,7 +73,7 @@ class PeerPortTest : public ::testing::Test {
   PeerNode node_{2, [this](PeerTransportOptions& options) {
                    options.open_snapshot = [this](Slot, uint64_t) { return snapshot_; };
                  }};
-  int32_t snapshots_ = 0;  // the stream, after the handshake
+  int32_t snapshots_ = 0;  // ID of the snapshot stream. Set by Handshake().
   const std::unique_ptr<test::RawPeer> raw_ = test::RawPeer::Connect(node_.transport().port());
 };
 
@@ -129,13 +129,13 @@ TEST_F(PeerPortTest, DiscardsEntireInvalidEnvelope) {
   const int32_t exchange = Handshake();
   paxos::v1::Envelope bad;
   EncodeMessage(Heartbeat(kCaller, node_.id(), 1), *bad.add_messages());
-  bad.add_messages()->set_group(1);  // no body
+  bad.add_messages()->set_group(1);  // Invalid because it has no body.
   raw_->Send(exchange, GrpcFrame(bad), /*end=*/false);
   EXPECT_TRUE(absl::IsInvalidArgument(AwaitStatus(exchange)));
   EXPECT_TRUE(node_.received().empty());
 }
 
-// A caller that does not read stands for a slow network.
+// A client that does not read simulates a slow network.
 TEST_F(PeerPortTest, HeartbeatOvertakesQueuedSnapshotData) {
   constexpr uint64_t kChunks = 8;
   raw_->Settings({{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 64 << 20}});
@@ -152,12 +152,12 @@ TEST_F(PeerPortTest, HeartbeatOvertakesQueuedSnapshotData) {
   raw_->Step(/*timeout_ms=*/0);
   ASSERT_TRUE(
       testing::Await(kPeerTestTimeout, [&] { return snapshot_->reads.load() == int{kChunks}; }));
-  // SetPeers waits for the loop, which by then has queued the chunks, and later the heartbeat.
+  // SetPeers() synchronizes with the event loop, so the chunks are queued before the heartbeat.
   node_.transport().SetPeers({{kCaller, {kDeadUrl}}}, 1);
   node_.transport().Send({Heartbeat(node_.id(), kCaller, 1)});
   node_.transport().SetPeers({{kCaller, {kDeadUrl}}}, 1);
 
-  // Counts the snapshot bytes that have arrived while the heartbeat has not.
+  // Count the snapshot bytes that arrive before the heartbeat.
   size_t ahead = 0;
   ASSERT_TRUE(RunUntil([&] {
     if (raw_->stream(exchange).data.size() > hello_bytes) return true;

@@ -1,4 +1,4 @@
-// What the transport carries, and what it does when it cannot.
+// Tests for message delivery, ordering and queue limits in the peer transport.
 #include "services/peers/peer_transport.h"
 
 #include <gtest/gtest.h>
@@ -62,12 +62,12 @@ TEST(PeerTransportTest, BoundsQueueOfSlowPeer) {
   PeerNode a(1, [](PeerTransportOptions& options) { options.max_queue_bytes = kQueue; }), b(2);
   ASSERT_TRUE(ConnectOneWay(a, b));
   b.Block(true);
-  // 256 MiB, far more than the queue, an envelope and all buffers of the connection hold.
+  // Send 256 MiB, far more than the queue, one envelope and the connection's buffers can hold.
   constexpr size_t kCount = 4'096;
   for (size_t i = 0; i < kCount; ++i) a.transport().Send({Accept(a.id(), b.id(), kMessage)});
   b.Block(false);
 
-  // What is sent now arrives behind what was kept.
+  // Heartbeats sent now arrive after all messages that were not dropped.
   uint64_t last = 0;
   std::vector<Message> received = b.received();
   while (received.empty() || !std::holds_alternative<paxos::Heartbeat>(received.back().body)) {

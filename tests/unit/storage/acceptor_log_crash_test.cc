@@ -1,5 +1,6 @@
-// Crashes at every point at which the log changes the disk, against a dumb twin: after each restart
-// the log holds a prefix of what was appended that contains everything acknowledged.
+// Crashes the log at every disk operation and compares it against a reference model. After each
+// restart, the log must hold a prefix of the appended records that includes all acknowledged
+// records.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -24,7 +25,7 @@ class CrashingLog {
  public:
   explicit CrashingLog(uint64_t seed) : random_(seed) {}
 
-  // Random work until `failing_operation` fails, then a crash and a restart.
+  // Runs a random workload until `failing_operation` fails, then crashes and restarts.
   void RunAndCrash(uint64_t failing_operation) {
     env_.FailFrom(failing_operation);
     RunWorkload();
@@ -52,7 +53,7 @@ class CrashingLog {
     return log.status();
   }
 
-  // Ends at the first error or after a bounded number of steps.
+  // Stops at the first error or after a bounded number of steps.
   void RunWorkload() {
     absl::Status status = Open();
     for (int step = 0; step < 60 && status.ok(); ++step) status = Step();
@@ -110,7 +111,8 @@ class CrashingLog {
           << "incarnations match no record since the last sync";
     }
     EXPECT_THAT(log_->damage(), ::testing::IsEmpty());
-    // What was lost was never acknowledged; promises that survived on their own stay promised.
+    // Drop the lost records, which were never acknowledged. Promises that survived without their
+    // records remain in effect.
     model_.records.resize(survived);
     for (uint64_t id = 1; id <= kGroups; ++id) {
       model_.records.push_back(
@@ -122,7 +124,7 @@ class CrashingLog {
     log_.reset();
   }
 
-  // Whether the incarnations are the last acknowledged ones or some that were appended after them.
+  // Returns whether the incarnations match the last acknowledged record or a later one.
   bool HasValidIncarnations(GroupId group, const GroupLogState& state) const {
     for (size_t count = acknowledged_; count <= model_.records.size(); ++count) {
       if (model_.Replay(group, count).incarnations == state.incarnations) return true;
@@ -150,7 +152,7 @@ class CrashingLog {
 };
 
 TEST(AcceptorLogCrashTest, AcknowledgedRecordsSurviveCrashAtEveryOperation) {
-  // The same life, crashed at its first operation, its second, ...; creation included.
+  // Crash the same workload at each of its operations, including those that create the log.
   for (uint64_t point = 1; point <= 300; ++point) {
     SCOPED_TRACE(point);
     CrashingLog log(11);
@@ -174,8 +176,8 @@ TEST(AcceptorLogCrashTest, AcknowledgedRecordsSurviveRepeatedCrashes) {
   EXPECT_GT(failures, 200) << "too few crash points were reached";
 }
 
-// A log that is opened, promises a ballot in many groups, so that a copy of the promises has
-// several sectors, and is closed again.
+// Opens the log, promises a ballot and closes the log. Uses enough groups that a manifest copy
+// spans several sectors.
 absl::Status PromiseRound(Env& env, uint64_t round) {
   AcceptorLogOptions options = Options();
   options.segment_bytes = 16 << 10;
@@ -187,9 +189,9 @@ absl::Status PromiseRound(Env& env, uint64_t round) {
   return status.ok() ? (*log)->Sync() : status;
 }
 
-// A process is killed at any point, and the next one loses power at any point: the copy of the
-// promises that the first left in the page cache and the one that the second was at may both be
-// torn.
+// Kills one process at any operation, then cuts power to the next process at any operation. This
+// could tear both the manifest copy that the first process left in the page cache and the copy that
+// the second process was writing.
 TEST(AcceptorLogCrashTest, ConsecutiveCrashesCorruptAtMostOneManifestCopy) {
   bool first_finished = false;
   for (uint64_t first = 1; !first_finished; ++first) {

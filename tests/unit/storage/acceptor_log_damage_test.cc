@@ -1,6 +1,6 @@
-// Every byte of an acknowledged log flipped, values and heads damaged in turn: the log opens, and
-// each record is read intact, or reported with a bound on its ballot, or covered by lost_through.
-// Nothing is silently absent, and nothing stale is taken for chosen.
+// Corrupts each byte of an acknowledged log, including values and headers. The log must open, and
+// each record must be read intact, reported with a bound on its ballot, or covered by lost_through.
+// No record may be lost silently, and no stale vote may be treated as chosen.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -24,7 +24,7 @@ using ::testing::Not;
 using AcceptorLogDamageTest = DamagedLogTest;
 
 TEST_F(AcceptorLogDamageTest, EveryBitFlipIsHarmlessOrReported) {
-  // Without the blank ends and the reserve it is quick enough for every byte there is.
+  // Drop the manifest padding and the reserve segment, so that testing every byte is fast enough.
   for (const char copy : {'a', 'b'}) env_.Contents(ManifestPath("log", copy)).resize(512);
   ASSERT_TRUE(env_.Remove(Records(4)).ok());
   ASSERT_TRUE(env_.Remove(Identifiers(4)).ok());
@@ -33,7 +33,7 @@ TEST_F(AcceptorLogDamageTest, EveryBitFlipIsHarmlessOrReported) {
   for (const std::string& path : env_.Paths()) {
     const std::string& contents = env_.Contents(path);
     for (size_t at = 0; at < contents.size(); ++at) {
-      // Of what was never written, some will do.
+      // Only sample the regions that were never written.
       const bool blank =
           contents.find_first_not_of('\0', at) - at > 100 && at % 512 != 0 && at % 61 != 0;
       if (blank) continue;
@@ -70,7 +70,7 @@ TEST_F(AcceptorLogDamageTest, ReportIncludesFileOffsetSlotAndBallot) {
   EXPECT_EQ(state.unknown[0].slot, Slot(5));
   EXPECT_EQ(state.unknown[0].bound, (paxos::Ballot{3, NodeId(1)})) << "the bound must be exact";
   EXPECT_EQ(state.lost_through, paxos::Ballot()) << "only one record is lost";
-  // Its neighbours can still be taught, it cannot.
+  // The slots before the corrupt record can still be read for catch-up.
   EXPECT_EQ(log->ReadValues(kGroup, Slot(1), Slot(16), 1 << 20).value().size(), 4);
 }
 
@@ -82,7 +82,7 @@ TEST_F(AcceptorLogDamageTest, IdentifiesSlotOfCorruptBatchHeader) {
   EXPECT_EQ(log->State(kGroup).lost_through, paxos::Ballot());
 }
 
-// Learning is no vote: what the node voted for in the slot has records of its own.
+// A learned record is not a vote. Any vote in the slot is stored in a separate record.
 TEST_F(AcceptorLogDamageTest, LostLearnedRecordImpliesNoLostVote) {
   std::string& records = env_.Contents(Records(2));
   const size_t at = records.find("212....");
@@ -92,12 +92,13 @@ TEST_F(AcceptorLogDamageTest, LostLearnedRecordImpliesNoLostVote) {
   ASSERT_EQ(log->State(kGroup).unknown.size(), 1);
   EXPECT_EQ(log->State(kGroup).unknown[0].slot, Slot(12));
   EXPECT_EQ(log->State(kGroup).unknown[0].bound, paxos::Ballot());
-  // The vote that the learned value replaced is no chosen value, though the hint covers its slot.
+  // The vote that the learned value replaced must not be treated as chosen, although the hint
+  // covers its slot.
   EXPECT_GE(log->State(kGroup).chosen_hint, Slot(12));
   EXPECT_TRUE(absl::IsOutOfRange(log->ReadValues(kGroup, Slot(12), Slot(12), 1).status()));
 }
 
-// The lost batch may have held a vote in the slot that was learned later.
+// A lost batch may have held a vote for a slot that was learned later.
 TEST_F(AcceptorLogDamageTest, LostLearnedRecordAfterLostBatchesMayHideVote) {
   ASSERT_TRUE(env_.Remove(Records(1)).ok());
   ASSERT_TRUE(env_.Remove(Identifiers(1)).ok());
@@ -126,7 +127,7 @@ TEST_F(AcceptorLogDamageTest, SupersededRecordIsNotReportedLost) {
     bool found = false;
     for (const uint64_t id : {1, 2, 3}) {
       std::string& records = image->Contents(Records(id));
-      // The payload's length stands before it, so that "9...." is not the end of "109....".
+      // Include the end of the length prefix, so that "9...." does not match inside "109....".
       const size_t at = records.find(std::string("\0\0", 2) + value);
       if (at == std::string::npos) continue;
       records[at + 8] ^= 1;
@@ -139,8 +140,8 @@ TEST_F(AcceptorLogDamageTest, SupersededRecordIsNotReportedLost) {
   }
 }
 
-// A power loss may take identifiers that were never synced; the batches then vouch for one another,
-// and only the last one cannot be told from a torn tail.
+// A power loss may drop identifiers that were never synced. Later batches then prove that earlier
+// batches were durable. Only a corrupt last batch is indistinguishable from a torn tail.
 TEST_F(AcceptorLogDamageTest, WithoutIdentifiersOnlyLastBatchLossIsUndetected) {
   std::string& identifiers = env_.Contents(Identifiers(3));
   identifiers.assign(identifiers.size(), '\0');
@@ -172,7 +173,7 @@ TEST_F(AcceptorLogDamageTest, DropsAndOverwritesTornTail) {
   std::string& records = env_.Contents(Records(3));
   const size_t at = records.find("22....");
   ASSERT_NE(at, std::string::npos);
-  records.replace(at + 1000, 512, std::string(512, '\0'));  // a sector that never arrived
+  records.replace(at + 1000, 512, std::string(512, '\0'));  // a sector that was never persisted
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
   EXPECT_TRUE(model_.Matches(*log, kGroup, model_.records.size()));
   EXPECT_THAT(log->damage(), IsEmpty());
@@ -182,8 +183,8 @@ TEST_F(AcceptorLogDamageTest, DropsAndOverwritesTornTail) {
   EXPECT_TRUE(model_.Matches(*log, kGroup, model_.records.size()));
 }
 
-// The same torn tail in a segment that is damaged as well: nothing may be written there any more,
-// and the torn batch must not come back to life when its number is used again.
+// Tests a torn tail in a segment that is also damaged. The segment must not be written again, and
+// the torn batch must not reappear when its sequence number is reused.
 TEST_F(AcceptorLogDamageTest, TornTailInDamagedSegmentStaysDropped) {
   {
     auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
@@ -216,7 +217,7 @@ TEST_F(AcceptorLogDamageTest, ReportsSwappedSegments) {
 }
 
 TEST_F(AcceptorLogDamageTest, ReportsMisdirectedWrite) {
-  // A batch of the log that landed, whole, where another one belongs.
+  // Overwrite one batch with an intact copy of another batch.
   std::string& records = env_.Contents(Records(1));
   const std::string batch = records.substr(kSegmentHeaderBytes, 1024);
   records.replace(kSegmentHeaderBytes + 1024, 1024, batch);

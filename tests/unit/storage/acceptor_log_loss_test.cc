@@ -1,5 +1,5 @@
-// Files that are gone or short, sectors that cannot be read, and what is lost without a trace: what
-// the log says of it, over restarts, repairs and crashes of the recovery itself.
+// Tests how the log reports missing or truncated files, unreadable sectors and unidentified losses,
+// across restarts, repairs and crashes during recovery.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -20,8 +20,8 @@ using AcceptorLogLossTest = DamagedLogTest;
 
 struct FileDamage {
   const char* name;
-  bool records;                      // of the segment's two files
-  std::optional<uint64_t> truncate;  // else removed
+  bool records;  // Damages the records file if true, otherwise the identifiers file.
+  std::optional<uint64_t> truncate;  // New file size. If unset, the file is removed.
 };
 
 TEST_F(AcceptorLogLossTest, RecoversFromMissingOrTruncatedFiles) {
@@ -47,7 +47,7 @@ TEST_F(AcceptorLogLossTest, RecoversFromMissingOrTruncatedFiles) {
       }
       const auto outcome = Inspect(*image, label);
       ASSERT_TRUE(outcome) << label;
-      const bool unidentified_loss = id == 3;  // further batches may have stood in the last segment
+      const bool unidentified_loss = id == 3;  // The last segment may have held more batches.
       EXPECT_EQ(outcome->lost_through != paxos::Ballot(), unidentified_loss) << label;
       if (!damage.records) {
         EXPECT_TRUE(outcome->intact) << label << ": all batches are intact";
@@ -87,15 +87,15 @@ TEST_F(AcceptorLogLossTest, RepairPersistsUntilNextLoss) {
   EXPECT_EQ(log->State(kGroup).lost_through, paxos::Ballot())
       << "the same loss must not be recorded twice";
   log.reset();
-  // One more batch, head and identifier.
+  // Corrupt both the header and the identifier of another batch.
   env_.Contents(Records(2)).replace(kSegmentHeaderBytes, 100, std::string(100, 'x'));
   env_.Contents(Identifiers(2)).assign(kIdentifierBytes, 'x');
   log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
   EXPECT_EQ(log->State(kGroup).lost_through, (paxos::Ballot{7, NodeId(1)}));
 }
 
-// Nothing is known of what it held, so it may go with the first truncation; not what is missed of
-// it.
+// The contents of a lost segment are unknown, so the first truncation may free it. Missing slots
+// above the truncation point must still be reported as unknown.
 TEST_F(AcceptorLogLossTest, TruncatingLostSegmentKeepsHigherSlotsUnknown) {
   ASSERT_TRUE(env_.Remove(Records(1)).ok());
   ASSERT_TRUE(env_.Remove(Identifiers(1)).ok());
@@ -139,8 +139,8 @@ TEST_F(AcceptorLogLossTest, UnreadableSectorAffectsOnlyItsBatches) {
   }
 }
 
-// The scan takes zeros for what it cannot read, and so does a later read of the value:
-// where the checksum agrees, zeros stood there.
+// Both the scan and later reads substitute zeros for an unreadable sector. If the checksum still
+// matches, the sector held zeros.
 TEST_F(AcceptorLogLossTest, ReadsAllZeroValueFromUnreadableSector) {
   {
     const auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
@@ -156,8 +156,8 @@ TEST_F(AcceptorLogLossTest, ReadsAllZeroValueFromUnreadableSector) {
   EXPECT_TRUE(outcome->intact);
 }
 
-// The last batch can be read, but may never have reached the disk, and its segment is not written
-// again. If it vanishes it is missed.
+// The last batch is readable but may not have reached the disk, and a damaged segment is never
+// written again. A later loss of that batch must be detected.
 TEST_F(AcceptorLogLossTest, DetectsLossOfLastBatchInDamagedSegment) {
   std::string& records = env_.Contents(Records(3));
   records[records.find("18....") + 10] ^= 1;
@@ -171,18 +171,18 @@ TEST_F(AcceptorLogLossTest, DetectsLossOfLastBatchInDamagedSegment) {
   EXPECT_EQ(Inspect(env_, "last batch lost")->lost_through, (paxos::Ballot{6, NodeId(1)}));
 }
 
-// The recovery itself writes: losses into the manifest, and the next segment.
+// Recovery itself writes to disk. It records losses in the manifest and starts a new segment.
 TEST_F(AcceptorLogLossTest, CrashDuringRecoveryPreservesLossReport) {
   const auto damage = [](FaultEnv& env, int kind) {
     switch (kind) {
-      case 0:  // lost without a trace
+      case 0:  // unidentified loss
         ASSERT_TRUE(env.Remove(Records(2)).ok());
         ASSERT_TRUE(env.Remove(Identifiers(2)).ok());
         break;
-      case 1:  // a vote, in the segment that is written
+      case 1:  // corrupt vote in the active segment
         env.Contents(Records(3))[env.Contents(Records(3)).find("18....") + 10] ^= 1;
         break;
-      case 2:  // the end of the log
+      case 2:  // truncated tail
         env.Contents(Records(3)).resize(8 << 10);
         break;
       default:
@@ -234,8 +234,8 @@ TEST_F(AcceptorLogLossTest, DoesNotReturnValuesCorruptedAfterOpen) {
   EXPECT_EQ(read(6)->size(), 3);
 }
 
-// What stood before the lost batches may have been outvoted in them. That is so at every start
-// until a repair, whatever has been promised since.
+// Votes that precede the lost batches may have been superseded in those batches. The votes stay
+// suspect across restarts until a repair, regardless of later promises.
 TEST_F(AcceptorLogLossTest, SuspectVoteStaysSuspectAfterRestart) {
   ASSERT_TRUE(env_.Remove(Records(3)).ok());
   ASSERT_TRUE(env_.Remove(Identifiers(3)).ok());
@@ -253,8 +253,8 @@ TEST_F(AcceptorLogLossTest, SuspectVoteStaysSuspectAfterRestart) {
   EXPECT_EQ(bounds(), first);
 }
 
-// A repair counts on what was learned before it. Were it durable first, a crash in between would
-// leave a log that has forgotten votes and no longer says so.
+// A repair record depends on the learned records before it. If the repair became durable first, a
+// crash could leave a log that has lost votes but no longer reports the loss.
 TEST_F(AcceptorLogLossTest, RepairIsDurableOnlyAfterPrecedingRecords) {
   ASSERT_TRUE(env_.Remove(Records(3)).ok());
   ASSERT_TRUE(env_.Remove(Identifiers(3)).ok());

@@ -1,4 +1,4 @@
-// Whose directory it is, in which format and how complete; and a disk that is full.
+// Tests the identity, format and completeness checks on open, and the behavior on a full disk.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -22,7 +22,7 @@ TEST_F(AcceptorLogOpenTest, RejectsForeignDirectoryWithoutModifyingIt) {
   Open();
   Write({Accepted(1, 1, 1, ValueOf(1))});
   log_.reset();
-  env_.FailFrom(1);  // any change would be an Internal error
+  env_.FailFrom(1);  // Any write would fail with an Internal error.
   AcceptorLogOptions other = Options();
   other.cluster = ClusterId(0xc2);
   absl::Status status = OpenStatus(other);
@@ -172,7 +172,7 @@ TEST_F(AcceptorLogOpenTest, ReportsFullDiskWithOneSegmentInReserve) {
   EXPECT_TRUE(absl::IsResourceExhausted(status)) << status;
   EXPECT_EQ(slot - first_of_reserve, 13) << "the capacity of one segment";
 
-  // Nobody was told of the last value. It waits, and nothing may overtake it.
+  // The last value was not acknowledged. It remains pending, and no later record may overtake it.
   EXPECT_TRUE(absl::IsResourceExhausted(log_->Append({{Accepted(1, 99, 1, ValueOf(99))}})));
   EXPECT_TRUE(absl::IsResourceExhausted(log_->Sync())) << "still full";
   EXPECT_EQ(SlotsOf(log_->ReadAbove(kGroup, Slot())).size(), slot - 1) << "reads still succeed";
@@ -197,8 +197,9 @@ TEST_F(AcceptorLogOpenTest, ReusesFreedSegmentsOnFullDisk) {
   EXPECT_FALSE(log_->low_on_space());
 }
 
-// Its room was allocated beforehand, and damage has taken it. Of what was asked for nothing may be
-// believed, so this is no failure that passes: only a restart writes the manifest anew.
+// The manifest is preallocated, so this failure only occurs if the file was damaged. The pending
+// updates cannot be trusted afterward, so the error is sticky until a restart rewrites the
+// manifest.
 TEST_F(AcceptorLogOpenTest, ManifestWriteFailureOnFullDiskIsFatal) {
   Open();
   env_.SetFull(true);
@@ -220,7 +221,7 @@ TEST_F(AcceptorLogOpenTest, OpensOnFullDiskUnlessNewSegmentIsNeeded) {
   EXPECT_TRUE(log_->low_on_space());
   WriteSlots(21, 22);
   log_.reset();
-  // Behind a damaged segment a new one has to begin before anything is promised.
+  // After a damaged segment, the log must start a new segment before it accepts any promise.
   std::string& records = env_.Contents(RecordsPath("log", 2));
   records[records.find("18....") + 20] ^= 1;
   EXPECT_TRUE(absl::IsResourceExhausted(OpenStatus(Options())));

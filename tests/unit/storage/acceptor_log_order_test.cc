@@ -1,5 +1,4 @@
-// What has to be durable before what: rules that show only when power fails, or a disk, between two
-// writes.
+// Tests write ordering rules that only matter when power or the disk fails between two writes.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -17,7 +16,7 @@ namespace {
 
 constexpr uint64_t kSeeds = 30;
 
-// For good: a loss of power does not bring the old byte back.
+// Flips one bit and syncs the file, so that the corruption survives a power loss.
 void CorruptByte(FaultEnv& env, const std::string& path, size_t at) {
   const auto file = env.Open(path).value();
   const char flipped = static_cast<char>(env.Contents(path)[at] ^ 1);
@@ -31,8 +30,8 @@ paxos::Ballot Promised(FaultEnv& env) {
   return log.ok() ? (*log)->State(kGroup).promised : paxos::Ballot();
 }
 
-// The newer copy may have come from the page cache, after a sync that failed. A promise that was
-// read once, and perhaps told, must not hang on the other copy alone.
+// After a failed sync, the newer copy may exist only in the page cache. Once a promise has been
+// read, it may have been sent to a peer, so both copies must be durable.
 TEST(AcceptorLogOrderTest, OpenSyncsBothManifestCopies) {
   for (uint64_t seed = 0; seed < kSeeds; ++seed) {
     FaultEnv env;
@@ -56,7 +55,7 @@ TEST(AcceptorLogOrderTest, OpenSyncsBothManifestCopies) {
   }
 }
 
-// Whatever happens to the disk while a bad copy is made anew: the good one is there.
+// The intact copy must stay untouched until the corrupt copy has been durably rewritten.
 TEST(AcceptorLogOrderTest, RepairsCorruptManifestCopyBeforeRewritingIntactCopy) {
   FaultEnv env;
   auto log = AcceptorLog::Open(&env, Options()).value();
@@ -84,8 +83,8 @@ TEST(AcceptorLogOrderTest, RepairsCorruptManifestCopyBeforeRewritingIntactCopy) 
   }
 }
 
-// Identifiers are synced when their segment is full; from then on a record that cannot be read has
-// a slot and a ballot.
+// Identifiers are synced when their segment is full. From then on, the slot and ballot of an
+// unreadable record are known.
 TEST(AcceptorLogOrderTest, FullSegmentIdentifiersSurvivePowerLoss) {
   for (uint64_t seed = 0; seed < kSeeds; ++seed) {
     FaultEnv env;

@@ -1,5 +1,6 @@
-// Random lives of a log, and then several damages at once: whatever comes together, no vote is
-// silently absent, nothing is invented and nothing stale passes for chosen.
+// Writes random logs and injects several faults at once. Under any combination of faults, the log
+// must not lose a vote silently, return a record that was never written, or treat a stale vote as
+// chosen.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -21,8 +22,8 @@ namespace {
 const GroupId kGroup(1);
 constexpr uint64_t kSector = 512;
 
-// An acceptor as the consensus makes it: ballots never fall, slots are learned one after the other
-// and not voted for again, and every slot has one chosen value.
+// Generates records as a real acceptor would. Ballots never decrease, slots are learned in order
+// and receive no further votes, and every slot has one chosen value.
 class RandomDamageScenario {
  public:
   explicit RandomDamageScenario(uint64_t seed) : random_(seed) {}
@@ -44,7 +45,7 @@ class RandomDamageScenario {
  private:
   struct Vote {
     uint64_t round = 0;
-    uint64_t value = 0;  // its number
+    uint64_t value = 0;  // The number passed to ValueOf().
     uint64_t bytes = 0;
   };
 
@@ -76,7 +77,7 @@ class RandomDamageScenario {
     round_ += random_.Chance(0.08);
     if (random_.Chance(0.3)) {
       ++chosen_;
-      // Sometimes the node's own vote turns out to be the chosen value, and nothing is written.
+      // Sometimes the node's own vote is chosen, and no learned record is written.
       const auto vote = votes_.find(chosen_);
       const bool own = vote != votes_.end() && random_.Chance(0.5);
       chosen_values_[chosen_] = own ? vote->second.value : ++value_;
@@ -146,12 +147,12 @@ class RandomDamageScenario {
       }
       ++lost_;
       const bool bounded = unknown.contains(slot) && unknown[slot] >= newest.ballot;
-      // The one window that is documented: the last batch together with its identifiers.
+      // The only documented exception is the loss of the last batch together with its identifiers.
       EXPECT_TRUE(bounded || state.lost_through == state.promised || InLastBatch(slot))
           << "slot " << slot << " was silently lost";
     }
     for (const auto& [slot, value] : found) {
-      // What recovery takes for chosen is.
+      // Every value that recovery treats as chosen must be the chosen value.
       const bool trusted = slot <= state.chosen_hint.value() && !unknown.contains(slot);
       if (trusted) {
         EXPECT_EQ(value.value.Commands()[0].id.sequence, chosen_values_[slot])
@@ -161,7 +162,7 @@ class RandomDamageScenario {
                 value.value.Commands()[0].id.sequence != chosen_values_[slot];
     }
     EXPECT_LE(state.chosen_hint.value(), chosen_);
-    // What is known to be chosen can be read, or it is known that it cannot, repaired or not.
+    // Every slot up to the chosen hint must be either readable or reported as unknown.
     for (uint64_t slot = 1; slot <= state.chosen_hint.value(); ++slot) {
       EXPECT_TRUE(found.contains(slot) || unknown.contains(slot)) << slot;
     }
@@ -191,7 +192,7 @@ class RandomDamageScenario {
   FaultEnv env_;
   std::vector<paxos::Record> all_;
   std::vector<paxos::Record> last_batch_;
-  std::map<uint64_t, Vote> votes_;              // slot -> the last one
+  std::map<uint64_t, Vote> votes_;              // slot -> latest vote
   std::map<uint64_t, uint64_t> chosen_values_;  // slot -> number of the chosen value
   uint64_t chosen_ = 0;
   uint64_t round_ = 1;

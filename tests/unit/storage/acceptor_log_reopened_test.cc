@@ -1,6 +1,6 @@
-// Slots that the log knew to be chosen, lost to damage, and in which the node then voted again, as
-// it may: for a leader, say, that others have long replaced, and whose message came late. The hint
-// is older than such a vote and proves nothing about it.
+// Tests slots whose chosen value was lost to corruption and in which the node then voted again.
+// Such a vote is legal, for example in response to a delayed message from a deposed leader. The
+// chosen hint predates the vote and does not imply that the vote was chosen.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -21,7 +21,8 @@ class ReopenedSlotTest : public AcceptorLogTest {
     return paxos::Value::OfCommands({{{NodeId(3), 1}, name}});
   }
 
-  // Slots 1 to 4 are known to be chosen; the value of 2 rots, and with `head` all that names it.
+  // Learns slots 1 to 4 and corrupts the value of slot 2. If `head` is set, also corrupts its batch
+  // header and identifier.
   void LearnAndCorrupt(bool head) {
     Open();
     Write({Promise(1, 3)});
@@ -84,7 +85,7 @@ TEST_F(ReopenedSlotTest, LearnedRecordClosesSlot) {
   EXPECT_THAT(log_->State(kGroup).reopened, IsEmpty());
 }
 
-// The value learned is still held; a vote does not take its place.
+// The learned value is still intact, so the vote does not replace it.
 TEST_F(ReopenedSlotTest, VoteDoesNotReopenIntactSlot) {
   LearnAndCorrupt(/*head=*/false);
   Write({Accepted(1, 3, 7, ValueNamed("other"))});

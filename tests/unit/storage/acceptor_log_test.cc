@@ -138,7 +138,7 @@ TEST_F(AcceptorLogTest, RecycledSegmentsDoNotExposeOldRecords) {
     EXPECT_THAT(SlotsOf(log_->ReadAbove(kGroup, Slot(round * 30 + 29))),
                 ElementsAre(round * 30 + 30));
   }
-  // All that space was used again and again: the last segments and a spare are what there is.
+  // Segments were recycled, so only the latest segments and one spare remain.
   EXPECT_LE(env_.Paths().size(), 4 + 2 * 4);
 }
 
@@ -147,7 +147,7 @@ TEST_F(AcceptorLogTest, RecyclingDuringReadReturnsOutOfRange) {
   WriteSlots(1, 60);
   env_.during_read = [&] {
     ASSERT_TRUE(log_->TruncateThrough(kGroup, Slot(60)).ok());
-    WriteSlots(61, 120);  // into the segments just freed
+    WriteSlots(61, 120);  // Reuses the freed segments.
   };
   EXPECT_EQ(log_->ReadValues(kGroup, Slot(1), Slot(1), 1).status().code(),
             absl::StatusCode::kOutOfRange);
@@ -167,7 +167,7 @@ TEST_F(AcceptorLogTest, SyncErrorIsSticky) {
   ASSERT_TRUE(log_->Append({{Accepted(1, 2, 1, ValueOf(2))}}).ok());
   const absl::Status first = log_->Sync();
   EXPECT_EQ(first.code(), absl::StatusCode::kInternal);
-  env_.KillProcess();  // the disk would work again, but what it holds is unknown
+  env_.KillProcess();  // The disk works again, but its contents are unknown.
   EXPECT_EQ(log_->Append({}), first);
   EXPECT_EQ(log_->Sync(), first);
   EXPECT_EQ(log_->TruncateThrough(kGroup, Slot(1)), first);
@@ -205,7 +205,7 @@ TEST_F(AcceptorLogTest, SegmentSizeMayChangeBetweenRuns) {
   EXPECT_EQ(SlotsOf(log_->ReadAbove(kGroup, Slot(30))).size(), 170);
 }
 
-// On the real filesystem, with the thread that prepares spares.
+// Uses the real filesystem and the background thread that prepares spare segments.
 TEST(AcceptorLogPosixTest, ReadsConcurrentlyWithWritesAndTruncation) {
   testing::TempDir dir;
   AcceptorLogOptions options = Options(dir / "log");

@@ -1,4 +1,4 @@
-// What every Engine must do, run against each of them.
+// Conformance tests that run against every Engine implementation.
 #include "services/storage/engine/engine.h"
 
 #include <gmock/gmock.h>
@@ -30,7 +30,7 @@ std::string Key(uint64_t number) {
   return absl::StrFormat("key%04d", number);
 }
 
-// Does not compress, so that sizes mean something.
+// Returns incompressible data, so that size checks are meaningful.
 std::string RandomBytes(Random& random, size_t bytes) {
   std::string noise;
   while (noise.size() < bytes) noise.push_back(static_cast<char>(random.Next()));
@@ -169,7 +169,7 @@ TEST_P(EngineTest, DropRangeFreesSpaceAndKeepsOtherKeys) {
   for (uint64_t i = 0; i < 3000; ++i) Put(Column::kHistory, Key(i), RandomBytes(random, 1000));
   Put(Column::kCurrent, Key(10), "kept");
   ASSERT_TRUE(engine().Flush().ok());
-  // Files become droppable as they sink below the top level, which happens in the background.
+  // Files can only be dropped after a background compaction moves them out of the top level.
   const absl::Time deadline = absl::Now() + absl::Seconds(30);
   while (engine().SizeInUseBytes() > 1'500'000 && absl::Now() < deadline) {
     ASSERT_TRUE(engine().DropRange(Column::kHistory, "", Key(2500)).ok());
@@ -226,8 +226,8 @@ TEST_P(EngineTest, SizesGrowWithData) {
   EXPECT_LE(engine().SizeInUseBytes(), engine().SizeBytes());
 }
 
-// Against a std::map: random batches, flushes and crashes. An engine may flush by itself, so a
-// crash leaves the state after some batch since the last Flush.
+// Compares the engine against a std::map under random batches, flushes and crashes. An engine may
+// flush on its own, so a crash may recover to any batch since the last Flush().
 TEST_P(EngineTest, MatchesReferenceModel) {
   Random random(20);
   using State = std::map<std::string, std::string>;

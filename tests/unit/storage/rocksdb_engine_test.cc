@@ -1,4 +1,4 @@
-// What only the RocksDB engine can get wrong: opening and damage.
+// Tests behavior specific to the RocksDB engine, such as open errors and corruption.
 #include "services/storage/engine/rocksdb_engine.h"
 
 #include <gmock/gmock.h>

@@ -1,7 +1,7 @@
-// The RocksDB engine in a process that is killed while it writes and flushes in the background.
+// Kills a process while its RocksDB engine is writing and flushing in the background.
 //
-// A program of its own, and one test: RocksDB's threads do not survive a fork, so the parent never
-// opens the engine; children write, and children look at what is left.
+// This test has its own binary because RocksDB's threads do not survive a fork. The parent never
+// opens the engine. Child processes perform both the writes and the verification.
 #include <gtest/gtest.h>
 #include <signal.h>
 #include <sys/wait.h>
@@ -33,7 +33,7 @@ std::string CurrentKeyOf(uint64_t applied) {
   return absl::StrCat("key", applied % kKeys);
 }
 
-// Children report by their exit code alone; what went wrong is on stderr.
+// Assertion for child processes. On failure, prints `message` to stderr and exits with status 1.
 void Require(bool condition, absl::string_view message) {
   if (condition) return;
   std::cerr << message << std::endl;
@@ -63,7 +63,7 @@ uint64_t DurableApplied(Engine& engine) {
   return AppliedOrZero(engine.GetDurableMeta("applied", &value), value);
 }
 
-// Exactly the state after batch number `applied`, in every column.
+// Checks that every column reflects exactly the state after the last applied batch.
 void RequireConsistent(const Engine& engine) {
   const uint64_t applied = Applied(engine);
   uint64_t expected = 0;
@@ -80,7 +80,8 @@ void RequireConsistent(const Engine& engine) {
   }
 }
 
-// Writes for ever, flushing by itself, and reports on `out` what GetDurableMeta says.
+// Writes until killed, relying on background flushes. Periodically reports the result of
+// GetDurableMeta() on `out`.
 void WriteForever(const std::string& dir, int out) {
   const auto engine = OpenOrDie(dir);
   for (uint64_t applied = Applied(*engine) + 1;; ++applied) {
@@ -97,7 +98,7 @@ void WriteForever(const std::string& dir, int out) {
   }
 }
 
-// The child's process id; `work` ends by _exit.
+// Runs `work` in a child process and returns the child's PID. The child terminates with _exit().
 pid_t Fork(const std::function<void()>& work) {
   const pid_t child = ::fork();
   if (child == 0) {

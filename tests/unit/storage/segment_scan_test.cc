@@ -34,7 +34,8 @@ TEST(SegmentScanTest, ReportsSequenceGapInLastSegment) {
   EXPECT_THAT(ScanSegment(segment, 7, 7, records, "").batches, IsEmpty()) << "never acknowledged";
 }
 
-// Which identifiers are missing decides between votes that are known by name and lost ones.
+// If the batch header is lost, the votes of the batch are only fully identified when all of its
+// identifiers are intact.
 TEST(SegmentScanTest, BatchWithoutHeaderNeedsAllIdentifiers) {
   const SegmentIdentity segment{ClusterId(1), NodeId(1), 1};
   std::vector<LogRecord> batch;

@@ -1,4 +1,4 @@
-// Snapshots of real engines: from checkpoint to an engine that is opened on what was fetched.
+// Tests snapshots with real engines, from creating the checkpoint to opening the downloaded state.
 #include <gtest/gtest.h>
 
 #include <memory>
@@ -37,7 +37,7 @@ void Fill(Engine& engine, int from, int through) {
   }
 }
 
-// The whole way of a snapshot, into the state directories at `root`.
+// Transfers the checkpoint in `dir` to the incoming directory of `dirs`.
 void Transfer(Env& from, const std::string& dir, Env& to, StateDirectories& dirs, Slot slot) {
   const auto snapshot = DescribeSnapshot(&from, dir, kEngineCluster, slot).value();
   auto download = SnapshotDownload::Start(&to, &dirs, snapshot).value();
@@ -55,7 +55,7 @@ TEST(SnapshotEngineTest, RocksdbOpensDownloadedSnapshot) {
   auto sender = OpenRocksdbEngine({dir / "sender"}).value();
   Fill(*sender, 1, 200);
   ASSERT_TRUE(sender->Checkpoint(dir / "checkpoint").ok());
-  Fill(*sender, 201, 250);  // not in it
+  Fill(*sender, 201, 250);  // Not included in the checkpoint.
 
   const std::string root = dir / "receiver";
   auto dirs = StateDirectories::Open(Env::Posix(), root).value();
@@ -97,7 +97,7 @@ TEST(SnapshotEngineTest, MemoryEngineOpensDownloadedSnapshot) {
   EXPECT_EQ(Get(*engine, Column::kMeta, "newest"), "key30");
   EXPECT_EQ(Get(*engine, Column::kCurrent, "key905"), "");
 
-  // What it stores from then on is newer than the file.
+  // Writes after the installation take precedence over the snapshot files.
   Fill(*engine, 31, 40);
   ASSERT_TRUE(engine->Flush().ok());
   engine = OpenMemoryEngine(disk, dirs->current()).value();
@@ -106,7 +106,7 @@ TEST(SnapshotEngineTest, MemoryEngineOpensDownloadedSnapshot) {
   ASSERT_TRUE(engine->GetDurableMeta("newest", &durable).ok());
   EXPECT_EQ(durable, "key40");
 
-  // Back into the directory that was used first, and there over what it held once.
+  // A second snapshot is installed into the original directory and replaces its old contents.
   Fill(*sender, 31, 60);
   ASSERT_TRUE(sender->Checkpoint("out2").ok());
   Transfer(from, "out2", env, *dirs, Slot(60));
@@ -117,7 +117,7 @@ TEST(SnapshotEngineTest, MemoryEngineOpensDownloadedSnapshot) {
   EXPECT_EQ(Get(*engine, Column::kCurrent, "key905"), "");
 }
 
-// A download's files are the right ones; what damages them later must not become a state.
+// Files that are corrupted after a verified download must be rejected on open.
 TEST(SnapshotEngineTest, MemoryEngineRejectsCorruptFiles) {
   FaultEnv env;
   auto sender = OpenMemoryEngine(std::make_shared<MemoryDisk>(&env), "state").value();

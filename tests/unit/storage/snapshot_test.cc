@@ -1,4 +1,4 @@
-// Snapshots on a filesystem that crashes: made, fetched in pieces, verified, installed.
+// Tests creating, downloading, verifying and installing snapshots on a fault-injecting filesystem.
 #include "services/storage/snapshot/snapshot.h"
 
 #include <gmock/gmock.h>
@@ -66,7 +66,7 @@ class SnapshotTest : public ::testing::Test {
     return ReadSnapshotChunk(&sender_, "out", snapshot_, at.file, at.offset, kChunk).value();
   }
 
-  // Takes in at most `chunks`.
+  // Downloads at most `chunks` chunks.
   absl::Status Fetch(SnapshotDownload& download, int chunks = 1 << 20) {
     for (; chunks > 0 && download.next(); --chunks) {
       const SnapshotPosition at = *download.next();
@@ -77,7 +77,7 @@ class SnapshotTest : public ::testing::Test {
     return absl::OkStatus();
   }
 
-  // What a node does at every start, until the snapshot is its state.
+  // Runs the startup sequence of a node, then downloads and installs the snapshot if necessary.
   absl::Status StartAndInstall(FaultEnv& env) {
     auto directories = StateDirectories::Open(&env, "data");
     if (!directories.ok()) return directories.status();
@@ -168,7 +168,7 @@ TEST_F(SnapshotTest, InstallReplacesState) {
   dirs = StateDirectories::Open(&env_, "data").value();
   EXPECT_EQ(ReadFiles(env_, dirs->current()), files_);
   EXPECT_EQ(ReadFiles(env_, dirs->incoming_dir()), Files()) << "the old state was removed";
-  // And the next one comes in where the first state was.
+  // The next snapshot is downloaded into the original state directory.
   snapshot_.slot = Slot(100);
   auto download = SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value();
   ASSERT_TRUE(Fetch(*download).ok());
@@ -229,7 +229,7 @@ TEST_F(SnapshotTest, ResumesInterruptedDownload) {
   EXPECT_EQ(*download->next(), (SnapshotPosition{1, 0}));
   ASSERT_TRUE(Fetch(*download).ok());
   download.reset();
-  // Meanwhile one of the whole files rots.
+  // Corrupt a file that was already downloaded.
   env_.Contents("data/state-2/000012.sst")[100] ^= 1;
   download = SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value();
   EXPECT_EQ(*download->next(), (SnapshotPosition{0, 0}));
@@ -317,7 +317,8 @@ TEST_F(SnapshotTest, ResumesAfterFullDisk) {
   EXPECT_EQ(ReadFiles(env_, dirs->current()), files_);
 }
 
-// Crashed at every operation of download and installation, and the restart at every one of its own.
+// Crashes at every operation of the download and installation, and again at a random point after
+// the restart.
 TEST_F(SnapshotTest, InstallIsAtomicAcrossCrashes) {
   int interrupted = 0;
   bool finished = false;

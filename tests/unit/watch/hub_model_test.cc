@@ -1,5 +1,6 @@
-// Random lives of watchers, streams and store: each watcher hears what the store's twin says that
-// it must, once, in order, whole revisions at a time, or that it was compacted.
+// Runs random operations on watchers, streams and the store. Each watcher must receive the events
+// that the reference model predicts, exactly once, in order and in complete revisions, unless it is
+// canceled by a compaction.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -23,7 +24,7 @@ namespace {
 
 struct Client {
   RecordingStream stream;
-  std::map<int64_t, WatchRequest> watchers;  // whose start is where they began
+  std::map<int64_t, WatchRequest> watchers;  // `start` is the effective start revision.
 };
 
 class HubModelTest : public ::testing::TestWithParam<uint64_t> {
@@ -50,8 +51,9 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
   }
 
   struct Expected {
-    std::string text;     // without the previous pair: that depends on when it was read
-    bool may_be_missing;  // written over by the same command, and compacted
+    // Excludes the previous key-value pair, which depends on the time of the read.
+    std::string text;
+    bool may_be_missing;  // The change was overwritten by the same command and then compacted.
   };
   std::vector<Expected> ExpectedBy(const WatchRequest& request) const {
     const kv::KeyRange range{request.key, request.range_end};
@@ -97,7 +99,8 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
   kv::RandomRequests requests_{random_.Fork()};
   kv::ReferenceModel model_;
   kv::Store store_{{.cache_bytes = 700, .bucket_keys = 2, .large_value = 1}};
-  // Small pages, that end everywhere, and revisions that are too large for those who are live.
+  // Use small limits, so that pages end at arbitrary points and some revisions are too large for
+  // synced watchers.
   Hub hub_{EncodeText,
            {.page_changes = 1 + random_.Below(4),
             .max_page_changes = 4,

@@ -1,4 +1,4 @@
-// Who hears what, and when. (hub_model_test.cc has random lives.)
+// Tests which watchers receive which events, and when. See hub_model_test.cc for randomized tests.
 #include "services/watch/hub.h"
 
 #include <gmock/gmock.h>
@@ -27,7 +27,7 @@ class HubTest : public ::testing::Test {
     return hub_.Create(&stream, request, store_.revision()).id;
   }
 
-  // Until there is nothing more to read; the number of turns.
+  // Runs the hub until it is idle. Returns the number of iterations.
   int Run() {
     int iterations = 1;
     while (hub_.RunOnce(*store_.machine().View()) == Hub::RunResult::kMore) ++iterations;
@@ -47,7 +47,7 @@ TEST_F(HubTest, NotifiesMatchingWatchers) {
   Watch({.id = 1, .key = "a"});
   Watch({.id = 2, .key = "a", .range_end = "b"});
   Watch({.id = 3, .key = "b", .range_end = std::string(1, '\0')});
-  Watch({.id = 4});  // etcd: the least key
+  Watch({.id = 4});  // As in etcd, an empty key means the smallest key.
   store_.Put("a", "1");
   store_.Put("aa", "2");
   EXPECT_THAT(RunAndReceive(), UnorderedElementsAre("1: put a=1@2/c2/v1/l0",
@@ -174,8 +174,8 @@ TEST_F(HubTest, FullStreamDoesNotBlockOthers) {
   hub_.Close(&fast);
 }
 
-// etcd#17529 (R35): a stream that is always a little late has room for 40 responses at a time. So
-// each of its 300 watchers is served every eighth time, and none waits for longer.
+// Regression test for etcd#17529. A slow stream accepts 40 responses per round, so each of its 300
+// watchers must be served at least once every eight rounds.
 TEST_F(HubTest, ServesWatchersOfSlowStreamFairly) {
   constexpr int kWatchers = 300;
   constexpr int kCapacity = 40;
@@ -220,7 +220,8 @@ TEST_F(HubTest, CancelsWatchersBelowCompactRevision) {
   hub_.Close(&late);
 }
 
-// Many pages of one revision, whose keys may be swept once the floor has reached it.
+// The deleted keys span many pages of one revision. They may be swept once that revision is
+// compacted.
 TEST_F(HubTest, BulkDeleteIsAtomicAndDoesNotBlockOthers) {
   constexpr int kKeys = 10'000;
   kv::TxnRequest puts;
@@ -247,7 +248,7 @@ TEST_F(HubTest, BulkDeleteIsAtomicAndDoesNotBlockOthers) {
   hub_.Close(&other);
 }
 
-// One revision that is too much for the memory ends the watcher that wants all of it, and no other.
+// A revision that exceeds the memory limit cancels only the watcher that matches all of its keys.
 TEST_F(HubTest, OversizedRevisionCancelsOnlyAffectedWatcher) {
   Hub hub(EncodeText, {.synced_revision_bytes = 1000, .revision_bytes = 3000});
   hub.Create(&stream_, {.id = 1, .key = "k", .range_end = "l"}, 1);
@@ -268,7 +269,8 @@ TEST_F(HubTest, OversizedRevisionCancelsOnlyAffectedWatcher) {
   hub.Close(&stream_);
 }
 
-// R34: what catches up must not get more than clients take, 4 MiB, unless one revision has it.
+// A catch-up response must not exceed the clients' 4 MiB receive limit, unless a single revision is
+// that large.
 TEST_F(HubTest, SendsLargeRevisionsSeparately) {
   store_.Put("a", "0");
   for (int i = 0; i < 4; ++i) store_.Put("a", std::string(1'200'000, 'x'));

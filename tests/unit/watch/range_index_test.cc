@@ -31,8 +31,7 @@ struct ModelRange {
   }
 };
 
-// Against a look at each of them.
-// With predictable priorities these keys form a chain, and every operation recurses through it.
+// With predictable priorities, these keys would form a chain that every operation recurses through.
 TEST(RangeIndexTest, StaysBalancedWithAdversarialKeys) {
   Random predicted(0);
   std::deque<IndexedRange> ranges;

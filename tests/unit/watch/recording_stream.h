@@ -1,4 +1,4 @@
-// A stream that keeps what it hears, as text.
+// A Stream that records its responses as text.
 #ifndef SYNOD_TESTS_UNIT_WATCH_RECORDING_STREAM_H_
 #define SYNOD_TESTS_UNIT_WATCH_RECORDING_STREAM_H_
 
@@ -27,7 +27,7 @@ class RecordingStream final : public Stream {
   bool Deliver(const Watcher& watcher, absl::Span<const Event* const> events) override {
     if (capacity == 0) return false;
     --capacity;
-    // All of one revision come together.
+    // All events of a revision must arrive in a single delivery.
     SYNOD_CHECK(events.front()->revision > last_delivered[watcher.request.id]);
     std::vector<std::string> texts;
     for (const Event* event : events) {
@@ -50,7 +50,7 @@ class RecordingStream final : public Stream {
     received.push_back(absl::StrCat(watcher.request.id, ": too large ", revision));
   }
 
-  // What was heard since the last time.
+  // Returns the responses received since the last call.
   std::vector<std::string> Take() { return std::exchange(received, {}); }
 
   struct ReceivedEvent {
@@ -59,7 +59,7 @@ class RecordingStream final : public Stream {
   };
 
   ClientId client;
-  int capacity = 1 << 30;  // for so many deliveries
+  int capacity = 1 << 30;  // Number of deliveries that the stream still accepts.
   std::vector<std::string> received;
   std::map<int64_t, std::vector<ReceivedEvent>> events_of;
   std::map<int64_t, kv::Revision> last_delivered;

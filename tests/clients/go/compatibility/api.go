@@ -16,7 +16,7 @@ import (
 
 type method struct{ protoreflect.MethodDescriptor }
 
-// methods are all of etcd's. No two have the same name.
+// methods lists all methods of the etcd API. Method names are unique across services.
 var methods = func() (found []method) {
 	for _, file := range []protoreflect.FileDescriptor{
 		pb.File_rpc_proto, v3lockpb.File_v3lock_proto, v3electionpb.File_v3election_proto} {
@@ -50,13 +50,14 @@ func newMessage(of protoreflect.MessageDescriptor) proto.Message {
 	return Must(protoregistry.GlobalTypes.FindMessageByName(of.FullName())).New().Interface()
 }
 
-// The operations of a transaction have the options of their own methods.
+// hasOptions reports whether the subfields of field count as options. Transaction operations are
+// excluded because their own methods cover them.
 func hasOptions(field protoreflect.FieldDescriptor) bool {
 	return field.Message() != nil && field.Parent().Name() != "RequestOp"
 }
 
-// optionsOf names the fields of a request, "perm.key", and the values of its enums,
-// "sort_order=ASCEND".
+// optionsOf lists the options of a request type: its fields, such as "perm.key", and its enum
+// values, such as "sort_order=ASCEND".
 func optionsOf(request protoreflect.MessageDescriptor, prefix string) (options []string) {
 	for _, field := range all(request.Fields()) {
 		name := prefix + field.TextName()
@@ -73,7 +74,7 @@ func optionsOf(request protoreflect.MessageDescriptor, prefix string) (options [
 	return
 }
 
-// optionsIn names those of them that a request uses.
+// optionsIn lists the options that a request uses.
 func optionsIn(request protoreflect.Message, prefix string) (options []string) {
 	for _, field := range all(request.Descriptor().Fields()) {
 		name, values := prefix+field.TextName(), []protoreflect.Value{request.Get(field)}

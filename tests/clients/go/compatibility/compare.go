@@ -15,10 +15,11 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Who calls while authentication is on. The guest's rights change at random.
+// The users that send requests while authentication is enabled. The guest's permissions change
+// randomly.
 const root, guest, anonymous = "root", "guest", ""
 
-// side is a cluster with the tokens of its users.
+// side holds the connections to one cluster and the auth tokens of its users.
 type side struct {
 	servers []*grpc.ClientConn
 	tokens  map[string]string
@@ -31,12 +32,13 @@ type comparison struct {
 	differences int
 }
 
-// call asks both sides and returns etcd's answer, nil when it refuses.
+// call sends the request to both clusters and compares the results. It returns etcd's response, or
+// nil if etcd returned an error.
 func (c *comparison) call(user, name string, request proto.Message) proto.Message {
 	m := methodNamed(name)
 	etcdResp, etcdErr := invoke(c.etcd.servers[0], c.etcd.tokens[user], m, request)
 	synodResp, synodErr := invoke(pick(&c.gen, c.synod.servers...), c.synod.tokens[user], m, request)
-	for _, server := range c.synod.servers { // etcd's only member is its leader
+	for _, server := range c.synod.servers { // Retry at the leader, to match single-member etcd.
 		if errors.Is(synodErr, rpctypes.ErrGRPCNotLeader) {
 			synodResp, synodErr = invoke(server, c.synod.tokens[user], m, request)
 		}
@@ -56,7 +58,7 @@ func (c *comparison) call(user, name string, request proto.Message) proto.Messag
 	return etcdResp
 }
 
-// catchUp makes every member apply all writes, so that serializable reads have one right answer.
+// catchUp makes every member apply all writes, so that serializable reads are deterministic.
 func (c *comparison) catchUp() {
 	revisionAt := func(server *grpc.ClientConn, token string) int64 {
 		response, _ := invoke(server, token, methodNamed("Range"), &pb.RangeRequest{Key: []byte("a")})
@@ -80,7 +82,7 @@ func (c *comparison) callAtRandom(calls int, users ...string) {
 			user = root
 		}
 		if m.name() == "Observe" && c.call(user, "Leader", request) == nil {
-			continue // it would wait for one
+			continue // Observe would block until a leader is elected.
 		}
 		if elected, ok := c.call(user, m.name(), request).(*v3electionpb.CampaignResponse); ok {
 			c.gen.leader = elected.Leader
@@ -111,7 +113,8 @@ func (c *comparison) enableAuthentication() {
 	}
 }
 
-// compare ends the program when an answer differs. Both clusters are new.
+// compare sends the same random requests to two fresh clusters. It exits the program if any
+// responses differ.
 func compare(seed uint64, calls int, etcd string, synod []string) tally {
 	c := comparison{
 		etcd:    side{[]*grpc.ClientConn{dial(etcd)}, map[string]string{}},

@@ -11,9 +11,11 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Where Synod differs on purpose. The numbers are those of "Deviations" in docs/compatibility.md.
+// This file handles the intentional differences between Synod and etcd. The numbers refer to
+// "Deviations" in docs/compatibility.md.
 
-// avoidDeviations changes a request, or the stores before it, so that both sides must agree.
+// avoidDeviations adjusts a request, or prepares the stores for it, so that it does not trigger a
+// known deviation.
 func (c *comparison) avoidDeviations(m method, request proto.Message) {
 	switch r := request.(type) {
 	case *pb.RangeRequest: // 2
@@ -48,7 +50,8 @@ func (c *comparison) avoidDeviations(m method, request proto.Message) {
 	}
 }
 
-// isDegenerate says whether a part of the request is about nothing, or is wrong whoever asks (9).
+// isDegenerate reports whether part of the request is empty or is invalid regardless of the user
+// (9).
 func isDegenerate(request proto.Message) (degenerate bool) {
 	eachMessage(request, func(message proto.Message) {
 		switch m := message.(type) {
@@ -69,13 +72,13 @@ func isDegenerate(request proto.Message) (degenerate bool) {
 	return
 }
 
-// isUserEmpty reports whether the call was rejected as anonymous. Synod does that before it reads the
-// request, whereas etcd reports some invalid requests first (9).
+// isUserEmpty reports whether the call was rejected as anonymous. Synod checks this before it reads
+// the request, whereas etcd reports some invalid requests first (9).
 func isUserEmpty(err error) bool {
 	return err != nil && strings.HasSuffix(err.Error(), "etcdserver: user name is empty")
 }
 
-// hideDeviations clears what may differ in one message of a response.
+// hideDeviations clears the fields of a response message that are allowed to differ.
 func hideDeviations(request, message proto.Message) {
 	switch m := message.(type) {
 	case *mvccpb.KeyValue: // 1

@@ -13,15 +13,15 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// How often a method is called beside the others, which count as 2. Authentication is turned on and
-// off by the comparison itself.
+// weights holds the relative frequency of each method. The default is 2. AuthEnable and AuthDisable
+// are never generated because compare calls them explicitly.
 var weights = map[string]int{
 	"Range": 60, "RangeStream": 15, "Put": 60, "DeleteRange": 10, "Txn": 60, "Watch": 4,
 	"LeaseGrant": 8, "RoleAdd": 4, "RoleGrantPermission": 8, "UserGrantRole": 6, "Campaign": 4,
 	"Defragment": 1, "Snapshot": 1, "Authenticate": 1, "AuthEnable": -1, "AuthDisable": -1,
 }
 
-// How often a field is set; the others in one of three requests.
+// fieldProbabilities holds the probability that a field is set. The default is 1/3.
 var fieldProbabilities = map[string]float64{
 	"key": 0.99, "value": 0.8, "name": 0.95, "user": 0.95, "role": 0.95, "perm": 0.95, "ID": 1,
 	"TTL": 1, "compare": 0.7, "success": 0.9, "failure": 0.7, "range_end": 0.5, "lease": 0.2,
@@ -31,18 +31,18 @@ var fieldProbabilities = map[string]float64{
 	"no_password": 0.7, "version": 0.9,
 }
 
-// Few, so that requests meet; and with those of locks at most twelve, up to which etcd's sort keeps
-// equal ones in their order.
+// keys is small so that requests overlap. Including lock keys, there must be at most 12 keys,
+// because etcd's sort is stable only up to that size.
 var keys = []string{"\x00", "a", "a\x00", "a/1", "a0", "b", "\xff", "\xff\xff"}
 
-// Of the password "secret", at bcrypt's lowest cost, in base64.
+// hashedSecret is the base64-encoded bcrypt hash of the password "secret", at the minimum cost.
 const hashedSecret = "JDJhJDA0JE9WNU9zM0VablppYVRNWjVmbHBTMy5OeWdzRnR1T2lDY3Rndk03TVdsaWNDcmpFL3NnN1F5"
 
-// generator makes requests at random, right ones and wrong ones.
+// generator produces random requests, both valid and invalid.
 type generator struct {
 	*rand.Rand
-	revision int64                   // of the store
-	leader   *v3electionpb.LeaderKey // who was elected last
+	revision int64                   // current store revision
+	leader   *v3electionpb.LeaderKey // most recently elected leader
 }
 
 func pick[T any](g *generator, choices ...T) T { return choices[g.IntN(len(choices))] }
@@ -59,7 +59,7 @@ func (g *generator) request(m method) proto.Message {
 	request := newMessage(m.Input())
 	g.fill(request.ProtoReflect(), 0)
 	switch r := request.(type) {
-	case *v3lockpb.LockRequest: // one lease for each name, so that nobody waits
+	case *v3lockpb.LockRequest: // Use one lease per name so that calls never block.
 		r.Name, r.Lease = []byte("lock"), 1
 	case *v3lockpb.UnlockRequest:
 		r.Key = pick(g, r.Key, []byte("lock/1"))
@@ -110,7 +110,7 @@ func (g *generator) value(field protoreflect.FieldDescriptor, empty protoreflect
 	case protoreflect.BoolKind:
 		return protoreflect.ValueOf(true)
 	case protoreflect.Uint64Kind:
-		return protoreflect.ValueOf(uint64(4711)) // no member's id
+		return protoreflect.ValueOf(uint64(4711)) // not the ID of any member
 	case protoreflect.Int64Kind:
 		return protoreflect.ValueOf(g.number(field.TextName()))
 	case protoreflect.BytesKind:

@@ -19,7 +19,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// invoke makes one call. The messages of a stream are merged: where one ends is the server's choice.
+// invoke makes one call. It merges the messages of a stream because message boundaries are up to
+// the server.
 func invoke(server *grpc.ClientConn, token string, m method, request proto.Message) (proto.Message, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
@@ -40,13 +41,13 @@ func invoke(server *grpc.ClientConn, token string, m method, request proto.Messa
 			return nil, err
 		}
 		proto.Merge(merged, chunk)
-		if m.name() == "Observe" { // which never ends
+		if m.name() == "Observe" { // This stream never ends.
 			return merged, nil
 		}
 	}
 }
 
-// watch returns what a watcher hears until it is cancelled or has caught up.
+// watch returns the merged responses of a watcher until it is canceled or has caught up.
 func watch(stream grpc.ClientStream, request *pb.WatchRequest) (proto.Message, error) {
 	create := cmp.Or(request.GetCreateRequest(),
 		&pb.WatchCreateRequest{Key: []byte("a"), WatchId: request.GetCancelRequest().GetWatchId()})
@@ -61,7 +62,7 @@ func watch(stream grpc.ClientStream, request *pb.WatchRequest) (proto.Message, e
 	if create.StartRevision > merged.Header.Revision {
 		return merged, nil
 	}
-	go func() { // etcd drops the question while the watcher is behind
+	go func() { // Keep sending, because etcd ignores progress requests from unsynced watchers.
 		progress := &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}
 		for stream.SendMsg(&pb.WatchRequest{RequestUnion: progress}) == nil {
 			time.Sleep(10 * time.Millisecond)
@@ -80,11 +81,11 @@ func watch(stream grpc.ClientStream, request *pb.WatchRequest) (proto.Message, e
 	return merged, nil
 }
 
-// Fields that say who a server is.
+// identityFields lists the response fields that are specific to a server.
 var identityFields = []protoreflect.Name{"cluster_id", "member_id", "raft_term", "members", "token"}
 
-// normalize removes from a response what two clusters of etcd would not share either, and the
-// deviations.
+// normalize removes the known deviations from a response, as well as the fields that would also
+// differ between two etcd clusters.
 func normalize(request, response proto.Message) proto.Message {
 	switch r := response.(type) {
 	case nil:
@@ -110,7 +111,7 @@ func normalize(request, response proto.Message) proto.Message {
 	return response
 }
 
-// eachMessage visits a message and all those inside it.
+// eachMessage visits a message and all of its nested messages.
 func eachMessage(outer proto.Message, visit func(proto.Message)) {
 	protorange.Range(outer.ProtoReflect(), func(path protopath.Values) error {
 		if message, ok := path.Index(-1).Value.Interface().(protoreflect.Message); ok {

@@ -1,11 +1,12 @@
-// Finds out what of etcd's API is served as etcd serves it, and prints the table of
+// Compatibility compares Synod's implementation of the etcd API with etcd and prints the table for
 // docs/compatibility.md.
 //
-//	compatibility compare SEED CALLS ETCD SYNOD...   the same random calls to both; prints a tally
+//	compatibility compare SEED CALLS ETCD SYNOD...   compares random calls and prints a tally
 //	compatibility record SYNOD CLIENT...             runs a client and prints a tally of its calls
-//	compatibility table COMPARED RECORDED...         files of tallies, named as their clients
+//	compatibility table COMPARED RECORDED...         reads tally files named after their clients
 //
-// Servers are HOST:PORT. Methods and options come from etcd's own descriptors, so none is forgotten.
+// Servers are given as HOST:PORT. Methods and options come from etcd's protobuf descriptors, so the
+// list is complete.
 package main
 
 import (

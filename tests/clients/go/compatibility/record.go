@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// recorder passes calls on and counts their requests.
+// recorder is a proxy that forwards calls and counts their requests.
 type recorder struct {
 	target *grpc.ClientConn
 	mutex  sync.Mutex
@@ -46,7 +46,8 @@ func (r *recorder) forward(_ any, client grpc.ServerStream) error {
 	}
 }
 
-// record runs a client of this folder, which must succeed, and returns what it has asked for.
+// record runs a client program through a recorder and returns the tally of its requests. The client
+// must succeed.
 func record(target string, client []string) tally {
 	r := recorder{target: dial(target), seen: tally{}}
 	listener := Must(net.Listen("tcp", "127.0.0.1:0"))
@@ -54,6 +55,6 @@ func record(target string, client []string) tally {
 	command := exec.Command(client[0], append(client[1:], "http://"+listener.Addr().String(), "")...)
 	command.Stdout, command.Stderr = os.Stderr, os.Stderr
 	Expect(command.Run(), nil)
-	r.mutex.Lock() // for good
+	r.mutex.Lock() // Never unlocked, so that the tally cannot change after it is returned.
 	return r.seen
 }

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// tally counts requests by method, "Put", and by option, "Put prev_kv".
+// tally counts requests by method, such as "Put", and by option, such as "Put prev_kv".
 type tally map[string]struct{ Succeeded, Rejected int }
 
 func (t tally) add(m method, request proto.Message, succeeded bool) {
@@ -35,7 +35,8 @@ func readTally(file string) (t tally) {
 	return
 }
 
-// printTable fails when the comparison has left out a method or an option.
+// printTable prints the Markdown tables. It exits the program if a method or option was never
+// compared.
 func printTable(comparison string, recordings []string) {
 	compared, clients := readTally(comparison), map[string][]string{}
 	for _, file := range recordings {

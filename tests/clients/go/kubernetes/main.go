@@ -1,9 +1,10 @@
-// A Kubernetes API server with the cluster as its only store, and what its users do with it:
+// This program runs a Kubernetes API server that uses the cluster as its store, and exercises it
+// with a typical workload. See ../../support/clients.h for the arguments.
 //
-//	kubernetes ENDPOINT AUTHORITY [ENOUGH]      as ../../clients.h describes them
+//	kubernetes ENDPOINT CA_FILE [STOP_FILE]
 //
-// The server is that of custom resources: kube-apiserver's storage layer, watch cache and compactor
-// without its built-in types.
+// The server is apiextensions-apiserver, which has the storage layer, watch cache and compactor of
+// kube-apiserver but not its built-in types.
 package main
 
 import (
@@ -39,7 +40,7 @@ func (logger) Logf(string, ...any)                 {}
 func (logger) Errorf(format string, values ...any) { log.Printf(format, values...) }
 func (logger) Fatalf(format string, values ...any) { log.Panicf(format, values...) }
 
-// resource is a kind of objects that the program has defined.
+// resource is a client for the custom resource that this program defines.
 type resource struct {
 	dynamic.ResourceInterface
 	kind schema.GroupVersionKind
@@ -74,7 +75,8 @@ func (r resource) createAll(ctx context.Context) {
 	})
 }
 
-// listInPages returns the version that all pages were of.
+// listInPages lists all objects with pagination and returns the resource version that all pages
+// share.
 func (r resource) listInPages(ctx context.Context) (version string) {
 	Retry(ctx, func() error {
 		options := meta.ListOptions{Limit: pageSize}
@@ -100,8 +102,8 @@ func (r resource) listInPages(ctx context.Context) (version string) {
 	return
 }
 
-// incrementConcurrently lets each writer add one to the first object. A writer notes its round there, to
-// know after a failure whether it has done so.
+// incrementConcurrently has each writer increment the counter in the first object. Each writer also
+// records the round in the object, which makes retries idempotent.
 func (r resource) incrementConcurrently(ctx context.Context, round int64) {
 	runWriters(func(writer int) {
 		note := fmt.Sprint("writer", writer)
@@ -118,9 +120,9 @@ func (r resource) incrementConcurrently(ctx context.Context, round int64) {
 	})
 }
 
-// follow expects each count of the round once and in order, and then a bookmark.
+// verifyWatch expects each count of the round exactly once and in order, followed by a bookmark.
 func (r resource) verifyWatch(ctx context.Context, version string, round int64) {
-	seconds := int64(4) // a bookmark comes some two seconds before the end
+	seconds := int64(4) // The server sends a bookmark about two seconds before the timeout.
 	Retry(ctx, func() error {
 		count := (round - 1) * writers
 		watcher, err := r.Watch(ctx, meta.ListOptions{
@@ -129,7 +131,8 @@ func (r resource) verifyWatch(ctx context.Context, version string, round int64) 
 			return err
 		}
 		defer watcher.Stop()
-		// A bookmark must say something new. For a list the server asks the store's watch how far it is.
+		// A bookmark requires a newer resource version. A list makes the server request a progress
+		// notification on its etcd watch.
 		if _, err = r.List(ctx, meta.ListOptions{Limit: 1}); err != nil {
 			return err
 		}
@@ -138,7 +141,7 @@ func (r resource) verifyWatch(ctx context.Context, version string, round int64) 
 				if err = errors.FromObject(event.Object); !errors.IsResourceExpired(err) {
 					return err
 				}
-				// The server has lost its own watch to a fault and begun anew.
+				// A fault broke the server's own watch, and the server has restarted it.
 				Expect(round > 1, true)
 				return nil
 			}

@@ -1,5 +1,5 @@
-// Package script has what the programs of this folder share: they stop at the first thing that is
-// wrong, and take the arguments that ../../clients.h describes.
+// Package script provides helpers for the Go test clients. The clients stop at the first failure
+// and take the arguments described in ../../support/clients.h.
 package script
 
 import (
@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Must ends the program when err is not nil.
+// Must returns value, or panics if err is not nil.
 func Must[T any](value T, err error) T {
 	if err != nil {
 		log.Panic(err)
@@ -19,14 +19,14 @@ func Must[T any](value T, err error) T {
 	return value
 }
 
-// Expect ends the program when the two differ.
+// Expect panics unless got and want are deeply equal.
 func Expect(got, want any) {
 	if !reflect.DeepEqual(got, want) {
 		log.Panicf("got %v, want %v", got, want)
 	}
 }
 
-// Retry repeats what fails, since a node may have died, until the program's time is over.
+// Retry calls do until it succeeds, to tolerate node failures. It panics once ctx is done.
 func Retry(ctx context.Context, do func() error) {
 	for err := do(); err != nil; err = do() {
 		if ctx.Err() != nil {
@@ -40,7 +40,7 @@ func Endpoint() string    { return os.Args[1] }
 func CAFile() string      { return os.Args[2] }
 func FaultsEnabled() bool { return len(os.Args) > 3 }
 
-// Rounds runs one round, or among faults as many as the test asks for.
+// Rounds calls round once. If faults are enabled, it repeats the call until the stop file exists.
 func Rounds(round func()) {
 	for round(); FaultsEnabled(); round() {
 		fmt.Println("round done")

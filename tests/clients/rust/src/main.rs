@@ -1,8 +1,8 @@
-//! What the crate etcd-client does with a cluster. Its arguments are described in ../../clients.h.
+//! Tests a cluster with the etcd-client crate. See ../../support/clients.h for the arguments.
 use etcd_client::*;
 use std::time::{Duration, Instant};
 
-/// The keys of one round.
+/// A client and the key prefix for one round.
 struct Store {
     client: Client,
     prefix: String,
@@ -13,7 +13,7 @@ impl Store {
         format!("{}/{name}", self.prefix)
     }
 
-    /// Repeats what fails, since a node may have died.
+    /// Retries `work` for up to a minute, to tolerate node failures.
     async fn retry<T>(&self, mut work: impl AsyncFnMut(&mut Client) -> Result<T, Error>) -> T {
         let start = Instant::now();
         loop {
@@ -33,7 +33,7 @@ impl Store {
         self.get(name).await.kvs().first().map_or(0, KeyValue::version)
     }
 
-    /// Writes if the first key has that version: once, however often it is tried.
+    /// Writes the pairs if the first key is at `version`, which makes retries idempotent.
     async fn write_at(&self, version: i64, pairs: &[(&str, i64)]) {
         let puts =
             pairs.iter().map(|(name, value)| TxnOp::put(self.key(name), value.to_string(), None));
@@ -43,7 +43,7 @@ impl Store {
         self.retry(async |c| c.txn(txn.clone()).await).await;
     }
 
-    /// One of two steps is lost when they are taken at once.
+    /// Increments the key's version. An increment is lost if two calls run concurrently.
     async fn step(&self, name: &str) {
         self.write_at(self.version(name).await, &[(name, 0)]).await
     }
@@ -60,7 +60,7 @@ impl Store {
         .await
     }
 
-    /// A watcher hears of each version once and in order.
+    /// Checks that a watcher receives each version exactly once and in order.
     async fn configuration(&self) {
         let mut next = self.get("configuration").await.header().unwrap().revision() + 1;
         let mut received = vec![];
@@ -85,7 +85,7 @@ impl Store {
         assert_eq!(received, [1, 2, 3]);
     }
 
-    /// A service is listed as long as its lease lasts.
+    /// Checks that a service key exists only for the lifetime of its lease.
     async fn registration(&self) {
         self.with_lease(async |lease| {
             self.retry(async |c| {
@@ -128,7 +128,7 @@ impl Store {
         self.get(name).await.kvs().first().map_or(0, |kv| kv.value_str().unwrap().parse().unwrap())
     }
 
-    /// Each transfer leaves a receipt, and none is lost or made twice.
+    /// Checks that each transfer is applied exactly once. A receipt key makes retries idempotent.
     async fn transfers(&self) {
         let transfer = async |receipt| {
             while self.version(receipt).await == 0 {

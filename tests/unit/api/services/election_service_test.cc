@@ -1,4 +1,4 @@
-// Each rule of v3electionpb.Election as a client meets it.
+// Client-level tests for v3electionpb.Election.
 #include <gtest/gtest.h>
 
 #include <memory>
@@ -25,7 +25,7 @@ class ElectionServiceTest : public CandidatesTest {
       return election->Campaign(context, request, response);
     });
   }
-  // Wins at once.
+  // Runs a campaign that is expected to win immediately.
   pb::LeaderKey Win(int64_t lease, const std::string& value) {
     const auto campaign = Campaign(lease, value);
     EXPECT_EQ(campaign->Wait(), "OK");
@@ -46,7 +46,7 @@ class ElectionServiceTest : public CandidatesTest {
     pb::ResignResponse response;
     return Text(election->Resign(&context, request, &response));
   }
-  // What the leader says, or why nobody does.
+  // Returns the leader's value, or the error text.
   std::string Leader() {
     Context context;
     pb::LeaderResponse response;
@@ -62,7 +62,7 @@ class ElectionServiceTest : public CandidatesTest {
   struct Observer {
     explicit Observer(pb::Election::Stub& stub) : stream(stub.Observe(&context, Request())) {}
 
-    // "KEY VALUE @REVISION", or how it ended.
+    // Returns the next response as "KEY VALUE @REVISION", or the final status of the stream.
     std::string Read() {
       pb::LeaderResponse response;
       if (!stream->Read(&response)) return Text(stream->Finish());
@@ -155,7 +155,7 @@ TEST_F(ElectionServiceTest, ObserversReceiveEveryLeaderAndProclamation) {
   EXPECT_EQ(early.Read(), "14 etcdserver: server stopped");
 }
 
-// What it has not read is not kept for it.
+// The server does not buffer unread updates for the observer.
 TEST_F(ElectionServiceTest, SlowObserverMissesNoUpdates) {
   constexpr int kValues = 200;
   Observer observer(*election);

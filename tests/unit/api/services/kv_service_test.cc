@@ -1,4 +1,4 @@
-// Each method of etcdserverpb.KV: what reaches the state machine and how its answer comes back.
+// Tests for etcdserverpb.KV: how requests reach the state machine and how results are returned.
 #include <gtest/gtest.h>
 
 #include "etcd/kv.grpc.pb.h"
@@ -46,7 +46,8 @@ TEST_F(KvServiceTest, PutAndRangeFillAllHeaderFields) {
 }
 
 TEST_F(KvServiceTest, RangeHonorsAllOptions) {
-  for (const char* key : {"a", "b", "c", "d"}) ASSERT_TRUE(Put(key, key).ok());  // revisions 2..5
+  // Revisions 2 to 5.
+  for (const char* key : {"a", "b", "c", "d"}) ASSERT_TRUE(Put(key, key).ok());
   pb::RangeRequest request = Key("a");
   request.set_range_end("z");
   request.set_limit(1);
@@ -105,7 +106,7 @@ TEST_F(KvServiceTest, DeleteRangeAndCompact) {
 }
 
 TEST_F(KvServiceTest, TxnRunsBranchAndSetsResponseRevisions) {
-  ASSERT_TRUE(Put("a", "1").ok());  // revision 2
+  ASSERT_TRUE(Put("a", "1").ok());  // Revision 2.
   pb::TxnRequest request;
   auto* compare = request.add_compare();
   compare->set_key("a");
@@ -135,7 +136,7 @@ TEST_F(KvServiceTest, TxnRunsBranchAndSetsResponseRevisions) {
 
 TEST_F(KvServiceTest, SupportsAllCompareTargets) {
   ASSERT_TRUE(Put("a", "1").ok());
-  ASSERT_TRUE(Put("a", "2").ok());  // create 2, mod 3, version 2
+  ASSERT_TRUE(Put("a", "2").ok());  // create_revision 2, mod_revision 3, version 2.
   const auto holds = [&](auto&& set) {
     pb::TxnRequest request;
     auto* compare = request.add_compare();
@@ -162,7 +163,7 @@ TEST_F(KvServiceTest, SupportsAllCompareTargets) {
   EXPECT_FALSE(holds(with(pb::Compare::MOD, pb::Compare::LESS)));
   EXPECT_TRUE(holds(with(pb::Compare::VALUE, pb::Compare::EQUAL)));
   EXPECT_FALSE(holds(with(pb::Compare::LEASE, pb::Compare::NOT_EQUAL)));
-  // A value for another target than the named one counts as absent.
+  // A value that does not match the compare target is treated as unset.
   EXPECT_FALSE(holds([](pb::Compare& c) {
     c.set_target(pb::Compare::VERSION);
     c.set_mod_revision(2);
@@ -213,14 +214,16 @@ TEST_F(KvServiceTest, InvalidRequestsReturnEtcdErrorsWithoutEffect) {
 }
 
 TEST_F(KvServiceTest, EnforcesRequestAndMessageSizeLimits) {
-  // The key takes 3 bytes, the value its length and 4, and 18 what etcd puts around a request.
+  // The overhead is 25 bytes: 3 for the key, 4 for the value's tag and length, and 18 for etcd's
+  // request wrapper.
   EXPECT_EQ(Text(Put("a", std::string(100'000 - 25, 'x'))), "OK");
   EXPECT_EQ(Text(Put("a", std::string(100'000 - 24, 'x'))), "3 etcdserver: request is too large");
   EXPECT_EQ(Put("a", std::string(700'000, 'x')).error_code(), StatusCode::RESOURCE_EXHAUSTED);
   EXPECT_EQ(served.node.View()->revision(), 2);
 }
 
-// Deleting 150 keys of a megabyte took a node past a gigabyte, and again at each restart.
+// Without a key size limit, deleting 150 keys of 1 MB each would use more than 1 GB of memory, and
+// would do so again on every restart.
 TEST_F(KvServiceTest, RejectsOversizedKey) {
   EXPECT_EQ(Text(Put(std::string(8192, 'k'), "v")), "OK");
   EXPECT_EQ(
@@ -239,8 +242,8 @@ TEST_F(KvServiceTest, ReadOnlyTxnsAreLinearizableUnlessAllRangesAreSerializable)
   EXPECT_EQ(served.node.View()->revision(), 1);
 }
 
-// Of several things wrong etcd names the one it looks at first; size comes last, and only for what
-// would be proposed.
+// If a request has several problems, etcd reports the first one it checks. Size is checked last,
+// and only for requests that would be proposed.
 TEST_F(KvServiceTest, ValidatesInSameOrderAsEtcd) {
   const std::string large(150'000, 'x');
   EXPECT_EQ(Text(Put("", large)), "3 etcdserver: key is not provided");

@@ -1,4 +1,4 @@
-// Each rule of etcdserverpb.Lease as a client meets it.
+// Client-level tests for etcdserverpb.Lease.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -57,7 +57,7 @@ class LeaseServiceTest : public ::testing::Test {
     return Text(pb::KV::NewStub(served.channel)->Put(&context, request, &response));
   }
 
-  // A stream of renewals.
+  // A LeaseKeepAlive stream.
   struct KeepAlive {
     explicit KeepAlive(pb::Lease::Stub& stub) : stream(stub.LeaseKeepAlive(&context)) {}
 
@@ -66,7 +66,7 @@ class LeaseServiceTest : public ::testing::Test {
       request.set_id(id);
       EXPECT_TRUE(stream->Write(request));
     }
-    // "id ttl", or how the stream has ended.
+    // Returns the next response as "ID TTL", or the final status of the stream.
     std::string Receive() {
       pb::LeaseKeepAliveResponse response;
       if (!stream->Read(&response)) return Text(stream->Finish());
@@ -246,7 +246,8 @@ TEST_F(LeaseServiceTest, KeepAliveWithHasLeaderFailsWithoutLeader) {
   EXPECT_EQ(Text(stream->Finish()), "14 etcdserver: no leader");
 }
 
-// It has no end of its own, and would hold up the server's for as long as that waits.
+// A keep-alive stream never ends by itself and would otherwise block shutdown for the entire grace
+// period.
 TEST_F(LeaseServiceTest, KeepAliveEndsOnShutdown) {
   Grant(7, 60);
   KeepAlive stream(*lease);

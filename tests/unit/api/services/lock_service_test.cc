@@ -1,4 +1,4 @@
-// Each rule of v3lockpb.Lock as a client meets it.
+// Client-level tests for v3lockpb.Lock.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -55,7 +55,7 @@ TEST_F(LockServiceTest, IsReentrantWithinSession) {
   const auto again = Lock(1);
   EXPECT_EQ(again->Wait(), "OK");
   EXPECT_EQ(again->response().key(), "l/1");
-  // The key says so, for the sake of an earlier call that still wants to delete it.
+  // The second call rewrites the key so that the cleanup of an earlier call cannot delete it.
   EXPECT_EQ(again->response().header().revision(), 3);
 }
 
@@ -85,7 +85,7 @@ TEST_F(LockServiceTest, GrantsWaitersInFifoOrder) {
   EXPECT_EQ(third->Wait(), "OK");
 }
 
-// As etcd's client library does: keys of its own making count.
+// etcd's client library implements locks by writing such keys directly.
 TEST_F(LockServiceTest, RespectsLockKeysWrittenDirectly) {
   served.node.Apply(kv::PutRequest{.key = "l/abc", .lease = 1});
   const auto waiter = Lock(2);
@@ -124,7 +124,7 @@ TEST_F(LockServiceTest, CancelledWaiterDoesNotBlockQueue) {
   EXPECT_EQ(remaining_waiter->Wait(), "OK");
 }
 
-// A try that hung at a paused node is applied after the next one has been granted.
+// An attempt that was stuck on a paused node is applied after its retry has acquired the lock.
 TEST_F(LockServiceTest, FailedLateAttemptDoesNotReleaseLock) {
   ASSERT_EQ(Lock(1)->Wait(), "OK");
   served.node.HoldRanges(true);

@@ -34,7 +34,7 @@ class MaintenanceServiceTest : public ServedKv {
     request.set_alarm(type);
     return maintenance->Alarm(&context, request, response);
   }
-  // "161:NOSPACE 162:CORRUPT", or why not.
+  // Returns the alarms in the form "161:NOSPACE 162:CORRUPT", or the error text.
   std::string Alarm(pb::AlarmRequest::AlarmAction action, uint64_t member, pb::AlarmType type) {
     pb::AlarmResponse response;
     if (const auto status = Alarm(action, member, type, &response); !status.ok()) {
@@ -74,7 +74,7 @@ TEST_F(MaintenanceServiceTest, StatusDescribesLocalMember) {
   EXPECT_EQ(response.errors_size(), 0);
   EXPECT_EQ(response.header().revision(), 2);
 
-  // Answers without a leader too, and says so.
+  // Status succeeds without a leader and reports the missing leader in `errors`.
   served.node.SetLeader(NodeId());
   served.node.FailWith(group::Failure::kNoLeader);
   response = Status();
@@ -122,7 +122,7 @@ TEST_F(MaintenanceServiceTest, AlarmRejectsWritesBeforeProposal) {
   EXPECT_EQ(served.node.Status().applied, applied);
   EXPECT_EQ(Text(Range(Key("a"))), "OK");
 
-  // Without a quorum nobody knows whether the alarm still stands.
+  // Without a quorum, the node cannot determine whether the alarm is still active.
   served.node.FailWith(group::Failure::kNoLeader);
   EXPECT_EQ(Text(Put("a", "2")), "14 etcdserver: no leader");
 }
@@ -194,7 +194,7 @@ TEST_F(MaintenanceServiceTest, HashKvHashesLocalStoreAtRevision) {
   EXPECT_EQ(before.compact_revision(), -1);
 
   ASSERT_EQ(Text(Put("a", "2")), "OK");
-  served.node.FailWith(group::Failure::kNoLeader);  // it is asked of nobody else
+  served.node.FailWith(group::Failure::kNoLeader);  // HashKV needs no other member.
   pb::HashKVResponse after;
   pb::HashKVResponse again;
   ASSERT_EQ(hash(0, after), "OK");
@@ -219,7 +219,7 @@ TEST_F(MaintenanceServiceTest, HashCoversLatestRevision) {
   EXPECT_EQ(hash.header().revision(), 2);
 }
 
-// What etcd 3.7.4 answers, but for the one that could begin.
+// The responses match etcd 3.7.4, except for a valid ENABLE request, which etcd would accept.
 TEST_F(MaintenanceServiceTest, DowngradeValidatesLikeEtcdButCannotBeEnabled) {
   const auto downgrade = [&](pb::DowngradeRequest::DowngradeAction action,
                              const std::string& version) {

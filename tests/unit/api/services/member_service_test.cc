@@ -1,4 +1,4 @@
-// Changes of the members as clients see them: requests, answers, and etcd's refusals byte for byte.
+// Client-level tests for membership changes. Error messages must match etcd's byte for byte.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

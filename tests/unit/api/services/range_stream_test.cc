@@ -1,4 +1,5 @@
-// etcdserverpb.KV/RangeStream: a range in parts is the range, and costs the memory of a part.
+// Tests for etcdserverpb.KV/RangeStream. The merged chunks must equal the Range response, and
+// memory use must be bounded by the chunk size.
 #include <gtest/gtest.h>
 
 #include <string>
@@ -24,7 +25,7 @@ class RangeStreamTest : public ServedKv {
     return chunks;
   }
 
-  // All parts together, as etcd's clients merge them; `count` gets how many there were.
+  // Merges all chunks into `all`, as etcd clients do, and adds the number of chunks to `*count`.
   std::string Merge(const pb::RangeRequest& request, pb::RangeResponse* all, int* count = nullptr) {
     const auto chunks = Open(request);
     pb::RangeStreamResponse chunk;
@@ -70,7 +71,7 @@ TEST_F(RangeStreamTest, MergedChunksEqualRange) {
 }
 
 TEST_F(RangeStreamTest, ChunkSizeTracksMaxRequestBytes) {
-  Fill(200, 10'000);  // of requests with at most 100,000 bytes
+  Fill(200, 10'000);  // max_request_bytes is 100,000.
   pb::RangeResponse all;
   int chunks = 0;
   ASSERT_EQ(Merge(All(), &all, &chunks), "OK");
@@ -79,7 +80,7 @@ TEST_F(RangeStreamTest, ChunkSizeTracksMaxRequestBytes) {
   EXPECT_LE(chunks, 40);
 }
 
-// What is written meanwhile does not show, and nothing is read before there is room for it.
+// Concurrent writes are not visible, and a chunk is read only when there is room to send it.
 TEST_F(RangeStreamTest, SlowClientSeesSingleRevision) {
   Fill(400, 90'000);
   const auto chunks = Open(All());

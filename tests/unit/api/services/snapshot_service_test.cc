@@ -1,5 +1,5 @@
-// Backups over the wire: their messages, and what becomes of slow and vanished clients. What is in
-// them is tests/unit/backup's.
+// Tests for the Snapshot RPC: message format, slow clients and disconnected clients. See
+// tests/unit/backup for the contents of a backup.
 #include <gtest/gtest.h>
 
 #include <memory>
@@ -37,7 +37,7 @@ class SnapshotServiceTest : public ::testing::Test {
     return download;
   }
 
-  // More than lies between a client that does not read and the node.
+  // Writes more data than the buffers between the node and a stalled client can hold.
   void Fill() {
     for (int i = 0; i < 200; ++i) {
       served_.node.Apply(
@@ -85,8 +85,8 @@ TEST_F(SnapshotServiceTest, SucceedsWithoutQuorum) {
   EXPECT_TRUE(download->reader->Read(&response));
 }
 
-// Clients that do not read hold two backups, and no thread: reads go on. When one vanishes there is
-// room again.
+// Stalled downloads occupy both backup slots but no thread, so reads still succeed. Canceling a
+// download frees its slot.
 TEST_F(SnapshotServiceTest, LimitsConcurrentBackupsPerConnection) {
   Fill();
   pb::SnapshotResponse response;

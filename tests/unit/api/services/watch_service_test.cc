@@ -1,4 +1,4 @@
-// etcd's Watch service as a client sees it: one test for each of its rules.
+// Client-level tests for etcdserverpb.Watch.
 #include "services/api/watch/watch_service.h"
 
 #include <gtest/gtest.h>
@@ -15,7 +15,7 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-// "PUT a=1", "DELETE a", each with " (was ...)".
+// Formats an event as "PUT a=1" or "DELETE a", followed by " (was ...)" if prev_kv is set.
 std::string Text(const mvccpb::Event& event) {
   const bool put = event.type() == mvccpb::Event::PUT;
   std::string text = put ? absl::StrCat("PUT ", event.kv().key(), "=", event.kv().value())
@@ -24,7 +24,7 @@ std::string Text(const mvccpb::Event& event) {
   return text;
 }
 
-// "ID@REVISION", what it says, and its events.
+// Formats a response as "ID@REVISION", followed by its flags and events.
 std::string Text(const pb::WatchResponse& response) {
   std::string text = absl::StrCat(response.watch_id(), "@", response.header().revision());
   if (response.created()) absl::StrAppend(&text, " created");
@@ -65,13 +65,13 @@ class Client {
     request.mutable_progress_request();
     stream_->Write(request);
   }
-  // The next response; "end" when there is none.
+  // Returns the next response, or "end" if the stream has ended.
   std::string Read() {
     pb::WatchResponse response;
     return stream_->Read(&response) ? Text(response) : "end";
   }
   bool Read(pb::WatchResponse* response) { return stream_->Read(response); }
-  // How the stream ends, now.
+  // Returns the final status of the stream, or "still open: ..." if another response arrives.
   std::string End() {
     if (const std::string more = Read(); more != "end") return "still open: " + more;
     finished_ = true;
@@ -80,7 +80,7 @@ class Client {
   void CloseSend() { stream_->WritesDone(); }
 
  private:
-  Context context_{absl::Hours(1)};  // beyond the steps of the node's clock
+  Context context_{absl::Hours(1)};  // Longer than any clock advance in these tests.
   bool finished_ = false;
   std::unique_ptr<pb::Watch::Stub> stub_;
   std::unique_ptr<grpc::ClientReaderWriter<pb::WatchRequest, pb::WatchResponse>> stream_;
@@ -158,7 +158,7 @@ TEST_F(WatchServiceTest, FragmentsLargeRevisionOnRequest) {
   create.set_fragment(true);
   client.Create(create);
   client.Read();
-  kv::TxnRequest txn;  // the test's server has a limit of 100,000 + 512 KiB
+  kv::TxnRequest txn;  // The server's message size limit is 100,000 bytes + 512 KiB.
   for (const char* key : {"a", "b", "c", "d"}) {
     txn.success.emplace_back(kv::PutRequest{.key = key, .value = std::string(250'000, 'x')});
   }
@@ -216,7 +216,7 @@ TEST_F(WatchServiceTest, CancelsWatcherAtCompactedRevision) {
 }
 
 TEST_F(WatchServiceTest, SendsProgressOnRequest) {
-  client.RequestProgress();  // without a watcher: no answer
+  client.RequestProgress();  // Ignored because the stream has no watchers.
   client.Create(WatchOn("a"));
   EXPECT_EQ(client.Read(), "0@1 created");
   Set("b", "1");
@@ -263,7 +263,7 @@ TEST_F(WatchServiceTest, EndsOnShutdown) {
   EXPECT_EQ(client.End(), "14 etcdserver: server stopped");
 }
 
-// What a client does not read stays in the history: far more than may be kept for it.
+// The backlog far exceeds the stream's buffer limit, so unread events must be served from history.
 TEST_F(WatchServiceTest, SlowClientMissesNoEvents) {
   constexpr int kPuts = 400;
   Client slow(served.channel);

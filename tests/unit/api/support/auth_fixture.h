@@ -1,5 +1,5 @@
-// A served node with the users root, admin (who has the role root) and u (who may read and write
-// all keys). Their password is "pass".
+// A served node with three users: root, admin (with the root role) and u (with read-write access to
+// all keys). All three have the password "pass".
 #ifndef SYNOD_TESTS_UNIT_API_SUPPORT_AUTH_FIXTURE_H_
 #define SYNOD_TESTS_UNIT_API_SUPPORT_AUTH_FIXTURE_H_
 
@@ -57,7 +57,7 @@ class AuthFixture : public ::testing::Test {
     node_.ApplyOnNextSync(kv::AuthRequest{std::move(change)});
   }
 
-  // Opens a new connection, for an anonymous client if `user` is empty.
+  // Opens a new connection as `user`. The client is anonymous if `user` is empty.
   RawClient Connect(const std::string& user = "", test::RawOptions raw = {}) {
     return RawClient(server_->ports().at(0),
                      user.empty() ? "" : options_.tokens->Sign(user, node_.View()->auth()),

@@ -1,4 +1,4 @@
-// Clients that wait for a lock or an election at a served TestNode.
+// Fixture for lock and election tests against a served TestNode.
 #ifndef SYNOD_TESTS_UNIT_API_SUPPORT_CANDIDATES_FIXTURE_H_
 #define SYNOD_TESTS_UNIT_API_SUPPORT_CANDIDATES_FIXTURE_H_
 
@@ -15,11 +15,11 @@
 
 namespace synod::api {
 
-// One call on a thread of its own.
+// Runs a blocking call on a separate thread.
 template <class Response>
 class AsyncCall {
  public:
-  // `call` makes it: grpc::Status(grpc::ClientContext*, Response*).
+  // `call` has the signature grpc::Status(grpc::ClientContext*, Response*).
   template <class Call>
   explicit AsyncCall(Call call)
       : status_(std::async(std::launch::async,
@@ -28,13 +28,13 @@ class AsyncCall {
   bool ended() const {
     return status_.wait_for(std::chrono::seconds(0)) == std::future_status::ready;
   }
-  // Waits for the end: "CODE text", or "OK".
+  // Waits for the call to finish. Returns "OK", or the status as "CODE text".
   std::string Wait() { return status_.get(); }
   const Response& response() const { return response_; }
   void Cancel() { context_.TryCancel(); }
 
  private:
-  Context context_{absl::Hours(1)};  // beyond the steps of the node's clock
+  Context context_{absl::Hours(1)};  // Longer than any clock advance in these tests.
   Response response_;
   std::future<std::string> status_;
 };
@@ -51,7 +51,8 @@ class CandidatesTest : public ::testing::Test {
   bool Has(const std::string& key) const {
     return served.node.View()->Range({.key = key}).response.count > 0;
   }
-  // A candidate has taken its place when its key is there.
+  // Waits until `key` exists, or is gone if `exists` is false. A candidate is queued once its key
+  // exists.
   bool AwaitKey(const std::string& key, bool exists = true) const {
     return testing::Await(absl::Seconds(20), [&] { return Has(key) == exists; });
   }

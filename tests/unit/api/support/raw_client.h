@@ -1,4 +1,5 @@
-// Calls any method of a client port over its own connection, by gRPC or by the JSON gateway.
+// A client that can call any method on the client port, over gRPC or the JSON gateway. Each
+// instance has its own connection.
 #ifndef SYNOD_TESTS_UNIT_API_SUPPORT_RAW_CLIENT_H_
 #define SYNOD_TESTS_UNIT_API_SUPPORT_RAW_CLIENT_H_
 
@@ -60,7 +61,7 @@ class RawClient {
     return messages;
   }
 
-  // The value of a response header or trailer, or the empty string.
+  // Returns the value of a response header or trailer, or an empty string if it is absent.
   std::string Metadata(int32_t id, absl::string_view name) {
     const std::string trailer = stream(id).Trailer(name);
     return trailer.empty() ? stream(id).Header(name) : trailer;

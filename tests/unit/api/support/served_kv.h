@@ -1,4 +1,4 @@
-// The KV stub of a served TestNode, with the calls that tests make most.
+// Fixture with a KV stub for a served TestNode and wrappers for the most common calls.
 #ifndef SYNOD_TESTS_UNIT_API_SUPPORT_SERVED_KV_H_
 #define SYNOD_TESTS_UNIT_API_SUPPORT_SERVED_KV_H_
 
@@ -13,7 +13,7 @@
 
 namespace synod::api {
 
-// "CODE text", or "OK".
+// Returns "OK", or the status as "CODE text".
 inline std::string Text(const grpc::Status& status) {
   return status.ok() ? "OK" : absl::StrCat(status.error_code(), " ", status.error_message());
 }

@@ -1,4 +1,4 @@
-// A TestNode behind a real server on a free loopback port, with stubs for its clients.
+// A TestNode behind a real server on a free loopback port, with a client channel connected to it.
 #ifndef SYNOD_TESTS_UNIT_API_SUPPORT_SERVED_NODE_H_
 #define SYNOD_TESTS_UNIT_API_SUPPORT_SERVED_NODE_H_
 
@@ -25,7 +25,7 @@ class ServedNode {
     auto started = ClientServer::Start(std::move(options), &node);
     EXPECT_TRUE(started.ok()) << started.status();
     server = *std::move(started);
-    // The first linearizable read must not run into a failure that the test is about to set up.
+    // Wait for the first linearizable read so that it cannot hit a failure injected by the test.
     while (!server->ready()) std::this_thread::yield();
     channel = grpc::CreateChannel(address(), grpc::InsecureChannelCredentials());
   }
@@ -37,7 +37,7 @@ class ServedNode {
   std::shared_ptr<grpc::Channel> channel;
 };
 
-// A context whose call fails rather than hangs.
+// A client context with a deadline, so that a stuck call fails instead of hanging.
 class Context : public grpc::ClientContext {
  public:
   explicit Context(absl::Duration timeout = absl::Seconds(20)) {

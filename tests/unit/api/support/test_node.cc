@@ -12,10 +12,10 @@
 
 namespace synod::api {
 
-// Of commands that need no rights.
+// Header for internal commands, which skip permission checks.
 const kv::CommandHeader kInternalHeader{.member = NodeId(0xa2)};
 
-// Holds ranges, as HoldRanges says.
+// A view that blocks range reads while HoldRanges(true) is in effect.
 class TestNode::HeldView final : public kv::ReadView {
  public:
   HeldView(const TestNode& node, std::shared_ptr<const kv::ReadView> view)
@@ -192,7 +192,7 @@ void TestNode::SetLeader(NodeId leader) {
 }
 
 void TestNode::SetQuorumContactAge(absl::Duration age) {
-  absl::MutexLock lock(&mutex_);  // growing old is no change that anybody is told
+  absl::MutexLock lock(&mutex_);  // As in production, this does not trigger OnChange.
   status_.quorum_contact_age = age;
 }
 
@@ -298,7 +298,7 @@ void TestNode::AwaitReadable(absl::Duration deadline, group::ReadableDone done) 
   });
 }
 
-// A lease has a second less than its TTL until it is renewed.
+// Renewals report the full TTL. Other queries report one second less.
 void TestNode::QueryLease(const group::LeaseQuery& query, absl::Duration deadline,
                           group::LeaseDone done) {
   Enqueue(deadline, [this, query, done = std::move(done)](group::Failure failure) {

@@ -1,5 +1,5 @@
-// A Backend over the real state machine in memory: one node that is its own cluster, with switches
-// for what goes wrong. Callbacks come from a thread of its own, as in production.
+// A single-node Backend that runs the real state machine in memory and supports fault injection.
+// Callbacks run on a dedicated thread, as in production.
 #ifndef SYNOD_TESTS_UNIT_API_SUPPORT_TEST_NODE_H_
 #define SYNOD_TESTS_UNIT_API_SUPPORT_TEST_NODE_H_
 
@@ -24,11 +24,11 @@ class TestNode final : public Backend {
   TestNode();
   ~TestNode() override;
 
-  // Every request from now on fails so; kNone serves again.
+  // Makes all subsequent requests fail with `failure`. Pass kNone to restore normal operation.
   void FailWith(group::Failure failure);
 
-  // Requests from now on, and status changes, wait until released; at their deadline they fail with
-  // kTimeout.
+  // Holds all requests until Stall(false) is called. A request that reaches its deadline first
+  // fails with kTimeout.
   void Stall(bool stalled);
   bool AwaitStalled(size_t count);
 
@@ -37,45 +37,44 @@ class TestNode final : public Backend {
   void SetStalledFor(absl::Duration stalled);
   void SetMembers(std::vector<group::Member> members);
 
-  // From the next AwaitReadable on, its callers find this applied. Until then they do not: a member
-  // that is behind.
+  // Defers `request` until the next AwaitReadable() or Propose() call. Simulates a lagging member.
   void ApplyOnNextSync(const kv::Request& request);
 
-  // While held, a range from now on is read as a long one is: it asks whether to give up until the
-  // answer is yes, or it is let go. Single keys pass.
+  // While `held` is true, range reads behave like long scans and block until they are canceled or
+  // released. Point reads are not affected.
   void HoldRanges(bool held);
   bool AwaitHeldRanges(size_t count);
   size_t ranges_started() const;
-  size_t ranges_waiting() const;  // held now
+  size_t ranges_waiting() const;  // Number of range reads currently held.
 
-  // No request had a later deadline.
+  // Returns the latest deadline of any request so far.
   absl::Duration last_deadline() const;
 
-  // Lets so much time pass on the node's clock.
+  // Advances the node's clock by `time`.
   void Advance(absl::Duration time) { advanced_ms_ += absl::ToInt64Milliseconds(time); }
 
-  // What the next change of members, or transfer, ends with.
+  // Set the outcome of subsequent membership changes and leadership transfers.
   void SetMemberOutcome(group::MemberOutcome outcome);
   void SetTransferOutcome(TransferOutcome outcome);
-  // What was asked for last.
+  // Return the most recently requested membership change and transferee.
   group::MemberChange last_change() const;
   NodeId last_transferee() const;
 
-  // Of the last command that was applied.
+  // Returns the header of the last applied command.
   kv::CommandHeader last_header() const;
 
-  // The time that the last request, or the last proposal, had until its deadline.
+  // Return the timeout of the last request and of the last proposal.
   absl::Duration last_timeout() const;
   absl::Duration last_proposal_timeout() const;
 
-  // How Defragment ends.
+  // Sets the result of Defragment().
   void SetDefragmentStatus(absl::Status status);
-  // Makes the next Defragment() call Stall(true), after its linearizable read has passed.
+  // Makes the next Defragment() call Stall(true), after its linearizable read has completed.
   void StallAtDefragment() { stall_at_defragment_ = true; }
-  // Whether the last one has been cancelled.
+  // Returns whether the last Defragment() call was canceled.
   bool defragment_cancelled() const;
 
-  // Applies at once, past all switches. Returns the revision.
+  // Applies `request` immediately, bypassing fault injection. Returns the resulting revision.
   kv::Revision Apply(const kv::Request& request);
 
   void Propose(kv::Command command, absl::Duration deadline, group::ProposeDone done) override;
@@ -102,14 +101,14 @@ class TestNode final : public Backend {
  private:
   class HeldView;
 
-  // What to do, and the failure to do it with.
+  // A queued operation. Its argument is the injected failure, or kNone.
   using Work = std::function<void(group::Failure)>;
 
   void Enqueue(absl::Duration deadline, Work work);
-  bool Hold(kv::IsCancelled is_cancelled) const;  // false when given up
+  bool Hold(kv::IsCancelled is_cancelled) const;  // Returns false if canceled.
   void Run();
   void Change(const std::function<void()>& change);
-  void ApplyDeferred();  // The request of ApplyWhenAwaited(), which also precedes any proposal.
+  void ApplyDeferred();  // Applies the request passed to ApplyOnNextSync(), if any.
   kv::Result ApplyNext(const kv::Command& command);
 
   SystemClock clock_;
@@ -122,10 +121,11 @@ class TestNode final : public Backend {
 
   mutable absl::Mutex mutex_;
   absl::CondVar wake_;
-  std::multimap<absl::Duration, Work> work_ ABSL_GUARDED_BY(mutex_);  // by deadline
+  std::multimap<absl::Duration, Work> work_ ABSL_GUARDED_BY(mutex_);  // Keyed by deadline.
   group::Failure failure_ ABSL_GUARDED_BY(mutex_) = group::Failure::kNone;
   absl::Status defragment_status_ ABSL_GUARDED_BY(mutex_);
-  std::shared_ptr<std::atomic<bool>> cancel_ ABSL_GUARDED_BY(mutex_);  // of the last Defragment
+  // Cancellation flag of the last Defragment() call.
+  std::shared_ptr<std::atomic<bool>> cancel_ ABSL_GUARDED_BY(mutex_);
   bool stalled_ ABSL_GUARDED_BY(mutex_) = false;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   kv::CommandHeader last_header_ ABSL_GUARDED_BY(mutex_);

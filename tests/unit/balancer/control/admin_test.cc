@@ -1,4 +1,5 @@
-// The admin listeners over a real control plane: gRPC, /state, /metrics, probes.
+// Tests the admin gRPC service, /state, /metrics, and the health probes against a real control
+// plane.
 #include <grpcpp/create_channel.h>
 #include <grpcpp/generic/generic_stub.h>
 #include <grpcpp/security/credentials.h>
@@ -160,7 +161,7 @@ TEST_F(AdminTest, HealthReflectsServingStatus) {
   }
 }
 
-// Raw bytes, because a second copy of reflection's message types cannot be linked in.
+// Uses raw bytes because a second copy of the reflection message types cannot be linked in.
 TEST_F(AdminTest, ReflectionListsAdminAndChannelz) {
   grpc::GenericStub stub(channel_);
   grpc::CompletionQueue queue;
@@ -227,7 +228,7 @@ TEST_F(AdminTest, StateJsonHasExpectedFields) {
   }
 }
 
-// Estimates decay while nothing is measured, and "0.00 ms" is nobody's latency.
+// The estimate decays toward zero without samples, and reporting "0.00 ms" would be misleading.
 TEST(StateTest, IdleBackendHasNoLatency) {
   constexpr absl::Duration kSampleTime = absl::Seconds(100);
   View view;

@@ -26,7 +26,7 @@ TEST(ClusterMapTest, HighestBallotWins) {
   map.Update(observed, ThreeSeeds());
   EXPECT_EQ(map.leader_id(), 1);
 
-  // n3 goes away; the others' old claims do not bring n2 back.
+  // When n3 becomes unreachable, the stale views of the other nodes must not restore n2 as leader.
   observed[AddressOfNode(3)] = Unreachable();
   map.Update(observed, ThreeSeeds());
   EXPECT_EQ(map.leader_id(), 1);
@@ -56,7 +56,7 @@ TEST(ClusterMapTest, UsesMembersOfHighestConfigurationVersion) {
   EXPECT_THAT(map.members(), SizeIs(4));
 }
 
-// What member `id` of `count` shows to a balancer without credentials.
+// Returns node `id` of a `count`-member cluster as observed by a balancer without credentials.
 ObservedBackend RestrictedNode(uint64_t id, size_t count, uint64_t configuration_version) {
   NodeView view = ViewOf(id);
   view.members.clear();
@@ -85,7 +85,7 @@ TEST(ClusterMapTest, InfersMembersAndLeaderFromRestrictedViews) {
   map.Update(observed, ThreeSeeds());
   EXPECT_THAT(MemberIds(map), ElementsAre(1, 2, 3));
 
-  observed[AddressOfNode(3)] = RestrictedNode(4, 3, 3);  // A replacement at the same address.
+  observed[AddressOfNode(3)] = RestrictedNode(4, 3, 3);  // n4 replaces n3 at the same address.
   map.Update(observed, ThreeSeeds());
   EXPECT_THAT(MemberIds(map), ElementsAre(1, 2, 4));
 }
@@ -135,7 +135,7 @@ TEST(ClusterMapTest, LaggingNodeDoesNotEraseKnownAddresses) {
   }
 }
 
-// Both clusters were founded with the same flags, so only their UUIDs differ.
+// Both clusters were bootstrapped with the same flags, so only their UUIDs differ.
 class ClusterSelectionTest : public ::testing::Test {
  protected:
   void Report(uint64_t node, ClusterUuid uuid) {

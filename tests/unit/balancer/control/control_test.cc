@@ -1,4 +1,5 @@
-// The control plane against nodes in this process: real streams, scripted contents.
+// Tests the control plane against in-process fake nodes that send scripted views over real gRPC
+// streams.
 #include "balancer/control/control.h"
 
 #include "absl/strings/str_cat.h"
@@ -38,7 +39,7 @@ class ControlTest : public ::testing::Test {
     Start(std::move(seeds), std::move(options));
   }
 
-  // The backend of that name or address now; a default one when there is none.
+  // Returns the backend with the given name or address, or an empty Backend if there is none.
   Backend GetBackend(absl::string_view name) {
     const auto view = control_->view();
     for (const Backend& backend : view->backends) {
@@ -71,7 +72,7 @@ TEST_F(ControlTest, DiscoversClusterFromOneSeed) {
   EXPECT_TRUE(control_->AwaitReady(absl::ZeroDuration()));
 }
 
-// gRPC asks the environment's proxy even for loopback, unless it is told not to.
+// By default, gRPC uses the proxy from the environment even for loopback addresses.
 TEST_F(ControlTest, IgnoresHttpProxyEnvironmentVariable) {
   setenv("http_proxy", "http://127.0.0.1:9", 1);
   const auto nodes = StartFakeCluster(1);
@@ -90,7 +91,8 @@ TEST_F(ControlTest, TracksLeaderAndIgnoresStaleBallots) {
   EXPECT_TRUE(AwaitLeader("n2"));
   nodes[2]->SetView(FakeView(nodes, 2, 3, 6));
   EXPECT_TRUE(AwaitLeader("n3"));
-  // An older claim changes nothing; its slot tells when it has been seen.
+  // A view with an older ballot must not change the leader. The applied slot shows when the view
+  // has been processed.
   auto stale = FakeView(nodes, 1, 1, 4);
   stale.set_applied_slot(777);
   nodes[1]->SetView(stale);
@@ -116,7 +118,7 @@ TEST_F(ControlTest, ReconnectsToRestartedNode) {
   EXPECT_TRUE(AwaitState("n3", kReady));
 }
 
-// A server that shuts down cancels its streams; so do we, when we connect anew.
+// A stream is cancelled when the server shuts down or when the balancer reconnects.
 TEST_F(ControlTest, ReportsCancelledStreamAsClosedConnection) {
   auto nodes = StartFakeCluster(3);
   StartOn(nodes);
@@ -223,7 +225,7 @@ TEST_F(ControlTest, GenericModeDetectsStoppedServerWithoutHealthService) {
   EXPECT_TRUE(AwaitState(address, kConnecting));
 }
 
-// A relay whose connections carry nothing any more, though nobody closed them.
+// The relay stops forwarding data but keeps its connections open.
 TEST_F(ControlTest, ReconnectsToUnresponsiveNode) {
   const auto nodes = StartFakeCluster(1);
   const int port = FreePorts(1)[0];
@@ -269,7 +271,7 @@ TEST_F(ControlTest, PublishesChangesBeforeReturning) {
     absl::Mutex mutex;
     std::shared_ptr<const View> view;
   };
-  // Shared: the control plane outlives this test's body.
+  // Held by shared_ptr because the control plane outlives the test body.
   const auto published = std::make_shared<Published>();
   control_->PublishTo([published](std::shared_ptr<const View> view) {
     const absl::MutexLock lock(&published->mutex);
@@ -304,7 +306,8 @@ TEST_F(ControlTest, InvalidSettingsChangeNothing) {
   EXPECT_EQ(control_->SetDrained("n9", true).code(), absl::StatusCode::kNotFound);
   EXPECT_EQ(control_->settings().policy, "round_robin");
   EXPECT_TRUE(control_->settings().weights.empty());
-  // n2 and n3 may still have been on their way; none of the calls above moved routing.
+  // n2 and n3 may still have been connecting, which also bumps the version. None of the calls above
+  // changed routing.
   EXPECT_LE(control_->view()->version, version + 4);
   EXPECT_EQ(control_->view()->policy, "round_robin");
 }
@@ -384,7 +387,7 @@ TEST_F(ControlTest, ReresolvesNameAndIgnoresEmptyResult) {
   set({});
   EXPECT_TRUE(await_lookups());
   EXPECT_EQ(control_->view()->backends.size(), 2);
-  control_.reset();  // Before what the resolver refers to.
+  control_.reset();  // Stop before the resolver's captures go out of scope.
 }
 
 TEST_F(ControlTest, WaitsFullIntervalAfterSlowLookup) {
@@ -399,7 +402,7 @@ TEST_F(ControlTest, WaitsFullIntervalAfterSlowLookup) {
   options.resolve = [&](const HostPort&) -> absl::StatusOr<std::vector<std::string>> {
     const absl::MutexLock lock(&mutex);
     pauses.push_back(clock_.Monotonic() - last_lookup_end);
-    clock_.Advance(kInterval);  // so long it takes
+    clock_.Advance(kInterval);  // Simulate a slow lookup.
     last_lookup_end = clock_.Monotonic();
     return absl::UnavailableError("no response");
   };
@@ -408,7 +411,7 @@ TEST_F(ControlTest, WaitsFullIntervalAfterSlowLookup) {
     const absl::MutexLock lock(&mutex);
     return pauses.size() >= 3;
   }));
-  control_.reset();  // Before what the resolver refers to.
+  control_.reset();  // Stop before the resolver's captures go out of scope.
   for (const absl::Duration pause : pauses) EXPECT_GE(pause, kInterval);
 }
 

@@ -15,7 +15,7 @@ class EjectionTest : public ::testing::Test {
 
   static std::string Address(int i) { return absl::StrCat("10.0.0.", i, ":1"); }
   void Fail(int i, uint32_t times) { candidates_[i].stats->consecutive_failures += times; }
-  // Ejected backends after a sweep, as a string of their numbers.
+  // Runs a sweep and returns the indexes of the ejected backends as a string of digits.
   std::string Sweep(absl::Duration at, size_t minimum = 2) {
     ejection_.Sweep(candidates_, minimum, at);
     std::string ejected;
@@ -42,7 +42,7 @@ TEST_F(EjectionTest, EjectsWorstFirstAndKeepsMinimum) {
   Fail(2, 7);
   EXPECT_EQ(Sweep(absl::Seconds(1)), "1");
   EXPECT_EQ(Sweep(absl::Seconds(2), 3),
-            "1");  // Not undone by a higher minimum: the router's business.
+            "1");  // A higher minimum does not undo an ejection. The router handles that case.
   EXPECT_EQ(Sweep(absl::Seconds(3), 1), "12");
 }
 
@@ -60,10 +60,10 @@ TEST_F(EjectionTest, DurationGrowsPerEjectionAndDecaysWhileHealthy) {
   EXPECT_EQ(Sweep(absl::Seconds(5)), "");
   Fail(0, 5);
   EXPECT_EQ(Sweep(absl::Seconds(6)), "0");
-  EXPECT_EQ(Sweep(absl::Seconds(15.9)), "0");  // Twice as long.
+  EXPECT_EQ(Sweep(absl::Seconds(15.9)), "0");  // The second ejection lasts twice as long.
   EXPECT_EQ(Sweep(absl::Seconds(16)), "");
-  EXPECT_EQ(Sweep(absl::Seconds(26)), "");  // Ten healthy seconds forgive one.
-  EXPECT_EQ(Sweep(absl::Seconds(36)), "");  // And the other.
+  EXPECT_EQ(Sweep(absl::Seconds(26)), "");  // Ten healthy seconds reduce the multiplier by one.
+  EXPECT_EQ(Sweep(absl::Seconds(36)), "");  // The multiplier is back to zero.
   Fail(0, 5);
   EXPECT_EQ(Sweep(absl::Seconds(40)), "0");
   EXPECT_EQ(Sweep(absl::Seconds(45)), "");

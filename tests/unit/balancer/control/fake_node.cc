@@ -20,7 +20,7 @@ FakeNode::FakeNode(Services services, int port) {
   builder.AddListeningPort(absl::StrCat("127.0.0.1:", port), grpc::InsecureServerCredentials(),
                            &port_);
   if (services.cluster) builder.RegisterService(&cluster_);
-  if (!services.cluster) builder.RegisterService(&other_);  // A server needs one.
+  if (!services.cluster) builder.RegisterService(&other_);  // gRPC requires at least one service.
   server_ = builder.BuildAndStart();
   SYNOD_CHECK(server_ != nullptr && port_ != 0) << "fake node failed to bind a port";
 }

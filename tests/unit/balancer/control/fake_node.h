@@ -1,5 +1,5 @@
-// A node as balancers see it: synod.cluster.v1 and grpc.health.v1 on a real port, scripted by a
-// test.
+// A fake node for balancer tests. It serves synod.cluster.v1 and grpc.health.v1 on a real port,
+// with responses scripted by the test.
 #ifndef SYNOD_TESTS_UNIT_BALANCER_CONTROL_FAKE_NODE_H_
 #define SYNOD_TESTS_UNIT_BALANCER_CONTROL_FAKE_NODE_H_
 
@@ -18,7 +18,7 @@
 
 namespace synod::balancer {
 
-// Thread-safety: any thread.
+// Thread-safe.
 class FakeNode {
  public:
   struct Services {
@@ -26,7 +26,7 @@ class FakeNode {
     bool health = true;
   };
 
-  // Listens on a free port of 127.0.0.1, or on `port`.
+  // Listens on 127.0.0.1:`port`, or on a free port if `port` is 0.
   explicit FakeNode(Services services, int port = 0);
   FakeNode() : FakeNode(Services()) {}
   ~FakeNode();
@@ -34,10 +34,10 @@ class FakeNode {
   std::string address() const;
   int port() const { return port_; }
 
-  // Sent to every stream now and every 50 ms.
+  // Sends `view` on every stream immediately and then every 50 ms.
   void SetView(const synod::cluster::v1::View& view);
   void SetServing(bool serving);
-  // Ends every view stream, and those that come, with this status.
+  // Ends all current and future view streams with `status`.
   void EndViews(grpc::Status status);
 
  private:
@@ -60,13 +60,13 @@ class FakeNode {
   absl::Mutex mutex_;
   synod::cluster::v1::View view_ ABSL_GUARDED_BY(mutex_);
   uint64_t version_ ABSL_GUARDED_BY(mutex_) = 0;
-  std::optional<grpc::Status> end_ ABSL_GUARDED_BY(mutex_);  // of the view streams
+  std::optional<grpc::Status> end_ ABSL_GUARDED_BY(mutex_);  // Final status of the view streams.
 };
 
-// Nodes n1, n2, ... of cluster 0xc1 that know one another; none leads yet.
+// Starts nodes n1, n2, ... as members of cluster 0xc1. The cluster has no leader yet.
 std::vector<std::unique_ptr<FakeNode>> StartFakeCluster(int count);
 
-// The view that node `index` (from 0) of such a cluster has under that leader (id; 0: none).
+// Returns the view of the node at the zero-based `index`. A `leader_id` of 0 means no leader.
 synod::cluster::v1::View FakeView(const std::vector<std::unique_ptr<FakeNode>>& nodes, size_t index,
                                   uint64_t leader_id, uint64_t round);
 

@@ -15,7 +15,7 @@ TEST(DescribeErrorTest, KeepsRootCause) {
   EXPECT_EQ(describe(grpc::StatusCode::CANCELLED, "CANCELLED"), "the connection was closed");
 }
 
-// A node may put any bytes into its error; the admin interface can pass on text alone.
+// An error from a node may contain arbitrary bytes, but the admin API requires valid UTF-8.
 TEST(DescribeErrorTest, EscapesInvalidUtf8) {
   EXPECT_EQ(DescribeError({grpc::StatusCode::INTERNAL, "no: \xff\xc3\xa4"}),
             "cannot be reached: \\xff\\xc3\\xa4");

@@ -22,7 +22,7 @@ class LoadWeightsTest : public ::testing::Test {
     observed.view->cpu_utilization = cpu;
     observed.view->errors_per_second = errors;
   }
-  // All backends report once a second.
+  // Advances time by `seconds`, with one report per backend per second, and returns the weights.
   std::map<std::string, uint32_t> After(int seconds) {
     for (int i = 0; i < seconds; ++i) {
       now_ += absl::Seconds(1);
@@ -44,16 +44,16 @@ TEST_F(LoadWeightsTest, EmptyDuringBlackout) {
   EXPECT_THAT(After(1), ElementsAre(Pair("a", 1000), Pair("b", 1000)));
 }
 
-// A58: requests per second over utilization; errors count as if they took utilization.
+// gRFC A58: weight = qps / (utilization + eps / qps), where eps is errors per second.
 TEST_F(LoadWeightsTest, MatchesA58Formula) {
   Report("a", 100, 0.25);
   Report("b", 100, 0.75);
   EXPECT_THAT(After(11), ElementsAre(Pair("a", 1500), Pair("b", 500)));
-  Report("a", 100, 0.25, 50);  // 0.25 + 0.5 as well.
+  Report("a", 100, 0.25, 50);  // The effective utilization is 0.25 + 0.5, the same as b's.
   EXPECT_THAT(After(1), ElementsAre(Pair("a", 1000), Pair("b", 1000)));
 }
 
-// What one node says must not take the others' weights away.
+// An invalid report from one node must not affect the weights of the other nodes.
 TEST_F(LoadWeightsTest, IgnoresNonFiniteReports) {
   constexpr double kInfinity = std::numeric_limits<double>::infinity();
   constexpr double kNan = std::numeric_limits<double>::quiet_NaN();

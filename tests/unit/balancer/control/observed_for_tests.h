@@ -1,4 +1,4 @@
-// What the balancer observes of a healthy cluster n1, n2, n3.
+// Test data describing a healthy cluster (n1, n2, n3) as observed by the balancer.
 #ifndef SYNOD_TESTS_UNIT_BALANCER_CONTROL_OBSERVED_FOR_TESTS_H_
 #define SYNOD_TESTS_UNIT_BALANCER_CONTROL_OBSERVED_FOR_TESTS_H_
 
@@ -15,7 +15,7 @@ inline constexpr uint64_t kCluster = 0xc1;
 inline constexpr ClusterUuid kUuid(0xc1, 1);
 inline constexpr ClusterUuid kOtherUuid(0xbad, 1);
 
-// "10.0.0.N:2379", what member N advertises.
+// Returns the advertised address of member `id`, "10.0.0.<id>:2379".
 inline std::string AddressOfNode(uint64_t id) {
   return absl::StrCat("10.0.0.", id, ":2379");
 }
@@ -28,7 +28,7 @@ inline Member MemberOf(uint64_t id) {
   return member;
 }
 
-// A member of three led by n2 with ballot 7.
+// Returns the view of member `id` in a three-member cluster led by n2 with ballot 7.
 inline NodeView ViewOf(uint64_t id) {
   NodeView view;
   view.cluster_id = kCluster;

@@ -57,7 +57,7 @@ TEST_F(ViewBuilderTest, HealthyClusterIsReadyWithLeader) {
   EXPECT_EQ(view.cluster_id, kCluster);
 }
 
-// Writes still go there; but who asks who leads is not told a name.
+// Writes are still routed to an unconfirmed leader, but it is not reported as the leader.
 TEST_F(ViewBuilderTest, LeaderIsUnconfirmedWithoutQuorum) {
   EXPECT_EQ(Build().ConfirmedLeader()->name, "n2");
   observed(2).connected = observed(3).connected = false;
@@ -123,7 +123,7 @@ TEST_F(ViewBuilderTest, StatesAndReasons) {
     inputs_.desired.seeds = ThreeSeeds();
     inputs_.observed = ThreeNodes();
     inputs_.now = kNow;
-    Build();  // The map is known before the change.
+    Build();  // Populate the cluster map before the change.
     c.change(inputs_, observed(1));
     const View view = Build();
     const Backend& backend = Find(view, "n1");
@@ -255,7 +255,7 @@ TEST_F(ViewBuilderTest, UnlistedBackendsDefaultToWeightOne) {
 TEST_F(ViewBuilderTest, GenericModeUsesEveryReachableSeed) {
   inputs_.generic = true;
   inputs_.observed.clear();
-  observed(1).connected = true;  // No health service, or not heard yet.
+  observed(1).connected = true;  // No health service, or no health status yet.
   observed(2).connected = true;
   observed(2).health = Health::kNotServing;
   const View view = BuildView(inputs_);
@@ -292,7 +292,7 @@ TEST_F(ViewBuilderTest, BackendNamesIncludeNamesAndAddresses) {
               ElementsAre(AddressOfNode(1), AddressOfNode(2), AddressOfNode(3), "n1", "n2", "n3"));
 }
 
-// One dead node must not keep the balancer from starting with weights that are right.
+// A node that is down must not prevent the balancer from starting with valid weights.
 TEST_F(ViewBuilderTest, AllowsWeightForMemberWithoutAddress) {
   observed(3) = Unreachable();
   for (const uint64_t id : {1, 2}) observed(id).view->members[2].client_addresses.clear();

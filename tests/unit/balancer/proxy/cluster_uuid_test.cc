@@ -1,4 +1,4 @@
-// The data plane's part in keeping two clusters apart.
+// Tests that the proxy never lets a call cross from one cluster to another.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-// What becomes of a call when a backend cannot be connected to, or has no room for another stream.
+// Tests how the proxy handles calls when a backend is unreachable or has reached its stream limit.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -59,7 +59,7 @@ TEST(ConnectFailureTest, RetriesWhenBackendIsDown) {
   EXPECT_EQ(proxy.stats(live.address()).consecutive_failures.load(), 0u);
 }
 
-// Where localhost is ::1 first, nobody listens there.
+// For example, localhost may resolve to ::1 first while the backend listens only on IPv4.
 TEST(ConnectFailureTest, TriesEveryResolvedAddress) {
   RawListener listener;
   ProxyOptions options;
@@ -162,7 +162,7 @@ TEST(ConnectFailureTest, ForwardsRemainingDeadline) {
   auto backend = slow.Accept();
   ASSERT_TRUE(
       RunUntil({client.get(), backend.get()}, [&] { return backend->stream(1).have_headers; }));
-  // Microseconds of an hour take ten digits; milliseconds fit.
+  // An hour takes ten digits in microseconds, which is too many, so the unit is milliseconds.
   EXPECT_THAT(backend->stream(1).Header("grpc-timeout"), ::testing::MatchesRegex("3[56].....m"));
 }
 
@@ -188,12 +188,13 @@ TEST(StreamLimitTest, OpensConnectionsUpToLimitThenRejects) {
     for (auto& backend : backends) peers.push_back(backend.get());
     ASSERT_TRUE(RunUntil(peers, [&] { return requests() == 2 * backends.size(); }));
   }
-  // Six are served, the seventh is told at once, by name, that there is no room.
+  // Six calls are forwarded. The seventh is rejected immediately with an error that names the
+  // limit.
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(13).ended; }));
   EXPECT_EQ(client->stream(13).Header("grpc-status"), "14");
   EXPECT_THAT(client->stream(13).Header("grpc-message"), HasSubstr("MAX_CONCURRENT_STREAMS"));
   for (auto& backend : backends) EXPECT_EQ(backend->streams().size(), 2u);
-  // A place that becomes free is used again.
+  // Once a stream is freed, a new call can use it.
   ASSERT_TRUE(RunUntil({client.get(), backends[0].get()}, [&] {
     RespondToAll(*backends[0], "ok");
     return proxy->counters().calls.open == 4;
@@ -203,7 +204,8 @@ TEST(StreamLimitTest, OpensConnectionsUpToLimitThenRejects) {
                        [&] { return backends[0]->streams().size() == 3; }));
 }
 
-// One connection of six streams to one backend, all held by requests that never end.
+// The proxy has one backend connection with a limit of six streams. One client holds all six with
+// requests that never end.
 class StreamSharesTest : public ::testing::Test {
  protected:
   void SetUp() override {
@@ -218,7 +220,8 @@ class StreamSharesTest : public ::testing::Test {
     return RunUntil({greedy_.get(), light_.get(), backend_.get()}, done);
   }
 
-  // Whether one more call of the client reaches the backend, or is refused.
+  // Starts a call from `client`. Returns true if it reaches the backend and false if it is
+  // rejected.
   bool GetsStream(RawPeer& client) {
     const size_t before = backend_->streams().size();
     const int32_t id = client.Request(GrpcRequest("/a.B/C"), "y");
@@ -253,8 +256,8 @@ TEST_F(StreamSharesTest, PreemptsNewestCallOfLargestClient) {
 }
 
 TEST_F(StreamSharesTest, DoesNotPreemptForClientWithHalfAsManyStreams) {
-  EXPECT_TRUE(GetsStream(*light_));  // 5 and 1
-  EXPECT_TRUE(GetsStream(*light_));  // 4 and 2
+  EXPECT_TRUE(GetsStream(*light_));  // greedy_ has 5 streams, light_ has 1.
+  EXPECT_TRUE(GetsStream(*light_));  // greedy_ has 4 streams, light_ has 2.
   EXPECT_FALSE(GetsStream(*light_));
 }
 
@@ -315,7 +318,7 @@ TEST(StreamLimitTest, DoesNotPreemptWhileAnotherBackendHasCapacity) {
                     [&] { return full->streams().size() + spare->streams().size() == calls; });
   };
   ASSERT_TRUE(arrived(4));
-  for (int i = 0; i < 2; ++i) {  // one of them is for the full one first
+  for (int i = 0; i < 2; ++i) {  // One of the two calls tries the full backend first.
     const auto newcomer = RawPeer::Connect(proxy.port());
     newcomer->Request(GrpcRequest("/a.B/C"), "x");
     newcomer->Step(0);
@@ -344,7 +347,7 @@ TEST(StreamLimitTest, DoesNotPreemptOnDrainingConnection) {
   third->Step(0);
   const auto full = listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1}}});
   ASSERT_TRUE(RunUntil({third.get(), full.get()}, [&] { return full->stream(1).ended; }));
-  dying->Close(/*abort=*/true);  // the read is replayed
+  dying->Close(/*abort=*/true);  // The read is retried.
   ASSERT_TRUE(RunUntil({greedy.get()}, [&] { return greedy->stream(3).ended; }));
   EXPECT_THAT(greedy->stream(3).Header("grpc-message"), HasSubstr(" lost: "));
 }

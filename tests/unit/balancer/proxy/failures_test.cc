@@ -1,4 +1,5 @@
-// What becomes of a call when a backend refuses, says GOAWAY, dies, hangs or never answers.
+// Tests how the proxy handles calls when a backend rejects them, sends GOAWAY, crashes, or stops
+// responding.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -19,7 +20,7 @@ using ::testing::StartsWith;
 constexpr char kStopping[] = "unknown;reason=stopping;fault=node";
 constexpr char kNoLeader[] = "not-executed;reason=no-leader;fault=cluster";
 
-// A node's trailers-only response.
+// Returns a node's trailers-only UNAVAILABLE response.
 test::Headers Unavailable(const std::string& outcome) {
   test::Headers headers = GrpcResponse();
   headers.push_back({"grpc-status", "14"});
@@ -28,10 +29,10 @@ test::Headers Unavailable(const std::string& outcome) {
   return headers;
 }
 
-// Two backends, of which the policy picks either for the first attempt.
+// Sets up two backends. The policy may pick either one for the first attempt.
 class FailuresTest : public ::testing::Test {
  protected:
-  // Starts a call and accepts its connection at whichever backend it goes to.
+  // Starts a call and accepts the connection on the backend that the proxy picks.
   void StartCall(const char* path, bool generic, ProxyOptions options = {}) {
     proxy_ = std::make_unique<TestProxy>(std::vector{first_.address(), second_.address()},
                                          std::move(options), generic);
@@ -64,7 +65,7 @@ class FailuresTest : public ::testing::Test {
     return other;
   }
 
-  // The call arrives at the other backend, whole, and is answered there.
+  // Expects the complete request to be resent to the other backend and to succeed there.
   void ExpectReplay() {
     const std::unique_ptr<RawPeer> other = AcceptReplay();
     ASSERT_NE(other, nullptr);
@@ -92,7 +93,7 @@ class FailuresTest : public ::testing::Test {
 
   BackendStats& picked_stats() { return proxy_->stats(picked_->address()); }
 
-  std::string request_id_;  // of the call
+  std::string request_id_;  // Request ID sent with the call, if not empty.
   RawListener first_;
   RawListener second_;
   RawListener* picked_ = nullptr;
@@ -218,7 +219,7 @@ TEST_F(FailuresTest, RetriesAllReadsOfCrashedBackend) {
   for (const auto& [id, stream] : client_->streams()) EXPECT_EQ(stream.data, "response") << id;
 }
 
-// A list that ended the leader ended the next node, too.
+// If the read itself crashed the backend, retrying it would crash the next backend too.
 TEST_F(FailuresTest, DoesNotRetryReadSuspectedOfCrashingBackend) {
   StartCall(kRead, kCluster);
   proxy_->Advance(absl::Seconds(1));
@@ -287,7 +288,8 @@ TEST_F(FailuresTest, RetriesReadAfterNodeFault) {
   EXPECT_EQ(picked_stats().in_flight(), 0u);
 }
 
-// Another node would say the same, or the node has said something that may have been executed.
+// The first error would be the same on every node. In the second case, the write may have been
+// executed.
 TEST_F(FailuresTest, ForwardsNonRetryableErrors) {
   const test::Headers no_leader = Unavailable(kNoLeader);
   const test::Headers stopped = Unavailable(kStopping);
@@ -301,7 +303,7 @@ TEST_F(FailuresTest, ForwardsNonRetryableErrors) {
   }
 }
 
-// A process that was stopped held its calls for fifteen seconds.
+// Otherwise, calls to a stopped process would hang until the regular PING timeout.
 TEST_F(FailuresTest, RetriesReadWhenNodeBecomesUnreachable) {
   StartCall(kRead, kCluster);
   backend_->ack_pings = false;
@@ -317,7 +319,7 @@ TEST_F(FailuresTest, FailsWriteWhenNodeBecomesUnreachable) {
   ExpectUnavailable("may or may not have been executed: check whether it took effect");
 }
 
-// Its calls may end in order, as those of a node that restarts do.
+// The calls may still complete normally, for example during a graceful restart of the node.
 TEST_F(FailuresTest, KeepsCallsWhenOnlyControlPlaneLosesNode) {
   ProxyOptions options;
   options.suspect_ping_timeout = absl::Seconds(30);

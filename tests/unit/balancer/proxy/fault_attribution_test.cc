@@ -1,4 +1,4 @@
-// Nothing that a client does may count against a backend or make it look slow.
+// Tests that client behavior never counts as a backend failure or inflates a backend's latency.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-// What passes through the proxy, frame by frame, between a scripted client and a scripted backend.
+// Frame-level tests of the proxy, using a scripted HTTP/2 client and backend.
 #include <gtest/gtest.h>
 
 #include <memory>
@@ -13,7 +13,7 @@ using test::RawListener;
 using test::RawPeer;
 using test::RunUntil;
 
-// One client, one backend, and the connection between proxy and backend.
+// Connects one client to one backend through the proxy.
 class FramesTest : public ::testing::Test {
  protected:
   void Connect(ProxyOptions options = {}, test::RawOptions client_options = {},
@@ -23,7 +23,8 @@ class FramesTest : public ::testing::Test {
     backend_options_ = std::move(backend_options);
   }
 
-  // Waits until the backend has stream `id`'s headers; accepts the connection first.
+  // Waits until the backend has received the headers of stream `id`. Accepts the backend connection
+  // first if necessary.
   void AwaitRequest(int32_t id) {
     if (backend_ == nullptr) {
       client_->Step(0);
@@ -60,7 +61,7 @@ TEST_F(FramesTest, ForwardsRequestHeadersUnchanged) {
   EXPECT_EQ(backend_->stream(1).data, "body");
 }
 
-// etcd's Go client 3.5.0 sends the first; others were seen, too.
+// Version 3.5.0 of etcd's Go client sends the first value. Other clients send unusual values too.
 TEST_F(FramesTest, ForwardsAnyAuthorityUnchanged) {
   Connect();
   int32_t id = 1;
@@ -123,7 +124,7 @@ TEST_F(FramesTest, TrailersOnlyStaysOneHeaderSection) {
 
 TEST_F(FramesTest, EitherSideMayEndFirst) {
   Connect();
-  // The client ends, the backend goes on.
+  // The client half-closes first, and the backend keeps sending.
   client_->Request(GrpcRequest("/a.B/C"), "all");
   AwaitRequest(1);
   ASSERT_TRUE(Run([&] { return backend_->stream(1).ended; }));
@@ -134,7 +135,7 @@ TEST_F(FramesTest, EitherSideMayEndFirst) {
   backend_->SendTrailers(1, {{"grpc-status", "0"}});
   ASSERT_TRUE(Run([&] { return client_->stream(1).closed; }));
 
-  // The backend ends, the client goes on.
+  // The backend half-closes first, and the client keeps sending.
   client_->Request(GrpcRequest("/a.B/C"), "part", /*end=*/false);
   AwaitRequest(3);
   backend_->Respond(3, GrpcResponse(), /*end=*/false);
@@ -186,7 +187,7 @@ TEST_F(FramesTest, ForwardsResetsInBothDirections) {
   EXPECT_EQ(proxy_->stats(listener_.address()).in_flight(), 0u);
 }
 
-// As a backend does with an :authority that it does not like.
+// A backend sends PROTOCOL_ERROR when, for example, it considers the :authority invalid.
 TEST_F(FramesTest, MalformedRequestIsNotBackendFailure) {
   Connect();
   client_->Request(GrpcRequest("/a.B/C"));
@@ -200,7 +201,7 @@ TEST_F(FramesTest, MalformedRequestIsNotBackendFailure) {
   EXPECT_EQ(proxy_->stats(listener_.address()).failures_total.load(), 1u);
 }
 
-// Some clients cancel by the code 0, which is no order while the answer is unfinished.
+// Some clients cancel with NO_ERROR. That is not a normal close while the response is incomplete.
 TEST_F(FramesTest, NoErrorResetCancelsIncompleteResponse) {
   Connect();
   client_->Request(GrpcRequest("/a.B/Watch"), "x");
@@ -262,7 +263,7 @@ TEST_F(FramesTest, RejectsOversizedRequestHeaders) {
   EXPECT_EQ((*proxy_)->counters().calls.rejections_total, 1u);
 }
 
-// A reader that stops holds up to its own windows, and nobody else.
+// A stalled reader consumes only its own flow control windows and does not block other streams.
 TEST_F(FramesTest, SlowReaderBlocksOnlyItsOwnStream) {
   Connect({}, {.auto_window = false});
   constexpr size_t kBody = 10 << 20;
@@ -270,7 +271,8 @@ TEST_F(FramesTest, SlowReaderBlocksOnlyItsOwnStream) {
   AwaitRequest(1);
   backend_->Respond(1, GrpcResponse(), /*end=*/false);
   backend_->Send(1, std::string(kBody, 's'), /*end=*/true);
-  // The client's own window (64 KiB), the proxy's (64 KiB), and no more than a frame or two.
+  // The backend can send only enough to fill the client's window (64 KiB) and the proxy's window
+  // (64 KiB).
   constexpr size_t kWindow = 65'535;
   ASSERT_TRUE(Run([&] { return client_->stream(1).data.size() == kWindow; }));
   for (int i = 0; i < 50; ++i) {
@@ -279,7 +281,7 @@ TEST_F(FramesTest, SlowReaderBlocksOnlyItsOwnStream) {
   }
   EXPECT_GT(backend_->bytes_unsent(1), kBody - kWindow - (64 << 10) - 1);
 
-  // The connection's window of the client is used up by now; it is the client's to open.
+  // The client's connection-level window is exhausted by now, so the client must extend it.
   client_->GrantConnection(1 << 20);
   client_->Request(GrpcRequest("/a.B/Quick"));
   AwaitRequest(3);
@@ -338,7 +340,8 @@ TEST_F(FramesTest, BoundsBufferedBytesPerClient) {
     for (int32_t id = 1; id < 2 * kCalls; id += 2) sum += client_->bytes_unsent(id);
     return sum;
   };
-  // Four MiB early, one window more, and what the backend's connection takes.
+  // The proxy accepts 4 MiB (early_release_bytes), one connection window, and the bytes that fit
+  // into the backend's connection window.
   constexpr size_t kHeld = (4 << 20) + (64 << 10) + 65'535;
   constexpr size_t kSent = kCalls * (64 << 10);
   ASSERT_TRUE(Run([&] { return unsent() <= kSent - (4 << 20); }));
@@ -360,7 +363,7 @@ TEST_F(FramesTest, SlowBackendAppliesBackpressure) {
     backend_->Step(1);
   }
   EXPECT_GT(client_->bytes_unsent(1), kBody - 65'535 - (64 << 10) - 1);
-  // Once the backend reads, everything arrives.
+  // Once the backend starts reading, it receives the whole body.
   size_t consumed = 0;
   ASSERT_TRUE(Run([&] {
     const size_t size = backend_->stream(1).data.size();

@@ -1,5 +1,5 @@
-// The proxy between real gRPC clients and servers: all four kinds of calls, metadata, deadlines,
-// cancellation, large messages.
+// Tests the proxy with real gRPC clients and servers. Covers all four RPC types, metadata,
+// deadlines, cancellation, and large messages.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -233,7 +233,7 @@ TEST(GrpcSemanticsTest, GracefulBackendShutdownLosesNoCall) {
     while (!stop) {
       calls.Add();
       const grpc::Status status = client.Unary("/test.Echo/Unary", "x", &response);
-      // gRPC's server itself cancels a call that it accepts while it shuts down.
+      // The gRPC server itself cancels calls that it accepts during shutdown.
       if (!status.ok() && status.error_code() != grpc::StatusCode::CANCELLED) {
         ++failures;
         ADD_FAILURE() << status.error_message();

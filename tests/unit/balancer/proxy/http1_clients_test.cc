@@ -1,4 +1,4 @@
-// Clients that speak HTTP/1.1 to the proxy, of the JSON gateway of its backends.
+// Tests HTTP/1.1 clients that reach the backends' JSON gateway through the proxy.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -110,7 +110,7 @@ TEST(Http1ClientsTest, BrokenStreamClosesConnection) {
                        [&] { return client->raw_text().ends_with("x\r\n"); }));
   backend->Close();
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
-  EXPECT_THAT(client->raw_text(), EndsWith("x\r\n"));  // not as if the answer were complete
+  EXPECT_THAT(client->raw_text(), EndsWith("x\r\n"));  // There must be no terminating chunk.
 }
 
 TEST(Http1ClientsTest, RejectsMalformedRequestsWith4xx) {

@@ -1,6 +1,7 @@
-// What a client may not do, and how the proxy starts, ages connections and ends.
+// Tests the limits that the proxy enforces on clients, as well as startup, connection timeouts, and
+// draining.
 //
-// One long file: every limit is tested here, so that a reader sees which there are.
+// All limits are tested in this one file so that they are easy to find.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -22,14 +23,14 @@ using test::SyncWithServer;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-// No backend is needed: the calls never get that far.
+// Placeholder for tests whose calls never reach a backend.
 const std::vector<std::string> kUnusedBackends = {"127.0.0.1:1"};
 
 const absl::Duration kBeyondHeaderTimeout = ProxyOptions().header_timeout + absl::Seconds(1);
 
 TEST(LimitsTest, RapidResetClosesConnection) {
   const SystemClock clock;
-  std::string log_output;  // of the log's thread until the log has ended
+  std::string log_output;  // Owned by the logger's thread until the logger is destroyed.
   auto log = std::make_unique<Logger>(LogOptions(), &clock, [&log_output](absl::string_view line) {
     log_output.append(line.data(), line.size());
   });
@@ -39,7 +40,7 @@ TEST(LimitsTest, RapidResetClosesConnection) {
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->settings_seen(); }));
   for (int i = 0; i < 100'000 && client->goaways() == 0 && !client->closed(); ++i) {
     const int32_t id = client->Request(GrpcRequest("/a.B/C"), "x", /*end=*/false);
-    client->Step(0);  // a reset of what was never sent would cancel it silently
+    client->Step(0);  // Flush first. Resetting an unsent stream would just discard it locally.
     client->Reset(id, NGHTTP2_CANCEL);
   }
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->goaways() > 0; }));
@@ -56,7 +57,8 @@ TEST(LimitsTest, RapidResetClosesConnection) {
   EXPECT_THAT(log_output, HasSubstr("127.0.0.1:"));
 }
 
-// Each client stays below its own limit. A node would end the connection that carries them all.
+// Each client stays below its own reset limit, but the combined rate would make a node close the
+// shared backend connection.
 TEST(LimitsTest, ResetsFromManyClientsDoNotExceedBackendLimit) {
   RawListener listener;
   TestProxy proxy({listener.address()});
@@ -65,7 +67,7 @@ TEST(LimitsTest, ResetsFromManyClientsDoNotExceedBackendLimit) {
   bystander->Step(0);
   auto backend = listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
   ASSERT_TRUE(RunUntil({backend.get()}, [&] { return backend->stream(1).ended; }));
-  // The limit refills with time: on a slow machine more get through.
+  // The reset budget refills over time, so more calls get through on a slow machine.
   for (size_t before = 0; before < backend->streams().size();) {
     before = backend->streams().size();
     ASSERT_LT(before, 30'000u) << "the connection keeps accepting calls that are reset immediately";
@@ -95,14 +97,14 @@ TEST(LimitsTest, BoundsQueuedResetsForStalledBackend) {
     std::vector<int32_t> ids;
     for (; ids.size() < 100; ++calls) ids.push_back(client->Request(large, "x"));
     ASSERT_TRUE(RunUntil({client.get()}, [&] { return proxy->counters().calls.total == calls; }));
-    proxy.Advance(absl::Milliseconds(50));  // so that no reset is early
+    proxy.Advance(absl::Milliseconds(50));  // Keep the resets from counting as early.
     ASSERT_TRUE(SyncWithServer(*client));
     for (const int32_t id : ids) client->Reset(id, NGHTTP2_CANCEL);
   }
   EXPECT_NE(listener.Accept(), nullptr) << "the first connection is still in use";
 }
 
-// 2,000 gets a second with deadlines of 50 ms, while the node that has them is paused.
+// Simulates 2,000 calls per second with 50 ms deadlines while the backend is paused.
 TEST(LimitsTest, AllowsResetsAfterShortDeadlines) {
   RawListener listener;
   TestProxy proxy({listener.address()});
@@ -128,7 +130,7 @@ TEST(LimitsTest, AllowsResetsAfterShortDeadlines) {
       << "enough for ejection";
 }
 
-// What a server that was paused itself finds when it goes on: calls and their cancels at once.
+// A server that resumes after a pause receives calls and their cancellations at the same time.
 TEST(LimitsTest, AllowsBurstOfCancelsAfterPause) {
   RawListener silent;
   TestProxy proxy({silent.address()});
@@ -143,7 +145,7 @@ TEST(LimitsTest, AllowsBurstOfCancelsAfterPause) {
   EXPECT_EQ(client->goaways(), 0);
 }
 
-// What many calls do together when their deadline passes in an outage.
+// During an outage, many calls reach their deadlines and are cancelled at the same time.
 TEST(LimitsTest, AllowsMassCancelOfOlderCalls) {
   RawListener silent;
   TestProxy proxy({silent.address()}, {.max_streams_per_client_connection = 2000});
@@ -199,7 +201,8 @@ TEST(LimitsTest, IncompleteHeadersTimeOut) {
   TestProxy proxy(kUnusedBackends);
   auto client = RawPeer::Connect(proxy.port());
   ASSERT_TRUE(SyncWithServer(*client));
-  // HEADERS of stream 1 without END_HEADERS, with one indexed field; CONTINUATION never comes.
+  // Send HEADERS on stream 1 with one indexed field and without END_HEADERS. No CONTINUATION
+  // follows.
   client->WriteRaw(absl::string_view("\x00\x00\x01\x01\x00\x00\x00\x00\x01\x83", 10));
   Settle(proxy);
   proxy.Advance(kBeyondHeaderTimeout);
@@ -212,7 +215,7 @@ TEST(LimitsTest, MalformedRequestResetsOnlyItsStream) {
   TestProxy proxy({silent.address()});
   auto client = RawPeer::Connect(proxy.port());
   std::vector<int32_t> ids;
-  ids.push_back(client->Request({{":method", "GET"}}));  // no :scheme, no :path
+  ids.push_back(client->Request({{":method", "GET"}}));  // Missing :scheme and :path.
   ids.push_back(client->Request(GrpcRequest("/a.B/C", {{"x", "a\nb"}}), "body"));
   ids.push_back(client->Request(GrpcRequest("/a.B/C", {{"content-length", "3"}})));
   ids.push_back(client->Request(GrpcRequest("/a.B/C", {{"content-length", "3"}}), "body"));
@@ -251,12 +254,12 @@ TEST(LimitsTest, Http1NotFoundResponseMentionsGrpc) {
   client->parse = false;
   client->WriteRaw("GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n");
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
-  // Any byte before it makes curl say "Received HTTP/0.9".
+  // Any byte before the status line makes curl fail with "Received HTTP/0.9".
   EXPECT_THAT(client->raw_text(), StartsWith("HTTP/1.1 404"));
   EXPECT_THAT(client->raw_text(), HasSubstr("gRPC"));
 }
 
-// One client, whose calls have answers of a full window each that it does not read.
+// Sets up a client that never reads its responses. Each response fills a flow control window.
 class UnreadResponsesTest : public ::testing::Test {
  protected:
   void SendResponses(int calls) {
@@ -271,7 +274,8 @@ class UnreadResponsesTest : public ::testing::Test {
       backend_->Respond(id, GrpcResponse(), /*end=*/false);
       backend_->Send(id, std::string(size_t{128} << 10, 'a'), /*end=*/true);
     }
-    // The client's connection takes one window, and the proxy one for each call.
+    // The client accepts one window for the whole connection. The proxy buffers one window per
+    // call.
     ASSERT_TRUE(Run([&] { return backend_->bytes_unsent(last_) <= size_t{64} << 10; }));
     Settle(proxy_);
   }
@@ -303,7 +307,7 @@ TEST_F(UnreadResponsesTest, ResetAfterStallTimeout) {
   ASSERT_TRUE(Run([&] { return proxy_->counters().calls.open == 0; }));
 }
 
-// Four such clients filled 512 MiB.
+// A few such clients could otherwise make the proxy buffer hundreds of megabytes.
 TEST_F(UnreadResponsesTest, ResetSoonerUnderMemoryPressure) {
   SendResponses(600);
   AdvanceTime(absl::Seconds(11));
@@ -376,7 +380,7 @@ TEST(StartTest, RejectsInvalidAddresses) {
   }
 }
 
-// Drain blocks, so it runs beside the script.
+// Drain() blocks, so it runs on a separate thread.
 class DrainTest : public ::testing::Test {
  protected:
   void StartCall(absl::Duration drain_timeout) {

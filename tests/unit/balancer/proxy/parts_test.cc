@@ -1,4 +1,4 @@
-// The pieces of the proxy that need no connection.
+// Tests the proxy components that do not need a connection.
 #include <gtest/gtest.h>
 
 #include <string>
@@ -39,7 +39,7 @@ TEST(ByteQueueTest, MatchesStringModel) {
   }
 }
 
-// A watch that was once sent a large message must not hold its memory for good.
+// A long-lived watch that once received a large message must not retain the buffer indefinitely.
 TEST(ByteQueueTest, EmptyQueueRetainsOnlySmallBlock) {
   for (const size_t bytes : {100, 1 << 20}) {
     ByteQueue queue;

@@ -1,4 +1,4 @@
-// A proxy in this process in front of the backends a test names.
+// Test fixture that runs an in-process proxy in front of the given backends.
 #ifndef SYNOD_TESTS_UNIT_BALANCER_PROXY_PROXY_FIXTURE_H_
 #define SYNOD_TESTS_UNIT_BALANCER_PROXY_PROXY_FIXTURE_H_
 
@@ -18,7 +18,7 @@
 
 namespace synod::balancer {
 
-inline constexpr bool kCluster = false;  // for `generic`: the methods of etcd's API are known
+inline constexpr bool kCluster = false;  // Value of `generic` that enables etcd-aware routing.
 inline constexpr char kRead[] = "/etcdserverpb.KV/Range";
 inline constexpr char kWrite[] = "/etcdserverpb.KV/Put";
 
@@ -40,14 +40,14 @@ class TestProxy {
     proxy_->SetView(MakeView(addresses, generic));
   }
 
-  // Serves the cluster with this UUID.
+  // Switches the proxy to the cluster with the given UUID.
   void SetCluster(const std::string& uuid, const std::vector<std::string>& addresses) {
     auto view = MakeView(addresses, /*generic=*/false);
     view->cluster_uuid = uuid;
     proxy_->SetView(std::move(view));
   }
 
-  // As when the control plane hears nothing of `lost`.
+  // Publishes a view in which the control plane has lost its connection to `lost`.
   void MarkUnreachable(const std::string& lost, std::vector<std::string> addresses) {
     auto view = MakeView(std::move(addresses), /*generic=*/false);
     for (Backend& backend : view->backends) {
@@ -62,7 +62,7 @@ class TestProxy {
     return *stats;
   }
 
-  // The worker notices when it turns the next time.
+  // Advances the clock. The worker sees the new time on its next event loop iteration.
   void Advance(absl::Duration step) { clock_.Advance(step); }
 
   void Stop() { proxy_.reset(); }
@@ -92,8 +92,8 @@ class TestProxy {
   std::unique_ptr<Proxy> proxy_;
 };
 
-// What the proxy's worker could have done before this call is done after it, as of TurnTwice; by a
-// connection that is open as long as the result lives.
+// Waits until the proxy's worker has processed all pending events (see SyncWithServer()). Returns
+// the probe connection used for this, which stays open until it is destroyed.
 inline std::unique_ptr<test::RawPeer> Settle(TestProxy& proxy) {
   auto probe = test::RawPeer::Connect(proxy.port());
   SYNOD_CHECK(test::SyncWithServer(*probe)) << "the proxy did not acknowledge a ping";
@@ -115,7 +115,7 @@ inline test::Headers GrpcResponse() {
   return {{":status", "200"}, {"content-type", "application/grpc"}};
 }
 
-// Answers every request that comes to `backend` with `body`.
+// Responds with `body` to every complete request on `backend` that has no response yet.
 inline void RespondToAll(test::RawPeer& backend, const std::string& body) {
   for (const auto& [id, stream] : backend.streams()) {
     if (!stream.ended || backend.responded.contains(id) || stream.closed) continue;

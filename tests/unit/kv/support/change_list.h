@@ -1,4 +1,4 @@
-// Reads changes as text.
+// A ChangeReader that collects changes as text.
 #ifndef SYNOD_TESTS_UNIT_KV_SUPPORT_CHANGE_LIST_H_
 #define SYNOD_TESTS_UNIT_KV_SUPPORT_CHANGE_LIST_H_
 

@@ -49,7 +49,7 @@ class DedupStore : public Store {
     ChangeAuth(AddUser{user, "hash"});
     ChangeAuth(GrantRole{user, "root"});
   }
-  // Adds the users root, alice and bob, who may do everything.
+  // Adds the users root, alice and bob with the root role, and enables authentication.
   void EnableAuthentication() {
     for (const char* user : {"root", "alice", "bob"}) AddAdmin(user);
     ChangeAuth(EnableAuth{"key"});

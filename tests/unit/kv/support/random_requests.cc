@@ -59,7 +59,7 @@ PutRequest RandomRequests::Put() {
 }
 
 DeleteRangeRequest RandomRequests::DeleteRange() {
-  // Much at once: whole buckets. A put may follow in the same transaction.
+  // Delete an open-ended range to cover entire buckets. A put may follow in the same transaction.
   if (random_.Chance(0.3)) {
     return {.key = random_.Chance(0.5) ? std::string(1, '\0') : Key(),
             .range_end = std::string(1, '\0'),
@@ -85,7 +85,8 @@ Operation RandomRequests::RandomOperation(Revision newest, int depth, bool write
   if (writes && random_.Chance(0.5)) return Put();
   if (writes && random_.Chance(0.4)) return DeleteRange();
   RangeRequest range = Range(newest);
-  if (random_.Chance(0.7)) range.revision = 0;  // else few transactions pass their checks
+  // Otherwise most transactions would fail with a revision error.
+  if (random_.Chance(0.7)) range.revision = 0;
   return range;
 }
 
@@ -104,13 +105,13 @@ TxnRequest RandomRequests::ReadOnlyTxn(Revision newest) {
   return Txn(newest, 1, false);
 }
 
-// Rarely raised and often disarmed: most commands should do something.
+// Deactivates alarms more often than it activates them, so that most commands are not rejected.
 AlarmRequest RandomRequests::Alarm() {
   return {.action = random_.Chance(0.15) ? AlarmAction::kActivate : AlarmAction::kDeactivate,
           .alarm = {NodeId(1 + random_.Below(2)), static_cast<AlarmType>(random_.Below(3))}};
 }
 
-// Mostly there, so that puts may have them.
+// Grants leases more often than it revokes them, so that most puts with a lease succeed.
 Request RandomRequests::LeaseChange() {
   if (random_.Chance(0.25)) return LeaseRevokeRequest{Lease()};
   return LeaseGrantRequest{.id = Lease(), .ttl = static_cast<int64_t>(random_.Below(100))};

@@ -1,4 +1,4 @@
-// Random valid requests over a handful of keys, so that they collide often.
+// Generates random valid requests over a small key space, so that requests often conflict.
 #ifndef SYNOD_TESTS_UNIT_KV_SUPPORT_RANDOM_REQUESTS_H_
 #define SYNOD_TESTS_UNIT_KV_SUPPORT_RANDOM_REQUESTS_H_
 
@@ -11,12 +11,13 @@ namespace synod::kv {
 
 class RandomRequests {
  public:
-  // Leases have ids up to this one.
+  // Maximum lease ID.
   static constexpr int64_t kLeases = 3;
 
   explicit RandomRequests(Random random) : random_(random) {}
 
-  // `newest`: revisions asked for lie around the range up to it.
+  // `newest` is the current revision. Generated revisions may fall slightly outside the valid
+  // range.
   Request Command(Revision newest);
   RangeRequest Range(Revision newest);
   TxnRequest ReadOnlyTxn(Revision newest);

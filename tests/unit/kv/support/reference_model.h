@@ -1,5 +1,5 @@
-// The store again, as simply as it can be said: a whole copy of the map for every revision. Shares
-// nothing with the real one but the request types.
+// A minimal reference implementation of the store that keeps a full copy of the key space for every
+// revision. It shares only the request types with the real store.
 #ifndef SYNOD_TESTS_UNIT_KV_SUPPORT_REFERENCE_MODEL_H_
 #define SYNOD_TESTS_UNIT_KV_SUPPORT_REFERENCE_MODEL_H_
 
@@ -22,7 +22,7 @@ class ReferenceModel {
   AlarmResponse AllAlarms() const;
   std::vector<Lease> Leases() const;
   std::vector<std::string> KeysOfLease(int64_t id) const;
-  // What the command that made `revision` did, in order; previous pairs as etcd gives them.
+  // Returns the changes at `revision` in order, with previous key-value pairs as etcd reports them.
   const std::vector<Change>& ChangesOf(Revision revision) const {
     return changes_[static_cast<size_t>(revision - 1)];
   }
@@ -32,14 +32,14 @@ class ReferenceModel {
 
  private:
   using State = std::map<std::string, KeyValue>;
-  struct Attempt {  // one command, undone by forgetting it
+  struct Attempt {  // Uncommitted effects of one command.
     State state;
     std::vector<Change> changes{};
     bool changed = false;
     Error error = Error::kNone;
   };
 
-  // The pair before the command.
+  // Returns the key-value pair as it was before the current command.
   std::optional<KeyValue> Previous(const std::string& key) const;
   static std::vector<KeyValue> Select(const State& state, const std::string& key,
                                       const std::string& range_end);
@@ -53,14 +53,14 @@ class ReferenceModel {
   AlarmResponse ApplyAlarm(const AlarmRequest& request);
   Result ApplyGrant(const LeaseGrantRequest& request);
   Result ApplyRevoke(const LeaseRevokeRequest& request);
-  // Its outcome is the next revision, if it has changed anything.
+  // Stores `attempt` as the next revision if it succeeded and changed any key.
   void Commit(Attempt attempt);
   Error AlarmError(const Request& request) const;
 
   const State& before() const { return states_.back(); }
 
   std::vector<State> states_ = {{}};                 // states_[r - 1]: the store at revision r
-  std::vector<std::vector<Change>> changes_ = {{}};  // likewise
+  std::vector<std::vector<Change>> changes_ = {{}};  // Indexed like states_.
   Revision floor_ = -1;
   std::vector<Alarm> alarms_;
   std::map<int64_t, Lease> leases_;  // by ID

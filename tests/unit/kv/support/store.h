@@ -1,4 +1,4 @@
-// A state machine on an in-memory engine, driven one command a slot.
+// A state machine on an in-memory engine. By default, each command is applied in its own slot.
 #ifndef SYNOD_TESTS_UNIT_KV_SUPPORT_STORE_H_
 #define SYNOD_TESTS_UNIT_KV_SUPPORT_STORE_H_
 
@@ -20,7 +20,7 @@ class Store {
  public:
   explicit Store(const StateMachine::Options& options = {}) : options_(options) { Reopen(); }
 
-  // Loses what was not flushed.
+  // Simulates a restart, which loses all unflushed writes.
   void Reopen() {
     machine_.reset();
     engine_ = storage::OpenMemoryEngine(disk_).value();
@@ -34,7 +34,7 @@ class Store {
     return ApplyBytes({absl::string_view(command)})[0];
   }
 
-  // All in one slot, in one Apply.
+  // Applies all `commands` in a single slot.
   std::vector<Result> ApplyBytes(std::vector<absl::string_view> commands) {
     const SlotCommands slot{machine_->applied().next(), std::move(commands)};
     auto results = machine_->Apply({&slot, 1});
@@ -50,7 +50,7 @@ class Store {
     SYNOD_CHECK(result.error == Error::kNone);
     return std::get<DeleteRangeResponse>(result.response);
   }
-  // All that a compaction has left; the number of pieces.
+  // Sweeps until no compacted data remains. Returns the number of batches.
   int SweepAll() {
     int batches = 0;
     for (absl::StatusOr<bool> more = true; *more; ++batches) {

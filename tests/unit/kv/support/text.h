@@ -1,4 +1,4 @@
-// Responses as text: comparable, and readable when a comparison fails.
+// Formats responses as text, for comparisons with readable failure messages.
 #ifndef SYNOD_TESTS_UNIT_KV_SUPPORT_TEXT_H_
 #define SYNOD_TESTS_UNIT_KV_SUPPORT_TEXT_H_
 

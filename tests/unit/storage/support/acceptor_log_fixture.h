@@ -1,4 +1,4 @@
-// A log on a filesystem in memory, for tests of what it does when nothing is damaged.
+// Test fixture for an undamaged acceptor log on an in-memory filesystem.
 #ifndef SYNOD_TESTS_UNIT_STORAGE_SUPPORT_ACCEPTOR_LOG_FIXTURE_H_
 #define SYNOD_TESTS_UNIT_STORAGE_SUPPORT_ACCEPTOR_LOG_FIXTURE_H_
 
@@ -49,7 +49,7 @@ class AcceptorLogTest : public ::testing::Test {
     ASSERT_TRUE(log_->Append(records).ok());
     ASSERT_TRUE(log_->Sync().ok());
   }
-  // Fills slots first..last with values of 4 KiB: a dozen to a segment.
+  // Fills slots first..last with values of about 4 KiB. A segment holds about a dozen of them.
   void WriteSlots(uint64_t first, uint64_t last, uint64_t group = 1) {
     for (uint64_t slot = first; slot <= last; ++slot) {
       Write({Accepted(group, slot, 1, ValueOf(slot, 4000))});

@@ -1,4 +1,4 @@
-// A log with several segments to be damaged, and what must hold of it afterwards.
+// Test fixture with a multi-segment log to corrupt, and checks of the invariants after recovery.
 #ifndef SYNOD_TESTS_UNIT_STORAGE_SUPPORT_DAMAGED_LOG_H_
 #define SYNOD_TESTS_UNIT_STORAGE_SUPPORT_DAMAGED_LOG_H_
 
@@ -39,17 +39,17 @@ inline std::string Identifiers(uint64_t segment) {
   return IdentifiersPath("log", segment);
 }
 
-// What a log made of its damage.
+// The result of opening a damaged log.
 struct Outcome {
-  bool intact = false;         // nothing is missing
-  paxos::Ballot lost_through;  // of the group
+  bool intact = false;         // No record is missing.
+  paxos::Ballot lost_through;  // The value for kGroup.
   size_t unknown = 0;
 };
 
 class DamagedLogTest : public testing::Test {
  protected:
-  // Three segments: votes, votes of a higher ballot for some of the same slots, learned values, and
-  // batches of one and of several records. The last batch is a large one.
+  // Writes three segments with votes, higher-ballot votes for some of the same slots, and learned
+  // values, in both single-record and multi-record batches. The last batch is large.
   DamagedLogTest() {
     auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
     Write(*log, {Promise(1, 3)});
@@ -76,7 +76,8 @@ class DamagedLogTest : public testing::Test {
     EXPECT_TRUE(log.Sync().ok());
   }
 
-  // Opens the image and checks that it loses nothing silently. Nothing when it refuses to open.
+  // Opens the image and checks that no record was lost silently. Returns nullopt if the log fails
+  // to open.
   std::optional<Outcome> Inspect(FaultEnv& env, const std::string& label) {
     SCOPED_TRACE(label);
     const auto log = AcceptorLog::Open(&env, DamagedLogOptions());
@@ -145,8 +146,8 @@ class DamagedLogTest : public testing::Test {
     return false;
   }
 
-  // The life after the damage: what is unknown is voted for or learned again, what is lost without
-  // a trace is repaired, and the log goes on. Restarts then find nothing wrong any more.
+  // Simulates a repair by accepting or learning every unknown slot again and appending a repair
+  // record. Then verifies that the log accepts writes and reports no loss after restarts.
   void RepairAndVerify(FaultEnv& env, const std::string& label) {
     SCOPED_TRACE(label);
     LogModel model = model_;
@@ -173,7 +174,7 @@ class DamagedLogTest : public testing::Test {
       const auto values = log->ReadAbove(kGroup, Slot(49)).value();
       EXPECT_EQ(values.size(), 20);
     }
-    // The damaged segments go when all of them is truncated, and nothing of the damage is left.
+    // Truncating all slots frees the damaged segments and clears the damage report.
     ASSERT_TRUE(log->TruncateThrough(kGroup, Slot(69)).ok());
     log.reset();
     log = AcceptorLog::Open(&env, DamagedLogOptions()).value();

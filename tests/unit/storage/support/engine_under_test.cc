@@ -22,7 +22,7 @@ class MemoryUnderTest final : public EngineUnderTest {
   std::unique_ptr<Engine> engine_ = OpenMemoryEngine(disk_).value();
 };
 
-// Small buffers, so that background flushes and compactions take part.
+// Uses small buffers to trigger background flushes and compactions.
 class RocksdbUnderTest final : public EngineUnderTest {
  public:
   RocksdbUnderTest() { Open("engine"); }

@@ -1,4 +1,4 @@
-// One engine with its disk, so that a test can crash it and go on.
+// Wraps an engine and its storage, so that a test can crash and reopen the engine.
 #ifndef SYNOD_TESTS_UNIT_STORAGE_SUPPORT_ENGINE_UNDER_TEST_H_
 #define SYNOD_TESTS_UNIT_STORAGE_SUPPORT_ENGINE_UNDER_TEST_H_
 
@@ -18,12 +18,12 @@ class EngineUnderTest {
   virtual ~EngineUnderTest() = default;
   virtual Engine& engine() = 0;
 
-  // Drops what was not flushed and opens the engine again.
+  // Discards unflushed writes and reopens the engine.
   virtual void Crash() = 0;
 
   virtual absl::Status Checkpoint(const std::string& name) = 0;
 
-  // From now on engine() is the checkpoint.
+  // Replaces engine() with an engine opened on the named checkpoint.
   virtual void OpenCheckpoint(const std::string& name) = 0;
 };
 

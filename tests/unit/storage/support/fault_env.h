@@ -1,8 +1,8 @@
-// A filesystem in memory that loses what was not synced, as a crashing machine does: sectors one by
-// one, directory entries in order. Counts the operations that change something and fails from a
-// chosen one on, so that a test can crash at every point.
+// An in-memory filesystem that simulates the loss of unsynced data in a crash. Sectors are lost
+// independently, and directory changes are persisted in order. Mutating operations are counted and
+// can be made to fail from a given operation onward, so that a test can crash at every point.
 //
-// Thread-safety: none.
+// Thread safety: not thread-safe.
 #ifndef SYNOD_TESTS_UNIT_STORAGE_SUPPORT_FAULT_ENV_H_
 #define SYNOD_TESTS_UNIT_STORAGE_SUPPORT_FAULT_ENV_H_
 
@@ -25,31 +25,32 @@ class FaultEnv final : public Env {
  public:
   FaultEnv() = default;
 
-  // A deep copy, all of it durable: a disk image to experiment on.
+  // Returns a deep copy in which all data is durable.
   std::unique_ptr<FaultEnv> Clone() const;
 
-  // The operation with this number (counted from 1, from now on) fails, and so do all later ones.
+  // Makes the given operation and all later ones fail. Operations are counted from 1, starting at
+  // this call.
   void FailFrom(uint64_t operation);
   uint64_t operations() const { return operations_; }
   uint64_t file_syncs() const { return file_syncs_; }
 
-  // While the disk is full no file is made.
+  // While the disk is full, creating or extending a file fails.
   void SetFull(bool full) { full_ = full; }
 
-  // Reads that touch these bytes of the file fail from now on.
+  // Makes all later reads that overlap the given byte range fail.
   void MakeUnreadable(const std::string& path, uint64_t offset, uint64_t size);
 
-  // The machine loses power: of what was not synced a random part stays. Nothing fails any more.
+  // Simulates a power loss, which keeps a random subset of the unsynced data. Cancels FailFrom().
   void LosePower(Random& random);
 
-  // The process dies and the system lives on: everything written stays.
+  // Simulates a process crash, which keeps all written data. Cancels FailFrom().
   void KillProcess();
 
-  // Runs once, in the middle of the next read.
+  // Hook that runs once, during the next read.
   std::function<void()> during_read;
 
   std::vector<std::string> Paths() const;
-  std::string& Contents(const std::string& path);  // precondition: exists
+  std::string& Contents(const std::string& path);  // The file must exist.
 
   absl::StatusOr<std::unique_ptr<File>> Open(const std::string& path) override;
   absl::StatusOr<std::unique_ptr<File>> CreateZeroed(const std::string& path,
@@ -71,14 +72,15 @@ class FaultEnv final : public Env {
   using Names = std::map<std::string, std::shared_ptr<Inode>>;
 
   absl::Status CountOperation();
-  // One change of directories: names that come (with a file) and go (without).
+  // An atomic directory update. An entry with an inode adds the name, and an entry with nullptr
+  // removes it.
   using NameChange = std::vector<std::pair<std::string, std::shared_ptr<Inode>>>;
   void ChangeNames(NameChange change);
   static void Apply(const NameChange& change, Names& names);
 
   Names names_;
   Names durable_names_;
-  std::vector<NameChange> name_changes_;  // that no SyncDir covers, in order
+  std::vector<NameChange> name_changes_;  // Changes not yet covered by SyncDir(), in order.
   std::set<std::string> dirs_;
   bool full_ = false;
   uint64_t operations_ = 0;

@@ -1,5 +1,5 @@
-// The dumb twin of an acceptor log: all records ever appended, replayed from the start for each
-// question. Also makes the records that the tests append.
+// A reference model of the acceptor log that keeps all appended records and replays them for each
+// query. Also provides functions that build records for tests.
 #ifndef SYNOD_TESTS_UNIT_STORAGE_SUPPORT_LOG_MODEL_H_
 #define SYNOD_TESTS_UNIT_STORAGE_SUPPORT_LOG_MODEL_H_
 
@@ -57,7 +57,7 @@ class LogModel {
  public:
   std::vector<paxos::Record> records;
 
-  // What the first `count` records add up to.
+  // Returns the state of `group` after the first `count` records.
   ModelGroup Replay(GroupId group, size_t count) const {
     ModelGroup state;
     for (size_t i = 0; i < count; ++i) {
@@ -83,8 +83,8 @@ class LogModel {
     return state;
   }
 
-  // Whether the log holds, for this group, exactly what the first `count` records add up to, as far
-  // as it is not truncated.
+  // Returns whether the untruncated slots of `group` in `log` match the state after the first
+  // `count` records.
   bool Matches(const AcceptorLog& log, GroupId group, size_t count) const {
     const ModelGroup expected = Replay(group, count);
     const Slot truncated = log.State(group).truncated_through;

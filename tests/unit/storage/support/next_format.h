@@ -1,4 +1,4 @@
-// Files as a later release may write them.
+// Functions that rewrite files as if a release with a different format version had written them.
 #ifndef SYNOD_TESTS_UNIT_STORAGE_SUPPORT_NEXT_FORMAT_H_
 #define SYNOD_TESTS_UNIT_STORAGE_SUPPORT_NEXT_FORMAT_H_
 
@@ -13,8 +13,8 @@
 
 namespace synod::storage {
 
-// Raises the format of the sealed bytes that `file` begins with; they stay whole. `place` is what
-// their checksum is bound to.
+// Increments the format version of the sealed block at the start of `file`, keeping its checksum
+// valid. `location` holds the values that seed the checksum.
 inline void BumpFormatVersion(std::string& file, const std::vector<uint64_t>& location = {}) {
   std::string magic = file.substr(0, 8);
   ++magic[7];
@@ -25,7 +25,8 @@ inline void BumpFormatVersion(std::string& file, const std::vector<uint64_t>& lo
   file.replace(0, sealed.size(), sealed);
 }
 
-// Makes the identity of a log say "format 10" or the like.
+// Replaces the format line of a log's identity file with `format`, such as "format 10", and updates
+// the checksum.
 inline void WriteFormat(std::string& identity, absl::string_view format) {
   identity.replace(identity.find("format 6"), 8, format.data(), format.size());
   identity.resize(identity.rfind("checksum "));
