@@ -1,11 +1,12 @@
 #!/bin/bash
-# Configures and builds one preset, with progress in steps of 5 %, everything else in a log file.
+# Configures and builds one preset. Prints progress in 5% steps and logs all other output to a file.
 #
 #   deploy/build.sh PRESET [target ...]      for example: deploy/build.sh release synod-node
 #
-# Two numbers bound the jobs: the cores, and 1.5 GB of free memory for each, which is what the
-# heaviest files that include gRPC take. SYNOD_JOBS overrides both. SYNOD_WERROR=ON makes
-# compiler warnings errors in this build directory from now on, as .ci/run does.
+# The number of jobs is limited by the number of cores and by free memory. Each job is assumed to
+# need 1.5 GB, as the largest files that include gRPC do. SYNOD_JOBS overrides both limits.
+# SYNOD_WERROR=ON treats compiler warnings as errors, as .ci/run does, and persists in the build
+# directory.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -36,7 +37,7 @@ show_progress() {
     }'
 }
 
-# Once configured, ninja itself configures again when a CMake file has changed.
+# After the first run, ninja reconfigures automatically when a CMake file changes.
 : > "$log"
 options=(${SYNOD_WERROR:+"-DSYNOD_WERROR:BOOL=$SYNOD_WERROR"})
 if [ ! -e "build/$preset/build.ninja" ] ||

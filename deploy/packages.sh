@@ -1,13 +1,13 @@
 #!/bin/bash
-# The one list of what Synod needs from Debian 12, with the reason for each package, and the
-# command that installs what is missing of it.
+# Lists the Debian 12 packages that Synod needs, with the reason for each, and installs any that are
+# missing.
 #
-#   deploy/packages.sh build      what it takes to build and run (up.sh calls this)
-#   deploy/packages.sh test       that, and what the tests compare with (tests/run.sh calls this)
-#   deploy/packages.sh bench      to build, and what tests/bench/compare.sh compares with
-#   deploy/packages.sh list       print the list with its reasons
+#   deploy/packages.sh build      build and runtime dependencies (called by up.sh)
+#   deploy/packages.sh test       build and test dependencies (called by tests/run.sh)
+#   deploy/packages.sh bench      build dependencies and those of tests/bench/compare.sh
+#   deploy/packages.sh list       print all packages and their reasons
 #
-# Needs root, or sudo, only when something is missing. Quiet when nothing is.
+# Requires root or sudo only if a package is missing. Prints nothing if all are installed.
 set -euo pipefail
 
 build_packages=(
@@ -48,8 +48,9 @@ test_packages=(
   "zsh                         tests synodctl shell completion"
 )
 
-# Other programs of tests are unpacked under build/peers, not installed: installing etcd-server,
-# for one, starts a daemon on port 2379, the front door's. The second word is the program.
+# These test dependencies are unpacked under build/peers instead of being installed. Installing
+# etcd-server, for example, would start a daemon on the balancer's port 2379. The second word is the
+# name of the executable.
 unpacked_packages=(
   "etcd-server etcd            reference server for compatibility tests"
   "kubernetes-client kubectl   renders deploy/kubernetes"

@@ -1,4 +1,4 @@
-# One image for both programs, from Debian's packages alone:
+# Builds one image for the node and the balancer, using only Debian packages:
 #
 #   docker build -f deploy/docker/Dockerfile -t synod:0.1.0 .
 #   docker run --rm synod:0.1.0 synod-balancer --help
@@ -14,7 +14,7 @@ RUN cmake --preset release -DBUILD_TESTING=OFF \
       build/release/bin/synodctl
 
 FROM debian:12-slim
-# The shared libraries behind the -dev packages of deploy/packages.sh.
+# Runtime libraries for the -dev packages in deploy/packages.sh.
 RUN apt-get -qq update \
  && DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends \
       libgrpc++1.51 libprotobuf32 libjemalloc2 libnghttp2-14 libssl3 libxxhash0 \

@@ -1,4 +1,4 @@
-# The front door. Stateless: any of them may go at any time, clients reconnect to another.
+# The balancers are stateless. If a pod terminates, its clients reconnect to another pod.
 apiVersion: v1
 kind: Service
 metadata:
@@ -35,7 +35,7 @@ spec:
       labels: { app.kubernetes.io/name: synod, app.kubernetes.io/component: balancer }
     spec:
       automountServiceAccountToken: false
-      # As for the nodes: SYNOD_BALANCER_... variables are settings here, not service links.
+      # Service links would inject SYNOD_BALANCER_* variables, which are parsed as settings.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 60
       securityContext:
@@ -62,15 +62,15 @@ spec:
             - --backends=dns:///synod-node.$(POD_NAMESPACE).svc:2379
             - --policy=round_robin
             - --admin-listen=0.0.0.0:2381
-            # On loopback: only users who may open a shell or a port-forward here may change the policy.
+            # Loopback only, so changing the policy requires exec or port-forward access.
             - --admin-grpc-listen=127.0.0.1:2382
           env:
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
           ports:
             - { name: grpc, containerPort: 2379 }
             - { name: http-admin, containerPort: 2381 }
-          # A balancer that stops takes no new connection, but for a moment after the pod was
-          # told to end the service still sends some. It stops when that moment is over.
+          # The Service still routes connections to a terminating pod for a short time. Delay the
+          # shutdown, because a draining balancer does not accept connections.
           lifecycle:
             preStop: { exec: { command: [sleep, "5"] } }
           startupProbe:

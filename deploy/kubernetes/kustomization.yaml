@@ -2,9 +2,9 @@
 #
 #   kubectl apply -k deploy/kubernetes
 #
-# Clients inside the Kubernetes cluster use synod.synod.svc:2379. Overlays set the image, the
-# storage class and the resources; the number of nodes is fixed at first start, because the members
-# of the consensus are part of what it agrees on.
+# Clients inside the Kubernetes cluster use synod.synod.svc:2379. Use overlays to set the image, the
+# storage class and the resources. The number of nodes is fixed at the first start, because the
+# membership is part of the replicated state.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: synod

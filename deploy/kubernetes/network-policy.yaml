@@ -1,5 +1,5 @@
-# Nothing comes in but what is named here. Only nodes reach the peer port, since any
-# process that speaks there takes part in the consensus.
+# Denies all ingress that is not listed here. Only nodes may reach the peer port, because any
+# process with access to it can participate in consensus.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,12 +1,13 @@
-# The consensus nodes: stable names, a disk each, at most one away at a time.
+# The consensus nodes. Each has a stable name and its own volume. At most one may be disrupted at a
+# time.
 apiVersion: v1
 kind: Service
 metadata:
   name: synod-node
   labels: { app.kubernetes.io/name: synod, app.kubernetes.io/component: node }
 spec:
-  # Headless: it gives each node its own name. Nodes must find each other before any of them is
-  # ready, because being ready takes a quorum.
+  # A headless Service gives each node its own DNS name. Nodes must be able to resolve each other
+  # before they are ready, because readiness requires a quorum.
   clusterIP: None
   publishNotReadyAddresses: true
   selector: { app.kubernetes.io/name: synod, app.kubernetes.io/component: node }
@@ -21,7 +22,7 @@ metadata:
   name: synod-node
   labels: { app.kubernetes.io/name: synod, app.kubernetes.io/component: node }
 spec:
-  # Of three, two are a quorum.
+  # Two of the three nodes form a quorum.
   maxUnavailable: 1
   selector:
     matchLabels: { app.kubernetes.io/name: synod, app.kubernetes.io/component: node }
@@ -34,7 +35,7 @@ metadata:
 spec:
   serviceName: synod-node
   replicas: 3
-  # All at once: one node alone never gets ready, so an ordered start would wait for ever.
+  # A single node cannot become ready without a quorum, so an ordered start would deadlock.
   podManagementPolicy: Parallel
   updateStrategy: { type: RollingUpdate }
   selector:
@@ -44,8 +45,8 @@ spec:
       labels: { app.kubernetes.io/name: synod, app.kubernetes.io/component: node }
     spec:
       automountServiceAccountToken: false
-      # Service links would put SYNOD_NODE_... variables of their own before the program, which
-      # refuses settings it does not know.
+      # Service links would inject SYNOD_NODE_* variables, which the node rejects as unknown
+      # settings.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 30
       securityContext:
@@ -57,7 +58,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       affinity:
         podAntiAffinity:
-          # Two nodes on one machine would fall together.
+          # Keep the nodes on separate hosts, so that a host failure affects only one node.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
@@ -90,8 +91,8 @@ spec:
             - { name: client, containerPort: 2379 }
             - { name: peer, containerPort: 2380 }
             - { name: http-metrics, containerPort: 2381 }
-          # Alive is the process; ready is the process with a quorum. A node without a quorum must
-          # not be restarted for it.
+          # Liveness checks only the process, while readiness also requires a quorum. A node must
+          # not be restarted because it has lost its quorum.
           startupProbe:
             httpGet: { path: /livez, port: http-metrics }
             periodSeconds: 2

@@ -1,14 +1,14 @@
 #!/bin/bash
-# Makes a throw-away authority, and certificates for this machine that it signs. For trials and
-# tests: the keys lie open, and all ends in a year.
+# Creates a temporary CA and uses it to sign certificates for this machine. For testing only: the
+# keys are not encrypted, and the certificates expire after one year.
 #
 #   deploy/local/certificates.sh DIR NAME...    DIR/ca.crt, DIR/NAME.crt, DIR/NAME.key
 #
-# The authority and its key are made once; a NAME that is there gets a new certificate. Each is good
-# for servers and clients, at localhost, 127.0.0.1 and ::1.
+# An existing CA is reused. An existing NAME gets a new certificate. Each certificate is valid for
+# server and client authentication, and for localhost, 127.0.0.1 and ::1.
 #
-# Every DIR has its own CA. Use one for clients and another for peers, because a node treats anyone
-# with a certificate from its peer CA as a member:
+# Every DIR has its own CA. Use separate CAs for clients and peers, because a node treats any holder
+# of a certificate from its peer CA as a member:
 #
 #   deploy/local/certificates.sh tls node balancer client
 #   deploy/local/certificates.sh tls/peer node

@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2034
-# What up.sh and down.sh share: where the local cluster lives and which processes are its own.
-# Sourced, with `set -euo pipefail` in force.
+# Paths, ports and process helpers shared by up.sh and down.sh. Must be sourced with `set -euo
+# pipefail` in effect.
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 bin=$(realpath -m "$root/build/release/bin")
@@ -11,17 +11,17 @@ fail() {
   exit 1
 }
 
-# The front door's port: what was asked for, that of the cluster that is here, or etcd's.
+# The balancer's port: SYNOD_PORT if set, else the existing cluster's port, else etcd's default.
 port=${SYNOD_PORT:-$(cat "$state/port" 2> /dev/null || echo 2379)}
-unset SYNOD_PORT # Ours alone.
+unset SYNOD_PORT # Do not pass this variable to child processes.
 case $port in *[!0-9]* | "" | ??????*) fail "SYNOD_PORT is '$port'; expected a number from 1024 to 15000" ;; esac
 [ "$port" -ge 1024 ] && [ "$port" -le 15000 ] ||
   fail "SYNOD_PORT is '$port'; expected a number from 1024 to 15000"
 
-# There when the cluster speaks TLS: its throw-away authority and the certificates.
+# Holds the temporary CA and the certificates. Exists only if the cluster uses TLS.
 tls=$state/tls
 
-# All ports move with it. By default node 1 has its client port at 12379, node 2 at 22379, and so on.
+# All ports are derived from $port. By default, the client ports are 12379, 22379, and so on.
 balancer_address=127.0.0.1:$port
 admin=127.0.0.1:$((port + 2))
 admin_grpc=127.0.0.1:$((port + 3))
@@ -29,30 +29,30 @@ client_address() { echo "127.0.0.1:$((${1}0000 + port))"; }
 peer_address() { echo "127.0.0.1:$((${1}0000 + port + 1))"; }
 metrics_address() { echo "127.0.0.1:$((${1}0000 + port + 2))"; }
 
-# Prints the comment at the head of the script.
+# Prints the comment at the top of the script.
 usage() {
   sed -n '2,/^set /{/^set /d; s/^# \{0,1\}//; p}' "$0"
 }
 
-# One up.sh or down.sh at a time in this tree. The lock goes with the process that holds it.
+# Prevents concurrent runs of up.sh and down.sh in this tree. The lock is released on exit.
 take_lock() {
   mkdir -p "$state"
   exec 9> "$state/lock"
   flock -n 9 || fail "another up.sh or down.sh is running in $state; wait for it to finish"
 }
 
-# How many nodes the data directories were made for; empty when there are none.
+# Prints the number of nodes in the existing cluster, or nothing if there is no cluster.
 recorded_nodes() {
   cat "$state/nodes" 2> /dev/null || true
 }
 
-# The argument that tells one of our processes from the others.
+# Prints the command-line argument that identifies the process NAME.
 identifying_flag() {
   if [ "$1" = balancer ]; then echo "--listen=$balancer_address"; else echo "--name=$1"; fi
 }
 
-# Prints the process id in NAME.pid if that process is alive and is the one we started there: ids
-# are reused, so its program and its name are compared too.
+# Prints the PID in NAME.pid if that process is running and was started by up.sh. PIDs are reused,
+# so the executable and the identifying flag are checked too.
 running_pid() {
   local pid exe
   pid=$(cat "$state/$1.pid" 2> /dev/null) || return 1
@@ -62,7 +62,8 @@ running_pid() {
   echo "$pid"
 }
 
-# Stops NAME if it runs. Asks first, and insists after ten seconds: a node that is killed recovers from its log.
+# Stops NAME if it is running. Sends SIGTERM, and SIGKILL after ten seconds. A killed node recovers
+# from its log.
 stop() {
   local name=$1 pid deadline=$((SECONDS + 10))
   if pid=$(running_pid "$name"); then

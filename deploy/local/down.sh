@@ -1,8 +1,8 @@
 #!/bin/bash
-# Stops the processes that up.sh started, and only those.
+# Stops the processes started by up.sh.
 #
-#   deploy/local/down.sh            data and logs stay; up.sh goes on with them
-#   deploy/local/down.sh --wipe     removes build/local too
+#   deploy/local/down.sh            keep the data and logs for the next up.sh
+#   deploy/local/down.sh --wipe     also remove build/local
 set -euo pipefail
 # shellcheck source=deploy/local/cluster.sh
 source "$(dirname "${BASH_SOURCE[0]}")/cluster.sh"
@@ -14,7 +14,7 @@ case "$#:${1:-}" in
 esac
 [ -d "$state" ] || { echo "nothing to stop: $state does not exist" && exit 0; }
 take_lock
-# The balancer first, so that no client is sent to a node that is going away.
+# Stop the balancer first, so that no call is routed to a node that is shutting down.
 stop balancer
 for pid_file in "$state"/n*.pid; do
   [ -e "$pid_file" ] || continue

@@ -1,28 +1,30 @@
 #!/bin/bash
-# A cluster on this machine: three nodes and the balancer in front, on loopback.
+# Starts a local cluster of three nodes and a balancer on the loopback interface.
 #
-#   deploy/local/up.sh                  start what is not running; the second call is quick
-#   SYNOD_NODES=5 deploy/local/up.sh    five nodes (1, 3 or 5)
-#   SYNOD_PORT=2479 deploy/local/up.sh  the front door there, all other ports moved as far
-#   deploy/local/up.sh --tls            TLS on every port, with certificates made for it
+#   deploy/local/up.sh                  start any processes that are not running
+#   SYNOD_NODES=5 deploy/local/up.sh    start five nodes (1, 3 or 5)
+#   SYNOD_PORT=2479 deploy/local/up.sh  set the balancer's port and shift all other ports equally
+#   deploy/local/up.sh --tls            enable TLS on all ports, with generated certificates
 #
-# Installs the missing Debian 12 packages, builds build/release, starts the processes, waits until
-# the cluster serves, writes and reads one key through the front door. Data in build/local/n1/ ...,
-# logs in build/local/*.log, process ids in build/local/*.pid. deploy/local/down.sh stops it.
-# What a call has started it stops again when it fails.
+# Installs missing Debian 12 packages, builds build/release, starts the processes and waits until
+# the cluster is ready. Then writes and reads one key through the balancer. On failure, the script
+# stops the processes that it started.
+#
+# Data is stored in build/local/n1/ and so on, logs in build/local/*.log and PIDs in
+# build/local/*.pid. Run deploy/local/down.sh to stop the cluster.
 set -euo pipefail
 # shellcheck source=deploy/local/cluster.sh
 source "$(dirname "${BASH_SOURCE[0]}")/cluster.sh"
 
 nodes=${SYNOD_NODES:-$(recorded_nodes)}
 nodes=${nodes:-3}
-unset SYNOD_NODES # Ours alone.
+unset SYNOD_NODES # Do not pass this variable to child processes.
 
 is_open() {
   (exec 3<> "/dev/tcp/${1%:*}/${1##*:}") 2> /dev/null
 }
 
-# Where NAME listens.
+# Prints the addresses that NAME listens on.
 addresses_of() {
   local i=${1#n}
   case $1 in
@@ -31,7 +33,7 @@ addresses_of() {
   esac
 }
 
-# Fails when a NAME that does not run yet would find one of its addresses taken.
+# Fails if an address needed by a process that is not running yet is already in use.
 require_free_addresses() {
   local name address
   for name in "$@"; do
@@ -44,7 +46,8 @@ require_free_addresses() {
   return 0
 }
 
-# start NAME PROGRAM ARGUMENT...: starts PROGRAM in the background as NAME unless it runs already.
+# start NAME PROGRAM ARGUMENT...
+# Starts PROGRAM in the background as NAME unless it is already running.
 start() {
   local name=$1 pid
   shift
@@ -61,7 +64,8 @@ start() {
   started+=("$name")
 }
 
-# At the end of the script, by whatever way: half a cluster would be in the way of the next call.
+# EXIT trap. On failure, stops the processes that this run started, so that a partial cluster does
+# not interfere with the next run.
 stop_unless_ok() {
   local status=$? name
   trap - EXIT
@@ -82,15 +86,16 @@ start_node() {
 }
 
 start_balancer() {
-  # The policy is in a file so that it can be edited and read again on SIGHUP.
+  # The policy is set in a file so that it can be edited and reloaded with SIGHUP.
   [ -e "$state/balancer.json" ] || echo '{ "policy": "round_robin" }' > "$state/balancer.json"
   start balancer "$bin/synod-balancer" "--listen=$balancer_address" "--backends=$backends" \
     "--admin-listen=$admin" "--admin-grpc-listen=$admin_grpc" \
     "--config-file=$state/balancer.json" "${balancer_tls[@]}"
 }
 
-# Adds the TLS flags. Members authenticate each other with a separate CA, so that no certificate
-# issued for the client ports opens the peer port. Clients need only the client CA's certificate.
+# Adds the TLS flags. Members authenticate each other with a separate CA, so that certificates
+# issued for the client ports are not valid on the peer port. Clients need only the client CA's
+# certificate.
 use_tls() {
   [ -d "$tls/peer" ] || "$root/deploy/local/certificates.sh" "$tls/peer" node
   scheme=https
@@ -103,8 +108,9 @@ use_tls() {
   export CURL_CA_BUNDLE=$tls/ca.crt ETCDCTL_CACERT=$tls/ca.crt
 }
 
-# await NAME URL: until URL answers 200, at most a minute. A new cluster waits for all its nodes, so
-# the end of any process ends the wait.
+# await NAME URL
+# Waits up to one minute for URL to return 200. Fails if any process exits, because a new cluster
+# needs all of its nodes to start.
 await() {
   local name=$1 url=$2 each deadline=$((SECONDS + 60))
   until curl -sf --noproxy '*' -o /dev/null --max-time 2 "$url"; do
