@@ -8,7 +8,7 @@ list(APPEND CMAKE_MODULE_PATH ${CMAKE_CURRENT_SOURCE_DIR}/cmake)
 include(SynodBuild)
 include(SynodDependencies)
 
-# Arrows point down: each folder links only what stands above it in this list.
+# Each directory may depend only on the directories listed before it.
 add_subdirectory(common)
 add_subdirectory(protos)
 add_subdirectory(services)

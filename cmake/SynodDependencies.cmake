@@ -1,4 +1,5 @@
-# Every dependency is a Debian 12 package, installed by deploy/packages.sh, which gives the reasons.
+# All dependencies are Debian 12 packages. deploy/packages.sh installs them and lists their
+# purposes.
 find_package(Threads REQUIRED)
 find_package(absl CONFIG REQUIRED)
 find_package(Boost 1.81 CONFIG REQUIRED)

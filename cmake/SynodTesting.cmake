@@ -7,7 +7,7 @@
 #   full      all of those, plus bugs and clients
 find_package(GTest REQUIRED)
 
-# Test code runs once and spends its time in the product, so optimizing it only slows the build.
+# Tests spend most of their time in production code, so optimizing test code only slows the build.
 # Some libraries add -pthread, which must match between the precompiled header and its users.
 set(SYNOD_TEST_OPTIONS ${SYNOD_WARNINGS} -O0 -pthread)
 
@@ -46,8 +46,8 @@ endfunction()
 
 # synod_command_test(NAME COMMAND program argument ... [BUILD target ...] [LABELS unit]
 #                    [TIMEOUT seconds] [PROPERTIES name value ...])
-# A test that runs a command. BUILD lists the targets that the command needs. Exit code 77 reports
-# the test as skipped.
+# Defines a test that runs a command. BUILD lists the targets that the command needs. Exit code 77
+# reports the test as skipped.
 function(synod_command_test name)
   cmake_parse_arguments(PARSE_ARGV 1 ARG "" "TIMEOUT" "COMMAND;BUILD;LABELS;PROPERTIES")
   if(NOT ARG_LABELS)
@@ -69,8 +69,9 @@ endfunction()
 
 # synod_test(NAME SOURCES a_test.cc ... [DEPS ...] [ARGS argument ...] [LABELS unit]
 #            [TIMEOUT seconds] [SLOW filter])
-# A GoogleTest program. CTest reports it as skipped if it passed but skipped one of its tests. The
-# cases that match the GoogleTest filter SLOW run as NAME_slow, which is not in the quick tier.
+# Defines a GoogleTest program. CTest reports it as skipped if it passed but skipped one of its
+# tests. The cases that match the GoogleTest filter SLOW run as NAME_slow, which is not in the quick
+# tier.
 function(synod_test name)
   cmake_parse_arguments(ARG "" "TIMEOUT;SLOW" "SOURCES;DEPS;ARGS;LABELS" ${ARGN})
   add_executable(${name} ${ARG_SOURCES})
