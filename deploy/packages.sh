@@ -43,6 +43,7 @@ build_packages=(
 
 test_packages=(
   "clang-16                    thread-safety analysis, which g++ lacks"
+  "clang-format-16             checks the formatting of C++ sources"
   "libclang-rt-16-dev          libFuzzer and its sanitizers, for tests/fuzz.sh"
   "fish                        tests synodctl shell completion"
   "zsh                         tests synodctl shell completion"

@@ -7,6 +7,9 @@ synod_test(lint_test
     wall_clock_test.cc)
 target_compile_definitions(lint_test PRIVATE SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 
+synod_command_test(format COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/format.sh
+  LABELS lint TIMEOUT 300 PROPERTIES PROCESSORS 2)
+
 synod_command_test(lock_annotations
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/lock_annotations.sh ${CMAKE_BINARY_DIR}/protos
   BUILD synod_stubs LABELS lint TIMEOUT 600 PROPERTIES PROCESSORS 2)
