@@ -1,0 +1,72 @@
+# Runs the same scripts that contributors run locally, on Debian 12.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 3 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    container: debian:12
+    timeout-minutes: 90
+    env:
+      CCACHE_DIR: /tmp/ccache
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/cache@v4
+        with:
+          path: /tmp/ccache
+          key: ccache-${{ github.sha }}
+          restore-keys: ccache-
+      # Client tests whose toolchain is not installed are reported as skipped.
+      - run: .ci/run
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: test-logs
+          path: |
+            build/release.log
+            build/release/e2e-logs
+
+  nightly:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    name: nightly (${{ matrix.name }})
+    runs-on: ubuntu-24.04
+    container: debian:12
+    timeout-minutes: 300
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - name: asan
+            command: deploy/build.sh asan && ctest --test-dir build/asan -L '^unit$' --output-on-failure
+          - name: tsan
+            command: apt-get install -y --no-install-recommends dpkg-dev && tests/tsan.sh
+          - name: fuzz
+            command: tests/fuzz.sh --seconds 300
+          - name: seeds
+            command: deploy/build.sh release synod-sim && build/release/bin/synod-sim --random 50000
+    steps:
+      - uses: actions/checkout@v4
+      - run: deploy/packages.sh test
+      - run: ${{ matrix.command }}
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.name }}-reports
+          path: |
+            build/*.log
+            build/fuzz/found
+            build/tsan/reports
