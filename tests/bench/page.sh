@@ -61,7 +61,7 @@ Background CPU usage was $(run '.busy[0]') % before the run and $(run '.busy[1]'
 
 Synod and etcd $(run .etcd) each run three members with default settings and durable writes. HAProxy $(run .haproxy) and nginx $(run .nginx) serve clients over HTTP/2.
 Unless noted otherwise, the workload uses 10,000 keys with 128-byte values and 8 connections with 32 calls in flight each. Latency is measured from the scheduled start of a call.
-For the bottlenecks behind missed targets, see [ARCHITECTURE.md](ARCHITECTURE.md#what-limits-the-speed).
+For an analysis of the bottlenecks, see [ARCHITECTURE.md](ARCHITECTURE.md#what-limits-the-speed).
 
 ## Synod compared with etcd
 
